@@ -87,7 +87,7 @@ var keepalivedPattern = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|v
 
 // isYAML decides by the content where it can, because a file may come from a pipe.
 func isYAML(file keepalived.File) bool {
-	if lbyaml.IsAlive(file.Text) {
+	if keepalived.IsAlive(file.Text) {
 		return true
 	}
 	extension := filepath.Ext(file.Path)
@@ -98,7 +98,7 @@ func isYAML(file keepalived.File) bool {
 }
 
 func convertAlive(cmd *cobra.Command, file keepalived.File) error {
-	converted, notes, err := lbyaml.Alive(filepath.Base(file.Path), file.Text)
+	converted, notes, err := keepalived.Alive(filepath.Base(file.Path), file.Text)
 	if err != nil {
 		return err
 	}

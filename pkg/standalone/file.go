@@ -18,6 +18,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/keepalived"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/model/tick"
@@ -78,9 +79,9 @@ func parse(path string, raw []byte) (*Content, error) {
 	content := &Content{Path: path, raw: raw}
 	name := filepath.Base(path)
 	text := raw
-	isAlive := lbyaml.IsAlive(raw)
+	isAlive := keepalived.IsAlive(raw)
 	if isAlive {
-		converted, notes, err := lbyaml.Alive(name, raw)
+		converted, notes, err := keepalived.Alive(name, raw)
 		if err != nil {
 			return nil, err
 		}

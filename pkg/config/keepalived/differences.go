@@ -13,13 +13,13 @@ func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
 		if check.from.keyword == "script" {
 			c.notes.add(check.from, "the check fails if it cannot start or others may write it, and stopping keepalived moves no VIP. "+
 				"fairlead-lb check finds such scripts")
-			c.notes.add(check.from, aboutProcesses)
+			c.notes.addAt(check.from.place, aboutProcesses)
 		}
 	}
 	for _, notify := range vip.Notify {
-		c.notes.add(notify.from, "a slow command delays the next state of its host by up to 3.6 s, and MASTER on the next holder by up to 2 s")
-		c.notes.add(notify.from, aboutProcesses)
+		c.notes.addAt(notify.from.place, "a slow notify command delays the next state of its host by up to 3.6 s, and MASTER on the next holder by up to 2 s")
+		c.notes.addAt(notify.from.place, aboutProcesses)
 	}
 }
 
-const aboutProcesses = "its environment has only PATH, HOME and USER, and what it starts without systemctl ends when the unit stops"
+const aboutProcesses = "a script's environment has only PATH, HOME and USER, and what it starts without systemctl ends with the unit"

@@ -21,6 +21,7 @@ type findings struct {
 	texts  []string
 	places map[string][]string // by text
 	seen   map[finding]bool
+	all    []finding
 }
 
 type finding struct {
@@ -29,8 +30,11 @@ type finding struct {
 }
 
 func (f *findings) add(s *statement, format string, args ...any) {
-	text := yamlfile.Shorten(s.keyword) + ": " + fmt.Sprintf(format, args...)
-	if f.seen[finding{s.place, text}] {
+	f.addAt(s.place, yamlfile.Shorten(s.keyword)+": "+fmt.Sprintf(format, args...))
+}
+
+func (f *findings) addAt(at place, text string) {
+	if f.seen[finding{at, text}] {
 		return
 	}
 	if f.seen == nil {
@@ -40,8 +44,9 @@ func (f *findings) add(s *statement, format string, args ...any) {
 	if f.places[text] == nil {
 		f.texts = append(f.texts, text)
 	}
-	f.seen[finding{s.place, text}] = true
-	f.places[text] = append(f.places[text], s.String())
+	f.seen[finding{at, text}] = true
+	f.all = append(f.all, finding{at, text})
+	f.places[text] = append(f.places[text], at.String())
 }
 
 func (f *findings) lines() (lines []string) {
@@ -86,6 +91,8 @@ func (c *converter) reportUnread(parent *statement) {
 			c.reportUnread(s)
 		case s.misplaced:
 			c.reportUnknown(parent, s)
+		case unsupported[s.keyword] != "" && c.fragments:
+			c.problems.add(s, "remove it from alive.yaml. In an lb.yaml, too, %s", unsupported[s.keyword])
 		case unsupported[s.keyword] != "":
 			c.problems.add(s, "%s", unsupported[s.keyword])
 		case unneeded[s.keyword] != "":
@@ -100,6 +107,10 @@ func (c *converter) reportUnread(parent *statement) {
 
 // reportUnknown names a keyword that keepalived skips. It skips only that line, and not a block that begins there.
 func (c *converter) reportUnknown(parent, s *statement) {
+	if c.fragments {
+		c.problems.add(s, "the keyword is unknown in this place: %s", suggestKeyword(s.keyword))
+		return
+	}
 	isNested := parent.keyword != ""
 	hidesBlocks := s.has("vrrp_instance") || s.has("vrrp_script") || s.has("vrrp_sync_group") || s.has("virtual_server")
 	if (s.hasBraces && isNested) || hidesBlocks {

@@ -76,6 +76,9 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 	}
 	url := urls[0]
 	check.Path = url.take("path").takeValue(0)
+	if check.Path == "" {
+		f.problems.add(url, "the path is missing: add path /")
+	}
 	check.Host = slices.Concat(blocks, scope{url}).take("virtualhost").takeValue(0)
 	for _, codes := range url.takeAll("status_code") {
 		check.ExpectedCodes = append(check.ExpectedCodes, codes.takeValues()...)
@@ -106,7 +109,8 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 		return
 	}
 	server, ok := parseEndpoint(sorry.takeValue(0), sorry.takeValue(1))
-	if !ok || server.Addr().IsLoopback() {
+	isLocal := server.Addr().IsLoopback() && !f.fragments // released files may have that
+	if !ok || isLocal {
 		f.reject(sorry, "a last resort needs an address that all hosts reach: write for example 192.0.2.80 8080")
 		return
 	}

@@ -1,4 +1,5 @@
-// Package keepalived converts the keepalived.conf(5) of one or more hosts to one lb.yaml.
+// Package keepalived converts the keepalived.conf(5) of one or more hosts to one lb.yaml. It does the same for an
+// alive.yaml, which has fragments of keepalived.conf.
 //
 // The conversion marks each statement that it reads, and reports all others with file and line. So a keyword that the
 // package does not know cannot get lost. The package runs nothing, and does not promise that the programs, users and
@@ -53,6 +54,8 @@ type converter struct {
 	notes, problems findings
 	// output limits the result, which repeats a definition wherever it is used.
 	output budget
+	// fragments says that the text is from an alive.yaml: see alive_syntax.go.
+	fragments bool
 }
 
 // Convert converts the files. An error means that they cannot be read, or do not say who the hosts are.

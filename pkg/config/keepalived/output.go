@@ -100,7 +100,7 @@ type healthCheck struct {
 	Fall               int      `yaml:"fall"`
 	RemoveAfterSeconds int      `yaml:"removeAfterSeconds"`
 	Quorum             int      `yaml:"quorum,omitempty"`
-	WhenAllFail        string   `yaml:"whenAllFail"`
+	WhenAllFail        string   `yaml:"whenAllFail,omitempty"`
 	LastResort         []string `yaml:"lastResort,flow,omitempty"`
 }
 

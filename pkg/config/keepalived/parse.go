@@ -54,10 +54,14 @@ func (c *converter) parse(file File, includes Includes, input *budget) (*stateme
 	if err := p.readText(file.Path, file.Text); err != nil {
 		return nil, err
 	}
-	for _, block := range p.open[1:] {
-		c.problems.add(block, "the block has no end: check that the file is complete, and add }")
-	}
+	p.reportOpenBlocks()
 	return root, nil
+}
+
+func (p *parser) reportOpenBlocks() {
+	for _, block := range p.open[1:] {
+		p.problems.add(block, "the block has no end: check that the file is complete, and add }")
+	}
 }
 
 func (p *parser) readText(path string, text []byte) error {
@@ -163,11 +167,17 @@ func (p *parser) readPiece(at place, piece string) error {
 		if len(p.open) > maxDepth {
 			return fmt.Errorf("blocks are nested more than %d deep: close the earlier ones with }", maxDepth)
 		}
+		if takesValue := valueCounts[p.last.keyword][0] > 0; takesValue && p.last.keyword != "real_server" {
+			p.reject(p.last, "has a block, but needs only a value: remove the braces")
+		}
 		p.last.hasBraces = true
 		p.open = append(p.open, p.last)
 		p.last = nil
 	case "}":
 		p.last = nil
+		if len(p.open) == 1 && p.fragments {
+			return errors.New("} ends no block: remove it")
+		}
 		if len(p.open) == 1 {
 			p.notes.add(&statement{place: at, keyword: piece}, "ends no block, and is ignored, as in keepalived")
 			return nil
@@ -198,9 +208,13 @@ func (p *parser) readStatement(at place, text string) error {
 	if err := p.input.err(); err != nil {
 		return fmt.Errorf("the input is too large: %w", err)
 	}
+	if p.fragments {
+		p.addSettings(at, words)
+		return nil
+	}
 	block := p.open[len(p.open)-1]
 	if block.place == at && !listPattern.MatchString(block.keyword) {
-		p.notes.add(block, "keepalived misreads a setting in the line of this block's brace. It is converted as written: compare with keepalived -t")
+		p.notes.addAt(at, "keepalived misreads a setting in the line of its block's brace. It is converted as written: compare with keepalived -t")
 	}
 	p.last = &statement{place: at, order: p.input.values, keyword: words[0], values: words[1:]}
 	if blocks, isLimited := onlyIn[p.last.keyword]; isLimited {

@@ -176,13 +176,17 @@ func (f *config) readChoice(s *statement, choices ...string) string {
 		return ""
 	}
 	value := s.takeValue(0)
-	ignoresCase := s.keyword == "protocol"
+	ignoresCase := s.keyword == "protocol" || f.fragments
 	for _, choice := range choices {
 		if choice == value || (ignoresCase && strings.EqualFold(choice, value)) {
 			return choice
 		}
 	}
-	f.skip(s, "left out, because keepalived skips a value other than "+strings.Join(choices, ", "))
+	if f.fragments {
+		f.reject(s, "%q is not possible: use one of %s", yamlfile.Shorten(value), strings.Join(choices, ", "))
+	} else {
+		f.skip(s, "left out, because keepalived skips a value other than "+strings.Join(choices, ", "))
+	}
 	return ""
 }
 

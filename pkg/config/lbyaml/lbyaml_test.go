@@ -201,7 +201,7 @@ func TestCheckConflictsCoversAllCRDRules(t *testing.T) {
 
 // FuzzParseHostFile reads arbitrary text. Every file without an error must have a plan.
 func FuzzParseHostFile(f *testing.F) {
-	for _, name := range []string{"testdata/lb.yaml", "testdata/alive/lb.yaml"} {
+	for _, name := range []string{"testdata/lb.yaml", "../keepalived/testdata/alive/lb.yaml"} {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			f.Fatal(err)

@@ -1,4 +1,4 @@
-package lbyaml
+package keepalived
 
 import (
 	"os"
@@ -65,9 +65,23 @@ func TestWordsWithoutMeaningForTheBalancingArePassedOver(t *testing.T) {
 			if err != nil || string(lb) != string(plain) {
 				t.Errorf("%s: error %v, result\n%s", word, err, lb)
 			}
-			if len(notes) != 1 || !strings.HasPrefix(notes[0], "alive.yaml: "+keyword+" has no effect: ") {
+			if len(notes) != 1 || !strings.HasPrefix(notes[0], "alive.yaml: "+keyword+": left out, because ") {
 				t.Errorf("%s: notes %q", word, notes)
 			}
+		}
+	}
+}
+
+func TestBothFilesReadARealServerAlike(t *testing.T) {
+	const server = "uthreshold 100\nHTTP_GET {\nurl {\npath /\nstatus_code 200\nstatus_code 301\n}\n}"
+	fromConf := convert(t, instanceWith("")+"virtual_server 192.0.2.100 80 {\nreal_server 192.0.2.20 80 {\n"+server+"\n}\n}").YAML
+	fromAlive, _, err := Alive("alive.yaml", []byte(onePort("", "\n        "+strings.ReplaceAll(server, "\n", " "))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, lb := range []string{string(fromConf), string(fromAlive)} {
+		if !strings.Contains(lb, `expectedCodes: ["200", "301"]`) || !strings.Contains(lb, "maxConnections: 100") {
+			t.Errorf("got\n%s", lb)
 		}
 	}
 }

@@ -28,7 +28,7 @@
         - port: 80
           virtual_server_config: |
             delay_loop x
-            lb_algo twos
+            lb_algo fair
             lb_kind TUN type gue
             protocol ICMP
             quorum 0
@@ -37,17 +37,18 @@
             real_server 192.0.2.20 80 {
             }
             quorum_down "/bin/mail now"
-          raw_check: |
+          raw_check: TCP_CHECK { connect_ip 192.0.2.20 }
   error: |-
-    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: delay_loop has the value "x": write a number from 1 to 3600
-    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: lb_algo has the value "twos": use rr, wrr, lc, wlc, sh or mh
-    alive.yaml, line 10: instances[0].ipvs.ports[0].virtual_server_config: lb_kind has the value "TUN type gue": use NAT, DR or TUN
-    alive.yaml, line 11: instances[0].ipvs.ports[0].virtual_server_config: protocol has the value "ICMP": use TCP, UDP or SCTP
-    alive.yaml, line 12: instances[0].ipvs.ports[0].virtual_server_config: quorum has the value "0": write a number from 1 to 1000
-    alive.yaml, line 13: instances[0].ipvs.ports[0].virtual_server_config: sorry_server has the value "1.2.3": write an address and a port
-    alive.yaml, line 14: instances[0].ipvs.ports[0].virtual_server_config: lb_alg is unknown here: did you mean lb_algo?
-    alive.yaml, line 15: instances[0].ipvs.ports[0].virtual_server_config: real_server is not used: list the server in ipvs.ips
-    alive.yaml, line 17: instances[0].ipvs.ports[0].virtual_server_config: quorum_down runs a program, which Fairlead does not: remove it
+    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: delay_loop: "x" is not possible: write a number from 1 to 3600
+    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: lb_algo: "fair" is not possible: use one of rr, wrr, lc, wlc, lblc, lblcr, dh, sh, mh, fo, ovf, sed, nq, twos
+    alive.yaml, line 10: instances[0].ipvs.ports[0].virtual_server_config: lb_kind: there are no tunnels of type gue: let the backends accept IPIP
+    alive.yaml, line 11: instances[0].ipvs.ports[0].virtual_server_config: protocol: "ICMP" is not possible: use one of TCP, UDP, SCTP
+    alive.yaml, line 12: instances[0].ipvs.ports[0].virtual_server_config: quorum: "0" is not possible: write a number from 1 to 2147483647
+    alive.yaml, line 13: instances[0].ipvs.ports[0].virtual_server_config: sorry_server: a last resort needs an address that all hosts reach: write for example 192.0.2.80 8080
+    alive.yaml, line 14: instances[0].ipvs.ports[0].virtual_server_config: lb_alg: the keyword is unknown in this place: did you mean lb_algo?
+    alive.yaml, line 15: instances[0].ipvs.ports[0].virtual_server_config: real_server: the block is not used: list the server in ipvs.ips
+    alive.yaml, line 17: instances[0].ipvs.ports[0].virtual_server_config: quorum_down: remove it from alive.yaml. In an lb.yaml, too, backends run no commands: if the command moves the VIP, write an entry of hostChecks instead
+    alive.yaml, line 18: instances[0].ipvs.ports[0].raw_check: connect_ip: a check connects to the backend itself: let it answer at its own address
 - name: checks without an equivalent
   alive: |
     instances:
@@ -80,17 +81,14 @@
               }
             }
   error: |-
-    alive.yaml, line 10: instances[0].ipvs.ports[0].raw_check: MISC_CHECK runs a program, which Fairlead does not: use HTTP_GET or TCP_CHECK
-    alive.yaml, line 13: instances[0].ipvs.ports[0].raw_check: SMTP_CHECK is not available: use TCP_CHECK
-    alive.yaml, line 15: instances[0].ipvs.ports[0].raw_check: DNS_CHECK is not available: use UDP_CHECK
-    alive.yaml, line 17: instances[0].ipvs.ports[0].raw_check: BFD_CHECK is not available: use HTTP_GET or TCP_CHECK
-    alive.yaml, line 19: instances[0].ipvs.ports[0].raw_check: notify_up runs a program, which Fairlead does not: remove it
-    alive.yaml, line 21: instances[0].ipvs.ports[0].raw_check: connect_ip is not available: a check connects to the backend itself, remove it
-    alive.yaml, line 22: instances[0].ipvs.ports[0].raw_check: bindto is not available: the system chooses the source address, remove it
-    alive.yaml, line 23: instances[0].ipvs.ports[0].raw_check: connect_prt is unknown here: did you mean connect_port?
-    alive.yaml, line 25: instances[0].ipvs.ports[0].raw_check: HTTP_GET is a second check of the port, but Fairlead makes one: remove it
-    alive.yaml, line 27: instances[0].ipvs.ports[0].raw_check: digest is not available: use status_code, or write lb.yaml with bodyContains
-    alive.yaml, line 25: instances[0].ipvs.ports[0].raw_check: HTTP_GET has no url with a path: add url { path / }
+    alive.yaml, line 10: instances[0].ipvs.ports[0].raw_check: MISC_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
+    alive.yaml, line 13: instances[0].ipvs.ports[0].raw_check: SMTP_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
+    alive.yaml, line 15: instances[0].ipvs.ports[0].raw_check: DNS_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
+    alive.yaml, line 17: instances[0].ipvs.ports[0].raw_check: BFD_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
+    alive.yaml, line 19: instances[0].ipvs.ports[0].raw_check: notify_up: remove it from alive.yaml. In an lb.yaml, too, backends run no commands: if the command moves the VIP, write an entry of hostChecks instead
+    alive.yaml, line 20: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: a backend has only one check: remove the others
+    alive.yaml, line 26: instances[0].ipvs.ports[0].raw_check: url: the path is missing: add path /
+    alive.yaml, line 27: instances[0].ipvs.ports[0].raw_check: digest: remove it from alive.yaml. In an lb.yaml, too, a check compares only the status code and a fixed text: set healthCheck.bodyContains
 - name: misplaced braces
   alive: |
     instances:
@@ -107,8 +105,8 @@
               retry 1
   error: |-
     alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: } ends no block: remove it
-    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: a quote has no end: add " in the same line
-    alive.yaml, line 11: instances[0].ipvs.ports[0].raw_check: the block of TCP_CHECK has no end: add }
+    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: a quote has no end: close it in the same line
+    alive.yaml, line 11: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: the block has no end: check that the file is complete, and add }
 - name: VIP with the address of a host
   alive: 'instances: [{vip: {vip: 192.0.2.1, peer: [192.0.2.1]}}]'
   error: 'alive.yaml, line 1: instances[0].vip.vip: 192.0.2.1 is the address of a host: choose an address that no machine has'
@@ -123,7 +121,8 @@
           virtual_server_config: |
           raw_check: |
             TCP_CHECK { connect_port 1936 fast }
-  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: fast is unknown here: use one of connect_port, url, delay_loop, connect_timeout, retry, delay_before_retry, virtualhost, inhibit_on_failure'
+  error: |-
+    alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: fast: the keyword is unknown in this place: check the braces before it, or remove it
 - name: a misspelt word in a line
   alive: |
     instances:
@@ -135,7 +134,8 @@
           virtual_server_config: |
           raw_check: |
             TCP_CHECK { connect_timeout 10 conect_port 1936 }
-  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: conect_port is unknown here: did you mean connect_port?'
+  error: |-
+    alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: conect_port: the keyword is unknown in this place: did you mean connect_port?
 - name: braces behind a value
   alive: |
     instances:
@@ -147,7 +147,8 @@
           virtual_server_config: |
           raw_check: |
             connect_timeout 10 { retry 1 }
-  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: connect_timeout has a block, but needs a value: remove the braces'
+  error: |-
+    alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: connect_timeout: has a block, but needs only a value: remove the braces
 - name: a comment that YAML makes longer
   alive: |
     instances:
@@ -171,7 +172,8 @@
           virtual_server_config: |
             weight 0
           raw_check: |
-  error: 'alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: weight has the value "0": write a number from 1 to 65535'
+  error: |-
+    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: weight: with 0 no server would get connections: write a number from 1 to 65535
 - name: a port without a number
   alive: |
     instances:

@@ -1,4 +1,4 @@
-package lbyaml
+package keepalived
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	goyaml "go.yaml.in/yaml/v3"
 
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
@@ -34,23 +35,23 @@ type aliveInstance struct {
 }
 
 type alivePort struct {
-	Port                int32 `json:"port"`
-	VirtualServerConfig Text  `json:"virtual_server_config,omitempty"`
-	RawCheck            Text  `json:"raw_check,omitempty"`
+	Port                int32       `json:"port"`
+	VirtualServerConfig lbyaml.Text `json:"virtual_server_config,omitempty"`
+	RawCheck            lbyaml.Text `json:"raw_check,omitempty"`
 }
 
-// lbFile is the part of lb.yaml that alive.yaml can express.
-type lbFile struct {
-	Hosts []string `yaml:"hosts,flow"`
-	VIPs  []lbVIP  `yaml:"vips"`
+// aliveFile is the part of lb.yaml that alive.yaml can express.
+type aliveFile struct {
+	Hosts []string   `yaml:"hosts,flow"`
+	VIPs  []aliveVIP `yaml:"vips"`
 }
 
-type lbVIP struct {
-	Address    string       `yaml:"address"`
-	Name       string       `yaml:"name,omitempty"`
-	Hosts      []string     `yaml:"hosts,flow,omitempty"`
-	Interfaces []string     `yaml:"interfaces,flow,omitempty"`
-	Frontends  []lbFrontend `yaml:"frontends,omitempty"`
+type aliveVIP struct {
+	Address    string          `yaml:"address"`
+	Name       string          `yaml:"name,omitempty"`
+	Hosts      []string        `yaml:"hosts,flow,omitempty"`
+	Interfaces []string        `yaml:"interfaces,flow,omitempty"`
+	Frontends  []aliveFrontend `yaml:"frontends,omitempty"`
 }
 
 const lbHeader = `# Converted from %s. Every host needs the same file.
@@ -62,7 +63,7 @@ const lbSchedulers = `# With "scheduler: mh", the default, connections survive w
 // IsAlive reports whether a file is an alive.yaml. Only an alive.yaml has the field instances, which
 // may be misspelt.
 func IsAlive(data []byte) bool {
-	return slices.ContainsFunc(FieldsOf(data), func(name string) bool {
+	return slices.ContainsFunc(lbyaml.FieldsOf(data), func(name string) bool {
 		return viprequest.Similar(name, "instances")
 	})
 }
@@ -70,7 +71,7 @@ func IsAlive(data []byte) bool {
 // instancesField matches the field in a file that may be invalid.
 var instancesField = regexp.MustCompile(`(?m)^[\s{"'\x{FEFF}]*instances\b`)
 
-// Alive converts alive.yaml to the text of lb.yaml (see ParseHostFile). alive.yaml
+// Alive converts alive.yaml to the text of lb.yaml (see lbyaml.ParseHostFile). alive.yaml
 // describes each port of a VIP with a part of keepalived.conf(5). The name of the file appears in
 // notes and errors. Notes name the settings without effect. The error joins the errors of all
 // fields, with the place and the remedy.
@@ -78,7 +79,7 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if !IsAlive(data) && !instancesField.Match(data) {
 		return nil, nil, fmt.Errorf("%s: %s", name, describeNotAlive(data))
 	}
-	a := &alive{Problems: Problems{File: name}}
+	a := &alive{Problems: lbyaml.Problems{File: name}}
 	var content struct {
 		Instances []aliveInstance `json:"instances,omitempty"`
 	}
@@ -156,8 +157,8 @@ func alivePathOf(path string) string {
 
 // alive collects the result of a conversion.
 type alive struct {
-	Problems
-	file  lbFile
+	lbyaml.Problems
+	file  aliveFile
 	hosts [][]netip.Addr
 	notes []string
 	// backends counts the backends of all ports.
@@ -167,23 +168,26 @@ type alive struct {
 	losesConnections bool
 }
 
+// maxNotes limits the notes of a file, which go into the log at each reload.
+const maxNotes = 100
+
 // note adds a note once for the whole file.
 func (a *alive) note(format string, args ...any) {
 	note := strings.Map(yamlfile.Printable, a.File+": "+fmt.Sprintf(format, args...))
-	if len(a.notes) < maxProblems && !slices.Contains(a.notes, note) {
+	if len(a.notes) < maxNotes && !slices.Contains(a.notes, note) {
 		a.notes = append(a.notes, note)
 	}
 }
 
-// maxHosts bounds the time for comparing each address with all hosts.
-const maxHosts = 2000
+// maxPeers bounds the time for comparing each address with all hosts.
+const maxPeers = 2000
 
 // unusableName matches the characters that the name of a VIP in lb.yaml must not contain.
 var unusableName = regexp.MustCompile(`[\s,/]+`)
 
 func (a *alive) convertInstance(path string, in aliveInstance) {
 	a.noteUnused(in)
-	vip := lbVIP{Address: in.VIP.VIP, Name: unusableName.ReplaceAllString(in.VIP.Name, "-")}
+	vip := aliveVIP{Address: in.VIP.VIP, Name: unusableName.ReplaceAllString(in.VIP.Name, "-")}
 	if in.VIP.Interface != "" {
 		vip.Interfaces = []string{in.VIP.Interface}
 	}
@@ -196,8 +200,8 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 		if addr := a.parseAddress(fmt.Sprintf("%s.vip.peer[%d]", path, i), text); addr.IsValid() {
 			a.addHost(addr)
 		}
-		if len(a.hosts) > maxHosts {
-			a.Add(path+".vip.peer", "the file has more than %d hosts: split it into several files", maxHosts)
+		if len(a.hosts) > maxPeers {
+			a.Add(path+".vip.peer", "the file has more than %d hosts: split it into several files", maxPeers)
 			break
 		}
 	}
@@ -211,9 +215,9 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 		}
 		// lb.yaml repeats the backends for each port.
 		a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports)
-		if a.backends > FileLimit.Values {
+		if a.backends > lbyaml.FileLimit.Values {
 			a.Add(path+".ipvs", "the ports of the file have more than %d servers together: remove some",
-				FileLimit.Values)
+				lbyaml.FileLimit.Values)
 		}
 		for i, port := range in.IPVS.Ports {
 			vip.Frontends = append(vip.Frontends,

@@ -1,4 +1,4 @@
-package lbyaml
+package keepalived
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"sigs.k8s.io/yaml"
 
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -32,7 +33,7 @@ func TestAliveExample(t *testing.T) {
 	if diff := cmp.Diff(read("notes.txt"), strings.Join(notes, "\n")+"\n"); diff != "" {
 		t.Error(diff)
 	}
-	file, err := ParseHostFile("lb.yaml", lb)
+	file, err := lbyaml.ParseHostFile("lb.yaml", lb)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func FuzzAlive(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if _, err := ParseHostFile("lb.yaml", lb); err != nil {
+			if _, err := lbyaml.ParseHostFile("lb.yaml", lb); err != nil {
 				t.Errorf("%v in\n%s", err, lb)
 			}
 			for _, note := range notes {
@@ -109,7 +110,7 @@ func flow(t *testing.T, text []byte) string {
 
 func TestAnAliveYAMLThatWouldGrowTooLargeIsRefused(t *testing.T) {
 	var peers strings.Builder
-	for i := range maxHosts + 1 {
+	for i := range maxPeers + 1 {
 		fmt.Fprintf(&peers, "10.1.%d.%d, ", i/200, i%200+1)
 	}
 	for want, rest := range map[string]string{

@@ -43,7 +43,7 @@
         scheduler: mh
         backends: {kind: Static, addresses: [192.0.2.20]}
   notes:
-  - 'alive.yaml: sorry_server has no effect on a port without a check'
+  - 'alive.yaml: sorry_server: left out, because no converted health check uses it'
 - name: every setting that has an equivalent
   alive: |
     instances:
@@ -85,6 +85,8 @@
         forwarding: Tunnel
         backends: {kind: Static, addresses: [192.0.2.20]}
         healthCheck: {type: HTTPS, port: 8443, path: /healthz, host: www.example.com, expectedCodes: ["200", 204-206], intervalSeconds: 3, timeoutSeconds: 3, retrySeconds: 2, rise: 1, fall: 4, removeAfterSeconds: 86400, quorum: 1, lastResort: ['192.0.2.80:8080']}
+  notes:
+  - 'alive.yaml: delay_loop: 2.5 is rounded up to 3'
 - name: settings without effect
   alive: |
     instances:
@@ -119,12 +121,12 @@
         backends: {kind: Static, addresses: [192.0.2.20]}
         healthCheck: {type: HTTP, path: /, expectedCodes: [200-299], intervalSeconds: 60, timeoutSeconds: 5, retrySeconds: 3, rise: 1, fall: 2, removeAfterSeconds: 0}
   notes:
-  - 'alive.yaml: alpha has no effect: a new backend gets connections until its first check'
-  - 'alive.yaml: omega has no effect: Fairlead runs no programs'
-  - 'alive.yaml: ops has no effect: packets of one client port go to one backend'
-  - 'alive.yaml: hysteresis has no effect: the quorum has no margin'
-  - 'alive.yaml: warmup has no effect: the first checks start within a second'
-  - 'alive.yaml: quorum has no effect without sorry_server'
+  - 'alive.yaml: quorum: left out, because keepalived goes on using the remaining servers if there is no sorry_server'
+  - 'alive.yaml: ops: left out, because all packets from one port of a client go to one backend'
+  - 'alive.yaml: alpha: left out, because a new backend waits for its first check if whenAllFail is Closed, and not otherwise'
+  - 'alive.yaml: omega: left out, because fairlead-lb has no such setting for health checks'
+  - 'alive.yaml: hysteresis: left out, because fairlead-lb has no such setting for health checks'
+  - 'alive.yaml: warmup: left out, because fairlead-lb has no such setting for health checks'
 - name: a UDP port with a TCP check
   alive: |
     instances:
@@ -192,7 +194,7 @@
         backends: {kind: Static, addresses: [192.0.2.20]}
         healthCheck: {type: TCP, port: 1936, intervalSeconds: 60, timeoutSeconds: 5, retrySeconds: 1, rise: 1, fall: 2, removeAfterSeconds: 0}
   notes:
-  - 'alive.yaml: connect_port 81 has no effect: the same setting follows'
+  - 'alive.yaml: connect_port: has no effect, because the same setting follows'
 - name: settings behind a check, and without one
   alive: |
     instances:
@@ -217,6 +219,6 @@
         scheduler: wlc
         backends: {kind: Static, addresses: [192.0.2.20]}
   notes:
-  - 'alive.yaml: virtualhost has no effect on TCP_CHECK'
-  - 'alive.yaml: delay_loop has no effect on a port without a check'
-  - 'alive.yaml: quorum has no effect on a port without a check'
+  - 'alive.yaml: virtualhost: left out, because no converted health check uses it'
+  - 'alive.yaml: quorum: left out, because no converted health check uses it'
+  - 'alive.yaml: delay_loop: left out, because no converted health check uses it'

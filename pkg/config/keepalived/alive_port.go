@@ -1,0 +1,96 @@
+package keepalived
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// aliveFrontend is a frontend in a short form.
+type aliveFrontend struct {
+	Port            int32        `yaml:"port"`
+	Protocol        string       `yaml:"protocol,omitempty"`
+	Scheduler       string       `yaml:"scheduler"`
+	AffinitySeconds int          `yaml:"affinitySeconds,omitempty"`
+	Forwarding      string       `yaml:"forwarding,omitempty"`
+	Backends        backends     `yaml:"backends,flow"`
+	HealthCheck     *healthCheck `yaml:"healthCheck,flow,omitempty"`
+}
+
+// convertPort reads the fragments of a port as a virtual server with one real server, which stands for all. Unlike in a
+// keepalived.conf, the protocol is TCP by default, NAT needs no decision, and mh hashes the port.
+func (a *alive) convertPort(path string, ips []string, in alivePort) aliveFrontend {
+	f := &config{converter: &converter{fragments: true}}
+	virtual := f.parseFragment(path+".virtual_server_config", in.VirtualServerConfig)
+	server := f.parseFragment(path+".raw_check", in.RawCheck)
+	server.keyword = "real_server"
+	server.values = []string{netip.IPv4Unspecified().String()}
+	for _, s := range virtual.takeAll(server.keyword) {
+		f.reject(s, "the block is not used: list the server in ipvs.ips")
+	}
+	delete(virtual.byKeyword, server.keyword)
+	virtual.add(server)
+	read := f.readVirtualServer(virtual, netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(in.Port)))
+	f.skipForAllServers(scope{virtual, server})
+	f.reportUnread(virtual)
+	a.addFindings(f.converter)
+	a.losesConnections = a.losesConnections || read.Scheduler != "mh" && read.Scheduler != "sh"
+	if read.HealthCheck != nil {
+		useAliveDefaults(&read, virtual, server)
+	}
+	return aliveFrontend{
+		Port: in.Port, Protocol: unlessDefault(read.Protocol, "TCP"), Scheduler: read.Scheduler, AffinitySeconds: read.AffinitySeconds,
+		Forwarding: unlessDefault(read.Forwarding, string(v1alpha1.ForwardMasquerade)), HealthCheck: read.HealthCheck,
+		Backends: backends{Kind: string(v1alpha1.BackendStatic), Addresses: ips, MaxConnections: read.Backends.MaxConnections},
+	}
+}
+
+func unlessDefault(value, fallback string) string {
+	if value == fallback {
+		return ""
+	}
+	return value
+}
+
+// skipForAllServers names the settings that an alive.yaml may have, although they have no effect there.
+func (f *config) skipForAllServers(blocks scope) {
+	for _, block := range blocks {
+		for _, s := range block.block {
+			switch {
+			case s.keyword == "weight" && s.takeValue(0) == "0":
+				f.reject(s, "with 0 no server would get connections: write a number from 1 to 65535")
+			case s.keyword == "weight":
+				f.skip(s, "left out, because all servers of a port have the same")
+			case s.keyword == "ops":
+				f.skip(s, "left out, because all packets from one port of a client go to one backend")
+			}
+		}
+	}
+}
+
+// useAliveDefaults lets a check fail open, and gives it the fields that released hosts give it. Hosts compare their files by these.
+func useAliveDefaults(read *frontend, virtual, server *statement) {
+	check := read.HealthCheck
+	check.WhenAllFail = ""
+	namesPort := slices.ContainsFunc(server.block, func(s *statement) bool { return s.has("connect_port") })
+	sameProtocol := (check.Type == string(v1alpha1.CheckUDP)) == (read.Protocol == "UDP")
+	if sameProtocol && !namesPort {
+		check.Port = 0
+	}
+	if virtual.has("quorum") && virtual.has("sorry_server") {
+		check.Quorum = max(check.Quorum, 1)
+	}
+}
+
+// addFindings takes over what the conversion of a port has found. The file of each place is the path of a field.
+func (a *alive) addFindings(c *converter) {
+	slices.SortStableFunc(c.problems.all, func(x, y finding) int { return cmp.Compare(x.line, y.line) })
+	for _, problem := range c.problems.all {
+		a.AddAt(problem.line, problem.file, "%s", problem.text)
+	}
+	for _, text := range c.notes.texts {
+		a.note("%s", text)
+	}
+}
