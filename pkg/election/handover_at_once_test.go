@@ -18,7 +18,7 @@ func TestManyVIPsAreHandedOverByOneWrite(t *testing.T) {
 	view := scene()
 	for i := range 20 {
 		name := fmt.Sprintf("10.0.1.%d", i)
-		view.VIPs = append(view.VIPs, VIP{Name: name, Candidates: []string{"b", "c"}, LeaveReason: "node a is cordoned"})
+		view.VIPs = append(view.VIPs, VIP{Name: name, Candidates: []string{"b", "c"}, Inputs: Inputs{LeaveReason: "node a is cordoned"}})
 		view.Leases[name] = HolderLease{Holder: view.Self, Recorded: view.Self, Version: "9"}
 	}
 	d := Decide(100*second, DefaultTiming(), view)

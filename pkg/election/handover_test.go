@@ -39,3 +39,20 @@ func TestHandedOverVIPIsServedUntilTheSuccessorAnnounces(t *testing.T) {
 	keeps(13*time.Second, names[2])
 	keeps(15 * time.Second)
 }
+
+func TestAnOperatorsMoveReplacesTheSpeakersOwnToTheSameNode(t *testing.T) {
+	s := newState("a", DefaultTiming().WithFailoverTimeout(MaxFailoverTimeout)) // the speaker's own move waits that long
+	s.view = scene()
+	movesWith := func(inputs Inputs) string {
+		vips := scene().VIPs
+		vips[0].Inputs = inputs
+		s.SetVIPs(100*second, vips, Status{Settled: true})
+		return describeMoves(Decide(100*second, s.timing, s.view).HandOver)
+	}
+	if moves := movesWith(Inputs{MoveTo: "c", MoveReason: "it reached no backend", MoveToUnreached: true}); moves != "" {
+		t.Fatalf("the speaker's own move does not wait: %s", moves)
+	}
+	if moves := movesWith(Inputs{MoveTo: "c"}); moves != "[10.0.0.1 to c/1]" {
+		t.Errorf("after the operator's request the moves are %q", moves)
+	}
+}

@@ -183,7 +183,7 @@ func (s *sim) learnCandidates() {
 	for _, node := range s.nodes {
 		var vips []VIP
 		for _, vip := range s.vips {
-			next := VIP{Name: vip, Candidates: names, MoveTo: s.moveTo, Weights: s.spareWeights(), NoCarrier: node.noCarrier}
+			next := VIP{Name: vip, Candidates: names, Weights: s.spareWeights(), Inputs: Inputs{MoveTo: s.moveTo, NoCarrier: node.noCarrier}}
 			if s.setup.secondLink {
 				next.Link, next.SeparateLink = secondLink, true
 			}

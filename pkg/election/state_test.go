@@ -100,7 +100,7 @@ func TestRevokedSpeakerDoesNotBindALeavingVIPAgain(t *testing.T) {
 	const vip = "10.0.0.1"
 	s, store := newState("a", DefaultTiming()), &leaseStore{leases: map[string]*coordinationv1.Lease{}}
 	s.SetInfo(Info{})
-	s.SetVIPs(second, []VIP{{Name: vip, Candidates: []string{"b"}, LinkDown: true}}, Status{Settled: true})
+	s.SetVIPs(second, []VIP{{Name: vip, Candidates: []string{"b"}, Inputs: Inputs{LinkDown: true}}}, Status{Settled: true})
 	heartbeat, err := complete(s, second, s.renew(second, nil), store)
 	if err != nil {
 		t.Fatal(err)

@@ -56,27 +56,33 @@ type VIP struct {
 	// Candidates are the nodes that may hold the VIP, by their Node objects and interfaces.
 	// Candidates include nodes with dead speakers.
 	Candidates []string
-	// OnlyCandidate says that no other node could take the VIP from this one.
-	OnlyCandidate bool
 	// Weights prefers candidates: only living candidates with the highest weight are chosen.
 	// Missing nodes weigh 0.
 	Weights map[string]int
+	Inputs
+	// MoveSeen is when MoveTo last changed. SetVIPs fills it in.
+	MoveSeen Instant
+	// CarrierAt is when the carrier was lost or came back, or the candidates changed in between. SetVIPs fills it in.
+	CarrierAt Instant
+}
+
+// Inputs has what the speaker says about a VIP besides its name and its candidates. It is compared by ==, so a change of any
+// field reaches the election.
+type Inputs struct {
+	// OnlyCandidate says that no other node could take the VIP from this one.
+	OnlyCandidate bool
 	// MoveTo is the node to which a user has asked to move the VIP. With a MoveReason the speaker itself asks.
 	MoveTo, MoveReason string
 	// MoveToUnreached says that pings do not reach the pods of that node.
 	MoveToUnreached bool
-	// MoveSeen is when MoveTo last changed. SetVIPs fills it in.
-	MoveSeen Instant
 	// LeaveReason is the reason why the node may not hold the VIP, if any.
 	LeaveReason string
 	// Link is this node's interface for the VIP. LinkDown says that it has none. SeparateLink says that
-	// liveness messages take another interface.
+	// keepalives take another interface.
 	Link                   string
 	LinkDown, SeparateLink bool
 	// NoCarrier says that Link has lost its carrier, so that the node is no candidate.
 	NoCarrier bool
-	// CarrierAt is when the carrier was lost or came back, or the candidates changed in between. SetVIPs fills it in.
-	CarrierAt Instant
 }
 
 // without returns the VIP without a node among its candidates.
@@ -101,12 +107,9 @@ func (v *VIP) keepTimes(last *VIP, now Instant) {
 
 // equal compares all that the speaker passes in.
 func (v VIP) equal(o VIP) bool {
-	sameOrders := v.Name == o.Name && v.MoveTo == o.MoveTo && v.LeaveReason == o.LeaveReason
-	sameCarrier := v.LinkDown == o.LinkDown && v.NoCarrier == o.NoCarrier
-	sameLink := v.Link == o.Link && sameCarrier && v.SeparateLink == o.SeparateLink
 	sameNodes := model.Same(v.Candidates, o.Candidates) || slices.Equal(v.Candidates, o.Candidates)
-	sameCandidates := sameNodes && maps.Equal(v.Weights, o.Weights) && v.OnlyCandidate == o.OnlyCandidate
-	return sameOrders && sameLink && sameCandidates
+	sameCandidates := sameNodes && maps.Equal(v.Weights, o.Weights)
+	return v.Name == o.Name && v.Inputs == o.Inputs && sameCandidates
 }
 
 // View contains the knowledge on which a speaker bases its decisions.

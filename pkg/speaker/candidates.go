@@ -103,7 +103,7 @@ func (s *Speaker) sendCandidates(status election.Status) {
 		case r.admitted():
 			out = append(out, s.electionVIP(r, livenessLink))
 		case s.config.TakesNodeAddresses: // the elector knows all listed VIPs
-			out = append(out, election.VIP{Name: r.vip.Name, LeaveReason: r.refusal.String()})
+			out = append(out, election.VIP{Name: r.vip.Name, Inputs: election.Inputs{LeaveReason: r.refusal.String()}})
 		}
 	}
 	s.elector.SetVIPs(out, status)
@@ -115,9 +115,10 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 	if !r.held {
 		candidacy = candidacy.WithStandby(s.config.Node)
 	}
-	vip := election.VIP{
-		Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights, OnlyCandidate: candidacy.IsOnly(s.config.Node),
-		LeaveReason: r.candidacy.Excluded[s.config.Node].Sentence(), MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
+	vip := election.VIP{Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights}
+	vip.Inputs = election.Inputs{
+		OnlyCandidate: candidacy.IsOnly(s.config.Node),
+		LeaveReason:   r.candidacy.Excluded[s.config.Node].Sentence(), MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}
 	if r.gatewayOutage.Keeps && !slices.Contains(vip.Candidates, s.config.Node) {

@@ -23,7 +23,7 @@ func (s site) isolate(h *simHost) {
 func (s site) bounce(blocked time.Duration, hosts ...*simHost) {
 	for _, h := range hosts {
 		s.isolate(h)
-		h.state.setVIPs([]election.VIP{{Name: testVIP, NoCarrier: true}})
+		h.state.setVIPs([]election.VIP{{Name: testVIP, Inputs: election.Inputs{NoCarrier: true}}})
 		s.after(3*time.Second, func() { h.state.setVIPs([]election.VIP{{Name: testVIP, Candidates: []string{h.name}}}) })
 	}
 	s.after(3*time.Second+blocked, s.connectAll)
@@ -147,7 +147,7 @@ func TestVIPsOfAnotherMachineAreProbedInTurn(t *testing.T) {
 func TestPeersLearnTheMACAddressOfEachLinkWithAVIP(t *testing.T) {
 	p := newPlace(t)
 	p.setInfo(election.Info{Addresses: p.own, Interfaces: []model.Interface{{Name: "docker0", MAC: "02:d"}, {Name: "eth1", MAC: "02:1"}}})
-	p.setVIPs([]election.VIP{{Name: testVIP, Link: "eth1"}})
+	p.setVIPs([]election.VIP{{Name: testVIP, Inputs: election.Inputs{Link: "eth1"}}})
 	p.setInfo(election.Info{Addresses: p.own}) // without carrier
 	if macs := p.nextHeartbeat(p.now).MACs; !slices.Equal(macs, []string{"02:1"}) {
 		t.Errorf("the host sends the MAC addresses %v", macs)
