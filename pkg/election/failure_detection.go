@@ -162,10 +162,12 @@ func (v *View) hasEnded(now Instant, timing Timing, node string) bool {
 	return liveness.RefusedAt >= liveness.unansweredFor(timing.EndedFor) && !isFirewall
 }
 
-// isOffLink reports whether a living holder is gone from a link. Some switches pass nothing between certain ports, so
-// unanswered probes count only if probes have passed between this node and that very holder.
+// isOffLink reports whether a living holder is missing on a link. A switch that isolates all ports passes nothing between
+// nodes, although each of them serves its clients (TestAHolderThatNeverAnsweredOnALinkKeepsItsVIPs). So unanswered probes count
+// only after this node has heard a peer on the link. Any peer will do, because a holder whose port lacks the VLAN has never
+// been heard (script switch-port-lacks-vlan).
 func (d *decider) isOffLink(at NodeLink) bool {
-	return d.view.Watches[at].Lost && d.view.ProbesPass[at]
+	return d.view.Watches[at].Lost && d.view.ProbesPass[at.Link]
 }
 
 // lateFrom returns when the heartbeat of a holder is late.

@@ -77,8 +77,7 @@ func (d *decider) watchLinks() {
 			d.out.WatchProbes[at] = watch.VIP
 		}
 		isLinkFault := d.peerAnswers(at.Node) || d.view.hearsNoHostOn(at.Link) // otherwise the whole node is dead
-		isMissing := d.isOffLink(at) || d.isOnlyOneUnheard(at)
-		if !isMissing || !isLinkFault {
+		if !d.isOffLink(at) || !isLinkFault {
 			continue
 		}
 		d.requestWitness(at.Link, 0)
@@ -88,20 +87,6 @@ func (d *decider) watchLinks() {
 		}
 	}
 	slices.SortFunc(d.out.LinkFaults, func(a, b LinkFault) int { return cmp.Compare(a.VIP, b.VIP) })
-}
-
-// isOnlyOneUnheard reports whether a holder has never answered on a link on which probes pass to another peer. Its port may
-// lack the VLAN. That is worth a report, but too little for a takeover.
-func (d *decider) isOnlyOneUnheard(at NodeLink) bool {
-	if !d.view.Watches[at].Lost {
-		return false
-	}
-	for other := range d.view.ProbesPass {
-		if other.Link == at.Link {
-			return true
-		}
-	}
-	return false
 }
 
 // chooseWatches picks a VIP for each holder and link to watch.
@@ -184,10 +169,10 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 			watch.MissedAt = now
 		}
 		watch.Lost = watch.Misses >= missesOffLink && now >= watch.MissedAt.Add(s.view.Liveness[at.Node].replyTimeout(s.timing))
-		if s.view.ProbesPass[at] && !watch.Lost && watch.Misses < maxQuickProbes {
+		if s.view.ProbesPass[at.Link] && !watch.Lost && watch.Misses < maxQuickProbes {
 			watch.DueAt = now
 		}
-		if s.view.ProbesPass[at] && watch.Lost {
+		if s.view.ProbesPass[at.Link] && watch.Lost {
 			s.view.OffLinkAt[at] = now
 		}
 	case node == "" && watch.Foreign == vip:
@@ -195,7 +180,7 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 	case node != at.Node:
 		watch.Foreign = vip
 	default:
-		s.view.ProbesPass[at] = true
+		s.noteProbesPass(at.Link)
 	}
 	s.view.Watches[at] = watch
 	s.signals.Decide = true
@@ -212,11 +197,22 @@ func (s *State) HeardProbe(now Instant, link, mac string) {
 	}
 	s.view.ProbeHeardAt[at] = now
 	delete(s.view.OffLinkAt, at)
-	if watch, watched := s.view.Watches[at]; watched && !s.view.ProbesPass[at] { // the misses until now mean nothing
-		watch.Misses, watch.Lost = 0, false
-		s.view.Watches[at] = watch
+	s.noteProbesPass(link)
+}
+
+// noteProbesPass records that a peer was heard on a link. If it is the first one, this node's own port may have just begun to
+// forward, and the misses until now say nothing about the holders.
+func (s *State) noteProbesPass(link string) {
+	if s.view.ProbesPass[link] {
+		return
 	}
-	s.view.ProbesPass[at] = true
+	s.view.ProbesPass[link] = true
+	for at, watch := range s.view.Watches {
+		if at.Link == link {
+			watch.Misses, watch.Lost = 0, false
+			s.view.Watches[at] = watch
+		}
+	}
 }
 
 // heardOnLink records that a peer has answered for a VIP.

@@ -24,7 +24,6 @@ func (s *State) forgetNode(node string) {
 	delete(s.renewalsSeen, node)
 	delete(s.requests.failedAt, HeartbeatName(node))
 	maps.DeleteFunc(s.nodeWithMAC, func(_, owner string) bool { return owner == node })
-	maps.DeleteFunc(s.view.ProbesPass, func(at NodeLink, _ bool) bool { return at.Node == node })
 	maps.DeleteFunc(s.view.ProbeHeardAt, func(at NodeLink, _ Instant) bool { return at.Node == node })
 	maps.DeleteFunc(s.view.OffLinkAt, func(at NodeLink, _ Instant) bool { return at.Node == node })
 	s.reported = nil

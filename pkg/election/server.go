@@ -24,7 +24,7 @@ func (s *State) Server(now Instant, vip string) Server {
 	state, lease := s.view.States[vip], s.view.Leases[vip]
 	server := Server{Node: state.Other, Certain: state.Phase != Vacant}
 	if state.Phase == Standby || state.Phase == Leaving {
-		server = Server{Node: lease.Holder.Node, Certain: now >= lease.Seen.Add(bindTime)}
+		server = Server{Node: lease.Holder.Node, Certain: now >= lease.Seen.Add(bindTime) && !s.view.seeksPeers(vip)}
 	}
 	if state.Phase == Announcing { // a provisional holder still looks for the one in the Lease
 		server = Server{Node: lease.Holder.Node}
@@ -37,6 +37,17 @@ func (s *State) Server(now Instant, vip string) Server {
 	}
 	server.Interfaces = s.view.Infos[server.Node].Interfaces
 	return server
+}
+
+// seeksPeers reports whether the holder of a VIP has missed a probe, and has never answered one. The probes then go to all
+// hosts, so that two standbys hear each other although neither has a VIP (script switch-port-lacks-vlan).
+func (v *View) seeksPeers(name string) bool {
+	vip := v.findVIP(name)
+	if vip == nil {
+		return false
+	}
+	watch := v.Watches[NodeLink{v.serverOf(name), vip.Link}]
+	return watch.Misses > 0 && watch.HeardAt == 0
 }
 
 // searchSuccessor lets a holder that alone lacks the API server ask the other candidates in turn whether they have taken over.

@@ -95,7 +95,7 @@ func NewState(
 			HandedOver: map[string]Instant{}, SuccessorHeard: map[Identity]Instant{},
 			States: map[string]VIPState{}, Rivals: map[string]string{}, GivenUp: map[string]string{},
 			Searches: map[string]Search{}, Watches: map[NodeLink]LinkWatch{}, Infos: map[string]Info{},
-			Witnesses: map[string]Probe{}, ProbesPass: map[NodeLink]bool{},
+			Witnesses: map[string]Probe{}, ProbesPass: map[string]bool{},
 			OffLinkAt: map[NodeLink]Instant{}, ProbeHeardAt: map[NodeLink]Instant{},
 		},
 		successorHeard: map[string]Instant{}, withoutHeartbeat: map[string]Instant{},

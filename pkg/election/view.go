@@ -161,8 +161,8 @@ type View struct {
 	Rivals map[string]string
 	// Witnesses are the probes for witnesses by link.
 	Witnesses map[string]Probe
-	// ProbesPass has the peers that have answered a probe of this node on a link, or whose own probe has arrived there.
-	ProbesPass map[NodeLink]bool
+	// ProbesPass has the links on which a peer has answered a probe of this node, or a peer's own probe has arrived.
+	ProbesPass map[string]bool
 	// ProbeHeardAt is when a probe of a peer last arrived on a link.
 	ProbeHeardAt map[NodeLink]Instant
 	// RefugeBackAt is when a node for which a move had to wait was heard on its link again.

@@ -1,7 +1,6 @@
 package layer2
 
 import (
-	"bytes"
 	"encoding/binary"
 	"maps"
 	"net"
@@ -48,7 +47,7 @@ type monitor struct {
 	mu      sync.RWMutex
 	watched map[model.Binding]int // how many callers watch the binding
 	pending map[claimKey]time.Time
-	// Until overhearUntil the announcements of unwatched addresses count, too.
+	// Until overhearUntil the announcements and probes for unwatched addresses count, too.
 	overhearUntil time.Time
 }
 
@@ -80,7 +79,8 @@ func (m *monitor) unwatch(bindings []model.Binding) {
 // overhearFor covers the first two announcements of a successor.
 const overhearFor = 2 * time.Second
 
-// overhear collects all announcements for a moment. A standby that hears a successor need not ask for its VIPs.
+// overhear collects all announcements and probes for a moment. A standby that hears a successor need not ask for its VIPs.
+// One that hears the probe of another standby knows that the link passes probes.
 func (m *monitor) overhear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,6 +96,14 @@ func isAnnouncement(frame []byte) bool {
 	return frame[atICMP] == advertisementType && frame[atFlags]&override != 0
 }
 
+// isProbe reports whether a frame with a subjectAddr asks from the unspecified address. The filter admits no other solicitation.
+func isProbe(frame []byte) bool {
+	if isARP(frame) {
+		return [4]byte(frame[atARPSender:]) == [4]byte{}
+	}
+	return frame[atICMP] == solicitationType
+}
+
 // receive handles a frame that arrived on an interface. On a busy LAN most frames concern
 // unwatched addresses and cost only a map lookup.
 func (m *monitor) receive(name string, frame []byte) {
@@ -104,8 +112,9 @@ func (m *monitor) receive(name string, frame []byte) {
 		return
 	}
 	b := model.Binding{Addr: addr, Interface: name}
+	canOverhear := isAnnouncement(frame) || isProbe(frame)
 	m.mu.RLock()
-	watched := m.watched[b] > 0 || (isAnnouncement(frame) && time.Now().Before(m.overhearUntil))
+	watched := m.watched[b] > 0 || (canOverhear && time.Now().Before(m.overhearUntil))
 	m.mu.RUnlock()
 	if !watched {
 		return
@@ -163,11 +172,10 @@ func isARP(frame []byte) bool {
 // sender only probes for the address.
 func senderOf(frame []byte) (mac macAddr, probing bool) {
 	if isARP(frame) {
-		return macAddr(frame[atARPSenderHW:]),
-			bytes.Equal(frame[atARPSender:atARPSender+4], make([]byte, 4))
+		return macAddr(frame[atARPSenderHW:]), isProbe(frame)
 	}
 	mac = macAddr(frame[len(broadcast):])
-	if frame[atICMP] == solicitationType {
+	if isProbe(frame) {
 		return mac, true
 	}
 	message, err := ndp.ParseMessage(frame[atICMP:])
