@@ -108,12 +108,22 @@ func (w *world) switchFrame(f frame) {
 		return
 	}
 	if w.strangers[f.addr] && w.fabric.passes(f, strangerMAC) {
-		w.carry(func() { w.switchFrame(f.answer(strangerMAC)) })
+		w.answerAsStranger(f)
 	}
 	routerAnswers := f.addr == routerAddress || w.fabric.does("proxy-arp")
 	if routerAnswers && !w.router.down && w.fabric.passes(f, routerMAC) {
 		w.carry(func() { w.answerAtPort(f, routerMAC) })
 	}
+}
+
+// answerAsStranger answers for the host outside the cluster. On Wi-Fi its access point answers broadcasts while it sleeps.
+func (w *world) answerAsStranger(question frame) {
+	answer := func() { w.switchFrame(question.answer(strangerMAC)) }
+	if w.fabric.does("wifi") && question.to != everybody {
+		time.AfterFunc(300*time.Millisecond, func() { w.locked(answer) })
+		return
+	}
+	w.carry(answer)
 }
 
 // answerAtPort gives an answer only to the node that has asked.
@@ -179,7 +189,7 @@ func (p *play) switchCommands() map[string]command {
 
 func (p *play) setHabits(habits []string) (err error) {
 	for _, habit := range habits {
-		err = errors.Join(err, oneOf(habit, "drops-probes", "caches", "proxy-arp", "tracks"))
+		err = errors.Join(err, oneOf(habit, "drops-probes", "caches", "proxy-arp", "tracks", "wifi"))
 	}
 	p.locked(func() { p.fabric.habits = habits })
 	return err

@@ -12,5 +12,7 @@ type AddressClaim struct {
 	MAC       string // of the other host, such as 02:00:00:00:00:01
 	// Probing says that the host does not use the address yet, but probes for other users.
 	Probing bool
-	At      time.Time
+	// Unconfirmed says that the answer may come from the ARP cache of a switch. Another probe must decide that.
+	Unconfirmed bool
+	At          time.Time
 }

@@ -34,6 +34,9 @@ func (s *Speaker) IgnoresHost(mac string) bool {
 	return off != nil && off() && s.lanConflicts.IsForeign(mac)
 }
 
+// IsForeignHost is layer2.Config.IsForeign.
+func (s *Speaker) IsForeignHost(mac string) bool { return s.lanConflicts.IsForeign(mac) }
+
 // HolderMAC is layer2.Config.Holder.
 func (s *Speaker) HolderMAC(b model.Binding) (mac string, certain bool) {
 	vip := s.cluster.VIP(vipNameOf(b))

@@ -43,7 +43,7 @@ func (s *Speaker) keepInheritedVIPs(ctx context.Context, kept []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {
 		user, found := users[b.Addr]
-		return found && !user.Probing
+		return found && !user.Probing && !user.Unconfirmed
 	}
 	for pause := usualJoin; len(kept) > 0; pause = inheritedProbeEvery {
 		select {

@@ -235,6 +235,10 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 	if len(pending) == 0 {
 		return
 	}
+	foreign := map[macAddr]bool{}
+	for key := range pending { // before the lock, because the callback takes the speaker's locks
+		foreign[key.mac] = a.isForeign(key.mac.String())
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool {
@@ -246,7 +250,7 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 			if !isOurs && s.doubts(key) {
 				delete(pending, key)
 			}
-			s.receive(key, at)
+			s.receive(key, at, foreign[key.mac])
 		}
 		isARPProbe := key.probing && key.binding.Addr.Is4()
 		if a.answers && isOurs && isARPProbe {

@@ -50,6 +50,8 @@ type Config struct {
 	Holder func(model.Binding) (mac string, certain bool)
 	// Ignores reports whether the packets of a host count for nothing. It must not block. Optional.
 	Ignores func(mac string) bool
+	// IsForeign reports whether a host is no node of the cluster. It must not block. Without it all hosts are foreign.
+	IsForeign func(mac string) bool
 	// AnswersProbes makes the Announcer answer ARP probes for its addresses. The kernel does so for its own addresses and
 	// for proxy NDP, but not for proxy ARP, which an isolated datapath uses (net/ipv4/arp.c, arp_process).
 	AnswersProbes bool
@@ -60,15 +62,16 @@ type Config struct {
 // Announcer announces a set of VIPs. The goroutine of Run sends for all of them; each listening
 // socket has a goroutine of its own.
 type Announcer struct {
-	allowed  func(netip.Addr) bool
-	onError  func(model.Binding, error)
-	seen     func(model.AddressClaim)
-	holder   func(model.Binding) (string, bool)
-	ignores  func(string) bool
-	answers  bool
-	monitor  *monitor
-	reported map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
-	wake     chan struct{}          // buffered: wakes Run
+	allowed   func(netip.Addr) bool
+	onError   func(model.Binding, error)
+	seen      func(model.AddressClaim)
+	holder    func(model.Binding) (string, bool)
+	ignores   func(string) bool
+	isForeign func(string) bool
+	answers   bool
+	monitor   *monitor
+	reported  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
+	wake      chan struct{}          // buffered: wakes Run
 
 	mu       sync.Mutex // held while a packet is sent, so that none is in flight after Set
 	link     link
@@ -81,7 +84,7 @@ type Announcer struct {
 func New(cfg Config) *Announcer {
 	a := &Announcer{
 		allowed: cfg.Allowed, onError: cfg.OnError, seen: cfg.Seen, link: cfg.link,
-		holder: cfg.Holder, ignores: cfg.Ignores, answers: cfg.AnswersProbes,
+		holder: cfg.Holder, ignores: cfg.Ignores, isForeign: cfg.IsForeign, answers: cfg.AnswersProbes,
 		reported: map[claimKey]time.Time{},
 		wake:     make(chan struct{}, 1), schedule: newSchedule(),
 		failing: map[model.Binding]bool{},
@@ -95,6 +98,9 @@ func New(cfg Config) *Announcer {
 	}
 	if a.seen == nil {
 		a.seen = func(model.AddressClaim) {}
+	}
+	if a.isForeign == nil {
+		a.isForeign = func(string) bool { return true }
 	}
 	if a.holder == nil {
 		a.holder = noHolder

@@ -24,6 +24,9 @@ const (
 	probeCount      = 3
 	probeInterval   = 40 * time.Millisecond
 	probeAnswerWait = 60 * time.Millisecond // after the last probe
+	// confirmationWait is how long a host outside the cluster may take to confirm an answer. A host on Wi-Fi sleeps for
+	// some beacons of 100 ms. Kernels wait as long for a neighbour (RFC 4861, section 10, RETRANS_TIMER).
+	confirmationWait = time.Second
 )
 
 // errStopped is what Probe returns when Run has ended.
@@ -31,7 +34,10 @@ var errStopped = errors.New("the announcer ended")
 
 // Probe sends ARP or NDP probes for the bindings' addresses, and returns the other hosts that use them. It takes about
 // 140 ms. A switch may answer a broadcast from its table, so an answer counts only if the host repeats it for a unicast
-// (RFC 9161, section 3.3). The result also has hosts that only probe. Probing claims nothing. If some probes cannot be
+// (RFC 9161, section 3.3). That may take confirmationWait. If another address is free, the answer is returned
+// as Unconfirmed instead, and the caller should ask again without the free addresses.
+//
+// The result also has hosts that only probe. Probing claims nothing. If some probes cannot be
 // sent, the error has model.Failures, and the other results are valid. Run must be running.
 func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	return a.await(ctx, newProbeSession(bindings, noHolder))
@@ -99,6 +105,7 @@ func (a *Announcer) finishSessions(now time.Time) {
 	a.sessions = slices.DeleteFunc(a.sessions, func(s *probeSession) bool {
 		over := s.isOver(now)
 		if over {
+			s.addUnconfirmed(now)
 			s.finish(nil)
 		}
 		return over

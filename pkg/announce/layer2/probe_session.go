@@ -43,6 +43,8 @@ type target struct {
 	// unconfirmed has answered a broadcast, and has got so many unicasts since.
 	unconfirmed macAddr
 	unicasts    int
+	// confirmBy is until when the session waits for a host outside the cluster to answer these unicasts.
+	confirmBy time.Time
 }
 
 // holder is a node that should have some addresses of a session. They share their fate, so one of them is asked in each
@@ -147,7 +149,7 @@ func (s *probeSession) takeQuestion(now time.Time) (q question, due bool) {
 		s.queue = s.nextRound()
 	}
 	if len(s.queue) == 0 {
-		if s.round < probeCount {
+		if s.round < probeCount || s.awaitsSlowHost(now) {
 			s.endRound(now)
 		}
 		return question{}, false
@@ -175,7 +177,35 @@ func (s *probeSession) endRound(now time.Time) {
 // isOver reports whether all is asked, and the time for answers is over.
 func (s *probeSession) isOver(now time.Time) bool {
 	waited := s.round >= probeCount && len(s.queue) == 0 && !s.nextAt.After(now)
-	return waited && len(s.nextRound()) == 0
+	return waited && len(s.nextRound()) == 0 && !s.awaitsSlowHost(now)
+}
+
+// awaitsSlowHost reports whether the session goes on for a confirmation. An access point answers broadcasts for a sleeping
+// host at once, and the host answers unicasts when it wakes (TestASlowHostBehindAProxyKeepsItsAddress). The session does not
+// wait if it has found another address free, because that VIP would wait, too (TestAFreeAddressDoesNotWaitForASlowHost).
+func (s *probeSession) awaitsSlowHost(now time.Time) bool {
+	awaits := false
+	for b, t := range s.targets {
+		if s.hasUser(b) {
+			continue
+		}
+		if t.confirmBy.IsZero() {
+			return false
+		}
+		awaits = awaits || now.Before(t.confirmBy)
+	}
+	return awaits
+}
+
+// addUnconfirmed puts the answers into the result for whose confirmation the session has not waited.
+func (s *probeSession) addUnconfirmed(now time.Time) {
+	for b, t := range s.targets {
+		if !s.hasUser(b) && now.Before(t.confirmBy) {
+			claim := claimKey{binding: b, mac: t.unconfirmed}.claim(now)
+			claim.Unconfirmed = true
+			s.found[b.Addr] = claim
+		}
+	}
 }
 
 // fail records that a question could not be sent. A sample stands for all addresses of its holder.
@@ -196,7 +226,7 @@ func (s *probeSession) finish(err error) {
 }
 
 // receive records another host that uses or probes an address. A user counts more than a host that only probes.
-func (s *probeSession) receive(key claimKey, at time.Time) {
+func (s *probeSession) receive(key claimKey, at time.Time, isForeign bool) {
 	t := s.targets[key.binding]
 	if t == nil {
 		return
@@ -211,6 +241,10 @@ func (s *probeSession) receive(key claimKey, at time.Time) {
 		t.unconfirmed = key.mac
 		if t.holder != nil {
 			t.holder.doubted = true
+		}
+		// A node never sleeps. If a switch answers in the name of a dead one, a wait would only delay the failover.
+		if isForeign {
+			t.confirmBy = cmp.Or(t.confirmBy, at.Add(confirmationWait))
 		}
 		return
 	}

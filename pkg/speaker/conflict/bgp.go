@@ -326,6 +326,11 @@ func (d *BGPDetector) probeDue(ctx context.Context, now time.Time) (ended bool) 
 		if state.iface != b.Interface {
 			continue
 		}
+		if found[b.Addr].Unconfirmed {
+			state.due = now
+			model.Wake(d.wakeUp)
+			continue
+		}
 		// All nodes probe at the same time, so a host that only probes is no conflict.
 		if claim, used := found[b.Addr]; used && !claim.Probing {
 			state.found = model.AddressConflict{VIP: b.Addr, MAC: claim.MAC, Interface: b.Interface}

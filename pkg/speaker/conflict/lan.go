@@ -302,6 +302,11 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 			continue // not wanted any more, or moved
 		}
 		state.probing, state.nextProbe = false, time.Time{}
+		if found[b.Addr].Unconfirmed {
+			state.nextProbe = time.Now()
+			model.Wake(c.wakeUp)
+			continue
+		}
 		if claim, used := found[b.Addr]; used && c.blocksBinding(state, claim) {
 			c.addHost(state, claim)
 			if state.probesNeeded == 0 && !c.isForeignLocked(claim.MAC) { // a node of the cluster may be about to let go

@@ -70,6 +70,7 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 		Seen:          func(claim model.AddressClaim) { (*agent).HandleAddressClaim(claim) },
 		Holder:        func(b model.Binding) (string, bool) { return (*agent).HolderMAC(b) },
 		Ignores:       func(mac string) bool { return (*agent).IgnoresHost(mac) },
+		IsForeign:     func(mac string) bool { return (*agent).IsForeignHost(mac) },
 		AnswersProbes: isolated,
 		OnError: func(binding model.Binding, err error) {
 			if err != nil {
