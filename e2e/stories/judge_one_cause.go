@@ -13,6 +13,8 @@ const (
 	frozenGap = second / 2
 	// returnTime is how long clients wait after the return of the only nodes that can serve.
 	returnTime = 5 * second
+	// kernelServesFor is how long a VIP without a standby outlasts its speaker: 30 s from the last refresh, which may be 2 s old.
+	kernelServesFor = 28 * second
 	// bfdTime is how long a router with BFD uses a dead node.
 	bfdTime = second
 )
@@ -35,12 +37,13 @@ func (s service) takesAlone(f Fault) time.Duration {
 	return takes
 }
 
-// kernelServesOn reports whether the one cause has stalled the speaker of the only node that may hold the VIP.
+// kernelServesOn reports whether the one cause has lately stalled the speaker of the only node that may hold the VIP.
 func (s service) kernelServesOn(node string) bool {
 	if !s.oneCause || s.site.BGP() || !s.faults.Has(node, "kill", "freeze") {
 		return false
 	}
-	return !s.hasSuccessor(node)
+	stalledAt := max(s.beganAt[Fault{"kill", node}], s.beganAt[Fault{"freeze", node}])
+	return !s.hasSuccessor(node) && s.now < stalledAt+kernelServesFor
 }
 
 // routerTime returns how long the router may use a node that it does not hear.

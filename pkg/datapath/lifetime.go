@@ -14,9 +14,10 @@ const (
 	// Refresh is due when the VIPs have refreshBefore left. With a long permit it is due when they lag behind the permit
 	// by refreshLag, so that they outlast as long a pause.
 	refreshBefore, refreshLag = 2 * time.Second, 1500 * time.Millisecond
-	// LongLifetime is how long the kernel keeps a VIP that no other node could take. It ends, because another node may
-	// become a candidate while this speaker is dead, and because nobody updates the backends.
-	LongLifetime = 2 * time.Minute
+	// LongLifetime is how long the kernel keeps a VIP that no other node could take. It bridges a stall or a crash of the
+	// speaker (script fault-only-candidate-stalls). It is no longer than a restart may take, because the only pod may move
+	// to another node meanwhile, and this kernel then answers for a VIP without a backend (script fault-only-pod-leaves).
+	LongLifetime = 30 * time.Second
 )
 
 // RefreshDue reports whether the lifetimes of the VIPs should be prolonged soon.
@@ -33,7 +34,9 @@ func (d *Datapath) SetLongLived(vips map[netip.Addr]bool) {
 	d.longLived = vips
 }
 
-// prolong gives bound VIPs a lifetime, or LongLifetime. An isolated datapath has one lifetime for all. The caller holds mu.
+// prolong gives bound VIPs a lifetime, and the long-lived ones at least LongLifetime. An isolated datapath has one lifetime for
+// all VIPs. That must be the short one if any VIP has a standby, which waits until this kernel stops answering
+// (TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
 func (d *Datapath) prolong(bindings []model.Binding, lifetime time.Duration) error {
 	var short, long []model.Binding
 	for _, binding := range bindings {
@@ -44,13 +47,14 @@ func (d *Datapath) prolong(bindings []model.Binding, lifetime time.Duration) err
 		}
 	}
 	addresses := d.kernel.Addresses
+	longer := max(lifetime, LongLifetime)
 	switch {
 	case len(short) == 0:
-		return addresses.Refresh(bindings, LongLifetime)
+		return addresses.Refresh(bindings, longer)
 	case len(long) == 0 || d.kernel.Isolated:
 		return addresses.Refresh(bindings, lifetime)
 	}
-	return errors.Join(addresses.Refresh(short, lifetime), addresses.Refresh(long, LongLifetime))
+	return errors.Join(addresses.Refresh(short, lifetime), addresses.Refresh(long, longer))
 }
 
 // Refresh prolongs the lifetimes of the bound VIPs. The VIPs of a dead speaker disappear, because

@@ -1,0 +1,123 @@
+package datapath
+
+import (
+	"errors"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// asHolder runs a test in virtual time, on a node that has just bound and refreshed one VIP of each family.
+func asHolder(t *testing.T, test func(*testing.T, *fakes, *Datapath)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakes(nftables.NewFake())
+		d := f.datapath()
+		apply(t, d, holder())
+		mustRefresh(t, d)
+		test(t, f, d)
+	})
+}
+
+func mustRefresh(t *testing.T, d *Datapath) {
+	t.Helper()
+	if _, _, err := d.Refresh(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (f *fakes) wantLifetimes(t *testing.T, want ...time.Duration) {
+	t.Helper()
+	for i, binding := range holder().Bindings {
+		if got := f.addresses.Lifetime(binding); got != want[i] {
+			t.Errorf("%v lives for %v, want %v", binding.Addr, got, want[i])
+		}
+	}
+}
+
+func TestOnlyVIPsWithoutAStandbyLiveLong(t *testing.T) {
+	const short, long = 3 * time.Second, 30 * time.Second
+	for name, test := range map[string]struct {
+		longLived    []netip.Addr
+		isolated     bool
+		want4, want6 time.Duration
+	}{
+		"none":           {nil, false, short, short},
+		"IPv4":           {[]netip.Addr{vip4}, false, long, short},
+		"IPv6":           {[]netip.Addr{vip6}, false, short, long},
+		"both":           {[]netip.Addr{vip4, vip6}, false, long, long},
+		"one, isolated":  {[]netip.Addr{vip4}, true, short, short},
+		"both, isolated": {[]netip.Addr{vip4, vip6}, true, long, long},
+	} {
+		t.Run(name, func(t *testing.T) {
+			asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+				d.kernel.Isolated = test.isolated
+				d.SetLongLived(model.SetOf(test.longLived))
+				mustRefresh(t, d)
+				f.wantLifetimes(t, test.want4, test.want6)
+			})
+		})
+	}
+}
+
+func TestALongLivedVIPOutlastsARestartLikeTheOthers(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		const grace = 32 * time.Second
+		d.SetLongLived(map[netip.Addr]bool{vip4: true})
+		if err := d.ExtendLifetimes(holder().Bindings, grace); err != nil {
+			t.Fatal(err)
+		}
+		f.wantLifetimes(t, grace, grace)
+	})
+}
+
+func TestNoVIPIsProlongedWithoutAPermit(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		f.permitLeft = 0
+		d.SetLongLived(map[netip.Addr]bool{vip4: true})
+		mustRefresh(t, d)
+		f.wantLifetimes(t, 3*time.Second, 3*time.Second)
+	})
+}
+
+func TestAVIPThatCannotBeRestoredCostsNoOtherItsLifetime(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		f.addresses.Expire(holder().Bindings[0])
+		f.addresses.FailOn(func(b model.Binding) error {
+			if b.Addr == vip4 {
+				return errors.New("no buffer space")
+			}
+			return nil
+		})
+		f.permitLeft = 4 * time.Second
+		if _, complete, err := d.Refresh(); complete || err == nil {
+			t.Errorf("all VIPs present: %v, error %v", complete, err)
+		}
+		f.wantLifetimes(t, 0, 4*time.Second)
+	})
+}
+
+// A late Refresh flushes the node's own connections to its VIPs. The end of an earlier term as holder must not look like that.
+func TestAReturningHolderFlushesItsConnectionsOnlyOnce(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		flushed := func() int {
+			if err := d.FlushLocalConnections(); err != nil {
+				t.Fatal(err)
+			}
+			return len(f.table.Flushed().Bound)
+		}
+		apply(t, d, standby())
+		mustRefresh(t, d)
+		time.Sleep(time.Minute)
+		apply(t, d, holder())
+		before := flushed()
+		mustRefresh(t, d)
+		if again := flushed() - before; again > 0 {
+			t.Errorf("the first Refresh flushes %d VIPs again", again)
+		}
+	})
+}
