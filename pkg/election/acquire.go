@@ -19,7 +19,7 @@ func (d *decider) placeVIPs() {
 	for _, vip := range d.view.VIPs {
 		node, held := d.holderOf(vip.Name)
 		own := held && node == d.view.Self.Node
-		if own && d.refugeIsUnheard(vip) {
+		if own && d.fallbackIsUnheard(vip) {
 			d.requestWitness(vip.Link, vip.MoveSeen)
 		}
 		switch {

@@ -17,7 +17,7 @@ func (d *decider) mustMove(vip VIP) bool {
 	if to == "" || to == d.view.Self.Node || !slices.Contains(vip.Candidates, to) {
 		return false
 	}
-	if vip.MoveReason != "" && !d.refugeMayHelp(vip) {
+	if vip.MoveReason != "" && !d.fallbackMayHelp(vip) {
 		return false
 	}
 	return d.working[to] && !d.peers.unreachable[to] && d.view.Peers[to].Epoch != ""

@@ -85,23 +85,23 @@ func (t *transition) lastHeard() Instant {
 // hearsSince reports whether a peer or a witness has answered a question of some time or later.
 func (t *transition) hearsSince(from Instant) bool { return t.lastHeard() >= from }
 
-// hearsLately reports whether a peer or a witness has answered within deafAfter.
-func (t *transition) hearsLately() bool { return t.hearsSince(t.now.Add(-deafAfter)) }
+// hearsLately reports whether a peer or a witness has answered within contactTimeout.
+func (t *transition) hearsLately() bool { return t.hearsSince(t.now.Add(-contactTimeout)) }
 
 // hasContact reports whether a peer or a witness has answered lately, and in the present phase.
 func (t *transition) hasContact() bool { return t.hearsSince(t.Since) && t.hearsLately() }
 
-// isDeaf reports whether the node has heard no peer and no witness for deafAfter. Renewals do not prove a working link, because
-// the API server may run on this very node. The gratuitous ARP of a deaf node would take the clients from the successor.
-func (t *transition) isDeaf() bool {
-	isAlone := t.peers.aloneSince > 0 && t.isPast(t.peers.aloneSince.Add(deafAfter))
+// receivesNothing reports whether the node has heard no peer and no witness for contactTimeout. Renewals do not prove a working link, because
+// the API server may run on this very node. The gratuitous ARP of such a node would take the clients from the successor.
+func (t *transition) receivesNothing() bool {
+	isAlone := t.peers.aloneSince > 0 && t.isPast(t.peers.aloneSince.Add(contactTimeout))
 	return isAlone && t.lacksWitness(Uplink) && !t.hearsLately()
 }
 
 // awaitsWitness reports whether a witness has had no time to answer. None is needed until a silent peer returns.
 func (t *transition) awaitsWitness() bool {
 	last := t.view.Witnesses[t.vip.Link]
-	return t.needsWitness() && (last.Running || last.StartedAt < t.now.Add(-deafAfter))
+	return t.needsWitness() && (last.Running || last.StartedAt < t.now.Add(-contactTimeout))
 }
 
 // lacksWitness reports whether no witness has answered lately.

@@ -48,7 +48,7 @@ type LinkFault struct {
 func (d *decider) withoutOffLink(vip VIP) VIP {
 	hearsNobody := func(fault LinkFault) bool { return fault.NoWitness && fault.Holder == d.view.Self.Node }
 	for _, node := range vip.Candidates {
-		wasGone := d.isWithin(shunFor, d.view.OffLinkAt[NodeLink{node, vip.Link}])
+		wasGone := d.isWithin(offLinkHoldDown, d.view.OffLinkAt[NodeLink{node, vip.Link}])
 		isCutOff := vip.SeparateLink && slices.ContainsFunc(d.view.Infos[node].LinkFaults, hearsNobody)
 		if wasGone || isCutOff {
 			vip = vip.without(node)
@@ -120,7 +120,7 @@ func (d *decider) considerForWatch(vip VIP, leftToOthers map[NodeLink][]string) 
 	if isChosen && !chosen.prefers(vip.Name) {
 		return
 	}
-	// No watch ends while it finds a fault. A former holder watches its successor, and a refuge its holder.
+	// No watch ends while it finds a fault. A former holder watches its successor, and a fallback node its holder.
 	isInvolved := d.view.States[vip.Name].Phase.serves() || d.isCalledDeadBy(at.Node)
 	mustWatch := isChosen || watch.Misses > 0 || isInvolved
 	if !mustWatch && (model.Same(leftToOthers[at], vip.Candidates) || d.watcherRank(vip, at.Node) >= watchersPerLink) {
@@ -193,7 +193,7 @@ func (s *State) HeardProbe(now Instant, link, mac string) {
 		return
 	}
 	if slices.Contains(s.info.DeadNodes, at.Node) {
-		s.heardRefuge(now, at)
+		s.heardFallback(now, at)
 	}
 	s.view.ProbeHeardAt[at] = now
 	delete(s.view.OffLinkAt, at)

@@ -21,9 +21,9 @@ const restingCheck = 10 * time.Minute
 
 // restState tracks when the speaker begins and ends a rest.
 type restState struct {
-	allowed bool
-	rests   bool
-	stint   int // counts the changes of rests
+	allowed    bool
+	rests      bool
+	generation int // see Status.RestGeneration
 	// spareSince is 0 while the speaker is not spare. idleSince is 0 unless it also holds nothing.
 	spareSince, idleSince Instant
 	// The speaker takes part until stayUntil, because nobody renewed the roster. rosterAbandoned says that it has just
@@ -72,7 +72,7 @@ func (s *State) resetElection(rests bool, own *coordinationv1.Lease) {
 	next.participates = s.participates
 	next.boundVIPs = s.boundVIPs
 	next.view.VIPs = s.view.VIPs
-	next.rest = restState{allowed: true, rests: rests, stint: s.rest.stint + 1, stayUntil: s.rest.stayUntil}
+	next.rest = restState{allowed: true, rests: rests, generation: s.rest.generation + 1, stayUntil: s.rest.stayUntil}
 	next.roster = s.roster
 	next.roster.leads = false
 	next.signals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, PeerStates: map[string]PeerState{}}

@@ -195,7 +195,7 @@ func (s *sim) learnCandidates() {
 			}
 			vips = append(vips, next)
 		}
-		node.state.SetVIPs(s.clock(node), vips, Status{Settled: true, RestGeneration: node.state.rest.stint})
+		node.state.SetVIPs(s.clock(node), vips, Status{Settled: true, RestGeneration: node.state.rest.generation})
 	}
 }
 
@@ -240,7 +240,7 @@ func (s *sim) step(n *simNode) {
 	n.state.SetRoster(true, s.roster, Status{Roster: n.state.roster.current})
 	step := n.state.Next(s.clock(n))
 	if n.state.Rests() != rested {
-		s.changeStint(n)
+		s.changeRest(n)
 		return
 	}
 	n.state.view.Peers = peers

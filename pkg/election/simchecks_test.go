@@ -100,13 +100,13 @@ func oneUnrevokedNodeAnnounces(s *sim) func() error {
 func epochsEndOnce(s *sim) func() error {
 	current, ended := map[string]Identity{}, map[Identity]bool{}
 	type process struct {
-		state *State
-		stint int
+		state      *State
+		generation int
 	}
 	processes := map[*simNode]process{}
 	return func() error {
 		for _, n := range s.nodes {
-			if now := (process{n.state, n.state.rest.stint}); processes[n] != now { // it may continue the epoch
+			if now := (process{n.state, n.state.rest.generation}); processes[n] != now { // it may continue the epoch
 				processes[n], current[n.name] = now, Identity{}
 			}
 			self := n.state.view.Self

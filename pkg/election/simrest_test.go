@@ -30,8 +30,8 @@ func (s *sim) spareWeights() map[string]int {
 	return weights
 }
 
-// changeStint does what Elector does when a rest begins or ends.
-func (s *sim) changeStint(n *simNode) {
+// changeRest does what Elector does when a rest begins or ends.
+func (s *sim) changeRest(n *simNode) {
 	n.hold, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
 	if n.state.Rests() {
 		s.rests++

@@ -240,7 +240,7 @@ func (s *sim) list(n *simNode) {
 			s.list(n)
 		default:
 			state.RosterChanged(s.clock(n), s.store.leases[RosterName])
-			if state.rest.stint == 0 {
+			if state.rest.generation == 0 {
 				state.StartAtRest(s.store.leases[HeartbeatName(n.name)])
 			}
 			for _, name := range slices.Sorted(maps.Keys(s.store.leases)) {

@@ -239,7 +239,7 @@ func (s *State) setHeld(now Instant, decision Decision) {
 // first call with a settled status: without knowledge of its peers the speaker would take all
 // VIPs.
 func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
-	if from.Settled && from.RestGeneration == s.rest.stint && !s.vipsKnown {
+	if from.Settled && from.RestGeneration == s.rest.generation && !s.vipsKnown {
 		s.vipsKnown = true
 		s.signals.Decide = true
 	}

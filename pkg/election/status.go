@@ -52,7 +52,7 @@ func (s *State) Status(now Instant) Status {
 	status.RenewedAt = s.view.RenewedAt
 	status.LacksAPI = s.view.writesFail()
 	status.Resting = s.rest.rests
-	status.RestGeneration = s.rest.stint
+	status.RestGeneration = s.rest.generation
 	status.Roster = s.roster.current
 	if s.rest.rests {
 		s.describeMembers(now, &status)

@@ -23,7 +23,7 @@ func (d *decider) wakeAt(at Instant) {
 func (d *decider) setTimers() {
 	d.wakeAt(d.view.RevokedAt.Add(suspectSelfFor))   // findUnreachable
 	d.wakeAt(d.view.ResumedAt.Add(d.timing.HoldFor)) // awaitsProvisionalHolder
-	d.wakeAt(d.peers.aloneSince.Add(deafAfter))      // isDeaf
+	d.wakeAt(d.peers.aloneSince.Add(contactTimeout)) // receivesNothing
 	for node := range d.holders {
 		d.wakeAt(d.lastSignOf(node).Add(d.timing.TTake)) // holderOf
 		d.wakeAt(d.view.Liveness[node].suspectedFrom(d.timing))
@@ -36,7 +36,7 @@ func (d *decider) setTimers() {
 		d.wakeAt(d.view.handOverEnds(d.timing, vip, asked)) // isHandedOver
 	}
 	for _, at := range d.view.OffLinkAt {
-		d.wakeAt(at.Add(shunFor)) // withoutOffLink
+		d.wakeAt(at.Add(offLinkHoldDown)) // withoutOffLink
 	}
 	for node, liveness := range d.view.Liveness {
 		if d.isPast(liveness.unansweredFor(overdueAfter)) {

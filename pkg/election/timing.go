@@ -102,8 +102,8 @@ const (
 	// suspectSelfFor is how long a revoked speaker takes its own node for cut off.
 	suspectSelfFor = 4500 * time.Millisecond
 
-	// A node that depends on its link asks for contact with any other host every contactEvery, and is deaf after deafAfter.
-	contactEvery, deafAfter = time.Second, 3 * time.Second
+	// A node that depends on its link asks for contact with any other host every contactEvery, and has lost it after contactTimeout.
+	contactEvery, contactTimeout = time.Second, 3 * time.Second
 	// witnessLasts is how long the answer of a witness counts.
 	witnessLasts = 1600 * time.Millisecond
 	// probeLasts is how long an unanswered probe shows that a VIP is free.
@@ -112,8 +112,8 @@ const (
 	minProbePause, maxProbePause = time.Second, 10 * time.Second
 	// longSilence is when a silent holder whose VIPs still answer must have lost only its management network.
 	longSilence = 10 * time.Second
-	// shunFor is how long a node that was gone from a link is handed no VIP there.
-	shunFor = 10 * time.Second
+	// offLinkHoldDown is how long a node that was gone from a link is handed no VIP there.
+	offLinkHoldDown = 10 * time.Second
 	// defendFor is how long a node waits for a weaker rival to yield.
 	defendFor = 6 * time.Second
 )

@@ -23,7 +23,7 @@ const (
 	reasonAnswered    = "another host answers for it"
 	reasonBetterClaim = "another node has it, too, with a better claim"
 	reasonNoCarrier   = "its interface has no carrier"
-	reasonDeaf        = "no peer and no other host of the link answers"
+	reasonNoContact   = "no peer and no other host of the link answers"
 )
 
 // vipsPerLine keeps a line of the log below the 16 KiB at which container runtimes split it.

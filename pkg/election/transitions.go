@@ -93,8 +93,8 @@ func (t *transition) followLease() {
 			t.keepContact()
 		}
 	}
-	if t.isDeaf() {
-		t.enter(Doubting, "", reasonDeaf)
+	if t.receivesNothing() {
+		t.enter(Doubting, "", reasonNoContact)
 	} else {
 		t.enter(Announcing, "", reasonLease)
 	}

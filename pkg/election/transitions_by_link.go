@@ -83,7 +83,7 @@ func (t *transition) fromVacant() {
 		due := t.Since.Add(contactEvery)
 		t.wakeAt(due)
 		if t.isPast(due) {
-			t.enter(Doubting, "", reasonDeaf)
+			t.enter(Doubting, "", reasonNoContact)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (t *transition) fromAnnouncing() {
 	t.keepContact()
 	switch {
 	case !t.hearsLately() && !t.awaitsWitness():
-		t.enter(Doubting, "", reasonDeaf)
+		t.enter(Doubting, "", reasonNoContact)
 	case t.mayClaimLease():
 		from := max(t.view.ResumedAt, t.view.ReturnedAt)
 		t.requestFreeCheck(from)

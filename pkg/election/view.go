@@ -165,8 +165,8 @@ type View struct {
 	ProbesPass map[string]bool
 	// ProbeHeardAt is when a probe of a peer last arrived on a link.
 	ProbeHeardAt map[NodeLink]Instant
-	// RefugeBackAt is when a node for which a move had to wait was heard on its link again.
-	RefugeBackAt Instant
+	// FallbackReturnedAt is when a node for which a move had to wait was heard on its link again.
+	FallbackReturnedAt Instant
 	// OffLinkAt is when a holder was last found gone from a link, unless it has been heard there since.
 	OffLinkAt map[NodeLink]Instant
 
