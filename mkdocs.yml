@@ -90,6 +90,7 @@ nav:
       - reference/conditions.md
       - reference/node.md
       - reference/limits.md
+      - reference/failover-limits.md
       - What convert makes of each field: reference/convert.md
       - reference/glossary.md
       - performance.md

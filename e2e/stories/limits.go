@@ -3,7 +3,7 @@ package stories
 import "slices"
 
 // limit is an exception from the promise that a client is served. Its name begins an entry of the list in
-// docs/develop/failure-detection.md.
+// docs/reference/failover-limits.md.
 type limit struct {
 	name    string
 	applies func(s service, t *track) bool

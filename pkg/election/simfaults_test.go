@@ -24,6 +24,7 @@ const (
 	losesAPI     faultKind = "is cut from the API server, or no more"
 	isSlow       faultKind = "waits up to 4 s for each answer of the API server"
 	losesLAN     faultKind = "is cut from the other nodes, or no more"
+	regainsLAN   faultKind = "reaches the other nodes again"
 	losesCarrier faultKind = "loses its carrier, or gets it back"
 	losesData    faultKind = "is cut from the second link, or no more"
 	apiIsFull    faultKind = "the API server refuses writes, or no more"
@@ -107,6 +108,8 @@ func (s *sim) strike(f fault) {
 		n.lag = time.Duration(s.rng.Int64N(int64(4 * time.Second)))
 	case losesLAN:
 		n.lanCut = !n.lanCut || n.noCarrier
+	case regainsLAN:
+		n.lanCut = n.noCarrier
 	case losesCarrier:
 		s.setCarrier(n, n.noCarrier)
 	case losesData:

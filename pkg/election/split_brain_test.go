@@ -24,10 +24,10 @@ func TestConceptsHaveTheBoundsOfTheSimulation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## Split brain: two holders\n")
+	_, section, _ := strings.Cut(string(text), "\n## When something fails\n")
 	for _, bound := range []time.Duration{overlapHearing, overlapAlone, overlapOnALink, refresh} {
 		if !strings.Contains(section, fmt.Sprintf(" %g s", bound.Seconds())) {
-			t.Errorf("the section \"Split brain\" lacks the bound %v", bound)
+			t.Errorf("the section \"When something fails\" lacks the bound %v", bound)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestTheBoundsOfSplitBrainAreReached(t *testing.T) {
 	release := whole
 	release.split, release.policy = true, Release
 	backAfter := func(cut time.Duration) []fault {
-		return []fault{{0, 0, losesAPI}, {0, 0, losesLAN}, {cut, 0, losesLAN}}
+		return []fault{{0, 0, losesAPI}, {0, 0, losesLAN}, {cut, 0, regainsLAN}}
 	}
 	killedInOutage := []fault{{0, 0, apiAway}, {9 * sec, 0, isKilled}, {9 * sec, 0, apiReturns}}
 	for name, test := range map[string]struct {
