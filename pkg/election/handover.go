@@ -77,10 +77,11 @@ func (d *decider) isHandedOver(vip VIP) bool {
 	return !d.isPast(d.view.handOverEnds(d.timing, vip.Name, asked))
 }
 
-// handOverEnds returns when the node stops serving a VIP after a handover, if the node does not
-// hear the successor announce the VIP.
+// handOverEnds returns when the node stops serving a VIP after a handover at the latest. A late successor gets the time to
+// repeat its first announcement, which a neighbour may have ignored (TestAHandoverWaitsForASecondAnnouncementOnly).
 func (v *View) handOverEnds(timing Timing, vip string, asked Instant) Instant {
-	return max(asked, v.SuccessorHeard[v.Leases[vip].Holder]).Add(timing.HandOverMax)
+	ends := max(asked, v.SuccessorHeard[v.Leases[vip].Holder]).Add(timing.HandOverMax)
+	return max(ends, v.FirstAnnounced[vip].Add(repeatedWithin))
 }
 
 // forgetHandedOver forgets the VIPs that the node handed over or gave up, and no longer serves.
@@ -92,7 +93,7 @@ func (s *State) forgetHandedOver(now Instant) {
 	maps.DeleteFunc(view.HandedOver, func(vip string, asked Instant) bool {
 		return view.Leases[vip].Holder != view.Self && now > view.handOverEnds(s.timing, vip, asked)
 	})
-	maps.DeleteFunc(s.successorHeard, func(vip string, _ Instant) bool {
+	maps.DeleteFunc(view.FirstAnnounced, func(vip string, _ Instant) bool {
 		_, serves := view.HandedOver[vip]
 		return !serves
 	})
@@ -113,9 +114,14 @@ func (s *State) HeardAnnouncement(now Instant, vip, mac string) {
 	if _, handedOver := s.view.HandedOver[vip]; !handedOver || successor == s.view.Self {
 		return
 	}
-	s.view.SuccessorHeard[successor] = now
-	if first, heard := s.successorHeard[vip]; !heard {
-		s.successorHeard[vip] = now
+	// The successor of many VIPs announces one after the other, so the node waits as long as that goes on
+	// (TestHandedOverVIPIsServedUntilTheSuccessorAnnounces). With few VIPs that would only prolong a split brain
+	// (story old-holder-returns-to-a-quiet-successor).
+	if len(s.view.HandedOver) > s.timing.HandOverSingly || s.view.SuccessorHeard[successor] > 0 {
+		s.view.SuccessorHeard[successor] = now
+	}
+	if first, heard := s.view.FirstAnnounced[vip]; !heard {
+		s.view.FirstAnnounced[vip] = now
 	} else if now >= first.Add(s.timing.HandOverMin) {
 		delete(s.view.HandedOver, vip)
 		s.signals.Decide = true

@@ -12,6 +12,7 @@ import (
 func TestHandedOverVIPIsServedUntilTheSuccessorAnnounces(t *testing.T) {
 	e := newState("a", DefaultTiming())
 	e.view.Self = Identity{"a", "1"}
+	e.timing.HandOverSingly = 3
 	names := []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"}
 	for i, owner := range []Identity{{"b", "1"}, {"b", "1"}, {"b", "1"}, {"c", "1"}} {
 		e.view.Leases[names[i]], e.view.HandedOver[names[i]] = HolderLease{Holder: owner, Version: "1"}, 0
@@ -54,5 +55,17 @@ func TestAnOperatorsMoveReplacesTheSpeakersOwnToTheSameNode(t *testing.T) {
 	}
 	if moves := movesWith(Inputs{MoveTo: "c"}); moves != "[10.0.0.1 to c/1]" {
 		t.Errorf("after the operator's request the moves are %q", moves)
+	}
+}
+
+func TestAHandoverWaitsForASecondAnnouncementOnly(t *testing.T) {
+	for _, vip := range []string{"10.0.0.1", "fd00--1"} {
+		s := newState("a", DefaultTiming())
+		s.view.Leases[vip] = HolderLease{Holder: Identity{"b", "1"}, Version: "1"}
+		s.recordHandedOver(10*second, vip)
+		s.HeardAnnouncement(15*second, vip, "")
+		if serves := s.view.handOverEnds(s.timing, vip, 10*second).Sub(10 * second); serves != 6500*time.Millisecond {
+			t.Errorf("the old holder serves %s for %v", vip, serves)
+		}
 	}
 }

@@ -51,7 +51,7 @@ func (s *State) writeHolder(now Instant, move Move) *Request {
 // is sent, because the successor may be faster than the answer.
 func (s *State) recordHandedOver(now Instant, vip string) {
 	s.view.HandedOver[vip] = now
-	delete(s.successorHeard, vip)
+	delete(s.view.FirstAnnounced, vip)
 }
 
 // giveUp records that nobody holds a VIP any more. The speaker does not delete the Lease: if a

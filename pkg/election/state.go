@@ -39,11 +39,9 @@ type State struct {
 	// announcingUntil is when the node will have announced many VIPs that came at once.
 	announcingUntil Instant
 	// nextSelf is the speaker's identity after a handover at once, while the answer is missing.
-	nextSelf Identity
-	// successorHeard is when the node first heard the successor announce a VIP, by VIP.
-	successorHeard map[string]Instant
-	reported       PeerStatuses       // View.Infos as records; nil: outdated
-	renewalsSeen   map[string]Instant // of peers, by node
+	nextSelf     Identity
+	reported     PeerStatuses       // View.Infos as records; nil: outdated
+	renewalsSeen map[string]Instant // of peers, by node
 	// withoutHeartbeat has the time at which the heartbeat of a peer was deleted.
 	withoutHeartbeat map[string]Instant
 	// silentPeers and cannotWritePeers are those of the last decision, in order: see PeerStatus.
@@ -92,14 +90,14 @@ func NewState(
 		view: View{
 			Self: Identity{Node: node}, Policy: cmp.Or(policy, Hold),
 			Peers: map[string]Peer{}, Leases: map[string]HolderLease{},
-			HandedOver: map[string]Instant{}, SuccessorHeard: map[Identity]Instant{},
+			HandedOver: map[string]Instant{}, SuccessorHeard: map[Identity]Instant{}, FirstAnnounced: map[string]Instant{},
 			States: map[string]VIPState{}, Rivals: map[string]string{}, GivenUp: map[string]string{},
 			Searches: map[string]Search{}, Watches: map[NodeLink]LinkWatch{}, Infos: map[string]Info{},
 			Witnesses: map[string]Probe{}, ProbesPass: map[string]bool{},
 			OffLinkAt: map[NodeLink]Instant{}, ProbeHeardAt: map[NodeLink]Instant{},
 		},
-		successorHeard: map[string]Instant{}, withoutHeartbeat: map[string]Instant{},
-		nodeWithMAC: map[string]string{}, renewalsSeen: map[string]Instant{},
+		withoutHeartbeat: map[string]Instant{},
+		nodeWithMAC:      map[string]string{}, renewalsSeen: map[string]Instant{},
 		leases: map[string]*coordinationv1.Lease{}, deletedVersions: map[string]uint64{},
 		successions: Successions{}, successionsFrom: map[string]*coordinationv1.Lease{},
 		requests: requests{underWay: map[string]bool{}, failedAt: map[string]Instant{}},

@@ -53,8 +53,7 @@ type Timing struct {
 	// The node ignores announcements of the successor for HandOverMin after the first, because a
 	// neighbour that just learnt an address ignores the next announcement (see package layer2).
 	// Then the node stops at the next announcement. Without a further announcement, the node stops
-	// HandOverMax after the successor last announced any VIP from the node, because a successor of
-	// many VIPs announces them one after the other.
+	// HandOverMax after the handover: see handOverEnds.
 	HandOverMin, HandOverMax time.Duration
 	// HandOverSingly is the largest number of VIPs that a speaker hands over by a write of each
 	// holder Lease: see Decision.HandOverAtOnce.
@@ -114,6 +113,8 @@ const (
 	longSilence = 10 * time.Second
 	// offLinkHoldDown is how long a node that was gone from a link is handed no VIP there.
 	offLinkHoldDown = 10 * time.Second
+	// repeatedWithin is how soon a new holder repeats its first announcement: after 1.1 s (package layer2), unless it is busy.
+	repeatedWithin = 1500 * time.Millisecond
 	// defendFor is how long a node waits for a weaker rival to yield.
 	defendFor = 6 * time.Second
 )

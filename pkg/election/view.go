@@ -173,8 +173,10 @@ type View struct {
 	// HandedOver are the VIPs that the node handed over and still serves, with the start of the
 	// last handover request.
 	HandedOver map[string]Instant
-	// SuccessorHeard is when the node last heard a successor announce any VIP the node handed over.
+	// SuccessorHeard is when the node last heard a successor announce one of many VIPs that the node handed over.
 	SuccessorHeard map[Identity]Instant
+	// FirstAnnounced is when the node first heard the successor announce a VIP, by VIP.
+	FirstAnnounced map[string]Instant
 	// GivenUp are the versions of holder Leases, by VIP, in which the speaker gave the VIP up. The Leases give no
 	// permit any more, because another node may have the VIP before the answer comes.
 	GivenUp map[string]string

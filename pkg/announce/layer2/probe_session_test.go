@@ -175,7 +175,7 @@ func TestASearchFindsAllVIPsOfALivingHolder(t *testing.T) {
 		"behind a switch that drops probes": {func(l *switchedLAN) { l.dropsProbes = true }, 6},
 		"on another leaf":                   {func(l *switchedLAN) { l.twoLeaves = true }, 6},
 		"on another leaf, where it must be": {func(l *switchedLAN) { l.twoLeaves, l.certain = true, true }, 5},
-		"that answers slowly":               {func(l *switchedLAN) { l.certain, l.delay = true, 50*ms }, 7},
+		"that answers slowly":               {func(l *switchedLAN) { l.certain, l.delay = true, 50*ms }, 6},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onLAN(t, func(t *testing.T, l *switchedLAN) {
