@@ -50,10 +50,7 @@ func listInterfaces(interfaces []model.Interface) string {
 
 // shorten joins a list, and counts the items after the first few.
 func shorten(items []string, separator string) string {
-	if len(items) > maxListed+1 {
-		items = append(items[:maxListed:maxListed], fmt.Sprintf("and %d others", len(items)-maxListed))
-	}
-	return strings.Join(items, separator)
+	return model.JoinFew(items, separator, maxListed, len(items))
 }
 
 // Interface chooses the interface for a VIP: the first name in allowed that exists on the node. If

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Result contains the converted objects and the notes.
@@ -166,11 +167,7 @@ func (c *collector) noteUnknown(objects []*object) {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
 		const maxNames = 5
-		names := byKind[kind]
-		if len(names) > maxNames {
-			names = append(names[:maxNames], fmt.Sprintf("and %d more", len(names)-maxNames))
-		}
-		c.add(Note{Problem: fmt.Sprintf("not converted: kind %s (%s)", kind, strings.Join(names, ", "))})
+		c.add(Note{Problem: fmt.Sprintf("not converted: kind %s (%s)", kind, model.ListFew(byKind[kind], maxNames))})
 	}
 }
 

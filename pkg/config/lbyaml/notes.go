@@ -1,10 +1,10 @@
 package lbyaml
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
@@ -52,11 +52,8 @@ func (p *Problems) noteLosses(path string, vip *v1alpha1.VIPSpec) {
 // firstMatchingVIP returns the first VIP that matches, or nil, and a text for all matches: "192.0.2.10 and 2 more".
 func firstMatchingVIP(vips []fileVIP, matches func(fileVIP) bool) (first *fileVIP, which string) {
 	vips = slices.DeleteFunc(slices.Clone(vips), func(vip fileVIP) bool { return !matches(vip) })
-	switch len(vips) {
-	case 0:
+	if len(vips) == 0 {
 		return nil, ""
-	case 1:
-		return &vips[0], vips[0].addr.String()
 	}
-	return &vips[0], fmt.Sprintf("%s and %d more", vips[0].addr, len(vips)-1)
+	return &vips[0], model.ListFew(model.Map(vips, func(vip fileVIP) string { return vip.addr.String() }), 1)
 }

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
@@ -49,17 +49,12 @@ func (p *vipPool) excludeRanges(ranges []ClusterRange) {
 			continue
 		}
 		used = append(used, network)
-		if len(names) < maxNamed {
-			names = append(names, fmt.Sprintf("%s (%s)", r.Network, r.Use))
-		}
+		names = append(names, fmt.Sprintf("%s (%s)", r.Network, r.Use))
 	}
 	if len(used) == 0 {
 		return
 	}
-	if more := len(used) - len(names); more > 0 {
-		names = append(names, fmt.Sprintf("and %d more networks", more))
-	}
-	p.exclude(iprange.NewSet(used...), strings.Join(names, ", "))
+	p.exclude(iprange.NewSet(used...), model.ListFew(names, maxNamed))
 }
 
 // exclude removes addresses from a pool, and names them in the status of the pool.

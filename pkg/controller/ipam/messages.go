@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // maxNamed is the number of pools that a message names. The message of an event has 1024 characters
@@ -23,11 +24,7 @@ func (want *AddressRequest) fail(result, format string, args ...any) *Failure {
 // exhaustedFailure says that none of the pools has a free address.
 func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Failure {
 	var counts []string
-	for i, p := range pools {
-		if i == maxNamed {
-			counts = append(counts, fmt.Sprintf("and %d more", len(pools)-i))
-			break
-		}
+	for _, p := range pools[:min(len(pools), maxNamed)] {
 		u := p.free.Usage(want.Family)
 		text := fmt.Sprintf("VIPPool %q: %s of %s allocated", p.name(), u.Allocated, u.Capacity)
 		if kept := a.countKept(p, want.Family); kept > 0 {
@@ -41,7 +38,7 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 	}
 	return &Failure{Family: want.Family, Result: ResultExhausted, Message: fmt.Sprintf("no %s address is free (%s); "+
 		"add a range to a pool, or delete a Service that no longer needs its address", want.Family,
-		strings.Join(counts, ", "))}
+		model.JoinFew(counts, ", ", maxNamed, len(pools)))}
 }
 
 // describeProblem says why the pool gives no address.
@@ -67,9 +64,10 @@ func (a *Allocator) describePools(r *Request) string {
 			others++
 		case len(names) < maxNamed:
 			names = append(names, a.describePool(p, r))
-		case len(names) == maxNamed:
-			names = append(names, "and more")
 		}
+	}
+	if len(names) > 0 {
+		names = []string{model.JoinFew(names, "; ", maxNamed, len(a.pools)-others)}
 	}
 	if others > 0 {
 		names = append(names, fmt.Sprintf("%d for other namespaces", others))

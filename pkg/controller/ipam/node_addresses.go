@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 )
@@ -72,12 +72,8 @@ func (p *vipPool) excludeOwned(owners map[netip.Addr]nodeplan.Owner) {
 	}
 	slices.SortFunc(owned, func(a, b iprange.Range) int { return a.First.Compare(b.First) })
 	var names []string
-	for i, r := range owned {
-		if i == maxNamed {
-			names = append(names, fmt.Sprintf("and %d more", len(owned)-i))
-			break
-		}
+	for _, r := range owned {
 		names = append(names, fmt.Sprintf("%s (%s)", r.First, owners[r.First].Describe(r.First)))
 	}
-	p.exclude(iprange.NewSet(owned...), strings.Join(names, ", "))
+	p.exclude(iprange.NewSet(owned...), model.ListFew(names, maxNamed))
 }

@@ -191,7 +191,7 @@ var cases = map[string]judgeCase{
 		for i := range 300 {
 			s.way.Announcers = append(s.way.Announcers, fmt.Sprint("m", i))
 		}
-	}, "untried other nodes", "m0, m1, m2 and 297 more: not asked"},
+	}, "untried other nodes", "m0, m1, m2, m3 and 296 more: not asked"},
 
 	"a firewall that admits only the caller's network": {func(s *fixture) { s.firewall(false, s.clients()...) },
 		"broken firewall", "open it"},
@@ -306,7 +306,7 @@ func TestTextOfHundredsOfPodsFitsAScreen(t *testing.T) {
 	}
 	s.port.Backends[499].Outcome = Refused
 	text := textOf(t, Judge(s.Facts))
-	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J (`) || !strings.Contains(text, "496 more") {
+	if strings.Count(text, "\n") > 24 || !strings.Contains(text, `pod last; \u001b[2J (`) || !strings.Contains(text, "495 more") {
 		t.Errorf("the text is\n%s", text)
 	}
 }

@@ -272,11 +272,7 @@ func (r *Result) summarize() {
 	}
 }
 
-// listNames names the first few items, and counts the others.
-func listNames(items []string) string {
-	const limit = 4
-	if len(items) <= limit {
-		return strings.Join(items, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(items[:limit-1], ", "), len(items)-limit+1)
-}
+// maxListed limits the names in one line of text.
+const maxListed = 4
+
+func listNames(items []string) string { return model.ListFew(items, maxListed) }
