@@ -11,6 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // externalIPs returns the addresses in spec.externalIPs of a Service.
@@ -40,7 +41,7 @@ func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP)
 			remedy += " on a Service of type LoadBalancer that Fairlead serves"
 		}
 		return []string{fmt.Sprintf("Fairlead does not announce spec.externalIPs: to get %s from VIPPool %q, %s, and "+
-			"remove the address from spec.externalIPs", addr, pool, remedy)}
+			"remove the address from spec.externalIPs%s", addr, pool, remedy, reason.ExternalIPsDeprecated)}
 	}
 	return nil
 }

@@ -93,6 +93,9 @@ func remedyFor(name string) string {
 	}
 	domain, key := splitKey(name)
 	counterpart := counterparts[strings.ToLower(key)]
+	if domain == "eip.openelb.kubesphere.io" || domain == "eip.porter.kubesphere.io" {
+		counterpart = AnnotationPool // OpenELB has the meaning in the domain, and a version as the key
+	}
 	switch {
 	case name == corev1.AnnotationLoadBalancerSourceRangesKey:
 		return "use spec.loadBalancerSourceRanges"

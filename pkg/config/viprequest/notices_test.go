@@ -46,7 +46,7 @@ func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
 		"service.cilium.io/node":             foreign,
 		"io.cilium/global-service":           foreign,
 		"kube-vip.io/forwardUPNP":            foreign,
-		"eip.openelb.kubesphere.io/v1alpha2": foreign,
+		"eip.openelb.kubesphere.io/v1alpha2": "use fairlead.dev/pool",
 		"loxilb.io/lbmode":                   foreign,
 
 		corev1.AnnotationLoadBalancerSourceRangesKey: "use spec.loadBalancerSourceRanges",

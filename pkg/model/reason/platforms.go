@@ -6,6 +6,9 @@ const (
 	forFloatingIP = "if a provider routes it to one node (floating IP), set forwarding: ServiceProxy in the pool"
 )
 
+// ExternalIPsDeprecated ends any advice that names spec.externalIPs.
+const ExternalIPsDeprecated = " (Kubernetes 1.36 deprecates externalIPs)"
+
 // What platforms do to pools and VIPs.
 var (
 	TalosMayTake = &Reason{Code: "TalosMayTake",
@@ -15,7 +18,7 @@ var (
 		Sentence: "the Node has VIP %s as its address, where the ports of kubelet and etcd are closed",
 		Remedy:   "start kubelet with --node-ip, or on Talos " + excludeOnTalos}
 	OnlyNodeAddresses = &Reason{Code: "OnlyNodeAddresses", Sentence: "no Service gets %s, which belongs to nodes",
-		Remedy: "take unused addresses, or leave it to kube-proxy by spec.externalIPs of the Services"}
+		Remedy: "take unused addresses, or leave it to kube-proxy by spec.externalIPs of the Services" + ExternalIPsDeprecated}
 	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is in no network of a node",
 		Remedy: "check spec.addresses; " + forFloatingIP + ", and name the interface in spec.interfaces"}
 	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Sentence: "no node reports a network on %s",
