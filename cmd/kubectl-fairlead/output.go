@@ -12,6 +12,8 @@ import (
 // addOutputFlag gives a command the flag --output, and checks its value before the command runs.
 func addOutputFlag(cmd *cobra.Command, output *string, usage string) {
 	cmd.Flags().StringVarP(output, "output", "o", "", usage)
+	formats := cobra.FixedCompletions([]string{"json", "yaml"}, cobra.ShellCompDirectiveNoFileComp)
+	_ = cmd.RegisterFlagCompletionFunc("output", formats) // it fails only for an unknown flag
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *output != "" && *output != "json" && *output != "yaml" {
 			return fmt.Errorf("--output=%s: must be json or yaml", *output)

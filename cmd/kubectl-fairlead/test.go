@@ -34,7 +34,7 @@ or the speakers cannot be asked.`
 
 const testExample = `  kubectl fairlead test shop/web
   kubectl fairlead test shop/web --http https://shop.example/healthz
-  kubectl fairlead test 192.0.2.10 --no-connect
+  kubectl fairlead test 192.0.2.10:443 --no-connect
   kubectl fairlead test shop/web -o json | jq '.paths[].steps[] | select(.state == "broken")'`
 
 func testCommand(conn *connection) *cobra.Command {

@@ -13,6 +13,7 @@ import (
 
 // Test runs the connectivity test for the VIP with an address, or for all VIPs.
 func (h *Host) Test(ctx context.Context, address string, connect bool, request connectivity.Request) (connectivity.Result, error) {
+	address, port := connectivity.CutPort(address)
 	file := h.File()
 	vips := file.VIPs
 	if address != "" {
@@ -32,6 +33,9 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 	for _, vip := range vips {
 		way := h.wayTo(vip)
 		way.Frontends, _ = test.Question.Frontends(vip)
+		if err := port.Apply(way); err != nil {
+			return connectivity.Result{}, err
+		}
 		test.Targets = append(test.Targets, way)
 		if way.Holder != "" && way.Holder != h.Name {
 			elsewhere[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")

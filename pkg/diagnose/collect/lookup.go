@@ -13,14 +13,16 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
-// FindVIPs returns the names of the VIPs that arg stands for: an address in any notation, the name
+// FindVIPs returns the names of the VIPs that arg stands for: an address with or without a port, the name
 // of a VIP or of a reservation, or a Service. A Service stands for all its VIPs, and is returned too.
 func (r *Reader) FindVIPs(
 	ctx context.Context, facts explain.Facts, arg string,
 ) (names []string, service types.NamespacedName, err error) {
+	arg, _ = connectivity.CutPort(arg)
 	arg = r.withoutResource(ctx, arg)
 	exists := func(name string) ([]string, types.NamespacedName, error) {
 		if !slices.ContainsFunc(facts.VIPs,

@@ -86,7 +86,8 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 		}
 	}
 	*test = t.planTest(ctx, cluster, read, names)
-	return nil
+	_, port := connectivity.CutPort(arg)
+	return port.Apply(test.Targets[0]) // an address is one target
 }
 
 // planTest chooses the nodes to ask about the VIPs with the given names.

@@ -1,0 +1,46 @@
+package connectivity
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// PortFilter is the port that a user has named after an address. The zero value selects all ports.
+type PortFilter struct {
+	port     int32
+	protocol string // empty: any
+}
+
+// CutPort divides a subject such as 192.0.2.1:80 or [2001:db8::1]:53/UDP. It returns any other subject as it is.
+func CutPort(subject string) (rest string, filter PortFilter) {
+	text, protocol, _ := strings.Cut(subject, "/")
+	addr, err := netip.ParseAddrPort(text)
+	if err != nil || addr.Port() == 0 {
+		return subject, PortFilter{}
+	}
+	return addr.Addr().String(), PortFilter{int32(addr.Port()), protocol}
+}
+
+// Apply removes the other frontends from a target.
+func (p PortFilter) Apply(target *Target) error {
+	if p.port == 0 {
+		return nil
+	}
+	all := model.Map(target.Frontends, (*v1alpha1.Frontend).Ports)
+	target.Frontends = slices.DeleteFunc(target.Frontends, func(f *v1alpha1.Frontend) bool {
+		otherProtocol := p.protocol != "" && !strings.EqualFold(p.protocol, string(f.Protocol))
+		return otherProtocol || p.port < f.Port || p.port > max(f.Port, f.EndPort)
+	})
+	if len(target.Frontends) == 0 {
+		return fmt.Errorf("VIP %s has no port %s: name one of its ports (%s), or only the address", target.VIP.Spec.Address,
+			path.Join(fmt.Sprint(p.port), p.protocol), cmp.Or(listNames(all), "it has none"))
+	}
+	return nil
+}
