@@ -19,6 +19,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // print returns the state of the cluster or of a node as text.
@@ -215,8 +216,10 @@ func (w *world) printHeartbeats(out *strings.Builder) {
 		if node, is := strings.CutPrefix(lease.Name, election.HeartbeatName("")); is {
 			info := must(election.ReadHeartbeat(node, lease)).Info
 			fmt.Fprint(out, node, " ", info.SourceIPs)
-			for _, blocker := range info.BlockedVIPs {
-				fmt.Fprint(out, " rule against ", blocker.VIP)
+			for _, problem := range info.Problems {
+				if problem.Reason == reason.Blocked {
+					fmt.Fprint(out, " rule against ", problem.VIP)
+				}
 			}
 			fmt.Fprintln(out)
 		}

@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -112,20 +113,22 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 		return
 	}
 	status, reason, message := readyCondition(p)
+	remarks := slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec))
 	if p.Excluded != "" {
-		message += "; " + p.Excluded
+		remarks = slices.Insert(remarks, 0, p.Excluded)
 	}
-	for _, problem := range append(c.bgpProblems(object), gatewayProblems(&object.Spec)...) {
-		message += "; " + problem
+	for _, remark := range remarks {
+		message += "; " + remark
 	}
 	setCondition(v1alpha1.PoolReady, status, reason, truncateMessage(message))
+	full, free := fullFamilies(p)
 	if p.Reason == v1alpha1.PoolReasonOverlap {
 		setCondition(v1alpha1.PoolOverlap, metav1.ConditionTrue, p.Reason, truncateMessage(p.Problem))
 	} else {
 		setCondition(v1alpha1.PoolOverlap, metav1.ConditionFalse, v1alpha1.PoolReasonDisjoint,
 			"no older pool has any of its addresses")
 	}
-	if full, free := fullFamilies(p); len(full) > 0 {
+	if len(full) > 0 {
 		setCondition(v1alpha1.PoolExhausted, metav1.ConditionTrue, v1alpha1.PoolReasonExhausted,
 			strings.Join(full, "; "))
 	} else if len(free) == 0 {
@@ -134,6 +137,11 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 	} else {
 		setCondition(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonReady,
 			strings.Join(free, " and ")+" addresses are available")
+	}
+	if len(remarks)+len(full) > 0 {
+		setCondition(v1alpha1.PoolRemarks, metav1.ConditionTrue, v1alpha1.PoolReasonRemarks, "see the message of condition Ready")
+	} else {
+		setCondition(v1alpha1.PoolRemarks, metav1.ConditionFalse, v1alpha1.PoolReasonNoRemarks, "there are no remarks on the pool")
 	}
 }
 

@@ -120,13 +120,15 @@ func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vi
 
 // noteLosses adds to the condition of a sound Service what its settings lose together.
 func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
+	noted := map[reason.Finding]bool{}
 	for _, vip := range vips {
 		for _, f := range vip.Spec.Frontends {
 			port := compat.Of(&f).At(&vip.Spec)
 			for _, rule := range port.Rules(compat.Noted) {
-				note := port.Explain(rule).String()
-				if b.owns(f) && condition.Reason == ReasonAllocated && !strings.Contains(condition.Message, note) {
-					condition.Message = truncateMessage(condition.Message + "; " + note)
+				note := port.Explain(rule)
+				if b.owns(f) && condition.Reason == ReasonAllocated && !noted[note] {
+					noted[note] = true
+					condition.Message = truncateMessage(condition.Message + "; " + note.String())
 				}
 			}
 		}

@@ -42,7 +42,9 @@ type Info struct {
 	// Cilium has the settings of that network plugin, if the node has it.
 	Cilium model.Cilium `json:"cilium,omitzero"`
 	// Problems are what the speaker reports to people. A new warning belongs here, and needs no field of its own.
-	Problems []reason.Problem `json:"problems,omitempty"`
+	Problems []reason.Problem `json:"-"`
+	// OmitsProblems says that the speaker is of a release that reports only firewalls as Problems.
+	OmitsProblems bool `json:"-"`
 	// LastingError is the error with which the speaker's reconciles keep failing.
 	LastingError string `json:"lastingError,omitempty"`
 	// Bound has the VIPs that the node has bound, or is nil if the speaker does not tell. The election fills it in at each
@@ -66,10 +68,6 @@ type Info struct {
 	Gateways []netip.Addr `json:"gateways,omitempty"`
 	// Version is the release of the speaker. It is empty until the speaker has programmed its node.
 	Version string `json:"version,omitempty"`
-	// Firewalls names the first chains of the node that drop packets unless a rule accepts them.
-	Firewalls []string `json:"firewalls,omitempty"`
-	// BlockedVIPs names the first VIPs against which a firewall of the node has a rule, each with the chain.
-	BlockedVIPs []model.VIPProblem `json:"blockers,omitempty"`
 	// LivenessPort is the UDP port of the liveness messages; 0: none.
 	LivenessPort int `json:"signsPort,omitempty"`
 	// UnheardCount counts the living speakers that send this one no liveness messages. Unheard names the first.
@@ -142,6 +140,7 @@ type wireInfo struct {
 	Networks map[string][]netip.Prefix `json:"interfaces"`     // by interface
 	MACs     map[string]string         `json:"macs,omitempty"` // by interface
 	Info
+	wireProblems
 	Liveness bool `json:"signsOfLife,omitempty"`
 	// ProxyProtocol says that the speaker knows the PROXY protocol.
 	ProxyProtocol bool `json:"headers,omitempty"`
@@ -149,6 +148,7 @@ type wireInfo struct {
 
 func (i Info) encode() string {
 	wire := wireInfo{Networks: map[string][]netip.Prefix{}, MACs: map[string]string{}, Info: i, Liveness: !i.Gossips}
+	wire.wireProblems = encodeProblems(i)
 	wire.ProxyProtocol = i.NoRelay != model.RelayUnknown
 	for _, item := range i.Interfaces {
 		wire.Networks[item.Name] = item.Prefixes
@@ -170,6 +170,8 @@ func decodeInfo(text string) (Info, error) {
 	}
 	info := wire.Info
 	info.Interfaces = []model.Interface{}
+	info.Problems = wire.problems()
+	info.OmitsProblems = wire.Others == nil
 	info.Gossips = !wire.Liveness
 	if !wire.ProxyProtocol {
 		info.NoRelay = model.RelayUnknown

@@ -4,17 +4,15 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
-
-// reasonInputFirewall is the reason of the event about a firewall that may drop packets for VIPs.
-const reasonInputFirewall = "InputFirewall"
 
 // firewalls reports chains of the node's own firewall that may drop packets for VIPs. Packets pass
 // the chains before IPVS. Each chain causes one event. A chain that stops dropping packets by
@@ -22,50 +20,40 @@ const reasonInputFirewall = "InputFirewall"
 type firewalls struct {
 	// nil: no chain can drop packets before IPVS
 	dropChains func(context.Context) ([]firewall.DropChain, error)
-	reported   atomic.Pointer[[]string]
+	reported   []string
 
 	rulesAgainstVIPs func(context.Context) (map[netip.Addr]string, error) // see Config.BlockedVIPs
-	blockedVIPs      atomic.Pointer[[]model.VIPProblem]
+	problems         *problems.List
 }
 
 // publishedChains limits the chains in a heartbeat. A firewall has one for each address family.
 const publishedChains = 2
 
-// chains returns the chains of the last report. Any goroutine may call it.
-func (f *firewalls) chains() []string {
-	if names := f.reported.Load(); names != nil {
-		return *names
-	}
-	return nil
-}
-
-// published returns the chains for the heartbeat.
-func (f *firewalls) published() []string {
-	names := f.chains()
-	return names[:min(len(names), publishedChains)]
-}
-
-// report makes an event for every new chain, and reports whether the chains have changed.
-func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Recorder) bool {
+// report makes an event for every new chain, and one problem for all.
+func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Recorder) {
 	if f.dropChains == nil {
-		return false
+		return
 	}
 	chains, err := f.dropChains(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the firewall chains of this node")
-		return false
+		return
 	}
-	before := f.chains()
 	var names []string
 	for _, chain := range chains {
 		name := chain.String()
 		names = append(names, name)
-		if !slices.Contains(before, name) {
-			recorder.Event(node, corev1.EventTypeWarning, reasonInputFirewall, "node "+node.Name+
+		if !slices.Contains(f.reported, name) {
+			recorder.Event(node, corev1.EventTypeWarning, reason.Firewall.Code, "node "+node.Name+
 				": the firewall in "+name+" drops packets that no rule accepts. VIPs on this node answer only "+
 				"if a rule accepts their packets: "+chain.AcceptVIPs())
 		}
 	}
-	f.reported.Store(&names)
-	return !slices.Equal(before, names)
+	f.reported = names
+	const topic = "firewall"
+	if len(names) == 0 {
+		f.problems.Clear(topic)
+		return
+	}
+	f.problems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", publishedChains, len(names)))})
 }

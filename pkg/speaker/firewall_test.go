@@ -9,11 +9,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
 func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	var found []firewall.DropChain
 	f := firewalls{dropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
+	f.problems = problems.NewList(func() {})
 	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &fakeRecorder{}
 	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {

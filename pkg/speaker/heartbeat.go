@@ -86,14 +86,12 @@ func (s *Speaker) sendHeartbeat(changed changes, redo bool, outcome datapath.Out
 	}
 	info.ShuttingDown = s.stopReason == model.StopShutdown
 	info.Version = s.config.Version
-	info.Firewalls = s.firewalls.published()
 	info.NoRelay = s.relay.problem
 	info.ReachedGateways = s.gateways.Reached()
 	info.UnreachableGateways = s.gateways.Unreachable()
 	info.MissingModule = s.host.lastMissingModule()
 	info.ProxyUsesIPVS = s.proxyUsesIPVS
 	info.Isolated = s.config.Isolated
-	info.BlockedVIPs = s.firewalls.publishedBlockedVIPs()
 	info.PodsUnreached = atMost(deadnodes.MaxPublished, s.peers.Unanswered(nodeping.ToPods))
 	info.DeadNodes = atMost(deadnodes.MaxPublished, s.deadNodes.Reported())
 	info.Silent = atMost(publishedCauses, s.nodes.peers.SilentToReport())

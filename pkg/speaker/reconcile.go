@@ -255,10 +255,7 @@ func (s *Speaker) resync(ctx context.Context) {
 	s.sourceIPs.refresh()
 	s.Notify()
 	s.keeper.invalidateLayer(s.datapath.Compare(ctx))
-	if s.firewalls.readBlockedVIPs(ctx, s.table.published()) {
-		s.Notify()
-	}
-	if s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder) {
-		s.Notify()
-	}
+	s.repairs.expire()
+	s.firewalls.readBlockedVIPs(ctx, s.table.published())
+	s.firewalls.report(ctx, s.repairs.node(), s.config.Recorder)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
 const (
@@ -29,15 +30,17 @@ var repairReasons = map[datapath.Layer]*reason.Reason{
 // makes events. The events are about the Node, because the cause is on the node and the damage
 // affects all VIPs there.
 type repairReporter struct {
-	config Config
-	nodes  func() []*corev1.Node
+	config   Config
+	nodes    func() []*corev1.Node
+	problems *problems.List
 
 	mu        sync.Mutex
 	lastEvent map[datapath.Layer]time.Time
+	damagedAt time.Time // by kube-proxy
 }
 
-func newRepairReporter(config Config, nodes func() []*corev1.Node) *repairReporter {
-	return &repairReporter{config: config, nodes: nodes, lastEvent: map[datapath.Layer]time.Time{}}
+func newRepairReporter(config Config, nodes func() []*corev1.Node, list *problems.List) *repairReporter {
+	return &repairReporter{config: config, nodes: nodes, problems: list, lastEvent: map[datapath.Layer]time.Time{}}
 }
 
 func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
@@ -51,9 +54,30 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 		klog.FromContext(ctx).
 			Info("Repaired kernel state that another program changed", "layer", layer,
 				"repairs", repair.Count, "first", repair.Example, "remedy", found.Sentence)
+		if found == reason.RepairedBesideKubeProxy {
+			r.reportKubeProxy()
+		}
 		if r.eventDue(layer) {
 			r.config.Recorder.Event(r.node(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
 		}
+	}
+}
+
+const topicKubeProxy = "kube-proxy"
+
+func (r *repairReporter) reportKubeProxy() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.damagedAt = time.Now()
+	r.problems.Set(topicKubeProxy, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
+}
+
+// expire ends the problem with kube-proxy when its damage has stopped.
+func (r *repairReporter) expire() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.damagedAt) >= reason.DamageCountsFor {
+		r.problems.Clear(topicKubeProxy)
 	}
 }
 

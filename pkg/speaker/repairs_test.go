@@ -19,6 +19,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
 type nodeRecorder struct{ events []string }
@@ -38,7 +40,7 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 			Kernel: datapath.Kernel{Addresses: kernel.addresses},
 		}, func() []*corev1.Node {
 			return []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "uid-1"}}}
-		})
+		}, problems.NewList(func() {}))
 		for range 5 {
 			b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
 		}
@@ -59,6 +61,13 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 			!strings.Contains(recorder.events[2], "--ipvs-exclude-cidrs") {
 			t.Errorf("a minute later, beside kube-proxy in ipvs mode, events are %q",
 				recorder.events)
+		}
+		for _, want := range []int{1, 0} {
+			time.Sleep(reason.DamageCountsFor / 2)
+			b.expire()
+			if got := b.problems.All(); len(got) != want {
+				t.Errorf("%s after the damage the problems are %v, want %d", time.Since(b.damagedAt), got, want)
+			}
 		}
 	})
 }

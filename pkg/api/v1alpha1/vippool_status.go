@@ -32,6 +32,7 @@ const (
 	PoolReady     = "Ready"
 	PoolOverlap   = "Overlap"
 	PoolExhausted = "Exhausted"
+	PoolRemarks   = "Remarks"
 )
 
 // Reasons of the conditions of a VIPPool.
@@ -42,4 +43,6 @@ const (
 	PoolReasonInvalid   = "Invalid"
 	PoolReasonExhausted = "Exhausted"
 	PoolReasonDeleting  = "Deleting"
+	PoolReasonRemarks   = "HasRemarks"
+	PoolReasonNoRemarks = "NoRemarks"
 )

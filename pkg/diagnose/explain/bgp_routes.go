@@ -26,8 +26,11 @@ type Announcer struct {
 	Problems []string `json:"problems,omitempty"`
 }
 
-func (a Announcer) String() string {
-	text := a.Node + " to " + strings.Join(a.Routers, ", ")
+func (a Announcer) String() string { return a.Node + a.describeRoutes() }
+
+// describeRoutes is the text after the name of the node.
+func (a Announcer) describeRoutes() string {
+	text := " to " + strings.Join(a.Routers, ", ")
 	if a.Reserve != "" {
 		text += fmt.Sprintf(" (only if no other node is left: %s)", a.Reserve)
 	}

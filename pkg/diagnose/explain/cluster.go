@@ -47,11 +47,14 @@ type Facts struct {
 
 // Cluster is the state derived from Facts.
 type Cluster struct {
-	facts      Facts
-	live       map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
-	holders    map[string]string // live holders by VIP
-	nodes      []plan.NodeInfo
-	linkFaults []linkFault
+	facts       Facts
+	live        map[string]bool   // also the resting speakers, unless their nodes are gone or not Ready
+	holders     map[string]string // live holders by VIP
+	nodes       []plan.NodeInfo
+	linkFaults  []linkFault
+	dead        map[string]bool
+	cutOff      []cutOffNode
+	vipProblems []nodeProblem
 	// Only New fills in the rest.
 	candidates map[string]plan.Candidacy
 	vips       []election.VIP
@@ -93,6 +96,8 @@ func newCluster(facts Facts) *Cluster {
 			c.linkFaults = append(c.linkFaults, linkFault{fault, node})
 		}
 	}
+	c.dead, c.cutOff = c.judgeDeadNodes()
+	c.vipProblems = c.findVIPProblems()
 	for _, vip := range facts.VIPs {
 		c.recordHolder(vip)
 	}

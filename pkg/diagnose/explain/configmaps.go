@@ -38,14 +38,14 @@ func (c *Cluster) checkConfigMaps(p *Part, in *Installation) {
 		for _, m := range mappings {
 			inConditions = append(inConditions, m.BadLines...)
 			if !c.isMappedBy(m.Addr, cm) {
-				p.Problems.add(name, fmt.Sprintf("key %q: %s is not mapped: kubectl -n %s describe configmap %s says why",
+				p.Problems.add(name, v1alpha1.VIPReasonNotMapped, fmt.Sprintf("key %q: %s is not mapped: kubectl -n %s describe configmap %s says why",
 					m.Keys[0], m.Addr, cm.Namespace, cm.Name))
 			}
 		}
 		if joined, ok := err.(interface{ Unwrap() []error }); ok {
 			for _, line := range joined.Unwrap() {
 				if !slices.Contains(inConditions, line.Error()) {
-					p.Problems.add(name, line.Error())
+					p.Problems.add(name, "BadEntry", line.Error())
 				}
 			}
 		}

@@ -1,13 +1,11 @@
 package explain
 
 import (
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
-	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
@@ -60,13 +58,10 @@ func (c *Cluster) doubtAboutVacancy(byStatus reason.Finding) reason.Finding {
 	if !slices.Contains([]*reason.Reason{reason.NoCandidate, reason.NoLocalPod, reason.NodeAddress}, byStatus.Reason) {
 		return reason.Finding{}
 	}
-	dead, missed := c.deadNodes(), map[string]bool{}
-	for _, node := range c.liveNodes() {
-		maps.Copy(missed, model.SetOf(c.facts.Heartbeats[node].Info.Silent))
-	}
+	missed := c.silentNodes()
 	for _, node := range c.nodes {
 		heartbeat := c.facts.Heartbeats[node.Name]
-		mayServe := len(heartbeat.Info.Interfaces) > 0 && !heartbeat.Info.Resting && !heartbeat.Info.ShuttingDown && !dead[node.Name]
+		mayServe := len(heartbeat.Info.Interfaces) > 0 && !heartbeat.Info.Resting && !heartbeat.Info.ShuttingDown && !c.dead[node.Name]
 		isSilent := !c.live[node.Name] || missed[node.Name]
 		if mayServe && isSilent && c.facts.Now.Sub(heartbeat.Renewed) < staleUntil {
 			return reason.Unconfirmed.As("the silent speaker of node " + node.Name + " may serve it without a Lease; " + byStatus.String())
@@ -81,11 +76,10 @@ const staleRoutesFrom, staleUntil = 25 * time.Second, 5 * time.Minute
 
 // doubtAboutRoutes replaces the finding about a VIP without an announcer, if the VIP may still have a route.
 func (c *Cluster) doubtAboutRoutes(found reason.Finding) reason.Finding {
-	dead := c.deadNodes()
 	for _, node := range c.nodes {
 		heartbeat := c.facts.Heartbeats[node.Name]
 		age := c.facts.Now.Sub(heartbeat.Renewed)
-		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && !dead[node.Name] && age > staleRoutesFrom && age < staleUntil {
+		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && !c.dead[node.Name] && age > staleRoutesFrom && age < staleUntil {
 			return reason.Unconfirmed.As("routers may still have a route from the silent speaker of node " + node.Name + "; " + found.String())
 		}
 	}

@@ -19,17 +19,17 @@ import (
 func (c *Cluster) Preflight(p *Part, pools []*v1alpha1.VIPPool) {
 	needsIPVS := func(pool *v1alpha1.VIPPool) bool { return pool.Spec.Forwarding != v1alpha1.ForwardServiceProxy }
 	if c.SharesIPVS() && (len(pools) == 0 || slices.ContainsFunc(pools, needsIPVS)) {
-		p.Notes.add("", reason.SharedIPVS.For().String())
+		p.Notes.addFinding("", reason.SharedIPVS.For())
 	}
 	for _, pool := range pools {
-		p.Notes.add(pool.Name, c.talosHazard(pool).String())
+		p.Notes.addFinding(pool.Name, c.talosHazard(pool))
 	}
 	isIncluded := func(node plan.NodeInfo) bool {
 		_, excluded := node.Labels[corev1.LabelNodeExcludeBalancers]
 		return !excluded
 	}
 	if len(c.nodes) > 0 && !slices.ContainsFunc(c.nodes, isIncluded) {
-		p.Problems.add("", reason.AllExcluded.For(corev1.LabelNodeExcludeBalancers).String())
+		p.Problems.addFinding("", reason.AllExcluded.For(corev1.LabelNodeExcludeBalancers))
 		return
 	}
 	nodes := c.nodesWithSpeakers()
@@ -70,26 +70,26 @@ func sampleVIP(pool *v1alpha1.VIPPool, addr netip.Addr) *v1alpha1.VIP {
 // checkRanges looks for candidates for the first address of each range. If some range works, the others are only
 // notes, because a pool may have a family that the cluster does not use.
 func (c *Cluster) checkRanges(p *Part, pool *v1alpha1.VIPPool, nodes []plan.NodeInfo) {
-	var faults []string
+	var faults []reason.Finding
 	notes := &p.Problems
 	ofNodes := c.nodeAddresses()
 	for _, r := range rangesOf(pool) {
 		vip := sampleVIP(pool, r.First)
 		switch candidacy := plan.Candidates(vip, nodes, c.endpoints); {
 		case len(iprange.NewSet(r).Without(ofNodes).Ranges()) == 0:
-			faults = append(faults, reason.OnlyNodeAddresses.For(r).String())
+			faults = append(faults, reason.OnlyNodeAddresses.For(r))
 		case candidacy.Exists(vip):
 			notes = &p.Notes
 		case c.awaitsInterfaces(vip):
-			p.Notes.add(pool.Name, reason.UnreportedInterfaces.For(strings.Join(pool.Spec.Interfaces, ", ")).String())
+			p.Notes.addFinding(pool.Name, reason.UnreportedInterfaces.For(strings.Join(pool.Spec.Interfaces, ", ")))
 		case len(pool.Spec.Interfaces) == 0 && c.isOffLink(vip, r.First):
-			faults = append(faults, reason.UnusableRange.For(r, candidacy).String(), reason.OutsideNetworks.For(r).String())
+			faults = append(faults, reason.UnusableRange.For(r, candidacy), reason.OutsideNetworks.For(r))
 		default:
-			faults = append(faults, reason.UnusableRange.For(r, candidacy).String())
+			faults = append(faults, reason.UnusableRange.For(r, candidacy))
 		}
 	}
 	for _, fault := range faults {
-		notes.add(pool.Name, fault)
+		notes.addFinding(pool.Name, fault)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // changeHeartbeats changes what the speakers of some nodes say in their heartbeats.
@@ -72,7 +73,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		"this Service has no backend": {change: share("shop/web"), unhealthy: true,
 			want: "192.0.2.10 refuses connections: no backend is ready"},
 		"a firewall": {change: func(f *Facts) {
-			f.changeHeartbeats(func(i *election.Info) { i.Firewalls = []string{"chain in"} }, "n2", "n3")
+			f.changeHeartbeats(func(i *election.Info) { i.Problems = []reason.Problem{{Finding: reason.Firewall.For("chain in")}} }, "n2", "n3")
 		}, want: "Node:       n2: its firewall (chain in) drops"},
 		"a dead node": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.DeadNodes = []string{"n3"} }, "n2")
@@ -111,7 +112,9 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		}, want: "each port)\nHeld by:"},
 		"a rule against the address": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) {
-				i.BlockedVIPs = []model.VIPProblem{{VIP: netip.MustParseAddr("192.0.2.9")}, {VIP: netip.MustParseAddr("192.0.2.10"), Reason: "chain in"}}
+				for _, vip := range []string{"192.0.2.9", "192.0.2.10"} {
+					i.Problems = append(i.Problems, reason.Problem{Finding: reason.Blocked.For(vip, "chain in"), VIP: netip.MustParseAddr(vip)})
+				}
 			}, "n2", "n3")
 		}, want: "Node:       n2, n3: its firewall has a rule that drops or rejects packets to 192.0.2.10, in chain in"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},

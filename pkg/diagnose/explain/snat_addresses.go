@@ -61,6 +61,9 @@ func (a Answer) sourceIPLines() []string {
 	if unknown := a.SourceIPs.Unknown; len(unknown) > 0 {
 		lines = append(lines, "not known for "+listNames(unknown, len(unknown)))
 	}
+	if slices.ContainsFunc(a.Ports, func(p Port) bool { return p.seesNodes() && p.ProxyProtocol == "" }) {
+		lines = append(lines, "a NetworkPolicy must also admit the clients, which it may see for pods on the node that serves")
+	}
 	if a.Resting > 0 {
 		lines = append(lines, "a resting node uses addresses of the same kind when it joins the roster")
 	}

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -27,27 +28,27 @@ func (c *Cluster) checkBGPSessions(p *Part, in *Installation) {
 				problem = fmt.Sprintf("not all routes are sent to %s yet", session.Router)
 			}
 			if problem != "" {
-				p.Problems.add(node, fmt.Sprintf("BGPPeer %s: %s", session.Peer, problem))
+				p.Problems.add(node, "SessionProblem", fmt.Sprintf("BGPPeer %s: %s", session.Peer, problem))
 			}
 			if session.Problem == "" && session.NoRestart {
-				p.Notes.add(node, fmt.Sprintf("BGPPeer %s: router %s has graceful restart off, so each restart of the speaker "+
+				p.Notes.add(node, "NoGracefulRestart", fmt.Sprintf("BGPPeer %s: router %s has graceful restart off, so each restart of the speaker "+
 					"takes the node's routes away: switch it on there, or set spec.gracefulRestart to false", session.Peer, session.Router))
 			}
 			if unused := session.Unused; len(unused) > 0 {
-				p.Problems.add("", plan.DescribeUnused(session.Router, unused[0].String()))
+				p.Problems.addFinding("", reason.RouterIgnoresRoute.For(session.Router, unused[0]))
 			}
 		}
 		for _, withheld := range info.WithheldRoutes {
-			p.Notes.add(node, "it withholds routes: "+withheld.Reason)
+			p.Notes.add(node, "RoutesWithheld", "it withholds routes: "+withheld.Reason)
 		}
 	}
 	for i := range in.Peers {
 		switch peer := &in.Peers[i]; {
 		case used[peer.Name]:
 		case peer.Status.Problem != "" || c.appliesToAny(peer):
-			p.Problems.add("BGPPeer "+peer.Name, cmp.Or(peer.Status.Problem, "no speaker has tried a session yet"))
+			p.Problems.add("BGPPeer "+peer.Name, "SessionProblem", cmp.Or(peer.Status.Problem, "no speaker has tried a session yet"))
 		default:
-			p.Notes.add("BGPPeer "+peer.Name, "it applies to no node with a speaker")
+			p.Notes.add("BGPPeer "+peer.Name, reason.PeerSelectsNoNode.Code, "it applies to no node with a speaker")
 		}
 	}
 	p.Summary = fmt.Sprintf("%d of %d are established", established, all)
@@ -66,7 +67,7 @@ func (c *Cluster) appliesToAny(peer *v1alpha1.BGPPeer) bool {
 
 func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 	for _, fault := range c.linkFaults {
-		p.Problems.add(fault.node, fault.finding().String())
+		p.Problems.addFinding(fault.node, fault.finding())
 	}
 	// The node that misses the most peers is the likeliest cause.
 	nodes := c.liveNodes()
@@ -78,18 +79,20 @@ func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 		switch info := c.facts.Heartbeats[node].Info; {
 		case info.Resting:
 		case info.Version == "":
-			p.Notes.add(node, "its speaker does not tell whether its peer keepalives are answered")
+			p.Notes.add(node, "KeepalivesUnknown", "its speaker does not tell whether its peer keepalives are answered")
 		case info.LivenessPort == 0:
-			p.Notes.add(node, "its speaker has --gossip-port=0, so a failover takes seconds longer")
+			p.Notes.add(node, "KeepalivesOff", "its speaker has --gossip-port=0, so a failover takes seconds longer")
 		default:
 			probing++
 			if info.UnheardCount+len(info.Silent) > 0 {
 				unanswered++
 			}
 			port = info.LivenessPort
-			p.Problems.add(node, c.livenessProblem(node))
+			p.Problems.addFinding(node, c.livenessProblem(node))
 			if len(info.Silent) > info.UnheardCount {
-				p.Problems = append(p.Problems, Note{info.Silent, "its speaker has stopped answering node " + node})
+				p.Problems = append(p.Problems, Note{
+					Objects: info.Silent, Code: "SpeakerSilent", Message: "its speaker has stopped answering node " + node,
+				})
 			}
 		}
 	}
@@ -117,12 +120,12 @@ func (c *Cluster) checkTunnels(p *Part, _ *Installation) {
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
 		if transparent && info.TunnelError != "" {
-			p.Problems.add(node, effect+info.TunnelError)
+			p.Problems.add(node, reason.TunnelClosed.Code, effect+info.TunnelError)
 		} else if len(info.TunnelEndpoints) > 0 && len(info.TunnelFailures) == 0 {
 			open++
 		}
 		for _, failure := range info.TunnelFailures {
-			p.Problems.add(node, effect+failure.Why)
+			p.Problems.add(node, reason.TunnelClosed.Code, effect+failure.Why)
 		}
 	}
 	switch {

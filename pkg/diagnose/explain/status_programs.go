@@ -23,6 +23,9 @@ import (
 // labelComponent tells the pods of controllers from those of speakers.
 const labelComponent = "app.kubernetes.io/component"
 
+// codePodNotReady is the code for podProblem.
+const codePodNotReady = "PodNotReady"
+
 // describeMissing says that a workload is not in the namespace.
 func (in *Installation) describeMissing(workload string) string {
 	return fmt.Sprintf("namespace %s has no %s: apply the manifests, or name another namespace by --system-namespace",
@@ -69,7 +72,7 @@ func (c *Cluster) checkControllers(p *Part, in *Installation) {
 		if resource != "bgppeers" || slices.ContainsFunc(c.liveNodes(), func(node string) bool {
 			return !c.facts.Heartbeats[node].Info.Gossips
 		}) {
-			p.Problems.add(resource+".fairlead.dev", "the cluster lacks the CustomResourceDefinition: apply manifests/crds")
+			p.Problems.add(resource+".fairlead.dev", "CRDMissing", "the cluster lacks the CustomResourceDefinition: apply manifests/crds")
 		}
 	}
 	switch leader := election.LivingHolder(in.Leader, c.facts.Now); {
@@ -77,12 +80,12 @@ func (c *Cluster) checkControllers(p *Part, in *Installation) {
 		p.Summary = "the leader is " + leader
 	case len(in.Deployments) == 0:
 		p.Summary = "none runs"
-		p.Problems.add("", in.describeMissing("Deployment fairlead-controller"))
+		p.Problems.add("", "NotInstalled", in.describeMissing("Deployment fairlead-controller"))
 	case in.controllerFlag("--leader-elect", "true") == "false":
 		p.Summary = "leader election is off"
 	default:
 		p.Summary = "no leader"
-		p.Problems.add("", "no controller renews the Lease fairlead-controller, so Services get no addresses: see "+
+		p.Problems.add("", "NoLeader", "no controller renews the Lease fairlead-controller, so Services get no addresses: see "+
 			in.controllerLogs())
 	}
 	for _, d := range in.Deployments {
@@ -93,12 +96,12 @@ func (c *Cluster) checkControllers(p *Part, in *Installation) {
 		ready := fmt.Sprintf("%d of %d replicas are ready", d.Status.ReadyReplicas, wanted)
 		p.Summary += ", " + ready
 		if d.Status.ReadyReplicas < wanted || wanted == 0 {
-			p.Problems.add("Deployment "+d.Name, ready)
+			p.Problems.add("Deployment "+d.Name, "ReplicasMissing", ready)
 		}
 	}
 	for i := range in.Pods {
 		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "controller" && !isTerminated(pod) {
-			p.Problems.add(pod.Name, podProblem(pod))
+			p.Problems.add(pod.Name, codePodNotReady, podProblem(pod))
 		}
 	}
 }
@@ -139,7 +142,7 @@ func podProblem(pod *corev1.Pod) string {
 func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	if c.facts.WriteError != "" {
 		p.Summary = "their state is unknown"
-		p.Problems.add("", reason.WritesRefused.For(c.facts.WriteError).String())
+		p.Problems.addFinding("", reason.WritesRefused.For(c.facts.WriteError))
 		return
 	}
 	pods := map[string]*corev1.Pod{}
@@ -150,31 +153,32 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	}
 	var wanted, working int
 	daemons := slices.DeleteFunc(slices.Clone(in.DaemonSets), isRelay)
-	dead := c.deadNodes()
-	for _, node := range slices.Sorted(maps.Keys(dead)) { // its Node object may be gone
-		p.Problems.add("", reason.DeadNode.For(node).String())
-	}
+	c.reportDeadNodes(p)
 	for _, node := range c.facts.Nodes {
-		p.Problems.add(node.Name, cmp.Or(c.takenByKubelet(node), c.takenByCalico(node)))
+		p.Problems.addFinding(node.Name, cmp.Or(c.takenByKubelet(node), c.takenByCalico(node)))
 		if !c.live[node.Name] && pods[node.Name] == nil &&
 			!slices.ContainsFunc(daemons, func(d appsv1.DaemonSet) bool { return surelyRunsOn(&d, node) }) {
 			continue
 		}
 		wanted++
-		if dead[node.Name] {
+		if c.dead[node.Name] {
 			continue
 		}
-		if problem := c.speakerFault(node.Name, pods[node.Name]); problem != "" {
-			p.Problems.add(node.Name, problem)
+		if code, problem := c.speakerFault(node.Name, pods[node.Name]); problem != "" {
+			p.Problems.add(node.Name, code, problem)
 			continue
 		}
 		working++
 		if info := c.facts.Heartbeats[node.Name].Info; len(info.FailedVIPs) > 0 {
-			p.Problems.add(node.Name, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
+			p.Problems.add(node.Name, v1alpha1.VIPReasonFailed, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
 				countNoun(len(info.FailedVIPs), "VIP"), info.FailedVIPs[0]))
 		}
-		c.noteBlockedVIPs(node.Name, "", &p.Notes)
-		c.noteNodeHazards(node.Name, &p.Notes, &p.Problems)
+		c.reportNode(p, node.Name)
+	}
+	for _, problem := range c.vipProblems {
+		if problem.Service == "" {
+			p.report(problem.node, problem.Finding)
+		}
 	}
 	c.noteMissingModules(p)
 	desired := 0
@@ -187,9 +191,9 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	}
 	switch {
 	case wanted == 0 && len(daemons) == 0:
-		p.Problems.add("", in.describeMissing("DaemonSet fairlead-speaker"))
+		p.Problems.add("", "NotInstalled", in.describeMissing("DaemonSet fairlead-speaker"))
 	case wanted == 0 || wanted < desired:
-		p.Problems.add("", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
+		p.Problems.add("", "PodsMissing", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
 	}
 }
 
@@ -203,14 +207,14 @@ func (c *Cluster) noteMissingModules(p *Part) {
 		missing := c.facts.Heartbeats[node].Info.MissingModule
 		needsIt := func(vip *v1alpha1.VIP) bool { return plan.NeedsModule(vip, missing.Module) }
 		if missing.Module != "" && (len(vips) == 0 || slices.ContainsFunc(vips, needsIt)) {
-			p.Notes.add(node, plan.DescribeMissingModule(missing).String())
+			p.Notes.addFinding(node, plan.DescribeMissingModule(missing))
 		}
 	}
 }
 
-// takenByKubelet says that a Node has a VIP as its internal address, or returns "". An address that the speaker lists as
+// takenByKubelet finds that a Node has a VIP as its internal address. An address that the speaker lists as
 // the node's own is in a pool by mistake, which is another problem.
-func (c *Cluster) takenByKubelet(node *corev1.Node) string {
+func (c *Cluster) takenByKubelet(node *corev1.Node) reason.Finding {
 	own := c.facts.Heartbeats[node.Name].Info.Addresses
 	for _, named := range node.Status.Addresses {
 		addr, err := netip.ParseAddr(named.Address)
@@ -218,22 +222,22 @@ func (c *Cluster) takenByKubelet(node *corev1.Node) string {
 			continue
 		}
 		if len(own) > 0 && !slices.Contains(own, addr) && c.VIP(viprequest.VIPName(addr)) != nil {
-			return reason.KubeletTook.For(addr).String()
+			return reason.KubeletTook.For(addr)
 		}
 	}
-	return ""
+	return reason.Finding{}
 }
 
-// takenByCalico says that Calico has recorded a VIP as the address of a node, or returns "".
-func (c *Cluster) takenByCalico(node *corev1.Node) string {
+// takenByCalico finds that Calico has recorded a VIP as the address of a node.
+func (c *Cluster) takenByCalico(node *corev1.Node) reason.Finding {
 	for _, key := range []string{"projectcalico.org/IPv4Address", "projectcalico.org/IPv6Address"} {
 		own, err := netip.ParsePrefix(node.Annotations[key])
 		// A pool may cover the real address of a node by mistake, which is another problem.
 		if err == nil && own.IsSingleIP() && c.VIP(viprequest.VIPName(own.Addr())) != nil {
-			return reason.CalicoTook.For(own.Addr()).String()
+			return reason.CalicoTook.For(own.Addr())
 		}
 	}
-	return ""
+	return reason.Finding{}
 }
 
 // surelyRunsOn reports whether a DaemonSet wants a pod on a node. With an affinity or with a taint that it
@@ -245,21 +249,22 @@ func surelyRunsOn(d *appsv1.DaemonSet, node *corev1.Node) bool {
 }
 
 // speakerFault says why the speaker of a node does not work, or returns "". pod may be nil.
-func (c *Cluster) speakerFault(node string, pod *corev1.Pod) string {
+func (c *Cluster) speakerFault(node string, pod *corev1.Pod) (code, message string) {
 	heartbeat, found := c.facts.Heartbeats[node]
 	switch {
 	case pod != nil && podProblem(pod) != "":
-		return podProblem(pod)
+		return codePodNotReady, podProblem(pod)
 	case !found:
-		return reason.NoSpeaker.For().String()
+		return reason.NoSpeaker.Code, reason.NoSpeaker.For().String()
 	case !c.live[node] && heartbeat.Identity.Epoch != "": // without the time, which differs between nodes
-		return "its speaker does not renew its heartbeat, and if the whole node hangs, its pods still get connections: " + reason.NoSpeaker.Remedy
+		return "SpeakerDown", "its speaker does not renew its heartbeat, and if the whole node hangs, its pods still get connections: " +
+			reason.NoSpeaker.Remedy
 	case c.speakerProblem(node) != "":
-		return c.speakerProblem(node)
+		return "SpeakerDown", c.speakerProblem(node)
 	case heartbeat.Info.Version == "" && len(heartbeat.Info.Interfaces) == 0:
-		return "its speaker has not programmed the node yet"
+		return "SpeakerStarts", "its speaker has not programmed the node yet"
 	}
-	return ""
+	return "", ""
 }
 
 func (c *Cluster) checkVersions(p *Part, in *Installation) {
@@ -275,7 +280,9 @@ func (c *Cluster) checkVersions(p *Part, in *Installation) {
 	for _, version := range versions {
 		texts = append(texts, countNoun(len(nodes[version]), "speaker")+" "+version)
 		if len(versions) > 1 {
-			p.Problems = append(p.Problems, Note{nodes[version], "speaker " + version + ", unlike others: finish the upgrade"})
+			p.Problems = append(p.Problems, Note{
+				Objects: nodes[version], Code: "MixedVersions", Message: "speaker " + version + ", unlike others: finish the upgrade",
+			})
 		}
 	}
 	for _, d := range in.Deployments {
@@ -283,13 +290,13 @@ func (c *Cluster) checkVersions(p *Part, in *Installation) {
 			texts = append(texts, "controllers "+container.Image)
 		}
 		if s := d.Status; s.ObservedGeneration > 0 && (s.ObservedGeneration < d.Generation || s.UpdatedReplicas < s.Replicas) {
-			p.Problems.add("Deployment "+d.Name, "not all pods are up to date")
+			p.Problems.add("Deployment "+d.Name, "RolloutUnfinished", "not all pods are up to date")
 		}
 	}
 	for _, d := range in.DaemonSets {
 		if s := d.Status; s.ObservedGeneration > 0 &&
 			(s.ObservedGeneration < d.Generation || s.UpdatedNumberScheduled < s.CurrentNumberScheduled) {
-			p.Problems.add("DaemonSet "+d.Name, "not all pods are up to date")
+			p.Problems.add("DaemonSet "+d.Name, "RolloutUnfinished", "not all pods are up to date")
 		}
 	}
 	p.Summary = strings.Join(append(texts, "plugin "+in.Plugin), ", ")

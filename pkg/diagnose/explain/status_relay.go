@@ -38,7 +38,7 @@ func (c *Cluster) checkRelays(p *Part, in *Installation) {
 	for i := range in.Pods {
 		if pod := &in.Pods[i]; pod.Labels[labelComponent] == "relay" && !isTerminated(pod) && podProblem(pod) != "" {
 			failed[pod.Spec.NodeName] = true
-			p.Problems.add(pod.Spec.NodeName, podProblem(pod))
+			p.Problems.add(pod.Spec.NodeName, codePodNotReady, podProblem(pod))
 		}
 	}
 	p.Summary = "no VIP needs the PROXY protocol"
@@ -52,7 +52,7 @@ func (c *Cluster) checkRelays(p *Part, in *Installation) {
 		if !problem.Found() {
 			working++
 		} else if !failed[node] {
-			p.Problems.add(node, problem.String())
+			p.Problems.addFinding(node, problem)
 		}
 	}
 	p.Summary = fmt.Sprintf("%d of %d speakers have a relay for the PROXY protocol", working, len(nodes))

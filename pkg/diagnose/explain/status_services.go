@@ -13,6 +13,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
@@ -40,23 +41,23 @@ func (c *Cluster) checkPools(p *Part, _ *Installation) {
 		}
 		switch ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); {
 		case ready == nil || ready.ObservedGeneration < pool.Generation:
-			p.Problems.add(name, notReconciled)
+			p.Problems.add(name, "NotReconciled", notReconciled)
 		case ready.Reason == v1alpha1.PoolReasonExhausted && isForOneService(pool):
 		case ready.Reason == v1alpha1.PoolReasonExhausted && len(usage) == 0:
-			p.Notes.add(name, ready.Message)
+			p.Notes.add(name, ready.Reason, ready.Message)
 		case ready.Reason == v1alpha1.PoolReasonExhausted: // a problem only of a Service that waits
-			p.Notes.add(name, "the pool is full: "+ready.Message)
+			p.Notes.add(name, ready.Reason, "the pool is full: "+ready.Message)
 		case ready.Status != metav1.ConditionTrue:
-			p.Problems.add(name, ready.Message)
+			p.Problems.add(name, ready.Reason, ready.Message)
 		case len(poolConditions(pool)) > 0:
-			p.Notes.add(name, ready.Message)
+			p.Notes.add(name, v1alpha1.PoolReasonRemarks, ready.Message)
 		}
 	}
 	c.Preflight(p, pools)
 	p.Summary = listNames(texts[:min(len(texts), partLines)], len(texts))
 	if len(texts) == 0 {
 		p.Summary = "none"
-		p.Notes.add("", "create a VIPPool, from which Services get their addresses")
+		p.Notes.add("", "NoPool", "create a VIPPool, from which Services get their addresses")
 	}
 }
 
@@ -77,6 +78,7 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 	}
 	c.checkConfigMaps(p, in)
 	rules := in.serviceRules()
+	reported := model.IndexBy(c.vipProblems, func(problem nodeProblem) string { return problem.Service })
 	var all, troubled int
 	for i := range in.Services {
 		service := &in.Services[i]
@@ -90,17 +92,20 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 		}
 		problems := c.serviceProblems(in, service, vips[name], routes)
 		all++
-		if len(problems) > 0 {
+		if len(problems) > 0 || slices.ContainsFunc(reported[name], nodeProblem.IsFault) {
 			troubled++
 		}
 		for _, problem := range problems {
-			p.Problems.add(name, problem)
+			p.Problems.insert(name, problem)
+		}
+		for _, problem := range reported[name] {
+			p.report(name, problem.Finding)
 		}
 		for _, vip := range vips[name] {
-			p.Notes.add(name, reason.OpenRelay(vip, name).String())
+			p.Notes.addFinding(name, reason.OpenRelay(vip, name))
 		}
 		if usesServiceProxy(service, vips[name]) {
-			p.Notes.add(name, "the service proxy balances it, which kubectl fairlead test tries")
+			p.Notes.add(name, "ServiceProxy", "the service proxy balances it, which kubectl fairlead test tries")
 		}
 	}
 	switch {
@@ -125,7 +130,7 @@ func (in *Installation) notePending(p *Part, service *corev1.Service) bool {
 	if ours {
 		notes = &p.Problems
 	}
-	notes.add(service.Namespace+"/"+service.Name, noAddress+in.whyOtherClass(service))
+	notes.add(service.Namespace+"/"+service.Name, "OtherClass", noAddress+in.whyOtherClass(service))
 	return ours
 }
 
@@ -141,20 +146,20 @@ func usesServiceProxy(service *corev1.Service, vips []*v1alpha1.VIP) bool {
 // serviceProblems says why a Service has no address, is not served, or is served otherwise than it asks.
 func (c *Cluster) serviceProblems(
 	in *Installation, service *corev1.Service, vips []*v1alpha1.VIP, routes routeSummary,
-) (out []string) {
+) (out Notes) {
 	switch allocated := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionAllocated); {
 	case reconcileError(service) != "":
-		out = append(out, reconcileError(service))
+		out.add("", "ReconcileFailed", reconcileError(service))
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
-		out = append(out, describeUnallocated(service, vips)+in.whyRefused(&c.facts, allocated))
+		out.add("", allocated.Reason, describeUnallocated(service, vips)+in.whyRefused(&c.facts, allocated))
 	case allocated != nil && allocated.Reason == v1alpha1.VIPReasonNotAsWished:
-		out = append(out, allocated.Message)
+		out.add("", allocated.Reason, allocated.Message)
 	case len(vips) == 0:
-		out = append(out, describeUnallocated(service, vips)+in.whyUnattended(&c.facts))
+		out.add("", "NotReconciled", describeUnallocated(service, vips)+in.whyUnattended(&c.facts))
 	}
 	for _, vip := range vips {
 		if found := c.verdict(vip, service, routes); found.Found() {
-			out = append(out, found.About(vip.Spec.Address))
+			out.addVerdict("", vip.Spec.Address, found)
 		}
 	}
 	return out
@@ -165,12 +170,12 @@ func (c *Cluster) addressProblems(p *Part, vip *v1alpha1.VIP, routes routeSummar
 	name := "VIP " + vip.Spec.Address
 	for _, problem := range problemsOf(vip) {
 		if problem.Condition == v1alpha1.VIPMapped {
-			p.Problems.add(name, problem.Message)
+			p.Problems.add(name, problem.Reason, problem.Message)
 		}
 	}
 	if len(vip.Spec.Frontends) == 0 && vip.Spec.InUse() && !notMapped(vip).Found() {
 		if found := c.verdict(vip, nil, routes); found.Found() && found.Reason != reason.NoBackend {
-			p.Problems.add(name, found.About("it"))
+			p.Problems.add(name, found.Code(), found.About("it"))
 		}
 	}
 }

@@ -149,7 +149,7 @@ var statusCases = map[string]struct {
 		f.Nodes[1].Annotations = map[string]string{"projectcalico.org/IPv4Address": "192.0.2.10/32"}
 	}, "Speakers", "work\n  ! n2: Calico has taken VIP 192.0.2.10"},
 	"a firewall may be right": {func(f *Facts, _ *Installation) {
-		f.changeHeartbeats(func(i *election.Info) { i.Firewalls = []string{"ufw"} }, "n1", "n2")
+		f.changeHeartbeats(func(i *election.Info) { i.Problems = ufw }, "n1", "n2")
 	}, "", "note: n1, n2: its firewall (ufw)"},
 	"an upgrade is under way": {func(f *Facts, _ *Installation) { f.changeHeartbeats(func(i *election.Info) { i.Version = "" }, "n1") },
 		"Versions", "n1: speaker of an earlier release, unlike others"},
@@ -249,16 +249,19 @@ func TestStatusOfAThousandNodesFitsOnAScreen(t *testing.T) {
 	for i, node := range facts.Nodes {
 		facts.changeHeartbeats(func(info *election.Info) {
 			info.Sessions = []model.BGPSession{{Problem: fmt.Sprint("fault ", i)}}
-			info.UnheardCount, info.Firewalls = 999, []string{"ufw"}
+			info.UnheardCount, info.Problems = 999, ufw
 		}, node.Name)
 		in.Services = append(in.Services, waitingService(nil, metav1.Condition{
-			Type: viprequest.ConditionAllocated, Message: fmt.Sprint(i, strings.Repeat("long", 500)),
+			Type: viprequest.ConditionAllocated, Message: fmt.Sprint(i, strings.Repeat("long", 150), ": the remedy"),
 		}))
 	}
 	status := NewStatus(facts, in)
 	lines := strings.Split(statusText(t, status, false), "\n")
-	if len(lines) > 30 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > 2*lineLength }) {
+	if len(lines) > 30 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > 800 }) {
 		t.Errorf("%d lines:\n%s", len(lines), strings.Join(lines, "\n"))
+	}
+	if !slices.ContainsFunc(lines, func(line string) bool { return strings.HasSuffix(line, "long: the remedy") }) {
+		t.Error("a long message has lost its remedy")
 	}
 	if all := statusText(t, status, true); !strings.Contains(all, "fault 999\n") || !strings.Contains(all, "n999, n1000: ") {
 		t.Error("the whole text lacks the last node")

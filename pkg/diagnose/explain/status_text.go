@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -16,7 +15,6 @@ import (
 const (
 	partLines    = 3
 	serviceLines = 10
-	lineLength   = 400
 )
 
 // notTestedHint follows a verdict without a problem, because no object shows a firewall rule that drops one VIP.
@@ -34,7 +32,7 @@ func titleOf(name string) string {
 }
 
 // Write writes the status as text: the verdict, and then the parts, those with problems first. Without all, it
-// shortens long lists and messages.
+// shortens long lists, but no message, whose end is the remedy.
 func (s *Status) Write(w io.Writer, all bool) error {
 	var b strings.Builder
 	b.WriteString(s.Summary + "\n")
@@ -67,25 +65,20 @@ func (s *Status) Write(w io.Writer, all bool) error {
 
 func (ns Notes) lines(prefix string, all bool) []string {
 	return model.Map(ns.mergeAddresses(), func(n Note) string {
-		text := n.String()
-		switch {
-		case all && len(n.Objects) > 0:
-			text = strings.Join(n.Objects, ", ") + ": " + n.Message
-		case !all && len(text) > lineLength:
-			text = strings.ToValidUTF8(text[:lineLength], "") + "… (see --all)"
+		if all && len(n.Objects) > 0 {
+			return prefix + strings.Join(n.Objects, ", ") + ": " + n.Message
 		}
-		return prefix + text
+		return prefix + n.String()
 	})
 }
 
-// mergeAddresses joins the notes that give several addresses the same verdict: see reason.Finding.About.
+// mergeAddresses joins the notes that give several addresses the same verdict.
 func (ns Notes) mergeAddresses() Notes {
 	verdictOf := func(n Note) string {
-		first, verdict, _ := strings.Cut(n.Message, " ")
-		if _, err := netip.ParseAddr(first); err != nil {
+		if n.address == "" {
 			return n.Message
 		}
-		return verdict
+		return n.verdict.About("each")
 	}
 	var out Notes
 	for _, notes := range model.GroupBy(ns, verdictOf) {
@@ -93,11 +86,10 @@ func (ns Notes) mergeAddresses() Notes {
 			out = append(out, notes[0])
 			continue
 		}
-		joined := Note{Message: "each " + verdictOf(notes[0])}
+		joined := Note{Message: verdictOf(notes[0])}
 		for _, note := range notes {
-			address, _, _ := strings.Cut(note.Message, " ")
 			for _, object := range note.Objects {
-				joined.Objects = append(joined.Objects, object+" at "+address)
+				joined.Objects = append(joined.Objects, object+" at "+note.address)
 			}
 		}
 		out = append(out, joined)

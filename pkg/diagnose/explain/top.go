@@ -9,6 +9,8 @@ import (
 	"slices"
 	"text/tabwriter"
 
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -21,6 +23,8 @@ import (
 // Top is the traffic of some ports, summed over the nodes.
 type Top struct {
 	Ports []PortTraffic `json:"ports"`
+	// Problems say which of the Services do not answer, according to the statuses of their VIPs.
+	Problems Notes `json:"problems,omitempty"`
 	// Missing names the nodes whose traffic the sums lack.
 	Missing Notes    `json:"missing,omitempty"`
 	Unread  []string `json:"unread,omitempty"`
@@ -56,6 +60,10 @@ func NewTop(facts Facts, chosen func(*v1alpha1.VIP, v1alpha1.ServiceReference) b
 			t.Ports = append(t.Ports, PortTraffic{
 				Service: service.String(), Rate: model.Rate{Frontend: name}, ServiceProxy: f.IsDelegated(),
 			})
+			named := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: service.Namespace, Name: service.Name}}
+			if found := reason.Judge(vip, named); found.Found() {
+				t.Problems.addVerdict(service.String(), vip.Spec.Address, found)
+			}
 			counted = counted || !f.IsDelegated()
 			if f.Forwarding == v1alpha1.ForwardTransparent {
 				t.addNodes(c, c.nodesOfPods(service)...) // they count the answers
@@ -76,7 +84,7 @@ func (t *Top) addNodes(c *Cluster, nodes ...string) {
 		}
 		t.nodes[node] = c.live[node] || c.facts.Heartbeats == nil
 		if !t.nodes[node] && len(c.facts.Heartbeats[node].Info.TunnelEndpoints) > 0 {
-			t.Missing.add(node, reason.NoSpeaker.Sentence)
+			t.Missing.add(node, reason.NoSpeaker.Code, reason.NoSpeaker.Sentence)
 		}
 	}
 }
@@ -121,7 +129,7 @@ func (t *Top) Nodes() []string {
 // Add adds the answer of a node.
 func (t *Top) Add(node string, rates []model.Rate, err error) {
 	if err != nil {
-		t.Missing.add(node, err.Error())
+		t.Missing.add(node, "QueryFailed", err.Error())
 	}
 	for _, rate := range rates {
 		i, chosen := t.index[rate.Frontend]
@@ -169,7 +177,7 @@ func (t *Top) Write(w io.Writer) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	for _, line := range slices.Concat(t.Missing.lines("Not counted: ", false),
+	for _, line := range slices.Concat(shorten(t.Problems.lines("! ", false), serviceLines, "-o json"), t.Missing.lines("Not counted: ", false),
 		model.Map(t.Unread, func(line string) string { return "Not read: " + line })) {
 		fmt.Fprintln(w, printable.Line(line))
 	}

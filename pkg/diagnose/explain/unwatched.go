@@ -8,7 +8,7 @@ import (
 // unwatchedPorts says for which ports speakers cannot see whether clients are answered.
 func unwatchedPorts(ports []Port) (notes Notes) {
 	for _, port := range ports {
-		notes.add(port.name(), port.whyUnwatched())
+		notes.add(port.name(), "Unwatched", port.whyUnwatched())
 	}
 	return notes
 }

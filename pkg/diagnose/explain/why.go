@@ -26,6 +26,8 @@ type Answer struct {
 	// address. If a Service was asked for, each of its ports needs a ready backend.
 	Healthy bool   `json:"healthy"`
 	Summary string `json:"summary"`
+	// Code names the problem in Summary for programs.
+	Code string `json:"code,omitempty"`
 
 	Services []string `json:"services,omitempty"`
 	Pool     string   `json:"pool,omitempty"`
@@ -81,6 +83,7 @@ type Answer struct {
 	Verdict reason.Finding `json:"-"`
 
 	now         metav1.Time
+	remarks     reason.Remarks
 	subject     string         // the Service to test
 	bgpOnly     bool           // nodes announce the VIP by BGP alone
 	routeUnused bool           // no router uses the route that it has got
@@ -137,10 +140,10 @@ const lastEvents = 5
 func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer {
 	a := Answer{
 		VIP: vip.Name, Address: vip.Spec.Address, Pool: vip.Spec.Pool,
-		Backends: vip.Status.Backends, DeadNodes: slices.Sorted(maps.Keys(c.deadNodes())),
+		Backends: vip.Status.Backends, DeadNodes: slices.Sorted(maps.Keys(c.dead)),
 		Node: c.holders[vip.Name], Problems: slices.Concat(problemsOf(vip), settingProblems(service)), Services: servicesOf(vip),
 		Events: latestEvents(c.facts.Events[vip.Name]), Unread: c.facts.Unread,
-		now: metav1.NewTime(c.facts.Now),
+		now: metav1.NewTime(c.facts.Now), remarks: reason.RemarksOf(vip),
 	}
 	if a.Node != "" && a.Node == vip.Status.Node {
 		a.Interface, a.Since = vip.Status.Interface, vip.Status.Since
@@ -171,11 +174,12 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.Unwatched = unwatchedPorts(a.Ports)
 	a.Gateway = vip.Spec.Gateway
 	a.Egress = egressLines(vip)
-	a.NodeNotes = c.nodeNotes(&a)
+	a.NodeNotes = c.nodeNotes(&a, service)
 	a.SourceIPs = c.sourceIPs(&a, vip)
 	a.PoolConditions = poolConditions(c.facts.Pools[vip.Spec.Pool])
 	found := c.judge(&a, vip, service)
 	a.Verdict = found
+	a.Code = found.Code()
 	a.Healthy = !found.Found()
 	a.Summary = a.healthySummary()
 	if found.Found() {

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -29,9 +30,7 @@ func (a Answer) Write(w io.Writer) error {
 		title string
 		lines []string
 	}{
-		{"Problems", model.Map(a.Problems, func(p Problem) string {
-			return fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message)
-		})},
+		{"Problems", a.problemLines()},
 		{"Services", singleLine(strings.Join(shorten(a.Services, sectionLines, "-o json"), ", "))},
 		{"Ports", portLines(a.Ports)},
 		{"Pool", append(singleLine(a.Pool), model.Map(a.PoolConditions, func(p Problem) string { return p.Message })...)},
@@ -54,13 +53,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Preferred", singleLine(a.preferred())},
 		{"Excluded", exclusionLines(a.Excluded)},
 		{"Speakers", exclusionLines(a.failingSpeakers())},
-		{"Events", model.Map(a.Events, func(e Event) string {
-			times := ""
-			if e.Count > 1 {
-				times = fmt.Sprintf(" (%d times)", e.Count)
-			}
-			return fmt.Sprintf("%s ago  %s: %s%s", a.ago(e.At), e.Reason, e.Message, times)
-		})},
+		{"Events", a.eventLines()},
 		{"Not read", a.Unread},
 	} {
 		title := section.title + ":"
@@ -71,6 +64,41 @@ func (a Answer) Write(w io.Writer) error {
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// problemLines has a line for each condition. Unanswered connections are no matter of settings, so they get their own
+// lines, unless the summary has them.
+func (a Answer) problemLines() (lines []string) {
+	onSettings := a.remarks.OnSettings()
+	for _, p := range a.Problems {
+		if p.Condition == v1alpha1.VIPForwarded && len(a.remarks) > 0 {
+			p.Message = onSettings.String()
+		}
+		if p.Message != "" {
+			lines = append(lines, fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message))
+		}
+	}
+	for _, remark := range a.remarks {
+		alone := reason.Remarks{remark}
+		if !slices.Contains(onSettings, remark) && alone.Unanswered() != a.Verdict {
+			lines = append(lines, remark.Reason+": "+alone.String())
+		}
+	}
+	return lines
+}
+
+// eventLines does not repeat the message of the summary.
+func (a Answer) eventLines() []string {
+	return model.Map(a.Events, func(e Event) string {
+		line := a.ago(e.At) + " ago  " + e.Reason
+		if !a.Verdict.IsUnanswered() || e.Reason != a.Verdict.Code() {
+			line += ": " + e.Message
+		}
+		if e.Count > 1 {
+			line += fmt.Sprintf(" (%d times)", e.Count)
+		}
+		return line
+	})
 }
 
 // sectionLines limits the lines of a topic, which may have one for each of a thousand nodes.
@@ -87,15 +115,14 @@ func shorten(lines []string, limit int, flag string) []string {
 // exclusionLines has one line for the nodes with the same reason.
 func exclusionLines(all []Exclusion) []string {
 	return model.Map(model.GroupBy(all, func(e Exclusion) string { return e.Reason }), func(same []Exclusion) string {
-		return Note{model.Map(same, func(e Exclusion) string { return e.Node }), same[0].Reason}.String()
+		return Note{Objects: model.Map(same, func(e Exclusion) string { return e.Node }), Message: same[0].Reason}.String()
 	})
 }
 
 // announcerLines has one line for the nodes that announce in the same way.
 func announcerLines(all []Announcer) []string {
-	routersOf := func(a Announcer) string { return strings.TrimPrefix(a.String(), a.Node) }
-	return model.Map(model.GroupBy(all, routersOf), func(same []Announcer) string {
-		return listNames(model.Map(same, func(a Announcer) string { return a.Node }), len(same)) + routersOf(same[0])
+	return model.Map(model.GroupBy(all, Announcer.describeRoutes), func(same []Announcer) string {
+		return listNames(model.Map(same, func(a Announcer) string { return a.Node }), len(same)) + same[0].describeRoutes()
 	})
 }
 
@@ -119,6 +146,9 @@ func (a Answer) backends() string {
 		return ""
 	}
 	text := strings.Replace(a.Backends, "/", " of ", 1) + " are ready"
+	if a.Verdict.IsUnanswered() {
+		text += " according to Kubernetes, which does not see the failed connections"
+	}
 	if len(a.Ports) > 1 {
 		text += " (a backend counts once for each port)"
 	}

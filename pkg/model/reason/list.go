@@ -53,7 +53,7 @@ var (
 	AllExcluded = &Reason{Code: "AllExcluded", Sentence: "no node can serve a VIP, because all have the label %[1]s",
 		Remedy: "run kubectl label nodes --all %[1]s- (on Talos, remove it from machine.nodeLabels or KubeNodeConfig, or it returns)"}
 	UnusableRange = &Reason{Code: "UnusableRange", Sentence: "no node can serve %s: %s"}
-	SharedIPVS    = &Reason{Code: "SharedIPVS",
+	SharedIPVS    = &Reason{Code: "SharedIPVS", Severity: Note,
 		Sentence: "kube-proxy runs in ipvs mode, where it deletes the IPVS services of other programs",
 		Remedy: "set spec.forwarding: ServiceProxy in the pools, unless kube-proxy has all pools in ipvs.excludeCIDRs, " +
 			"and nodePortAddresses: [primary]"}
@@ -137,7 +137,8 @@ var (
 // details of others.
 var (
 	NoSpeaker = &Reason{Code: "NoSpeaker", Sentence: "no speaker runs there",
-		Remedy: "look at the node's pod of DaemonSet fairlead-speaker"}
+		Remedy: "see the node's pod of DaemonSet fairlead-speaker, or without one kubectl describe daemonset fairlead-speaker " +
+			"in Fairlead's namespace"}
 	Excluded   = &Reason{Code: "Excluded", Sentence: "label %s", Remedy: "remove the label"}
 	Unselected = &Reason{Code: "Unselected", Sentence: "spec.nodeSelector of VIPPool %s does not match its labels",
 		Remedy: "label the node"}
@@ -177,20 +178,24 @@ var (
 	DeadNode = &Reason{Code: "NodeDead",
 		Sentence: "node %[1]s is dead: it has stopped answering pings, shuts down or boots, so new connections go to other backends if there are any",
 		Remedy:   "check the power and the network of %[1]s; if it runs, let its firewall admit ICMP echo from the nodes"}
+	PodNetworkCut = &Reason{Code: "PodNetworkCut", Sentence: "node %[1]s does not reach the pods of %[2]s, although the nodes run",
+		Remedy: "look at the network plugin and the routes of %[1]s, and let firewalls admit ICMP echo and the port of an " +
+			"overlay such as VXLAN between these nodes"}
 	Firewall = note("InputFirewall", "its firewall (%s) drops packets that no rule accepts",
 		"a rule must accept packets to the VIPs, which kubectl fairlead test finds out")
 	Blocked = note("BlockedVIP", "its firewall has a rule that drops or rejects packets to %[1]s, in %[2]s",
 		"kubectl fairlead test %[1]s finds out whether clients meet it")
-	KeepsFailing  = &Reason{Code: "KeepsFailing", Sentence: "its speaker keeps failing: %s"}
-	Bypassed      = &Reason{Code: "PolicyBypass", Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
-	CalicoMayTake = &Reason{Code: "CalicoMayTake",
+	KeepsFailing = &Reason{Code: "KeepsFailing", Sentence: "its speaker keeps failing: %s"}
+	Bypassed     = &Reason{Code: "PolicyBypass", Severity: Note,
+		Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
+	CalicoMayTake = &Reason{Code: "CalicoMayTake", Severity: Note,
 		Sentence: "node %s has this VIP on a dummy device, and Calico takes it for the node's address " +
 			"at its next start if IP_AUTODETECTION_METHOD is cidr=…",
 		Remedy: "with that method, change to kubernetes-internal-ip, or leave the VIPs out of the cidr"}
 	CalicoTook = &Reason{Code: "CalicoTook",
 		Sentence: "Calico has taken VIP %s for the node's address, so pods of other nodes may not reach its pods",
 		Remedy:   "set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip, and restart calico-node"}
-	OffLink = &Reason{Code: "OffLink",
+	OffLink = &Reason{Code: "OffLink", Severity: Note,
 		Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
 		Remedy:   "give the router such a route, or take addresses of the nodes' network"}
 )

@@ -11,7 +11,7 @@ const ExternalIPsDeprecated = " (Kubernetes 1.36 deprecates externalIPs)"
 
 // What platforms do to pools and VIPs.
 var (
-	TalosMayTake = &Reason{Code: "TalosMayTake",
+	TalosMayTake = &Reason{Code: "TalosMayTake", Severity: Note,
 		Sentence: "Talos gives kubelet and etcd the lowest address of a node, and %s is below that of node %s",
 		Remedy:   "unless you have done so, " + excludeOnTalos}
 	KubeletTook = &Reason{Code: "KubeletTook",
@@ -21,8 +21,9 @@ var (
 		Remedy: "take unused addresses, or leave it to kube-proxy by spec.externalIPs of the Services" + ExternalIPsDeprecated}
 	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is in no network of a node",
 		Remedy: "check spec.addresses; " + forFloatingIP + ", and name the interface in spec.interfaces"}
-	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Sentence: "no node reports a network on %s",
-		Remedy: "check spec.interfaces; speakers report an interface without a network only once a VIP needs it"}
+	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Severity: Note,
+		Sentence: "no node reports a network on %s",
+		Remedy:   "check spec.interfaces; speakers report an interface without a network only once a VIP needs it"}
 	NoCommonLink = &Reason{Code: "NoCommonLink",
 		Sentence: "the address is in no network of holder %s, and other nodes do not reach it by ARP or NDP",
 		Remedy:   forFloatingIP + "; otherwise check the VLAN and the switch"}

@@ -41,7 +41,7 @@ var (
 
 // PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
 // to its own pods.
-var PastPolicies = &Reason{Code: "RelayBypassesPolicies",
+var PastPolicies = &Reason{Code: "RelayBypassesPolicies", Severity: Note,
 	Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
 		"deny, because the relay always reaches the pods of its own node",
 	Remedy: "limit them by spec.loadBalancerSourceRanges"}

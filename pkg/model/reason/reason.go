@@ -46,6 +46,9 @@ func (r *Reason) Quoting(sentence, remedy string) Finding {
 // Found reports whether the finding has a reason.
 func (f Finding) Found() bool { return f.Reason != nil }
 
+// IsFault reports whether something was found that is more than a note.
+func (f Finding) IsFault() bool { return f.Found() && f.Reason.Severity == Fault }
+
 // Code returns the code of the reason, or "".
 func (f Finding) Code() string {
 	if !f.Found() {

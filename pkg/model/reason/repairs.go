@@ -1,6 +1,10 @@
 package reason
 
-import "github.com/fairlead/fairlead/pkg/model"
+import (
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
 
 const codeRepaired = "Repaired"
 
@@ -20,3 +24,10 @@ var (
 	RepairedAddresses = &Reason{Code: codeRepaired, Sentence: "another program removed VIPs from their interface. The VIPs were " +
 		"bound again. Look for the program that manages the addresses of this node"}
 )
+
+// DamagedByKubeProxy is a fault, because kube-proxy repeats its damage.
+var DamagedByKubeProxy = fault("DamagedByKubeProxy", "within the last 10 minutes, "+RepairedBesideKubeProxy.Sentence, "")
+
+// DamageCountsFor is how long DamagedByKubeProxy lasts after a repair. Released speakers tell of it only by events, of
+// which client-go sends one in five minutes after a burst.
+const DamageCountsFor = 10 * time.Minute

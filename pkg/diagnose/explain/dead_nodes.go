@@ -1,0 +1,119 @@
+package explain
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// A speaker calls a node dead if its pings get no answer. If a node is only cut off from the pod network, both sides still
+// reach the API server, and call each other dead. These reports become one finding about the node in the middle.
+
+// cutOffNode is a running node that does not reach the pods of other running nodes.
+type cutOffNode struct {
+	node    string
+	others  []string
+	finding reason.Finding
+}
+
+// nodePairs has each pair of nodes in both directions.
+type nodePairs map[string]map[string]bool
+
+func (p nodePairs) add(a, b string) {
+	for from, to := range map[string]string{a: b, b: a} {
+		if p[from] == nil {
+			p[from] = map[string]bool{}
+		}
+		p[from][to] = true
+	}
+}
+
+// judgeDeadNodes divides the reports of dead nodes into the nodes that are dead, and those that are cut off.
+func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
+	dead = map[string]bool{}
+	silent := c.silentNodes()
+	reported, unreached := nodePairs{}, nodePairs{}
+	for node := range c.live {
+		info := c.facts.Heartbeats[node].Info
+		for _, other := range slices.Concat(info.DeadNodes, info.PodsUnreached) {
+			if c.runsBehindCut(node, other, silent) {
+				unreached.add(node, other)
+			}
+		}
+	}
+	for node := range c.live {
+		for _, other := range c.facts.Heartbeats[node].Info.DeadNodes {
+			// No heartbeat shows that a resting node runs, but the word of a node that misses several others is worth little.
+			excused := c.live[other] && c.facts.Heartbeats[other].Info.Resting && len(unreached[node]) > 1
+			if unreached[node][other] || excused {
+				reported.add(node, other)
+			} else {
+				dead[other] = true
+			}
+		}
+	}
+	return dead, nameCutOffNodes(reported, unreached)
+}
+
+// runsBehindCut reports whether a node runs although it does not answer the pings of an observer. Its heartbeat alone
+// does not show that, because it outlives the node by seconds.
+func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) bool {
+	info := c.facts.Heartbeats[node].Info
+	if !c.live[node] || info.Resting || info.ShuttingDown {
+		return false
+	}
+	missesObserver := slices.Contains(info.DeadNodes, observer) || slices.Contains(info.PodsUnreached, observer)
+	answersKeepalives := info.LivenessPort != 0 && !silent[node]
+	return missesObserver || answersKeepalives && slices.Contains(c.facts.Heartbeats[observer].Info.PodsUnreached, node)
+}
+
+// nameCutOffNodes blames each reported pair on the node that misses more of the others.
+func nameCutOffNodes(reported, unreached nodePairs) (all []cutOffNode) {
+	nodes := slices.Sorted(maps.Keys(reported))
+	slices.SortStableFunc(nodes, func(a, b string) int { return len(unreached[b]) - len(unreached[a]) })
+	for _, node := range nodes {
+		if len(reported[node]) == 0 {
+			continue
+		}
+		others := model.Distinct(slices.Collect(maps.Keys(reported[node])), slices.Collect(maps.Keys(unreached[node])))
+		for _, other := range others {
+			delete(reported[other], node)
+		}
+		all = append(all, cutOffNode{node, others, reason.PodNetworkCut.For(node, listNames(others, len(others)))})
+	}
+	return all
+}
+
+// silentNodes returns the nodes whose peer keepalives have stopped.
+func (c *Cluster) silentNodes() map[string]bool {
+	silent := map[string]bool{}
+	for node := range c.live {
+		maps.Copy(silent, model.SetOf(c.facts.Heartbeats[node].Info.Silent))
+	}
+	return silent
+}
+
+// CutOff returns the finding about each node that runs although another node may take it for dead.
+func (c *Cluster) CutOff() map[string]reason.Finding {
+	byNode := map[string]reason.Finding{}
+	for _, cut := range c.cutOff {
+		byNode[cut.node] = cut.finding
+		for _, other := range cut.others {
+			byNode[other] = cmp.Or(byNode[other], cut.finding)
+		}
+	}
+	return byNode
+}
+
+// reportDeadNodes adds the nodes that are dead or cut off. Their Node objects may be gone.
+func (c *Cluster) reportDeadNodes(p *Part) {
+	for _, node := range slices.Sorted(maps.Keys(c.dead)) {
+		p.report("", reason.DeadNode.For(node))
+	}
+	for _, cut := range c.cutOff {
+		p.report("", cut.finding)
+	}
+}

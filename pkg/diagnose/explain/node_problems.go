@@ -1,0 +1,113 @@
+package explain
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// nodeNotes collects what may harm a VIP on the nodes that announce it, and what any node reports about the VIP itself.
+// The Service may be nil.
+func (c *Cluster) nodeNotes(a *Answer, service *corev1.Service) Notes {
+	nodes := model.Map(a.Announced, func(a Announcer) string { return a.Node })
+	if a.Node != "" && !slices.Contains(nodes, a.Node) {
+		nodes = slices.Insert(nodes, 0, a.Node)
+	}
+	var all Part
+	for _, cut := range c.cutOff {
+		all.report("", cut.finding)
+	}
+	for _, node := range nodes {
+		all.report(node, c.livenessProblem(node))
+		c.reportNode(&all, node)
+	}
+	addr, _ := netip.ParseAddr(a.Address) // an invalid address has no holder
+	for _, problem := range c.vipProblems {
+		concernsService := slices.Contains(a.Services, problem.Service) && (service == nil || problem.Service == a.subject)
+		if cmp.Or(problem.VIP, addr) == addr && (problem.Service == "" || concernsService) {
+			all.report(problem.node, problem.Finding)
+		}
+	}
+	inNetwork := func(p netip.Prefix) bool { return p.Contains(addr) }
+	if slices.ContainsFunc(c.facts.Heartbeats[a.Node].Info.Interfaces, func(i model.Interface) bool {
+		return i.Name == a.Interface && !slices.ContainsFunc(i.Prefixes, inNetwork)
+	}) && len(a.Announced) == 0 {
+		all.report(a.Node, reason.OffLink.For(a.Interface))
+	}
+	return slices.Concat(all.Problems, all.Notes)
+}
+
+// nodeProblem is a problem with the node that reports it.
+type nodeProblem struct {
+	reason.Problem
+	node string
+}
+
+// findVIPProblems returns what the living speakers report about single VIPs and Services.
+func (c *Cluster) findVIPProblems() (all []nodeProblem) {
+	for _, node := range c.liveNodes() {
+		for _, problem := range c.facts.Heartbeats[node].Info.Problems {
+			if !concernsWholeNode(problem) {
+				all = append(all, nodeProblem{problem, node})
+			}
+		}
+	}
+	return all
+}
+
+func concernsWholeNode(problem reason.Problem) bool {
+	return !problem.VIP.IsValid() && problem.Service == ""
+}
+
+// livenessProblem finds from which living speakers a node gets no answers to its liveness probes.
+func (c *Cluster) livenessProblem(node string) reason.Finding {
+	info := c.facts.Heartbeats[node].Info
+	if info.UnheardCount == 0 {
+		return reason.Finding{}
+	}
+	names := listNames(info.Unheard, info.UnheardCount)
+	if info.UnheardCount > 1 && info.UnheardCount >= len(c.live)-c.countResting()-1 {
+		names = "any other node"
+	}
+	return reason.Unheard.For(names, info.LivenessPort)
+}
+
+// Reasons of the events that speakers make about their Nodes.
+const (
+	eventRepaired = "Repaired"
+	eventFirewall = "InputFirewall"
+)
+
+// reportNode adds what may harm all VIPs of a node.
+func (c *Cluster) reportNode(p *Part, node string) {
+	info := c.facts.Heartbeats[node].Info
+	for _, problem := range info.Problems {
+		if concernsWholeNode(problem) {
+			p.report(node, problem.Finding)
+		}
+	}
+	if info.LastingError != "" {
+		p.report(node, reason.KeepsFailing.For(info.LastingError))
+	}
+	if info.PolicyBypass != "" {
+		p.report(node, reason.Bypassed.For(info.PolicyBypass))
+	}
+	if slices.Contains(info.Problems, reason.Problem{Finding: reason.DamagedByKubeProxy.For()}) {
+		return // the events would repeat it
+	}
+	for _, event := range latestEvents(c.facts.NodeEvents[node]) {
+		switch age := c.facts.Now.Sub(event.At.Time); {
+		case releasedDamageByKubeProxy(info, event) && age < reason.DamageCountsFor:
+			p.report(node, reason.DamagedByKubeProxy.For())
+		// An older speaker names a firewall only in an event, which stays when the firewall is gone.
+		case (event.Reason == eventRepaired || event.Reason == eventFirewall && info.Version == "") && age < time.Hour:
+			p.Notes.add(node, event.Reason, "within the last hour, "+withoutNode(node, event))
+		}
+	}
+}

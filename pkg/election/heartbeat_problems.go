@@ -1,0 +1,43 @@
+package election
+
+import (
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// wireProblems is Info.Problems in a heartbeat. Two kinds keep the keys that released programs read and write.
+type wireProblems struct {
+	Firewalls   []string           `json:"firewalls,omitempty"`
+	BlockedVIPs []model.VIPProblem `json:"blockers,omitempty"`
+	// Others is nil only for a released speaker.
+	Others []reason.Problem `json:"problems,omitzero"`
+}
+
+func encodeProblems(info Info) (wire wireProblems) {
+	if !info.OmitsProblems {
+		wire.Others = []reason.Problem{}
+	}
+	for _, problem := range info.Problems {
+		switch args := problem.Arguments(); {
+		case problem.Reason == reason.Firewall:
+			wire.Firewalls = append(wire.Firewalls, args...)
+		case problem.Reason == reason.Blocked && len(args) == 2:
+			wire.BlockedVIPs = append(wire.BlockedVIPs, model.VIPProblem{VIP: problem.VIP, Reason: args[1]})
+		default:
+			wire.Others = append(wire.Others, problem)
+		}
+	}
+	return wire
+}
+
+func (w wireProblems) problems() (all []reason.Problem) {
+	for _, blocked := range w.BlockedVIPs {
+		all = append(all, reason.Problem{Finding: reason.Blocked.For(blocked.VIP, blocked.Reason), VIP: blocked.VIP})
+	}
+	if len(w.Firewalls) > 0 {
+		all = append(all, reason.Problem{Finding: reason.Firewall.For(strings.Join(w.Firewalls, "; "))})
+	}
+	return append(all, w.Others...)
+}
