@@ -166,6 +166,7 @@ func (c *Controller) applyPlan(
 	request.Notices = slices.Concat(request.Notices, c.externalIPNotices(svc, vips))
 	condition := c.allocatedCondition(request, vips, failures, problems)
 	noteOpenRelay(condition, keyOf(svc), vips)
+	noteMissingPeer(condition, vips)
 	noteLosses(condition, b, vips)
 	condition.Message += c.internalTrafficNote(b, vips)
 	if err := c.publishServiceStatus(ctx, svc, entries, condition, p.surplus); err != nil {

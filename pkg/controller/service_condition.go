@@ -118,6 +118,13 @@ func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vi
 	}
 }
 
+// noteMissingPeer adds to the condition of a sound Service that its route is left to other programs.
+func noteMissingPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
+	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
+		condition.Message = truncateMessage(condition.Message + "; " + reason.NoPeer.For().String())
+	}
+}
+
 // noteLosses adds to the condition of a sound Service what its settings lose together.
 func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
 	noted := map[reason.Finding]bool{}

@@ -268,6 +268,7 @@ const (
 	VIPReasonNoCandidate = "NoCandidate"
 	VIPReasonNoLocalPod  = "NoLocalPod"
 	VIPReasonNoRoute     = "NoRoute"
+	VIPReasonNoBGPPeer   = "NoBGPPeer"
 	VIPReasonNoRelay     = "NoRelay"
 	VIPReasonFailed      = "DatapathFailed"
 	VIPReasonFreed       = "Freed"

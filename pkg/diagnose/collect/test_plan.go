@@ -45,7 +45,7 @@ func (t *tester) planVIP(cluster *explain.Cluster, vip *v1alpha1.VIP) (way *conn
 		}
 	}
 	answer := cluster.ExplainFor(vip, service)
-	way = &connectivity.Target{VIP: vip, Verdict: answer.Verdict}
+	way = &connectivity.Target{VIP: vip, Verdict: answer.Verdict, LacksPeer: answer.LacksPeer}
 	way.Frontends, _ = t.question.Frontends(vip)
 	if answer.Node != "" && vip.Status.Node != "" {
 		way.Holder = answer.Node

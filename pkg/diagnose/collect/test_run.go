@@ -79,6 +79,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	}
 	t.facts.Unread = read.Unread
 	t.facts.Speakers = cluster.Speakers()
+	t.facts.CutOff = cluster.CutOff()
 	for _, node := range t.options.Nodes {
 		if _, lives := t.facts.Speakers[node]; !lives && read.Heartbeats != nil {
 			return fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+

@@ -98,6 +98,9 @@ func (j *judge) routersStep() Step {
 	if j.RoutesUnread {
 		return newStep(stepRouters, Untried, "the nodes that announce the address could not be read")
 	}
+	if j.LacksPeer {
+		return j.missingPeerStep()
+	}
 	if len(j.Announcers) == 0 {
 		found := j.verdict()
 		if problem := j.routeProblem(); problem != "" && !j.Verdict.Found() {
@@ -128,6 +131,18 @@ func (j *judge) routersStep() Step {
 		return sent.because(reason.RouteProblem.For(problem))
 	}
 	return sent
+}
+
+// missingPeerStep is broken only if the packets of this machine show that no other program provides the route.
+func (j *judge) missingPeerStep() Step {
+	s := newStep(stepRouters, Warning, "Fairlead has sent the route to no router").because(reason.NoPeer.For())
+	switch {
+	case j.call.reached() || j.hasArrived(j.call.From):
+		s.Seen += "; this machine reaches the address without it"
+	case j.callerFails() && j.call.Outcome == Unreached:
+		s.State = Broken
+	}
+	return s
 }
 
 // routersWithRoute returns the routers that have got the route, and the routers that do not use the route. A node's answer

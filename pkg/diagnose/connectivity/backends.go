@@ -157,12 +157,53 @@ func (j *judge) backendSteps() (steps []Step) {
 		}
 		return []Step{newStep(stepBackend, Untried, "no node has tried any")}
 	}
+	byHolder, byNext := j.reachAfterMove()
 	for _, t := range all {
 		s := j.backendStep(t)
+		if s.State == Broken && byNext > byHolder {
+			s.Remedy = reason.MoveHelps.For(j.addr, j.Client, byNext, len(all), byHolder, s.Remedy).Remedy()
+		}
 		s.Backend, s.Pod = t.addr.String(), t.pod
 		steps = append(steps, s)
 	}
 	return steps
+}
+
+// reachAfterMove counts the backends that answer the holder, and the next holder. Both counts are 0 if a move could do harm:
+// a backend of some port answers only the holder, or routers also send clients to the holder.
+func (j *judge) reachAfterMove() (byHolder, byNext int) {
+	holder, next := j.vipByNode[j.Holder], j.vipByNode[j.Client]
+	if !j.ClientIsNextHolder || holder == nil || next == nil || len(j.Announcers) > 0 {
+		return 0, 0
+	}
+	for name, port := range holder.Ports {
+		afterMove := next.Ports[name].answering()
+		for addr := range port.answering() {
+			if !afterMove[addr] {
+				return 0, 0
+			}
+		}
+	}
+	for _, t := range j.backends {
+		if t.byNode[j.Holder].Outcome == Answered {
+			byHolder++
+		}
+		if t.byNode[j.Client].Outcome == Answered {
+			byNext++
+		}
+	}
+	return byHolder, byNext
+}
+
+// answering returns the backends that have answered. The receiver may be nil.
+func (p *PortFindings) answering() map[netip.AddrPort]bool {
+	found := map[netip.AddrPort]bool{}
+	for _, b := range cmp.Or(p, &PortFindings{}).Backends {
+		if b.Outcome == Answered {
+			found[b.Addr] = true
+		}
+	}
+	return found
 }
 
 func (j *judge) anyAnswers() bool {
@@ -178,7 +219,7 @@ func (j *judge) backendStep(t *probedBackend) Step {
 	clientsPass := j.passes(j.call) || !j.callerFails() && j.passes(j.nodeCall())
 	switch {
 	case t.dead.DeadNode != "":
-		return t.deadNodeStep()
+		return j.deadNodeStep(t)
 	case len(t.fails) == 0 && len(t.answers) == 0:
 		return seen(Untried, "%s", t.worst.Detail)
 	case len(t.fails) == 0:
@@ -207,7 +248,7 @@ func (j *judge) backendStep(t *probedBackend) Step {
 }
 
 // deadNodeStep only warns if clients notice nothing: the backend is left out, or answers after all.
-func (t *probedBackend) deadNodeStep() Step {
+func (j *judge) deadNodeStep(t *probedBackend) Step {
 	s := newStep(stepBackend, Warning, "%s: node %s does not answer pings", t.name(), t.dead.DeadNode)
 	switch {
 	case t.dead.Excluded:
@@ -215,7 +256,7 @@ func (t *probedBackend) deadNodeStep() Step {
 	case t.dead.Outcome != Answered:
 		s.State = Broken
 	}
-	return s.because(reason.DeadNode.For(t.dead.DeadNode))
+	return s.because(cmp.Or(j.CutOff[t.dead.DeadNode], reason.DeadNode.For(t.dead.DeadNode)))
 }
 
 func (j *judge) podPorts() string {

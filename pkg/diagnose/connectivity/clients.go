@@ -145,6 +145,7 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 	ownDrops := slices.DeleteFunc(at(model.StageDropped, false, false), nodeFlow.isForeignDrop)
 	unrouted := j.nodeWithoutReturnRoute(call.From)
 	asymmetric := j.asymmetricRouteTo(call.From)
+	pastRouter := j.replyPastRouter(call.From)
 	switch {
 	case call.Symptom == LargeFails:
 		return reason.LargePacketsLost.For(who, "the backends", j.describeDropCounters(j.serving...))
@@ -158,6 +159,8 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		return asymmetric
 	case len(lostReplies) > 0 && call.Symptom == "":
 		return reason.AnswersLost.For(listNames(nodesOf(lostReplies)), who, j.describeRoute(lostReplies[0].node, call.From))
+	case pastRouter.Found() && call.Symptom != "" && len(lostReplies) > 0 && len(lossy) == 0:
+		return pastRouter
 	case len(lossy) > 0 && len(lossy) < len(j.backends):
 		return reason.LossyBackend.For(listNames(lossy))
 	case call.Symptom != "":

@@ -79,7 +79,9 @@ func (j *judge) returnRouteSteps() []Step {
 		port := j.ports[node]
 		completed += port.Completed
 		for _, client := range slices.SortedFunc(maps.Keys(port.HalfOpen), netip.Addr.Compare) {
-			if port.HalfOpen[client] < 2 || client == j.call.From || j.isNodeAddress(client) {
+			// A handshake passes for this machine even if its ACK gets lost.
+			toldByCall := client == j.call.From && (j.fails(j.call) || j.call.check.Path != "" || !j.replyPastRouter(client).Found())
+			if port.HalfOpen[client] < 2 || toldByCall || j.isNodeAddress(client) {
 				continue
 			}
 			if stuck == 0 {
@@ -111,6 +113,7 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 	served := slices.DeleteFunc(slices.Sorted(maps.Keys(j.ports)), func(node string) bool {
 		return !slices.Contains(j.ports[node].Served, client)
 	})
+	pastRouter := j.replyPastRouter(client)
 	switch back := saw.ReturnRoutes[client]; {
 	case back.Problem != "":
 		return reason.NoWayBack.For(nodes[0], client, back.Problem), true
@@ -120,6 +123,8 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 		return reason.OtherGateway.For(listNames(saw.Routers), client, route), true
 	case len(served) > 0 && !slices.ContainsFunc(served, func(node string) bool { return slices.Contains(nodes, node) }):
 		return reason.AnswersLost.For(listNames(nodes), "the client "+client.String()+", unlike those of "+listNames(served), route), true
+	case pastRouter.Found():
+		return pastRouter, false
 	}
 	return reason.HalfOpen.For(listNames(nodes), client, route), false
 }

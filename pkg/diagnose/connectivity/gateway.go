@@ -68,3 +68,25 @@ func (j *judge) asymmetricRouteTo(client netip.Addr) reason.Finding {
 	}
 	return reason.Finding{}
 }
+
+// replyPastRouter finds a node whose answers go straight to a client on its link, although the VIP is outside that link's
+// network, so that the requests pass a router.
+func (j *judge) replyPastRouter(client netip.Addr) reason.Finding {
+	if client == j.addr || j.isNodeAddress(client) {
+		return reason.Finding{}
+	}
+	family := "ip6"
+	if j.addr.Is4() {
+		family = "ip"
+	}
+	for _, node := range j.serving {
+		saw := j.vipByNode[node]
+		back := saw.ReturnRoutes[client]
+		isNeighbour := back.Link != "" && back.Link != "lo" && !back.Gateway.IsValid()
+		sharesNetwork := saw.Network.IsValid() && saw.Interface == back.Link
+		if isNeighbour && !sharesNetwork {
+			return reason.RouterSeesOneDirection.For(client, node, back.Link, family, j.addr)
+		}
+	}
+	return reason.Finding{}
+}

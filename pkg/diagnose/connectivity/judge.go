@@ -72,6 +72,7 @@ func (j *judge) path() Path {
 		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
 		path.depth = j.probeDepth()
 		node := j.nodeCall()
+		path.allAnswered = j.call.Outcome == Answered && !j.fails(node) && !anyBroken(backends)
 		path.hadClient = j.passes(j.call) || j.callerFails() || j.passes(node) || j.fails(node) && !j.nodeMayBeExcluded()
 	}
 	path.Steps = append(path.Steps, j.livenessSteps()...)
@@ -79,7 +80,9 @@ func (j *judge) path() Path {
 	return path
 }
 
-func (j *judge) isAnnounced() bool { return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread }
+func (j *judge) isAnnounced() bool {
+	return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread || j.LacksPeer
+}
 
 // whyUnseen says why no node that serves has answered.
 func (j *judge) whyUnseen() string {

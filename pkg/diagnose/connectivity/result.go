@@ -24,6 +24,8 @@ type Facts struct {
 	// may lack what could not be read.
 	Services map[string]Service
 	Speakers map[string]election.Info
+	// CutOff has the nodes that run, although a node behind a cut of the pod network takes them for dead.
+	CutOff map[string]reason.Finding
 	// Findings has the answers of the nodes, and Failures why others gave none.
 	Findings map[string]Findings
 	Failures map[string]error
@@ -48,6 +50,8 @@ type Target struct {
 	// NodeAddr is an open port of a node that serves. A caller that reaches neither it nor the VIP is outside the
 	// network, and proves nothing.
 	NodeAddr netip.AddrPort
+	// LacksPeer says that no node has a BGPPeer, so that the route is left to other programs.
+	LacksPeer bool
 	// RoutesUnread says that the announcers are unknown, for want of a right.
 	RoutesUnread bool
 	// Calls has one for each frontend. Nil: the caller has not tried.
@@ -149,6 +153,7 @@ type Path struct {
 
 	unknown          bool // neither the caller nor a node that serves has seen anything
 	needsSecondRound bool // a second round may change the steps
+	allAnswered      bool // this machine has connected, and no request of the test has failed
 	// depth says how far the probes went, and hadClient that this machine or a node has connected.
 	depth     string
 	hadClient bool
@@ -255,7 +260,11 @@ func (r *Result) summarize() {
 	}
 	r.Broken = len(broken) > 0
 	r.Healthy = len(broken)+len(unknown) == 0
+	requestFailed := slices.ContainsFunc(r.Paths, func(p Path) bool { return p.firstBroken() != nil && !p.allAnswered })
 	switch {
+	case r.Broken && !requestFailed:
+		r.Summary = "This machine is answered, but there is a fault: " + listNames(broken) + "."
+		return
 	case r.Broken:
 		r.Summary = "Broken: " + listNames(broken) + "."
 		return

@@ -128,3 +128,16 @@ func (a *Answer) describeAnnouncers() string {
 	}
 	return fmt.Sprintf("%d nodes announce it by BGP", len(a.Announced))
 }
+
+// lacksPeer reports whether a VIP by BGP has no BGPPeer. The status of a VIP that is also on the LAN does not tell.
+func (c *Cluster) lacksPeer(vip *v1alpha1.VIP) bool {
+	if !vip.Spec.OnLAN() || !vip.Spec.ByBGP() {
+		return reason.LacksPeer(vip)
+	}
+	for node := range c.live {
+		if len(c.facts.Heartbeats[node].Info.Sessions) > 0 {
+			return false
+		}
+	}
+	return len(c.live) > 0
+}

@@ -54,6 +54,9 @@ func (c *Cluster) checkBGPSessions(p *Part, in *Installation) {
 	p.Summary = fmt.Sprintf("%d of %d are established", established, all)
 	if all+len(in.Peers) == 0 {
 		p.Summary = "no BGPPeer"
+		if slices.ContainsFunc(c.facts.VIPs, func(vip *v1alpha1.VIP) bool { return vip.Spec.ByBGP() && vip.Spec.InUse() }) {
+			p.report("", reason.NoPeer.For())
+		}
 	}
 }
 

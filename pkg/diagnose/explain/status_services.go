@@ -111,6 +111,8 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 	switch {
 	case all == 0:
 		p.Summary = "none"
+	case troubled == 0 && slices.ContainsFunc(c.facts.VIPs, reason.LacksPeer):
+		p.Summary = fmt.Sprintf("%d of %d are set up, but Fairlead announces none by BGP", all, all)
 	case troubled == 0:
 		p.Summary = fmt.Sprintf("%d of %d are announced", all, all)
 	default:

@@ -65,6 +65,9 @@ type Answer struct {
 	// or that found a router which does not use the route.
 	Withheld []Exclusion `json:"withheld,omitempty"`
 
+	// LacksPeer says that no node has a BGPPeer, so that the route is left to other programs.
+	LacksPeer bool `json:"noBGPPeer,omitempty"`
+
 	// Next lists the candidates except the holder, in the order of succession.
 	Next []Candidate `json:"next,omitempty"`
 	// Resting counts the nodes that could hold the VIP, and whose speakers rest until they are needed.
@@ -181,6 +184,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.Verdict = found
 	a.Code = found.Code()
 	a.Healthy = !found.Found()
+	a.LacksPeer = c.lacksPeer(vip)
 	a.Summary = a.healthySummary()
 	if found.Found() {
 		a.Summary = found.About(a.Address) + "."
@@ -247,13 +251,14 @@ func (c *Cluster) addCandidates(a *Answer, vip *v1alpha1.VIP) {
 func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
 	last := vip.Status.Node
 	found := reason.Judge(vip, service)
-	explained := last == "" && found.Reason != reason.NotAnnounced
+	explained := last == "" && found.Found() && found.Reason != reason.NotAnnounced
 	toldByHolder := found.Reason == reason.Taken || found.Reason == reason.NotBound
 	switch doubt := c.doubtAbout(vip, found); {
 	case doubt.Found():
 		return doubt
 	case a.bgpOnly && a.refusal.Found():
 		return c.doubtAboutRoutes(a.refusal)
+	case reason.LacksPeer(vip) && (len(c.live) > 0 || c.facts.Heartbeats == nil):
 	case a.bgpOnly && len(a.Announced) == 0 && !explained:
 		return c.doubtAboutRoutes(reason.NoRoute.For())
 	case !vip.Spec.OnLAN() && last == "" && found.Found():
@@ -283,6 +288,9 @@ func (a *Answer) healthySummary() string {
 	if len(a.Services) > 1 {
 		backends += " of its " + countNoun(len(a.Services), "Service")
 	}
+	if a.LacksPeer && a.Node == "" {
+		return fmt.Sprintf("%s %s, and %s are ready. %s.", a.Address, reason.NoPeer.Effect, backends, reason.NoPeer.For())
+	}
 	if a.bgpOnly {
 		nodes = a.describeAnnouncers()
 	} else if a.Node == "" { // the Leases could not be read
@@ -297,7 +305,8 @@ func problemsOf(vip *v1alpha1.VIP) (out []Problem) {
 		if condition.Type == v1alpha1.VIPConflict {
 			badStatus = metav1.ConditionTrue
 		}
-		if condition.Status == badStatus {
+		isNote := condition.Type == v1alpha1.VIPHeld && reason.LacksPeer(vip)
+		if condition.Status == badStatus && !isNote {
 			out = append(out, Problem{
 				condition.Type, condition.Reason, condition.Message, condition.LastTransitionTime,
 			})

@@ -52,6 +52,11 @@ var (
 		Sentence: "node %[1]s has the VIP on %[3]s, and answers %[2]s by another link%[4]s; stateful firewalls and " +
 			"reverse path filters drop such traffic",
 		Remedy: "if clients are behind the router on %[3]s, name it in spec.gateways of the pool (lb.yaml: gateway)"}
+	RouterSeesOneDirection = &Reason{Code: "RouterSeesOneDirection",
+		Sentence: "requests of %[1]s come through a router, and {node} %[2]s answers directly on %[3]s. So the router sees only one " +
+			"direction, and if it is a stateful firewall, it drops all packets after the SYN",
+		Remedy: "let the router accept packets to the VIPs in any state, before it drops invalid ones (nftables: insert %[4]s daddr " +
+			"%[5]s accept into its forward chain; pf: sloppy state), or use Layer 2 mode with an address of this network"}
 	GatewayNotUsed = &Reason{Code: "GatewayNotUsed",
 		Sentence: "the routing of node %[1]s does not lead from the VIP to gateway %[2]s",
 		Remedy:   "look at ip rule on %[1]s: a rule of another program may come before priority 32000"}
@@ -152,6 +157,9 @@ var (
 	BetweenNodes = &Reason{Code: "BetweenNodes", Sentence: "%[1]s answers its own node, and not node %[2]s%[3]s",
 		Remedy: "look at the pod network between %[2]s and %[4]s: the network plugin, routes, IP forwarding, and firewalls, " +
 			"also for the port of an overlay such as VXLAN%[5]s"}
+	// MoveHelps is the first aid for another reason, whose remedy is the last argument.
+	MoveHelps = &Reason{Code: "MoveHelps",
+		Remedy: "run kubectl fairlead move %[1]s %[2]s, because %[2]s reaches %[3]d of %[4]d backends, and the holder %[5]d. For the cause: %[6]s"}
 	PodIgnores = &Reason{Code: "PodIgnores",
 		Sentence: "%[1]s answers its own node, which also hands it the packets of node %[2]s, and these get no answer",
 		Remedy:   "look inside the pod: at its default route, and at rules of a firewall or sidecar. An eBPF program may drop them, too"}

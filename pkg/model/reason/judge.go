@@ -25,7 +25,7 @@ var reported = map[string]*Reason{
 func Judge(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	switch {
-	case held == nil && vip.Status.Node != "", held != nil && held.Status == metav1.ConditionTrue:
+	case held == nil && vip.Status.Node != "", held != nil && held.Status == metav1.ConditionTrue, LacksPeer(vip):
 		return cmp.Or(judgeAnnounced(vip, service), unansweredAt(vip, service))
 	case held == nil || held.Reason == v1alpha1.VIPReasonFreed:
 		return NotAnnounced.For()
@@ -35,6 +35,12 @@ func Judge(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		return reported[held.Reason].As(held.Message)
 	}
 	return (&Reason{Code: held.Reason, Effect: silent}).As(held.Message) // of a newer speaker
+}
+
+// LacksPeer reports whether the nodes serve a VIP by BGP, and have no BGPPeer to announce it to: see NoPeer.
+func LacksPeer(vip *v1alpha1.VIP) bool {
+	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
+	return held != nil && !vip.Spec.OnLAN() && (held.Reason == NoPeer.Code || held.Message == releasedNoPeer)
 }
 
 func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {

@@ -81,8 +81,12 @@ var (
 
 // Why no router knows a VIP by BGP.
 var (
-	NoPeer = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no router knows it",
-		Remedy: "create a BGPPeer (see docs/tasks/bgp.md)"}
+	// NoPeer is no fault, because a network plugin or a static route may lead to the VIP. A BGPPeer would take the
+	// plugin's session, and with it the routes to the pods.
+	NoPeer = &Reason{Code: v1alpha1.VIPReasonNoBGPPeer, Severity: Note, Effect: "is set up on the nodes",
+		Sentence: "Fairlead announces no route, because no node has a BGPPeer",
+		Remedy: "if another program of the nodes, such as Calico or Cilium, peers with the router, let it announce the pool; " +
+			"only without such a program or a static route, add a BGPPeer (docs/tasks/bgp.md)"}
 	NoSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
 		Sentence: "no router knows it, because no node has a BGP session",
 		Remedy:   "see kubectl get bgppeers.fairlead.dev"}

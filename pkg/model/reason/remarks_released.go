@@ -6,6 +6,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
+// releasedNoPeer is the message of the condition Held by which released speakers report NoPeer.
+const releasedNoPeer = "no router knows it: create a BGPPeer (see docs/tasks/bgp.md)"
+
 // parseReleasedRemarks reads the condition Forwarded of a released speaker, which writes no values. No other code reads
 // the words of this message.
 func parseReleasedRemarks(message string) (remarks Remarks) {

@@ -1,0 +1,62 @@
+package connectivity
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+func (s *fixture) withoutPeer() {
+	s.routed()
+	s.way.Announcers = nil
+	s.way.LacksPeer = true
+}
+
+// losesACK lets the caller's requests stall after the handshake. The holder answers it by a route.
+func (s *fixture) losesACK(back ReturnRoute) {
+	s.call.Outcome, s.call.Symptom = Unhealthy, Stalled
+	s.holder.ReturnRoutes = map[netip.Addr]ReturnRoute{s.call.From: back}
+	s.port.Traces = []TracedFlow{{Stage: model.StageLeft, Client: s.call.From, Reply: true, Retransmitted: true}}
+}
+
+// probedBy sets the outcomes of the two pods for the holder, and for the next holder.
+func (s *fixture) probedBy(holder, next [2]Outcome) {
+	s.silent()
+	s.way.Client, s.way.ClientIsNextHolder = "n2", true
+	port := &PortFindings{Backends: slices.Clone(s.port.Backends)}
+	s.other.Ports = map[string]*PortFindings{"80/TCP": port}
+	for i := range port.Backends {
+		s.port.Backends[i].Outcome = holder[i]
+		port.Backends[i].Outcome = next[i]
+	}
+}
+
+func TestAdviceCannotHurt(t *testing.T) {
+	judgeAll(t, map[string]judgeCase{
+		"another program announces the pool": {(*fixture).withoutPeer, "warning routers", "reaches the address without it"},
+		"no BGPPeer, and no caller": {func(s *fixture) { s.withoutPeer(); *s.call = Call{} },
+			"untried this machine, warning routers", "such as Calico"},
+		"nobody announces the pool":       {func(s *fixture) { s.withoutPeer(); s.silent() }, "failed this machine, broken routers", "add a BGPPeer"},
+		"a fault that no request has met": {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "This machine is answered, but"},
+
+		"a router sees one direction": {func(s *fixture) { s.routed(); s.losesACK(ReturnRoute{Link: "eth0"}) },
+			"broken this machine", "ip daddr 192.0.2.10 accept"},
+		"no router is on the path": {func(s *fixture) { s.losesACK(ReturnRoute{Link: "eth0"}) }, "broken this machine", "break off after"},
+		"the router sees both directions": {func(s *fixture) {
+			s.routed()
+			s.losesACK(ReturnRoute{Link: "eth0", Gateway: netip.MustParseAddr("10.9.0.1")})
+		}, "broken this machine", "break off after"},
+
+		"only the holder reaches no pod": {func(s *fixture) { s.probedBy([2]Outcome{Unreached, Unreached}, [2]Outcome{Answered, Answered}) },
+			"failed this machine, broken backend, broken backend", "Remedy: run kubectl fairlead move 192.0.2.10 n2, because n2 reaches 2 of 2"},
+		"a move would lose another pod": {func(s *fixture) { s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Unreached, Answered}) },
+			"failed this machine, broken backend, warning next holder", "Remedy: look at the pod network"},
+		"a node that runs is not dead": {func(s *fixture) {
+			s.port.Backends[1].Excluded, s.port.Backends[1].DeadNode = true, "n2"
+			s.CutOff = map[string]reason.Finding{"n2": reason.PodNetworkCut.For("n1", "n2, n3")}
+		}, "warning backend", "node n1 does not reach the pods of n2, n3"},
+	})
+}
