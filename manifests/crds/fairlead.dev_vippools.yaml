@@ -1054,6 +1054,7 @@ spec:
                 description: >-
                   conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains
                   some of the same addresses. Exhausted: all addresses of a family are in use.
+                  Remarks: the message of Ready names a full family, excluded addresses or a setting without effect.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

@@ -45,6 +45,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: The first problem of a port, such as Unanswered
+      jsonPath: .status.forwardingProblems[0].reason
+      name: Problem
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:

@@ -31,6 +31,7 @@ import (
 // +kubebuilder:printcolumn:name="Since",type=date,JSONPath=`.status.since`,priority=1
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Held")].message`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:printcolumn:name="Problem",type=string,JSONPath=`.status.forwardingProblems[0].reason`,description="The first problem of a port, such as Unanswered"
 type VIP struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`

@@ -10,6 +10,7 @@ type VIPPoolStatus struct {
 	IPv6 *FamilyUsage `json:"ipv6,omitempty"`
 	// conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains
 	// some of the same addresses. Exhausted: all addresses of a family are in use.
+	// Remarks: the message of Ready names a full family, excluded addresses or a setting without effect.
 	// +listType=map
 	// +listMapKey=type
 	// +optional
