@@ -51,6 +51,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 			Network: b.layers.Host,
 		},
 		NoConflictDetection: func() bool { return b.file.Load().NoConflictDetection },
+		Wording:             reason.OnHosts,
 		TakesNodeAddresses:  true,
 		KeepVIPs:            func(context.Context, bool) bool { return b.keepsVIPs() },
 		Metrics:             speaker.NewMetrics(registry),
@@ -129,5 +130,5 @@ func (r recorder) Event(object runtime.Object, kind, code, message string) {
 	if vip, isVIP := object.(*v1alpha1.VIP); isVIP {
 		name = vip.Spec.Address
 	}
-	r.Info(reason.ForHosts(message), "reason", code, "severity", kind, "object", name)
+	r.Info(message, "reason", code, "severity", kind, "object", name)
 }

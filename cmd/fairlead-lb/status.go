@@ -28,7 +28,8 @@ its weight and its open connections through this host.
 
 The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.
 It is also 1 while the holder of a VIP fails a host check, all backends of a port fail their checks,
-a command of the file cannot run, or connections arrive at this host and get no answer.`,
+a command of the file cannot run, or connections arrive at this host and get no answer. Any other problem of this host counts, too,
+unless its line begins with "note".`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
@@ -46,7 +47,7 @@ a command of the file cannot run, or connections arrive at this host and get no 
 				err = encoder.Encode(status)
 			}
 			err = cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
-			return errors.Join(err, checkNoConflicts(status))
+			return errors.Join(err, checkNoConflicts(status), checkNoFault(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
@@ -116,6 +117,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	if i := slices.IndexFunc(status.VIPs, func(vip standalone.VIPStatus) bool { return vip.NoRelay != "" }); i >= 0 {
 		fmt.Fprintf(w, "\nThis host cannot serve all ports of %s: %s\n", status.VIPs[i].Address, status.VIPs[i].NoRelay)
 	}
+	writeNotes(w, status)
 	if !status.Valid {
 		fmt.Fprintf(w, "\n%s has errors, and the last valid content is in force: run fairlead-lb check\n",
 			status.File)

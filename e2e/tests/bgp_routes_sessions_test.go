@@ -58,6 +58,6 @@ func TestALinkLocalRouterAndItsBFD(t *testing.T) {
 	}
 	waitForSessions(t, s, "fabric", "3/3", "n1, n2, n3: no BFD with")
 	s.RouteDuring(t, "n2", "")
-	waitForSessions(t, s, "fabric", "3/3", "another program of the node has the ports of BFD")
+	waitForSessions(t, s, "fabric", "3/3", "another local program has the ports of BFD")
 	waitForOutput(t, s, "n2", "ss -Hlunp 'sport = 3784' | grep -vc bfdd", "0")
 }

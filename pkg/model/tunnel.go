@@ -12,19 +12,30 @@ type TunnelFailure struct {
 	// Frontends has the Name of each frontend that fails. Empty: all of the address family.
 	Frontends []string `json:"frontends,omitempty"`
 	Why       string   `json:"why"`
+	// Cause and Remedy are the parts of Why. An error of the kernel has none.
+	Cause  string `json:"cause,omitempty"`
+	Remedy string `json:"remedy,omitempty"`
+}
+
+// NewTunnelFailure returns a failure of all frontends of an address family.
+func NewTunnelFailure(ipv6 bool, cause, remedy string) TunnelFailure {
+	return TunnelFailure{IPv6: ipv6, Why: cause + ": " + remedy, Cause: cause, Remedy: remedy}
 }
 
 // TunnelFailures are the tunnel failures of one node.
 type TunnelFailures []TunnelFailure
 
 // Of returns why the node takes no packets in tunnels for a frontend, or "".
-func (l TunnelFailures) Of(f Frontend) string {
+func (l TunnelFailures) Of(f Frontend) string { return l.Find(f).Why }
+
+// Find returns the failure of a frontend, or zero.
+func (l TunnelFailures) Find(f Frontend) TunnelFailure {
 	for _, c := range l {
 		if c.IPv6 == f.Addr.Is6() && (len(c.Frontends) == 0 || slices.Contains(c.Frontends, f.Name())) {
-			return c.Why
+			return c
 		}
 	}
-	return ""
+	return TunnelFailure{}
 }
 
 // Name returns the address, port and protocol of a frontend, as in 192.0.2.1:80/TCP.

@@ -1,9 +1,6 @@
 package model
 
-import (
-	"fmt"
-	"net/netip"
-)
+import "net/netip"
 
 // VIPProblem says why a node does not serve or announce a VIP, or what harms the VIP there.
 type VIPProblem struct {
@@ -27,9 +24,4 @@ type AddressConflict struct {
 	VIP       netip.Addr `json:"vip"`
 	MAC       string     `json:"mac"`
 	Interface string     `json:"interface"`
-}
-
-// Describe names the machine, and the node that found it.
-func (o AddressConflict) Describe(node string) string {
-	return fmt.Sprintf("host %s uses it (heard on %s of node %s)", o.MAC, o.Interface, node)
 }

@@ -111,9 +111,6 @@ func (g *nodesByProblem) String() string {
 	return shorten(texts, "; ")
 }
 
-// ReasonPending says that a session is established, and has not carried the routes yet.
-var ReasonPending = reason.RoutesPending.For().String()
-
 // SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
 func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession {
 	if len(peers) == 0 {
@@ -127,31 +124,31 @@ func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession 
 // VIP. why says why routers with a session have not got it.
 func RoutersFor(
 	vip netip.Addr, peers []string, sessions []model.BGPSession, withheld []model.VIPProblem,
-) (routers []string, why string) {
+) (routers []string, why reason.Finding) {
 	if problem := model.ProblemOf(withheld, vip); problem != "" {
-		return nil, problem
+		return nil, reason.Quoted.As(problem)
 	}
 	wanted := SessionsOf(peers, sessions)
 	if len(wanted) == 0 && len(sessions) > 0 {
-		return nil, reason.NoPeerOfPool.For(shorten(peers, ", ")).String()
+		return nil, reason.NoPeerOfPool.For(shorten(peers, ", "))
 	}
-	var reasons []string
+	var reasons []reason.Finding
 	for _, session := range wanted {
 		switch {
 		case session.Carries(vip):
 			routers = append(routers, session.Router.String())
 		case session.Problem != "":
 		case vip.Is4() && !session.NoIPv4 || vip.Is6() && !session.NoIPv6:
-			reasons = append(reasons, ReasonPending)
+			reasons = append(reasons, reason.RoutesPending.For())
 		case vip.Is4() && session.NoExtendedHop:
-			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router).String())
+			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router))
 		case session.NoHop:
-			reasons = append(reasons, reason.NoNextHop.For(session.Router).String())
+			reasons = append(reasons, reason.NoNextHop.For(session.Router))
 		default:
-			reasons = append(reasons, reason.FamilyInactive.For(session.Router).String())
+			reasons = append(reasons, reason.FamilyInactive.For(session.Router))
 		}
 	}
-	return routers, shorten(slices.Compact(reasons), "; ")
+	return routers, reason.Join(slices.Compact(reasons), "; ", maxListed)
 }
 
 // DescribeUnused says that a router does not use the route of a VIP.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // NoInterfaceError means that a node has no interface for a VIP.
@@ -28,9 +29,8 @@ func (e *NoInterfaceError) Error() string {
 	if e.Network.IsValid() {
 		place = e.Network.String()
 	}
-	return fmt.Sprintf("no interface is in the network %s (interfaces with a network: %s): add an address "+
-		"there, or name an interface in the setting interfaces",
-		place, listInterfaces(e.Interfaces))
+	return fmt.Sprintf("no interface is in the network %s (interfaces with a network: %s): %s",
+		place, listInterfaces(e.Interfaces), reason.NameAnInterface)
 }
 
 // maxListed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node

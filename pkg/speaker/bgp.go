@@ -20,7 +20,7 @@ type BGP struct {
 }
 
 func newRouting(config Config, t *table) *routing.Announcer {
-	out := routing.Config{Node: config.Node, Rows: t.routeRows, Recorder: config.Recorder, Announced: config.Metrics.recordRoutes}
+	out := routing.Config{Node: config.Node, Wording: config.Wording, Rows: t.routeRows, Recorder: config.Recorder, Announced: config.Metrics.recordRoutes}
 	if config.BGP != nil {
 		out.Network = config.BGP.Network
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/speaker/gateway"
 )
 
@@ -77,6 +78,8 @@ type Config struct {
 	PMTU *pmtu.Forwarder
 	// ProxyRelay writes the headers of the PROXY protocol. Nil: the node has none.
 	ProxyRelay ProxyRelay
+	// Wording is that of events, and of the problems of routes.
+	Wording reason.Wording
 	// TakesNodeAddresses lets the node hold a VIP whose address a node already uses for another
 	// program. Set the flag if a person listed the VIPs, and the other program will stop. Without
 	// the flag no node programs the VIP, because a pool contains the address by mistake. No controller

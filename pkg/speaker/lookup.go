@@ -80,15 +80,15 @@ func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
 	routers, why := plan.RoutersFor(r.addr, vip.Spec.BGPPeers, sessions,
 		[]model.VIPProblem{{VIP: r.addr, Reason: cmp.Or(r.cannotServe.String(), r.route.Withheld)}})
 	if r == noRow {
-		routers, why = nil, plan.ReasonPending
+		routers, why = nil, reason.RoutesPending.For()
 	}
-	texts := []string{why}
+	texts := []string{why.In(s.config.Wording).String()}
 	for _, session := range plan.SessionsOf(vip.Spec.BGPPeers, sessions) {
 		if problem := plan.Describe(session); problem != "" {
 			texts = append(texts, fmt.Sprintf("%s: %s", session.Peer, problem))
 		}
 		if slices.Contains(session.Unused, r.addr) {
-			texts = append(texts, plan.DescribeUnused(session.Router, vip.Spec.Address))
+			texts = append(texts, reason.RouterIgnoresRoute.For(session.Router, r.addr).In(s.config.Wording).String())
 		}
 	}
 	return routers, strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")

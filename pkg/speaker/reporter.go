@@ -51,7 +51,7 @@ func (r *reporter) report(changed changes) {
 		}
 		status := now.status(node)
 		if !now.admitted() && (!was.reports || was.verdict != now.verdict) {
-			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, status.Reason, status.Message)
+			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, status.Reason, now.verdict.In(r.config.Wording).String())
 		}
 		restored := was.vip != nil && kube.WentBack(was.vip, now.vip)
 		if restored || !reflect.DeepEqual(status, was.status(node)) || !statusMatches(now.vip, status) {

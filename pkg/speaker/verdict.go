@@ -82,11 +82,11 @@ func bgpVerdict(r *row, noRoute reason.Finding, speakers *peers.Table) reason.Fi
 	for node := range r.candidacy.Ranks {
 		info := speakers.Find(node).LiveInfo()
 		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, info.Sessions, info.WithheldRoutes)
-		if len(routers) > 0 || why == plan.ReasonPending { // the first routes of a session follow within seconds
+		if len(routers) > 0 || why.Reason == reason.RoutesPending { // the first routes of a session follow within seconds
 			return reason.Routed.For()
 		}
-		if why != "" {
-			withheld.Excluded[node] = reason.NoRoute.As(why)
+		if why.Found() {
+			withheld.Excluded[node] = why
 		}
 	}
 	if len(withheld.Excluded) == 0 {

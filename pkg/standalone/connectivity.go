@@ -3,8 +3,6 @@ package standalone
 import (
 	"context"
 	"errors"
-	"regexp"
-	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
@@ -24,7 +22,8 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 		vips = []*v1alpha1.VIP{vip}
 	}
 	test := connectivity.Test{
-		Facts: connectivity.Facts{Subject: address, Request: request}, Question: connectivity.Question{Standby: true}, Connect: connect,
+		Facts:    connectivity.Facts{Subject: address, Request: request, Wording: reason.OnHosts},
+		Question: connectivity.Question{Standby: true}, Connect: connect,
 	}
 	if address != "" {
 		test.Question.VIP = vips[0].Name
@@ -45,7 +44,7 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 		own, err := h.Prober.AnswerOwner(ctx, question)
 		return connectivity.Replies{Findings: map[string]connectivity.Findings{h.Name: own}, Failures: elsewhere, Err: err}
 	}
-	return forHosts(test.Run(ctx)), nil
+	return test.Run(ctx), nil
 }
 
 // wayTo returns who announces a VIP, as far as this host knows.
@@ -72,32 +71,3 @@ func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
 	}
 	return way
 }
-
-// forHosts adapts the words of a result, which are about the nodes and Services of a cluster.
-func forHosts(result connectivity.Result) connectivity.Result {
-	words := strings.NewReplacer("fairlead-speaker", "fairlead-lb", "its speaker", "fairlead-lb",
-		"the speaker's", "the", "the speaker", "fairlead-lb", "no speaker makes tunnel probes", "nobody makes tunnel probes",
-		"kubectl fairlead status", "fairlead-lb status", "kubectl fairlead why", "fairlead-lb status",
-		"kubectl get bgppeers.fairlead.dev has the sessions of all nodes", "see fairlead-lb status",
-		"spec.loadBalancerSourceRanges", "sourceRanges", "spec.announce", "announce",
-		"the annotation fairlead.dev/proxy-protocol", "proxyProtocol", "a readinessProbe or health check", "a health check",
-		" If the port is not for HTTP, say so in its appProtocol or name (tcp-…)", "", "Node ", "Host ",
-		" (kube-proxy sets it by --conntrack-max-per-core)", "", "or the network plugin ", "",
-		" that the VIPPool or the annotations of the Service name", " in the file")
-	result.Proof = words.Replace(result.Proof)
-	for i := range result.Paths {
-		result.Paths[i].Service = ""
-		for k := range result.Paths[i].Steps {
-			step := &result.Paths[i].Steps[k]
-			for _, text := range []*string{&step.Seen, &step.Cause, &step.Remedy} {
-				*text = nodeWord.ReplaceAllStringFunc(words.Replace(reason.ForHosts(*text)), func(match string) string {
-					return strings.Replace(match, "node", "host", 1)
-				})
-			}
-		}
-	}
-	return result
-}
-
-// nodeWord matches the word node, but not a name such as node-1.
-var nodeWord = regexp.MustCompile(`\bnode(s|'s|s')?( |$)`)

@@ -30,6 +30,8 @@ type Status struct {
 	Hosts []HostStatus `json:"hosts"`
 	// CommandErrors describe the commands of the file that this host must not or cannot run.
 	CommandErrors []string `json:"commandErrors,omitempty"`
+	// Problems are what this host reports about itself.
+	Problems []Problem `json:"problems,omitempty"`
 	// TrafficError says why the VIPs lack their traffic.
 	TrafficError string `json:"trafficError,omitempty"`
 }
@@ -43,6 +45,8 @@ type VIPStatus struct {
 	// Seconds tells how long the holder has had the VIP. 0: unknown.
 	Seconds float64 `json:"seconds"`
 	Why     string  `json:"why"`
+	// Code names the problem in Why or Unanswered for programs, if it has one.
+	Code string `json:"code,omitempty"`
 	// Backends counts the backends, as "ready/all", with the reason of the first that is down.
 	Backends string `json:"backends"`
 	// BackendList has the backends of each port.

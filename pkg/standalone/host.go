@@ -15,12 +15,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
 // Speaker is what a Host reads of the speaker: see speaker.Speaker.
 type Speaker interface {
 	Ready() error
+	Problems() *problems.List
 	BoundOn(vip string) string
 	CheckFailure(model.Target) string
 	Backends(vip string) string
@@ -66,7 +68,8 @@ func (h *Host) statusOf(file *Content) Status {
 		verdict, refused := h.Speaker.Verdict(vip.Name)
 		lacksHolder := item.Holder == "" && vip.Spec.OnLAN()
 		if refused || (lacksHolder && verdict.Found()) {
-			item.Holder, item.Why = "", reason.ForHosts(verdict.String())
+			item.Holder, item.Why = "", verdict.In(reason.OnHosts).String()
+			item.Code = verdict.Code()
 		} else if !vip.Spec.OnLAN() {
 			item.Holder = v1alpha1.BGPNode
 			item.Why, item.Unrouted = h.describeRoutes(vip)
@@ -75,9 +78,10 @@ func (h *Host) statusOf(file *Content) Status {
 			item.Holder = ""
 		}
 		if vipPlan := h.Speaker.VIPPlan(vip.Name); vipPlan != nil {
-			item.NoRelay = reason.ForHosts(reason.ForRelayProblem(vipPlan.NoRelay).String())
+			item.NoRelay = reason.ForRelayProblem(vipPlan.NoRelay).In(reason.OnHosts).String()
 		}
-		item.Unanswered = reason.ForHosts(h.Speaker.Unanswered(vip.Name).String())
+		item.Unanswered = reason.ForHosts(h.Speaker.Unanswered(vip.Name).In(reason.OnHosts).String())
+		item.Code = cmp.Or(item.Code, h.Speaker.Unanswered(vip.Name).Code())
 		status.VIPs = append(status.VIPs, item)
 	}
 	for _, host := range h.Elector.Peers() {
@@ -97,7 +101,6 @@ func (h *Host) statusOf(file *Content) Status {
 // describeRoutes says to which routers this host announces a VIP by BGP, and why not to others.
 func (h *Host) describeRoutes(vip *v1alpha1.VIP) (text string, unrouted bool) {
 	routers, problems := h.Speaker.Route(vip)
-	problems = reason.ForHosts(problems)
 	if len(routers) == 0 {
 		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route"), true
 	}
@@ -109,6 +112,7 @@ func (h *Host) StatusWithTraffic() Status {
 	file := h.File()
 	status := h.statusOf(file)
 	h.addHealth(file, &status)
+	status.Problems = model.Map(h.Speaker.Problems().All(), describeProblem)
 	reading, err := h.Meter.Read()
 	if err != nil {
 		status.TrafficError = err.Error()

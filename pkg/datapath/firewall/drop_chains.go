@@ -3,6 +3,7 @@ package firewall
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -27,17 +28,24 @@ func (d DropChain) Names(link string) bool { return strings.Contains(d.rules, li
 
 // AcceptVIPs returns the remedy for a chain of the input hook that drops packets to VIPs.
 func (d DropChain) AcceptVIPs() string {
+	return d.accept("NETWORK", d.Family == "ip6", " (or family=ipv6)")
+}
+
+// AcceptVIP is AcceptVIPs for one address.
+func (d DropChain) AcceptVIP(vip netip.Addr) string { return d.accept(vip.String(), vip.Is6(), "") }
+
+func (d DropChain) accept(destination string, is6 bool, otherFamily string) string {
 	const what = "let the chain accept packets to the VIPs (Fairlead closes all other ports): "
+	header, family := "ip", "ipv4"
+	if is6 {
+		header, family = "ip6", "ipv6"
+	}
 	if d.Table == "firewalld" {
-		return what + "firewall-cmd --permanent --add-rich-rule='rule family=ipv4 destination address=NETWORK " +
-			"accept' (or family=ipv6), and firewall-cmd --reload"
+		return fmt.Sprintf(what+"firewall-cmd --permanent --add-rich-rule='rule family=%s destination address=%s "+
+			"accept'%s, and firewall-cmd --reload", family, destination, otherFamily)
 	}
-	address := "ip"
-	if d.Family == "ip6" {
-		address = "ip6"
-	}
-	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr NETWORK accept, and add the same rule to the "+
-		"configuration of the firewall (ufw allow to NETWORK)", d.Family, d.Table, d.Chain, address)
+	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr %s accept, and add the same rule to the "+
+		"configuration of the firewall (ufw allow to %[5]s)", d.Family, d.Table, d.Chain, header, destination)
 }
 
 // AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends.

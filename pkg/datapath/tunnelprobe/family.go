@@ -37,7 +37,7 @@ type familyState struct {
 	// same partner can disprove the failure.
 	suspect string
 
-	familyFailure string                     // why no frontend works
+	familyFailure model.TunnelFailure        // why no frontend works
 	failing       map[model.Frontend]failure // of single frontends
 
 	mtu   int // 0: unknown
@@ -100,7 +100,7 @@ func (f *familyState) choosePartner(w *probeInput, targets []target, self string
 // recordRound stores the result of a round.
 func (f *familyState) recordRound(w *probeInput, partner string, probes []*probe) {
 	f.probed = true
-	f.familyFailure = ""
+	f.familyFailure = model.TunnelFailure{}
 	f.suspect = ""
 	f.anchor = model.Frontend{}
 	if f.failing == nil {
@@ -148,15 +148,15 @@ func (f *familyState) recordMTU(mtu int) {
 
 // tunnelFailures returns the failures for the heartbeat. Frontends with the same failure share an entry.
 func (f *familyState) tunnelFailures() (out model.TunnelFailures) {
-	if f.familyFailure != "" {
-		return model.TunnelFailures{{IPv6: f.endpoint.Is6(), Why: f.familyFailure}}
+	if f.familyFailure.Why != "" {
+		return model.TunnelFailures{f.familyFailure}
 	}
 	index := map[failure]int{}
 	for _, frontend := range slices.SortedFunc(maps.Keys(f.failing), model.Frontend.Compare) {
 		why := f.failing[frontend]
 		if _, known := index[why]; !known {
 			index[why] = len(out)
-			out = append(out, model.TunnelFailure{IPv6: f.endpoint.Is6(), Why: why.explain(f.endpoint.Is6())})
+			out = append(out, why.explain(f.endpoint.Is6()))
 		}
 		out[index[why]].Frontends = append(out[index[why]].Frontends, frontend.Name())
 	}

@@ -225,7 +225,7 @@ func sleep(ctx context.Context, signal <-chan struct{}, timeout time.Duration) {
 }
 
 // silentPartnerFailure returns the tunnel failure for a partner that is alive and never replies.
-func (pr *Prober) silentPartnerFailure(node string) string {
-	return fmt.Sprintf("the tunnels cannot be tried, because the speaker of node %s lives and does not answer: "+
-		"open UDP port %d between the nodes", node, pr.config.Port)
+func (pr *Prober) silentPartnerFailure(node string, is6 bool) model.TunnelFailure {
+	cause := fmt.Sprintf("the tunnels cannot be tried, because the speaker of node %s lives and does not answer", node)
+	return model.NewTunnelFailure(is6, cause, fmt.Sprintf("open UDP port %d between the nodes", pr.config.Port))
 }

@@ -94,7 +94,7 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	if partner == "" || len(probes) == 0 || !pr.IsPartner() || pr.config.Disabled {
 		// Nothing can be probed, so the tunnels count as working.
 		f.probed = true
-		f.familyFailure = ""
+		f.familyFailure = model.TunnelFailure{}
 		f.failing = nil
 		return true
 	}
@@ -144,7 +144,7 @@ func (pr *Prober) sendUntilPassed(
 		if len(pending) == 0 || made == maxAttempts {
 			break
 		}
-		if made == 2 && f.familyFailure == "" && len(f.failing) == 0 {
+		if made == 2 && f.familyFailure.Why == "" && len(f.failing) == 0 {
 			pr.config.Failed()
 		}
 		sleep(ctx, nil, pause)
@@ -276,10 +276,10 @@ func (pr *Prober) handleSilentPartner(w *probeInput, f *familyState, partner str
 		f.silentRounds = 1
 		f.silentSince = started
 	}
-	if f.silentRounds >= maxSilentRounds && f.familyFailure == "" &&
+	if f.silentRounds >= maxSilentRounds && f.familyFailure.Why == "" &&
 		w.cluster.LivedSince(partner, time.Since(f.silentSince)-replyTimeout) {
 		f.probed = true
-		f.familyFailure = pr.silentPartnerFailure(partner)
+		f.familyFailure = pr.silentPartnerFailure(partner, f.endpoint.Is6())
 	}
-	return f.familyFailure != ""
+	return f.familyFailure.Why != ""
 }

@@ -2,7 +2,9 @@ package connectivity
 
 import (
 	"net/netip"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -59,4 +61,27 @@ func TestAdviceCannotHurt(t *testing.T) {
 			s.CutOff = map[string]reason.Finding{"n2": reason.PodNetworkCut.For("n1", "n2, n3")}
 		}, "warning backend", "node n1 does not reach the pods of n2, n3"},
 	})
+}
+
+func TestStepsSpeakOfHostsAndKeepTheirNames(t *testing.T) {
+	s := newFixture()
+	s.Wording = reason.OnHosts
+	s.way.Holder = "edge-node"
+	s.Speakers = nil
+	s.Findings = map[string]Findings{"edge-node": s.Findings["n1"]}
+	s.port.Missing = "IPVS has no service"
+	text := textOf(t, Judge(s.Facts))
+	ofCluster := regexp.MustCompile(` node|speaker|kubectl|shop/web|edge-host`)
+	if !strings.Contains(text, "the kernel of host edge-node lacks what fairlead-lb has planned") || ofCluster.MatchString(text) {
+		t.Errorf("the text is\n%s", text)
+	}
+}
+
+func TestARemedyWithAColonStaysWhole(t *testing.T) {
+	written := reason.Contested.For(testVIP, "02:66")
+	s := newFixture()
+	s.way.Verdict = reason.Contested.As(written.String())
+	if step := Judge(s.Facts).Paths[0].firstBroken(); step.Cause != written.Sentence() || step.Remedy != written.Remedy() {
+		t.Errorf("the cause is %q, and the remedy %q", step.Cause, step.Remedy)
+	}
 }

@@ -19,7 +19,7 @@ func (j *judge) offLinkSteps() []Step {
 	if len(j.Announcers) > 0 || j.call.reached() || j.call.Outcome == Refused {
 		return nil
 	}
-	s := newStep(stepRouters, Warning, "the address is in no network of node %s", j.Holder)
+	s := j.newStep(stepRouters, Warning, "the address is in no network of {node} %s", j.Holder)
 	if holder.GatewayWithoutRoute != "" {
 		s.State = Broken
 		s.Seen += ", and gateway " + holder.GatewayWithoutRoute + " says that it has no route"
@@ -36,14 +36,14 @@ func (j *judge) arpStep() Step {
 		name = "ARP"
 	}
 	if j.Holder == "" {
-		return newStep(name, Broken, "no node answers for the address").because(j.verdict())
+		return j.newStep(name, Broken, "no {node} answers for the address").because(j.verdict())
 	}
 	var heard, unheard []string
 	mac := ""
 	for _, node := range slices.Sorted(maps.Keys(j.vipByNode)) {
 		switch saw := j.vipByNode[node]; {
 		case saw.MAC != "" && j.ownerOf(saw.MAC) == "" && (node == j.Holder || j.knowsHolderMAC()):
-			return newStep(name, Broken, "%s answers %s, and node %s holds the address", saw.MAC, node, j.Holder).
+			return j.newStep(name, Broken, "%s answers %s, and {node} %s holds the address", saw.MAC, node, j.Holder).
 				because(reason.AnsweredByOther.For(saw.MAC))
 		case saw.MAC != "":
 			heard = append(heard, node)
@@ -55,26 +55,26 @@ func (j *judge) arpStep() Step {
 	switch {
 	case slices.Contains(heard, j.Holder):
 		other := j.ownerOf(j.vipByNode[j.Holder].MAC)
-		return newStep(name, Warning, "node %s holds the address, and node %s answers, too", j.Holder, other).
+		return j.newStep(name, Warning, "{node} %s holds the address, and {node} %s answers, too", j.Holder, other).
 			because(reason.AnsweredByNode.For(other))
 	case len(heard) > 0:
-		return newStep(name, OK, "node %s holds the address, and %s answers %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
+		return j.newStep(name, OK, "{node} %s holds the address, and %s answers %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
 	case len(unheard) > 0:
 		return j.unansweredARPStep(name, unheard)
 	}
-	return newStep(name, Untried, "node %s holds the address, and no other node of its network has asked", j.Holder)
+	return j.newStep(name, Untried, "{node} %s holds the address, and no other {node} of its network has asked", j.Holder)
 }
 
 // unansweredARPStep is for a holder that other nodes do not hear. A router may send a VIP outside the nodes' networks to any
 // node. Such a VIP needs no ARP or NDP if the service proxy of each node takes the connections.
 func (j *judge) unansweredARPStep(name string, unheard []string) Step {
-	s := newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard))
+	s := j.newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard))
 	holder := j.vipByNode[j.Holder]
 	switch {
 	case holder == nil, holder.Network.IsValid(), j.VIP.Spec.Gateway != "":
 		return s.because(reason.Unanswered.For(j.Holder))
 	case j.frontend != nil && j.frontend.IsDelegated() && !j.callerFails():
-		return newStep(name, Untried, "%s, which an address that is routed to a node does not need", s.Seen)
+		return j.newStep(name, Untried, "%s, which an address that is routed to a {node} does not need", s.Seen)
 	}
 	return s.because(reason.NoCommonLink.For(j.Holder))
 }
@@ -96,7 +96,7 @@ func (j *judge) ownerOf(mac string) string {
 // routersStep judges which routers were sent the route, and whether they use it.
 func (j *judge) routersStep() Step {
 	if j.RoutesUnread {
-		return newStep(stepRouters, Untried, "the nodes that announce the address could not be read")
+		return j.newStep(stepRouters, Untried, "the {node}s that announce the address could not be read")
 	}
 	if j.LacksPeer {
 		return j.missingPeerStep()
@@ -108,10 +108,10 @@ func (j *judge) routersStep() Step {
 		} else if !j.Verdict.Found() {
 			found = reason.NoRoute.Quoting(reason.NoRoute.For().Sentence(), found.Remedy())
 		}
-		return newStep(stepRouters, Broken, "no router was sent the route").because(found)
+		return j.newStep(stepRouters, Broken, "no router was sent the route").because(found)
 	}
 	routers, withoutRoute := j.routersWithRoute()
-	sent := newStep(stepRouters, OK, "%s sent the route to %s", listNames(j.Announcers), listNames(routers))
+	sent := j.newStep(stepRouters, OK, "%s sent the route to %s", listNames(j.Announcers), listNames(routers))
 	for _, node := range j.serving {
 		if network := j.vipByNode[node].Network; network.IsValid() && !j.VIP.Spec.OnLAN() {
 			sent.State = Broken
@@ -135,7 +135,7 @@ func (j *judge) routersStep() Step {
 
 // missingPeerStep is broken only if the packets of this machine show that no other program provides the route.
 func (j *judge) missingPeerStep() Step {
-	s := newStep(stepRouters, Warning, "Fairlead has sent the route to no router").because(reason.NoPeer.For())
+	s := j.newStep(stepRouters, Warning, "Fairlead has sent the route to no router").because(reason.NoPeer.For())
 	switch {
 	case j.call.reached() || j.hasArrived(j.call.From):
 		s.Seen += "; this machine reaches the address without it"
@@ -175,7 +175,7 @@ func (j *judge) routersWithRoute() (routers, withoutRoute []string) {
 func (j *judge) routeProblem() string {
 	for _, node := range j.serving {
 		if problem := j.vipByNode[node].RouteProblem; problem != "" && (len(j.Announcers) == 0 || slices.Contains(j.Announcers, node)) {
-			return "node " + node + ": " + problem
+			return j.Wording.Sprintf("{node} %s: %s", node, problem)
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(j.Speakers)) {

@@ -91,13 +91,14 @@ func (c *connector) probeBackends(ctx context.Context, backends []Backend, m pro
 		case m.proto == model.SCTP && !checked:
 			b.Detail = string(m.proto) + " without a health check"
 		case c.limit.Wait(startCtx) != nil:
-			b.Detail = fmt.Sprintf("a node tries %d backends a second", backendsPerSecond)
+			b.Detail = fmt.Sprintf("the test tries %d backends a second", backendsPerSecond)
 		default:
 			work.Go(func() {
 				found := c.probeBackend(ctx, b.Addr, m).excuseRefusal(m.isRange)
 				b.Outcome = found.outcome
 				b.Detail = found.detail
 				b.Symptom = found.symptom
+				b.Reply = found.reply
 			})
 		}
 	}

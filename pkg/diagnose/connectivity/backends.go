@@ -153,9 +153,9 @@ func (j *judge) backendSteps() (steps []Step) {
 	}
 	if len(all) == 0 {
 		if found, certain := j.whyNoBackend(); certain || len(j.serving) > 0 && j.ports[j.serving[0]].Unplanned == "" {
-			return []Step{newStep(stepBackend, Broken, "there is none").because(found)}
+			return []Step{j.newStep(stepBackend, Broken, "there is none").because(found)}
 		}
-		return []Step{newStep(stepBackend, Untried, "no node has tried any")}
+		return []Step{j.newStep(stepBackend, Untried, "no {node} has tried any")}
 	}
 	byHolder, byNext := j.reachAfterMove()
 	for _, t := range all {
@@ -163,6 +163,8 @@ func (j *judge) backendSteps() (steps []Step) {
 		if s.State == Broken && byNext > byHolder {
 			s.Remedy = reason.MoveHelps.For(j.addr, j.Client, byNext, len(all), byHolder, s.Remedy).Remedy()
 		}
+		s.Result = s.Seen
+		s.Seen = t.name() + ": " + s.Seen
 		s.Backend, s.Pod = t.addr.String(), t.pod
 		steps = append(steps, s)
 	}
@@ -212,7 +214,7 @@ func (j *judge) anyAnswers() bool {
 
 func (j *judge) backendStep(t *probedBackend) Step {
 	seen := func(state State, format string, args ...any) Step {
-		return newStep(stepBackend, state, "%s: %s", t.name(), fmt.Sprintf(format, args...))
+		return j.newStep(stepBackend, state, format, args...)
 	}
 	failed := seen(Broken, "from %s: %s", listNames(t.fails), t.worst.Detail)
 	own := t.byNode[t.node]
@@ -249,7 +251,7 @@ func (j *judge) backendStep(t *probedBackend) Step {
 
 // deadNodeStep only warns if clients notice nothing: the backend is left out, or answers after all.
 func (j *judge) deadNodeStep(t *probedBackend) Step {
-	s := newStep(stepBackend, Warning, "%s: node %s does not answer pings", t.name(), t.dead.DeadNode)
+	s := j.newStep(stepBackend, Warning, "node %s does not answer pings", t.dead.DeadNode)
 	switch {
 	case t.dead.Excluded:
 		s.Seen += "; it gets no connections"

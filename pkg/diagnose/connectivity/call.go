@@ -35,6 +35,7 @@ type Call struct {
 	// Outcome is Answered if all connections were. Otherwise it belongs to those that failed, like the Symptom.
 	Outcome Outcome `json:"outcome,omitempty"`
 	Symptom Symptom `json:"symptom,omitempty"`
+	Reply   Reply   `json:"reply,omitempty"`
 	// Detail says what went wrong, why the frontend was not tried, or what it did beyond accepting connections.
 	Detail string `json:"detail,omitempty"`
 	// Passed counts the connections of Tried that got an answer. An older speaker counts nothing.
@@ -181,6 +182,7 @@ func summarizeAttempts(results []attemptResult) Call {
 	shown := cmp.Or(failed, passed, results[0])
 	call.Outcome = shown.outcome
 	call.Symptom = shown.symptom
+	call.Reply = shown.reply
 	call.Detail = shown.detail
 	return call
 }

@@ -109,7 +109,7 @@ func (j *judge) whyNoReply(t *probedBackend, from string, symptom Symptom, ownPa
 	case symptom == ServerError:
 		return reason.ServerErrors.For(t.shortName())
 	case symptom == LargeFails:
-		return reason.LargePacketsLost.For("node "+from, t.name(), j.describeDropCounters(from, t.node))
+		return reason.LargePacketsLost.For(j.Wording.Sprintf("{node} %s", from), t.name(), j.describeDropCounters(from, t.node))
 	case ownPasses && from != t.node:
 		return reason.BreaksOffOnTheWay.For(t.name(), from, j.describeDropCounters(from, t.node))
 	case j.anyAnswers():
@@ -166,7 +166,7 @@ func (j *judge) nextHolderSteps() []Step {
 		return nil
 	}
 	warn := func(seen string, found reason.Finding) []Step {
-		return []Step{newStep(stepNextHolder, Warning, "%s: %s", j.Client, seen).because(found)}
+		return []Step{j.newStep(stepNextHolder, Warning, "%s: %s", j.Client, seen).because(found)}
 	}
 	if rules := j.firewallRulesStep(j.Client, port); rules.State == Broken && j.firewallRulesStep(j.Holder, j.ports[j.serving[0]]).State != Broken {
 		return warn(rules.Seen, rules.found)
@@ -196,5 +196,5 @@ func (j *judge) nextHolderSteps() []Step {
 	if reached == 0 {
 		return nil
 	}
-	return []Step{newStep(stepNextHolder, OK, "%s reaches %d of %d backends", j.Client, reached, len(j.backends))}
+	return []Step{j.newStep(stepNextHolder, OK, "%s reaches %d of %d backends", j.Client, reached, len(j.backends))}
 }

@@ -38,8 +38,8 @@ func (j *judge) nodeCall() Call {
 // judgeUDPSilence takes silence after datagrams for a failure if all backends reply to the same datagram from the
 // holder, and cannot tell the two senders apart.
 func (j *judge) judgeUDPSilence(call Call) Call {
-	if call.Detail == quietDetail && len(j.backends) > 0 && !j.keepsSourceIP() &&
-		!slices.ContainsFunc(j.backends, func(t *probedBackend) bool { return t.worst.Detail != repliesDetail }) {
+	if call.reply() == NoDatagram && len(j.backends) > 0 && !j.keepsSourceIP() &&
+		!slices.ContainsFunc(j.backends, func(t *probedBackend) bool { return t.worst.reply() != Datagram }) {
 		call.Outcome = Unreached
 		call.Detail = "UDP: no reply, although the backends reply"
 	}
@@ -77,7 +77,7 @@ func (j *judge) clientSteps(later []Step) []Step {
 	if call == (Call{}) {
 		return []Step{caller}
 	}
-	s := newStep(stepNodeClient, OK, "%s: %s", j.describeNodeClient(), call)
+	s := j.newStep(stepNodeClient, OK, "%s: %s", j.describeNodeClient(), call)
 	switch {
 	case j.passes(call):
 	case call.Outcome == NotTried:
@@ -103,8 +103,8 @@ func (j *judge) clientSteps(later []Step) []Step {
 func (j *judge) callerStep(explained bool) Step {
 	call := j.call
 	ranges := sourceRangesOf(j.addr, j.frontend)
-	seen := func(state State) Step { return newStep(stepCaller, state, "from %s: %s", call.From, call) }
-	untried := newStep(stepCaller, Untried, "%s", call.Detail)
+	seen := func(state State) Step { return j.newStep(stepCaller, state, "from %s: %s", call.From, call) }
+	untried := j.newStep(stepCaller, Untried, "%s", call.Detail)
 	if call.NoPathToNodes {
 		untried.Seen = seen(Untried).Seen + ", and it does not reach the nodes either"
 	}
@@ -123,7 +123,7 @@ func (j *judge) callerStep(explained bool) Step {
 	case !j.callerFails():
 		return untried
 	case call.From == j.addr && !isMasqueraded(j.frontend):
-		return newStep(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
+		return j.newStep(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
 	case !call.reached() && len(ranges) > 0 && !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(call.From) }):
 		return seen(Broken).because(reason.OutsideRanges.For(call.From, listNames(j.frontend.ClientRanges())))
 	case len(j.serving) == 0:

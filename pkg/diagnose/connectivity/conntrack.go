@@ -42,7 +42,7 @@ func (j *judge) conntrackSteps() (steps []Step) {
 			onPath = onPath || t.node == node
 			fails = fails || len(t.fails) > 0
 		}
-		s := newStep(stepConntrack, Warning, "%s: the table has %d of %d entries", node, found.Conntrack, found.ConntrackMax)
+		s := j.newStep(stepConntrack, Warning, "%s: the table has %d of %d entries", node, found.Conntrack, found.ConntrackMax)
 		if onPath && fails && found.conntrackAbove(fullConntrack) {
 			s.State = Broken
 		}
@@ -97,7 +97,7 @@ func (j *judge) returnRouteSteps() []Step {
 	}
 	nodes = slices.Compact(nodes)
 	clients = model.Distinct(clients)
-	s := newStep(stepReturnRoute, Warning, "%s: %d connections of %s have got an answer, and do not acknowledge it", listNames(nodes), stuck, listNames(clients))
+	s := j.newStep(stepReturnRoute, Warning, "%s: %d connections of %s have got an answer, and do not acknowledge it", listNames(nodes), stuck, listNames(clients))
 	found, sure := j.whyHalfOpen(nodes, example)
 	if sure && brokenShare*stuck > stuck+completed {
 		s.State = Broken

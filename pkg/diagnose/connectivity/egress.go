@@ -28,14 +28,14 @@ func (j *judge) egressSteps() []Step {
 	steps := j.stepsPerNode(stepEgress, func(node string, _ *PortFindings) Step {
 		switch saw := j.vipByNode[node]; {
 		case len(saw.EgressMissing) > 0:
-			return newStep("", Broken, "nftables lacks the SNAT for %s", listAddrs(saw.EgressMissing)).because(reason.KernelLacks.For(node))
+			return j.newStep("", Broken, "nftables lacks the SNAT for %s", listAddrs(saw.EgressMissing)).because(reason.KernelLacks.For(node))
 		case len(saw.EgressPods) > 0:
-			return newStep("", OK, "nftables does SNAT to the VIP for %s; no pod has tried it", listAddrs(saw.EgressPods))
+			return j.newStep("", OK, "nftables does SNAT to the VIP for %s; no pod has tried it", listAddrs(saw.EgressPods))
 		}
-		return newStep("", Untried, "no pod there gets the VIP as source IP")
+		return j.newStep("", Untried, "no pod there gets the VIP as source IP")
 	})
 	if remark := reason.RemarksOf(j.VIP).Of(ServiceOf(j.frontend)).Find(reason.NoEgress); remark != nil {
-		s := newStep(stepEgress, Warning, "not all pods get the VIP as source IP")
+		s := j.newStep(stepEgress, Warning, "not all pods get the VIP as source IP")
 		steps = append(steps, s.because(reason.EgressIncomplete.For(remark.Message)))
 	}
 	return steps

@@ -152,7 +152,7 @@ func (j *judge) egressPolicySteps() []Step {
 			gap := service.gapFor(keyOf(j.addr, j.frontend), policy, pod.Labels)
 			gaps[gap] = true
 			if drops := j.egressDropsOf(pod, gap); len(drops) > 0 {
-				s := newStep(stepPods, Broken, "pod %s on %s: %s drops %s", pod.Name, pod.Node, drops[0].chain(), j.describePackets(drops[0]))
+				s := j.newStep(stepPods, Broken, "pod %s on %s: %s drops %s", pod.Name, pod.Node, drops[0].chain(), j.describePackets(drops[0]))
 				return []Step{s.because(reason.EgressPolicyDrops.For(name, gap, pod.Node, pod.Name))}
 			}
 		}
@@ -165,10 +165,10 @@ func (j *judge) egressPolicySteps() []Step {
 	}
 	switch {
 	case len(forVIP) > 0:
-		s := newStep(stepPods, Warning, "NetworkPolicy %s admits egress to %s; %s", listNames(forVIP), lacksPods, unproven)
+		s := j.newStep(stepPods, Warning, "NetworkPolicy %s admits egress to %s; %s", listNames(forVIP), lacksPods, unproven)
 		return []Step{s.because(reason.EgressPolicyMayDrop.For(listNames(forVIP)))}
 	case len(others) > 0:
-		return []Step{newStep(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and the pods behind it; %s. "+
+		return []Step{j.newStep(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and the pods behind it; %s. "+
 			"If its pods use the VIP, %s", listNames(others), unproven, reason.EgressPolicyDrops.Remedy)}
 	}
 	return nil

@@ -218,6 +218,16 @@ const (
 	RefusesProxyProtocol Symptom = "refusesHeader"
 )
 
+// Reply says what came back after a request or a datagram.
+type Reply string
+
+// The replies.
+const (
+	HTTPResponse Reply = "http"
+	Datagram     Reply = "datagram"
+	NoDatagram   Reply = "none" // and no ICMP error
+)
+
 // Backend is the result of one node's probe of one backend.
 type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
@@ -225,6 +235,7 @@ type Backend struct {
 	// Detail says what went wrong, why the backend was not tried, or what it did beyond accepting a connection.
 	Detail  string  `json:"detail,omitempty"`
 	Symptom Symptom `json:"symptom,omitempty"`
+	Reply   Reply   `json:"reply,omitempty"`
 	// Excluded says that the backend gets no new connections, because of its health check or its dead node.
 	Excluded bool `json:"out,omitempty"`
 	// DeadNode names the node of the backend if it does not answer pings.

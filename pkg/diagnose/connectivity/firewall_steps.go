@@ -66,13 +66,13 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 
 // dropStep names a drop. A warning also names the other clients that the node drops, and allows for a ban on purpose.
 func (j *judge) dropStep(p nodeFlow, state State) Step {
-	s := newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p))
+	s := j.newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p))
 	if state != Warning || j.isNodeAddress(p.Client) {
 		return s
 	}
 	others := slices.DeleteFunc(j.ports[p.node].droppedAddresses(), func(client string) bool { return client == p.Client.String() })
 	if len(others) > 0 {
-		s.Seen += "; the node also drops " + listNames(others)
+		s.Seen += j.Wording.Sprintf("; the {node} also drops %s", listNames(others))
 	}
 	s.Remedy = "unless that client is kept out on purpose, " + s.Remedy
 	return s
@@ -161,8 +161,8 @@ func (j *judge) whyDropped(p nodeFlow) reason.Finding {
 	} else if !p.Reply && backend == nil && port.Firewall.Chain == p.chain() {
 		remedy = port.Firewall.Remedy
 	}
-	return reason.RuleDrops.For(p.node, j.describePackets(p), rule, cmp.Or(remedy, fmt.Sprintf(
-		"let the firewall or the network plugin that wrote the chain accept them; on %s, nft -a list chain %s %s %s shows it",
+	return reason.RuleDrops.For(p.node, j.describePackets(p), rule, cmp.Or(remedy, j.Wording.Sprintf(
+		"let the firewall {or the network plugin |}that wrote the chain accept them; on %s, nft -a list chain %s %s %s shows it",
 		p.node, p.Rule.Family, p.Rule.Table, p.Rule.Chain)))
 }
 
@@ -174,28 +174,28 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	clients := sampleClients(j.addr, j.frontend)
 	all := !slices.ContainsFunc(clients, func(client netip.Addr) bool { return !drops(client) })
 	found := func(state State, whose string) Step {
-		return newStep("", state, "%s drops packets of %s", firewall.Chain, whose).
+		return j.newStep("", state, "%s drops packets of %s", firewall.Chain, whose).
 			because(reason.FirewallDrops.For(node, whose, firewall.Chain, firewall.Remedy))
 	}
 	switch {
 	case port.ServiceProxy != nil:
-		return newStep("", Untried, "the service proxy decides which rules its packets pass")
+		return j.newStep("", Untried, "the service proxy decides which rules its packets pass")
 	case firewall.Unread != "":
-		return newStep("", Untried, "%s", firewall.Unread)
+		return j.newStep("", Untried, "%s", firewall.Unread)
 	case (!all || firewall.Selective) && port.ReplyFirewall.Chain != "":
 		return j.droppedRepliesStep(node, port.ReplyFirewall)
 	case firewall.Chain == "":
-		return newStep("", OK, "no rule of nftables drops the packets")
+		return j.newStep("", OK, "no rule of nftables drops the packets")
 	case len(firewall.Dropped) == 0:
-		return newStep("", Untried, "%s may drop other clients, by rules that the test cannot follow", firewall.Chain)
+		return j.newStep("", Untried, "%s may drop other clients, by rules that the test cannot follow", firewall.Chain)
 	case all && !firewall.Selective && (!j.call.reached() || len(j.frontend.ClientRanges()) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():
 		return found(Broken, j.call.From.String())
 	case firewall.Selective && len(port.DroppedClients) > 0:
-		return newStep("", OK, "%s admits chosen clients; the node drops %s", firewall.Chain, listNames(port.droppedAddresses()))
+		return j.newStep("", OK, "%s admits chosen clients; the {node} drops %s", firewall.Chain, listNames(port.droppedAddresses()))
 	case firewall.Selective || !slices.ContainsFunc(clients, drops):
-		return newStep("", OK, "%s admits chosen clients", firewall.Chain)
+		return j.newStep("", OK, "%s admits chosen clients", firewall.Chain)
 	}
 	return found(Warning, "some clients")
 }
@@ -207,6 +207,6 @@ func (j *judge) droppedRepliesStep(node string, firewall Firewall) Step {
 	if j.call.reached() && j.call.From != j.addr {
 		state = Warning
 	}
-	return newStep("", state, "%s drops answers of the backends", firewall.Chain).
+	return j.newStep("", state, "%s drops answers of the backends", firewall.Chain).
 		because(reason.AnswersDropped.For(node, firewall.Chain, firewall.Remedy))
 }

@@ -25,10 +25,10 @@ func (j *judge) gatewaySteps() []Step {
 	for _, node := range j.serving {
 		switch saw := j.vipByNode[node]; {
 		case saw.RemoteRoute.Problem != "":
-			s := newStep(stepGateway, Warning, "%s: there is no route to remote clients", node)
+			s := j.newStep(stepGateway, Warning, "%s: there is no route to remote clients", node)
 			return []Step{s.because(reason.NoDefaultRoute.For(node, saw.RemoteRoute.Problem))}
 		case j.leavesByAnotherLink(node, saw.RemoteRoute):
-			s := newStep(stepGateway, Warning, "%s: the VIP is on %s, and answers to remote clients leave on %s", node, saw.Interface,
+			s := j.newStep(stepGateway, Warning, "%s: the VIP is on %s, and answers to remote clients leave on %s", node, saw.Interface,
 				saw.RemoteRoute.Link)
 			return []Step{s.because(reason.AsymmetricRoute.For(node, "remote clients", saw.Interface, saw.RemoteRoute))}
 		}
@@ -44,13 +44,13 @@ func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
 	switch {
 	case slices.Contains(j.Speakers[node].UnreachableGateways, string(gateway)):
 		found := reason.GatewayUnreachable.For(gateway)
-		return newStep("", Broken, "gateway %s answers neither ARP nor NDP", gateway).becauseOn(node, found)
+		return j.newStep("", Broken, "gateway %s answers neither ARP nor NDP", gateway).becauseOn(node, found)
 	case j.Speakers[node].Isolated || route == ReturnRoute{}:
-		return newStep("", Untried, "the route of answers is unknown")
+		return j.newStep("", Untried, "the route of answers is unknown")
 	case route.Gateway != want.WithZone(""):
-		return newStep("", Broken, "answers to remote clients take another route%s", route).because(reason.GatewayNotUsed.For(node, gateway))
+		return j.newStep("", Broken, "answers to remote clients take another route%s", route).because(reason.GatewayNotUsed.For(node, gateway))
 	}
-	return newStep("", OK, "answers to remote clients leave through %s on %s", route.Gateway, route.Link)
+	return j.newStep("", OK, "answers to remote clients leave through %s on %s", route.Gateway, route.Link)
 }
 
 // leavesByAnotherLink reports whether a route to a router leads away from the link on which a node has the VIP.

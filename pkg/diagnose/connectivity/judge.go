@@ -61,7 +61,9 @@ func (j *judge) path() Path {
 		path.Steps = append(path.Steps, j.routersStep())
 	}
 	if f := j.frontend; f != nil {
-		path.Service = ServiceOf(f)
+		if j.Wording == reason.InCluster { // a file has no Services
+			path.Service = ServiceOf(f)
+		}
 		path.Port = f.Port
 		path.EndPort = f.EndPort
 		path.Protocol = string(f.Protocol)
@@ -88,13 +90,13 @@ func (j *judge) isAnnounced() bool {
 func (j *judge) whyUnseen() string {
 	for _, node := range append([]string{j.Holder}, j.Announcers...) {
 		if err := j.Failures[node]; err != nil {
-			return "node " + node + ": " + err.Error()
+			return j.Wording.Sprintf("{node} %s: %v", node, err)
 		}
 	}
 	if !j.isAnnounced() {
-		return "no node serves the address"
+		return j.Wording.Choose("no {node} serves the address")
 	}
-	return "no node that was asked serves the address now"
+	return j.Wording.Choose("no {node} that was asked serves the address now")
 }
 
 func isMasqueraded(f *v1alpha1.Frontend) bool {
@@ -121,7 +123,7 @@ func (j *judge) brokenUnlessCallerPasses() State {
 // stepsPerNode makes one step for all nodes that serve and see the same, and one for those that were not seen.
 func (j *judge) stepsPerNode(name string, of func(node string, port *PortFindings) Step) (steps []Step) {
 	if len(j.serving) == 0 {
-		return []Step{newStep(name, Untried, "%s", j.whyUnseen())}
+		return []Step{j.newStep(name, Untried, "%s", j.whyUnseen())}
 	}
 	var nodes [][]string
 	for _, node := range j.serving {
@@ -147,7 +149,7 @@ func (j *judge) stepsPerNode(name string, of func(node string, port *PortFinding
 		if slices.ContainsFunc(unseen, func(node string) bool { return j.Failures[node] != nil }) {
 			why = j.whyUnseen()
 		}
-		steps = append(steps, newStep(stepOthers, Untried, "%s: %s", listNames(unseen), why))
+		steps = append(steps, j.newStep(stepOthers, Untried, "%s: %s", listNames(unseen), why))
 	}
 	return steps
 }
@@ -156,22 +158,22 @@ func (j *judge) stepsPerNode(name string, of func(node string, port *PortFinding
 func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	switch {
 	case port.Unplanned != "":
-		return newStep("", Broken, "the port is closed").because(reason.Unplanned.For(port.Unplanned))
+		return j.newStep("", Broken, "the port is closed").because(reason.Unplanned.For(port.Unplanned))
 	case port.Missing != "":
-		return newStep("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
+		return j.newStep("", Broken, "%s", port.Missing).because(reason.KernelLacks.For(node))
 	case port.Limit.Max > 0:
 		return j.connectionLimitStep(port.Limit)
 	case port.ServiceProxy != nil:
-		return newStep("", OK, "the port is open for the service proxy")
+		return j.newStep("", OK, "the port is open for the service proxy")
 	case len(j.unknownBackendsOf(port)) > 0:
-		return newStep("", Broken, "connections go to %s, which is no backend", listNames(j.unknownBackendsOf(port))).
+		return j.newStep("", Broken, "connections go to %s, which is no backend", listNames(j.unknownBackendsOf(port))).
 			because(reason.Diverted.For(node))
 	case j.frontend.IsRange():
-		return newStep("", OK, "the first and the last port are open, and IPVS has the range with %d of its backends", port.Active)
+		return j.newStep("", OK, "the first and the last port are open, and IPVS has the range with %d of its backends", port.Active)
 	case port.Active == 1:
-		return newStep("", OK, "the port is open, and IPVS has 1 backend")
+		return j.newStep("", OK, "the port is open, and IPVS has 1 backend")
 	}
-	return newStep("", OK, "the port is open, and IPVS has %d backends", port.Active)
+	return j.newStep("", OK, "the port is open, and IPVS has %d backends", port.Active)
 }
 
 // livenessSteps judges whether the nodes that were asked get the liveness messages of the other speakers, and whether
@@ -181,7 +183,7 @@ func (j *judge) livenessSteps() []Step {
 		info := j.Speakers[node]
 		if info.UnheardCount > 0 && (j.vipByNode[node] != nil || slices.Contains(info.Unheard, j.Holder)) {
 			found := reason.Unheard.For(listNames(info.Unheard), info.LivenessPort)
-			return []Step{newStep(stepLiveness, Warning, "%s misses %d of the running speakers on UDP port %d", node,
+			return []Step{j.newStep(stepLiveness, Warning, "%s misses %d of the running speakers on UDP port %d", node,
 				info.UnheardCount, info.LivenessPort).becauseOn(node, found)}
 		}
 	}

@@ -220,12 +220,16 @@ var cases = map[string]judgeCase{
 	}, "untried tunnel", "to n2"},
 	"the network plugin rules tunnels out": {func(s *fixture) {
 		s.frontend.Forwarding, s.port.Remarks = v1alpha1.ForwardTransparent, []string{"port 80/TCP is masqueraded"}
-		s.Speakers["n2"] = election.Info{NodeFacts: model.NodeFacts{TunnelError: plan.ErrSkipsNetfilter.Error()}}
+		s.Speakers["n2"] = election.Info{OmitsProblems: true, NodeFacts: model.NodeFacts{TunnelError: plan.ErrSkipsNetfilter.Error()}}
 	}, "warning forwarding", "is masqueraded"},
 	"a firewall drops tunnels": {func(s *fixture) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent
-		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them: admit protocol 4"}}}
-	}, "broken tunnel", "admit protocol 4"},
+		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{model.NewTunnelFailure(false, "sendto: denied", "admit protocol 4")}}
+	}, "broken tunnel", "Remedy: admit protocol 4"},
+	"a released speaker says so": {func(s *fixture) {
+		s.frontend.Forwarding = v1alpha1.ForwardTransparent
+		s.Speakers["n2"] = election.Info{OmitsProblems: true, TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them: admit protocol 4"}}}
+	}, "broken tunnel", "Remedy: admit protocol 4"},
 	"another Service has closed tunnels": {func(s *fixture) {
 		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them"}}}
 	}, "", ""},
@@ -290,7 +294,7 @@ func judgeAll(t *testing.T, cases map[string]judgeCase) {
 			t.Errorf("%s: the text has JSON's name for peer keepalives:\n%s", name, text)
 		}
 		if got := strings.Join(steps, ", "); got != test.steps || !strings.Contains(text, test.text) ||
-			strings.Contains(text, "%!") || result.Broken != broken ||
+			strings.Contains(text, "%!") || strings.Contains(text, "{") || result.Broken != broken ||
 			result.Healthy != (!broken && !strings.HasPrefix(test.text, "Unknown")) {
 			t.Errorf("%s: healthy %v, want steps %q and %q in\n%s", name, result.Healthy, test.steps, test.text, text)
 		}

@@ -47,6 +47,6 @@ func (j *judge) connectionLimitStep(limit ConnectionLimit) Step {
 	if limit.Count >= limit.Max || j.callerFails() || j.fails(j.nodeCall()) {
 		state = Broken
 	}
-	return newStep("", state, "IPVS counts at least %d connections for each backend", limit.Count).
+	return j.newStep("", state, "IPVS counts at least %d connections for each backend", limit.Count).
 		because(reason.BackendsFull.For(limit.Max))
 }

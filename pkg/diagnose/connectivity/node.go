@@ -318,7 +318,7 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 		port.Unplanned = vipPlan.Problem.Error()
 		return
 	case !found:
-		port.Unplanned = "the speaker has not planned the port yet"
+		port.Unplanned = "the port is not planned yet"
 		return
 	}
 	port.Limit = v.connectionLimit(vipPlan.State, key)

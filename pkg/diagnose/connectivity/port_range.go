@@ -21,7 +21,7 @@ func (r attemptResult) excuseRefusal(isRange bool) attemptResult {
 	case r.outcome == Refused:
 		return attemptResult{outcome: Answered, detail: refusesRangeDetail}
 	case r.quiet: // kernels limit the rate of ICMP errors, so other datagrams may be refused
-		return attemptResult{detail: quietDetail}
+		return attemptResult{reply: NoDatagram, detail: quietDetail}
 	}
 	return r
 }

@@ -20,11 +20,11 @@ const (
 
 // probeDepth says how far the probes of the frontend went, or returns "" if there were none.
 func (j *judge) probeDepth() string {
-	details := []string{j.call.Detail, j.nodeCall().Detail}
+	replies := []Reply{j.call.reply(), j.nodeCall().reply()}
 	probed := j.call.Tried > 0
 	for _, t := range j.backends {
-		details = append(details, t.worst.Detail)
-		probed = probed || t.worst.Outcome != NotTried || t.worst.Detail == quietDetail
+		replies = append(replies, t.worst.reply())
+		probed = probed || t.worst.Outcome != NotTried || t.worst.reply() == NoDatagram
 	}
 	switch {
 	case !probed:
@@ -35,7 +35,7 @@ func (j *judge) probeDepth() string {
 		return depthDatagram
 	case j.frontend.Protocol != corev1.ProtocolTCP:
 		return depthCheck
-	case j.call.Symptom != "", slices.ContainsFunc(details, func(d string) bool { return strings.HasPrefix(d, answersRequest) }):
+	case j.call.Symptom != "", slices.Contains(replies, HTTPResponse):
 		return depthRequest
 	case j.call.check.Path != "" && !j.call.reached():
 		return ""
@@ -64,7 +64,7 @@ func (f Facts) traceProof() string {
 		serves := slices.ContainsFunc(slices.Collect(maps.Values(found.VIPs)), func(v *VIPFindings) bool { return v != nil && v.Serves })
 		switch {
 		case found.TraceError != "":
-			return " Node " + node + " could not " + found.TraceError + ". So a firewall that drops only other clients is not seen."
+			return f.Wording.Sprintf(" {Node|Host} %s could not %s. So a firewall that drops only other clients is not seen.", node, found.TraceError)
 		case serves && (found.DropsTraced || found.Traced):
 			traced = true
 		case serves:

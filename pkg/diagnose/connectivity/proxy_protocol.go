@@ -20,16 +20,16 @@ func (j *judge) relaySteps() []Step {
 		found := reason.ForRelayProblem(problem)
 		switch {
 		case problem == model.RelayStopping:
-			return newStep("", Warning, "%s", found.Sentence()).because(found)
+			return j.newStep("", Warning, "%s", found.Sentence()).because(found)
 		case problem != "":
-			return newStep("", Broken, "nothing writes the header").because(found)
+			return j.newStep("", Broken, "nothing writes the header").because(found)
 		case port.RelayResets > 0:
-			return newStep("", Broken, "the relay has reset %d connections for want of room", port.RelayResets).
+			return j.newStep("", Broken, "the relay has reset %d connections for want of room", port.RelayResets).
 				because(reason.RelayFull.For(node))
 		case port.Unplanned != "":
-			return newStep("", Untried, "the port is closed")
+			return j.newStep("", Untried, "the port is closed")
 		}
-		return newStep("", OK, "the relay listens on port %d, and writes headers of the PROXY protocol %s",
+		return j.newStep("", OK, "the relay listens on port %d, and writes headers of the PROXY protocol %s",
 			plan.ProxyProtocolOf(j.frontend).RelayPort(), j.frontend.ProxyProtocol)
 	})
 }

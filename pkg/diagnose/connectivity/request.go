@@ -25,12 +25,13 @@ const (
 	// refusedOnWindows is WSAECONNREFUSED.
 	refusedOnWindows   = syscall.Errno(10061)
 	acceptsConnections = "accepts connections"
-	answersRequest     = "answers GET"
-	repliesDetail      = "replies to a datagram"
-	quietDetail        = "no datagram is refused, and silence proves nothing"
-	noTimeDetail       = "no time was left"
-	schemeHTTP         = "http"
-	schemeHTTPS        = "https"
+	// Released plugins read the next three texts, so these must not change.
+	answersRequest = "answers GET"
+	repliesDetail  = "replies to a datagram"
+	quietDetail    = "no datagram is refused, and silence proves nothing"
+	noTimeDetail   = "no time was left"
+	schemeHTTP     = "http"
+	schemeHTTPS    = "https"
 )
 
 // RequestUsage describes the flag --http.
@@ -142,6 +143,7 @@ type attemptResult struct {
 	outcome Outcome
 	symptom Symptom
 	detail  string
+	reply   Reply
 	status  int  // of HTTP
 	quiet   bool // a datagram got neither a reply nor an error
 }
@@ -164,13 +166,15 @@ func (c *connector) exchange(ctx context.Context, target model.Target, padding i
 	switch isUDP := target.Check.Type == model.CheckUDP; {
 	case err != nil:
 	case isUDP && !reply.Any:
-		return attemptResult{quiet: true, detail: quietDetail}
+		return attemptResult{quiet: true, reply: NoDatagram, detail: quietDetail}
 	case isUDP:
+		found.reply = Datagram
 		found.detail = repliesDetail
 	case reply.Status >= http.StatusInternalServerError:
 		found.outcome, found.symptom = Unhealthy, ServerError
 		fallthrough
 	case reply.Status != 0:
+		found.reply = HTTPResponse
 		found.detail = fmt.Sprintf("%s %s with status %d", answersRequest, target.Check.Path, reply.Status)
 	case reply.Any:
 		found.detail = acceptsConnections + ", and replies, but not by " + string(target.Check.Type)

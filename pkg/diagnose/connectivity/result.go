@@ -1,6 +1,7 @@
 package connectivity
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -32,6 +33,7 @@ type Facts struct {
 	Unread   []string
 	// Request is what the user wants to ask of all TCP ports. It may be zero.
 	Request Request
+	Wording reason.Wording
 }
 
 // Target is a VIP with the frontends to test.
@@ -113,22 +115,28 @@ type Step struct {
 	Name  string `json:"step"`
 	State State  `json:"state"`
 	Seen  string `json:"seen"`
-	// Cause and Remedy belong to the states Broken and Warning.
+	// Cause and Remedy belong to the states Broken and Warning. Code names the cause for programs.
+	Code   string `json:"code,omitempty"`
 	Cause  string `json:"cause,omitempty"`
 	Remedy string `json:"remedy,omitempty"`
 	// Backend is an address with a port, and Pod its pod.
 	Backend string `json:"backend,omitempty"`
 	Pod     string `json:"pod,omitempty"`
+	// Result is Seen without the name of the backend.
+	Result string `json:"result,omitempty"`
 
-	found reason.Finding // behind Cause and Remedy
+	found   reason.Finding // behind Cause and Remedy
+	wording reason.Wording
 }
 
-func newStep(name string, state State, format string, args ...any) Step {
-	return Step{Name: name, State: state, Seen: fmt.Sprintf(format, args...)}
+func (f *Facts) newStep(name string, state State, format string, args ...any) Step {
+	return Step{Name: name, State: state, Seen: f.Wording.Sprintf(format, args...), wording: f.Wording}
 }
 
 func (s Step) because(found reason.Finding) Step {
+	found = found.In(s.wording)
 	s.found = found
+	s.Code = found.Code()
 	s.Cause = found.Sentence()
 	s.Remedy = found.Remedy()
 	return s
@@ -137,7 +145,7 @@ func (s Step) because(found reason.Finding) Step {
 // becauseOn is for a finding that does not name its node.
 func (s Step) becauseOn(node string, found reason.Finding) Step {
 	s = s.because(found)
-	s.Cause = "node " + node + ": " + s.Cause
+	s.Cause = s.wording.Sprintf("{node} %s: %s", node, s.Cause)
 	return s
 }
 
@@ -210,7 +218,7 @@ func Judge(facts Facts) Result {
 		meantToAnswer := len(way.Frontends) > 0 || way.Verdict.Reason == reason.HostCheckFails || way.Verdict.Reason == reason.NotMapped
 		if way.Verdict.Found() && meantToAnswer &&
 			!slices.ContainsFunc(paths, func(p Path) bool { return p.firstBroken() != nil }) {
-			paths[0].Steps = append(paths[0].Steps, way.statusStep())
+			paths[0].Steps = append(paths[0].Steps, newJudge(&facts, way, nil).statusStep())
 		}
 		result.Paths = append(result.Paths, paths...)
 	}
@@ -220,28 +228,20 @@ func Judge(facts Facts) Result {
 }
 
 // statusStep reports a Verdict that no other step explains. Unanswered connections may be older than a repair.
-func (w *Target) statusStep() Step {
-	if w.Verdict.IsUnanswered() {
-		return newStep(stepStatus, Warning, "the status of the VIP reports unanswered connections").because(reason.OthersUnanswered.For())
+func (j *judge) statusStep() Step {
+	if j.Verdict.IsUnanswered() {
+		return j.newStep(stepStatus, Warning, "the status of the VIP reports unanswered connections").because(reason.OthersUnanswered.For())
 	}
-	return newStep(stepStatus, Broken, "the status of the VIP has a problem").because(w.verdict())
+	return j.newStep(stepStatus, Broken, "the status of the VIP has a problem").because(j.verdict())
 }
 
 // verdict returns the Verdict with a remedy.
-func (w *Target) verdict() reason.Finding {
-	found := w.Verdict
-	if !found.Found() {
-		found = reason.NotAnnounced.For()
+func (j *judge) verdict() reason.Finding {
+	found := cmp.Or(j.Verdict, reason.NotAnnounced.For()).In(j.Wording).WithRemedyApart()
+	if found.Remedy() != "" {
+		return found
 	}
-	// The text of a condition ends with its remedy.
-	if at := strings.LastIndex(found.Sentence(), ": "); at > 0 && found.Remedy() == "" &&
-		(found.Reason.Remedy != "" || found.Reason == reason.NoCandidate) {
-		found = found.Reason.Quoting(found.Sentence()[:at], found.Sentence()[at+len(": "):])
-	}
-	if found.Remedy() == "" {
-		found = found.Reason.Quoting(found.Sentence(), "kubectl fairlead why has the details")
-	}
-	return found
+	return found.Reason.Quoting(found.Sentence(), j.Wording.Choose("{kubectl fairlead why|fairlead-lb status} has the details"))
 }
 
 // summarize sets Healthy, Broken and Summary from the steps.

@@ -288,6 +288,7 @@ func (p *PortFindings) mergeEarlier(earlier *PortFindings) {
 			b.Outcome = was.Outcome
 			b.Detail = was.Detail
 			b.Symptom = was.Symptom
+			b.Reply = was.Reply
 		}
 	}
 }

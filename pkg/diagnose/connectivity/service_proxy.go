@@ -34,24 +34,24 @@ func (j *judge) serviceProxySteps(backends []Step) []Step {
 		unknown := j.unknownBackendsOf(port)
 		switch {
 		case port.ServiceProxy == nil:
-			return newStep("", Untried, "its speaker has not left the port to the service proxy")
+			return j.newStep("", Untried, "its speaker has not left the port to the service proxy")
 		case len(unknown) > 0:
-			return newStep("", Broken, "it sends connections to %s, which is no endpoint of the Service", listNames(unknown)).
+			return j.newStep("", Broken, "it sends connections to %s, which is no endpoint of the Service", listNames(unknown)).
 				because(reason.StaleServiceProxy.For(node))
 		case j.passes(call):
-			return newStep("", OK, "it takes the node's connections to the port")
+			return j.newStep("", OK, "it takes the node's connections to the port")
 		case call.Outcome == NotTried:
-			return newStep("", Untried, "%s", call.Detail)
+			return j.newStep("", Untried, "%s", call.Detail)
 		case backendFails:
-			return newStep("", Failed, "%s", call)
+			return j.newStep("", Failed, "%s", call)
 		case len(j.frontend.SourceRanges) > 0:
-			return newStep("", Untried, "%s, and the source ranges may exclude the node", call)
+			return j.newStep("", Untried, "%s, and the source ranges may exclude the node", call)
 		case j.policiesMayExcludeNodes():
-			return newStep("", Untried, "%s, and %s", call, j.policies.describe("the pods"))
+			return j.newStep("", Untried, "%s, and %s", call, j.policies.describe("the pods"))
 		case call.reached():
-			return newStep("", j.brokenUnlessCallerPasses(), "%s", call).because(reason.PartialServiceProxy.For(node))
+			return j.newStep("", j.brokenUnlessCallerPasses(), "%s", call).because(reason.PartialServiceProxy.For(node))
 		}
-		return newStep("", j.brokenUnlessCallerPasses(), "%s", call).because(reason.NoServiceProxy.For(node))
+		return j.newStep("", j.brokenUnlessCallerPasses(), "%s", call).because(reason.NoServiceProxy.For(node))
 	})
 }
 
@@ -62,7 +62,7 @@ func (j *judge) hasOnlyDummyEndpoint() bool {
 // dummyEndpointSteps judges a Service whose only endpoint is Cilium's dummy, so that only Cilium knows its backends.
 func (j *judge) dummyEndpointSteps() []Step {
 	if j.frontend.IsDelegated() {
-		return []Step{newStep(stepBackend, Untried, "the endpoint is a dummy, and Cilium knows the backends")}
+		return []Step{j.newStep(stepBackend, Untried, "the endpoint is a dummy, and Cilium knows the backends")}
 	}
-	return []Step{newStep(stepBackend, Broken, "there is none").because(reason.OnlyDummy.For())}
+	return []Step{j.newStep(stepBackend, Broken, "there is none").because(reason.OnlyDummy.For())}
 }

@@ -109,13 +109,9 @@ func groupEqualPaths(paths []Path) [][]Path {
 	})
 }
 
-// backendKey is equal for the steps of backends with equal results. What they have seen begins with their name.
+// backendKey is equal for the steps of backends with equal results.
 func backendKey(s Step) string {
-	seen := s.Seen
-	if s.Backend != "" {
-		_, seen, _ = strings.Cut(seen, ": ")
-	}
-	return fmt.Sprint(s.Name, "\n", s.State, "\n", seen)
+	return fmt.Sprint(s.Name, "\n", s.State, "\n", cmp.Or(s.Result, s.Seen))
 }
 
 // hostOf returns the pod or the address of a backend.
@@ -128,11 +124,11 @@ func hostOf(s Step) string {
 
 // seenOf returns the line of equal steps. For several ports it names no port of a backend.
 func seenOf(steps []Step, severalPorts bool) string {
-	if steps[0].Backend == "" || len(steps) == 1 && !severalPorts {
+	if steps[0].Result == "" || len(steps) == 1 && !severalPorts {
 		return steps[0].Seen
 	}
 	names := model.Map(steps, hostOf)
-	_, seen, _ := strings.Cut(steps[0].Seen, ": ")
+	seen := steps[0].Result
 	switch {
 	case steps[0].Pod == "":
 		return listNames(names) + ": " + seen

@@ -48,7 +48,7 @@ var dropCounters = map[string]string{
 	"Ip6InNoRoutes":             "IPv6 packets find no route",
 	"IpFragFails":               "IPv4 packets exceed an MTU",
 	"Ip6InTooBigErrors":         "IPv6 packets exceed an MTU",
-	"TcpExtListenDrops":         "a server of the node has a full listen queue",
+	"TcpExtListenDrops":         "a local server has a full listen queue",
 }
 
 // observe runs the probes, and adds what the kernel has noticed meanwhile.

@@ -18,14 +18,16 @@ import (
 // another forwarding than in the settings are a warning.
 func (j *judge) tunnelSteps() (steps []Step) {
 	var open, closed, untried []string
-	var failure, remark string
+	var seen, remedy, remark string
 	for _, b := range j.backends {
 		info := j.Speakers[b.node]
 		hasEndpoint := slices.ContainsFunc(info.TunnelEndpoints, func(end netip.Addr) bool { return end.Is4() == b.addr.Addr().Is4() })
-		switch why := j.tunnelFailure(info); {
-		case why != "":
+		switch failure := j.tunnelFailure(info); {
+		case failure.Why != "":
 			closed = append(closed, b.node)
-			failure = cmp.Or(failure, why)
+			if seen == "" {
+				seen, remedy = causeAndRemedy(info, failure)
+			}
 		case b.tunnel && hasEndpoint && info.ProbesTunnels && !info.SkipsTunnelProbes:
 			open = append(open, b.node)
 		case b.tunnel:
@@ -34,36 +36,35 @@ func (j *judge) tunnelSteps() (steps []Step) {
 	}
 	distinct := func(nodes []string) string { return listNames(model.Distinct(nodes)) }
 	if len(closed) > 0 {
-		seen, remedy, _ := strings.Cut(failure, ": ")
-		return []Step{newStep(stepTunnel, Broken, "to %s: %s", distinct(closed), seen).
+		return []Step{j.newStep(stepTunnel, Broken, "to %s: %s", distinct(closed), seen).
 			because(reason.TunnelClosed.For(distinct(closed), cmp.Or(remedy, "see fairlead-speaker check")))}
 	}
 	if len(open) > 0 {
-		steps = append(steps, newStep(stepTunnel, OK, "to %s: the last tunnel probes have passed", distinct(open)))
+		steps = append(steps, j.newStep(stepTunnel, OK, "to %s: the last tunnel probes have passed", distinct(open)))
 	}
 	if len(untried) > 0 {
-		steps = append(steps, newStep(stepTunnel, Untried, "to %s: no speaker makes tunnel probes there", distinct(untried)))
+		steps = append(steps, j.newStep(stepTunnel, Untried, "to %s: {no speaker|nobody} makes tunnel probes there", distinct(untried)))
 	}
 	for _, node := range j.serving {
 		remark = cmp.Or(remark, strings.Join(j.ports[node].Remarks, "; "))
 	}
 	if remark != "" {
-		steps = append(steps, newStep(stepForwarding, Warning, "differs from the settings").because(reason.NotAsWished.For(remark)))
+		steps = append(steps, j.newStep(stepForwarding, Warning, "differs from the settings").because(reason.NotAsWished.For(remark)))
 	}
 	return steps
 }
 
-// tunnelFailure says why a node takes no packets in tunnels although the frontend needs them, or returns "". A network
+// tunnelFailure says why a node takes no packets in tunnels although the frontend needs them. A network
 // plugin that rules out the forwarding is no fault of a tunnel.
-func (j *judge) tunnelFailure(info election.Info) string {
+func (j *judge) tunnelFailure(info election.Info) model.TunnelFailure {
 	f := j.frontend
 	transparent := f.Forwarding == v1alpha1.ForwardTransparent &&
 		(f.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal || j.backendKind() != v1alpha1.BackendPods)
 	switch {
-	case !transparent && f.Forwarding != v1alpha1.ForwardTunnel, transparent && strings.HasPrefix(info.TunnelError, reason.SkipsNetfilter.Sentence):
-		return ""
+	case !transparent && f.Forwarding != v1alpha1.ForwardTunnel, transparent && skipsNetfilter(info):
+		return model.TunnelFailure{}
 	case transparent && info.TunnelError != "":
-		return info.TunnelError
+		return model.TunnelFailure{Why: info.TunnelError}
 	}
-	return info.TunnelFailures.Of(keyOf(j.addr, f))
+	return info.TunnelFailures.Find(keyOf(j.addr, f))
 }

@@ -74,8 +74,8 @@ func (c *Cluster) addAnnouncers(a *Answer, vip *v1alpha1.VIP, candidacy plan.Can
 		if len(routers) > 0 {
 			a.Announced = append(a.Announced, announcer)
 		}
-		if withheld != "" {
-			a.Withheld = append(a.Withheld, Exclusion{node, withheld})
+		if withheld.Found() {
+			a.Withheld = append(a.Withheld, Exclusion{node, withheld.String()})
 		}
 		if len(info.Sessions) == 0 {
 			missing = []string{"no BGPPeer applies to the node"}
@@ -114,7 +114,7 @@ func (c *Cluster) whyNotAnnounced(vip *v1alpha1.VIP, addr netip.Addr) reason.Fin
 	for _, node := range slices.Sorted(maps.Keys(c.live)) {
 		for _, conflict := range c.facts.Heartbeats[node].Info.AddressConflicts {
 			if conflict.VIP == addr {
-				return reason.Occupied.For(addr, conflict.Describe(node))
+				return reason.Occupied.For(addr, reason.UsesAddress.For(conflict.MAC, conflict.Interface, node))
 			}
 		}
 	}

@@ -99,7 +99,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			for node, addr := range map[string]string{"n2": "10.244.2.0", "n3": "fd00:244:3::", "n4": "10.244.4.0"} {
 				f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr(addr)} }, node)
 			}
-		}, want: "Source IPs: the pods see, and must admit: 10.244.2.0\n            not known for n3\n"},
+		}, want: "Source IPs: the pods see, and must admit: 10.244.2.0\n            not known for n3\n            a NetworkPolicy must also admit the clients"},
 		"pods see their clients": {change: func(f *Facts) {
 			f.forward(v1alpha1.ForwardTransparent, "")
 			f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")

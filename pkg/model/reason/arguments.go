@@ -3,6 +3,8 @@ package reason
 import (
 	"fmt"
 	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // arguments is a linked list of values. Unlike a slice it can be compared by ==, which the speaker does with its rows.
@@ -52,4 +54,25 @@ func (f Finding) Arguments() (texts []string) {
 		texts = append(texts, f.wording.Sprintf("%s", arg))
 	}
 	return texts
+}
+
+var (
+	joined = &Reason{Sentence: "%s%s%s"}
+	// Quoted is for a text that has no reason in the list, such as an error of the kernel.
+	Quoted = &Reason{}
+)
+
+// Join makes one finding of several, in the form of model.JoinFew. A single finding stays as it is.
+func Join(all []Finding, separator string, limit int) (one Finding) {
+	for i, found := range all {
+		switch i {
+		case 0:
+			one = found
+		case limit:
+			return joined.For(one, "", model.JoinFew(nil, "", 0, len(all)-limit))
+		default:
+			one = joined.For(one, separator, found)
+		}
+	}
+	return one
 }

@@ -12,7 +12,7 @@ const (
 // Codes that only Services have.
 const codeNotAnnounced = "NotAnnounced"
 
-const excludeFromPool = "exclude it from the pool (VIPPool spec.exclude, with spec.reclaim: Reassign)"
+const excludeFromPool = "{exclude it from the pool (VIPPool spec.exclude, with spec.reclaim: Reassign)|use another address for the VIP}"
 
 // A VIP without a problem.
 var (
@@ -25,7 +25,7 @@ var (
 var (
 	NotAnnounced = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no speaker has announced it",
 		Remedy: "look whether the pods of DaemonSet fairlead-speaker run"}
-	NoHolder = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no node holds it",
+	NoHolder = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no {node} holds it",
 		Remedy: "kubectl fairlead status shows whether the speakers work"}
 	HolderLost = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no node holds it. Last holder %s: %s"}
 	NotYet     = &Reason{Code: codeNotAnnounced, Effect: silent + " yet",
@@ -36,15 +36,15 @@ var (
 		Sentence: "no controller has added port %s of the Service to the VIP",
 		Remedy:   "kubectl fairlead status shows whether a controller works, and whether it refuses the port"}
 	// The detail of NoCandidate and NoAnnouncer lists the nodes, each with its reason and remedy.
-	NoCandidate = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent, Sentence: "no node can hold it: %s"}
-	NoAnnouncer = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no node can announce it: %s"}
+	NoCandidate = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent, Sentence: "no {node} can hold it: %s"}
+	NoAnnouncer = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} can announce it: %s"}
 	NoLocalPod  = &Reason{Code: v1alpha1.VIPReasonNoLocalPod, Effect: silent,
 		Sentence: "spec.externalTrafficPolicy is Local, and no node that could hold the address has a ready pod of the Service",
 		Remedy:   "start a pod on such a node, or set the policy to Cluster"}
 	LeftPool = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent,
 		Sentence: "no node can hold it, and VIPPool %s no longer covers it",
 		Remedy:   "name another address in the Service's annotation fairlead.dev/addresses, or name none and set spec.reclaim: Reassign in the pool"}
-	NodeAddress = &Reason{Code: v1alpha1.VIPReasonNodeAddress, Effect: silent, Sentence: "no node announces %s, which is %s",
+	NodeAddress = &Reason{Code: v1alpha1.VIPReasonNodeAddress, Effect: silent, Sentence: "no {node} announces %s, which is %s",
 		Remedy: "use another address for the VIP"}
 )
 
@@ -90,12 +90,12 @@ var (
 	NoSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
 		Sentence: "no router knows it, because no node has a BGP session",
 		Remedy:   "see kubectl get bgppeers.fairlead.dev"}
-	NoRoute     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no router knows it, because no node announces it"}
-	AllWithhold = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no node announces it: %s"}
+	NoRoute     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no router knows it, because no {node} announces it"}
+	AllWithhold = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} announces it: %s"}
 	Isolated    = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "isolated datapaths serve no VIP by BGP",
 		Remedy: "run the speakers with --placement=host"}
 	RouteUnused = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent + " here", Sentence: "%s, but no router uses the route",
-		Remedy: "let the router's filter admit the pool (kubectl fairlead router-config)"}
+		Remedy: "let the router's filter admit the pool{ (kubectl fairlead router-config)|}"}
 )
 
 // Another host has the address. The details are the address, and the hosts.
@@ -107,11 +107,14 @@ var (
 		Sentence: "another host uses address %s: %s; the VIP is announced and defended, but some clients may reach the other host",
 		Remedy:   Taken.Remedy}
 	Occupied = &Reason{Code: v1alpha1.VIPReasonConflict, Effect: Taken.Effect, Sentence: Taken.Sentence,
-		Remedy: "remove the address from that host, or use an address outside the networks of the nodes" + ifProxyARP}
+		Remedy: "remove the address from that host, or use an address outside the networks of the {node}s" + ifProxyARP}
 	Shadowed = &Reason{Code: v1alpha1.VIPReasonConflict, Effect: Contested.Effect,
-		Sentence: "another host uses address %s: %s; the VIP stays announced by BGP, and the nodes do not reach the other host",
+		Sentence: "another host uses address %s: %s; the VIP stays announced by BGP, and the {node}s do not reach the other host",
 		Remedy:   Occupied.Remedy}
 )
+
+// UsesAddress names one of these hosts.
+var UsesAddress = &Reason{Sentence: "host %s uses it (heard on %s of {node} %s)"}
 
 // A VIP is announced, and has no ready backend. The first detail names the ports, unless all are meant.
 var (
@@ -134,7 +137,7 @@ var (
 		Remedy:   "look at the backends, and at the events of the VIP, which name each failed check"}
 	AllClosed = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: AllDown.Sentence, Remedy: AllDown.Remedy}
 	NoServer  = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
-		Remedy: "look at the health check and at the backends of kind %s that the VIPPool or the annotations of the Service name"}
+		Remedy: "look at the health check and at the backends of kind %s {that the VIPPool or the annotations of the Service name|in the file}"}
 )
 
 // Why a node does not hold a VIP, or announces it only if no other node is left. These reasons are
@@ -168,7 +171,7 @@ var (
 // What only the node knows. Its heartbeat tells the others, in the words of the finding.
 var (
 	// The detail of Refused is the kernel's error, which has its remedy.
-	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "its speaker could not program the VIP: %v"}
+	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "{its speaker|fairlead-lb} could not program the VIP: %v"}
 	// Unfit stands for any of these reasons if the heartbeat has no room for it, or is of an older speaker.
 	Unfit = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "its speaker could not program the VIP",
 		Remedy: "see the events of the VIP"}
@@ -186,9 +189,9 @@ var (
 		Remedy: "look at the network plugin and the routes of %[1]s, and let firewalls admit ICMP echo and the port of an " +
 			"overlay such as VXLAN between these nodes"}
 	Firewall = note("InputFirewall", "its firewall (%s) drops packets that no rule accepts",
-		"a rule must accept packets to the VIPs, which kubectl fairlead test finds out")
+		"a rule must accept packets to the VIPs, which {kubectl fairlead|fairlead-lb} test finds out")
 	Blocked = note("BlockedVIP", "its firewall has a rule that drops or rejects packets to %[1]s, in %[2]s",
-		"kubectl fairlead test %[1]s finds out whether clients meet it")
+		"{kubectl fairlead|fairlead-lb} test %[1]s finds out whether clients meet it")
 	KeepsFailing = &Reason{Code: "KeepsFailing", Sentence: "its speaker keeps failing: %s"}
 	Bypassed     = &Reason{Code: "PolicyBypass", Severity: Note,
 		Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
@@ -201,7 +204,7 @@ var (
 		Remedy:   "set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip, and restart calico-node"}
 	OffLink = &Reason{Code: "OffLink", Severity: Note,
 		Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
-		Remedy:   "give the router such a route, or take addresses of the nodes' network"}
+		Remedy:   "give the router such a route, or take addresses of the {node}s' network"}
 )
 
 // ifProxyARP ends the remedy for an address conflict, because no probe tells such a router from a user of the address.

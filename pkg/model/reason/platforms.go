@@ -25,6 +25,6 @@ var (
 		Sentence: "no node reports a network on %s",
 		Remedy:   "check spec.interfaces; speakers report an interface without a network only once a VIP needs it"}
 	NoCommonLink = &Reason{Code: "NoCommonLink",
-		Sentence: "the address is in no network of holder %s, and other nodes do not reach it by ARP or NDP",
+		Sentence: "the address is in no network of holder %s, and other {node}s do not reach it by ARP or NDP",
 		Remedy:   forFloatingIP + "; otherwise check the VLAN and the switch"}
 )

@@ -11,12 +11,12 @@ const (
 		"fairlead status"
 	addRelayOnHosts = "add it by fairlead-lb unit --relay > /etc/systemd/system/fairlead-relay.service && systemctl " +
 		"enable --now fairlead-relay; if it is installed, see its log"
-	lookAtRelay = "look at the node's pod of DaemonSet fairlead-relay"
+	lookAtRelay = "{look at the node's pod of DaemonSet fairlead-relay|see systemctl status fairlead-relay}"
 )
 
 // Why a node writes no headers of the PROXY protocol. It gets a VIP that needs them only if no other node is left.
 var (
-	NoRelay       = &Reason{Code: "NoRelay", Sentence: "no relay for the PROXY protocol runs there", Remedy: addRelay}
+	NoRelay       = &Reason{Code: "NoRelay", Sentence: "no relay for the PROXY protocol runs there", Remedy: "{" + addRelay + "|" + addRelayOnHosts + "}"}
 	RelayStopping = &Reason{Code: "RelayStopping", Sentence: "its relay for the PROXY protocol is stopping, and has no successor",
 		Remedy: lookAtRelay}
 	RelaySilent   = &Reason{Code: "RelaySilent", Sentence: "its relay for the PROXY protocol does not answer", Remedy: lookAtRelay}

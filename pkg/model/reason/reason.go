@@ -124,9 +124,6 @@ func (f Finding) About(address string) string {
 	return fmt.Sprintf("%s %s: %s", address, f.Reason.Effect, f)
 }
 
-// ForHosts adapts a text about nodes, pools and BGPPeers to the hosts and the file of fairlead-lb.
-var ForHosts = strings.NewReplacer(addRelay, addRelayOnHosts, lookAtRelay, "see systemctl status fairlead-relay",
-	"connections: node ", "connections: host ", "no node ", "no host ", " of node ", " of host ", "the nodes", "the hosts",
-	"seen on node", "seen on host", "; kubectl fairlead test ", "; fairlead-lb test ",
-	"the node ", "the host ", "BGPPeer ", "", ", or limit them by spec.nodeSelector", "",
-	" (kubectl fairlead router-config)", "", excludeFromPool, "use another address for the VIP").Replace
+// ForHosts adapts the texts about unanswered connections and about owners of addresses to fairlead-lb.
+var ForHosts = strings.NewReplacer(" of node ", " of host ", "seen on node", "seen on host",
+	"; kubectl fairlead test ", "; fairlead-lb test ", "BGPPeer ", "").Replace

@@ -217,7 +217,7 @@ func (d *BGPDetector) describeConflict(state *bgpAddress, other nodeReport) stri
 	default:
 		return ""
 	}
-	return other.Describe(other.node)
+	return reason.UsesAddress.For(other.MAC, other.Interface, other.node).In(d.config.Wording).String()
 }
 
 // decideServing lets the node serve a VIP, or stop to serve it.
@@ -231,7 +231,8 @@ func (d *BGPDetector) decideServing(state *bgpAddress, conflict string, now time
 		if isNew && state.found.MAC != "" && !state.vip.Spec.OnLAN() {
 			d.config.Found.Inc()
 			if state.served { // otherwise the refusal makes the event
-				d.config.Recorder.Event(state.vip, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict, state.finding().String())
+				d.config.Recorder.Event(state.vip, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,
+					state.finding().In(d.config.Wording).String())
 			}
 		}
 	case state.served:

@@ -11,11 +11,13 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Config configures both detectors.
 type Config struct {
 	Node      string
+	Wording   reason.Wording
 	Announcer datapath.Announcer
 	Recorder  Recorder
 	// Found counts the conflicting hosts.

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -77,18 +76,15 @@ type foreignHost struct {
 }
 
 func (state *lanAddress) finding(node string) reason.Finding {
-	var hosts []string
+	var hosts []reason.Finding
 	for _, mac := range slices.Sorted(maps.Keys(state.hosts)) {
-		hosts = append(hosts, fmt.Sprintf("host %s uses it (heard on %s of node %s)", mac, state.hosts[mac].iface, node))
-	}
-	if more := len(hosts) - maxNamedHosts; more > 0 {
-		hosts = append(hosts[:maxNamedHosts], fmt.Sprintf("%d more", more))
+		hosts = append(hosts, reason.UsesAddress.For(mac, state.hosts[mac].iface, node))
 	}
 	kind := reason.Taken
 	if state.free {
 		kind = reason.Contested
 	}
-	return kind.For(state.binding.Addr, strings.Join(hosts, ", "))
+	return kind.For(state.binding.Addr, reason.Join(hosts, ", ", maxNamedHosts))
 }
 
 // Findings describes the conflicting hosts of each address that has any.
@@ -122,7 +118,7 @@ func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (chan
 	}
 	c.config.Found.Inc()
 	c.recordEvent(state, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,
-		state.finding(c.config.Node).String())
+		state.finding(c.config.Node).In(c.config.Wording).String())
 	return true
 }
 

@@ -15,11 +15,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Config configures an Announcer.
 type Config struct {
-	Node string
+	Node    string
+	Wording reason.Wording
 	// Rows yields the VIPs that are announced by BGP, or were a moment ago.
 	Rows iter.Seq[Row]
 	// Without Peers and Router no VIP is announced by BGP. Without a Network the node has no default gateways either.

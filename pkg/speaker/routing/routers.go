@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"hash/fnv"
 	"net/netip"
 	"slices"
@@ -56,8 +55,8 @@ func (r *Announcer) findPeers(
 	}
 	for _, c := range losers {
 		if other := r.peerNames[c.Router]; other != c.name {
-			fail(c.name, c.Router, fmt.Sprintf("BGPPeer %s already asks for this session: remove the "+
-				"router from one of the two, or limit them by spec.nodeSelector", other))
+			fail(c.name, c.Router, r.config.Wording.Sprintf("{BGPPeer |}%s already asks for this session: remove the "+
+				"router from one of the two{, or limit them by spec.nodeSelector|}", other))
 		}
 	}
 	id := r.node.ID
@@ -130,7 +129,7 @@ func (r *Announcer) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err e
 	if len(peer.Spec.Addresses) == 0 {
 		routers, err = r.gateways.routers()
 		if err == nil && len(routers) == 0 {
-			err = errors.New("the node has no default gateway: list the routers in spec.addresses")
+			err = errors.New(r.config.Wording.Choose("the {node} has no default gateway: list the routers in {spec.|}addresses"))
 		}
 		return routers, err
 	}

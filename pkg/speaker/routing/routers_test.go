@@ -89,7 +89,7 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 		}
 		withheld := r.Withheld()
 		_, why := plan.RoutersFor(vip6, nil, []model.BGPSession{{Router: router1}}, withheld)
-		if len(withheld) != 1 || why != "IPv6 is disabled" {
+		if len(withheld) != 1 || why.String() != "IPv6 is disabled" {
 			t.Errorf("of %d routes: withheld %v, problem %q", count, withheld, why)
 		}
 	}

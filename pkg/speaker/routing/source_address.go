@@ -56,7 +56,7 @@ func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (ne
 				return addr, nil
 			}
 		}
-		return netip.Addr{}, fmt.Errorf("spec.sourceInterface: the node has no interface %s with an address "+
+		return netip.Addr{}, fmt.Errorf("spec.sourceInterface: there is no interface %s with an address "+
 			"of the router's family: add one, or name another interface", name)
 	}
 	if spec.SourceAddress == "" {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
@@ -201,14 +200,11 @@ func (p testKernel) CheckReplyFirewalls(link string, to model.Frontend, backends
 // firewallRemedy says which rule makes a chain accept a packet.
 func firewallRemedy(chain firewall.DropChain, packet firewall.Packet) string {
 	if packet.Out != "" {
-		return fmt.Sprintf("let the chain accept packets from and to interface %s (fairlead-speaker check has the rules)", packet.Out)
+		return fmt.Sprintf("let the chain accept packets from and to interface %s (check of fairlead-speaker or fairlead-lb has the rules)", packet.Out)
 	}
-	remedy := strings.ReplaceAll(chain.AcceptVIPs(), "NETWORK", packet.To.Addr.String())
-	if packet.To.Addr.Is6() {
-		remedy = strings.NewReplacer(" ip daddr", " ip6 daddr", "family=ipv4", "family=ipv6").Replace(remedy)
-	}
+	remedy := chain.AcceptVIP(packet.To.Addr)
 	if packet.ProxyProtocol != 0 {
 		remedy += fmt.Sprintf("; firewalls see the port of the relay, %d/TCP, instead of port %d", packet.ProxyProtocol.RelayPort(), packet.To.Port)
 	}
-	return strings.Replace(remedy, " (or family=ipv6)", "", 1)
+	return remedy
 }

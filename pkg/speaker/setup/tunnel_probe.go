@@ -1,6 +1,8 @@
 package setup
 
 import (
+	"cmp"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,7 +22,19 @@ func (n *Node) tunnelFailuresFile() string { return filepath.Join(n.StateDir, "t
 // RecordTunnelFailures stores the failures of the speaker's tunnel probes for Check. The heartbeat has them too, so a
 // failure to store them does no harm.
 func (n *Node) RecordTunnelFailures(failures model.TunnelFailures) {
-	var lines []string
+	text, _ := json.Marshal(failures) // strings always have a JSON form
+	if len(failures) == 0 {
+		_ = os.Remove(n.tunnelFailuresFile())
+	} else if os.MkdirAll(n.StateDir, 0o755) == nil {
+		_ = os.WriteFile(n.tunnelFailuresFile(), text, 0o644)
+	}
+}
+
+// tunnelProbeFindings returns a finding for each failure of the speaker's tunnel probes.
+func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
+	recorded, _ := os.ReadFile(n.tunnelFailuresFile()) // there is no file without a failure
+	var failures model.TunnelFailures
+	_ = json.Unmarshal(recorded, &failures) // the heartbeat has what cannot be read here
 	for _, failure := range failures {
 		which := strings.Join(failure.Frontends, ", ")
 		if which == "" {
@@ -29,24 +43,10 @@ func (n *Node) RecordTunnelFailures(failures model.TunnelFailures) {
 				which = "IPv6"
 			}
 		}
-		lines = append(lines, which+": "+failure.Why)
-	}
-	if len(lines) == 0 {
-		_ = os.Remove(n.tunnelFailuresFile())
-	} else if os.MkdirAll(n.StateDir, 0o755) == nil {
-		_ = os.WriteFile(n.tunnelFailuresFile(), []byte(strings.Join(lines, "\n")), 0o644)
-	}
-}
-
-// tunnelProbeFindings returns a finding for each failure of the speaker's tunnel probes.
-func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
-	recorded, _ := os.ReadFile(n.tunnelFailuresFile()) // there is no file without a failure
-	for line := range strings.Lines(string(recorded)) {
-		which, why, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		cause, remedy, _ := strings.Cut(why, ": ")
 		findings = append(findings, sysctl.Finding{
 			What: "tunnel probes", State: sysctl.Note, Why: "backends see their clients only through tunnels",
-			Detail: "this node takes no packets in tunnels for " + which + ": " + cause, Remedy: remedy,
+			Detail: "this node takes no packets in tunnels for " + which + ": " + cmp.Or(failure.Cause, failure.Why),
+			Remedy: failure.Remedy,
 		})
 	}
 	return findings
