@@ -82,7 +82,8 @@ func TestReferenceHasAllCombinations(t *testing.T) {
 			if rule.Unless != 0 {
 				with += ". Except with " + anyOf(rule.Unless)
 			}
-			page += row(anyOf(rule.Setting), with, withoutValues.Replace(rule.Why.Sentence), withoutValues.Replace(rule.Why.Remedy))
+			why := rule.Why.For()
+			page += row(anyOf(rule.Setting), with, withoutValues.Replace(why.Sentence()), withoutValues.Replace(why.Remedy()))
 		}
 	}
 	if strings.Contains(page, "%s") {
