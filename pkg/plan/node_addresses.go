@@ -8,6 +8,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // ownershipGrace is how long an address still belongs to a node after its speaker reported that the
@@ -51,16 +52,19 @@ func IsExposed(vip *v1alpha1.VIP) bool {
 }
 
 // Describe says what an address is to its owner.
-func (o Owner) Describe(addr netip.Addr) string {
+func (o Owner) Describe(addr netip.Addr) string { return o.DescribeIn(reason.InCluster, addr) }
+
+// DescribeIn is Describe with a choice of words.
+func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	switch {
 	case o.Peer != "":
-		return "a router of BGPPeer " + o.Peer
+		return wording.Sprintf("a router of {BGPPeer |}%s", o.Peer)
 	case o.Gateway:
-		return "the default gateway of node " + o.Node
+		return wording.Sprintf("the default gateway of {node} %s", o.Node)
 	case o.Standalone:
 		return "a VIP of fairlead-lb on node " + o.Node
 	case o.IsNode():
-		return "an address of node " + o.Node
+		return wording.Sprintf("an address of {node} %s", o.Node)
 	case addr.Is6():
 		return fmt.Sprintf("the subnet-router anycast address of network %s", o.Network)
 	case addr == o.Network.Addr():

@@ -53,7 +53,7 @@ func (o *ownAddresses) ownerOf(vip *v1alpha1.VIP, addr netip.Addr) string {
 	case owner.Network.IsValid() && !o.config.TakesNodeAddresses:
 		return "" // the controller avoids it, and a wrong netmask on one node must not end a VIP
 	}
-	return owner.Describe(addr)
+	return owner.DescribeIn(o.config.Wording, addr)
 }
 
 // hidesAPIServer reports whether a VIP by BGP has the address of the API server without serving its port.

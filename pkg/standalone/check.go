@@ -85,7 +85,7 @@ func (c *Content) CheckFreeAddresses() sysctl.Finding {
 	for _, vip := range c.VIPs {
 		addr := netip.MustParseAddr(vip.Spec.Address)
 		if owner, owned := owners.Owner(addr); owned && !owner.Admits(vip) {
-			taken = append(taken, fmt.Sprintf("%s is %s", addr, reason.ForHosts(owner.Describe(addr))))
+			taken = append(taken, fmt.Sprintf("%s is %s", addr, owner.DescribeIn(reason.OnHosts, addr)))
 		}
 	}
 	if len(taken) > 0 {
