@@ -18,6 +18,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // history is a cluster that changes step by step at random.
@@ -178,7 +179,8 @@ func (h *history) verdicts() map[model.Target]bool {
 // planned compares errors by their text, and treats nil and empty lists alike.
 var planned = cmp.Options{cmp.AllowUnexported(Candidacy{}, egressPod{}),
 	cmp.Transformer("text", func(err error) string { return fmt.Sprint(err) }),
-	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}), cmpopts.EquateEmpty(), cmp.AllowUnexported(VIPPlan{}, backendLocation{}),
+	cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}, netip.Prefix{}, reason.Finding{}), cmpopts.EquateEmpty(),
+	cmp.AllowUnexported(VIPPlan{}, backendLocation{}),
 }
 
 // TestPlannerReturnsTheSameResultsAsAFreshPlan plays random histories. After each change the
