@@ -52,36 +52,31 @@ func deleteFlows(match func(flow) bool) error {
 	}
 	defer socket.Close()
 	sockets := map[int]*nl.SocketHandle{unix.NETLINK_NETFILTER: {Socket: socket}}
-	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-		if err := deleteFlowsOfFamily(family, sockets, match); err != nil {
-			return fmt.Errorf("remove connections from conntrack: %w (needed: module "+
-				"nf_conntrack_netlink)", err)
-		}
+	if err := deleteMatchingFlows(sockets, match); err != nil {
+		return fmt.Errorf("remove connections from conntrack: %w (needed: module nf_conntrack_netlink)", err)
 	}
 	return nil
 }
 
-func deleteFlowsOfFamily(family uint8, sockets map[int]*nl.SocketHandle, match func(flow) bool) error {
-	request := func(operation, flags int) *nl.NetlinkRequest {
+// deleteMatchingFlows lists both families at once, because the kernel walks its whole hash table for each list.
+func deleteMatchingFlows(sockets map[int]*nl.SocketHandle, match func(flow) bool) error {
+	request := func(operation, flags int, body []byte) *nl.NetlinkRequest {
 		req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|operation, flags)
 		req.Sockets = sockets
-		req.AddData(&nl.Nfgenmsg{NfgenFamily: family, Version: nl.NFNETLINK_V0})
+		req.AddRawData(body)
 		return req
 	}
 	var matching [][]byte
-	failed := request(nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP).ExecuteIter(unix.NETLINK_NETFILTER, 0,
+	anyFamily := &nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0}
+	failed := request(nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP, anyFamily.Serialize()).ExecuteIter(unix.NETLINK_NETFILTER, 0,
 		func(message []byte) bool {
-			if len(message) >= nl.SizeofNfgenmsg {
-				if attributes := message[nl.SizeofNfgenmsg:]; match(parseFlow(attributes)) {
-					matching = append(matching, bytes.Clone(attributes))
-				}
+			if len(message) >= nl.SizeofNfgenmsg && match(parseFlow(message[nl.SizeofNfgenmsg:])) {
+				matching = append(matching, bytes.Clone(message))
 			}
 			return true
 		})
-	for _, attributes := range matching {
-		req := request(nl.IPCTNL_MSG_CT_DELETE, unix.NLM_F_ACK)
-		req.AddRawData(attributes)
-		_, err := req.Execute(unix.NETLINK_NETFILTER, 0)
+	for _, message := range matching {
+		_, err := request(nl.IPCTNL_MSG_CT_DELETE, unix.NLM_F_ACK, message).Execute(unix.NETLINK_NETFILTER, 0)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			failed = errors.Join(failed, err)
 		}
