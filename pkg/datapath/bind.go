@@ -144,12 +144,10 @@ func (s *step) reportAlreadyBound(have []model.Binding) {
 
 // intersect lists the wanted bindings that exist.
 func intersect(want, have []model.Binding) []model.Binding {
-	there := model.SetOf(have)
-	var out []model.Binding
-	for _, binding := range want {
-		if there[binding] {
-			out = append(out, binding)
-		}
+	out := slices.Clone(want)
+	if slices.Equal(want, have) { // as at each Refresh
+		return out
 	}
-	return out
+	there := model.SetOf(have)
+	return slices.DeleteFunc(out, func(b model.Binding) bool { return !there[b] })
 }

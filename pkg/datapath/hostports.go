@@ -2,6 +2,7 @@ package datapath
 
 import (
 	"iter"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -37,11 +38,12 @@ func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPo
 }
 
 // hostPortProbes returns the ports at which a host port would collide with a frontend.
-func hostPortProbes(state model.NodeState) (probes []model.Frontend) {
+func hostPortProbes(state model.NodeState) []model.Frontend {
+	probes := map[model.Frontend]bool{} // most VIPs have the same few ports
 	for _, redirect := range possibleRedirects(state) {
-		probes = append(probes, model.Frontend{Addr: redirect.Node, Port: redirect.Port, Proto: redirect.Proto})
+		probes[model.Frontend{Addr: redirect.Node, Port: redirect.Port, Proto: redirect.Proto}] = true
 	}
-	return slices.Compact(model.Sorted(probes, model.Frontend.Compare))
+	return slices.SortedFunc(maps.Keys(probes), model.Frontend.Compare)
 }
 
 // addKnownHostPortRedirects adds the redirects for the host ports that are known before the table changes. A new

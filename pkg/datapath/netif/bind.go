@@ -67,6 +67,7 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 // resolve looks up each interface once. The results are the bindings with their interface index,
 // and the errors by interface name.
 func (k *Kernel) resolve(bindings []model.Binding) (located []indexedBinding, missing map[string]error) {
+	located = make([]indexedBinding, 0, len(bindings))
 	indices := map[string]int{}
 	missing = map[string]error{}
 	for _, b := range bindings {

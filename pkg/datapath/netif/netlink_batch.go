@@ -1,6 +1,7 @@
 package netif
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -88,19 +89,18 @@ func (k *Kernel) write(addresses []indexedBinding, op operation) map[netip.Addr]
 // in order. The kernel answers failed messages and the last message, because the last message
 // requests an acknowledgement. If writeChunk returns an error, the results are unknown.
 func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map[netip.Addr]error) error {
-	var datagram []byte
-	sent := map[uint32]indexedBinding{}
-	var last uint32
+	messages := make([][]byte, len(addresses))
+	numbers := make([]uint32, len(addresses))
+	last := len(addresses) - 1
 	for i, a := range addresses {
 		request := op.request(a)
-		if i == len(addresses)-1 {
+		if i == last {
 			request.Flags |= unix.NLM_F_ACK
-			last = request.Seq
 		}
-		sent[request.Seq] = a
-		datagram = append(datagram, request.Serialize()...)
+		numbers[i] = request.Seq
+		messages[i] = request.Serialize()
 	}
-	if err := unix.Sendto(k.writes.GetFd(), datagram, 0,
+	if err := unix.Sendto(k.writes.GetFd(), slices.Concat(messages...), 0,
 		&unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return fmt.Errorf("send %d addresses to the kernel: %w", len(addresses), err)
 	}
@@ -110,15 +110,15 @@ func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map
 			return fmt.Errorf("wait for the kernel to take %d addresses: %w", len(addresses), err)
 		}
 		for _, answer := range answers {
-			a, found := sent[answer.Header.Seq] // otherwise a late answer to an earlier request
-			if !found || answer.Header.Type != unix.NLMSG_ERROR {
+			i := slices.Index(numbers, answer.Header.Seq) // -1 for a late answer to an earlier request
+			if i < 0 || answer.Header.Type != unix.NLMSG_ERROR {
 				continue
 			}
 			code := syscall.Errno(-int32(nl.NativeEndian().Uint32(answer.Data)))
 			if code != 0 && !slices.Contains(op.ignored, error(code)) {
-				failed[a.Addr] = op.failure(a.Binding, code)
+				failed[addresses[i].Addr] = op.failure(addresses[i].Binding, code)
 			}
-			if answer.Header.Seq == last {
+			if i == last {
 				return nil
 			}
 		}
@@ -131,16 +131,24 @@ func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *
 	// The preferred lifetime is 0: see Bind.
 	life := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Valid: uint32(seconds(lifetime))}}
 	request := nl.NewNetlinkRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|existing)
-	for _, part := range []nl.NetlinkRequestData{
-		addressHeader(a),
-		nl.NewRtAttr(unix.IFA_LOCAL, a.Addr.AsSlice()),
-		nl.NewRtAttr(unix.IFA_ADDRESS, a.Addr.AsSlice()),
-		nl.NewRtAttr(unix.IFA_FLAGS, nl.Uint32Attr(unix.IFA_F_NODAD|unix.IFA_F_NOPREFIXROUTE)),
-		nl.NewRtAttr(unix.IFA_CACHEINFO, life.Serialize()),
-	} {
-		request.AddData(part)
-	}
+	address := a.Addr.AsSlice()
+	body := append(make([]byte, 0, maxAddressMessage), addressHeader(a).Serialize()...)
+	body = appendAttribute(body, unix.IFA_LOCAL, address)
+	body = appendAttribute(body, unix.IFA_ADDRESS, address)
+	body = appendAttribute(body, unix.IFA_FLAGS, nl.Uint32Attr(unix.IFA_F_NODAD|unix.IFA_F_NOPREFIXROUTE))
+	request.RawData = appendAttribute(body, unix.IFA_CACHEINFO, life.Serialize())
 	return request
+}
+
+// maxAddressMessage is the size of that message for IPv6, without the netlink header.
+const maxAddressMessage = 76
+
+// appendAttribute appends a netlink attribute whose size is a multiple of four. Unlike nl.NewRtAttr it leaves no garbage,
+// which counts because each VIP is written every second.
+func appendAttribute(message []byte, kind uint16, value []byte) []byte {
+	message = binary.NativeEndian.AppendUint16(message, uint16(unix.SizeofRtAttr+len(value)))
+	message = binary.NativeEndian.AppendUint16(message, kind)
+	return append(message, value...)
 }
 
 // removeAddressRequest returns the message that removes exactly the address from addition. Without IFA_ADDRESS
