@@ -165,7 +165,7 @@ func (d *decider) giveUpVIPs() {
 		if _, ok := d.view.Leases[vip.Name]; ok {
 			known++
 		}
-		if d.isHolder(vip.Name) && d.mustLeave(vip) && !d.moving[vip.Name] {
+		if d.mustLeave(vip) && d.isHolder(vip.Name) && !d.moving[vip.Name] {
 			d.out.GiveUp = append(d.out.GiveUp, vip.Name)
 		}
 	}

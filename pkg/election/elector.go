@@ -303,6 +303,8 @@ func (e *Elector) send(ctx context.Context, request *Request) (*coordinationv1.L
 		return nil, nil
 	case err != nil:
 		return nil, err
+	case lease != nil:
+		lease.ManagedFields = nil // the state keeps each Lease, and never reads these
 	}
 	return lease, nil
 }

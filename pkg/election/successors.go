@@ -209,7 +209,7 @@ func (s *State) successionsToKeep(heartbeat *coordinationv1.Lease) Successions {
 	}
 	node := strings.TrimPrefix(heartbeat.Name, heartbeatPrefix)
 	successions, err := decodeSuccessions(node, heartbeat)
-	if err != nil {
+	if err != nil || len(successions) == 0 {
 		return out
 	}
 	needed := s.successions.needed(node, s.view.Leases)

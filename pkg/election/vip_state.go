@@ -2,6 +2,7 @@ package election
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -52,16 +53,22 @@ type VIPState struct {
 
 // advanceVIPs brings the state of each VIP up to date, and lists the VIPs to hold.
 func (d *decider) advanceVIPs() {
-	d.out.States = make(map[string]VIPState, len(d.view.States))
+	changed := map[string]VIPState{}
+	existing := 0
+	d.out.Hold = slices.Grow(d.out.Hold, len(d.view.States))
 	for i := range d.view.VIPs {
 		t := transition{decider: d, vip: &d.view.VIPs[i]}
 		name := t.vip.Name
-		t.VIPState = d.view.States[name]
+		before, known := d.view.States[name]
+		t.VIPState = before
 		t.lease = d.view.Leases[name]
 		t.advance()
 		t.Holder = t.lease.Holder
-		if t.Phase != Standby {
-			d.out.States[name] = t.VIPState
+		if known {
+			existing++
+		}
+		if isKept := t.Phase != Standby; isKept != known || (isKept && t.VIPState != before) {
+			changed[name] = t.VIPState
 		}
 		if !t.Phase.serves() {
 			continue
@@ -77,6 +84,21 @@ func (d *decider) advanceVIPs() {
 			d.out.Provisional = append(d.out.Provisional, name)
 		}
 	}
+	d.out.States = d.view.statesWith(changed, existing < len(d.view.States))
+}
+
+// statesWith returns the States after some changes. Most decisions change none, and then copy none.
+func (v *View) statesWith(changed map[string]VIPState, vipsDeleted bool) map[string]VIPState {
+	if len(changed) == 0 && !vipsDeleted {
+		return v.States
+	}
+	states := make(map[string]VIPState, len(v.States))
+	maps.Copy(states, v.States)
+	maps.Copy(states, changed)
+	maps.DeleteFunc(states, func(vip string, state VIPState) bool {
+		return state.Phase == Standby || (vipsDeleted && v.findVIP(vip) == nil)
+	})
+	return states
 }
 
 // serverOf returns the node that a standby expects to serve a VIP.
