@@ -179,19 +179,22 @@ func (c *cache[T]) update(
 	return c.results
 }
 
-// match makes one entry for each VIP, and reports whether VIPs were added or removed.
+// match makes one entry for each VIP, and reports whether VIPs were added or removed. A VIP that is not in the order of
+// names loses its last result.
 func (c *cache[T]) match(vips []*v1alpha1.VIP) (changed bool) {
-	sameVIP := func(e entry[T], vip *v1alpha1.VIP) bool { return e.inputs.vip.Name == vip.Name }
+	sameVIP := func(e entry[T], vip *v1alpha1.VIP) bool { return e.inputs.vip == vip || e.inputs.vip.Name == vip.Name }
 	if slices.EqualFunc(c.entries, vips, sameVIP) {
 		return false
 	}
-	known := make(map[string]entry[T], len(c.entries))
-	for _, entry := range c.entries {
-		known[entry.inputs.vip.Name] = entry
-	}
+	known := c.entries
 	c.entries = make([]entry[T], len(vips))
 	for i, vip := range vips {
-		c.entries[i] = known[vip.Name]
+		for len(known) > 0 && known[0].inputs.vip.Name < vip.Name {
+			known = known[1:]
+		}
+		if len(known) > 0 && sameVIP(known[0], vip) {
+			c.entries[i], known = known[0], known[1:]
+		}
 	}
 	return true
 }

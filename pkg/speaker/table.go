@@ -72,7 +72,7 @@ var noRow = &row{}
 // table has a row for each VIP, sorted by name. Only the reconcile goroutine uses it, apart from published
 // and find.
 type table struct {
-	rows      []row
+	rows      []*row
 	was       []*row // each row at the last commit
 	gone      []*row // since the last commit
 	byAddress []*row // into rows; only valid addresses
@@ -104,17 +104,18 @@ func sameVIP(a, b *v1alpha1.VIP) bool {
 }
 
 func (t *table) rebuild(vips []*v1alpha1.VIP) {
-	rows := make([]row, len(vips))
+	rows := make([]*row, len(vips))
 	was := make([]*row, len(vips))
 	old := 0
 	for i, vip := range vips {
 		for ; old < len(t.rows) && t.rows[old].vip.Name < vip.Name; old++ {
 			t.gone = append(t.gone, t.was[old])
 		}
-		was[i] = noRow
 		if old < len(t.rows) && t.rows[old].vip.Name == vip.Name {
 			rows[i], was[i] = t.rows[old], t.was[old]
 			old++
+		} else {
+			rows[i], was[i] = &row{}, noRow
 		}
 		if rows[i].vip == nil || rows[i].vip.Spec.Address != vip.Spec.Address {
 			rows[i].addr, _ = netip.ParseAddr(vip.Spec.Address) // the plan reports an invalid address
@@ -127,7 +128,7 @@ func (t *table) rebuild(vips []*v1alpha1.VIP) {
 	t.byAddress = t.byAddress[:0]
 	for i := range rows {
 		if rows[i].addr.IsValid() {
-			t.byAddress = append(t.byAddress, &rows[i])
+			t.byAddress = append(t.byAddress, rows[i])
 		}
 	}
 	slices.SortFunc(t.byAddress, func(a, b *row) int { return a.addr.Compare(b.addr) })
@@ -137,7 +138,7 @@ func (t *table) rebuild(vips []*v1alpha1.VIP) {
 func (t *table) all() iter.Seq2[*row, *row] {
 	return func(yield func(was, now *row) bool) {
 		for i := range t.rows {
-			if !yield(t.was[i], &t.rows[i]) {
+			if !yield(t.was[i], t.rows[i]) {
 				return
 			}
 		}
@@ -207,7 +208,7 @@ func (t *table) commit(judge func(*row)) (changed changes) {
 		changed = append(changed, change{was, noRow})
 	}
 	for i := range t.rows {
-		if r := &t.rows[i]; t.redo || *r != *t.was[i] {
+		if r := t.rows[i]; t.redo || *r != *t.was[i] {
 			judge(r)
 			if *r != *t.was[i] {
 				now := new(*r)

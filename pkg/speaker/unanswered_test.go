@@ -23,7 +23,7 @@ func judgeUnanswered(s *Speaker, speakers election.PeerStatuses, service string)
 	}}}
 	s.table.begin([]*v1alpha1.VIP{vip})
 	s.collectUnanswered(speakers).fill(&s.table)
-	r := &s.table.rows[0]
+	r := s.table.rows[0]
 	r.reports = true
 	r.verdict = reason.Announced.For("n1", "eth0")
 	r.vipPlan = &plan.VIPPlan{}
