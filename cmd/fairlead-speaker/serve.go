@@ -25,6 +25,7 @@ func serve(ctx context.Context, config agent.Flags) error {
 	ctx = klog.NewContext(ctx, logger)
 	logger.Info("Starting the speaker", "version", version.String())
 	setup.RelaxTimers()
+	speaker.FitHeap(false)
 	installation := &kube.Installation{}
 	defer config.Host.RecordTunnelFailures(nil)
 	if err := runSpeaker(ctx, config, installation); err != nil || !installation.Removed() {

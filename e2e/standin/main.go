@@ -55,6 +55,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
+	speaker.FitHeap(false)
 	ctx := tick.Share(context.Background())
 	registry := kube.NewRegistry()
 	clients, leases, err := connect(flags.Kube, registry)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -69,14 +70,16 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		}
 		ops.endpoints = append(ops.endpoints, endpoint{Bounded(listener), NewServer(mux)})
 	}
-	if config.PprofAddress != "" {
-		profiles, err := listenPprof(config.PprofAddress)
-		if err != nil {
-			ops.close()
-			return nil, err
-		}
-		ops.endpoints = append(ops.endpoints, profiles)
+	if config.PprofAddress == "" {
+		runtime.MemProfileRate = 0 // nobody could read the samples, whose table takes more than a megabyte
+		return ops, nil
 	}
+	profiles, err := listenPprof(config.PprofAddress)
+	if err != nil {
+		ops.close()
+		return nil, err
+	}
+	ops.endpoints = append(ops.endpoints, profiles)
 	return ops, nil
 }
 

@@ -5,12 +5,12 @@ import (
 	"runtime/debug"
 )
 
-// restingGCPercent is the garbage that a resting speaker tolerates, as a share of its live heap. It makes
-// little garbage, so collecting early costs little. Go's default of 100 would double the heap on most nodes.
-const restingGCPercent, defaultGCPercent = 15, 100
+// The garbage that a speaker tolerates, as a share of its live heap. Go's default of 100 would double the heap on each
+// node. A speaker makes little garbage while nothing changes, so collecting early costs little.
+const restingGCPercent, candidateGCPercent = 15, 50
 
-// FitHeap sets the garbage collector of the process for a speaker that begins or ends to rest, unless GOGC is set. It is
-// the Config.RestChanged of a program with one speaker.
+// FitHeap sets the garbage collector of the process, unless GOGC is set. A program with one speaker calls it at its start,
+// and passes it as Config.RestChanged.
 func FitHeap(resting bool) {
 	switch {
 	case os.Getenv("GOGC") != "":
@@ -18,6 +18,6 @@ func FitHeap(resting bool) {
 		debug.SetGCPercent(restingGCPercent)
 		debug.FreeOSMemory() // the garbage of the first lists from the API server, or of the election
 	default:
-		debug.SetGCPercent(defaultGCPercent)
+		debug.SetGCPercent(candidateGCPercent)
 	}
 }

@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-func TestOnlyARestWithoutGOGCChangesTheCollector(t *testing.T) {
+func TestTheCollectorFollowsTheRestUnlessGOGCIsSet(t *testing.T) {
 	const byUser = 77
 	defer debug.SetGCPercent(debug.SetGCPercent(byUser))
 	for _, c := range []struct {
 		gogc    string
 		resting bool
 		want    int
-	}{{"77", true, byUser}, {"", true, restingGCPercent}, {"", false, defaultGCPercent}} {
+	}{{"77", true, byUser}, {"", true, restingGCPercent}, {"", false, candidateGCPercent}} {
 		t.Setenv("GOGC", c.gogc)
 		FitHeap(c.resting)
 		if got := debug.SetGCPercent(byUser); got != c.want {
