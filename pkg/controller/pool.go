@@ -21,9 +21,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// statusDelay batches several allocations into one write of a pool's status. Each pool gets at most five
-// writes a second.
-const statusDelay = 200 * time.Millisecond
+// statusDelay batches several allocations into one write of a pool's status. Only people read its counts.
+const statusDelay = time.Second
 
 // poolItem is a task about pools and their addresses. Exactly one field is set.
 type poolItem struct {
