@@ -44,6 +44,21 @@ func crowd(speakers, vips, owners int) View {
 	return v
 }
 
+// An idle holder decides several times a second.
+func TestADecisionWithoutChangesAllocatesNothingForEachVIP(t *testing.T) {
+	const vips = 1000
+	view := crowd(3, vips, 1)
+	view.Settled = true
+	first := Decide(100*second, DefaultTiming(), view)
+	if len(first.Hold) != vips {
+		t.Fatalf("the node holds %d VIPs, want %d", len(first.Hold), vips)
+	}
+	view.States, view.PermitUntil = first.States, first.PermitUntil
+	if allocations := testing.AllocsPerRun(3, func() { Decide(100*second, DefaultTiming(), view) }); allocations > vips/10 {
+		t.Errorf("a decision about %d VIPs takes %v allocations", vips, allocations)
+	}
+}
+
 // BenchmarkDecide measures one decision with 10,000 VIPs: at rest, as after every renewal; after
 // the heartbeat of a holder was revoked; and before any VIP has a holder.
 func BenchmarkDecide(b *testing.B) {
