@@ -72,9 +72,21 @@ bench-dead-server: setup
 	FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$(RUNS) $(GO) test -count=1 -timeout 30m -run '^$$' -benchtime 1x \
 	  -exec "$(CURDIR)/bin/lab run --nodes 3 --families ipv4 --product none --kube-proxy none --" -bench DeadServer ./e2e/bench
 
-# Failover of a node with 500 VIPs, beside a keepalived with as many, which make bench leaves out. VIPS=50 is for fewer.
-.PHONY: bench-many
-bench-many: setup
+# Many VIPs, which make bench leaves out. Needs a quiet machine.
+.PHONY: bench-many bench-many-services bench-many-vips
+bench-many: bench-many-services bench-many-vips
+
+# 2,000 Services beside ten, on the machine's own kernel: failover, rest, new Services and their requests to the API server.
+# SERVICES=400 is for fewer. KERNEL=$(e2e/kernel/get.sh) measures in a guest, and MANIFESTS=e2e/bench/pprof lets speakers serve profiles.
+bench_services = FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$(RUNS) FAIRLEAD_SERVICES=$(SERVICES) $(GO) test -count=1 -timeout 120m -run '^$$' -benchtime 1x \
+  -exec "$(CURDIR)/bin/lab run --families ipv4 --kube-proxy none --kernel $(or $(KERNEL),host) $(1) --" -bench $(2) ./e2e/bench
+bench-many-services: RUNS = 5
+bench-many-services: setup
+	$(call bench_services,--product none,ServicesWithoutFairlead)
+	$(call bench_services,--manifests $(CURDIR)/$(MANIFESTS),ManyServices)
+
+# Failover of a node with 500 VIPs, beside a keepalived with as many. VIPS=50 is for fewer.
+bench-many-vips: setup
 	FAIRLEAD_RUNS=$(RUNS) FAIRLEAD_VIPS=$(VIPS) $(call bench_failover,$(or $(NODES),5),OfMany)
 
 # Failover with one VIP and with 500, beside a release: some two hours. BENCH=frozen selects a fault.

@@ -31,10 +31,7 @@ const (
 // BenchmarkSpeakersAtRest measures three idle speakers, whose Services have a pod on each node (make bench-rest).
 func BenchmarkSpeakersAtRest(b *testing.B) {
 	s, ctx := connect(b)
-	forwarding := v1alpha1.ForwardMasquerade
-	if _, err := s.Output(ctx, "n1", "test", "-e", "/proc/net/ip_vs"); err != nil {
-		forwarding = v1alpha1.ForwardServiceProxy
-	}
+	forwarding := possibleForwarding(b, s)
 	s.NamedPool(b, "rest", func(pool *v1alpha1.VIPPool) { pool.Spec.Forwarding = forwarding }, "10.87.100.1-10.87.100.100")
 	must(b, s.AddWebPods(ctx, "rest", failoverNodes...))
 	empty := emptyGuest(b, s)
@@ -126,15 +123,7 @@ func guestLoad(b *testing.B, during time.Duration) float64 {
 // measureRest reports the mean CPU time of a program on some nodes, and the most wake-ups and memory. The kernel
 // keeps 15 characters of the program's name.
 func measureRest(b *testing.B, s *scenario.Scenario, program string, empty float64, nodes []string) {
-	read := func(script, files string) (values []float64) {
-		for _, node := range nodes {
-			out, err := s.Output(b.Context(), node, "sh", "-ec", fmt.Sprintf(
-				`pid=$(pgrep --ns $$ --nslist net -x %s); awk '%s' /proc/$pid/%s`, program, script, files))
-			must(b, err)
-			values = append(values, sum(b, out))
-		}
-		return values
-	}
+	read := func(script, files string) []float64 { return readProcesses(b, s, program, nodes, script, files) }
 	nanoseconds := func() (total float64) {
 		for _, value := range read("{ print $1 }", "task/*/schedstat") {
 			total += value
@@ -169,6 +158,25 @@ func measureRest(b *testing.B, s *scenario.Scenario, program string, empty float
 		report(slices.Max(read("/^VmRSS/ { print $2 }", "status"))*1024/1e6, "MB")
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+// readProcesses runs an awk script on files in /proc/PID of a program, and returns the sum of its output for each node.
+func readProcesses(b *testing.B, s *scenario.Scenario, program string, nodes []string, script, files string) (values []float64) {
+	for _, node := range nodes {
+		out, err := s.Output(b.Context(), node, "sh", "-ec", fmt.Sprintf(
+			`pid=$(pgrep --ns $$ --nslist net -x %s); awk '%s' /proc/$pid/%s`, program, script, files))
+		must(b, err)
+		values = append(values, sum(b, out))
+	}
+	return values
+}
+
+// possibleForwarding returns Masquerade if the lab's kernel has IPVS.
+func possibleForwarding(b *testing.B, s *scenario.Scenario) v1alpha1.Forwarding {
+	if _, err := s.Output(b.Context(), "n1", "test", "-e", "/proc/net/ip_vs"); err != nil {
+		return v1alpha1.ForwardServiceProxy
+	}
+	return v1alpha1.ForwardMasquerade
 }
 
 // sum adds the numbers of a text.
