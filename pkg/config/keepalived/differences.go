@@ -5,7 +5,8 @@ package keepalived
 func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
 	c.notes.add(instance, "a host takes a free VIP a second after its start, and replaces a holder after half a second of silence, "+
 		"whatever advert_int says. For a longer silence set failoverTimeout")
-	c.notes.add(instance, "the last host keeps the VIP for 30 s after fairlead-lb has stopped. fairlead-lb cleanup removes it at once")
+	c.notes.add(instance, "the last host keeps the VIP for 30 s after fairlead-lb has stopped, and is MASTER again after a restart. "+
+		"fairlead-lb cleanup removes the VIP at once")
 	for _, check := range vip.HostChecks {
 		if check.Weight != 0 && vip.Preempt {
 			c.notes.add(check.from, "its weight moves the VIP after preemptDelaySeconds, which is rounded up from keepalived's time")
