@@ -173,10 +173,10 @@ func (s *state) reasonToYield(now election.Instant, name string, v *vip, out *st
 		switch {
 		case !holds:
 		case !p.receives(): // not known yet
-		case p.isDeaf(now):
+		case p.isOneWay(now):
 			return p.host + " has the VIP and does not hear this host"
-		case p.deafSince > 0:
-			out.wakeAt(p.deafSince.Add(deafFor))
+		case p.oneWaySince > 0:
+			out.wakeAt(p.oneWaySince.Add(oneWayAfter))
 		case better(cost, p.host, mine, s.host):
 			return p.host + " has the VIP too"
 		}

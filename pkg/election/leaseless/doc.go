@@ -70,9 +70,9 @@ const (
 	// logConflictAfter is how long a neighbour answers for a VIP before the log names the neighbour. Two
 	// hosts that ask at the same time take each other for users of the VIP for a moment.
 	logConflictAfter = time.Second
-	// A peer counts as deaf if its messages do not name the host for deafFor. If both hold a VIP,
+	// The link to a peer counts as one-way if its messages do not name the host for oneWayAfter. If both hold a VIP,
 	// the host then releases the VIP.
-	deafFor = 400 * time.Millisecond
+	oneWayAfter = 400 * time.Millisecond
 	// A peer that hears no host receives nothing if maxUnanswered probes in a row get no answer. The host then asks
 	// again every peerProbeInterval, and also after an answer.
 	maxUnanswered     = 2

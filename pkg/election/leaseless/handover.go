@@ -12,13 +12,21 @@ import (
 func (s *state) beginMove(now election.Instant, name string, v *vip, out *step) {
 	to, due := s.plannedMove(now, name, v)
 	if to.To == "" {
-		v.outrankedSince = 0
+		// Some lost messages must not start the delay of a preemption again. On a lossy LAN a holder whose weighted check
+		// fails would keep the VIP for long (TestOnlyARealFailureRestartsTheDelayOfAPreemption).
+		if !s.hasShortGap(now, v.outrankedBy) {
+			v.outrankedSince = 0
+		}
 		s.releaseIfIneligible(now, name, v)
 		return
 	}
 	v.outrankedSince = cmp.Or(v.outrankedSince, now)
+	v.outrankedBy = to.To
 	due = max(due, s.leavesAt(v))
-	if v.degradedSince > 0 && !s.stopping { // after a loss of carrier, peers are heard before the kernel reports its return
+	// When a switch returns, peers are heard before the kernel reports the carrier, and before they have checked their
+	// backends. They only seem better, and a move would break connections (TestALossOfCarrierLeavesTheVIPWithItsConnections).
+	// A process that ends has no time to wait.
+	if v.degradedSince > 0 && !s.stopping {
 		due = max(due, s.peers[to.To].since.Add(steadyAfter))
 	}
 	if now < due {
@@ -28,7 +36,18 @@ func (s *state) beginMove(now election.Instant, name string, v *vip, out *step) 
 	s.handOver(now, name, v, to)
 }
 
-// releaseIfIneligible lets go of a VIP without a successor, unless the host may soon serve it again.
+// hasShortGap reports whether messages from or to a peer are missing, and it does not count as gone yet.
+func (s *state) hasShortGap(now election.Instant, host string) bool {
+	p := s.peers[host]
+	if p == nil || now >= p.at.Add(presentFor) {
+		return false
+	}
+	return !s.alive(now, p) || p.oneWaySince > 0
+}
+
+// releaseIfIneligible lets go of a VIP without a successor, with two exceptions. A host without carrier keeps the VIP,
+// because the whole switch may be down. A stopping host serves on, because its successor may only have missed some messages.
+// With required checks it does not: the peer may fail for hours, and a restart would take longer.
 func (s *state) releaseIfIneligible(now election.Instant, name string, v *vip) {
 	awaitsSuccessor := s.stopping && !s.reports[v.leader].Required
 	if why := s.whyIneligible(name, v); why != "" && !awaitsSuccessor && !v.carrier.lost {
@@ -45,6 +64,7 @@ func (s *state) plannedMove(now election.Instant, name string, v *vip) (to handO
 	if why := s.whyIneligible(name, v); why != "" {
 		return handOver{To: s.successor(name, v, anyPeer), Why: why}, 0
 	}
+	// A follower never leaves on its own. Its new holder would hand it straight back to the holder of the leader.
 	if home == s.host {
 		return handOver{}, 0
 	}
@@ -53,7 +73,7 @@ func (s *state) plannedMove(now election.Instant, name string, v *vip) (to handO
 	switch {
 	case healthier == "":
 		return s.plannedPreemption(now, name, v)
-	case mine.health == faulty:
+	case mine.health == faulty: // the check has counted its failures, so there is nothing to wait for
 		return handOver{To: healthier, Why: "its " + s.reports[v.leader].Failure}, 0
 	}
 	return handOver{To: healthier, Why: v.whyDegraded}, v.degradedSince.Add(degradedFor)
@@ -63,6 +83,7 @@ func (s *state) plannedMove(now election.Instant, name string, v *vip) (to handO
 func (s *state) plannedPreemption(now election.Instant, name string, v *vip) (to handOver, due election.Instant) {
 	mine, report := s.ownRating(v), s.reports[v.leader]
 	host := s.successor(name, v, func(p living, r rating) bool { return s.preempts(v, r, mine, p.heartbeat.File == s.digest) })
+	// After a restart the priority lacks the weights of the checks (TestACheckWithoutAResultMovesNothing).
 	if host == "" || report.Pending {
 		return handOver{}, 0
 	}
@@ -74,25 +95,26 @@ func (s *state) plannedPreemption(now election.Instant, name string, v *vip) (to
 	return to, max(due, s.peers[host].since.Add(steadyAfter))
 }
 
-// canTake reports whether a host is a living peer that would accept a VIP.
+// canTake reports whether a host is a living peer that would accept a VIP. A peer that does not hear this host
+// would never learn that it was named, and meanwhile nobody would announce the VIP.
 func (s *state) canTake(now election.Instant, name string, v *vip, host string) bool {
 	p := s.peers[host]
 	if !s.alive(now, p) {
 		return false
 	}
 	_, fit := ratingOf(name, v, living{host, p})
-	return fit && p.deafSince == 0
+	return fit && p.oneWaySince == 0
 }
 
 func anyPeer(living, rating) bool { return true }
 
 // successor returns the best peer for a VIP among those that qualify, or "". A peer that failed as the last successor is
-// the last choice.
+// the last choice, or it would be named for ever (TestHolderKeepsTheVIPIfNoSuccessorAcceptsIt).
 func (s *state) successor(name string, v *vip, qualifies func(living, rating) bool) (best string) {
 	lowest := 0
 	for _, p := range s.living {
 		r, fit := ratingOf(name, v, p)
-		if !fit || p.deafSince > 0 || !qualifies(p, r) {
+		if !fit || p.oneWaySince > 0 || !qualifies(p, r) {
 			continue
 		}
 		cost := r.cost()
@@ -121,6 +143,7 @@ func (s *state) continueMove(now election.Instant, name string, v *vip, out *ste
 		if m.takenAt == 0 {
 			m.takenAt = now
 		}
+		// An announcement of the successor usually ends the move: see heardAnnouncement. Some switches pass none.
 		end := m.takenAt.Add(handOverMax)
 		if m.demotes {
 			end = m.takenAt.Add(demoteWithin)
@@ -132,6 +155,7 @@ func (s *state) continueMove(now election.Instant, name string, v *vip, out *ste
 		}
 		return
 	}
+	// A successor that has taken the VIP and lost it has drawn the clients away, so this host must announce it again at once.
 	if end := m.namedAt.Add(acceptWithin); m.takenAt == 0 && now < end {
 		out.wakeAt(end)
 		return
@@ -142,7 +166,8 @@ func (s *state) continueMove(now election.Instant, name string, v *vip, out *ste
 	s.changed = true
 }
 
-// hasTaken reports whether the successor of the host has a VIP, or has handed the VIP on.
+// hasTaken reports whether the successor of the host has a VIP, or has handed the VIP on. If it hands the VIP
+// back, each host would wait for the other, and then both would let go (TestAMoveFollowsWhatTheSuccessorDoes).
 func (s *state) hasTaken(now election.Instant, name, successor string) bool {
 	p := s.peers[successor]
 	if !s.alive(now, p) {

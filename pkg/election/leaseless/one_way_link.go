@@ -49,7 +49,7 @@ func (s *state) schedulePeerProbes(now election.Instant, out *step) {
 		if !isSuspect || r.probing.IsValid() {
 			continue
 		}
-		if due := max(p.deafSince.Add(deafFor), r.nextAt); now < due {
+		if due := max(p.oneWaySince.Add(oneWayAfter), r.nextAt); now < due {
 			out.wakeAt(due)
 			continue
 		}

@@ -73,6 +73,7 @@ type vip struct {
 	whyDegraded    string
 	recoveredAt    election.Instant // when the required checks last stopped failing; 0: never
 	outrankedSince election.Instant // since when a peer should have the held VIP; 0: none should
+	outrankedBy    string           // that peer
 	carrier        carrier
 	move           move
 
@@ -94,21 +95,21 @@ type move struct {
 
 // peer is another host of the file.
 type peer struct {
-	heartbeat heartbeat        // the last message
-	from      netip.Addr       // where the last message came from
-	at        election.Instant // when the last message came
-	since     election.Instant // when the first message came after a silence
-	deafSince election.Instant // since when the messages do not name this host; 0: they name it
+	heartbeat   heartbeat        // the last message
+	from        netip.Addr       // where the last message came from
+	at          election.Instant // when the last message came
+	since       election.Instant // when the first message came after a silence
+	oneWaySince election.Instant // since when the messages do not name this host; 0: they name it
 	// refusedAt is when the kernel of the host last said that no program takes messages.
 	refusedAt election.Instant
 	reception reception // empty while the peer hears a host
 	baseline  baseline
 }
 
-// isDeaf reports whether the peer does not hear the host. A slow peer, or some lost messages, cause
+// isOneWay reports whether the peer does not hear the host. A slow peer, or some lost messages, cause
 // shorter gaps.
-func (p *peer) isDeaf(now election.Instant) bool {
-	return p.deafSince > 0 && now >= p.deafSince.Add(deafFor)
+func (p *peer) isOneWay(now election.Instant) bool {
+	return p.oneWaySince > 0 && now >= p.oneWaySince.Add(oneWayAfter)
 }
 
 // had reports whether the peer had a VIP when it was last heard.
@@ -277,9 +278,9 @@ func (s *state) recordHeartbeat(now election.Instant, from netip.Addr, b heartbe
 		s.peers[b.Host] = p
 	}
 	if _, hears := b.Hears[s.host]; hears {
-		p.deafSince = 0
-	} else if p.deafSince == 0 {
-		p.deafSince = now
+		p.oneWaySince = 0
+	} else if p.oneWaySince == 0 {
+		p.oneWaySince = now
 	}
 	p.heartbeat = b
 	p.from = from

@@ -187,7 +187,7 @@ func TestHolderYieldsOnlyToABetterHolder(t *testing.T) {
 		}, time.Second, false},
 		"yields to a host that does not hear this host": {3, func(b *heartbeat) {
 			b.Holds, b.Hears = costs{testVIP: 2}, nil
-		}, deafFor, true},
+		}, oneWayAfter, true},
 		"yields to an earlier host that a third host reports": {3, func(b *heartbeat) {
 			b.Hears["lb1"] = costs{testVIP: 0}
 		}, heardWindow, true},
@@ -284,7 +284,7 @@ func TestHolderKeepsTheVIPIfNoSuccessorAcceptsIt(t *testing.T) {
 
 func TestPeerListShowsSilentAndDeafPeers(t *testing.T) {
 	p := newPlace(t)
-	for end := p.now.Add(deafFor); p.now < end; p.pass(heartbeatInterval) {
+	for end := p.now.Add(oneWayAfter); p.now < end; p.pass(heartbeatInterval) {
 		if peers := p.listPeers(p.now); len(peers) == 2 && peers[1].Deaf {
 			t.Error("a peer counts as deaf after a short gap")
 		}

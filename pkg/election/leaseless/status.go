@@ -187,7 +187,7 @@ func (s *state) listPeers(now election.Instant) (out []Peer) {
 	for host, p := range s.peers {
 		known = append(known, p.heartbeat.Addresses...)
 		out = append(out, Peer{
-			Host: host, Addresses: p.heartbeat.Addresses, SilentFor: now.Sub(p.at), Deaf: p.isDeaf(now),
+			Host: host, Addresses: p.heartbeat.Addresses, SilentFor: now.Sub(p.at), Deaf: p.isOneWay(now),
 			SameFile: p.heartbeat.File == s.digest,
 		})
 	}

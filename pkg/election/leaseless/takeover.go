@@ -22,22 +22,24 @@ func (s *state) takeIfFree(now election.Instant, name string, v *vip, out *step)
 		}
 		return
 	}
+	// A host that has just started, or whose carrier has just returned, has not heard the holder yet.
 	due := max(v.freeAt, max(s.began, v.carrier.returnedAt).Add(listenFor))
+	// If all hosts fail and the check of one flaps, each good moment would promote that host (TestAFlappingHostTakesNoFreeVIP).
 	if v.recoveredAt > 0 {
 		due = max(due, v.recoveredAt.Add(MasterDownInterval))
 	}
-	if now < due.Add(-probeTime) {
-		out.wakeAt(due.Add(-probeTime))
-		return
-	}
 	delay := time.Duration(s.rank(name, v)) * rankDelay
 	last := s.peers[v.lastHost]
+	// A program that released the VIP before it ended has left nothing in its kernel. Whoever answers then, such as a
+	// keepalived that has replaced it, really uses the address (TestAVIPThatAnEndedProgramHadReleasedIsProbed).
 	hasEnded := last != nil && last.refusedAt > last.at && last.had(name)
 	if !hasEnded {
 		s.takeIfUnanswered(now, name, v, due.Add(delay), out)
 		return
 	}
-	// The kernel of the holder lives, whatever a probe would find, and its program may start again.
+	// The holder's program was killed. Its kernel answers probes until the address expires, and then clients would wait for
+	// the next probe. So the host asks nobody, and waits only for a quick restart of that program
+	// (TestNobodyWaitsForAKilledProgram, TestKilledProgramThatStartsAgainKeepsItsVIPs).
 	due = max(due, last.at.Add(endedFor+s.extraSilence())).Add(delay)
 	if now < due {
 		out.wakeAt(due)
@@ -49,10 +51,10 @@ func (s *state) takeIfFree(now election.Instant, name string, v *vip, out *step)
 // takeIfUnanswered probes for a VIP, and takes it when that is due if no machine has answered.
 func (s *state) takeIfUnanswered(now election.Instant, name string, v *vip, due election.Instant, out *step) {
 	probe := &v.probe
-	isFree := probe.freeAt > 0 && now < probe.freeAt.Add(answerLasts)
+	isFree := now < probe.freeAt.Add(answerLasts)
 	askAt := max(due.Add(-probeTime), probe.nextAt)
 	switch {
-	case probe.running:
+	case probe.running: // a switch with ARP inspection shuts a port that sends a probe at each step
 	case isFree && now >= due:
 		s.hold(now, name, v, s.reasonToTake(now, v))
 	case isFree:
@@ -112,11 +114,13 @@ func (s *state) followHolder(now election.Instant, name string, v *vip) {
 	until := election.Instant(0)
 	for _, p := range s.living {
 		_, holds := p.heartbeat.Holds[name]
+		// A peer that hands the VIP to a third host still serves it (TestAVIPIsNotFreeWhileAnyPeerServesIt).
 		if _, leaving := p.heartbeat.Leaving[name]; holds || leaving {
 			until = max(until, p.at.Add(peerTimeout))
 			v.lastHost = p.host
 		}
 	}
+	// A firewall may drop the messages between the holder and this host only. A third host then tells of the holder.
 	for _, report := range s.indirectReports {
 		if _, holds := report.holds[name]; holds {
 			until = max(until, report.by.at.Add(peerTimeout))
@@ -134,7 +138,8 @@ func (s *state) followHolder(now election.Instant, name string, v *vip) {
 	}
 }
 
-// silenceEnds returns until when the last holder of a VIP may be silent, or 0.
+// silenceEnds returns until when the last holder of a VIP may be silent, or 0. Nobody waits out a long failoverTimeout
+// for a host that has released the VIP, or that receives nothing and so serves no client.
 func (s *state) silenceEnds(name string, v *vip) election.Instant {
 	p := s.peers[v.lastHost]
 	if p == nil || !p.had(name) || p.receivesNothing() {
@@ -143,7 +148,8 @@ func (s *state) silenceEnds(name string, v *vip) election.Instant {
 	return p.at.Add(peerTimeout + s.extraSilence())
 }
 
-// namedBy returns why the host is the successor of a holder, or "".
+// namedBy returns why the host is the successor of a holder, or "". If another peer holds the VIP, the naming is
+// outdated, and taking the VIP would pull the clients away from that peer (TestANamedSuccessorLeavesAHolderAlone).
 func (s *state) namedBy(name string) (why string) {
 	for _, p := range s.living {
 		if _, holds := p.heartbeat.Holds[name]; holds {
@@ -161,7 +167,7 @@ func (s *state) namedBy(name string) (why string) {
 func (s *state) rank(name string, v *vip) (rank int) {
 	switch home := s.hostOfLeader(name, v); home {
 	case s.host:
-		return 0
+		return 0 // a follower belongs with its leader
 	case "", v.lastHost:
 	default:
 		rank++
@@ -179,12 +185,12 @@ func (s *state) rank(name string, v *vip) (rank int) {
 
 // reasonToTake says why a VIP was free.
 func (s *state) reasonToTake(now election.Instant, v *vip) string {
-	switch {
+	switch last := s.peers[v.lastHost]; {
 	case v.lastHost == "":
 		return "it was free"
-	case s.alive(now, s.peers[v.lastHost]) && s.peers[v.lastHost].receivesNothing():
+	case last != nil && last.receivesNothing():
 		return v.lastHost + " sends but receives nothing"
-	case s.alive(now, s.peers[v.lastHost]):
+	case s.alive(now, last):
 		return v.lastHost + " released it"
 	case v.probe.ping:
 		return v.lastHost + " was silent, and nobody answered a ping"

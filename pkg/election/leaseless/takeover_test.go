@@ -1,0 +1,125 @@
+package leaseless
+
+import (
+	"testing"
+	"time"
+)
+
+// talk is what some peers repeat, by the number of the host.
+type talk map[byte]func(*heartbeat)
+
+// listens lets time pass while some peers send their messages. Nobody answers probes.
+func (p *place) listens(d time.Duration, peers talk) {
+	for end := p.now.Add(d); p.now < end; p.pass(heartbeatInterval) {
+		for _, host := range []byte{1, 3} {
+			if say, talks := peers[host]; talks {
+				p.hears(host, say)
+			}
+		}
+		if p.vips[testVIP].probe.running {
+			p.recordProbeResult(p.now, testVIP, false, "")
+		}
+	}
+}
+
+func handsTo(host string) func(*heartbeat) {
+	return func(b *heartbeat) { b.Leaving = map[string]handOver{testVIP: {To: host}} }
+}
+
+func refusesVIP(b *heartbeat) { b.FailedVIPs = []string{testVIP} }
+
+func (p *place) tookBecause(want string) {
+	p.Helper()
+	p.holds(true, "at the end")
+	if got := p.reason(p.now, testVIP); got != want {
+		p.Errorf("the reason is %q, want %q", got, want)
+	}
+}
+
+// passAnswered lets time pass in which peerMAC answers probes for the VIP, and nobody answers pings.
+func (p *place) passAnswered(d time.Duration) {
+	for end := p.now.Add(d); p.now < end; p.now = p.now.Add(heartbeatInterval) {
+		if next := p.next(p.now); len(next.ping) > 0 {
+			p.recordProbeResult(p.now, testVIP, false, "")
+		} else if p.vips[testVIP].probe.running {
+			p.recordProbeResult(p.now, testVIP, true, peerMAC)
+		}
+	}
+}
+
+func TestAVIPIsNotFreeWhileAnyPeerServesIt(t *testing.T) {
+	for when, say := range map[string]func(*heartbeat){
+		"while lb3 hands it to lb1":  handsTo("lb1"),
+		"while lb3 hears its holder": func(b *heartbeat) { b.Hears["lb1"] = costs{testVIP: 2} },
+	} {
+		p := newPlace(t)
+		for range 30 {
+			p.changed = true // as while other VIPs move, so that the host does not rest
+			p.listens(heartbeatInterval, talk{3: say})
+		}
+		p.holds(false, when)
+		p.pass(time.Second)
+		p.holds(true, "after all peers have died")
+	}
+}
+
+func TestANamedSuccessorLeavesAHolderAlone(t *testing.T) {
+	p := newPlace(t)
+	p.hears(3, func(b *heartbeat) { b.Holds = costs{testVIP: 2} })
+	p.hears(1, handsTo("lb2"))
+	p.holds(false, "while lb3 holds it")
+}
+
+func TestNobodyWaitsForAPeerThatCannotTakeTheVIP(t *testing.T) {
+	p := newPlace(t)
+	p.listens(listenFor+heartbeatInterval, talk{1: refusesVIP})
+	p.tookBecause("it was free")
+}
+
+func TestAReleasedVIPIsFreeDespiteTheFailoverTimeout(t *testing.T) {
+	p := newPlace(t)
+	p.setSettings(Settings{FailoverTimeout: time.Minute})
+	p.listens(2*time.Second, talk{3: holdsVIP})
+	p.listens(probeTime, talk{3: nil})
+	p.tookBecause("lb3 released it")
+}
+
+func TestAVIPThatAnEndedProgramHadReleasedIsProbed(t *testing.T) {
+	p := newPlace(t)
+	p.hears(3, holdsVIP)
+	p.hears(3, func(b *heartbeat) { b.MACs = []string{peerMAC} })
+	p.recordRefusal(p.now.Add(time.Millisecond), address(3))
+	p.passAnswered(2 * outdatedAfter)
+	p.holds(false, "while another program of lb3 answers for it")
+}
+
+func TestAPingSeesThroughASwitchThatAnswersForADeadHolder(t *testing.T) {
+	p := newPlace(t)
+	p.hears(3, func(b *heartbeat) {
+		holdsVIP(b)
+		b.MACs = []string{peerMAC}
+	})
+	p.passAnswered(2 * outdatedAfter)
+	p.tookBecause("lb3 was silent, and nobody answered a ping")
+}
+
+func TestTheReasonOfATakeoverNamesAOneWayLink(t *testing.T) {
+	playSites(t, setup{hosts: 2}, func(s site) {
+		s.lan[1][0] = false
+		_ = s.run(s.now+5*time.Second, nil)
+		if got := s.hosts[1].state.vips[testVIP].why; got != "lb1 sends but receives nothing" {
+			t.Fatalf("the reason is %q", got)
+		}
+	})
+}
+
+func TestAVIPHasOneProbeAtATime(t *testing.T) {
+	p, probes := newPlace(t), 0
+	for range 30 {
+		p.now = p.now.Add(heartbeatInterval)
+		probes += len(p.next(p.now).probe)
+	}
+	if probes != 1 {
+		t.Errorf("%d probes are under way", probes)
+	}
+}
