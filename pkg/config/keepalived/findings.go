@@ -115,7 +115,7 @@ func (c *converter) reportUnknown(parent, s *statement) {
 	hidesBlocks := s.has("vrrp_instance") || s.has("vrrp_script") || s.has("vrrp_sync_group") || s.has("virtual_server")
 	if (s.hasBraces && isNested) || hidesBlocks {
 		c.problems.add(s, "keepalived does not know this block here, and so misreads the lines after it: "+
-			"check its spelling, the space before { and the braces before it")
+			"check its spelling and the braces before it")
 		return
 	}
 	c.notes.add(s, "left out, because keepalived skips a keyword that it does not know in this place")

@@ -25,20 +25,19 @@ func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
 	instance, server := instanceWith(""), serverWith("", "")
 	plain := convert(t, instance+server)
 	for name, text := range map[string]string{
-		"an unknown keyword":              instanceWith("prority 90") + server,
-		"an unknown block at the top":     "global_def {\nscript_user nobody\n}\n" + instance + server,
-		"an impossible priority":          instanceWith("priority 300") + server,
-		"an undefined script":             instanceWith("track_script { web }") + server,
-		"a script after its use":          instanceWith("track_script { web }") + definedScript + server,
-		"two scripts in a line":           definedScript + instanceWith("track_script { web other }") + server,
-		"a brace in the name of a script": strings.Replace(definedScript, " {", "{", 1) + instanceWith("track_script { web }") + server,
-		"an address of the other family":  instanceWith("virtual_ipaddress { 2001:db8::1 }") + server,
-		"a second instance of a name":     instance + instanceWith("priority 90") + server,
-		"an unknown scheduler":            instance + serverWith("lb_algo fair", ""),
-		"ops with TCP":                    instance + serverWith("ops", ""),
-		"a keyword of another check":      instance + serverWith("", "nb_get_retry 3"),
-		"a repeated real server":          instance + serverWith("real_server 192.0.2.20 80 {\nTCP_CHECK {\n}\n}", "retry 7"),
-		"an empty virtual server":         instance + server + "virtual_server 192.0.2.200 80 {\n}",
+		"an unknown keyword":             instanceWith("prority 90") + server,
+		"an unknown block at the top":    "global_def {\nscript_user nobody\n}\n" + instance + server,
+		"an impossible priority":         instanceWith("priority 300") + server,
+		"an undefined script":            instanceWith("track_script { web }") + server,
+		"a script after its use":         instanceWith("track_script { web }") + definedScript + server,
+		"two scripts in a line":          definedScript + instanceWith("track_script { web other }") + server,
+		"an address of the other family": instanceWith("virtual_ipaddress { 2001:db8::1 }") + server,
+		"a second instance of a name":    instance + instanceWith("priority 90") + server,
+		"an unknown scheduler":           instance + serverWith("lb_algo fair", ""),
+		"ops with TCP":                   instance + serverWith("ops", ""),
+		"a keyword of another check":     instance + serverWith("", "nb_get_retry 3"),
+		"a repeated real server":         instance + serverWith("real_server 192.0.2.20 80 {\nTCP_CHECK {\n}\n}", "retry 7"),
+		"an empty virtual server":        instance + server + "virtual_server 192.0.2.200 80 {\n}",
 	} {
 		got := convert(t, text)
 		if string(got.YAML) != string(plain.YAML) || !strings.Contains(strings.Join(got.Notes, "\n"), "left out, because keepalived") {
@@ -55,6 +54,7 @@ func TestWhatKeepalivedImpliesIsWrittenOut(t *testing.T) {
 		{"requireHostChecks: true", definedScript + instanceWith("track_script { web }"), definedScript + instanceWith("track_script { web weight 2 }")},
 		{"preemptDelaySeconds: 4", instance, instanceWith("nopreempt")},
 		{"preemptDelaySeconds: 18", instanceWith("advert_int 2\npreempt_delay 10"), instanceWith("advert_int 2")},
+		{"name: fit", "vrrp_script fit{ script /bin/check }\n" + instanceWith("track_script{\nfit\n}"), instance},
 		{"background: true", instanceWith("notify /bin/tell"), instance},
 		{"affinitySeconds", instance + serverWith("lb_algo mh", ""), instance + serverWith("lb_algo mh\nmh-port", "")},
 		{"protocol: UDP", instance + strings.Replace(server, "protocol TCP", "", 1), instance + serverWith("protocol tcp", "")},
@@ -73,7 +73,7 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 		instance + serverWith("lb_kind NAT", ""):                 "no longer see the client's address",
 		instance + serverWith("sorry_server 192.0.2.80 80", ""):  "no longer sees the client's address",
 		instance + serverWith("protocol UDP\nops", ""):           "go to one backend",
-		instanceWith("track_script{\nweb\n}"):                    "misreads the lines after it",
+		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines after it",
 		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
 	} {
 		if got := convert(t, text).Problems; len(got) != 1 || !strings.Contains(got[0], want) {

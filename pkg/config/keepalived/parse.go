@@ -122,12 +122,8 @@ func (p *parser) readLine(at place, line string, depth int) error {
 	if match := includePattern.FindStringSubmatch(line); match != nil {
 		return p.include(&statement{place: at, keyword: "include"}, strings.Trim(match[1], `"`))
 	}
-	return p.readPieces(at, gluedBrace.ReplaceAllString(line, `$1"{" {`))
+	return p.readPieces(at, line)
 }
-
-// gluedBrace matches a word with a brace at the end of a line. keepalived takes that brace for a part of the word, so it
-// knows no "TCP_CHECK{", and "vrrp_script web{" defines no script named web.
-var gluedBrace = regexp.MustCompile(`(\w)\{$`)
 
 // readPieces reads the statements and braces of a line.
 func (p *parser) readPieces(at place, line string) error {
@@ -189,9 +185,6 @@ func (p *parser) readPiece(at place, piece string) error {
 	return nil
 }
 
-// listPattern matches the blocks that have entries instead of settings.
-var listPattern = regexp.MustCompile(`^(track_\w+|(static|virtual)_(ipaddress\w*|routes|rules|server_group)|unicast_peer|group|notification_email)$`)
-
 // commandPattern matches the statements that name a program. Only there a single quote is special.
 var commandPattern = regexp.MustCompile(`^(script|notify\w*)\s`)
 
@@ -213,9 +206,6 @@ func (p *parser) readStatement(at place, text string) error {
 		return nil
 	}
 	block := p.open[len(p.open)-1]
-	if block.place == at && !listPattern.MatchString(block.keyword) {
-		p.notes.addAt(at, "keepalived misreads a setting in the line of its block's brace. It is converted as written: compare with keepalived -t")
-	}
 	p.last = &statement{place: at, order: p.input.values, keyword: words[0], values: words[1:]}
 	if blocks, isLimited := onlyIn[p.last.keyword]; isLimited {
 		p.last.misplaced = !slices.Contains(blocks, block.keyword)
