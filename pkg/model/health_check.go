@@ -46,6 +46,9 @@ type Check struct {
 	Payload, Reply string
 	// Service is the service name in a gRPC check.
 	Service string
+	// AwaitClose makes a TCP check close its side, and wait for any reaction. The kernel accepts connections for a
+	// program that hangs, but only the program closes them.
+	AwaitClose bool
 	// ProxyProtocol begins each connection.
 	ProxyProtocol ProxyProtocol
 	// Interval is the time between the starts of two checks. Timeout bounds each check.

@@ -10,8 +10,10 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -52,7 +54,16 @@ func checkTCP(ctx context.Context, target model.Target) error {
 	if err != nil {
 		return err
 	}
-	_ = conn.Close()
+	defer func() { _ = conn.Close() }()
+	if !target.Check.AwaitClose {
+		return nil
+	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
+	defer stop()
+	_ = conn.CloseWrite() // it fails after a reset, which is a reaction
+	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+		return ErrHangs
+	}
 	return nil
 }
 
@@ -84,6 +95,9 @@ var ErrNotMade = errors.New("this node could not run the check")
 // ErrNoAnswer marks the error of a check that reached its timeout.
 var ErrNoAnswer = errors.New("no answer")
 
+// ErrHangs marks the error of a check with model.Check.AwaitClose whose connection was accepted.
+var ErrHangs = errors.New("the backend neither answers nor closes")
+
 // localErrnos are the errors of a node without free file descriptors, memory or local ports
 // (connect(2), socket(2)).
 var localErrnos = []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
@@ -100,6 +114,8 @@ func describeFailure(ctx context.Context, target model.Target, operation string,
 	var timeout net.Error
 	var answer failure
 	switch {
+	case errors.Is(err, ErrHangs):
+		return fmt.Errorf("%s: %w", operation, err)
 	case errors.As(err, &errno) && slices.Contains(localErrnos, errno):
 		return fmt.Errorf("%s: %w: %w", operation, ErrNotMade, errno)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded),
