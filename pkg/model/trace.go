@@ -48,6 +48,17 @@ const (
 	ProgressCompleted
 )
 
+// Ending says how far a TCP connection has been closed.
+type Ending uint8
+
+// ClosedByClient is a FIN of the client that the server has acknowledged, and not followed by its own.
+const (
+	NotClosed Ending = iota
+	ClosedByClient
+	ClosedByBoth
+	ClosedByReset
+)
+
 // ConntrackEntry is a conntrack entry of a connection to a frontend.
 type ConntrackEntry struct {
 	Client netip.AddrPort
@@ -57,4 +68,7 @@ type ConntrackEntry struct {
 	Progress Progress
 	// Replied says that the server has sent a packet. ICMP errors do not count.
 	Replied bool
+	Ending  Ending
+	// SecondsLeft is the time until the entry expires.
+	SecondsLeft uint32
 }

@@ -25,6 +25,8 @@ type flow struct {
 	tcpState           uint8 // only for TCP (linux/netfilter/nf_conntrack_tcp.h)
 	zone               uint16
 	status             uint32
+	secondsLeft        uint32
+	clientClosedFirst  bool
 }
 
 // Bits of a flow's status: IPS_SEEN_REPLY and IPS_DST_NAT in linux/netfilter/nf_conntrack_common.h.
@@ -96,19 +98,24 @@ func parseFlow(attributes []byte) (f flow) {
 			f.status = uint32(nfnetlink.Number(value)) & (statusReplied | statusDNAT)
 		case nl.CTA_ZONE:
 			f.zone = uint16(nfnetlink.Number(value))
+		case nl.CTA_TIMEOUT:
+			f.secondsLeft = uint32(nfnetlink.Number(value))
 		case nl.CTA_PROTOINFO:
-			nfnetlink.EachAttribute(value, func(kind uint16, value []byte) {
-				if kind == nl.CTA_PROTOINFO_TCP {
-					nfnetlink.EachAttribute(value, func(kind uint16, value []byte) {
-						if kind == nl.CTA_PROTOINFO_TCP_STATE && len(value) > 0 {
-							f.tcpState = value[0]
-						}
-					})
-				}
-			})
+			nfnetlink.EachAttribute(nfnetlink.Attribute(value, nl.CTA_PROTOINFO_TCP), f.setTCPAttribute)
 		}
 	})
 	return f
+}
+
+func (f *flow) setTCPAttribute(kind uint16, value []byte) {
+	const closeInit = 0x04 // IP_CT_TCP_FLAG_CLOSE_INIT
+	switch {
+	case len(value) == 0:
+	case kind == nl.CTA_PROTOINFO_TCP_STATE:
+		f.tcpState = value[0]
+	case kind == nl.CTA_PROTOINFO_TCP_FLAGS_ORIGINAL:
+		f.clientClosedFirst = value[0]&closeInit != 0
+	}
 }
 
 // parseTuple parses the protocol, source and destination of one direction.

@@ -53,6 +53,8 @@ func ConntrackEntries(to []netip.Addr, limit int) (tracked []model.ConntrackEntr
 func (f flow) toEntry() model.ConntrackEntry {
 	tracked := model.ConntrackEntry{Client: f.src, To: model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port()}, Server: f.replySrc.Addr()}
 	tracked.Replied = f.status&statusReplied != 0
+	tracked.Ending = f.ending()
+	tracked.SecondsLeft = f.secondsLeft
 	for name, number := range protocols {
 		if number == f.proto {
 			tracked.To.Proto = name
@@ -67,6 +69,18 @@ func (f flow) toEntry() model.ConntrackEntry {
 		tracked.Progress = model.ProgressCompleted
 	}
 	return tracked
+}
+
+func (f flow) ending() model.Ending {
+	switch {
+	case f.tcpState == nl.TCP_CONNTRACK_CLOSE_WAIT && f.clientClosedFirst:
+		return model.ClosedByClient
+	case f.tcpState == nl.TCP_CONNTRACK_TIME_WAIT:
+		return model.ClosedByBoth
+	case f.tcpState == nl.TCP_CONNTRACK_CLOSE:
+		return model.ClosedByReset
+	}
+	return model.NotClosed
 }
 
 // IPCTNL_MSG_CT_GET_STATS_CPU and its attributes in linux/netfilter/nfnetlink_conntrack.h.

@@ -1,0 +1,63 @@
+package ipvs
+
+import (
+	"bufio"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Connection is an entry of the connection table.
+type Connection struct {
+	Client  netip.AddrPort
+	To      model.Frontend
+	Backend netip.Addr
+}
+
+// listedBytes are some 5,000 connections. For each page of the list, the kernel walks its table from the beginning.
+const listedBytes = 400 << 10
+
+// Unestablished returns the TCP connections that are in their handshake or were reset, in the calling thread's network
+// namespace. Of a large table it reads only the beginning.
+func Unestablished() ([]Connection, error) {
+	table, err := os.Open("/proc/thread-self/net/ip_vs_conn")
+	if err != nil {
+		return nil, fmt.Errorf("list the connections of IPVS: %w", err)
+	}
+	defer func() { _ = table.Close() }()
+	return parseUnestablished(io.LimitReader(table, listedBytes))
+}
+
+// parseUnestablished reads lines such as "TCP 0A580002 9C40 0A576401 0050 0AF40202 1F90 SYN_RECV 58".
+func parseUnestablished(table io.Reader) (connections []Connection, err error) {
+	const protocol, client, vip, backend, state, expires = 0, 1, 3, 5, 7, 8
+	lines := bufio.NewScanner(table)
+	for lines.Scan() {
+		fields := strings.Fields(lines.Text())
+		if len(fields) <= expires || fields[protocol] != "TCP" {
+			continue
+		}
+		if fields[state] == "SYN_RECV" || fields[state] == "CLOSE" {
+			to := parseEndpoint(fields[vip:])
+			connections = append(connections, Connection{
+				Client: parseEndpoint(fields[client:]), Backend: parseEndpoint(fields[backend:]).Addr(),
+				To: model.Frontend{Addr: to.Addr(), Port: to.Port(), Proto: model.TCP},
+			})
+		}
+	}
+	return connections, lines.Err()
+}
+
+// parseEndpoint reads an address and a port in hexadecimal. An invalid result matches no frontend.
+func parseEndpoint(fields []string) netip.AddrPort {
+	bytes, _ := hex.DecodeString(strings.ReplaceAll(fields[0], ":", ""))
+	addr, _ := netip.AddrFromSlice(bytes)
+	port, _ := strconv.ParseUint(fields[1], 16, 16)
+	return netip.AddrPortFrom(addr, uint16(port))
+}
