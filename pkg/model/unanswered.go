@@ -11,6 +11,39 @@ type Unanswered struct {
 	Backends []netip.Addr `json:"backends,omitempty"`
 	// ConntrackFull says that the node drops new connections before they get a backend.
 	ConntrackFull bool `json:"conntrackFull,omitempty"`
+	// Symptom is empty if the backends take no connection.
+	Symptom Symptom `json:"symptom,omitempty"`
+	// Failed of All backends have the symptom. Released speakers do not count them.
+	Failed int `json:"failed,omitempty"`
+	All    int `json:"all,omitempty"`
+	// OwnPods says that the node judges only its own pods, so that the counts of several nodes add up.
+	OwnPods bool `json:"ownPods,omitempty"`
+}
+
+// Symptom is the way in which connections fail although their backend takes them.
+type Symptom string
+
+// A backend that Hangs never reacts. With RepliesLost its SYN-ACK does not reach the client.
+const (
+	Hangs       Symptom = "Hangs"
+	RepliesLost Symptom = "RepliesLost"
+)
+
+// PortBackend is a backend of one port.
+type PortBackend struct {
+	Frontend Frontend
+	Backend  netip.AddrPort
+}
+
+// OutlierPolicy says how a node treats the backends of a port at which clients fail.
+type OutlierPolicy struct {
+	// MayEject says that a failed probe takes a backend out. Ejected are those that have weight 0 for no other reason.
+	MayEject bool
+	Ejected  []netip.AddrPort
+	// OwnPods says that each node sees only the answers of its own pods, which can tell one client from another.
+	OwnPods bool
+	// ProxyProtocol begins each probe.
+	ProxyProtocol ProxyProtocol
 }
 
 // NamedBackends is how many backends a message names. Unanswered has one more if there are others.

@@ -37,6 +37,7 @@ type frontendPlan struct {
 	checked          []CheckedBackend
 	hosts            []HostBackend
 	dead             []model.DeadBackend
+	takenOut         []TakenOut
 	shortfall        *Shortfall
 	draining         []Drain
 	overdue          []Drain
@@ -84,6 +85,7 @@ func (f frontendPlan) addTo(p *VIPPlan) {
 		backend.SeesClients = f.keepsSourceIP || f.transparent != nil || direct
 		p.Hosts = append(p.Hosts, backend)
 	}
+	p.TakenOut = append(p.TakenOut, f.takenOut...)
 	p.Dead = append(p.Dead, f.dead...)
 	p.locations = append(p.locations, f.locations...)
 	if f.tunnelEndpoint.IsValid() {
@@ -178,6 +180,8 @@ func (s *Snapshot) planFrontend(
 	fitWeights(out.virtualService.Backends, scheduler)
 	if !s.backendOnly {
 		out.avoidDeadNodes(s, slices.Concat(members, nodePorts.dead), forwarding)
+		out.listFailedChecks()
+		out.eject(s, frontend)
 	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:

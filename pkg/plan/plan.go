@@ -63,6 +63,8 @@ type Snapshot struct {
 	// Excused contains those of Down that pass the check of their own node. They count as up where the clients'
 	// packets take a tunnel.
 	Excused map[model.Target]bool
+	// Ejected contains the backends at which both clients and a probe have failed.
+	Ejected map[model.PortBackend]bool
 	// DeadNodes has the name of each dead node, by that name and by each of its addresses.
 	DeadNodes map[string]string
 	// StalePods are addresses of this node's endpoints that may belong to other pods by now, sorted. They get no egress.

@@ -28,6 +28,7 @@ type Planner struct {
 	down              map[model.Target]bool
 	excused           map[model.Target]bool
 	judged            map[model.Target]bool
+	ejected           map[model.PortBackend]bool
 	dead              map[string]string
 	round             int
 	disputed          map[netip.Addr]string
@@ -99,6 +100,7 @@ func (p *Planner) remember(s *Snapshot) {
 	p.down = s.Down
 	p.excused = s.Excused
 	p.judged = s.Judged
+	p.ejected = s.Ejected
 	p.dead = s.DeadNodes
 	p.round = s.DrainRound
 }

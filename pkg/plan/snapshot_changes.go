@@ -21,6 +21,7 @@ type snapshotChanges struct {
 	served      bool                    // this node holds or routes other VIPs
 	backendOnly bool                    // it may be a candidate for other VIPs
 	checked     map[netip.AddrPort]bool // backends with a new verdict of a health check
+	ejections   map[netip.Addr]bool     // VIPs with a backend that was ejected or has returned
 	hosts       []string                // that have died or returned
 	drains      bool                    // may have made progress
 	kernel      bool                    // has another state than the last plan
@@ -35,6 +36,7 @@ func (p *Planner) changesIn(s *Snapshot, nodesChanged bool) snapshotChanges {
 		served:      !reflect.DeepEqual(p.held, s.Held) || !reflect.DeepEqual(p.routed, s.Routed),
 		backendOnly: !reflect.DeepEqual(p.backendOnlyInputs, s.backendOnlyInputs()),
 		checked:     changedTargets(p.down, s.Down),
+		ejections:   changedEjections(p.ejected, s.Ejected),
 		hosts:       changedHosts(p.dead, s.DeadNodes),
 		drains:      s.DrainRound == 0 || p.round != s.DrainRound,
 		kernel:      !slices.Equal(p.result.State.VIPs, s.Previous),
@@ -78,6 +80,9 @@ func (c *snapshotChanges) affectRole(in *inputs, vip *v1alpha1.VIP) bool {
 
 // affectBackends reports whether a backend has another health, drain, node or endpoint.
 func (c *snapshotChanges) affectBackends(in *inputs, last *VIPPlan) bool {
+	if len(c.ejections) > 0 && c.ejections[last.address()] {
+		return true
+	}
 	return last.isOutdated(c.checked, c.drains) || last.hasBackendOn(c.hosts) || !in.hasEndpointsOf(c.snapshot.Slices)
 }
 

@@ -32,6 +32,8 @@ type VIPPlan struct {
 	Hosts []HostBackend
 	// Dead lists the backends on dead nodes, in the order of the frontends.
 	Dead []model.DeadBackend
+	// TakenOut lists the backends that a health check or a probe keeps from new connections, in the order of the frontends.
+	TakenOut []TakenOut
 	// Shortfalls lists the frontends with fewer healthy backends than their quorum.
 	Shortfalls []Shortfall
 	// ServiceProxyEndpoints has the endpoints of the frontends that the service proxy balances.

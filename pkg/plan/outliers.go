@@ -1,0 +1,95 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// TakenOut is a backend that gets no new connections while others do.
+type TakenOut struct {
+	model.PortBackend
+	// Ejected says that outlier detection has taken it out. Otherwise it fails its health check.
+	Ejected bool
+}
+
+// OutlierPolicy returns how this node treats the backends of a frontend at which clients fail.
+func (p *VIPPlan) OutlierPolicy(frontend *v1alpha1.Frontend) model.OutlierPolicy {
+	policy := model.OutlierPolicy{MayEject: mayEject(frontend), OwnPods: answersStayLocal(frontend), ProxyProtocol: ProxyProtocolOf(frontend)}
+	for _, out := range p.TakenOut {
+		if out.Ejected && out.Frontend == keyOf(p.address(), frontend) {
+			policy.Ejected = append(policy.Ejected, out.Backend)
+		}
+	}
+	return policy
+}
+
+// answersStayLocal reports whether the answers of a pod pass no other node than its own.
+func answersStayLocal(f *v1alpha1.Frontend) bool {
+	tunnels := f.Forwarding == v1alpha1.ForwardTransparent && !f.NeedsHeader()
+	return onPods(f) && (isLocal(f) || tunnels)
+}
+
+// mayEject reports whether a probe goes the way of the clients, and the user has no check. A pod that sees its clients may
+// admit them and refuse the node. Behind a NodePort, each connection meets another pod.
+func mayEject(f *v1alpha1.Frontend) bool {
+	if _, isChecked, _ := CheckOf(f); isChecked { // the plan of the VIP reports the error
+		return false
+	}
+	seesClients := answersStayLocal(f) && !f.NeedsHeader()
+	isOneTCPPort := f.Protocol == corev1.ProtocolTCP && !f.IsRange()
+	return isOneTCPPort && !seesClients && !onNodePorts(f)
+}
+
+// eject gives weight 0 to the ejected backends, unless no other backend takes connections. They do not drain, so their
+// connections are never cut.
+func (f *frontendPlan) eject(s *Snapshot, frontend *v1alpha1.Frontend) {
+	if len(s.Ejected) == 0 || !mayEject(frontend) {
+		return
+	}
+	backends := f.virtualService.Backends
+	stays := func(b model.Backend) bool { return b.Weight > 0 && !s.Ejected[f.portBackend(b.Addr)] }
+	if !slices.ContainsFunc(backends, stays) {
+		return
+	}
+	for i, b := range backends {
+		if b.Weight > 0 && !stays(b) {
+			backends[i].Weight = 0
+			f.count.Ready = max(f.count.Ready-1, 0)
+			f.takenOut = append(f.takenOut, TakenOut{PortBackend: f.portBackend(b.Addr), Ejected: true})
+		}
+	}
+}
+
+// listFailedChecks lists the backends that their health check has taken out. Dead nodes and lost quorums have their own reports.
+func (f *frontendPlan) listFailedChecks() {
+	if f.shortfall != nil {
+		return
+	}
+	for _, c := range f.checked {
+		if c.Down && !slices.ContainsFunc(f.dead, func(d model.DeadBackend) bool { return d.Backend == c.Backend }) {
+			f.takenOut = append(f.takenOut, TakenOut{PortBackend: f.portBackend(c.Backend)})
+		}
+	}
+}
+
+func (f *frontendPlan) portBackend(addr netip.AddrPort) model.PortBackend {
+	return model.PortBackend{Frontend: f.virtualService.Frontend, Backend: addr}
+}
+
+// changedEjections returns the VIPs with a backend that was ejected, or has returned.
+func changedEjections(before, now map[model.PortBackend]bool) map[netip.Addr]bool {
+	vips := map[netip.Addr]bool{}
+	for _, ejected := range []map[model.PortBackend]bool{before, now} {
+		for backend := range ejected {
+			if before[backend] != now[backend] {
+				vips[backend.Frontend.Addr] = true
+			}
+		}
+	}
+	return vips
+}

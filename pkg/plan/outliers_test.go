@@ -1,0 +1,53 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestABackendIsEjectedOnlyWhereTheProbeGoesTheClientsWay(t *testing.T) {
+	const first, second = "10.244.1.1:8080", "10.244.1.2:8080"
+	plain := func(*v1alpha1.Frontend) {}
+	for name, test := range map[string]struct {
+		change  func(*v1alpha1.Frontend)
+		ejected []string
+		weight  string
+	}{
+		"Masquerade":     {plain, []string{first}, " 0"},
+		"the relay":      {func(f *v1alpha1.Frontend) { f.ProxyProtocol = v1alpha1.ProxyV2 }, []string{first}, " 0"},
+		"all backends":   {plain, []string{first, second}, " 1"},
+		"a user's check": {func(f *v1alpha1.Frontend) { f.HealthCheck = &v1alpha1.HealthCheck{} }, []string{first}, " 1"},
+		"Transparent":    {func(f *v1alpha1.Frontend) { f.Forwarding = v1alpha1.ForwardTransparent }, []string{first}, " 1"},
+		"Local":          {func(f *v1alpha1.Frontend) { f.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal }, []string{first}, " 1"},
+	} {
+		frontend := web()
+		test.change(&frontend)
+		slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080,
+			endpoint{address: "10.244.1.1", node: "n1"}, endpoint{address: "10.244.1.2", node: "n1"})
+		snapshot := Snapshot{
+			VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n1", Nodes: []NodeInfo{nodeInfo("n1")},
+			Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return []*discoveryv1.EndpointSlice{slice} },
+		}
+		var planner Planner
+		for range 2 { // until the plan is cached
+			snapshot.Previous = planner.Node(snapshot).State.VIPs
+		}
+		snapshot.Ejected = map[model.PortBackend]bool{}
+		for _, addr := range test.ejected {
+			snapshot.Ejected[model.PortBackend{Frontend: keyOf(snapshot.Previous[0].Addr, &frontend), Backend: netip.MustParseAddrPort(addr)}] = true
+		}
+		result := planner.Node(snapshot)
+		got, want := lines(result.State.VIPs[0].VirtualServices[0].Backends), []string{first + test.weight, second + " 1"}
+		if !slices.Equal(got, want) || len(result.Draining) > 0 {
+			t.Errorf("%s: backends %v and drains %v, want %v and no drain that could cut connections", name, got, result.Draining, want)
+		}
+	}
+}
