@@ -52,6 +52,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		},
 		NoConflictDetection: func() bool { return b.file.Load().NoConflictDetection },
 		Wording:             reason.OnHosts,
+		NoOutlierDetection:  func() bool { return b.file.Load().NoOutlierDetection },
 		TakesNodeAddresses:  true,
 		KeepVIPs:            func(context.Context, bool) bool { return b.keepsVIPs() },
 		Metrics:             speaker.NewMetrics(registry),

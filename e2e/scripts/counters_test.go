@@ -161,3 +161,16 @@ func (r counterReader) Conntrack(vips []netip.Addr) (entries []model.ConntrackEn
 	})
 	return entries, true, nil
 }
+
+func (r counterReader) Unestablished() (connections []ipvs.Connection, err error) {
+	r.process.locked(func() {
+		for _, b := range r.kernel.counters.backends {
+			for _, f := range b.remembered() {
+				if f.To.Proto == model.TCP && !f.Replied {
+					connections = append(connections, ipvs.Connection{Client: f.Client, To: f.To, Backend: f.Server})
+				}
+			}
+		}
+	})
+	return connections, nil
+}

@@ -54,13 +54,13 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	checkNoAlarmSince(t, s, began)
 }
 
-// checkNoAlarmSince fails if a speaker has reported connections without an answer.
+// checkNoAlarmSince fails if a speaker has reported connections without an answer, or taken a backend out.
 func checkNoAlarmSince(t *testing.T, s *scenario.Scenario, since time.Time) {
 	t.Helper()
 	events, err := s.Core.CoreV1().Events("").List(t.Context(), metav1.ListOptions{})
 	must(t, err)
 	for _, event := range events.Items {
-		isAlarm := strings.Contains(event.Message, "none is answered") || strings.Contains(event.Message, "get no answer")
+		isAlarm := strings.HasSuffix(event.Reason, "Unanswered") || event.Reason == "BackendDown"
 		if isAlarm && event.LastTimestamp.After(since) {
 			t.Errorf("false alarm: %s", event.Message)
 		}

@@ -1,8 +1,10 @@
 package tests
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// TestUnansweredConnectionsReachTheCondition needs a real kernel, because IPVS counts ICMP errors as answers.
+// TestUnansweredConnectionsReachTheCondition needs a real kernel, because it compares the counters of IPVS with conntrack.
 func TestUnansweredConnectionsReachTheCondition(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
@@ -29,7 +31,7 @@ func TestUnansweredConnectionsReachTheCondition(t *testing.T) {
 				return err
 			}
 			condition := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionReachable)
-			if strings.Count(condition.String(), "none is answered") != want {
+			if strings.Count(condition.String(), "port 80: 1 of 1 pods accept no connection") != want {
 				return fmt.Errorf("want %d unanswered addresses in the condition %v", want, condition)
 			}
 			return nil
@@ -41,4 +43,35 @@ func TestUnansweredConnectionsReachTheCondition(t *testing.T) {
 	_, err = s.Output(ctx, "mute-1", "nft", "delete table inet mute")
 	must(t, err)
 	askUntilReported(0)
+}
+
+// TestABrokenPodLeavesAndReturns needs a real kernel, because conntrack forgets a refused connection at once.
+func TestABrokenPodLeavesAndReturns(t *testing.T) {
+	s, ctx := connect(t)
+	s.TemporaryPool(t)
+	addresses := webService(t, s, "outlier", "n1", "n2")
+	askUntilAnsweredBy := func(pod string) {
+		t.Helper()
+		must(t, scenario.Until(ctx, func() error {
+			var errs []error
+			for _, addr := range addresses {
+				requests := "http://" + netip.AddrPortFrom(addr, 80).String()
+				command := append([]string{"curl", "-gsm", "3", "--fail-early", "--http1.0"}, slices.Repeat([]string{requests}, 30)...)
+				answers, err := s.Output(ctx, "client", command...)
+				if err == nil && !strings.Contains(answers, pod) {
+					err = fmt.Errorf("%s gets no connection to %s", pod, addr)
+				}
+				errs = append(errs, err)
+			}
+			return errors.Join(errs...)
+		}))
+	}
+	askUntilAnsweredBy("outlier-2")
+	const refuse = "table inet mute { chain in { type filter hook input priority 0; tcp flags syn reject with tcp reset; }; }"
+	_, err := s.Output(ctx, "outlier-2", "nft", refuse)
+	must(t, err)
+	askUntilAnsweredBy("outlier-1")
+	_, err = s.Output(ctx, "outlier-2", "nft", "delete table inet mute")
+	must(t, err)
+	askUntilAnsweredBy("outlier-2")
 }

@@ -56,5 +56,19 @@ func stripSlice(slice *discoveryv1.EndpointSlice) {
 	slice.Endpoints = slices.Clone(slice.Endpoints) // the decoder leaves up to half of the list empty
 	for i, e := range slice.Endpoints {
 		slice.Endpoints[i] = discoveryv1.Endpoint{Addresses: e.Addresses, Conditions: e.Conditions, NodeName: e.NodeName}
+		if name := PodName(e); name != "" {
+			slice.Endpoints[i].Hostname = &name
+		}
 	}
+}
+
+// PodName returns the name of an endpoint's pod, or "". A speaker's cache keeps it as the hostname, which saves 96 bytes.
+func PodName(e discoveryv1.Endpoint) string {
+	switch {
+	case e.TargetRef != nil:
+		return e.TargetRef.Name
+	case e.Hostname != nil:
+		return *e.Hostname
+	}
+	return ""
 }

@@ -87,6 +87,8 @@ type Config struct {
 	TakesNodeAddresses bool
 	// NoConflictDetection reports whether the ARP and NDP packets of hosts outside the cluster count for nothing. Optional.
 	NoConflictDetection func() bool
+	// NoOutlierDetection reports whether backends at which clients fail get no probe, and stay in use. Optional.
+	NoOutlierDetection func() bool
 	// KeepVIPs reports whether a stopping speaker leaves the VIPs to the node's next speaker.
 	// Otherwise the speaker hands the VIPs over to other nodes. alone says that no other node could serve one of them.
 	KeepVIPs func(ctx context.Context, alone bool) bool

@@ -21,6 +21,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/speaker/drain"
+	"github.com/fairlead/fairlead/pkg/speaker/health"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
 type fakeRecorder struct{ events []string }
@@ -39,7 +41,7 @@ type node struct {
 	events   *fakeRecorder
 	metrics  *prometheus.Registry
 	table    *table
-	checks   *checks
+	checks   *health.Monitor
 	drains   *drain.Tracker
 	vip      *v1alpha1.VIP
 	nodes    []plan.NodeInfo
@@ -83,7 +85,8 @@ func (n *node) start() {
 		Metrics:  NewMetrics(n.metrics),
 		Kernel:   datapath.Kernel{IPVS: n.kernel.ipvs},
 	}
-	n.datapath, n.checks = n.kernel.datapath(), newChecks(config, n.checker)
+	n.datapath = n.kernel.datapath()
+	n.checks = health.New(health.Config{Checker: n.checker, Recorder: n.events, Problems: problems.NewList(func() {}), Metrics: config.Metrics.health})
 	n.drains = drain.NewTracker(drain.Config{
 		IPVS: n.kernel.ipvs, Recorder: n.events, Draining: config.Metrics.draining, Notify: func() {},
 	})
@@ -109,8 +112,8 @@ func (n *node) reconcile(holds bool) []string {
 	n.table.begin(vips)
 	n.table.rows[0].vipPlan, n.table.rows[0].reportsBackends = result.VIPPlans[0], holds
 	changed := n.table.commit(func(*row) {})
-	n.checks.update(changed)
-	n.checks.report(changed)
+	n.checks.Update(changed.forHealth())
+	n.checks.MakeEvents(changed.forHealth())
 	services, err := n.kernel.ipvs.VirtualServices()
 	if err != nil || len(services) != 1 {
 		n.Fatalf("servers %v, error %v", services, err)

@@ -120,9 +120,7 @@ func changesOwnPlan(last, next *election.Info) bool {
 
 // describePods fills in the verdicts on the node's own pods, and the addresses that pods see.
 func (s *Speaker) describePods(info *election.Info) {
-	checks, again := s.checks.pods.describe(s.checks.checker.Down(), s.config.Clock())
-	info.PodChecks = checks
-	info.Unanswered = s.publishedUnanswered()
+	again := s.health.FillHeartbeat(info, s.config.Clock())
 	info.SourceIPs = s.sourceIPs.published(s.own)
 	s.replanIn(again)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/health"
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
@@ -63,8 +64,7 @@ func (s *Speaker) Backends(vip string) string {
 	}
 	for _, item := range vipPlan.Checked {
 		if item.Down {
-			return fmt.Sprintf("%s: %s: %s", vipPlan.Backends, describeBackend(item),
-				s.checks.checker.Verdict(item.Target).Reason)
+			return fmt.Sprintf("%s: %s: %s", vipPlan.Backends, health.DescribeBackend(item), s.health.Failure(item.Target))
 		}
 	}
 	return vipPlan.Backends.String()

@@ -97,7 +97,6 @@ func (s *Speaker) apply(
 	s.keeper.applied(outcome)
 	s.replanIn(outcome.ReapplyAfter)
 	s.fillKernel(outcome)
-	s.collectUnanswered(s.peers.Speakers()).fill(&s.table)
 	s.announceRoutes(ctx, outcome, status.Settled)
 	s.drains.Update(vips, outcome.Bound, result)
 	return outcome, err
@@ -146,13 +145,14 @@ func (s *Speaker) beginTable(status election.Status) (settled bool) {
 
 // fillPlans plans the state of this node, and fills the column of the plans.
 func (s *Speaker) fillPlans(vips []*v1alpha1.VIP, status election.Status) plan.Result {
-	s.readChecks(status)
+	s.replanIn(s.health.Refresh(status, s.peers, s.config.Clock()))
 	s.egressPods.update(s.config.Kernel, plan.LocalEgressPods(s.cluster.VIPs(), s.config.Node, s.cluster.EndpointSlices))
 	result := s.planner.Node(s.snapshot(vips))
 	fillAdmitted(&s.table, result.VIPPlans, func(r *row, vipPlan *plan.VIPPlan) { r.vipPlan = vipPlan })
 	sources := plan.EgressSources{}
 	for _, r := range s.table.byAddress {
 		r.egressOverlap = sources.Add(r.addr, r.candidacy)
+		r.outage = s.health.Outage(r.addr)
 	}
 	s.replanIn(result.ReplanAfter)
 	return result
@@ -186,10 +186,8 @@ func (s *Speaker) fillKernel(outcome datapath.Outcome) {
 func (s *Speaker) report(ctx context.Context, outcome datapath.Outcome, status election.Status) {
 	redo := s.table.redo
 	changed := s.table.commit(s.verdictFiller())
-	s.checks.update(changed)
-	if s.checks.pods.hasUnjudged(s.checks.down) {
-		s.Notify()
-	}
+	healthChanges := changed.forHealth()
+	s.health.Update(healthChanges)
 	for _, c := range changed {
 		s.deadNodes.ReplaceBackends(c.was.planned().Hosts, c.now.planned().Hosts)
 	}
@@ -212,7 +210,7 @@ func (s *Speaker) report(ctx context.Context, outcome datapath.Outcome, status e
 		s.roster.setInputs(s.nodes.all, s.table.published(), status)
 	}
 	s.reporter.report(changed)
-	s.checks.report(changed)
+	s.health.MakeEvents(healthChanges)
 	s.config.Metrics.updateGauges(changed)
 }
 

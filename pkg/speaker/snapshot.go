@@ -139,26 +139,18 @@ func (s *Speaker) readInterfaces() (err error) {
 	return nil
 }
 
-// readChecks reads the verdicts of the health checks for the next plan.
-func (s *Speaker) readChecks(status election.Status) {
-	s.checks.judged = s.checks.checker.Judged() // first, or a target could be judged and not yet down
-	down := s.checks.checker.Down()
-	excused, again := s.checks.pods.excuse(down, status, s.peers, s.config.Clock())
-	s.checks.down, s.checks.excused = down, excused
-	s.replanIn(again)
-}
-
 // snapshot returns the input of the plan.
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
+	verdicts := s.health.Verdicts()
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.all,
 		Interfaces: s.links, Routers: s.routing.RouterNetworks(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routedVIPs,
-		Down: s.checks.down, Excused: s.checks.excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
+		Down: verdicts.Down, Excused: verdicts.Excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
 		Isolated: s.config.Isolated, SkipsNetfilter: s.host.cilium().MaySkipNetfilter(), FirstGatewaySlot: s.gateways.FirstSlot(),
 		MissingModule: s.host.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.ByHost(),
-		Judged: s.checks.judged,
+		Judged: verdicts.Judged, Ejected: verdicts.Ejected,
 	}
 }
 

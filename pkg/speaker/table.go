@@ -12,6 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/speaker/gateway"
+	"github.com/fairlead/fairlead/pkg/speaker/health"
 	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
@@ -35,6 +36,8 @@ type row struct {
 
 	route   routing.Route
 	vipPlan *plan.VIPPlan
+	// outage says which connections of clients get no answer, on any node.
+	outage *health.Outage
 
 	// The kernel.
 	bound   string // the interface
@@ -43,8 +46,6 @@ type row struct {
 	// cannotServe says why this node cannot serve the VIP. The heartbeat tells the other nodes.
 	cannotServe reason.Finding
 	conflict    reason.Finding // with a host outside the cluster
-	// unanswered says which connections of clients get no answer, on any node.
-	unanswered *reason.Remarks
 
 	// verdict is empty if only another node can tell. reports says that this node writes the status, and
 	// reportsBackends that it makes the events about backends.

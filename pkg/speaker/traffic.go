@@ -8,6 +8,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath/traffic"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 // Ports lists the ports of the last plan. Any goroutine may call it, and no reconcile waits for it.
@@ -20,7 +21,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	}
 	states.SeparateMarks(s.drains.Planned())
 	for i, r := range rows {
-		for _, port := range portsOf(r.vip, states[i], r.bound != "" && !r.leaving) {
+		for _, port := range portsOf(r.vip, r.vipPlan, states[i], r.bound != "" && !r.leaving) {
 			port.Routed = r.routed
 			ports = append(ports, port)
 		}
@@ -29,7 +30,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 }
 
 // portsOf joins the frontends of a VIP with their IPVS services.
-func portsOf(vip *v1alpha1.VIP, state *model.VIP, held bool) (ports []traffic.Port) {
+func portsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, held bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := frontendAt(state.Addr, &frontend)
 		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)
@@ -42,7 +43,7 @@ func portsOf(vip *v1alpha1.VIP, state *model.VIP, held bool) (ports []traffic.Po
 		}
 		ports = append(ports, traffic.Port{
 			Service:         types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name},
-			VirtualServices: state.VirtualServices[first:end], Held: held,
+			VirtualServices: state.VirtualServices[first:end], Held: held, Outliers: vipPlan.OutlierPolicy(&frontend),
 			DSR: slices.ContainsFunc(state.VirtualServices[first].Backends,
 				func(b model.Backend) bool { return b.Forwarding != model.Masquerade }),
 		})

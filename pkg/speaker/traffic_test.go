@@ -18,7 +18,7 @@ func TestEachPortHasItsOwnIPVSServices(t *testing.T) {
 		{Port: 80, Protocol: "TCP", Service: v1alpha1.ServiceReference{Name: "web"}},
 		{Port: 80, Protocol: "UDP"}, // not in the plan
 		{Port: 587, Protocol: "TCP", Service: v1alpha1.ServiceReference{Name: "mail"}},
-	}}}, state, true)
+	}}}, noPlan, state, true)
 	if len(ports) != 2 || ports[0].Service.Name != "web" || len(ports[0].VirtualServices) != 3 || ports[0].DSR ||
 		ports[1].Service.Name != "mail" || len(ports[1].VirtualServices) != 1 || !ports[1].DSR {
 		t.Errorf("want web with three services, and mail with one and without answers: %+v", ports)

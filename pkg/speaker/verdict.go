@@ -106,7 +106,7 @@ func (r *row) status(node string) kube.VIPReport {
 	if r.vipPlan != nil {
 		report.Backends = r.vipPlan.Backends.String()
 		report.Unserved = r.vipPlan.Unserved
-		report.Remarks = slices.Concat(plan.RemarksFor(r.vip, r.vipPlan, r.candidacy, node), r.unansweredRemarks())
+		report.Remarks = slices.Concat(r.outage.Remarks(), plan.RemarksFor(r.vip, r.vipPlan, r.candidacy, node))
 		report.Remarks = r.egressOverlap.AddTo(report.Remarks)
 	}
 	switch r.verdict.Reason {

@@ -99,6 +99,9 @@ func (h *Host) listedBackends(vipPlan *plan.VIPPlan, frontend *v1alpha1.Frontend
 		}
 		listed[checked.Backend] = item
 	}
+	for _, addr := range vipPlan.OutlierPolicy(frontend).Ejected {
+		listed[addr] = BackendStatus{Health: Down, Reason: "it accepts no connection of clients or probes", Weight: listed[addr].Weight}
+	}
 	return listed
 }
 

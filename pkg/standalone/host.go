@@ -80,7 +80,7 @@ func (h *Host) statusOf(file *Content) Status {
 		if vipPlan := h.Speaker.VIPPlan(vip.Name); vipPlan != nil {
 			item.NoRelay = reason.ForRelayProblem(vipPlan.NoRelay).In(reason.OnHosts).String()
 		}
-		item.Unanswered = reason.ForHosts(h.Speaker.Unanswered(vip.Name).In(reason.OnHosts).String())
+		item.Unanswered = h.Speaker.Unanswered(vip.Name).In(reason.OnHosts).String()
 		item.Code = cmp.Or(item.Code, h.Speaker.Unanswered(vip.Name).Code())
 		status.VIPs = append(status.VIPs, item)
 	}

@@ -37,6 +37,8 @@ type HostFile struct {
 	FailoverTimeout time.Duration `json:",omitempty"`
 	// NoConflictDetection lets hosts take a VIP although an unknown machine answers for it.
 	NoConflictDetection bool `json:",omitempty"`
+	// NoOutlierDetection keeps hosts from probing and ejecting the backends at which clients fail.
+	NoOutlierDetection bool `json:",omitempty"`
 	// Failovers has the checks, priorities and notifications of some VIPs, by name.
 	Failovers map[string]Failover `json:",omitempty"`
 	// MovesWith maps the name of a VIP to the name of the VIP whose holder it shares.
@@ -155,6 +157,7 @@ var fileSchema = sync.OnceValue(func() *schema {
 		Properties: map[string]*schema{
 			"hosts": list, "controlPlane": list, "vips": {Type: "array", Items: vip},
 			"bgp": {Type: "array", Items: peerSchema()}, "failoverTimeout": text,
+			"outlierDetection":  {Type: "boolean", Default: true},
 			"conflictDetection": {Type: "boolean", Default: true},
 		},
 	}
@@ -197,12 +200,13 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 		BGP               []filePeer `json:"bgp"`
 		FailoverTimeout   string     `json:"failoverTimeout"`
 		ConflictDetection bool       `json:"conflictDetection"`
+		OutlierDetection  bool       `json:"outlierDetection"`
 	}
 	p.read(data, fileSchema(), &content)
 	file := &HostFile{
 		Hosts: p.parseHosts(content.Hosts), FailoverTimeout: p.parseFailoverTimeout(content.FailoverTimeout),
 		Order: map[string][]netip.Addr{}, Failovers: map[string]Failover{}, MovesWith: map[string]string{},
-		Networks: map[string]netip.Prefix{}, NoConflictDetection: !content.ConflictDetection,
+		Networks: map[string]netip.Prefix{}, NoConflictDetection: !content.ConflictDetection, NoOutlierDetection: !content.OutlierDetection,
 	}
 	file.Peers, file.Passwords = p.parseBGPPeers(content.BGP, len(file.Hosts))
 	vips := p.parseControlPlane(content.ControlPlane)

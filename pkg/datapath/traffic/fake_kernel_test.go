@@ -15,6 +15,7 @@ type exchange struct {
 	active  bool
 	// progress is that of the conntrack entry. ProgressOther leaves none.
 	progress model.Progress
+	ending   model.Ending
 	// isOld says that the connection began long ago.
 	isOld bool
 }
@@ -29,9 +30,11 @@ var (
 	rejected    = exchange{in: []uint64{20}, out: []uint64{48}, active: true, progress: model.ProgressUnanswered}
 	replyIsLost = exchange{in: []uint64{20, 20}, out: []uint64{20, 20, 20}, active: true, progress: model.ProgressHalfOpen}
 	spoofed     = exchange{in: []uint64{20}, out: []uint64{20, 20, 20}, active: true, progress: model.ProgressHalfOpen}
-	synScan     = exchange{in: []uint64{4}, out: []uint64{0}}
-	ackScan     = exchange{in: []uint64{0}, out: []uint64{0}}
+	abandoned   = exchange{in: []uint64{20, 12, 90, 12}, out: []uint64{20, 12, 12}, progress: model.ProgressCompleted, ending: model.ClosedByClient}
+	monitored   = exchange{in: []uint64{20, 12, 0}, out: []uint64{20}, progress: model.ProgressCompleted, ending: model.ClosedByReset}
 )
+
+const conntrackLimit = 1 << 20
 
 // fakeKernel has one port with two backends.
 type fakeKernel struct {
@@ -41,9 +44,11 @@ type fakeKernel struct {
 	packets  uint64
 	fill     int
 	losses   uint64
-	opened   int
-	now      time.Time
-	watcher  *Watcher
+	// partial says that conntrack is too large to be read whole.
+	partial       bool
+	unestablished []ipvs.Connection
+	now           time.Time
+	watcher       *Watcher
 }
 
 func newFakeKernel(frontend model.Frontend) *fakeKernel {
@@ -61,7 +66,7 @@ func (k *fakeKernel) backend(i int) *model.Backend { return &k.port.VirtualServi
 
 func (k *fakeKernel) count(backend netip.AddrPort, e exchange) {
 	headers := uint64(40)
-	if k.port.frontend().Addr.Is6() {
+	if k.port.Frontend().Addr.Is6() {
 		headers = 60
 	}
 	c := k.backends[backend]
@@ -84,44 +89,31 @@ func (k *fakeKernel) count(backend netip.AddrPort, e exchange) {
 	k.backends[backend] = c
 	if e.progress != model.ProgressOther {
 		k.entries = append(k.entries, model.ConntrackEntry{
-			Client: netip.AddrPortFrom(netip.MustParseAddr("203.0.113.1"), uint16(k.packets)), To: k.port.frontend(),
-			Server: backend.Addr(), Progress: e.progress, Replied: e.progress != model.ProgressUnanswered,
+			Client: netip.AddrPortFrom(netip.MustParseAddr("203.0.113.1"), uint16(k.packets)), To: k.port.Frontend(),
+			Server: backend.Addr(), Progress: e.progress, Ending: e.ending, SecondsLeft: 120, Replied: e.progress != model.ProgressUnanswered,
 		})
 	}
 }
 
-// play gives each backend its exchanges in each interval, and describes the last report.
-func (k *fakeKernel) play(duration time.Duration, byBackend ...[]exchange) (report string) {
-	for range duration / window {
-		for i, exchanges := range byBackend {
-			for _, e := range exchanges {
-				k.count(k.backend(i).Addr, e)
-			}
-		}
-		k.now = k.now.Add(window)
-		report = describeUnanswered(k.watcher.Look(k.now))
+// look ends an interval in which the first backend has had some exchanges.
+func (k *fakeKernel) look(exchanges ...exchange) Observation {
+	for _, e := range exchanges {
+		k.count(pod, e)
 	}
-	return report
+	k.now = k.now.Add(window)
+	seen, _ := k.watcher.Look(k.now) // the fake has no errors
+	for i := range k.entries {
+		k.entries[i].SecondsLeft -= uint32(window.Seconds())
+	}
+	if len(seen) == 0 {
+		return Observation{}
+	}
+	return seen[0]
 }
 
-func describeUnanswered(found []model.Unanswered, err error) string {
-	switch {
-	case err != nil:
-		return err.Error()
-	case len(found) == 0:
-		return ""
-	case found[0].IsTotal():
-		return "all"
-	case found[0].ConntrackFull:
-		return "conntrack"
-	}
-	return fmt.Sprint(found[0].Backends)
-}
+func (k *fakeKernel) Open() (Counter, error) { return k, nil }
 
-func (k *fakeKernel) Open() (Counter, error) {
-	k.opened++
-	return k, nil
-}
+func (k *fakeKernel) Unestablished() ([]ipvs.Connection, error) { return k.unestablished, nil }
 
 func (k *fakeKernel) Close() {}
 
@@ -136,10 +128,10 @@ func (k *fakeKernel) Backends(model.Frontend) (map[netip.AddrPort]ipvs.BackendCo
 }
 
 func (k *fakeKernel) Conntrack([]netip.Addr) ([]model.ConntrackEntry, bool, error) {
-	return k.entries, true, nil
+	return k.entries, !k.partial, nil
 }
 
-func (k *fakeKernel) ConntrackFill() (entries, limit int) { return k.fill, 100 }
+func (k *fakeKernel) ConntrackFill() (entries, limit int) { return k.fill, conntrackLimit }
 
 func (k *fakeKernel) ConntrackLosses() (insertFailed, dropped uint64, err error) {
 	return k.losses, k.losses, nil

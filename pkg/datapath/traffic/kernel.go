@@ -17,6 +17,8 @@ type Kernel interface {
 	Totals() string
 	// Conntrack returns the entries of connections to VIPs. Of a large table it returns a sample, and all is false.
 	Conntrack(vips []netip.Addr) (entries []model.ConntrackEntry, all bool, err error)
+	// Unestablished is ipvs.Unestablished.
+	Unestablished() ([]ipvs.Connection, error)
 	// ConntrackFill returns the entries of conntrack and their limit.
 	ConntrackFill() (entries, limit int)
 	// ConntrackLosses returns the counters insert_failed and drop of conntrack -S.
@@ -70,6 +72,15 @@ func (h Host) Conntrack(vips []netip.Addr) (entries []model.ConntrackEntry, all 
 		return err
 	})
 	return entries, all, err
+}
+
+// Unestablished implements Kernel.
+func (h Host) Unestablished() (connections []ipvs.Connection, err error) {
+	err = h.inDatapath(func() (err error) {
+		connections, err = ipvs.Unestablished()
+		return err
+	})
+	return connections, err
 }
 
 // ConntrackFill implements Kernel. The host also tracks all connections of an isolated datapath, so it fills first.

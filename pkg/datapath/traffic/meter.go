@@ -32,6 +32,8 @@ type Port struct {
 	Routed bool
 	// DSR says that backends answer the clients directly (DSR).
 	DSR bool
+	// Outliers is for those who act on a Watcher's evidence.
+	Outliers model.OutlierPolicy
 }
 
 // Counter reads the kernel, as ipvs.Counter does.

@@ -10,26 +10,26 @@ const (
 	forgetAfter = 30 * time.Second
 )
 
-// streak is a series of intervals with unanswered connections, and without an answered one.
-type streak struct {
+// Streak is a series of intervals with failures.
+type Streak struct {
 	first, last time.Time
 	intervals   int
 }
 
-func (s *streak) record(found evidence, now time.Time) {
-	if found == answered || now.Sub(s.last) > forgetAfter {
-		*s = streak{}
+// Record adds an interval.
+func (s *Streak) Record(failed bool, now time.Time) {
+	if now.Sub(s.last) > forgetAfter {
+		*s = Streak{}
 	}
-	if found != unanswered {
+	if !failed {
 		return
 	}
-	if !s.began() {
+	if s.intervals == 0 {
 		s.first = now
 	}
 	s.last = now
 	s.intervals++
 }
 
-func (s *streak) began() bool { return s.intervals > 0 }
-
-func (s *streak) lasts() bool { return s.intervals >= minIntervals && s.last.Sub(s.first) >= minSpan }
+// Lasts reports whether the streak is worth a report.
+func (s *Streak) Lasts() bool { return s.intervals >= minIntervals && s.last.Sub(s.first) >= minSpan }

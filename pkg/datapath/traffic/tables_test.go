@@ -13,7 +13,8 @@ func TestMetricsShowTheFillOfTheTables(t *testing.T) {
 	k := newFakeKernel(web)
 	k.fill = 85
 	k.losses = 7
-	k.play(window, []exchange{request, keptOpen}, []exchange{request})
+	k.count(k.backend(1).Addr, request)
+	k.look(request, keptOpen)
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(NewTablesCollector(k, klog.Background()))
 	families, err := registry.Gather()
@@ -32,7 +33,7 @@ func TestMetricsShowTheFillOfTheTables(t *testing.T) {
 	}
 	delete(got, "ipvs_memory_ratio")
 	want := map[string][]float64{
-		"conntrack_entries": {85}, "conntrack_limit": {100}, "conntrack_insert_failures_total": {7}, "ipvs_connections": {1, 2},
+		"conntrack_entries": {85}, "conntrack_limit": {conntrackLimit}, "conntrack_insert_failures_total": {7}, "ipvs_connections": {1, 2},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("metrics (-want +got):\n%s", diff)

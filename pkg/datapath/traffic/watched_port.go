@@ -1,39 +1,19 @@
 package traffic
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// watchedPort is what a Watcher remembers of a port.
-type watchedPort struct {
-	Port
-	packets  uint64 // from clients, at the last reading
-	changed  bool   // in that reading
-	counted  map[destination]ipvs.Counters
-	backends map[netip.Addr]*watchedBackend // those that get new connections
-	// streak is about all backends together. With few clients it lasts sooner than that of any backend.
-	streak streak
-}
+// Frontend returns the address, number and protocol of the port.
+func (p Port) Frontend() model.Frontend { return p.VirtualServices[0].ByAddress() }
 
-// destination is a backend in one of the port's virtual services.
-type destination struct {
-	mark    model.Mark
-	backend netip.AddrPort
-}
-
-type watchedBackend struct {
-	interval interval
-	found    evidence
-	sample   sample // only during a streak
-	streak   streak
-}
-
-func (p Port) frontend() model.Frontend { return p.VirtualServices[0].ByAddress() }
+// IsRange reports whether the backends get many ports, of which most may be closed.
+func (p Port) IsRange() bool { return p.hasMark(model.Mark.IsRange) }
 
 func (p Port) serves() bool { return p.Held || p.Routed }
 
@@ -43,11 +23,53 @@ func (p Port) hasMark(matches func(model.Mark) bool) bool {
 
 // isWatched reports whether connections of clients pass this node: as the first hop, or from a tunnel.
 func (p Port) isWatched() bool {
-	return p.frontend().Proto != model.SCTP && (p.serves() || p.hasMark(model.Mark.IsDecap))
+	return p.Frontend().Proto != model.SCTP && (p.serves() || p.hasMark(model.Mark.IsDecap))
 }
 
-// read begins an interval, and judges it by the counters. It asks for the backends only after traffic. The kernel may
-// update their counters a moment after those of their service.
+// VisibleBackends returns the backends in use whose answers pass this node, and the number of all backends in use.
+func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
+	isHidden := map[netip.AddrPort]bool{}
+	for _, service := range p.VirtualServices {
+		for _, b := range service.Backends {
+			if b.Weight > 0 || slices.Contains(p.Outliers.Ejected, b.Addr) {
+				addr := netip.AddrPortFrom(b.Addr.Addr(), cmp.Or(b.Addr.Port(), service.Port)) // a range has no port
+				isHidden[addr] = isHidden[addr] || b.Forwarding != model.Masquerade
+			}
+		}
+	}
+	for addr, hidden := range isHidden {
+		if !hidden {
+			visible = append(visible, addr)
+		}
+	}
+	slices.SortFunc(visible, netip.AddrPort.Compare)
+	return visible, len(isHidden)
+}
+
+// watchedPort is what a Watcher remembers of a port.
+type watchedPort struct {
+	Port
+	packets  uint64 // from clients, at the last reading
+	changed  bool   // in that reading
+	counted  map[destination]ipvs.Counters
+	backends map[netip.Addr]*watchedBackend // the visible ones
+	whole    bool                           // their samples have all connections
+}
+
+// destination is a backend in one of the port's virtual services.
+type destination struct {
+	mark    model.Mark
+	backend netip.AddrPort
+}
+
+type watchedBackend struct {
+	counters  ipvs.Counters // of this interval
+	sample    sample
+	uncounted uint64 // see weighTCP
+}
+
+// read counts the traffic of an interval. It asks for the backends only after traffic. The kernel may update their counters a
+// moment after those of their service.
 func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Counters) error {
 	var packets uint64
 	for _, service := range p.VirtualServices {
@@ -56,7 +78,7 @@ func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Cou
 	unsettled := p.changed
 	p.changed = packets != p.packets
 	p.packets = packets
-	if !p.changed && !unsettled && !p.isSuspect() {
+	if !p.changed && !unsettled {
 		return nil
 	}
 	p.followPlan()
@@ -67,144 +89,104 @@ func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Cou
 		if err != nil {
 			return err
 		}
-		p.addCounters(service, before, counted)
-	}
-	for _, backend := range p.backends {
-		backend.found = backend.interval.byCounters()
+		p.addCounters(service.Mark, before, counted)
 	}
 	return nil
 }
 
-// followPlan forgets the backends that drain or are gone, and gives the others an empty interval.
+// followPlan forgets the backends that drain or are gone.
 func (p *watchedPort) followPlan() {
 	before := p.backends
-	p.backends = make(map[netip.Addr]*watchedBackend, len(before))
-	empty := interval{frontend: p.frontend(), isRange: p.hasMark(model.Mark.IsRange)}
-	for _, service := range p.VirtualServices {
-		for _, planned := range service.Backends {
-			if planned.Weight == 0 {
-				continue
-			}
-			backend := before[planned.Addr.Addr()]
-			if backend == nil {
-				backend = &watchedBackend{}
-			}
-			backend.interval = empty
-			p.backends[planned.Addr.Addr()] = backend
-		}
+	visible, _ := p.VisibleBackends()
+	p.backends = make(map[netip.Addr]*watchedBackend, len(visible))
+	for _, addr := range visible {
+		p.backends[addr.Addr()] = cmp.Or(before[addr.Addr()], &watchedBackend{})
 	}
 }
 
-// addCounters adds the traffic of one virtual service to the intervals.
-func (p *watchedPort) addCounters(service model.VirtualService, before map[destination]ipvs.Counters, counted map[netip.AddrPort]ipvs.BackendCounters) {
-	for _, planned := range service.Backends {
-		now, exists := counted[planned.Addr]
-		if !exists || planned.Weight == 0 {
-			continue
-		}
-		key := destination{service.Mark, planned.Addr}
+// addCounters adds the traffic of one virtual service to the interval.
+func (p *watchedPort) addCounters(mark model.Mark, before map[destination]ipvs.Counters, counted map[netip.AddrPort]ipvs.BackendCounters) {
+	for addr, now := range counted {
+		key := destination{mark, addr}
 		p.counted[key] = now.Counters
 		last, known := before[key]
-		if !known {
-			continue
-		}
-		more := counterDelta(last, now.Counters)
-		sum := &p.backends[planned.Addr.Addr()].interval
-		if planned.Forwarding == model.Masquerade {
-			sum.Counters = sum.Plus(more)
-			sum.active += now.Active
-		} else if more.Connections > 0 {
-			sum.tunnelled = true
+		isAllRecent := now.Connections <= now.Active+now.Inactive // else the counters may be days old
+		if backend := p.backends[addr.Addr()]; backend != nil && (known || isAllRecent) {
+			backend.counters = backend.counters.Plus(counterDelta(last, now.Counters))
 		}
 	}
 }
 
-func (p *watchedPort) anyBackend(matches func(*watchedBackend) bool) bool {
+func (p *watchedPort) needsConntrack() bool {
+	isUDP := p.Frontend().Proto == model.UDP
 	for _, backend := range p.backends {
-		if matches(backend) {
+		if isUDP && backend.counters.PacketsOut > 0 && !p.IsRange() {
+			return true
+		}
+		if !isUDP && backend.counters.Connections > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-func (p *watchedPort) isSuspect() bool {
-	return p.anyBackend(func(b *watchedBackend) bool { return b.streak.began() })
-}
-
-func (p *watchedPort) has(found evidence) bool {
-	return p.anyBackend(func(b *watchedBackend) bool { return b.found == found })
-}
-
-// decide judges the undecided backends by the conntrack entries of the VIP.
-func (p *watchedPort) decide(entries []model.ConntrackEntry, whole bool) {
+// samples sorts the conntrack entries of the VIP by backend.
+func (p *watchedPort) samples(entries []model.ConntrackEntry) map[netip.Addr]sample {
 	samples := map[netip.Addr]sample{}
-	for addr, backend := range p.backends {
-		if backend.found == undecided {
-			samples[addr] = sample{}
-		}
-	}
-	frontend := p.frontend()
-	isRange := p.hasMark(model.Mark.IsRange)
+	frontend, isRange := p.Frontend(), p.IsRange()
 	for _, entry := range entries {
 		belongs := entry.To == frontend || (isRange && entry.To.Proto == frontend.Proto)
-		if belongs && samples[entry.Server] != nil {
-			samples[entry.Server].add(entry)
+		if !belongs {
+			continue
 		}
+		if samples[entry.Server] == nil {
+			samples[entry.Server] = sample{}
+		}
+		samples[entry.Server].add(entry)
 	}
-	for addr, now := range samples {
-		backend := p.backends[addr]
-		backend.found = backend.interval.byConntrack(backend.sample, now, whole)
-		backend.sample = now
-	}
+	return samples
 }
 
-// endInterval adds the evidence to the streaks.
-func (p *watchedPort) endInterval(now time.Time) {
-	// If all backends have failed together, the first answer ends the report, also for those that no client tries.
-	recovers := p.streak.lasts() && p.anyBackend(func(b *watchedBackend) bool { return b.streak.began() && b.found == answered })
-	switch {
-	case p.has(answered):
-		p.streak.record(answered, now)
-	case p.has(unanswered):
-		p.streak.record(unanswered, now)
-	default:
-		p.streak.record(noEvidence, now)
+// endInterval weighs the counters against the conntrack entries of the VIP, which come from a share of the table.
+func (p *watchedPort) endInterval(entries []model.ConntrackEntry, share float64) map[netip.Addr]Evidence {
+	if len(p.backends) == 0 {
+		return nil
 	}
-	for _, backend := range p.backends {
-		if recovers && backend.found != unanswered {
-			backend.found = answered
-		}
-		backend.streak.record(backend.found, now)
-		backend.found = noEvidence
-		if !backend.streak.began() {
-			backend.sample = nil
-		}
-	}
-	if !p.isSuspect() {
-		p.streak = streak{}
-	}
-}
-
-// report returns what the port leaves unanswered, if anything.
-func (p *watchedPort) report(conntrackFull bool) (model.Unanswered, bool) {
-	frontend := p.frontend()
-	report := model.Unanswered{VIP: frontend.Addr, Port: frontend.Port, Proto: frontend.Proto}
-	if conntrackFull && p.serves() {
-		report.ConntrackFull = true
-		return report, true
-	}
-	var failing []netip.Addr
+	samples := p.samples(entries)
+	all := map[netip.Addr]Evidence{}
 	for addr, backend := range p.backends {
-		if backend.streak.lasts() || (p.streak.lasts() && backend.streak.began()) {
-			failing = append(failing, addr)
+		if found := p.weigh(backend, samples[addr], share); found != (Evidence{}) {
+			all[addr] = found
+		}
+		backend.counters = ipvs.Counters{}
+		if share > 0 {
+			backend.sample = samples[addr]
 		}
 	}
-	// A few clients may meet only the one bad backend.
-	triedEnough := len(failing) == len(p.backends) || len(failing) > model.NamedBackends
-	if isTotal := p.serves() && p.streak.lasts() && triedEnough; !isTotal {
-		slices.SortFunc(failing, netip.Addr.Compare)
-		report.Backends = failing[:min(len(failing), model.NamedBackends+1)]
+	p.whole = share == 1
+	return all
+}
+
+func (p *watchedPort) weigh(backend *watchedBackend, now sample, share float64) (found Evidence) {
+	counted := interval{Counters: backend.counters, is4: p.Frontend().Addr.Is4()}
+	fresh := now.since(backend.sample)
+	switch isTCP := p.Frontend().Proto == model.TCP; {
+	case isTCP && p.IsRange(): // its closed ports refuse connections
+		found, _ = counted.weighTCP(fresh, 0, 0)
+	case isTCP:
+		found, backend.uncounted = counted.weighTCP(fresh, counted.expectedEntries(share), backend.uncounted)
+	case !p.IsRange():
+		found = counted.weighUDP(now.since(nil), fresh, share == 1)
 	}
-	return report, len(failing) > 0
+	return found
+}
+
+// lacksReply reports whether the last sample shows that a connection got no reply.
+func (p *watchedPort) lacksReply(c ipvs.Connection) bool {
+	backend := p.backends[c.Backend]
+	if backend == nil {
+		return false
+	}
+	tracked, found := backend.sample[c.Client]
+	return !tracked.replied && (found || p.whole)
 }

@@ -3,7 +3,6 @@ package traffic
 import (
 	"errors"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -17,8 +16,9 @@ const (
 	fullConntrack = 98
 )
 
-// Watcher finds the ports and backends whose new connections get no answer. It reads the counters of IPVS, and conntrack
-// where these cannot tell. It does not see packets that a firewall drops before IPVS. One goroutine may use it.
+// Watcher counts the new connections of each backend that are answered, and those that are not. It cannot know whether a
+// client was meant to be served, so it judges no backend. It does not see packets that a firewall drops before IPVS. One
+// goroutine may use it.
 type Watcher struct {
 	kernel Kernel
 	list   func() []Port
@@ -26,11 +26,18 @@ type Watcher struct {
 	totals string
 	listed int
 	ports  map[model.Frontend]*watchedPort
-	// sampled says that the last interval has read conntrack.
-	sampled bool
 	// dropped is the counter of conntrack while its table is full, and full the streak in which it rises.
 	dropped uint64
-	full    streak
+	full    Streak
+}
+
+// Observation is what has happened at a port between two looks.
+type Observation struct {
+	Port
+	// Backends may lack those without traffic.
+	Backends map[netip.Addr]Evidence
+	// ConntrackFull says that the node keeps dropping new connections before they get a backend.
+	ConntrackFull bool
 }
 
 // NewWatcher returns a Watcher for the ports that a function lists.
@@ -43,35 +50,38 @@ func (w *Watcher) Interval() time.Duration {
 	return window * time.Duration(min(1+w.listed/portsPerWindow, maxWindows))
 }
 
-// Look returns what is unanswered, sorted. The result is valid also with an error. Without traffic Look reads three small
-// files, whatever the number of ports.
-func (w *Watcher) Look(now time.Time) (found []model.Unanswered, err error) {
-	err = w.readConntrackDrops(now)
+// IsIdle reports whether nothing has happened since the last look. It reads three small files, whatever the number of ports.
+func (w *Watcher) IsIdle() bool {
 	totals := w.kernel.Totals()
-	isIdle := totals != "" && totals == w.totals
-	if isIdle && !w.full.began() && !w.isSuspect() {
-		return nil, err
-	}
-	w.totals = totals
-	w.followPorts()
-	err = errors.Join(err, w.readCounters(), w.readConntrack())
-	for _, port := range w.ports {
-		port.endInterval(now)
-		if report, fails := port.report(w.full.lasts()); fails {
-			found = append(found, report)
-		}
-	}
-	slices.SortFunc(found, func(a, b model.Unanswered) int { return a.Frontend().Compare(b.Frontend()) })
-	return found, err
+	return totals != "" && totals == w.totals && !w.isConntrackFull()
 }
 
-func (w *Watcher) isSuspect() bool {
-	for _, port := range w.ports {
-		if port.isSuspect() {
-			return true
+// Look returns an observation of each port whose clients pass this node. The result is valid also with an error.
+func (w *Watcher) Look(now time.Time) ([]Observation, error) {
+	w.totals = w.kernel.Totals()
+	w.followPorts()
+	errDrops := w.readConntrackDrops(now)
+	errCounters := w.readCounters()
+	entries, share, errConntrack := w.readConntrack()
+	seen := make([]Observation, 0, len(w.ports))
+	for frontend, port := range w.ports {
+		backends := port.endInterval(entries[frontend.Addr], share)
+		seen = append(seen, Observation{Port: port.Port, Backends: backends, ConntrackFull: w.full.Lasts() && port.serves()})
+	}
+	return seen, errors.Join(errDrops, errCounters, errConntrack)
+}
+
+// FailingClients returns the clients of each port whose handshakes have failed of late. It asks IPVS, because a connection
+// that a backend refuses or this node rejects leaves nothing in conntrack. Call it right after Look, and rarely.
+func (w *Watcher) FailingClients() (map[model.Frontend][]netip.Addr, error) {
+	connections, err := w.kernel.Unestablished()
+	clients := map[model.Frontend][]netip.Addr{}
+	for _, c := range connections {
+		if port := w.ports[c.To]; port != nil && port.lacksReply(c) {
+			clients[c.To] = append(clients[c.To], c.Client.Addr())
 		}
 	}
-	return false
+	return clients, err
 }
 
 // followPorts lists the ports. One whose VIP has come or left begins anew.
@@ -84,12 +94,12 @@ func (w *Watcher) followPorts() {
 		if !port.isWatched() {
 			continue
 		}
-		watched := before[port.frontend()]
+		watched := before[port.Frontend()]
 		if watched == nil || watched.serves() != port.serves() {
 			watched = &watchedPort{}
 		}
 		watched.Port = port
-		w.ports[port.frontend()] = watched
+		w.ports[port.Frontend()] = watched
 	}
 }
 
@@ -114,44 +124,46 @@ func (w *Watcher) readCounters() error {
 	return nil
 }
 
-// readConntrack decides what the counters have left undecided. While all is well, it skips every second interval.
-func (w *Watcher) readConntrack() error {
-	var ports []*watchedPort
-	for _, port := range w.ports {
-		if port.has(undecided) {
-			ports = append(ports, port)
-		}
+// readConntrack returns the entries by VIP, and the share of the table that was read. Without new connections it reads nothing.
+func (w *Watcher) readConntrack() (byVIP map[netip.Addr][]model.ConntrackEntry, share float64, err error) {
+	vips := make([]netip.Addr, 0, len(w.ports))
+	isNeeded := false
+	for frontend, port := range w.ports {
+		vips = append(vips, frontend.Addr)
+		isNeeded = isNeeded || port.needsConntrack()
 	}
-	skips := w.sampled && !slices.ContainsFunc(ports, (*watchedPort).isSuspect)
-	w.sampled = len(ports) > 0 && !skips
-	if !w.sampled {
-		return nil
+	if !isNeeded {
+		return nil, 0, nil
 	}
-	entries, whole, err := w.kernel.Conntrack(model.Map(ports, func(p *watchedPort) netip.Addr { return p.frontend().Addr }))
+	entries, all, err := w.kernel.Conntrack(vips)
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
-	byVIP := model.IndexBy(entries, func(e model.ConntrackEntry) netip.Addr { return e.To.Addr })
-	for _, port := range ports {
-		port.decide(byVIP[port.frontend().Addr], whole)
+	share = 1
+	if !all {
+		size, _ := w.kernel.ConntrackFill()
+		share = sampledEntries / float64(max(size, sampledEntries+1))
 	}
-	return nil
+	return model.IndexBy(entries, func(e model.ConntrackEntry) netip.Addr { return e.To.Addr }), share, nil
+}
+
+func (w *Watcher) isConntrackFull() bool {
+	entries, limit := w.kernel.ConntrackFill()
+	return limit > 0 && 100*entries >= fullConntrack*limit
 }
 
 // readConntrackDrops notices a full conntrack table, which drops connections before IPVS counts them. Under a SYN flood
 // the kernel makes room instead.
 func (w *Watcher) readConntrackDrops(now time.Time) error {
-	entries, limit := w.kernel.ConntrackFill()
-	if limit == 0 || 100*entries < fullConntrack*limit {
-		w.full = streak{}
+	if !w.isConntrackFull() {
+		w.full = Streak{}
 		return nil
 	}
-	found := noEvidence
 	_, dropped, err := w.kernel.ConntrackLosses()
-	if err == nil && dropped != w.dropped {
-		w.dropped = dropped
-		found = unanswered
+	if err != nil {
+		return err
 	}
-	w.full.record(found, now)
-	return err
+	w.full.Record(dropped != w.dropped, now)
+	w.dropped = dropped
+	return nil
 }

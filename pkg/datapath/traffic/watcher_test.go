@@ -2,59 +2,87 @@ package traffic
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
-	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reportedWithin leaves the kernel's estimator and the API server their part of the 30 s that the manual promises.
-const reportedWithin = 20 * time.Second
-
-func expectReport(t *testing.T, what, got, want string) {
+func expectEvidence(t *testing.T, what string, seen Observation, want Evidence) {
 	t.Helper()
-	if got != want {
-		t.Errorf("%s: the report is %q, want %q", what, got, want)
+	if got := seen.Backends[pod.Addr()]; got != want {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
 	}
 }
 
-func inBothFamilies(test func(*fakeKernel)) {
-	test(newFakeKernel(web))
-	test(newFakeKernel(model.Frontend{Addr: netip.MustParseAddr("2001:db8::1"), Port: 80, Proto: model.TCP}))
-}
-
-func TestUnansweredConnectionsAreReportedUntilTheyEnd(t *testing.T) {
-	sound := []exchange{request, keptOpen}
-	for name, fault := range map[string][]exchange{
-		"refused": {refused}, "dropped": {dropped}, "rejected by ICMP": {rejected}, "without a route": {unroutable},
-		"dropped beside an old connection": {dropped, oldStream}, "with lost replies": {replyIsLost, replyIsLost},
+func TestEachConnectionCountsOnce(t *testing.T) {
+	web6 := model.Frontend{Addr: netip.MustParseAddr("2001:db8::1"), Port: 80, Proto: model.TCP}
+	for name, test := range map[string]struct {
+		traffic []exchange
+		want    Evidence
+	}{
+		"requests":                         {[]exchange{request, keptOpen}, Evidence{Answered: 2, SentData: true}},
+		"a monitor that resets":            {[]exchange{monitored}, Evidence{Answered: 1}},
+		"refused, dropped and unroutable":  {[]exchange{refused, dropped, unroutable}, Evidence{Failed: 3}},
+		"refused beside an old connection": {[]exchange{refused, oldStream}, Evidence{Failed: 1, SentData: true}},
+		"a policy that admits some":        {[]exchange{rejected, request}, Evidence{Answered: 1, Failed: 1, SentData: true}},
+		"a hung backend":                   {[]exchange{abandoned}, Evidence{Answered: 1, Abandoned: 1}},
+		"lost replies":                     {[]exchange{replyIsLost, replyIsLost}, Evidence{RepliesLost: true}},
+		"lost replies of only one client":  {[]exchange{replyIsLost, replyIsLost, oldStream}, Evidence{SentData: true}},
+		"spoofed SYNs":                     {[]exchange{spoofed, spoofed}, Evidence{}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			inBothFamilies(func(k *fakeKernel) {
-				k.play(time.Minute, sound, sound)
-				expectReport(t, "a short fault", k.play(3*window, fault, fault), "")
-				expectReport(t, "all backends", k.play(reportedWithin-3*window, fault, fault), "all")
-				expectReport(t, "the first answer", k.play(window, sound), "")
-				expectReport(t, "one backend", k.play(reportedWithin, fault, sound), "[10.0.0.1]")
-				expectReport(t, "no more clients", k.play(forgetAfter+window), "")
-			})
-		})
-	}
-}
-
-func TestHarmlessTrafficIsNeverReported(t *testing.T) {
-	for name, traffic := range map[string][]exchange{
-		"requests": {request}, "idle connections": {keptOpen}, "an old connection": {oldStream},
-		"a SYN scan of a closed port": {synScan}, "an ACK scan": {ackScan},
-		"spoofed SYNs": {spoofed, spoofed}, "spoofed SYNs beside an old connection": {spoofed, oldStream},
-		"a policy that admits few clients": {dropped, dropped, dropped, request},
-	} {
-		inBothFamilies(func(k *fakeKernel) {
-			for range 20 {
-				expectReport(t, name, k.play(window, traffic, traffic), "")
+		for _, k := range []*fakeKernel{newFakeKernel(web), newFakeKernel(web6)} {
+			for range 3 {
+				expectEvidence(t, name, k.look(test.traffic...), test.want)
 			}
-		})
+			expectEvidence(t, "after "+name, k.look(), Evidence{})
+		}
 	}
+}
+
+func TestAConnectionThatIPVSCountsLateHasNotFailed(t *testing.T) {
+	k := newFakeKernel(web)
+	uncounted, counted := keptOpen, keptOpen
+	uncounted.isOld = true
+	counted.progress = model.ProgressOther
+	expectEvidence(t, "in conntrack", k.look(keptOpen, uncounted), Evidence{Answered: 2})
+	expectEvidence(t, "in the counters", k.look(counted), Evidence{})
+	expectEvidence(t, "the next one", k.look(refused), Evidence{Failed: 1})
+}
+
+func TestASourcePortThatIsUsedAgainHasNotFailed(t *testing.T) {
+	k := newFakeKernel(web)
+	k.look(monitored)
+	k.count(pod, monitored)
+	k.entries[1].Client = k.entries[0].Client
+	k.entries = k.entries[1:]
+	expectEvidence(t, "the second connection", k.look(), Evidence{Answered: 1})
+}
+
+func TestAClientThatWaitsAndResetsHasGivenUp(t *testing.T) {
+	k := newFakeKernel(web)
+	k.look(keptOpen)
+	k.entries[0].Ending = model.ClosedByReset
+	expectEvidence(t, "the next connection", k.look(keptOpen), Evidence{Answered: 1, Abandoned: 1})
+}
+
+func TestAPartOfConntrackProvesOnlyManyFailures(t *testing.T) {
+	k := newFakeKernel(web)
+	k.partial, k.fill = true, 10*sampledEntries
+	unsampled := keptOpen
+	unsampled.progress = model.ProgressOther
+	expectEvidence(t, "few connections", k.look(unsampled, unsampled), Evidence{})
+	expectEvidence(t, "only resets", k.look(refused), Evidence{Failed: 1})
+	many := slices.Repeat([]exchange{refused, oldStream}, 200)
+	expectEvidence(t, "many connections", k.look(many...), Evidence{Failed: 10, SentData: true})
+}
+
+func TestOldCountersAreNoFailures(t *testing.T) {
+	k := newFakeKernel(web)
+	k.packets = 1000
+	k.backends[pod] = ipvs.BackendCounters{Counters: ipvs.Counters{Connections: 100, PacketsIn: 1000}}
+	expectEvidence(t, "after a restart", k.look(), Evidence{})
 }
 
 func TestEachKindOfPortHasItsOwnEvidence(t *testing.T) {
@@ -62,87 +90,74 @@ func TestEachKindOfPortHasItsOwnEvidence(t *testing.T) {
 	for name, test := range map[string]struct {
 		frontend model.Frontend
 		exchange exchange
-		want     string
+		want     Evidence
 	}{
-		"one-way UDP":             {udp, dropped, ""},
-		"UDP with replies":        {udp, request, ""},
-		"UDP to a closed port":    {udp, rejected, "all"},
-		"closed ports of a range": {web.Range(), refused, ""},
-		"a silent range":          {web.Range(), dropped, "all"},
+		"one-way UDP":             {udp, dropped, Evidence{}},
+		"UDP with replies":        {udp, request, Evidence{Answered: 1}},
+		"UDP to a closed port":    {udp, rejected, Evidence{Failed: 1}},
+		"closed ports of a range": {web.Range(), refused, Evidence{}},
+		"a silent range":          {web.Range(), dropped, Evidence{Failed: 1}},
 	} {
-		traffic := []exchange{test.exchange}
-		expectReport(t, name, newFakeKernel(test.frontend).play(reportedWithin, traffic, traffic), test.want)
+		expectEvidence(t, name, newFakeKernel(test.frontend).look(test.exchange), test.want)
 	}
 }
 
-func TestOnlyThePodsNodeJudgesTunnelledConnections(t *testing.T) {
-	holder := newFakeKernel(web.Outside())
-	holder.backend(0).Forwarding = model.Tunnel
-	expectReport(t, "the holder", holder.play(time.Minute, []exchange{dropped}), "")
-	podsNode := newFakeKernel(web.Decap())
-	podsNode.port.Held = false
-	expectReport(t, "the pod's node", podsNode.play(reportedWithin, []exchange{dropped}), "[10.0.0.1]")
+func TestAnOldUDPFlowNeitherHidesADeadServerNorFails(t *testing.T) {
+	k := newFakeKernel(model.Frontend{Addr: web.Addr, Port: 53, Proto: model.UDP})
+	k.look(request)
+	expectEvidence(t, "ignored datagrams beside a living flow", k.look(oldStream, dropped), Evidence{Answered: 1})
+	expectEvidence(t, "a dead server", k.look(rejected), Evidence{Failed: 1})
 }
 
-func TestAReportEndsWithItsBackendOrItsVIP(t *testing.T) {
+func TestOnlyANodeThatSeesTheAnswersCountsFailures(t *testing.T) {
 	for name, change := range map[string]func(*fakeKernel){
-		"the backend drains": func(k *fakeKernel) { k.backend(0).Weight = 0 },
-		"the VIP moves":      func(k *fakeKernel) { k.port.Held = false },
+		"a tunnel":           func(k *fakeKernel) { k.backend(0).Forwarding = model.Tunnel },
+		"a draining backend": func(k *fakeKernel) { k.backend(0).Weight = 0 },
+		"a standby":          func(k *fakeKernel) { k.port.Held = false },
 	} {
 		k := newFakeKernel(web)
-		expectReport(t, "before "+name, k.play(reportedWithin, []exchange{refused}), "[10.0.0.1]")
 		change(k)
-		expectReport(t, name, k.play(window), "")
+		expectEvidence(t, name, k.look(dropped), Evidence{})
+	}
+	podsNode := newFakeKernel(web.Decap())
+	podsNode.port.Held = false
+	expectEvidence(t, "the end of a tunnel", podsNode.look(dropped), Evidence{Failed: 1})
+}
+
+func TestAClientThatResetsItsConnectionDoesNotFail(t *testing.T) {
+	k := newFakeKernel(web)
+	k.look(monitored, refused)
+	outsider := netip.MustParseAddrPort("198.51.100.7:4000")
+	for _, client := range []netip.AddrPort{k.entries[0].Client, outsider} {
+		k.unestablished = append(k.unestablished, ipvs.Connection{Client: client, To: web, Backend: pod.Addr()})
+	}
+	if clients, err := k.watcher.FailingClients(); err != nil || !slices.Equal(clients[web], []netip.Addr{outsider.Addr()}) {
+		t.Errorf("got %v and error %v, want only %v", clients, err, outsider.Addr())
 	}
 }
 
 func TestAFullConntrackTableIsReportedWhileItDrops(t *testing.T) {
 	k := newFakeKernel(web)
-	k.fill = 100
-	expectReport(t, "without drops", k.play(time.Minute), "")
-	for range reportedWithin / window {
-		k.losses++
-		k.play(window)
-	}
-	expectReport(t, "with drops", k.play(window), "conntrack")
-	k.fill = 50
-	expectReport(t, "with room", k.play(window), "")
-}
-
-func TestAnIdleNodeListsNoVirtualServices(t *testing.T) {
-	k := newFakeKernel(web)
-	k.play(window, []exchange{request})
-	k.play(time.Hour)
-	if k.opened != 1 {
-		t.Errorf("IPVS was read %d times, want once", k.opened)
-	}
-}
-
-func TestASYNThatWasNotRepeatedYetEndsNoReportOfLostReplies(t *testing.T) {
-	k := newFakeKernel(web)
-	k.play(reportedWithin, []exchange{replyIsLost, replyIsLost})
-	expectReport(t, "a single SYN", k.play(window, []exchange{spoofed}), "[10.0.0.1]")
-}
-
-func TestConnectionsThatTheNodeItselfRejectsAreReportedWithoutConntrackEntries(t *testing.T) {
-	inBothFamilies(func(k *fakeKernel) {
-		local := exchange{in: []uint64{20}, out: []uint64{48}, active: true}
-		if k.port.frontend().Addr.Is6() {
-			local.out = []uint64{68}
+	isReported := func(fill int, drops uint64) bool {
+		k.fill = fill
+		for range 5 {
+			k.losses += drops
+			k.look()
 		}
-		k.play(time.Minute, []exchange{request})
-		expectReport(t, "a policy for a pod of this node", k.play(reportedWithin, []exchange{local}), "[10.0.0.1]")
-	})
+		return k.look().ConntrackFull && !k.watcher.IsIdle()
+	}
+	got := [3]bool{isReported(conntrackLimit, 0), isReported(conntrackLimit, 1), isReported(conntrackLimit/2, 1)}
+	if got != [3]bool{false, true, false} {
+		t.Errorf("reports without drops, with drops and with room: %v", got)
+	}
 }
 
-func TestAnOldUDPFlowNeitherHidesADeadServerNorRaisesAnAlarm(t *testing.T) {
-	k := newFakeKernel(model.Frontend{Addr: web.Addr, Port: 53, Proto: model.UDP})
-	k.play(window, []exchange{request})
-	expectReport(t, "ignored datagrams beside a living flow", k.play(time.Minute, []exchange{oldStream, dropped}), "")
-	expectReport(t, "a dead server", k.play(reportedWithin, []exchange{rejected}), "[10.0.0.1]")
-}
-
-func TestTheBareACKsOfADownloadAreNoScan(t *testing.T) {
-	download := exchange{in: make([]uint64, 100), out: []uint64{1400}, isOld: true}
-	expectReport(t, "dropped SYNs", newFakeKernel(web).play(reportedWithin, []exchange{download, dropped}), "[10.0.0.1]")
+func TestANodeIsIdleUntilAPacketComes(t *testing.T) {
+	k := newFakeKernel(web)
+	k.look(request)
+	before := k.watcher.IsIdle()
+	k.count(pod, request)
+	if after := k.watcher.IsIdle(); !before || after {
+		t.Errorf("idle before the packet: %t, and after it: %t", before, after)
+	}
 }

@@ -123,7 +123,3 @@ func (r *Reason) Is(err error) bool {
 func (f Finding) About(address string) string {
 	return fmt.Sprintf("%s %s: %s", address, f.Reason.Effect, f)
 }
-
-// ForHosts adapts the texts about unanswered connections and about owners of addresses to fairlead-lb.
-var ForHosts = strings.NewReplacer(" of node ", " of host ", "seen on node", "seen on host",
-	"; kubectl fairlead test ", "; fairlead-lb test ", "BGPPeer ", "").Replace

@@ -1,29 +1,26 @@
 package reason
 
 import (
-	"errors"
-	"fmt"
-	"maps"
-	"net/netip"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // What nodes see of the connections of clients, whatever the cause. The remarks carry it to Judge.
 var (
+	// Only released speakers write these formats.
 	NoneAnswered   = Effect{"Unanswered", "connections to %s arrive, and none is answered"}
 	SomeUnanswered = Effect{"PartlyUnanswered", "connections to %s get no answer"}
 
-	ClientsUnanswered     = &Reason{Code: NoneAnswered.Code, Effect: silent}
-	SomeClientsUnanswered = &Reason{Code: SomeUnanswered.Code, Effect: "fails for some clients"}
+	ClientsUnanswered     = &Reason{Code: NoneAnswered.Code, Effect: silent, Sentence: "port %s: %s"}
+	SomeClientsUnanswered = &Reason{Code: SomeUnanswered.Code, Effect: "fails for some clients", Sentence: "port %s: %s"}
 	// OthersUnanswered is for a test whose own connections are answered.
-	OthersUnanswered = &Reason{Sentence: "connections of other clients got no answer within the last 30 s",
-		Remedy: "if kubectl fairlead why keeps saying so, run the test on such a client, or near it"}
+	OthersUnanswered = &Reason{Code: "OthersUnanswered", Sentence: "connections of other clients got no answer a moment ago",
+		Remedy: "if {kubectl fairlead why|fairlead-lb status} keeps saying so, run the test on such a client, or near it"}
 )
 
 // IsUnanswered reports whether a finding says only that clients get no answer, and names no cause.
@@ -31,43 +28,47 @@ func (f Finding) IsUnanswered() bool {
 	return f.Reason == ClientsUnanswered || f.Reason == SomeClientsUnanswered
 }
 
-// WithUnanswered returns the list with a remark on what some nodes have seen of a port.
-func (r Remarks) WithUnanswered(frontend *v1alpha1.Frontend, byNode map[string]model.Unanswered) Remarks {
-	if len(byNode) == 0 {
-		return r
+// The causes of ClientsUnanswered and SomeClientsUnanswered. Their arguments are the number of backends, their names and the VIP.
+var (
+	acceptNothing = &Reason{Code: "BackendsAcceptNothing", Sentence: "%s accept no connection (%s)", Remedy: runTestOfVIP}
+	acceptAndHang = &Reason{Code: "BackendsHang", Sentence: "%[1]s accept connections and then hang (%[2]s)",
+		Remedy: "an HTTP health check takes such backends out; " +
+			`{annotate the Service with fairlead.dev/health-check|give the frontend a healthCheck}: {"|}{type: HTTP}{"|}`}
+	loseReplies = &Reason{Code: "BackendRepliesLost", Sentence: "the replies of %s do not reach their clients (%s)", Remedy: runTestOfVIP}
+)
+
+const runTestOfVIP = "{kubectl fairlead|fairlead-lb} test %s looks for the cause"
+
+// What nodes report about a port that serves its clients.
+var (
+	BackendEjected = fault("BackendEjected", "port %s: clients and probes fail at %s, so new connections go to the other backends",
+		"{kubectl fairlead|fairlead-lb} test looks for the cause, and a backend returns when its probe passes")
+	BackendFailsCheck = note("BackendFailsCheck", "port %s: the health check has taken out %s",
+		"{the events of the VIP say|the list of backends says} why")
+	PortUnused = note("PortUnused", "port %s: clients try it, and it has never answered, unlike another port",
+		"remove the port if it is unused, or else compare {its targetPort|the port of its backends} with the port on which the servers listen")
+	ClientRefused = note("ClientRefused", "port %s: connections of client %s fail, and no backend was found broken",
+		"a {NetworkPolicy|firewall} may refuse this client; admit it there if it is meant to be served")
+)
+
+// ForSymptom returns the cause that has a symptom.
+func ForSymptom(symptom model.Symptom) *Reason {
+	switch symptom {
+	case model.Hangs:
+		return acceptAndHang
+	case model.RepliesLost:
+		return loseReplies
 	}
-	var total, full []string
-	var backends []netip.Addr
-	nodes := slices.Sorted(maps.Keys(byNode))
-	for _, node := range nodes {
-		backends = append(backends, byNode[node].Backends...)
-		if byNode[node].IsTotal() {
-			total = append(total, node)
-		} else if byNode[node].ConntrackFull {
-			full = append(full, node)
-		}
-	}
-	remedy := fmt.Sprintf("; kubectl fairlead test %s looks for the cause", byNode[nodes[0]].VIP)
-	switch {
-	case len(full) > 0:
-		return r.With(SomeUnanswered, frontend, ConntrackFull.For(full[0]).Err())
-	case len(total) > 0:
-		return r.With(NoneAnswered, frontend, errors.New(nameFew("seen on node", total)+remedy))
-	}
-	slices.SortFunc(backends, netip.Addr.Compare)
-	names := nameFew("backend", model.Map(slices.Compact(backends), netip.Addr.String))
-	return r.With(SomeUnanswered, frontend, errors.New("all fail at "+names+", "+nameFew("seen on node", nodes)+remedy))
+	return acceptNothing
 }
 
-// nameFew returns a text such as "nodes n1, n2, n3 and more".
-func nameFew(noun string, names []string) string {
-	switch {
-	case len(names) == 1:
-		return noun + " " + names[0]
-	case len(names) > model.NamedBackends:
-		return noun + "s " + strings.Join(names[:model.NamedBackends], ", ") + " and more"
+// WithUnanswered is like With, for a finding of ClientsUnanswered or SomeClientsUnanswered.
+func (r Remarks) WithUnanswered(frontend *v1alpha1.Frontend, found Finding) Remarks {
+	more := r.With(Effect{found.Code(), "%s"}, frontend, found.Err())
+	if len(more) > len(r) {
+		more[len(r)].Message = printable.Line(found.String()) // it names the port itself
 	}
-	return noun + "s " + strings.Join(names, ", ")
+	return more
 }
 
 // Unanswered returns the worst remark about unanswered connections.

@@ -121,6 +121,7 @@ func (a *Agent) newSpeaker() *speaker.Speaker {
 		Isolated:            a.flags.Host.Isolated(),
 		Roster:              speaker.NewRosterConfig(a.elector, a.flags.Candidates),
 		NoConflictDetection: func() bool { return a.flags.NoConflictDetection },
+		NoOutlierDetection:  func() bool { return a.flags.NoOutlierDetection },
 
 		Cluster: a.cluster, Recorder: api.Recorder, Elector: a.elector, HeardProbe: a.elector.HeardProbe,
 		Kernel: kernel.Datapath(a.Announcer), Host: kernel.Host, Clock: kernel.Clock,

@@ -32,6 +32,7 @@ type Flags struct {
 
 	FailoverTimeout     time.Duration
 	NoConflictDetection bool
+	NoOutlierDetection  bool
 }
 
 // Values of --on-stop.
@@ -121,6 +122,7 @@ func (f *Flags) addLinkFlags(flags *pflag.FlagSet) {
 			"raise it above the longest pause of a virtual machine or a bond")
 	flags.BoolVar(&f.NoConflictDetection, "no-conflict-detection", false,
 		"ignore hosts outside the cluster that answer ARP or NDP for a VIP, such as a router with proxy ARP")
+	flags.BoolVar(&f.NoOutlierDetection, "no-outlier-detection", false, "neither probe nor eject the backends at which connections of clients fail")
 }
 
 // Validate names the first value that cannot work.

@@ -1,4 +1,4 @@
-package speaker
+package health
 
 import (
 	"net/netip"

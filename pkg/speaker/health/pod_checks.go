@@ -1,4 +1,4 @@
-package speaker
+package health
 
 import (
 	"cmp"
@@ -19,6 +19,8 @@ const (
 	firstChecksBegin = 2 * time.Second
 	// excuseOutlasts is how long an excuse lasts without a speaker on the pod's node: see election.Timing.RestartGrace.
 	excuseOutlasts = 30 * time.Second
+	// restingReadEvery is how often the verdicts of a resting speaker are read again.
+	restingReadEvery = 30 * time.Second
 )
 
 // podChecks exchanges verdicts on pods that get their clients' packets through a tunnel. A NetworkPolicy that
@@ -171,7 +173,7 @@ func (f *podFailure) updateExcuse(pod netip.AddrPort, node peers.Peer, status el
 func podChecksOf(node peers.Peer) (*model.PodChecks, time.Duration) {
 	info := node.Info()
 	if info.Resting {
-		return info.PodChecks, resyncEvery
+		return info.PodChecks, restingReadEvery
 	}
 	if !node.Alive || node.UnheardFor >= peers.RenewsWithin {
 		return nil, 0

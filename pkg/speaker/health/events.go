@@ -1,0 +1,108 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
+)
+
+// MakeEvents reports on the VIPs that the node announces: a backend went down or came back, or a frontend lost or regained
+// its quorum. A new holder reports all backends that are down, because the last holder may have failed before reporting.
+func (m *Monitor) MakeEvents(changed []Change) {
+	for _, c := range changed {
+		before, now := c.Was.Plan, c.Now.Plan
+		if !c.Was.ReportsBackends {
+			before = &plan.VIPPlan{}
+		}
+		if !c.Now.ReportsBackends || before == now {
+			continue
+		}
+		m.reportEjections(c.Now, before.TakenOut)
+		if len(now.Checked)+len(now.Shortfalls) > 0 {
+			m.reportChecks(c.Now.Object, before.Checked, now.Checked)
+			m.reportQuorums(c.Now, before.Shortfalls)
+		}
+	}
+}
+
+func (m *Monitor) reportEjections(vip VIP, before []plan.TakenOut) {
+	for _, out := range vip.Plan.TakenOut {
+		if out.Ejected && !slices.Contains(before, out) {
+			message := fmt.Sprintf("%s accepts no connection of clients or probes, and gets no new ones", out.Backend)
+			m.config.Recorder.Event(vip.Object, corev1.EventTypeWarning, v1alpha1.VIPReasonBackendDown, message)
+		}
+	}
+	for _, out := range before {
+		if out.Ejected && vip.sendsTo(out.Frontend, out.Backend.Addr()) {
+			message := fmt.Sprintf("%s gets new connections again", out.Backend)
+			m.config.Recorder.Event(vip.Object, corev1.EventTypeNormal, v1alpha1.VIPReasonBackendUp, message)
+		}
+	}
+}
+
+func (m *Monitor) reportChecks(vip *v1alpha1.VIP, before, now []plan.CheckedBackend) {
+	was, is := downBackends(before), downBackends(now)
+	for _, item := range now {
+		key := plan.CheckedBackend{Backend: item.Backend, Target: item.Target}
+		switch {
+		case is[key] == was[key]:
+		case is[key]:
+			message := DescribeBackend(item) + ": " + cmp.Or(m.Failure(item.Target), "its health check failed")
+			m.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonBackendDown, message)
+		default:
+			message := DescribeBackend(item) + " answers its health check again"
+			m.config.Recorder.Event(vip, corev1.EventTypeNormal, v1alpha1.VIPReasonBackendUp, message)
+		}
+		was[key] = is[key]
+	}
+}
+
+// downBackends returns the backends that are down for any frontend. A failed check may be excused for some.
+func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
+	down := map[plan.CheckedBackend]bool{}
+	for _, item := range checked {
+		if item.Down {
+			down[plan.CheckedBackend{Backend: item.Backend, Target: item.Target}] = true
+		}
+	}
+	return down
+}
+
+func (m *Monitor) reportQuorums(vip VIP, before []plan.Shortfall) {
+	had, has := fallbacks(before), fallbacks(vip.Plan.Shortfalls)
+	for _, item := range vip.Plan.Shortfalls {
+		if had[item.Frontend] != item.Fallback {
+			message := fmt.Sprintf("port %d/%s: %d of %d backends are up, and %d must be: connections go %s",
+				item.Frontend.Port, item.Frontend.Proto, item.Count.Ready, item.Count.All, item.Quorum, item.Fallback)
+			m.config.Recorder.Event(vip.Object, corev1.EventTypeWarning, v1alpha1.VIPReasonQuorumLost, message)
+		}
+	}
+	for key := range vip.frontends() {
+		if had[key] != "" && has[key] == "" {
+			message := fmt.Sprintf("port %d/%s: enough backends are up again", key.Port, key.Proto)
+			m.config.Recorder.Event(vip.Object, corev1.EventTypeNormal, v1alpha1.VIPReasonQuorumBack, message)
+		}
+	}
+}
+
+func fallbacks(all []plan.Shortfall) map[model.Frontend]plan.Fallback {
+	out := make(map[model.Frontend]plan.Fallback, len(all))
+	for _, item := range all {
+		out[item.Frontend] = item.Fallback
+	}
+	return out
+}
+
+// DescribeBackend names a backend, and the port of its health check if that port differs.
+func DescribeBackend(item plan.CheckedBackend) string {
+	if item.Backend == item.Target.Addr {
+		return item.Backend.String()
+	}
+	return fmt.Sprintf("%s (checked at port %d)", item.Backend, item.Target.Addr.Port())
+}

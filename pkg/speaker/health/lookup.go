@@ -1,0 +1,116 @@
+package health
+
+import (
+	"iter"
+	"net/netip"
+	"slices"
+	"strings"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func (v VIP) frontends() iter.Seq2[model.Frontend, *v1alpha1.Frontend] {
+	return func(yield func(model.Frontend, *v1alpha1.Frontend) bool) {
+		if v.Object == nil {
+			return
+		}
+		for i := range v.Object.Spec.Frontends {
+			f := &v.Object.Spec.Frontends[i]
+			if !yield(model.Frontend{Addr: v.Addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}, f) {
+				return
+			}
+		}
+	}
+}
+
+// frontend returns the settings of a port, or nil if it is gone.
+func (v VIP) frontend(port model.Frontend) *v1alpha1.Frontend {
+	for key, f := range v.frontends() {
+		if key == port {
+			return f
+		}
+	}
+	return nil
+}
+
+// sendsTo reports whether one of some backends gets new connections of a port.
+func (v VIP) sendsTo(port model.Frontend, backends ...netip.Addr) bool {
+	service, _ := v.Plan.State.VirtualService(port)
+	return slices.ContainsFunc(service.Backends, func(b model.Backend) bool {
+		return b.Weight > 0 && slices.Contains(backends, b.Addr.Addr())
+	})
+}
+
+// takenOut returns the backends of a port that are ejected, and those that fail their health check.
+func (v VIP) takenOut(port model.Frontend) (ejected, down []netip.Addr) {
+	for _, out := range v.Plan.TakenOut {
+		switch {
+		case out.Frontend != port:
+		case out.Ejected:
+			ejected = append(ejected, out.Backend.Addr())
+		default:
+			down = append(down, out.Backend.Addr())
+		}
+	}
+	return ejected, down
+}
+
+func serviceOf(f *v1alpha1.Frontend) types.NamespacedName {
+	return types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}
+}
+
+// portName returns a text such as "80" or "53/UDP".
+func portName(f *v1alpha1.Frontend) string { return strings.TrimSuffix(f.Ports(), "/TCP") }
+
+func hasPods(f *v1alpha1.Frontend) bool {
+	return f.Backends == nil || f.Backends.Kind == "" || f.Backends.Kind == v1alpha1.BackendPods
+}
+
+// nameBackends returns a text such as "pod web-2 on n2" for the first of some backends. count includes those that the list lacks.
+func (m *Monitor) nameBackends(f *v1alpha1.Frontend, backends []netip.Addr, count int) string {
+	named := backends[:min(len(backends), model.NamedBackends)]
+	names := model.Map(named, func(addr netip.Addr) string { return m.nameBackend(f, addr.String()) })
+	return model.JoinFew(names, ", ", model.NamedBackends, count)
+}
+
+func (m *Monitor) nameBackend(f *v1alpha1.Frontend, address string) string {
+	name := "backend " + address
+	if !hasPods(f) {
+		return name
+	}
+	for _, slice := range m.config.Slices(serviceOf(f)) {
+		for _, e := range slice.Endpoints {
+			if !slices.Contains(e.Addresses, address) {
+				continue
+			}
+			if pod := kube.PodName(e); pod != "" {
+				name = "pod " + pod
+			}
+			if e.NodeName != nil {
+				name += " on " + *e.NodeName
+			}
+			return name
+		}
+	}
+	return name
+}
+
+// readyPods counts the ready endpoints of a Service in the family of a VIP.
+func (m *Monitor) readyPods(f *v1alpha1.Frontend, vip netip.Addr) (count int) {
+	for _, slice := range m.config.Slices(serviceOf(f)) {
+		if (slice.AddressType == discoveryv1.AddressTypeIPv4) != vip.Is4() {
+			continue
+		}
+		for _, e := range slice.Endpoints {
+			if e.Conditions.Ready == nil || *e.Conditions.Ready {
+				count++
+			}
+		}
+	}
+	return count
+}

@@ -1,0 +1,75 @@
+package health
+
+import (
+	"strconv"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Metrics has the series of the last reconcile. They are replaced at once, because a scrape that missed one would restart the
+// delay of its alert.
+type Metrics struct {
+	unanswered, ejected *prometheus.Desc
+	series              atomic.Pointer[[]prometheus.Metric]
+}
+
+// NewMetrics returns a collector for the caller to register.
+func NewMetrics() *Metrics {
+	return &Metrics{
+		unanswered: prometheus.NewDesc("fairlead_speaker_unanswered",
+			"1 for each port whose connections get no answer for a confirmed reason: all, or some, such as those of one backend.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections"}, nil),
+		ejected: prometheus.NewDesc("fairlead_speaker_backends_ejected",
+			"Backends of a port that get no new connections from this node, because both clients and a probe have failed there.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
+	out <- m.unanswered
+	out <- m.ejected
+}
+
+// Collect implements prometheus.Collector.
+func (m *Metrics) Collect(out chan<- prometheus.Metric) {
+	if series := m.series.Load(); series != nil {
+		for _, metric := range *series {
+			out <- metric
+		}
+	}
+}
+
+func gauge(desc *prometheus.Desc, value int, port model.Frontend, f *v1alpha1.Frontend, more ...string) prometheus.Metric {
+	labels := []string{f.Service.Namespace, f.Service.Name, port.Addr.String(), strconv.Itoa(int(port.Port)), string(port.Proto)}
+	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), append(labels, more...)...)
+}
+
+// updateMetrics exports what this node has seen. Only the node that writes the status knows what all nodes have seen together.
+func (m *Monitor) updateMetrics() {
+	var series []prometheus.Metric
+	metrics := m.config.Metrics
+	for addr, outage := range m.outages {
+		for _, p := range outage.ports {
+			connections := "some"
+			if p.isDead() {
+				connections = "all"
+			}
+			if p.seenHere || m.config.Find(addr).WritesStatus {
+				series = append(series, gauge(metrics.unanswered, 1, p.key, p.frontend, connections))
+			}
+		}
+	}
+	for _, vip := range m.thinned {
+		for port, f := range vip.frontends() {
+			if ejected, _ := vip.takenOut(port); len(ejected) > 0 {
+				series = append(series, gauge(metrics.ejected, len(ejected), port, f))
+			}
+		}
+	}
+	metrics.series.Store(&series)
+}

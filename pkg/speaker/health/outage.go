@@ -1,0 +1,163 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// Each node watches the connections whose answers pass it. With BGP or Transparent that may be any node, so heartbeats
+// carry the findings to the node that writes the status.
+
+// maxPublished limits election.Info.Unanswered to a few kB.
+const maxPublished = 32
+
+// Outage lists the ports of a VIP whose clients fail for a confirmed reason, on any node. A nil Outage has none.
+type Outage struct{ ports []failingPort }
+
+type failingPort struct {
+	key      model.Frontend
+	frontend *v1alpha1.Frontend
+	finding  reason.Finding
+	seenHere bool
+}
+
+func (p failingPort) isDead() bool { return p.finding.Reason == reason.ClientsUnanswered }
+
+// Remarks returns the outage for the status of the VIP.
+func (o *Outage) Remarks() (remarks reason.Remarks) {
+	if o == nil {
+		return nil
+	}
+	for _, p := range o.ports {
+		remarks = remarks.WithUnanswered(p.frontend, p.finding)
+	}
+	return remarks
+}
+
+// Worst returns the first dead port, or else the first failing one.
+func (o *Outage) Worst() reason.Finding {
+	if o == nil {
+		return reason.Finding{}
+	}
+	return o.ports[max(slices.IndexFunc(o.ports, failingPort.isDead), 0)].finding
+}
+
+// Outage returns the result of Refresh for a VIP. It is the same pointer for the same content.
+func (m *Monitor) Outage(vip netip.Addr) *Outage { return m.outages[vip] }
+
+func (m *Monitor) publishedUnanswered() (published []model.Unanswered) {
+	for _, found := range m.findings.Unanswered {
+		if len(published) < maxPublished && !m.config.Find(found.VIP).WritesStatus {
+			published = append(published, found)
+		}
+	}
+	return published
+}
+
+// byNode has the findings of several nodes on one port.
+type byNode map[string]model.Unanswered
+
+// findingsByPort joins the findings of this node with those in the heartbeats. The heartbeat of a resting speaker
+// outlives its node, so it counts only while one of its backends gets connections.
+func (m *Monitor) findingsByPort(speakers election.PeerStatuses) map[model.Frontend]byNode {
+	ports := map[model.Frontend]byNode{}
+	add := func(node string, found model.Unanswered) {
+		if ports[found.Frontend()] == nil {
+			ports[found.Frontend()] = byNode{}
+		}
+		ports[found.Frontend()][node] = found
+	}
+	for _, found := range m.findings.Unanswered {
+		add(m.config.Node, found)
+	}
+	for _, peer := range speakers {
+		for _, found := range peer.Info().Unanswered {
+			isInUse := peer.Info().Resting && m.config.Find(found.VIP).sendsTo(found.Frontend(), found.Backends...)
+			if peer.Node != m.config.Node && (peer.Responds() || isInUse) {
+				add(peer.Node, found)
+			}
+		}
+	}
+	return ports
+}
+
+func (m *Monitor) collectOutages(speakers election.PeerStatuses) {
+	findings := m.findingsByPort(speakers)
+	ports := map[netip.Addr][]failingPort{}
+	for _, key := range slices.SortedFunc(maps.Keys(findings), model.Frontend.Compare) {
+		if f := m.config.Find(key.Addr).frontend(key); f != nil {
+			_, seenHere := findings[key][m.config.Node]
+			ports[key.Addr] = append(ports[key.Addr], failingPort{key, f, m.judge(f, key.Addr, findings[key]), seenHere})
+		}
+	}
+	maps.DeleteFunc(m.outages, func(vip netip.Addr, old *Outage) bool { return !slices.Equal(old.ports, ports[vip]) })
+	for vip, failing := range ports {
+		if m.outages[vip] == nil {
+			m.outages[vip] = &Outage{failing}
+		}
+	}
+}
+
+// sum joins the findings of some nodes. One that sees all connections fail speaks for itself.
+func (b byNode) sum(nodes []string) (sum model.Unanswered) {
+	unnamed := 0
+	for _, node := range nodes {
+		found := b[node]
+		if found.IsTotal() {
+			return found
+		}
+		sum.Symptom, sum.OwnPods = found.Symptom, found.OwnPods
+		sum.Backends = append(sum.Backends, found.Backends...)
+		sum.Failed = max(sum.Failed, found.Failed)
+		sum.All = max(sum.All, found.All)
+		if found.OwnPods {
+			unnamed += found.Failed - len(found.Backends)
+		}
+	}
+	slices.SortFunc(sum.Backends, netip.Addr.Compare)
+	sum.Backends = slices.Compact(sum.Backends)
+	sum.Failed = max(sum.Failed, len(sum.Backends)+unnamed)
+	return sum
+}
+
+// judge turns the findings of all nodes on a port into one.
+func (m *Monitor) judge(f *v1alpha1.Frontend, vip netip.Addr, findings byNode) reason.Finding {
+	nodes := slices.Sorted(maps.Keys(findings))
+	if i := slices.IndexFunc(nodes, func(node string) bool { return findings[node].ConntrackFull }); i >= 0 {
+		return reason.SomeClientsUnanswered.For(portName(f), reason.ConntrackFull.For(nodes[i]))
+	}
+	sum := findings.sum(nodes)
+	isDead := sum.IsTotal()
+	if sum.OwnPods && !isDead {
+		sum.All = max(sum.Failed, m.readyPods(f, vip))
+		isDead = sum.Failed == sum.All && sum.Symptom != model.RepliesLost
+	}
+	where := "tried from " + model.ListFew(nodes, model.NamedBackends)
+	if len(sum.Backends) > 0 {
+		where = m.nameBackends(f, sum.Backends, sum.Failed)
+	}
+	cause := reason.ForSymptom(sum.Symptom).For(countBackends(f, sum), where, vip)
+	if isDead {
+		return reason.ClientsUnanswered.For(portName(f), cause)
+	}
+	return reason.SomeClientsUnanswered.For(portName(f), cause)
+}
+
+// countBackends returns a text such as "3 of 3 pods".
+func countBackends(f *v1alpha1.Frontend, found model.Unanswered) string {
+	noun := "backends"
+	if hasPods(f) {
+		noun = "pods"
+	}
+	if found.All == 0 { // a released speaker
+		return noun
+	}
+	return fmt.Sprintf("%d of %d %s", found.Failed, found.All, noun)
+}

@@ -1,0 +1,251 @@
+// Package outlier finds broken backends without any setting: the failures of clients raise a suspicion, and a probe decides.
+//
+// The package owns its probes, and sends none while no client fails. It changes no kernel state and moves no VIP: the
+// caller plans and reports with the Findings. It does not see lost packets, a wrong MTU or wrong answers.
+package outlier
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/tick"
+)
+
+const (
+	// renameEvery is how often a port looks for its failing clients.
+	renameEvery = time.Minute
+	// maxProbes leaves most file descriptors to the health checks of users.
+	maxProbes = 256
+)
+
+// Watcher counts the connections of backends, as traffic.Watcher does.
+type Watcher interface {
+	Interval() time.Duration
+	IsIdle() bool
+	Look(now time.Time) ([]traffic.Observation, error)
+	FailingClients() (map[model.Frontend][]netip.Addr, error)
+}
+
+// Config configures a Detector.
+type Config struct {
+	Watcher Watcher
+	// Notify is called after the Findings have changed. It must not block.
+	Notify func()
+	// Off reports whether the user forbids probes. Only faults with evidence of their own are confirmed then. Optional.
+	Off func() bool
+	// Observe and Probe are those of healthcheck.Config. Observe is required.
+	Observe func(target model.Target, late time.Duration, err error)
+	Probe   func(context.Context, model.Target) error
+}
+
+// Detector watches the ports of one node.
+type Detector struct {
+	config   Config
+	findings atomic.Pointer[Findings]
+
+	// Only Run uses these fields.
+	checker  *healthcheck.Checker
+	ports    map[model.Frontend]*port
+	open     []*port // see port.isOpen
+	probes   map[model.Target][]probe
+	lookedAt time.Time
+	failing  bool // the last look had an error
+}
+
+// New returns a Detector, which does nothing before Run.
+func New(config Config) *Detector {
+	d := &Detector{config: config}
+	d.findings.Store(&Findings{})
+	return d
+}
+
+// Findings returns the same pointer for as long as nothing changes. Any goroutine may call it.
+func (d *Detector) Findings() *Findings { return d.findings.Load() }
+
+// Run works until the context ends, and waits for its probes.
+func (d *Detector) Run(ctx context.Context) {
+	results := make(chan result)
+	observe := func(target model.Target, late time.Duration, err error) {
+		d.config.Observe(target, late, err)
+		select {
+		case results <- result{target, err}:
+		case <-ctx.Done():
+		}
+	}
+	d.checker = healthcheck.New(healthcheck.Config{Notify: func() {}, Observe: observe, Probe: d.config.Probe, MaxChecks: maxProbes})
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() { d.checker.Run(ctx) })
+	clock := tick.From(ctx)
+	next := clock.Next(d.config.Watcher.Interval())
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case r := <-results:
+			d.record(ctx, r)
+		case <-next:
+			d.look(ctx)
+			next = clock.Next(d.config.Watcher.Interval())
+		}
+	}
+}
+
+func (d *Detector) record(ctx context.Context, r result) {
+	if errors.Is(r.err, healthcheck.ErrNotMade) {
+		return
+	}
+	isNews := false
+	for _, p := range d.probes[r.target] {
+		if p.record(r, time.Now()) {
+			isNews = true
+		}
+	}
+	if isNews {
+		klog.FromContext(ctx).Info("Probed a backend because clients have failed", "backend", r.target.Addr, "failure", r.err)
+		d.decide(time.Now())
+	}
+}
+
+// look reads the evidence of an interval.
+func (d *Detector) look(ctx context.Context) {
+	if len(d.open) == 0 && d.config.Watcher.IsIdle() {
+		return
+	}
+	now := time.Now()
+	observations, errLook := d.config.Watcher.Look(now)
+	before := d.ports
+	d.ports = make(map[model.Frontend]*port, len(observations))
+	d.open = nil
+	for _, seen := range observations {
+		p := before[seen.Frontend()]
+		if p == nil || p.Service != seen.Service {
+			p = &port{}
+		}
+		p.observe(seen, d.lookedAt, now)
+		d.ports[seen.Frontend()] = p
+		if p.isOpen(now) {
+			d.open = append(d.open, p)
+		}
+	}
+	d.lookedAt = now
+	d.findSiblings()
+	err := errors.Join(errLook, d.nameClients(now))
+	if err != nil && !d.failing {
+		klog.FromContext(ctx).Error(err, "Cannot see whether connections are answered, will retry")
+	}
+	d.failing = err != nil
+	d.decide(now)
+}
+
+func (d *Detector) findSiblings() {
+	type serviceAt struct {
+		service types.NamespacedName
+		vip     netip.Addr
+	}
+	groups := map[serviceAt][]*port{}
+	for _, p := range d.open {
+		groups[serviceAt{p.Service, p.Frontend().Addr}] = nil
+	}
+	for frontend, p := range d.ports {
+		key := serviceAt{p.Service, frontend.Addr}
+		if group, isWanted := groups[key]; isWanted {
+			groups[key] = append(group, p)
+		}
+	}
+	for _, group := range groups {
+		slices.SortFunc(group, comparePorts)
+		for _, p := range group {
+			p.siblings = group
+		}
+	}
+}
+
+func comparePorts(a, b *port) int { return a.Frontend().Compare(b.Frontend()) }
+
+// nameClients finds a client for each port with unexplained failures. A name stays while it is true, because each change is
+// a write to the API server.
+func (d *Detector) nameClients(now time.Time) error {
+	failingClients := sync.OnceValues(d.config.Watcher.FailingClients)
+	for _, p := range d.open {
+		if !p.unexplained.Lasts() {
+			p.client, p.namedAt = netip.Addr{}, time.Time{}
+			continue
+		}
+		if !p.failedAt.Equal(now) || now.Sub(p.namedAt) < renameEvery {
+			continue
+		}
+		p.namedAt = now
+		byPort, err := failingClients()
+		if err != nil {
+			return err
+		}
+		if clients := byPort[p.Frontend()]; len(clients) > 0 && !slices.Contains(clients, p.client) {
+			p.client = clients[0]
+		}
+	}
+	return nil
+}
+
+// decide applies the rule to the open ports, starts and ends their probes, and publishes the findings.
+func (d *Detector) decide(now time.Time) {
+	d.trySiblings()
+	slices.SortFunc(d.open, comparePorts)
+	isOff := d.config.Off != nil && d.config.Off()
+	probes := map[model.Target][]probe{}
+	findings := &Findings{}
+	for _, p := range d.open {
+		if isOff {
+			p.restoreAll()
+			p.dropSuspicions()
+		}
+		p.decide(now)
+		p.addProbes(probes)
+		findings.add(p, now)
+	}
+	d.setProbes(probes)
+	if !reflect.DeepEqual(findings, d.Findings()) {
+		d.findings.Store(findings)
+		d.config.Notify()
+	}
+}
+
+// trySiblings probes the ports that could show a failing port to be unused.
+func (d *Detector) trySiblings() {
+	for _, p := range d.open {
+		other := p.untriedSibling()
+		if other == nil {
+			continue
+		}
+		other.followPlan()
+		other.failedAt = latest(other.failedAt, p.failedAt)
+		other.probeOthers()
+		if !slices.Contains(d.open, other) {
+			d.open = append(d.open, other)
+		}
+	}
+}
+
+func (d *Detector) setProbes(probes map[model.Target][]probe) {
+	wanted := map[model.Target]bool{}
+	for target := range d.probes {
+		wanted[target] = false
+	}
+	for target := range probes {
+		wanted[target] = true
+	}
+	d.probes = probes
+	d.checker.Change(wanted)
+}

@@ -1,0 +1,181 @@
+package outlier
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// ejectedWithin leaves the kernel's counters their part of the 10 s that the manual promises.
+const ejectedWithin, reportedWithin = 6 * time.Second, 20 * time.Second
+
+const refusedNote = "refused 203.0.113.9"
+
+func TestABrokenPodLeavesUntilItsProbePasses(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.expectNoProbesFor(time.Hour)
+		for _, fault := range slices.Repeat([]habit{refuses, drops}, 5) {
+			s.web.pods[1] = fault
+			s.expectAfter(ejectedWithin, "ejected 1")
+			s.expectAfter(5*time.Minute, "ejected 1")
+			if siblings := s.probes[0] + s.probes[2]; siblings != 1 {
+				s.Errorf("the sound pods got %d probes, want one", siblings)
+			}
+			s.web.pods[1] = sound
+			s.expectAfter(interval, "")
+			s.expectNoProbesFor(time.Minute)
+		}
+	})
+}
+
+func TestWhatFollowsFromTheProbes(t *testing.T) {
+	for want, pods := range map[string][]habit{
+		"dead 80 3/3":                {refuses, drops, refuses},
+		"dead 80 1/1":                {drops},
+		"ejected 0, ejected 2":       {refuses, sound, refuses},
+		"ejected 0":                  {refuses, dropsProbes, dropsProbes},
+		"ejected 1, failing 80 2/3":  {drops, refuses, sound},
+		"failing 80 1/3 Hangs":       {sound, hangs, sound},
+		"dead 80 3/3 Hangs":          {hangs, hangs, hangs},
+		"failing 80 2/2 RepliesLost": {losesReplies, losesReplies},
+	} {
+		inSite(t, func(s *site) {
+			s.web.pods = pods
+			s.expectAfter(reportedWithin, want)
+			s.expectAfter(5*time.Minute, want)
+			clear(s.web.pods)
+			s.expectAfter(interval, "")
+		})
+	}
+}
+
+func TestOverloadEjectsHalfOfThePodsAtMost(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.pods = make([]habit, 5)
+		for i, want := range []string{
+			"ejected 0", "ejected 0, ejected 1", "ejected 0, ejected 1, failing 80 3/5", "ejected 0, ejected 1, failing 80 4/5", "dead 80 5/5",
+		} {
+			s.web.pods[i] = drops
+			s.expectAfter(reportedWithin, want)
+		}
+	})
+}
+
+func TestAShortOutageOfAllPodsHasNoEffect(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.pods = []habit{refuses, drops, drops}
+		for range 10 {
+			s.expectAfter(time.Second, "")
+		}
+	})
+}
+
+func TestTheFirstPodThatRecoversEjectsNoOtherThatHas(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.pods = slices.Repeat([]habit{refuses}, 10)
+		s.expectAfter(reportedWithin, "dead 80 10/10")
+		clear(s.web.pods[1:])
+		for range 30 {
+			s.wait(100 * time.Millisecond)
+			if ejected := s.detector.Findings().Ejected; len(ejected) > 0 {
+				s.Fatalf("ejected: %v", ejected)
+			}
+		}
+		s.expectAfter(ejectedWithin, "ejected 0")
+	})
+}
+
+func TestProbesAndReportsEndWhenClientsGiveUp(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.pods = []habit{refuses}
+		s.expectAfter(reportedWithin, "dead 80 1/1")
+		s.web.clients = 0
+		s.expectAfter(forgetAfter+interval, "")
+		s.expectNoProbesFor(time.Hour)
+	})
+}
+
+func TestAnEjectionEndsWithItsVIPOrTheSetting(t *testing.T) {
+	for _, change := range []func(*site){func(s *site) { clear(s.ports) }, func(s *site) { s.off = true }} {
+		inSite(t, func(s *site) {
+			s.web.pods[1] = refuses
+			s.expectAfter(ejectedWithin, "ejected 1")
+			change(s)
+			s.expectAfter(interval, "")
+			s.expectNoProbesFor(time.Hour)
+		})
+	}
+}
+
+func TestAPodThatSeesItsClientsIsOnlyReported(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.policy = model.OutlierPolicy{OwnPods: true}
+		s.web.pods[1] = refuses
+		s.expectAfter(reportedWithin, "failing 80 1/3")
+		s.web.pods[1] = dropsProbes
+		s.web.outsiders = 1
+		s.expectAfter(reportedWithin, refusedNote)
+		s.expectNoProbesFor(time.Hour)
+	})
+}
+
+func TestAClientThatIsRefusedAllDayCausesFewProbes(t *testing.T) {
+	const day, most = int(24 * time.Hour / interval), 25
+	every := func(n, i int) uint64 { return uint64(1 - min(i%n, 1)) }
+	for name, period := range map[string]struct{ clients, outsiders int }{
+		"alone": {day, 1}, "beside busy clients": {1, 1}, "beside a rare client": {15, 1}, "now and then": {200, 170},
+	} {
+		inSite(t, func(s *site) {
+			s.web.pods = []habit{sound}
+			for i := range day {
+				s.web.clients, s.web.outsiders = every(period.clients, i), every(period.outsiders, i)
+				s.wait(interval)
+			}
+			s.Logf("%s: %d probes", name, s.probes[0])
+			if s.probes[0] == 0 || s.probes[0] > most {
+				s.Errorf("%s: %d probes in a day, want 1 to %d", name, s.probes[0], most)
+			}
+		})
+	}
+}
+
+func TestARefusedClientIsANoteAndHidesNoBrokenPod(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.outsiders = 1000
+		s.expectAfter(time.Hour, refusedNote)
+		s.web.outsiders = 1
+		s.web.pods[2] = drops
+		s.expectAfter(ejectedWithin+interval, "ejected 2")
+	})
+}
+
+func TestAPortThatHasNeverAnsweredIsANoteBesideOneThatDoes(t *testing.T) {
+	for _, udp := range []bool{false, true} {
+		inSite(t, func(s *site) {
+			s.ports[443] = &testPort{pods: []habit{refuses, refuses}, clients: 1, udp: udp}
+			s.expectAfter(reportedWithin, "unused 443")
+			s.web.pods = []habit{refuses}
+			s.expectAfter(reportedWithin, "dead 443 2/2, dead 80 1/1")
+		})
+	}
+}
+
+func TestAnIdlePortIsProbedOnceToShowAnotherUnused(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.ports = map[uint16]*testPort{81: {pods: []habit{refuses, sound}}, 443: {pods: []habit{refuses}, outsiders: 1}}
+		s.expectAfter(time.Hour, "unused 443")
+		if s.probes[1] != 1 {
+			s.Errorf("the sound pod got %d probes, want one", s.probes[1])
+		}
+	})
+}
+
+func TestAPortThatHasAnsweredIsDeadBesideOneThatDoes(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.ports[443] = &testPort{pods: []habit{sound}, clients: 1}
+		s.web.pods = []habit{refuses}
+		s.expectAfter(reportedWithin, "dead 80 1/1")
+	})
+}

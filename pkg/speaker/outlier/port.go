@@ -1,0 +1,196 @@
+package outlier
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// forgetAfter ends the probes and the report of a port whose clients have given up. Only ejected backends are probed for longer.
+const forgetAfter = 70 * time.Second
+
+// port is what a Detector knows about a port.
+type port struct {
+	traffic.Port
+	backends []*backend // the visible ones, sorted; only after traffic
+	all      int        // with the others
+	// siblings are all ports of the same Service at this VIP. They are set only while the port is open.
+	siblings []*port
+
+	conntrackFull bool
+	hasAnswered   bool
+	failedAt      time.Time // when a client last failed
+	// wasDead says that all backends failed at the last decision, and deadAt is when that was last true.
+	wasDead bool
+	deadAt  time.Time
+	// unexplained has the intervals in which clients failed at backends that work. client is one of them, as of namedAt.
+	unexplained traffic.Streak
+	client      netip.Addr
+	namedAt     time.Time
+}
+
+// isOpen reports whether there is something to probe, to report or to end.
+func (p *port) isOpen(now time.Time) bool {
+	isProbed := func(b *backend) bool { return b.refuses.probing || b.hangs.probing }
+	return p.conntrackFull || now.Sub(p.failedAt) <= forgetAfter || slices.ContainsFunc(p.backends, isProbed)
+}
+
+func (p *port) followPlan() {
+	before := make(map[netip.AddrPort]*backend, len(p.backends))
+	for _, b := range p.backends {
+		before[b.addr] = b
+	}
+	visible, all := p.VisibleBackends()
+	p.all = all
+	p.backends = model.Map(visible, func(addr netip.AddrPort) *backend { return cmp.Or(before[addr], &backend{addr: addr}) })
+}
+
+// observe takes the evidence of the interval from since to now.
+func (p *port) observe(seen traffic.Observation, since, now time.Time) {
+	p.Port = seen.Port
+	p.conntrackFull = seen.ConntrackFull
+	if len(seen.Backends) == 0 && !p.isOpen(now) {
+		return
+	}
+	p.followPlan()
+	isUnexplained := false
+	for _, b := range p.backends {
+		if found := seen.Backends[b.addr.Addr()]; !b.ejected {
+			p.observeBackend(b, found, since, now)
+			isUnexplained = isUnexplained || found.Failed > 0
+		}
+	}
+	p.unexplained.Record(isUnexplained, now)
+	if slices.ContainsFunc(p.backends, (*backend).fails) {
+		p.unexplained = traffic.Streak{}
+	}
+	if now.Sub(p.failedAt) > forgetAfter {
+		p.dropSuspicions()
+	}
+}
+
+func (p *port) observeBackend(b *backend, found traffic.Evidence, since, now time.Time) {
+	if found.Answered > 0 {
+		p.hasAnswered = true
+		b.noteAnswer(since, p.Outliers.OwnPods)
+	}
+	if found.Failed > 0 || found.RepliesLost || (found.Abandoned > 0 && !found.SentData) {
+		p.failedAt = now
+	}
+	if !p.canProbe() {
+		b.rejects.Record(found.Failed > 0, now)
+		return
+	}
+	b.losesReplies.Record(found.RepliesLost, now)
+	b.refuses.count(found.Failed, found.Answered, now)
+	b.suspectOfHanging(found, now)
+}
+
+// canProbe is false for UDP with SNAT. A host limits its ICMP errors for each source, so clients would use up those for the probe.
+func (p *port) canProbe() bool { return p.Frontend().Proto == model.TCP || p.Outliers.OwnPods }
+
+// dropSuspicions ends the probes of all backends that get connections.
+func (p *port) dropSuspicions() {
+	for _, b := range p.backends {
+		b.hangs.drop()
+		if !b.ejected {
+			b.refuses.drop()
+		}
+	}
+}
+
+// restoreAll gives connections to all backends.
+func (p *port) restoreAll() {
+	for _, b := range p.backends {
+		b.ejected = false
+	}
+}
+
+func (p *port) backendsThat(matches func(*backend) bool) []*backend {
+	return slices.DeleteFunc(slices.Clone(p.backends), func(b *backend) bool { return !matches(b) })
+}
+
+func (p *port) isDead() bool {
+	return len(p.backends) > 0 && len(p.backendsThat((*backend).fails)) == len(p.backends)
+}
+
+// decide is the rule: a backend that fails clients and its probe is ejected, if another one has worked since.
+func (p *port) decide(now time.Time) {
+	isDead := p.isDead()
+	if isDead || p.wasDead {
+		p.deadAt = now
+	}
+	p.wasDead = isDead
+	var newest time.Time
+	broken := p.backendsThat((*backend).failsClients)
+	for _, b := range broken {
+		newest = latest(newest, b.refuses.failedAt)
+	}
+	hasWorked := func(b *backend) bool { return !b.fails() && !b.refuses.passedAt.Before(newest) }
+	switch {
+	case len(broken) == 0 || isDead:
+		p.restoreAll()
+	case now.Sub(p.deadAt) < connectEvery+connectTimeout:
+		// The others may have recovered, too. Until their next probes, the first backend would get all waiting clients.
+		p.restoreAll()
+	case slices.ContainsFunc(p.backends, hasWorked):
+		p.restoreAll()
+		p.eject(broken)
+	default:
+		p.probeOthers()
+	}
+}
+
+// eject takes backends out. Under overload each ejection adds load to the others, so half of all backends stay then.
+func (p *port) eject(broken []*backend) {
+	if !p.Outliers.MayEject || p.IsRange() {
+		return
+	}
+	slices.SortStableFunc(broken, func(a, b *backend) int { return a.refuses.failedAt.Compare(b.refuses.failedAt) })
+	room := len(p.backends) / 2
+	for _, b := range broken {
+		if !b.mayBeOverloaded() {
+			b.ejected = true
+			room--
+		}
+	}
+	for _, b := range broken {
+		if !b.ejected && room > 0 {
+			b.ejected = true
+			room--
+		}
+	}
+}
+
+// probeOthers looks for a backend that works. It asks as many at once as have failed: one if a pod is broken, and soon all
+// if the port is dead.
+func (p *port) probeOthers() {
+	others := p.backendsThat(func(b *backend) bool { return !b.fails() })
+	slices.SortStableFunc(others, func(a, b *backend) int { return a.refuses.passedAt.Compare(b.refuses.passedAt) })
+	failed := len(p.backends) - len(others)
+	for _, b := range others[:min(max(failed, 1), len(others))] {
+		b.refuses.probing = true
+	}
+}
+
+// isUnused reports whether the port has never answered, beside one that does.
+func (p *port) isUnused() bool {
+	return !p.hasAnswered && slices.ContainsFunc(p.siblings, func(other *port) bool { return other.hasAnswered && !other.isDead() })
+}
+
+// untriedSibling returns a port that could show this one to be unused, or nil. The Service may have no clients at night.
+func (p *port) untriedSibling() *port {
+	if p.hasAnswered || p.isUnused() || !slices.ContainsFunc(p.backends, (*backend).fails) {
+		return nil
+	}
+	for _, other := range p.siblings {
+		if other != p && other.Frontend().Proto == model.TCP && !other.isDead() {
+			return other
+		}
+	}
+	return nil
+}

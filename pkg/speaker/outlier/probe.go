@@ -1,0 +1,78 @@
+package outlier
+
+import (
+	"errors"
+	"syscall"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// connectTimeout outlasts one lost SYN, which the kernel repeats after 1 s.
+	connectEvery, connectTimeout = 2 * time.Second, 1500 * time.Millisecond
+	// Each probe of a hung backend stays in its backlog, so these are rare.
+	hangEvery, hangTimeout = 15 * time.Second, 3 * time.Second
+	// pausePerPort keeps the probes of a Service with many ports at ten a second for each pod, as for health checks.
+	pausePerPort = 100 * time.Millisecond
+)
+
+// probe is a backend that waits for the result of a check.
+type probe struct {
+	port    *port
+	backend *backend
+}
+
+// result is the outcome of one check.
+type result struct {
+	target model.Target
+	err    error
+}
+
+// addProbes adds the checks that the backends of the port wait for.
+func (p *port) addProbes(probes map[model.Target][]probe) {
+	connect := model.Check{
+		Type: model.CheckTCP, ProxyProtocol: p.Outliers.ProxyProtocol, Timeout: connectTimeout,
+		Interval: max(connectEvery, time.Duration(len(p.siblings))*pausePerPort),
+		MustPass: true, // it begins at once
+	}
+	if p.Frontend().Proto == model.UDP {
+		connect.Type = model.CheckUDP
+	}
+	awaitClose := connect
+	awaitClose.AwaitClose = true
+	awaitClose.Interval, awaitClose.Timeout = hangEvery, hangTimeout
+	for _, b := range p.backends {
+		add := func(check model.Check) {
+			target := model.Target{Addr: b.addr, Check: check}
+			probes[target] = append(probes[target], probe{p, b})
+		}
+		if b.refuses.probing {
+			add(connect)
+		}
+		if b.hangs.probing {
+			add(awaitClose)
+		}
+	}
+}
+
+// record takes the result of the check, and reports whether it is news.
+func (p probe) record(r result, now time.Time) bool {
+	asked := &p.backend.refuses
+	isClosedInRange := p.port.IsRange() && errors.Is(r.err, syscall.ECONNREFUSED)
+	fails := r.err != nil && !isClosedInRange
+	if r.target.Check.AwaitClose {
+		asked = &p.backend.hangs
+		fails = errors.Is(r.err, healthcheck.ErrHangs) || (fails && asked.isConfirmed()) // its backlog is full by now
+	}
+	if fails {
+		isNews := !asked.isConfirmed()
+		asked.fail(r.err, now)
+		return isNews
+	}
+	asked.pass(now)
+	p.backend.ejected = p.backend.ejected && p.backend.failsClients()
+	p.port.hasAnswered = p.port.hasAnswered || r.target.Check.Type == model.CheckTCP // a UDP check passes in silence
+	return true
+}
