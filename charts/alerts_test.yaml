@@ -57,12 +57,30 @@ tests:
         eval_time: 12m
         exp_samples: [{labels: '{instance="b"}', value: 3}]
 
-  - name: unanswered connections have one alert for a port at once, however many nodes see them
+  - name: a port has one alert after a delay, which is critical only if the whole port is confirmed dead
     interval: 1m
     input_series:
-      - {series: 'fairlead_speaker_unanswered{instance="a", vip="192.0.2.1", port="80", protocol="TCP", connections="all"}', values: 1}
-      - {series: 'fairlead_speaker_unanswered{instance="b", vip="192.0.2.1", port="80", protocol="TCP", connections="some"}', values: 1}
+      - {series: 'fairlead_speaker_unanswered{instance="a", service_namespace="shop", service_name="dead", vip="192.0.2.1", port="80", protocol="TCP", connections="all"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{instance="b", service_namespace="shop", service_name="dead", vip="192.0.2.1", port="80", protocol="TCP", connections="some"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{instance="a", service_namespace="shop", service_name="partly", vip="192.0.2.2", port="80", protocol="TCP", connections="some"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{instance="old", vip="192.0.2.3", port="80", protocol="TCP", connections="all"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_backends_ejected{instance="a", service_namespace="shop", service_name="ejected", vip="192.0.2.4", port="80", protocol="TCP"}', values: 1+0x20}
     promql_expr_test:
-      - expr: count by (vip) (ALERTS{alertname="FairleadConnectionsUnanswered", alertstate="firing"})
-        eval_time: 0m
-        exp_samples: [{labels: '{vip="192.0.2.1"}', value: 1}]
+      - expr: count by (vip, severity) (ALERTS{vip!="", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (vip, severity) (ALERTS{vip!="", alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{vip="192.0.2.1", severity="critical"}', value: 1}
+          - {labels: '{vip="192.0.2.2", severity="warning"}', value: 1}
+          - {labels: '{vip="192.0.2.3", severity="warning"}', value: 1}
+          - {labels: '{vip="192.0.2.4", severity="warning"}', value: 1}
+    alert_rule_test:
+      - alertname: FairleadConnectionsUnanswered
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, service_namespace: shop, service_name: dead, vip: 192.0.2.1, port: "80", protocol: TCP}
+            exp_annotations:
+              summary: No backend of Service shop/dead answers at port 80/TCP
+              description: Clients keep trying, and fail. kubectl fairlead test 192.0.2.1 looks for the cause.

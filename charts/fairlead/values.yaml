@@ -15,6 +15,8 @@ placement: host
 failoverTimeout: 400ms
 # Whether speakers look for other hosts with the address of a VIP. Turn it off behind a router with proxy ARP.
 conflictDetection: true
+# Whether speakers probe a backend at which clients fail, and eject it if the probe fails, too.
+outlierDetection: true
 
 # VIPPools by name, each with its spec: {lan: {addresses: [192.0.2.10-192.0.2.50]}}.
 pools: {}

@@ -10,19 +10,37 @@ groups:
           description: "Without speakers no VIP answers. See kubectl get pods in the namespace of Fairlead."
       - alert: FairleadVIPWithoutHolder
         # NoLocalPod is a Service with externalTrafficPolicy Local and without a pod, which its owner may want.
-        expr: max by (vip) (fairlead_vip_without_holder{reason!="NoLocalPod"}) > 0
+        # With NoBGPPeer another program may announce the pool.
+        expr: max by (vip) (fairlead_vip_without_holder{reason!~"NoLocalPod|NoBGPPeer"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "No node announces {{ $labels.vip }}"
           description: "Clients get no answer. kubectl fairlead why {{ $labels.vip }} names the reason."
       - alert: FairleadConnectionsUnanswered
-        # The speaker has already waited, so the alert does not.
-        expr: max by (vip, port, protocol) (fairlead_speaker_unanswered) > 0
+        # Older speakers name no Service, and confirm nothing by a probe.
+        expr: max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_unanswered{connections="all", service_name!=""}) > 0
+        for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Connections to port {{ $labels.port }}/{{ $labels.protocol }} of {{ $labels.vip }} arrive, and get no answer"
-          description: "All connections fail, or those of some backends. kubectl fairlead test {{ $labels.vip }} looks for the cause."
+          summary: "No backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} answers at port {{ $labels.port }}/{{ $labels.protocol }}"
+          description: "Clients keep trying, and fail. kubectl fairlead test {{ $labels.vip }} looks for the cause."
+      - alert: FairleadSomeConnectionsUnanswered
+        expr: |-
+          max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_unanswered) > 0
+            unless on (vip, port, protocol) fairlead_speaker_unanswered{connections="all", service_name!=""}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some connections to port {{ $labels.port }}/{{ $labels.protocol }} of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} get no answer"
+          description: "kubectl fairlead why {{ $labels.vip }} names the pods or the node."
+      - alert: FairleadBackendEjected
+        expr: max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_backends_ejected) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} accepts no connection at port {{ $labels.port }}/{{ $labels.protocol }}"
+          description: "The other backends serve its clients. kubectl fairlead why {{ $labels.vip }} names it."
       - alert: FairleadNoLeader
         expr: (max(fairlead_controller_leader) or vector(0)) < 1
         for: 5m

@@ -55,6 +55,9 @@
 {{- if eq (toString .root.Values.conflictDetection) "false" -}}
   {{- include "fairlead.flag" (dict "container" (first $pod.containers) "name" "no-conflict-detection" "value" true) -}}
 {{- end -}}
+{{- if eq (toString .root.Values.outlierDetection) "false" -}}
+  {{- include "fairlead.flag" (dict "container" (first $pod.containers) "name" "no-outlier-detection" "value" true) -}}
+{{- end -}}
 {{- /* YAML reads a bare off as false. The value is missing after helm upgrade --reuse-values. */ -}}
 {{- $traffic := dig "traffic" "services" .root.Values.monitoring | default "off" -}}
 {{- if ne $traffic "services" -}}
