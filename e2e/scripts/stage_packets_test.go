@@ -108,6 +108,7 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 	if !server.TakesConnections() || slices.Contains(n.lacks, model.ModuleIPVS) {
 		return fmt.Errorf("%s has no backend", n.name)
 	}
+	j.noteSpared(server)
 	backends := slices.DeleteFunc(server.Backends, func(b model.Backend) bool { return b.Weight == 0 })
 	chosen := n.number % len(backends) // the client's backend with persistence
 	hashesAddress := server.Scheduler == model.Maglev || server.Scheduler == model.SourceHash
@@ -123,11 +124,24 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 		}
 		seesAnswer := b.Forwarding == model.Masquerade && len(j.reply.Answers) > before
 		n.kernel.counters.add(j.client, j.frontend, destination{key, b.Addr}, seesAnswer)
+		if j.faults.Has(stories.Cluster, "outsider") {
+			n.kernel.counters.add(j.client.Next(), j.frontend, destination{key, b.Addr}, false)
+		}
 		if (server.Persistence > 0 || hashesAddress) && i != chosen && j.reply.Failure == "" {
 			j.reply.Answers = j.reply.Answers[:before]
 		}
 	}
 	return nil
+}
+
+func (j *journey) noteSpared(server model.VirtualService) {
+	for _, b := range server.Backends {
+		for _, p := range j.pods {
+			if b.Weight == 0 && p.address(j.client.Is4()) == b.Addr.Addr() {
+				j.reply.Spared = append(j.reply.Spared, p.Name)
+			}
+		}
+	}
 }
 
 func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.Backend) error {

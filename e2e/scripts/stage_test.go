@@ -33,14 +33,14 @@ type stage struct {
 	converted   map[*object]*corev1.Service
 }
 
-func newStage(ctx context.Context, site stories.Site) *stage {
+func newStage(ctx context.Context, site stories.Site, flags ...string) *stage {
 	s := &stage{
 		play: &play{world: newWorld(ctx)}, site: site, connections: map[stories.Frontend]*namedConnection{},
 		converted: map[*object]*corev1.Service{}, kubernetesRoles: newKubernetesRoles(),
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates
 	s.fabric.habits = []string{site.Switch}
-	s.flags = []string{fmt.Sprint("--no-conflict-detection=", site.Switch == "proxy-arp")}
+	s.flags = append([]string{fmt.Sprint("--no-conflict-detection=", site.Switch == "proxy-arp")}, flags...)
 	check(s.setSecondLeaf(site.SecondLeaf()))
 	check(s.addNodes(site.NodeNames()))
 	s.members = slices.Clone(s.nodes)

@@ -40,7 +40,17 @@ func (settings Settings) Draw(seed uint64) Story {
 		at += d.duration(pick(d, second/2, 3*second, 12*second))
 		d.drawEvent(at)
 	}
+	d.drawEpilogue()
 	return d.Story
+}
+
+// drawEpilogue lets a quarter of the stories end with a refused client and a broken pod.
+func (d *dice) drawEpilogue() {
+	if d.IntN(4) > 0 {
+		return
+	}
+	first := d.Events[slices.IndexFunc(d.Events, func(e Event) bool { return e.Kind == "service" })]
+	d.Events = append(d.Events, Event{Kind: "epilogue", Target: pick(d, strings.Fields(first.Detail)...)})
 }
 
 func (d *dice) drawObjects(services []string) {

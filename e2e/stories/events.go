@@ -104,6 +104,7 @@ var kinds = map[string]kind{
 	"lose":            {scope: ofCluster, weight: 2},
 	"stranger":        {scope: ofCluster, weight: 2},
 	"policy":          {scope: ofCluster, weight: 1},
+	"outsider":        {scope: ofCluster},
 	"rule":            {scope: ofCluster, weight: 1},
 	"kill-controller": {scope: ofCluster, weight: 2, longest: second},
 
@@ -116,6 +117,7 @@ var kinds = map[string]kind{
 	"autoscale": {scope: ofSite, weight: 4, least: leaveTime + 3*second, longest: 15 * second, needs: Site.isSmall, alone: true},
 	"remove":    {scope: ofNodeObject, weight: 4, least: leaveTime, longest: second, needs: Site.hasSpareWorker},
 	"arrive":    {scope: ofSite},
+	"epilogue":  {scope: ofSite},
 
 	"restore":          {scope: ofCluster, weight: 4, least: 12 * second, longest: 30 * second, alone: true},
 	"restore-unbumped": {scope: ofCluster, weight: 3, least: 12 * second, longest: 30 * second, alone: true},

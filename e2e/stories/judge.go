@@ -93,6 +93,7 @@ func (j *judge) look() {
 		}
 		j.checkServed(s, t, reply)
 		j.checkSettings(s, t, reply)
+		j.checkSoundPods(s, reply)
 	}
 	j.checkLink()
 	j.checkAlarms()

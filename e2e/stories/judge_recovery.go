@@ -23,7 +23,7 @@ type snapshot struct {
 }
 
 // checkRecovery wants the cluster to be at rest, as it would be after a fresh start, and empty without its Services.
-func (d *director) checkRecovery(lasting []Event) {
+func (d *director) checkRecovery(story Story, lasting []Event) {
 	for d.verdict.Promise == "" && d.isRecovering() {
 		d.play(lasting, second)
 	}
@@ -56,6 +56,8 @@ func (d *director) checkRecovery(lasting []Event) {
 		d.broken("recovers", "unlike after a fresh start, the cluster had %q, and lacked %q", extra, lacking)
 	}
 	d.checkRemovedNodes(lasting)
+	epilogue, length := story.epilogue()
+	d.play(append(epilogue, lasting...), length)
 	d.checkRemoval(lasting)
 }
 

@@ -64,6 +64,9 @@ func (j *judge) classify(s service, t *track, f Frontend) string {
 	if j.isStolen(f.At.Addr()) {
 		return addressLost
 	}
+	if s.faults.Any("silent") && !s.isChecked() && s.mustHaveEjected(f) {
+		return owed
+	}
 	if name := findLimit(s, t); name != "" {
 		return name
 	}

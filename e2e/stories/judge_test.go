@@ -29,7 +29,9 @@ func (s span) has(t time.Duration) bool { return s.from <= t.Seconds() && t.Seco
 // flawed stands for a load balancer with given flaws. Its VIP is on n1, and on n2 after the first gap.
 type flawed struct {
 	Stage
-	gap, secondGap, twoHolders, resets, floods, alarm span
+	gap, secondGap, twoHolders, resets, floods, alarm, spares span
+	// hasSibling gives the Service a second pod, on n2.
+	hasSibling bool
 
 	now    time.Duration
 	faults Faults
@@ -68,6 +70,9 @@ func (f *flawed) Ask(frontends []Frontend) []Reply {
 	if f.gap.has(f.now) || f.secondGap.has(f.now) {
 		reply.Failure, reply.Answers = "no answer", nil
 	}
+	if f.spares.has(f.now) {
+		reply.Spared = []string{"a-1"}
+	}
 	if f.resets.has(f.now) {
 		reply.Broken = Break{Backend: "a-1"}
 	}
@@ -80,6 +85,9 @@ func (f *flawed) judged(story Story) Verdict {
 	j.oneCause = story.HasOneCause()
 	j.objects = objectsOf(story.Site, j.members, story.Events)
 	j.pods = []Pod{{Name: "a-1", Service: "a", Node: "n3"}}
+	if f.hasSibling {
+		j.pods = append(j.pods, Pod{Name: "a-2", Service: "a", Node: "n2"})
+	}
 	for f.now = second; f.now < time.Minute; f.now += second / 10 {
 		j.now, f.faults = f.now, Faults{}
 		for _, e := range story.steps() {
@@ -123,6 +131,11 @@ func TestTheJudgeNoticesFlaws(t *testing.T) {
 		{"a hung pod raises one", "at 5s for 40s silent n3", flawed{gap: span{5, 45}, alarm: span{30, 50}}, ""},
 		{"within 30 s", "at 5s for 40s silent n3", flawed{gap: span{5, 45}, alarm: span{40, 50}}, "truth"},
 		{"which ends by itself", "at 2s for 10s silent n3", flawed{gap: span{2, 12}, alarm: span{11, 60}}, "truth"},
+		{"a broken pod leaves", "at 20s for 20s silent n3", flawed{hasSibling: true, gap: span{20, 29}, spares: span{29, 43}}, ""},
+		{"within 10 s", "at 20s for 20s silent n3", flawed{hasSibling: true, gap: span{20, 31}}, "served"},
+		{"and returns", "at 20s for 20s silent n3", flawed{hasSibling: true, spares: span{29, 50}}, "bystanders"},
+		{"a refused client takes no pod out", "at 20s for 20s outsider cluster", flawed{spares: span{25, 26}}, "bystanders"},
+		{"and raises no alarm", "at 20s for 20s outsider cluster", flawed{alarm: span{35, 40}}, "truth"},
 		{"the switch counts ARP", death, flawed{gap: span{20, 20.8}, floods: span{21, 22}}, "link"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

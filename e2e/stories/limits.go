@@ -28,7 +28,7 @@ var limitsOfOneCause = []limit{
 		mayAcquire := func(node string) bool { return s.canServe(node) && s.nodes[node].informed > at+15*second }
 		return ended && t.answeredAt < at+second && !s.anyNode(mayAcquire)
 	}},
-	{"Only a health check notices a hung pod", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},
+	{"Some broken pods leave only by a health check", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},
 	{"kube-proxy knows no dead nodes", func(s service, _ *track) bool {
 		return s.usesKubeProxy() && s.anyPod(func(p Pod) bool {
 			return s.anyNode(func(node string) bool { return s.faults.OnLAN(node) && !s.reaches(node, p.Node) }) || !s.faults.OnLAN(p.Node)

@@ -54,7 +54,7 @@ func Play(ctx context.Context, story Story, stage Stage) Verdict {
 	d.oneCause = story.HasOneCause()
 	d.play(steps, end)
 	d.settle(lasting)
-	d.checkRecovery(lasting)
+	d.checkRecovery(story, lasting)
 	return d.verdict
 }
 

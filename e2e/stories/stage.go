@@ -77,6 +77,8 @@ type Reply struct {
 	Answers []Answer
 	// Via has the nodes to which the client's packets go, if the stage knows them.
 	Via []string
+	// Spared has the pods to which these nodes give weight 0, if the stage knows them.
+	Spared []string
 	// Broken is set if the client's long TCP connection has just broken.
 	Broken Break
 }

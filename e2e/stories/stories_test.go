@@ -95,7 +95,7 @@ func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
 			drawn[e.Kind] = true
 		}
 	}
-	for _, name := range append([]string{"join", "remove", "autoscale", "restore", "restore-unbumped", "flap", "arrive"}, habits...) {
+	for _, name := range append([]string{"join", "remove", "autoscale", "restore", "restore-unbumped", "flap", "arrive", "epilogue"}, habits...) {
 		if !drawn[name] {
 			t.Errorf("no story has %s", name)
 		}
