@@ -41,6 +41,7 @@ nav:
       - concepts/forwarding.md
       - concepts/failover.md
       - concepts/dead-nodes.md
+      - concepts/outlier-detection.md
   - Tasks:  # the lab follows them in this order, in one cluster
       - Addresses:
           - tasks/pools.md
