@@ -71,10 +71,15 @@ func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 // foreignBFD reports whether another process has a socket at a port of BFD.
 func foreignBFD() bool { return foreignSocket(3784, 4784) }
 
-// foreignSocket reports whether another process has a UDP socket at one of some ports. A socket that
-// this process closes meanwhile is missing in the second list.
+// foreignSocket reports whether another process has a UDP socket at one of some ports.
 func foreignSocket(ports ...uint16) bool {
-	sockets := udpSockets(ports)
+	return anyForeign(func() []string { return udpSockets(ports) })
+}
+
+// anyForeign reports whether another process has one of some sockets. A socket that this process closes meanwhile is
+// missing in the second list.
+func anyForeign(list func() []string) bool {
+	sockets := list()
 	if len(sockets) == 0 {
 		return false
 	}
@@ -84,7 +89,7 @@ func foreignSocket(ports ...uint16) bool {
 		sockets = slices.DeleteFunc(sockets, func(socket string) bool { return socket == target })
 	}
 	return len(sockets) > 0 &&
-		slices.ContainsFunc(udpSockets(ports), func(s string) bool { return slices.Contains(sockets, s) })
+		slices.ContainsFunc(list(), func(s string) bool { return slices.Contains(sockets, s) })
 }
 
 // udpSockets lists the sockets at some ports, as links in /proc name them (proc_net(5)).

@@ -14,7 +14,7 @@ import (
 
 // collision is the Problem of a session that the router gave up for another connection of the node.
 const collision = "the router has another connection from this node: list only one address of each " +
-	"router, and let no other local BGP program use the router"
+	"router; if another program such as Calico peers with it, remove the router here, and let that program announce the VIPs"
 
 // collisionWindow is the longest time between a collision and the end of a session that it caused.
 const collisionWindow = time.Second

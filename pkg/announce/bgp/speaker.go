@@ -39,7 +39,8 @@ type Speaker struct {
 	server           *server.BgpServer // nil without peers
 	node             Node
 	peers            map[netip.Addr]Peer
-	duplicates       map[Peer]Peer // see findDuplicateRouters
+	duplicates       map[Peer]Peer      // see findDuplicateRouters
+	yielded          map[Peer]time.Time // when another program was last seen with the session
 	bfd              bfdPorts
 	shortRestartTime bool // see Hurry
 
@@ -56,7 +57,7 @@ type Speaker struct {
 func New(logger klog.Logger, notify func()) *Speaker {
 	return &Speaker{
 		logger: logger, sessions: newSessions(logger, notify), duplicates: map[Peer]Peer{},
-		bfd: bfdPorts{foreign: foreignBFD},
+		bfd: bfdPorts{foreign: foreignBFD}, yielded: map[Peer]time.Time{},
 	}
 }
 
@@ -163,6 +164,9 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 		s.sessions.recordOpening(peer)
 		if first, duplicate := s.duplicates[peer]; duplicate {
 			s.sessions.recordFailure(router, func(*session) string { return duplicateProblem(first) })
+			continue
+		}
+		if s.yieldSession(peer, now) {
 			continue
 		}
 		if err := s.server.AddPeer(context.Background(),
