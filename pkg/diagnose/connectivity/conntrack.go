@@ -79,7 +79,7 @@ func (j *judge) returnRouteSteps() []Step {
 		port := j.ports[node]
 		completed += port.Completed
 		for _, client := range slices.SortedFunc(maps.Keys(port.HalfOpen), netip.Addr.Compare) {
-			// A handshake passes for this machine even if its ACK gets lost.
+			// The handshakes of the test pass even if their ACKs get lost, so other connections of this machine count.
 			toldByCall := client == j.call.From && (j.fails(j.call) || j.call.check.Path != "" || !j.replyPastRouter(client).Found())
 			if port.HalfOpen[client] < 2 || toldByCall || j.isNodeAddress(client) {
 				continue

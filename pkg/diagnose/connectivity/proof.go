@@ -48,9 +48,7 @@ func (j *judge) needsSecondRound(steps []Step) bool {
 	unsure := slices.ContainsFunc(j.serving, func(node string) bool {
 		return j.ports[node] != nil && j.ports[node].Firewall.Chain != "" && len(j.ports[node].Firewall.Dropped) == 0
 	})
-	// Only the half-open connections of this round show whether a router drops the ACKs of this machine.
-	mayLoseACKs := j.call.check.Type == model.CheckTCP && j.replyPastRouter(j.call.From).Found()
-	return unsure || mayLoseACKs || slices.ContainsFunc(steps, func(s Step) bool {
+	return unsure || slices.ContainsFunc(steps, func(s Step) bool {
 		return s.State == Broken && s.Name != stepTunnel && s.Name != stepStatus ||
 			s.State == Warning && !slices.Contains([]string{stepLiveness, stepForwarding, stepRouters, stepGateway, stepEgress}, s.Name)
 	}) || j.frontend != nil && j.fails(j.call)

@@ -46,7 +46,7 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	}
 	for node := range c.live {
 		for _, other := range c.facts.Heartbeats[node].Info.DeadNodes {
-			// No heartbeat shows that a resting node runs, but the word of a node that misses several others is worth little.
+			// No heartbeat shows that a resting node runs, but a node that misses several running nodes is itself cut off.
 			excused := c.live[other] && c.facts.Heartbeats[other].Info.Resting && len(unreached[node]) > 1
 			if unreached[node][other] || excused {
 				reported.add(node, other)

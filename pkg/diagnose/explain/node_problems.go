@@ -98,11 +98,10 @@ func (c *Cluster) reportNode(p *Part, node string) {
 	if info.PolicyBypass != "" {
 		p.report(node, reason.Bypassed.For(info.PolicyBypass))
 	}
-	if slices.Contains(info.Problems, reason.Problem{Finding: reason.DamagedByKubeProxy.For()}) {
-		return // the events would repeat it
-	}
+	isDamaged := slices.Contains(info.Problems, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 	for _, event := range latestEvents(c.facts.NodeEvents[node]) {
 		switch age := c.facts.Now.Sub(event.At.Time); {
+		case isDamaged && withoutNode(node, event) == reason.RepairedBesideKubeProxy.Sentence: // it is printed already
 		case releasedDamageByKubeProxy(info, event) && age < reason.DamageCountsFor:
 			p.report(node, reason.DamagedByKubeProxy.For())
 		// An older speaker names a firewall only in an event, which stays when the firewall is gone.
