@@ -41,8 +41,8 @@ func newConnector() *connector {
 	return &connector{limit: rate.NewLimiter(backendsPerSecond, backendsPerSecond), check: healthcheck.Once, request: healthcheck.Request, source: Source}
 }
 
-// backendsOf returns the backends of a frontend that get connections, or would without their health check
-// and their dead node.
+// backendsOf returns the backends of a frontend that get connections, or would without their health check,
+// their ejection and their dead node.
 func backendsOf(vipPlan *plan.VIPPlan, key model.Frontend, spec *v1alpha1.HealthCheck) []Backend {
 	service := virtualServiceOf(vipPlan, key)
 	checks := checksOf(vipPlan, key, spec)
@@ -55,7 +55,9 @@ func backendsOf(vipPlan *plan.VIPPlan, key model.Frontend, spec *v1alpha1.Health
 	}
 	var backends []Backend
 	for _, b := range service.Backends {
-		if b.Weight > 0 || checks[b.Addr].Down || dead[b.Addr] != "" {
+		ejected := plan.TakenOut{PortBackend: model.PortBackend{Frontend: key, Backend: b.Addr}, Ejected: true}
+		isTakenOut := checks[b.Addr].Down || slices.Contains(vipPlan.TakenOut, ejected)
+		if b.Weight > 0 || isTakenOut || dead[b.Addr] != "" {
 			backends = append(backends, Backend{
 				Addr: b.Addr, Excluded: b.Weight == 0, DSR: b.Forwarding != model.Masquerade,
 				Tunnel: b.Forwarding == model.Tunnel || tunnelled[b.Addr], DeadNode: dead[b.Addr],

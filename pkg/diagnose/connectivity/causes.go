@@ -13,8 +13,11 @@ import (
 // A failed probe has many causes. The probe from the pod's own node tells the pod from the path to it, the trace shows
 // where the path ends, and other pods and the other family tell one pod from all.
 
-// whyExcluded says why a backend fails the health check that keeps it out.
+// whyExcluded says why a backend fails the health check or the probe that keeps it out.
 func (j *judge) whyExcluded(t *probedBackend) reason.Finding {
+	if j.frontend.HealthCheck == nil {
+		return j.whyFails(t, t.fails[0], t.worst)
+	}
 	if t.worst.Outcome != Unhealthy && t.byNode[t.node].Outcome == Answered {
 		found := j.whyFails(t, t.fails[0], t.worst)
 		return found.Reason.Quoting("health checks come from the nodes: "+found.Sentence(), found.Remedy())

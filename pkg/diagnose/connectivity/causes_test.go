@@ -152,7 +152,10 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			"untried this machine, untried from a node, untried tunnel", "No client has tried the VIP"},
 		"the same with an older speaker": {func(s *fixture) { s.onlyClients(); s.other.Ports = nil },
 			"untried tunnel, untried backend", "NetworkPolicy clients selects the pod"},
-		"the same with a health check": {func(s *fixture) { s.onlyClients(); s.port.Backends[1].Excluded = true },
+		"the same with a health check": {func(s *fixture) {
+			s.onlyClients()
+			s.excludeByCheck(1)
+		},
 			"untried from a node, untried tunnel, warning backend", "health checks come from the nodes: node n2 drops"},
 		"a policy that admits nobody by tunnel": {func(s *fixture) {
 			s.onlyClients()
@@ -253,4 +256,9 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 		"one client does not go on": {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "forged"},
 		"a scanner":                 {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 2} }, "", ""},
 	})
+}
+
+func (s *fixture) excludeByCheck(backend int) {
+	s.frontend.HealthCheck = &v1alpha1.HealthCheck{}
+	s.port.Backends[backend].Excluded = true
 }

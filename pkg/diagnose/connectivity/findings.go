@@ -236,7 +236,7 @@ type Backend struct {
 	Detail  string  `json:"detail,omitempty"`
 	Symptom Symptom `json:"symptom,omitempty"`
 	Reply   Reply   `json:"reply,omitempty"`
-	// Excluded says that the backend gets no new connections, because of its health check or its dead node.
+	// Excluded says that the backend gets no new connections, because of its health check, its ejection or its dead node.
 	Excluded bool `json:"out,omitempty"`
 	// DeadNode names the node of the backend if it does not answer pings.
 	DeadNode string `json:"deadNode,omitempty"`

@@ -245,7 +245,10 @@ var cases = map[string]judgeCase{
 	}, "broken backend", "no pod is ready: web-1"},
 	"one pod does not listen": {func(s *fixture) { s.port.Backends[1].Outcome = Refused }, "broken backend", "refuses node n1, and the cause is unknown"},
 	"one pod is cut off":      {func(s *fixture) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
-	"a check keeps one pod out": {func(s *fixture) { s.port.Backends[1].Outcome, s.port.Backends[1].Excluded = Refused, true },
+	"a check keeps one pod out": {func(s *fixture) {
+		s.port.Backends[1].Outcome = Refused
+		s.excludeByCheck(1)
+	},
 		"warning backend", "it gets no connections"},
 	"a server that listens only on the VIP": {func(s *fixture) { s.port.Backends[1].Outcome, s.port.Backends[1].DSR = Refused, true },
 		"warning backend", "listens only on the VIP"},
