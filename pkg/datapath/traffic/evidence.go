@@ -17,7 +17,8 @@ type Evidence struct {
 const (
 	bareTCP4, bareTCP6    = 40, 60 // a packet without options and data, such as a reset
 	tcpHeader, icmpHeader = 20, 8
-	maxSYNOptions         = 24
+	// The SYN of an operating system has from 8 to 24 bytes of options. Those of scanners and floods have the MSS at most.
+	minSYNOptions, maxSYNOptions = 8, 24
 )
 
 // interval is what IPVS has counted for a backend between two readings.
@@ -59,7 +60,8 @@ func (i *interval) weighTCP(fresh progress, expected, early uint64) (found Evide
 		Abandoned: fresh.abandoned,
 		SentData:  i.BytesOut > i.PacketsOut*(i.bareSize()+maxSYNOptions),
 	}
-	repeatsSYNs := i.Connections > 0 && 2*i.PacketsIn >= 3*i.Connections // scanners and floods do not
+	isScan := i.BytesIn < i.PacketsIn*(i.bareSize()+minSYNOptions)
+	repeatsSYNs := !isScan && i.Connections > 0 && 2*i.PacketsIn >= 3*i.Connections // spoofed senders do not
 	onlyHandshakes := !found.SentData && i.BytesIn <= i.PacketsIn*(i.bareSize()+maxSYNOptions)
 	found.RepliesLost = fresh.hasStuckClient && fresh.completed == 0 && repeatsSYNs && onlyHandshakes
 	return found, min(fresh.replied, replied-min(expected, replied))

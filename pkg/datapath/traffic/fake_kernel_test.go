@@ -30,6 +30,7 @@ var (
 	rejected    = exchange{in: []uint64{20}, out: []uint64{48}, active: true, progress: model.ProgressUnanswered}
 	replyIsLost = exchange{in: []uint64{20, 20}, out: []uint64{20, 20, 20}, active: true, progress: model.ProgressHalfOpen}
 	spoofed     = exchange{in: []uint64{20}, out: []uint64{20, 20, 20}, active: true, progress: model.ProgressHalfOpen}
+	scanned     = exchange{in: []uint64{4, 4}, out: []uint64{4, 4}, active: true, progress: model.ProgressHalfOpen}
 	abandoned   = exchange{in: []uint64{20, 12, 90, 12}, out: []uint64{20, 12, 12}, progress: model.ProgressCompleted, ending: model.ClosedByClient}
 	monitored   = exchange{in: []uint64{20, 12, 0}, out: []uint64{20}, progress: model.ProgressCompleted, ending: model.ClosedByReset}
 )

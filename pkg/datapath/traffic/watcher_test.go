@@ -30,6 +30,7 @@ func TestEachConnectionCountsOnce(t *testing.T) {
 		"a hung backend":                   {[]exchange{abandoned}, Evidence{Answered: 1, Abandoned: 1}},
 		"lost replies":                     {[]exchange{replyIsLost, replyIsLost}, Evidence{RepliesLost: true}},
 		"lost replies of only one client":  {[]exchange{replyIsLost, replyIsLost, oldStream}, Evidence{SentData: true}},
+		"a scanner that repeats its SYNs":  {[]exchange{scanned, scanned}, Evidence{}},
 		"spoofed SYNs":                     {[]exchange{spoofed, spoofed}, Evidence{}},
 	} {
 		for _, k := range []*fakeKernel{newFakeKernel(web), newFakeKernel(web6)} {

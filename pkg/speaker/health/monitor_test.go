@@ -75,6 +75,7 @@ func TestTheFindingsOfAllNodesBecomeOneRemark(t *testing.T) {
 		{[]model.Unanswered{hung, hung}, "some", "1 of 2 pods accept connections and then hang (pod web-2 on n2): an HTTP health check"},
 		{[]model.Unanswered{{Failed: 2, All: 2}}, "all", "2 of 2 pods accept no connection (tried from n2)"},
 		{[]model.Unanswered{{Backends: hung.Backends}}, "some", "port 80: pods accept no connection (pod web-2 on n2)"},
+		{[]model.Unanswered{{}}, "some", "port 80: pods accept no connection (tried from n2)"},
 		{[]model.Unanswered{own(2), {ConntrackFull: true}}, "some", "the conntrack table of node n3 is full"},
 	} {
 		speakers := make(election.PeerStatuses, len(test.findings))

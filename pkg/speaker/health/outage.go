@@ -110,7 +110,7 @@ func (b byNode) sum(nodes []string) (sum model.Unanswered) {
 	unnamed := 0
 	for _, node := range nodes {
 		found := b[node]
-		if found.IsTotal() {
+		if found.IsTotal() && found.All > 0 {
 			return found
 		}
 		sum.Symptom, sum.OwnPods = found.Symptom, found.OwnPods
@@ -134,7 +134,7 @@ func (m *Monitor) judge(f *v1alpha1.Frontend, vip netip.Addr, findings byNode) r
 		return reason.SomeClientsUnanswered.For(portName(f), reason.ConntrackFull.For(nodes[i]))
 	}
 	sum := findings.sum(nodes)
-	isDead := sum.IsTotal()
+	isDead := sum.IsTotal() && sum.All > 0 // a released speaker has not probed
 	if sum.OwnPods && !isDead {
 		sum.All = max(sum.Failed, m.readyPods(f, vip))
 		isDead = sum.Failed == sum.All && sum.Symptom != model.RepliesLost

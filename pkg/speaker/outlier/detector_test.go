@@ -35,7 +35,7 @@ func TestWhatFollowsFromTheProbes(t *testing.T) {
 		"dead 80 3/3":                {refuses, drops, refuses},
 		"dead 80 1/1":                {drops},
 		"ejected 0, ejected 2":       {refuses, sound, refuses},
-		"ejected 0":                  {refuses, dropsProbes, dropsProbes},
+		"failing 80 1/3":             {refuses, dropsProbes, dropsProbes},
 		"ejected 1, failing 80 2/3":  {drops, refuses, sound},
 		"failing 80 1/3 Hangs":       {sound, hangs, sound},
 		"dead 80 3/3 Hangs":          {hangs, hangs, hangs},
@@ -176,6 +176,24 @@ func TestAPortThatHasAnsweredIsDeadBesideOneThatDoes(t *testing.T) {
 	inSite(t, func(s *site) {
 		s.ports[443] = &testPort{pods: []habit{sound}, clients: 1}
 		s.web.pods = []habit{refuses}
+		s.expectAfter(reportedWithin, "dead 80 1/1")
+	})
+}
+
+func TestAPortThatAPolicyClosesEjectsNothing(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.ports[9090] = &testPort{pods: []habit{sound, refuses, refuses}, outsiders: 1} // the first pod is on this node
+		s.expectAfter(time.Minute, "unused 9090")
+	})
+}
+
+func TestANightOfRefusalsHidesNoDeadPort(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.pods = []habit{sound}
+		s.web.clients, s.web.outsiders = 0, 1
+		s.expectAfter(8*time.Hour, refusedNote)
+		s.web.pods[0] = refuses
+		s.web.clients = 2
 		s.expectAfter(reportedWithin, "dead 80 1/1")
 	})
 }

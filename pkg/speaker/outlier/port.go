@@ -22,8 +22,9 @@ type port struct {
 	siblings []*port
 
 	conntrackFull bool
-	hasAnswered   bool
-	failedAt      time.Time // when a client last failed
+	// hasAnswered says that a client has ever got an answer, and hasPassed that a probe has.
+	hasAnswered, hasPassed bool
+	failedAt               time.Time // when a client last failed
 	// wasDead says that all backends failed at the last decision, and deadAt is when that was last true.
 	wasDead bool
 	deadAt  time.Time
@@ -150,6 +151,11 @@ func (p *port) eject(broken []*backend) {
 	if !p.Outliers.MayEject || p.IsRange() {
 		return
 	}
+	// A NetworkPolicy may close the port to all clients, and a pod of this node still admits the probe. Servers may also
+	// admit the VIP and no probe, so that they would never return.
+	if !p.hasAnswered || !p.hasPassed {
+		return
+	}
 	slices.SortStableFunc(broken, func(a, b *backend) int { return a.refuses.failedAt.Compare(b.refuses.failedAt) })
 	room := len(p.backends) / 2
 	for _, b := range broken {
@@ -179,7 +185,14 @@ func (p *port) probeOthers() {
 
 // isUnused reports whether the port has never answered, beside one that does.
 func (p *port) isUnused() bool {
-	return !p.hasAnswered && slices.ContainsFunc(p.siblings, func(other *port) bool { return other.hasAnswered && !other.isDead() })
+	return !p.hasAnswered && slices.ContainsFunc(p.siblings, func(other *port) bool { return other != p && other.works() })
+}
+
+func (p *port) works() bool {
+	if p.hasAnswered {
+		return !p.isDead()
+	}
+	return p.hasPassed && !slices.ContainsFunc(p.backends, (*backend).failsClients)
 }
 
 // untriedSibling returns a port that could show this one to be unused, or nil. The Service may have no clients at night.
@@ -188,7 +201,8 @@ func (p *port) untriedSibling() *port {
 		return nil
 	}
 	for _, other := range p.siblings {
-		if other != p && other.Frontend().Proto == model.TCP && !other.isDead() {
+		isUntried := !other.hasPassed && !other.isDead()
+		if other != p && other.Frontend().Proto == model.TCP && isUntried {
 			return other
 		}
 	}

@@ -73,6 +73,6 @@ func (p probe) record(r result, now time.Time) bool {
 	}
 	asked.pass(now)
 	p.backend.ejected = p.backend.ejected && p.backend.failsClients()
-	p.port.hasAnswered = p.port.hasAnswered || r.target.Check.Type == model.CheckTCP // a UDP check passes in silence
+	p.port.hasPassed = p.port.hasPassed || r.target.Check.Type == model.CheckTCP // a UDP check passes in silence
 	return true
 }

@@ -21,6 +21,8 @@ type suspicion struct {
 	// which is the length of the same run at its last needless probe.
 	run, excused, tolerance uint64
 	toleranceSince          time.Time
+	// peak is the most failures of the run in one interval.
+	peak uint64
 
 	// probing lasts until a probe passes. byClients says that clients have failed, and not only a sibling.
 	probing, byClients bool
@@ -45,8 +47,13 @@ func (s *suspicion) count(failed, answered uint64, now time.Time) {
 	if failed == 0 || isUsual {
 		return
 	}
+	if s.run == 0 {
+		s.peak = 0
+	}
+	surges := s.excused > 0 && failed > 2*s.peak // the morning's clients have joined one that was refused all night
 	s.run += failed
-	if s.isConfirmed() || s.run > max(s.tolerance, 2*s.excused) {
+	s.peak = max(s.peak, failed)
+	if s.isConfirmed() || surges || s.run > max(s.tolerance, 2*s.excused) {
 		s.probing, s.byClients = true, true
 	}
 }
