@@ -5,175 +5,55 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/kubernetes/fake"
 	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
-	clienttesting "k8s.io/client-go/testing"
 )
 
-const namespace = "fairlead-system"
-
-// newAPI returns a fake API server. The protocol needs more than client-go's fake has: rising
-// resourceVersions, conflicts of updates, and UIDs.
-func newAPI() *fake.Clientset {
-	client := fake.NewClientset()
-	var mu sync.Mutex
-	version := 0
-	stamp := func(lease *coordinationv1.Lease) {
-		version++
-		lease.ResourceVersion = strconv.Itoa(version)
-	}
-	client.PrependReactor("create", "leases", func(action clienttesting.Action) (bool, runtime.Object, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		lease := action.(clienttesting.CreateAction).GetObject().(*coordinationv1.Lease).DeepCopy()
-		lease.Namespace = namespace
-		stamp(lease)
-		lease.UID = types.UID(fmt.Sprint("uid-", version))
-		if err := client.Tracker().Create(action.GetResource(), lease, namespace); err != nil {
-			return true, nil, err
-		}
-		return true, lease, nil
-	})
-	client.PrependReactor("update", "leases", func(action clienttesting.Action) (bool, runtime.Object, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		lease := action.(clienttesting.UpdateAction).GetObject().(*coordinationv1.Lease).DeepCopy()
-		found, err := client.Tracker().Get(action.GetResource(), namespace, lease.Name)
-		if err != nil {
-			return true, nil, err
-		}
-		if found.(*coordinationv1.Lease).ResourceVersion != lease.ResourceVersion {
-			return true, nil, apierrors.NewConflict(coordinationv1.Resource("leases"), lease.Name, fmt.Errorf("another version"))
-		}
-		stamp(lease)
-		if err := client.Tracker().Update(action.GetResource(), lease, namespace); err != nil {
-			return true, nil, err
-		}
-		return true, lease, nil
-	})
-	return client
-}
-
-// quick makes the protocol fast enough for a test and slow enough for a busy machine.
-func quick() Timing {
-	return Timing{
-		TSelf: 1500 * time.Millisecond, TTake: 2 * time.Second, RenewEvery: 200 * time.Millisecond,
-		IdleRenewEvery: time.Second, IdleExpiry: 10 * time.Second, StepDelay: 10 * time.Second, RevokeDelay: 50 * time.Millisecond,
-		RestartGrace: 20 * time.Second,
-	}
-}
-
-type member struct {
-	*Elector
-	stop func()
-}
-
-// fakeLiveness is a Liveness that reports what a test has set.
-type fakeLiveness struct {
-	liveness atomic.Pointer[map[string]PeerLiveness]
-}
-
-func (*fakeLiveness) Watch([]string)          {}
-func (*fakeLiveness) ProbeAll(bool, []string) {}
-func (*fakeLiveness) Skip(func(string) bool)  {}
-
-func (t *fakeLiveness) PeerLiveness() map[string]PeerLiveness {
-	if reach := t.liveness.Load(); reach != nil {
-		return *reach
-	}
-	return nil
-}
-
-func join(t *testing.T, client *fake.Clientset, node string) *member {
-	t.Helper()
-	e := New(Config{Node: node, Namespace: namespace, Client: client, Timing: quick(), Clock: BootTime, Notify: func() {}, Liveness: &fakeLiveness{}})
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- e.Run(ctx) }()
-	var once sync.Once
-	m := &member{Elector: e, stop: func() {
-		once.Do(func() {
-			cancel()
-			if err := <-done; err != nil {
-				t.Errorf("elector of %s: %v", node, err)
-			}
-		})
-	}}
-	t.Cleanup(m.stop)
-	e.SetVIPs([]VIP{{Name: "10.0.0.1", Candidates: []string{"a", "b"}}}, Status{Settled: true})
-	e.SetBound(map[string]bool{})
-	e.SetInfo(Info{})
-	return m
-}
-
-func eventually(t *testing.T, what string, check func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		if check() {
-			return
-		}
-	}
-	t.Fatal("timed out waiting until", what)
-}
-
-func (m *member) holds() bool { return slices.Equal(m.Status().Hold, []string{"10.0.0.1"}) }
-
-// holder waits until a or b holds the VIP, and returns the holder first.
-func holder(t *testing.T, a, b *member) (*member, *member) {
-	t.Helper()
-	eventually(t, "a speaker holds the VIP", func() bool { return a.holds() || b.holds() })
-	if a.holds() {
-		return a, b
-	}
-	return b, a
-}
-
 func TestStandbyTakesOverFromADeadHolder(t *testing.T) {
-	client := newAPI()
-	first, second := holder(t, join(t, client, "a"), join(t, client, "b"))
-	eventually(t, "both speakers know each other",
-		func() bool { return len(second.Status().Peers.Living()) == 2 })
-	eventually(t, "the standby saw the holder renew",
-		func() bool { return second.Status().Peers.Find(first.config.Node).Heard })
-	first.stop() // without a handover, as if the process was killed
-	died := BootTime()
-	eventually(t, "the standby holds the VIP", second.holds)
-	if BootTime() < first.PermitUntil() {
-		t.Errorf("taken over %v before the right of the dead holder ended",
-			first.PermitUntil().Sub(BootTime()))
-	}
-	dead := BootTime().Sub(died)
-	if peer := second.Status().Peers.Find(first.config.Node); !peer.Heard || peer.UnheardFor < dead {
-		t.Errorf("the holder died %v ago, but its record is %+v", dead, peer)
-	}
-	lease, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HeartbeatName(first.config.Node), metav1.GetOptions{})
-	if err != nil || lease.Spec.HolderIdentity != nil {
-		t.Errorf("the dead holder's heartbeat was not revoked: %v, %v", lease, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		first, second := holder(t, join(t, client, "a"), join(t, client, "b"))
+		eventually(t, "both speakers know each other",
+			func() bool { return len(second.Status().Peers.Living()) == 2 })
+		eventually(t, "the standby saw the holder renew",
+			func() bool { return second.Status().Peers.Find(first.config.Node).Heard })
+		first.stop() // without a handover, as if the process was killed
+		died := virtualClock()
+		eventually(t, "the standby holds the VIP", second.holds)
+		if virtualClock() < first.PermitUntil() {
+			t.Errorf("taken over %v before the right of the dead holder ended",
+				first.PermitUntil().Sub(virtualClock()))
+		}
+		dead := virtualClock().Sub(died)
+		if peer := second.Status().Peers.Find(first.config.Node); !peer.Heard || peer.UnheardFor < dead {
+			t.Errorf("the holder died %v ago, but its record is %+v", dead, peer)
+		}
+		lease, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HeartbeatName(first.config.Node), metav1.GetOptions{})
+		if err != nil || lease.Spec.HolderIdentity != nil {
+			t.Errorf("the dead holder's heartbeat was not revoked: %v, %v", lease, err)
+		}
+	})
 }
 
 func TestAPeerThatDiedBeforeTheStartWasNeverHeard(t *testing.T) {
-	client := newAPI()
-	a := join(t, client, "a")
-	eventually(t, "speaker a holds the VIP", a.holds)
-	a.stop()
-	b := join(t, client, "b")
-	eventually(t, "speaker b holds the VIP", b.holds)
-	if peer := b.Status().Peers.Find("a"); peer.Heard {
-		t.Errorf("the dead peer counts as heard %v ago", peer.UnheardFor)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		a := join(t, client, "a")
+		eventually(t, "speaker a holds the VIP", a.holds)
+		a.stop()
+		b := join(t, client, "b")
+		eventually(t, "speaker b holds the VIP", b.holds)
+		if peer := b.Status().Peers.Find("a"); peer.Heard {
+			t.Errorf("the dead peer counts as heard %v ago", peer.UnheardFor)
+		}
+	})
 }
 
 func TestAPeerIsUnheardSinceItsLastRenewalOrReply(t *testing.T) {
@@ -198,130 +78,140 @@ func TestAPeerIsUnheardSinceItsLastRenewalOrReply(t *testing.T) {
 }
 
 func TestStandbyTakesOverAfterTheHolderResigns(t *testing.T) {
-	client := newAPI()
-	first, second := holder(t, join(t, client, "a"), join(t, client, "b"))
-	eventually(t, "both speakers know each other",
-		func() bool { return len(second.Status().Peers.Living()) == 2 })
-	first.stop()
-	if err := first.Resign(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the standby holds the VIP", second.holds)
-	leases, err := client.CoordinationV1().Leases(namespace).List(context.Background(), metav1.ListOptions{})
-	if err != nil || len(leases.Items) != 2 {
-		t.Errorf("Leases left: %v, %v; want the standby's heartbeat and the holder Lease",
-			leases.Items, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		first, second := holder(t, join(t, client, "a"), join(t, client, "b"))
+		eventually(t, "both speakers know each other",
+			func() bool { return len(second.Status().Peers.Living()) == 2 })
+		first.stop()
+		if err := first.Resign(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the standby holds the VIP", second.holds)
+		leases, err := client.CoordinationV1().Leases(namespace).List(context.Background(), metav1.ListOptions{})
+		if err != nil || len(leases.Items) != 2 {
+			t.Errorf("Leases left: %v, %v; want the standby's heartbeat and the holder Lease",
+				leases.Items, err)
+		}
+	})
 }
 
 func TestRevokedSpeakerLosesItsPermitAndBeginsANewEpoch(t *testing.T) {
-	client := newAPI()
-	a := join(t, client, "a")
-	eventually(t, "speaker a holds the VIP", a.holds)
-	leases := client.CoordinationV1().Leases(namespace)
-	epoch := ""
-	eventually(t, "the revocation is written", func() bool {
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		a := join(t, client, "a")
+		eventually(t, "speaker a holds the VIP", a.holds)
+		leases := client.CoordinationV1().Leases(namespace)
+		epoch := ""
+		eventually(t, "the revocation is written", func() bool {
+			lease, err := leases.Get(context.Background(), HeartbeatName("a"), metav1.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			epoch = parseIdentity(lease.Spec.HolderIdentity).Epoch
+			clearHolder(lease, "b", "a test")
+			_, err = leases.Update(context.Background(), lease, metav1.UpdateOptions{})
+			return err == nil
+		})
+		eventually(t, "speaker a acquires the VIP again under a new epoch", func() bool {
+			lease, err := leases.Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			owner := parseIdentity(lease.Spec.HolderIdentity)
+			return owner.Node == "a" && owner.Epoch != epoch && a.holds()
+		})
 		lease, err := leases.Get(context.Background(), HeartbeatName("a"), metav1.GetOptions{})
-		if err != nil {
-			t.Fatal(err)
+		if err != nil || lease.Annotations[annotationRevoked] != epoch {
+			t.Errorf("the heartbeat does not record the revoked epoch %s: %v, %v", epoch, lease, err)
 		}
-		epoch = parseIdentity(lease.Spec.HolderIdentity).Epoch
-		clearHolder(lease, "b", "a test")
-		_, err = leases.Update(context.Background(), lease, metav1.UpdateOptions{})
-		return err == nil
-	})
-	eventually(t, "speaker a acquires the VIP again under a new epoch", func() bool {
-		lease, err := leases.Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
-		if err != nil {
-			t.Fatal(err)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if a.state.view.RevokedAt == 0 {
+			t.Error("the speaker does not know that it was revoked")
 		}
-		owner := parseIdentity(lease.Spec.HolderIdentity)
-		return owner.Node == "a" && owner.Epoch != epoch && a.holds()
 	})
-	lease, err := leases.Get(context.Background(), HeartbeatName("a"), metav1.GetOptions{})
-	if err != nil || lease.Annotations[annotationRevoked] != epoch {
-		t.Errorf("the heartbeat does not record the revoked epoch %s: %v, %v", epoch, lease, err)
-	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.state.view.RevokedAt == 0 {
-		t.Error("the speaker does not know that it was revoked")
-	}
 }
 
 func TestRestartedSpeakerKeepsItsEpoch(t *testing.T) {
-	client := newAPI()
-	a := join(t, client, "a")
-	eventually(t, "speaker a holds the VIP", a.holds)
-	a.stop()
-	before, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	again := join(t, client, "a")
-	eventually(t, "the restarted speaker holds the VIP", again.holds)
-	after, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
-	if err != nil || before.ResourceVersion != after.ResourceVersion {
-		t.Errorf("the holder Lease was written: %v before, %v after (%v)", before.ResourceVersion, after.ResourceVersion, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		a := join(t, client, "a")
+		eventually(t, "speaker a holds the VIP", a.holds)
+		a.stop()
+		before, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		again := join(t, client, "a")
+		eventually(t, "the restarted speaker holds the VIP", again.holds)
+		after, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
+		if err != nil || before.ResourceVersion != after.ResourceVersion {
+			t.Errorf("the holder Lease was written: %v before, %v after (%v)", before.ResourceVersion, after.ResourceVersion, err)
+		}
+	})
 }
 
 // TestOldVerdictDoesNotRevokeARestartedSpeaker has a peer with a verdict about an ended process.
 // Only the first heartbeat of the next process shows that the node has a speaker again.
 func TestOldVerdictDoesNotRevokeARestartedSpeaker(t *testing.T) {
-	client := newAPI()
-	one, other := holder(t, join(t, client, "a"), join(t, client, "b"))
-	node := one.config.Node
-	heartbeat := func() *coordinationv1.Lease {
-		lease, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HeartbeatName(node), metav1.GetOptions{})
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		one, other := holder(t, join(t, client, "a"), join(t, client, "b"))
+		node := one.config.Node
+		heartbeat := func() *coordinationv1.Lease {
+			lease, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HeartbeatName(node), metav1.GetOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return lease
+		}
+		epoch := parseIdentity(heartbeat().Spec.HolderIdentity).Epoch
+		one.stop()
+		if _, err := one.AnnounceRestart(context.Background()); err != nil {
 			t.Fatal(err)
 		}
-		return lease
-	}
-	epoch := parseIdentity(heartbeat().Spec.HolderIdentity).Epoch
-	one.stop()
-	if _, err := one.AnnounceRestart(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the standby knows that the holder restarts", func() bool {
-		other.mu.Lock()
-		defer other.mu.Unlock()
-		return other.state.view.Peers[node].Grace > 0
-	})
-	heard := BootTime()
-	other.config.Liveness.(*fakeLiveness).liveness.Store(&map[string]PeerLiveness{node: {HeardAt: heard, UnansweredAt: heard + 1, Refused: true}})
-	other.Decide()
-	again := join(t, client, node)
-	eventually(t, "the restarted speaker holds the VIP", again.holds)
-	renewals := map[string]bool{}
-	eventually(t, "the restarted speaker has renewed its heartbeat", func() bool {
-		lease := heartbeat()
-		if now := parseIdentity(lease.Spec.HolderIdentity).Epoch; now != epoch {
-			t.Fatalf("the epoch changed from %s to %s", epoch, now)
-		}
-		renewals[lease.ResourceVersion] = true
-		return len(renewals) > 3
+		eventually(t, "the standby knows that the holder restarts", func() bool {
+			other.mu.Lock()
+			defer other.mu.Unlock()
+			return other.state.view.Peers[node].Grace > 0
+		})
+		heard := virtualClock()
+		other.config.Liveness.(*fakeLiveness).liveness.Store(&map[string]PeerLiveness{node: {HeardAt: heard, UnansweredAt: heard + 1, Refused: true}})
+		other.Decide()
+		again := join(t, client, node)
+		eventually(t, "the restarted speaker holds the VIP", again.holds)
+		renewals := map[string]bool{}
+		eventually(t, "the restarted speaker has renewed its heartbeat", func() bool {
+			lease := heartbeat()
+			if now := parseIdentity(lease.Spec.HolderIdentity).Epoch; now != epoch {
+				t.Fatalf("the epoch changed from %s to %s", epoch, now)
+			}
+			renewals[lease.ResourceVersion] = true
+			return len(renewals) > 3
+		})
 	})
 }
 
 func TestHolderLeaseIsDeletedOnlyAfterItsVIPIsUnbound(t *testing.T) {
-	client := newAPI()
-	a := join(t, client, "a")
-	eventually(t, "speaker a holds the VIP", a.holds)
-	a.SetBound(map[string]bool{"10.0.0.1": true})
-	a.SetVIPs(nil, a.Status())
-	eventually(t, "speaker a holds no VIP", func() bool { return len(a.Status().Hold) == 0 })
-	get := func() error {
-		_, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
-		return err
-	}
-	time.Sleep(2 * quick().RenewEvery)
-	if err := get(); err != nil {
-		t.Fatalf("the holder Lease is gone although the VIP is bound: %v", err)
-	}
-	a.SetBound(map[string]bool{})
-	eventually(t, "the holder Lease is deleted", func() bool { return apierrors.IsNotFound(get()) })
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		a := join(t, client, "a")
+		eventually(t, "speaker a holds the VIP", a.holds)
+		a.SetBound(map[string]bool{"10.0.0.1": true})
+		a.SetVIPs(nil, a.Status())
+		eventually(t, "speaker a holds no VIP", func() bool { return len(a.Status().Hold) == 0 })
+		get := func() error {
+			_, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), HolderLeaseName("10.0.0.1"), metav1.GetOptions{})
+			return err
+		}
+		time.Sleep(2 * quick().RenewEvery)
+		if err := get(); err != nil {
+			t.Fatalf("the holder Lease is gone although the VIP is bound: %v", err)
+		}
+		a.SetBound(map[string]bool{})
+		eventually(t, "the holder Lease is deleted", func() bool { return apierrors.IsNotFound(get()) })
+	})
 }
 
 // gated keeps new holder Leases back until the gate opens, like a slow API server. The names of the
@@ -341,50 +231,52 @@ func (g gated) Create(ctx context.Context, lease *coordinationv1.Lease, options 
 }
 
 func TestQueuedAcquisitionDoesNotOverwriteAnotherHoldersLease(t *testing.T) {
-	client := newAPI()
-	timing := quick()
-	timing.TTake = time.Minute // a waits this long for the unknown speaker b
-	e := New(Config{Node: "a", Namespace: namespace, Client: client, Timing: timing, Clock: BootTime, Notify: func() {}})
-	leases := gated{LeaseInterface: e.leases, asked: make(chan string, 2*maxWrites), gate: make(chan struct{})}
-	e.leases = leases
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- e.Run(ctx) }()
-	t.Cleanup(func() { cancel(); <-done })
-	waits := map[string]bool{}
-	var vips []VIP
-	for i := range maxWrites + 1 {
-		vips = append(vips, VIP{Name: fmt.Sprintf("10.0.0.%d", 100+i), Candidates: []string{"a"}})
-		waits[HolderLeaseName(vips[i].Name)] = true
-	}
-	e.SetVIPs(vips, Status{Settled: true})
-	e.SetBound(map[string]bool{})
-	e.SetInfo(Info{})
-	for range maxWrites {
-		delete(waits, <-leases.asked)
-	}
-	for name := range waits {
-		vip, _ := strings.CutPrefix(name, holderPrefix)
-		lease := &coordinationv1.Lease{}
-		fillHolderLease(lease, Identity{"b", "1"}, "", Move{VIP: vip, To: Identity{"b", "1"}}, metav1.NowMicro())
-		written, err := client.CoordinationV1().Leases(namespace).Create(context.Background(), lease, metav1.CreateOptions{})
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		timing := quick()
+		timing.TTake = time.Minute // a waits this long for the unknown speaker b
+		e := New(Config{Node: "a", Namespace: namespace, Client: client, Timing: timing, Clock: virtualClock, Notify: func() {}})
+		leases := gated{LeaseInterface: e.leases, asked: make(chan string, 2*maxWrites), gate: make(chan struct{})}
+		e.leases = leases
+		ctx, cancel := context.WithCancel(context.Background())
+		done := make(chan error, 1)
+		go func() { done <- e.Run(ctx) }()
+		t.Cleanup(func() { cancel(); <-done })
+		waits := map[string]bool{}
+		var vips []VIP
+		for i := range maxWrites + 1 {
+			vips = append(vips, VIP{Name: fmt.Sprintf("10.0.0.%d", 100+i), Candidates: []string{"a"}})
+			waits[HolderLeaseName(vips[i].Name)] = true
 		}
-		eventually(t, "speaker a sees the holder Lease of speaker b", func() bool {
-			e.mu.Lock()
-			defer e.mu.Unlock()
-			return e.state.leases[name] != nil
-		})
-		close(leases.gate)
-		eventually(t, "speaker a holds all other VIPs and has no write under way", func() bool {
-			e.mu.Lock()
-			defer e.mu.Unlock()
-			return len(e.state.status.Hold) >= maxWrites && !slices.ContainsFunc(slices.Collect(maps.Keys(e.state.requests.underWay)), isHolderLease)
-		})
-		after, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), name, metav1.GetOptions{})
-		if err != nil || after.ResourceVersion != written.ResourceVersion {
-			t.Errorf("the holder Lease of speaker b was overwritten: %v, %v", after, err)
+		e.SetVIPs(vips, Status{Settled: true})
+		e.SetBound(map[string]bool{})
+		e.SetInfo(Info{})
+		for range maxWrites {
+			delete(waits, <-leases.asked)
 		}
-	}
+		for name := range waits {
+			vip, _ := strings.CutPrefix(name, holderPrefix)
+			lease := &coordinationv1.Lease{}
+			fillHolderLease(lease, Identity{"b", "1"}, "", Move{VIP: vip, To: Identity{"b", "1"}}, metav1.NowMicro())
+			written, err := client.CoordinationV1().Leases(namespace).Create(context.Background(), lease, metav1.CreateOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "speaker a sees the holder Lease of speaker b", func() bool {
+				e.mu.Lock()
+				defer e.mu.Unlock()
+				return e.state.leases[name] != nil
+			})
+			close(leases.gate)
+			eventually(t, "speaker a holds all other VIPs and has no write under way", func() bool {
+				e.mu.Lock()
+				defer e.mu.Unlock()
+				return len(e.state.status.Hold) >= maxWrites && !slices.ContainsFunc(slices.Collect(maps.Keys(e.state.requests.underWay)), isHolderLease)
+			})
+			after, err := client.CoordinationV1().Leases(namespace).Get(context.Background(), name, metav1.GetOptions{})
+			if err != nil || after.ResourceVersion != written.ResourceVersion {
+				t.Errorf("the holder Lease of speaker b was overwritten: %v, %v", after, err)
+			}
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -71,7 +72,8 @@ func cordon(node string, members ...*member) {
 // the answer to the write is lost.
 func TestHandoverOfManyVIPsSurvivesALostAnswer(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		t.Run(fmt.Sprint("answer lost=", lost), func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			t.Log("the answer gets lost:", lost)
 			client, lose := newAPI(), &atomic.Bool{}
 			loseAnswer(client, lose)
 			a, b := joinTwo(t, client)
@@ -121,17 +123,19 @@ func TestHandoverOfManyVIPsSurvivesALostAnswer(t *testing.T) {
 
 // TestResignKeepsLeasesOfAnUnansweredHandover has no watch to tell the result of the handover.
 func TestResignKeepsLeasesOfAnUnansweredHandover(t *testing.T) {
-	client := newAPI()
-	a, b := joinTwo(t, client)
-	a.stop()
-	b.stop()
-	a.mu.Lock()
-	a.state.nextSelf = Identity{Node: "a", Epoch: "next"}
-	a.mu.Unlock()
-	if err := a.Resign(context.Background()); err != nil {
-		t.Error(err)
-	}
-	if held, _, _ := read(t, client); len(held) != many {
-		t.Errorf("%d of %d holder Leases are left", len(held), many)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		a, b := joinTwo(t, client)
+		a.stop()
+		b.stop()
+		a.mu.Lock()
+		a.state.nextSelf = Identity{Node: "a", Epoch: "next"}
+		a.mu.Unlock()
+		if err := a.Resign(context.Background()); err != nil {
+			t.Error(err)
+		}
+		if held, _, _ := read(t, client); len(held) != many {
+			t.Errorf("%d of %d holder Leases are left", len(held), many)
+		}
+	})
 }

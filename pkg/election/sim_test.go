@@ -2,10 +2,10 @@ package election
 
 import (
 	"cmp"
-	"container/heap"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -22,8 +22,7 @@ type sim struct {
 	timing  Timing
 	setup   setup
 	now     time.Duration
-	queue   events
-	order   int
+	queue   []event // the next one last
 	store   leaseStore
 	nodes   []*simNode
 	vips    []string
@@ -112,22 +111,6 @@ type simNode struct {
 	since       map[string]time.Duration // when the node began to announce each VIP
 }
 
-type event struct {
-	at    time.Duration
-	order int
-	do    func()
-}
-
-type events []event
-
-func (e events) Len() int { return len(e) }
-func (e events) Less(i, j int) bool {
-	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].order < e[j].order
-}
-func (e events) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
-func (e *events) Push(x any)   { *e = append(*e, x.(event)) }
-func (e *events) Pop() any     { last := (*e)[len(*e)-1]; *e = (*e)[:len(*e)-1]; return last }
-
 func newSim(seed uint64, with setup) *sim {
 	s := &sim{rng: rand.New(rand.NewPCG(seed, 7)), timing: DefaultTiming(), setup: with, store: leaseStore{leases: map[string]*coordinationv1.Lease{}}}
 	if seed%2 == 0 {
@@ -199,15 +182,12 @@ func (s *sim) learnCandidates() {
 	}
 }
 
+func (n *simNode) isDown() bool { return n.down }
+
 func (n *simNode) mac() string { return "02:" + n.name }
 
 func (s *sim) clock(n *simNode) Instant {
 	return Instant(n.offset + time.Duration(float64(s.now)*n.rate))
-}
-
-func (s *sim) after(d time.Duration, do func()) {
-	s.order++
-	heap.Push(&s.queue, event{s.now + d, s.order, do})
 }
 
 // delay returns how long a message is on its way. A slow message is a fault: a renewal that takes longer than TSelf in
@@ -245,14 +225,14 @@ func (s *sim) step(n *simNode) {
 	}
 	n.state.view.Peers = peers
 	status := n.state.status
-	s.setHold(n, setOfNames(status.Hold))
-	n.leaving = setOfNames(status.Leaving)
+	s.setHold(n, updatedSet(n.hold, status.Hold))
+	n.leaving = updatedSet(n.leaving, status.Leaving)
 	for _, vip := range status.Provisional {
 		if !n.provisional[vip] {
 			s.provisional++
 		}
 	}
-	n.provisional = setOfNames(status.Provisional)
+	n.provisional = updatedSet(n.provisional, status.Provisional)
 	n.state.SetBound(n.hold)
 	for _, vip := range status.Hold {
 		if _, before := n.since[vip]; !before && !n.leaving[vip] {
@@ -289,6 +269,15 @@ func (s *sim) setHold(n *simNode, vips map[string]bool) {
 	}
 }
 
+// updatedSet returns a set of names. That is the last one, if it is still right.
+func updatedSet(last map[string]bool, names []string) map[string]bool {
+	isNew := func(name string) bool { return !last[name] }
+	if last != nil && len(last) == len(names) && !slices.ContainsFunc(names, isNew) {
+		return last
+	}
+	return setOfNames(names)
+}
+
 func setOfNames(names []string) map[string]bool {
 	set := map[string]bool{}
 	for _, name := range names {
@@ -318,17 +307,4 @@ func (s *sim) overhear(n *simNode) {
 			}
 		}
 	}
-}
-
-// run plays for a while and returns the first error of check, if any.
-func (s *sim) run(until time.Duration, check func() error) error {
-	for len(s.queue) > 0 && s.now < until {
-		next := heap.Pop(&s.queue).(event)
-		s.now = next.at
-		next.do()
-		if err := check(); err != nil {
-			return fmt.Errorf("at %v: %w", s.now, err)
-		}
-	}
-	return nil
 }

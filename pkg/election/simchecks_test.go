@@ -13,8 +13,7 @@ import (
 
 const simFaults, simEnd = 90 * time.Second, 150 * time.Second
 
-// runs returns how many schedules a test plays. FAIRLEAD_SIM_RUNS sets the number for a soak. With the race
-// detector few are enough (-short): the simulation has one goroutine.
+// runs returns how many schedules a test plays. FAIRLEAD_SIM_RUNS sets the number for a soak.
 func runs(t *testing.T) uint64 {
 	t.Helper()
 	text := os.Getenv("FAIRLEAD_SIM_RUNS")
@@ -73,6 +72,9 @@ func playSeeds(t *testing.T, seeds []uint64, with setup, check func(*sim) func()
 func oneAnnounces(s *sim) func() error {
 	return func() error {
 		for _, vip := range s.vips {
+			if len(s.holders[vip]) < 2 {
+				continue
+			}
 			if nodes := s.announcing(vip); len(nodes) > 1 {
 				return fmt.Errorf("%v may all announce %s", names(nodes), vip)
 			}
@@ -86,6 +88,9 @@ func oneAnnounces(s *sim) func() error {
 func oneUnrevokedNodeAnnounces(s *sim) func() error {
 	return func() error {
 		for _, vip := range s.vips {
+			if len(s.holders[vip]) < 2 {
+				continue
+			}
 			unrevoked := slices.DeleteFunc(s.announcingByLease(vip), func(n *simNode) bool { return !s.hasLease(n, vip) })
 			if len(unrevoked) > 1 {
 				return fmt.Errorf("%v may all announce %s, and none was revoked", names(unrevoked),
@@ -98,16 +103,16 @@ func oneUnrevokedNodeAnnounces(s *sim) func() error {
 
 // epochsEndOnce fails when a node takes part again under an epoch after the node saw the epoch end.
 func epochsEndOnce(s *sim) func() error {
-	current, ended := map[string]Identity{}, map[Identity]bool{}
+	current, ended := make([]Identity, len(s.nodes)), map[Identity]bool{}
 	type process struct {
 		state      *State
 		generation int
 	}
-	processes := map[*simNode]process{}
+	processes := make([]process, len(s.nodes))
 	return func() error {
-		for _, n := range s.nodes {
-			if now := (process{n.state, n.state.rest.generation}); processes[n] != now { // it may continue the epoch
-				processes[n], current[n.name] = now, Identity{}
+		for i, n := range s.nodes {
+			if now := (process{n.state, n.state.rest.generation}); processes[i] != now { // it may continue the epoch
+				processes[i], current[i] = now, Identity{}
 			}
 			self := n.state.view.Self
 			if !n.state.view.Registered {
@@ -116,10 +121,10 @@ func epochsEndOnce(s *sim) func() error {
 			if ended[self] {
 				return fmt.Errorf("%s takes part again under epoch %s, which ended", n.name, self.Epoch)
 			}
-			if last := current[n.name]; last != self && last != (Identity{}) {
+			if last := current[i]; last != self && last != (Identity{}) {
 				ended[last] = true
 			}
-			current[n.name] = self
+			current[i] = self
 		}
 		return nil
 	}

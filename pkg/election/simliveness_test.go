@@ -30,7 +30,7 @@ func (s *sim) probePeers(n *simNode, step Step) {
 			liveness.UnansweredAt = asked
 			n.liveness[other.name] = liveness
 		}
-		s.after(s.livenessDelay(), func() { s.deliverProbe(n, other, asked, step) })
+		s.quietlyAfter(s.livenessDelay(), func() { s.deliverProbe(n, other, asked, step) })
 	}
 	state := n.state
 	for node, vips := range step.Search {
@@ -48,7 +48,7 @@ func (s *sim) probePeers(n *simNode, step Step) {
 		s.search(n, []string{vip}, func(answers Answers) { state.Watched(s.clock(n), at, vip, answers) })
 	}
 	for _, link := range step.Witness {
-		s.after(s.livenessDelay(), func() {
+		s.quietlyAfter(s.livenessDelay(), func() {
 			isCut := n.lanCut || (n.dataCut && link == secondLink)
 			answered := (!isCut && !s.setup.alone) || s.setup.broken.witnessAlways
 			s.whenUp(n, func() { state.Witnessed(link, answered) })
@@ -65,7 +65,7 @@ func (s *sim) livenessDelay() time.Duration {
 func (s *sim) deliverProbe(n, other *simNode, asked Instant, step Step) {
 	asker := n.state
 	answer := func(change func(*PeerLiveness)) {
-		s.after(s.livenessDelay(), func() {
+		s.quietlyAfter(s.livenessDelay(), func() {
 			s.whenUp(n, func() {
 				if liveness := n.liveness[other.name]; n.state == asker && !n.lanCut {
 					change(&liveness)
@@ -100,7 +100,7 @@ func (s *sim) deliverProbe(n, other *simNode, asked Instant, step Step) {
 // whenUp does something as soon as a node is not frozen. Datagrams wait in the socket.
 func (s *sim) whenUp(n *simNode, do func()) {
 	if n.down {
-		s.after(50*time.Millisecond, func() { s.whenUp(n, do) })
+		s.quietlyAfter(50*time.Millisecond, func() { s.whenUp(n, do) })
 		return
 	}
 	do()
@@ -111,7 +111,7 @@ func (s *sim) whenUp(n *simNode, do func()) {
 func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
 	answers := Answers{}
 	for round := range time.Duration(3) {
-		s.after(round*40*time.Millisecond, func() {
+		s.quietlyAfter(round*40*time.Millisecond, func() {
 			for _, vip := range vips {
 				for _, other := range s.serving(vip) {
 					if other != n && n.sharesLinkWith(other) && !s.setup.broken.lanSilent {
@@ -122,7 +122,7 @@ func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
 			}
 		})
 	}
-	s.after(140*time.Millisecond, func() { s.whenUp(n, func() { done(answers) }) })
+	s.quietlyAfter(140*time.Millisecond, func() { s.whenUp(n, func() { done(answers) }) })
 }
 
 // repeat lets a holder begin its announcements again, because it has heard a probe or an answer of another node.

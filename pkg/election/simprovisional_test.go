@@ -58,6 +58,9 @@ func clusters(t *testing.T, sizes []int, with setup, play func(*testing.T, *sim)
 	t.Helper()
 	with.policy, with.liveness, with.pause = Hold, true, promptly
 	for _, with.nodes = range sizes {
+		if testing.Short() { // the keepalives grow with the square of the nodes
+			with.nodes = min(with.nodes, 6)
+		}
 		with.vips = min(with.nodes+1, 6)
 		for _, seed := range seeds(t)[:1+2*(runs(t)-1)/uint64(with.nodes)] {
 			t.Run(fmt.Sprintf("%d nodes, seed %d", with.nodes, seed), func(t *testing.T) {

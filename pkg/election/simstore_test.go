@@ -29,7 +29,7 @@ func (l *leaseStore) do(request *Request) (*coordinationv1.Lease, error) {
 		return current, nil
 	case current == nil && asked.ResourceVersion != "", current != nil && current.ResourceVersion != asked.ResourceVersion:
 		return nil, ErrConflict
-	case request.Verb == Write && equality.Semantic.DeepEqual(current, asked):
+	case request.Verb == Write && isUnchanged(current, asked):
 		return current, nil
 	}
 	l.latest++
@@ -44,6 +44,11 @@ func (l *leaseStore) do(request *Request) (*coordinationv1.Lease, error) {
 	}
 	l.leases[asked.Name] = lease
 	return lease, nil
+}
+
+// isUnchanged compares the times first, because most writes are renewals, and a deep comparison is slow.
+func isUnchanged(current, asked *coordinationv1.Lease) bool {
+	return current != nil && current.Spec.RenewTime.Equal(asked.Spec.RenewTime) && equality.Semantic.DeepEqual(current, asked)
 }
 
 func holderNode(lease *coordinationv1.Lease) string {
@@ -85,7 +90,7 @@ func (s *sim) start(n *simNode, request *Request) {
 
 func (s *sim) giveUp(n *simNode, c *call) {
 	if n.down {
-		s.after(100*time.Millisecond, func() { s.giveUp(n, c) })
+		s.retry(n.isDown, func() { s.giveUp(n, c) })
 		return
 	}
 	s.answer(n, c, c.request, nil, errTimeout)
@@ -164,7 +169,7 @@ func (s *sim) answer(n *simNode, c *call, request *Request, lease *coordinationv
 		return
 	}
 	if n.down {
-		s.after(100*time.Millisecond, func() { s.answer(n, c, request, lease, err) })
+		s.retry(n.isDown, func() { s.answer(n, c, request, lease, err) })
 		return
 	}
 	next, result := n.state.Answered(s.clock(n), request, lease, err)
@@ -253,8 +258,9 @@ func (s *sim) list(n *simNode) {
 
 // deliver brings a node its due events. If the node is out of reach, the events wait.
 func (s *sim) deliver(n *simNode) {
-	if n.down || s.lacksAPI(n) || s.now < n.watchStalls {
-		s.after(100*time.Millisecond, func() { s.deliver(n) })
+	isOutOfReach := func() bool { return n.down || s.lacksAPI(n) || s.now < n.watchStalls }
+	if isOutOfReach() {
+		s.retry(isOutOfReach, func() { s.deliver(n) })
 		return
 	}
 	for len(n.inbox) > 0 && n.inbox[0].at <= s.now {

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -199,38 +200,40 @@ func read(t *testing.T, client *fake.Clientset) (held map[string]Holding, inheri
 }
 
 func TestOneWriteMovesAllVIPsOfADeadSpeaker(t *testing.T) {
-	client := newAPI()
-	a, b := joinTwo(t, client)
-	a.stop()
-	client.ClearActions()
-	eventually(t, "the successor holds all VIPs", b.owns(many))
-	for _, name := range writesOf(client) {
-		if isHolderLease(name) {
-			t.Errorf("holder Lease %s was written before the successor had all VIPs", name)
-		}
-	}
-	checkHoldings := func(when string, held map[string]Holding) {
-		for name, holding := range held {
-			if holding.Holder.Node != "b" || holding.Previous != "a" || !strings.Contains(holding.Reason, "heartbeat of node a") || holding.Since.IsZero() {
-				t.Errorf("%s holder Lease %s says %+v", when, name, holding)
+	synctest.Test(t, func(t *testing.T) {
+		client := newAPI()
+		a, b := joinTwo(t, client)
+		a.stop()
+		client.ClearActions()
+		eventually(t, "the successor holds all VIPs", b.owns(many))
+		for _, name := range writesOf(client) {
+			if isHolderLease(name) {
+				t.Errorf("holder Lease %s was written before the successor had all VIPs", name)
 			}
 		}
-	}
-	held, inherited, _ := read(t, client)
-	checkHoldings("at once", held)
-	if len(held) != many || inherited == 0 {
-		t.Errorf("%d holder Leases, %d of them without the successor", len(held), inherited)
-	}
-	eventually(t, "all holder Leases name the successor", func() bool { _, inherited, _ := read(t, client); return inherited == 0 })
-	held, _, successions := read(t, client)
-	checkHoldings("later", held)
-	if successions == "" {
-		t.Error("the succession was deleted before the node returned")
-	}
-	again := join(t, client, "a")
-	again.SetVIPs(allVIPs("a", "b"), Status{Settled: true})
-	eventually(t, "the heartbeat of the node that came back has no succession", func() bool { _, _, successions := read(t, client); return successions == "" })
-	if !b.owns(many)() || !again.owns(0)() {
-		t.Errorf("the successor holds %d, the node that came back %d", len(b.Status().Hold), len(again.Status().Hold))
-	}
+		checkHoldings := func(when string, held map[string]Holding) {
+			for name, holding := range held {
+				if holding.Holder.Node != "b" || holding.Previous != "a" || !strings.Contains(holding.Reason, "heartbeat of node a") || holding.Since.IsZero() {
+					t.Errorf("%s holder Lease %s says %+v", when, name, holding)
+				}
+			}
+		}
+		held, inherited, _ := read(t, client)
+		checkHoldings("at once", held)
+		if len(held) != many || inherited == 0 {
+			t.Errorf("%d holder Leases, %d of them without the successor", len(held), inherited)
+		}
+		eventually(t, "all holder Leases name the successor", func() bool { _, inherited, _ := read(t, client); return inherited == 0 })
+		held, _, successions := read(t, client)
+		checkHoldings("later", held)
+		if successions == "" {
+			t.Error("the succession was deleted before the node returned")
+		}
+		again := join(t, client, "a")
+		again.SetVIPs(allVIPs("a", "b"), Status{Settled: true})
+		eventually(t, "the heartbeat of the node that came back has no succession", func() bool { _, _, successions := read(t, client); return successions == "" })
+		if !b.owns(many)() || !again.owns(0)() {
+			t.Errorf("the successor holds %d, the node that came back %d", len(b.Status().Hold), len(again.Status().Hold))
+		}
+	})
 }
