@@ -75,11 +75,8 @@ func (t *transition) hasNoClients() bool {
 
 // mayProbeFrom returns from when a probe without an answer says something about the holder of a VIP.
 func mayProbeFrom(vip VIP) Instant {
-	switch {
-	case vip.NoCarrier:
+	if vip.NoCarrier {
 		return never
-	case vip.CarrierAt == 0:
-		return 0
 	}
 	return vip.CarrierAt.Add(portsUpWithin)
 }

@@ -21,7 +21,7 @@ import (
 // this node is cut off. A silent peer without VIPs stays alive until its heartbeat expires, but counts as unreachable.
 //
 // A dead peer is revoked, which needs the API server. Without a revocation a standby takes the VIPs of a peer that
-// servesNothing, or that isOffLink.
+// servesNothing, or that isOffLink. search_test.go and failure_detection_test.go have a row for each guard.
 
 // findLiving finds the living speakers.
 func (d *decider) findLiving() {
@@ -45,6 +45,8 @@ func (d *decider) findLiving() {
 			d.working[node] = true
 		}
 		d.wakeAt(death)
+		// Only a third node's reply is missing for the verdict, and a timely reply causes no decision. Without this timer the
+		// failover would wait for the next renewal (TestWhenASilentHolderIsDead).
 		awaitsOthers := d.peers.majority && d.goneFrom(node) != never && !d.hearsOthersSinceMissing(node)
 		if awaitsOthers {
 			d.wakeAt(d.now.Add(replyTime))
@@ -98,6 +100,8 @@ func (d *decider) hearsOthersSinceMissing(node string) bool {
 // goneFrom returns when nobody had answered for the VIPs of a silent peer for long enough.
 func (d *decider) goneFrom(node string) Instant {
 	search, liveness := d.view.Searches[node], d.view.Liveness[node]
+	// A search proves nothing if it is from an earlier silence, or from a time when this node was cut off itself. A
+	// standby whose cable returns would otherwise revoke every holder (TestWhenASilentHolderIsDead).
 	if search.FreeAt == 0 || search.FreeFrom < max(liveness.UnansweredAt, d.connectedAt()) {
 		return never
 	}
@@ -106,6 +110,8 @@ func (d *decider) goneFrom(node string) Instant {
 	if !searchedEnough && search.FreeAt < d.lateFrom(node) {
 		return never
 	}
+	// During an upgrade each holder answers no keepalives for a while, so one unanswered search would move its VIPs and
+	// break their connections. The switch may have dropped the probes, or this node may lack the link.
 	if d.refusesOnLink(node) || d.unwitnessedLink(node) != "" {
 		return never
 	}

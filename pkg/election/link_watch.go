@@ -10,7 +10,7 @@ import (
 )
 
 // Liveness messages show that a holder is on the network of its first address. On every other link, two standbys
-// probe for one of the holder's VIPs by ARP or NDP.
+// probe for one of the holder's VIPs by ARP or NDP. link_watch_test.go has a row for each guard.
 
 const (
 	watchersPerLink = 2
@@ -67,7 +67,8 @@ func (d *decider) watchLinks() {
 	d.chooseWatches()
 	for at, watch := range d.out.Watches {
 		d.wakeAt(watch.DueAt)
-		// A search asks the same, and the packets of both would add up just before a takeover.
+		// A holder that misses keepalives is searched for as well. The packets of both, and the gratuitous ARP of the
+		// takeover, would exceed a switch's ARP limit (TestWhoWatchesAHolderOnItsLink).
 		liveness := d.view.Liveness[at.Node]
 		isOverdue := d.isPast(liveness.unansweredFor(overdueAfter + 2*liveness.Slowest))
 		isSearched := isOverdue && !d.view.Searches[at.Node].Answered && !d.view.hearsNoHostOn(at.Link)
@@ -82,6 +83,8 @@ func (d *decider) watchLinks() {
 		}
 		d.requestWitness(at.Link, 0)
 		fault := LinkFault{Interface: at.Link, Holder: at.Node, VIP: watch.VIP, NoWitness: d.lacksWitness(at.Link)}
+		// A takeover ends the watch before that many misses. A report in between could lack the answer of the witness, and the
+		// peers would take this node for cut off (TestWhenAHolderIsOffItsLink).
 		if watch.Misses > missesOffLink+1 {
 			d.out.LinkFaults = append(d.out.LinkFaults, fault)
 		}
@@ -169,6 +172,7 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 			watch.MissedAt = now
 		}
 		watch.Lost = watch.Misses >= missesOffLink && now >= watch.MissedAt.Add(s.view.Liveness[at.Node].replyTimeout(s.timing))
+		// Clients wait from the first miss on, so the next probes follow at once.
 		if s.view.ProbesPass[at.Link] && !watch.Lost && watch.Misses < maxQuickProbes {
 			watch.DueAt = now
 		}
@@ -178,6 +182,7 @@ func (s *State) Watched(now Instant, at NodeLink, vip string, answers Answers) {
 	case node == "" && watch.Foreign == vip:
 		watch.DueAt = now.Add(maxProbePause) // the holder has only this VIP, and a stranger uses the address
 	case node != at.Node:
+		// The answers of another host would hide the loss of the holder's link, so the watch changes to another VIP.
 		watch.Foreign = vip
 	default:
 		s.noteProbesPass(at.Link)
@@ -218,10 +223,7 @@ func (s *State) noteProbesPass(link string) {
 // heardOnLink records that a peer has answered for a VIP.
 func (s *State) heardOnLink(now Instant, at NodeLink) {
 	delete(s.view.OffLinkAt, at)
-	watch, watched := s.view.Watches[at]
-	if !watched {
-		return
-	}
+	watch := s.view.Watches[at]
 	if watch.Lost {
 		s.view.ReturnedAt = now
 	}

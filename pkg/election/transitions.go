@@ -7,7 +7,8 @@ import (
 )
 
 // transition takes the state of one VIP from one decision to the next. This file has the rules of the Lease, and
-// transitions_by_link.go those for a VIP about which the Lease does not decide.
+// transitions_by_link.go those for a VIP about which the Lease does not decide. transitions_test.go has a row for
+// each guard, which says what clients lose without it.
 type transition struct {
 	*decider
 	VIPState
@@ -41,6 +42,7 @@ func (t *transition) advance() {
 		t.leave(reason)
 		return
 	}
+	// A VIP that has a successor already must not be kept for the return of the carrier (TestAHolderWithoutACarrier).
 	if t.vip.NoCarrier && t.Phase != Leaving {
 		t.awaitCarrier()
 		return
@@ -52,6 +54,8 @@ func (t *transition) advance() {
 	t.followLink()
 }
 
+// leave serves on while neighbours may still use this node. After a lost carrier they know only the successor, and an
+// answer of this node would draw some of them back (TestAHolderWithoutACarrier).
 func (t *transition) leave(reason string) {
 	if reason == reasonLease && t.hasNoClients() {
 		t.enter(Standby, "", reason)
@@ -79,6 +83,8 @@ func (t *transition) isLongLived() bool { return t.vip.OnlyCandidate && t.view.P
 
 // endNeedlessWait stops looking after a VIP that the node does not serve.
 func (t *transition) endNeedlessWait() {
+	// The new holder needs a moment to bind. A standby that went on probing would find the VIP free, and bind it, too
+	// (TestWhenTheLeaseMovesAVIP).
 	if t.Holder != t.lease.Holder {
 		t.enter(Standby, "", "the Lease has a new holder")
 	} else if t.mustLeave(*t.vip) {
@@ -100,8 +106,12 @@ func (t *transition) followLease() {
 	}
 }
 
-// hasConfirmedLease reports whether the Lease names the speaker, and a recent renewal shows that this is still so. The
-// peers may have taken over while the carrier was gone.
+// hasConfirmedLease reports whether the Lease names the speaker, and a recent renewal shows that this is still so.
+//
+// A renewal counts for 3 s, but the peers take over within a second of a lost carrier. If the carrier returns in
+// between, the watch has not brought that news yet. Gratuitous ARP would then take the clients from the successor, and
+// break their connections a second time. So only a renewal from after the return counts
+// (script night-carrier-returns-in-outage).
 func (t *transition) hasConfirmedLease() bool {
 	return t.hasLease() && t.hasFreshRenewal() && t.view.RenewedAt >= t.vip.CarrierAt
 }
@@ -123,8 +133,10 @@ func (t *transition) whyCannotServe() string {
 	case t.vip.NoCarrier && !t.awaitsCarrier(*t.vip):
 		return reasonNoCarrier
 	case len(t.vip.Candidates) == 0 && !t.vip.NoCarrier:
+		// A restart of the switch also leaves no candidate, but all return together (script night-data-carrier-bounces).
 		return cmp.Or(t.vip.LeaveReason, "no node may hold it")
 	case t.view.Stopping && t.view.writesFail():
+		// No Lease can name a successor, and a standby takes over only when this kernel stops answering (TestWhenANodeLetsGo).
 		return "the speaker stops, and cannot hand over without the API server"
 	}
 	if !t.hasFreshRenewal() {
@@ -155,6 +167,8 @@ func (t *transition) leaveReason() string {
 // whyPassedOn returns why the Leases give the VIP from this node to another, or "".
 func (t *transition) whyPassedOn() string {
 	if t.moving[t.vip.Name] {
+		// Leaving ends the gratuitous ARP. During an outage no successor would send any in its place, so a cordoned holder
+		// goes on as before until it can write (TestWhenTheLeaseMovesAVIP).
 		if t.hasFreshRenewal() || (t.Phase.serves() && t.renewalsTimeOut()) {
 			return t.leaveReason()
 		}
@@ -173,6 +187,7 @@ func (t *transition) whyPassedOn() string {
 	case !t.hasFreshRenewal(): // without the API server only the link ends a provisional hold
 		return ""
 	case t.stillRenews(holder.Node):
+		// This node took over because it heard nobody, but the holder lives. So this node is the isolated one.
 		return "the holder in the Lease still renews its heartbeat"
 	case t.mustLeave(*t.vip):
 		return t.leaveReason()
@@ -202,6 +217,8 @@ func (t *transition) mayClaimLease() bool {
 	if !held || !t.hasFreshRenewal() {
 		return false
 	}
+	// The node in a restored Lease has long given the VIP up, whether or not it answers
+	// (TestWhenAProvisionalHolderClaimsTheLease).
 	if t.lease.Outdated {
 		return true
 	}

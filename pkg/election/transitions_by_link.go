@@ -41,7 +41,9 @@ func (t *transition) whyUnserved() string {
 	if t.isGone(node) {
 		return reasonGone
 	}
-	if t.view.writesFail() && t.lease.Seen > 0 { // also a Lease that was deleted, which a full etcd permits
+	// A full etcd permits deletions. So a holder that shuts down can delete its Lease, and nobody can write a new one. A
+	// VIP that never had a Lease has no clients yet, and waits for the API server (TestWhenAStandbyTakesAVIP).
+	if t.view.writesFail() && t.lease.Seen > 0 {
 		if _, held := t.holderOf(t.vip.Name); !held {
 			return "it has no holder, and the API server takes no writes"
 		}
@@ -51,7 +53,7 @@ func (t *transition) whyUnserved() string {
 
 // isGone reports whether a node is gone altogether, or from the link of the VIP.
 func (t *transition) isGone(node string) bool {
-	return t.gone[node] || (t.vip.SeparateLink && t.isOffLink(NodeLink{node, t.vip.Link}))
+	return t.gone[node] || t.isOffLink(NodeLink{node, t.vip.Link})
 }
 
 func (t *transition) vacate(last, reason string) {
@@ -66,6 +68,8 @@ func (t *transition) fromVacant() {
 		t.enter(Elsewhere, rival, reasonAnswered)
 		return
 	}
+	// A node that is back may need a moment to answer for the VIP, so the standby only watches it. But its keepalives and
+	// renewals do not help clients while it is missing on the link of the VIP (TestWhenAStandbyTakesAVIP).
 	answersAgain := t.view.ReturnedAt > t.Since && t.peerAnswers(t.Other)
 	if (answersAgain || t.stillRenews(t.Other)) && !t.isGone(t.Other) {
 		t.enter(Elsewhere, t.Other, "its last node is back")
@@ -99,6 +103,8 @@ func (t *transition) awaitTurn() {
 	if t.probeSince(early) == probePending {
 		return
 	}
+	// A stranger has answered, or the probe could not be sent. Neither makes a rival, and the node must not go on probing
+	// at the pace of a failover (TestWhenAStandbyTakesAVIP).
 	if t.Probe.Answered {
 		t.enter(Elsewhere, t.Probe.By, reasonAnswered)
 		return
@@ -120,6 +126,8 @@ func (t *transition) fromElsewhere() {
 	isLeaseHolder := t.Other != "" && t.Other == t.lease.Holder.Node
 	switch probe := t.probeOfPhase(); {
 	case isLeaseHolder && !t.view.writesFail():
+		// While writes work, the Lease tells when that holder lets go. In an outage only probes do
+		// (TestAStandbyFollowsAProvisionalHolder).
 		t.enter(Standby, "", "the holder in the Lease serves it")
 	case t.isGone(t.Other):
 		t.vacate(t.Other, reasonGone)
@@ -139,6 +147,8 @@ func (t *transition) fromAnnouncing() {
 		t.meetRival(rival)
 		return
 	}
+	// After a revocation any candidate may acquire the VIP, and gratuitous ARP would take the clients from it. The address
+	// stays, because there may be no other candidate (TestWhenAHolderSendsNoGratuitousARP).
 	if t.view.RevokedAt > t.Since {
 		t.enter(Doubting, "", "a peer has revoked this speaker")
 		return
@@ -243,6 +253,8 @@ func (t *transition) fromLeaving() {
 	if t.isNamed() {
 		due := max(t.Since, t.view.HandedOver[t.vip.Name]).Add(t.timing.HandOverMax)
 		t.wakeAt(due)
+		// The API server has failed in the middle of the handover. The write may or may not have arrived, so the node asks the
+		// link. Otherwise nobody would announce the VIP until the outage ends (TestHowAHandoverEnds).
 		if t.view.writesFail() && t.isPast(due) {
 			t.enter(Doubting, "", "the API server did not take the handover")
 		}
@@ -252,6 +264,7 @@ func (t *transition) fromLeaving() {
 		t.enter(Standby, "", "the handover is complete")
 		return
 	}
+	// If the successor dies during the handover, this node still has the VIP and its connections, and keeps them.
 	mayStay := t.view.Policy == Hold && !t.mustLeave(*t.vip)
 	if !mayStay || !t.isGone(t.lease.Holder.Node) {
 		return

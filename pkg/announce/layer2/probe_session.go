@@ -107,6 +107,7 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 		return question{}, false
 	}
 	if t.unconfirmed != (macAddr{}) {
+		// The second unicast is an ordinary request, because ARP inspection may drop probes.
 		return question{b, t.unconfirmed, t.unicasts%2 == 1}, t.unicasts < probeCount-1
 	}
 	isRegular := s.round < probeCount
@@ -115,6 +116,8 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 		isSpared := s.sparing && t.isAsked() && s.bindings[s.round%len(s.bindings)] != b
 		return question{Binding: b}, isRegular && !isSpared
 	}
+	// After an answer the VIPs no longer share their fate: some may have moved, or be unbound. A standby would take each
+	// one that is not found, so all are asked, even after the last round (TestASearchFindsAHolderThatLacksItsFirstVIPs).
 	if h.anyAnswer {
 		return h.question(b, t.isAsked() && s.round == 1), isRegular || !t.isAsked()
 	}
@@ -269,6 +272,8 @@ func (s *probeSession) doubts(key claimKey) bool {
 	if t == nil || key.probing || t.last.to == key.mac {
 		return false
 	}
-	// Even a switch's word shows that the holder has a successor.
+	// If another MAC answers than the holder's, the VIP has moved, even if the reply comes from a switch's ARP cache
+	// (TestASearchBelievesASwitchThatNamesASuccessor). A cache also answers for a dead holder, so an answer with the
+	// holder's MAC counts only after the holder has answered a unicast (TestADeadHolderCostsThreePacketsAndNoWait).
 	return t.holder == nil || (key.mac == t.holder.mac && !t.holder.lives)
 }
