@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -119,5 +120,56 @@ func TestAReturningHolderFlushesItsConnectionsOnlyOnce(t *testing.T) {
 		if again := flushed() - before; again > 0 {
 			t.Errorf("the first Refresh flushes %d VIPs again", again)
 		}
+	})
+}
+
+// unlistable fails to list the addresses, which takes long on a node with thousands of them.
+type unlistable struct{ *netif.Fake }
+
+func (unlistable) Bound() ([]model.Binding, error) {
+	return nil, errors.New("the addresses were listed")
+}
+
+func TestRefreshListsNoAddressesAtRest(t *testing.T) {
+	for _, state := range []model.NodeState{holder(), standby()} {
+		asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+			apply(t, d, state)
+			d.kernel.Addresses = unlistable{f.addresses}
+			mustRefresh(t, d)
+		})
+	}
+}
+
+// lateWatch has not yet heard of removed addresses.
+type lateWatch struct{ *netif.Fake }
+
+func (lateWatch) StillBound([]model.Binding) bool { return true }
+
+// The watch stalls with the speaker, and a successor may have the VIPs by now.
+func TestRefreshBringsNoExpiredVIPBackAfterAStall(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		d.kernel.Addresses = lateWatch{f.addresses}
+		time.Sleep(10 * time.Second)
+		f.addresses.Expire(holder().Bindings...)
+		mustRefresh(t, d)
+		f.wantLifetimes(t, 0, 0)
+	})
+}
+
+// occupied has another program's address in the place of a VIP. Only Bind looks for that.
+type occupied struct{ *netif.Fake }
+
+func (occupied) Bind(bindings []model.Binding, _ time.Duration) map[netip.Addr]error {
+	return map[netip.Addr]error{bindings[0].Addr: errors.New("another program has the address")}
+}
+
+func TestRefreshGivesNoLifetimeToAnotherProgramsAddress(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		d.kernel.Addresses = occupied{f.addresses}
+		f.addresses.Expire(holder().Bindings[0])
+		if _, _, err := d.Refresh(); err == nil {
+			t.Error("Refresh reports no error")
+		}
+		f.wantLifetimes(t, 0, 3*time.Second)
 	})
 }

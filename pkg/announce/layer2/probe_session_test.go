@@ -235,3 +235,27 @@ func TestTheProbeOfAnotherStandbyHidesNoUser(t *testing.T) {
 		wantUser(t, askWithin(t, 140*ms, l.Probe, l.vips[:1]), strangerMAC, l.vips[:1])
 	})
 }
+
+// The announcement comes just after the ordinary request to the dead holder, and must not pass for its answer.
+func TestASearchFindsAllVIPsOfASuccessorThatItOverhears(t *testing.T) {
+	onLAN(t, func(t *testing.T, l *switchedLAN) {
+		l.expected, l.users = holderMAC.String(), allAt(successorMAC, l.vips[1:])
+		l.hearAfter(50*ms, claimKey{binding: l.vips[1], mac: successorMAC})
+		wantUser(t, askWithin(t, 140*ms, l.Search, l.vips), successorMAC, l.vips[1:])
+	})
+}
+
+// The standbys of a holder without the VLAN have nothing else by which to hear each other.
+func TestAStandbyHearsAnotherDuringItsSearch(t *testing.T) {
+	onLAN(t, func(t *testing.T, l *switchedLAN) {
+		var seen []model.AddressClaim
+		synctest.Wait()
+		l.seen = func(claim model.AddressClaim) { seen = append(seen, claim) }
+		l.hearAfter(10*ms, claimKey{binding: l.vips[0], mac: successorMAC, probing: true})
+		askWithin(t, 140*ms, l.Search, l.vips)
+		l.receiveFrame(t, mustBuild(t)(probeFrame(l.vips[1].Addr, otherMAC))) // between two searches
+		if len(seen) != 2 {
+			t.Errorf("heard %v, want both probes", seen)
+		}
+	})
+}

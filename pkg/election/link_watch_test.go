@@ -1,0 +1,121 @@
+package election
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// alsoHeld gives the holder of theVIP another one.
+func alsoHeld(name string) change {
+	return inView(func(v *View) {
+		vip := v.VIPs[0]
+		vip.Name = name
+		v.VIPs = append(v.VIPs, vip)
+		v.Leases[name] = v.Leases[theVIP]
+	})
+}
+
+func answersAfter(node string, delay time.Duration) change {
+	return inLiveness(node, func(l *PeerLiveness) { l.Slowest = delay })
+}
+
+func TestWhoWatchesAHolderOnItsLink(t *testing.T) {
+	third := given(onSecondLink, joined("d"), candidates("a", "b", "c", "d"), inVIP(func(v *VIP) { v.Weights = map[string]int{"a": -1} }))
+	overdue := given(onSecondLink, silentSince("b", 99))
+	reversed := inView(func(v *View) { slices.Reverse(v.VIPs) })
+	checkSituations(t, []situation{
+		{"keepalives do not show the loss of a second link", onSecondLink, "watch, asks b, no broadcast"},
+		{"they do on the first", given(), "no watch"},
+		{"without them nothing could follow", given(onSecondLink, inView(func(v *View) { v.Liveness = nil })), "no watch"},
+		{"an older holder takes an unknown prober for a conflict", given(onSecondLink, inView(func(v *View) { v.SettledAt = sec(99.5) })), "no watch"},
+		{"a speaker without a heartbeat is unknown, too", given(onSecondLink, inView(func(v *View) { v.Settled = false })), "no watch"},
+		{"a node without a carrier would miss every answer", given(onSecondLink, noCarrierSince(90), candidates("b")), "no watch"},
+		{"the holder's port may come up later", given(onSecondLink, carrierSince(99)), "no watch"},
+		{"a new holder needs time to bind", given(onSecondLink, leaseSeenAt(99)), "no watch, broadcast"},
+		{"a rewritten Lease ends no watch", given(heardThere, leaseSeenAt(99)), "watch"},
+		{"a holder does not watch itself", given(onSecondLink, holding), "no watch"},
+		{"the answers to all standbys would exceed the ARP limit", third, "no watch"},
+		{"a watch that finds a fault goes on", given(third, watchEnded(99)), "watch"},
+		{"a former holder can step in", given(third, inPhase(Leaving, "", 98), handedOverAt(98)), "watch"},
+		{"a fallback node shows that it is on the link", given(third, says("b", Info{DeadNodes: []string{"a"}})), "watch"},
+		{"somebody must report the link of the only candidate", given(onSecondLink, candidates("b")), "watch"},
+		{"otherwise that is the standbys' job", given(onSecondLink, noCandidate), "no watch"},
+		{"the only candidate is the first successor", given(third, candidates("a")), "watch"},
+		{"a search and a watch together would exceed the ARP limit", overdue, "no watch"},
+		{"the holder has lost only its management link", given(overdue, searched("b", 99.2, "b")), "watch"},
+		{"only the watch shows that this node's link is back", given(overdue, linkIsSilent), "watch"},
+		{"another link is no reason", given(overdue, linkIsSilent, inVIP(func(v *VIP) { v.Link = "eth2" })), "no watch"},
+		{"nor is the fault of another node", given(overdue, inView(func(v *View) { v.LinkFaults = []LinkFault{{Interface: theLink}} })), "no watch"},
+		{"the answer for IPv6 would go to all hosts", given(onSecondLink, alsoHeld("fd00--1")), "watches 10.0.0.1"},
+		{"in either order", given(onSecondLink, alsoHeld("2001-db8--1"), reversed), "watches 10.0.0.1"},
+		{"a stranger's answers would hide the holder's loss", given(onSecondLink, alsoHeld("fd00--1"), watchEnded(99, "stranger")), "watches fd00--1"},
+		{"in that order, too", given(onSecondLink, alsoHeld("2001-db8--1"), reversed, watchEnded(99, "stranger")), "watches 2001-db8--1"},
+		{"the owner of an address is not pestered", given(onSecondLink, watchEnded(98, "stranger"), watchEnded(99, "stranger")), "no watch"},
+		{"a former holder will let go soon", given(onSecondLink, watchEnded(98, "c"), watchEnded(99, "c")), "watch"},
+	})
+}
+
+func TestWhenAHolderIsOffItsLink(t *testing.T) {
+	unheard := given(onSecondLink, misses(6, 0.84))
+	slow := given(heardThere, answersAfter("b", time.Second))
+	checkSituations(t, []situation{
+		{"a miss is checked at once", given(heardThere, misses(1, 0)), "standby, watch, no broadcast"},
+		{"a lossy link moves nothing", given(heardThere, misses(3, 0.3)), "standby"},
+		{"a lost link does, before it is reported", holderOffLink, "vacant, no watch, no link fault"},
+		{"an answer may be slow", given(slow, misses(4, 0.14)), "standby, watch"},
+		{"quick probes end before the ARP limit", given(slow, misses(7, 0.1)), "standby, no watch"},
+		{"a fault that stays is reported", given(heardThere, misses(6, 0.5)), "link fault"},
+		{"a dead node is no fault of the link", given(heardThere, misses(6, 0.5), vanished("b")), "no link fault"},
+		{"this node's own fault outlasts the holder", given(heardThere, misses(6, 0.5), vanished("b"), linkIsSilent), "link fault"},
+		{"the holder answers again", given(holderOffLink, inPhase(Vacant, "b", 99), watchEnded(100, "b")), "elsewhere"},
+		{"or announces", given(holderOffLink, inOutage, inPhase(Elsewhere, "b", 99), announcedBy("b")), "elsewhere"},
+		{"isolated ports pass no probe", unheard, "standby, no link fault, broadcast"},
+		{"so nothing is urgent there", given(onSecondLink, misses(1, 0)), "no watch"},
+		{"the probe of a switch proves nothing", given(probeFrom("switch", 90), unheard), "standby"},
+		{"that of a peer does", given(probeFrom("c", 90), unheard), "vacant"},
+		{"further ones do not delay the takeover", given(probeFrom("c", 90), unheard, probeFrom("c", 100)), "vacant"},
+		{"this node's port has only now begun to forward", given(unheard, probeFrom("c", 100)), "standby"},
+	})
+}
+
+func TestNoVIPIsHandedToANodeOffItsLink(t *testing.T) {
+	drained := given(onSecondLink, holding, candidates("b"))
+	reports := func(fault LinkFault) change { return says("b", Info{LinkFaults: []LinkFault{fault}}) }
+	hearsNobody := reports(LinkFault{Holder: "a", NoWitness: true})
+	prefersB := inVIP(func(v *VIP) { v.Weights = map[string]int{"b": 1} })
+	checkSituations(t, []situation{
+		{"it has just lost its VIPs there", given(holderOffLink, drained), "no handover"},
+		{"it is back", given(holderOffLink, probeFrom("b", 100), drained), "handover"},
+		{"one lost probe is no reason", given(heardThere, misses(1, 0), drained), "handover"},
+		{"nor are isolated ports", given(misses(6, 0.84), drained), "handover"},
+		{"it says that it hears nobody", given(drained, hearsNobody), "no handover"},
+		{"it misses only this node", given(drained, reports(LinkFault{Holder: "a"})), "handover"},
+		{"it misses the holder of another link", given(drained, reports(LinkFault{Holder: "c", NoWitness: true})), "handover"},
+		{"the VIP is on the first link", given(holding, candidates("b"), hearsNobody), "handover"},
+		{"even so a sound node comes first", given(holding, noCandidate, prefersB, hearsNobody), "to c"},
+		{"also before a silent one", given(holding, noCandidate, prefersB, silentSince("b", 99)), "to c"},
+	})
+}
+
+func TestWhenAHolderWithoutBackendsMovesToAFallbackNode(t *testing.T) {
+	asks := given(holding, func(s *State) {
+		s.info.DeadNodes = []string{"b", "c"}
+		s.view.VIPs[0].MoveSeen = sec(97)
+		s.view.VIPs[0].Inputs = Inputs{Link: theLink, MoveTo: "b", MoveReason: "it reached no backend", MoveToUnreached: true}
+	})
+	unheard := given(probeFrom("b", 90), asks, onSecondLink)
+	checkSituations(t, []situation{
+		{"that node may have lost the VIP's link, too", unheard, "no handover, witness"},
+		{"it is on the link", given(unheard, probeFrom("b", 97.1)), "handover"},
+		{"further probes do not delay the move", given(unheard, probeFrom("b", 97.1), probeFrom("b", 99.9), probeFrom("c", 99.9)), "handover"},
+		{"its link has just returned, and so will its pods", given(unheard, probeFrom("b", 99.9)), "no handover"},
+		{"this node has lost the link", given(unheard, witnessAt(theLink, 99, false)), "handover"},
+		{"it has not", given(unheard, witnessAt(theLink, 99, true)), "no handover"},
+		{"it does not know yet", given(unheard, asksWitness), "no handover"},
+		{"it had lost the link earlier", given(unheard, witnessAt(theLink, 50, false)), "no handover"},
+		{"no probe will come through this switch", given(asks, onSecondLink), "handover"},
+		{"nor on the first link", given(probeFrom("b", 90), asks), "handover"},
+		{"nor from a node that pings reach", given(unheard, inVIP(func(v *VIP) { v.MoveToUnreached = false })), "handover"},
+	})
+}

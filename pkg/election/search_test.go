@@ -1,0 +1,168 @@
+package election
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+)
+
+func handedOverBy(node string) change {
+	return func(s *State) {
+		lease := &coordinationv1.Lease{}
+		lease.Annotations = map[string]string{AnnotationPrevious: node}
+		s.leases[HolderLeaseName(theVIP)] = lease
+	}
+}
+
+func TestWhenAStandbySearchesForAHolder(t *testing.T) {
+	silent := silentSince("b", 98)
+	others := strings.Fields("c d e f g h i j k l m n o p q r s t u v w x y z")
+	late := heartbeatAt("b", 97)
+	checkSituations(t, []situation{
+		{"a sound holder costs no ARP", given(), "no search, no keepalives"},
+		{"nor keepalives to itself", holding, "no fast keepalives to a"},
+		{"the answers to all standbys would keep it busy", given(joined(others...), candidates(append(others, "a", "b")...)), "no fast keepalives to b"},
+		{"the peers learn of a silent one at once", silent, "search, keepalives"},
+		{"and only once", given(silent, inView(func(v *View) { v.PeersProbedAt = sec(99) })), "no keepalives"},
+		{"one late keepalive is no reason", silentSince("b", 99.9), "no search"},
+		{"an earlier search delays no failover", given(searched("b", 99.3, "b"), silentSince("b", 99.7)), "search"},
+		{"one search runs at a time", given(silent, inView(func(v *View) { v.Searches["b"] = Search{Running: true} })), "no search"},
+		{"the successor needs the ARP limit for its announcements", vanished("b"), "no search"},
+		{"also after a crash", refusesSince("b", 99.5), "no search"},
+		{"no revocation follows a restart", given(inRestart("b"), refusesSince("b", 99.5)), "search"},
+		{"the kernel of an ended speaker is not asked without a pause", given(refusesSince("b", 98), searched("b", 99.7, "b")), "no search"},
+		{"a node in another network would find no VIP", given(silent, noCandidate), "no search"},
+		{"a VIP of another holder would answer", given(leaseOf("c"), alsoHeld("10.0.0.2"), leaseOf("b"), silent), "search for 10.0.0.1"},
+		{"the answers for all VIPs would exceed the ARP limit", given(silent, alsoHeld("v"), alsoHeld("w"), alsoHeld("x"), alsoHeld("y")), "search for 10.0.0.1 v w x"},
+		{"a holder must be revoked after a provisional takeover, too", given(silent, inPhase(Elsewhere, "c", 99)), "search"},
+		{"the holder's port may come up later than this one", given(silent, carrierSince(99)), "no search"},
+		{"a new process has not answered yet", given(silent, newProcess("b")), "no search"},
+		{"in an outage nothing else would show its death", given(silent, newProcess("b"), inOutage), "search"},
+		{"nor just afterwards", given(silent, newProcess("b"), resumedAt(99)), "search"},
+		{"a busy holder must not exceed the ARP limit with answers", given(silent, searched("b", 99.7, "b")), "no search"},
+		{"the kernel of a frozen one will let go any moment", given(silent, late, searched("b", 99.7, "b")), "search"},
+		{"that of a restarting one will not", given(silent, late, inRestart("b"), searched("b", 99.7, "b")), "no search"},
+		{"nor one that has answered for long", given(silentSince("b", 80), late, searched("b", 99.7, "b")), "no search"},
+		{"a slow network is asked again", given(silentSince("b", 80), answersAfter("b", time.Second), searched("b", 99.7)), "search"},
+	})
+}
+
+func TestWhenASilentHolderIsDead(t *testing.T) {
+	silent := silentSince("b", 99)
+	restarting := given(inRestart("b"), refusesSince("b", 95), searched("b", 99.2))
+	lastOfTwo := given(absent("c"), vanished("b"), witnessAt(Uplink, 99.9, true))
+	noMajority := func(s *State) {
+		s.view.CutOffAt = never
+		s.startSearches(sec(99.6), Decision{CutOff: true, Probes: Probes{Search: map[string][]string{"b": {theVIP}}}})
+		s.Searched(sec(99.74), "b", nil)
+	}
+	wasCutOff := inView(func(v *View) { v.CutOffAt = sec(99.4) })
+	checkSituations(t, []situation{
+		{"nobody answers for its VIPs", vanished("b"), "revocation"},
+		{"its kernel still serves", given(silent, searched("b", 99.2, "b")), "b lives, standby"},
+		{"the probe could not be sent", given(silent, searched("b", 99.2, "")), "b lives"},
+		{"the answer of a successor says nothing about its other VIPs", given(silent, searched("b", 99.2, "c")), "revocation"},
+		{"that of its predecessor may hide its own", given(silent, handedOverBy("c"), searched("b", 99.2, "c")), "b lives"},
+		{"it has announced since", given(vanished("b"), inPhase(Vacant, "b", 99.5), announcedBy("b")), "b lives"},
+		{"a short pause moves nothing", given(silentSince("b", 99.7), searched("b", 99.8)), "b lives, standby"},
+		{"the search is of an earlier silence", given(searched("b", 90), silent), "b lives"},
+		{"that does not spoil the next one", given(searched("b", 90), vanished("b")), "revocation"},
+		{"this node was cut off during the search", given(vanished("b"), wasCutOff), "b lives"},
+		{"the next one counts", given(vanished("b"), wasCutOff, searched("b", 99.6)), "revocation"},
+		{"on a slow network two searches add up", given(vanished("b"), answersAfter("b", time.Second), searched("b", 99.6)), "revocation"},
+		{"a third node's reply wakes nobody", given(vanished("b"), inPhase(Announcing, "", 99), inLiveness("c", func(l *PeerLiveness) { l.HeardAt = sec(98) })), "b lives, hurry"},
+		{"a kernel that refuses keepalives is on the link, so the switch drops probes", restarting, "b lives, standby"},
+		{"its refusals have stopped", given(restarting, inLiveness("b", func(l *PeerLiveness) { l.RefusedAt = sec(98) })), "revocation"},
+		{"it has announced no restart", given(inOutage, refusesSince("b", 99), searched("b", 99.2)), "vacant"},
+		{"the first link has only VIPs of others", given(leaseOf("c"), alsoHeld("10.0.0.2"), leaseOf("b"), restarting, onSecondLink, witnessAt(theLink, 99.5, true)), "revocation"},
+		{"the second link has only VIPs that this node may not hold", given(alsoHeld("10.0.0.2"), restarting, onSecondLink, noCandidate), "no witness"},
+		{"this node may be the one without the second link", given(restarting, onSecondLink), "b lives, witness"},
+		{"it is not", given(restarting, onSecondLink, witnessAt(theLink, 99.5, true)), "revocation"},
+		{"a node that is silent on both links needs no witness", given(inRestart("b"), vanished("b"), onSecondLink), "revocation"},
+		{"the last of two nodes serves before the heartbeat is late", given(lastOfTwo, steady("b")), "vacant, b lives"},
+		{"and revokes afterwards", given(lastOfTwo, heartbeatAt("b", 98)), "revocation"},
+		{"a holder that goes on renewing serves the other side", given(lastOfTwo, steady("b"), silentSince("b", 95)), "standby"},
+		{"old renewals of a late watch do not count", given(lastOfTwo, silentSince("b", 95)), "vacant"},
+		{"nor renewals that have stopped", given(lastOfTwo, steady("b"), silentSince("b", 95), heartbeatAt("b", 98)), "vacant"},
+		{"nor the write that revoked it", given(lastOfTwo, steady("b"), silentSince("b", 95), wasRevoked("b")), "vacant"},
+		{"if two peers fall silent at once, this node is likely isolated", given(vanished("b"), silentSince("c", 99), steady("b")), "standby"},
+		{"a search counts although this node has no majority", given(lastOfTwo, answersAfter("b", time.Second), noMajority), "vacant"},
+		{"a majority knows better", given(vanished("b"), steady("b"), silentSince("b", 95)), "vacant"},
+	})
+}
+
+func TestWhenAHolderHasEndedInAnOutage(t *testing.T) {
+	checkSituations(t, []situation{
+		{"its node may be shutting down", given(inOutage, refusesSince("b", 97)), "vacant"},
+		{"the next process may still come", given(inOutage, refusesSince("b", 99)), "standby"},
+		{"it has announced the next process", given(inOutage, refusesSince("b", 97), inRestart("b")), "standby"},
+		{"that has come", given(inOutage, refusesSince("b", 97), newProcess("b")), "standby"},
+		{"a firewall refuses the keepalives", given(inOutage, refusesSince("b", 60)), "standby"},
+	})
+}
+
+func TestWhenAHeartbeatExpires(t *testing.T) {
+	expired := heartbeatAt("b", 90)
+	slowWrites := inView(func(v *View) { v.SlowAt = sec(99) })
+	gateway := witnessAt(Uplink, 99.9, true)
+	checkSituations(t, []situation{
+		{"the holder alone lacks the API server", expired, "revocation"},
+		{"also if this standby has not renewed lately", given(expired, renewedAt(92)), "revocation"},
+		{"a standby renews rarely", heartbeatAt("c", 90), "c lives"},
+		{"it may be back before it is needed", refusesSince("c", 90), "c lives"},
+		{"a revoked peer is no successor", wasRevoked("c"), "no c lives"},
+		{"nor one without a heartbeat", inPeer("c", func(p *Peer) { p.Version = "" }), "no c lives"},
+		{"slow writes must not move every VIP", given(expired, slowWrites), "b lives"},
+		{"with Release the holder has let go", given(expired, slowWrites, policyRelease), "revocation"},
+		{"in an outage the successors must agree on who lives", given(expired, inOutage), "b lives"},
+		{"without keepalives nothing speaks for a peer", given(expired, inOutage, neverHeard("b")), "no b lives"},
+		{"it had expired before the outage", given(heartbeatAt("b", 80), inOutage), "no b lives"},
+		{"an isolated API server must not revoke the cluster", given(expired, cutOff, gateway), "no revocation"},
+		{"with Release the holders have let go", given(expired, cutOff, gateway, policyRelease), "revocation"},
+		{"the peers stay away", given(expired, silentSince("b", 60), silentSince("c", 60), gateway), "revocation"},
+		{"they have died one after the other", given(expired, cutOff, silentSince("c", 80), gateway), "revocation"},
+		{"this node hears no gateway either", given(expired, cutOff, silentSince("c", 80)), "no revocation"},
+		{"a revoked peer is no sign of a network", given(expired, silentSince("b", 90), wasRevoked("c")), "no revocation"},
+		{"nor one without keepalives", given(expired, silentSince("b", 90), neverHeard("c")), "no revocation"},
+		{"only the management network has failed", given(expired, cutOff, silentSince("c", 80), gateway, searched("b", 99, "b")), "no revocation"},
+	})
+}
+
+func TestANodeThatMayBeCutOffLetsOthersAcquireFirst(t *testing.T) {
+	preferred := given(leaseDeleted, inVIP(func(v *VIP) { v.Weights = map[string]int{"a": 1} }))
+	checkSituations(t, []situation{
+		{"a sound node", preferred, "claim"},
+		{"it was just revoked", given(preferred, inView(func(v *View) { v.RevokedAt = sec(99) })), "no claim"},
+		{"it hears nobody on a link", given(preferred, linkIsSilent), "no claim"},
+		{"it hears no peer", given(preferred, cutOff), "no claim"},
+		{"revoked peers do not count", given(preferred, joined("d"), candidates("a", "d"), cutOff, wasRevoked("b"), wasRevoked("c")), "claim"},
+		{"nor expired ones", given(preferred, joined("d"), candidates("a", "d"), cutOff, heartbeatAt("b", 50), heartbeatAt("c", 50)), "claim"},
+	})
+}
+
+func TestWhenANodeAsksForContact(t *testing.T) {
+	vacant := given(vanished("b"), inPhase(Vacant, "b", 99.9), inView(func(v *View) { v.PeersProbedAt = sec(99.8) }))
+	unanswered := given(vacant, inLiveness("c", func(l *PeerLiveness) { l.ProbeSentAt = sec(99.8) }))
+	alone := given(holding, cutOff)
+	checkSituations(t, []situation{
+		{"a peer has answered since the death", vacant, "no keepalives"},
+		{"otherwise the failover waits for a reply, which wakes nobody", unanswered, "keepalives, hurry, no witness"},
+		{"only a witness speaks for a second link", given(unanswered, onSecondLink, linkIsSilent), "witness, no two witnesses"},
+		{"its last answer is from before the death", given(unanswered, absent("c"), witnessAt(Uplink, 99.9, true), witnessAt(theLink, 99.8, true)), "witness"},
+		{"a gateway that answers is spared", given(alone, witnessAt(Uplink, 99.3, true)), "no witness"},
+		{"until its answer is about to be too old", given(alone, witnessAt(Uplink, 98.9, true)), "witness"},
+		{"a silent one is not flooded", given(alone, witnessAt(Uplink, 99.9, false), witnessAt(theLink, 99.9, false)), "no witness"},
+	})
+}
+
+// A decision for each announcement would starve the renewals while thousands of VIPs move.
+func TestWhichAnnouncementCausesADecision(t *testing.T) {
+	checkSituations(t, []situation{
+		{"on a standby", announcedBy("b"), "no new decision"},
+		{"on the old holder", given(inPhase(Leaving, "", 99), announcedBy("b")), "no new decision"},
+		{"on the new holder", given(holding, announcedBy("b")), "no new decision"},
+		{"on a holder that may have a successor", given(leaseOf("a"), inPhase(Doubting, "", 99), announcedBy("b")), "new decision"},
+	})
+}

@@ -1,0 +1,278 @@
+package election
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A situation is one moment of a fault, as node a sees it at instant 100 s. Unless a change says otherwise, all is well: b holds
+// theVIP, and a and c stand by. The name says what clients would lose by another decision, or how the situation differs from
+// the one before.
+type situation struct {
+	name  string
+	given change
+	// want lists facts of the decision, with commas between them: see factsOf. "no " in front denies a fact.
+	want string
+}
+
+type change func(*State)
+
+const theVIP, theLink = "10.0.0.1", "eth1"
+
+// sec returns the instant at some seconds.
+func sec(seconds float64) Instant {
+	return Instant(time.Duration(seconds * float64(time.Second)).Round(time.Millisecond))
+}
+
+func checkSituations(t *testing.T, situations []situation) {
+	t.Helper()
+	for _, test := range situations {
+		s := soundState()
+		test.given(s)
+		facts := factsOf(s)
+		for want := range strings.SplitSeq(test.want, ", ") {
+			if fact, denied := strings.CutPrefix(want, "no "); slices.Contains(facts, fact) == denied {
+				t.Errorf("%s: want %s, got %q", test.name, want, facts)
+			}
+		}
+	}
+}
+
+func soundState() *State {
+	s := newState("a", DefaultTiming())
+	v := &s.view
+	v.Self = Identity{"a", "1"}
+	v.Registered, v.Settled = true, true
+	v.PermitUntil = sec(102)
+	v.Liveness = map[string]PeerLiveness{}
+	v.VIPs = []VIP{{Name: theVIP, Inputs: Inputs{Link: theLink}}}
+	given(renewedAt(99.9), joined("b", "c"), candidates("a", "b", "c"), leaseOf("b"))(s)
+	return s
+}
+
+// factsOf makes a decision, and describes it.
+func factsOf(s *State) []string {
+	d := Decide(sec(100), s.timing, s.view)
+	s.view.States = d.States
+	state, server := d.States[theVIP], s.Server(sec(100), theVIP)
+	facts := []string{string(cmp.Or(state.Phase, "standby")), "follows " + state.Other}
+	for fact, holds := range map[string]bool{
+		"probe": len(d.Probe) > 0, "search": len(d.Search) > 0, "watch": len(d.WatchProbes) > 0, "witness": len(d.Witness) > 0,
+		"keepalives": d.ProbePeers, "claim": len(d.Acquire) > 0, "handover": len(d.HandOver) > 0, "revocation": len(d.Revoke) > 0,
+		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLived) > 0, "hurry": d.Wake <= sec(100).Add(replyTime),
+		"new decision": s.signals.Decide, "two witnesses": len(d.Witness) > 1,
+		"asks " + server.Node: server.Node != "", "broadcast": !server.Certain, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
+	} {
+		if holds {
+			facts = append(facts, fact)
+		}
+	}
+	for _, c := range d.Changes {
+		facts = append(facts, "because "+c.Reason)
+	}
+	for _, move := range slices.Concat(d.Acquire, d.HandOver) {
+		facts = append(facts, "to "+move.To.Node, "because "+move.Reason)
+	}
+	for _, vip := range d.WatchProbes {
+		facts = append(facts, "watches "+vip)
+	}
+	for _, node := range d.WatchPeers {
+		facts = append(facts, "fast keepalives to "+cmp.Or(node, "a stranger"))
+	}
+	for _, vips := range d.Search {
+		facts = append(facts, "search for "+strings.Join(vips, " "))
+	}
+	return facts
+}
+
+func given(changes ...change) change {
+	return func(s *State) {
+		for _, apply := range changes {
+			apply(s)
+		}
+	}
+}
+
+func editEntry[K comparable, V any](entries map[K]V, key K, edit func(*V)) {
+	entry := entries[key]
+	edit(&entry)
+	entries[key] = entry
+}
+
+func inView(edit func(*View)) change { return func(s *State) { edit(&s.view) } }
+func inVIP(edit func(*VIP)) change   { return func(s *State) { edit(&s.view.VIPs[0]) } }
+
+func inState(edit func(*VIPState)) change {
+	return func(s *State) { editEntry(s.view.States, theVIP, edit) }
+}
+
+func inLease(edit func(*HolderLease)) change {
+	return func(s *State) { editEntry(s.view.Leases, theVIP, edit) }
+}
+
+func inPeer(node string, edit func(*Peer)) change {
+	return func(s *State) { editEntry(s.view.Peers, node, edit) }
+}
+
+func inLiveness(node string, edit func(*PeerLiveness)) change {
+	return func(s *State) { editEntry(s.view.Liveness, node, edit) }
+}
+
+// This node.
+var (
+	holding       = given(leaseOf("a"), inPhase(Announcing, "", 20))
+	inOutage      = given(renewedAt(90), inView(func(v *View) { v.FailedAt = sec(99) }))
+	policyRelease = inView(func(v *View) { v.Policy = Release })
+	shuttingDown  = inView(func(v *View) { v.Stopping = true })
+	stalled       = given(renewedAt(90), inView(func(v *View) { v.PermitUntil = sec(93) }))
+	onSecondLink  = inVIP(func(v *VIP) { v.SeparateLink = true })
+	noCandidate   = candidates("b", "c")
+	cutOff        = given(silentSince("b", 90), silentSince("c", 90))
+)
+
+func renewedAt(at float64) change {
+	return inView(func(v *View) { v.RenewedAt, v.AttemptedAt = sec(at), sec(at) })
+}
+
+func resumedAt(at float64) change       { return inView(func(v *View) { v.ResumedAt = sec(at) }) }
+func peerReturnedAt(at float64) change  { return inView(func(v *View) { v.ReturnedAt = sec(at) }) }
+func carrierSince(at float64) change    { return inVIP(func(v *VIP) { v.CarrierAt = sec(at) }) }
+func candidates(nodes ...string) change { return inVIP(func(v *VIP) { v.Candidates = nodes }) }
+
+func noCarrierSince(at float64) change {
+	return given(noCandidate, carrierSince(at), inVIP(func(v *VIP) { v.NoCarrier = true }))
+}
+
+func inPhase(phase Phase, other string, since float64) change {
+	return inView(func(v *View) {
+		v.States[theVIP] = VIPState{Phase: phase, Other: other, Since: sec(since), Holder: v.Leases[theVIP].Holder}
+	})
+}
+
+// The Lease.
+var (
+	leaseDeleted  = inLease(func(l *HolderLease) { *l = HolderLease{Seen: sec(99.9)} })
+	leaseRestored = inLease(func(l *HolderLease) { l.Outdated = true })
+)
+
+func leaseOf(node string) change {
+	holder := Identity{node, "1"}
+	return inLease(func(l *HolderLease) { *l = HolderLease{Holder: holder, Recorded: holder, Version: "1", Seen: sec(20)} })
+}
+
+func leaseSeenAt(at float64) change  { return inLease(func(l *HolderLease) { l.Seen = sec(at) }) }
+func handedOverAt(at float64) change { return inView(func(v *View) { v.HandedOver[theVIP] = sec(at) }) }
+
+// joined adds sound peers. The MAC address of each is its name.
+func joined(nodes ...string) change {
+	return func(s *State) {
+		for _, node := range nodes {
+			s.view.Peers[node] = Peer{Identity: Identity{node, "1"}, Version: "1", VersionSeen: sec(99.5), EpochSeen: sec(10)}
+			s.view.Liveness[node] = PeerLiveness{HeardAt: sec(100), ProbeSentAt: sec(100)}
+			s.nodeWithMAC[node] = node
+		}
+	}
+}
+
+func absent(node string) change {
+	return func(s *State) {
+		s.forgetNode(node)
+		delete(s.view.Liveness, node)
+	}
+}
+
+func silentSince(node string, at float64) change {
+	return inLiveness(node, func(l *PeerLiveness) {
+		*l = PeerLiveness{HeardAt: sec(at - 0.1), ProbeSentAt: sec(at - 0.1), UnansweredAt: sec(at)}
+	})
+}
+
+func refusesSince(node string, at float64) change {
+	return given(silentSince(node, at), inLiveness(node, func(l *PeerLiveness) { l.Refused, l.RefusedAt = true, sec(99.9) }))
+}
+
+func neverHeard(node string) change {
+	return inLiveness(node, func(l *PeerLiveness) { *l = PeerLiveness{} })
+}
+func canWrite(node string) change   { return inLiveness(node, func(l *PeerLiveness) { l.HasAPI = true }) }
+func inRestart(node string) change  { return inPeer(node, func(p *Peer) { *p = restarts(*p) }) }
+func steady(node string) change     { return inPeer(node, func(p *Peer) { p.Steady = true }) }
+func newProcess(node string) change { return inPeer(node, func(p *Peer) { p.EpochSeen = sec(99.5) }) }
+func wasRevoked(node string) change {
+	return inPeer(node, func(p *Peer) { p.Epoch, p.RevokedEpoch = "", "1" })
+}
+
+func heartbeatAt(node string, at float64) change {
+	return inPeer(node, func(p *Peer) { p.VersionSeen = sec(at) })
+}
+
+func says(node string, info Info) change { return inView(func(v *View) { v.Infos[node] = info }) }
+
+// vanished is a node that has been silent for a second, and for whose VIPs nobody answers.
+func vanished(node string) change { return given(silentSince(node, 99), searched(node, 99.2)) }
+
+// answersOf returns the result of a probe for theVIP that one host has answered, or none.
+func answersOf(macs []string) Answers {
+	if len(macs) == 0 {
+		return nil
+	}
+	return Answers{theVIP: macs[0]}
+}
+
+func searched(node string, at float64, by ...string) change {
+	return func(s *State) {
+		s.startSearches(sec(at), Decision{Probes: Probes{Search: map[string][]string{node: {theVIP}}}})
+		s.Searched(sec(at+0.14), node, answersOf(by))
+	}
+}
+
+func probing(at float64) change {
+	return inState(func(s *VIPState) { s.Probe = Probe{StartedAt: sec(at), Running: true} })
+}
+
+func probed(at float64, by ...string) change {
+	return given(probing(at), func(s *State) { s.Probed(sec(at+0.14), []string{theVIP}, answersOf(by)) })
+}
+
+func announcedBy(mac string) change {
+	return func(s *State) { s.HeardAnnouncement(sec(100), theVIP, mac) }
+}
+
+func witnessAt(link string, at float64, answered bool) change {
+	return func(s *State) {
+		s.view.Witnesses[link] = Probe{StartedAt: sec(at), Running: true}
+		s.Witnessed(link, answered)
+	}
+}
+
+func probeFrom(mac string, at float64) change {
+	return func(s *State) { s.HeardProbe(sec(at), theLink, mac) }
+}
+
+// watchEnded is the result of a probe for b on the second link.
+func watchEnded(at float64, by ...string) change {
+	return func(s *State) {
+		editEntry(s.view.Watches, NodeLink{"b", theLink}, func(w *LinkWatch) { w.VIP = theVIP })
+		s.Watched(sec(at), NodeLink{"b", theLink}, theVIP, answersOf(by))
+	}
+}
+
+// misses are unanswered probes for b, of which the last has just ended.
+func misses(count int, every float64) change {
+	return func(s *State) {
+		for i := range count {
+			watchEnded(100 - every*float64(count-1-i))(s)
+		}
+	}
+}
+
+// The second link.
+var (
+	heardThere    = given(onSecondLink, watchEnded(90, "b"))
+	holderOffLink = given(heardThere, misses(4, 0.14))
+	linkIsSilent  = inView(func(v *View) { v.LinkFaults = []LinkFault{{Interface: theLink, NoWitness: true}} })
+	asksWitness   = inView(func(v *View) { v.Witnesses[theLink] = Probe{StartedAt: sec(99), Running: true} })
+)
