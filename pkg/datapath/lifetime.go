@@ -18,6 +18,8 @@ const (
 	// speaker (script fault-only-candidate-stalls). It is no longer than a restart may take, because the only pod may move
 	// to another node meanwhile, and this kernel then answers for a VIP without a backend (script fault-only-pod-leaves).
 	LongLifetime = 30 * time.Second
+	// onlyHostLifetime takes its place for fairlead-lb, where only an edit of lb.yaml can bring a second host.
+	onlyHostLifetime = 2 * time.Minute
 )
 
 // RefreshDue reports whether the lifetimes of the VIPs should be prolonged soon.
@@ -48,6 +50,9 @@ func (d *Datapath) prolong(bindings []model.Binding, lifetime time.Duration) err
 	}
 	addresses := d.kernel.Addresses
 	longer := max(lifetime, LongLifetime)
+	if d.kernel.Standalone {
+		longer = onlyHostLifetime
+	}
 	switch {
 	case len(short) == 0:
 		return addresses.Refresh(bindings, longer)

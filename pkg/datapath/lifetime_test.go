@@ -173,3 +173,12 @@ func TestRefreshGivesNoLifetimeToAnotherProgramsAddress(t *testing.T) {
 		f.wantLifetimes(t, 0, 3*time.Second)
 	})
 }
+
+func TestTheOnlyHostOfAVIPBridgesTwoMinutes(t *testing.T) {
+	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		d.kernel.Standalone = true
+		d.SetLongLived(map[netip.Addr]bool{vip6: true})
+		mustRefresh(t, d)
+		f.wantLifetimes(t, 3*time.Second, 2*time.Minute)
+	})
+}
