@@ -24,6 +24,7 @@ func TestInfoOfCurrentAndOlderSpeakersIsDecoded(t *testing.T) {
 	read, err = decodeInfo(`{"interfaces":{"eth0":["10.0.0.0/24"]},"unfit":["10.0.0.9"]}`)
 	info.Interfaces[0].MAC, info.Addresses, info.Gossips = "", nil, true
 	info.NoRelay = model.RelayUnknown
+	info.OmitsProblems = true
 	if diff := cmp.Diff(info, read, same); err != nil || diff != "" {
 		t.Errorf("info of an older speaker: error %v, read (-written +read):\n%s", err, diff)
 	}
