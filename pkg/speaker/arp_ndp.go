@@ -53,14 +53,14 @@ func (s *Speaker) HolderMAC(b model.Binding) (mac string, certain bool) {
 }
 
 // Answers turns the result of a probe for some VIPs into what the election needs. A host that only probes is no
-// answer, because the speakers of other nodes probe for the same VIPs.
+// answer, because the speakers of other nodes probe for the same VIPs. An unconfirmed answer neither frees a VIP nor shows a rival.
 func Answers(vips []string, users map[string]model.AddressClaim, err error) election.Answers {
 	answers := election.Answers{}
 	for _, name := range vips {
 		addr, _ := viprequest.ParseVIPName(name) // the name came from an address
-		if user, found := users[name]; found && !user.Probing {
+		if user, found := users[name]; found && !user.Probing && !user.Unconfirmed {
 			answers[name] = user.MAC
-		} else if model.FailureOf(err, addr) != nil {
+		} else if user.Unconfirmed || model.FailureOf(err, addr) != nil {
 			answers[name] = ""
 		}
 	}

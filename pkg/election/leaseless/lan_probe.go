@@ -34,6 +34,10 @@ func (s *state) recordClaim(now election.Instant, name string, claim model.Addre
 	if v == nil {
 		return
 	}
+	if claim.Unconfirmed { // a switch may remember a stopped keepalived, so the VIP must not wait as for a conflict
+		v.probe = lanProbe{nextAt: now}
+		return
+	}
 	if claim.Probing && !v.probe.deferred && s.mayBeUnheardHost(now, claim.MAC) {
 		turn := time.Duration(position(v.order, s.own)) * 2 * rankDelay
 		v.probe = lanProbe{deferred: true, nextAt: now.Add(turn)}
