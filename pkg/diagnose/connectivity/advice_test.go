@@ -54,6 +54,10 @@ func TestAdviceCannotHurt(t *testing.T) {
 
 		"only the holder reaches no pod": {func(s *fixture) { s.probedBy([2]Outcome{Unreached, Unreached}, [2]Outcome{Answered, Answered}) },
 			"failed this machine, broken backend, broken backend", "Remedy: run kubectl fairlead move 192.0.2.10 n2, because n2 reaches 2 of 2"},
+		"the holder has taken out the pod that it does not reach": {func(s *fixture) {
+			s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Answered, Answered})
+			s.call.Outcome, s.port.Backends[1].Excluded = Answered, true
+		}, "warning backend", "run kubectl fairlead move 192.0.2.10 n2"},
 		"a move would lose another pod": {func(s *fixture) { s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Unreached, Answered}) },
 			"failed this machine, broken backend, warning next holder", "Remedy: look at the pod network"},
 		"a node that runs is not dead": {func(s *fixture) {

@@ -160,7 +160,8 @@ func (j *judge) backendSteps() (steps []Step) {
 	byHolder, byNext := j.reachAfterMove()
 	for _, t := range all {
 		s := j.backendStep(t)
-		if s.State == Broken && byNext > byHolder {
+		isTakenOut := s.State == Warning && t.worst.Excluded
+		if (s.State == Broken || isTakenOut) && byNext > byHolder {
 			s.Remedy = reason.MoveHelps.For(j.addr, j.Client, byNext, len(all), byHolder, s.Remedy).Remedy()
 		}
 		s.Result = s.Seen

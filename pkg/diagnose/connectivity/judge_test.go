@@ -288,7 +288,7 @@ func judgeAll(t *testing.T, cases map[string]judgeCase) {
 			if step.State != OK {
 				steps = append(steps, fmt.Sprint(step.State, " ", step.Name))
 			}
-			if (step.State == Broken || step.State == Warning) != (step.Cause != "" && step.Remedy != "") {
+			if (step.State == Broken || step.State == Warning) != (step.Code != "" && step.Cause != "" && step.Remedy != "") {
 				t.Errorf("%s: cause and remedy do not fit the state: %+v", name, step)
 			}
 		}
