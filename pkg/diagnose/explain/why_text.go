@@ -147,7 +147,7 @@ func (a Answer) backends() string {
 	}
 	text := strings.Replace(a.Backends, "/", " of ", 1) + " are ready"
 	if a.Verdict.IsUnanswered() {
-		text += " according to Kubernetes, which does not see the failed connections"
+		text += ", and connections fail all the same"
 	}
 	if len(a.Ports) > 1 {
 		text += " (a backend counts once for each port)"
