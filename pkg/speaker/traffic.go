@@ -21,8 +21,10 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	}
 	states.SeparateMarks(s.drains.Planned())
 	for i, r := range rows {
+		down := s.health.FailingOwnPods(r.vipPlan)
 		for _, port := range portsOf(r.vip, r.vipPlan, states[i], r.bound != "" && !r.leaving) {
 			port.Routed = r.routed
+			port.Down = down
 			ports = append(ports, port)
 		}
 	}

@@ -32,6 +32,8 @@ type Port struct {
 	Routed bool
 	// DSR says that backends answer the clients directly (DSR).
 	DSR bool
+	// Down are pods of this node that fail their health check. They may keep their weight here, while other nodes avoid them.
+	Down []netip.AddrPort
 	// Outliers is for those who act on a Watcher's evidence.
 	Outliers model.OutlierPolicy
 }

@@ -38,7 +38,7 @@ func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
 		}
 	}
 	for addr, hidden := range isHidden {
-		if !hidden {
+		if !hidden && !slices.Contains(p.Down, addr) {
 			visible = append(visible, addr)
 		}
 	}

@@ -114,6 +114,7 @@ func TestOnlyANodeThatSeesTheAnswersCountsFailures(t *testing.T) {
 	for name, change := range map[string]func(*fakeKernel){
 		"a tunnel":           func(k *fakeKernel) { k.backend(0).Forwarding = model.Tunnel },
 		"a draining backend": func(k *fakeKernel) { k.backend(0).Weight = 0 },
+		"a failed check":     func(k *fakeKernel) { k.port.Down = []netip.AddrPort{pod} },
 		"a standby":          func(k *fakeKernel) { k.port.Held = false },
 	} {
 		k := newFakeKernel(web)

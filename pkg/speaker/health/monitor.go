@@ -80,7 +80,7 @@ type Verdicts struct {
 	Ejected               map[model.PortBackend]bool
 }
 
-// Monitor follows the backends of one node. Only one goroutine may use it, apart from Run and Failure.
+// Monitor follows the backends of one node. Only one goroutine may use it, apart from Run, Failure and FailingOwnPods.
 type Monitor struct {
 	config   Config
 	targets  map[model.Target]int // the number of backends for each target
@@ -177,3 +177,13 @@ func (m *Monitor) FillHeartbeat(info *election.Info, now election.Instant) (agai
 
 // Failure says why a health check fails, or returns "".
 func (m *Monitor) Failure(target model.Target) string { return m.config.Checker.Verdict(target).Reason }
+
+// FailingOwnPods returns the pods of this node that get their clients through tunnels, and fail their health check.
+func (m *Monitor) FailingOwnPods(vipPlan *plan.VIPPlan) (pods []netip.AddrPort) {
+	for _, item := range vipPlan.Checked {
+		if item.Node == m.config.Node && m.config.Checker.Verdict(item.Target).Down {
+			pods = append(pods, item.Backend)
+		}
+	}
+	return pods
+}
