@@ -155,7 +155,7 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 		return err
 	}
 	there := host.kernel.table.State().VIPs.Find(key.Addr)
-	_, unwraps := there.VirtualService(key.Decap())
+	decap, unwraps := there.VirtualService(key.Decap())
 	switch {
 	case b.Forwarding != model.Direct && host.drops != "" && host.drops != model.StepAnswered:
 		return fmt.Errorf("%s drops packets in tunnels", host.name)
@@ -164,6 +164,9 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 	case there.IsDSRBackend(key.ByAddress()), slices.Contains(host.own, addr) && host.choosesItself(key):
 		return j.arrive(host, addr, b.Addr.Port(), true)
 	case unwraps && slices.Contains(host.kernel.table.State().TunnelPeers, n.sourceIP(addr)):
+		if !decap.TakesConnections() { // nftables sets no mark, so IPVS goes by the address
+			return j.balance(host, there, key.ByAddress())
+		}
 		return j.balance(host, there, key.Decap())
 	}
 	return fmt.Errorf("%s does not take the packets", host.name)
