@@ -37,6 +37,8 @@ type Result struct {
 	// Unknown paths may work: they have never answered, a firewall drops the pings, or the
 	// neighbour table has no room for them.
 	Unknown []Path
+	// Booted names the nodes that have returned from silence, and whose kernels refuse the ports of their speakers.
+	Booted []string
 	// Revived says that a path has come back at some time, even if the caller has missed the Result in which it was dead.
 	Revived bool
 }

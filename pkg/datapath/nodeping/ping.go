@@ -61,11 +61,12 @@ type Conn interface {
 // Evidence says what has answered a Check.
 type Evidence int32
 
-// A Kernel refuses a packet. A Program is the speaker or a backend.
+// A Kernel refuses a packet. A Program is the speaker. The values are bits.
 const (
-	Silence Evidence = iota
-	Kernel
-	Program
+	Silence Evidence = 0
+	Kernel  Evidence = 1
+	Program Evidence = 2
+	Backend Evidence = 4
 )
 
 // Check asks a node by something else than a ping, until the context ends.
@@ -230,6 +231,9 @@ func (p *Pinger) applyTargets(ctx context.Context) {
 		if state == nil || !slices.Equal(state.Addresses, target.Addresses) {
 			state = &pathState{Target: target, path: path, doubtUntil: p.tick + doubtTicks, servedAt: p.tick}
 			state.dead = target.WasDead || target.Speaker == SpeakerShutsDown
+			if target.WasDead {
+				state.suspectBoot()
+			}
 		}
 		state.setSpeaker(target.Speaker, p.tick)
 		p.paths = append(p.paths, state)
@@ -262,6 +266,9 @@ func (p *Pinger) mostAreSuspect() bool {
 func (p *Pinger) publishResult() {
 	var now Result
 	for _, state := range p.paths {
+		if state.boot == booted {
+			now.Booted = append(now.Booted, state.path.Node)
+		}
 		switch {
 		case state.dead:
 			now.Dead = append(now.Dead, state.path)
@@ -272,7 +279,7 @@ func (p *Pinger) publishResult() {
 	now.Unknown = append(now.Unknown, p.skipped...)
 	last := p.Result()
 	now.Revived = last.Revived || len(now.Dead) < len(last.Dead)
-	if !slices.Equal(last.Dead, now.Dead) || !slices.Equal(last.Unknown, now.Unknown) {
+	if !slices.Equal(last.Dead, now.Dead) || !slices.Equal(last.Unknown, now.Unknown) || !slices.Equal(last.Booted, now.Booted) {
 		p.result.Store(&now)
 		p.config.Notify()
 	}

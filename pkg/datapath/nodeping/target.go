@@ -28,6 +28,16 @@ const (
 	SpeakerShutsDown
 )
 
+// bootState follows a node from a silence of its kernel until its speaker answers, or until pathState.doubtUntil.
+type bootState int
+
+const (
+	notBooted bootState = iota
+	wasSilent
+	backendAnswered // and the node is back with the next answer
+	booted          // the kernel has refused a port of the speaker
+)
+
 // pathState is what a Pinger knows about one path to another node.
 type pathState struct {
 	Target
@@ -43,6 +53,7 @@ type pathState struct {
 	doubtUntil int
 	// The pods of a node that shuts down may answer until the tick endsBy, and that does not count.
 	endsBy int
+	boot   bootState
 	// servedAt is the tick at which a program of the node last answered.
 	servedAt int
 
@@ -66,6 +77,13 @@ func (s *pathState) setSpeaker(state SpeakerState, tick int) {
 	}
 }
 
+// suspectBoot records a silence. In the pod network a refusal would prove nothing, because no speaker listens there.
+func (s *pathState) suspectBoot() {
+	if s.path.To == ToNode {
+		s.boot = wasSilent
+	}
+}
+
 // recordReply records an answer to a ping.
 func (s *pathState) recordReply(from netip.Addr) {
 	s.answering = slices.Index(s.Addresses, from)
@@ -82,6 +100,13 @@ func (s *pathState) readChecks(tick int) {
 		return
 	}
 	if evidence&Program != 0 {
+		s.boot = notBooted
+	} else if evidence&Kernel != 0 && s.boot != notBooted {
+		s.boot = booted
+	}
+	if s.boot == wasSilent {
+		s.boot = backendAnswered // the node may have returned after this Check had asked for its speaker
+	} else if evidence&(Program|Backend) != 0 {
 		s.dead = false
 		s.servedAt = tick
 	}
@@ -100,9 +125,11 @@ func (s *pathState) judge(tick, patience int) {
 	switch {
 	case stoppedAnswering || staysDown:
 		s.dead = true
+		s.suspectBoot()
 		s.doubtUntil = tick + doubtTicks // it stays dead while it boots
 	case tick >= s.doubtUntil:
 		s.dead = false
+		s.boot = notBooted
 	case onlyKernelAnswers:
 		s.dead = true
 	}
@@ -124,7 +151,7 @@ func (s *pathState) pathToCheck() Path {
 // needsCheck reports whether pings alone cannot tell the node's state, and a Check is due.
 func (s *pathState) needsCheck(tick int) bool {
 	lostSpeaker := s.Speaker != SpeakerRuns && tick < s.doubtUntil
-	inDoubt := s.dead || s.isSuspect() || lostSpeaker
+	inDoubt := s.dead || s.isSuspect() || lostSpeaker || s.boot != notBooted
 	return inDoubt && tick >= max(s.checkAt, s.endsBy)
 }
 

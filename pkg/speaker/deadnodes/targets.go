@@ -118,7 +118,7 @@ func (w *Watcher) askBackends(ctx context.Context, path nodeping.Path, _ netip.A
 	}
 	work.Wait()
 	if asking.Err() != nil && ctx.Err() == nil {
-		return nodeping.Program
+		return nodeping.Backend
 	}
 	return nodeping.Silence
 }

@@ -67,13 +67,17 @@ func (t *Table) withoutTunnels() []string {
 	return nodes
 }
 
-// findGivenUp returns the nodes that were dead until Kubernetes gave them up, and whose speakers have not returned. Nobody pings
-// them any more. After a boot their pods may be ready before their speakers, so their last heartbeats promise no tunnels.
-func (t *Table) findGivenUp(last *Table) []string {
+// findUnprogrammed returns the nodes that may have booted, and whose speakers have not returned. Their pods may be ready first,
+// so their last heartbeats promise no tunnels. The pings find a boot, unless Kubernetes has given the dead node up.
+func (t *Table) findUnprogrammed(last *Table) []string {
 	if last == nil {
 		return nil
 	}
-	nodes := slices.Clone(last.givenUp)
+	var booted []string
+	if t.in.Pings != nil {
+		booted = t.in.Pings.Booted
+	}
+	nodes := slices.Concat(last.unprogrammed, booted)
 	for _, node := range last.FoundDead() {
 		if i, found := t.searchNodes(node); found && !kube.NodeReady(t.in.Nodes[i]) {
 			nodes = append(nodes, node)
@@ -82,7 +86,8 @@ func (t *Table) findGivenUp(last *Table) []string {
 	slices.Sort(nodes)
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool {
 		speaker := t.speakers.Find(node)
-		return speaker.Responds() || speaker.Info().Resting || !t.exists(node)
+		rests := speaker.Info().Resting && !slices.Contains(booted, node) // its heartbeat outlasts a boot
+		return speaker.Responds() || rests || !t.exists(node)
 	})
 }
 

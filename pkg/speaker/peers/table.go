@@ -46,8 +46,8 @@ type Table struct {
 	speakers election.PeerStatuses
 	// inheritedDead are the nodes that the heartbeats called dead when this speaker started, in order.
 	inheritedDead []string
-	// givenUp has the nodes that may return with an empty kernel, in order: see findGivenUp.
-	givenUp []string
+	// unprogrammed has the nodes that may return with an empty kernel, in order: see findUnprogrammed.
+	unprogrammed []string
 }
 
 // Peer is one row of a Table.
@@ -57,7 +57,7 @@ type Peer struct {
 	// AtNode, AtPods and AtTunnels are the verdicts of the pings on each path.
 	AtNode, AtPods, AtTunnels nodeping.Verdict
 
-	inheritedDead, givenUp bool
+	inheritedDead, unprogrammed bool
 }
 
 // Build returns a table. last is the previous table of the speaker, or nil.
@@ -66,7 +66,7 @@ func Build(in Input, last *Table) *Table {
 	t.withoutNode = t.findWithoutNode(last)
 	t.speakers = t.withoutRemoved()
 	t.inheritedDead = t.inheritDead(last)
-	t.givenUp = t.findGivenUp(last)
+	t.unprogrammed = t.findUnprogrammed(last)
 	return t
 }
 
@@ -109,14 +109,14 @@ func (t *Table) withoutRemoved() election.PeerStatuses {
 // Find returns the row of a node. That of an unknown node has only the name.
 func (t *Table) Find(node string) Peer {
 	_, inherited := slices.BinarySearch(t.inheritedDead, node)
-	_, givenUp := slices.BinarySearch(t.givenUp, node)
+	_, unprogrammed := slices.BinarySearch(t.unprogrammed, node)
 	return Peer{
 		PeerStatus:    t.speakers.Find(node),
 		AtNode:        t.in.Pings.Of(nodeping.Path{Node: node, To: nodeping.ToNode}),
 		AtPods:        t.in.Pings.Of(nodeping.Path{Node: node, To: nodeping.ToPods}),
 		AtTunnels:     t.in.Pings.Of(nodeping.Path{Node: node, To: nodeping.ToTunnels}),
 		inheritedDead: inherited,
-		givenUp:       givenUp,
+		unprogrammed:  unprogrammed,
 	}
 }
 
@@ -152,7 +152,7 @@ func (p Peer) NodeInfo() plan.NodeInfo {
 	if p.Silent {
 		info.Sessions = nil // another node shall announce in its place
 	}
-	if p.givenUp {
+	if p.unprogrammed {
 		info.TunnelEndpoints = nil
 	} else if !p.TakesTunnels() {
 		info.TunnelEndpoints = nil
@@ -165,7 +165,7 @@ func (p Peer) NodeInfo() plan.NodeInfo {
 func (t *Table) SameNodes(other *Table) bool {
 	return reflect.DeepEqual(t.in.Nodes, other.in.Nodes) &&
 		slices.EqualFunc(t.speakers, other.speakers, sameSpeaker) &&
-		slices.Equal(t.givenUp, other.givenUp) &&
+		slices.Equal(t.unprogrammed, other.unprogrammed) &&
 		slices.Equal(t.withoutTunnels(), other.withoutTunnels())
 }
 

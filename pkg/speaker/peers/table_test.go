@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -238,6 +239,36 @@ func TestOnlyNewsAboutANodeNeedsANewPlan(t *testing.T) {
 	} {
 		if after().SameNodes(after(change)) {
 			t.Errorf("a change of a node's %s goes unnoticed", name)
+		}
+	}
+}
+
+func TestABootedNodeTakesNoTunnelsBeforeItsSpeakerRuns(t *testing.T) {
+	booted := func(in *Input, p *election.PeerStatus) { in.Pings.Booted = []string{p.Node} }
+	hadTunnels := func(_ *Input, p *election.PeerStatus) {
+		p.Heartbeat.TunnelEndpoints = []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
+	}
+	for name, test := range map[string]struct {
+		steps [][]event
+		takes bool
+	}{
+		"it has booted":                           {steps: [][]event{{silent, booted}}},
+		"its speaker rested before the boot":      {steps: [][]event{{rests, booted}}},
+		"its speaker listens, and has not joined": {steps: [][]event{{silent, booted}, {expired}}},
+		"its speaker has joined":                  {steps: [][]event{{silent, booted}, {}}, takes: true},
+		"its speaker rests again":                 {steps: [][]event{{rests, booted}, {rests}}, takes: true},
+		"only its link was down":                  {steps: [][]event{{silent}}, takes: true},
+		"a firewall refuses the speaker's ports":  {steps: [][]event{{booted}}, takes: true},
+	} {
+		ready := func(in *Input, _ *election.PeerStatus) {
+			in.Nodes[0].Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+		}
+		table := after(silent, deadAt(nodeping.ToNode))
+		for _, events := range test.steps {
+			table = Build(after(append(events, hadTunnels, ready)...).in, table)
+		}
+		if ends := table.Find("n1").NodeInfo().TunnelEndpoints; (len(ends) > 0) != test.takes {
+			t.Errorf("%s: its tunnel endpoints are %v", name, ends)
 		}
 	}
 }
