@@ -22,6 +22,8 @@ type binding struct {
 	frontends func(corev1.IPFamily) []v1alpha1.Frontend
 	// published has the addresses in the status of a Service.
 	published []netip.Addr
+	// hasPaddedRanges says that a source range of a Service has blanks around it.
+	hasPaddedRanges bool
 	// owner is the requester's owner entry, or nil.
 	owner *v1alpha1.Owner
 	// namespace limits the address of a reservation to the Services of a namespace. "" means no

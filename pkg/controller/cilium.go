@@ -2,15 +2,20 @@ package controller
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Two settings of Cilium keep the answers of pods from IPVS. Both need Cilium's replacement of kube-proxy, which takes all
 // clients of an address with ipMode VIP. So the Service gets that mode, by internalTraffic ServiceProxy. Unlike with
 // forwarding ServiceProxy, IPVS still serves the packets that Cilium leaves alone, so nothing that worked stops.
+// Only a Service with source ranges gets forwarding ServiceProxy, because a kube-proxy beside Cilium would drop these packets.
 
 // ciliumObstacle names the setting of Cilium with which IPVS cannot serve a frontend, or returns "".
 func (p *kubeProxyFacts) ciliumObstacle(f v1alpha1.Frontend) string {
@@ -44,6 +49,12 @@ func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, 
 		return []string{cause + ", and the Service is not left to Cilium (" + refusal + "): " +
 			"change that setting, or set forwarding ServiceProxy in the pool"}
 	}
+	for i := range frontends {
+		if f := &frontends[i]; b.isBalancedByFairlead(*f) && len(f.ClientRanges()) > 0 {
+			f.Forwarding = v1alpha1.ForwardServiceProxy
+			dropIPVSSettings(f)
+		}
+	}
 	b.admitServiceProxy(frontends)
 	return []string{cause + ", so Cilium balances the Service (ipMode VIP): to confirm that, set forwarding ServiceProxy in the pool"}
 }
@@ -57,6 +68,32 @@ func (c *Controller) ciliumRefusal(b binding, frontends []v1alpha1.Frontend, poo
 		return "the address is in no pool"
 	case pool.Spec.UntrustedTenants:
 		return "the pool has untrustedTenants"
+	case b.hasPaddedRanges:
+		return "it ignores an entry of spec.loadBalancerSourceRanges with blanks around it, and might admit all clients"
 	}
-	return c.internalTrafficRefusal(b, frontends)
+	withoutRanges := func(f v1alpha1.Frontend) v1alpha1.Frontend { // Cilium applies them itself
+		f.SourceRanges = f.SourceRanges[len(f.ClientRanges()):]
+		return f
+	}
+	return c.internalTrafficRefusal(b, model.Map(frontends, withoutRanges))
+}
+
+// hasPaddedRanges reports whether a source range has blanks around it, which the API server permits.
+func hasPaddedRanges(svc *corev1.Service) bool {
+	return slices.ContainsFunc(svc.Spec.LoadBalancerSourceRanges, func(text string) bool { return text != strings.TrimSpace(text) })
+}
+
+// ciliumNote tells the owner of a Service that would fail with eBPF host routing that this setting is unknown, or returns "".
+func (c *Controller) ciliumNote(b binding, vips []*v1alpha1.VIP) string {
+	if facts := c.nodes.kubeProxy.Load(); facts == nil || !facts.ciliumUnread {
+		return ""
+	}
+	assumed := &kubeProxyFacts{ciliumRoutes: true}
+	wouldFail := func(f v1alpha1.Frontend) bool { return b.owns(f) && assumed.ciliumObstacle(f) != "" }
+	for _, vip := range vips {
+		if slices.ContainsFunc(vip.Spec.Frontends, wouldFail) {
+			return "; " + reason.CiliumUnread.For().String()
+		}
+	}
+	return ""
 }

@@ -16,6 +16,9 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 	routes := model.Cilium{ReplacesKubeProxy: true, HostRouting: true}
 	untracks := model.Cilium{ReplacesKubeProxy: true, NoConntrack: true}
 	local := v1alpha1.Frontend{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal}
+	ranged := func(ranges ...string) v1alpha1.Frontend {
+		return v1alpha1.Frontend{ExternalTrafficPolicy: local.ExternalTrafficPolicy, SourceRanges: ranges}
+	}
 	for name, test := range map[string]struct {
 		cilium          model.Cilium
 		frontend        v1alpha1.Frontend
@@ -25,7 +28,13 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 		"host routing and Local":   {cilium: routes, frontend: local, left: true, text: "eBPF host routing"},
 		"host routing and Cluster": {cilium: routes},
 		"IPsec":                    {cilium: model.Cilium{ReplacesKubeProxy: true, HostRouting: true, IPsec: true}, frontend: local},
-		"unknown settings":         {cilium: model.Cilium{Unread: true}, frontend: local},
+		"unknown settings":         {cilium: model.Cilium{Unread: true}, frontend: local, text: "settings of Cilium are unreadable"},
+		"unknown and Cluster":      {cilium: model.Cilium{Unread: true}},
+		"IPv4 source ranges":       {cilium: routes, frontend: ranged("10.0.0.0/8"), left: true, text: "Cilium balances"},
+		"IPv6 source ranges":       {cilium: untracks, frontend: ranged("fd00::/8"), left: true, text: "Cilium balances"},
+		"ranges and defaults":      {cilium: model.Cilium{ReplacesKubeProxy: true}, frontend: ranged("10.0.0.0/8")},
+		"a range with a blank":     {cilium: routes, frontend: ranged(" 10.0.0.0/8"), text: "might admit all clients"},
+		"ranges and a header":      {cilium: untracks, frontend: ranged("10.0.0.0/8", v1alpha1.OnlyWithHeader), text: "no header"},
 		"no conntrack":             {cilium: untracks, left: true, text: "installNoConntrackIptablesRules"},
 		"confirmed":                {cilium: untracks, frontend: v1alpha1.Frontend{Forwarding: v1alpha1.ForwardServiceProxy}, left: true},
 		"untrusted tenants":        {cilium: untracks, untrusted: true, text: "not left to Cilium"},
@@ -39,7 +48,10 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 		test.frontend.Service = v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}
 		vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{test.frontend}}}
 		pool := &v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{UntrustedTenants: test.untrusted}}
-		text := strings.Join(c.fallBackToCilium(binding{requester: ipam.Service(keyOf(svc))}, vip.Spec.Frontends, pool), "")
+		svc.Spec.LoadBalancerSourceRanges = test.frontend.ClientRanges()
+		b := binding{requester: ipam.Service(keyOf(svc)), hasPaddedRanges: hasPaddedRanges(svc)}
+		text := strings.Join(c.fallBackToCilium(b, vip.Spec.Frontends, pool), "")
+		text += c.ciliumNote(b, []*v1alpha1.VIP{vip})
 		left := ipMode(svc, vip) == corev1.LoadBalancerIPModeVIP
 		if left != test.left || (text == "") != (test.text == "") || !strings.Contains(text, test.text) {
 			t.Errorf("%s: left to Cilium: %t, with %q", name, left, text)

@@ -20,12 +20,14 @@ type kubeProxyFacts struct {
 	isolated bool
 	// ciliumRoutes and ciliumUntracks are HostRouting and NoConntrack of a model.Cilium that replaces kube-proxy.
 	ciliumRoutes, ciliumUntracks bool
+	ciliumUnread                 bool
 }
 
 func (p *kubeProxyFacts) add(info election.Info) {
 	p.known = true
 	p.ipvsMode = p.ipvsMode || info.ProxyUsesIPVS
 	p.isolated = p.isolated || info.Isolated
+	p.ciliumUnread = p.ciliumUnread || info.Cilium.Unread
 	if info.Cilium.ReplacesKubeProxy {
 		p.ciliumRoutes = p.ciliumRoutes || (info.Cilium.HostRouting && !info.Cilium.IPsec)
 		p.ciliumUntracks = p.ciliumUntracks || info.Cilium.NoConntrack

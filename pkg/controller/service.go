@@ -108,6 +108,7 @@ func (c *Controller) allocateForService(
 	p := c.planAllocation(svc, request, own)
 	b := serviceBinding(request, &p.request)
 	b.published = publishedAddresses(svc)
+	b.hasPaddedRanges = hasPaddedRanges(svc)
 	created, failures, err := c.allocate(ctx, b, &p.request)
 	if err != nil {
 		return err
@@ -168,7 +169,7 @@ func (c *Controller) applyPlan(
 	noteOpenRelay(condition, keyOf(svc), vips)
 	noteMissingPeer(condition, vips)
 	noteLosses(condition, b, vips)
-	condition.Message += c.internalTrafficNote(b, vips)
+	condition.Message += c.internalTrafficNote(b, vips) + c.ciliumNote(b, vips)
 	if err := c.publishServiceStatus(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err
 	}

@@ -88,6 +88,8 @@ type Shared struct {
 	// Pods are the backends that are pods of this node. Their first packets take the policy loop: see LoopOut.
 	// The unspecified address stands for any pod that an EndpointSlice may name without its node.
 	Pods []netip.Addr
+	// BalancesToPods says that IPVS in the host's namespace may send clients to pods.
+	BalancesToPods bool
 	// Encapsulates says that the node sends packets through tunnels to other nodes with forwarding Tunnel.
 	Encapsulates bool
 	// Multipath says that routers send a VIP to this node and to others.

@@ -203,3 +203,9 @@ func weightsOf(members []member, backends *v1alpha1.Backends) map[netip.AddrPort
 	}
 	return out
 }
+
+// balancesToPods also holds for NodePorts: see withoutOwnNodePort.
+func (s *Snapshot) balancesToPods(frontend *v1alpha1.Frontend) bool {
+	usesHostIPVS := !frontend.IsDelegated() && !s.Isolated && !s.backendOnly
+	return usesHostIPVS && (onPods(frontend) || onNodePorts(frontend))
+}

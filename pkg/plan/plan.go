@@ -32,8 +32,8 @@ type Snapshot struct {
 	Nodes []NodeInfo
 	// Isolated is true if the datapath is in a network namespace of its own.
 	Isolated bool
-	// SkipsNetfilter is true if the network plugin sends packets of pods past netfilter.
-	SkipsNetfilter bool
+	// Cilium has the settings of that network plugin, which may send packets of pods past netfilter.
+	Cilium model.Cilium
 	// NoRelay says why this node lacks a relay for the PROXY protocol.
 	NoRelay model.RelayProblem
 	// MissingModule is what the kernel lacks. The plan leaves out the frontends that need it.
@@ -209,6 +209,7 @@ func (p *VIPPlan) planFrontends(snapshot *Snapshot, vip *v1alpha1.VIP) []error {
 		for _, rule := range port.Rules(compat.Warned) {
 			p.addRemark(rule.Effect, frontend, port.Explain(rule).Err())
 		}
+		p.shared.BalancesToPods = p.shared.BalancesToPods || snapshot.balancesToPods(frontend)
 		served[i] = planned.isServed() && !snapshot.nodePortRefuses(frontend, planned)
 		planned.withoutMissingModule(frontend, snapshot.MissingModule).addTo(p)
 	}

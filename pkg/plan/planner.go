@@ -43,22 +43,22 @@ type Planner struct {
 
 // nodeSettings are the settings of this node that affect the plans of all VIPs.
 type nodeSettings struct {
-	name           string
-	isolated       bool
-	resting        bool
-	skipsNetfilter bool
-	policyBypass   string
-	interfaces     []model.Interface
-	routers        []netip.Addr
-	noRelay        model.RelayProblem
-	missingModule  model.MissingModule
-	proxyUsesIPVS  bool
-	stalePods      []netip.Addr
+	name          string
+	isolated      bool
+	resting       bool
+	cilium        model.Cilium
+	policyBypass  string
+	interfaces    []model.Interface
+	routers       []netip.Addr
+	noRelay       model.RelayProblem
+	missingModule model.MissingModule
+	proxyUsesIPVS bool
+	stalePods     []netip.Addr
 }
 
 func (s *Snapshot) nodeSettings() nodeSettings {
 	return nodeSettings{
-		s.Node, s.Isolated, s.Resting, s.SkipsNetfilter, s.PolicyBypass, s.Interfaces,
+		s.Node, s.Isolated, s.Resting, s.Cilium, s.PolicyBypass, s.Interfaces,
 		s.Routers, s.NoRelay, s.MissingModule, s.ProxyUsesIPVS, s.StalePods,
 	}
 }

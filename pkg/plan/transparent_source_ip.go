@@ -11,8 +11,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ErrSkipsNetfilter says why pods cannot see their clients with Snapshot.SkipsNetfilter.
+// ErrSkipsNetfilter says why pods cannot see their clients with eBPF host routing.
 var ErrSkipsNetfilter = reason.SkipsNetfilter.For().Err()
+
+var errCiliumUnread = reason.CiliumUnread.For().Err()
+
+// CiliumError says why pods cannot see their clients beside a Cilium that may skip netfilter.
+func CiliumError(cilium model.Cilium) error {
+	if cilium.Unread {
+		return errCiliumUnread
+	}
+	return ErrSkipsNetfilter
+}
 
 // transparent is the part of a frontend's plan that lets pods of all nodes see their clients: the
 // services for clients outside the cluster and for decapsulated packets (see model.Frontend.Outside).
@@ -41,8 +51,8 @@ func (s *Snapshot) transparentProblem(frontend *v1alpha1.Frontend) error {
 	switch {
 	case !s.isTransparent(frontend):
 		return nil
-	case s.SkipsNetfilter:
-		return ErrSkipsNetfilter
+	case s.Cilium.MaySkipNetfilter():
+		return CiliumError(s.Cilium)
 	}
 	return s.settingsOf(frontend).Refusal(compat.Transparent).Err()
 }

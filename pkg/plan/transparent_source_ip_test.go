@@ -124,7 +124,7 @@ func TestAffinityNeedsNoPersistenceOfMarkedServices(t *testing.T) {
 
 func TestPodsBehindAPluginThatSkipsNetfilterAreMasqueraded(t *testing.T) {
 	frontend := forwarded(v1alpha1.ForwardTransparent, nil)
-	s := Snapshot{SkipsNetfilter: true}
+	s := Snapshot{Cilium: model.Cilium{HostRouting: true}}
 	if forwarding, err := s.forwarding(&frontend, nil); forwarding != model.Masquerade ||
 		!errors.Is(err, ErrSkipsNetfilter) {
 		t.Errorf("forwarding %v, error %v", forwarding, err)

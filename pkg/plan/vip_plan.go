@@ -137,11 +137,12 @@ func (s *Snapshot) sharedState(plans []*VIPPlan) model.Shared {
 	endpoints := union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.TunnelEndpoints }, netip.Addr.Compare)
 	shared := model.Shared{
 		MasqueradedNetworks: s.podNetworks(shown), TunnelEndpoints: endpoints, TunnelPeers: s.tunnelPeers(endpoints),
-		PodTunnels:   union(plans, func(p *VIPPlan) []model.PodTunnel { return p.shared.PodTunnels }, model.PodTunnel.Compare),
-		Pods:         union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
-		Uplinks:      union(plans, func(p *VIPPlan) []string { return p.shared.Uplinks }, strings.Compare),
-		Encapsulates: slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.Encapsulates }),
-		UsesRelay:    slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.UsesRelay }),
+		PodTunnels:     union(plans, func(p *VIPPlan) []model.PodTunnel { return p.shared.PodTunnels }, model.PodTunnel.Compare),
+		Pods:           union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
+		Uplinks:        union(plans, func(p *VIPPlan) []string { return p.shared.Uplinks }, strings.Compare),
+		Encapsulates:   slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.Encapsulates }),
+		BalancesToPods: slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.BalancesToPods }),
+		UsesRelay:      slices.ContainsFunc(plans, func(p *VIPPlan) bool { return p.shared.UsesRelay }),
 
 		NodePortAddresses: s.nodePortAddresses(plans),
 		Gateways:          s.gatewayRoutes(plans),

@@ -9,6 +9,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
 // pluginTimeout limits how long a speaker waits for the settings of the network plugin.
@@ -18,6 +20,7 @@ const pluginTimeout = 2 * time.Second
 // start and at each resync. Any goroutine may ask for the last results.
 type hostFacts struct {
 	config         Host
+	problems       *problems.List
 	ciliumSettings atomic.Pointer[model.Cilium]
 	missingModule  atomic.Pointer[model.MissingModule]
 }
@@ -41,6 +44,11 @@ func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
 		return
 	}
 	h.ciliumSettings.Store(&settings)
+	if settings.Unread {
+		h.problems.Set("cilium", reason.Problem{Finding: reason.CiliumUnread.For()})
+	} else {
+		h.problems.Clear("cilium")
+	}
 }
 
 // cilium returns the last result of readNetworkPlugin.

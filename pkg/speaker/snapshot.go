@@ -148,7 +148,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Down: verdicts.Down, Excused: verdicts.Excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
-		Isolated: s.config.Isolated, SkipsNetfilter: s.host.cilium().MaySkipNetfilter(), FirstGatewaySlot: s.gateways.FirstSlot(),
+		Isolated: s.config.Isolated, Cilium: s.host.cilium(), FirstGatewaySlot: s.gateways.FirstSlot(),
 		MissingModule: s.host.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.ByHost(),
 		Judged: verdicts.Judged, Ejected: verdicts.Ejected,
 	}

@@ -34,6 +34,7 @@ var optionalParts = []struct {
 	{"dsr-notrack", func(s model.NodeState) bool { return len(s.Untracked) > 0 }, appendUntracked},
 	{"egress", func(s model.NodeState) bool { return len(s.Egress) > 0 }, appendEgress},
 	{"gateway", func(s model.NodeState) bool { return len(s.Gateways) > 0 }, appendGateways},
+	{"host-mark", func(s model.NodeState) bool { return s.BalancesToPods }, nil},
 }
 
 func anyVIP(matches func(*model.VIP) bool) func(model.NodeState) bool {

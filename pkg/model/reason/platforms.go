@@ -28,3 +28,8 @@ var (
 		Sentence: "the address is in no network of holder %s, and other {node}s do not reach it by ARP or NDP",
 		Remedy:   forFloatingIP + "; otherwise check the VLAN and the switch"}
 )
+
+// CiliumUnread is also why Transparent uses SNAT on such a node.
+var CiliumUnread = note("CiliumUnread",
+	"the settings of Cilium are unreadable (kube-system/cilium-config is missing or forbidden), so answers of pods may miss Fairlead's NAT",
+	"if Cilium runs in another namespace, copy that ConfigMap to kube-system; otherwise restore the Role fairlead-speaker-cilium")

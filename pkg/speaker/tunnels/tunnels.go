@@ -83,7 +83,7 @@ func (m *Monitor) Describe(info *election.Info, outcome datapath.Outcome, cilium
 	case outcome.DecapError != nil:
 		info.TunnelError = outcome.DecapError.Error()
 	case cilium.MaySkipNetfilter():
-		info.TunnelError = plan.ErrSkipsNetfilter.Error()
+		info.TunnelError = plan.CiliumError(cilium).Error()
 	case info.MissingModule.Module != "":
 		info.TunnelError = "its kernel has no module " + info.MissingModule.Module + ": load the module"
 	}

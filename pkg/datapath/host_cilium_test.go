@@ -1,0 +1,52 @@
+package datapath_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// likeCilium marks the output hook, and lets only packets with one mark reach the backends.
+const likeCilium = `table inet others {
+	chain out { type filter hook output priority 0; meta mark set %#x; }
+	chain identity { type filter hook postrouting priority 300; oifname != "veth-fl-out" meta l4proto { 6, 17 } th dport 8080 meta mark != %#x drop; }
+}`
+
+func (n *network) expectMark(from *netnstest.Space, set, seen uint32) {
+	n.t.Helper()
+	run(n.t, n.holder, fmt.Sprintf(likeCilium, set, seen), "nft", "-f", "-")
+	for _, vip := range vips {
+		for _, proto := range []string{"tcp", "udp"} {
+			if _, _, err := from.Ask(proto, "", vip, 80); err != nil {
+				n.t.Errorf("%s to %s: mark %#x does not arrive as %#x: %v", proto, vip, set, seen, err)
+			}
+		}
+	}
+	run(n.t, n.holder, "", "nft", "delete table inet others")
+}
+
+func withRemotePods(t *testing.T) *network {
+	n := buildHost(t)
+	state := n.state()
+	state.BalancesToPods = true
+	n.node.apply(state)
+	return n
+}
+
+func TestKernelCiliumTakesNoPacketOfAClientForTheNodes(t *testing.T) {
+	n := withRemotePods(t)
+	n.expectMark(n.client, 0xc00, 0)
+	n, state := withPod(t, model.FromNode)
+	state.BalancesToPods = true
+	n.node.apply(state)
+	n.expectMark(n.client, 0xc00, 0)
+}
+
+func TestKernelTheNodesOwnPacketsAndOtherMarksStay(t *testing.T) {
+	n := withRemotePods(t)
+	n.expectMark(n.holder, 0xc00, 0xc00)
+	n.expectMark(n.client, 0xe00, 0xe00) // Cilium's mark for IPsec
+	n.expectMark(n.client, 0x10c01, 0x10001)
+}
