@@ -58,7 +58,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Metrics:             speaker.NewMetrics(registry),
 	})
 	b.host = &standalone.Host{
-		Name: b.name, Speaker: b.speaker, Elector: b.elector,
+		Name: b.name, Port: config.Port, Speaker: b.speaker, Elector: b.elector,
 		Meter:  b.layers.Meter(b.speaker, config.Traffic, registry, logger),
 		Prober: b.layers.Prober(b.name, b.speaker, announcer, relays),
 		File:   b.file.Load, FileValid: func() bool { return !b.invalid.Load() }, Addresses: b.listedAddresses,

@@ -108,6 +108,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
+	writeUnheard(w, status)
 	if err := writeHealth(w, status); err != nil {
 		return err
 	}
@@ -123,6 +124,20 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 			status.File)
 	}
 	return nil
+}
+
+// unheardSeconds is much longer than the time between two messages of a host.
+const unheardSeconds = 3
+
+// writeUnheard names the port if messages do not arrive. That is no error, because the other host may be switched off.
+func writeUnheard(w io.Writer, status standalone.Status) {
+	isCutOff := func(host standalone.HostStatus) bool {
+		return !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
+	}
+	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) { // an older program tells no port
+		fmt.Fprintf(w, "\nNot all hosts hear each other, so a VIP may stay with a holder that fails its checks. "+
+			"If fairlead-lb runs on all, open UDP port %d between them.\n", status.Port)
+	}
 }
 
 // move asks the running fairlead-lb to move a VIP.

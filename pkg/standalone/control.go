@@ -32,6 +32,8 @@ type Status struct {
 	CommandErrors []string `json:"commandErrors,omitempty"`
 	// Problems are what this host reports about itself.
 	Problems []Problem `json:"problems,omitempty"`
+	// Port is the UDP port on which the hosts hear each other.
+	Port int `json:"port,omitempty"`
 	// TrafficError says why the VIPs lack their traffic.
 	TrafficError string `json:"trafficError,omitempty"`
 }

@@ -35,6 +35,7 @@ type Speaker interface {
 // Host answers the commands status, move and test for a running fairlead-lb: see Control.
 type Host struct {
 	Name     string
+	Port     int // see Status
 	Speaker  Speaker
 	Elector  *leaseless.Elector
 	Meter    *traffic.Meter
@@ -54,7 +55,7 @@ type Host struct {
 func (h *Host) Status() Status { return h.statusOf(h.File()) }
 
 func (h *Host) statusOf(file *Content) Status {
-	status := Status{File: file.Path, Valid: h.FileValid()}
+	status := Status{File: file.Path, Valid: h.FileValid(), Port: h.Port}
 	for _, vip := range file.VIPs {
 		item := VIPStatus{
 			Address: vip.Spec.Address, Backends: h.Speaker.Backends(vip.Name),

@@ -32,7 +32,7 @@ func (k *Kernel) Own() ([]netip.Addr, error) {
 	}
 	ours := map[int]bool{}
 	for _, l := range links {
-		ours[l.Attrs().Index] = isOurs(l.Attrs().Name) || slices.Contains(serviceDevices, l.Attrs().Name)
+		ours[l.Attrs().Index] = hasOnlyVIPs(l.Attrs().Name)
 	}
 	own := []netip.Addr{}
 	for _, a := range addresses {
@@ -93,4 +93,28 @@ type OwnAddressError struct{ model.Binding }
 func (e *OwnAddressError) Error() string {
 	return fmt.Sprintf("bind %s on %s: the address is the node's own; use another address for "+
 		"the VIP, or remove the address from the interface", e.Addr, e.Interface)
+}
+
+// Unannounced returns the node's own addresses on devices without ARP and NDP, by device. A backend for DSR has its
+// VIPs there: on lo, a dummy device or a tunnel.
+func (k *Kernel) Unannounced() (map[string][]netip.Prefix, error) {
+	links, errLinks := k.links()
+	addresses, errAddresses := k.addresses()
+	if err := errors.Join(errLinks, errAddresses); err != nil {
+		return nil, err
+	}
+	names := interfaceNames(slices.DeleteFunc(slices.Clone(links), func(l netlink.Link) bool {
+		return l.Attrs().RawFlags&(unix.IFF_LOOPBACK|unix.IFF_NOARP) == 0 || hasOnlyVIPs(l.Attrs().Name)
+	}))
+	found := map[string][]netip.Prefix{}
+	for _, a := range addresses {
+		if p, ok := prefixOf(a.IPNet); ok && names[a.LinkIndex] != "" && !looksBound(a) {
+			found[names[a.LinkIndex]] = append(found[names[a.LinkIndex]], p)
+		}
+	}
+	return found, nil
+}
+
+func hasOnlyVIPs(device string) bool {
+	return isOurs(device) || slices.Contains(serviceDevices, device)
 }

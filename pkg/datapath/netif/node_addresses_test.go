@@ -112,3 +112,19 @@ func TestKernelTentativeAddressIsNotUsedAsVIP(t *testing.T) {
 		t.Errorf("found %v with flags %#x and valid_lft %d, error %v", found, flags, valid, err)
 	}
 }
+
+func TestKernelOnlyTheAddressesOfAnOldDSRBackendAreUnannounced(t *testing.T) {
+	k := real(t)
+	check(t, netnstest.Address("lo", "10.0.0.51/32", "fd00::51/128"))
+	check(t, netnstest.Dummy("dummy0", "10.0.0.52/24"))
+	check(t, netnstest.Dummy(standaloneDSR, "10.0.0.53/32"))
+	check(t, bindOne(k, on("eth0", "fd00::54"), time.Hour))
+	check(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "lan"}, PeerName: "switch"}))
+	check(t, netnstest.Address("lan", "10.0.0.55/32")) // keepalived still runs
+	found, err := k.Unannounced()
+	check(t, err)
+	got := fmt.Sprint(found["lo"], found["dummy0"], found[standaloneDSR], found["lan"])
+	if want := "[127.0.0.1/8 10.0.0.51/32 fd00::51/128 ::1/128] [10.0.0.52/24] [] []"; got != want {
+		t.Errorf("found %s, want %s", got, want)
+	}
+}

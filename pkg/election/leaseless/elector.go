@@ -59,6 +59,7 @@ func New(config Config) *Elector {
 		config: config, decide: make(chan struct{}, 1), codecs: map[netip.Addr]*codec{},
 		state: newState(config.Host, rand.Uint64(), klog.Background()),
 	}
+	e.state.port = config.Port
 	e.link = newLink(config.Port, e.receive, func(host netip.Addr) {
 		e.mu.Lock()
 		defer e.mu.Unlock()

@@ -19,6 +19,7 @@ import (
 type state struct {
 	logger klog.Logger
 	host   string
+	port   int // of all hosts, for advice
 	epoch  uint64
 	seq    uint64
 	digest string

@@ -1,6 +1,7 @@
 package leaseless
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -158,13 +159,17 @@ func (s *state) reasonToWait(now election.Instant, mac string) string {
 	switch host, p := s.hostOf(mac); {
 	case mac == "":
 		return "this host cannot ask on the LAN who has the address: see its log"
+	case p == nil && s.mayBeUnheardHost(now, mac):
+		return fmt.Sprintf("machine %s answers for it, and a host of the file was never heard: if fairlead-lb runs there, "+
+			"open UDP port %d between the hosts. Otherwise end the use of the address on that machine, or correct the VIP in the file", mac, s.port)
 	case p == nil:
 		return "machine " + mac + " answers for it: end the use of the address there, or correct " +
 			"the VIP in the file. If that is a router with proxy ARP, set conflictDetection: false"
 	case s.alive(now, p):
 		return host + " answers for it: another program there has the address"
 	default:
-		return host + " answers for it, and its messages do not arrive: " + mac
+		return fmt.Sprintf("%s (%s) answers for it, and its messages do not arrive: if fairlead-lb runs there, "+
+			"open UDP port %d between the hosts", host, mac, s.port)
 	}
 }
 

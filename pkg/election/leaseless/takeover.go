@@ -99,7 +99,7 @@ func (s *state) whyIneligible(name string, v *vip) string {
 	case position(v.order, s.own) == len(v.order):
 		return "the file lists none of its addresses for the VIP"
 	case s.isOwn(name):
-		return "another program of this host has the address"
+		return "another program of this host has the address, or it was left on lo: see fairlead-lb check"
 	case report.forbidsKeeping():
 		return "its " + report.Failure
 	case report.forbidsTaking() && !v.held:

@@ -1,0 +1,25 @@
+package leaseless
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
+	p := newPlace(t)
+	p.port = 7000
+	expect := func(mac, want, unwanted string) {
+		t.Helper()
+		if why := p.reasonToWait(p.now, mac); !strings.Contains(why, want) || strings.Contains(why, unwanted) {
+			t.Errorf("the reason is %q, want %q without %q", why, want, unwanted)
+		}
+	}
+	expect(peerMAC, "UDP port 7000", "conflictDetection") // that setting would make two holders
+	p.hears(1, func(b *heartbeat) { b.MACs = []string{peerMAC} })
+	p.hears(3, nil)
+	expect("02:00:00:00:00:99", "conflictDetection", "UDP")
+	expect(peerMAC, "another program", "UDP")
+	p.pass(5 * time.Second)
+	expect(peerMAC, "UDP port 7000", "conflictDetection")
+}

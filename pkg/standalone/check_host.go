@@ -1,0 +1,53 @@
+package standalone
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+// CheckOtherPrograms returns a finding for each thing that another set-up has on this host, and that keeps a VIP from working.
+func (c *Content) CheckOtherPrograms(ctx context.Context) []sysctl.Finding {
+	interfaces, err := netif.New(nil)
+	if err != nil {
+		return nil // CheckHostListed reports it
+	}
+	defer interfaces.Close()
+	own, errOwn := interfaces.Own()
+	unannounced, err := interfaces.Unannounced()
+	if errors.Join(errOwn, err) != nil {
+		return nil // the same
+	}
+	return append(c.findLeftoverVIPs(own, unannounced), c.findNodePorts(ctx, own, probeOwnPort)...)
+}
+
+// findLeftoverVIPs finds the VIPs that this host may hold, and has as a real server of keepalived's DR or TUN.
+func (c *Content) findLeftoverVIPs(own []netip.Addr, unannounced map[string][]netip.Prefix) (findings []sysctl.Finding) {
+	isOwn := func(addr netip.Addr) bool { return slices.Contains(own, addr) }
+	var found, commands []string
+	for _, device := range slices.Sorted(maps.Keys(unannounced)) {
+		for _, address := range unannounced[device] {
+			if slices.ContainsFunc(c.Order[viprequest.VIPName(address.Addr())], isOwn) {
+				found = append(found, fmt.Sprintf("%s is on %s", address.Addr(), device))
+				commands = append(commands, fmt.Sprintf("ip address del %s dev %s", address, device))
+			}
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return []sysctl.Finding{{
+		What: "leftover VIPs", State: sysctl.NeedsYou, Why: "a host takes no VIP that it has as an address of its own",
+		Detail: strings.Join(found, "; "),
+		Remedy: "fairlead-lb adds the addresses for Direct and Tunnel itself. Remove them from the host's network " +
+			"configuration, and once fairlead-lb has started, run " + strings.Join(commands, "; "),
+	}}
+}

@@ -1,0 +1,70 @@
+package standalone
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+var firstHost = []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
+
+func TestAVIPOnLoIsALeftoverOnlyWhereTheHostMayHoldIt(t *testing.T) {
+	onLo := map[string][]netip.Prefix{"lo": {netip.MustParsePrefix("192.0.2.9/32"), netip.MustParsePrefix("2001:db8::9/128")}}
+	for vip, want := range map[string]string{
+		`address: 192.0.2.9`:                     "ip address del 192.0.2.9/32 dev lo",
+		`address: "2001:db8::9"`:                 "ip address del 2001:db8::9/128 dev lo",
+		`address: 192.0.2.8`:                     "",
+		`address: 192.0.2.9, hosts: [192.0.2.2]`: "",
+	} {
+		found := sysctl.Missing(fileWithVIP(t, vip).findLeftoverVIPs(firstHost, onLo))
+		if (len(found) == 0) != (want == "") || !strings.Contains(sysctl.Render(found), want) {
+			t.Errorf("%s: found %v, want %q", vip, found, want)
+		}
+	}
+}
+
+func TestOnlyAConfirmedNodePortOfThisHostFailsTheCheck(t *testing.T) {
+	for name, test := range map[string]struct {
+		backends string
+		port     portState
+		want     sysctl.State
+	}{
+		"a NodePort":                    {"kind: Nodes, port: 30080", portTranslated, sysctl.NeedsYou},
+		"a host port, by address":       {`addresses: ["NET1"]`, portTranslated, sysctl.NeedsYou},
+		"a NodePort before the cluster": {"kind: Nodes, port: 30080", portSilent, sysctl.Note},
+		"a server at such a port":       {"kind: Nodes, port: 30080", portListens, ""},
+		"a server that has not started": {"kind: Nodes", portSilent, ""},
+		"the NodePort of a worker":      {`addresses: ["NET7"], port: 30080`, portTranslated, ""},
+	} {
+		for _, network := range []string{"192.0.2.", "2001:db8::"} {
+			vip, backends := network+"9", strings.ReplaceAll(test.backends, "NET", network)
+			file := fileWithVIP(t, fmt.Sprintf("address: %q, frontends: [{port: 80, backends: {%s}}]", vip, backends))
+			var got sysctl.State
+			probe := func(context.Context, corev1.Protocol, netip.AddrPort) portState { return test.port }
+			for _, finding := range file.findNodePorts(t.Context(), firstHost, probe) {
+				got += finding.State
+			}
+			if got != test.want {
+				t.Errorf("%s at %s: the state is %q, want %q", name, vip, got, test.want)
+			}
+		}
+	}
+}
+
+func TestAServerOfTheHostIsNoNodePort(t *testing.T) {
+	server, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	if got := probeOwnPort(t.Context(), corev1.ProtocolTCP, netip.MustParseAddrPort(server.Addr().String())); got != portListens {
+		t.Errorf("the state is %d, want %d", got, portListens)
+	}
+}

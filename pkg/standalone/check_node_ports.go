@@ -1,0 +1,114 @@
+package standalone
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"os"
+	"regexp"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+// IPVS hands a connection for the host's own address straight to a socket, past the DNAT of NodePorts and host
+// ports. Health checks do pass that DNAT, so they call such a backend up.
+
+// The default of the API server's --service-node-port-range.
+const firstNodePort, lastNodePort = 30000, 32767
+
+// ownPortTimeout limits a connection to this host.
+const ownPortTimeout = 2 * time.Second
+
+// portState says what serves a port of this host.
+type portState int
+
+const (
+	portSilent portState = iota
+	portListens
+	portTranslated // it answers without a socket
+)
+
+// findNodePorts finds the backends on this host that are NodePorts or host ports, or look like NodePorts.
+func (c *Content) findNodePorts(
+	ctx context.Context, own []netip.Addr, probe func(context.Context, corev1.Protocol, netip.AddrPort) portState,
+) (findings []sysctl.Finding) {
+	for _, vip := range c.VIPs {
+		addr := netip.MustParseAddr(vip.Spec.Address)
+		for _, frontend := range vip.Spec.Frontends {
+			backends := c.backendsOf(frontend)
+			i := slices.IndexFunc(backends, func(b netip.AddrPort) bool { return b.Addr().Is4() == addr.Is4() && slices.Contains(own, b.Addr()) })
+			if i < 0 {
+				continue
+			}
+			backend, name := backends[i], netip.AddrPortFrom(addr, uint16(frontend.Port))
+			finding := sysctl.Finding{
+				What: "frontend " + name.String(), Why: "a holder cannot reach its own NodePorts and host ports",
+				Remedy: "let the server listen on the host's network, or replace the frontend by openPorts: true " +
+					"(docs/tasks/control-plane.md#ingress-on-the-same-address)",
+			}
+			switch state := probe(ctx, frontend.Protocol, backend); {
+			case state == portTranslated:
+				finding.State = sysctl.NeedsYou
+				finding.Detail = fmt.Sprintf("backend %s is a NodePort or a host port, so the holder's share of the connections fails", backend)
+			case state == portSilent && backend.Port() >= firstNodePort && backend.Port() <= lastNodePort:
+				finding.State = sysctl.Note
+				finding.Detail = fmt.Sprintf("nothing listens at backend %s; if it is a NodePort, the holder's share of the connections fails", backend)
+			default:
+				continue
+			}
+			findings = append(findings, finding)
+		}
+	}
+	return findings
+}
+
+// backendsOf returns the backends of a masqueraded frontend. With DSR, the DNAT of other programs comes before IPVS.
+func (c *Content) backendsOf(f v1alpha1.Frontend) (backends []netip.AddrPort) {
+	if f.Backends == nil || cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade) != v1alpha1.ForwardMasquerade {
+		return nil
+	}
+	port := uint16(cmp.Or(f.Backends.Port, f.Port))
+	for _, text := range f.Backends.Addresses {
+		if backend, err := netip.ParseAddrPort(text); err == nil {
+			backends = append(backends, backend)
+		} else if addr, err := netip.ParseAddr(text); err == nil {
+			backends = append(backends, netip.AddrPortFrom(addr, port))
+		}
+	}
+	if f.Backends.Kind != v1alpha1.BackendNodes {
+		return backends
+	}
+	for _, host := range c.Hosts {
+		for _, addr := range host.Addresses {
+			backends = append(backends, netip.AddrPortFrom(addr, port))
+		}
+	}
+	return backends
+}
+
+// probeOwnPort looks for a socket at a port of this host. If there is none for TCP, it connects.
+func probeOwnPort(ctx context.Context, protocol corev1.Protocol, at netip.AddrPort) portState {
+	table := "/proc/net/tcp"
+	if protocol == corev1.ProtocolUDP {
+		table = "/proc/net/udp"
+	}
+	withoutPeer := regexp.MustCompile(fmt.Sprintf(`:%04X 0+:0000 `, at.Port())) // see proc_net(5)
+	for _, file := range []string{table, table + "6"} {
+		if sockets, _ := os.ReadFile(file); withoutPeer.Match(sockets) { // IPv6 may be off
+			return portListens
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, ownPortTimeout)
+	defer cancel()
+	if protocol == corev1.ProtocolTCP && nodeping.TCP(at.Port())(ctx, nodeping.Path{}, at.Addr()) == nodeping.Program {
+		return portTranslated
+	}
+	return portSilent
+}
