@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -21,7 +22,7 @@ exits with status 1 if the file has an error, or if a requirement needs your act
 If you name a file that does not list this host, for example on your workstation, the command
 checks only the file. On a listed host, that includes the programs, users and permissions of its commands.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(args) > 0 {
 				config.File = args[0]
 			}
@@ -29,9 +30,7 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			if err != nil {
 				return err
 			}
-			if err := content.CheckCommands(); err != nil {
-				return err
-			}
+			defer func() { err = errors.Join(content.CheckCommands(), err) }() // a bad command hides no other finding
 			w := cmd.OutOrStdout()
 			for _, note := range append(content.NoteScripts(), content.Notes...) {
 				fmt.Fprintln(w, note)

@@ -18,7 +18,8 @@ func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
 		}
 	}
 	for _, notify := range vip.Notify {
-		c.notes.addAt(notify.from.place, "a slow notify command delays the next state of its host by up to 3.6 s, and MASTER on the next holder by up to 2 s")
+		c.notes.addAt(notify.from.place, "a slow notify command delays the next state of its host by up to 3.6 s, "+
+			"MASTER on the next holder by 2 s, and a stop by 10 s")
 		c.notes.addAt(notify.from.place, aboutProcesses)
 	}
 }

@@ -230,10 +230,12 @@ func (s *state) whyNoMove(now election.Instant, name string, v *vip, host string
 
 // canHandOver reports whether a peer could take a VIP of the host, now or when its required checks pass. In the
 // second case the VIP must not stay bound for the next process either: the peer would take it, and two hosts would answer.
+// It does stay if the check of this host cannot start, because the next process could not take it again.
 func (s *state) canHandOver() bool {
 	return slices.ContainsFunc(s.names, func(name string) bool {
 		v := s.vips[name]
 		mayRecover := slices.ContainsFunc(s.living, func(p living) bool { return p.heartbeat.Reports[v.leader].Required })
-		return v.held && (mayRecover || s.successor(name, v, anyPeer) != "")
+		letsGo := mayRecover && !s.reports[v.leader].Untested
+		return v.held && (letsGo || s.successor(name, v, anyPeer) != "")
 	})
 }

@@ -34,6 +34,8 @@ func (s *state) role(now election.Instant, name string) Role {
 	switch report := s.reports[v.leader]; {
 	case v.carrier.lostAt > 0 && now >= s.leavesAt(v): // a peer may have taken the VIP
 		return Unfit
+	case v.held && report.Untested: // FAULT would stop a server that may work, on the last host that has one
+		return NoRole
 	case report.Fault: // also as the holder, because MASTER would promote a stale replica
 		return Failing
 	case v.held && report.Pending: // after a boot a server may still start, and must not be promoted yet

@@ -78,6 +78,11 @@ func TestACheckThatCannotStartOnAnyHostLeavesTheVIPWhereItIs(t *testing.T) {
 		s.staysOn(time.Second, "lb1")
 		s.report(0, untested)
 		s.staysOn(5*time.Second, "lb1")
+		s.hasRole(0, NoRole)
+		s.hasRole(1, Failing)
+		if s.hosts[0].state.canHandOver() {
+			t.Fatal("a restart would drop the VIP")
+		}
 		s.report(1, current)
 		s.endsOn(time.Second, "lb2")
 		s.powerOff(s.hosts[1])

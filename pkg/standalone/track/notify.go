@@ -24,7 +24,7 @@ const (
 	lookEvery = 100 * time.Millisecond
 	// maxWaiting limits the changes of a VIP that wait for a slow command. The oldest is dropped.
 	maxWaiting = 16
-	// headStart is how long the next state waits for commands in the background. Quick commands so keep their order.
+	// headStart is how long a demotion waits for the commands of Master in the background. Quick commands so keep their order.
 	headStart = 500 * time.Millisecond
 	// exitGrace is how long an exiting process waits for its commands. With a handover it fits into the 30 s of the unit.
 	exitGrace = 10 * time.Second
@@ -199,10 +199,10 @@ func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
 			tell()
 		}
 	}
-	wait := headStart
-	if c.state == lbyaml.Backup {
-		// After a start, Master follows within a second. A script that stops a server must not overtake the one that starts it.
-		wait = leaseless.MasterDownInterval
+	// After a start, Master follows Backup within a second. A script that stops a server must not overtake the one that starts it.
+	wait := leaseless.MasterDownInterval
+	if c.state == lbyaml.Master {
+		wait = headStart
 	}
 	late := time.After(wait)
 	for range c.commands {
