@@ -86,6 +86,7 @@ func BenchmarkServicesWithoutFairlead(b *testing.B) {
 
 // report reports a figure. From the second size on it adds the ratio to the first.
 func (c *growingCluster) report(b *testing.B, value float64, unit string) {
+	progress("%d Services: %.0f %s", c.services, value, unit)
 	b.ReportMetric(value, unit)
 	recordFigure(b, strings.TrimPrefix(b.Name(), "Benchmark")+": "+unit, value)
 	if few, known := c.withFew[unit]; known {
@@ -131,6 +132,7 @@ func (c *growingCluster) grow(b *testing.B, size int) {
 		time.Sleep(time.Second)
 	}
 	b.ReportMetric(time.Since(started).Seconds(), "all-bound-s")
+	progress("%d VIPs are bound after %v", size, time.Since(started))
 	c.awaitQuiet(b)
 	requests := countRequests(b, c.Scenario)
 	for _, kind := range slices.Sorted(maps.Keys(requests)) {
@@ -220,12 +222,17 @@ func (c *growingCluster) measureNewServices(b *testing.B) {
 	for range failoverRuns(b) {
 		heard, began := c.listenDuring(b, func() error { return c.createService(b.Context(), c.services) })
 		ctx := withTimeout(b.Context(), b)
-		vips, err := c.Addresses(ctx, serviceName(c.services), 1)
+		service, err := c.Core.CoreV1().Services(scenario.Namespace).Get(ctx, serviceName(c.services), metav1.GetOptions{})
 		must(b, err)
-		holder, err := c.Holder(ctx, vips[0], "")
+		vip, err := netip.ParseAddr(service.Annotations[viprequest.AnnotationAllocated])
+		if err != nil {
+			b.Fatalf("Service %s has no address after %v: %v", service.Name, listenTime, err)
+		}
+		holder, err := c.Holder(ctx, vip, "")
 		must(b, err)
 		c.services++
-		times = append(times, float64(longest(announcementTimes(b, c.Scenario, holder, vips, heard, began)).Milliseconds()))
+		after := announcementTimes(b, c.Scenario, holder, []netip.Addr{vip}, heard, began)
+		times = append(times, float64(after[0].Milliseconds()))
 	}
 	progress("new Services are announced after %v ms", times)
 	c.report(b, median(times), "new-service-ms")
