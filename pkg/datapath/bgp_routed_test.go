@@ -21,13 +21,13 @@ func routedState(vips ...netip.Addr) model.NodeState {
 
 func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		outcome := apply(t, d, routedState(vip4, vip6))
-		if want := []netip.Addr{vip4, vip6}; !slices.Equal(outcome.Routed, want) || !slices.Equal(f.addresses.Routed(), want) {
-			t.Errorf("routers may send %v, and the node has %v, want %v", outcome.Routed, f.addresses.Routed(), want)
+		if want := []netip.Addr{vip4, vip6}; !slices.Equal(outcome.Routed, want) || !slices.Equal(f.Addresses.Routed(), want) {
+			t.Errorf("routers may send %v, and the node has %v, want %v", outcome.Routed, f.Addresses.Routed(), want)
 		}
-		if bound := f.bound(t); len(bound) > 0 {
+		if bound := f.Bound(); len(bound) > 0 {
 			t.Errorf("the VIPs are on the LAN: %v", bound)
 		}
 		if again := apply(t, d, routedState(vip4, vip6)); again.Writes != 0 {
@@ -37,7 +37,7 @@ func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
 			t.Errorf("after a removal routers may send %v", outcome.Routed)
 		}
 		apply(t, d, standby())
-		if left := f.addresses.Routed(); len(left) > 0 {
+		if left := f.Addresses.Routed(); len(left) > 0 {
 			t.Errorf("the node still has %v", left)
 		}
 	})
@@ -45,14 +45,14 @@ func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
 
 func TestAVIPThatTheKernelRefusesGetsNoRoute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		f.ipvs.FailOn(func(change ipvs.Change) error {
+		f := NewFakeKernel(nftables.NewFake())
+		f.IPVS.FailOn(func(change ipvs.Change) error {
 			if change.Frontend.Addr == vip4 {
 				return errors.New("no such scheduler")
 			}
 			return nil
 		})
-		outcome, err := f.datapath().Apply(t.Context(), routedState(vip4, vip6), true)
+		outcome, err := f.NewDatapath().Apply(t.Context(), routedState(vip4, vip6), true)
 		if err == nil || !slices.Equal(outcome.Routed, []netip.Addr{vip6}) {
 			t.Errorf("routers may send %v (%v), want only %v", outcome.Routed, err, vip6)
 		}
@@ -83,7 +83,7 @@ func (w *withoutIPv6) ConfigureDSR(backends []model.DSRBackend) (int, error) {
 }
 
 func datapathWithoutIPv6() (*Datapath, *withoutIPv6) {
-	d := newFakes(nftables.NewFake()).datapath()
+	d := NewFakeKernel(nftables.NewFake()).NewDatapath()
 	node := &withoutIPv6{Addresses: d.kernel.Addresses, off: true}
 	d.kernel.Addresses = node
 	return d, node
@@ -132,18 +132,18 @@ func TestADSRBackendThatTheKernelRefusesFailsAlone(t *testing.T) {
 
 func TestConnectionsToARestoredRoutedVIPAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, routedState(vip4))
 		errFirst := d.FlushLocalConnections()
-		before := len(f.table.Flushed().Bound)
-		_, errRemove := f.addresses.Route(nil, 0) // by another program
+		before := len(f.Table.Flushed().Bound)
+		_, errRemove := f.Addresses.Route(nil, 0) // by another program
 		d.refreshed = time.Time{}
 		_, _, errRefresh := d.Refresh()
 		if err := errors.Join(errFirst, errRemove, errRefresh, d.FlushLocalConnections()); err != nil {
 			t.Fatal(err)
 		}
-		if flushed := f.table.Flushed().Bound[before:]; !slices.Equal(flushed, []netip.Addr{vip4}) {
+		if flushed := f.Table.Flushed().Bound[before:]; !slices.Equal(flushed, []netip.Addr{vip4}) {
 			t.Errorf("the connections to %v are flushed, want those to %v", flushed, vip4)
 		}
 	})

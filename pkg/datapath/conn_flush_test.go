@@ -13,9 +13,9 @@ import (
 )
 
 // count returns the number of backends that IPVS has for a VIP's virtual service.
-func (f *fakes) count(t *testing.T, addr netip.Addr) int {
+func (f *FakeKernel) count(t *testing.T, addr netip.Addr) int {
 	t.Helper()
-	services, err := f.ipvs.VirtualServices()
+	services, err := f.IPVS.VirtualServices()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,10 +29,10 @@ func (f *fakes) count(t *testing.T, addr netip.Addr) int {
 }
 
 // connect gives each backend of some virtual services one connection.
-func (f *fakes) connect(services ...model.VirtualService) {
+func (f *FakeKernel) connect(services ...model.VirtualService) {
 	for _, service := range services {
 		for _, backend := range service.Backends {
-			f.ipvs.Connect(service.Frontend, backend.Addr, 1)
+			f.IPVS.Connect(service.Frontend, backend.Addr, 1)
 		}
 	}
 }
@@ -53,8 +53,8 @@ func mixed(state model.NodeState) model.NodeState {
 // backends for a moment. The datapath must report neither a repair nor damage.
 func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, mixed(holder()))
 		f.connect(mixed(holder()).VIPs.VirtualServices()...)
 		outcome := apply(t, d, mixed(standby()))
@@ -105,8 +105,8 @@ func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 // TestReacquiredVIPHasItsBackendsAtOnce expects the backends in IPVS before the VIP is bound.
 func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, holder())
 		f.connect(holder().VIPs.VirtualServices()...)
 		time.Sleep(apply(t, d, standby()).ReapplyAfter)
@@ -122,11 +122,11 @@ func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 // lifetime or like another program.
 func TestConnectionsOfAnExpiredVIPAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, holder())
 		f.connect(holder().VIPs.VirtualServices()...)
-		f.addresses.Unbind(holder().Bindings)
+		f.Addresses.Unbind(holder().Bindings)
 		d.Invalidate(LayerAddresses)
 		time.Sleep(apply(t, d, standby()).ReapplyAfter)
 		apply(t, d, standby())
@@ -140,8 +140,8 @@ func TestConnectionsOfAnExpiredVIPAreFlushed(t *testing.T) {
 // connections go on after the release.
 func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, mixed(holder()))
 		goesOn := mixed(holder()).VIPs.VirtualServices()[0]
 		goesOn.Backends = goesOn.Backends[:2]
@@ -162,11 +162,11 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 // the VIPs. A VIP without connections was not on this node.
 func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		apply(t, f.datapath(), holder())
-		f.addresses.Unbind(holder().Bindings)
+		f := NewFakeKernel(nftables.NewFake())
+		apply(t, f.NewDatapath(), holder())
+		f.Addresses.Unbind(holder().Bindings)
 		f.connect(holder().VIPs.VirtualServices()[0])
-		d := f.datapath()
+		d := f.NewDatapath()
 		outcome := apply(t, d, standby())
 		if outcome.ReapplyAfter != flushAfter || outcome.Writes != 0 {
 			t.Errorf(
@@ -192,16 +192,16 @@ func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
 // the connection counts of thousands of VIPs.
 func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
+		f := NewFakeKernel(nftables.NewFake())
 		var many model.NodeState
 		addr := netip.MustParseAddr("10.87.240.0")
 		for ; len(many.VIPs) < 2*flushedAtOnce; addr = addr.Next() {
 			many.VIPs = append(many.VIPs, model.Serving(virtualService(addr, 80, "10.244.1.2:8080"))...)
 		}
-		apply(t, f.datapath(), many)
+		apply(t, f.NewDatapath(), many)
 		f.connect(many.VIPs.VirtualServices()...)
 		first, last := many.VIPs[0].Addr, many.VIPs[len(many.VIPs)-1].Addr
-		d := f.datapath()
+		d := f.NewDatapath()
 		apply(t, d, many)
 		for lot, want := range [][2]int{{0, 1}, {0, 0}} {
 			time.Sleep(flushAfter)
@@ -222,17 +222,17 @@ func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
 // already bound at the start.
 func TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, holder())
-		restarted := f.datapath()
+		restarted := f.NewDatapath()
 		apply(t, restarted, holder())
 		for _, each := range []*Datapath{d, d, restarted} {
 			if err := each.FlushLocalConnections(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if flushed := f.table.Flushed().Bound; !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
+		if flushed := f.Table.Flushed().Bound; !slices.Equal(flushed, []netip.Addr{vip4, vip6}) {
 			t.Errorf("diverted: %v", flushed)
 		}
 	})
@@ -249,10 +249,10 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 	}{"a new VIP": {nil, 0}, "a VIP of another node": {last, 1}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakes(nftables.NewFake())
-				f.lastHolder = test.last
-				apply(t, f.datapath(), mixed(holder()))
-				taken := f.table.Takeovers()
+				f := NewFakeKernel(nftables.NewFake())
+				f.LastHolder = test.last
+				apply(t, f.NewDatapath(), mixed(holder()))
+				taken := f.Table.Takeovers()
 				if len(taken) != test.want || !slices.Equal(taken[vip4], test.last) {
 					t.Errorf("VIPs with a last holder: %v, want %d VIP", taken, test.want)
 				}
@@ -263,8 +263,8 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 
 func TestConnectionsStayUntilAnotherNodeServesTheVIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		d.ServedElsewhere = func(netip.Addr) bool { return false }
 		apply(t, d, mixed(holder()))
 		f.connect(mixed(holder()).VIPs.VirtualServices()...)

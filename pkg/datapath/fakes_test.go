@@ -5,13 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
-	"time"
 
-	"github.com/fairlead/fairlead/pkg/announce/layer2"
-	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
-	"github.com/fairlead/fairlead/pkg/datapath/netif"
-	"github.com/fairlead/fairlead/pkg/datapath/nftables"
-	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -20,48 +14,6 @@ var (
 	vip6    = netip.MustParseAddr("fd87::2:10")
 	foreign = netip.MustParseAddr("10.87.9.9")
 )
-
-type fakes struct {
-	sysctls    *sysctl.Fake
-	table      *nftables.Fake
-	ipvs       *ipvs.Fake
-	addresses  *netif.Fake
-	announcer  *layer2.Fake
-	permitLeft time.Duration
-	// lastHolder has the addresses of the previous holder of all VIPs.
-	lastHolder []netip.Addr
-}
-
-func newFakes(table *nftables.Fake, services ...model.VirtualService) *fakes {
-	eth0 := netif.Interface{
-		Name:     "eth0",
-		Up:       true,
-		Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")},
-	}
-	return &fakes{
-		sysctls: sysctl.NewFake(), table: table, ipvs: ipvs.NewFake(services...),
-		addresses: netif.NewFake(eth0),
-		announcer: layer2.NewFake(
-			layer2.Config{Allowed: func(netip.Addr) bool { return true }},
-		), permitLeft: 3 * time.Second,
-	}
-}
-
-func (f *fakes) datapath() *Datapath {
-	return New(Kernel{
-		Sysctls: f.sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses,
-		Announcer: f.announcer,
-	}, func() time.Duration { return f.permitLeft }, func(netip.Addr) []netip.Addr { return f.lastHolder })
-}
-
-func (f *fakes) bound(t *testing.T) []model.Binding {
-	t.Helper()
-	bound, err := f.addresses.Bound()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return bound
-}
 
 func virtualService(addr netip.Addr, port uint16, backends ...string) model.VirtualService {
 	s := model.VirtualService{

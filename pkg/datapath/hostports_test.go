@@ -13,8 +13,8 @@ import (
 
 func TestOnlyAFrontendThatCollidesWithAHostPortIsRedirected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d, state := f.datapath(), serviceProxyState()
+		f := NewFakeKernel(nftables.NewFake())
+		d, state := f.NewDatapath(), serviceProxyState()
 		redirect := model.HostPortRedirect{Frontend: serviceProxyPort, NodePort: 30053}
 		state.NodePortAddresses = []netip.Addr{netip.MustParseAddr("10.87.0.1")}
 		state.VIPs[0].HostPortRedirects, state.VIPs[0].Endpoints = []model.HostPortRedirect{redirect}, []netip.Addr{serviceProxyPod.Addr.Addr()}
@@ -34,13 +34,13 @@ func TestOnlyAFrontendThatCollidesWithAHostPortIsRedirected(t *testing.T) {
 			{"of the other family", model.Frontend{Addr: vip6, Port: 53, Proto: model.UDP}, nil},
 			{"of another protocol", model.Frontend{Addr: foreign, Port: 53, Proto: model.TCP}, nil},
 		} {
-			f.table.SetHostPorts(test.hostPort)
+			f.Table.SetHostPorts(test.hostPort)
 			d.nextProbe = time.Time{}
 			d.Invalidate(d.Check())
 			outcome := apply(t, d, state)
-			if !reflect.DeepEqual(f.table.State().HostPortRedirects, test.want) || len(outcome.Repairs) > 0 {
+			if !reflect.DeepEqual(f.Table.State().HostPortRedirects, test.want) || len(outcome.Repairs) > 0 {
 				t.Errorf("a host port %s: the detours are %v, want %v; repairs: %v",
-					test.name, f.table.State().HostPortRedirects, test.want, outcome.Repairs)
+					test.name, f.Table.State().HostPortRedirects, test.want, outcome.Repairs)
 			}
 		}
 	})

@@ -14,10 +14,10 @@ import (
 )
 
 // slowKernel returns a node whose kernel takes a millisecond for each write to IPVS.
-func slowKernel() (*fakes, *Datapath) {
-	f := newFakes(nftables.NewFake())
-	f.ipvs.FailOn(func(ipvs.Change) error { time.Sleep(time.Millisecond); return nil })
-	return f, f.datapath()
+func slowKernel() (*FakeKernel, *Datapath) {
+	f := NewFakeKernel(nftables.NewFake())
+	f.IPVS.FailOn(func(ipvs.Change) error { time.Sleep(time.Millisecond); return nil })
+	return f, f.NewDatapath()
 }
 
 // large returns the virtual services of a VIP with 10 ports and 200 pods. Each generation has other pods.
@@ -56,16 +56,16 @@ func TestSmallVIPDoesNotWaitForALargeVIP(t *testing.T) {
 		want.VIPs = model.Serving(append(large(vip4, 1), small)...)
 		apply(t, d, model.NodeState{})
 		outcome := apply(t, d, want)
-		has, _, _ := f.ipvs.VirtualService(small.Frontend)
+		has, _, _ := f.IPVS.VirtualService(small.Frontend)
 		if !slices.Equal(outcome.Bound, want.Bindings[1:]) || !has.Equal(small) {
 			t.Errorf("first bound VIPs are %v, want the small VIP; its server is %v", outcome.Bound, has)
 		}
 		if longest := finish(t, d, want); longest > 2*ipvsBudget {
 			t.Errorf("an Apply took %v", longest)
 		}
-		services, _ := f.ipvs.VirtualServices()
-		if !slices.EqualFunc(services, want.VIPs.VirtualServices(), model.VirtualService.Equal) || len(f.bound(t)) != 2 {
-			t.Errorf("in the end there are %d servers and %v is bound", len(services), f.bound(t))
+		services, _ := f.IPVS.VirtualServices()
+		if !slices.EqualFunc(services, want.VIPs.VirtualServices(), model.VirtualService.Equal) || len(f.Bound()) != 2 {
+			t.Errorf("in the end there are %d servers and %v is bound", len(services), f.Bound())
 		}
 	})
 }
@@ -81,7 +81,7 @@ func TestBudgetDoesNotSplitANewServiceWithSixtyBackends(t *testing.T) {
 		}
 		apply(t, d, model.NodeState{})
 		apply(t, d, model.NodeState{VIPs: model.Serving(services...)})
-		have, _ := f.ipvs.VirtualServices()
+		have, _ := f.IPVS.VirtualServices()
 		if len(have) == 0 || len(have) == len(services) {
 			t.Fatalf("%d of %d virtual services exist, want that the budget ends among them", len(have), len(services))
 		}
@@ -156,7 +156,7 @@ func TestVIPsThatChangeAllTheTimeGoLast(t *testing.T) {
 			want.VIPs = model.Serving(slices.Concat(busy, []model.VirtualService{other})...)
 			apply(t, d, want)
 		}
-		if has, _, _ := f.ipvs.VirtualService(other.Frontend); !has.Equal(other) {
+		if has, _, _ := f.IPVS.VirtualService(other.Frontend); !has.Equal(other) {
 			t.Errorf("the other VIP has %d of %d backends", len(has.Backends), len(other.Backends))
 		}
 	})

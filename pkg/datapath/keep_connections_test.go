@@ -13,8 +13,8 @@ import (
 
 func TestIPVSKeepsConnectionsOnlyWhileNobodyNeedsThemToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, sysctls := newFakes(nftables.NewFake()), &tunable{}
-		d := f.datapath()
+		f, sysctls := NewFakeKernel(nftables.NewFake()), &tunable{}
+		d := f.NewDatapath()
 		d.kernel.Sysctls = sysctls
 		expect := func(when string, after time.Duration, keeps bool) {
 			t.Helper()
@@ -41,7 +41,7 @@ func TestIPVSKeepsConnectionsOnlyWhileNobodyNeedsThemToEnd(t *testing.T) {
 		expect("at rest again", 2*expireFor, true)
 
 		foreign := virtualService(netip.MustParseAddr("10.96.0.1"), 443, "10.87.1.1:6443")
-		if _, err := f.ipvs.Apply(ipvs.Diff([]model.VirtualService{foreign}, nil, anyAddress)); err != nil {
+		if _, err := f.IPVS.Apply(ipvs.Diff([]model.VirtualService{foreign}, nil, anyAddress)); err != nil {
 			t.Fatal(err)
 		}
 		expect("beside another user of IPVS", time.Second, false)

@@ -13,11 +13,11 @@ import (
 )
 
 // asHolder runs a test in virtual time, on a node that has just bound and refreshed one VIP of each family.
-func asHolder(t *testing.T, test func(*testing.T, *fakes, *Datapath)) {
+func asHolder(t *testing.T, test func(*testing.T, *FakeKernel, *Datapath)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, holder())
 		mustRefresh(t, d)
 		test(t, f, d)
@@ -31,10 +31,10 @@ func mustRefresh(t *testing.T, d *Datapath) {
 	}
 }
 
-func (f *fakes) wantLifetimes(t *testing.T, want ...time.Duration) {
+func (f *FakeKernel) wantLifetimes(t *testing.T, want ...time.Duration) {
 	t.Helper()
 	for i, binding := range holder().Bindings {
-		if got := f.addresses.Lifetime(binding); got != want[i] {
+		if got := f.Addresses.Lifetime(binding); got != want[i] {
 			t.Errorf("%v lives for %v, want %v", binding.Addr, got, want[i])
 		}
 	}
@@ -55,7 +55,7 @@ func TestOnlyVIPsWithoutAStandbyLiveLong(t *testing.T) {
 		"both, isolated": {[]netip.Addr{vip4, vip6}, true, long, long},
 	} {
 		t.Run(name, func(t *testing.T) {
-			asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+			asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 				d.kernel.Isolated = test.isolated
 				d.SetLongLived(model.SetOf(test.longLived))
 				mustRefresh(t, d)
@@ -66,7 +66,7 @@ func TestOnlyVIPsWithoutAStandbyLiveLong(t *testing.T) {
 }
 
 func TestALongLivedVIPOutlastsARestartLikeTheOthers(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		const grace = 32 * time.Second
 		d.SetLongLived(map[netip.Addr]bool{vip4: true})
 		if err := d.ExtendLifetimes(holder().Bindings, grace); err != nil {
@@ -77,8 +77,8 @@ func TestALongLivedVIPOutlastsARestartLikeTheOthers(t *testing.T) {
 }
 
 func TestNoVIPIsProlongedWithoutAPermit(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
-		f.permitLeft = 0
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
+		f.PermitLeft = 0
 		d.SetLongLived(map[netip.Addr]bool{vip4: true})
 		mustRefresh(t, d)
 		f.wantLifetimes(t, 3*time.Second, 3*time.Second)
@@ -86,15 +86,15 @@ func TestNoVIPIsProlongedWithoutAPermit(t *testing.T) {
 }
 
 func TestAVIPThatCannotBeRestoredCostsNoOtherItsLifetime(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
-		f.addresses.Expire(holder().Bindings[0])
-		f.addresses.FailOn(func(b model.Binding) error {
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
+		f.Addresses.Expire(holder().Bindings[0])
+		f.Addresses.FailOn(func(b model.Binding) error {
 			if b.Addr == vip4 {
 				return errors.New("no buffer space")
 			}
 			return nil
 		})
-		f.permitLeft = 4 * time.Second
+		f.PermitLeft = 4 * time.Second
 		if _, complete, err := d.Refresh(); complete || err == nil {
 			t.Errorf("all VIPs present: %v, error %v", complete, err)
 		}
@@ -104,12 +104,12 @@ func TestAVIPThatCannotBeRestoredCostsNoOtherItsLifetime(t *testing.T) {
 
 // A late Refresh flushes the node's own connections to its VIPs. The end of an earlier term as holder must not look like that.
 func TestAReturningHolderFlushesItsConnectionsOnlyOnce(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		flushed := func() int {
 			if err := d.FlushLocalConnections(); err != nil {
 				t.Fatal(err)
 			}
-			return len(f.table.Flushed().Bound)
+			return len(f.Table.Flushed().Bound)
 		}
 		apply(t, d, standby())
 		mustRefresh(t, d)
@@ -132,9 +132,9 @@ func (unlistable) Bound() ([]model.Binding, error) {
 
 func TestRefreshListsNoAddressesAtRest(t *testing.T) {
 	for _, state := range []model.NodeState{holder(), standby()} {
-		asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+		asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 			apply(t, d, state)
-			d.kernel.Addresses = unlistable{f.addresses}
+			d.kernel.Addresses = unlistable{f.Addresses}
 			mustRefresh(t, d)
 		})
 	}
@@ -147,10 +147,10 @@ func (lateWatch) StillBound([]model.Binding) bool { return true }
 
 // The watch stalls with the speaker, and a successor may have the VIPs by now.
 func TestRefreshBringsNoExpiredVIPBackAfterAStall(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
-		d.kernel.Addresses = lateWatch{f.addresses}
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
+		d.kernel.Addresses = lateWatch{f.Addresses}
 		time.Sleep(10 * time.Second)
-		f.addresses.Expire(holder().Bindings...)
+		f.Addresses.Expire(holder().Bindings...)
 		mustRefresh(t, d)
 		f.wantLifetimes(t, 0, 0)
 	})
@@ -164,9 +164,9 @@ func (occupied) Bind(bindings []model.Binding, _ time.Duration) map[netip.Addr]e
 }
 
 func TestRefreshGivesNoLifetimeToAnotherProgramsAddress(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
-		d.kernel.Addresses = occupied{f.addresses}
-		f.addresses.Expire(holder().Bindings[0])
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
+		d.kernel.Addresses = occupied{f.Addresses}
+		f.Addresses.Expire(holder().Bindings[0])
 		if _, _, err := d.Refresh(); err == nil {
 			t.Error("Refresh reports no error")
 		}
@@ -175,7 +175,7 @@ func TestRefreshGivesNoLifetimeToAnotherProgramsAddress(t *testing.T) {
 }
 
 func TestTheOnlyHostOfAVIPBridgesTwoMinutes(t *testing.T) {
-	asHolder(t, func(t *testing.T, f *fakes, d *Datapath) {
+	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		d.kernel.Standalone = true
 		d.SetLongLived(map[netip.Addr]bool{vip6: true})
 		mustRefresh(t, d)

@@ -25,22 +25,22 @@ func (c *counting) Sync(ctx context.Context, want model.NodeState) (bool, error)
 func TestNftablesTableIsReadOnceAtStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, distrust := range []bool{false, true} {
-			f := newFakes(nftables.NewFake())
-			apply(t, f.datapath(), mixed(standby()))
-			d := f.datapath()
-			table := &counting{Fake: f.table}
+			f := NewFakeKernel(nftables.NewFake())
+			apply(t, f.NewDatapath(), mixed(standby()))
+			d := f.NewDatapath()
+			table := &counting{Fake: f.Table}
 			d.kernel.Table = table
 			if _, err := d.Apply(context.Background(), standby(), false); err != nil {
 				t.Fatal(err)
 			}
 			want := 1
 			if distrust {
-				f.table.Vanish()
+				f.Table.Vanish()
 				d.Invalidate(Layers...)
 				want++
 			}
 			apply(t, d, holder())
-			if bound := f.bound(t); table.read != want || len(bound) != 2 {
+			if bound := f.Bound(); table.read != want || len(bound) != 2 {
 				t.Errorf(
 					"distrust %v: the table was read %d times, not %d; bound: %v",
 					distrust,

@@ -13,17 +13,17 @@ import (
 func TestVIPsServeAndReportABypassWithoutThePolicyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lacking := errors.New("not supported")
-		for name, lack := range map[string]func(*fakes){
-			"no conntrack zones": func(f *fakes) {
-				f.table.Refuse(func(s model.NodeState) error {
+		for name, lack := range map[string]func(*FakeKernel){
+			"no conntrack zones": func(f *FakeKernel) {
+				f.Table.Refuse(func(s model.NodeState) error {
 					if len(s.Pods) > 0 {
 						return lacking
 					}
 					return nil
 				})
 			},
-			"no veth": func(f *fakes) {
-				f.addresses.FailOn(func(b model.Binding) error {
+			"no veth": func(f *FakeKernel) {
+				f.Addresses.FailOn(func(b model.Binding) error {
 					if b.Interface == model.LoopOut {
 						return lacking
 					}
@@ -31,19 +31,19 @@ func TestVIPsServeAndReportABypassWithoutThePolicyLoop(t *testing.T) {
 				})
 			},
 		} {
-			f, want := newFakes(nftables.NewFake()), holder()
+			f, want := NewFakeKernel(nftables.NewFake()), holder()
 			want.Pods = []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 			lack(f)
-			d := f.datapath()
+			d := f.NewDatapath()
 			if out := apply(t, d, want); !errors.Is(out.PolicyBypass, lacking) || len(out.Bound) != 2 ||
-				len(f.table.State().Pods) > 0 {
-				t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.PolicyBypass, out.Bound, f.table.State().Pods)
+				len(f.Table.State().Pods) > 0 {
+				t.Errorf("%s: bypass %v, bound %v, pods in the table %v", name, out.PolicyBypass, out.Bound, f.Table.State().Pods)
 			}
-			f.table.Refuse(nil)
-			f.addresses.FailOn(nil)
+			f.Table.Refuse(nil)
+			f.Addresses.FailOn(nil)
 			d.Invalidate(LayerAddresses)
-			if out := apply(t, d, want); out.PolicyBypass != nil || len(f.table.State().Pods) != 1 {
-				t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.PolicyBypass, f.table.State().Pods)
+			if out := apply(t, d, want); out.PolicyBypass != nil || len(f.Table.State().Pods) != 1 {
+				t.Errorf("%s, mended: bypass %v, pods in the table %v", name, out.PolicyBypass, f.Table.State().Pods)
 			}
 		}
 	})

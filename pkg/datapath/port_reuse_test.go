@@ -11,8 +11,8 @@ import (
 func TestConntrackIsFlushedOnceWhenADSRBackendBeginsToDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for forwarding, want := range map[model.Forwarding]int{model.Tunnel: 2, model.Direct: 2, model.Masquerade: 0} {
-			f := newFakes(nftables.NewFake())
-			d := f.datapath()
+			f := NewFakeKernel(nftables.NewFake())
+			d := f.NewDatapath()
 			for _, weight := range []uint16{1, 0, 0} {
 				state := holder()
 				for _, vip := range state.VIPs {
@@ -24,7 +24,7 @@ func TestConntrackIsFlushedOnceWhenADSRBackendBeginsToDrain(t *testing.T) {
 			if err := d.FlushLocalConnections(); err != nil {
 				t.Fatal(err)
 			}
-			if got := f.table.Flushed().Draining; len(got) != want {
+			if got := f.Table.Flushed().Draining; len(got) != want {
 				t.Errorf("%v: flushed %v, want %d ports", forwarding, got, want)
 			}
 		}

@@ -35,10 +35,10 @@ func withMissingScheduler() model.NodeState {
 // all their changes go on, and the datapath does not read the whole kernel state again.
 func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		f.ipvs.RemoveSchedulers("lc")
-		d := f.datapath()
-		services, table := &lists{Fake: f.ipvs}, &counting{Fake: f.table}
+		f := NewFakeKernel(nftables.NewFake())
+		f.IPVS.RemoveSchedulers("lc")
+		d := f.NewDatapath()
+		services, table := &lists{Fake: f.IPVS}, &counting{Fake: f.Table}
 		d.kernel.IPVS, d.kernel.Table = services, table
 		var waits []time.Duration
 		var failed time.Time
@@ -58,7 +58,7 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 					vip4,
 				)
 			}
-			has, _, _ := f.ipvs.VirtualService(want.VIPs.VirtualServices()[1].Frontend)
+			has, _, _ := f.IPVS.VirtualService(want.VIPs.VirtualServices()[1].Frontend)
 			if !has.Equal(want.VIPs.VirtualServices()[1]) {
 				t.Fatalf("the other VIP has %v, want %v", has, want.VIPs.VirtualServices()[1])
 			}
@@ -74,7 +74,7 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 			t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
 				services.count, table.read)
 		}
-		f.ipvs.RemoveSchedulers()
+		f.IPVS.RemoveSchedulers()
 		want = with(want, holder().VIPs.VirtualServices()[0])
 		if outcome := apply(t, d, want); len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
 			t.Errorf("with another scheduler: bound %v, failed %v", outcome.Bound, outcome.Failed)
@@ -86,9 +86,9 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 // must stay closed, because the host itself may listen on the port.
 func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		f.ipvs.RemoveSchedulers("lc")
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		f.IPVS.RemoveSchedulers("lc")
+		d := f.NewDatapath()
 		apply(t, d, holder())
 		more := withMissingScheduler()
 		ssh := virtualService(vip4, 22, "10.244.1.2:2222")
@@ -99,10 +99,10 @@ func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 			t.Errorf("error %v, bound %v", err, outcome.Bound)
 		}
 		want := []model.Frontend{more.VIPs.VirtualServices()[1].Frontend, more.VIPs.VirtualServices()[2].Frontend}
-		if open := f.table.Open(); !slices.Equal(open, want) {
+		if open := f.Table.Open(); !slices.Equal(open, want) {
 			t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
 		}
-		if has, _, _ := f.ipvs.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
+		if has, _, _ := f.IPVS.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
 			t.Errorf("the VIP has server %v, want its old server", has)
 		}
 	})
@@ -117,13 +117,13 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakes(nftables.NewFake())
-				d := f.datapath()
+				f := NewFakeKernel(nftables.NewFake())
+				d := f.NewDatapath()
 				if before != nil {
 					apply(t, d, *before)
 				}
 				impossible := errors.New("impossible element")
-				f.table.Refuse(func(state model.NodeState) error {
+				f.Table.Refuse(func(state model.NodeState) error {
 					if vip := state.VIPs.Find(vip4); vip != nil && len(vip.SourceRanges) > 0 {
 						return impossible
 					}
@@ -139,19 +139,19 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 				if !refused || len(outcome.Failed) != 1 {
 					t.Errorf("error %v, failed %v", err, outcome.Failed)
 				}
-				bound := f.bound(t)
+				bound := f.Bound()
 				if !slices.Equal(bound, want.Bindings[1:]) || !slices.Equal(outcome.Bound, bound) {
 					t.Errorf("bound %v, reported as bound %v, want the other VIP", bound,
 						outcome.Bound)
 				}
-				services, _ := f.ipvs.VirtualServices()
+				services, _ := f.IPVS.VirtualServices()
 				if len(services) != 1 || !services[0].Equal(want.VIPs.VirtualServices()[1]) {
 					t.Errorf("IPVS has %v, want %v", services, want.VIPs.VirtualServices()[1])
 				}
-				if table := f.table.State(); len(table.VIPs) != 2 || len(f.table.Open()) != 1 {
+				if table := f.Table.State(); len(table.VIPs) != 2 || len(f.Table.Open()) != 1 {
 					t.Errorf("the table has %+v, want the refused VIP closed and recorded", table)
 				}
-				f.table.Refuse(nil)
+				f.Table.Refuse(nil)
 				time.Sleep(firstWait)
 				outcome = apply(t, d, want)
 				if len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
@@ -167,11 +167,11 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 // addresses again.
 func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
-		services, table := &lists{Fake: f.ipvs}, &counting{Fake: f.table}
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
+		services, table := &lists{Fake: f.IPVS}, &counting{Fake: f.Table}
 		d.kernel.IPVS, d.kernel.Table = services, table
-		f.addresses.FailOn(func(b model.Binding) error {
+		f.Addresses.FailOn(func(b model.Binding) error {
 			if b.Addr == vip4 {
 				return errors.New("no memory")
 			}
@@ -183,7 +183,7 @@ func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 				t.Errorf("error %v, failed %v", err, outcome.Failed)
 			}
 		}
-		f.addresses.FailOn(nil)
+		f.Addresses.FailOn(nil)
 		if outcome := apply(t, d, holder()); len(outcome.Bound) != 2 {
 			t.Errorf("after the retry bound VIPs are %v, want both", outcome.Bound)
 		}

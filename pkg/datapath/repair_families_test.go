@@ -14,8 +14,8 @@ func TestAnEmptiedFamilyIsNoticedBetweenTwoLists(t *testing.T) {
 	for name, vip := range map[string]netip.Addr{"IPv4": vip4, "IPv6": vip6} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f, state := newFakes(nftables.NewFake()), holder()
-				d := f.datapath()
+				f, state := NewFakeKernel(nftables.NewFake()), holder()
+				d := f.NewDatapath()
 				apply(t, d, state)
 				d.nextDump = time.Now().Add(time.Hour) // as with a large table
 				if got := d.Check(); got != "" {

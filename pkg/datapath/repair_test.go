@@ -16,9 +16,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-func (f *fakes) change(t *testing.T, changes ...ipvs.Change) {
+func (f *FakeKernel) change(t *testing.T, changes ...ipvs.Change) {
 	t.Helper()
-	if _, err := f.ipvs.Apply(changes); err != nil {
+	if _, err := f.IPVS.Apply(changes); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -26,15 +26,15 @@ func (f *fakes) change(t *testing.T, changes ...ipvs.Change) {
 func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 	three := holder()
 	three = with(three, virtualService(vip4, 443, "10.244.1.2:8443"))
-	remove := func(services ...model.VirtualService) func(*testing.T, *fakes) {
-		return func(t *testing.T, f *fakes) {
+	remove := func(services ...model.VirtualService) func(*testing.T, *FakeKernel) {
+		return func(t *testing.T, f *FakeKernel) {
 			for _, s := range services {
 				f.change(t, ipvs.Change{Op: ipvs.DeleteService, Frontend: s.Frontend})
 			}
 		}
 	}
 	for name, test := range map[string]struct {
-		damage  func(*testing.T, *fakes)
+		damage  func(*testing.T, *FakeKernel)
 		check   Layer // the result of Check; "": only Compare finds the damage
 		compare Layer // the result of Compare, if it differs from check
 		want    string
@@ -50,7 +50,7 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 		},
 		"backend deleted": {
 			compare: LayerIPVS, want: "ipvs",
-			damage: func(t *testing.T, f *fakes) {
+			damage: func(t *testing.T, f *FakeKernel) {
 				s := three.VIPs.VirtualServices()[0]
 				f.change(t, ipvs.Change{
 					Op: ipvs.DeleteBackend, Frontend: s.Frontend, Backend: s.Backends[0],
@@ -59,7 +59,7 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 		},
 		"weight of a backend changed": {
 			compare: LayerIPVS, want: "ipvs",
-			damage: func(t *testing.T, f *fakes) {
+			damage: func(t *testing.T, f *FakeKernel) {
 				s := three.VIPs.VirtualServices()[0]
 				s.Backends[0].Weight = 9
 				f.change(t, ipvs.Change{
@@ -69,13 +69,13 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 			},
 		},
 		"nftables table deleted": {
-			damage: func(_ *testing.T, f *fakes) { f.table.Vanish() },
+			damage: func(_ *testing.T, f *FakeKernel) { f.Table.Vanish() },
 			check:  LayerNFTables, want: "nftables",
 		},
 		"element of an nftables set deleted": {
 			compare: LayerNFTables, want: "nftables",
-			damage: func(t *testing.T, f *fakes) {
-				err := f.table.Apply(t.Context(), model.NodeState{}, model.NodeState{VIPs: model.Closed(vip4, vip6)})
+			damage: func(t *testing.T, f *FakeKernel) {
+				err := f.Table.Apply(t.Context(), model.NodeState{}, model.NodeState{VIPs: model.Closed(vip4, vip6)})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -83,16 +83,16 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 		},
 		"all layers damaged": {
 			check: LayerNFTables, want: "ipvs nftables",
-			damage: func(t *testing.T, f *fakes) {
-				f.table.Vanish()
+			damage: func(t *testing.T, f *FakeKernel) {
+				f.Table.Vanish()
 				remove(three.VIPs.VirtualServices()...)(t, f)
 			},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFakes(nftables.NewFake())
-				d := f.datapath()
+				f := NewFakeKernel(nftables.NewFake())
+				d := f.NewDatapath()
 				if outcome := apply(t, d, three); len(outcome.Repairs) != 0 || d.Check() != "" {
 					t.Fatalf("after the first Apply repairs are %v", outcome.Repairs)
 				}
@@ -113,15 +113,15 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 				if got := layersOf(outcome.Repairs); got != test.want {
 					t.Errorf("repaired: %q, want %q", got, test.want)
 				}
-				services, _ := f.ipvs.VirtualServices()
+				services, _ := f.IPVS.VirtualServices()
 				if !slices.EqualFunc(services, three.VIPs.VirtualServices(), model.VirtualService.Equal) ||
-					!slices.Equal(f.table.State().VIPs.Addrs(), three.VIPs.Addrs()) ||
+					!slices.Equal(f.Table.State().VIPs.Addrs(), three.VIPs.Addrs()) ||
 					d.Check() != "" ||
 					d.Compare(t.Context()) != "" {
 					t.Errorf(
 						"after the repair there are IPVS services %v and VIPs %v",
 						services,
-						f.table.State().VIPs,
+						f.Table.State().VIPs,
 					)
 				}
 				d.Invalidate(Layers...)
@@ -147,8 +147,8 @@ func layersOf(repairs Repairs) string {
 
 func TestPlannedChangesAreNotReportedAsRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, standby())
 		d.Invalidate(Layers...)
 		more := holder()
@@ -157,7 +157,7 @@ func TestPlannedChangesAreNotReportedAsRepairs(t *testing.T) {
 			t.Errorf("a new plan was reported as repairs %v in %d writes", outcome.Repairs,
 				outcome.Writes)
 		}
-		if outcome := apply(t, f.datapath(), standby()); len(outcome.Repairs) != 0 {
+		if outcome := apply(t, f.NewDatapath(), standby()); len(outcome.Repairs) != 0 {
 			t.Errorf("a new speaker reported repairs %v", outcome.Repairs)
 		}
 	})
@@ -165,8 +165,8 @@ func TestPlannedChangesAreNotReportedAsRepairs(t *testing.T) {
 
 func TestRemovedVIPIsBoundAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		want := holder()
 		apply(t, d, want)
 		refresh := func(repaired string, complete bool) {
@@ -182,13 +182,13 @@ func TestRemovedVIPIsBoundAgain(t *testing.T) {
 					complete,
 				)
 			}
-			if !slices.Equal(f.bound(t), want.Bindings) {
-				t.Errorf("bound VIPs are %v", f.bound(t))
+			if !slices.Equal(f.Bound(), want.Bindings) {
+				t.Errorf("bound VIPs are %v", f.Bound())
 			}
 		}
 		remove := func() {
 			t.Helper()
-			if failed := f.addresses.Unbind(want.Bindings[:1]); len(failed) > 0 {
+			if failed := f.Addresses.Unbind(want.Bindings[:1]); len(failed) > 0 {
 				t.Fatal(failed)
 			}
 		}
@@ -207,7 +207,7 @@ func TestRemovedVIPIsBoundAgain(t *testing.T) {
 		d.livesUntil = d.livesUntil.AddDate(0, 0, -1)
 		remove()
 		if repairs, _, err := d.Refresh(); len(repairs) != 0 || err != nil ||
-			len(f.bound(t)) == len(want.Bindings) {
+			len(f.Bound()) == len(want.Bindings) {
 			t.Errorf(
 				"an expired VIP was bound again without a plan: repairs %v, error %v",
 				repairs,
@@ -222,24 +222,24 @@ func TestRemovedVIPIsBoundAgain(t *testing.T) {
 
 func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		want := holder()
 		apply(t, d, want)
 		flushedByRefresh := func() int {
 			t.Helper()
-			before := len(f.table.Flushed().Bound)
+			before := len(f.Table.Flushed().Bound)
 			_, _, err := d.Refresh()
 			if err := errors.Join(err, d.FlushLocalConnections()); err != nil {
 				t.Fatal(err)
 			}
-			return len(f.table.Flushed().Bound) - before
+			return len(f.Table.Flushed().Bound) - before
 		}
 		flushedByRefresh() // for the takeover
 		if count := flushedByRefresh(); count > 0 {
 			t.Errorf("a timely Refresh flushes %d VIPs", count)
 		}
-		f.addresses.Expire(want.Bindings[0])
+		f.Addresses.Expire(want.Bindings[0])
 		if count := flushedByRefresh(); count != 1 {
 			t.Errorf("a Refresh that restores one VIP flushes %d", count)
 		}
@@ -277,11 +277,11 @@ func (s *tunable) ConfigureDecap(_, _ bool) ([]string, error)   { return nil, ni
 func TestForeignSysctlChangesAreReverted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sysctls := &tunable{wrong: []string{"net.ipv4.ip_forward"}}
-		f := newFakes(nftables.NewFake())
+		f := NewFakeKernel(nftables.NewFake())
 		d := New(Kernel{
-			Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses,
-			Announcer: f.announcer,
-		}, f.datapath().permitLeft, f.datapath().lastHolders)
+			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses,
+			Announcer: f.Announcer,
+		}, f.NewDatapath().permitLeft, f.NewDatapath().lastHolders)
 		if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
 			len(sysctls.wrong) == 0 {
 			t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)
@@ -305,14 +305,14 @@ func TestForeignSysctlChangesAreReverted(t *testing.T) {
 // still knows its own VIPs, and removes unwanted VIPs.
 func TestUnwantedVIPsAreRemovedEvenIfTheTableWasDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, holder())
-		f.table.Vanish()
+		f.Table.Vanish()
 		d.Invalidate(Layers...)
 		apply(t, d, model.NodeState{})
-		if services, _ := f.ipvs.VirtualServices(); len(services) != 0 || len(f.bound(t)) != 0 {
-			t.Errorf("kernel state left: services %v, addresses %v", services, f.bound(t))
+		if services, _ := f.IPVS.VirtualServices(); len(services) != 0 || len(f.Bound()) != 0 {
+			t.Errorf("kernel state left: services %v, addresses %v", services, f.Bound())
 		}
 	})
 }
@@ -333,9 +333,9 @@ func (s slowTable) Verify(context.Context, model.NodeState) (bool, error) {
 // is void after an Apply.
 func TestTakeoverDoesNotWaitForTheTableComparison(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
-		table := slowTable{f.table, make(chan struct{}), make(chan struct{})}
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
+		table := slowTable{f.Table, make(chan struct{}), make(chan struct{})}
 		d.kernel.Table = table
 		apply(t, d, standby())
 		damaged := make(chan Layer)
@@ -370,10 +370,10 @@ func TestALargeIPVSTableIsReadWithPauses(t *testing.T) {
 		for port := range uint16(300) {
 			services = append(services, virtualService(vip4, 1000+port, "10.244.1.2:8080"))
 		}
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		apply(t, d, model.NodeState{VIPs: model.Serving(services...)})
-		d.kernel.IPVS = slowReader{f.ipvs}
+		d.kernel.IPVS = slowReader{f.IPVS}
 		expect := func(when string, check, compare Layer) {
 			t.Helper()
 			if got, want := [2]Layer{d.Check(), d.Compare(t.Context())}, [2]Layer{check, compare}; got != want {

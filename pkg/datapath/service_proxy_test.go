@@ -24,8 +24,8 @@ func serviceProxyState() model.NodeState {
 
 func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		balanced := model.NodeState{VIPs: model.Serving(
 			model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Maglev}, Backends: []model.Backend{serviceProxyPod}})}
 		step := func(state model.NodeState, wantServer bool, wantRestarts int) {
@@ -34,11 +34,11 @@ func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 			if err := d.FlushLocalConnections(); err != nil {
 				t.Fatal(err)
 			}
-			_, has, _ := f.ipvs.VirtualService(serviceProxyPort)
-			if restarts := len(f.table.Flushed().Switched); has != wantServer || restarts != wantRestarts {
+			_, has, _ := f.IPVS.VirtualService(serviceProxyPort)
+			if restarts := len(f.Table.Flushed().Switched); has != wantServer || restarts != wantRestarts {
 				t.Errorf("server %v and %d restarts, want %v and %d", has, restarts, wantServer, wantRestarts)
 			}
-			if !slices.Contains(f.table.Open(), serviceProxyPort) {
+			if !slices.Contains(f.Table.Open(), serviceProxyPort) {
 				t.Error("the port is closed")
 			}
 		}
@@ -65,7 +65,7 @@ func (l *lastApplied) Apply(ctx context.Context, from, to model.NodeState) error
 
 func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newFakes(nftables.NewFake()).datapath()
+		d := NewFakeKernel(nftables.NewFake()).NewDatapath()
 		table := &lastApplied{Table: d.kernel.Table}
 		d.kernel.Table = table
 		d.kernel.Isolated = true
@@ -92,15 +92,15 @@ func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
 func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}, Backends: []model.Backend{serviceProxyPod}}
-		f := newFakes(nftables.NewFake())
-		f.ipvs = ipvs.NewFake(proxied)
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		f.IPVS = ipvs.NewFake(proxied)
+		d := f.NewDatapath()
 		planned := serviceProxyState()
 		planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
 		for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
 			d.Invalidate(Layers...)
 			apply(t, d, state)
-			if service, _, _ := f.ipvs.VirtualService(serviceProxyPort); !service.Equal(proxied) {
+			if service, _, _ := f.IPVS.VirtualService(serviceProxyPort); !service.Equal(proxied) {
 				t.Errorf("kube-proxy's service is %+v", service)
 			}
 			if damaged := d.Compare(t.Context()); damaged != "" {
@@ -108,7 +108,7 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T)
 			}
 		}
 		apply(t, d, model.NodeState{})
-		if _, found, _ := f.ipvs.VirtualService(serviceProxyPort); found {
+		if _, found, _ := f.IPVS.VirtualService(serviceProxyPort); found {
 			t.Error("the service outlives its VIP, and kube-proxy with excludeCIDRs never removes it")
 		}
 	})
@@ -117,20 +117,20 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T)
 func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}}
-		f := newFakes(nftables.NewFake())
-		d := f.datapath()
+		f := NewFakeKernel(nftables.NewFake())
+		d := f.NewDatapath()
 		planned := serviceProxyState()
 		planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
 		apply(t, d, planned)
 		wait := apply(t, d, model.NodeState{}).ReapplyAfter
-		if _, err := f.ipvs.Apply(ipvs.Diff([]model.VirtualService{proxied}, nil, anyAddress)); err != nil {
+		if _, err := f.IPVS.Apply(ipvs.Diff([]model.VirtualService{proxied}, nil, anyAddress)); err != nil {
 			t.Fatal(err)
 		}
 		for _, own := range [][]netip.Addr{{serviceProxyPort.Addr}, nil} { // kube-proxy's device has the address
-			f.addresses.SetOwn(own...)
+			f.Addresses.SetOwn(own...)
 			time.Sleep(wait)
 			wait = apply(t, d, model.NodeState{}).ReapplyAfter
-			if _, found, _ := f.ipvs.VirtualService(serviceProxyPort); found != (own != nil) {
+			if _, found, _ := f.IPVS.VirtualService(serviceProxyPort); found != (own != nil) {
 				t.Errorf("the node has the addresses %v, and the service: %v", own, found)
 			}
 		}

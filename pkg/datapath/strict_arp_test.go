@@ -21,7 +21,7 @@ func (s *arpSysctls) ConfigureDSR() ([]string, error) {
 
 func TestOnlyNodesWithVIPsOfKubeProxyGetStrictARP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newFakes(nftables.NewFake()).datapath()
+		d := NewFakeKernel(nftables.NewFake()).NewDatapath()
 		sysctls := &arpSysctls{Fake: sysctl.NewFake()}
 		d.kernel.Sysctls = sysctls
 		state := serviceProxyState()
@@ -39,7 +39,7 @@ func TestOnlyNodesWithVIPsOfKubeProxyGetStrictARP(t *testing.T) {
 
 func TestANodeWithARoutedVIPGetsStrictARP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newFakes(nftables.NewFake()).datapath()
+		d := NewFakeKernel(nftables.NewFake()).NewDatapath()
 		sysctls := &arpSysctls{Fake: sysctl.NewFake()}
 		d.kernel.Sysctls = sysctls
 		apply(t, d, routedState(vip4))

@@ -67,8 +67,8 @@ func (r replayed) join(b *testing.B) {
 // among returns a standby for ten VIPs among 1,000 nodes, of which some take part in the election.
 func among(b *testing.B, awake int) (*Speaker, replayed) {
 	l := newLarge(b, 10)
-	f := newFakes(nftables.NewFake())
-	kernel := datapath.Kernel{Sysctls: f.sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer}
+	f := datapath.NewFakeKernel(nftables.NewFake())
+	kernel := f.Kernel(f.Announcer)
 	s := newMember(b, Config{Kernel: kernel}, l.clients, corefake.NewSimpleClientset(), patient())
 	elector := replayed{s.elector, election.NewState("n1", patient(), election.Hold, time.Now, klog.Logger{})}
 	s.elector = elector

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
+	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
@@ -16,7 +17,7 @@ func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	var found []firewall.DropChain
 	f := firewalls{dropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
 	f.problems = problems.NewList(func() {})
-	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &fakeRecorder{}
+	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &eventtest.Recorder{}
 	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {
 		droppers []firewall.DropChain
@@ -24,13 +25,13 @@ func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	}{{nil, 0}, {[]firewall.DropChain{ufw}, 1}, {[]firewall.DropChain{ufw}, 1}, {nil, 1}, {[]firewall.DropChain{ufw}, 2}} {
 		found = step.droppers
 		f.report(t.Context(), node, events)
-		if len(events.events) != step.events || len(f.problems.Published()) != len(found) {
-			t.Fatalf("with %v there are events %q, want %d", found, events.events, step.events)
+		if len(events.Events) != step.events || len(f.problems.Published()) != len(found) {
+			t.Fatalf("with %v there are events %q, want %d", found, events.Events, step.events)
 		}
 	}
 	for _, says := range []string{"table ip filter, chain INPUT", "nft insert rule ip filter INPUT ip daddr NETWORK accept"} {
-		if !strings.Contains(events.events[0], says) {
-			t.Errorf("event %q does not say %q", events.events[0], says)
+		if !strings.Contains(events.Events[0], says) {
+			t.Errorf("event %q does not say %q", events.Events[0], says)
 		}
 	}
 }

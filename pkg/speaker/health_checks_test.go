@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
@@ -22,23 +21,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/speaker/drain"
 	"github.com/fairlead/fairlead/pkg/speaker/health"
+	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
-
-type fakeRecorder struct{ events []string }
-
-func (r *fakeRecorder) Event(object runtime.Object, kind, reason, message string) {
-	r.events = append(r.events,
-		fmt.Sprintf("%s %s %s: %s", object.(metav1.Object).GetName(), kind, reason, message))
-}
 
 // node runs a speaker's steps from the snapshot to the kernel without an API server.
 type node struct {
 	*testing.T
-	kernel   *fakes
+	kernel   *datapath.FakeKernel
 	datapath *datapath.Datapath
 	checker  *healthcheck.Fake
-	events   *fakeRecorder
+	events   *eventtest.Recorder
 	metrics  *prometheus.Registry
 	table    *table
 	checks   *health.Monitor
@@ -52,9 +45,9 @@ type node struct {
 func ingress(t *testing.T) *node {
 	n := &node{
 		T:       t,
-		kernel:  newFakes(nftables.NewFake()),
+		kernel:  datapath.NewFakeKernel(nftables.NewFake()),
 		checker: healthcheck.NewFake(),
-		events:  &fakeRecorder{},
+		events:  &eventtest.Recorder{},
 	}
 	n.start()
 	n.vip = &v1alpha1.VIP{
@@ -83,12 +76,12 @@ func (n *node) start() {
 	config := Config{
 		Recorder: n.events,
 		Metrics:  NewMetrics(n.metrics),
-		Kernel:   datapath.Kernel{IPVS: n.kernel.ipvs},
+		Kernel:   datapath.Kernel{IPVS: n.kernel.IPVS},
 	}
-	n.datapath = n.kernel.datapath()
+	n.datapath = n.kernel.NewDatapath()
 	n.checks = health.New(health.Config{Checker: n.checker, Recorder: n.events, Problems: problems.NewList(func() {}), Metrics: config.Metrics.health})
 	n.drains = drain.NewTracker(drain.Config{
-		IPVS: n.kernel.ipvs, Recorder: n.events, Draining: config.Metrics.draining, Notify: func() {},
+		IPVS: n.kernel.IPVS, Recorder: n.events, Draining: config.Metrics.draining, Notify: func() {},
 	})
 }
 
@@ -114,7 +107,7 @@ func (n *node) reconcile(holds bool) []string {
 	changed := n.table.commit(func(*row) {})
 	n.checks.Update(changed.forHealth())
 	n.checks.MakeEvents(changed.forHealth())
-	services, err := n.kernel.ipvs.VirtualServices()
+	services, err := n.kernel.IPVS.VirtualServices()
 	if err != nil || len(services) != 1 {
 		n.Fatalf("servers %v, error %v", services, err)
 	}
@@ -148,19 +141,19 @@ func TestStandbyChecksBackendsAndOnlyTheHolderReports(t *testing.T) {
 		) {
 			t.Errorf("a standby has the backends %v", got)
 		}
-		if len(n.events.events) != 0 {
-			t.Errorf("a standby recorded the events %q", n.events.events)
+		if len(n.events.Events) != 0 {
+			t.Errorf("a standby recorded the events %q", n.events.Events)
 		}
 		n.reconcile(true)
 		n.reconcile(true)
-		if len(n.events.events) != 1 || !strings.Contains(n.events.events[0], " BackendDown: ") {
+		if len(n.events.Events) != 1 || !strings.Contains(n.events.Events[0], " BackendDown: ") {
 			t.Errorf("a new holder recorded the events %q, want one event BackendDown",
-				n.events.events)
+				n.events.Events)
 		}
 		n.checker.Fail(n.target("10.87.0.2:1936"), "")
 		n.reconcile(true)
-		if len(n.events.events) != 2 {
-			t.Errorf("events %q, want a second one for the recovery", n.events.events)
+		if len(n.events.Events) != 2 {
+			t.Errorf("events %q, want a second one for the recovery", n.events.Events)
 		}
 	})
 }
@@ -185,7 +178,7 @@ func TestRemovedBackendsAreNotChecked(t *testing.T) {
 func TestMissingIPVSSchedulerIsReportedWithTheRemedy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := ingress(t)
-		n.kernel.ipvs.RemoveSchedulers("lblc")
+		n.kernel.IPVS.RemoveSchedulers("lblc")
 		want := holder()
 		want.VIPs[0].VirtualServices[0].Scheduler = model.Scheduler{Name: "lblc"}
 		outcome, err := n.datapath.Apply(context.Background(), want, true)

@@ -11,6 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
 )
 
 func TestVIPThatKubeletWouldReportAsNodeAddressIsFound(t *testing.T) {
@@ -65,13 +66,13 @@ func TestAVIPOnADummyDeviceInTheNodesNetworkWarnsOfCalicoOnce(t *testing.T) {
 		"another network": {"cali1", datapath.Outcome{Routed: []netip.Addr{vip6}}, 0},
 		"another plugin":  {"veth1", datapath.Outcome{Table: backend}, 0},
 	} {
-		recorder := &fakeRecorder{}
+		recorder := &eventtest.Recorder{}
 		r := &reporter{config: Config{Recorder: recorder, Cluster: anyVIP{}}}
 		interfaces := []model.Interface{lan, {Name: test.pod}}
 		r.warnOfCalico(test.outcome, interfaces)
 		r.warnOfCalico(test.outcome, interfaces)
-		if len(recorder.events) != test.events {
-			t.Errorf("%s: events %q", name, recorder.events)
+		if len(recorder.Events) != test.events {
+			t.Errorf("%s: events %q", name, recorder.Events)
 		}
 	}
 }

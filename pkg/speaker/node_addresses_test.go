@@ -32,7 +32,7 @@ import (
 // cluster has node n1 with a speaker and node n2 without a speaker.
 type cluster struct {
 	*testing.T
-	kernel     *fakes
+	kernel     *datapath.FakeKernel
 	clients    *kube.Clients
 	leases     *corefake.Clientset
 	standalone fakeStandalone
@@ -67,18 +67,14 @@ func startSpeaker(t *testing.T, table model.NodeState, own []netip.Addr, vips ..
 	fairlead, leases := fairleadfake.NewSimpleClientset(ours...), corefake.NewSimpleClientset()
 	forwardEvents(&fairlead.Fake, fairlead.Tracker(), "vips", new(sync.Mutex))
 	forwardEvents(&leases.Fake, leases.Tracker(), "leases", new(sync.Mutex))
-	c := &cluster{T: t, kernel: newFakes(nftables.NewFake(table)), leases: leases,
+	c := &cluster{T: t, kernel: datapath.NewFakeKernel(nftables.NewFake(table)), leases: leases,
 		clients: &kube.Clients{Core: corefake.NewSimpleClientset(core...), Fairlead: fairlead}}
-	c.kernel.addresses.SetOwn(own...)
+	c.kernel.Addresses.SetOwn(own...)
 	speaker := newMember(t, Config{
-		Kernel: datapath.Kernel{
-			Sysctls: c.kernel.sysctls, Table: c.kernel.table, IPVS: c.kernel.ipvs,
-			Addresses: c.kernel.addresses,
-			Announcer: silent{
-				layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),
-			},
-		},
-		Host: Host{WatchInterfaces: c.kernel.addresses.Watch, Standalone: &c.standalone},
+		Kernel: c.kernel.Kernel(silent{
+			layer2.New(layer2.Config{Allowed: func(netip.Addr) bool { return false }}),
+		}),
+		Host: Host{WatchInterfaces: c.kernel.Addresses.Watch, Standalone: &c.standalone},
 	}, c.clients, leases, patient())
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -99,10 +95,10 @@ func (c *cluster) eventually(held []netip.Addr, refused map[netip.Addr]string) {
 	var state string
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		var wrong []string
-		if bound := addressesOf(c.kernel.bound(c.T)); !slices.Equal(bound, held) {
+		if bound := addressesOf(c.kernel.Bound()); !slices.Equal(bound, held) {
 			wrong = append(wrong, fmt.Sprintf("bound are %v", bound))
 		}
-		if closed := c.kernel.table.State().VIPs.Addrs(); !slices.Equal(closed, held) {
+		if closed := c.kernel.Table.State().VIPs.Addrs(); !slices.Equal(closed, held) {
 			wrong = append(wrong, fmt.Sprintf("ports are closed of %v", closed))
 		}
 		for addr, owner := range refused {
@@ -162,7 +158,7 @@ func TestVIPWithANodeAddressIsRefused(t *testing.T) {
 		}
 
 		// somebody gave the node the address of a held VIP
-		c.kernel.addresses.SetOwn(n1, controlPlane, vip4)
+		c.kernel.Addresses.SetOwn(n1, controlPlane, vip4)
 		c.eventually(nil, map[netip.Addr]string{n1: ofN1, n2: ofN2, controlPlane: ofN1, vip4: ofN1})
 	})
 }

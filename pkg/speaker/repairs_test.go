@@ -32,12 +32,12 @@ func (r *nodeRecorder) Event(object runtime.Object, kind, reason, message string
 
 func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		registry, recorder, kernel := prometheus.NewRegistry(), &nodeRecorder{}, newFakes(
+		registry, recorder, kernel := prometheus.NewRegistry(), &nodeRecorder{}, datapath.NewFakeKernel(
 			nftables.NewFake(),
 		)
 		b := newRepairReporter(Config{
 			Node: "n1", Recorder: recorder, Metrics: NewMetrics(registry),
-			Kernel: datapath.Kernel{Addresses: kernel.addresses},
+			Kernel: datapath.Kernel{Addresses: kernel.Addresses},
 		}, func() []*corev1.Node {
 			return []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "uid-1"}}}
 		}, problems.NewList(func() {}))
@@ -53,8 +53,8 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		if n := counted(t, registry, "ipvs"); n != 5 {
 			t.Errorf("the metric counts %v repairs of IPVS, want 5", n)
 		}
-		kernel.addresses = netif.NewFake(netif.Interface{Name: model.KubeProxyDevice})
-		b.config.Kernel.Addresses = kernel.addresses
+		kernel.Addresses = netif.NewFake(netif.Interface{Name: model.KubeProxyDevice})
+		b.config.Kernel.Addresses = kernel.Addresses
 		time.Sleep(repairEventEvery) // synctest advances the clock
 		b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
 		if len(recorder.events) != 3 ||
@@ -104,11 +104,11 @@ func (c *countedSysctls) Apply() ([]string, error) {
 
 func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		sysctls := &countedSysctls{Sysctls: f.sysctls}
+		f := datapath.NewFakeKernel(nftables.NewFake())
+		sysctls := &countedSysctls{Sysctls: f.Sysctls}
 		path := datapath.New(datapath.Kernel{
-			Sysctls: sysctls, Table: f.table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer,
-		}, func() time.Duration { return f.permit }, func(netip.Addr) []netip.Addr { return nil })
+			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
+		}, func() time.Duration { return f.PermitLeft }, func(netip.Addr) []netip.Addr { return nil })
 		keeper := newKernelKeeper(path, &repairReporter{}, func() {})
 		apply(t, path, holder())
 		before := sysctls.applied.Load()
@@ -134,11 +134,11 @@ func (c *countedTable) Intact() (bool, error) {
 
 func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
+		f := datapath.NewFakeKernel(nftables.NewFake())
 		table := &countedTable{Fake: nftables.NewFake()}
 		path := datapath.New(datapath.Kernel{
-			Sysctls: f.sysctls, Table: table, IPVS: f.ipvs, Addresses: f.addresses, Announcer: f.announcer,
-		}, func() time.Duration { return f.permit }, func(netip.Addr) []netip.Addr { return nil })
+			Sysctls: f.Sysctls, Table: table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
+		}, func() time.Duration { return f.PermitLeft }, func(netip.Addr) []netip.Addr { return nil })
 		keeper := newKernelKeeper(path, &repairReporter{}, func() {})
 		go keeper.watchKernel(t.Context())
 		checksInASecond := func(state model.NodeState) int32 {

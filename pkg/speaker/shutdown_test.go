@@ -25,9 +25,9 @@ import (
 // of its predecessor from the API server.
 func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFakes(nftables.NewFake())
-		apply(t, f.datapath(), holder())
-		f.addresses.Writes() // forget the writes of the earlier speaker
+		f := datapath.NewFakeKernel(nftables.NewFake())
+		apply(t, f.NewDatapath(), holder())
+		f.Addresses.Writes() // forget the writes of the earlier speaker
 
 		leases := corefake.NewSimpleClientset()
 		var asked atomic.Bool
@@ -55,22 +55,22 @@ func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-		if did := f.addresses.Writes(); len(did) != 0 || !slices.Equal(f.bound(t), holder().Bindings) {
-			t.Errorf("the speaker changed %v; bound are %v", did, f.bound(t))
+		if did := f.Addresses.Writes(); len(did) != 0 || !slices.Equal(f.Bound(), holder().Bindings) {
+			t.Errorf("the speaker changed %v; bound are %v", did, f.Bound())
 		}
 	})
 }
 
 // memberOn returns a speaker with a fake kernel in an empty cluster.
-func memberOn(t *testing.T, f *fakes, leases *corefake.Clientset) *Speaker {
+func memberOn(t *testing.T, f *datapath.FakeKernel, leases *corefake.Clientset) *Speaker {
 	t.Helper()
 	return newMember(t, Config{
 		Kernel: datapath.Kernel{
-			Sysctls:   f.sysctls,
-			Table:     f.table,
-			IPVS:      f.ipvs,
-			Addresses: f.addresses,
-			Announcer: f.announcer,
+			Sysctls:   f.Sysctls,
+			Table:     f.Table,
+			IPVS:      f.IPVS,
+			Addresses: f.Addresses,
+			Announcer: f.Announcer,
 		},
 		Host: Host{WatchInterfaces: func(ctx context.Context, _ func()) { <-ctx.Done() }},
 	}, &kube.Clients{
@@ -90,7 +90,7 @@ func TestSpeakerThatStopsDuringItsFirstHeartbeatEndsItInOrder(t *testing.T) {
 			time.Sleep(300 * time.Millisecond)
 			return false, nil, nil
 		})
-		if err := memberOn(t, newFakes(nftables.NewFake()), leases).Run(ctx); err != nil {
+		if err := memberOn(t, datapath.NewFakeKernel(nftables.NewFake()), leases).Run(ctx); err != nil {
 			t.Error(err)
 		}
 		left, err := leases.CoordinationV1().Leases("fairlead-system").List(t.Context(), metav1.ListOptions{})

@@ -52,7 +52,7 @@ func TestAStandbyOfFairleadLBTakesItsVIPsFromServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startSpeaker(t, model.NodeState{}, nil, vip4, vip6)
 		time.Sleep(time.Minute)
-		if bound := c.kernel.bound(t); !model.Binds(bound, vip4) {
+		if bound := c.kernel.Bound(); !model.Binds(bound, vip4) {
 			t.Fatalf("before fairlead-lb starts, the speaker has bound %v", bound)
 		}
 		c.standalone.set(vip4, vip6)

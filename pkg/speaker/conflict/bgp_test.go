@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
 )
 
 const hostMAC, nodeMAC = "02:00:00:00:00:99", "02:00:00:00:00:02"
@@ -38,7 +39,7 @@ func newRacks(t *testing.T, vip *v1alpha1.VIP) *racks {
 			{Name: "eth0", MAC: nodeMAC, Prefixes: []netip.Prefix{netip.MustParsePrefix(network)}},
 		}})
 		o := NewBGPDetector(Config{
-			Node: name, Recorder: &fakeRecorder{}, Found: newCounter(), Announcer: link, Notify: func() {},
+			Node: name, Recorder: &eventtest.Recorder{}, Found: newCounter(), Announcer: link, Notify: func() {},
 		}, func(mac string) bool { return mac != nodeMAC })
 		o.began = r.now.Add(-time.Hour)
 		r.nodes, r.links = append(r.nodes, o), append(r.links, link)

@@ -2,7 +2,6 @@ package conflict
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -12,14 +11,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
 )
 
 const (
@@ -35,8 +34,8 @@ var both = []model.Binding{{Addr: vip4, Interface: "eth0"}, {Addr: vip6, Interfa
 type lan struct {
 	*testing.T
 	*LANDetector
-	kernel   *fakes
-	events   *fakeRecorder
+	kernel   *datapath.FakeKernel
+	events   *eventtest.Recorder
 	vips     []*v1alpha1.VIP
 	notified atomic.Int32
 }
@@ -44,12 +43,12 @@ type lan struct {
 func newLAN(t *testing.T) *lan {
 	l := &lan{
 		T:      t,
-		kernel: newFakes(),
-		events: &fakeRecorder{},
+		kernel: datapath.NewFakeKernel(nftables.NewFake()),
+		events: &eventtest.Recorder{},
 	}
 	l.LANDetector = NewLANDetector(Config{
 		Node: "n1", Recorder: l.events, Found: newCounter(), Notify: func() { l.notified.Add(1) },
-		Addresses: l.kernel.addresses, Announcer: l.kernel.announcer,
+		Addresses: l.kernel.Addresses, Announcer: l.kernel.Announcer,
 		Holders: func(string) []string { return nil }, Status: func() election.Status { return election.Status{} },
 	})
 	l.UpdateNodes(election.Status{Peers: election.PeerStatuses{
@@ -99,7 +98,7 @@ func addressesOf(bindings []model.Binding) (addrs []netip.Addr) {
 func (l *lan) recordedEvents() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.events.events)
+	return slices.Clone(l.events.Events)
 }
 
 // message names the conflicting hosts for an address. refused says that the speaker does not bind it.
@@ -115,26 +114,6 @@ func addressClaim(addr netip.Addr, mac string) model.AddressClaim {
 func later(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
-}
-
-type fakeRecorder struct{ events []string }
-
-func (r *fakeRecorder) Event(object runtime.Object, kind, reason, message string) {
-	r.events = append(r.events,
-		fmt.Sprintf("%s %s %s: %s", object.(metav1.Object).GetName(), kind, reason, message))
-}
-
-type fakes struct {
-	addresses *netif.Fake
-	announcer *layer2.Fake
-}
-
-func newFakes() *fakes {
-	eth0 := netif.Interface{Name: "eth0", Up: true, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
-	return &fakes{
-		addresses: netif.NewFake(eth0),
-		announcer: layer2.NewFake(layer2.Config{Allowed: func(netip.Addr) bool { return true }}),
-	}
 }
 
 func newCounter() prometheus.Counter {

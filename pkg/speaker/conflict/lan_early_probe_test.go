@@ -19,7 +19,7 @@ func TestEarlyProbeCountsOnlyWhileItIsFresh(t *testing.T) {
 				t.Fatalf("a node that holds nothing admitted %v, error %v", admitted, err)
 			}
 			later(wait)
-			if probed := l.kernel.announcer.Probed(); !slices.Equal(probed, both[:1]) {
+			if probed := l.kernel.Announcer.Probed(); !slices.Equal(probed, both[:1]) {
 				t.Fatalf("probed %v, want the claimed VIP", probed)
 			}
 			if admitted, err := l.Admit(l.vips, both[:1]); err != nil || len(admitted) != want {
@@ -32,7 +32,7 @@ func TestEarlyProbeCountsOnlyWhileItIsFresh(t *testing.T) {
 func TestEarlyProbedAddressInUseIsNotBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+		l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
 		l.ProbeEarly(l.vips[0], both[0])
 		synctest.Wait()
 		if found := l.Findings(); len(found) != 0 {
@@ -63,7 +63,7 @@ func TestANodeThatJoinsDuringTheProbeIsNoConflict(t *testing.T) {
 		l := newLAN(t)
 		probe := addressClaim(vip4, foreignMAC)
 		probe.Probing = true
-		l.kernel.announcer.Use(probe)
+		l.kernel.Announcer.Use(probe)
 		l.config.Status = func() election.Status {
 			return election.Status{Peers: election.PeerStatuses{
 				{Node: "n3", Alive: true, Heartbeat: &election.Info{Interfaces: []model.Interface{{Name: "eth0", MAC: foreignMAC}}}},

@@ -17,7 +17,7 @@ func TestNewVIPIsProbedBeforeItIsBound(t *testing.T) {
 			t.Fatalf("before the probe admitted %v, error %v", first, err)
 		}
 		l.admits(vip4, vip6)
-		if probed := l.kernel.announcer.Probed(); len(probed) != 2 {
+		if probed := l.kernel.Announcer.Probed(); len(probed) != 2 {
 			t.Errorf("probed %v, want each VIP once", probed)
 		}
 		if n := l.notified.Load(); n == 0 || len(l.recordedEvents()) != 0 {
@@ -30,7 +30,7 @@ func TestFailoverSkipsTheProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.vips[0].Status.Node = "n2" // n2 has just died
-		if failed := l.kernel.addresses.Bind(both[1:2], time.Minute); len(failed) > 0 {
+		if failed := l.kernel.Addresses.Bind(both[1:2], time.Minute); len(failed) > 0 {
 			t.Fatal(failed)
 		}
 		l.UpdateNodes(
@@ -40,7 +40,7 @@ func TestFailoverSkipsTheProbe(t *testing.T) {
 			t.Fatalf("admitted %v, error %v", admitted, err)
 		}
 		later(time.Minute)
-		if probed := l.kernel.announcer.Probed(); len(probed) != 0 {
+		if probed := l.kernel.Announcer.Probed(); len(probed) != 0 {
 			t.Errorf("probed %v, want no probe", probed)
 		}
 	})
@@ -54,7 +54,7 @@ func TestVIPProbedByTheElectorIsNotProbedAgain(t *testing.T) {
 			t.Fatalf("admitted %v, error %v", admitted, err)
 		}
 		later(time.Minute)
-		if probed := l.kernel.announcer.Probed(); len(probed) != 0 {
+		if probed := l.kernel.Announcer.Probed(); len(probed) != 0 {
 			t.Errorf("probed %v, want no probe", probed)
 		}
 	})
@@ -78,7 +78,7 @@ func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 					vip.Status.Node = c.holder
 				}
 				l.UpdateNodes(election.Status{Peers: election.PeerStatuses{{Node: "n2", Heard: true, UnheardFor: c.unheard}}})
-				l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+				l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
 				l.admits(vip6)
 				if text, refused := l.message(vip4); !refused ||
 					!strings.Contains(text, foreignMAC) {
@@ -98,10 +98,10 @@ func TestVIPReleasedAMomentAgoIsNotProbed(t *testing.T) {
 			if _, err := l.Admit(l.vips, nil); err != nil {
 				t.Fatal(err)
 			}
-			l.kernel.announcer.Probed()
+			l.kernel.Announcer.Probed()
 			later(gone)
 			l.admits(vip4, vip6)
-			if probed := l.kernel.announcer.Probed(); len(probed) != asked {
+			if probed := l.kernel.Announcer.Probed(); len(probed) != asked {
 				t.Errorf("%v after the release probed %v, want %d addresses", gone, probed,
 					asked)
 			}
@@ -112,9 +112,9 @@ func TestVIPReleasedAMomentAgoIsNotProbed(t *testing.T) {
 func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+		l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
 		// n2 held the VIP and has not unbound the VIP yet. The election chooses the next holder.
-		l.kernel.announcer.Use(addressClaim(vip6, peerMAC))
+		l.kernel.Announcer.Use(addressClaim(vip6, peerMAC))
 		l.vips[1].Status.Node = "n2"
 		l.admits(vip6)
 		text, refused := l.message(vip4)
@@ -129,15 +129,15 @@ func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 		if n := len(l.Findings()); n != 1 {
 			t.Errorf("there are %v conflicts, want 1", n)
 		}
-		l.kernel.announcer.Probed()
+		l.kernel.Announcer.Probed()
 		later(2 * time.Minute)
-		if n := len(l.kernel.announcer.Probed()); n < 9 || n > 12 {
+		if n := len(l.kernel.Announcer.Probed()); n < 9 || n > 12 {
 			t.Errorf("%d probes in 2 minutes, want 9 to 12", n)
 		}
 		if len(l.recordedEvents()) != 1 {
 			t.Errorf("events %v", l.recordedEvents())
 		}
-		l.kernel.announcer.Free(vip4)
+		l.kernel.Announcer.Free(vip4)
 		later(probeInterval - conflictCheckEvery)
 		l.admits(vip6) // another cluster may be in the middle of a failover
 		before := l.notified.Load()
@@ -162,7 +162,7 @@ func TestASearchingPeerCausesNoConflict(t *testing.T) {
 		l := newLAN(t)
 		search := addressClaim(vip4, peerMAC)
 		search.Probing = true
-		l.kernel.announcer.Use(search)
+		l.kernel.Announcer.Use(search)
 		l.admits(vip4, vip6)
 	})
 }
@@ -179,8 +179,8 @@ func TestClusterNodeThatNeverHeldAVIPCausesAConflict(t *testing.T) {
 			}
 			return []string{"n1", ""}
 		}
-		l.kernel.announcer.Use(addressClaim(vip4, peerMAC))
-		l.kernel.announcer.Use(addressClaim(vip6, peerMAC))
+		l.kernel.Announcer.Use(addressClaim(vip4, peerMAC))
+		l.kernel.Announcer.Use(addressClaim(vip6, peerMAC))
 		l.admits(vip6)
 		if text, refused := l.message(vip4); !refused || !strings.Contains(text, peerMAC) {
 			t.Errorf("refused: %v, the message is %q", refused, text)
@@ -194,12 +194,12 @@ func TestSpeakerYieldsANewVIPToAForeignHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
-		l.kernel.announcer.Set(both)
+		l.kernel.Announcer.Set(both)
 		probe := addressClaim(vip6, foreignMAC)
 		probe.Probing = true
 		l.HandleAddressClaim(probe) // this node answers
 		l.HandleAddressClaim(addressClaim(vip4, foreignMAC))
-		if defended := l.kernel.announcer.Defended(); len(defended) != 0 || l.notified.Load() == 0 {
+		if defended := l.kernel.Announcer.Defended(); len(defended) != 0 || l.notified.Load() == 0 {
 			t.Errorf("defended %v, %d notifications", defended, l.notified.Load())
 		}
 		l.admits(vip6)
@@ -217,12 +217,12 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
 		later(yieldFor)
-		l.kernel.announcer.Set(both)
+		l.kernel.Announcer.Set(both)
 		l.HandleAddressClaim(addressClaim(vip4, peerMAC)) // the last announcement of the old holder
-		if text, _ := l.message(vip4); text != "" || len(l.kernel.announcer.Defended()) != 0 {
+		if text, _ := l.message(vip4); text != "" || len(l.kernel.Announcer.Defended()) != 0 {
 			t.Errorf("an announcement of a cluster node causes the conflict %s", text)
 		}
-		if repeated := l.kernel.announcer.Repeated(); len(repeated) != 1 ||
+		if repeated := l.kernel.Announcer.Repeated(); len(repeated) != 1 ||
 			repeated[0].Addr != vip4 {
 			t.Errorf("after the old holder announced the IPv4 VIP, the new one repeated %v",
 				repeated)
@@ -231,7 +231,7 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 			l.HandleAddressClaim(addressClaim(vip4, foreignMAC))
 			later(time.Second)
 		}
-		if n := len(l.kernel.announcer.Defended()); n != 50 { // the announcer limits the rate
+		if n := len(l.kernel.Announcer.Defended()); n != 50 { // the announcer limits the rate
 			t.Errorf("defended %d times", n)
 		}
 		text, refused := l.message(vip4)
@@ -265,13 +265,13 @@ func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
 			l := newLAN(t)
 			l.UpdateNodes(election.Status{Probed: probed})
 			l.admits(vip4, vip6)
-			l.kernel.announcer.Set(both)
+			l.kernel.Announcer.Set(both)
 			for _, mac := range []string{peerMAC, foreignMAC} {
 				probe := addressClaim(vip4, mac)
 				probe.Probing = true
 				l.HandleAddressClaim(probe)
 			}
-			if repeated := l.kernel.announcer.Repeated(); !slices.Equal(repeated, both[:1]) {
+			if repeated := l.kernel.Announcer.Repeated(); !slices.Equal(repeated, both[:1]) {
 				t.Errorf("the elector asks on the LAN: %v; announced anew: %v", probed, repeated)
 			}
 		})
@@ -283,18 +283,18 @@ func TestProbeFromAForeignHostIsNoConflict(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
 		later(yieldFor)
-		l.kernel.announcer.Set(both)
+		l.kernel.Announcer.Set(both)
 		probe := addressClaim(vip6, foreignMAC)
 		probe.Probing = true
 		l.HandleAddressClaim(probe)
 		if text, _ := l.message(vip6); text != "" ||
-			len(l.kernel.announcer.Defended()) != 0 {
+			len(l.kernel.Announcer.Defended()) != 0 {
 			t.Errorf("the message is: %s", text)
 		}
 		l.HandleAddressClaim(addressClaim(vip6, foreignMAC))
 		l.HandleAddressClaim(probe)
 		if text, _ := l.message(vip6); !strings.Contains(text, "uses it") ||
-			len(l.kernel.announcer.Defended()) != 1 {
+			len(l.kernel.Announcer.Defended()) != 1 {
 			t.Errorf("after the host used the address the message is: %s", text)
 		}
 	})
@@ -331,7 +331,7 @@ func TestConflictEventsForManyMACAddressesAreLimited(t *testing.T) {
 func TestConflictOfAReleasedVIPIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.kernel.announcer.Use(addressClaim(vip4, foreignMAC))
+		l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
 		l.admits(vip6)
 		if _, err := l.Admit(l.vips, nil); err != nil {
 			t.Fatal(err)
@@ -340,9 +340,9 @@ func TestConflictOfAReleasedVIPIsForgotten(t *testing.T) {
 			len(l.Findings()) != 0 {
 			t.Errorf("a released VIP has the conflict message %s", text)
 		}
-		l.kernel.announcer.Probed()
+		l.kernel.Announcer.Probed()
 		later(time.Minute)
-		if probed := l.kernel.announcer.Probed(); len(probed) != 0 {
+		if probed := l.kernel.Announcer.Probed(); len(probed) != 0 {
 			t.Errorf("probed %v, want no probe", probed)
 		}
 	})

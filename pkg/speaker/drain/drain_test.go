@@ -29,7 +29,7 @@ func drained(t *testing.T, holds bool, connections int) *node {
 	n := ingress(t)
 	n.vip.Spec.Frontends[0].HealthCheck = nil
 	n.want(holds, bothServe)
-	n.kernel.ipvs.Connect(web80, node2, connections)
+	n.kernel.IPVS.Connect(web80, node2, connections)
 	n.nodes = n.nodes[:1]
 	n.want(holds, node2Ends)
 	return n
@@ -65,12 +65,12 @@ func TestShorterDrainSecondsApplyToARunningDrain(t *testing.T) {
 		limit := int32(10)
 		n.vip.Spec.Frontends[0].DrainSeconds = &limit
 		n.want(true, node2Ended)
-		if len(n.events.events) != 1 ||
+		if len(n.events.Events) != 1 ||
 			!strings.HasSuffix(
-				n.events.events[0],
+				n.events.Events[0],
 				"with 2 connections left: drainSeconds (10) were over",
 			) {
-			t.Errorf("events %q", n.events.events)
+			t.Errorf("events %q", n.events.Events)
 		}
 	})
 }
@@ -94,8 +94,8 @@ func TestStandbyDrainsBackendsUntilTheDeadline(t *testing.T) {
 		n.want(false, node2Ends) // another node has the connections
 		n.pass(300 * time.Second)
 		n.want(false, node2Ended)
-		if len(n.events.events) != 0 {
-			t.Errorf("a standby recorded the events %q", n.events.events)
+		if len(n.events.Events) != 0 {
+			t.Errorf("a standby recorded the events %q", n.events.Events)
 		}
 	})
 }
@@ -183,7 +183,7 @@ func TestUnreadableIPVSTableEndsNoDrain(t *testing.T) {
 		if err := n.drains.Load(); !errors.Is(err, errRead) {
 			t.Errorf("load: error %v", err)
 		}
-		n.drains.ipvs = n.kernel.ipvs
+		n.drains.ipvs = n.kernel.IPVS
 		n.want(true, node2Ends)
 	})
 }
@@ -196,8 +196,8 @@ func TestDrainDeadlineEventBelongsToTheDrainedVIP(t *testing.T) {
 		n.drains.reportDeadline([]*v1alpha1.VIP{other, n.vip},
 			plan.Drain{Frontend: web80, Backend: node2}, 1)
 		n.drains.reportDeadline([]*v1alpha1.VIP{other}, plan.Drain{Frontend: web80, Backend: node2}, 1)
-		if len(n.events.events) != 1 || !strings.HasPrefix(n.events.events[0], n.vip.Name+" ") {
-			t.Errorf("events %q, want one of %s", n.events.events, n.vip.Name)
+		if len(n.events.Events) != 1 || !strings.HasPrefix(n.events.Events[0], n.vip.Name+" ") {
+			t.Errorf("events %q, want one of %s", n.events.Events, n.vip.Name)
 		}
 	})
 }

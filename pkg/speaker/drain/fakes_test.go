@@ -4,41 +4,29 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/datapath/healthcheck"
-	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
-	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
-	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/internal/eventtest"
 )
 
 var vip4, vip6 = netip.MustParseAddr("10.87.2.10"), netip.MustParseAddr("fd87::2:10")
 
-type fakeRecorder struct{ events []string }
-
-func (r *fakeRecorder) Event(object runtime.Object, kind, reason, message string) {
-	r.events = append(r.events,
-		fmt.Sprintf("%s %s %s: %s", object.(metav1.Object).GetName(), kind, reason, message))
-}
-
 // node runs a speaker's steps from the snapshot to the kernel without an API server.
 type node struct {
 	*testing.T
-	kernel   *fakeKernel
+	kernel   *datapath.FakeKernel
 	datapath *datapath.Datapath
 	checker  *healthcheck.Fake
-	events   *fakeRecorder
+	events   *eventtest.Recorder
 	draining fakeGauge
 	drains   *Tracker
 	vip      *v1alpha1.VIP
@@ -50,9 +38,9 @@ type node struct {
 func ingress(t *testing.T) *node {
 	n := &node{
 		T:       t,
-		kernel:  newKernel(),
+		kernel:  datapath.NewFakeKernel(nftables.NewFake()),
 		checker: healthcheck.NewFake(),
-		events:  &fakeRecorder{},
+		events:  &eventtest.Recorder{},
 	}
 	n.start()
 	n.vip = &v1alpha1.VIP{
@@ -77,9 +65,8 @@ func ingress(t *testing.T) *node {
 
 // start replaces the speaker with a new speaker that knows only the kernel state.
 func (n *node) start() {
-	n.datapath = datapath.New(n.kernel.layers, func() time.Duration { return 3 * time.Second },
-		func(netip.Addr) []netip.Addr { return nil })
-	n.drains = NewTracker(Config{IPVS: n.kernel.ipvs, Recorder: n.events, Draining: &n.draining, Notify: func() {}})
+	n.datapath = n.kernel.NewDatapath()
+	n.drains = NewTracker(Config{IPVS: n.kernel.IPVS, Recorder: n.events, Draining: &n.draining, Notify: func() {}})
 }
 
 // reconcile runs one reconcile and returns the weights of the backends in IPVS.
@@ -105,7 +92,7 @@ func (n *node) reconcile(holds bool) []string {
 	for _, item := range result.VIPPlans[0].Checked {
 		n.checker.Change(map[model.Target]bool{item.Target: true})
 	}
-	services, err := n.kernel.ipvs.VirtualServices()
+	services, err := n.kernel.IPVS.VirtualServices()
 	if err != nil || len(services) != 1 {
 		n.Fatalf("servers %v, error %v", services, err)
 	}
@@ -135,18 +122,3 @@ type fakeGauge struct {
 }
 
 func (g *fakeGauge) Set(value float64) { g.value = value }
-
-// fakeKernel is the state that outlives a speaker.
-type fakeKernel struct {
-	ipvs   *ipvs.Fake
-	layers datapath.Kernel
-}
-
-func newKernel() *fakeKernel {
-	eth0 := netif.Interface{Name: "eth0", Up: true, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
-	services := ipvs.NewFake()
-	return &fakeKernel{ipvs: services, layers: datapath.Kernel{
-		Sysctls: sysctl.NewFake(), Table: nftables.NewFake(), IPVS: services, Addresses: netif.NewFake(eth0),
-		Announcer: layer2.NewFake(layer2.Config{Allowed: func(netip.Addr) bool { return true }}),
-	}}
-}

@@ -1,0 +1,51 @@
+package datapath
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// FakeKernel has the fake of each layer. Like a kernel, it outlives the Datapaths that use it.
+type FakeKernel struct {
+	Sysctls   *sysctl.Fake
+	Table     *nftables.Fake
+	IPVS      *ipvs.Fake
+	Addresses *netif.Fake
+	Announcer *layer2.Fake
+	// PermitLeft and LastHolder are what the election tells a Datapath, for all VIPs.
+	PermitLeft time.Duration
+	LastHolder []netip.Addr
+}
+
+// NewFakeKernel returns a kernel whose interface eth0 is in 10.87.0.0/16, as in the lab.
+func NewFakeKernel(table *nftables.Fake, services ...model.VirtualService) *FakeKernel {
+	eth0 := netif.Interface{Name: "eth0", Up: true, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
+	return &FakeKernel{
+		Sysctls: sysctl.NewFake(), Table: table, IPVS: ipvs.NewFake(services...), Addresses: netif.NewFake(eth0),
+		Announcer:  layer2.NewFake(layer2.Config{Allowed: func(netip.Addr) bool { return true }}),
+		PermitLeft: 3 * time.Second,
+	}
+}
+
+// Kernel returns the layers with an announcer, which need not be the fake.
+func (f *FakeKernel) Kernel(announcer Announcer) Kernel {
+	return Kernel{Sysctls: f.Sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: announcer}
+}
+
+// NewDatapath returns the Datapath of a speaker that has just started.
+func (f *FakeKernel) NewDatapath() *Datapath {
+	return New(f.Kernel(f.Announcer), func() time.Duration { return f.PermitLeft }, func(netip.Addr) []netip.Addr { return f.LastHolder })
+}
+
+// Bound returns the bound VIPs.
+func (f *FakeKernel) Bound() []model.Binding {
+	bound, _ := f.Addresses.Bound() // the fake never fails
+	return bound
+}
