@@ -120,7 +120,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	}
 	writeNotes(w, status)
 	if !status.Valid {
-		fmt.Fprintf(w, "\n%s has errors, and the last valid content is in force: run fairlead-lb check\n",
+		fmt.Fprintf(w, "\n%s has errors, and the last valid content is in force: run fairlead-lb check, and then reload\n",
 			status.File)
 	}
 	return nil

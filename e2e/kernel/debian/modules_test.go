@@ -27,6 +27,7 @@ func TestModules(t *testing.T) {
 	shell(t, "ip address add 192.0.2.1/32 dev lo")
 	_ = t.Run("check loads nothing", checkLoadsNothing) &&
 		t.Run("a missing module is named", missingModuleIsNamed) &&
+		t.Run("only a frontend loads IPVS and conntrack", modulesLoadWithTheFirstFrontend) &&
 		t.Run("lblc loads while a namespace ends", schedulerLoadsWhileANamespaceEnds) &&
 		t.Run("a blocked call ends the program", blockedCallEndsTheProgram) &&
 		t.Run("check loads nothing after prepare", func(t *testing.T) {
@@ -95,9 +96,9 @@ func missingModuleIsNamed(t *testing.T) {
 
 // serve starts fairlead-lb without modprobe, as in a container without /lib/modules. The channel gets its log when
 // it has ended.
-func serve(t *testing.T, scheduler string) <-chan string {
+func serve(t *testing.T, fileFlag string) <-chan string {
 	t.Helper()
-	command := exec.CommandContext(t.Context(), balancer, fileWith(t, scheduler))
+	command := exec.CommandContext(t.Context(), balancer, fileFlag)
 	command.Env, command.WaitDelay = []string{"PATH=/nowhere"}, patience
 	ended := make(chan string, 1)
 	go func() {
@@ -114,10 +115,24 @@ func serve(t *testing.T, scheduler string) <-chan string {
 	return ended
 }
 
+func modulesLoadWithTheFirstFrontend(t *testing.T) {
+	shell(t, `echo '{hosts: [192.0.2.1], vips: [{address: 192.0.2.100, interfaces: [vec0]}]}' >/run/lb.yaml`)
+	const loaded = "ls /sys/module | grep -e ip_vs -e conntrack; true"
+	before := shell(t, loaded)
+	serve(t, "--config=/run/lb.yaml")
+	shell(t, "until "+balancer+" status && ip address | grep -q 192.0.2.100; do sleep 1; done")
+	if after := shell(t, loaded); after != before {
+		t.Errorf("a plain VIP has changed the modules from %q to %q", before, after)
+	}
+	t.Logf("modules before the reload: %q", before)
+	fileWith(t, "rr")
+	shell(t, "until grep -qs 'TCP.* rr' /proc/net/ip_vs; do sleep 1; done")
+}
+
 // schedulerLoadsWhileANamespaceEnds causes the deadlock: a namespace ends while the kernel holds the lock of IPVS.
 func schedulerLoadsWhileANamespaceEnds(t *testing.T) {
 	beforeModprobe(t, "if [ $3 = ip_vs_lblc ] && mkdir /run/once; then /usr/bin/unshare --net /bin/true; /bin/sleep 0.5; fi")
-	ended := serve(t, "lblc")
+	ended := serve(t, fileWith(t, "lblc"))
 	shell(t, "until grep -q 'TCP.* lblc' /proc/net/ip_vs; do sleep 1; done; test -d /run/once; unshare --net true")
 	select {
 	case log := <-ended:
@@ -128,7 +143,7 @@ func schedulerLoadsWhileANamespaceEnds(t *testing.T) {
 
 func blockedCallEndsTheProgram(t *testing.T) {
 	beforeModprobe(t, "if [ $3 = ip_vs_nq ]; then echo $$ >/run/blocker; exec /bin/sleep 600; fi")
-	ended := serve(t, "nq")
+	ended := serve(t, fileWith(t, "nq"))
 	defer shell(t, "kill $(cat /run/blocker)")
 	select {
 	case log := <-ended:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moby/ipvs"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -68,6 +69,13 @@ func Unchecked(cfg Config) *Kernel {
 
 // Loaded reports whether IPVS is built in or loaded.
 func Loaded() bool { return unix.Access("/proc/net/ip_vs", unix.F_OK) == nil }
+
+// Request asks the kernel for IPVS, and reports whether it has it then. The kernel may load the module by itself, even
+// for a container without /lib/modules.
+func Request() bool {
+	_, err := netlink.GenlFamilyGet("IPVS")
+	return err == nil
+}
 
 // WhenLoaded is Unchecked for a kernel that may get IPVS later. Until then it has no services, changes fail with
 // ErrNoIPVS, and no call loads the module.

@@ -39,7 +39,7 @@ func (l *Layers) openIPVS(namespace string) (err error) {
 		}
 		return nil
 	}
-	if l.node.standalone() && !ipvs.Loaded() {
+	if l.node.standalone() && !ipvs.Request() {
 		return ipvs.ErrNoIPVS // after a failure of ipvs.New no later reload would find the module
 	}
 	l.ipvs, err = ipvs.New(config)
