@@ -108,7 +108,7 @@ func (m *migration) whyLost(request viprequest.Request, asked *ipam.Request, add
 	switch owner, owned := m.owners.Owner(addr); {
 	case m.ofNodes.Contains(addr):
 		return "it is " + owner.Describe(addr) +
-			": put it into spec.externalIPs of the Service, which Kubernetes 1.36 deprecates, or give its pods a hostPort" +
+			": put it into spec.externalIPs of the Service, or give its pods a hostPort" +
 			reason.ExternalIPsDeprecated
 	case owned && !owner.IsNode():
 		return "it is " + owner.Describe(addr) + ": give the Service another address"

@@ -18,7 +18,7 @@ var (
 		Sentence: "the Node has VIP %s as its address, where the ports of kubelet and etcd are closed",
 		Remedy:   "start kubelet with --node-ip, or on Talos " + excludeOnTalos}
 	OnlyNodeAddresses = &Reason{Code: "OnlyNodeAddresses", Sentence: "no Service gets %s, which belongs to nodes",
-		Remedy: "take unused addresses, or serve it by a hostPort of the pods or by spec.externalIPs, which Kubernetes 1.36 deprecates" + ExternalIPsDeprecated}
+		Remedy: "take unused addresses, or serve it by a hostPort of the pods or by spec.externalIPs" + ExternalIPsDeprecated}
 	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is in no network of a node",
 		Remedy: "check spec.addresses; " + forFloatingIP + ", and name the interface in spec.interfaces"}
 	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Severity: Note,
