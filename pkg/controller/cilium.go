@@ -61,6 +61,7 @@ func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, 
 
 // ciliumRefusal says why only a person may leave a requester to Cilium, or returns "".
 func (c *Controller) ciliumRefusal(b binding, frontends []v1alpha1.Frontend, pool *v1alpha1.VIPPool) string {
+	hasRanges := func(f v1alpha1.Frontend) bool { return b.owns(f) && len(f.ClientRanges()) > 0 }
 	switch {
 	case b.owner != nil:
 		return "it knows no addresses of ConfigMaps"
@@ -68,6 +69,8 @@ func (c *Controller) ciliumRefusal(b binding, frontends []v1alpha1.Frontend, poo
 		return "the address is in no pool"
 	case pool.Spec.UntrustedTenants:
 		return "the pool has untrustedTenants"
+	case c.nodes.kubeProxy.Load().ciliumMayIgnoreRanges && slices.ContainsFunc(frontends, hasRanges):
+		return "it might admit all clients, because its svcSourceRangeCheck is off, or a speaker is too old to tell"
 	case b.hasPaddedRanges:
 		return "it ignores an entry of spec.loadBalancerSourceRanges with blanks around it, and might admit all clients"
 	}

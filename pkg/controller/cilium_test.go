@@ -13,8 +13,9 @@ import (
 )
 
 func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
-	routes := model.Cilium{ReplacesKubeProxy: true, HostRouting: true}
-	untracks := model.Cilium{ReplacesKubeProxy: true, NoConntrack: true}
+	routes := model.Cilium{ReplacesKubeProxy: true, HostRouting: true, AppliesSourceRanges: true}
+	ignoresRanges := model.Cilium{ReplacesKubeProxy: true, HostRouting: true}
+	untracks := model.Cilium{ReplacesKubeProxy: true, NoConntrack: true, AppliesSourceRanges: true}
 	local := v1alpha1.Frontend{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal}
 	ranged := func(ranges ...string) v1alpha1.Frontend {
 		return v1alpha1.Frontend{ExternalTrafficPolicy: local.ExternalTrafficPolicy, SourceRanges: ranges}
@@ -33,6 +34,8 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 		"IPv4 source ranges":       {cilium: routes, frontend: ranged("10.0.0.0/8"), left: true, text: "Cilium balances"},
 		"IPv6 source ranges":       {cilium: untracks, frontend: ranged("fd00::/8"), left: true, text: "Cilium balances"},
 		"ranges and defaults":      {cilium: model.Cilium{ReplacesKubeProxy: true}, frontend: ranged("10.0.0.0/8")},
+		"ranges without the check": {cilium: ignoresRanges, frontend: ranged("10.0.0.0/8"), text: "svcSourceRangeCheck"},
+		"neither ranges nor check": {cilium: ignoresRanges, frontend: local, left: true, text: "Cilium balances"},
 		"a range with a blank":     {cilium: routes, frontend: ranged(" 10.0.0.0/8"), text: "might admit all clients"},
 		"ranges and a header":      {cilium: untracks, frontend: ranged("10.0.0.0/8", v1alpha1.OnlyWithHeader), text: "no header"},
 		"no conntrack":             {cilium: untracks, left: true, text: "installNoConntrackIptablesRules"},

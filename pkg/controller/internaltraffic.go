@@ -20,6 +20,7 @@ type kubeProxyFacts struct {
 	isolated bool
 	// ciliumRoutes and ciliumUntracks are HostRouting and NoConntrack of a model.Cilium that replaces kube-proxy.
 	ciliumRoutes, ciliumUntracks bool
+	ciliumMayIgnoreRanges        bool
 	ciliumUnread                 bool
 }
 
@@ -30,6 +31,7 @@ func (p *kubeProxyFacts) add(info election.Info) {
 	p.ciliumUnread = p.ciliumUnread || info.Cilium.Unread
 	if info.Cilium.ReplacesKubeProxy {
 		p.ciliumRoutes = p.ciliumRoutes || (info.Cilium.HostRouting && !info.Cilium.IPsec)
+		p.ciliumMayIgnoreRanges = p.ciliumMayIgnoreRanges || !info.Cilium.AppliesSourceRanges
 		p.ciliumUntracks = p.ciliumUntracks || info.Cilium.NoConntrack
 	}
 }

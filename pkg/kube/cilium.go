@@ -28,9 +28,10 @@ func ReadCilium(ctx context.Context, core kubernetes.Interface) (model.Cilium, e
 	masquerades := on("enable-ipv4-masquerade") || on("enable-ipv6-masquerade")
 	needsNetfilter := on("enable-host-legacy-routing") || (masquerades && !on("enable-bpf-masquerade"))
 	return model.Cilium{
-		ReplacesKubeProxy: on("kube-proxy-replacement"),
-		HostRouting:       !needsNetfilter && found.Data["kube-proxy-replacement"] != "false",
-		IPsec:             on("enable-ipsec"),
-		NoConntrack:       on("install-no-conntrack-iptables-rules"),
+		ReplacesKubeProxy:   on("kube-proxy-replacement"),
+		HostRouting:         !needsNetfilter && found.Data["kube-proxy-replacement"] != "false",
+		AppliesSourceRanges: found.Data["enable-svc-source-range-check"] != "false",
+		IPsec:               on("enable-ipsec"),
+		NoConntrack:         on("install-no-conntrack-iptables-rules"),
 	}, nil
 }

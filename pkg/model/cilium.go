@@ -10,6 +10,8 @@ type Cilium struct {
 	HostRouting bool `json:"hostRouting,omitempty"`
 	// IPsec says that HostRouting is uncertain, because some versions of Cilium fall back to netfilter with it.
 	IPsec bool `json:"ipsec,omitempty"`
+	// AppliesSourceRanges says that its check of loadBalancerSourceRanges is on. Older speakers do not tell.
+	AppliesSourceRanges bool `json:"appliesSourceRanges,omitempty"`
 	// NoConntrack says that conntrack ignores the pod network, so that no SNAT is undone.
 	NoConntrack bool `json:"noConntrack,omitempty"`
 }
