@@ -156,6 +156,9 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 	}
 	there := host.kernel.table.State().VIPs.Find(key.Addr)
 	decap, unwraps := there.VirtualService(key.Decap())
+	if _, isTransparent := there.VirtualService(key.Outside()); isTransparent && host.isLocal(key.Addr) {
+		unwraps = true // also after a health check has removed its last pod
+	}
 	switch {
 	case b.Forwarding != model.Direct && host.drops != "" && host.drops != model.StepAnswered:
 		return fmt.Errorf("%s drops packets in tunnels", host.name)
