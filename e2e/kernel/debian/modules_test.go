@@ -94,12 +94,14 @@ func missingModuleIsNamed(t *testing.T) {
 	}
 }
 
-// serve starts fairlead-lb without modprobe, as in a container without /lib/modules. The channel gets its log when
-// it has ended.
-func serve(t *testing.T, fileFlag string) <-chan string {
+// withoutModprobe is a PATH that has the effect of a container without /lib/modules.
+const withoutModprobe = "/nowhere"
+
+// serve starts fairlead-lb with a PATH. The channel gets its log when it has ended.
+func serve(t *testing.T, fileFlag, path string) <-chan string {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), balancer, fileFlag)
-	command.Env, command.WaitDelay = []string{"PATH=/nowhere"}, patience
+	command.Env, command.WaitDelay = []string{"PATH=" + path}, patience
 	ended := make(chan string, 1)
 	go func() {
 		defer close(ended)
@@ -117,22 +119,22 @@ func serve(t *testing.T, fileFlag string) <-chan string {
 
 func modulesLoadWithTheFirstFrontend(t *testing.T) {
 	shell(t, `echo '{hosts: [192.0.2.1], vips: [{address: 192.0.2.100, interfaces: [vec0]}]}' >/run/lb.yaml`)
-	const loaded = "ls /sys/module | grep -e ip_vs -e conntrack; true"
-	before := shell(t, loaded)
-	serve(t, "--config=/run/lb.yaml")
+	const loaded = "ls /sys/module | grep -e ip_vs -e conntrack || true"
+	shell(t, `rmmod $(grep -oE '^(ip_vs|nft_|nf_nat|nf_conntrack)\w*' /proc/modules)`) // of the last step, the newest first
+	serve(t, "--config=/run/lb.yaml", os.Getenv("PATH"))
 	shell(t, "until "+balancer+" status && ip address | grep -q 192.0.2.100; do sleep 1; done")
-	if after := shell(t, loaded); after != before {
-		t.Errorf("a plain VIP has changed the modules from %q to %q", before, after)
+	if after := shell(t, loaded); after != "" {
+		t.Errorf("a plain VIP has loaded %q", after)
 	}
-	t.Logf("modules before the reload: %q", before)
 	fileWith(t, "rr")
 	shell(t, "until grep -qs 'TCP.* rr' /proc/net/ip_vs; do sleep 1; done")
+	shell(t, "rmmod ip_vs_lblc ip_vs_lblcr ip_vs_nq") // the next steps load them
 }
 
 // schedulerLoadsWhileANamespaceEnds causes the deadlock: a namespace ends while the kernel holds the lock of IPVS.
 func schedulerLoadsWhileANamespaceEnds(t *testing.T) {
 	beforeModprobe(t, "if [ $3 = ip_vs_lblc ] && mkdir /run/once; then /usr/bin/unshare --net /bin/true; /bin/sleep 0.5; fi")
-	ended := serve(t, fileWith(t, "lblc"))
+	ended := serve(t, fileWith(t, "lblc"), withoutModprobe)
 	shell(t, "until grep -q 'TCP.* lblc' /proc/net/ip_vs; do sleep 1; done; test -d /run/once; unshare --net true")
 	select {
 	case log := <-ended:
@@ -143,7 +145,7 @@ func schedulerLoadsWhileANamespaceEnds(t *testing.T) {
 
 func blockedCallEndsTheProgram(t *testing.T) {
 	beforeModprobe(t, "if [ $3 = ip_vs_nq ]; then echo $$ >/run/blocker; exec /bin/sleep 600; fi")
-	ended := serve(t, fileWith(t, "nq"))
+	ended := serve(t, fileWith(t, "nq"), withoutModprobe)
 	defer shell(t, "kill $(cat /run/blocker)")
 	select {
 	case log := <-ended:

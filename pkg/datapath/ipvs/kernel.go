@@ -70,8 +70,7 @@ func Unchecked(cfg Config) *Kernel {
 // Loaded reports whether IPVS is built in or loaded.
 func Loaded() bool { return unix.Access("/proc/net/ip_vs", unix.F_OK) == nil }
 
-// Request asks the kernel for IPVS, and reports whether it has it then. The kernel may load the module by itself, even
-// for a container without /lib/modules.
+// Request reports whether New would find IPVS. Unlike New, it may succeed after a failure.
 func Request() bool {
 	_, err := netlink.GenlFamilyGet("IPVS")
 	return err == nil
