@@ -23,7 +23,7 @@ func (s *Scenario) NeedMembers(t testing.TB, count int) {
 	members, err := s.Members(t.Context())
 	Must(t, err)
 	if len(members) != count {
-		t.Skipf("needs a lab with --control-planes %d: run make test-real-nodes", count)
+		t.Skipf("needs a lab with --control-planes %d: run make test-lab NAME=real-nodes", count)
 	}
 }
 

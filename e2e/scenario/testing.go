@@ -34,7 +34,7 @@ func Connect(t testing.TB) (*Scenario, context.Context) {
 	case os.Getenv("FAIRLEAD_E2E") != "":
 		t.Fatal("FAIRLEAD_E2E is set, but there is no lab")
 	default:
-		t.Skip("needs a lab: run make test-e2e, or make bench for benchmarks")
+		t.Skip("needs a lab: run make test-lab NAME=e2e, or make bench for benchmarks")
 	}
 	Must(t, err)
 	s, err := New(found)

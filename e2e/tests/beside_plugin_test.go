@@ -21,7 +21,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// The tests named TestNeighbour… run beside real programs: see make test-neighbours.
+// The tests named TestNeighbour… run beside real programs: see make test-lab NAME=neighbours.
 
 // nodesWith returns the nodes that have a neighbour. It skips the test if there is none.
 func nodesWith(t *testing.T, s *scenario.Scenario, flag string, has func(cluster.Host) bool) []cluster.Host {
@@ -30,7 +30,7 @@ func nodesWith(t *testing.T, s *scenario.Scenario, flag string, has func(cluster
 	must(t, err)
 	hosts = slices.DeleteFunc(hosts, func(host cluster.Host) bool { return !has(host) })
 	if len(hosts) == 0 {
-		t.Skipf("needs a lab with %s: run make test-neighbours", flag)
+		t.Skipf("needs a lab with %s: run make test-lab NAME=neighbours", flag)
 	}
 	return hosts
 }

@@ -22,7 +22,7 @@ type damage struct {
 	name string
 	// byProxy is true if the program is kube-proxy.
 	byProxy bool
-	// like names a similar damage. make test does only that one.
+	// like names a similar damage. make test-all does only that one.
 	like string
 	// run does the damage on a node.
 	run func(context.Context, *combination, string) error
@@ -124,7 +124,7 @@ const repairLimit = 5 * time.Second
 // is as before, and until the speakers have reported the repair.
 func (c *combination) checkRepair(t *testing.T, d damage) {
 	if d.like != "" {
-		soakOnly(t, "make test has "+d.like)
+		soakOnly(t, "make test-all has "+d.like)
 	}
 	ctx := withTimeout(t.Context(), t)
 	before := c.kernelState(t)

@@ -29,7 +29,7 @@ func TestAFailedHolderLosesItsAddress(t *testing.T) {
 		addr := addresses[i%2]
 		t.Run(fmt.Sprint(faults, familyName(addr)), func(t *testing.T) {
 			if i >= 3 {
-				soakOnly(t, "make test has three faults")
+				soakOnly(t, "make test-all has three faults")
 			}
 			flawless(t, func() error {
 				// A node that returns counts as cut off for so long, and is the only standby.

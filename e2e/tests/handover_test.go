@@ -100,7 +100,7 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 	} {
 		t.Run(move.name, func(t *testing.T) {
 			if i%3 != 0 { // these stay: a running speaker with IPv4, and one that stops with IPv6
-				soakOnly(t, "make test has two reasons for a move")
+				soakOnly(t, "make test-all has two reasons for a move")
 			}
 			flawless(t, func() error { return move.check(t, s, addresses[i%2]) })
 		})

@@ -121,7 +121,7 @@ func (k keepalivedSite) start() string {
 // TestKeepalivedIsReplacedHostByHost follows docs/tasks/keepalived.md. Then haproxy dies, and then the holder.
 func TestKeepalivedIsReplacedHostByHost(t *testing.T) {
 	if os.Getenv("FAIRLEAD_KEEPALIVED") == "" {
-		t.Skip("needs a lab with three API servers: run make test-keepalived")
+		t.Skip("needs a lab with three API servers: run make test-lab NAME=keepalived")
 	}
 	s, ctx := connect(t)
 	k := keepalivedSite{s, t, map[string]func(){}, map[string]func(){}}

@@ -202,7 +202,7 @@ func (w *twins) checkOneMaster() {
 // TestKeepalivedAndItsConvertedFileBehaveAlike leads both programs through the same events, with all variants side by side.
 func TestKeepalivedAndItsConvertedFileBehaveAlike(t *testing.T) {
 	if os.Getenv("FAIRLEAD_KEEPALIVED") == "" {
-		t.Skip("needs a lab without speakers: run make test-keepalived")
+		t.Skip("needs a lab without speakers: run make test-lab NAME=keepalived")
 	}
 	s, _ := connect(t)
 	w := &twins{s, t, slices.Clone(twinHosts), map[string][]func(){}}

@@ -1,5 +1,5 @@
 // Package tests contains the end-to-end tests: clients send real packets through a real cluster.
-// The tests run in a lab (make test-e2e), and use the lab only through package cluster.
+// The tests run in a lab (make test-lab NAME=e2e), and use the lab only through package cluster.
 package tests
 
 import (

@@ -19,7 +19,7 @@ import (
 
 // combination is a lab with a certain placement, mode of kube-proxy and choice of address
 // families. It has a Service of all protocols with a backend on every node. make test-matrix tests
-// all combinations, make test only the combination of its lab.
+// all combinations, make test-all only the combination of its lab.
 type combination struct {
 	*scenario.Scenario
 	nodes     []string

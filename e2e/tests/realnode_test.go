@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
-// The tests of this file need a lab with --control-planes (make test-real-nodes). Every node has a pod there.
+// The tests of this file need a lab with --control-planes (make test-lab NAME=real-nodes). Every node has a pod there.
 
 // killHolder lets a holder die, checks what a client saw, and brings the node back.
 func killHolder(t *testing.T, servers int, death scenario.Death, check func(scenario.Seen) error) {

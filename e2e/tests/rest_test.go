@@ -52,7 +52,7 @@ func TestRestingIsolatedDatapathsWake(t *testing.T) {
 	s, ctx := connect(t)
 	skipUnlessFiveNodes(t, s)
 	if isolated, err := scenario.Isolated(ctx, s, "n1"); !isolated || err != nil {
-		t.Skip("needs the isolated placement: make test-rest-isolated", err)
+		t.Skip("needs the isolated placement: make test-lab NAME=rest-isolated", err)
 	}
 	pool := s.TemporaryPool(t, scenario.OnNodes("n1", "n2", "n3"))
 	addresses := webService(t, s, "early", "n4")
@@ -99,7 +99,7 @@ func TestRestrictedAnnouncersAreReplaced(t *testing.T) {
 func skipUnlessFiveNodes(t *testing.T, s *scenario.Scenario) {
 	t.Helper()
 	if nodes, err := s.Nodes(t.Context()); err != nil || len(nodes) < 5 {
-		t.Skip("needs five nodes: make test-rest")
+		t.Skip("needs five nodes: make test-lab NAME=rest")
 	}
 }
 

@@ -265,7 +265,7 @@ func TestServiceProxyByBGP(t *testing.T) {
 func TestAKernelWithout(t *testing.T) {
 	module := os.Getenv("FAIRLEAD_WITHOUT")
 	if module == "" {
-		t.Skip("needs a lab whose kernel lacks a module: run make test-lacking")
+		t.Skip("needs a lab whose kernel lacks a module: run make test-lab NAME=lacking")
 	}
 	s, ctx := connect(t)
 	advice, follow := "its kernel has no IPVS: set forwarding ServiceProxy", byServiceProxy

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// This file has all that differs between make test, which must pass on a busy machine, and make soak.
+// This file has all that differs between make test-all, which must pass on a busy machine, and make soak.
 
 // strict reports whether the machine is quiet, and there is time for all tests. make soak says so.
 func strict() bool { return os.Getenv("FAIRLEAD_STRICT") != "" }
@@ -28,12 +28,12 @@ func skipUnlessQuiet(t *testing.T) {
 	soakOnly(t, "needs a quiet machine")
 }
 
-// attempts is how often make test tries a check that a stalled machine can fail.
+// attempts is how often make test-all tries a check that a stalled machine can fail.
 const attempts = 3
 
 // flawless performs a check in which no request may fail or wait, or no VIP may move. A shared machine
 // sometimes stops for seconds, but a broken product fails every time. So one of a few attempts must
-// succeed in make test, and the first in make soak.
+// succeed in make test-all, and the first in make soak.
 func flawless(t *testing.T, check func() error) {
 	t.Helper()
 	for attempt := 1; ; attempt++ {
@@ -55,7 +55,7 @@ const (
 	noGap = 500 * time.Millisecond
 	// takeover is what the documents promise for a dead holder.
 	takeover = time.Second
-	// busyGap replaces both in make test. A takeover by Leases alone needs at least 3.5 s.
+	// busyGap replaces both in make test-all. A takeover by Leases alone needs at least 3.5 s.
 	busyGap = 3 * time.Second
 )
 
@@ -75,7 +75,7 @@ func checkGap(seen cluster.ProbeSummary, limit time.Duration) error {
 const (
 	// deadPods is what the documents promise.
 	deadPods = 2 * time.Second
-	// busyDeadPods replaces it in make test. Kubernetes alone needs 40 s.
+	// busyDeadPods replaces it in make test-all. Kubernetes alone needs 40 s.
 	busyDeadPods = 4 * time.Second
 )
 

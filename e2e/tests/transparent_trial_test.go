@@ -116,7 +116,7 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 
 // TestTunnelsToNodesStepBack has forwarding Tunnel, and a holder that may not send wrapped packets.
 func TestTunnelsToNodesStepBack(t *testing.T) {
-	soakOnly(t, "make test has the same for tunnels to pods")
+	soakOnly(t, "make test-all has the same for tunnels to pods")
 	s, _ := connect(t)
 	skipIfIsolated(t, s)
 	s.Serve(t, "n2", "http:80")
