@@ -15,7 +15,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
-const defaultStories = 100
+// With -short, as in make test, only the first shortStories are played.
+const defaultStories, shortStories = 100, 10
 
 var (
 	firstSeed  = flag.Uint64("seed", 1, "the seed of the first story")
@@ -85,6 +86,9 @@ func TestStories(t *testing.T) {
 func wantsMore(played uint64, began time.Time) bool {
 	if *storyTime > 0 {
 		return time.Since(began) < *storyTime
+	}
+	if testing.Short() && *storyCount == defaultStories {
+		return played < shortStories
 	}
 	return played < *storyCount
 }
