@@ -127,13 +127,14 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 		setCondition(v1alpha1.PoolOverlap, metav1.ConditionFalse, v1alpha1.PoolReasonDisjoint,
 			"no older pool has any of its addresses")
 	}
-	if len(full) > 0 {
+	switch {
+	case len(full) > 0:
 		setCondition(v1alpha1.PoolExhausted, metav1.ConditionTrue, v1alpha1.PoolReasonExhausted,
 			strings.Join(full, "; "))
-	} else if len(free) == 0 {
+	case len(free) == 0:
 		setCondition(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonInvalid,
 			"no entry of spec.addresses is valid")
-	} else {
+	default:
 		setCondition(v1alpha1.PoolExhausted, metav1.ConditionFalse, v1alpha1.PoolReasonReady,
 			strings.Join(free, " and ")+" addresses are available")
 	}

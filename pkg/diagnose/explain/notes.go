@@ -60,7 +60,7 @@ func (ns *Notes) insert(object string, note Note) {
 		*ns = append(*ns, note)
 	}
 	if objects := (*ns)[i].Objects; object != "" && (len(objects) == 0 || objects[len(objects)-1] != object) {
-		(*ns)[i].Objects = append(objects, object)
+		(*ns)[i].Objects = append((*ns)[i].Objects, object)
 	}
 }
 
