@@ -96,7 +96,7 @@ func (e *OwnAddressError) Error() string {
 }
 
 // Unannounced returns the node's own addresses on devices without ARP and NDP, by device. A backend for DSR has its
-// VIPs there: on lo, a dummy device or a tunnel.
+// VIPs there: on lo, a dummy device or a tunnel. The IPv6 link-local address that the kernel gives each device is left out.
 func (k *Kernel) Unannounced() (map[string][]netip.Prefix, error) {
 	links, errLinks := k.links()
 	addresses, errAddresses := k.addresses()
@@ -108,7 +108,9 @@ func (k *Kernel) Unannounced() (map[string][]netip.Prefix, error) {
 	}))
 	found := map[string][]netip.Prefix{}
 	for _, a := range addresses {
-		if p, ok := prefixOf(a.IPNet); ok && names[a.LinkIndex] != "" && !looksBound(a) {
+		p, ok := prefixOf(a.IPNet)
+		isAutomatic := p.Addr().Is6() && p.Addr().IsLinkLocalUnicast()
+		if ok && names[a.LinkIndex] != "" && !isAutomatic && !looksBound(a) {
 			found[names[a.LinkIndex]] = append(found[names[a.LinkIndex]], p)
 		}
 	}

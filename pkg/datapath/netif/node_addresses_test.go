@@ -116,7 +116,7 @@ func TestKernelTentativeAddressIsNotUsedAsVIP(t *testing.T) {
 func TestKernelOnlyTheAddressesOfAnOldDSRBackendAreUnannounced(t *testing.T) {
 	k := real(t)
 	check(t, netnstest.Address("lo", "10.0.0.51/32", "fd00::51/128"))
-	check(t, netnstest.Dummy("dummy0", "10.0.0.52/24"))
+	check(t, netnstest.Dummy("dummy0", "10.0.0.52/24", "fe80::52/64"))
 	check(t, netnstest.Dummy(standaloneDSR, "10.0.0.53/32"))
 	check(t, bindOne(k, on("eth0", "fd00::54"), time.Hour))
 	check(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "lan"}, PeerName: "switch"}))
