@@ -45,9 +45,8 @@ type Config struct {
 	Notify func()
 	// Off reports whether the user forbids probes. Only faults with evidence of their own are confirmed then. Optional.
 	Off func() bool
-	// Observe and Probe are those of healthcheck.Config. Observe is required.
-	Observe func(target model.Target, late time.Duration, err error)
-	Probe   func(context.Context, model.Target) error
+	// Probe is that of healthcheck.Config.
+	Probe func(context.Context, model.Target) error
 }
 
 // Detector watches the ports of one node.
@@ -77,8 +76,7 @@ func (d *Detector) Findings() *Findings { return d.findings.Load() }
 // Run works until the context ends, and waits for its probes.
 func (d *Detector) Run(ctx context.Context) {
 	results := make(chan result)
-	observe := func(target model.Target, late time.Duration, err error) {
-		d.config.Observe(target, late, err)
+	observe := func(target model.Target, _ time.Duration, err error) {
 		select {
 		case results <- result{target, err}:
 		case <-ctx.Done():

@@ -51,6 +51,16 @@ func TestWhatFollowsFromTheProbes(t *testing.T) {
 	}
 }
 
+// An ejected server would never return, because no probe of it can pass.
+func TestServersThatAdmitNoProbeAreNeverEjected(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.pods = []habit{dropsProbesAndIsSilent, dropsProbes}
+		s.expectAfter(time.Minute, "")
+		s.web.pods[0] = drops
+		s.expectAfter(reportedWithin, "failing 80 1/2")
+	})
+}
+
 func TestOverloadEjectsHalfOfThePodsAtMost(t *testing.T) {
 	inSite(t, func(s *site) {
 		s.web.pods = make([]habit, 5)

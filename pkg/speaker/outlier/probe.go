@@ -73,6 +73,8 @@ func (p probe) record(r result, now time.Time) bool {
 	}
 	asked.pass(now)
 	p.backend.ejected = p.backend.ejected && p.backend.failsClients()
-	p.port.hasPassed = p.port.hasPassed || r.target.Check.Type == model.CheckTCP // a UDP check passes in silence
+	// A UDP check passes in silence, and so does a probe for a hang that got no connection.
+	hasConnected := r.target.Check.Type == model.CheckTCP && (r.err == nil || isClosedInRange)
+	p.port.hasPassed = p.port.hasPassed || hasConnected
 	return true
 }

@@ -35,6 +35,7 @@ const (
 	drops
 	hangs
 	dropsProbes
+	dropsProbesAndIsSilent
 	losesReplies
 )
 
@@ -64,7 +65,7 @@ func inSite(t *testing.T, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{T: t, web: &testPort{pods: make([]habit, 3), clients: 2}, policy: model.OutlierPolicy{MayEject: true}, probes: map[int]int{}}
 		s.ports = map[uint16]*testPort{80: s.web}
-		s.detector = New(Config{Watcher: s, Notify: func() {}, Off: s.isOff, Observe: func(model.Target, time.Duration, error) {}, Probe: s.probe})
+		s.detector = New(Config{Watcher: s, Notify: func() {}, Off: s.isOff, Probe: s.probe})
 		go s.detector.Run(klog.NewContext(t.Context(), klog.Logger{}))
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -138,7 +139,7 @@ func (s *site) probe(ctx context.Context, target model.Target) error {
 	switch {
 	case pod == refuses:
 		return syscall.ECONNREFUSED
-	case pod == drops, pod == dropsProbes:
+	case pod == drops, pod == dropsProbes, pod == dropsProbesAndIsSilent:
 		<-ctx.Done()
 		return healthcheck.ErrNoAnswer
 	case pod == hangs && target.Check.AwaitClose:
@@ -185,7 +186,7 @@ func (p *testPort) evidence(pod habit) traffic.Evidence {
 	switch pod {
 	case refuses, drops:
 		return traffic.Evidence{Failed: p.clients + p.outsiders}
-	case hangs:
+	case hangs, dropsProbesAndIsSilent:
 		return traffic.Evidence{Answered: p.clients, Abandoned: p.clients}
 	case losesReplies:
 		return traffic.Evidence{RepliesLost: true}
