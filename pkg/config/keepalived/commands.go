@@ -67,6 +67,9 @@ func (f *config) readProcess(s *statement) action {
 		f.skip(s, "left out, because keepalived skips a block without a process")
 		return action{}
 	}
+	if process.takeValue(0) == "keepalived" {
+		f.problems.add(process, watchesKeepalived)
+	}
 	pattern := regexp.QuoteMeta(strings.Join(process.takeValues(), " "))
 	command := []string{"pgrep", "-x", pattern}
 	fullCommand := s.take("full_command")
@@ -179,6 +182,11 @@ var operatorPattern = regexp.MustCompile(`^(\|\|?|&&?|\S*;|[12&]?>\S*)$`)
 // StopPattern matches the usual ways in which a line of a script stops keepalived to give its VIPs away.
 var StopPattern = regexp.MustCompile(`(?m)^[^#\n]*\b((stop|killall|pkill)( +-\w+)* +keepalived|keepalived +stop)\b`)
 
+// watchPattern matches the usual ways in which a check looks for keepalived itself.
+var watchPattern = regexp.MustCompile(`\b(pidof|pgrep|is-active|status|(killall|pkill) +-0)( +-[-\w]+)* +keepalived(\.service)?($|[\s"';])`)
+
+const watchesKeepalived = "the check looks for keepalived, and fails once fairlead-lb has replaced it: remove the check"
+
 // readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
 func (f *config) readCommand(s *statement) []string {
 	text := strings.TrimSpace(s.takeValue(0))
@@ -197,7 +205,9 @@ func (f *config) readCommand(s *statement) []string {
 	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
 		f.notes.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
 	}
-	if StopPattern.MatchString(text) {
+	if watchPattern.MatchString(text) {
+		f.problems.add(s, watchesKeepalived)
+	} else if StopPattern.MatchString(text) {
 		f.problems.add(s, "stopping keepalived moves no VIP of fairlead-lb: let a check without a weight exit with status 1 instead")
 	}
 	for i, word := range words {

@@ -75,6 +75,10 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 		instance + serverWith("protocol UDP\nops", ""):           "go to one backend",
 		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines after it",
 		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
+
+		"vrrp_script c {\nscript \"pidof keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"):      "looks for keepalived",
+		"vrrp_script c {\nscript \"killall -0 keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"): "looks for keepalived",
+		"vrrp_track_process c {\nprocess keepalived\n}\n" + instanceWith("track_process {\nc\n}"):       "looks for keepalived",
 	} {
 		if got := convert(t, text).Problems; len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("%shas the problems %q, want %q", text, got, want)
