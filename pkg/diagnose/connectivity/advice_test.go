@@ -17,6 +17,14 @@ func (s *fixture) withoutPeer() {
 	s.way.LacksPeer = true
 }
 
+func (s *fixture) tracedOn(nodes ...string) {
+	for _, node := range nodes {
+		found := s.Findings[node]
+		found.Traced = true
+		s.Findings[node] = found
+	}
+}
+
 // losesACK lets the caller's requests stall after the handshake. The holder answers it by a route.
 func (s *fixture) losesACK(back ReturnRoute) {
 	s.call.Outcome, s.call.Symptom = Unhealthy, Stalled
@@ -41,7 +49,10 @@ func TestAdviceCannotHurt(t *testing.T) {
 		"another program announces the pool": {(*fixture).withoutPeer, "warning routers", "reaches the address without it"},
 		"no BGPPeer, and no caller": {func(s *fixture) { s.withoutPeer(); *s.call = Call{} },
 			"untried this machine, warning routers", "such as Calico"},
-		"nobody announces the pool":       {func(s *fixture) { s.withoutPeer(); s.silent() }, "failed this machine, broken routers", "add a BGPPeer"},
+		"nobody announces the pool": {func(s *fixture) { s.withoutPeer(); s.silent(); s.tracedOn("n1", "n2") },
+			"failed this machine, broken routers", "add a BGPPeer"},
+		"the requests may end on a node that was not asked": {func(s *fixture) { s.withoutPeer(); s.silent(); s.tracedOn("n1") },
+			"broken this machine, warning routers", ""},
 		"a fault that no request has met": {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "This machine is answered, but"},
 
 		"a router sees one direction": {func(s *fixture) { s.routed(); s.losesACK(ReturnRoute{Link: "eth0"}) },

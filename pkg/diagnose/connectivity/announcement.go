@@ -139,10 +139,20 @@ func (j *judge) missingPeerStep() Step {
 	switch {
 	case j.call.reached() || j.hasArrived(j.call.From):
 		s.Seen += "; this machine reaches the address without it"
-	case j.callerFails() && j.call.Outcome == Unreached:
+	case j.callerFails() && j.call.Outcome == Unreached && !j.VIP.Spec.OnLAN() && j.allSpeakersTrace():
 		s.State = Broken
 	}
 	return s
+}
+
+// allSpeakersTrace reports whether a packet would have been seen on any node. In a large cluster only some nodes are asked.
+func (j *judge) allSpeakersTrace() bool {
+	for node := range j.Speakers {
+		if !j.Findings[node].Traced {
+			return false
+		}
+	}
+	return true
 }
 
 // routersWithRoute returns the routers that have got the route, and the routers that do not use the route. A node's answer

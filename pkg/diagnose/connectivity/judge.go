@@ -83,7 +83,8 @@ func (j *judge) path() Path {
 }
 
 func (j *judge) isAnnounced() bool {
-	return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread || j.LacksPeer
+	mayHaveOtherRoute := j.LacksPeer && !j.VIP.Spec.OnLAN()
+	return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread || mayHaveOtherRoute
 }
 
 // whyUnseen says why no node that serves has answered.

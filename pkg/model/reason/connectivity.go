@@ -53,8 +53,8 @@ var (
 			"reverse path filters drop such traffic",
 		Remedy: "if clients are behind the router on %[3]s, name it in spec.gateways of the pool (lb.yaml: gateway)"}
 	RouterSeesOneDirection = &Reason{Code: "RouterSeesOneDirection",
-		Sentence: "requests of %[1]s come through a router, and {node} %[2]s answers directly on %[3]s. So the router sees only one " +
-			"direction, and if it is a stateful firewall, it drops all packets after the SYN",
+		Sentence: "{node} %[2]s answers %[1]s directly on %[3]s. If the requests come through a router, that sees only one " +
+			"direction, and a stateful firewall there drops all packets after the SYN",
 		Remedy: "let the router accept packets to the VIPs in any state, before it drops invalid ones (nftables: insert %[4]s daddr " +
 			"%[5]s accept into its forward chain; pf: sloppy state), or use Layer 2 mode with an address of this network"}
 	GatewayNotUsed = &Reason{Code: "GatewayNotUsed",

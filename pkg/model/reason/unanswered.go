@@ -45,8 +45,9 @@ var (
 		"{kubectl fairlead|fairlead-lb} test looks for the cause, and a backend returns when its probe passes")
 	BackendFailsCheck = note("BackendFailsCheck", "port %s: the health check has taken out %s",
 		"{the events of the VIP say|the list of backends says} why")
-	PortUnused = note("PortUnused", "port %s: clients try it, and it has never answered, unlike another port",
-		"remove the port if it is unused, or else compare {its targetPort|the port of its backends} with the port on which the servers listen")
+	PortUnused = note("PortUnused", "port %s: clients try it, and the {node} that serves it has seen answers only at another port",
+		"if the port is in use, check its servers, and compare {its targetPort|the port of its backends} with the port on which they listen; "+
+			"otherwise remove the port")
 	ClientRefused = note("ClientRefused", "port %s: connections of client %s fail, and no backend was found broken",
 		"a {NetworkPolicy|firewall} may refuse this client; admit it there if it is meant to be served")
 )
