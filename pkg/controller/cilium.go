@@ -49,14 +49,19 @@ func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, 
 		return []string{cause + ", and the Service is not left to Cilium (" + refusal + "): " +
 			"change that setting, or set forwarding ServiceProxy in the pool"}
 	}
+	var dropped []string
 	for i := range frontends {
 		if f := &frontends[i]; b.isBalancedByFairlead(*f) && len(f.ClientRanges()) > 0 {
 			f.Forwarding = v1alpha1.ForwardServiceProxy
-			dropIPVSSettings(f)
+			dropped = model.Distinct(dropped, dropIPVSSettings(f))
 		}
 	}
 	b.admitServiceProxy(frontends)
-	return []string{cause + ", so Cilium balances the Service (ipMode VIP): to confirm that, set forwarding ServiceProxy in the pool"}
+	text := cause + ", so Cilium balances the Service (ipMode VIP): to confirm that, set forwarding ServiceProxy in the pool"
+	if len(dropped) > 0 {
+		text += "; these settings have no effect: " + strings.Join(dropped, ", ")
+	}
+	return []string{text}
 }
 
 // ciliumRefusal says why only a person may leave a requester to Cilium, or returns "".

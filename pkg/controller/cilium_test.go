@@ -20,6 +20,8 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 	ranged := func(ranges ...string) v1alpha1.Frontend {
 		return v1alpha1.Frontend{ExternalTrafficPolicy: local.ExternalTrafficPolicy, SourceRanges: ranges}
 	}
+	scheduled := ranged("10.0.0.0/8")
+	scheduled.Scheduler = "rr"
 	for name, test := range map[string]struct {
 		cilium          model.Cilium
 		frontend        v1alpha1.Frontend
@@ -33,6 +35,7 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 		"unknown and Cluster":      {cilium: model.Cilium{Unread: true}},
 		"IPv4 source ranges":       {cilium: routes, frontend: ranged("10.0.0.0/8"), left: true, text: "Cilium balances"},
 		"IPv6 source ranges":       {cilium: untracks, frontend: ranged("fd00::/8"), left: true, text: "Cilium balances"},
+		"ranges and a scheduler":   {cilium: routes, frontend: scheduled, left: true, text: "no effect: scheduler"},
 		"ranges and defaults":      {cilium: model.Cilium{ReplacesKubeProxy: true}, frontend: ranged("10.0.0.0/8")},
 		"ranges without the check": {cilium: ignoresRanges, frontend: ranged("10.0.0.0/8"), text: "svcSourceRangeCheck"},
 		"neither ranges nor check": {cilium: ignoresRanges, frontend: local, left: true, text: "Cilium balances"},
@@ -58,6 +61,9 @@ func TestServicesAreLeftToCiliumWhereIPVSGetsNoAnswers(t *testing.T) {
 		left := ipMode(svc, vip) == corev1.LoadBalancerIPModeVIP
 		if left != test.left || (text == "") != (test.text == "") || !strings.Contains(text, test.text) {
 			t.Errorf("%s: left to Cilium: %t, with %q", name, left, text)
+		}
+		if f := vip.Spec.Frontends[0]; left && len(f.ClientRanges()) > 0 && !f.IsDelegated() {
+			t.Errorf("%s: the forwarding is %q", name, f.Forwarding)
 		}
 	}
 }
