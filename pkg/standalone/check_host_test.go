@@ -58,6 +58,14 @@ func TestOnlyAConfirmedNodePortOfThisHostFailsTheCheck(t *testing.T) {
 	}
 }
 
+func TestTheNodePortOfAHostThatNeverHoldsTheVIPIsFine(t *testing.T) {
+	file := fileWithVIP(t, `address: 192.0.2.9, hosts: [192.0.2.2], frontends: [{port: 80, backends: {addresses: [192.0.2.1], port: 30080}}]`)
+	probe := func(context.Context, corev1.Protocol, netip.AddrPort) portState { return portTranslated }
+	if found := file.findNodePorts(t.Context(), firstHost, probe); len(found) > 0 {
+		t.Errorf("found %v", found)
+	}
+}
+
 func TestAServerOfTheHostIsNoNodePort(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
@@ -40,6 +41,9 @@ func (c *Content) findNodePorts(
 	ctx context.Context, own []netip.Addr, probe func(context.Context, corev1.Protocol, netip.AddrPort) portState,
 ) (findings []sysctl.Finding) {
 	for _, vip := range c.VIPs {
+		if mayHold := lbyaml.HostFilter(c.Order[vip.Name]).Includes(own); !mayHold {
+			continue
+		}
 		addr := netip.MustParseAddr(vip.Spec.Address)
 		for _, frontend := range vip.Spec.Frontends {
 			backends := c.backendsOf(frontend)

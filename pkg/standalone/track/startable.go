@@ -23,7 +23,7 @@ func checkCommand(command lbyaml.Command) error {
 	}
 	for path := found.path; path != "/"; path = filepath.Dir(path) {
 		if deniesExecution(path, found.credential) {
-			return fmt.Errorf("user %s may not use %s: run chmod o+rx %[2]s, or choose another user", command.User, path)
+			return fmt.Errorf("user %s may not use %s: install the program in /usr/local/bin with mode 755, or choose another user", command.User, path)
 		}
 	}
 	if err := checkFirstLine(found.path); err != nil {
