@@ -73,7 +73,8 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	if err != nil {
 		return nil, true, err
 	}
-	// Otherwise the next VIP would seem to be refreshed late (TestAReturningHolderFlushesItsConnectionsOnlyOnce).
+	// Without VIPs the old deadline must go, or the next VIP would seem to be refreshed late
+	// (TestAReturningHolderFlushesItsConnectionsOnlyOnce).
 	if len(d.bound) == 0 {
 		d.livesUntil = time.Time{}
 	}

@@ -34,7 +34,7 @@ type bootState int
 const (
 	notBooted bootState = iota
 	wasSilent
-	backendAnswered // and the node is back with the next answer
+	backendAnswered // a backend has answered once, and its next answer shows that the node is back
 	booted          // the kernel has refused a port of the speaker
 )
 

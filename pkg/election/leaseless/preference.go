@@ -146,7 +146,7 @@ func (s *state) setReports(now election.Instant, reports map[string]Report) {
 	}
 	for _, v := range s.vips {
 		if last := s.reports[v.leader]; last.Required && last.Fault {
-			v.recoveredAt = now // the last of these changes is the recovery
+			v.recoveredAt = now // each report after a fault sets this, so the last value is the time of the recovery
 		}
 	}
 	s.reports = reports

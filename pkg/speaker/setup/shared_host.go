@@ -10,7 +10,7 @@ import (
 // SharedHost implements speaker.Standalone with tables of the host's namespace, in either placement.
 type SharedHost struct {
 	standalone, yielded *nftables.Record
-	yieldsNothing       bool // is known, so a node without a conflict need not read the second table
+	yieldsNothing       bool // the table yielded is known to be absent, and need not be read
 }
 
 func (h *SharedHost) open() (err error) {
