@@ -6,7 +6,22 @@ on:
     tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
 permissions: {}
 jobs:
+  version:
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+    env:
+      VERSION: ${{ github.ref_name }}
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          persist-credentials: false
+      - name: The tag has the version of the chart
+        run: |
+          [ "v$(sed -n 's/^version: //p' charts/fairlead/Chart.yaml)" = "${VERSION%%-*}" ] ||
+            { echo "::error::charts/fairlead/Chart.yaml does not have the version of the tag $VERSION: correct one of them"; exit 1; }
   test:
+    needs: version
     uses: ./.github/workflows/soak.yml
     with:
       # The other targets need a quiet machine or qemu. On a shared runner they would stop a release by chance.
@@ -33,10 +48,6 @@ jobs:
           # go.mod names the oldest release of Go that works, not the one with all fixes.
           go-version: 1.26.x
           check-latest: true
-      - name: The tag has the version of the chart
-        run: |
-          [ "v$(sed -n 's/^version: //p' charts/fairlead/Chart.yaml)" = "${VERSION%%-*}" ] ||
-            { echo "::error::charts/fairlead/Chart.yaml does not have the version of the tag $VERSION: correct one of them"; exit 1; }
       - name: Log in to the registry
         run: |
           echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin
