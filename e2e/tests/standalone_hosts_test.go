@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
@@ -41,6 +42,10 @@ vips:
 	waitForOutput(t, s, "n1", "fairlead-lb status", "no host passes its checks, so n2 keeps the VIP")
 }
 
+// A host whose carrier has returned must hear a peer for 2 s. A VIP that it takes earlier counts as taken without a link, and goes
+// back to the other holder (pkg/election/leaseless/carrier.go).
+const trustsItsLinkAfter = 4 * time.Second
+
 // TestAReleasedHostWorksBesideANewOne moves a VIP between both in each direction, by command and by a fault.
 func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
 	released := os.Getenv("FAIRLEAD_RELEASED_LB")
@@ -73,6 +78,7 @@ func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
 		must(t, s.Fault(ctx, cluster.Heal, host))
 		waitForOutput(t, s, host, "fairlead-lb status", other[host]+" holds it")
 		expect(other[host], hosts...)
+		time.Sleep(trustsItsLinkAfter)
 	}
 	stopReleased()
 	run("n1", "fairlead-lb")
