@@ -40,25 +40,20 @@ func (d *Datapath) SetLongLived(vips map[netip.Addr]bool) {
 // all VIPs. That must be the short one if any VIP has a standby, which waits until this kernel stops answering
 // (TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
 func (d *Datapath) prolong(bindings []model.Binding, lifetime time.Duration) error {
-	var short, long []model.Binding
-	for _, binding := range bindings {
-		if d.longLived[binding.Addr] {
-			long = append(long, binding)
-		} else {
-			short = append(short, binding)
-		}
-	}
+	isLong := func(b model.Binding) bool { return d.longLived[b.Addr] }
+	isShort := func(b model.Binding) bool { return !isLong(b) }
 	addresses := d.kernel.Addresses
 	longer := max(lifetime, LongLifetime)
 	if d.kernel.Standalone {
 		longer = onlyHostLifetime
 	}
 	switch {
-	case len(short) == 0:
+	case !slices.ContainsFunc(bindings, isShort):
 		return addresses.Refresh(bindings, longer)
-	case len(long) == 0 || d.kernel.Isolated:
+	case !slices.ContainsFunc(bindings, isLong) || d.kernel.Isolated:
 		return addresses.Refresh(bindings, lifetime)
 	}
+	short, long := slices.DeleteFunc(slices.Clone(bindings), isLong), slices.DeleteFunc(slices.Clone(bindings), isShort)
 	return errors.Join(addresses.Refresh(short, lifetime), addresses.Refresh(long, longer))
 }
 

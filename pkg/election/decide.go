@@ -58,6 +58,16 @@ func newestLeases(leases map[string]HolderLease) map[string]Instant {
 	return newest
 }
 
+// holdsAnyLease reports whether a node is the holder of any VIP.
+func (v *View) holdsAnyLease(node string) bool {
+	for _, lease := range v.Leases {
+		if lease.Holder.Node == node {
+			return true
+		}
+	}
+	return false
+}
+
 // findPermit finds how long the kernel may keep the VIPs if the speaker stops now: until TSelf after the start of the
 // last renewal. By the policy Hold a speaker without renewals prolongs the permit itself.
 func (d *decider) findPermit() {

@@ -51,7 +51,7 @@ func (s *State) writeHeartbeat(
 	if s.view.Stopping {
 		info = info.stopping()
 	}
-	_, holds := newestLeases(s.view.Leases)[self.Node]
+	holds := s.view.holdsAnyLease(self.Node)
 	if holds {
 		lifetime = s.timing.TTake
 	}

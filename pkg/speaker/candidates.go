@@ -95,13 +95,17 @@ func (s *Speaker) sendCandidates(status election.Status) {
 	s.moveTargets = moveTargets
 	livenessLink := s.livenessLink()
 	out := make([]election.VIP, 0, len(s.table.rows))
+	leaveReasons := map[*plan.Candidacy]string{} // many VIPs share a candidacy
 	for _, r := range s.table.all() {
 		switch {
 		case !r.vip.Spec.OnLAN(): // all nodes announce the VIP
 		case r.awaits.isNew && !r.held:
 			out = append(out, election.VIP{Name: r.vip.Name})
 		case r.admitted():
-			out = append(out, s.electionVIP(r, livenessLink))
+			if _, known := leaveReasons[r.candidacy]; !known {
+				leaveReasons[r.candidacy] = r.candidacy.Excluded[s.config.Node].Sentence()
+			}
+			out = append(out, s.electionVIP(r, livenessLink, leaveReasons[r.candidacy]))
 		case s.config.TakesNodeAddresses: // the elector knows all listed VIPs
 			out = append(out, election.VIP{Name: r.vip.Name, Inputs: election.Inputs{LeaveReason: r.refusal.String()}})
 		}
@@ -109,7 +113,7 @@ func (s *Speaker) sendCandidates(status election.Status) {
 	s.elector.SetVIPs(out, status)
 }
 
-func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
+func (s *Speaker) electionVIP(r *row, livenessLink, leaveReason string) election.VIP {
 	link, err := plan.Interface(s.links, r.addr, r.vip.Spec.Interfaces)
 	candidacy := r.candidacy
 	if !r.held {
@@ -118,7 +122,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink string) election.VIP {
 	vip := election.VIP{Name: r.vip.Name, Candidates: candidacy.Nodes, Weights: candidacy.Weights}
 	vip.Inputs = election.Inputs{
 		OnlyCandidate: candidacy.IsOnly(s.config.Node),
-		LeaveReason:   r.candidacy.Excluded[s.config.Node].Sentence(), MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
+		LeaveReason:   leaveReason, MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}
 	if r.gatewayOutage.Keeps && !slices.Contains(vip.Candidates, s.config.Node) {

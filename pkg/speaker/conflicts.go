@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/election"
@@ -18,8 +19,11 @@ const maxEarlyProbes = 16
 // probes do not wait for the holder Lease and for the kernel. It waits until the heartbeat has this node's MAC
 // addresses: before that, other nodes would take the probe for that of a foreign host.
 func (s *Speaker) probeNewVIPsEarly() {
-	if len(s.peers.Self().Info().Interfaces) == 0 ||
-		!s.table.differs(func(was, now *row) bool { return was == noRow && now.vip != nil && now.vip.Spec.OnLAN() }) {
+	mayAcquire := func(was, now *row) bool {
+		isNew := was == noRow && now.vip != nil && now.vip.Spec.OnLAN()
+		return isNew && now.candidacy != nil && slices.Contains(now.candidacy.Nodes, s.config.Node)
+	}
+	if len(s.peers.Self().Info().Interfaces) == 0 || !s.table.differs(mayAcquire) {
 		return
 	}
 	claims := s.elector.Claims()
