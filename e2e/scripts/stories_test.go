@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
-// With -short, as in make test, only the first shortStories are played.
+// With -short, as in make test, shortStories are played. Their seeds follow those of a long run, because make test-all has both.
 const defaultStories, shortStories = 100, 10
 
 var (
@@ -60,6 +60,9 @@ func TestStories(t *testing.T) {
 	if err := errors.Join(errSettings, errKnown); err != nil {
 		t.Fatal(err)
 	}
+	if isShortRun() {
+		*firstSeed, *storyCount = defaultStories+1, shortStories
+	}
 	seed, played, requests := *firstSeed, uint64(0), stories.NewTally()
 	alarms := 0
 	for began := time.Now(); wantsMore(played, began); seed++ {
@@ -83,12 +86,11 @@ func TestStories(t *testing.T) {
 	}
 }
 
+func isShortRun() bool { return testing.Short() && *firstSeed == 1 && *storyCount == defaultStories }
+
 func wantsMore(played uint64, began time.Time) bool {
 	if *storyTime > 0 {
 		return time.Since(began) < *storyTime
-	}
-	if testing.Short() && *storyCount == defaultStories {
-		return played < shortStories
 	}
 	return played < *storyCount
 }

@@ -13,13 +13,16 @@ import (
 
 const simFaults, simEnd = 90 * time.Second, 150 * time.Second
 
+// shortRuns is the number of schedules with -short, as in make test.
+const shortRuns = 2
+
 // runs returns how many schedules a test plays. FAIRLEAD_SIM_RUNS sets the number for a soak.
 func runs(t *testing.T) uint64 {
 	t.Helper()
 	text := os.Getenv("FAIRLEAD_SIM_RUNS")
 	switch {
 	case text == "" && testing.Short():
-		return 2
+		return shortRuns
 	case text == "":
 		return 12
 	}
@@ -30,11 +33,16 @@ func runs(t *testing.T) uint64 {
 	return count
 }
 
-// seeds returns the seeds of as many schedules as a test plays.
+// seeds returns the seeds of as many schedules as a test plays. A long run leaves out those of a short run, because
+// make test-all has both.
 func seeds(t *testing.T) (out []uint64) {
 	t.Helper()
+	first := uint64(shortRuns)
+	if testing.Short() {
+		first = 0
+	}
 	for seed := range runs(t) {
-		out = append(out, seed)
+		out = append(out, first+seed)
 	}
 	return out
 }

@@ -203,7 +203,7 @@ func TestWhoTakesNothingProvisionally(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			test.with.liveness, test.with.vips = true, 1
-			for seed := range min(runs(t), 4) {
+			for _, seed := range seeds(t)[:min(runs(t), 4)] {
 				s := newSim(seed, test.with)
 				s.playFor(t, begun, oneAnnounces(s))
 				holder := slices.Index(s.nodes, s.holderOf(t, s.vips[0]))

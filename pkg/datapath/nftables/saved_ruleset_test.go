@@ -92,7 +92,7 @@ func TestKernelASavedRulesetLoadsAndIsReplaced(t *testing.T) {
 	t.Run("a newer nft", func(t *testing.T) {
 		newer, err := exec.Command("../../../e2e/nft/get.sh", "cached").Output()
 		if err != nil {
-			t.Skip("needs the program that e2e/nft/get.sh downloads")
+			t.Skip("needs a newer nft, which make test-kernel downloads")
 		}
 		testSavedRuleset(t, strings.TrimSpace(string(newer)))
 	})
