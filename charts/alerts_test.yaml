@@ -84,3 +84,14 @@ tests:
             exp_annotations:
               summary: No backend of Service shop/dead answers at port 80/TCP
               description: Clients keep trying, and fail. kubectl fairlead test 192.0.2.1 looks for the cause.
+      - alertname: FairleadSomeConnectionsUnanswered
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, service_namespace: shop, service_name: partly, vip: 192.0.2.2, port: "80", protocol: TCP}
+            exp_annotations:
+              summary: Some connections to port 80/TCP of Service shop/partly get no answer
+              description: kubectl fairlead why 192.0.2.2 names the pods or the node.
+          - exp_labels: {severity: warning, vip: 192.0.2.3, port: "80", protocol: TCP}
+            exp_annotations:
+              summary: Some connections to port 80/TCP of 192.0.2.3 get no answer
+              description: kubectl fairlead why 192.0.2.3 names the pods or the node.

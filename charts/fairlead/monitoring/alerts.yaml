@@ -32,7 +32,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Some connections to port {{ $labels.port }}/{{ $labels.protocol }} of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} get no answer"
+          summary: "Some connections to port {{ $labels.port }}/{{ $labels.protocol }} of {{ if $labels.service_name }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} get no answer"
           description: "kubectl fairlead why {{ $labels.vip }} names the pods or the node."
       - alert: FairleadBackendEjected
         expr: max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_backends_ejected) > 0
