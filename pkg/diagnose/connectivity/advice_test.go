@@ -57,6 +57,16 @@ func TestAdviceCannotHurt(t *testing.T) {
 
 		"a router sees one direction": {func(s *fixture) { s.routed(); s.losesACK(ReturnRoute{Link: "eth0"}) },
 			"broken this machine", "ip daddr 192.0.2.10 accept"},
+		"the trace has missed the repeated reply": {func(s *fixture) {
+			s.routed()
+			s.losesACK(ReturnRoute{Link: "eth0"})
+			s.port.Traces = nil
+		}, "broken this machine", "ip daddr 192.0.2.10 accept"},
+		"a router with states would stall all connections": {func(s *fixture) {
+			s.routed()
+			s.losesACK(ReturnRoute{Link: "eth0"})
+			s.port.Traces, s.call.Passed = nil, 15
+		}, "broken this machine", "break off after"},
 		"no router is on the path": {func(s *fixture) { s.losesACK(ReturnRoute{Link: "eth0"}) }, "broken this machine", "break off after"},
 		"the router sees both directions": {func(s *fixture) {
 			s.routed()

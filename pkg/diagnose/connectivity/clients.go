@@ -146,6 +146,8 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 	unrouted := j.nodeWithoutReturnRoute(call.From)
 	asymmetric := j.asymmetricRouteTo(call.From)
 	pastRouter := j.replyPastRouter(call.From)
+	// On a busy node the trace may end before a reply is repeated. A router with states stalls every connection.
+	mayLoseACK := (len(lostReplies) > 0 && len(lossy) == 0) || (call.Symptom == Stalled && call.Passed == 0)
 	switch {
 	case call.Symptom == LargeFails:
 		return reason.LargePacketsLost.For(who, "the backends", j.describeDropCounters(j.serving...))
@@ -159,7 +161,7 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		return asymmetric
 	case len(lostReplies) > 0 && call.Symptom == "":
 		return reason.AnswersLost.For(listNames(nodesOf(lostReplies)), who, j.describeRoute(lostReplies[0].node, call.From))
-	case pastRouter.Found() && call.Symptom != "" && len(lostReplies) > 0 && len(lossy) == 0:
+	case pastRouter.Found() && call.Symptom != "" && mayLoseACK:
 		return pastRouter
 	case len(lossy) > 0 && len(lossy) < len(j.backends):
 		return reason.LossyBackend.For(listNames(lossy))
