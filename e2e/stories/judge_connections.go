@@ -70,11 +70,21 @@ func (s service) mustLeave(node string) bool {
 	if s.faults.Has(node, "kill", "freeze", "cut-api") || !s.faults.OnLAN(node) || !s.onLink(node) {
 		return true
 	}
+	withdrawsRoutes := s.site.BGP() && s.faults.Has(node, "restart") && s.objects["peer"]["gracefulRestart"] == "false"
+	if withdrawsRoutes || s.lacksGatewayAlone(node) {
+		return true
+	}
 	return slices.ContainsFunc(s.sharers(), func(o service) bool {
 		followsPods := o.hasEgress() && s.now < s.editedAt[o.name]+editTime
 		othersDoBetter := !o.canServe(node) && o.anyNode(o.canServe)
 		return followsPods || othersDoBetter
 	})
+}
+
+// lacksGatewayAlone reports whether a node has lost the pool's gateway, and another one reaches it.
+func (s service) lacksGatewayAlone(node string) bool {
+	reaches := func(node string) bool { return !s.faults.Has(node, "cut-gateway") }
+	return s.pool["gateways"] != "" && !reaches(node) && s.anyNode(reaches)
 }
 
 // mayTakeOver reports whether a node is sound, and a candidate for the VIP. When a switch fails, no node is.
