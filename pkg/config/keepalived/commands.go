@@ -49,11 +49,15 @@ func (f *config) readScript(s *statement) action {
 		f.skip(s, "left out, because keepalived skips a block without a script")
 		return action{}
 	}
+	timeout := f.number(s.take("timeout"), bounds{0, 3600, 0})
+	if s.has("timeout") {
+		timeout = max(timeout, 1) // for keepalived 0 is a second, and for lb.yaml the interval
+	}
 	return action{
 		Command:         f.readCommand(script),
 		User:            f.userOrDefault(script, takeUser(s.take("user"), 0)),
 		IntervalSeconds: f.number(s.take("interval"), bounds{0, 3600, 0}),
-		TimeoutSeconds:  f.number(s.take("timeout"), bounds{0, 3600, 0}),
+		TimeoutSeconds:  timeout,
 		Rise:            f.number(s.take("rise"), bounds{0, 100, 0}),
 		Fall:            f.number(s.take("fall"), bounds{0, 100, 0}),
 		Weight:          f.number(s.take("weight"), weightBounds),
@@ -165,6 +169,9 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 			if notify.Command == nil {
 				continue
 			}
+			if user := s.takeValue(1); user != "" && user != "root" {
+				f.notes.add(s, "%q is a user, as in keepalived. If you meant an argument, put the whole command in quotes", yamlfile.Shorten(user))
+			}
 			if state, single := strings.CutPrefix(keyword, "notify_"); single {
 				notify.States = []string{strings.ToUpper(state)}
 			} else {
@@ -189,7 +196,11 @@ const watchesKeepalived = "the check looks for keepalived, and fails once fairle
 
 // readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
 func (f *config) readCommand(s *statement) []string {
-	text := strings.TrimSpace(s.takeValue(0))
+	written := s.takeValue(0)
+	text := strings.TrimSpace(unescape(written)) // keepalived 2.2 reads escapes in the line, and again in the command
+	if strings.Contains(written, `\`) {
+		f.notes.add(s, "its backslashes are read twice, as in keepalived 2.2. The latest versions read them once, so compare the command")
+	}
 	if strings.HasPrefix(text, "<") { // keepalived gives "</dev/tcp/127.0.0.1/80" to a shell, and only bash knows that path
 		return []string{"/bin/bash", "-c", text}
 	}
@@ -227,6 +238,11 @@ func takeUser(s *statement, index int) string {
 
 func (f *config) userOrDefault(command *statement, user string) string {
 	user = cmp.Or(user, f.scriptUser)
+	if user == "" && f.global("enable_script_security") != nil {
+		f.notes.add(command, "runs as keepalived_script, because of enable_script_security. If the hosts lack that user, "+
+			"keepalived never ran the command: remove it, or name another user")
+		return "keepalived_script"
+	}
 	if user == "" {
 		f.notes.add(command, "runs as root. If the hosts have the user keepalived_script, add user: keepalived_script")
 	}

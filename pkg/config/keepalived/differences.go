@@ -1,5 +1,10 @@
 package keepalived
 
+import (
+	"maps"
+	"slices"
+)
+
 // noteDifferences names what fairlead-lb does differently although all settings of an instance are converted. Each note has
 // a row in the table "Differences" of docs/reference/keepalived.md.
 func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
@@ -7,6 +12,9 @@ func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
 		"whatever advert_int says. For a longer silence set failoverTimeout")
 	c.notes.add(instance, "the last host keeps the VIP for 30 s after fairlead-lb has stopped, and is MASTER again after a restart. "+
 		"fairlead-lb cleanup removes the VIP at once")
+	if priorities := slices.Sorted(maps.Values(vip.Priorities)); len(slices.Compact(priorities)) < len(vip.Priorities) {
+		c.notes.add(instance, "the order of hosts decides between equal priorities, and no longer the higher address")
+	}
 	for _, check := range vip.HostChecks {
 		if check.Weight != 0 && vip.Preempt {
 			c.notes.add(check.from, "its weight moves the VIP after preemptDelaySeconds, which is rounded up from keepalived's time")

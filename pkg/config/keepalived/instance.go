@@ -31,6 +31,8 @@ type group struct {
 	from      *statement
 	addresses []address
 	link      *link
+	// devices are the interfaces whose failure moves the group.
+	devices []string
 
 	priority     int
 	master       bool
@@ -72,7 +74,13 @@ func (c *converter) readConfig(root *statement) *config {
 		byName[name] = f.readInstance(s)
 		f.groups = append(f.groups, byName[name])
 	}
+	syncGroups := map[string]bool{}
 	for _, s := range root.takeAll("vrrp_sync_group") {
+		if syncGroups[s.takeValue(0)] {
+			c.skip(s, onlyTheFirst)
+			continue
+		}
+		syncGroups[s.takeValue(0)] = true
 		f.readSyncGroup(s, byName)
 	}
 	f.groups = slices.DeleteFunc(f.groups, func(g *group) bool { return len(g.addresses) == 0 })
@@ -84,6 +92,14 @@ func (c *converter) readConfig(root *statement) *config {
 	}
 	f.skipUntracked()
 	return f
+}
+
+// global returns a setting of global_defs, or nil. It does not mark the setting as read, so the setting keeps its note.
+func (f *config) global(keyword string) (found *statement) {
+	for _, block := range f.root.byKeyword["global_defs"] {
+		found = cmp.Or(block.peek(keyword), found)
+	}
+	return found
 }
 
 func (f *config) readInstance(s *statement) *group {
@@ -102,8 +118,10 @@ func (f *config) readInstance(s *statement) *group {
 	if g.master && !s.has("priority") {
 		g.priority = ownerPriority
 	}
-	f.readPreemption(s, g)
 	g.masterDown = f.readMasterDown(s, g.priority)
+	if !s.has("dont_track_primary") {
+		g.devices = append(g.devices, g.link.device)
+	}
 	accept := s.take("accept")
 	closed := accept != nil && accept.keyword == "no_accept" && g.priority != ownerPriority
 	f.skipOtherFamily(s)
@@ -117,7 +135,11 @@ func (f *config) readInstance(s *statement) *group {
 		}
 		device := cmp.Or(f.readAddressOptions(entry), g.link.device)
 		g.addresses = append(g.addresses, address{Prefix: prefix, from: entry, instance: name, device: device, closed: closed})
+		if !slices.Contains(entry.values, "no_track") {
+			g.devices = append(g.devices, device)
+		}
 	}
+	f.readPreemption(s, g)
 	if len(g.addresses) == 0 {
 		f.problems.add(s, "%s has no address: add virtual_ipaddress, or remove the instance", yamlfile.Shorten(name))
 	}
@@ -163,26 +185,6 @@ func (f *config) readMasterDown(instance *statement, priority int) int {
 	adverts := f.number(cmp.Or(instance.take("down_timer_adverts"), global), bounds{1, 100, 3})
 	skew := float64(256-priority) / 256
 	return int(math.Ceil((float64(adverts) + skew) * interval))
-}
-
-func (f *config) readPreemption(instance *statement, g *group) {
-	const ignored = "left out, because keepalived ignores it with state MASTER or priority 255"
-	alwaysPreempts := g.master || g.priority == ownerPriority
-	if s := instance.take("preempt"); s != nil && s.keyword == "nopreempt" {
-		g.preempt = alwaysPreempts
-		if alwaysPreempts {
-			f.notes.add(s, ignored)
-		}
-	}
-	switch {
-	case g.preemptDelay == 0:
-	case alwaysPreempts:
-		f.notes.add(instance.take("preempt_delay"), ignored)
-		g.preemptDelay = 0
-	case !g.preempt:
-		f.notes.add(instance.take("preempt_delay"), "left out, because keepalived ignores it with nopreempt")
-		g.preemptDelay = 0
-	}
 }
 
 // parsePrefix reads an address with an optional prefix length.
@@ -241,15 +243,23 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 			f.notes.add(other.from, "takes its priority and preemption from the first instance of its group")
 		}
 		first.addresses = append(first.addresses, other.addresses...)
+		first.devices = append(first.devices, other.devices...)
 		first.checks = append(first.checks, other.checks...)
 		first.notify = append(first.notify, other.notify...)
 		other.addresses = nil
 	}
 	if cmp.Or(s.take("sync_group_tracking_weight"), s.take("global_tracking")) == nil {
 		f.clearInterfaceWeights(first.checks)
-		first.checks = f.withoutWeighted(first.checks, "in an instance of a sync group")
+		first.checks = f.withoutWeighted(f.refuseWeightedProcesses(first.checks), "in an instance of a sync group")
 	}
-	first.checks = append(first.checks, f.readTracked(s)...)
+	hasOwner := slices.ContainsFunc(members, func(g *group) bool { return g.priority == ownerPriority })
+	for _, check := range f.readTracked(s) {
+		if hasOwner && check.Weight != 0 {
+			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in a sync group with priority 255")
+			check.Weight = 0
+		}
+		first.checks = append(first.checks, check)
+	}
 	first.notify = append(first.notify, f.readNotify(s, "GROUP", s.takeValue(0), "$(STATE)", "0")...)
 }
 
@@ -260,6 +270,19 @@ func (f *config) clearInterfaceWeights(checks []action) {
 			checks[i].Weight = 0
 		}
 	}
+}
+
+// refuseWeightedProcesses removes the only checks whose weight keepalived applies to an instance of a sync group.
+func (f *config) refuseWeightedProcesses(checks []action) (kept []action) {
+	for _, check := range checks {
+		if check.from.keyword == "process" && check.Weight != 0 {
+			f.problems.add(check.from, "its weight counts for one instance of a sync group, and lb.yaml has one priority for all: "+
+				"move track_process to the vrrp_sync_group")
+			continue
+		}
+		kept = append(kept, check)
+	}
+	return kept
 }
 
 // withoutWeighted removes the checks that have a weight. where says why keepalived ignores them.
@@ -276,16 +299,7 @@ func (f *config) withoutWeighted(checks []action, where string) (kept []action) 
 
 // trackOwnInterfaces lets a group on several interfaces move when any of them fails, as it does in keepalived.
 func (g *group) trackOwnInterfaces() {
-	var devices []string
-	if !g.from.has("dont_track_primary") {
-		devices = append(devices, g.link.device)
-	}
-	for _, a := range g.addresses {
-		if !slices.Contains(a.from.values, "no_track") {
-			devices = append(devices, a.device)
-		}
-	}
-	devices = slices.DeleteFunc(devices, func(device string) bool { return device == "" })
+	devices := slices.DeleteFunc(g.devices, func(device string) bool { return device == "" })
 	slices.Sort(devices)
 	devices = slices.Compact(devices)
 	if len(devices) < 2 {

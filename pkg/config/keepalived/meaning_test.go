@@ -48,6 +48,12 @@ func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
 
 func TestWhatKeepalivedImpliesIsWrittenOut(t *testing.T) {
 	instance, server := instanceWith(""), serverWith("", "")
+	tells, tracks := instanceWith("notify /bin/tell"), instanceWith("track_script { web }")
+	const (
+		strict      = "global_defs { vrrp_strict }\n"
+		staysMaster = "state MASTER\npriority 100\nnopreempt\n"
+		withAH      = "authentication {\nauth_type AH\nauth_pass word\n}\n"
+	)
 	for _, c := range []struct{ field, with, without string }{
 		{"openPorts: true", instance + server, instanceWith("no_accept") + server},
 		{"frontends: []", instanceWith("no_accept"), instanceWith("no_accept\npriority 255")},
@@ -57,6 +63,12 @@ func TestWhatKeepalivedImpliesIsWrittenOut(t *testing.T) {
 		{"name: fit", "vrrp_script fit{ script /bin/check }\n" + instanceWith("track_script{\nfit\n}"), instance},
 		{"background: true", instanceWith("notify /bin/tell"), instance},
 		{"affinitySeconds", instance + serverWith("lb_algo mh", ""), instance + serverWith("lb_algo mh\nmh-port", "")},
+		{"preempt: true", instanceWith(staysMaster), strict + instanceWith(staysMaster)},
+		{"preempt: true", strict + instanceWith(staysMaster+"strict_mode off"), instanceWith(staysMaster + "strict_mode")},
+		{"preempt: true", instanceWith(staysMaster + withAH + "version 3"), instanceWith(staysMaster + withAH)},
+		{"preemptDelaySeconds: 4", strict + instanceWith("preempt_delay 60"), instanceWith("preempt_delay 60")},
+		{"user: keepalived_script", "global_defs { enable_script_security }\n" + tells, tells},
+		{"timeoutSeconds: 1", "vrrp_script web {\nscript /bin/check\ntimeout 0\n}\n" + tracks, definedScript + tracks},
 		{"protocol: UDP", instance + strings.Replace(server, "protocol TCP", "", 1), instance + serverWith("protocol tcp", "")},
 	} {
 		for text, want := range map[string]bool{c.with: true, c.without: false} {
@@ -76,6 +88,10 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines after it",
 		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
 
+		definedScript + instanceWith("state MASTER\npriority 252\ntrack_script { web weight 5 }"): "above 254",
+
+		"vrrp_track_process c {\nprocess nginx\nweight 5\n}\n" + syncGroupWith("", "track_process { c }", ""): "one priority for all",
+
 		"vrrp_script c {\nscript \"pidof keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"):      "looks for keepalived",
 		"vrrp_script c {\nscript \"killall -0 keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"): "looks for keepalived",
 		"vrrp_track_process c {\nprocess keepalived\n}\n" + instanceWith("track_process {\nc\n}"):       "looks for keepalived",
@@ -88,5 +104,28 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 	in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instance)})
 	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: another host") {
 		t.Errorf("a virtual server of one host becomes\n%s", got)
+	}
+}
+
+// syncGroupWith returns a sync group of two instances, each with its settings.
+func syncGroupWith(group, first, second string) string {
+	return "vrrp_sync_group both {\ngroup { web back }\n" + group + "\n}\n" + instanceWith(first) +
+		"vrrp_instance back {\nvirtual_ipaddress { 192.0.2.101 dev eth0 }\n" + second + "\n}\n"
+}
+
+func TestASyncGroupKeepsItsMeaning(t *testing.T) {
+	const tell, owner = "notify_master /bin/tell", "state MASTER\npriority 255"
+	for _, c := range []struct {
+		name, text, field string
+		want              int
+	}{
+		{"each instance notifies", syncGroupWith("", tell, tell), "[/bin/tell]", 2},
+		{"each instance tracks its interface", syncGroupWith("", "interface eth0", "interface eth1"), "- interface: eth", 2},
+		{"an owner's check loses its weight", definedScript + syncGroupWith("track_script { web weight -5 }", owner, owner), "requireHostChecks", 1},
+		{"the second group of a name is skipped", "vrrp_sync_group both {\ngroup { other }\n}\n" + syncGroupWith("", "", ""), "movesWith", 0},
+	} {
+		if got := convert(t, c.text); strings.Count(string(got.YAML), c.field) != c.want || len(got.Problems) > 0 {
+			t.Errorf("%s: want %s %d times, got\n%s", c.name, c.field, c.want, got.YAML)
+		}
 	}
 }

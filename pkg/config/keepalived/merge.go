@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -145,6 +146,10 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 		vip.Hosts = append(vip.Hosts, m.host)
 		vip.Priorities[m.host] = m.priority
 		c.output.spend(m.host, m.host)
+		if len(members) > 1 && m.priority < ownerPriority && m.bestPriority() >= ownerPriority {
+			c.problems.add(m.from, "its weights raise the priority above 254, where keepalived stops and lb.yaml does not: "+
+				"lower the priorities until each is at most 254 with its weights")
+		}
 		switch {
 		case weighted && m.preempt && !first.preempt:
 			c.problems.add(first.from, "only some hosts have nopreempt, and in lb.yaml weights then move no VIP: "+
@@ -166,19 +171,24 @@ func weightsCanMove(members []member) bool {
 	for _, check := range members[0].checks {
 		failing += min(check.Weight, 0)
 	}
-	return slices.ContainsFunc(members[1:], func(m member) bool {
-		passing := m.priority
-		for _, check := range m.checks {
-			passing += max(check.Weight, 0)
-		}
-		return m.preempt && passing > failing
-	})
+	return slices.ContainsFunc(members[1:], func(m member) bool { return m.preempt && m.bestPriority() > failing })
 }
 
-// mergeActions lists each action once. An action that some hosts lack names its hosts.
+// bestPriority is the priority while all checks pass.
+func (g *group) bestPriority() int {
+	priority := g.priority
+	for _, check := range g.checks {
+		priority += max(check.Weight, 0)
+	}
+	return priority
+}
+
+// mergeActions lists each action once. An action that some hosts lack names its hosts. A notification that several
+// instances of a sync group have is listed for each, because keepalived runs it for each.
 func (c *converter) mergeActions(members []member, actionsOf func(member) []action) (merged []action) {
 	index := map[string]int{}
 	for _, m := range members {
+		repeats := map[string]int{}
 		for _, a := range actionsOf(m) {
 			c.output.spend(a.Command...)
 			c.output.spend(a.User, m.host)
@@ -186,6 +196,10 @@ func (c *converter) mergeActions(members []member, actionsOf func(member) []acti
 				return nil
 			}
 			key := a.key()
+			if isNotification := a.Background; isNotification {
+				repeats[key]++
+				key += strconv.Itoa(repeats[key])
+			}
 			i, known := index[key]
 			if !known {
 				i = len(merged)

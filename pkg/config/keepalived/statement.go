@@ -50,6 +50,15 @@ func (s *statement) add(child *statement) {
 
 func (s *statement) has(keyword string) bool { return len(s.byKeyword[keyword]) > 0 }
 
+// peek returns the last statement of the block that has a keyword, or nil.
+func (s *statement) peek(keyword string) *statement {
+	all := s.byKeyword[keyword]
+	if len(all) == 0 {
+		return nil
+	}
+	return all[len(all)-1]
+}
+
 // takeAll returns the statements of the block that have a keyword.
 func (s *statement) takeAll(keyword string) []*statement {
 	for _, child := range s.byKeyword[keyword] {

@@ -199,6 +199,9 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 	if out.HealthCheck != nil && !s.has("alpha") {
 		f.notes.add(s, "after a start, a backend gets connections only when it has passed its first check, as with alpha")
 	}
+	if out.HealthCheck != nil {
+		f.notes.add(s, "a holder that finds all backends failing hands the VIP to a host that still reaches one")
+	}
 	hashesPort := s.has("mh-port")
 	if out.Scheduler == "mh" && !hashesPort {
 		out.AffinitySeconds = max(out.AffinitySeconds, 1) // any affinity makes mh hash only the client's address

@@ -1,0 +1,51 @@
+package keepalived
+
+import (
+	"cmp"
+	"slices"
+)
+
+// readPreemption reads nopreempt and preempt_delay. keepalived ignores both in an instance that starts as the master.
+// Strict mode and the authentication AH let only the owner start so.
+func (f *config) readPreemption(instance *statement, g *group) {
+	const ignored = "left out, because keepalived ignores it with state MASTER or priority 255"
+	strict := f.isStrict(instance)
+	startsAsMaster := g.master && !strict && !f.usesAH(instance, g)
+	alwaysPreempts := startsAsMaster || g.priority == ownerPriority
+	if s := instance.take("preempt"); s != nil && s.keyword == "nopreempt" {
+		g.preempt = alwaysPreempts
+		if alwaysPreempts {
+			f.notes.add(s, ignored)
+		}
+	}
+	switch {
+	case g.preemptDelay == 0:
+	case alwaysPreempts:
+		f.notes.add(instance.take("preempt_delay"), ignored)
+		g.preemptDelay = 0
+	case strict:
+		f.notes.add(instance.take("preempt_delay"), "left out, because keepalived ignores it in strict mode")
+		g.preemptDelay = 0
+	case !g.preempt:
+		f.notes.add(instance.take("preempt_delay"), "left out, because keepalived ignores it with nopreempt")
+		g.preemptDelay = 0
+	}
+}
+
+// isStrict reports whether an instance is in strict mode. Its own setting overrides the global one.
+func (f *config) isStrict(instance *statement) bool {
+	if own := instance.peek("strict_mode"); own != nil {
+		return own.takeSwitch()
+	}
+	return f.global("vrrp_strict") != nil
+}
+
+// usesAH reports whether an instance has the authentication AH, which needs a password, IPv4 and version 2 of VRRP.
+func (f *config) usesAH(instance *statement, g *group) bool {
+	auth := instance.peek("authentication")
+	if auth == nil || auth.peek("auth_type").takeValue(0) != "AH" || !auth.has("auth_pass") {
+		return false
+	}
+	version := cmp.Or(instance.peek("version"), f.global("vrrp_version")).takeValue(0)
+	return version != "3" && slices.ContainsFunc(g.addresses, func(a address) bool { return a.Addr().Is4() })
+}
