@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
@@ -31,6 +32,7 @@ type group struct {
 	from      *statement
 	addresses []address
 	link      *link
+	routerID  string
 	// devices are the interfaces whose failure moves the group.
 	devices []string
 
@@ -107,6 +109,7 @@ func (f *config) readInstance(s *statement) *group {
 	g := &group{
 		from:         s,
 		link:         f.readLink(s),
+		routerID:     strings.TrimLeft(s.peek("virtual_router_id").takeValue(0), "0"),
 		priority:     f.readPriority(s.take("priority")),
 		master:       s.take("state").takeValue(0) == "MASTER",
 		preempt:      true,
@@ -217,72 +220,6 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 		}
 	}
 	return device
-}
-
-// readSyncGroup moves all that the members have to the first member. It removes the members from free.
-func (f *config) readSyncGroup(s *statement, free map[string]*group) {
-	var members []*group
-	for _, entry := range s.takeEntries("group") {
-		for _, name := range entry.takeWords() {
-			if free[name] == nil {
-				f.notes.add(entry, "%s is no vrrp_instance, or is in a group already, and is ignored", yamlfile.Shorten(name))
-				continue
-			}
-			members = append(members, free[name])
-			delete(free, name)
-		}
-	}
-	if len(members) == 0 {
-		f.skip(s, "left out, because the group has no instance")
-		return
-	}
-	first := members[0]
-	for _, other := range members[1:] {
-		sameElection := other.priority == first.priority && other.preempt == first.preempt && other.preemptDelay == first.preemptDelay
-		if !sameElection {
-			f.notes.add(other.from, "takes its priority and preemption from the first instance of its group")
-		}
-		first.addresses = append(first.addresses, other.addresses...)
-		first.devices = append(first.devices, other.devices...)
-		first.checks = append(first.checks, other.checks...)
-		first.notify = append(first.notify, other.notify...)
-		other.addresses = nil
-	}
-	if cmp.Or(s.take("sync_group_tracking_weight"), s.take("global_tracking")) == nil {
-		f.clearInterfaceWeights(first.checks)
-		first.checks = f.withoutWeighted(f.refuseWeightedProcesses(first.checks), "in an instance of a sync group")
-	}
-	hasOwner := slices.ContainsFunc(members, func(g *group) bool { return g.priority == ownerPriority })
-	for _, check := range f.readTracked(s) {
-		if hasOwner && check.Weight != 0 {
-			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in a sync group with priority 255")
-			check.Weight = 0
-		}
-		first.checks = append(first.checks, check)
-	}
-	first.notify = append(first.notify, f.readNotify(s, "GROUP", s.takeValue(0), "$(STATE)", "0")...)
-}
-
-func (f *config) clearInterfaceWeights(checks []action) {
-	for i, check := range checks {
-		if check.Interface != "" && check.Weight != 0 {
-			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in an instance of a sync group")
-			checks[i].Weight = 0
-		}
-	}
-}
-
-// refuseWeightedProcesses removes the only checks whose weight keepalived applies to an instance of a sync group.
-func (f *config) refuseWeightedProcesses(checks []action) (kept []action) {
-	for _, check := range checks {
-		if check.from.keyword == "process" && check.Weight != 0 {
-			f.problems.add(check.from, "its weight counts for one instance of a sync group, and lb.yaml has one priority for all: "+
-				"move track_process to the vrrp_sync_group")
-			continue
-		}
-		kept = append(kept, check)
-	}
-	return kept
 }
 
 // withoutWeighted removes the checks that have a weight. where says why keepalived ignores them.

@@ -92,6 +92,8 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 
 		"vrrp_track_process c {\nprocess nginx\nweight 5\n}\n" + syncGroupWith("", "track_process { c }", ""): "one priority for all",
 
+		definedScript + syncGroupWith("sync_group_tracking_weight", "track_script { web weight 5 }", "track_script { web weight 9 }"): "differ from",
+
 		"vrrp_script c {\nscript \"pidof keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"):      "looks for keepalived",
 		"vrrp_script c {\nscript \"killall -0 keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"): "looks for keepalived",
 		"vrrp_track_process c {\nprocess keepalived\n}\n" + instanceWith("track_process {\nc\n}"):       "looks for keepalived",
@@ -107,6 +109,25 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 	}
 }
 
+func TestInstancesThatNeverHeardEachOtherNeedADecision(t *testing.T) {
+	for id, want := range map[string]bool{"7": false, "07": false, "8": true} {
+		in := oneFile(instanceWith("virtual_router_id 7"))
+		in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instanceWith("virtual_router_id " + id))})
+		if got := render(in); strings.Contains(got, "its virtual_router_id differs from a.conf") != want {
+			t.Errorf("the IDs 7 and %s become\n%s", id, got)
+		}
+	}
+}
+
+func TestOnlyAHashMayChooseAnotherBackend(t *testing.T) {
+	for scheduler, want := range map[string]bool{"sh": true, "dh": true, "mh": true, "rr": false} {
+		notes := strings.Join(convert(t, instanceWith("")+serverWith("lb_algo "+scheduler, "")).Notes, "\n")
+		if strings.Contains(notes, "may choose another backend") != want {
+			t.Errorf("%s has the notes\n%s", scheduler, notes)
+		}
+	}
+}
+
 // syncGroupWith returns a sync group of two instances, each with its settings.
 func syncGroupWith(group, first, second string) string {
 	return "vrrp_sync_group both {\ngroup { web back }\n" + group + "\n}\n" + instanceWith(first) +
@@ -114,7 +135,7 @@ func syncGroupWith(group, first, second string) string {
 }
 
 func TestASyncGroupKeepsItsMeaning(t *testing.T) {
-	const tell, owner = "notify_master /bin/tell", "state MASTER\npriority 255"
+	const tell, owner, weighs = "notify_master /bin/tell", "state MASTER\npriority 255", "track_script { web weight 5 }"
 	for _, c := range []struct {
 		name, text, field string
 		want              int
@@ -122,6 +143,8 @@ func TestASyncGroupKeepsItsMeaning(t *testing.T) {
 		{"each instance notifies", syncGroupWith("", tell, tell), "[/bin/tell]", 2},
 		{"each instance tracks its interface", syncGroupWith("", "interface eth0", "interface eth1"), "- interface: eth", 2},
 		{"an owner's check loses its weight", definedScript + syncGroupWith("track_script { web weight -5 }", owner, owner), "requireHostChecks", 1},
+		{"a weight of all instances counts once", definedScript + syncGroupWith("sync_group_tracking_weight", weighs, weighs), "weight: 5", 1},
+		{"a second list is skipped", strings.Replace(syncGroupWith("group { back }", "", ""), "web back", "web", 1), "movesWith", 0},
 		{"the second group of a name is skipped", "vrrp_sync_group both {\ngroup { other }\n}\n" + syncGroupWith("", "", ""), "movesWith", 0},
 	} {
 		if got := convert(t, c.text); strings.Count(string(got.YAML), c.field) != c.want || len(got.Problems) > 0 {

@@ -41,6 +41,7 @@ func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVI
 		if c.output.err() != nil {
 			break
 		}
+		c.refuseOtherRouterIDs(members)
 		set := c.mergeAddresses(members)
 		c.setElection(set[0], append(members, c.assumeMembers(members, withoutFile)...))
 		vips = append(vips, set...)
@@ -55,6 +56,18 @@ func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
 		}
 	}
 	return 0, false
+}
+
+// refuseOtherRouterIDs reports instances that share an address, but never heard each other.
+func (c *converter) refuseOtherRouterIDs(members []member) {
+	first := members[0]
+	for _, m := range members[1:] {
+		bothHaveOne := m.routerID != "" && first.routerID != ""
+		if bothHaveOne && m.routerID != first.routerID {
+			c.problems.add(m.from, "its virtual_router_id differs from %s, so keepalived binds the address on both hosts, and "+
+				"fairlead-lb on one: if you want that, write the same in all files", first.from.place)
+		}
+	}
 }
 
 // mergeAddresses returns a VIP for each address. All move with the first.

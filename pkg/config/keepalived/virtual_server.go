@@ -202,6 +202,9 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 	if out.HealthCheck != nil {
 		f.notes.add(s, "a holder that finds all backends failing hands the VIP to a host that still reaches one")
 	}
+	if slices.Contains([]string{"sh", "dh", "mh"}, out.Scheduler) {
+		f.notes.add(s, "the hash may choose another backend for a client than it did under keepalived")
+	}
 	hashesPort := s.has("mh-port")
 	if out.Scheduler == "mh" && !hashesPort {
 		out.AffinitySeconds = max(out.AffinitySeconds, 1) // any affinity makes mh hash only the client's address

@@ -1,0 +1,112 @@
+package keepalived
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// readSyncGroup moves all that the members have to the first member. It removes the members from free.
+func (f *config) readSyncGroup(s *statement, free map[string]*group) {
+	members := f.takeMembers(s, free)
+	if len(members) == 0 {
+		f.skip(s, "left out, because the group has no instance")
+		return
+	}
+	membersHaveWeights := cmp.Or(s.take("sync_group_tracking_weight"), s.take("global_tracking")) != nil
+	if membersHaveWeights {
+		f.refuseUnequalWeights(members)
+	}
+	first := members[0]
+	for _, other := range members[1:] {
+		sameElection := other.priority == first.priority && other.preempt == first.preempt && other.preemptDelay == first.preemptDelay
+		if !sameElection {
+			f.notes.add(other.from, "takes its priority and preemption from the first instance of its group")
+		}
+		first.addresses = append(first.addresses, other.addresses...)
+		first.devices = append(first.devices, other.devices...)
+		first.checks = append(first.checks, other.checks...)
+		first.notify = append(first.notify, other.notify...)
+		other.addresses = nil
+	}
+	if !membersHaveWeights {
+		f.clearInterfaceWeights(first.checks)
+		first.checks = f.withoutWeighted(f.refuseWeightedProcesses(first.checks), "in an instance of a sync group")
+	}
+	hasOwner := slices.ContainsFunc(members, func(g *group) bool { return g.priority == ownerPriority })
+	for _, check := range f.readTracked(s) {
+		if hasOwner && check.Weight != 0 {
+			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in a sync group with priority 255")
+			check.Weight = 0
+		}
+		first.checks = append(first.checks, check)
+	}
+	first.notify = append(first.notify, f.readNotify(s, "GROUP", s.takeValue(0), "$(STATE)", "0")...)
+}
+
+// takeMembers returns the instances of a sync group, and removes them from free.
+func (f *config) takeMembers(s *statement, free map[string]*group) (members []*group) {
+	for _, list := range s.takeAll("group") {
+		if len(members) > 0 {
+			f.skip(list, "left out, because keepalived skips a second list of instances")
+			continue
+		}
+		for _, entry := range list.block {
+			entry.read = true
+			for _, name := range entry.takeWords() {
+				if free[name] == nil {
+					f.notes.add(entry, "%s is no vrrp_instance, or is in a group already, and is ignored", yamlfile.Shorten(name))
+					continue
+				}
+				members = append(members, free[name])
+				delete(free, name)
+			}
+		}
+	}
+	return members
+}
+
+// refuseUnequalWeights reports the members whose priority would not follow that of the first member.
+func (f *config) refuseUnequalWeights(members []*group) {
+	first := members[0].weightedChecks()
+	for _, other := range members[1:] {
+		if !slices.Equal(other.weightedChecks(), first) {
+			f.problems.add(other.from, "its checks with a weight differ from those of the first instance of its group, and lb.yaml "+
+				"has one priority for all: move these checks to the vrrp_sync_group")
+		}
+	}
+}
+
+// weightedChecks returns the sorted keys of the checks that have a weight.
+func (g *group) weightedChecks() (keys []string) {
+	for _, check := range g.checks {
+		if check.Weight != 0 {
+			keys = append(keys, check.key())
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+func (f *config) clearInterfaceWeights(checks []action) {
+	for i, check := range checks {
+		if check.Interface != "" && check.Weight != 0 {
+			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in an instance of a sync group")
+			checks[i].Weight = 0
+		}
+	}
+}
+
+// refuseWeightedProcesses removes the only checks whose weight keepalived applies to an instance of a sync group.
+func (f *config) refuseWeightedProcesses(checks []action) (kept []action) {
+	for _, check := range checks {
+		if check.from.keyword == "process" && check.Weight != 0 {
+			f.problems.add(check.from, "its weight counts for one instance of a sync group, and lb.yaml has one priority for all: "+
+				"move track_process to the vrrp_sync_group")
+			continue
+		}
+		kept = append(kept, check)
+	}
+	return kept
+}
