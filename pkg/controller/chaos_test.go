@@ -45,6 +45,9 @@ func TestNoAddressIsAllocatedTwiceOrLostWhateverDies(t *testing.T) {
 	}
 }
 
+// chaosLag is the longest delay of an event.
+const chaosLag = 30 * time.Millisecond
+
 // chaos is one play.
 type chaos struct {
 	*world
@@ -54,13 +57,16 @@ type chaos struct {
 
 	// The fields of check, protected by the server's lock.
 	wrong    []string
-	history  []string        // the writes with what they made
-	together map[string]bool // the pairs of Services that are on one VIP
-	alone    bool            // one controller works at a time, and none left anything half done
+	history  []string             // the writes with what they made
+	together map[string]bool      // the pairs of Services that are on one VIP
+	line     string               // the Service that the ConfigMap names
+	namedAt  map[string]time.Time // when the ConfigMap last named each Service
+	alone    bool                 // one controller works at a time, and none left anything half done
 }
 
 func newChaos(t *testing.T, seed uint64) *chaos {
-	c := &chaos{world: newWorld(t), random: rand.New(rand.NewPCG(seed, 11)), began: time.Now(), alone: true}
+	c := &chaos{world: newWorld(t), random: rand.New(rand.NewPCG(seed, 11)), began: time.Now(), alone: true,
+		namedAt: map[string]time.Time{}}
 	for i := range 9 {
 		c.names = append(c.names, fmt.Sprint("svc", i))
 	}
@@ -136,7 +142,7 @@ type process struct {
 // process runs a controller that is killed after a number of writes.
 func (c *chaos) process() process {
 	random := rand.New(rand.NewPCG(c.random.Uint64(), 3))
-	l, core, fairlead := c.connect(random, int64(1+c.random.IntN(60)), 0.05, 30*time.Millisecond)
+	l, core, fairlead := c.connect(random, int64(1+c.random.IntN(60)), 0.05, chaosLag)
 	config := Config{Core: core, Fairlead: fairlead, Recorder: record.NewFakeRecorder(100_000), Registry: prometheus.NewRegistry(),
 		Rules: viprequest.Rules{Class: viprequest.DefaultClass, Classless: true}}
 	mapped(&config)
@@ -221,77 +227,6 @@ func (c *chaos) randomService(name, key string) *corev1.Service {
 		required(svc)
 	}
 	return svc
-}
-
-// check is called after every write, with the server locked.
-func (c *chaos) check(write string) {
-	fail := func(format string, args ...any) {
-		c.wrong = append(c.wrong, "after "+write+": "+fmt.Sprintf(format, args...))
-	}
-	vips, services := c.objects()
-	c.remember(write, vips, services)
-	together := map[string]bool{}
-	for _, vip := range vips {
-		for i, a := range vip.Spec.Frontends {
-			for _, b := range vip.Spec.Frontends[:i] {
-				if a.Service.Name == b.Service.Name || a.ConfigMap != "" && b.ConfigMap != "" {
-					continue // of one Service, or of one ConfigMap
-				}
-				pair := fmt.Sprint(vip.Name, vip.UID, min(a.Service.UID, b.Service.UID), max(a.Service.UID, b.Service.UID))
-				together[pair] = true
-				if why := viprequest.Disagreement(a, b); why != "" && !c.together[pair] { // one may stop sharing later
-					fail("VIP %s: %s: %s", vip.Name, why, c.recall(a.Service.Name, b.Service.Name, vip.Name))
-				}
-			}
-		}
-	}
-	c.together = together
-	if !c.alone { // one controller may undo a write of another between the writes of a VIP and its Service
-		return
-	}
-	for _, svc := range services {
-		for _, addr := range publishedAddresses(svc) {
-			has := slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
-				now, _ := usesVIP(vip, ipam.Service(keyOf(svc)), svc.UID)
-				return vip.Name == viprequest.VIPName(addr) && now
-			})
-			if !has {
-				fail("Service %s shows %s, but its VIP has no frontend of the Service: %s", svc.Name, addr, c.recall(svc.Name, viprequest.VIPName(addr)))
-			}
-		}
-	}
-}
-
-// remember records the result of a write.
-func (c *chaos) remember(write string, vips []*v1alpha1.VIP, services []*corev1.Service) {
-	name := strings.Fields(write + " ? ?")[2]
-	for _, vip := range vips {
-		if vip.Name == name {
-			for _, f := range vip.Spec.Frontends {
-				write += fmt.Sprintf(" %s/%s:%d", f.Service.Name, f.Service.UID, f.Port)
-			}
-		}
-	}
-	for _, svc := range services {
-		if svc.Name == name {
-			condition := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)
-			write += fmt.Sprint(" ", svc.UID, " rv", svc.ResourceVersion, publishedAddresses(svc), svc.Spec.Type, svc.Spec.Ports[0].Port, svc.Spec.IPFamilies,
-				*svc.Spec.IPFamilyPolicy, svc.Annotations, condition)
-		}
-	}
-	c.history = append(c.history, write)
-}
-
-// recall returns the last recorded version of objects.
-func (c *chaos) recall(names ...string) string {
-	var lines []string
-	for i := len(c.history) - 1; i >= 0 && len(lines) < 14; i-- {
-		if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(c.history[i], name) }) {
-			lines = append(lines, c.history[i])
-		}
-	}
-	slices.Reverse(lines)
-	return "\n" + strings.Join(lines, "\n")
 }
 
 // objects reads all VIPs and Services without the clientsets.
