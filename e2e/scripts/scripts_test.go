@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -57,7 +58,14 @@ type play struct {
 	told, written int            // how many events and writes were printed
 }
 
+// useOneThread saves a fifth of the CPU time, because the programs take turns on the virtual clock.
+func useOneThread(t *testing.T) {
+	threads := runtime.GOMAXPROCS(1)
+	t.Cleanup(func() { runtime.GOMAXPROCS(threads) })
+}
+
 func TestScripts(t *testing.T) {
+	useOneThread(t)
 	files := must(filepath.Glob("testdata/*.txtar"))
 	if len(files) == 0 {
 		t.Fatal("testdata has no scripts")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -53,8 +52,7 @@ const (
 )
 
 func TestStories(t *testing.T) {
-	threads := runtime.GOMAXPROCS(1) // the programs take turns on the virtual clock, so more threads cost more CPU time
-	defer runtime.GOMAXPROCS(threads)
+	useOneThread(t)
 	settings, errSettings := stories.ReadSettings("../..")
 	known, errKnown := stories.ReadKnownFailures("../stories/known-failures")
 	if err := errors.Join(errSettings, errKnown); err != nil {
@@ -126,6 +124,7 @@ func report(t *testing.T, known stories.KnownFailures, seed uint64, story storie
 
 // TestKeptStories plays the stories that have found a fault.
 func TestKeptStories(t *testing.T) {
+	useOneThread(t)
 	files := must(filepath.Glob(*storyFiles))
 	if len(files) == 0 {
 		t.Fatalf("no file matches %s", *storyFiles)

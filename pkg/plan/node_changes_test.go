@@ -6,8 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -45,7 +43,7 @@ func TestAChangedNodeIsPlannedForEveryVIPThatItAffects(t *testing.T) {
 			c.Nodes = slices.Delete(c.Nodes, at, at+1)
 		}
 		want, got := Node(c.Snapshot), c.planner.Node(c.Snapshot)
-		if diff := cmp.Diff(want, got, planned); diff != "" {
+		if diff := diffPlans(want, got); diff != "" {
 			t.Fatalf("step %d, node %d: (-want +got)\n%s", step, at, diff)
 		}
 		c.Previous = got.State.VIPs

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -183,6 +184,14 @@ var planned = cmp.Options{cmp.AllowUnexported(Candidacy{}, egressPod{}),
 	cmp.AllowUnexported(VIPPlan{}, backendLocation{}),
 }
 
+// diffPlans compares by the options planned. That is slow, so it skips identical values.
+func diffPlans(want, got any) string {
+	if reflect.DeepEqual(want, got) {
+		return ""
+	}
+	return cmp.Diff(want, got, planned)
+}
+
 // TestPlannerReturnsTheSameResultsAsAFreshPlan plays random histories. After each change the
 // Planner must return the same results as a fresh plan, and must not have changed its earlier
 // results.
@@ -196,14 +205,14 @@ func TestPlannerReturnsTheSameResultsAsAFreshPlan(t *testing.T) {
 			h.Down = h.verdicts()
 			was := written(before)
 			want, got := Node(h.Snapshot), planner.Node(h.Snapshot)
-			if diff := cmp.Diff(want, got, planned); diff != "" {
+			if diff := diffPlans(want, got); diff != "" {
 				t.Fatalf("history %d, step %d (%s): (-want +got)\n%s", seed, step, change, diff)
 			}
 			var candidates []*Candidacy
 			for _, vip := range h.VIPs {
 				candidates = append(candidates, new(Candidates(vip, h.Nodes, h.Slices)))
 			}
-			if diff := cmp.Diff(candidates, planner.Candidates(h.VIPs, h.Nodes, h.Slices), planned); diff != "" {
+			if diff := diffPlans(candidates, planner.Candidates(h.VIPs, h.Nodes, h.Slices)); diff != "" {
 				t.Fatalf("history %d, step %d (%s): candidates (-want +got)\n%s", seed, step, change, diff)
 			}
 			if is := written(before); is != was {

@@ -4,12 +4,10 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -195,10 +193,7 @@ func TestPlannerWithAllSettings(t *testing.T) {
 		for step := range 80 {
 			change := h.wideChange()
 			compare := func(what string, want, got any) {
-				if reflect.DeepEqual(want, got) {
-					return
-				}
-				if diff := cmp.Diff(want, got, planned); diff != "" {
+				if diff := diffPlans(want, got); diff != "" {
 					t.Fatalf("history %d, step %d (%s): %s (-want +got)\n%s", seed, step, change, what, diff)
 				}
 			}

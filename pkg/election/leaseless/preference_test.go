@@ -149,7 +149,8 @@ func TestPreferencesComeToRestAfterFaults(t *testing.T) {
 	settings := preempting(Preemption{ByOrder: true})
 	settings.MovesWith = map[string]string{"192.0.2.11": testVIP}
 	reports := []Report{{}, failing, {Pending: true}, {Priority: 101}, {Priority: 98, Failure: failing.Failure}}
-	for seed := range runs(t) / 5 {
+	for play := range runs(t) / 5 {
+		seed := firstSeed() + play
 		s := site{t, newSim(seed, setup{hosts: 2 + int(seed%3), settings: settings})}
 		watches := s.watch()
 		for range faults {

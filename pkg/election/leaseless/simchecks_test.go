@@ -26,20 +26,6 @@ const (
 	calmMost = 12 * time.Second
 )
 
-// runs returns the number of plays in a test. FAIRLEAD_SIM_RUNS sets the number for a soak.
-func runs(t *testing.T) uint64 {
-	t.Helper()
-	text := os.Getenv("FAIRLEAD_SIM_RUNS")
-	if text == "" {
-		return 300
-	}
-	count, err := strconv.ParseUint(text, 10, 32)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return count
-}
-
 // watch checks the properties of one VIP over time.
 type watch struct {
 	vip        string
@@ -270,7 +256,7 @@ func TestEveryVIPHasOneHolder(t *testing.T) {
 		t.Log(s, s.play())
 		return
 	}
-	count, next := runs(t), uint64(0)
+	count, next := runs(t), firstSeed()
 	var mu sync.Mutex
 	var work sync.WaitGroup
 	var gap, doubled, calmed time.Duration
@@ -282,7 +268,7 @@ func TestEveryVIPHasOneHolder(t *testing.T) {
 				seed := next
 				next++
 				mu.Unlock()
-				if seed >= count {
+				if seed >= firstSeed()+count {
 					return
 				}
 				s := newSim(seed, setupOf(seed))

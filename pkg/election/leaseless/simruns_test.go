@@ -1,0 +1,34 @@
+package leaseless
+
+import (
+	"os"
+	"strconv"
+	"testing"
+)
+
+// With -short, as in make test, shortRuns are played. Their seeds follow those of a long run, because make test-all has both.
+const longRuns, shortRuns = 300, 32
+
+func firstSeed() uint64 {
+	if testing.Short() {
+		return longRuns
+	}
+	return 0
+}
+
+// runs returns the number of plays in a test. FAIRLEAD_SIM_RUNS sets the number for a soak.
+func runs(t *testing.T) uint64 {
+	t.Helper()
+	text := os.Getenv("FAIRLEAD_SIM_RUNS")
+	switch {
+	case text == "" && testing.Short():
+		return shortRuns
+	case text == "":
+		return longRuns
+	}
+	count, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return count
+}
