@@ -52,7 +52,8 @@ func (s *Scenario) CheckPinned(ctx context.Context, node string) error {
 		}
 		for _, host := range hosts {
 			client := host.Role == cluster.RoleNode || host.Role == cluster.RoleController
-			if member.Node == node && client && !host.Off && member.Clients[host.Name] == 0 {
+			mustConnect := member.Node == node && client && !host.Off
+			if mustConnect && member.Clients[host.Name] == 0 {
 				return fmt.Errorf("%s has no connection to the API server of %s", host.Name, node)
 			}
 		}

@@ -197,8 +197,10 @@ func fullFamilies(p ipam.PoolStatus) (full, free []string) {
 func (c *Controller) recordPoolEvent(old, object *v1alpha1.VIPPool) {
 	before := meta.FindStatusCondition(old.Status.Conditions, v1alpha1.PoolReady)
 	after := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
-	if after == nil || before != nil && before.Reason == after.Reason &&
-		before.Message == after.Message {
+	if after == nil {
+		return
+	}
+	if before != nil && before.Reason == after.Reason && before.Message == after.Message {
 		return
 	}
 	kind := corev1.EventTypeNormal

@@ -38,11 +38,11 @@ func (k *Kernel) Own() ([]netip.Addr, error) {
 	for _, a := range addresses {
 		p, ok := prefixOf(a.IPNet)
 		addr := p.Addr()
-		if !ok || ours[a.LinkIndex] || looksBound(a) || addr == oldPlaceholder || addr.IsLoopback() ||
-			addr.IsLinkLocalUnicast() {
-			continue
+		isOurs := ours[a.LinkIndex] || looksBound(a) || addr == oldPlaceholder
+		isLocal := addr.IsLoopback() || addr.IsLinkLocalUnicast()
+		if ok && !isOurs && !isLocal {
+			own = append(own, addr)
 		}
-		own = append(own, addr)
 	}
 	slices.SortFunc(own, netip.Addr.Compare)
 	return slices.Compact(own), nil
@@ -53,8 +53,10 @@ func (k *Kernel) Own() ([]netip.Addr, error) {
 // differ in at least one property.
 func looksBound(a netlink.Addr) bool {
 	p, ok := prefixOf(a.IPNet)
-	return ok && p.IsSingleIP() && a.Peer == nil && a.Flags&unix.IFA_F_NOPREFIXROUTE != 0 &&
-		a.PreferedLft == 0 && uint32(a.ValidLft) != math.MaxUint32
+	isSingle := ok && p.IsSingleIP() && a.Peer == nil
+	hasNoRoute := a.Flags&unix.IFA_F_NOPREFIXROUTE != 0
+	expires := a.PreferedLft == 0 && uint32(a.ValidLft) != math.MaxUint32
+	return isSingle && hasNoRoute && expires
 }
 
 // rebind extends the lifetimes of VIPs that Bind could not add because the address exists. If the
@@ -110,7 +112,8 @@ func (k *Kernel) Unannounced() (map[string][]netip.Prefix, error) {
 	for _, a := range addresses {
 		p, ok := prefixOf(a.IPNet)
 		isAutomatic := p.Addr().Is6() && p.Addr().IsLinkLocalUnicast()
-		if ok && names[a.LinkIndex] != "" && !isAutomatic && !looksBound(a) {
+		isOwn := ok && !isAutomatic && !looksBound(a)
+		if isOwn && names[a.LinkIndex] != "" {
 			found[names[a.LinkIndex]] = append(found[names[a.LinkIndex]], p)
 		}
 	}

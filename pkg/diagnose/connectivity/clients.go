@@ -124,12 +124,17 @@ func (j *judge) callerStep(explained bool) Step {
 		return untried
 	case call.From == j.addr && !isMasqueraded(j.frontend):
 		return j.newStep(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
-	case !call.reached() && len(ranges) > 0 && !slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(call.From) }):
+	case !call.reached() && !rangesAdmit(ranges, call.From):
 		return seen(Broken).because(reason.OutsideRanges.For(call.From, listNames(j.frontend.ClientRanges())))
 	case len(j.serving) == 0:
 		return seen(Broken).because(reason.Unexplained.For(j.whyUnseen()))
 	}
 	return seen(Broken).because(j.whyLost(call, "this machine"))
+}
+
+// rangesAdmit reports whether source ranges let a client in. Without ranges all clients may come.
+func rangesAdmit(ranges []netip.Prefix, client netip.Addr) bool {
+	return len(ranges) == 0 || slices.ContainsFunc(ranges, func(p netip.Prefix) bool { return p.Contains(client) })
 }
 
 // whyLost says how far the packets of a client came, if no other step explains its failure.

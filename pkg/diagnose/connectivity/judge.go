@@ -16,11 +16,11 @@ type judge struct {
 	frontend *v1alpha1.Frontend // nil if the VIP has none
 	addr     netip.Addr
 	call     Call
-	// vipByNode has what each node saw of the VIP, and ports what it saw of the frontend. serving lists those of these
-	// nodes that serve the VIP.
-	vipByNode map[string]*VIPFindings
-	ports     map[string]*PortFindings
-	serving   []string
+
+	vipByNode map[string]*VIPFindings  // what each node saw of the VIP
+	ports     map[string]*PortFindings // what each node saw of the frontend
+	serving   []string                 // the nodes that have answered, and serve the VIP
+
 	// backends has the probed backends, and policies the NetworkPolicies that select them.
 	backends    []*probedBackend
 	policies    policies
@@ -75,7 +75,9 @@ func (j *judge) path() Path {
 		path.depth = j.probeDepth()
 		node := j.nodeCall()
 		path.allAnswered = j.call.Outcome == Answered && !j.fails(node) && !anyBroken(backends)
-		path.hadClient = j.passes(j.call) || j.callerFails() || j.passes(node) || j.fails(node) && !j.nodeMayBeExcluded()
+		callerTried := j.passes(j.call) || j.callerFails()
+		nodeTried := j.passes(node) || (j.fails(node) && !j.nodeMayBeExcluded())
+		path.hadClient = callerTried || nodeTried
 	}
 	path.Steps = append(path.Steps, j.livenessSteps()...)
 	path.needsSecondRound = j.needsSecondRound(path.Steps)
