@@ -216,7 +216,7 @@ func (f *config) readCommand(s *statement) []string {
 	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
 		f.notes.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
 	}
-	if watchPattern.MatchString(text) {
+	if s.keyword == "script" && watchPattern.MatchString(text) {
 		f.problems.add(s, watchesKeepalived)
 	} else if StopPattern.MatchString(text) {
 		f.problems.add(s, "stopping keepalived moves no VIP of fairlead-lb: let a check without a weight exit with status 1 instead")

@@ -32,7 +32,6 @@ type group struct {
 	from      *statement
 	addresses []address
 	link      *link
-	routerID  string
 	// devices are the interfaces whose failure moves the group.
 	devices []string
 
@@ -51,6 +50,7 @@ type address struct {
 	netip.Prefix
 	from             *statement
 	instance, device string
+	routerID         string
 	// closed says that the servers of the host get no packets for the address.
 	closed bool
 }
@@ -109,7 +109,6 @@ func (f *config) readInstance(s *statement) *group {
 	g := &group{
 		from:         s,
 		link:         f.readLink(s),
-		routerID:     strings.TrimLeft(s.peek("virtual_router_id").takeValue(0), "0"),
 		priority:     f.readPriority(s.take("priority")),
 		master:       s.take("state").takeValue(0) == "MASTER",
 		preempt:      true,
@@ -127,6 +126,7 @@ func (f *config) readInstance(s *statement) *group {
 	}
 	accept := s.take("accept")
 	closed := accept != nil && accept.keyword == "no_accept" && g.priority != ownerPriority
+	routerID := strings.TrimLeft(s.peek("virtual_router_id").takeValue(0), "0")
 	f.skipOtherFamily(s)
 	for _, entry := range s.takeEntries("virtual_ipaddress") {
 		prefix, err := parsePrefix(entry.keyword)
@@ -137,7 +137,7 @@ func (f *config) readInstance(s *statement) *group {
 			continue
 		}
 		device := cmp.Or(f.readAddressOptions(entry), g.link.device)
-		g.addresses = append(g.addresses, address{Prefix: prefix, from: entry, instance: name, device: device, closed: closed})
+		g.addresses = append(g.addresses, address{Prefix: prefix, from: entry, instance: name, device: device, routerID: routerID, closed: closed})
 		if !slices.Contains(entry.values, "no_track") {
 			g.devices = append(g.devices, device)
 		}
@@ -186,6 +186,9 @@ func (f *config) readMasterDown(instance *statement, priority int) int {
 	}
 	global := scope(f.root.takeAll("global_defs")).take("vrrp_down_timer_adverts")
 	adverts := f.number(cmp.Or(instance.take("down_timer_adverts"), global), bounds{1, 100, 3})
+	if f.isStrict(instance) {
+		adverts = 3
+	}
 	skew := float64(256-priority) / 256
 	return int(math.Ceil((float64(adverts) + skew) * interval))
 }

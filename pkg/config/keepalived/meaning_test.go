@@ -67,6 +67,7 @@ func TestWhatKeepalivedImpliesIsWrittenOut(t *testing.T) {
 		{"preempt: true", strict + instanceWith(staysMaster+"strict_mode off"), instanceWith(staysMaster + "strict_mode")},
 		{"preempt: true", instanceWith(staysMaster + withAH + "version 3"), instanceWith(staysMaster + withAH)},
 		{"preemptDelaySeconds: 4", strict + instanceWith("preempt_delay 60"), instanceWith("preempt_delay 60")},
+		{"preemptDelaySeconds: 4", strict + instanceWith("down_timer_adverts 9"), instanceWith("down_timer_adverts 9")},
 		{"user: keepalived_script", "global_defs { enable_script_security }\n" + tells, tells},
 		{"timeoutSeconds: 1", "vrrp_script web {\nscript /bin/check\ntimeout 0\n}\n" + tracks, definedScript + tracks},
 		{"protocol: UDP", instance + strings.Replace(server, "protocol TCP", "", 1), instance + serverWith("protocol tcp", "")},
@@ -88,8 +89,6 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines after it",
 		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
 
-		definedScript + instanceWith("state MASTER\npriority 252\ntrack_script { web weight 5 }"): "above 254",
-
 		"vrrp_track_process c {\nprocess nginx\nweight 5\n}\n" + syncGroupWith("", "track_process { c }", ""): "one priority for all",
 
 		definedScript + syncGroupWith("sync_group_tracking_weight", "track_script { web weight 5 }", "track_script { web weight 9 }"): "differ from",
@@ -109,13 +108,35 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 	}
 }
 
-func TestInstancesThatNeverHeardEachOtherNeedADecision(t *testing.T) {
-	for id, want := range map[string]bool{"7": false, "07": false, "8": true} {
-		in := oneFile(instanceWith("virtual_router_id 7"))
-		in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instanceWith("virtual_router_id " + id))})
-		if got := render(in); strings.Contains(got, "its virtual_router_id differs from a.conf") != want {
-			t.Errorf("the IDs 7 and %s become\n%s", id, got)
+func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
+	const otherID, tooHigh = "its virtual_router_id differs from a.conf", "above 254"
+	withID := func(id string) string { return "virtual_router_id " + id }
+	group := syncGroupWith("", withID("7"), withID("8"))
+	raised := func(priority string) string {
+		return definedScript + instanceWith("priority "+priority+"\ntrack_script { web weight 5 }")
+	}
+	for _, c := range []struct{ a, b, problem string }{
+		{instanceWith(withID("7")), instanceWith(withID("07")), ""},
+		{instanceWith(withID("7")), instanceWith(withID("8")), otherID},
+		{group, strings.Replace(group, "web back", "back web", 1), ""},
+		{group, syncGroupWith("", withID("7"), withID("9")), otherID},
+		{raised("252"), raised("200"), ""},
+		{raised("249"), raised("249"), ""},
+		{raised("252"), raised("249"), tooHigh},
+		{raised("255"), raised("252"), tooHigh},
+	} {
+		in := oneFile(c.a)
+		in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(c.b)})
+		got := render(in)
+		if refused := strings.Contains(got, "NOT CONVERTED"); refused != (c.problem != "") || !strings.Contains(got, c.problem) {
+			t.Errorf("%sand\n%sbecome\n%swant the problem %q", c.a, c.b, got, c.problem)
 		}
+	}
+}
+
+func TestANotificationMayLookForKeepalived(t *testing.T) {
+	if got := convert(t, instanceWith(`notify_master "systemctl status keepalived"`)).Problems; len(got) > 0 {
+		t.Errorf("the problems are %q", got)
 	}
 }
 

@@ -41,7 +41,7 @@ func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVI
 		if c.output.err() != nil {
 			break
 		}
-		c.refuseOtherRouterIDs(members)
+		c.checkHighestPriority(members)
 		set := c.mergeAddresses(members)
 		c.setElection(set[0], append(members, c.assumeMembers(members, withoutFile)...))
 		vips = append(vips, set...)
@@ -58,14 +58,27 @@ func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
 	return 0, false
 }
 
-// refuseOtherRouterIDs reports instances that share an address, but never heard each other.
-func (c *converter) refuseOtherRouterIDs(members []member) {
-	first := members[0]
-	for _, m := range members[1:] {
-		bothHaveOne := m.routerID != "" && first.routerID != ""
-		if bothHaveOne && m.routerID != first.routerID {
-			c.problems.add(m.from, "its virtual_router_id differs from %s, so keepalived binds the address on both hosts, and "+
-				"fairlead-lb on one: if you want that, write the same in all files", first.from.place)
+// compareRouterIDs reports instances that share an address, but never heard each other.
+func (c *converter) compareRouterIDs(first, other address) {
+	bothHaveOne := first.routerID != "" && other.routerID != ""
+	if bothHaveOne && first.routerID != other.routerID {
+		c.problems.add(other.from, "its virtual_router_id differs from %s, so keepalived binds the address on both hosts, and "+
+			"fairlead-lb on one: if you want that, write the same in all files", first.from.place)
+	}
+}
+
+// checkHighestPriority reports weights that raise a priority above 254. That changes the order only if two hosts get so high.
+func (c *converter) checkHighestPriority(members []member) {
+	const limit = ownerPriority - 1
+	highest := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.bestPriority() < limit })
+	for _, m := range highest {
+		switch {
+		case m.priority == ownerPriority, m.bestPriority() == limit:
+		case len(highest) > 1:
+			c.problems.add(m.from, "its weights raise the priority above 254, where keepalived stops and lb.yaml does not: "+
+				"lower the priorities until each is at most 254 with its weights")
+		default:
+			c.notes.add(m.from, "its weights raise the priority to 255, where keepalived stops at 254")
 		}
 	}
 }
@@ -83,6 +96,7 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 				c.output.spend(vip.Address, vip.Name, a.device)
 			}
 			vip.files++
+			c.compareRouterIDs(vip.source, a)
 			if a.Prefix != vip.source.Prefix || a.closed != vip.source.closed {
 				c.problems.add(a.from, "the prefix length or no_accept differs from %s: write the same in all files", vip.source.from.place)
 			}
@@ -159,10 +173,6 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 		vip.Hosts = append(vip.Hosts, m.host)
 		vip.Priorities[m.host] = m.priority
 		c.output.spend(m.host, m.host)
-		if len(members) > 1 && m.priority < ownerPriority && m.bestPriority() >= ownerPriority {
-			c.problems.add(m.from, "its weights raise the priority above 254, where keepalived stops and lb.yaml does not: "+
-				"lower the priorities until each is at most 254 with its weights")
-		}
 		switch {
 		case weighted && m.preempt && !first.preempt:
 			c.problems.add(first.from, "only some hosts have nopreempt, and in lb.yaml weights then move no VIP: "+
