@@ -47,7 +47,7 @@ unless its line begins with "note".`,
 				err = encoder.Encode(status)
 			}
 			err = cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
-			return errors.Join(err, checkNoConflicts(status), checkNoFault(status))
+			return errors.Join(err, checkNoConflicts(status), checkNoFault(status), checkNamesDiffer(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
@@ -67,6 +67,16 @@ func checkAllAnnounced(status standalone.Status) error {
 		return nil
 	}
 	return fmt.Errorf("%d of %d VIPs are not announced; %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Why)
+}
+
+// checkNamesDiffer returns an error if another host has the name of this host, as a cloned machine does.
+func checkNamesDiffer(status standalone.Status) error {
+	i := slices.IndexFunc(status.Hosts, func(host standalone.HostStatus) bool { return host.SameName })
+	if i < 0 {
+		return nil
+	}
+	return fmt.Errorf("%s has the same host name as this host, so neither can hand a VIP over: "+
+		"rename one by hostnamectl, and restart its fairlead-lb", status.Hosts[i].Address)
 }
 
 func humanDuration(seconds float64) string {
@@ -95,6 +105,8 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		switch {
 		case host.This:
 			heard, file = "this host", status.File
+		case host.SameName:
+			heard, file = "ignored, because it has the name of this host", "-"
 		case !host.Heard:
 			heard, file = "never", "-"
 		case !host.SameFile:
@@ -132,7 +144,8 @@ const unheardSeconds = 3
 // writeUnheard names the port if messages do not arrive. That is no error, because the other host may be switched off.
 func writeUnheard(w io.Writer, status standalone.Status) {
 	isCutOff := func(host standalone.HostStatus) bool {
-		return !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
+		unheard := !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
+		return unheard && !host.SameName
 	}
 	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) { // an older program tells no port
 		fmt.Fprintf(w, "\nNot all hosts hear each other, so a VIP may stay with a holder that fails its checks. "+

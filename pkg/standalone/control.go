@@ -98,6 +98,8 @@ type HostStatus struct {
 	Deaf bool `json:"deaf"`
 	// SameFile says that the host's file means the same as the file of this host.
 	SameFile bool `json:"sameFile"`
+	// SameName says that the host is ignored, because it has the name of this host.
+	SameName bool `json:"sameName,omitempty"`
 }
 
 // Control lets other processes of the host ask and command fairlead-lb.

@@ -88,7 +88,7 @@ func (h *Host) statusOf(file *Content) Status {
 	for _, host := range h.Elector.Peers() {
 		status.Hosts = append(status.Hosts, HostStatus{
 			Name: cmp.Or(host.Host, "-"), Address: host.Addresses[0].String(), Heard: host.Host != "",
-			SilentSeconds: host.SilentFor.Seconds(), Deaf: host.Deaf, SameFile: host.SameFile,
+			SilentSeconds: host.SilentFor.Seconds(), Deaf: host.Deaf, SameFile: host.SameFile, SameName: host.SameName,
 		})
 	}
 	this := HostStatus{Name: h.Name, This: true, Heard: true, SameFile: true}

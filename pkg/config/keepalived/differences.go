@@ -12,6 +12,9 @@ func (c *converter) noteDifferences(vip *lbVIP, instance *statement) {
 		"whatever advert_int says. For a longer silence set failoverTimeout")
 	c.notes.add(instance, "the last host keeps the VIP for 30 s after fairlead-lb has stopped, and is MASTER again after a restart. "+
 		"fairlead-lb cleanup removes the VIP at once")
+	if len(vip.Hosts) > 1 {
+		c.notes.add(instance, "the hosts need different host names, or they ignore each other. fairlead-lb status reports that")
+	}
 	if priorities := slices.Sorted(maps.Values(vip.Priorities)); len(slices.Compact(priorities)) < len(vip.Priorities) {
 		c.notes.add(instance, "the order of hosts decides between equal priorities, and no longer the higher address")
 	}

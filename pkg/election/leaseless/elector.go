@@ -50,6 +50,7 @@ type Elector struct {
 	state        *state
 	codecs       map[netip.Addr]*codec // by sender
 	sameNameHost netip.Addr            // the address of another host with the name of this host
+	sameNameAt   election.Instant      // when that host was last heard
 }
 
 // New returns an Elector. Call SetHosts and SetBound before Run. The host keeps the bound VIPs of
@@ -175,6 +176,7 @@ func (e *Elector) receive(ctx context.Context, from netip.Addr, data []byte) {
 	case err != nil:
 		klog.FromContext(ctx).V(2).Info("Ignoring a message", "from", from, "problem", err.Error())
 	case message.Host == e.config.Host:
+		e.sameNameAt = e.config.Clock()
 		if e.sameNameHost != from {
 			e.sameNameHost = from
 			klog.FromContext(ctx).Error(nil, "Another host has the name of this host: the hosts "+

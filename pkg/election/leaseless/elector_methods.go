@@ -2,6 +2,7 @@ package leaseless
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/fairlead/fairlead/pkg/election"
 )
@@ -124,7 +125,12 @@ func (e *Elector) CanHandOver() bool {
 func (e *Elector) Peers() []Peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.state.listPeers(e.config.Clock())
+	now := e.config.Clock()
+	peers := e.state.listPeers(now)
+	for i, peer := range peers {
+		peers[i].SameName = slices.Contains(peer.Addresses, e.sameNameHost) && now < e.sameNameAt.Add(presentFor)
+	}
+	return peers
 }
 
 // Move hands a VIP of the host over to a peer. If no peer is named, the next peer of the list gets

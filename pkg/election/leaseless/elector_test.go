@@ -191,3 +191,29 @@ func TestThreeHostsKeepOneHolderThroughFailureAndMove(t *testing.T) {
 		t.Error("CanHandOver is true, but no other host runs")
 	}
 }
+
+func TestAHostWithTheSameNameIsListedWhileItSends(t *testing.T) {
+	now := election.Instant(0).Add(time.Hour)
+	e := New(Config{Host: "vm", Port: testPort, Clock: func() election.Instant { return now }, Notify: func() {}})
+	e.SetHosts(map[string][]netip.Addr{testVIP: {loopback(0), loopback(1), loopback(2)}}, "file")
+	e.SetInfo(election.Info{Addresses: []netip.Addr{loopback(0)}})
+	expect := func(want ...bool) {
+		t.Helper()
+		var got []bool
+		for _, peer := range e.Peers() {
+			got = append(got, peer.SameName)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("SameName of the peers is %v, want %v", got, want)
+		}
+	}
+	message, err := (&codec{}).encode(heartbeat{Version: heartbeatVersion, Host: "vm", Addresses: []netip.Addr{loopback(1)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(false, false)
+	e.receive(t.Context(), loopback(1), message)
+	expect(true, false)
+	now = now.Add(presentFor)
+	expect(false, false)
+}

@@ -184,6 +184,8 @@ type Peer struct {
 	Deaf bool
 	// SameFile says that the peer has the same file as this host.
 	SameFile bool
+	// SameName says that the peer's messages arrive, and are ignored because they have the name of this host.
+	SameName bool
 }
 
 // listPeers lists the peers in the order of their first addresses.
