@@ -101,8 +101,8 @@ func (r release) apply(verb, chart string, values ...string) {
 	out, err := r.try(command...)
 	if verb == "install" && hookOvertookCRDs(out) {
 		r.Logf("installing again, as docs/start/install.md says, after:\n%s", out)
-		r.helm("uninstall", "fairlead")
 		r.kubectl("wait", "--for=condition=Established", "crd/vippools.fairlead.dev", "crd/bgppeers.fairlead.dev")
+		r.helm("uninstall", "fairlead")
 		out, err = r.try(command...)
 	}
 	if err != nil {
