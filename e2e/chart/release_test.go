@@ -97,22 +97,7 @@ func (r release) command(verb, chart string, values ...string) []string {
 
 func (r release) apply(verb, chart string, values ...string) {
 	r.Helper()
-	command := r.command(verb, chart, values...)
-	out, err := r.try(command...)
-	if verb == "install" && hookOvertookCRDs(out) {
-		r.Logf("installing again, as docs/start/install.md says, after:\n%s", out)
-		r.kubectl("wait", "--for=condition=Established", "crd/vippools.fairlead.dev", "crd/bgppeers.fairlead.dev")
-		r.helm("uninstall", "fairlead")
-		out, err = r.try(command...)
-	}
-	if err != nil {
-		r.Fatalf("helm %s: %v\n%s", strings.Join(command, " "), err, out)
-	}
-}
-
-// hookOvertookCRDs recognizes the error that --wait prevents. The tests cannot use that flag, because their lab starts no pods.
-func hookOvertookCRDs(out string) bool {
-	return strings.Contains(out, "failed post-install") && strings.Contains(out, "no matches for kind")
+	r.helm(r.command(verb, chart, values...)...)
 }
 
 func (r release) file(text string) string {
