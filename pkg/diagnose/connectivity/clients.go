@@ -16,7 +16,9 @@ import (
 // passes reports whether all connections of a call got an answer. Healthy servers may answer a path that the
 // test has chosen with a status of 500 or more.
 func (j *judge) passes(c Call) bool {
-	return c.Outcome == Answered || c.Symptom == ServerError && c.Passed == 0 && j.Request.Path == ""
+	onlyServerErrors := c.Symptom == ServerError && c.Passed == 0
+	testChosePath := j.Request.Path == ""
+	return c.Outcome == Answered || (onlyServerErrors && testChosePath)
 }
 
 func (j *judge) fails(c Call) bool { return c.Outcome != NotTried && !j.passes(c) }
@@ -38,8 +40,11 @@ func (j *judge) nodeCall() Call {
 // judgeUDPSilence takes silence after datagrams for a failure if all backends reply to the same datagram from the
 // holder, and cannot tell the two senders apart.
 func (j *judge) judgeUDPSilence(call Call) Call {
-	if call.reply() == NoDatagram && len(j.backends) > 0 && !j.keepsSourceIP() &&
-		!slices.ContainsFunc(j.backends, func(t *probedBackend) bool { return t.worst.reply() != Datagram }) {
+	if call.reply() != NoDatagram || len(j.backends) == 0 {
+		return call
+	}
+	allReply := !slices.ContainsFunc(j.backends, func(t *probedBackend) bool { return t.worst.reply() != Datagram })
+	if allReply && !j.keepsSourceIP() {
 		call.Outcome = Unreached
 		call.Detail = "UDP: no reply, although the backends reply"
 	}
@@ -62,7 +67,8 @@ func (j *judge) keepsSourceIP() bool {
 }
 
 func (j *judge) policiesMayExcludeNodes() bool {
-	return j.keepsSourceIP() && (len(j.policies.names) > 0 || j.policies.unread) && !j.policies.admitNobody
+	mayHavePolicies := len(j.policies.names) > 0 || j.policies.unread
+	return j.keepsSourceIP() && mayHavePolicies && !j.policies.admitNobody
 }
 
 // nodeMayBeExcluded reports whether somebody has chosen the clients, perhaps without the nodes.
@@ -141,7 +147,8 @@ func rangesAdmit(ranges []netip.Prefix, client netip.Addr) bool {
 func (j *judge) whyLost(call Call, who string) reason.Finding {
 	at := func(stage model.Stage, answer, repeated bool) []nodeFlow {
 		return j.flows(func(p nodeFlow) bool {
-			return p.Client == call.From && p.Stage == stage && p.Reply == answer && (p.Retransmitted || !repeated)
+			matches := p.Client == call.From && p.Stage == stage && p.Reply == answer
+			return matches && (p.Retransmitted || !repeated)
 		})
 	}
 	lostReplies := at(model.StageLeft, true, true)
@@ -152,7 +159,10 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 	asymmetric := j.asymmetricRouteTo(call.From)
 	pastRouter := j.replyPastRouter(call.From)
 	// On a busy node the trace may end before a reply is repeated. A router with states stalls every connection.
-	mayLoseACK := (len(lostReplies) > 0 && len(lossy) == 0) || (call.Symptom == Stalled && call.Passed == 0)
+	onlyRepliesRepeat := len(lostReplies) > 0 && len(lossy) == 0
+	allStall := call.Symptom == Stalled && call.Passed == 0
+	mayLoseACK := onlyRepliesRepeat || allStall
+	allRefusedInNode := call.Outcome == Refused && j.hasArrived(call.From) && call.Passed == 0
 	switch {
 	case call.Symptom == LargeFails:
 		return reason.LargePacketsLost.For(who, "the backends", j.describeDropCounters(j.serving...))
@@ -172,7 +182,7 @@ func (j *judge) whyLost(call Call, who string) reason.Finding {
 		return reason.LossyBackend.For(listNames(lossy))
 	case call.Symptom != "":
 		return reason.BreaksOff.For(who, j.describeDropCounters(j.serving...))
-	case len(unanswered) > 0 || call.Outcome == Refused && j.hasArrived(call.From) && call.Passed == 0:
+	case len(unanswered) > 0 || allRefusedInNode:
 		nodes := nodesOf(at(model.StageArrived, false, len(unanswered) > 0))
 		return reason.LostInNode.For(who, listNames(nodes), j.describeDropCounters(nodes...), j.policies.asPossibleCause())
 	case j.allTrace() && !j.hasArrived(call.From) && !call.reached():

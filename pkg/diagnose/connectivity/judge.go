@@ -86,7 +86,8 @@ func (j *judge) path() Path {
 
 func (j *judge) isAnnounced() bool {
 	mayHaveOtherRoute := j.LacksPeer && !j.VIP.Spec.OnLAN()
-	return j.Holder != "" || len(j.Announcers) > 0 || j.RoutesUnread || mayHaveOtherRoute
+	byFairlead := j.Holder != "" || len(j.Announcers) > 0
+	return byFairlead || j.RoutesUnread || mayHaveOtherRoute
 }
 
 // whyUnseen says why no node that serves has answered.
