@@ -206,8 +206,8 @@ func (g *group) bestPriority() int {
 	return priority
 }
 
-// mergeActions lists each action once. An action that some hosts lack names its hosts. A notification that several
-// instances of a sync group have is listed for each, because keepalived runs it for each.
+// mergeActions combines the equal actions of all hosts. If only some hosts have an action, the result lists those hosts.
+// Equal notifications of one host stay separate, because keepalived runs the command for each instance of a sync group.
 func (c *converter) mergeActions(members []member, actionsOf func(member) []action) (merged []action) {
 	index := map[string]int{}
 	for _, m := range members {
