@@ -10,6 +10,7 @@ from urllib.parse import urldefrag, urljoin
 
 log = logging.getLogger("mkdocs.hooks")
 pages = {}  # by URL
+OUTSIDE_NAV = {"operate/upgrade-from-commits.md"}  # for few readers, who come by a link
 SHORT_CELL = 25  # characters. Four columns of such cells fit on a phone.
 
 
@@ -41,7 +42,7 @@ def on_page_markdown(markdown, page, config, files):
 
 def on_page_content(html, page, config, files):
     pages["/" + page.url] = page
-    if not (page.parent or page.is_homepage or has_moved(page)):
+    if not (page.parent or page.is_homepage or has_moved(page) or page.file.src_uri in OUTSIDE_NAV):
         log.warning("%s is missing in nav of mkdocs.yml", page.file.src_uri)
     return re.sub(r"(?s)<table>.*?</table>", lambda table: label_cells(table[0]), html)
 
