@@ -68,7 +68,7 @@ func TestTheJudgeImportsNothingOfFairlead(t *testing.T) {
 func TestTheManualHasEachException(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/failover-limits.md")
 	for _, l := range append([]limit{unreported}, limits...) {
-		if !strings.Contains(string(page), "- **"+l.name+".**") {
+		if !strings.Contains(string(page), "**"+l.name+".**") {
 			t.Errorf("failover-limits.md lacks %q: %v", l.name, err)
 		}
 	}

@@ -19,15 +19,16 @@ const (
 	overlapOnALink = 9 * time.Second
 )
 
-func TestConceptsHaveTheBoundsOfTheSimulation(t *testing.T) {
-	text, err := os.ReadFile("../../docs/concepts/failover.md")
+func TestTheManualHasTheBoundsOfTheSimulation(t *testing.T) {
+	text, err := os.ReadFile("../../docs/reference/failover-limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## When something fails\n")
+	_, section, _ := strings.Cut(string(text), "\n## Split brain\n")
+	section, _, _ = strings.Cut(section, "\n## ")
 	for _, bound := range []time.Duration{overlapHearing, overlapAlone, overlapOnALink, refresh} {
 		if !strings.Contains(section, fmt.Sprintf(" %g s", bound.Seconds())) {
-			t.Errorf("the section \"When something fails\" lacks the bound %v", bound)
+			t.Errorf("the section \"Split brain\" lacks the bound %v", bound)
 		}
 	}
 }
@@ -62,7 +63,7 @@ func TestSplitBrainInAPartitionedNetworkEndsWithTheLeases(t *testing.T) {
 	playAll(t, setup{policy: Hold, liveness: true, split: true}, oneUnrevokedNodeAnnounces, allHeld, losesAPI, heals)
 }
 
-// TestTheBoundsOfSplitBrainAreReached has the worst faults for rows of the table in docs/concepts/failover.md.
+// TestTheBoundsOfSplitBrainAreReached has the worst faults for rows of the table in docs/reference/failover-limits.md.
 // Node 0 is the holder.
 func TestTheBoundsOfSplitBrainAreReached(t *testing.T) {
 	t.Parallel()
