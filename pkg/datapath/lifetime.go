@@ -15,11 +15,12 @@ const (
 	// by refreshLag, so that they outlast as long a pause.
 	refreshBefore, refreshLag = 2 * time.Second, 1500 * time.Millisecond
 	// LongLifetime is how long the kernel keeps a VIP that no other node could take. It bridges a stall or a crash of the
-	// speaker (script fault-only-candidate-stalls). It is no longer than a restart may take, because the only pod may move
+	// speaker (script fault-only-candidate-stalls). It is this short because the only pod may move
 	// to another node meanwhile, and this kernel then answers for a VIP without a backend (script fault-only-pod-leaves).
 	LongLifetime = 30 * time.Second
-	// onlyHostLifetime takes its place for fairlead-lb, where only an edit of lb.yaml can bring a second host.
-	onlyHostLifetime = 2 * time.Minute
+	// longestLifetime takes its place where such a move is unlikely. After an orderly stop the node is sound, and pulls the
+	// next speaker's image (TestOrdinaryDays). With fairlead-lb only an edit of lb.yaml can bring a second host.
+	longestLifetime = 2 * time.Minute
 )
 
 // RefreshDue reports whether the lifetimes of the VIPs should be prolonged soon.
@@ -36,17 +37,22 @@ func (d *Datapath) SetLongLived(vips map[netip.Addr]bool) {
 	d.longLived = vips
 }
 
-// prolong gives bound VIPs a lifetime, and the long-lived ones at least LongLifetime. An isolated datapath has one lifetime for
+// longLifetime returns the lifetime of long-lived VIPs while the program runs.
+func (d *Datapath) longLifetime() time.Duration {
+	if d.kernel.Standalone {
+		return longestLifetime
+	}
+	return LongLifetime
+}
+
+// prolong gives bound VIPs a lifetime, and the long-lived ones at least longLifetime. An isolated datapath has one lifetime for
 // all VIPs. That must be the short one if any VIP has a standby, which waits until this kernel stops answering
 // (TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
-func (d *Datapath) prolong(bindings []model.Binding, lifetime time.Duration) error {
+func (d *Datapath) prolong(bindings []model.Binding, lifetime, longLifetime time.Duration) error {
 	isLong := func(b model.Binding) bool { return d.longLived[b.Addr] }
 	isShort := func(b model.Binding) bool { return !isLong(b) }
 	addresses := d.kernel.Addresses
-	longer := max(lifetime, LongLifetime)
-	if d.kernel.Standalone {
-		longer = onlyHostLifetime
-	}
+	longer := max(lifetime, longLifetime)
 	switch {
 	case !slices.ContainsFunc(bindings, isShort):
 		return addresses.Refresh(bindings, longer)
@@ -94,10 +100,10 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	if len(removed) > 0 {
 		failed := d.kernel.Addresses.Bind(removed, lifetime)
 		if err := errors.Join(slices.Collect(maps.Values(failed))...); err != nil {
-			return nil, complete, errors.Join(err, d.prolong(there, lifetime))
+			return nil, complete, errors.Join(err, d.prolong(there, lifetime, d.longLifetime()))
 		}
 	}
-	if err := d.prolong(append(there, removed...), lifetime); err != nil {
+	if err := d.prolong(append(there, removed...), lifetime, d.longLifetime()); err != nil {
 		return nil, complete, err
 	}
 	d.queueReturnedVIPs(there, removed)
@@ -130,7 +136,7 @@ func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration)
 	if err != nil {
 		return err
 	}
-	return d.prolong(intersect(held, have), lifetime)
+	return d.prolong(intersect(held, have), lifetime, longestLifetime)
 }
 
 // lifetime returns how long the kernel may keep a VIP: the rest of the permit to announce in whole seconds,

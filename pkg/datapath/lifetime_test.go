@@ -65,14 +65,14 @@ func TestOnlyVIPsWithoutAStandbyLiveLong(t *testing.T) {
 	}
 }
 
-func TestALongLivedVIPOutlastsARestartLikeTheOthers(t *testing.T) {
+func TestALongLivedVIPOutlastsASlowImagePull(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		const grace = 32 * time.Second
 		d.SetLongLived(map[netip.Addr]bool{vip4: true})
 		if err := d.ExtendLifetimes(holder().Bindings, grace); err != nil {
 			t.Fatal(err)
 		}
-		f.wantLifetimes(t, grace, grace)
+		f.wantLifetimes(t, 2*time.Minute, grace)
 	})
 }
 
