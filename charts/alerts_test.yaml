@@ -31,6 +31,16 @@ tests:
           - exp_labels: {instance: c, node: n3, pod: p, state: established, severity: critical}
             exp_annotations: {summary: n3 has no BGP session, description: *remedy}
 
+  - name: the loss of the only BGPPeer is one alert, whatever the number of VIPs
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_vip_without_holder{vip="198.51.100.1", reason="NoBGPPeer"}', values: 1+0x10}
+      - {series: 'fairlead_vip_without_holder{vip="2001:db8::1", reason="NoBGPPeer"}', values: 1+0x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="FairleadNoBGPPeer"}', value: 1}]
+
   - name: repairs count for each node without the labels of the operator
     interval: 1m
     input_series:

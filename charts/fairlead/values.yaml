@@ -66,5 +66,6 @@ monitoring:
   traffic: services   # metrics of traffic for each port of a Service; backends: also for each backend; or "off"
   podMonitor: false   # these two need the Prometheus operator
   rules: false
+  disabledAlerts: []  # alerts to leave out, such as FairleadNoBGPPeer where Calico announces the pools
   dashboard: false    # a ConfigMap for the sidecar of Grafana
-  labels: {}          # of all three, by which they are selected
+  labels: {}          # of the PodMonitor, the rules and the dashboard, by which they are selected

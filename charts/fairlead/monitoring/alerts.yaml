@@ -10,13 +10,20 @@ groups:
           description: "Without speakers no VIP answers. See kubectl get pods in the namespace of Fairlead."
       - alert: FairleadVIPWithoutHolder
         # NoLocalPod is a Service with externalTrafficPolicy Local and without a pod, which its owner may want.
-        # With NoBGPPeer another program may announce the pool.
+        # NoBGPPeer has the next alert.
         expr: max by (vip) (fairlead_vip_without_holder{reason!~"NoLocalPod|NoBGPPeer"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "No node announces {{ $labels.vip }}"
           description: "Clients get no answer. kubectl fairlead why {{ $labels.vip }} names the reason."
+      - alert: FairleadNoBGPPeer
+        expr: count(max by (vip) (fairlead_vip_without_holder{reason="NoBGPPeer"})) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Fairlead announces no route, because no node has a BGPPeer
+          description: "Restore the BGPPeer. If another program, such as Calico, announces the pools, add no BGPPeer, and list this alert in the chart's monitoring.disabledAlerts."
       - alert: FairleadConnectionsUnanswered
         # Older speakers name no Service, and confirm nothing by a probe.
         expr: max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_unanswered{connections="all", service_name!=""}) > 0

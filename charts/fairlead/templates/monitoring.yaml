@@ -17,6 +17,15 @@ spec:
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node}
 {{- end }}
 {{- if .Values.monitoring.rules }}
+{{- $alerts := .Files.Get "monitoring/alerts.yaml" }}
+{{- range uniq (.Values.monitoring.disabledAlerts | default list) }}
+{{- /* A rule is its first line, and the lines that are indented further. */}}
+{{- $rule := printf "(?m)^ {6}- alert: %s\\r?\\n( {8}.*\\n)*" (regexQuoteMeta .) }}
+{{- if not (regexMatch $rule $alerts) }}
+{{- fail (printf "monitoring.disabledAlerts: there is no alert %q; use a name from monitoring/alerts.yaml of the chart, such as FairleadNoBGPPeer" .) }}
+{{- end }}
+{{- $alerts = regexReplaceAll $rule $alerts "" }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -24,7 +33,7 @@ metadata:
   name: fairlead
   namespace: {{ .Release.Namespace }}
   labels: {{- toYaml $labels | nindent 4 }}
-spec: {{- .Files.Get "monitoring/alerts.yaml" | nindent 2 }}
+spec: {{- $alerts | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Installation holds what a Status needs beside the Facts. A nil list could not be read.
@@ -139,6 +140,9 @@ func (s *Status) summarize(in *Installation) {
 		s.Summary = "Fairlead has problems: " + strings.Join(model.Map(troubled, titleOf), ", ") + "."
 	case len(s.Unread) > 0:
 		s.Summary = "Fairlead's state is unknown: some objects could not be read."
+	case slices.ContainsFunc(s.Parts, notesMissingPeer):
+		s.Healthy = true
+		s.Summary = reason.NoPeer.Sentence + ". Pools with BGP need another program or a static route."
 	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
 		s.Healthy = true
 		s.Summary = "Fairlead reports no problem of its own. Some Services have problems, which are ignored."
@@ -146,6 +150,11 @@ func (s *Status) summarize(in *Installation) {
 		s.Healthy = true
 		s.Summary = "Fairlead reports no problem."
 	}
+}
+
+// notesMissingPeer reports whether a part has the one note that may mean an outage: the only BGPPeer may be lost.
+func notesMissingPeer(p Part) bool {
+	return slices.ContainsFunc(p.Notes, func(n Note) bool { return n.Code == reason.NoPeer.Code })
 }
 
 // countNoun returns a number with its noun.
