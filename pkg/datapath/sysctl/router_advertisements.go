@@ -1,10 +1,88 @@
 package sysctl
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 )
+
+// With accept_ra=1, the default, an interface accepts router advertisements only while it does not forward
+// (ip-sysctl.rst). So it gets accept_ra=2 before Fairlead turns forwarding on, even if no router has advertised yet.
+
+// keepAllAdvertisements prepares for forwarding on all interfaces.
+func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
+	if s.Side == Inside {
+		return nil, nil // the datapath's namespace has only static routes
+	}
+	entries, err := os.ReadDir(s.file("ipv6/conf"))
+	if err != nil {
+		return nil, fmt.Errorf("list the interfaces with IPv6: %w", err)
+	}
+	var names []string
+	for _, entry := range entries {
+		name := entry.Name()
+		// Later interfaces copy "default". On a node they lead to pods, which must not become its routers.
+		isForPods := name == "default" && !s.Standalone
+		if name != "all" && name != "lo" && !isForPods {
+			names = append(names, name)
+		}
+	}
+	return s.keepAdvertisements(names)
+}
+
+// keepAdvertisementsOn prepares for forwarding on one interface. The kernel then also deletes the advertised routes
+// of all other interfaces without accept_ra=2 (rt6_purge_dflt_routers in net/ipv6/route.c).
+func (s *Sysctls) keepAdvertisementsOn(name string) error {
+	others, err := s.advertisedInterfaces()
+	if err != nil {
+		return err
+	}
+	_, err = s.keepAdvertisements(append(others, name))
+	return err
+}
+
+// keepAdvertisements sets accept_ra=2 on those of the interfaces that would stop accepting advertisements.
+func (s *Sysctls) keepAdvertisements(names []string) (changed []string, err error) {
+	for _, name := range names {
+		if !s.acceptsUntilItForwards(name) {
+			continue
+		}
+		path := "ipv6/conf/" + name + "/accept_ra"
+		done, err := s.set(setting{path: path, value: "2", why: "router advertisements are accepted while forwarding"})
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the interface of a pod may just have gone
+			return changed, fmt.Errorf("IPv6 forwarding stays off, because %s would ignore router advertisements: %w", name, err)
+		}
+		if done {
+			changed = append(changed, sysctlName(path))
+		}
+	}
+	return changed, nil
+}
+
+// acceptsUntilItForwards reports whether an interface exists, and accepts advertisements only because it does not forward.
+func (s *Sysctls) acceptsUntilItForwards(name string) bool {
+	accepts, _ := s.read("ipv6/conf/" + name + "/accept_ra")
+	forwards, _ := s.read("ipv6/conf/" + name + "/forwarding")
+	return accepts == "1" && forwards == "0"
+}
+
+// advertisedInterfaces returns the interfaces that have routes from router advertisements.
+func (s *Sysctls) advertisedInterfaces() ([]string, error) {
+	name := cmp.Or(s.Routes, "/proc/thread-self/net/ipv6_route")
+	table, err := os.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the routes from router advertisements: %w", err)
+	}
+	return parseAdvertised(string(table)), nil
+}
 
 // routeAddrconf is RTF_ADDRCONF (linux/ipv6_route.h): the kernel made the route from a router
 // advertisement.

@@ -80,6 +80,8 @@ type Sysctls struct {
 	Record string
 	// NoIPVS leaves out the sysctls of IPVS, for a kernel that has none.
 	NoIPVS bool
+	// Standalone says that the program is fairlead-lb, and no speaker.
+	Standalone bool
 
 	needs            *model.Needs // nil: all
 	keepsConnections bool
@@ -163,7 +165,7 @@ func (s *Sysctls) EnableProxyNDP(name string) error {
 		return fmt.Errorf("IPv6 is disabled there: sysctl %s=0", sysctlName(conf+"disable_ipv6"))
 	}
 	if forwards, err := s.read(conf + "forwarding"); err == nil && forwards != "1" {
-		if _, err := s.keepAdvertisedRoutes(); err != nil {
+		if err := s.keepAdvertisementsOn(name); err != nil {
 			return err
 		}
 	}
@@ -203,9 +205,7 @@ func (s *Sysctls) setAll(all []setting) (changed []string, err error) {
 	return changed, errors.Join(failures...)
 }
 
-// forwardIPv6 enables IPv6 forwarding. By default a forwarding host ignores router advertisements
-// (accept_ra=2 changes this, see ip-sysctl.rst). Interfaces with advertised routes are therefore
-// changed first. Otherwise the node would lose its default route.
+// forwardIPv6 enables IPv6 forwarding, which the kernel passes on to all interfaces.
 func (s *Sysctls) forwardIPv6() (changed []string, err error) {
 	if !s.isNeeded(forwarding6) {
 		return nil, nil
@@ -217,7 +217,7 @@ func (s *Sysctls) forwardIPv6() (changed []string, err error) {
 	if err == nil && value == forwarding6.value {
 		return nil, nil
 	}
-	changed, err = s.keepAdvertisedRoutes()
+	changed, err = s.keepAllAdvertisements()
 	if err != nil {
 		return changed, err
 	}
@@ -226,44 +226,6 @@ func (s *Sysctls) forwardIPv6() (changed []string, err error) {
 		changed = append(changed, sysctlName(forwarding6.path))
 	}
 	return changed, err
-}
-
-// keepAdvertisedRoutes prepares interfaces with routes from router advertisements for forwarding.
-func (s *Sysctls) keepAdvertisedRoutes() (changed []string, err error) {
-	names, err := s.advertisedInterfaces()
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		path := "ipv6/conf/" + name + "/accept_ra"
-		if value, err := s.read(path); err != nil || value != "1" {
-			continue // the interface is gone, or the administrator chose another value
-		}
-		done, err := s.set(setting{
-			path: path, value: "2", why: "router advertisements are accepted while forwarding",
-		})
-		if err != nil {
-			return changed, fmt.Errorf("IPv6 forwarding stays off, because %s would lose its "+
-				"routes from router advertisements: %w", name, err)
-		}
-		if done {
-			changed = append(changed, sysctlName(path))
-		}
-	}
-	return changed, nil
-}
-
-// advertisedInterfaces returns the interfaces that have routes from router advertisements.
-func (s *Sysctls) advertisedInterfaces() ([]string, error) {
-	name := cmp.Or(s.Routes, "/proc/thread-self/net/ipv6_route")
-	table, err := os.ReadFile(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the routes from router advertisements: %w", err)
-	}
-	return parseAdvertised(string(table)), nil
 }
 
 func (s *Sysctls) file(path string) string {

@@ -20,6 +20,7 @@ func fresh() map[string]string {
 		"ipv6/conf/all/forwarding": "0\n", "ipv6/conf/eth0/accept_ra": "1\n",
 		"ipv6/conf/eth1/accept_ra":     "1\n",
 		"ipv6/conf/eth2.100/accept_ra": "0\n",
+		"ipv6/conf/eth0/forwarding":    "0\n", "ipv6/conf/eth1/forwarding": "1\n", "ipv6/conf/eth2.100/forwarding": "0\n",
 	}
 	for _, s := range settings {
 		content[s.path] = "0\n"

@@ -12,7 +12,6 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 	content := fresh()
 	content["ipv4/neigh/eth0/proxy_delay"], content["ipv6/neigh/eth0/proxy_delay"] = "80\n", "80\n"
 	content["ipv6/conf/eth0/proxy_ndp"], content["ipv6/conf/eth0/disable_ipv6"] = "0\n", "0\n"
-	content["ipv6/conf/eth0/forwarding"] = "0\n"
 	s := sysctls(t, content)
 	s.Record = filepath.Join(t.TempDir(), "new", "sysctls.json")
 	for range 2 { // the second speaker finds values that the first one set
