@@ -80,10 +80,10 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 		}
 		vips := byFamily[family]
 		delete(byFamily, family)
-		vips, crowded := partition(vips, func(vip *v1alpha1.VIP) bool {
-			return allPortsTaken(vip, &p.request)
+		vips, lost := partition(vips, func(vip *v1alpha1.VIP) bool {
+			return allPortsTaken(vip, &p.request) || c.isDismissed(vip, &p.request)
 		})
-		p.surplus = append(p.surplus, crowded...)
+		p.surplus = append(p.surplus, lost...)
 		if len(vips) > 0 {
 			best := c.chooseVIPToKeep(vips, &p.request, want, published)
 			p.current[family] = vips[best]

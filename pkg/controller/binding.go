@@ -20,6 +20,8 @@ type binding struct {
 	requester ipam.Requester
 	// frontends returns the requester's frontends for an address of a family.
 	frontends func(corev1.IPFamily) []v1alpha1.Frontend
+	// request is the request of a Service, or nil.
+	request *ipam.Request
 	// published has the addresses in the status of a Service.
 	published []netip.Addr
 	// hasPaddedRanges says that a source range of a Service has blanks around it.
@@ -39,7 +41,7 @@ type binding struct {
 
 // serviceBinding returns the binding that puts the frontends of a Service on a VIP.
 func serviceBinding(request viprequest.Request, r *ipam.Request) binding {
-	return binding{requester: r.Requester, frontends: request.Frontends,
+	return binding{requester: r.Requester, request: r, frontends: request.Frontends,
 		joinRefusal: func(vip *v1alpha1.VIP) string { return ipam.JoinRefusal(vip, r) }}
 }
 

@@ -267,6 +267,7 @@ func (c *chaos) settled() {
 			used[vip.Spec.Pool+"6"]++
 		}
 		c.checkWanted(vip, services)
+		c.checkGuestsLeft(vip)
 	}
 	full4 := used["a"]-used["a6"] == 4 && used["b"] == 2
 	for _, svc := range services {

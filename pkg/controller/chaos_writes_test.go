@@ -40,7 +40,7 @@ func (c *chaos) check(write string) {
 				if c.together[pair] { // one may stop sharing later
 					continue
 				}
-				if c.joinsByLine(a, b) || c.joinsByLine(b, a) {
+				if c.joinsByLine(vip, a, b) || c.joinsByLine(vip, b, a) {
 					continue
 				}
 				if why := viprequest.Disagreement(a, b); why != "" {
@@ -67,12 +67,23 @@ func (c *chaos) check(write string) {
 }
 
 // joinsByLine reports whether a Service is on the address that the ConfigMap maps to it. It needs no share key there, and
-// may come before the controller has removed the frontend of the line's earlier Service.
-func (c *chaos) joinsByLine(own, mapped v1alpha1.Frontend) bool {
+// may come before the controller has removed the frontend of the line's earlier Service. A guest may also leave after the
+// line's next Service has come, and checkGuestsLeft demands that it does leave.
+func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bool {
 	if mapped.ConfigMap == "" || own.Overlaps(&mapped) {
 		return false
 	}
-	return time.Since(c.namedAt[own.Service.Name]) <= chaosLag
+	return time.Since(c.namedAt[own.Service.Name]) <= chaosLag || isGuest(vip, ipam.RequesterOfFrontend(own))
+}
+
+// checkGuestsLeft reports a Service that has settled beside the frontend of a line that names another Service.
+func (c *chaos) checkGuestsLeft(vip *v1alpha1.VIP) {
+	isMapped := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.ConfigMap != "" })
+	for service := range sharersOf(vip) {
+		if isMapped && service.Name != c.line {
+			c.Errorf("%s stays on VIP %s, whose line names %s", service, vip.Name, c.line)
+		}
+	}
 }
 
 // rememberLine records the Services that the ConfigMap names before and after a write.

@@ -116,6 +116,9 @@ func (c *Controller) mapAddress(
 	if vip == nil {
 		return append(problems, prefix+problem), nil
 	}
+	for _, guest := range unnamedServices(vip, m) {
+		c.enqueueRequester(guest) // it may have to leave, although the VIP does not change
+	}
 	vip, conflicts, err := c.syncVIP(ctx, b, vip)
 	if apierrors.IsInvalid(err) { // because of an annotation of a Service
 		return append(problems, prefix+err.Error()), nil
@@ -170,7 +173,7 @@ func (c *Controller) ensureMappedVIP(
 		has := vip.DeletionTimestamp == nil && slices.Contains(ipam.RequestersOf(vip), b.requester)
 		why := b.joinRefusal(vip)
 		switch {
-		case why != "" && has: // the ConfigMap no longer names the Service that has the address
+		case why != "" && has: // the ConfigMap no longer names the Service that had the address first
 			return nil, ipam.DescribeConflict(vip, why), c.leaveVIP(ctx, b.requester, vip)
 		case why != "": // a change of the VIP queues the ConfigMap
 			return nil, ipam.DescribeConflict(vip, why), nil
@@ -211,17 +214,7 @@ func mappingBinding(r ipam.Requester, m *viprequest.Mapping, frontends []v1alpha
 		owner: &v1alpha1.Owner{Kind: v1alpha1.OwnerConfigMap, Namespace: r.Namespace, Name: r.Name,
 			OpenPorts: m.OpensPorts()},
 		keepsOldFrontends: len(m.BadLines) > 0,
-		joinRefusal: func(vip *v1alpha1.VIP) string {
-			for _, f := range vip.Spec.Frontends {
-				if ipam.RequesterOfFrontend(f).Kind == ipam.KindService &&
-					!slices.ContainsFunc(m.Targets, func(target viprequest.Target) bool {
-						return target.Service == keyOfReference(f.Service)
-					}) {
-					return "it is that of Service " + keyOfReference(f.Service).String()
-				}
-			}
-			return ""
-		},
+		joinRefusal:       func(vip *v1alpha1.VIP) string { return lineRefusal(vip, r, m) },
 	}
 }
 

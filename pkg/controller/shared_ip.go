@@ -29,24 +29,28 @@ func sharersOf(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	return sharers
 }
 
-// recordJoin updates annotationJoined of a VIP that is about to get the frontends of a requester. A Service whose
-// status shows the address is no newcomer: its VIP object was lost, or another load balancer gave the address.
+// recordJoin updates annotationJoined and annotationGuests of a VIP that is about to get the frontends of a requester. A Service
+// whose status shows the address is no newcomer: its VIP object was lost, or another load balancer gave the address.
 func recordJoin(vip *v1alpha1.VIP, b binding) {
 	present := map[string]bool{}
 	for r := range sharersOf(vip) {
 		present[r.NamespacedName.String()] = true
 	}
-	joined := slices.DeleteFunc(strings.Split(vip.Annotations[annotationJoined], ","),
-		func(name string) bool { return !present[name] })
 	name := b.requester.NamespacedName.String()
+	update := func(annotation string, adds bool) {
+		listed := slices.DeleteFunc(strings.Split(vip.Annotations[annotation], ","), func(name string) bool { return !present[name] })
+		if adds {
+			listed = append(listed, name)
+		}
+		delete(vip.Annotations, annotation)
+		if len(listed) > 0 {
+			metav1.SetMetaDataAnnotation(&vip.ObjectMeta, annotation, strings.Join(listed, ","))
+		}
+	}
 	addr, _ := ipam.AddressOf(vip)
-	if b.requester.Kind == ipam.KindService && len(present) > 0 && !present[name] && !slices.Contains(b.published, addr) {
-		joined = append(joined, name)
-	}
-	delete(vip.Annotations, annotationJoined)
-	if len(joined) > 0 {
-		metav1.SetMetaDataAnnotation(&vip.ObjectMeta, annotationJoined, strings.Join(joined, ","))
-	}
+	isNewcomer := b.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(b.published, addr)
+	update(annotationJoined, isNewcomer && len(present) > 0)
+	update(annotationGuests, isNewcomer && ipam.JoinsByLine(vip, b.request))
 }
 
 // joinedBefore reports whether Service a joined a VIP before Service b. If annotationJoined does not tell, the

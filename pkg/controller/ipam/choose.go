@@ -329,6 +329,9 @@ func JoinRefusal(vip *v1alpha1.VIP, r *Request) string {
 	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
 		return "a ConfigMap of the administrators maps the address to other programs of the nodes"
 	}
+	if isKeptForLine(vip, r) {
+		return "a ConfigMap of the administrators keeps the address for other Services"
+	}
 	return disagreement(r.Frontends, competitors(vip, r), r.Requester)
 }
 

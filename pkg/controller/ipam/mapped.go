@@ -29,6 +29,22 @@ func competitors(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
 	})
 }
 
+// JoinsByLine reports whether a ConfigMap has a VIP, and maps it to a Service.
+func JoinsByLine(vip *v1alpha1.VIP, r *Request) bool {
+	return isMapped(vip) && len(configMapsNaming(vip, r)) > 0
+}
+
+// isKeptForLine reports whether a line keeps a VIP for other Services, which have no frontend on it. Otherwise a waiting
+// Service would take the address while they are created anew.
+func isKeptForLine(vip *v1alpha1.VIP, r *Request) bool {
+	servesOther := func(f v1alpha1.Frontend) bool { return !r.isServedBy(f) }
+	return isMapped(vip) && !JoinsByLine(vip, r) && !slices.ContainsFunc(vip.Spec.Frontends, servesOther)
+}
+
+func isMapped(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.Kind == v1alpha1.OwnerConfigMap })
+}
+
 // configMapsNaming returns the ConfigMaps that map a VIP to a Service. It needs both sources: a new Service has no
 // frontend yet, and a new controller may not have read the ConfigMaps yet.
 func configMapsNaming(vip *v1alpha1.VIP, r *Request) (naming []Requester) {
