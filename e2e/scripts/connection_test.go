@@ -33,8 +33,11 @@ func (c *connection) follow() {
 	c.setCount(1)
 }
 
+// isProxied reports whether kube-proxy has the connection. It then depends on its entry's conntrack, and has no backend in IPVS.
+func (c *connection) isProxied() bool { return !c.backend.IsValid() }
+
 func (c *connection) setCount(count int) {
-	if c.entry.kernel != nil {
+	if c.entry.kernel != nil && !c.isProxied() {
 		c.entry.kernel.servers.Connect(c.service, c.backend, count)
 	}
 }
@@ -45,7 +48,7 @@ func (c *connection) whyBroken() error {
 			return fmt.Errorf("%s lost its power", n.name)
 		}
 	}
-	if _, exists := c.weight(); !exists {
+	if _, exists := c.weight(); !exists && !c.isProxied() {
 		return fmt.Errorf("%s removed the backend %v", c.entry.name, c.backend)
 	}
 	entries := c.entry.entries(c.vip)

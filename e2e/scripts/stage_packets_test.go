@@ -213,7 +213,11 @@ func (j *journey) arrive(from *node, addr netip.Addr, port uint16, sawClient boo
 // proxy is kube-proxy. It prefers ready pods to those that terminate.
 func (j *journey) proxy(n *node, atVIP bool) error {
 	services := j.Services()
-	service := services[slices.IndexFunc(services, func(s *corev1.Service) bool { return s.Name == j.reply.Service })]
+	at := slices.IndexFunc(services, func(s *corev1.Service) bool { return s.Name == j.reply.Service })
+	if at < 0 {
+		return errors.New("kube-proxy does not know the Service")
+	}
+	service := services[at]
 	isProxied := func(entry corev1.LoadBalancerIngress) bool { return *entry.IPMode == corev1.LoadBalancerIPModeVIP }
 	if atVIP && !slices.ContainsFunc(service.Status.LoadBalancer.Ingress, isProxied) {
 		return errors.New("kube-proxy does not know the address")
