@@ -17,6 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller"
 	"github.com/fairlead/fairlead/pkg/kube"
 	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
@@ -39,6 +40,7 @@ func run() int {
 		fmt.Fprintf(printable.Writer(os.Stderr), "%s: %v\n", component, err)
 		return 2
 	}
+	tick.RelaxTimers()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	logger := klog.Background().WithName(component)

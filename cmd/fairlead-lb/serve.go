@@ -19,6 +19,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 	"github.com/fairlead/fairlead/pkg/standalone"
@@ -104,7 +105,7 @@ func serve(ctx context.Context, config Config) error {
 	if err := content.CheckCommands(); err != nil {
 		logger.Error(err, "Some commands of the file will fail")
 	}
-	setup.RelaxTimers()
+	tick.RelaxTimers()
 	layers, err := setup.Open(config.host())
 	if err != nil {
 		return err

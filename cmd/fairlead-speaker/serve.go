@@ -8,6 +8,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model/tick"
 	"github.com/fairlead/fairlead/pkg/speaker"
 	"github.com/fairlead/fairlead/pkg/speaker/agent"
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
@@ -24,7 +25,7 @@ func serve(ctx context.Context, config agent.Flags) error {
 	logger := klog.FromContext(ctx).WithValues("node", config.Node)
 	ctx = klog.NewContext(ctx, logger)
 	logger.Info("Starting the speaker", "version", version.String())
-	setup.RelaxTimers()
+	tick.RelaxTimers()
 	speaker.FitHeap(false)
 	installation := &kube.Installation{}
 	defer config.Host.RecordTunnelFailures(nil)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-	"time"
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
@@ -43,18 +42,6 @@ func Run(command *cobra.Command) int {
 		return 1
 	}
 	return 0
-}
-
-// timerSlack is how late the kernel may end a sleep. It covers the work of a tick, and is small beside the
-// 400 ms after which a peer is silent.
-const timerSlack = 5 * time.Millisecond
-
-// RelaxTimers lets the kernel combine the wake-ups of this process (PR_SET_TIMERSLACK in prctl(2)). Otherwise the monitor
-// thread of Go's runtime wakes every 70 µs while the process works, which makes three quarters of an idle speaker's
-// wake-ups. Packets still wake the process at once.
-func RelaxTimers() {
-	// New threads inherit the value. The call fails in a program with cgo, which then only wakes more often.
-	_, _, _ = syscall.AllThreadsSyscall(syscall.SYS_PRCTL, syscall.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
 }
 
 // NewAnnouncer returns the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
