@@ -65,7 +65,7 @@ func TestWhyAndMove(t *testing.T) {
 		waitForWhy(ctx, t, addr.String(), addr.String()+" is announced: node "+from+
 			" holds it, and 2 of 2 backends are ready.\n",
 			"Services:   default/asked\n", "Held by:    "+from+" on ", "Next:       "+to+"\n",
-			maintained+": label "+v1alpha1.LabelMaintenance+"\n", "node "+from+" announces it")
+			maintained+": label "+v1alpha1.LabelMaintenance+"\n")
 
 		if _, failed, err := runPlugin(ctx, t, "move", addr.String(), maintained); err == nil ||
 			!strings.Contains(failed, "label "+v1alpha1.LabelMaintenance) {
@@ -82,7 +82,7 @@ func TestWhyAndMove(t *testing.T) {
 		}
 		s.WaitForAnswer(t, "client", addr, 80)
 		waitForWhy(ctx, t, "default/asked", "Moved:      from "+from+" to "+to+", ",
-			"it was to move to "+to)
+			"it was to move to "+to, "node "+to+" announces it")
 		must(t, s.Maintain(ctx, maintained, false))
 	}
 }

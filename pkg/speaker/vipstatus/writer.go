@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/klog/v2"
 
@@ -152,7 +153,7 @@ func (w *Writer) logFailure(ctx context.Context, failure error) {
 	}
 }
 
-// write writes the status of a VIP. It also makes an event if the VIP has a new holder.
+// write writes the status of a VIP. It also makes an event if the holder has changed.
 func (w *Writer) write(ctx context.Context, name string) error {
 	report := w.config.Report(name)
 	if report.Reason == "" {
@@ -165,7 +166,9 @@ func (w *Writer) write(ctx context.Context, name string) error {
 	if err := w.config.Cluster.WriteVIPStatus(ctx, vip, report); err != nil {
 		return err
 	}
-	if report.Node != "" && vip.Status.Node != report.Node {
+	// The first holder of a new VIP is in the status and in an event of the Service, so a third write would add nothing.
+	isNew := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld) == nil
+	if !isNew && report.Node != "" && vip.Status.Node != report.Node {
 		w.config.Recorder.Event(vip, corev1.EventTypeNormal, report.Reason, report.Message)
 	}
 	return nil
