@@ -22,6 +22,7 @@ var (
 	storyCount = flag.Uint64("stories", defaultStories, "how many stories to play")
 	storyTime  = flag.Duration("for", 0, "play stories for this time, instead of a number of them")
 	oneCause   = flag.Bool("one-cause", false, "play only the stories with one cause")
+	moreFlags  = flag.String("speaker-flags", "", "further flags of the speakers in stories, such as --failover-timeout=150ms")
 	shrink     = flag.Bool("shrink", true, "shrink the stories that fail")
 	storyFiles = flag.String("story", "../stories/testdata/*.txtar", "the files that TestKeptStories plays")
 )
@@ -30,7 +31,7 @@ var (
 func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logged string) {
 	logs.Reset()
 	synctest.Test(t, func(t *testing.T) {
-		s := newStage(t.Context(), story.Site)
+		s := newStage(t.Context(), story.Site, strings.Fields(*moreFlags)...)
 		verdict = stories.Play(t.Context(), story, s)
 		if verdict.Promise != "" {
 			fmt.Fprint(logWriter{}, must(s.print([]string{"conditions"})))

@@ -59,7 +59,8 @@ func (t *transition) awaitCarrier() {
 		t.requestKeepalives(t.vip.CarrierAt)
 		return
 	}
-	wait := t.timing.Silence
+	// The report of a peer comes through the API server, which a short failover timeout makes no faster.
+	wait := max(t.timing.Silence, DefaultFailoverTimeout)
 	if t.AllLostCarrier { // the switch brings its ports up one after the other
 		wait = max(wait, portsUpWithin)
 	}

@@ -21,7 +21,7 @@ const (
 // ownMoveFrom returns when a move may begin for which the speaker itself has asked. Its backends also seem dead during a
 // pause of the network, and for a moment after a link has returned.
 func (d *decider) ownMoveFrom(vip VIP) Instant {
-	return max(mayProbeFrom(vip), vip.MoveSeen.Add(d.timing.Silence-MinFailoverTimeout), d.view.FallbackReturnedAt.Add(pingsReturnWithin))
+	return max(mayProbeFrom(vip), vip.MoveSeen.Add(d.timing.Silence-DefaultFailoverTimeout), d.view.FallbackReturnedAt.Add(pingsReturnWithin))
 }
 
 // fallbackMayHelp reports whether a move may begin for which the speaker itself has asked.

@@ -2,6 +2,7 @@ package election
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -111,8 +112,11 @@ type simNode struct {
 	since       map[string]time.Duration // when the node began to announce each VIP
 }
 
+var simFailoverTimeout = flag.Duration("failover-timeout", DefaultFailoverTimeout, "the failover timeout of simulated speakers")
+
 func newSim(seed uint64, with setup) *sim {
-	s := &sim{rng: rand.New(rand.NewPCG(seed, 7)), timing: DefaultTiming(), setup: with, store: leaseStore{leases: map[string]*coordinationv1.Lease{}}}
+	timing := DefaultTiming().WithFailoverTimeout(*simFailoverTimeout)
+	s := &sim{rng: rand.New(rand.NewPCG(seed, 7)), timing: timing, setup: with, store: leaseStore{leases: map[string]*coordinationv1.Lease{}}}
 	if seed%2 == 0 {
 		s.timing.HandOverSingly = 0 // there are few VIPs
 	}

@@ -106,12 +106,16 @@ func (s *sim) whenUp(n *simNode, do func()) {
 	do()
 }
 
-// search sends ARP or NDP probes for VIPs, three times in 140 ms. The kernels of frozen and ended processes answer,
-// too.
+// search sends ARP or NDP probes for VIPs, three times in 140 ms or in half that time. The kernels of frozen and ended
+// processes answer, too.
 func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
 	answers := Answers{}
+	pause, length := 40*time.Millisecond, 140*time.Millisecond
+	if NeedsFastProbes(s.timing.Silence) {
+		pause, length = pause/2, length/2
+	}
 	for round := range time.Duration(3) {
-		s.quietlyAfter(round*40*time.Millisecond, func() {
+		s.quietlyAfter(round*pause, func() {
 			for _, vip := range vips {
 				for _, other := range s.serving(vip) {
 					if other != n && n.sharesLinkWith(other) && !s.setup.broken.lanSilent {
@@ -122,7 +126,7 @@ func (s *sim) search(n *simNode, vips []string, done func(Answers)) {
 			}
 		})
 	}
-	s.quietlyAfter(140*time.Millisecond, func() { s.whenUp(n, func() { done(answers) }) })
+	s.quietlyAfter(length, func() { s.whenUp(n, func() { done(answers) }) })
 }
 
 // repeat lets a holder begin its announcements again, because it has heard a probe or an answer of another node.

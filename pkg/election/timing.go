@@ -142,7 +142,7 @@ func DefaultTiming() Timing {
 		RevokeDelay:    50 * time.Millisecond, // some writes of a Lease
 		RankDelay:      400 * time.Millisecond,
 		LateAfter:      1600 * time.Millisecond, // a renewal may take 600 ms
-		Silence:        400 * time.Millisecond,  // and up to 100 ms before the first probe
+		Silence:        DefaultFailoverTimeout,  // and up to 100 ms before the first probe
 		MaxSilence:     800 * time.Millisecond,
 		SearchEvery:    150 * time.Millisecond, // a search takes 140 ms
 		WatchEvery:     700 * time.Millisecond, // a takeover needs 0.8 s more
@@ -158,17 +158,23 @@ func DefaultTiming() Timing {
 	}
 }
 
-// The bounds of the failover timeout. The lower one is the default.
+// The failover timeout and its bounds. A search begins after half of the timeout, and must fit into the other half.
 const (
-	MinFailoverTimeout = 400 * time.Millisecond
-	MaxFailoverTimeout = 10 * time.Second
+	MinFailoverTimeout     = 150 * time.Millisecond
+	DefaultFailoverTimeout = 400 * time.Millisecond
+	MaxFailoverTimeout     = 10 * time.Second
 )
 
-// WithFailoverTimeout returns the timing by which a holder may be silent for a longer time. A paused holder renews nothing
-// either, so its heartbeat and its permit last that much longer.
+// NeedsFastProbes reports whether keepalives and searches must run at twice their speed to fit into a failover timeout.
+// With that factor the keepalives still share their wake-ups with other work: see package tick.
+func NeedsFastProbes(timeout time.Duration) bool { return timeout < DefaultFailoverTimeout }
+
+// WithFailoverTimeout returns the timing by which a holder may be silent for another time. A paused holder renews nothing
+// either, so a longer timeout adds to its heartbeat and its permit. A shorter one takes nothing from them, nor from the
+// patience with a slow peer. So speakers with and without it can work together.
 func (t Timing) WithFailoverTimeout(timeout time.Duration) Timing {
 	extra := max(timeout-t.Silence, 0)
-	t.Silence += extra
+	t.Silence = timeout
 	t.MaxSilence += extra
 	t.TSelf += extra
 	t.TTake += extra

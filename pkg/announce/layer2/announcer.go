@@ -55,6 +55,8 @@ type Config struct {
 	// AnswersProbes makes the Announcer answer ARP probes for its addresses. The kernel does so for its own addresses and
 	// for proxy NDP, but not for proxy ARP, which an isolated datapath uses (net/ipv4/arp.c, arp_process).
 	AnswersProbes bool
+	// FastSearch halves the time of Search. The packets stay the same.
+	FastSearch bool
 
 	link link // nil: the kernel's network interfaces
 }
@@ -69,6 +71,7 @@ type Announcer struct {
 	ignores   func(string) bool
 	isForeign func(string) bool
 	answers   bool
+	fast      bool
 	monitor   *monitor
 	reported  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
 	wake      chan struct{}          // buffered: wakes Run
@@ -85,6 +88,7 @@ func New(cfg Config) *Announcer {
 	a := &Announcer{
 		allowed: cfg.Allowed, onError: cfg.OnError, seen: cfg.Seen, link: cfg.link,
 		holder: cfg.Holder, ignores: cfg.Ignores, isForeign: cfg.IsForeign, answers: cfg.AnswersProbes,
+		fast:     cfg.FastSearch,
 		reported: map[claimKey]time.Time{},
 		wake:     make(chan struct{}, 1), schedule: newSchedule(),
 		failing: map[model.Binding]bool{},

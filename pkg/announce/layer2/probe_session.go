@@ -27,6 +27,7 @@ type probeSession struct {
 	targets  map[model.Binding]*target
 	// sparing repeats the question for only one of the addresses without a holder in each round.
 	sparing bool
+	fast    bool // see Config.FastSearch
 	round   int
 	queue   []question // the rest of this round
 	nextAt  time.Time
@@ -171,10 +172,14 @@ func (s *probeSession) takeQuestion(now time.Time) (q question, due bool) {
 
 func (s *probeSession) endRound(now time.Time) {
 	s.round++
-	s.nextAt = now.Add(probeInterval)
+	wait := probeInterval
 	if s.round >= probeCount {
-		s.nextAt = now.Add(probeAnswerWait)
+		wait = probeAnswerWait
 	}
+	if s.fast {
+		wait /= 2
+	}
+	s.nextAt = now.Add(wait)
 }
 
 // isOver reports whether all is asked, and the time for answers is over.

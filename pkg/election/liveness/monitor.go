@@ -28,12 +28,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
-// Config configures a Monitor. All fields but Fallback and Listen are required.
+// Config configures a Monitor. All fields but Fast, Fallback and Listen are required.
 type Config struct {
 	// Node is the name of this node.
 	Node string
 	// Port is the UDP port of all speakers.
 	Port int
+	// Fast doubles the rate of probes to watched and silent peers.
+	Fast bool
 	// Clock is election.BootTime outside tests.
 	Clock func() election.Instant
 	// Addresses returns an address of each node by name, this node included. An address may be
@@ -90,6 +92,7 @@ const (
 // Monitor knows which speakers answer this speaker. It implements election.Liveness.
 type Monitor struct {
 	config    Config
+	intervals intervals
 	createdAt time.Time
 	wake      chan struct{} // has an element when probes may be due
 
@@ -114,7 +117,7 @@ func New(config Config) *Monitor {
 	}
 	return &Monitor{
 		config: config, createdAt: time.Now(), wake: make(chan struct{}, 1), peers: map[netip.Addr]*peer{},
-		skipped: func(string) bool { return false },
+		intervals: newIntervals(config.Fast), skipped: func(string) bool { return false },
 	}
 }
 
@@ -162,7 +165,7 @@ func (n *Monitor) serve(ctx context.Context, own netip.Addr) error {
 	for recheck := clock.Next(openEvery); ; {
 		var nextTick <-chan struct{}
 		if n.hasPeers() {
-			nextTick = clock.Next(probeInterval)
+			nextTick = clock.Next(n.intervals.probe)
 		}
 		retry := n.sendDueProbes(ctx, socket)
 		select {
@@ -250,7 +253,7 @@ func (n *Monitor) choosePeers() {
 	}
 	for addr, p := range peers {
 		if name := n.names[addr]; p == nil || p.name != name {
-			peers[addr] = newPeer(name, n.config.Clock(), time.Duration(len(peers)+1)*intervalPerPeer)
+			peers[addr] = newPeer(name, n.intervals, n.config.Clock(), time.Duration(len(peers)+1)*intervalPerPeer)
 		}
 	}
 	n.peers = peers
@@ -342,7 +345,7 @@ func (n *Monitor) dueProbes() (probes map[netip.Addr]message, retryAfter time.Du
 	n.mu.Lock()
 	now := n.config.Clock() // under the lock, because a quorum counts no probe that is older than its ProbeAll
 	changed := false
-	nextTick := now.Add(tick.Until(probeInterval))
+	nextTick := now.Add(tick.Until(n.intervals.probe))
 	next := nextTick
 	probes = map[netip.Addr]message{}
 	for addr, p := range n.peers {

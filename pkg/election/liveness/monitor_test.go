@@ -114,7 +114,7 @@ var peerAddr = netip.MustParseAddr("192.0.2.2")
 func newPlace() *place {
 	p := &place{now: 1}
 	p.Monitor = New(Config{Clock: func() election.Instant { return p.now }, Notify: func() { p.news++ }})
-	p.peer = newPeer("b", p.now, intervalPerPeer)
+	p.peer = newPeer("b", p.intervals, p.now, intervalPerPeer)
 	p.peers[peerAddr] = p.peer
 	p.names = map[netip.Addr]string{peerAddr: p.peer.name}
 	return p
@@ -252,7 +252,7 @@ func countProbes(t *testing.T) {
 		for i := range peers - 1 {
 			other = other.Next()
 			p.names[other] = fmt.Sprint("n", i)
-			p.peers[other] = newPeer(p.names[other], p.now, intervalPerPeer)
+			p.peers[other] = newPeer(p.names[other], p.intervals, p.now, intervalPerPeer)
 		}
 		p.Watch([]string{"b"})
 		p.probesIn(time.Second, true)
@@ -294,7 +294,7 @@ func FuzzDatagrams(f *testing.F) {
 
 func TestWhetherAPeerHasTheAPIServerNotifiesOnlyInAnOutage(t *testing.T) {
 	for lacksAPI, want := range map[bool]int{false: 0, true: 10} {
-		p, now, news := newPeer("b", 0, time.Second), election.Instant(time.Second), 0
+		p, now, news := newPeer("b", newIntervals(false), 0, time.Second), election.Instant(time.Second), 0
 		for i := range 11 {
 			now = now.Add(time.Second)
 			probe := p.nextProbe(now, lacksAPI && i%2 == 0)

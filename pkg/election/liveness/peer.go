@@ -57,9 +57,20 @@ func (m message) encode() []byte {
 	return data
 }
 
+// intervals has probeInterval and retryInterval, or half of each.
+type intervals struct{ probe, retry time.Duration }
+
+func newIntervals(fast bool) intervals {
+	if fast {
+		return intervals{probe: probeInterval / 2, retry: retryInterval / 2}
+	}
+	return intervals{probe: probeInterval, retry: retryInterval}
+}
+
 // peer is the speaker of another node. Monitor.mu protects it.
 type peer struct {
 	name       string
+	intervals  intervals
 	state      election.PeerLiveness
 	dueAt      election.Instant // of the next probe
 	noAPIUntil election.Instant // until when this speaker counts as one without the API server
@@ -75,8 +86,8 @@ type sentProbe struct {
 }
 
 // newPeer returns a peer that was never probed. Its first probe is due at a random time within spread.
-func newPeer(name string, now election.Instant, spread time.Duration) *peer {
-	return &peer{name: name, dueAt: now.Add(rand.N(spread))}
+func newPeer(name string, every intervals, now election.Instant, spread time.Duration) *peer {
+	return &peer{name: name, intervals: every, dueAt: now.Add(rand.N(spread))}
 }
 
 // handleProbe handles a probe from the peer, and reports whether the next probe to the peer comes earlier. A probe is
@@ -88,7 +99,7 @@ func (p *peer) handleProbe() bool {
 		return false
 	}
 	last := p.probes[(p.probeCount-1)%probesKept].at
-	p.dueAt = min(p.dueAt, last.Add(retryInterval))
+	p.dueAt = min(p.dueAt, last.Add(p.intervals.retry))
 	return true
 }
 
@@ -117,13 +128,13 @@ func (p *peer) unansweredFor(now election.Instant) time.Duration {
 // nextInterval returns the time until the next probe if the last probe gets no answer.
 func (p *peer) nextInterval(now election.Instant, watched bool, others time.Duration) time.Duration {
 	unanswered := p.unansweredFor(now)
-	overdue := unanswered - max(probeInterval, p.state.Slowest)
+	overdue := unanswered - max(p.intervals.probe, p.state.Slowest)
 	justMissed := overdue >= 0 && overdue < retryWindow
 	switch {
 	case watched && justMissed && !p.state.Refused:
-		return retryInterval
+		return p.intervals.retry
 	case watched, p.state.HeardAt > 0 && unanswered < others:
-		return probeInterval
+		return p.intervals.probe
 	}
 	return others
 }
@@ -135,7 +146,7 @@ func (p *peer) checkTimeouts(now election.Instant) (changed bool) {
 		p.state.Refused = false
 		changed = true
 	}
-	if p.suspected || p.state.HeardAt == 0 || p.unansweredFor(now) < max(probeInterval, p.state.Slowest) {
+	if p.suspected || p.state.HeardAt == 0 || p.unansweredFor(now) < max(p.intervals.probe, p.state.Slowest) {
 		return changed
 	}
 	p.suspected = true
@@ -231,7 +242,7 @@ func (n *Monitor) receive(d Datagram) {
 func (n *Monitor) probeSoon(nodes []string) {
 	for _, node := range nodes[:min(len(nodes), maxMissed)] {
 		if p := n.peers[n.addresses[node].Unmap()]; p != nil && p.state.UnansweredAt == 0 {
-			p.dueAt = min(p.dueAt, p.state.ProbeSentAt.Add(probeInterval))
+			p.dueAt = min(p.dueAt, p.state.ProbeSentAt.Add(p.intervals.probe))
 			n.wakeUp()
 		}
 	}

@@ -40,7 +40,7 @@ func New(flags Flags, machine Machine) (*Agent, error) {
 		return nil, err
 	}
 	a.cluster = cluster
-	a.Announcer = machine.Network.NewAnnouncer(setup.AnnouncerConfig(machine.Logger, &a.Speaker, flags.Host.Isolated()))
+	a.Announcer = a.newAnnouncer()
 	a.keepalives = a.newKeepalives()
 	a.tunnelProber = a.newTunnelProber()
 	a.elector = a.newElector()
@@ -85,6 +85,12 @@ func (a *Agent) Serve(ctx context.Context, companions ...func(context.Context) e
 	group.Go(func() error { return ops.Run(ctx) })
 	group.Go(func() error { return a.Run(ctx, companions...) })
 	return group.Wait()
+}
+
+func (a *Agent) newAnnouncer() datapath.Announcer {
+	config := setup.AnnouncerConfig(a.machine.Logger, &a.Speaker, a.flags.Host.Isolated())
+	config.FastSearch = election.NeedsFastProbes(a.flags.FailoverTimeout)
+	return a.machine.Network.NewAnnouncer(config)
 }
 
 func (a *Agent) newElector() *election.Elector {

@@ -117,7 +117,7 @@ func (f *Flags) addMetricsFlags(flags *pflag.FlagSet) {
 
 // addLinkFlags adds the flags that suit the speaker to its switches and its hypervisor.
 func (f *Flags) addLinkFlags(flags *pflag.FlagSet) {
-	flags.DurationVar(&f.FailoverTimeout, "failover-timeout", election.MinFailoverTimeout,
+	flags.DurationVar(&f.FailoverTimeout, "failover-timeout", election.DefaultFailoverTimeout,
 		"how long a holder may be silent before other nodes take its VIPs, the same on all nodes; "+
 			"raise it above the longest pause of a virtual machine or a bond")
 	flags.BoolVar(&f.NoConflictDetection, "no-conflict-detection", false,

@@ -24,7 +24,7 @@ func (a *Agent) newKeepalives() *liveness.Monitor {
 		first, _ = netip.ParseAddr(a.flags.NodeIPs[0]) // the metrics server reports a bad address
 	}
 	return liveness.New(liveness.Config{
-		Node: a.flags.Node, Port: a.flags.GossipPort, Fallback: first,
+		Node: a.flags.Node, Port: a.flags.GossipPort, Fallback: first, Fast: election.NeedsFastProbes(a.flags.FailoverTimeout),
 		Clock: a.machine.Kernel.Clock, Listen: a.machine.Network.Listen,
 		Addresses: a.cluster.PeerAddresses(a.flags.Node),
 		Reply:     func(peer string) election.LivenessMessage { return a.elector.LivenessReply(peer) },
