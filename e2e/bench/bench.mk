@@ -96,6 +96,16 @@ bench-release: setup
 	  e2e/bench/beside.sh bin/lab $$release $(RUNS) 'Failover$$/$(BENCH)' && \
 	  FAIRLEAD_VIPS=$(VIPS) e2e/bench/beside.sh bin/lab $$release $(RUNS) 'OfMany/$(BENCH)'
 
+# Fairlead beside MetalLB and kube-vip, with a table in bin/rivals/table.md. Needs a quiet machine.
+# docs/develop/benchmarks.md explains RIVALS, PRODUCTS, ROWS, SERVICES and RUNS.
+.PHONY: bench-rivals
+bench-rivals: RUNS = 3
+bench-rivals:
+	$(setup) --tests $(PRODUCT) $(LAB)
+	$(GO) test -c -o bin/bench.test ./e2e/bench
+	RIVALS='$(RIVALS)' PRODUCTS='$(PRODUCTS)' ROWS='$(ROWS)' KERNEL='$(KERNEL)' MANIFESTS='$(MANIFESTS)' \
+	  FAIRLEAD_SERVICES=$(SERVICES) FAIRLEAD_RUNS=$(RUNS) e2e/bench/rivals.sh
+
 # Wake-ups, CPU time and memory of idle speakers and of idle hosts of fairlead-lb, beside the last release. The speakers run on the
 # machine's own kernel, with ServiceProxy if it has no ip_vs. fairlead-lb needs ip_vs, and then runs in a guest, where all is slower.
 # KERNEL=$(e2e/kernel/get.sh) measures both in a guest. The table says what was used.

@@ -98,15 +98,20 @@ func (c *growingCluster) report(b *testing.B, value float64, unit string) {
 
 func serviceName(number int) string { return fmt.Sprint(servicesPool, "-", number) }
 
-// createService also writes the EndpointSlice, because the controller of Kubernetes writes only 20 a second.
-func (c *growingCluster) createService(ctx context.Context, number int) error {
-	name := serviceName(number)
-	_, err := c.Core.DiscoveryV1().EndpointSlices(scenario.Namespace).Create(ctx, &discoveryv1.EndpointSlice{
+// createSlice writes the EndpointSlice of a Service, because the controller of Kubernetes writes only 20 a second.
+func createSlice(ctx context.Context, s *scenario.Scenario, name string, endpoint discoveryv1.Endpoint) error {
+	_, err := s.Core.DiscoveryV1().EndpointSlices(scenario.Namespace).Create(ctx, &discoveryv1.EndpointSlice{
 		ObjectMeta:  metav1.ObjectMeta{Name: name, Labels: map[string]string{discoveryv1.LabelServiceName: name}},
 		AddressType: discoveryv1.AddressTypeIPv4,
 		Ports:       []discoveryv1.EndpointPort{{Name: new("http"), Port: new(int32(failoverPort))}},
-		Endpoints:   []discoveryv1.Endpoint{{Addresses: []string{c.pod}, NodeName: &failoverNodes[0]}},
+		Endpoints:   []discoveryv1.Endpoint{endpoint},
 	}, metav1.CreateOptions{})
+	return err
+}
+
+func (c *growingCluster) createService(ctx context.Context, number int) error {
+	name := serviceName(number)
+	err := createSlice(ctx, c.Scenario, name, discoveryv1.Endpoint{Addresses: []string{c.pod}, NodeName: &failoverNodes[0]})
 	if err != nil {
 		return err
 	}
@@ -133,7 +138,7 @@ func (c *growingCluster) grow(b *testing.B, size int) {
 	}
 	b.ReportMetric(time.Since(started).Seconds(), "all-bound-s")
 	progress("%d VIPs are bound after %v", size, time.Since(started))
-	c.awaitQuiet(b)
+	awaitQuiet(b, c.Scenario)
 	requests := countRequests(b, c.Scenario)
 	for _, kind := range slices.Sorted(maps.Keys(requests)) {
 		if each := (requests[kind] - before[kind]) / float64(added); each >= 0.01 && size > fewServices {
@@ -142,24 +147,28 @@ func (c *growingCluster) grow(b *testing.B, size int) {
 	}
 }
 
+func apiMetrics(b *testing.B, s *scenario.Scenario) string {
+	text, err := s.Core.CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(b.Context())
+	must(b, err)
+	return string(text)
+}
+
 var requestCount = regexp.MustCompile(`(?m)^apiserver_request_total\{code="(\d+)".*,resource="(\w+)".*,subresource="(\w*)",verb="(\w+)".*\} (\S+)$`)
 
 // countRequests returns the requests of all clients so far, by verb, resource and status code.
 func countRequests(b *testing.B, s *scenario.Scenario) map[string]float64 {
-	text, err := s.Core.CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(b.Context())
-	must(b, err)
 	counts := map[string]float64{}
-	for _, match := range requestCount.FindAllStringSubmatch(string(text), -1) {
+	for _, match := range requestCount.FindAllStringSubmatch(apiMetrics(b, s), -1) {
 		counts[match[4]+" "+strings.TrimSuffix(match[2]+"/"+match[3], "/")+" "+match[1]] += number(b, match[5])
 	}
 	return counts
 }
 
 // awaitQuiet waits until the statuses, events and holder Leases that follow a change are written.
-func (c *growingCluster) awaitQuiet(b *testing.B) {
+func awaitQuiet(b *testing.B, s *scenario.Scenario) {
 	const pause, writesAtRest = 3 * time.Second, 25
 	revision := func() float64 {
-		list, err := c.Core.CoreV1().Events(scenario.Namespace).List(b.Context(), metav1.ListOptions{Limit: 1})
+		list, err := s.Core.CoreV1().Events(scenario.Namespace).List(b.Context(), metav1.ListOptions{Limit: 1})
 		must(b, err)
 		return number(b, list.ResourceVersion)
 	}
@@ -257,7 +266,7 @@ func (c *growingCluster) measureFailovers(b *testing.B) {
 
 // shareVIPs moves VIPs from a node until it has no more than half of them.
 func (c *growingCluster) shareVIPs(b *testing.B, from, to string) {
-	c.awaitQuiet(b)
+	awaitQuiet(b, c.Scenario)
 	vips := c.boundOn(b, from)
 	surplus := len(vips) - c.services/2
 	forEach(b, 0, surplus, func(ctx context.Context, i int) error { return c.MoveTo(ctx, vips[i], to) })
@@ -268,5 +277,5 @@ func (c *growingCluster) shareVIPs(b *testing.B, from, to string) {
 		return nil
 	})
 	forEach(b, 0, surplus, func(ctx context.Context, i int) error { return c.MoveTo(ctx, vips[i], "") })
-	c.awaitQuiet(b)
+	awaitQuiet(b, c.Scenario)
 }

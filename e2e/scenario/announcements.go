@@ -36,6 +36,19 @@ var announcementLine = regexp.MustCompile(
 func (s *Scenario) RecordAnnouncements(
 	ctx context.Context, host string,
 ) (stop func() ([]Announcement, error), err error) {
+	var all []Announcement
+	end, err := s.FollowAnnouncements(ctx, host, func(a Announcement) { all = append(all, a) })
+	if err != nil {
+		return nil, err
+	}
+	return func() ([]Announcement, error) {
+		err := end()
+		return all, err
+	}, nil
+}
+
+// FollowAnnouncements passes each announcement that a host sees to heard, up to a second late, until stop is called.
+func (s *Scenario) FollowAnnouncements(ctx context.Context, host string, heard func(Announcement)) (stop func() error, err error) {
 	reader, writer := io.Pipe()
 	signals, ended := make(chan os.Signal, 1), make(chan error, 1)
 	var errs bytes.Buffer
@@ -53,20 +66,19 @@ func (s *Scenario) RecordAnnouncements(
 		return nil, fmt.Errorf("tcpdump on %s does not listen: %w: %s",
 			host, errors.Join(lines.Err(), <-ended), errs.String())
 	}
-	var all []Announcement
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		for lines.Scan() {
 			if a, ok := parseAnnouncement(lines.Text()); ok {
-				all = append(all, a)
+				heard(a)
 			}
 		}
 	})
-	return func() ([]Announcement, error) {
+	return func() error {
 		signals <- syscall.SIGTERM
 		err := <-ended
 		reading.Wait()
-		return all, errors.Join(err, lines.Err())
+		return errors.Join(err, lines.Err())
 	}, nil
 }
 

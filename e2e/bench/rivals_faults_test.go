@@ -1,0 +1,156 @@
+package bench
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/scenario"
+)
+
+const (
+	// reactionTime is how long an agent gets to join its peers, or to react to the end of a fault.
+	reactionTime = 4 * time.Second
+	// failoverLimit is how long a client waits for a failover, and outageLimit the same without an API server.
+	failoverLimit, outageLimit = 2 * time.Minute, 20 * time.Second
+)
+
+// playStalls stops the agent of the busiest node for a second, five times. No address should move.
+func (c *comparison) playStalls(b *testing.B) {
+	c.holders.awaitCalm(b, reactionTime)
+	node, began := c.holders.busiest(), time.Now()
+	for range 5 {
+		c.stall(node, time.Second)
+		time.Sleep(3 * time.Second)
+	}
+	recordCell(b, "addresses that move when the agent stalls for 1 s", "%d", c.holders.movedSince(began))
+}
+
+const lossRules = `table netdev loss {
+	chain in { type filter hook ingress device eth0 priority 0; numgen random mod 100 < 5 drop; }
+	chain out { type filter hook egress device eth0 priority 0; numgen random mod 100 < 5 drop; }
+}`
+
+// playLoss lets the busiest node lose packets in both directions. No address should move.
+func (c *comparison) playLoss(b *testing.B) {
+	c.holders.awaitCalm(b, reactionTime)
+	node, began := c.holders.busiest(), time.Now()
+	_, err := c.Output(b.Context(), node, "nft", lossRules)
+	must(b, err)
+	time.Sleep(20 * time.Second)
+	_, err = c.Output(b.Context(), node, "nft", "delete table netdev loss")
+	must(b, err)
+	time.Sleep(reactionTime)
+	recordCell(b, "addresses that move in 20 s with 5 % packet loss", "%d", c.holders.movedSince(began))
+}
+
+// victim is the busiest node, with a client that asks one of its addresses.
+type victim struct {
+	node  string
+	addrs []netip.Addr
+	probe *cluster.Probe
+}
+
+// chooseVictim returns at a random moment of the product's timers.
+func (c *comparison) chooseVictim(b *testing.B) victim {
+	c.holders.awaitCalm(b, reactionTime)
+	node := c.holders.busiest()
+	addrs := c.holders.heldBy(node)
+	c.WaitForAnswer(b, "client", addrs[0], 80)
+	probe, err := c.Probe(b.Context(), "client", cluster.ProbeOptions{}, scenario.URL(addrs[0], 80))
+	must(b, err)
+	await(b, probe.Up)
+	time.Sleep(rand.N(2 * time.Second))
+	return victim{node, addrs, probe}
+}
+
+// answersFor reports whether no request has failed for some time.
+func (v victim) answersFor(steady time.Duration) bool {
+	events := v.probe.Events()
+	last := events[len(events)-1]
+	return last.Up && time.Since(time.Unix(0, last.T)) > steady
+}
+
+// outage is what followed a loss of power. The times are in seconds.
+type outage struct {
+	// limit is 0 unless the client gave up.
+	limit                       time.Duration
+	gap, failing, lastAnnounced float64
+}
+
+// cell prints a time of the outage.
+func (o outage) cell(seconds float64) string {
+	if o.limit > 0 {
+		return fmt.Sprintf("over %.0f s", o.limit.Seconds())
+	}
+	return fmt.Sprintf("%.2f s", seconds)
+}
+
+// cutPower waits until other nodes have announced all addresses of the victim, and no request fails.
+func (c *comparison) cutPower(b *testing.B, v victim, limit time.Duration) (seen outage) {
+	began := time.Now()
+	must(b, c.Fault(b.Context(), cluster.PowerOff, v.node))
+	for len(c.holders.heldBy(v.node)) > 0 || !v.answersFor(2*time.Second) {
+		if time.Since(began) > limit {
+			seen.limit = limit
+			break
+		}
+		time.Sleep(500 * time.Millisecond)
+	}
+	summaries, err := v.probe.Stop()
+	must(b, err)
+	seen.gap = summaries[0].LongestGapMS / 1e3
+	seen.failing = summaries[0].FailedForMS / 1e3
+	seen.lastAnnounced = c.holders.lastMoveOf(v.addrs).Sub(began).Seconds()
+	return seen
+}
+
+func (c *comparison) playPower(b *testing.B) {
+	var gaps []float64
+	for range failoverRuns(b) {
+		v := c.chooseVictim(b)
+		seen := c.cutPower(b, v, failoverLimit)
+		if seen.limit > 0 {
+			b.Fatalf("no node has replaced %s within %v", v.node, seen.limit)
+		}
+		gaps = append(gaps, seen.gap)
+		must(b, c.Fault(b.Context(), cluster.PowerOn, v.node))
+		await(b, func() error { return c.CheckKubeProxy(b.Context(), v.node) })
+		time.Sleep(reactionTime)
+	}
+	recordCell(b, c.sized("power lost, time without an answer"), "%.2f–%.2f s", slices.Min(gaps), slices.Max(gaps))
+}
+
+// playWithoutAPI leaves the lab without an API server, so it must come last.
+func (c *comparison) playWithoutAPI(b *testing.B) {
+	v := c.chooseVictim(b)
+	must(b, c.Fault(b.Context(), cluster.APIDown, ""))
+	time.Sleep(15 * time.Second) // the longest Lease of any product
+	seen := c.cutPower(b, v, outageLimit)
+	recordCell(b, c.sized("power lost while the API server is down"), "%s", seen.cell(seen.gap))
+}
+
+// playDeadPod lets the holder die with one of three pods. It needs a lab in which Kubernetes gives dead nodes up.
+func (c *comparison) playDeadPod(b *testing.B) {
+	service := c.newService(0)
+	must(b, c.AddWebPods(b.Context(), service.Name, failoverNodes...))
+	_, err := c.CreateService(b.Context(), service)
+	must(b, err)
+	c.holders.awaitAddresses(b, 1)
+	seen := c.cutPower(b, c.chooseVictim(b), failoverLimit)
+	row := fmt.Sprintf("the holder dies with a pod: time until no request fails (`Masquerade`, %s kernel)", kernelKind())
+	recordCell(b, row, "%s", seen.cell(seen.failing))
+}
+
+// playMany measures a burst of new Services, the rest after it, and a failover.
+func (c *comparison) playMany(b *testing.B) {
+	c.playBurst(b, scenario.EnvNumber(b, "FAIRLEAD_SERVICES", 1000))
+	c.playRest(b)
+	v := c.chooseVictim(b)
+	seen := c.cutPower(b, v, failoverLimit)
+	recordCell(b, c.sized("power lost, last announcement (addresses)"), "%s (%d)", seen.cell(seen.lastAnnounced), len(v.addrs))
+}

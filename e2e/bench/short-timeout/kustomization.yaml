@@ -1,0 +1,13 @@
+# Speakers with the shortest failover timeout, for the benchmarks.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../../../manifests
+patches:
+  - target:
+      kind: DaemonSet
+      name: fairlead-speaker
+    patch: |
+      - op: add
+        path: /spec/template/spec/containers/0/args/-
+        value: --failover-timeout=150ms
