@@ -11,7 +11,7 @@ classless: true
 # Where the datapath is: host (in the node's network namespace) or isolated (in one of its own).
 placement: host
 
-# How long a holder may be silent before other nodes take its VIPs: 400ms to 10s. Raise it for virtual machines that pause.
+# How long a holder may be silent before other nodes take its VIPs: 150ms to 10s. Raise it for virtual machines that pause.
 failoverTimeout: 400ms
 # Whether speakers look for other hosts with the address of a VIP. Turn it off behind a router with proxy ARP.
 conflictDetection: true
