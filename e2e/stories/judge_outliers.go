@@ -38,6 +38,9 @@ func (s service) mustHaveEjected(f Frontend) bool {
 	if !isPlainTCP || seesClients || hasOtherBackends || !s.hasOnlyPodFaults() {
 		return false
 	}
+	if s.own["sessionAffinity"] != "" { // the probes of a silent pod time out
+		return false
+	}
 	broken, sound := 0, 0
 	for _, p := range s.pods {
 		switch fault := (Fault{"silent", p.Node}); {

@@ -1,9 +1,7 @@
 package outlier
 
 import (
-	"errors"
 	"net/netip"
-	"syscall"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/traffic"
@@ -40,17 +38,6 @@ func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 		return model.Hangs, true
 	}
 	return model.RepliesLost, b.losesReplies.Lasts()
-}
-
-// mayBeOverloaded reports whether the failure of the probe looks like a full backlog, unlike a closed port or a lost route.
-func (b *backend) mayBeOverloaded() bool {
-	errno, _ := errors.AsType[syscall.Errno](b.refuses.failure)
-	switch errno {
-	case syscall.ECONNREFUSED, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EACCES:
-		return false
-	default:
-		return true
-	}
 }
 
 // noteAnswer ends all verdicts that an answered client disproves. The answer came at some time after since.

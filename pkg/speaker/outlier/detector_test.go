@@ -207,3 +207,17 @@ func TestANightOfRefusalsHidesNoDeadPort(t *testing.T) {
 		s.expectAfter(reportedWithin, "dead 80 1/1")
 	})
 }
+
+func TestWithAffinityATimeoutNeitherEjectsNorRestores(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.web.affinity = true
+		s.web.pods[1] = drops
+		s.expectAfter(reportedWithin, "failing 80 1/3")
+		s.web.pods[1] = refuses
+		s.expectAfter(ejectedWithin, "ejected 1")
+		s.web.pods[1] = drops
+		s.expectAfter(time.Minute, "ejected 1")
+		s.web.pods[1] = sound
+		s.expectAfter(interval, "")
+	})
+}

@@ -1,6 +1,10 @@
 package outlier
 
-import "time"
+import (
+	"errors"
+	"syscall"
+	"time"
+)
 
 const (
 	// toleranceHalfLife is the time after which a backend's tolerance of failures halves.
@@ -26,12 +30,23 @@ type suspicion struct {
 
 	// probing lasts until a probe passes. byClients says that clients have failed, and not only a sibling.
 	probing, byClients bool
-	// failure is that of the last probe, and failedAt the time of the first one in a row.
+	// failure is the clearest one of the probes that have failed in a row, and failedAt the time of the first.
 	failure                         error
 	failedAt, passedAt, recoveredAt time.Time
 }
 
 func (s *suspicion) isConfirmed() bool { return s.failure != nil }
+
+// mayBeOverload reports whether the failure of the probe looks like a full backlog, unlike a closed port or a lost route.
+func (s *suspicion) mayBeOverload() bool {
+	errno, _ := errors.AsType[syscall.Errno](s.failure)
+	switch errno {
+	case syscall.ECONNREFUSED, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EACCES:
+		return false
+	default:
+		return true
+	}
+}
 
 // count adds the connections of an interval.
 func (s *suspicion) count(failed, answered uint64, now time.Time) {
@@ -62,7 +77,10 @@ func (s *suspicion) fail(err error, now time.Time) {
 	if !s.isConfirmed() {
 		s.failedAt = now
 	}
-	s.failure = err
+	// Probes of a host without power alternate between "no route" and a timeout, which must not end its ejection.
+	if s.mayBeOverload() {
+		s.failure = err
+	}
 }
 
 func (s *suspicion) pass(now time.Time) {
