@@ -23,11 +23,14 @@ type Unanswered struct {
 // Symptom is the way in which connections fail although their backend takes them.
 type Symptom string
 
-// A backend that Hangs never reacts. With RepliesLost its SYN-ACK does not reach the client.
+// A backend that Hangs does not react, or is busy. With RepliesLost its SYN-ACK does not reach the client.
 const (
 	Hangs       Symptom = "Hangs"
 	RepliesLost Symptom = "RepliesLost"
 )
+
+// ProvesOutage is false for what a working backend may show: it may be busy, or lose the replies of only one client.
+func (s Symptom) ProvesOutage() bool { return s == "" }
 
 // PortBackend is a backend of one port.
 type PortBackend struct {

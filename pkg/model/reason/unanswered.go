@@ -31,8 +31,8 @@ func (f Finding) IsUnanswered() bool {
 // The causes of ClientsUnanswered and SomeClientsUnanswered. Their arguments are the number of backends, their names and the VIP.
 var (
 	acceptNothing = &Reason{Code: "BackendsAcceptNothing", Sentence: "%s accept no connection (%s)", Remedy: runTestOfVIP}
-	acceptAndHang = &Reason{Code: "BackendsHang", Sentence: "%[1]s accept connections and then hang (%[2]s)",
-		Remedy: "an HTTP health check takes such backends out; " +
+	acceptAndHang = &Reason{Code: "BackendsHang", Sentence: "%[1]s are busy or hung (%[2]s)",
+		Remedy: "an HTTP health check takes hung backends out; " +
 			`{annotate the Service with fairlead.dev/health-check|give the frontend a healthCheck}: {"|}{type: HTTP}{"|}`}
 	loseReplies = &Reason{Code: "BackendRepliesLost", Sentence: "the replies of %s do not reach their clients (%s)", Remedy: runTestOfVIP}
 )

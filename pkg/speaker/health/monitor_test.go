@@ -72,7 +72,8 @@ func TestTheFindingsOfAllNodesBecomeOneRemark(t *testing.T) {
 	}{
 		{[]model.Unanswered{own(2)}, "some", "port 80: 1 of 2 pods accept no connection (pod web-2 on n2): kubectl fairlead test 192.0.2.1"},
 		{[]model.Unanswered{own(2), own(3)}, "all", "2 of 2 pods accept no connection (pod web-2 on n2, pod web-3 on n3)"},
-		{[]model.Unanswered{hung, hung}, "some", "1 of 2 pods accept connections and then hang (pod web-2 on n2): an HTTP health check"},
+		{[]model.Unanswered{hung, hung}, "some", "1 of 2 pods are busy or hung (pod web-2 on n2): an HTTP health check"},
+		{[]model.Unanswered{{Failed: 2, All: 2, Symptom: model.Hangs}}, "some", "2 of 2 pods are busy or hung"},
 		{[]model.Unanswered{{Failed: 2, All: 2}}, "all", "2 of 2 pods accept no connection (tried from n2)"},
 		{[]model.Unanswered{{Backends: hung.Backends}}, "some", "port 80: pods accept no connection (pod web-2 on n2)"},
 		{[]model.Unanswered{{}}, "some", "port 80: pods accept no connection (tried from n2)"},

@@ -137,14 +137,14 @@ func (m *Monitor) judge(f *v1alpha1.Frontend, vip netip.Addr, findings byNode) r
 	isDead := sum.IsTotal() && sum.All > 0 // a released speaker has not probed
 	if sum.OwnPods && !isDead {
 		sum.All = max(sum.Failed, m.readyPods(f, vip))
-		isDead = sum.Failed == sum.All && sum.Symptom != model.RepliesLost
+		isDead = sum.Failed == sum.All
 	}
 	where := "tried from " + model.ListFew(nodes, model.NamedBackends)
 	if len(sum.Backends) > 0 {
 		where = m.nameBackends(f, sum.Backends, sum.Failed)
 	}
 	cause := reason.ForSymptom(sum.Symptom).For(countBackends(f, sum), where, vip)
-	if isDead {
+	if isDead && sum.Symptom.ProvesOutage() {
 		return reason.ClientsUnanswered.For(portName(f), cause)
 	}
 	return reason.SomeClientsUnanswered.For(portName(f), cause)

@@ -38,7 +38,7 @@ func TestWhatFollowsFromTheProbes(t *testing.T) {
 		"failing 80 1/3":             {refuses, dropsProbes, dropsProbes},
 		"ejected 1, failing 80 2/3":  {drops, refuses, sound},
 		"failing 80 1/3 Hangs":       {sound, hangs, sound},
-		"dead 80 3/3 Hangs":          {hangs, hangs, hangs},
+		"failing 80 3/3 Hangs":       {hangs, hangs, hangs},
 		"failing 80 2/2 RepliesLost": {losesReplies, losesReplies},
 	} {
 		inSite(t, func(s *site) {

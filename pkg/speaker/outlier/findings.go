@@ -65,8 +65,7 @@ func (p *port) unanswered(now time.Time) (found model.Unanswered, fails bool) {
 	found.Failed, found.All = len(failing), p.all
 	found.OwnPods = p.Outliers.OwnPods
 	seesAllBackends := !p.Outliers.OwnPods || (p.Held && !p.Routed)
-	// The replies may be lost for only one client, so they never prove a port dead.
-	if isTotal := found.Failed == found.All && seesAllBackends && found.Symptom != model.RepliesLost; !isTotal {
+	if isTotal := found.Failed == found.All && seesAllBackends && found.Symptom.ProvesOutage(); !isTotal {
 		named := failing[:min(len(failing), model.NamedBackends+1)]
 		found.Backends = model.Map(named, func(b *backend) netip.Addr { return b.addr.Addr() })
 	}
