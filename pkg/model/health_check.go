@@ -66,6 +66,8 @@ type Check struct {
 type Target struct {
 	Addr  netip.AddrPort
 	Check Check
+	// Source is the source IP of a check over TCP. By default the kernel chooses it.
+	Source netip.Addr
 }
 
 // PodChecks are the verdicts of a node on its own pods, if other nodes reach them through tunnels.

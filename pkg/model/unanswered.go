@@ -45,6 +45,8 @@ type OutlierPolicy struct {
 	Ejected  []netip.AddrPort
 	// OwnPods says that each node sees only the answers of its own pods, which can tell one client from another.
 	OwnPods bool
+	// Source is the source IP of probes, if the backends see the VIP. Their firewalls may admit nothing else.
+	Source netip.Addr
 	// ProxyProtocol begins each probe.
 	ProxyProtocol ProxyProtocol
 }

@@ -20,12 +20,28 @@ type TakenOut struct {
 // OutlierPolicy returns how this node treats the backends of a frontend at which clients fail.
 func (p *VIPPlan) OutlierPolicy(frontend *v1alpha1.Frontend) model.OutlierPolicy {
 	policy := model.OutlierPolicy{MayEject: mayEject(frontend), OwnPods: answersStayLocal(frontend), ProxyProtocol: ProxyProtocolOf(frontend)}
+	if p.probedFromVIP[keyOf(p.address(), frontend)] {
+		policy.Source = p.address()
+	}
 	for _, out := range p.TakenOut {
 		if out.Ejected && out.Frontend == keyOf(p.address(), frontend) {
 			policy.Ejected = append(policy.Ejected, out.Backend)
 		}
 	}
 	return policy
+}
+
+// planProbes lets probes come from the VIP if connections do. Those of the relay come from the node, and a speaker cannot
+// use the addresses of an isolated datapath.
+func (f *frontendPlan) planProbes(s *Snapshot, p *VIPPlan) {
+	seesVIP := len(f.snats) > 0 && f.snats[0].Source == model.FromVIP
+	if !seesVIP || f.relayed.ProxyProtocol != 0 || s.Isolated {
+		return
+	}
+	if p.probedFromVIP == nil {
+		p.probedFromVIP = map[model.Frontend]bool{}
+	}
+	p.probedFromVIP[f.virtualService.ByAddress()] = true
 }
 
 // answersStayLocal reports whether the answers of a pod pass no other node than its own.

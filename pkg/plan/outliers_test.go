@@ -51,3 +51,27 @@ func TestABackendIsEjectedOnlyWhereTheProbeGoesTheClientsWay(t *testing.T) {
 		}
 	}
 }
+
+func TestProbesHaveTheSourceIPThatBackendsSeeOfClients(t *testing.T) {
+	servers := &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"10.90.0.1"}}
+	for name, test := range map[string]struct {
+		vip               string
+		header            v1alpha1.ProxyProtocol
+		isolated, fromVIP bool
+	}{
+		"a VIP of the LAN":         {vip: "10.87.2.10", fromVIP: true},
+		"a VIP of another network": {vip: "198.51.100.10"},
+		"the relay":                {vip: "10.87.2.10", header: v1alpha1.ProxyV2},
+		"an isolated datapath":     {vip: "10.87.2.10", isolated: true},
+	} {
+		frontend := web()
+		frontend.Backends, frontend.ProxyProtocol = servers, test.header
+		result := Node(Snapshot{
+			VIPs: []*v1alpha1.VIP{vip(test.vip, frontend)}, Node: "n1", Nodes: []NodeInfo{nodeInfo("n1")}, Isolated: test.isolated,
+			Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}},
+		})
+		if got := result.VIPPlans[0].OutlierPolicy(&frontend).Source; (got.String() == test.vip) != test.fromVIP {
+			t.Errorf("%s: probes come from %v", name, got)
+		}
+	}
+}

@@ -211,6 +211,7 @@ func (p *VIPPlan) planFrontends(snapshot *Snapshot, vip *v1alpha1.VIP) []error {
 		}
 		p.shared.BalancesToPods = p.shared.BalancesToPods || snapshot.balancesToPods(frontend)
 		served[i] = planned.isServed() && !snapshot.nodePortRefuses(frontend, planned)
+		planned.planProbes(snapshot, p)
 		planned.withoutMissingModule(frontend, snapshot.MissingModule).addTo(p)
 	}
 	p.Unserved = unserved(vip.Spec.Frontends, served)

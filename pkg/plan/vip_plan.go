@@ -45,11 +45,12 @@ type VIPPlan struct {
 	// Problem says why this node leaves out all or part of the VIP.
 	Problem error
 
-	shared              model.Shared      // what the VIP needs of the node, in any order, without lists of all nodes
-	keepsSourceIP       bool              // some backends see the client's source IP
-	locations           []backendLocation // sorted
-	bindOn              string            // where the node binds the VIP; empty on a standby
-	routeToHolderOn     string            // see model.NodeState.RoutesToHolders
+	shared              model.Shared            // what the VIP needs of the node, in any order, without lists of all nodes
+	keepsSourceIP       bool                    // some backends see the client's source IP
+	locations           []backendLocation       // sorted
+	probedFromVIP       map[model.Frontend]bool // see model.OutlierPolicy.Source
+	bindOn              string                  // where the node binds the VIP; empty on a standby
+	routeToHolderOn     string                  // see model.NodeState.RoutesToHolders
 	routed, backendOnly bool
 	draining, overdue   []Drain
 	replanAfter         time.Duration

@@ -221,3 +221,13 @@ func TestWithAffinityATimeoutNeitherEjectsNorRestores(t *testing.T) {
 		s.expectAfter(interval, "")
 	})
 }
+
+func TestAServerThatAdmitsOnlyTheVIPReturns(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.policy.Source = vip
+		s.web.pods[1] = refuses
+		s.expectAfter(ejectedWithin, "ejected 1")
+		s.web.pods[1] = admitsOnlyTheVIP
+		s.expectAfter(interval, "")
+	})
+}

@@ -45,7 +45,7 @@ func (p *port) addProbes(probes map[model.Target][]probe) {
 	awaitClose.Interval, awaitClose.Timeout = hangEvery, hangTimeout
 	for _, b := range p.backends {
 		add := func(check model.Check) {
-			target := model.Target{Addr: b.addr, Check: check}
+			target := model.Target{Addr: b.addr, Check: check, Source: p.Outliers.Source}
 			probes[target] = append(probes[target], probe{p, b})
 		}
 		if b.refuses.probing {

@@ -37,6 +37,7 @@ const (
 	dropsProbes
 	dropsProbesAndIsSilent
 	losesReplies
+	admitsOnlyTheVIP
 )
 
 // testPort is a port of the only Service. clients and outsiders are the connections to each pod in an interval. All pods
@@ -139,7 +140,7 @@ func (s *site) probe(ctx context.Context, target model.Target) error {
 	switch {
 	case pod == refuses:
 		return syscall.ECONNREFUSED
-	case pod == drops, pod == dropsProbes, pod == dropsProbesAndIsSilent:
+	case pod == drops, pod == dropsProbes, pod == dropsProbesAndIsSilent, pod == admitsOnlyTheVIP && target.Source != vip:
 		<-ctx.Done()
 		return healthcheck.ErrNoAnswer
 	case pod == hangs && target.Check.AwaitClose:
