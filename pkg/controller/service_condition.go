@@ -59,11 +59,7 @@ func (c *Controller) invalidCondition(err error) *metav1.Condition {
 
 // truncateMessage returns a message as a printable line of limited length.
 func truncateMessage(text string) string {
-	text = printable.Line(text)
-	if len(text) <= maxMessage {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxMessage-len("…")], "") + "…"
+	return printable.Cut(printable.Line(text), maxMessage)
 }
 
 func (c *Controller) serviceCondition(

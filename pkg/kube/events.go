@@ -47,9 +47,17 @@ func NewEventRecorder(
 	return &EventRecorder{EventRecorder: recorder, broadcaster: broadcaster}, nil
 }
 
-// Event records an event. The message becomes a printable line, because tenants wrote parts of it.
+// maxEvent is the length of an event's message in bytes. It has room for the reasons of several nodes.
+const maxEvent = 4096
+
+// eventText makes a message fit for all who may read events. Tenants wrote parts of it.
+func eventText(message string) string {
+	return printable.Cut(printable.Line(printable.WithoutQueries(message)), maxEvent)
+}
+
+// Event records an event, with the message as one printable line.
 func (r *EventRecorder) Event(object runtime.Object, kind, reason, message string) {
-	r.EventRecorder.Event(object, kind, reason, printable.Line(message))
+	r.EventRecorder.Event(object, kind, reason, eventText(message))
 }
 
 // Eventf is like Event.
@@ -62,7 +70,7 @@ func (r *EventRecorder) AnnotatedEventf(
 	object runtime.Object, annotations map[string]string, kind, reason, format string, args ...any,
 ) {
 	r.EventRecorder.AnnotatedEventf(object, annotations, kind, reason, "%s",
-		printable.Line(fmt.Sprintf(format, args...)))
+		eventText(fmt.Sprintf(format, args...)))
 }
 
 // Close stops the recorder. Events that were not sent yet may be lost.

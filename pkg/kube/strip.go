@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 // StripManagedFields removes the managed fields. Only server-side apply needs them, and they are
@@ -66,7 +67,7 @@ func stripSlice(slice *discoveryv1.EndpointSlice) {
 func PodName(e discoveryv1.Endpoint) string {
 	switch {
 	case e.TargetRef != nil:
-		return e.TargetRef.Name
+		return printable.Name(e.TargetRef.Name)
 	case e.Hostname != nil:
 		return *e.Hostname
 	}

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -27,7 +28,8 @@ func (p *prober) probe(ctx context.Context, target model.Target) error {
 	check := target.Check
 	switch check.Type {
 	case model.CheckHTTP, model.CheckHTTPS:
-		return describeFailure(ctx, target, fmt.Sprintf("%s GET %s", check.Type, check.Path),
+		path, _, _ := strings.Cut(check.Path, "?") // the query may have a token
+		return describeFailure(ctx, target, fmt.Sprintf("%s GET %s", check.Type, path),
 			p.checkHTTP(ctx, target))
 	case model.CheckUDP:
 		return describeFailure(ctx, target, "UDP", checkUDP(ctx, target))

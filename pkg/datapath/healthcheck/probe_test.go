@@ -152,7 +152,7 @@ func TestHTTPCheck(t *testing.T) {
 		"expected redirect": {check: model.Check{Path: "/moved", Codes: codes(200, 399)}},
 		"unexpected redirect": {check: model.Check{Path: "/moved", Codes: codes(200, 200)},
 			err: "HTTP GET /moved: status 302 Found"},
-		"unexpected code": {check: model.Check{Path: "/down", Codes: codes(200, 399)},
+		"unexpected code": {check: model.Check{Path: "/down?token=1", Codes: codes(200, 399)},
 			err: "HTTP GET /down: status 503 Service Unavailable"},
 		"expected error code": {check: model.Check{Path: "/down", Codes: codes(503, 503)}},
 		"connection without response": {check: model.Check{Path: "/reset", Codes: codes(200, 399)},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
@@ -126,7 +127,7 @@ func (j *judge) ownersByAddress() map[netip.Addr]probedBackend {
 		for _, endpoint := range slice.Endpoints {
 			addr, err := netip.ParseAddr(firstAddress(endpoint))
 			if err == nil && endpoint.TargetRef != nil {
-				owners[addr] = probedBackend{pod: endpoint.TargetRef.Name, node: *cmp.Or(endpoint.NodeName, new(string))}
+				owners[addr] = probedBackend{pod: printable.Name(endpoint.TargetRef.Name), node: *cmp.Or(endpoint.NodeName, new(string))}
 			}
 		}
 	}
@@ -315,7 +316,7 @@ func (j *judge) countEndpoints() (all int, anyReady bool, unready []string) {
 				anyReady = true
 			} else {
 				name := cmp.Or(endpoint.TargetRef, &corev1.ObjectReference{}).Name
-				unready = append(unready, cmp.Or(name, firstAddress(endpoint)))
+				unready = append(unready, cmp.Or(printable.Name(name), firstAddress(endpoint)))
 			}
 		}
 	}

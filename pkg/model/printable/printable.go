@@ -9,6 +9,7 @@ package printable
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf16"
@@ -22,6 +23,28 @@ func Line(text string) string {
 	return escape(strings.Join(lines, "; "), "")
 }
 
+// Cut returns at most limit bytes of a text. An ellipsis ends a text that was longer.
+func Cut(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
+}
+
+// maxName is the longest name of a pod.
+const maxName = 253
+
+// Name is like Line, for a name that the API server does not validate, such as that of an endpoint's target.
+func Name(name string) string { return Cut(Line(name), maxName) }
+
+// Text is like Line, but keeps line breaks and tabs.
+func Text(text string) string { return escape(text, "\n\t") }
+
+var queryPattern = regexp.MustCompile(`(/[^\s?]*)\?[^\s"]*[^\s"':;,)}\\]`)
+
+// WithoutQueries hides the queries of the URLs and paths in a text, because they may have tokens.
+func WithoutQueries(text string) string { return queryPattern.ReplaceAllString(text, "$1?…") }
+
 // Writer returns a writer that escapes what is not printable, except line breaks and tabs. JSON
 // keeps its meaning. Each Write must end at the end of a character.
 func Writer(to io.Writer) io.Writer { return writer{to} }
@@ -30,7 +53,7 @@ type writer struct{ to io.Writer }
 
 // Write implements io.Writer.
 func (w writer) Write(text []byte) (int, error) {
-	if _, err := io.WriteString(w.to, escape(string(text), "\n\t")); err != nil {
+	if _, err := io.WriteString(w.to, Text(string(text))); err != nil {
 		return 0, err
 	}
 	return len(text), nil
