@@ -63,13 +63,13 @@ func (a *Archive) AddList(resource string, list runtime.Object) {
 	var documents []string
 	objects, err := a.secrets.redactList(list)
 	for _, object := range objects {
+		replaceTexts(object.Object, printable.Text) // the encoder refuses some control characters
 		text, errText := yaml.Marshal(object.Object)
 		documents = append(documents, string(text))
 		err = errors.Join(err, errText)
 	}
 	if err != nil {
 		a.addUnread(resource, err)
-		return
 	}
 	a.add("objects/"+resource+".yaml", strings.Join(documents, "---\n"))
 }
@@ -94,15 +94,14 @@ func (a *Archive) addUnread(what string, err error) {
 
 func (a *Archive) add(name, text string) {
 	name = path.Clean("/" + printable.Line(name))[1:] // a node names its files
-	var safe strings.Builder
-	_, _ = io.WriteString(printable.Writer(&safe), text) // writing to a Builder cannot fail
+	safe := printable.Text(text)
 	if a.err == nil {
 		a.err = a.files.WriteHeader(&tar.Header{
-			Name: directory + "/" + name, Mode: 0o644, Size: int64(safe.Len()), ModTime: a.now,
+			Name: directory + "/" + name, Mode: 0o644, Size: int64(len(safe)), ModTime: a.now,
 		})
 	}
 	if a.err == nil {
-		_, a.err = io.WriteString(a.files, safe.String())
+		_, a.err = io.WriteString(a.files, safe)
 	}
 	a.contents.Files = append(a.contents.Files, name)
 }

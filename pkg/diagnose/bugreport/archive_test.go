@@ -166,3 +166,16 @@ func TestKeysOfMapsTellOfPasswords(t *testing.T) {
 		}
 	}
 }
+
+func TestABadObjectSpoilsOnlyItself(t *testing.T) {
+	list := &corev1.ServiceList{Items: make([]corev1.Service, 3)}
+	list.Items[0].Spec.Selector = map[string]string{"key\u009b": ""}
+	list.Items[1].Spec.LoadBalancerIP = "pasted\u009b"
+	list.Items[2].Name = "sound"
+	files := written(t, func(a *Archive) { a.AddList("services", list) })
+	for _, want := range []string{`pasted\u009b`, "name: sound"} {
+		if !strings.Contains(files[directory+"/objects/services.yaml"], want) {
+			t.Errorf("the archive lacks %s: %q", want, files)
+		}
+	}
+}
