@@ -67,7 +67,7 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	}
 	condition := metav1.Condition{
 		Type: ServiceReachable, Status: metav1.ConditionFalse, Reason: code,
-		Message:            truncateMessage(strings.Join(faults, "; ")),
+		Message:            messageForTeam(strings.Join(faults, "; ")),
 		LastTransitionTime: metav1.NewTime(c.config.Now()),
 	}
 	conditions := slices.Clone(svc.Status.Conditions)

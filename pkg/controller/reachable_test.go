@@ -124,3 +124,15 @@ func TestMappedServiceReportsMissingBackends(t *testing.T) {
 		w.wantReachable("plain")
 	})
 }
+
+func TestAConditionSaysWhoMayRunItsCommand(t *testing.T) {
+	for text, want := range map[string]bool{
+		"kubectl fairlead test looks for the cause":     true,
+		strings.Repeat("run modprobe ip_vs_wlc; ", 100): true,
+		"correct the selector":                          false,
+	} {
+		if got := messageForTeam(text); strings.Contains(got, "administrator") != want || len(got) > maxMessage {
+			t.Errorf("the message is %q", got)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -62,11 +63,23 @@ func truncateMessage(text string) string {
 	return printable.Cut(printable.Line(text), maxMessage)
 }
 
+// adminRemedy matches the remedies that need more than the rights to a namespace.
+var adminRemedy = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP`)
+
+// messageForTeam is truncateMessage for the condition of a Service, which may be all that its team can read.
+func messageForTeam(text string) string {
+	const whoMay = "; ask a cluster administrator if you lack the rights"
+	if !adminRemedy.MatchString(text) {
+		return truncateMessage(text)
+	}
+	return printable.Cut(printable.Line(text), maxMessage-len(whoMay)) + whoMay
+}
+
 func (c *Controller) serviceCondition(
 	status metav1.ConditionStatus, code, message string,
 ) *metav1.Condition {
 	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: code,
-		Message: truncateMessage(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
+		Message: messageForTeam(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
 
 // allocatedCondition returns the condition of a Service. A missing second family is no problem for a
