@@ -82,7 +82,7 @@ func TestKernelAReloadBringsWhatFrontendsAndClosedPortsNeed(t *testing.T) {
 			}
 		}
 		balance(model.Direct)
-		n.expectHost("forwarding 0 0, IPVS 1, tracks true")
+		n.expectHost("forwarding 0 0, IPVS 0, tracks true")
 		balance(model.Masquerade)
 		n.expectHost(forwarding + ", IPVS 1, tracks true")
 		if _, _, err := n.client.Ask("tcp", "", vips[i], 8080); err != nil {

@@ -42,6 +42,8 @@ type VIP struct {
 	// DSRBackends are the frontends that the node serves as a backend. The VIP exists on the node but is
 	// not announced.
 	DSRBackends []DSRBackend
+	// HasOwnDSRBackend says that the node is a DSR backend of a frontend, as the holder or not.
+	HasOwnDSRBackend bool
 	// ServiceProxyFrontends are the frontends whose connections the cluster's service proxy takes.
 	ServiceProxyFrontends []Frontend
 	// InternalServiceProxyFrontends are the frontends of VirtualServices whose connections from this node and its pods the service

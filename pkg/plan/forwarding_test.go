@@ -99,6 +99,11 @@ func TestBackendNodeReceivesAVIPWithoutBalancingIt(t *testing.T) {
 	if holder := planForNode("n1", true, v); len(holder.State.VIPs.DSRBackends()) != 0 || len(forwards(holder)) != 3 {
 		t.Errorf("the holder receives %v and forwards to %v, want nothing and all 3", holder.State.VIPs.DSRBackends(), forwards(holder))
 	}
+	for node, want := range map[string]bool{"n1": true, "n4": false} {
+		if got := planForNode(node, true, v).State.StandaloneNeeds().IPVSConntrack; got != want {
+			t.Errorf("holder %s needs conntrack in IPVS: %t, want that only of a backend", node, got)
+		}
+	}
 	if other := planForNode("n4", false, v); len(other.State.VIPs.DSRBackends()) != 0 || len(forwards(other)) != 3 {
 		t.Errorf("a standby that is no backend receives %v and forwards to %v, want nothing and all 3", other.State.VIPs.DSRBackends(), forwards(other))
 	}

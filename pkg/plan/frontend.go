@@ -20,6 +20,7 @@ type frontendPlan struct {
 	routed           bool              // connections enter through all nodes
 	onlySourceRanges bool              // the kernel gets only the source ranges
 	dsrBackend       *model.DSRBackend // set if this node is a backend and the holder balances
+	isDSRBackend     bool              // whoever balances
 	tunnelEndpoint   netip.Addr        // where this node takes tunnelled packets, if at all
 	encapsulates     bool              // backends get their packets in tunnels
 	transparent      *transparent      // set if pods of all nodes see the client
@@ -99,6 +100,7 @@ func (f frontendPlan) addTo(p *VIPPlan) {
 	if f.onlySourceRanges {
 		return
 	}
+	state.HasOwnDSRBackend = state.HasOwnDSRBackend || f.isDSRBackend
 	if f.dsrBackend != nil {
 		state.DSRBackends = append(state.DSRBackends, *f.dsrBackend)
 		return
@@ -207,6 +209,7 @@ func (s *Snapshot) planFrontend(
 	if s.backendOnly {
 		out.keepLocalBackends(s, members)
 	}
+	out.isDSRBackend = forwarding != model.Masquerade && s.dsrBackend(key, forwarding, members) != nil
 	if !frontend.IsRange() {
 		out.planDSR(s)
 	}

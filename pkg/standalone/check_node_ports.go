@@ -48,7 +48,7 @@ func (c *Content) findNodePorts(
 		for _, frontend := range vip.Spec.Frontends {
 			backends := c.backendsOf(frontend)
 			i := slices.IndexFunc(backends, func(b netip.AddrPort) bool { return b.Addr().Is4() == addr.Is4() && slices.Contains(own, b.Addr()) })
-			if i < 0 {
+			if i < 0 || asksForDSR(frontend) { // with DSR, the DNAT of other programs comes before IPVS
 				continue
 			}
 			backend, name := backends[i], netip.AddrPortFrom(addr, uint16(frontend.Port))
@@ -73,9 +73,9 @@ func (c *Content) findNodePorts(
 	return findings
 }
 
-// backendsOf returns the backends of a masqueraded frontend. With DSR, the DNAT of other programs comes before IPVS.
+// backendsOf returns the backends of a frontend.
 func (c *Content) backendsOf(f v1alpha1.Frontend) (backends []netip.AddrPort) {
-	if f.Backends == nil || cmp.Or(f.Forwarding, v1alpha1.ForwardMasquerade) != v1alpha1.ForwardMasquerade {
+	if f.Backends == nil {
 		return nil
 	}
 	port := uint16(cmp.Or(f.Backends.Port, f.Port))

@@ -10,21 +10,36 @@ import (
 )
 
 // Needs returns the features of the kernel that the VIPs of the file can come to need.
-func (c *Content) Needs() (needs model.Needs) {
+func (c *Content) Needs() model.Needs {
+	own, _ := localAddresses() // CheckHostListed reports a host without addresses
+	return c.needsOf(own)
+}
+
+func (c *Content) needsOf(own []netip.Addr) (needs model.Needs) {
+	isOwn := func(backend netip.AddrPort) bool { return slices.Contains(own, backend.Addr()) }
 	for _, vip := range c.VIPs {
 		needs.Conntrack = needs.Conntrack || !plan.IsExposed(vip) || vip.Spec.Gateway != ""
 		for _, frontend := range vip.Spec.Frontends {
 			needs.AddFrontend(netip.MustParseAddr(vip.Spec.Address), mayMasquerade(frontend))
+			needs.IPVSConntrack = needs.IPVSConntrack || slices.ContainsFunc(c.backendsOf(frontend), isOwn)
 		}
 	}
 	return needs
 }
 
-// mayMasquerade also holds for DSR with a last resort, and with backends at another port.
+func asksForDSR(f v1alpha1.Frontend) bool {
+	return f.Forwarding != "" && f.Forwarding != v1alpha1.ForwardMasquerade
+}
+
+// mayMasquerade also holds for DSR with a last resort.
 func mayMasquerade(f v1alpha1.Frontend) bool {
-	masquerades := f.Forwarding == "" || f.Forwarding == v1alpha1.ForwardMasquerade
 	hasLastResort := f.HealthCheck != nil && len(f.HealthCheck.LastResort) > 0
-	if masquerades || hasLastResort || f.NeedsHeader() || f.Backends == nil {
+	return hasLastResort || masquerades(f)
+}
+
+// masquerades also holds for DSR with backends at another port.
+func masquerades(f v1alpha1.Frontend) bool {
+	if !asksForDSR(f) || f.NeedsHeader() || f.Backends == nil {
 		return true
 	}
 	isOtherPort := func(port int32) bool { return port != 0 && port != f.Port }

@@ -21,11 +21,13 @@ func TestAFileNeedsOnlyWhatItsVIPsUse(t *testing.T) {
 		v4:                                       {},
 		v6:                                       {},
 		v4 + ", openPorts: false":                {Conntrack: true},
-		v4 + frontend + "}]":                     {Conntrack: true, IPVS: true, Forward4: true},
-		v6 + frontend + "}]":                     {Conntrack: true, IPVS: true, Forward6: true},
-		v4 + frontend + ", forwarding: Direct}]": {Conntrack: true, IPVS: true},
+		v4 + frontend + "}]":                     {Conntrack: true, IPVS: true, IPVSConntrack: true, Forward4: true},
+		v6 + frontend + "}]":                     {Conntrack: true, IPVS: true, IPVSConntrack: true, Forward6: true},
+		v4 + frontend + ", forwarding: Direct}]": {Conntrack: true, IPVS: true, IPVSConntrack: true},
+
+		v4 + ", frontends: [{port: 80, forwarding: Direct, backends: {addresses: [192.0.2.2]}}]": {Conntrack: true, IPVS: true},
 	} {
-		if got := fileWithVIP(t, vip).Needs(); got != want {
+		if got := fileWithVIP(t, vip).needsOf(firstHost); got != want {
 			t.Errorf("%s needs %+v, want %+v", vip, got, want)
 		}
 	}

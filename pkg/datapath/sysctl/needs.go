@@ -6,6 +6,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
+var ipvsConntrack = setting{"ipv4/vs/conntrack", "1", "source translation needs conntrack entries", noIPVS}
+
+// HasIPVSConntrack reports whether net.ipv4.vs.conntrack is on, or will be after Apply. A speaker may have set it.
+func (s *Sysctls) HasIPVSConntrack() bool {
+	value, _ := s.read(ipvsConntrack.path) // it is off when ip_vs is loaded
+	return value == ipvsConntrack.value || s.isNeeded(ipvsConntrack)
+}
+
 // LimitTo leaves the sysctls of all other features alone from now on. It restores none, because pods, containers or
 // a speaker may have come to depend on them.
 func (s *Sysctls) LimitTo(needs model.Needs) { s.needs = &needs }
@@ -16,6 +24,8 @@ func (s *Sysctls) isNeeded(want setting) bool {
 		return false
 	case s.needs == nil:
 		return true
+	case want == ipvsConntrack:
+		return s.needs.IPVSConntrack
 	case want == forwarding4:
 		return s.needs.Forward4
 	case want == forwarding6:

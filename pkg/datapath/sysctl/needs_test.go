@@ -32,3 +32,17 @@ func TestOnlyRoutingThatFairleadCausesGetsANote(t *testing.T) {
 		expect(needs, "")
 	}
 }
+
+func TestDSRAloneLeavesTheConntrackOfIPVSAsItIs(t *testing.T) {
+	s := sysctls(t, fresh())
+	for i, step := range []struct{ needed, want bool }{{false, false}, {true, true}, {false, true}} {
+		s.LimitTo(model.Needs{IPVS: true, IPVSConntrack: step.needed})
+		foreseen := s.HasIPVSConntrack()
+		if _, err := s.Apply(); err != nil {
+			t.Fatal(err)
+		}
+		if value, _ := s.read(ipvsConntrack.path); (value == "1") != step.want || foreseen != step.want {
+			t.Errorf("step %d: the sysctl is %s, and was foreseen as %t", i, value, foreseen)
+		}
+	}
+}

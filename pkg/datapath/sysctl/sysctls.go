@@ -31,7 +31,7 @@ const (
 // ip-sysctl.rst, nf_conntrack-sysctl.rst).
 var (
 	balancing = []setting{
-		{"ipv4/vs/conntrack", "1", "source translation needs conntrack entries", noIPVS},
+		ipvsConntrack,
 		{"ipv4/vs/sloppy_tcp", "1", "connections continue after a change of holder", noIPVS},
 		{"ipv4/vs/conn_reuse_mode", "1", "a reused client port gets a new backend", noIPVS},
 		expireConnections,
