@@ -48,7 +48,7 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			if len(content.ControlPlane) > 0 {
 				content.SetControlPlaneScheduler(setup.SchedulerWithoutMaglev())
 			}
-			findings := setup.Survey(cmd.Context(), config.host(), content.Needs(), content.Schedulers())
+			findings := setup.Survey(cmd.Context(), config.host(), content.Needs(), content.Schedulers(), content.DSRPackets())
 			findings = append(findings, this, content.CheckFreeAddresses(), content.CheckCertificates(cmd.Context()))
 			findings = append(findings, content.CheckOtherPrograms(cmd.Context())...)
 			return setup.Report(w, findings)

@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
@@ -74,5 +75,24 @@ func TestAServerOfTheHostIsNoNodePort(t *testing.T) {
 	defer server.Close()
 	if got := probeOwnPort(t.Context(), corev1.ProtocolTCP, netip.MustParseAddrPort(server.Addr().String())); got != portListens {
 		t.Errorf("the state is %d, want %d", got, portListens)
+	}
+}
+
+func TestOnlyDSRToOtherHostsIsComparedWithTheFirewall(t *testing.T) {
+	links := []netif.Interface{{Name: "eth0", Index: 7, Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}}
+	for frontend, want := range map[string]string{
+		"forwarding: Direct, backends: {kind: Nodes}":                "eth0 7 80",
+		"forwarding: Tunnel, backends: {addresses: [192.0.2.7]}":     "eth0 7 80",
+		"forwarding: Direct, backends: {addresses: [192.0.2.1]}":     "",
+		"forwarding: Direct, protocol: UDP, backends: {kind: Nodes}": "",
+		"backends: {kind: Nodes}":                                    "",
+	} {
+		got := ""
+		for _, syn := range fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, "+frontend+"}]").dsrPackets(firstHost, links) {
+			got += fmt.Sprintf("%s %d %d", syn.In, syn.Index, syn.To.Port)
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", frontend, got, want)
+		}
 	}
 }

@@ -91,6 +91,36 @@ func (r *Ruleset) Evaluate(packet Packet, clients []netip.Addr) (worst Verdict, 
 	return worst, r.err
 }
 
+// Stranger returns a client of a VIP that no rule or route names. The addresses are for documentation (RFC 5737, RFC 3849).
+func Stranger(vip netip.Addr) netip.Addr {
+	if vip.Is4() {
+		return netip.MustParseAddr("203.0.113.1")
+	}
+	return netip.MustParseAddr("2001:db8:ffff::1")
+}
+
+// AdmitsOnlyNew returns a chain that may admit a client's SYN, and is certain to drop its later packets if they are
+// untracked. The chain is zero if there is none.
+func (r *Ruleset) AdmitsOnlyNew(syn Packet) (DropChain, error) {
+	for _, chain := range r.filterChains {
+		if !syn.traverses(chain) {
+			continue
+		}
+		// Any client is for a port that only some networks may use, and the stranger for a chain that trusts some hosts.
+		for _, client := range []netip.Addr{{}, Stranger(syn.To.Addr)} {
+			syn.client = client
+			ack := syn
+			ack.untracked = true
+			first := r.evaluateBaseChain(chain, syn)
+			isAdmitted := first&dropped == 0 || (first != dropped && !client.IsValid())
+			if isAdmitted && r.evaluateBaseChain(chain, ack) == dropped {
+				return chain.dropChain(), r.err
+			}
+		}
+	}
+	return DropChain{}, r.err
+}
+
 // outcomes is the set of things that may happen to a packet in a chain. It has several members if a rule
 // depends on something unknown, such as a rate limit.
 type outcomes uint8

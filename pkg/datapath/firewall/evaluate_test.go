@@ -159,3 +159,43 @@ func nft(t *testing.T, commands string) {
 		t.Fatalf("nft %s: %v: %s", commands, err, out)
 	}
 }
+
+func expectOnlyNew(t *testing.T, rules, vip string, want bool) {
+	t.Helper()
+	firewalls, err := Open("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer firewalls.Close()
+	to := model.Frontend{Addr: netip.MustParseAddr(vip), Port: 80, Proto: model.TCP}
+	chain, err := firewalls.AdmitsOnlyNew(Packet{To: to, In: "eth0", Index: 7})
+	if err != nil || (chain != DropChain{}) != want {
+		t.Errorf("%s for %s: found %q with error %v, want a chain: %t", rules, vip, chain, err, want)
+	}
+}
+
+func TestKernelRulesForOnlyNewConnectionsAreFound(t *testing.T) {
+	const closed = "type filter hook input priority 0; policy drop; ct state established,related accept; iif lo accept; "
+	netnstest.Enter(t)
+	for rules, want := range map[string]bool{
+		"tcp dport 80 ct state new accept":                                                true,
+		"ip saddr 192.0.2.2 accept; tcp dport 80 ct state new accept":                     true,
+		"ip saddr 10.0.0.0/8 ct state new accept; ip6 saddr fd00::/8 ct state new accept": true,
+		"tcp dport 80 ct state { new, untracked } accept":                                 false,
+		"ct state invalid drop; tcp dport 80 accept":                                      false,
+		"ip saddr 10.0.0.0/8 tcp dport 80 accept":                                         false,
+		"meta mark 1 accept; tcp dport 80 ct state new accept":                            false,
+	} {
+		nft(t, "flush ruleset; table inet site { chain in { "+closed+rules+"; }; }")
+		expectOnlyNew(t, rules, "192.0.2.10", want)
+		expectOnlyNew(t, rules, "2001:db8::10", want)
+	}
+	for states, want := range map[string]bool{"NEW": true, "NEW,UNTRACKED": false} {
+		nft(t, "flush ruleset")
+		rules := "iptables-nft -P INPUT DROP && iptables-nft -A INPUT -p tcp --dport 80 -j ACCEPT -m state --state " + states
+		if out, err := exec.Command("sh", "-c", rules).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		expectOnlyNew(t, rules, "192.0.2.10", want)
+	}
+}

@@ -22,8 +22,9 @@ type Packet struct {
 	// AnswerOf makes the packet the answer of a backend, which the node forwards. Out may then be unknown.
 	AnswerOf netip.AddrPort
 
-	client  netip.Addr // invalid: any client
-	relayed bool       // DNAT has changed the port to that of the PROXY protocol relay
+	client    netip.Addr // invalid: any client
+	untracked bool       // a later packet of a connection by DSR
+	relayed   bool       // DNAT has changed the port to that of the PROXY protocol relay
 }
 
 const (
@@ -71,6 +72,9 @@ func (p Packet) family() byte {
 func (p Packet) stateAndFlags() (state uint16, flags byte) {
 	if p.AnswerOf.IsValid() {
 		return stateEstablished, flagSYN | flagACK
+	}
+	if p.untracked {
+		return stateUntracked, flagACK
 	}
 	return stateNew, flagSYN
 }
@@ -134,7 +138,7 @@ func (p Packet) conntrack(key uint64) []byte {
 		return binary.NativeEndian.AppendUint32(nil, uint32(state))
 	case key == unix.NFT_CT_STATUS && p.relayed:
 		return binary.NativeEndian.AppendUint32(nil, statusDNAT)
-	case key == unix.NFT_CT_STATUS && state == stateNew:
+	case key == unix.NFT_CT_STATUS && state != stateEstablished:
 		return make([]byte, 4)
 	}
 	return nil

@@ -17,7 +17,9 @@ const (
 	verdictUnknown   = 3 // as NF_QUEUE: a program decides
 	stateEstablished = 2
 	stateNew         = 8
-	statesOfNAT      = 0xc0 // of iptables: SNAT and DNAT
+	stateUntracked   = 0x40
+	xtUntracked      = 0x100 // the same for iptables
+	statesOfNAT      = 0xc0  // of iptables: SNAT and DNAT
 	stateDNAT        = 0x80
 	statusDNAT       = 0x20
 	flagSYN          = 2
@@ -214,7 +216,7 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 	switch info := info.(type) {
 	case *xt.Comment:
 	case *xt.AddrTypeV1:
-		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == "" && state == stateNew
+		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == "" && state != stateEstablished
 		r.mismatch = plain && info.Dest&uint16(xt.AddrTypeLocal) == 0
 		r.unsure = r.unsure || !plain
 	case *xt.Tcp:
@@ -226,6 +228,9 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 		if state == stateEstablished && info.StateMask&statesOfNAT != 0 && info.StateMask&state == 0 {
 			r.unsure = true
 			return
+		}
+		if r.packet.untracked {
+			state = xtUntracked
 		}
 		if r.packet.relayed {
 			state |= stateDNAT

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
@@ -41,8 +42,8 @@ func Findings(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Find
 	return findings
 }
 
-// Survey returns the findings about a host of fairlead-lb. The needs and schedulers are those of the file.
-func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []string) []sysctl.Finding {
+// Survey returns the findings about a host of fairlead-lb. The needs, the schedulers and the SYNs for DSR are those of the file.
+func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []string, dsr []firewall.Packet) []sysctl.Finding {
 	s := survey{&Layers{node: node, provided: needs}, hostModules()}
 	defer s.Close()
 	findings := s.requirements()
@@ -50,7 +51,7 @@ func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []str
 	if !needs.IPVS {
 		return slices.Concat(findings, routing, []sysctl.Finding{s.inputFirewall(ctx), returnPaths()})
 	}
-	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), routing, s.otherPrograms(ctx))
+	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), routing, s.otherPrograms(ctx), s.dsrFirewall(ctx, dsr))
 }
 
 // Report writes findings. The error says how many need a person.
