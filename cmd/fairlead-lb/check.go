@@ -51,6 +51,7 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			findings := setup.Survey(cmd.Context(), config.host(), content.Needs(), content.Schedulers(), content.DSRPackets())
 			findings = append(findings, this, content.CheckFreeAddresses(), content.CheckCertificates(cmd.Context()))
 			findings = append(findings, content.CheckOtherPrograms(cmd.Context())...)
+			findings = append(findings, content.CheckRouters()...)
 			return setup.Report(w, findings)
 		},
 	}

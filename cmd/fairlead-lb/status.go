@@ -141,7 +141,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 // unheardSeconds is much longer than the time between two messages of a host.
 const unheardSeconds = 3
 
-// writeUnheard names the port if messages do not arrive. That is no error, because the other host may be switched off.
+// writeUnheard names the causes if messages do not arrive. That is no error, because the other host may be switched off.
 func writeUnheard(w io.Writer, status standalone.Status) {
 	isCutOff := func(host standalone.HostStatus) bool {
 		unheard := !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
@@ -149,7 +149,8 @@ func writeUnheard(w io.Writer, status standalone.Status) {
 	}
 	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) { // an older program tells no port
 		fmt.Fprintf(w, "\nNot all hosts hear each other, so a VIP may stay with a holder that fails its checks. "+
-			"If fairlead-lb runs on all, open UDP port %d between them.\n", status.Port)
+			"If fairlead-lb runs on all, open UDP port %d between them. "+
+			"A router between them has the same effect, and makes each MASTER: fairlead-lb check names it.\n", status.Port)
 	}
 }
 

@@ -88,11 +88,30 @@ func TestOnlyDSRToOtherHostsIsComparedWithTheFirewall(t *testing.T) {
 		"backends: {kind: Nodes}":                                    "",
 	} {
 		got := ""
-		for _, syn := range fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, "+frontend+"}]").dsrPackets(firstHost, links) {
+		for _, syn := range fileWithVIP(t, "address: 192.0.2.9, frontends: [{port: 80, "+frontend+"}]").dsrPackets(firstHost, links, nil) {
 			got += fmt.Sprintf("%s %d %d", syn.In, syn.Index, syn.To.Port)
 		}
 		if got != want {
 			t.Errorf("%s: got %q, want %q", frontend, got, want)
+		}
+	}
+}
+
+func TestARouterFailsTheCheckIfNoMessageAvoidsIt(t *testing.T) {
+	for name, test := range map[string]struct{ settings, gateway4, gateway6, want string }{
+		"one LAN":                {},
+		"a router":               {"", "192.0.2.254", "fe80::1", "through router fe80::1"},
+		"a router in one family": {"", "192.0.2.254", "", ""},
+		"the peer as next hop":   {"", "192.0.2.2", "fe80::1", ""},
+		"no common VIP":          {", hosts: [192.0.2.1]", "192.0.2.254", "fe80::1", ""},
+	} {
+		route := func(_, to netip.Addr) (string, netip.Addr, error) {
+			gateway, _ := netip.ParseAddr(map[bool]string{true: test.gateway4, false: test.gateway6}[to.Is4()])
+			return "eth0", gateway, nil
+		}
+		found := sysctl.Missing(fileWithVIP(t, "address: 192.0.2.9"+test.settings).findRouters(firstHost, route))
+		if (len(found) == 0) != (test.want == "") || !strings.Contains(fmt.Sprint(found), test.want) {
+			t.Errorf("%s: found %v, want %q", name, found, test.want)
 		}
 	}
 }

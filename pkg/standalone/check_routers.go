@@ -1,0 +1,74 @@
+package standalone
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+)
+
+// routeLookup finds the route between two addresses, as netif.Kernel.WayBack does.
+type routeLookup func(from, to netip.Addr) (link string, gateway netip.Addr, err error)
+
+// CheckRouters returns a finding for each host that shares an election with this one, and is behind a router.
+func (c *Content) CheckRouters() []sysctl.Finding {
+	kernel, err := netif.New(nil)
+	if err != nil {
+		return nil // CheckHostListed reports it, and the error below
+	}
+	defer kernel.Close()
+	own, _ := kernel.Own()
+	return c.findRouters(own, kernel.WayBack)
+}
+
+func (c *Content) findRouters(own []netip.Addr, route routeLookup) (findings []sysctl.Finding) {
+	this := slices.IndexFunc(c.Hosts, func(host lbyaml.Host) bool { return IsHost(host, own) })
+	if this < 0 {
+		return nil
+	}
+	for i, peer := range c.Hosts {
+		if i == this || !c.shareElection(c.Hosts[this], peer) {
+			continue
+		}
+		if router := routerBetween(c.Hosts[this], peer, route); router.IsValid() {
+			findings = append(findings, sysctl.Finding{
+				What: "host " + peer.Addresses[0].String(), State: sysctl.NeedsYou, Why: "hosts ignore messages that have passed a router",
+				Detail: fmt.Sprintf("the route to it leads through router %s, so both hosts can be MASTER", router),
+				Remedy: "list the hosts by their addresses in a common LAN or VLAN. Without one, announce the VIPs by BGP, or keep keepalived",
+			})
+		}
+	}
+	return findings
+}
+
+func (c *Content) shareElection(a, b lbyaml.Host) bool {
+	for _, order := range c.Order {
+		if IsHost(a, order) && IsHost(b, order) {
+			return true
+		}
+	}
+	return false
+}
+
+// routerBetween returns an invalid address if any pair of addresses needs no router, because messages go between all pairs.
+func routerBetween(this, peer lbyaml.Host, route routeLookup) (router netip.Addr) {
+	for _, from := range this.Addresses {
+		for _, to := range peer.Addresses {
+			if from.Is4() != to.Is4() {
+				continue
+			}
+			_, gateway, err := route(from, to)
+			if err != nil {
+				continue
+			}
+			if !gateway.IsValid() || slices.Contains(peer.Addresses, gateway) {
+				return netip.Addr{}
+			}
+			router = gateway
+		}
+	}
+	return router
+}
