@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -32,7 +33,8 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			}
 			defer func() { err = errors.Join(content.CheckCommands(), err) }() // a bad command hides no other finding
 			w := cmd.OutOrStdout()
-			for _, note := range append(content.NoteScripts(), content.Notes...) {
+			notes, failingScripts := content.CheckScripts()
+			for _, note := range append(notes, content.Notes...) {
 				fmt.Fprintln(w, note)
 			}
 			fmt.Fprintf(w, "%s is valid: VIPs %d, hosts %d\n", content.Path, len(content.VIPs), len(content.Hosts))
@@ -50,8 +52,7 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			}
 			findings := setup.Survey(cmd.Context(), config.host(), content.Needs(), content.Schedulers(), content.DSRPackets())
 			findings = append(findings, this, content.CheckFreeAddresses(), content.CheckCertificates(cmd.Context()))
-			findings = append(findings, content.CheckOtherPrograms(cmd.Context())...)
-			findings = append(findings, content.CheckRouters()...)
+			findings = slices.Concat(findings, content.CheckOtherPrograms(cmd.Context()), content.CheckRouters(), failingScripts)
 			return setup.Report(w, findings)
 		},
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
@@ -39,10 +40,21 @@ func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 	return errors.Join(track.CheckFile(c.Path, commands), track.CheckCommands(added))
 }
 
-// NoteScripts names the scripts of this host that run, but cannot have their intended effect.
-func (c *Content) NoteScripts() []string {
+// CheckScripts finds the scripts of this host that run, but cannot have their intended effect. Each gets a note, and a
+// certain failure also gets a finding.
+func (c *Content) CheckScripts() (notes []string, failures []sysctl.Finding) {
+	const remedy = "let a check without a weight exit with status 1 instead"
 	own, _ := localAddresses() // CheckCommands reports the error
-	return track.NoteScripts(track.Commands(c.HostFile, own))
+	for _, stop := range track.FindStops(c.HostFile, own) {
+		notes = append(notes, stop.Script+" seems to stop keepalived, which moves no VIP of fairlead-lb: "+remedy)
+		if stop.Certain {
+			failures = append(failures, sysctl.Finding{
+				What: "host checks", State: sysctl.NeedsYou, Why: "only the exit status of a check moves a VIP",
+				Detail: stop.Script + " stops keepalived, so the VIP would stay with a dead server", Remedy: remedy,
+			})
+		}
+	}
+	return notes, failures
 }
 
 func localAddresses() (own []netip.Addr, err error) {

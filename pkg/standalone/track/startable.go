@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/fairlead/fairlead/pkg/config/keepalived"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
@@ -67,20 +66,6 @@ func readScript(path string) (text string, isScript bool) {
 	data, err := io.ReadAll(io.LimitReader(file, maxScript))
 	text = string(data)
 	return text, err == nil && !strings.HasPrefix(text, "\x7fELF")
-}
-
-// NoteScripts names the scripts that were written to stop keepalived. They still run, and so nothing else would tell.
-func NoteScripts(commands []lbyaml.Command) (notes []string) {
-	for _, command := range commands {
-		program, _ := findProgram(command.Args[0]) // CheckCommands reports the error
-		for _, path := range append(scriptsOf(command.Args), program) {
-			if text, isScript := readScript(path); isScript && keepalived.StopPattern.MatchString(text) {
-				notes = append(notes, fmt.Sprintf("%s: %s stops keepalived, which moves no VIP of fairlead-lb: "+
-					"let a check without a weight exit with status 1 instead", command.Place, path))
-			}
-		}
-	}
-	return notes
 }
 
 // checkFirstLine returns an error if the kernel would find no interpreter for a script.

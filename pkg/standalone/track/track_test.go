@@ -211,17 +211,6 @@ func TestAServerThatACheckStartsMayGoOnPrinting(t *testing.T) {
 	awaitFile(t, path+".log", "alive\n")
 }
 
-func TestAScriptThatStopsKeepalivedGetsANote(t *testing.T) {
-	for text, want := range map[string]int{
-		"pidof nginx || systemctl stop keepalived.service": 1, "  killall -9 keepalived": 1, "/etc/init.d/keepalived stop": 1,
-		"# systemctl stop keepalived": 0, "killall -0 nginx >> /var/log/keepalived.log": 0,
-	} {
-		if notes := NoteScripts([]lbyaml.Command{{Args: []string{"sh", script(t, text)}}}); len(notes) != want {
-			t.Errorf("%s: got the notes %q", text, notes)
-		}
-	}
-}
-
 func TestCommandsAreToldOfEachChangeInOrder(t *testing.T) {
 	path := script(t, `until [ -e "$0.go" ]; do sleep 0.05; done; echo "$@" >> "$0.log"`)
 	notifier, promoted := failingNotifier()

@@ -1,0 +1,94 @@
+package track
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/config/keepalived"
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+)
+
+// The parts of a shell command that stops keepalived.
+const (
+	commandStart = `(?m)(^|[;&|(){])[ \t]*((then|else|do|sudo|exec)[ \t]+)*([\w./-]*/)?`
+	fatalOptions = `( +-(9|15|(SIG)?(KILL|TERM)|[fqwx]))*`
+	stopsUnit    = `systemctl( +-[-\w]+)* +(stop|kill)( +[-\w.]+)* +keepalived(\.service)?|(service +)?keepalived +stop`
+	killsByName  = `(killall|pkill)` + fatalOptions + ` +keepalived`
+	killsByPID   = `kill` + fatalOptions + ` +"?(\$\(|\x60)((pidof|pgrep) +keepalived|cat +\S*/keepalived\.pid)`
+	wordEnd      = `($|[\s;&|)>\x60])`
+)
+
+var (
+	stopCommand = regexp.MustCompile(commandStart + "(" + stopsUnit + "|" + killsByName + "|" + killsByPID + ")" + wordEnd)
+	// mereText matches comments, quoted text and here-documents.
+	mereText = regexp.MustCompile(`(?m)(^|[ \t])#.*|'[^']*'|"(\\.|[^"\\])*"|<<-? *['"]?[A-Z]+(?s:.*?)^\t*[A-Z]+$`)
+	// exitCommand finds the status with which a script or a function ends.
+	exitCommand = regexp.MustCompile(`\b(?:exit|return)[ \t]+([^\s;]+)`)
+)
+
+// Stop is a script that was written to stop keepalived. It still runs, and so nothing else would tell.
+type Stop struct {
+	// Script names the line of lb.yaml, and the path.
+	Script string
+	// Certain says that the script is a check, and has no other way to move the VIP.
+	Certain bool
+}
+
+// FindStops returns the scripts of this host that stop keepalived, or seem to.
+func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
+	movesByFailing := map[string]bool{} // by the place of a check
+	for _, failover := range failoversOf(file, own) {
+		for _, check := range failover.Checks {
+			if command := check.Probe.Command; command != nil {
+				movesByFailing[command.Place] = mayMove(failover, check.Weight)
+			}
+		}
+	}
+	for _, command := range Commands(file, own) {
+		moves, isCheck := movesByFailing[command.Place]
+		program, _ := findProgram(command.Args[0]) // CheckCommands reports the error
+		for _, path := range append(scriptsOf(command.Args), program) {
+			text, isScript := readScript(path)
+			if !isScript {
+				continue
+			}
+			runsStop, thenFails := findStop(text)
+			if runsStop || keepalived.StopPattern.MatchString(text) {
+				stillWorks := thenFails && moves
+				stops = append(stops, Stop{Script: fmt.Sprintf("%s: %s", command.Place, path), Certain: isCheck && runsStop && !stillWorks})
+			}
+		}
+	}
+	return stops
+}
+
+// findStop reports whether a shell script has a command that stops keepalived, and whether it may then exit with a failure.
+func findStop(script string) (runsStop, thenFails bool) {
+	code := mereText.ReplaceAllStringFunc(script, func(text string) string {
+		if isCommand := strings.HasPrefix(text, `"$(`) && strings.HasSuffix(text, `)"`); isCommand {
+			return text
+		}
+		return " _"
+	})
+	stop := stopCommand.FindStringIndex(code)
+	if stop == nil {
+		return false, false
+	}
+	exit := exitCommand.FindStringSubmatch(code[stop[1]:])
+	return true, exit != nil && exit[1] != "0"
+}
+
+// mayMove reports whether the failure of a check with a weight, or with none, can take the VIP from its preferred host.
+func mayMove(failover lbyaml.Failover, weight int) bool {
+	if weight == 0 {
+		return true
+	}
+	priorities := slices.Sorted(maps.Values(failover.Priorities))
+	slices.Reverse(priorities)
+	isTooFar := len(priorities) > 1 && priorities[0]-priorities[1] > max(weight, -weight)
+	return failover.Preempt && !isTooFar
+}

@@ -1,0 +1,51 @@
+package track
+
+import "testing"
+
+func judgeStop(t *testing.T, settings, text string) string {
+	t.Helper()
+	switch stops := FindStops(fileWith(t, settings, script(t, text)), own); {
+	case len(stops) == 0:
+		return "nothing"
+	case stops[0].Certain:
+		return "failure"
+	}
+	return "note"
+}
+
+func TestOnlyACommandThatStopsKeepalivedIsAFailure(t *testing.T) {
+	for want, scripts := range map[string][]string{
+		"failure": {
+			"pidof nginx || systemctl stop keepalived.service", "  killall -9 keepalived", "/etc/init.d/keepalived stop",
+			"# it's dead\nif [ \"$n\" = '0' ]; then sudo service keepalived stop; fi\nexit 0", "[ $# = 0 ] && pkill keepalived # go",
+			`kill "$(cat /run/keepalived.pid)"`, "kill -9 `pidof keepalived`", "mysql <<EOF\nselect 1\nEOF\n/bin/systemctl stop keepalived",
+		},
+		"note": {
+			`echo "down; systemctl stop keepalived"`, "logger will stop keepalived", "cat <<EOF\npkill keepalived\nEOF",
+			"pkill keepalived-exporter", "pkill -HUP keepalived", "systemctl stop keepalived\nexit 1",
+		},
+		"nothing": {
+			"# systemctl stop keepalived", "true # ; pkill keepalived", "killall -0 nginx >> /var/log/keepalived.log",
+			"/etc/keepalived/stop nginx", "kill $(cat /etc/keepalived/nginx.pid)",
+		},
+	} {
+		for _, text := range scripts {
+			if got := judgeStop(t, "hostChecks: [{command: [sh, %s]}]", text); got != want {
+				t.Errorf("%s: got %s, want %s", text, got, want)
+			}
+		}
+	}
+}
+
+func TestAStopIsOnlyANoteIfTheVIPMayMoveWithoutIt(t *testing.T) {
+	const ranked = "preempt: true, priorities: {192.0.2.1: 100, 192.0.2.2: 90}, "
+	for settings, want := range map[string]string{
+		ranked + "hostChecks: [{command: [%s], weight: -20}]": "note",
+		ranked + "hostChecks: [{command: [%s], weight: 2}]":   "failure",
+		"notify: [{command: [%s]}]":                           "note",
+	} {
+		if got := judgeStop(t, settings, "pkill keepalived; exit 1"); got != want {
+			t.Errorf("%s: got %s, want %s", settings, got, want)
+		}
+	}
+}
