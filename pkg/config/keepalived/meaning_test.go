@@ -86,6 +86,7 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 		instance + serverWith("lb_kind NAT", ""):                 "no longer see the client's address",
 		instance + serverWith("sorry_server 192.0.2.80 80", ""):  "no longer sees the client's address",
 		instance + serverWith("protocol UDP\nops", ""):           "go to one backend",
+		instanceWith("virtual_ipaddress { 192.0.2.9 dev lo }"):   "no host takes a VIP on lo",
 		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines after it",
 		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
 
@@ -122,6 +123,11 @@ func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
 		{group, syncGroupWith("", withID("7"), withID("9")), otherID},
 		{raised("252"), raised("200"), ""},
 		{raised("249"), raised("249"), ""},
+		{raised("100\npreempt_delay 30"), raised("98"), "preempt_delay differs from a.conf"},
+		{raised("100"), raised("98\nnopreempt"), "preempt_delay differs from a.conf"},
+		{raised("100\npreempt_delay 30"), raised("98\npreempt_delay 30"), ""},
+		{raised("100\npreempt_delay 30"), raised("90"), ""},
+		{instanceWith("priority 101\npreempt_delay 30"), instanceWith(""), ""},
 		{raised("252"), raised("249"), tooHigh},
 		{raised("255"), raised("252"), tooHigh},
 	} {

@@ -100,6 +100,9 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 			if a.Prefix != vip.source.Prefix || a.closed != vip.source.closed {
 				c.problems.add(a.from, "the prefix length or no_accept differs from %s: write the same in all files", vip.source.from.place)
 			}
+			if a.device == "lo" {
+				c.problems.add(a.from, "no host takes a VIP on lo: name the interface of the LAN instead")
+			}
 			if a.device != "" {
 				vip.Interfaces = appendNew(vip.Interfaces, a.device)
 			}
@@ -173,11 +176,15 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 		vip.Hosts = append(vip.Hosts, m.host)
 		vip.Priorities[m.host] = m.priority
 		c.output.spend(m.host, m.host)
+		differs := m.preempt != first.preempt || m.preemptDelay != first.preemptDelay
 		switch {
 		case weighted && m.preempt && !first.preempt:
 			c.problems.add(first.from, "only some hosts have nopreempt, and in lb.yaml weights then move no VIP: "+
 				"remove the weights from hostChecks, or set preempt: true")
-		case m.preempt != first.preempt || m.preemptDelay != first.preemptDelay:
+		case differs && weighted && m.bestPriority() >= first.worstPriority():
+			c.problems.add(m.from, "its nopreempt or preempt_delay differs from %s, and lb.yaml has one setting, which also "+
+				"decides when a weight moves the VIP: write the same in all files, with state BACKUP, or remove the weights", first.from.place)
+		case differs:
 			c.notes.add(m.from, "takes its preemption from the host with the highest priority, %s", first.host)
 		}
 	}
@@ -190,11 +197,17 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 
 // weightsCanMove reports whether the preferred host loses the VIP if all its weighted checks fail.
 func weightsCanMove(members []member) bool {
-	failing := members[0].priority
-	for _, check := range members[0].checks {
-		failing += min(check.Weight, 0)
-	}
+	failing := members[0].worstPriority()
 	return slices.ContainsFunc(members[1:], func(m member) bool { return m.preempt && m.bestPriority() > failing })
+}
+
+// worstPriority is the priority while all checks with a weight fail.
+func (g *group) worstPriority() int {
+	priority := g.priority
+	for _, check := range g.checks {
+		priority += min(check.Weight, 0)
+	}
+	return priority
 }
 
 // bestPriority is the priority while all checks pass.
