@@ -86,7 +86,7 @@ func (f *config) readProcess(s *statement) action {
 	if f.number(quorum, bounds{1, 65535, 1}) > 1 {
 		f.problems.add(quorum, "the check passes with one process: write a command that counts them")
 	}
-	f.notes.add(process, "the hosts need the program pgrep, which looks for the process once a second")
+	f.advice.add(process, "the hosts need the program pgrep, which looks for the process once a second")
 	return action{Command: command, Weight: f.number(s.take("weight"), weightBounds), from: process}
 }
 
@@ -170,7 +170,7 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 				continue
 			}
 			if user := s.takeValue(1); user != "" && user != "root" {
-				f.notes.add(s, "%q is a user, as in keepalived. If you meant an argument, put the whole command in quotes", yamlfile.Shorten(user))
+				f.advice.add(s, "%q is a user, as in keepalived. If you meant an argument, put the whole command in quotes", yamlfile.Shorten(user))
 			}
 			if state, single := strings.CutPrefix(keyword, "notify_"); single {
 				notify.States = []string{strings.ToUpper(state)}
@@ -199,7 +199,7 @@ func (f *config) readCommand(s *statement) []string {
 	written := s.takeValue(0)
 	text := strings.TrimSpace(unescape(written)) // keepalived 2.2 reads escapes in the line, and again in the command
 	if strings.Contains(written, `\`) {
-		f.notes.add(s, "its backslashes are read twice, as in keepalived 2.2. The latest versions read them once, so compare the command")
+		f.advice.add(s, "its backslashes are read twice, as in keepalived 2.2. The latest versions read them once, so compare the command")
 	}
 	if strings.HasPrefix(text, "<") { // keepalived gives "</dev/tcp/127.0.0.1/80" to a shell, and only bash knows that path
 		return []string{"/bin/bash", "-c", text}
@@ -214,7 +214,7 @@ func (f *config) readCommand(s *statement) []string {
 		return nil
 	}
 	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
-		f.notes.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
+		f.advice.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
 	}
 	if s.keyword == "script" && watchPattern.MatchString(text) {
 		f.problems.add(s, watchesKeepalived)
@@ -239,12 +239,12 @@ func takeUser(s *statement, index int) string {
 func (f *config) userOrDefault(command *statement, user string) string {
 	user = cmp.Or(user, f.scriptUser)
 	if user == "" && f.global("enable_script_security") != nil {
-		f.notes.add(command, "runs as keepalived_script, because of enable_script_security. If the hosts lack that user, "+
+		f.advice.addAt(command.place, "the command runs as keepalived_script, because of enable_script_security. If the hosts lack that user, "+
 			"keepalived never ran the command: remove it, or name another user")
 		return "keepalived_script"
 	}
 	if user == "" {
-		f.notes.add(command, "runs as root. If the hosts have the user keepalived_script, add user: keepalived_script")
+		f.differs("a script without a user (it runs as root)")
 	}
 	return user
 }

@@ -89,16 +89,20 @@ func (c *converter) reportUnread(parent *statement) {
 				c.notes.add(s, "the line is ignored from word %d on, as in keepalived", s.valuesRead+2)
 			}
 			c.reportUnread(s)
+		case s.misplaced && s.keyword == "nb_get_retry" && !c.fragments: // most tutorials have it in a TCP_CHECK
+			c.noteHarmless(s.keyword)
 		case s.misplaced:
 			c.reportUnknown(parent, s)
 		case unsupported[s.keyword] != "" && c.fragments:
 			c.problems.add(s, "remove it from alive.yaml. In an lb.yaml, too, %s", unsupported[s.keyword])
 		case unsupported[s.keyword] != "":
 			c.problems.add(s, "%s", unsupported[s.keyword])
+		case different[s.keyword] != "":
+			c.leaveOut(s, different[s.keyword])
 		case unneeded[s.keyword] != "":
-			c.notes.add(s, "left out, because %s", unneeded[s.keyword])
+			c.leaveOut(s, unneeded[s.keyword])
 		case parent.keyword == "global_defs" && len(s.block) == 0:
-			c.notes.add(s, "left out, because %s", aboutKeepalived)
+			c.leaveOut(s, aboutKeepalived)
 		default:
 			c.reportUnknown(parent, s)
 		}

@@ -203,7 +203,6 @@ func parsePrefix(text string) (netip.Prefix, error) {
 
 // readAddressOptions reads the words after an address, and returns the device.
 func (f *config) readAddressOptions(entry *statement) (device string) {
-	const leftOut = "%s is left out, because fairlead-lb sets the attributes of its addresses"
 	options := entry.takeValues()
 	for i := 0; i < len(options); i++ {
 		switch option := options[i]; option {
@@ -212,9 +211,9 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 			device = entry.takeValue(i)
 		case "label", "scope", "brd", "broadcast", "preferred_lft":
 			i++
-			f.notes.add(entry, leftOut, option)
+			f.differs("options of an address")
 		case "no_track", "use_vmac", "home", "nodad", "-nodad", "mngtmpaddr", "noprefixroute":
-			f.notes.add(entry, leftOut, option)
+			f.differs("options of an address")
 		case "peer", "autojoin":
 			f.problems.add(entry, "the line is not converted from %q on: write the address with dev as its only option", option)
 			return device

@@ -1,7 +1,7 @@
 // Package keepalived converts the keepalived.conf(5) of one or more hosts to one lb.yaml. It does the same for an
 // alive.yaml, which has fragments of keepalived.conf.
 //
-// The conversion marks each statement that it reads, and reports all others with file and line. So a keyword that the
+// The conversion marks each statement that it reads, and reports all others. So a keyword that the
 // package does not know cannot get lost. The package runs nothing, and does not promise that the programs, users and
 // interfaces of the files exist.
 package keepalived
@@ -39,7 +39,7 @@ type Input struct {
 	Includes Includes
 }
 
-// Result is a converted configuration. Each note and problem names the file and the line of its cause.
+// Result is a converted configuration. Each problem names the file and the line of its cause.
 type Result struct {
 	// YAML is the text of lb.yaml. It is valid if there are no problems, and empty if the files have no usable VIP.
 	YAML []byte
@@ -51,7 +51,11 @@ type Result struct {
 
 // converter is the state of one conversion.
 type converter struct {
-	notes, problems findings
+	// advice has the notes that ask the user to do something.
+	advice, notes, problems findings
+	// differences and needless are the items of the shared notes: see noteLines.
+	differences []string
+	needless    map[string]bool
 	// output limits the result, which repeats a definition wherever it is used.
 	output budget
 	// fragments says that the text is from an alive.yaml: see alive_syntax.go.

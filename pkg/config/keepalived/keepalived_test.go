@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -122,7 +123,8 @@ func TestAnUnknownKeywordIsNamedWhereverItStands(t *testing.T) {
 				continue // one note covers that block, and keeps its content secret
 			}
 			in.Files[0].Text = []byte(strings.Join(slices.Insert(slices.Clone(lines), i, "novelty"), "\n"))
-			if got := render(in); !strings.Contains(got, fmt.Sprintf("a.conf, line %d: novelty", i+1)) {
+			named := regexp.MustCompile(fmt.Sprintf("a.conf, line %d: novelty|without harm: .*novelty", i+1))
+			if got := render(in); !named.MatchString(got) {
 				t.Errorf("%s, line %d: got\n%s", path, i+1, got)
 			}
 		}
@@ -140,7 +142,7 @@ func TestSettingsMeanWhatTheyMeanToKeepalived(t *testing.T) {
 		{"escapes", `notify_stop "/bin/x f\x69l\145 '\"a b\"' \\t\cA"`, `[/bin/x, file, '"a b"', "\t\x01"]`},
 		{"escaped quotes hold words together", `notify_stop "/bin/sh -c \"a b\""`, `[/bin/sh, -c, a b]`},
 		{"an unquoted argument has a note", `notify_stop /bin/x stop`, `"stop" is a user`},
-		{"equal priorities have a note", "state MASTER\npriority 1", "decides between equal priorities"},
+		{"equal priorities have a note", "state MASTER\npriority 1", "any instance, equal priorities"},
 		{"an interface needs a name", "interface", "line 3: interface: the name is missing"},
 		{"single quotes", `notify_stop '/bin/x a'`, `[/bin/x, a]`},
 		{"an unquoted argument is a user", `notify_stop /bin/x a b`, `user: a:b`},

@@ -16,6 +16,25 @@ var onlyIn = map[string][]string{
 // aboutKeepalived is also the reason for all settings of global_defs that no table lists.
 const aboutKeepalived = "it concerns only keepalived itself"
 
+const (
+	noMail         = "fairlead-lb sends no mail. Use its metrics, or notify"
+	noCheckSetting = "fairlead-lb has no such setting for health checks"
+)
+
+// different has the keywords whose loss users may notice, and why they are left out. The manual has a row for each.
+var different = byKeyword([]explanation{
+	{"peer keepalives have no password. Admit UDP port 7476 only from the hosts", "authentication auth_hmac"},
+	{"fairlead-lb does not use VRRP. In strict mode keepalived may drop packets to the VIP; now they reach the host's servers",
+		"vrrp_strict strict_mode"},
+	{"the VIP has the MAC address of its holder, and no interface of its own", "use_vmac use_vmac_addr vmac_xmit_base use_ipvlan"},
+	{"a host without a carrier on the VIP's interface always hands over", "dont_track_primary"},
+	{"fairlead-lb has metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
+	{"a host waits for the first result of a check, which applies whatever rise says", "init_fail"},
+	{"hosts share no connection table. With the scheduler mh, connections survive a failover", "lvs_sync_daemon lvs_sync_daemon_interface"},
+	{noMail, "smtp_alert smtp_alert_vrrp smtp_alert_checker notification_email"},
+	{noCheckSetting, "warmup hysteresis http_protocol enable_sni"},
+})
+
 // unneeded has the reason why a keyword can be left out.
 var unneeded = byKeyword([]explanation{
 	{aboutKeepalived, `debug instance use_pid_dir child_wait_time linkbeat_use_polling linkbeat_interfaces
@@ -23,24 +42,15 @@ var unneeded = byKeyword([]explanation{
 	{"fairlead-lb does not use VRRP", `virtual_router_id version native_ipv6 mcast_dst_ip unicast_ttl check_unicast_src
 		old_unicast_checksum v3_checksum_as_v2 skip_check_adv_addr lower_prio_no_advert higher_prio_send_advert
 		owner_ignore_adverts unicast_fault_no_peer track_src_ip timer_expired_backup`},
-	{"peer keepalives have no password. Admit UDP port 7476 only from the hosts", "authentication auth_hmac"},
-	{"fairlead-lb does not use VRRP. In strict mode keepalived may drop packets to the VIP; now they reach the host's servers",
-		"vrrp_strict strict_mode"},
 	{"fairlead-lb has its own schedule for gratuitous ARP", `garp_group garp_master_delay garp_master_refresh
 		garp_master_repeat garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_extra_if vmac_garp_intvl`},
-	{"the VIP has the MAC address of its holder, and no interface of its own", "use_vmac use_vmac_addr vmac_xmit_base use_ipvlan"},
-	{"a host without a carrier on the VIP's interface always hands over", "dont_track_primary"},
-	{"fairlead-lb sends no mail. Use its metrics, or notify", `smtp_alert smtp_alert_vrrp smtp_alert_checker
-		notification_email notification_email_from smtp_server smtp_connect_timeout smtp_helo_name`},
-	{"fairlead-lb has metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
+	{noMail, "notification_email_from smtp_server smtp_connect_timeout smtp_helo_name"},
 	{"fairlead-lb always refuses programs that others may write", "enable_script_security"},
-	{"a host waits for the first result of a check, which applies whatever rise says", "init_fail"},
 	{"a new backend waits for its first check if whenAllFail is Closed, and not otherwise", "alpha"},
-	{"hosts share no connection table. With the scheduler mh, connections survive a failover", "lvs_sync_daemon lvs_sync_daemon_interface"},
 	{"no converted health check uses it", `delay_loop connect_timeout retry nb_get_retry delay_before_retry virtualhost
 		inhibit_on_failure sorry_server`},
-	{"fairlead-lb has no such setting for health checks", `warmup omega ha_suspend hysteresis log_all_failures fast_recovery
-		http_protocol enable_sni tls_compliant sorry_server_inhibit delay fork_delay terminate_delay`},
+	{noCheckSetting, `omega ha_suspend log_all_failures fast_recovery
+		tls_compliant sorry_server_inhibit delay fork_delay terminate_delay`},
 	{"the scheduler always works like this", "mh-port mh-fallback sh-fallback"},
 	{"IPVS does not need it", "nat_mask ip_family hashed"},
 })

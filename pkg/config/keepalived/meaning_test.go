@@ -1,6 +1,7 @@
 package keepalived
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -35,7 +36,7 @@ func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
 		"a second instance of a name":    instance + instanceWith("priority 90") + server,
 		"an unknown scheduler":           instance + serverWith("lb_algo fair", ""),
 		"ops with TCP":                   instance + serverWith("ops", ""),
-		"a keyword of another check":     instance + serverWith("", "nb_get_retry 3"),
+		"a keyword of another check":     instance + serverWith("", "inhibit_on_failure"),
 		"a repeated real server":         instance + serverWith("real_server 192.0.2.20 80 {\nTCP_CHECK {\n}\n}", "retry 7"),
 		"an empty virtual server":        instance + server + "virtual_server 192.0.2.200 80 {\n}",
 	} {
@@ -149,7 +150,7 @@ func TestANotificationMayLookForKeepalived(t *testing.T) {
 func TestOnlyAHashMayChooseAnotherBackend(t *testing.T) {
 	for scheduler, want := range map[string]bool{"sh": true, "dh": true, "mh": true, "rr": false} {
 		notes := strings.Join(convert(t, instanceWith("")+serverWith("lb_algo "+scheduler, "")).Notes, "\n")
-		if strings.Contains(notes, "may choose another backend") != want {
+		if strings.Contains(notes, "the scheduler "+scheduler) != want {
 			t.Errorf("%s has the notes\n%s", scheduler, notes)
 		}
 	}
@@ -177,5 +178,19 @@ func TestASyncGroupKeepsItsMeaning(t *testing.T) {
 		if got := convert(t, c.text); strings.Count(string(got.YAML), c.field) != c.want || len(got.Problems) > 0 {
 			t.Errorf("%s: want %s %d times, got\n%s", c.name, c.field, c.want, got.YAML)
 		}
+	}
+}
+
+func TestAnOrdinaryFileGetsFourNotesWithTheAdviceFirst(t *testing.T) {
+	const global = "global_defs {\nrouter_id a\nnotification_email { a@example.com }\nsmtp_server 192.0.2.25\n}\n"
+	instance := instanceWith("state MASTER\npriority 100\nnopreempt\nvirtual_router_id 51\nauthentication { auth_pass word }\n" +
+		"track_script { web weight -20 }\nnotify /bin/tell\nvirtual_ipaddress_excluded { 2001:db8::9/64 }")
+	got := convert(t, global+definedScript+instance+serverWith("lb_algo sh", "nb_get_retry 3"))
+	wanted := []string{
+		"an IPv6 VIP is on lo, and is not the source IP", "name the files of all hosts", "notification_email, authentication",
+		"without harm: nb_get_retry, nopreempt of a MASTER, router_id, smtp_server, virtual_router_id",
+	}
+	if !slices.EqualFunc(got.Notes, wanted, strings.Contains) || !strings.Contains(string(got.YAML), "fall: 2") {
+		t.Errorf("got\n%s%s", got.YAML, strings.Join(got.Notes, "\n"))
 	}
 }

@@ -115,8 +115,12 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 		if vip.files < len(members) {
 			c.problems.add(vip.source.from, "another host's instance lacks this address: list the same addresses in all files")
 		}
+		if vip.source.Addr().Is6() {
+			c.advice.addAt(vip.source.from.place, "an IPv6 VIP is on lo, and is not the source IP of its holder's own connections: "+
+				"adapt the scripts and firewalls that expect otherwise")
+		}
 		if len(vip.Interfaces) > 1 {
-			c.notes.add(vip.source.from, "each host uses the first of %s that it has. If that is wrong for a host, "+
+			c.advice.add(vip.source.from, "each host uses the first of %s that it has. If that is wrong for a host, "+
 				"change interfaces in its copy of lb.yaml", strings.Join(vip.Interfaces, ", "))
 		}
 	}
@@ -153,7 +157,7 @@ func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed
 		}
 	}
 	if len(hosts) > 0 {
-		c.notes.add(model.from, "there is no file for %s, so the same settings and priority %d are assumed. "+
+		c.advice.add(model.from, "there is no file for %s, so the same settings and priority %d are assumed. "+
 			"For the real ones, name the files of all hosts", strings.Join(hosts, ", "), model.priority)
 	}
 	return assumed
@@ -185,12 +189,12 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 			c.problems.add(m.from, "its nopreempt or preempt_delay differs from %s, and lb.yaml has one setting, which also "+
 				"decides when a weight moves the VIP: write the same in all files, with state BACKUP, or remove the weights", first.from.place)
 		case differs:
-			c.notes.add(m.from, "takes its preemption from the host with the highest priority, %s", first.host)
+			c.differs("preemption that differs between hosts")
 		}
 	}
-	c.noteDifferences(vip, first.from)
+	c.noteDifferences(vip)
 	if weighted && !weightsCanMove(members) {
-		c.notes.add(first.from, "as in keepalived, failed checks with a weight do not move the VIP, because of nopreempt or "+
+		c.advice.add(first.from, "as in keepalived, failed checks with a weight do not move the VIP, because of nopreempt or "+
 			"the distance of the priorities. To move it, remove the weights")
 	}
 }
@@ -198,7 +202,10 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 // weightsCanMove reports whether the preferred host loses the VIP if all its weighted checks fail.
 func weightsCanMove(members []member) bool {
 	failing := members[0].worstPriority()
-	return slices.ContainsFunc(members[1:], func(m member) bool { return m.preempt && m.bestPriority() > failing })
+	return slices.ContainsFunc(members[1:], func(m member) bool {
+		preempts := m.preempt || members[0].preempt // in keepalived, or in lb.yaml
+		return preempts && m.bestPriority() > failing
+	})
 }
 
 // worstPriority is the priority while all checks with a weight fail.

@@ -107,7 +107,7 @@ type healthCheck struct {
 // result writes the file, and checks it as fairlead-lb will. Problems also stand at the top of the file, where they
 // outlive the terminal.
 func (c *converter) result(file *lbFile) (*Result, error) {
-	result := &Result{Notes: c.notes.lines(), Problems: c.problems.lines()}
+	result := &Result{Notes: c.noteLines(), Problems: c.problems.lines()}
 	if len(file.VIPs) == 0 {
 		return result, nil
 	}

@@ -194,16 +194,13 @@ func (f *config) readChoice(s *statement, choices ...string) string {
 func (f *config) keepMeaning(s *statement, out *frontend) {
 	if out.Protocol == "" {
 		out.Protocol = "UDP"
-		f.notes.add(s, "has no protocol, and so balances UDP, as in keepalived. If you meant TCP, add protocol TCP")
-	}
-	if out.HealthCheck != nil && !s.has("alpha") {
-		f.notes.add(s, "after a start, a backend gets connections only when it has passed its first check, as with alpha")
+		f.advice.add(s, "has no protocol, and so balances UDP, as in keepalived. If you meant TCP, add protocol TCP")
 	}
 	if out.HealthCheck != nil {
-		f.notes.add(s, "a holder that finds all backends failing hands the VIP to a host that still reaches one")
+		f.differs("a checked real server")
 	}
 	if slices.Contains([]string{"sh", "dh", "mh"}, out.Scheduler) {
-		f.notes.add(s, "the hash may choose another backend for a client than it did under keepalived")
+		f.differs("the scheduler " + out.Scheduler)
 	}
 	hashesPort := s.has("mh-port")
 	if out.Scheduler == "mh" && !hashesPort {

@@ -1,0 +1,42 @@
+package keepalived
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+)
+
+// noteLines returns all notes, beginning with what the user must do. What most files have shares two lines, so that it
+// drowns no note about these files.
+func (c *converter) noteLines() []string {
+	rows := append([]string{"any instance"}, c.differences...)
+	general := "Before the move, admit UDP port 7476 from the hosts alone, and run fairlead-lb check on each. " +
+		"Read docs/reference/keepalived.md#differences for: " + strings.Join(rows, ", ")
+	lines := slices.Concat(c.advice.lines(), []string{general}, c.notes.lines())
+	if len(c.needless) > 0 {
+		keywords := strings.Join(slices.Sorted(maps.Keys(c.needless)), ", ")
+		lines = append(lines, "Left out without harm: "+strings.Map(yamlfile.Printable, keywords))
+	}
+	return lines
+}
+
+// leaveOut names a keyword that lb.yaml does not need. The log of an alive.yaml has no shared lines, and says why.
+func (c *converter) leaveOut(s *statement, why string) {
+	switch {
+	case c.fragments:
+		c.notes.add(s, "left out, because %s", why)
+	case different[s.keyword] != "":
+		c.differs(s.keyword)
+	default:
+		c.noteHarmless(s.keyword)
+	}
+}
+
+func (c *converter) noteHarmless(keyword string) {
+	if c.needless == nil {
+		c.needless = map[string]bool{}
+	}
+	c.needless[yamlfile.Shorten(keyword)] = true
+}
