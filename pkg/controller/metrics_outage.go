@@ -5,9 +5,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
@@ -20,9 +22,9 @@ const (
 // outageCollector exports the VIPs in use that no node announces, and the Services that lack backends. The
 // speakers know them too, but each of a thousand speakers would repeat the series.
 type outageCollector struct {
-	vips                 cache.Store
-	isUnconfirmed        func(*v1alpha1.VIP) bool
-	noHolder, noBackends *prometheus.Desc
+	vips                              cache.Store
+	isUnconfirmed                     func(*v1alpha1.VIP) bool
+	noHolder, unannounced, noBackends *prometheus.Desc
 }
 
 func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool) *outageCollector {
@@ -32,6 +34,9 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 			"1 for each VIP in use that no node announces, with the reason of its condition Held. "+
 				"The reason Unconfirmed says that the status names a holder, and no living speaker has the address.",
 			[]string{"vip", "reason"}, nil),
+		unannounced: prometheus.NewDesc("fairlead_vip_without_holder_service",
+			"1 for each Service of a VIP that no node announces.",
+			[]string{"vip", "service_namespace", "service_name"}, nil),
 		noBackends: prometheus.NewDesc("fairlead_vip_without_backends",
 			"1 for each Service of a VIP that has a port without a ready backend.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
@@ -41,6 +46,7 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 // Describe implements prometheus.Collector.
 func (c *outageCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.noHolder
+	ch <- c.unannounced
 	ch <- c.noBackends
 }
 
@@ -59,7 +65,15 @@ func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		if reason, lacks := c.lacksHolder(vip); lacks {
 			ch <- prometheus.MustNewConstMetric(c.noHolder, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
+			c.collectServices(ch, vip)
 		}
+	}
+}
+
+func (c *outageCollector) collectServices(ch chan<- prometheus.Metric, vip *v1alpha1.VIP) {
+	services := model.Map(vip.Spec.Frontends, func(f v1alpha1.Frontend) types.NamespacedName { return keyOfReference(f.Service) })
+	for service := range model.SetOf(services) {
+		ch <- prometheus.MustNewConstMetric(c.unannounced, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
 	}
 }
 

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +13,8 @@ import (
 )
 
 func TestMetricsNameVIPsWithoutHolderOrBackends(t *testing.T) {
-	store, used := cache.NewStore(cache.MetaNamespaceKeyFunc), []v1alpha1.Frontend{{Port: 80}}
+	web := v1alpha1.ServiceReference{Namespace: "shop", Name: "web"}
+	store, used := cache.NewStore(cache.MetaNamespaceKeyFunc), []v1alpha1.Frontend{{Port: 80, Service: web}, {Port: 443, Service: web}}
 	for addr, vip := range map[string]v1alpha1.VIP{
 		"192.0.2.1": {Spec: v1alpha1.VIPSpec{Frontends: used}, Status: v1alpha1.VIPStatus{Node: "n1", Unserved: "shop/dns 53/UDP,shop/web"}},
 		"192.0.2.2": {Spec: v1alpha1.VIPSpec{Frontends: used}, Status: v1alpha1.VIPStatus{
@@ -31,16 +33,17 @@ func TestMetricsNameVIPsWithoutHolderOrBackends(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(newOutageCollector(store, func(vip *v1alpha1.VIP) bool { return vip.Status.Node == "dead" }))
 	families, err := registry.Gather()
-	if err != nil || len(families) != 2 {
+	if err != nil || len(families) != 3 {
 		t.Fatalf("%v, error %v", families, err)
 	}
 	var got []string
-	for _, metric := range append(families[0].GetMetric(), families[1].GetMetric()...) {
+	for _, metric := range slices.Concat(families[0].GetMetric(), families[1].GetMetric(), families[2].GetMetric()) {
 		for _, label := range metric.GetLabel() {
 			got = append(got, label.GetValue())
 		}
 	}
-	const want = "dns shop 192.0.2.1 web shop 192.0.2.1 NoCandidate 192.0.2.2 Unconfirmed 192.0.2.6 Unreported 192.0.2.3"
+	const want = "dns shop 192.0.2.1 web shop 192.0.2.1 NoCandidate 192.0.2.2 Unconfirmed 192.0.2.6 Unreported 192.0.2.3 " +
+		"web shop 192.0.2.2 web shop 192.0.2.6"
 	if text := strings.Join(got, " "); text != want {
 		t.Errorf("%q, want %q", text, want)
 	}

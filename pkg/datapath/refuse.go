@@ -73,6 +73,7 @@ func (s *step) recordRefusal(vip netip.Addr, r refusal) {
 	s.refused[vip] = &r
 	err := fmt.Errorf("the kernel refuses VIP %s, next attempt in %v: %w", vip, r.wait, r.err)
 	s.vipErrs = append(s.vipErrs, err)
+	s.refusals++
 }
 
 // recordIPVSRefusal records a refusal by IPVS, with the VIP's current services in the kernel. The

@@ -50,6 +50,9 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 			if err != nil {
 				waits, failed = append(waits, time.Since(failed)), time.Now()
 			}
+			if outcome.OnlyRefusals != (err != nil) {
+				t.Fatalf("the error is %v, and OnlyRefusals %t", err, outcome.OnlyRefusals)
+			}
 			if outcome.Failed[vip4] == nil || !slices.Equal(outcome.Bound, want.Bindings[1:]) {
 				t.Fatalf(
 					"failed %v, bound %v, want only %s to fail",

@@ -18,6 +18,7 @@ type step struct {
 	obsolete []netip.Addr            // recorded VIPs that are not wanted any more
 	cache    map[Layer]cacheValidity // validity of each layer before this Apply
 	errs     []error
+	refusals int     // how many of vipErrs are refusals
 	vipErrs  []error // errors that concern single VIPs
 
 	before    model.VIPs                   // of the nftables table, before this Apply

@@ -8,13 +8,14 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 // Metrics has the series of the last reconcile. They are replaced at once, because a scrape that missed one would restart the
 // delay of its alert.
 type Metrics struct {
-	unanswered, ejected *prometheus.Desc
-	series              atomic.Pointer[[]prometheus.Metric]
+	unanswered, ejected, quorumLost *prometheus.Desc
+	series                          atomic.Pointer[[]prometheus.Metric]
 }
 
 // NewMetrics returns a collector for the caller to register.
@@ -26,6 +27,9 @@ func NewMetrics() *Metrics {
 		ejected: prometheus.NewDesc("fairlead_speaker_backends_ejected",
 			"Backends of a port that get no new connections from this node, because both clients and a probe have failed there.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
+		quorumLost: prometheus.NewDesc("fairlead_speaker_quorum_lost",
+			"1 for each port that this node serves with fewer healthy backends than its quorum. Its connections are refused, or forwarded anyway.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections"}, nil),
 	}
 }
 
@@ -33,6 +37,7 @@ func NewMetrics() *Metrics {
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- m.unanswered
 	out <- m.ejected
+	out <- m.quorumLost
 }
 
 // Collect implements prometheus.Collector.
@@ -65,6 +70,7 @@ func (m *Monitor) updateMetrics() {
 		}
 	}
 	for _, vip := range m.thinned {
+		series = append(series, metrics.lostQuorums(vip)...)
 		for port, f := range vip.frontends() {
 			if ejected, _ := vip.takenOut(port); len(ejected) > 0 {
 				series = append(series, gauge(metrics.ejected, len(ejected), port, f))
@@ -72,4 +78,21 @@ func (m *Monitor) updateMetrics() {
 		}
 	}
 	metrics.series.Store(&series)
+}
+
+// lostQuorums has no series on a standby, whose checks concern no client.
+func (m *Metrics) lostQuorums(vip VIP) (series []prometheus.Metric) {
+	if !vip.Plan.Serves() {
+		return nil
+	}
+	byPort := fallbacks(vip.Plan.Shortfalls)
+	for port, f := range vip.frontends() {
+		switch byPort[port] {
+		case plan.FallbackRefuse:
+			series = append(series, gauge(m.quorumLost, 1, port, f, "refused"))
+		case plan.FallbackAll, plan.FallbackLastResort:
+			series = append(series, gauge(m.quorumLost, 1, port, f, "forwarded"))
+		}
+	}
+	return series
 }

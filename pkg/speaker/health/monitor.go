@@ -88,7 +88,7 @@ type Monitor struct {
 	verdicts Verdicts
 	findings *outlier.Findings
 	outages  map[netip.Addr]*Outage
-	thinned  map[netip.Addr]VIP // those with backends that are taken out
+	thinned  map[netip.Addr]VIP // those with backends that are taken out, or without a quorum
 }
 
 // New returns a Monitor, which checks nothing before Run.
@@ -133,7 +133,7 @@ func (m *Monitor) Update(changed []Change) {
 	}
 	for _, c := range changed {
 		delete(m.thinned, c.Was.Addr)
-		if len(c.Now.Plan.TakenOut) > 0 {
+		if len(c.Now.Plan.TakenOut)+len(c.Now.Plan.Shortfalls) > 0 {
 			m.thinned[c.Now.Addr] = c.Now
 		}
 	}
