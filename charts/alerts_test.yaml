@@ -67,41 +67,91 @@ tests:
         eval_time: 12m
         exp_samples: [{labels: '{instance="b"}', value: 3}]
 
-  - name: a port has one alert after a delay, which is critical only if the whole port is confirmed dead
+  - name: a Service has one alert after a delay, which is critical only if a whole port is confirmed dead
     interval: 1m
     input_series:
       - {series: 'fairlead_speaker_unanswered{instance="a", service_namespace="shop", service_name="dead", vip="192.0.2.1", port="80", protocol="TCP", connections="all"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{instance="a", service_namespace="shop", service_name="dead", vip="2001:db8::1", port="443", protocol="TCP", connections="all"}', values: 1+0x20}
       - {series: 'fairlead_speaker_unanswered{instance="b", service_namespace="shop", service_name="dead", vip="192.0.2.1", port="80", protocol="TCP", connections="some"}', values: 1+0x20}
       - {series: 'fairlead_speaker_unanswered{instance="a", service_namespace="shop", service_name="partly", vip="192.0.2.2", port="80", protocol="TCP", connections="some"}', values: 1+0x20}
       - {series: 'fairlead_speaker_unanswered{instance="old", vip="192.0.2.3", port="80", protocol="TCP", connections="all"}', values: 1+0x20}
       - {series: 'fairlead_speaker_backends_ejected{instance="a", service_namespace="shop", service_name="ejected", vip="192.0.2.4", port="80", protocol="TCP"}', values: 1+0x20}
     promql_expr_test:
-      - expr: count by (vip, severity) (ALERTS{vip!="", alertstate="firing"})
+      - expr: count by (service_name, vip, severity) (ALERTS{alertname=~".*(Unanswered|Ejected)", alertstate="firing"})
         eval_time: 1m
         exp_samples: []
-      - expr: count by (vip, severity) (ALERTS{vip!="", alertstate="firing"})
+      - expr: count by (service_name, vip, severity) (ALERTS{alertname=~".*(Unanswered|Ejected)", alertstate="firing"})
         eval_time: 16m
         exp_samples:
-          - {labels: '{vip="192.0.2.1", severity="critical"}', value: 1}
-          - {labels: '{vip="192.0.2.2", severity="warning"}', value: 1}
+          - {labels: '{service_name="dead", severity="critical"}', value: 1}
+          - {labels: '{service_name="partly", severity="warning"}', value: 1}
           - {labels: '{vip="192.0.2.3", severity="warning"}', value: 1}
-          - {labels: '{vip="192.0.2.4", severity="warning"}', value: 1}
+          - {labels: '{service_name="ejected", severity="warning"}', value: 1}
     alert_rule_test:
       - alertname: FairleadConnectionsUnanswered
         eval_time: 2m
         exp_alerts:
-          - exp_labels: {severity: critical, service_namespace: shop, service_name: dead, vip: 192.0.2.1, port: "80", protocol: TCP}
+          - exp_labels: {severity: critical, service_namespace: shop, service_name: dead}
             exp_annotations:
-              summary: No backend of Service shop/dead answers at port 80/TCP
-              description: Clients keep trying, and fail. kubectl fairlead test 192.0.2.1 looks for the cause.
+              summary: Service shop/dead has a port at which no backend answers
+              description: Clients keep trying, and fail. kubectl fairlead test shop/dead looks for the cause.
       - alertname: FairleadSomeConnectionsUnanswered
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {severity: warning, service_namespace: shop, service_name: partly, vip: 192.0.2.2, port: "80", protocol: TCP}
+          - exp_labels: {severity: warning, service_namespace: shop, service_name: partly}
             exp_annotations:
-              summary: Some connections to port 80/TCP of Service shop/partly get no answer
-              description: kubectl fairlead why 192.0.2.2 names the pods or the node.
-          - exp_labels: {severity: warning, vip: 192.0.2.3, port: "80", protocol: TCP}
+              summary: Some connections to Service shop/partly get no answer
+              description: kubectl fairlead why shop/partly names the pods or the node.
+          - exp_labels: {severity: warning, vip: 192.0.2.3}
             exp_annotations:
-              summary: Some connections to port 80/TCP of 192.0.2.3 get no answer
+              summary: Some connections to 192.0.2.3 get no answer
               description: kubectl fairlead why 192.0.2.3 names the pods or the node.
+
+  - name: failed health checks are one alert of their Service, which is critical only if clients are refused
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_speaker_frontends_without_quorum{instance="a"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{instance="a", service_namespace="shop", service_name="open", connections="forwarded"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{instance="b", service_namespace="shop", service_name="open", connections="forwarded"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{instance="a", service_namespace="shop", service_name="closed", connections="refused"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_backends{service_namespace="shop", service_name="open"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_backends{service_namespace="shop", service_name="closed"}', values: 1+0x20}
+    promql_expr_test:
+      - expr: count without (alertstate) (ALERTS{alertname!~"FairleadNo(Speakers|Leader)", alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="FairleadHealthChecksFail", severity="warning", service_namespace="shop", service_name="open"}', value: 1}
+          - {labels: '{alertname="FairleadNoBackends", severity="critical", service_namespace="shop", service_name="closed"}', value: 1}
+
+  - name: a VIP without a holder is named by its Service, if it has one
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_vip_without_holder{vip="192.0.2.1", reason="NoCandidate"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_holder{vip="2001:db8::1", reason="NoCandidate"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_holder{vip="192.0.2.2", reason="NoLocalPod"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_holder{vip="192.0.2.3", reason="NoCandidate"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_holder_service{vip="192.0.2.1", service_namespace="shop", service_name="web"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_holder_service{vip="2001:db8::1", service_namespace="shop", service_name="web"}', values: 1+0x20}
+      - {series: 'fairlead_vip_without_holder_service{vip="192.0.2.2", service_namespace="shop", service_name="idle"}', values: 1+0x20}
+    promql_expr_test:
+      - expr: count without (alertstate) (ALERTS{alertname!~"FairleadNo(Speakers|Leader)", alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="FairleadVIPWithoutHolder", severity="critical", service_namespace="shop", service_name="web"}', value: 1}
+          - {labels: '{alertname="FairleadVIPWithoutHolder", severity="critical", vip="192.0.2.3"}', value: 1}
+
+  - name: refused VIPs are one warning, and hide no other failure of a node
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_speaker_reconcile_failures_total{instance="refuses"}', values: 0+1x20}
+      - {series: 'fairlead_speaker_reconcile_refusals_total{instance="refuses"}', values: 0+1x20}
+      - {series: 'fairlead_speaker_reconcile_failures_total{instance="broken"}', values: 0+3x20}
+      - {series: 'fairlead_speaker_reconcile_refusals_total{instance="broken"}', values: 0+1x20}
+      - {series: 'fairlead_speaker_reconcile_failures_total{instance="old"}', values: 0+1x20}
+    promql_expr_test:
+      - expr: count without (alertstate) (ALERTS{alertname!~"FairleadNo(Speakers|Leader)", alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="FairleadKernelRefusesVIPs", severity="warning"}', value: 1}
+          - {labels: '{alertname="FairleadDatapathFails", severity="critical", instance="broken"}', value: 1}
+          - {labels: '{alertname="FairleadDatapathFails", severity="critical", instance="old"}', value: 1}

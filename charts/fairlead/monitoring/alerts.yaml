@@ -10,13 +10,17 @@ groups:
           description: "Without speakers no VIP answers. See kubectl get pods in the namespace of Fairlead."
       - alert: FairleadVIPWithoutHolder
         # NoLocalPod is a Service with externalTrafficPolicy Local and without a pod, which its owner may want.
-        # NoBGPPeer has the next alert.
-        expr: max by (vip) (fairlead_vip_without_holder{reason!~"NoLocalPod|NoBGPPeer"}) > 0
+        # NoBGPPeer has the next alert. The second half is for VIPs without a Service.
+        expr: |-
+          max by (service_namespace, service_name) (fairlead_vip_without_holder_service
+            and on (vip) fairlead_vip_without_holder{reason!~"NoLocalPod|NoBGPPeer"})
+          or max by (vip) (fairlead_vip_without_holder{reason!~"NoLocalPod|NoBGPPeer"}
+            unless on (vip) fairlead_vip_without_holder_service)
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No node announces {{ $labels.vip }}"
-          description: "Clients get no answer. kubectl fairlead why {{ $labels.vip }} names the reason."
+          summary: "No node announces {{ if $labels.service_name }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }}"
+          description: "Clients get no answer. kubectl fairlead why {{ if $labels.service_name }}{{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} names the reason."
       - alert: FairleadNoBGPPeer
         expr: count(max by (vip) (fairlead_vip_without_holder{reason="NoBGPPeer"})) > 0
         for: 2m
@@ -26,28 +30,29 @@ groups:
           description: "Restore the BGPPeer. If another program, such as Calico, announces the pools, add no BGPPeer, and list this alert in the chart's monitoring.disabledAlerts."
       - alert: FairleadConnectionsUnanswered
         # Older speakers name no Service, and confirm nothing by a probe.
-        expr: max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_unanswered{connections="all", service_name!=""}) > 0
+        expr: max by (service_namespace, service_name) (fairlead_speaker_unanswered{connections="all", service_name!=""})
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} answers at port {{ $labels.port }}/{{ $labels.protocol }}"
-          description: "Clients keep trying, and fail. kubectl fairlead test {{ $labels.vip }} looks for the cause."
+          summary: "Service {{ $labels.service_namespace }}/{{ $labels.service_name }} has a port at which no backend answers"
+          description: "Clients keep trying, and fail. kubectl fairlead test {{ $labels.service_namespace }}/{{ $labels.service_name }} looks for the cause."
       - alert: FairleadSomeConnectionsUnanswered
         expr: |-
-          max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_unanswered) > 0
-            unless on (vip, port, protocol) fairlead_speaker_unanswered{connections="all", service_name!=""}
+          (max by (service_namespace, service_name) (fairlead_speaker_unanswered{service_name!=""})
+            unless on (service_namespace, service_name) fairlead_speaker_unanswered{connections="all"})
+          or max by (vip) (fairlead_speaker_unanswered{service_name=""})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Some connections to port {{ $labels.port }}/{{ $labels.protocol }} of {{ if $labels.service_name }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} get no answer"
-          description: "kubectl fairlead why {{ $labels.vip }} names the pods or the node."
+          summary: "Some connections to {{ if $labels.service_name }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} get no answer"
+          description: "kubectl fairlead why {{ if $labels.service_name }}{{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} names the pods or the node."
       - alert: FairleadBackendEjected
-        expr: max by (service_namespace, service_name, vip, port, protocol) (fairlead_speaker_backends_ejected) > 0
+        expr: max by (service_namespace, service_name) (fairlead_speaker_backends_ejected) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} accepts no connection at port {{ $labels.port }}/{{ $labels.protocol }}"
-          description: "The other backends serve its clients. kubectl fairlead why {{ $labels.vip }} names it."
+          summary: "A backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} accepts no connection"
+          description: "The other backends serve its clients. kubectl fairlead why {{ $labels.service_namespace }}/{{ $labels.service_name }} names it."
       - alert: FairleadNoLeader
         expr: (max(fairlead_controller_leader) or vector(0)) < 1
         for: 5m
@@ -79,15 +84,26 @@ groups:
           summary: "A host outside the cluster uses {{ $value }} VIPs"
           description: "Some clients reach that host. The condition AddressConflict of the VIPs names its MAC address."
       - alert: FairleadNoBackends
-        expr: fairlead_speaker_frontends_without_quorum > 0
+        expr: max by (service_namespace, service_name) (fairlead_speaker_quorum_lost{connections="refused"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} ports on {{ or $labels.node $labels.instance }} have fewer healthy backends than their quorum"
-          description: "The events of the VIPs name the ports, and say where their connections go meanwhile."
+          summary: "Service {{ $labels.service_namespace }}/{{ $labels.service_name }} refuses its clients, because too few backends pass their health check"
+          description: "The events of its VIP name the ports and the failed checks."
+      - alert: FairleadHealthChecksFail
+        expr: |-
+          max by (service_namespace, service_name) (fairlead_speaker_quorum_lost)
+            unless on (service_namespace, service_name) fairlead_speaker_quorum_lost{connections="refused"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Too few backends of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} pass their health check"
+          description: "Connections go to all backends, or to the last resort. The events of its VIP name the failed checks."
       - alert: FairleadServiceHasNoBackends
         # Only a warning, because the owner of a Service may have scaled it to zero.
-        expr: max by (service_namespace, service_name) (fairlead_vip_without_backends) > 0
+        expr: |-
+          max by (service_namespace, service_name) (fairlead_vip_without_backends) > 0
+            unless on (service_namespace, service_name) fairlead_speaker_quorum_lost
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -117,12 +133,22 @@ groups:
           summary: "The relay of {{ or $labels.node $labels.instance }} resets connections for lack of room"
           description: "The metric names the Service. Raise --max-connections of the relay, and its memory."
       - alert: FairleadDatapathFails
-        expr: increase(fairlead_speaker_reconcile_failures_total[10m]) > 5
+        # One Service can cause refusals on every node, so they have the next alert. Older speakers do not count them.
+        expr: |-
+          increase(fairlead_speaker_reconcile_failures_total[10m]) > 5
+            unless increase(fairlead_speaker_reconcile_failures_total[10m]) - increase(fairlead_speaker_reconcile_refusals_total[10m]) <= 5
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The speaker of {{ or $labels.node $labels.instance }} cannot program its node"
           description: "Its log and the events of VIPs say what the kernel refuses."
+      - alert: FairleadKernelRefusesVIPs
+        expr: count(increase(fairlead_speaker_reconcile_refusals_total[10m]) > 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The kernels of {{ $value }} nodes refuse some VIPs"
+          description: "They may lack the module of a scheduler. The events of the VIPs say what is refused."
       - alert: FairleadSignsOfLifeBlocked
         # One closed node makes all others miss it, so there is one alert for the cluster.
         expr: count(fairlead_speaker_unheard_peers > 0) > 0
