@@ -231,3 +231,11 @@ func TestAServerThatAdmitsOnlyTheVIPReturns(t *testing.T) {
 		s.expectAfter(interval, "")
 	})
 }
+
+func TestProbesKeepNoRateLimitClosedForTheVIP(t *testing.T) {
+	inSite(t, func(s *site) {
+		s.policy.Source = vip
+		s.web.pods = []habit{limitsTheVIP}
+		s.expectAfter(time.Minute, refusedNote)
+	})
+}

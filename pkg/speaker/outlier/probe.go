@@ -2,6 +2,7 @@ package outlier
 
 import (
 	"errors"
+	"net/netip"
 	"syscall"
 	"time"
 
@@ -45,7 +46,7 @@ func (p *port) addProbes(probes map[model.Target][]probe) {
 	awaitClose.Interval, awaitClose.Timeout = hangEvery, hangTimeout
 	for _, b := range p.backends {
 		add := func(check model.Check) {
-			target := model.Target{Addr: b.addr, Check: check, Source: p.Outliers.Source}
+			target := model.Target{Addr: b.addr, Check: check, Source: p.sourceFor(b)}
 			probes[target] = append(probes[target], probe{p, b})
 		}
 		if b.refuses.probing {
@@ -55,6 +56,15 @@ func (p *port) addProbes(probes map[model.Target][]probe) {
 			add(awaitClose)
 		}
 	}
+}
+
+// sourceFor returns the source IP that a backend sees of clients, except while these arrive and fail. Probes would then keep
+// a rate limit closed for all of them, and their first answer clears the backend anyway.
+func (p *port) sourceFor(b *backend) netip.Addr {
+	if b.refuses.byClients && !b.ejected {
+		return netip.Addr{}
+	}
+	return p.Outliers.Source
 }
 
 // record takes the result of the check, and reports whether it is news.

@@ -38,6 +38,7 @@ const (
 	dropsProbesAndIsSilent
 	losesReplies
 	admitsOnlyTheVIP
+	limitsTheVIP
 )
 
 // testPort is a port of the only Service. clients and outsiders are the connections to each pod in an interval. All pods
@@ -138,7 +139,7 @@ func (s *site) probe(ctx context.Context, target model.Target) error {
 	}
 	s.mu.Unlock()
 	switch {
-	case pod == refuses:
+	case pod == refuses, pod == limitsTheVIP && target.Source == vip:
 		return syscall.ECONNREFUSED
 	case pod == drops, pod == dropsProbes, pod == dropsProbesAndIsSilent, pod == admitsOnlyTheVIP && target.Source != vip:
 		<-ctx.Done()
@@ -188,7 +189,7 @@ func (s *site) Look(time.Time) (all []traffic.Observation, err error) {
 
 func (p *testPort) evidence(pod habit) traffic.Evidence {
 	switch pod {
-	case refuses, drops:
+	case refuses, drops, limitsTheVIP:
 		return traffic.Evidence{Failed: p.clients + p.outsiders}
 	case hangs, dropsProbesAndIsSilent:
 		return traffic.Evidence{Answered: p.clients, Abandoned: p.clients}
