@@ -31,7 +31,7 @@ func TestServicesGetAddresses(t *testing.T) {
 		{"requested pool without autoAssign", service("web", "IPv4", annotated(viprequest.AnnotationPool, "manual")), "198.51.100.0", nil},
 		{"loadBalancerClass of Fairlead", service("web", "IPv4", func(s *corev1.Service) { s.Spec.LoadBalancerClass = new(viprequest.DefaultClass) }), "192.0.2.0", nil},
 		{"PreferDualStack from a pool without IPv6", service("web", "IPv4 IPv6", annotated(viprequest.AnnotationPool, "a")), "192.0.2.0",
-			[]string{"Warning NotAsWished", `VIPPool "a", which has no IPv6 address`, "keeps 192.0.2.0"}},
+			[]string{"Normal Allocated", `VIPPool "a", which has no IPv6 address`, "has 192.0.2.0"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -91,8 +91,7 @@ func (c *Controller) allocatedCondition(
 	if request.Invalid != nil {
 		return c.invalidCondition(request.Invalid)
 	}
-	asked := request.RequireAll || request.Pool != "" || len(request.Addresses) > 0 ||
-		len(vips) == 0
+	asked := slices.ContainsFunc(failures, func(f ipam.Failure) bool { return deniesRequest(f, request, vips) })
 	text := ipam.Messages(failures)
 	failed := strings.Join(append([]string{text}, request.Notices...), "; ")
 	problems = slices.Concat(problems, request.Notices)
@@ -103,7 +102,7 @@ func (c *Controller) allocatedCondition(
 			"RequireDualStack asks for all families or none: "+failed)
 	case len(vips) == 0:
 		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, failed)
-	case text != "" && asked, poolWait(failures) > 0:
+	case asked, poolWait(failures) > 0:
 		problems = append([]string{text}, problems...)
 		fallthrough
 	case len(problems) > 0:
@@ -115,6 +114,20 @@ func (c *Controller) allocatedCondition(
 	default:
 		return c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, allocated)
 	}
+}
+
+// deniesRequest reports whether a failure concerns what the Service has asked for. An address or a pool
+// of one family is no request for the other family.
+func deniesRequest(failure ipam.Failure, request viprequest.Request, vips []*v1alpha1.VIP) bool {
+	family := corev1.IPFamily(failure.Family)
+	if request.RequireAll || request.Addresses[family].IsValid() {
+		return true
+	}
+	keepsOldAddress := slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
+		addr, ok := ipam.AddressOf(vip)
+		return ok && viprequest.FamilyOf(addr) == family
+	})
+	return request.Pool != "" && (keepsOldAddress || failure.Result != ipam.ResultNoPool)
 }
 
 // noteOpenRelay adds to the condition of a sound Service that the relay passes by NetworkPolicies.

@@ -1,0 +1,31 @@
+package controller
+
+import (
+	"testing"
+	"testing/synctest"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+func TestPreferDualStackWarnsOnlyOfWhatItAsksFor(t *testing.T) {
+	for _, test := range []struct{ key, value, want string }{
+		{viprequest.AnnotationAddresses, "192.0.2.1", "True Allocated"},
+		{viprequest.AnnotationAddresses, "192.0.2.0,2001:db8::1", "True NotAsWished"},
+		{viprequest.AnnotationAddresses, "198.51.100.1", "True NotAsWished"},
+		{viprequest.AnnotationPool, "a", "True Allocated"},
+		{viprequest.AnnotationPool, "misspelt", "True NotAsWished"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.pool("a", 0, "192.0.2.0/30")
+			w.start()
+			w.create(service("web", "IPv4 IPv6"))
+			w.wantIngress("web", "192.0.2.0")
+			w.edit("web", func(svc *corev1.Service) { svc.Annotations[test.key] = test.value })
+			w.quiet()
+			w.wantCondition("web", test.want)
+		})
+	}
+}
