@@ -138,7 +138,8 @@ func (c *Controller) applyPlan(
 			return err
 		}
 		vips[i] = synced
-		conflicts = slices.Concat(conflicts, notes, portConflicts)
+		isKnown := func(text string) bool { return slices.Contains(conflicts, text) } // from the other family
+		conflicts = append(conflicts, slices.DeleteFunc(slices.Concat(notes, portConflicts), isKnown)...)
 	}
 	entries := c.plannedEntries(svc, vips, p.surplus, failures)
 	if c.allocator.PoolsVersion() != p.poolsVersion {

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -28,4 +29,17 @@ func TestPreferDualStackWarnsOnlyOfWhatItAsksFor(t *testing.T) {
 			w.wantCondition("web", test.want)
 		})
 	}
+}
+
+func TestAProblemOfBothFamiliesIsNamedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/64")
+		w.start()
+		w.create(service("web", "IPv4 IPv6", annotated(viprequest.AnnotationForwarding, "ServiceProxy")))
+		w.wantIngress("web", "192.0.2.0,2001:db8::")
+		if got := w.condition("web"); strings.Count(got, "spec.allowServiceProxy") != 1 {
+			t.Errorf("the condition is %q, want one refusal", got)
+		}
+	})
 }
