@@ -6,6 +6,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Coverage says whether a pool covers an address in use.
@@ -61,6 +62,9 @@ func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Covera
 			addr, named)
 	default:
 		out.Message = fmt.Sprintf("%s is no longer in VIPPool %s", addr, a.describePool(from, r))
+		if !out.Reassign {
+			out.Message += ": " + reason.LeftPool.Remedy
+		}
 	}
 	return out
 }
