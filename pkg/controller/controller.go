@@ -32,18 +32,19 @@ const (
 
 // Controller allocates addresses for Services, and writes VIP objects and statuses.
 type Controller struct {
-	config             Config
-	metrics            *metrics
-	allocator          *ipam.Allocator
-	configMaps         *configMaps
-	nodes              nodeAddresses
-	ranges             clusterRanges
-	writes             *ownWrites
-	statusConflicts    statusConflicts
-	externalIPWarnings sync.Map                               // the last warning about externalIPs, by Service
-	failingServices    sync.Map                               // when to report the error of a Service next
-	unconfirmed        atomic.Pointer[sets.Set[announcement]] // nil unless this replica leads
-	watchdog           *leaderelection.HealthzAdaptor
+	config              Config
+	metrics             *metrics
+	allocator           *ipam.Allocator
+	configMaps          *configMaps
+	nodes               nodeAddresses
+	ranges              clusterRanges
+	writes              *ownWrites
+	statusConflicts     statusConflicts
+	annotationConflicts statusConflicts
+	externalIPWarnings  sync.Map                               // the last warning about externalIPs, by Service
+	failingServices     sync.Map                               // when to report the error of a Service next
+	unconfirmed         atomic.Pointer[sets.Set[announcement]] // nil unless this replica leads
+	watchdog            *leaderelection.HealthzAdaptor
 
 	coreInformers informers.SharedInformerFactory
 	ourInformers  externalversions.SharedInformerFactory
@@ -70,7 +71,8 @@ func New(config Config) (*Controller, error) {
 		return nil, err
 	}
 	c := &Controller{config: config, writes: newOwnWrites(config.Now),
-		statusConflicts: statusConflicts{byService: map[types.NamespacedName]*statusConflict{}}}
+		annotationConflicts: statusConflicts{byService: map[types.NamespacedName]*statusConflict{}},
+		statusConflicts:     statusConflicts{byService: map[types.NamespacedName]*statusConflict{}}}
 	c.watchdog = leaderelection.NewLeaderHealthzAdaptor(renewDeadline)
 	c.allocator = ipam.NewAllocator(ipam.Events{
 		Wake:        c.enqueueRequester,

@@ -44,6 +44,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 		},
 		stopServing: func(ctx context.Context, svc *corev1.Service, vips []*v1alpha1.VIP) error {
 			c.statusConflicts.forget(key)
+			c.annotationConflicts.forget(key)
 			c.statusConflicts.recordPublished(key, nil)
 			c.warnOfExternalIPs(key, svc)
 			if svc == nil {

@@ -80,6 +80,7 @@ func (c *Controller) publishServiceStatus(
 	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
 	condition *metav1.Condition, released []*v1alpha1.VIP,
 ) error {
+	annotationWaits := condition != nil && c.backOffFromRemoval(svc, entries, condition)
 	conditions := slices.Clone(svc.Status.Conditions)
 	before := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)
 	unchanged := true
@@ -93,7 +94,7 @@ func (c *Controller) publishServiceStatus(
 	allocated := recorded
 	if condition == nil {
 		allocated = ""
-	} else if text := allocatedText(svc, entries, condition.Status == metav1.ConditionTrue); text != "" {
+	} else if text := allocatedText(svc, entries, condition.Status == metav1.ConditionTrue); text != "" && !annotationWaits {
 		allocated = text
 	}
 	removesCondition := condition == nil && before != nil

@@ -26,6 +26,8 @@ const (
 	restoreBackoffDivisor = 8
 	minRestoreBackoff     = time.Second
 	maxRestoreBackoff     = 5 * time.Minute
+	// minAnnotationBackoff is longer, because only a backup needs AnnotationAllocated.
+	minAnnotationBackoff = 10 * time.Second
 	// reportedOverwrites is the number of overwrites after which the Service names the other
 	// program. A person who edits the status by hand does so once.
 	reportedOverwrites = 2
@@ -33,7 +35,7 @@ const (
 	statusConflictTimeout = time.Minute
 )
 
-// statusConflict records that another program overwrites the status of a Service.
+// statusConflict records that another program overwrites the status of a Service, or AnnotationAllocated.
 type statusConflict struct {
 	began      time.Time
 	overwrites int
@@ -96,37 +98,82 @@ func isStatusOverwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngre
 func (c *Controller) backOffFromOverwrite(
 	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
 ) (wait time.Duration, report string) {
-	now, key := c.config.Now(), keyOf(svc)
-	conflict := c.statusConflicts.forService(key)
+	key := keyOf(svc)
 	if !isStatusOverwritten(svc, entries) || dropsFamily(svc, entries) || c.statusConflicts.changesIPMode(key, entries) {
-		conflict.restoreAt = time.Time{}
-		if left := conflict.restored.Add(statusConflictTimeout).Sub(now); left > 0 {
-			c.serviceQueue.AddAfter(key, left)
-			return 0, conflict.report
-		}
-		c.statusConflicts.forget(key)
-		return 0, ""
+		return 0, c.expireConflict(&c.statusConflicts, key)
 	}
-	if conflict.overwrites == 0 {
-		conflict.began = now
-	}
-	if conflict.restoreAt.IsZero() {
-		conflict.overwrites++
-		conflict.restoreAt = now
-		if conflict.overwrites > 1 {
-			backoff := now.Sub(conflict.began) / restoreBackoffDivisor
-			conflict.restoreAt = now.Add(min(max(backoff, minRestoreBackoff), maxRestoreBackoff))
-		}
-	}
-	wait = conflict.restoreAt.Sub(now)
-	if wait > 0 {
-		return wait, conflict.report
-	}
-	if conflict.overwrites >= reportedOverwrites && conflict.report == "" {
+	conflict := c.statusConflicts.forService(key)
+	wait = conflict.backOff(c.config.Now(), minRestoreBackoff)
+	if wait == 0 && conflict.overwrites >= reportedOverwrites && conflict.report == "" {
 		conflict.report = c.describeStatusWriter(ctx, svc)
 	}
-	conflict.restoreAt, conflict.restored = time.Time{}, now
-	return 0, conflict.report
+	return wait, conflict.report
+}
+
+// backOffFromRemoval backs off if another program has removed AnnotationAllocated, as some operators do with all
+// annotations but their own. It notes that in the condition, and reports whether the annotation must wait.
+func (c *Controller) backOffFromRemoval(
+	svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition,
+) (waits bool) {
+	key := keyOf(svc)
+	var report string
+	if isAnnotationRemoved(svc, entries, condition) {
+		conflict := c.annotationConflicts.forService(key)
+		if wait := conflict.backOff(c.config.Now(), minAnnotationBackoff); wait > 0 {
+			c.serviceQueue.AddAfter(key, wait)
+			waits = true
+		}
+		if conflict.overwrites > reportedOverwrites { // the retry of a failed write counts, too
+			conflict.report = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
+				", so the Service may get another address after a restore: let that program ignore the annotation"
+		}
+		report = conflict.report
+	} else {
+		report = c.expireConflict(&c.annotationConflicts, key)
+	}
+	if report != "" {
+		condition.Message = truncateMessage(condition.Message + "; " + report)
+	}
+	return waits
+}
+
+// isAnnotationRemoved reports whether a Service lacks AnnotationAllocated, although its addresses are published.
+func isAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
+	return svc.Annotations[viprequest.AnnotationAllocated] == "" &&
+		allocatedText(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
+		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
+}
+
+// backOff records an overwrite, and returns the time until the controller may undo it. After 0 the caller does so.
+func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Duration {
+	if s.overwrites == 0 {
+		s.began = now
+	}
+	if s.restoreAt.IsZero() {
+		s.overwrites++
+		s.restoreAt = now
+		if s.overwrites > 1 {
+			backoff := now.Sub(s.began) / restoreBackoffDivisor
+			s.restoreAt = now.Add(min(max(backoff, least), maxRestoreBackoff))
+		}
+	}
+	if wait := s.restoreAt.Sub(now); wait > 0 {
+		return wait
+	}
+	s.restoreAt, s.restored = time.Time{}, now
+	return 0
+}
+
+// expireConflict ends the conflict about an intact Service after statusConflictTimeout. Until then it returns the report.
+func (c *Controller) expireConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
+	conflict := conflicts.forService(key)
+	conflict.restoreAt = time.Time{}
+	if left := conflict.restored.Add(statusConflictTimeout).Sub(c.config.Now()); left > 0 {
+		c.serviceQueue.AddAfter(key, left)
+		return conflict.report
+	}
+	conflicts.forget(key)
+	return ""
 }
 
 // describeStatusWriter names the program that wrote the addresses in the status last.

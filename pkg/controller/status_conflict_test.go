@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +74,41 @@ func TestStatusRewritesBackOffInAConflict(t *testing.T) {
 		now = now.Add(statusConflictTimeout)
 		if wait, report := c.backOffFromOverwrite(w.ctx, svc, ours); wait != 0 || report != "" {
 			t.Errorf("after the dispute: wait %v, report %q", wait, report)
+		}
+	})
+}
+
+func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/30")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		isAnnotated := func() bool {
+			svc, err := w.core.CoreV1().Services("default").Get(w.ctx, "web", metav1.GetOptions{})
+			return err == nil && svc.Annotations[viprequest.AnnotationAllocated] == "192.0.2.0"
+		}
+		removals := 0
+		for began := time.Now(); time.Since(began) < 32*time.Second; time.Sleep(100 * time.Millisecond) {
+			if isAnnotated() {
+				removals++
+				w.edit("web", func(svc *corev1.Service) { clear(svc.Annotations) })
+			}
+		}
+		if removals != 5 {
+			t.Errorf("%d removals in 32 s, want two at once, and one every 10 s", removals)
+		}
+		const note = "keeps removing annotation"
+		w.wantCondition("web", "True Allocated", note)
+		w.edit("web", func(svc *corev1.Service) { svc.Annotations = map[string]string{viprequest.AnnotationPool: "misspelt"} })
+		w.wantCondition("web", "True NotAsWished")
+		if isAnnotated() {
+			t.Error("a change of the condition has waited for the backoff, or has ended it")
+		}
+		time.Sleep(minAnnotationBackoff + statusConflictTimeout)
+		if got := w.condition("web"); !isAnnotated() || strings.Contains(got, note) {
+			t.Errorf("after the last removal the annotation is back: %t, and the condition is %q", isAnnotated(), got)
 		}
 	})
 }
