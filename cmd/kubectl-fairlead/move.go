@@ -13,9 +13,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/move"
 )
 
+// connectionsInAMove is a paragraph of the help of move and rebalance.
+const connectionsInAMove = `New connections work throughout. Open connections to pods break with forwarding Masquerade,
+the default, and with ServiceProxy or externalTrafficPolicy Local. They go on with Transparent,
+Direct and Tunnel, if the scheduler is the default, mh. For other backends, see
+docs/concepts/forwarding.md#connections-when-a-vip-moves.`
+
 const moveLong = `Asks the holder of a VIP to hand it over to another node, and waits
-until that node announces the VIP. Connections continue: the new node is ready before the old one stops.
-For a Service, all VIPs are moved one after the other.
+until that node announces the VIP. For a Service, all VIPs are moved one after the other.
+
+` + connectionsInAMove + `
 
 If the node may not hold the VIP, the command prints the reason and changes nothing.
 The request is the annotation fairlead.dev/move-to of the VIP. The command always removes

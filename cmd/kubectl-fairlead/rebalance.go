@@ -19,6 +19,8 @@ The command prints the moves and then makes them one after the other, like kubec
 fairlead move. It stops at the first failure. VIPs without a holder and VIPs with the
 annotation fairlead.dev/move-to are not moved.
 
+` + connectionsInAMove + `
+
 The exit status is 0 if the VIPs are spread evenly, 1 if a VIP did not move, and 2 if the
 state is unknown.`
 
@@ -52,8 +54,8 @@ func runRebalance(ctx context.Context, out io.Writer, mover *move.Mover, pool st
 	}
 	fmt.Fprintf(out, "%d of %d VIPs will move:\n", len(moves), len(mover.Facts.VIPs))
 	for _, planned := range moves {
-		fmt.Fprintf(out, "  %s from %s to %s\n", mover.Cluster.VIP(planned.VIP).Spec.Address,
-			mover.Cluster.Holder(planned.VIP), planned.To.Node)
+		vip := mover.Cluster.VIP(planned.VIP)
+		fmt.Fprintf(out, "  %s from %s to %s%s\n", vip.Spec.Address, mover.Cluster.Holder(planned.VIP), planned.To.Node, move.Caveat(vip))
 	}
 	if dryRun {
 		return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 const (
@@ -105,9 +106,17 @@ func (m *Mover) Move(ctx context.Context, name, node string) (err error) {
 			"kubectl fairlead why %s shows its state",
 			addr, from, node, err, addr)}
 	}
-	fmt.Fprintf(m.out, "%s moved from %s to %s in %s\n",
-		addr, from, node, time.Since(started).Round(100*time.Millisecond))
+	fmt.Fprintf(m.out, "%s moved from %s to %s in %s%s\n",
+		addr, from, node, time.Since(started).Round(100*time.Millisecond), Caveat(vip))
 	return nil
+}
+
+// Caveat ends a line about the move of a VIP. It is empty if the VIP's settings keep open connections.
+func Caveat(vip *v1alpha1.VIP) string {
+	if plan.ContinuesElsewhere(vip) && !plan.IsExposed(vip) {
+		return ""
+	}
+	return " (open connections may break)"
 }
 
 func (m *Mover) get(ctx context.Context, name string) (*v1alpha1.VIP, error) {
