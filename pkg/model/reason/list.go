@@ -74,7 +74,7 @@ var (
 		Remedy: "see the log of its speaker"}
 	HolderUnheard = &Reason{Code: codeNotAnnounced, Effect: "may not answer",
 		Sentence: "node %[1]s gets no ARP or NDP answer from holder %[2]s on %[3]s",
-		Remedy:   "check the cable, the switch port and the VLAN of %[2]s"}
+		Remedy:   "check the cable, the switch port and the VLAN of %[2]s, and turn port isolation off: with it two nodes may announce the VIP"}
 	LinkSilent = &Reason{Code: "LinkSilent", Sentence: "no host answers its ARP or NDP probes on %s, so it takes no VIP over there",
 		Remedy: "check its cable, its switch port and the VLAN"}
 )
