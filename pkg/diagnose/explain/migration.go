@@ -114,7 +114,9 @@ func (m *migration) whyLost(request viprequest.Request, asked *ipam.Request, add
 		return "it is " + owner.Describe(addr) + ": give the Service another address"
 	case named.IsValid() && named != addr:
 		return fmt.Sprintf("%s asks for %s: correct that", request.AddressField, named)
-	case isSecond, !slices.Contains(request.Families, family):
+	case !slices.Contains(request.Families, family):
+		return fmt.Sprintf("its spec.ipFamilies lacks %s: set spec.ipFamilyPolicy: PreferDualStack, which needs a dual-stack cluster", family)
+	case isSecond:
 		return "a Service gets one address for each of its spec.ipFamilies: create another Service for it"
 	}
 	return ""

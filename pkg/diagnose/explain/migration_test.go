@@ -25,6 +25,7 @@ func TestForecastOfAMigration(t *testing.T) {
 		{"192.0.2.6", "loadBalancerIP: 192.0.2.7", "loses 192.0.2.6: spec.loadBalancerIP asks for 192.0.2.7"},
 		{"192.0.2.8", "loadBalancerClass: metallb", "is not taken over"},
 		{"192.0.2.9", "externalTrafficPolicy: Local", "keeps 192.0.2.9, but will not answer"},
+		{"2001:db8::5", "ipFamilies: [IPv4]", "lacks IPv6: set spec.ipFamilyPolicy: PreferDualStack"},
 	}
 	in.Services = make([]corev1.Service, len(cases))
 	for i, test := range cases {
