@@ -57,5 +57,10 @@ func Established(sessions []BGPSession) (all []Peering) {
 
 // Carries reports whether the router has got the route of a VIP in this session.
 func (s BGPSession) Carries(vip netip.Addr) bool {
-	return s.Problem == "" && !s.Pending && (vip.Is4() && !s.NoIPv4 || vip.Is6() && !s.NoIPv6)
+	return vip.IsValid() && !s.Pending && s.Takes(vip.Is4())
+}
+
+// Takes reports whether the session is established, and can carry routes of a family.
+func (s BGPSession) Takes(is4 bool) bool {
+	return s.Problem == "" && (is4 && !s.NoIPv4 || !is4 && !s.NoIPv6)
 }

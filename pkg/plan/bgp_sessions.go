@@ -63,7 +63,7 @@ func PeerStatus(
 			if session.Problem == "" && session.BFDUp {
 				bfd++
 			}
-			sent, wanted = sent+session.Sent, wanted+session.Wanted
+			sent, wanted = sent+session.Sent, wanted+wantedRoutes(session, sessions[node.Name])
 			if problem := Describe(session); problem != "" {
 				problems.add(node.Name, problem)
 			}
@@ -138,8 +138,9 @@ func RoutersFor(
 		case session.Carries(vip):
 			routers = append(routers, session.Router.String())
 		case session.Problem != "":
-		case vip.Is4() && !session.NoIPv4 || vip.Is6() && !session.NoIPv6:
+		case session.Takes(vip.Is4()):
 			reasons = append(reasons, reason.RoutesPending.For())
+		case leavesOtherFamily(session, wanted):
 		case vip.Is4() && session.NoExtendedHop:
 			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router))
 		case session.NoHop:
@@ -149,6 +150,31 @@ func RoutersFor(
 		}
 	}
 	return routers, reason.Join(slices.Compact(reasons), "; ", maxListed)
+}
+
+// leavesOtherFamily reports whether a session takes only routes of its own family, because the router has a second
+// session for the others. A node cannot tell which two addresses are one router, so it compares the numbers of sessions.
+func leavesOtherFamily(session model.BGPSession, all []model.BGPSession) bool {
+	is4 := session.Router.Is4()
+	takesOnlyOwn := func(s model.BGPSession) bool { return s.Takes(is4) && !s.Takes(!is4) }
+	unpaired := 0
+	for _, s := range all {
+		switch {
+		case s.Router.Is4() == is4 && takesOnlyOwn(s):
+			unpaired++
+		case s.Router.Is4() != is4 && s.Takes(!is4):
+			unpaired--
+		}
+	}
+	return takesOnlyOwn(session) && unpaired <= 0
+}
+
+// wantedRoutes counts the routes that one of a node's sessions should carry.
+func wantedRoutes(session model.BGPSession, all []model.BGPSession) int {
+	if !session.Pending && leavesOtherFamily(session, all) {
+		return session.Sent
+	}
+	return session.Wanted
 }
 
 // DescribeUnused says that a router does not use the route of a VIP.
