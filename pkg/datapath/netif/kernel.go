@@ -120,7 +120,11 @@ func (k *Kernel) Interfaces() ([]Interface, error) {
 	}
 	prefixes := map[int][]netip.Prefix{}
 	for _, a := range addresses {
-		if p, ok := onLink(a); ok && !slices.Contains(prefixes[a.LinkIndex], p) {
+		p, ok := onLink(a)
+		if !ok {
+			p, ok = k.advertisedNetwork(a)
+		}
+		if ok && !slices.Contains(prefixes[a.LinkIndex], p) {
 			prefixes[a.LinkIndex] = append(prefixes[a.LinkIndex], p)
 		}
 	}

@@ -1,0 +1,31 @@
+package netif
+
+import (
+	"math"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// advertisedNetwork returns the network around an address from DHCPv6. Such an address is a /128, and only the route
+// from a router advertisement tells what is on the link (RFC 5942).
+func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
+	own, ok := prefixOf(a.IPNet)
+	isLeased := uint32(a.ValidLft) != math.MaxUint32 && !looksBound(a) && a.Flags&unix.IFA_F_DADFAILED == 0
+	if !ok || own.Bits() != 128 || !isLeased {
+		return netip.Prefix{}, false
+	}
+	// A node may have thousands of routes, so only one is looked up: that to the other half of the /64.
+	neighbour := own.Addr().As16()
+	neighbour[8] ^= 0x80
+	routes, err := k.handle.RouteGetWithOptions(neighbour[:], &netlink.RouteGetOptions{FIBMatch: true, OifIndex: a.LinkIndex})
+	if err != nil || len(routes) == 0 {
+		return netip.Prefix{}, false
+	}
+	route := routes[0]
+	network, ok := prefixOf(route.Dst)
+	isAdvertised := route.Protocol == unix.RTPROT_RA || route.Protocol == unix.RTPROT_KERNEL && route.Priority != vipNetworkMetric
+	isOnLink := route.Gw == nil && route.LinkIndex == a.LinkIndex && network.Bits() > 0
+	return network, ok && isAdvertised && isOnLink
+}
