@@ -75,10 +75,10 @@ func prepareCommand(config *Config) *cobra.Command {
 }
 
 func cleanupCommand(config *Config) *cobra.Command {
-	return &cobra.Command{
+	cleanup := &cobra.Command{
 		Use: "cleanup",
 		Short: "Removes all state of fairlead-lb from this host: VIPs, IPVS services and the nftables " +
-			"table; restores sysctls. Refuses while fairlead-lb runs on the host",
+			"table; restores sysctls, except beside a speaker. Refuses while fairlead-lb runs on the host",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := setup.RefuseWhileRunning(cmd.Context(), config.host(), cmd.Root()); err != nil {
@@ -87,4 +87,7 @@ func cleanupCommand(config *Config) *cobra.Command {
 			return setup.Cleanup(cmd.Context(), config.host())
 		},
 	}
+	cleanup.Flags().BoolVar(&config.Node.Cautious, "cautious", false,
+		"leave the sysctls and the IPVS timeout, and refuse if another program may have taken over the IPVS services of a VIP")
+	return cleanup
 }

@@ -62,7 +62,7 @@ func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	case o.Gateway:
 		return wording.Sprintf("the default gateway of {node} %s", o.Node)
 	case o.Standalone:
-		return "a VIP of fairlead-lb on node " + o.Node
+		return "a VIP of fairlead-lb on node " + o.Node + " (if retired, run fairlead-lb cleanup there)"
 	case o.IsNode():
 		return wording.Sprintf("an address of {node} %s", o.Node)
 	case addr.Is6():

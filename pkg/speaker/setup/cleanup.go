@@ -40,6 +40,11 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	if err := l.openIPVS(""); err != nil && !l.noIPVS {
 		return nil, err
 	}
+	if node.Cautious {
+		if err := l.refuseAdoptedServices(ctx, addresses); err != nil {
+			return nil, err
+		}
+	}
 	removed, err = datapath.Cleanup(ctx, l.table, l.balancer(), node.addresses(addresses))
 	if err == nil {
 		removed = append(removed, "nftables table inet "+cmp.Or(node.Table, nftables.DefaultTable))
@@ -49,6 +54,7 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		other = nftables.DefaultTable
 	}
 	shared, errShared := nftables.Exists(ctx, other)
+	shared = shared || node.Cautious
 	if errShared == nil && !shared && !l.noIPVS && ipvs.Loaded() {
 		errShared = l.ipvs.ResetIdleTimeout()
 	}
@@ -102,9 +108,25 @@ func Cleanup(ctx context.Context, node *Node) error {
 		}
 		failures = append(failures, err)
 	}
-	lines, err := node.sysctls("", "").Undo()
+	lines, err := restoreSysctls(ctx, node)
 	for _, line := range lines {
 		fmt.Println(line)
 	}
 	return errors.Join(append(failures, err)...)
+}
+
+// restoreSysctls returns a line for each sysctl. A program that started after fairlead-lb has found the values that it
+// needs, and would lose connections without them.
+func restoreSysctls(ctx context.Context, node *Node) (lines []string, err error) {
+	if node.Cautious {
+		return []string{"left all sysctls until the next boot: other programs may need them"}, nil
+	}
+	if node.standalone() {
+		for _, table := range []string{nftables.DefaultTable, nftables.OutsideTable} {
+			if exists, err := nftables.Exists(ctx, table); exists || err != nil {
+				return []string{"left all sysctls: a speaker on this host may need them"}, err
+			}
+		}
+	}
+	return node.sysctls("", "").Undo()
 }

@@ -23,6 +23,8 @@ type Node struct {
 	NoPolicyLoop bool
 	// Table is the name of the nftables table. Empty: the name for speakers.
 	Table string
+	// Cautious makes Cleanup leave what other programs may have come to use.
+	Cautious bool
 }
 
 // StandaloneTable is the nftables table of fairlead-lb, which may run beside a speaker.
