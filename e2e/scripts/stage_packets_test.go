@@ -156,7 +156,8 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 	}
 	there := host.kernel.table.State().VIPs.Find(key.Addr)
 	decap, unwraps := there.VirtualService(key.Decap())
-	if _, isTransparent := there.VirtualService(key.Outside()); isTransparent && host.isLocal(key.Addr) {
+	isLocal := host.isLocal(key.Addr) || slices.Contains(host.kernel.addresses.DecapVIPs(), key.Addr)
+	if _, isTransparent := there.VirtualService(key.Outside()); isTransparent && isLocal {
 		unwraps = true // also after a health check has removed its last pod
 	}
 	switch {

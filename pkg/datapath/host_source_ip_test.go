@@ -94,6 +94,18 @@ func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
 	n.wantSeen(client, []string{"10.2.0.2", "fd02::2"})
 }
 
+// A health check has removed the node's last pod, and the holder still tunnels to it. The node balances by the address.
+func TestKernelANodeWithoutOwnBackendsMasqueradesTunnelledConnections(t *testing.T) {
+	n := newTunnelled(t)
+	state := n.podState
+	state.Pods = nil
+	for _, vip := range n.podState.VIPs {
+		state.VIPs = state.VIPs.With(model.Serving(vip.VirtualServices[:2]...)...)
+	}
+	n.podNode.apply(state)
+	n.wantSeen(n.client, podGateways)
+}
+
 func TestKernelTunnelsWorkBesideAnEarlierRoutingRule(t *testing.T) {
 	n := newTunnelled(t)
 	run(t, n.backends[0], "", "sh", "-ec", "for f in -4 -6; do ip $f rule add table main suppress_prefixlength 0; done")
