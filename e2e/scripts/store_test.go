@@ -133,7 +133,11 @@ func (s *store) update(k key, data []byte, merge bool, may part) (*object, error
 	switch may {
 	case everything:
 	case onlyStatus:
+		annotations := o.GetAnnotations()
 		o = old.DeepCopy()
+		if k.resource == "services" { // unlike that of a custom resource, this status takes metadata
+			o.SetAnnotations(annotations)
+		}
 	case allButStatus:
 		status = old.Object["status"]
 	}
