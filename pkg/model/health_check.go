@@ -66,8 +66,8 @@ type Check struct {
 type Target struct {
 	Addr  netip.AddrPort
 	Check Check
-	// Source is the source IP of a check over TCP. By default the kernel chooses it.
-	Source netip.Addr
+	// Source is the source IP of a check over TCP. By default the kernel chooses it. The tag keeps the digest of released files.
+	Source netip.Addr `json:",omitzero"`
 }
 
 // PodChecks are the verdicts of a node on its own pods, if other nodes reach them through tunnels.
