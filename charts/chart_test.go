@@ -287,6 +287,13 @@ func TestInvalidChartValuesAreRefused(t *testing.T) {
 		"image: a/b:c\nspeakr: {}":               "speakr",
 		"image: a/b:c\npools: {lan: {range: a}}": "addresses",
 		"image: a/b:c\nbgpPeers: {a: {asn: 1}}":  "localASN",
+
+		"image: {repository: a/b, tga: c}":                                        "tga",
+		"image: {repository: a/b, tag: 1.10}":                                     "tag",
+		"image: {repository: a/b, digest: v1}":                                    "digest",
+		"image: a/b:c\nrelay: {env: [{name: A, vaule: b}]}":                       "vaule",
+		"image: a/b:c\nspeaker: {podLabels: {app.kubernetes.io/name: lb}}":        "speaker.podLabels sets app.kubernetes.io/name",
+		"image: a/b:c\nspeaker: {updateStrategy: {rollingUpdate: {maxSurge: 1}}}": "maxSurge",
 	} {
 		if _, err := render(t, values); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, want %q", values, err, says)

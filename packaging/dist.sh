@@ -34,7 +34,7 @@ cluster_files() {
   make -s install.yaml INSTALL_YAML="$out/install.yaml" IMAGE="$IMAGE" MANIFESTS=manifests
   make -s install.yaml INSTALL_YAML="$out/relay.yaml" IMAGE="$IMAGE" MANIFESTS=manifests/relay
   cp -r charts/fairlead "$work/chart"
-  sed -i "s|^image: .*|image: $IMAGE|" "$work/chart/values.yaml"
+  packaging/chart-image.sh "$IMAGE" <charts/fairlead/values.yaml >"$work/chart/values.yaml"
   $HELM package "$work/chart" --version "$semver" --app-version "$VERSION" --destination "$out" >/dev/null
 }
 

@@ -1,6 +1,8 @@
-# The image of controllers and speakers, with its tag or digest. Fairlead has no public image yet: build one (make image) and push
-# it where your nodes can pull it. The chart refuses this placeholder.
-image: registry.invalid/fairlead:v0.1.0
+# The image of all pods. It may also be one string: REGISTRY/fairlead:TAG. The chart refuses the placeholder registry.invalid.
+image:
+  repository: registry.invalid/fairlead
+  tag: ""             # empty: the chart's appVersion
+  digest: ""          # sha256:…, which decides over the tag
 imagePullPolicy: ""
 imagePullSecrets: []
 
@@ -25,22 +27,29 @@ bgpPeers: {}
 
 controller:
   replicas: 2
-  resources: {}       # replaces that of the manifests, if set; likewise tolerations
+  resources: {}       # replaces that of the manifests, if set; likewise strategy and tolerations. GOMEMLIMIT follows the limit
+  strategy: {}
   nodeSelector: {}
   tolerations: []
   affinity: {}        # the controllers prefer different nodes, unless podAntiAffinity is set
   podAnnotations: {}
+  podLabels: {}
   priorityClassName: "" # empty: system-cluster-critical
   extraArgs: []
+  env: []
 
 speaker:
   resources: {}
+  initResources: {}   # of the init container, which loads the kernel modules
+  updateStrategy: {}
   nodeSelector: {}
   tolerations: []
   affinity: {}
   podAnnotations: {}
+  podLabels: {}
   priorityClassName: "" # empty: system-node-critical
   extraArgs: []
+  env: []
   seLinuxType: ""     # empty means spc_t, or with modulesAtBoot (Talos) the type of the runtime
   modulesAtBoot: false # true where nodes load ip_vs and ip_vs_mh at boot: on Talos no container may load them
 
@@ -48,9 +57,12 @@ speaker:
 relay:
   enabled: false
   resources: {}
+  updateStrategy: {}
   podAnnotations: {}
+  podLabels: {}
   priorityClassName: "" # empty: that of the speakers
   extraArgs: []
+  env: []
 
 # Installs and updates the CustomResourceDefinitions. They stay when the release is uninstalled, and VIPs with them.
 crds: true

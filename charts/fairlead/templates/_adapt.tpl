@@ -12,6 +12,7 @@
   {{- $values := merge (pick .root.Values.speaker "nodeSelector" "tolerations") .root.Values.relay -}}
   {{- $_ := set $values "affinity" (pick (.root.Values.speaker.affinity | default dict) "nodeAffinity") -}}
   {{- $_ := set $values "priorityClassName" ($values.priorityClassName | default .root.Values.speaker.priorityClassName) -}}
+  {{- with $values.updateStrategy -}}{{- $_ := set $.object.spec "updateStrategy" . -}}{{- end -}}
   {{- include "fairlead.pod" (dict "root" .root "template" .object.spec.template "values" $values) -}}
 {{- else if eq .object.kind "DaemonSet" -}}
   {{- include "fairlead.speaker" . -}}
@@ -21,6 +22,7 @@
 {{- define "fairlead.controller" -}}
 {{- $container := first .object.spec.template.spec.containers -}}
 {{- $_ := set .object.spec "replicas" .root.Values.controller.replicas -}}
+{{- with .root.Values.controller.strategy -}}{{- $_ := set $.object.spec "strategy" . -}}{{- end -}}
 {{- include "fairlead.flag" (dict "container" $container "name" "load-balancer-class" "value" .root.Values.loadBalancerClass) -}}
 {{- include "fairlead.flag" (dict "container" $container "name" "classless" "value" .root.Values.classless) -}}
 {{- if .root.Capabilities.APIVersions.Has "security.openshift.io/v1" -}}
@@ -32,6 +34,8 @@
 
 {{- define "fairlead.speaker" -}}
 {{- $pod := .object.spec.template.spec -}}
+{{- with .root.Values.speaker.updateStrategy -}}{{- $_ := set $.object.spec "updateStrategy" . -}}{{- end -}}
+{{- with .root.Values.speaker.initResources -}}{{- $_ := set (first $pod.initContainers) "resources" . -}}{{- end -}}
 {{- if eq .root.Values.placement "isolated" -}}
   {{- range list (first $pod.initContainers) (first $pod.containers) -}}
     {{- include "fairlead.flag" (dict "container" . "name" "placement" "value" "isolated") -}}
@@ -75,25 +79,24 @@
 {{- $root := .root -}}{{- $pod := .template.spec -}}{{- $metadata := .template.metadata -}}
 {{- $container := first $pod.containers -}}
 {{- range concat ($pod.initContainers | default list) $pod.containers -}}
-  {{- $_ := set . "image" $root.Values.image -}}
+  {{- $_ := set . "image" (include "fairlead.image" $root) -}}
   {{- if $root.Values.imagePullPolicy -}}{{- $_ := set . "imagePullPolicy" $root.Values.imagePullPolicy -}}{{- end -}}
 {{- end -}}
 {{- with $root.Values.imagePullSecrets -}}{{- $_ := set $pod "imagePullSecrets" . -}}{{- end -}}
-{{- with .values.resources -}}{{- $_ := set $container "resources" . -}}{{- end -}}
+{{- with .values.resources -}}{{- include "fairlead.resources" (dict "container" $container "resources" .) -}}{{- end -}}
+{{- range .values.env -}}{{- include "fairlead.variable" (dict "container" $container "variable" .) -}}{{- end -}}
 {{- with .values.nodeSelector -}}{{- $_ := set $pod "nodeSelector" (merge (deepCopy .) $pod.nodeSelector) -}}{{- end -}}
 {{- with .values.tolerations -}}{{- $_ := set $pod "tolerations" . -}}{{- end -}}
 {{- range $kind, $rules := .values.affinity -}}{{- $_ := set $pod "affinity" (set ($pod.affinity | default dict) $kind $rules) -}}{{- end -}}
+{{- range $key, $text := .values.podLabels -}}
+  {{- if ne (dig $key $text $metadata.labels) $text -}}
+    {{- fail (printf "%s.podLabels sets %s to %q, but Fairlead finds its pods by that label: remove it" $container.name $key $text) -}}
+  {{- end -}}
+  {{- $_ := set $metadata.labels $key $text -}}
+{{- end -}}
 {{- range $key, $text := .values.podAnnotations -}}
   {{- $_ := set $metadata "annotations" (set ($metadata.annotations | default dict) $key $text) -}}
 {{- end -}}
 {{- with .values.priorityClassName -}}{{- $_ := set $pod "priorityClassName" . -}}{{- end -}}
 {{- with .values.extraArgs -}}{{- $_ := set $container "args" (concat $container.args .) -}}{{- end -}}
-{{- end -}}
-
-{{/* Gives a flag of a container another value, or adds the flag. */}}
-{{- define "fairlead.flag" -}}
-{{- $prefix := printf "--%s=" .name -}}{{- $flag := printf "%s%v" $prefix .value -}}{{- $args := list -}}
-{{- range .container.args -}}{{- $args = append $args (hasPrefix $prefix . | ternary $flag .) -}}{{- end -}}
-{{- if not (has $flag $args) -}}{{- $args = append $args $flag -}}{{- end -}}
-{{- $_ := set .container "args" $args -}}
 {{- end -}}

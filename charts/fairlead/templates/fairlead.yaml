@@ -1,6 +1,6 @@
 {{- /* The objects are those of the manifests, with what the values change. */ -}}
-{{- if hasPrefix "registry.invalid/" .Values.image }}
-{{- fail "image is a placeholder: Fairlead has no public image yet. Build one (make image), push it where your nodes can pull it, and pass --set image=REGISTRY/fairlead:TAG" }}
+{{- if hasPrefix "registry.invalid/" (include "fairlead.image" .) }}
+{{- fail "image is a placeholder. Build one (make image), push it where your nodes can pull it, and pass --set image=REGISTRY/fairlead:TAG" }}
 {{- end }}
 {{- $directories := list "base" }}
 {{- if .Values.tenantPolicy }}{{ $directories = append $directories "tenants" }}{{ end }}

@@ -1,0 +1,36 @@
+package charts
+
+import (
+	"strings"
+	"testing"
+
+	helmchart "helm.sh/helm/v3/pkg/chart"
+	"helm.sh/helm/v3/pkg/chart/loader"
+	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v3/pkg/engine"
+)
+
+func TestTheChartWorksAsADependency(t *testing.T) {
+	for _, enabled := range []bool{true, false} {
+		chart, err := loader.Load("fairlead")
+		if err != nil {
+			t.Fatal(err)
+		}
+		dependency := &helmchart.Dependency{Name: "fairlead", Version: "*", Condition: "fairlead.enabled"}
+		parent := &helmchart.Chart{Metadata: &helmchart.Metadata{Name: "platform", Dependencies: []*helmchart.Dependency{dependency}}}
+		parent.AddDependency(chart)
+		values := object{"global": object{"site": "a"}, "fairlead": object{"enabled": enabled, "image": image}}
+		if err := chartutil.ProcessDependenciesWithMerge(parent, values); err != nil {
+			t.Fatal(err)
+		}
+		all, err := chartutil.ToRenderValues(parent, values, chartutil.ReleaseOptions{Name: "platform", Namespace: "lb"}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, err := engine.Render(parent, all)
+		hasPods := strings.Contains(files["platform/charts/fairlead/templates/fairlead.yaml"], image)
+		if err != nil || hasPods != enabled {
+			t.Errorf("enabled is %t, the chart has pods: %t, error %v", enabled, hasPods, err)
+		}
+	}
+}
