@@ -3,6 +3,7 @@
 # conda-forge if micromamba is installed, and otherwise from the Go module proxy as source code (6 minutes on 2 cores). All have
 # their digests in this repository, except the etcd beside conda-forge's programs: see etcd.sh.
 # Usage: get.sh [node|cached]   node: with the programs of a node with pods, for kind; cached: fails if they are not there yet
+# FAIRLEAD_KUBERNETES_VERSION, such as 1.30.3, admits only that version. It must be in ../digests or go.mod.
 # Kept in $FAIRLEAD_CACHE (default ~/.cache/fairlead). A broken download goes on where it was.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -16,12 +17,24 @@ programs=(kube-apiserver kube-controller-manager kube-proxy kubectl)
 [ "${1:-}" != node ] || programs+=(kubeadm kubelet kube-scheduler)
 case $(uname -m) in x86_64) arch=amd64 ;; aarch64) arch=arm64 ;; *) arch=none ;; esac
 compiled=$(cat get.sh go.mod go.sum | sha256sum | cut -c1-16)
+in_go_mod=$(awk '$1 == "k8s.io/kubernetes" { print $2 }' go.mod)
+
+sources=(official conda_forge earlier compile)
+if [ -n "${FAIRLEAD_KUBERNETES_VERSION:-}" ]; then
+  conda=${FAIRLEAD_KUBERNETES_VERSION#v}
+  kubernetes=v$conda sources=()
+  ! grep -qF "$kubernetes/kubernetes-server-" "$digests" || sources+=(official)
+  ! grep -qF "kubernetes-server=$conda " "$digests" || sources+=(conda_forge)
+  [ "$kubernetes" != "$in_go_mod" ] || sources+=(compile)
+fi
+declare -A directories=([official]=$kubernetes [conda_forge]=conda-$conda-etcd3.5 [earlier]=earlier [compile]=$compiled)
 
 complete() {
   local name
   for name in etcd "${programs[@]}"; do [ -x "$1/$name" ] || return 1; done
 }
-for out in "$cache"/kubernetes-{"$kubernetes","conda-$conda-etcd3.5","$compiled",earlier}; do
+for source in "${sources[@]}"; do
+  out=$cache/kubernetes-${directories[$source]}
   if complete "$out"; then echo "$out"; exit 0; fi
 done
 [ "${1:-}" != cached ] || exit 1
@@ -51,9 +64,7 @@ conda_forge() {
 }
 
 compile() {
-  local version minor name packages=()
-  version=$(go list -m -f '{{.Version}}' k8s.io/kubernetes)
-  minor=${version#v1.}
+  local version=$in_go_mod minor=${in_go_mod#v1.} name packages=()
   echo "no download of Kubernetes: compiling $version" >&2
   for name in "${programs[@]}"; do packages+=("k8s.io/kubernetes/cmd/$name"); done
   export CGO_ENABLED=0
@@ -78,5 +89,9 @@ earlier() {
 }
 
 echo "downloading Kubernetes" >&2
-from "kubernetes-$kubernetes" official || from "kubernetes-conda-$conda-etcd3.5" conda_forge ||
-  from kubernetes-earlier earlier || from "kubernetes-$compiled" compile
+for source in "${sources[@]}"; do
+  if from "kubernetes-${directories[$source]}" "$source"; then exit 0; fi
+done
+known=$(sed -nE 's|^v(.*)/kubernetes-server-.*|\1|p; s|^kubernetes-server=(\S*).*|\1|p' "$digests" | sort -uV | xargs)
+echo "$0: cannot get Kubernetes $kubernetes: check the network, or set FAIRLEAD_KUBERNETES_VERSION to one of $known ${in_go_mod#v}" >&2
+exit 1

@@ -20,6 +20,7 @@ type runFlags struct {
 	nodes, controlPlanes     int
 	families, proxy, product string
 	proxyArgs, firewalls     []string
+	apiArgs, managerArgs     []string
 	servers                  []string
 	manifests, kernel, kube  string
 	memory, release, plugin  string
@@ -41,6 +42,8 @@ func (f *runFlags) add(command *cobra.Command) {
 			"a list with commas is for the first nodes, and its last mode for all others")
 	flags.StringArrayVar(&f.proxyArgs, "kube-proxy-arg", nil,
 		"additional flag for kube-proxy, such as --ipvs-strict-arp (repeatable)")
+	flags.StringArrayVar(&f.apiArgs, "kube-apiserver-arg", nil, "additional flag for kube-apiserver (repeatable)")
+	flags.StringArrayVar(&f.managerArgs, "kube-controller-manager-arg", nil, "additional flag for kube-controller-manager (repeatable)")
 	flags.StringVar(&f.plugin, "plugin", driver.None,
 		"network plugin: flannel, k3s (flannel with network policies) or none (plain routes)")
 	flags.StringSliceVar(&f.firewalls, "firewall", []string{driver.None},
@@ -139,6 +142,7 @@ func (f *runFlags) run(command, env []string) error {
 		Proxy: proxy, ProxyArgs: f.proxyArgs, Product: f.product, Manifests: f.manifests,
 		Programs: filepath.Dir(self), Release: f.release, Firewalls: f.firewalls, DataNetwork: f.dataNetwork,
 		Servers: f.servers, KeepLogs: f.keepLogs, Progress: progress(f.quiet), Command: command, Env: env,
+		PlaneArgs: control.Args{APIServer: f.apiArgs, ControllerManager: f.managerArgs},
 	}
 	if f.plugin != driver.None {
 		config.Plugin = f.plugin

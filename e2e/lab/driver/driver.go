@@ -52,6 +52,7 @@ type Config struct {
 	Families  topology.Families
 	Proxy     control.ProxyModes
 	ProxyArgs []string
+	PlaneArgs control.Args
 	Product   string
 	// ControlPlanes is how many of the first nodes have an API server and an etcd member. With 0, the control
 	// plane belongs to no node.
