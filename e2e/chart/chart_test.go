@@ -1,9 +1,11 @@
 // Package chart tests the Helm chart against the API server of a lab without Fairlead: make test-chart.
+// That server takes itself for one of three, and so accepts a new CRD only after 5 s.
 package chart
 
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 const (
@@ -18,7 +20,7 @@ func TestOneInstallGivesAWorkingPool(t *testing.T) {
 	for _, namespace := range []string{"lb", "kube-system"} {
 		t.Run(namespace, func(t *testing.T) {
 			r := newRelease(t, namespace)
-			r.apply("install", today, lan, fabric)
+			r.install(today, lan, fabric)
 			r.wantPools(lanPools)
 			r.want("fabric", "get", "bgppeers.fairlead.dev", "-o=jsonpath={..metadata.name}")
 			r.wantRights()
@@ -27,24 +29,47 @@ func TestOneInstallGivesAWorkingPool(t *testing.T) {
 			r.helm("uninstall", "fairlead")
 			r.want("", "get", "vippools.fairlead.dev,bgppeers.fairlead.dev", "-o=name")
 			r.want("10.87.100.1", "get", "vips.fairlead.dev", "-o=jsonpath={..metadata.name}")
-			r.apply("install", today, lan)
+			r.install(today, lan)
 			r.wantPools(lanPools)
 		})
 	}
 }
 
+// Without --wait the hook overtakes the CRDs, unless the machine is so busy that Helm takes 5 s to reach the hook.
+func TestARepeatedInstallationWithoutWaitCreatesThePools(t *testing.T) {
+	r := newRelease(t, "lb")
+	command := append(r.command("upgrade", today, lan, fabric), "--install")
+	deadline := time.Now().Add(2 * time.Minute)
+	for {
+		out, err := r.try(command...)
+		if err == nil {
+			break
+		}
+		t.Log(out)
+		if !strings.Contains(out, "no matches for kind") || time.Now().After(deadline) {
+			t.Fatal(err)
+		}
+	}
+	r.wantPools(lanPools)
+	r.want("fabric", "get", "bgppeers.fairlead.dev", "-o=jsonpath={..metadata.name}")
+	r.upgrade(today, moved)
+	r.wantPools(`lan ["10.87.102.1"]`)
+	r.helm("uninstall", "fairlead")
+	r.wantPools("")
+}
+
 // The first revision creates its objects by hooks.
 func TestUpgradesAndRollbacksChangeThePoolsOfTheFirstRevision(t *testing.T) {
 	r := newRelease(t, "lb")
-	r.apply("install", today, lan, fabric)
+	r.install(today, lan, fabric)
 	r.kubectl("create", "-f=testdata/own.yaml")
 	const own = ` own ["10.87.103.1"]`
 	peer := r.identities("bgppeers.fairlead.dev")
 
-	r.apply("upgrade", today, moved, fabric)
+	r.upgrade(today, moved, fabric)
 	r.wantPools(`lan ["10.87.102.1"]` + own)
 	pools := r.identities("vippools.fairlead.dev")
-	r.apply("upgrade", today, `pools={"lan":{"addresses":["10.87.102.2"]}}`, fabric)
+	r.upgrade(today, `pools={"lan":{"addresses":["10.87.102.2"]}}`, fabric)
 	r.wantPools(`lan ["10.87.102.2"]` + own)
 	r.helm("rollback", "fairlead", "2")
 	r.wantPools(`lan ["10.87.102.1"]` + own)
@@ -54,9 +79,9 @@ func TestUpgradesAndRollbacksChangeThePoolsOfTheFirstRevision(t *testing.T) {
 
 	r.helm("rollback", "fairlead", "1")
 	r.wantPools(lanPools + own)
-	r.apply("upgrade", today, lan, fabric)
+	r.upgrade(today, lan, fabric)
 	r.wantPools(lanPools + own)
-	r.apply("upgrade", today, moved)
+	r.upgrade(today, moved)
 	r.wantPools(`lan ["10.87.102.1"]` + own)
 	r.want("", "get", "bgppeers.fairlead.dev", "-o=name")
 	r.helm("uninstall", "fairlead")
@@ -65,13 +90,13 @@ func TestUpgradesAndRollbacksChangeThePoolsOfTheFirstRevision(t *testing.T) {
 
 func TestAMistakeInTheFirstUpgradeLeavesThePool(t *testing.T) {
 	r := newRelease(t, "lb")
-	r.apply("install", today, lan)
+	r.install(today, lan)
 	out, err := r.try(r.command("upgrade", today, strings.Replace(lan, `"priority":5`, `"reclaim":"Never"`, 1))...)
 	if err == nil || !strings.Contains(out, "spec.reclaim") {
 		t.Errorf("the upgrade ends with error %v:\n%s", err, out)
 	}
 	r.wantPools(lanPools)
-	r.apply("upgrade", today, strings.Replace(lan, `"priority":5`, `"priority":6`, 1))
+	r.upgrade(today, strings.Replace(lan, `"priority":5`, `"priority":6`, 1))
 	r.wantPools(strings.TrimSuffix(lanPools, "5") + "6")
 }
 
@@ -92,8 +117,8 @@ func TestUpgradeFromEachReleaseAndRollback(t *testing.T) {
 	for _, commit := range releases(t) {
 		t.Run(commit, func(t *testing.T) {
 			r, old := newRelease(t, "lb"), chartOf(t, commit)
-			r.apply("install", old, lan)
-			r.apply("upgrade", old, lan) // creates the pools
+			r.install(old, lan)
+			r.upgrade(old, lan) // creates the pools
 			r.kubectl("create", "-f=testdata/own.yaml")
 			stored := func() string {
 				return r.identities("vippools.fairlead.dev,vips.fairlead.dev") +
@@ -108,7 +133,7 @@ func TestUpgradeFromEachReleaseAndRollback(t *testing.T) {
 				}
 			}
 
-			r.helm(append(r.command("upgrade", today, fabric), "--reset-then-reuse-values")...)
+			r.await(append(r.command("upgrade", today, fabric), "--reset-then-reuse-values")...)
 			intact("the upgrade")
 			r.want("fabric", "get", "bgppeers.fairlead.dev", "-o=jsonpath={..metadata.name}")
 			r.want("integer", "get", "crd", "vippools.fairlead.dev",
@@ -116,7 +141,7 @@ func TestUpgradeFromEachReleaseAndRollback(t *testing.T) {
 			r.wantRights()
 			r.helm("rollback", "fairlead")
 			intact("the rollback")
-			r.apply("upgrade", today, lan, fabric)
+			r.upgrade(today, lan, fabric)
 			intact("the second upgrade")
 			r.wantAddress("10.87.100.1")
 		})

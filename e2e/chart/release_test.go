@@ -95,9 +95,14 @@ func (r release) command(verb, chart string, values ...string) []string {
 	return args
 }
 
-func (r release) apply(verb, chart string, values ...string) {
+func (r release) install(chart string, values ...string) {
 	r.Helper()
-	r.helm(r.command(verb, chart, values...)...)
+	r.await(r.command("install", chart, values...)...)
+}
+
+func (r release) upgrade(chart string, values ...string) {
+	r.Helper()
+	r.helm(r.command("upgrade", chart, values...)...)
 }
 
 func (r release) file(text string) string {
