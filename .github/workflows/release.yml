@@ -39,6 +39,7 @@ jobs:
     env:
       VERSION: ${{ github.ref_name }}
       GH_TOKEN: ${{ github.token }}
+      COSIGN: github.com/sigstore/cosign/v2/cmd/cosign@v2.6.5
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
@@ -58,10 +59,12 @@ jobs:
           make image IMAGE="$REGISTRY:$VERSION" \
             IMAGE_ARGS="--platform linux/amd64,linux/arm64 --push --sbom=true --provenance=mode=max --metadata-file image.json"
           echo "IMAGE=$REGISTRY:$VERSION@$(jq -r '."containerimage.digest"' image.json)" >> "$GITHUB_ENV"
-      - name: Signature
-        run: go run github.com/sigstore/cosign/v2/cmd/cosign@v2.6.5 sign --yes "$IMAGE"
+      - name: Signature of the image
+        run: go run "$COSIGN" sign --yes "$IMAGE"
       - name: Files of the release
         run: make dist DIST_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$VERSION"
+      - name: Signature of the files
+        run: go run "$COSIGN" sign-blob --yes --bundle dist/checksums.txt.bundle dist/checksums.txt
       - name: Chart
         run: bin/helm push dist/fairlead-*.tgz "oci://${REGISTRY%/*}/charts"
       # New packages are private, and a workflow cannot change that.

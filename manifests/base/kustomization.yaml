@@ -11,8 +11,7 @@ resources:
   - flow.yaml
   - controller.yaml
   - speaker.yaml
-# There is no public image yet. Build one (make image), push it where your nodes can pull it, and name it here: this is the only
-# place. Nobody can publish under registry.invalid.
+# Name your image here: this is the only place. Nobody can publish under registry.invalid.
 images:
   - name: registry.invalid/fairlead
     newName: registry.invalid/fairlead
