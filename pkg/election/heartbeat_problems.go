@@ -11,7 +11,7 @@ import (
 type wireProblems struct {
 	Firewalls   []string           `json:"firewalls,omitempty"`
 	BlockedVIPs []model.VIPProblem `json:"blockers,omitempty"`
-	// Others is nil only for a released speaker.
+	// Others is nil for a speaker before 077ffae.
 	Others []reason.Problem `json:"problems,omitzero"`
 }
 

@@ -1,7 +1,12 @@
 package election
 
 import (
+	stdcmp "cmp"
 	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -9,8 +14,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Released speakers read and write the annotations in this file during an upgrade. Each test decodes an annotation
-// that has every key, and encodes it again. A renamed key gets lost on the way.
+// Released speakers read and write the annotations in this file during an upgrade. Each test decodes a sample, and
+// encodes it again. A renamed key gets lost on the way. Never edit a released sample: give new keys a sample of their version.
+//
+// The keys at the top of a heartbeat, by the release that added them:
+//
+//	1c6cc59  addresses, interfaces, macs, unfit
+//	fffd278  bgp, ends, obstacle, signsOfLife
+//	d9d3883  bypass, causes, closures, firewalls, follows, gateways, headers, lack, noRelay, occupants, resting, signsPort,
+//	         spare, tries, trusting, unheard, unheardCount, version, withheld
+//	0c4756f  blockers, deadNodes, isolated, podChecks, proxyUsesIPVS, sourceIPs, unreachableGateways
+//	821db32  linkFaults, podsUnreached, shuttingDown, silent, stoppingMACs, unbound
+//	6adc55a  bound, cilium, lastingError, reachedGateways, unanswered
+//	077ffae  problems, standaloneVIPs
+var heartbeatSamples = []string{releasedInfo, infoOf077ffae}
 
 const releasedInfo = `{
 	"interfaces": {"eth0": ["10.0.0.0/24"]}, "macs": {"eth0": "02:00:00:00:00:01"},
@@ -34,6 +51,23 @@ const releasedInfo = `{
 	"follows": true, "spare": true, "resting": true, "signsOfLife": true, "headers": true
 }`
 
+// infoOf077ffae has the keys of that release which releasedInfo lacks.
+const infoOf077ffae = `{
+	"interfaces": {}, "headers": true, "standaloneVIPs": ["10.0.0.4"], "stoppingMACs": ["02:00:00:00:00:01"],
+	"closures": [{"why": "a firewall: open it", "cause": "a firewall", "remedy": "open it"}],
+	"unreachableGateways": ["10.0.1.254"], "reachedGateways": ["10.0.2.254"],
+	"cilium": {
+		"unread": true, "replacesKubeProxy": true, "hostRouting": true, "ipsec": true, "appliesSourceRanges": true, "noConntrack": true
+	},
+	"unanswered": [{
+		"vip": "10.0.0.5", "port": 80, "protocol": "TCP", "backends": ["10.1.0.1"], "conntrackFull": true,
+		"symptom": "Hangs", "failed": 1, "all": 2, "ownPods": true
+	}],
+	"lastingError": "no memory", "bound": "AAE=", "unbound": ["10.0.0.8"], "silent": ["b"], "shuttingDown": true,
+	"linkFaults": [{"interface": "eth1", "holder": "b", "vip": "10.0.1.5", "noWitness": true}],
+	"problems": [{"code": "Unlisted", "severity": "note", "vip": "10.0.0.5", "service": "shop/web", "arguments": ["Ejected", "16"]}]
+}`
+
 const releasedRoster = `{
 	"members": {
 		"a": {"called": true, "absent": true, "lives": true, "tries": true, "addresses": ["10.0.0.1"]}
@@ -49,11 +83,75 @@ const releasedSuccessions = `{
 }`
 
 func TestHeartbeatInfoKeepsItsJSONKeys(t *testing.T) {
-	info, err := decodeInfo(releasedInfo)
-	if err != nil {
-		t.Fatal(err)
+	for _, sample := range heartbeatSamples {
+		info, err := decodeInfo(sample)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantSameJSON(t, sample, info.encode())
 	}
-	wantSameJSON(t, releasedInfo, info.encode())
+}
+
+func TestEachJSONKeyHasASample(t *testing.T) {
+	var heartbeats []any
+	for _, sample := range heartbeatSamples {
+		heartbeats = append(heartbeats, parseJSON(t, sample))
+	}
+	wantSamples(t, "heartbeat", reflect.TypeFor[wireInfo](), heartbeats)
+	wantSamples(t, "roster", reflect.TypeFor[Roster](), []any{parseJSON(t, releasedRoster)})
+	wantSamples(t, "successions", reflect.TypeFor[map[string]wireSuccession](), []any{parseJSON(t, releasedSuccessions)})
+}
+
+// wantSamples fails for each key of a type, at any depth, that none of the samples has.
+func wantSamples(t *testing.T, path string, of reflect.Type, samples []any) {
+	t.Helper()
+	if len(samples) == 0 {
+		t.Errorf("no sample has the key %s: add it to a sample of the next version", path)
+		return
+	}
+	if of.Implements(reflect.TypeFor[json.Marshaler]()) {
+		return // its fields are not its keys
+	}
+	switch of.Kind() {
+	case reflect.Pointer:
+		wantSamples(t, path, of.Elem(), samples)
+	case reflect.Slice, reflect.Map:
+		wantSamples(t, path, of.Elem(), elementsOf(samples))
+	case reflect.Struct:
+		for field := range of.Fields() {
+			key, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if field.Anonymous && key == "" {
+				wantSamples(t, path, field.Type, samples)
+			} else if field.IsExported() && key != "-" {
+				key = stdcmp.Or(key, field.Name)
+				wantSamples(t, path+"."+key, field.Type, valuesAt(key, samples))
+			}
+		}
+	default:
+	}
+}
+
+func elementsOf(samples []any) (elements []any) {
+	for _, sample := range samples {
+		switch sample := sample.(type) {
+		case []any:
+			elements = append(elements, sample...)
+		case map[string]any:
+			elements = slices.AppendSeq(elements, maps.Values(sample))
+		default: // bytes are one string
+			elements = append(elements, sample)
+		}
+	}
+	return elements
+}
+
+func valuesAt(key string, samples []any) (values []any) {
+	for _, sample := range samples {
+		if object, _ := sample.(map[string]any); object[key] != nil {
+			values = append(values, object[key])
+		}
+	}
+	return values
 }
 
 func TestRosterKeepsItsJSONKeys(t *testing.T) {
@@ -78,14 +176,15 @@ func annotatedLease(annotation, value string) *coordinationv1.Lease {
 
 func wantSameJSON(t *testing.T, released, written string) {
 	t.Helper()
-	var want, got any
-	if err := json.Unmarshal([]byte(released), &want); err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal([]byte(written), &got); err != nil {
-		t.Fatalf("wrote %q: %v", written, err)
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
+	if diff := cmp.Diff(parseJSON(t, released), parseJSON(t, written)); diff != "" {
 		t.Errorf("JSON (-released +written):\n%s", diff)
 	}
+}
+
+func parseJSON(t *testing.T, text string) (value any) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(text), &value); err != nil {
+		t.Fatalf("%v in %s", err, text)
+	}
+	return value
 }
