@@ -54,12 +54,13 @@ type nodeSettings struct {
 	missingModule model.MissingModule
 	proxyUsesIPVS bool
 	stalePods     []netip.Addr
+	gatewaySlot   int
 }
 
 func (s *Snapshot) nodeSettings() nodeSettings {
 	return nodeSettings{
 		s.Node, s.Isolated, s.Resting, s.Cilium, s.PolicyBypass, s.Interfaces,
-		s.Routers, s.NoRelay, s.MissingModule, s.ProxyUsesIPVS, s.StalePods,
+		s.Routers, s.NoRelay, s.MissingModule, s.ProxyUsesIPVS, s.StalePods, s.FirstGatewaySlot,
 	}
 }
 

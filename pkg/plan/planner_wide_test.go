@@ -2,10 +2,8 @@ package plan
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"testing"
 
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -21,7 +19,7 @@ func (h *history) wideVIP(i int) *v1alpha1.VIP {
 	v := h.randomVIP(i)
 	for k := range v.Spec.Frontends {
 		f := &v.Spec.Frontends[k]
-		switch h.IntN(9) {
+		switch h.IntN(12) {
 		case 0:
 			f.Egress = &v1alpha1.Egress{Destinations: []string{"0.0.0.0/0"}}
 		case 1:
@@ -39,6 +37,14 @@ func (h *history) wideVIP(i int) *v1alpha1.VIP {
 			f.SourceRanges = []string{[]string{"10.87.0.2/32", "10.244.3.0/24", "10.87.0.0/24"}[h.IntN(3)]}
 		case 6:
 			f.Backends, f.NodePort = &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, 31000
+		case 7:
+			f.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}
+			f.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckTCP, WhenAllFail: v1alpha1.FailClosed}
+		case 8:
+			f.Backends, f.Forwarding, f.Scheduler = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, v1alpha1.ForwardDirect, "rr"
+		case 9:
+			f.Backends, f.Forwarding = nil, v1alpha1.ForwardTransparent
+			f.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckTCP}
 		}
 	}
 	switch h.IntN(6) {
@@ -57,66 +63,47 @@ func (h *history) wideVIP(i int) *v1alpha1.VIP {
 	return v
 }
 
-// wideChange makes one change. Nodes stay sorted and unique, and one field changes at a time.
-func (h *history) wideChange() string {
-	i := h.IntN(4)
-	name := fmt.Sprintf("10.87.2.%d", 10+i)
-	at, exists := slices.BinarySearchFunc(h.VIPs, name, func(v *v1alpha1.VIP, name string) int { return strings.Compare(v.Name, name) })
-	toggle := func(m map[string]bool) map[string]bool {
-		m = maps.Clone(m)
-		if m == nil {
-			m = map[string]bool{}
-		}
-		m[name] = !m[name]
-		return m
+func (h *history) changeVIP() {
+	vip := h.wideVIP(h.IntN(4))
+	at, exists := slices.BinarySearch(h.vipNames(), vip.Name)
+	h.VIPs = slices.Clone(h.VIPs)
+	if !exists {
+		h.VIPs = slices.Insert(h.VIPs, at, nil)
 	}
-	switch h.IntN(14) {
-	case 0, 1:
-		h.VIPs = slices.Clone(h.VIPs)
-		if !exists {
-			h.VIPs = slices.Insert(h.VIPs, at, nil)
-		}
-		h.VIPs[at] = h.wideVIP(i)
-		return "VIP"
-	case 2, 3:
-		service := types.NamespacedName{Namespace: "default", Name: fmt.Sprintf("web-%d", h.IntN(4))}
-		var of []endpoint
-		for range h.IntN(4) {
-			n := 1 + h.IntN(4)
-			address := fmt.Sprintf("10.244.%d.%d", n, 2+h.IntN(2))
-			if h.IntN(6) == 0 {
-				address = fmt.Sprintf("10.87.0.%d", n)
-			}
-			of = append(of, endpoint{address: address, node: fmt.Sprint("n", n), ready: ptr(h.IntN(4) > 0)})
-		}
-		slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", []int32{80, 8080}[h.IntN(2)], of...)
-		slice.Labels = map[string]string{discoveryv1.LabelManagedBy: "endpointslice-controller.k8s.io"}
-		h.slices[service] = []*discoveryv1.EndpointSlice{slice}
-		return "pods"
-	case 4:
-		h.Held = toggle(h.Held)
-		return "held"
-	case 5:
-		h.Routed = toggle(h.Routed)
-		return "routed"
-	case 6:
-		h.changeThisNode()
-		return "this node"
-	case 7:
-		h.Nodes = slices.Clone(h.Nodes)
-		if len(h.Nodes) == 3 {
-			h.Nodes = append(h.Nodes, nodeInfo("n4", h.interfaces))
-		} else {
-			h.Nodes = h.Nodes[:3]
-		}
-		return "n4 comes or goes"
-	}
-	return h.changeNode(name)
+	h.VIPs[at] = vip
 }
 
-// changeNode changes one field of a node. name is that of a VIP.
-func (h *history) changeNode(name string) string {
+func (h *history) changePods() {
+	service := types.NamespacedName{Namespace: "default", Name: fmt.Sprintf("web-%d", h.IntN(4))}
+	var of []endpoint
+	for range h.IntN(4) {
+		n := 1 + h.IntN(4)
+		address := fmt.Sprintf("10.244.%d.%d", n, 2+h.IntN(2))
+		if h.IntN(6) == 0 {
+			address = fmt.Sprintf("10.87.0.%d", n)
+		}
+		of = append(of, endpoint{address: address, node: fmt.Sprint("n", n), ready: ptr(h.IntN(4) > 0)})
+	}
+	slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", []int32{80, 8080}[h.IntN(2)], of...)
+	slice.Labels = map[string]string{discoveryv1.LabelManagedBy: "endpointslice-controller.k8s.io"}
+	h.slices[service] = []*discoveryv1.EndpointSlice{slice}
+}
+
+// changeNodes keeps the nodes sorted and unique.
+func (h *history) changeNodes() {
 	h.Nodes = slices.Clone(h.Nodes)
+	switch {
+	case h.IntN(7) > 0:
+		h.changeNode()
+	case len(h.Nodes) == 3:
+		h.Nodes = append(h.Nodes, nodeInfo("n4", h.interfaces))
+	default:
+		h.Nodes = h.Nodes[:3]
+	}
+}
+
+// changeNode changes one field of a node.
+func (h *history) changeNode() {
 	n, on := &h.Nodes[h.IntN(len(h.Nodes))], h.IntN(2) == 0
 	fields := []string{"Ready", "Cordoned", "Labels", "TunnelEndpoints", "TunnelFailures", "TunnelError", "PolicyBypass", "NoRelay",
 		"UnreachableGateways", "PodNetworks", "Own", "FailedVIPs", "Sessions", "Resting", "Spare", "MissingModule"}
@@ -145,7 +132,7 @@ func (h *history) changeNode(name string) string {
 	case "Own":
 		n.Own = pick(on, n.Addresses[:1])
 	case "FailedVIPs":
-		n.FailedVIPs = pick(on, []string{name})
+		n.FailedVIPs = pick(on, []string{fmt.Sprint("10.87.2.", 10+h.IntN(4))})
 	case "Sessions":
 		n.Sessions = pick(on, []model.Peering{{Peer: "fabric", IPv4: true}})
 	case "Resting":
@@ -154,25 +141,6 @@ func (h *history) changeNode(name string) string {
 		n.Spare = on
 	case "MissingModule":
 		n.MissingModule = pick(on, model.MissingModule{Module: model.ModuleMaglev})
-	}
-	return "a node's " + field
-}
-
-func (h *history) changeThisNode() {
-	switch h.IntN(6) {
-	case 0:
-		h.Resting = !h.Resting
-	case 1:
-		h.Reports = !h.Reports
-	case 2:
-		h.ProxyUsesIPVS = !h.ProxyUsesIPVS
-	case 3:
-		h.NoRelay = []model.RelayProblem{"", model.RelayUnknown}[h.IntN(2)]
-	case 4:
-		node := fmt.Sprint("n", 2+h.IntN(4))
-		h.DeadNodes = map[string]string{node: node, "10.87.0." + node[1:]: node}
-	case 5:
-		h.PolicyBypass = []string{"", "no veth"}[h.IntN(2)]
 	}
 }
 
@@ -190,7 +158,7 @@ func TestPlannerWithAllSettings(t *testing.T) {
 		h := newHistory(seed)
 		h.DrainRound = 1
 		var planner Planner
-		for step := range 80 {
+		for step := range 120 {
 			change := h.wideChange()
 			compare := func(what string, want, got any) {
 				if diff := diffPlans(want, got); diff != "" {

@@ -1,0 +1,117 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// randomChanges has a change for each field of Snapshot. TestPlannerWithAllSettings plays them, and so finds an input that
+// the Planner's cache overlooks.
+var randomChanges = map[string]func(*history){
+	"VIPs":             (*history).changeVIP,
+	"Slices":           (*history).changePods,
+	"Nodes":            (*history).changeNodes,
+	"Node":             func(h *history) { h.Node = oneOf(h, "n1", "n2") },
+	"Isolated":         func(h *history) { h.Isolated = h.rarely() },
+	"Cilium":           func(h *history) { h.Cilium.HostRouting = h.rarely() },
+	"NoRelay":          func(h *history) { h.NoRelay = oneOf(h, "", model.RelayUnknown) },
+	"MissingModule":    func(h *history) { h.MissingModule.Module = model.ModuleMaglev },
+	"ProxyUsesIPVS":    func(h *history) { h.ProxyUsesIPVS = !h.ProxyUsesIPVS },
+	"PolicyBypass":     func(h *history) { h.PolicyBypass = oneOf(h, "", "no veth") },
+	"FirstGatewaySlot": func(h *history) { h.FirstGatewaySlot = oneOf(h, 0, model.GatewaySlots) },
+	"Interfaces":       func(h *history) { h.Interfaces = oneOf(h, []model.Interface{eth0}, []model.Interface{eth0, uplink}) },
+	"Routers":          func(h *history) { h.Routers = oneOf(h, nil, []netip.Addr{uplink.Prefixes[0].Addr().Next()}) },
+	"Held":             func(h *history) { h.Held = someOf(h, h.vipNames()) },
+	"Routed":           func(h *history) { h.Routed = someOf(h, h.vipNames()) },
+	"Leaving":          func(h *history) { h.Leaving = someOf(h, h.vipNames()) },
+	"Resting":          func(h *history) { h.Resting = h.rarely() },
+	"Reports":          func(h *history) { h.Reports = !h.Reports },
+	"Down":             func(h *history) { h.Down = someOf(h, h.targets()) },
+	"Judged":           func(h *history) { h.Judged = someOf(h, h.targets()) },
+	"Excused":          func(h *history) { h.Excused = someOf(h, h.targets()) },
+	"Ejected":          func(h *history) { h.Ejected = someOf(h, h.backends()) },
+	"DeadNodes":        (*history).killNode,
+	"StalePods":        func(h *history) { h.StalePods = oneOf(h, nil, []netip.Addr{netip.MustParseAddr("10.244.1.2")}) },
+	"Previous":         func(h *history) { h.Previous = oneOf(h, nil, model.Serving(h.Previous.VirtualServices()...)) },
+	"DrainProgress":    (*history).advanceDrains,
+	"DrainRound":       (*history).advanceDrains,
+}
+
+var uplink = model.Interface{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.99.0.0/16")}}
+
+func TestEachInputOfThePlanHasARandomChange(t *testing.T) {
+	for field := range reflect.TypeFor[Snapshot]().Fields() {
+		if field.IsExported() && randomChanges[field.Name] == nil {
+			t.Errorf("Snapshot.%s has no random change: add one to randomChanges", field.Name)
+		}
+	}
+}
+
+// wideChange changes one field, and returns its name. The fields with the most variety get half of the changes.
+func (h *history) wideChange() string {
+	// A module is missing for one step. The node does not watch the backends of a port that it cannot serve, so their count may be old.
+	h.MissingModule = model.MissingModule{}
+	field := oneOf(h, "VIPs", "Slices", "Nodes", "Nodes")
+	if h.IntN(2) == 0 {
+		field = oneOf(h, slices.Sorted(maps.Keys(randomChanges))...)
+	}
+	randomChanges[field](h)
+	return field
+}
+
+// rarely is for settings that hide the effects of other changes.
+func (h *history) rarely() bool { return h.IntN(4) == 0 }
+
+func oneOf[T any](h *history, values ...T) T { return values[h.IntN(len(values))] }
+
+func someOf[T comparable](h *history, values []T) map[T]bool {
+	some := map[T]bool{}
+	for _, value := range values {
+		if h.IntN(2) == 0 {
+			some[value] = true
+		}
+	}
+	return some
+}
+
+func (h *history) vipNames() (names []string) {
+	for _, vip := range h.VIPs {
+		names = append(names, vip.Name)
+	}
+	return names
+}
+
+func (h *history) targets() (targets []model.Target) {
+	for _, vipPlan := range Node(h.Snapshot).VIPPlans {
+		for _, checked := range vipPlan.Checked {
+			targets = append(targets, checked.Target)
+		}
+	}
+	return targets
+}
+
+func (h *history) backends() (backends []model.PortBackend) {
+	for _, service := range h.Previous.VirtualServices() {
+		for _, backend := range service.Backends {
+			backends = append(backends, model.PortBackend{Frontend: service.Frontend, Backend: backend.Addr})
+		}
+	}
+	return backends
+}
+
+func (h *history) killNode() {
+	node := fmt.Sprint("n", 2+h.IntN(4))
+	h.DeadNodes = map[string]string{node: node, "10.87.0." + node[1:]: node}
+}
+
+func (h *history) advanceDrains() {
+	h.now += time.Duration(h.IntN(1000)) * time.Second
+	h.DrainRound++
+}
