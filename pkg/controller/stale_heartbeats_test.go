@@ -1,0 +1,33 @@
+package controller
+
+import (
+	"testing"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corefake "k8s.io/client-go/kubernetes/fake"
+
+	"github.com/fairlead/fairlead/pkg/election"
+)
+
+func TestAStaleHeartbeatStaysUntilItsSuccessorHasWrittenTheLease(t *testing.T) {
+	lease := func(name, kind string) *coordinationv1.Lease {
+		labels := map[string]string{election.LabelLease: kind}
+		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "lb", Name: name, Labels: labels}}
+	}
+	for holder, wantKept := range map[string]bool{"n1/old": true, "n2/new": false} {
+		heartbeat := lease(election.HeartbeatName("n1"), election.KindHeartbeat)
+		heartbeat.Annotations = map[string]string{"fairlead.dev/successors": `{"old": {"successors": {"n2/new": ["192.0.2.1"]}}}`}
+		vip := lease(election.HolderLeaseName("192.0.2.1"), election.KindHolder)
+		vip.Spec.HolderIdentity = &holder
+		core := corefake.NewSimpleClientset(heartbeat, vip)
+		c := &Controller{config: Config{Core: core, SpeakerNamespace: "lb"}}
+		if err := c.deleteHeartbeats(t.Context(), []*coordinationv1.Lease{heartbeat}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := core.CoordinationV1().Leases("lb").Get(t.Context(), heartbeat.Name, metav1.GetOptions{})
+		if kept := err == nil; kept != wantKept {
+			t.Errorf("the Lease of the VIP names %s, and the heartbeat of n1 is kept: %t", holder, kept)
+		}
+	}
+}
