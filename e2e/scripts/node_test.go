@@ -45,6 +45,7 @@ type node struct {
 	drops   model.ProbeStep // packets in tunnels do not come this far
 	lacks   []string        // schedulers, or ip_vs
 	costs   map[string]int  // see printCosts
+	logRead int             // see printPhases
 	arpSent arpMeter
 
 	hung      bool         // its pods and servers do not answer

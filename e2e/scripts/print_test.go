@@ -42,6 +42,7 @@ func (p *play) print(args []string) (string, error) {
 	ofNode := map[string]func(*strings.Builder){
 		"ipvs": n.printIPVS, "addresses": n.printAddresses, "ruleset": n.printRuleset, "metrics": n.printMetrics,
 		"costs":     n.printCosts,
+		"phases":    n.printPhases,
 		"conntrack": func(out *strings.Builder) { fmt.Fprintln(out, "unanswered forgotten:", n.kernel.table.Flushed().Dead) },
 		"flushed":   func(out *strings.Builder) { fmt.Fprintln(out, "flows of pods:", n.kernel.table.Flushed().Pods) },
 		"vips":      func(out *strings.Builder) { check(n.speaker.agent.WriteTable(out)) },

@@ -25,7 +25,7 @@ import (
 
 var update = flag.Bool("update", false, "write what the command show prints into the scripts")
 
-// logs has the logs of the running script's processes. The election uses the global logger, so scripts run
+// logs has the logs of the running script's processes. They share the global logger, so scripts run
 // one after the other.
 var logs struct {
 	sync.Mutex

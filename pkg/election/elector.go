@@ -93,6 +93,9 @@ func New(config Config) *Elector {
 // Leases: see Resign.
 func (e *Elector) Run(ctx context.Context) error {
 	defer e.work.Wait()
+	e.mu.Lock()
+	e.state.logger = klog.FromContext(ctx)
+	e.mu.Unlock()
 	if e.config.MayRest {
 		roster, err := e.watchRoster(ctx)
 		if err != nil {

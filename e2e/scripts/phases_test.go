@@ -1,0 +1,33 @@
+package scripts
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// phaseLine matches what pkg/election/transition_log.go writes.
+var phaseLine = regexp.MustCompile(`logger="(\w+)".* vips=\["(.*)"\] reason="(.*)" phase="(\w+)"`)
+
+// printPhases prints the phases of each VIP on this node since the last time, with their reasons.
+func (n *node) printPhases(out *strings.Builder) {
+	logs.Lock()
+	defer logs.Unlock()
+	unread := logs.String()[n.logRead:]
+	n.logRead = logs.Len()
+	phases := map[string]string{}
+	for _, match := range phaseLine.FindAllStringSubmatch(unread, -1) {
+		node, vips, reason, phase := match[1], match[2], match[3], match[4]
+		if node != n.name {
+			continue
+		}
+		for vip := range strings.SplitSeq(vips, `","`) {
+			phases[vip] += fmt.Sprintf("  %-11s %s\n", phase, reason)
+		}
+	}
+	for _, vip := range slices.Sorted(maps.Keys(phases)) {
+		fmt.Fprint(out, vip, "\n", phases[vip])
+	}
+}
