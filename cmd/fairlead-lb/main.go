@@ -23,8 +23,9 @@ func command() *cobra.Command {
 		Short: "Holds, announces and balances the virtual IPs of a file, without a Kubernetes cluster",
 		Long: `Holds, announces and balances the virtual IPs of a file, without a Kubernetes cluster.
 
-Run the program with the same file on two or more hosts of a network. One host has each VIP. If
-the host dies, another host has the VIP within a second.
+Run the program with the same file on two or more hosts of a network. One host has each VIP, unless
+all announce it by BGP. If that host dies, another host has the VIP within a second, or later with
+a longer failoverTimeout.
 
 The program reads the file again when the file changes, and after the signal HUP. If the file has
 an error then, the log names it, and the last valid content stays in force. After the signals TERM

@@ -16,14 +16,16 @@ import (
 const statusLong = `Shows on one screen what Fairlead knows about itself: controllers, speakers, versions, pools,
 BGP sessions, peer keepalives, tunnels, and each Service with a problem. Lines with "!" are
 problems, and come first. Notes are no problems: for example, a full pool while no Service waits,
-or a firewall that may admit the VIPs. The command sends no packet to a VIP, so it does not know
-whether clients get answers: see kubectl fairlead test.
+or a firewall that may admit the VIPs. The command sends no packet to a VIP, so it knows only the
+failures of clients that speakers have seen: kubectl fairlead test tries the path.
 
 End an installation or an upgrade with --wait --ignore-services. Problems of Services, such as one
 without pods, are then notes, and only Fairlead's own parts decide the exit status.
 
 The command reads Fairlead's objects, Nodes, Services, Events and EndpointSlices, and the Leases,
 ConfigMaps and workloads of Fairlead's namespace. The roles fairlead-on-call have the permissions.
+If all heartbeats are late, it tries to create a Lease that exists, to learn whether the API server
+refuses writes. That changes nothing.
 
 The exit status is 0 if all is well, 1 after a problem, also if Fairlead is not installed, and 2 if
 the state is unknown.`

@@ -23,12 +23,12 @@ Give the VIP as an address in any notation, as the name of the VIP or of a reser
 or as a Service with all its VIPs. On a shared address, only the given Service counts. The
 command reads VIPs, VIPPools, Nodes, Events, the Service, the speakers' Leases and, for Services
 with externalTrafficPolicy Local, EndpointSlices. For a Service without an address it reads the
-controllers' Deployment and Lease. It uses your own permissions; objects that you may not read are
-listed under "Not read".
+controllers' Deployment and Lease. It uses your own permissions, and fails if you may not list VIPs.
+Other objects that you may not read are listed under "Not read".
 
-The exit status is 0 if all VIPs are held and healthy, 1 if a VIP is not (no holder, no
-ready backend, an address conflict, a Service without a VIP), and 2 if the state is
-unknown.`
+The exit status is 0 if all VIPs are held and healthy, 1 if a VIP is not (for example: no holder
+or route, no ready backend, unanswered connections, an address conflict, a Service without a VIP),
+and 2 if the state is unknown.`
 
 const whyExample = `  kubectl fairlead why 192.0.2.10
   kubectl fairlead why 2001:db8::10
