@@ -89,6 +89,7 @@ nav:
       - reference/keepalived.md
       - reference/combinations.md
       - reference/conditions.md
+      - reference/codes.md
       - reference/node.md
       - reference/limits.md
       - reference/failover-limits.md

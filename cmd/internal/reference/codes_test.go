@@ -19,6 +19,7 @@ var codeSubjects = []struct{ path, subject string }{
 	{"model/reason/unanswered", "[unanswered connections](../concepts/outlier-detection.md)"},
 	{"model/reason/forwarding", "forwarding, gateways and egress"},
 	{"model/reason/proxy_protocol", "[the relay](../tasks/proxy-protocol.md)"},
+	{"model/reason/remarks", "`forwardingProblems` of a VIP"},
 	{"model/reason/", "VIPs, pools and nodes"},
 	{"diagnose/explain/", "parts of `status` and `top`"},
 }
@@ -61,7 +62,7 @@ func subjectOf(file string) string {
 }
 
 // codeIn returns the expression that may be a code, or nil. It knows "Code: CODE", fault(CODE, …), note(CODE, …),
-// add(object, CODE, message) and "return CODE, message".
+// Effect{CODE, …}, add(object, CODE, message) and "return CODE, message".
 func codeIn(node ast.Node) ast.Expr {
 	switch n := node.(type) {
 	case *ast.KeyValueExpr:
@@ -75,6 +76,10 @@ func codeIn(node ast.Node) ast.Expr {
 		}
 		if len(n.Args) == 3 && strings.HasSuffix(name, ".add") {
 			return n.Args[1]
+		}
+	case *ast.CompositeLit:
+		if n.Type != nil && types.ExprString(n.Type) == "Effect" && len(n.Elts) > 0 {
+			return n.Elts[0]
 		}
 	case *ast.ReturnStmt:
 		if len(n.Results) == 2 {

@@ -58,9 +58,14 @@ func TestReferenceHasAllFields(t *testing.T) {
 // the headings of the earlier tables by their content, so that a field with the same type links there.
 func sections(path string, object *schema, printed map[string]string) string {
 	out, inner := "\n### "+path+"\n"+table("field", "type", "meaning"), ""
+	var ofPool []string
 	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
 		field := object.Properties[name]
 		label, notes := "`"+name+"`", []string{field.typeName()}
+		if strings.Contains(strings.Join(strings.Fields(field.Description), " "), ", as in the pool.") {
+			ofPool = append(ofPool, label)
+			continue
+		}
 		if slices.Contains(object.Required, name) {
 			notes = append(notes, "required")
 		}
@@ -78,6 +83,9 @@ func sections(path string, object *schema, printed map[string]string) string {
 			label = "[" + label + "](#" + strings.NewReplacer(" ", "-", ".", "").Replace(strings.ToLower(heading)) + ")"
 		}
 		out += row(label, strings.Join(notes, "; "), field.Description)
+	}
+	if len(ofPool) > 0 {
+		out += "\nThese fields are [as in the pool](#vippool-spec): " + strings.Join(ofPool, ", ") + ".\n"
 	}
 	return out + inner
 }

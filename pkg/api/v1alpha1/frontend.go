@@ -58,7 +58,8 @@ type Frontend struct {
 	ProxyProtocol ProxyProtocol `json:"proxyProtocol,omitempty"`
 	// externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
 	// can hold the VIP. The holder sends connections only to its own pods, and the pods see the
-	// client's address. The policy applies only to backends of kind Pods.
+	// client's address. With backends of kind NodePort, any node can hold the VIP, and only nodes
+	// with a pod get connections. The kinds Nodes and Static ignore the policy.
 	// +kubebuilder:validation:Enum=Cluster;Local
 	// +optional
 	ExternalTrafficPolicy corev1.ServiceExternalTrafficPolicy `json:"externalTrafficPolicy,omitempty"`

@@ -207,7 +207,7 @@ type VIPPoolSpec struct {
 	Backends *Backends `json:"backends,omitempty"`
 
 	// forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
-	// and Transparent for pods of a pool with BGP in announce.
+	// and Transparent for pods of a pool with BGP in announce and the scheduler mh.
 	// With the other ways the backends see the client's address, the client gets the answer
 	// directly, not through the holder of the VIP, and connections continue when the VIP moves.
 	// Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
@@ -249,7 +249,8 @@ type VIPPoolSpec struct {
 	// +optional
 	ServiceBackends []BackendKind `json:"serviceBackends,omitempty"`
 
-	// healthCheck of the backends. If empty, only the readiness that Kubernetes reports decides.
+	// healthCheck of the backends. If empty, a backend leaves when it is not ready, when its node is
+	// dead, or when outlier detection ejects it.
 	// +kubebuilder:validation:XValidation:rule="!has(self.expectedCodes) || self.expectedCodes.all(c, size(c) == 3 || c.substring(0, 3) <= c.substring(4, 7))",message="a range of expectedCodes must not end before it begins: write it as 200-399"
 	// +kubebuilder:validation:XValidation:rule="!has(self.lastResort) || self.lastResort.all(a, a.matches('^(((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])|[[][0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}[]]):') && int(a.substring(a.lastIndexOf(':') + 1)) < 65536)",message="each entry of lastResort must be an IP address with a port (192.0.2.80:8080, [2001:db8::80]:8080)"
 	// +kubebuilder:validation:XValidation:rule="!has(self.lastResort) || self.lastResort.all(a, !a.matches('^((0|127|169[.]254|22[4-9]|23[0-9])[.]|255[.]255[.]255[.]255:|[[]([0:]*1?[]]|[0:]*:[Ff]{4}:|[Ff][Ff]..:|[Ff][Ee][89ABab].:))'))",message="lastResort must not name loopback, link-local, multicast or unspecified addresses: use the address of a server"

@@ -383,7 +383,7 @@ spec:
               forwarding:
                 description: >-
                   forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
-                  and Transparent for pods of a pool with BGP in announce.
+                  and Transparent for pods of a pool with BGP in announce and the scheduler mh.
                   With the other ways the backends see the client's address, the client gets the answer
                   directly, not through the holder of the VIP, and connections continue when the VIP moves.
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
@@ -427,8 +427,9 @@ spec:
                     second pool for another gateway'
                   rule: size(self) < 2 || self[0].contains(':') != self[1].contains(':')
               healthCheck:
-                description: healthCheck of the backends. If empty, only the readiness
-                  that Kubernetes reports decides.
+                description: >-
+                  healthCheck of the backends. If empty, a backend leaves when it is not ready, when its node is
+                  dead, or when outlier detection ejects it.
                 properties:
                   bodyContains:
                     description: >-

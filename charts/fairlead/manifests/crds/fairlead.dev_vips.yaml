@@ -370,7 +370,8 @@ spec:
                       description: >-
                         externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
                         can hold the VIP. The holder sends connections only to its own pods, and the pods see the
-                        client's address. The policy applies only to backends of kind Pods.
+                        client's address. With backends of kind NodePort, any node can hold the VIP, and only nodes
+                        with a pod get connections. The kinds Nodes and Static ignore the policy.
                       enum:
                       - Cluster
                       - Local
