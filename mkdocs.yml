@@ -101,6 +101,5 @@ nav:
       - design.md
       - develop/datapath.md
       - develop/election.md
-      - develop/failure-detection.md
       - develop/benchmarks.md
       - develop/labels.md
