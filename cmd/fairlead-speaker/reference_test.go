@@ -6,4 +6,7 @@ import (
 	"github.com/fairlead/fairlead/cmd/internal/reference"
 )
 
-func TestReferenceHasAllFlags(t *testing.T) { reference.CheckProgram(t, command()) }
+// The top of the page names the flags that an earlier section describes.
+func TestReferenceHasAllFlags(t *testing.T) {
+	reference.CheckProgram(t, command(), "v", "vmodule", "pprof-address", "kube-api-burst", "kube-api-qps", "gossip-secret")
+}
