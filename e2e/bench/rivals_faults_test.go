@@ -60,7 +60,12 @@ func (c *comparison) chooseVictim(b *testing.B) victim {
 	c.holders.awaitCalm(b, reactionTime)
 	node := c.holders.busiest()
 	addrs := c.holders.heldBy(node)
-	c.WaitForAnswer(b, "client", addrs[0], 80)
+	await(b, func() error {
+		if !c.answersAll(b, addrs[0]) {
+			return fmt.Errorf("requests to %s fail before any fault", addrs[0])
+		}
+		return nil
+	})
 	probe, err := c.Probe(b.Context(), "client", cluster.ProbeOptions{}, scenario.URL(addrs[0], 80))
 	must(b, err)
 	await(b, probe.Up)
@@ -68,11 +73,13 @@ func (c *comparison) chooseVictim(b *testing.B) victim {
 	return victim{node, addrs, probe}
 }
 
-// answersFor reports whether no request has failed for some time.
-func (v victim) answersFor(steady time.Duration) bool {
-	events := v.probe.Events()
-	last := events[len(events)-1]
-	return last.Up && time.Since(time.Unix(0, last.T)) > steady
+// answersAll reports whether a hundred requests in a row succeed. The events of a probe do not show that only some time out.
+func (c *comparison) answersAll(b *testing.B, addr netip.Addr) bool {
+	probe, err := c.Probe(b.Context(), "client", cluster.ProbeOptions{Count: 100}, scenario.URL(addr, 80))
+	must(b, err)
+	summaries, err := probe.Wait(b.Context())
+	must(b, err)
+	return summaries[0].Failed == 0
 }
 
 // outage is what followed a loss of power. The times are in seconds.
@@ -94,7 +101,7 @@ func (o outage) cell(seconds float64) string {
 func (c *comparison) cutPower(b *testing.B, v victim, limit time.Duration) (seen outage) {
 	began := time.Now()
 	must(b, c.Fault(b.Context(), cluster.PowerOff, v.node))
-	for len(c.holders.heldBy(v.node)) > 0 || !v.answersFor(2*time.Second) {
+	for len(c.holders.heldBy(v.node)) > 0 || !c.answersAll(b, v.addrs[0]) {
 		if time.Since(began) > limit {
 			seen.limit = limit
 			break
@@ -142,7 +149,7 @@ func (c *comparison) playDeadPod(b *testing.B) {
 	must(b, err)
 	c.holders.awaitAddresses(b, 1)
 	seen := c.cutPower(b, c.chooseVictim(b), failoverLimit)
-	row := fmt.Sprintf("the holder dies with a pod: time until no request fails (`Masquerade`, %s kernel)", kernelKind())
+	row := fmt.Sprintf("the holder dies with a pod: time until no request fails (%s kernel, Fairlead with IPVS)", kernelKind())
 	recordCell(b, row, "%s", seen.cell(seen.failing))
 }
 
