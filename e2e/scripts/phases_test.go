@@ -11,6 +11,9 @@ import (
 // phaseLine matches what pkg/election/transition_log.go writes.
 var phaseLine = regexp.MustCompile(`logger="(\w+)".* vips=\["(.*)"\] reason="(.*)" phase="(\w+)"`)
 
+// awaitsRenewal is left out, because it appears by chance: a new holder's Lease and its renewal arrive in either order.
+const awaitsRenewal = "the Lease names this node, but no recent renewal confirms it"
+
 // printPhases prints the phases of each VIP on this node since the last time, with their reasons.
 func (n *node) printPhases(out *strings.Builder) {
 	logs.Lock()
@@ -20,7 +23,7 @@ func (n *node) printPhases(out *strings.Builder) {
 	phases := map[string]string{}
 	for _, match := range phaseLine.FindAllStringSubmatch(unread, -1) {
 		node, vips, reason, phase := match[1], match[2], match[3], match[4]
-		if node != n.name {
+		if node != n.name || reason == awaitsRenewal {
 			continue
 		}
 		for vip := range strings.SplitSeq(vips, `","`) {
