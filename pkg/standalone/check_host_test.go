@@ -106,7 +106,11 @@ func TestARouterFailsTheCheckIfNoMessageAvoidsIt(t *testing.T) {
 		"no common VIP":          {", hosts: [192.0.2.1]", "192.0.2.254", "fe80::1", ""},
 	} {
 		route := func(_, to netip.Addr) (string, netip.Addr, error) {
-			gateway, _ := netip.ParseAddr(map[bool]string{true: test.gateway4, false: test.gateway6}[to.Is4()])
+			text := test.gateway6
+			if to.Is4() {
+				text = test.gateway4
+			}
+			gateway, _ := netip.ParseAddr(text)
 			return "eth0", gateway, nil
 		}
 		found := sysctl.Missing(fileWithVIP(t, "address: 192.0.2.9"+test.settings).findRouters(firstHost, route))
