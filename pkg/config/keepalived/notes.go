@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// noteLines returns all notes, beginning with what the user must do. What most files have shares two lines, so that it
-// drowns no note about these files.
+// noteLines returns all notes, beginning with what the user must do. The notes that most files get share two lines, so that
+// the specific ones stand out.
 func (c *converter) noteLines() []string {
 	rows := append([]string{"any instance"}, c.differences...)
 	general := "Before the move, admit UDP port 7476 from the hosts alone, and run fairlead-lb check on each. " +
