@@ -107,10 +107,11 @@ tests:
               summary: Some connections to 192.0.2.3 get no answer
               description: kubectl fairlead why 192.0.2.3 names the pods or the node.
 
-  - name: failed health checks are one alert of their Service, which is critical only if clients are refused
+  - name: failed health checks are one alert of their Service, which is critical if clients are refused
     interval: 1m
     input_series:
       - {series: 'fairlead_speaker_frontends_without_quorum{instance="a"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_reconcile_refusals_total{instance="a"}', values: 0+0x20}
       - {series: 'fairlead_speaker_quorum_lost{instance="a", service_namespace="shop", service_name="open", connections="forwarded"}', values: 1+0x20}
       - {series: 'fairlead_speaker_quorum_lost{instance="b", service_namespace="shop", service_name="open", connections="forwarded"}', values: 1+0x20}
       - {series: 'fairlead_speaker_quorum_lost{instance="a", service_namespace="shop", service_name="closed", connections="refused"}', values: 1+0x20}
@@ -122,6 +123,32 @@ tests:
         exp_samples:
           - {labels: '{alertname="FairleadHealthChecksFail", severity="warning", service_namespace="shop", service_name="open"}', value: 1}
           - {labels: '{alertname="FairleadNoBackends", severity="critical", service_namespace="shop", service_name="closed"}', value: 1}
+
+  - name: failed health checks are critical if clients of that port get no answer, or if an older host cannot tell
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_speaker_frontends_without_quorum{instance="old"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{service_namespace="shop", service_name="hung", vip="192.0.2.1", port="80", connections="forwarded"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{service_namespace="shop", service_name="hung", vip="192.0.2.1", port="80", connections="some"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{service_namespace="shop", service_name="busy", vip="192.0.2.2", port="80", connections="forwarded"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{service_namespace="shop", service_name="busy", vip="192.0.2.2", port="81", connections="some"}', values: 1+0x20}
+    alert_rule_test:
+      - alertname: FairleadNoBackends
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, service_namespace: shop, service_name: hung}
+            exp_annotations:
+              summary: Service shop/hung has too few healthy backends, and its clients fail
+              description: The events of its VIP name the ports and the failed checks.
+          - exp_labels: {severity: critical, instance: old}
+            exp_annotations:
+              summary: A port on old has too few healthy backends
+              description: The events of its VIP name the ports and the failed checks.
+    promql_expr_test:
+      - expr: count by (service_name) (ALERTS{alertname="FairleadHealthChecksFail"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{service_name="busy"}', value: 1}
 
   - name: a VIP without a holder is named by its Service, if it has one
     interval: 1m
