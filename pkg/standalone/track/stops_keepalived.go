@@ -20,6 +20,8 @@ const (
 	killsByName  = `(killall|pkill)` + fatalOptions + ` +keepalived`
 	killsByPID   = `kill` + fatalOptions + ` +"?(\$\(|\x60)((pidof|pgrep) +keepalived|cat +\S*/keepalived\.pid)`
 	wordEnd      = `($|[\s;&|)>\x60])`
+	// scriptEnd is the rest of a command, after which only blocks end. An underscore stands for a comment.
+	scriptEnd = `[^\n;|]*([\s;_})]|fi\b|el(se|if)\b(?s:.*)\bfi\b)*\z`
 )
 
 var (
@@ -28,6 +30,8 @@ var (
 	mereText = regexp.MustCompile(`(?m)(^|[ \t])#.*|'[^']*'|"(\\.|[^"\\])*"|<<-? *['"]?[A-Z]+(?s:.*?)^\t*[A-Z]+$`)
 	// exitCommand finds the status with which a script or a function ends.
 	exitCommand = regexp.MustCompile(`\b(?:exit|return)[ \t]+([^\s;]+)`)
+	// finalKill matches a kill whose status is that of the script. Unlike systemctl stop, it fails once keepalived is gone.
+	finalKill = regexp.MustCompile(`\A` + commandStart + "(" + killsByName + "|" + killsByPID + ")" + scriptEnd)
 )
 
 // Stop is a script that was written to stop keepalived. It still runs, and so nothing else would tell.
@@ -77,6 +81,9 @@ func findStop(script string) (runsStop, thenFails bool) {
 	stop := stopCommand.FindStringIndex(code)
 	if stop == nil {
 		return false, false
+	}
+	if finalKill.MatchString(code[stop[0]:]) {
+		return true, true
 	}
 	exit := exitCommand.FindStringSubmatch(code[stop[1]:])
 	return true, exit != nil && exit[1] != "0"

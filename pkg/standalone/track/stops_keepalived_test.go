@@ -16,13 +16,16 @@ func judgeStop(t *testing.T, settings, text string) string {
 func TestOnlyACommandThatStopsKeepalivedIsAFailure(t *testing.T) {
 	for want, scripts := range map[string][]string{
 		"failure": {
-			"pidof nginx || systemctl stop keepalived.service", "  killall -9 keepalived", "/etc/init.d/keepalived stop",
-			"# it's dead\nif [ \"$n\" = '0' ]; then sudo service keepalived stop; fi\nexit 0", "[ $# = 0 ] && pkill keepalived # go",
-			`kill "$(cat /run/keepalived.pid)"`, "kill -9 `pidof keepalived`", "mysql <<EOF\nselect 1\nEOF\n/bin/systemctl stop keepalived",
+			"pidof nginx || systemctl stop keepalived.service", "  killall -9 keepalived || true", "/etc/init.d/keepalived stop",
+			"# it's dead\nif [ \"$n\" = '0' ]; then sudo service keepalived stop; fi\nexit 0", "[ $# = 0 ] && pkill keepalived # go\ndate",
+			`kill "$(cat /run/keepalived.pid)"; exit 0`, "if dead; then kill -9 `pidof keepalived`; fi; exit 0",
+			"mysql <<EOF\nselect 1\nEOF\n/bin/systemctl stop keepalived",
 		},
 		"note": {
 			`echo "down; systemctl stop keepalived"`, "logger will stop keepalived", "cat <<EOF\npkill keepalived\nEOF",
 			"pkill keepalived-exporter", "pkill -HUP keepalived", "systemctl stop keepalived\nexit 1",
+			"pidof nginx || killall -9 keepalived", "if dead; then\n  pkill keepalived # go\nfi\n# end\n",
+			"if dead; then kill `pidof keepalived` 2>&1; else exit 0; fi",
 		},
 		"nothing": {
 			"# systemctl stop keepalived", "true # ; pkill keepalived", "killall -0 nginx >> /var/log/keepalived.log",
@@ -44,8 +47,10 @@ func TestAStopIsOnlyANoteIfTheVIPMayMoveWithoutIt(t *testing.T) {
 		ranked + "hostChecks: [{command: [%s], weight: 2}]":   "failure",
 		"notify: [{command: [%s]}]":                           "note",
 	} {
-		if got := judgeStop(t, settings, "pkill keepalived; exit 1"); got != want {
-			t.Errorf("%s: got %s, want %s", settings, got, want)
+		for _, text := range []string{"systemctl stop keepalived; exit 1", "pkill keepalived"} {
+			if got := judgeStop(t, settings, text); got != want {
+				t.Errorf("%s with %q: got %s, want %s", settings, text, got, want)
+			}
 		}
 	}
 }
