@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,21 +57,43 @@ type victim struct {
 }
 
 // chooseVictim returns at a random moment of the product's timers.
-func (c *comparison) chooseVictim(b *testing.B) victim {
+func (c *comparison) chooseVictim(b *testing.B) (v victim) {
+	await(b, func() (err error) {
+		if v, err = c.tryVictim(b); err != nil {
+			progress("  choosing the node again: %v", err)
+		}
+		return err
+	})
+	return v
+}
+
+func (c *comparison) tryVictim(b *testing.B) (victim, error) {
 	c.holders.awaitCalm(b, reactionTime)
 	node := c.holders.busiest()
 	addrs := c.holders.heldBy(node)
-	await(b, func() error {
-		if !c.answersAll(b, addrs[0]) {
-			return fmt.Errorf("requests to %s fail before any fault", addrs[0])
-		}
-		return nil
-	})
+	if !c.answersAll(b, addrs[0]) {
+		return victim{}, fmt.Errorf("requests to %s fail before any fault", addrs[0])
+	}
 	probe, err := c.Probe(b.Context(), "client", cluster.ProbeOptions{}, scenario.URL(addrs[0], 80))
 	must(b, err)
 	await(b, probe.Up)
 	time.Sleep(rand.N(2 * time.Second))
-	return victim{node, addrs, probe}
+	// After a boot the client may use another node than the last announcer, and would not notice the fault.
+	if used := c.nextHop(b, addrs[0]); used != node {
+		_, err = probe.Stop()
+		must(b, err)
+		return victim{}, fmt.Errorf("the client reaches %s through %q, and not through %s", addrs[0], used, node)
+	}
+	return victim{node, addrs, probe}, nil
+}
+
+// nextHop returns the node that the client's ARP cache has for an address.
+func (c *comparison) nextHop(b *testing.B, addr netip.Addr) string {
+	entry, err := c.Output(b.Context(), "client", "ip", "neigh", "show", addr.String())
+	must(b, err)
+	_, rest, _ := strings.Cut(entry, "lladdr ")
+	mac, _, _ := strings.Cut(rest, " ")
+	return c.holders.nodeByMAC[mac]
 }
 
 // answersAll reports whether a hundred requests in a row succeed. The events of a probe do not show that only some time out.
