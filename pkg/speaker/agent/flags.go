@@ -73,7 +73,7 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 		onStopAuto,
 		"VIPs of this node when the speaker stops: Auto (keep them half a minute for the "+
 			"node's next speaker, or hand them over if the node shuts down or is cordoned, not Ready or in maintenance; "+
-			"the only living candidate keeps them unless it shuts down) "+
+			"the only living candidate keeps them two minutes unless it shuts down) "+
 			"or HandOver (always hand them over)",
 	)
 	flags.IntVar(
