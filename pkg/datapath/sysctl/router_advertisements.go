@@ -26,9 +26,8 @@ func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
 	var names []string
 	for _, entry := range entries {
 		name := entry.Name()
-		// Later interfaces copy "default". On a node they lead to pods, which must not become its routers.
-		isForPods := name == "default" && !s.Standalone
-		if name != "all" && name != "lo" && !isForPods {
+		// Later interfaces copy "default". They lead to pods or containers, which must not become the host's routers.
+		if name != "all" && name != "lo" && name != "default" {
 			names = append(names, name)
 		}
 	}

@@ -10,15 +10,11 @@ func TestForwardingDoesNotChangeWhoAcceptsAdvertisements(t *testing.T) {
 	interfaces := []struct{ name, accepts, forwards string }{
 		{"default", "1", "0"}, {"eth0", "1", "0"}, {"eth2.100", "1", "1"}, {"early", "1", "0"}, {"other", "1", "0"}, {"static", "0", "0"},
 	}
-	for name, test := range map[string]struct {
-		standalone   bool
-		only, raised string
-	}{
-		"a speaker forwards on all interfaces":   {false, "", "eth0 early other"},
-		"fairlead-lb forwards on all interfaces": {true, "", "default eth0 early other"},
-		"a VIP comes before the advertisement":   {true, "early", "eth0 early"},
-		"a VIP is on a static interface":         {true, "static", "eth0"},
-		"a VIP is on a router's interface":       {true, "eth2.100", ""},
+	for name, test := range map[string]struct{ only, raised string }{
+		"all interfaces forward":               {"", "eth0 early other"},
+		"a VIP comes before the advertisement": {"early", "eth0 early"},
+		"a VIP is on a static interface":       {"static", "eth0"},
+		"a VIP is on a router's interface":     {"eth2.100", ""},
 	} {
 		content := fresh()
 		for _, item := range interfaces {
@@ -28,7 +24,6 @@ func TestForwardingDoesNotChangeWhoAcceptsAdvertisements(t *testing.T) {
 			content["ipv6/neigh/"+item.name+"/proxy_delay"] = "80"
 		}
 		s := sysctls(t, content)
-		s.Standalone = test.standalone
 		var err error
 		if test.only == "" {
 			_, err = s.Apply()

@@ -80,8 +80,6 @@ type Sysctls struct {
 	Record string
 	// NoIPVS leaves out the sysctls of IPVS, for a kernel that has none.
 	NoIPVS bool
-	// Standalone says that the program is fairlead-lb, and no speaker.
-	Standalone bool
 
 	needs            *model.Needs // nil: all
 	keepsConnections bool

@@ -77,7 +77,7 @@ func (n *Node) namespacePath() string { return filepath.Join(n.StateDir, "netns"
 // sysctls returns the sysctls of one side. An empty side means the host's sysctls in host
 // placement.
 func (n *Node) sysctls(side sysctl.Side, link string) *sysctl.Sysctls {
-	s := &sysctl.Sysctls{Root: n.ProcSysNet, Side: side, Link: link, Standalone: n.standalone()}
+	s := &sysctl.Sysctls{Root: n.ProcSysNet, Side: side, Link: link}
 	if side != sysctl.Inside { // those go with their namespace
 		s.Record = filepath.Join(n.StateDir, "sysctls.json")
 	}
