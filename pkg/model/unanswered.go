@@ -43,6 +43,8 @@ type OutlierPolicy struct {
 	// MayEject says that a failed probe takes a backend out. Ejected are those that have weight 0 for no other reason.
 	MayEject bool
 	Ejected  []netip.AddrPort
+	// KeepsBusyPods says that a timeout ejects no backend.
+	KeepsBusyPods bool
 	// OwnPods says that each node sees only the answers of its own pods, which can tell one client from another.
 	OwnPods bool
 	// Source is the source IP of probes, if the backends see the VIP. Their firewalls may admit nothing else.

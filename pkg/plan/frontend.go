@@ -39,6 +39,7 @@ type frontendPlan struct {
 	hosts            []HostBackend
 	dead             []model.DeadBackend
 	takenOut         []TakenOut
+	keepsBusyPods    bool
 	shortfall        *Shortfall
 	draining         []Drain
 	overdue          []Drain
@@ -184,6 +185,7 @@ func (s *Snapshot) planFrontend(
 		out.avoidDeadNodes(s, slices.Concat(members, nodePorts.dead), forwarding)
 		out.listFailedChecks()
 		out.eject(s, frontend)
+		out.keepsBusyPods = keepsBusyPods(frontend, members)
 	}
 	switch {
 	case s.isTransparent(frontend) && out.forwardingProblem == nil:

@@ -20,6 +20,7 @@ type TakenOut struct {
 // OutlierPolicy returns how this node treats the backends of a frontend at which clients fail.
 func (p *VIPPlan) OutlierPolicy(frontend *v1alpha1.Frontend) model.OutlierPolicy {
 	policy := model.OutlierPolicy{MayEject: mayEject(frontend), OwnPods: answersStayLocal(frontend), ProxyProtocol: ProxyProtocolOf(frontend)}
+	policy.KeepsBusyPods = slices.Contains(p.keepBusyPods, keyOf(p.address(), frontend))
 	if p.probedFromVIP[keyOf(p.address(), frontend)] {
 		policy.Source = p.address()
 	}
@@ -31,9 +32,20 @@ func (p *VIPPlan) OutlierPolicy(frontend *v1alpha1.Frontend) model.OutlierPolicy
 	return policy
 }
 
-// planProbes lets probes come from the VIP if connections do. Those of the relay come from the node, and a speaker cannot
-// use the addresses of an isolated datapath.
+// keepsBusyPods reports whether an ejection after a timeout would do more harm than good. Clients with session affinity would
+// lose a busy pod for good, and the ping of its node finds a dead one. Only the timeout finds any other server that is dead.
+func keepsBusyPods(f *v1alpha1.Frontend, members []member) bool {
+	hasNoNode := func(m member) bool { return m.node == "" }
+	return f.AffinitySeconds > 0 && onPods(f) && !slices.ContainsFunc(members, hasNoNode)
+}
+
+// planProbes records the parts of the OutlierPolicy that depend on the backends.
 func (f *frontendPlan) planProbes(s *Snapshot, p *VIPPlan) {
+	if f.keepsBusyPods {
+		p.keepBusyPods = append(p.keepBusyPods, f.virtualService.ByAddress())
+	}
+	// Probes come from the VIP if connections do. Those of the relay come from the node, and a speaker cannot use the addresses
+	// of an isolated datapath.
 	seesVIP := len(f.snats) > 0 && f.snats[0].Source == model.FromVIP
 	if !seesVIP || f.relayed.ProxyProtocol != 0 || s.Isolated {
 		return

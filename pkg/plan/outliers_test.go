@@ -75,3 +75,29 @@ func TestProbesHaveTheSourceIPThatBackendsSeeOfClients(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyPodsWithAffinityOutlastATimeout(t *testing.T) {
+	servers := &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"10.90.0.1"}}
+	for name, test := range map[string]struct {
+		affinity int32
+		node     string
+		backends *v1alpha1.Backends
+		want     bool
+	}{
+		"pods":                          {affinity: 600, node: "n1", want: true},
+		"pods without affinity":         {node: "n1"},
+		"endpoints outside the cluster": {affinity: 600},
+		"listed servers":                {affinity: 600, backends: servers},
+	} {
+		frontend := web()
+		frontend.AffinitySeconds, frontend.Backends = test.affinity, test.backends
+		slice := endpointSlice(discoveryv1.AddressTypeIPv4, "http", 8080, endpoint{address: "10.244.1.1", node: test.node})
+		result := Node(Snapshot{
+			VIPs: []*v1alpha1.VIP{vip("10.87.2.10", frontend)}, Node: "n1", Nodes: []NodeInfo{nodeInfo("n1")},
+			Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return []*discoveryv1.EndpointSlice{slice} },
+		})
+		if got := result.VIPPlans[0].OutlierPolicy(&frontend).KeepsBusyPods; got != test.want {
+			t.Errorf("%s: KeepsBusyPods is %t, want %t", name, got, test.want)
+		}
+	}
+}

@@ -158,8 +158,8 @@ func (p *port) eject(broken []*backend) {
 	}
 	slices.SortStableFunc(broken, func(a, b *backend) int { return a.refuses.failedAt.Compare(b.refuses.failedAt) })
 	room := len(p.backends) / 2
-	if hasAffinity := p.VirtualServices[0].Persistence > 0; hasAffinity {
-		room = 0 // the clients of a backend that is only busy would lose it for good
+	if p.Outliers.KeepsBusyPods {
+		room = 0
 	}
 	for _, b := range broken {
 		if !b.refuses.mayBeOverload() {

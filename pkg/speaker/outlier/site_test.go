@@ -46,7 +46,7 @@ const (
 type testPort struct {
 	pods               []habit
 	clients, outsiders uint64
-	udp, affinity      bool
+	udp                bool
 }
 
 // site is a holder with its pods and its clients.
@@ -164,9 +164,6 @@ func (s *site) Look(time.Time) (all []traffic.Observation, err error) {
 	defer s.mu.Unlock()
 	for number, p := range s.ports {
 		service := model.VirtualService{Frontend: model.Frontend{Addr: vip, Port: number, Proto: model.TCP}}
-		if p.affinity {
-			service.Persistence = 600
-		}
 		if p.udp {
 			service.Proto = model.UDP
 		}
