@@ -59,7 +59,8 @@ type victim struct {
 // chooseVictim returns at a random moment of the product's timers.
 func (c *comparison) chooseVictim(b *testing.B) (v victim) {
 	await(b, func() (err error) {
-		if v, err = c.tryVictim(b); err != nil {
+		v, err = c.tryVictim(b)
+		if err != nil {
 			progress("  choosing the node again: %v", err)
 		}
 		return err
