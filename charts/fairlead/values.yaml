@@ -1,4 +1,5 @@
-# The image of all pods. It may also be one string: REGISTRY/fairlead:TAG. The chart refuses the placeholder registry.invalid.
+# The image of all pods. Set it as one string: REGISTRY/fairlead:TAG. A tool that needs the parts must set both repository and tag.
+# The chart refuses the placeholder registry.invalid.
 image:
   repository: registry.invalid/fairlead
   tag: ""             # empty: the chart's appVersion
