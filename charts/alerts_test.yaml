@@ -138,17 +138,35 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, service_namespace: shop, service_name: hung}
             exp_annotations:
-              summary: Service shop/hung has too few healthy backends, and its clients fail
-              description: The events of its VIP name the ports and the failed checks.
+              summary: Service shop/hung has too few healthy backends
+              description: Its clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
           - exp_labels: {severity: critical, instance: old}
             exp_annotations:
               summary: A port on old has too few healthy backends
-              description: The events of its VIP name the ports and the failed checks.
+              description: Its clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
     promql_expr_test:
       - expr: count by (service_name) (ALERTS{alertname="FairleadHealthChecksFail"})
         eval_time: 6m
         exp_samples:
           - {labels: '{service_name="busy"}', value: 1}
+
+  - name: failed health checks page once where nothing watches the answers
+    interval: 1m
+    input_series:
+      - {series: 'fairlead_speaker_quorum_lost{service_name="direct", port="80", connections="forwarded", answers="unwatched"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{service_name="sound", port="81", connections="forwarded", answers="watched"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{service_name="closed", port="53", connections="forwarded", answers="unwatched"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{service_name="closed", port="53", connections="all"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_quorum_lost{service_name="few-clients", port="54", connections="forwarded", answers="unwatched"}', values: 1+0x20}
+      - {series: 'fairlead_speaker_unanswered{service_name="few-clients", port="54", connections="all"}', values: 1 stale _ 1 stale _ 1 stale}
+    promql_expr_test:
+      - expr: count by (alertname, service_name) (ALERTS{service_name!="", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="FairleadNoBackends", service_name="direct"}', value: 1}
+          - {labels: '{alertname="FairleadHealthChecksFail", service_name="sound"}', value: 1}
+          - {labels: '{alertname="FairleadConnectionsUnanswered", service_name="closed"}', value: 1}
+          - {labels: '{alertname="FairleadNoBackends", service_name="few-clients"}', value: 1}
 
   - name: a VIP without a holder is named by its Service, if it has one
     interval: 1m

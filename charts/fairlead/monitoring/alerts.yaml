@@ -85,21 +85,25 @@ groups:
           description: "Some clients reach that host. The condition AddressConflict of the VIPs names its MAC address."
       - alert: FairleadNoBackends
         # Failed checks may be wrong, and unanswered pods only busy, but both together are an outage.
+        # Where nothing watches the answers, failed checks are the only sign of an outage.
         # A port with connections="all" has FairleadConnectionsUnanswered.
         # The second half is for older speakers and hosts, which name no Service.
         expr: |-
           max by (service_namespace, service_name) (fairlead_speaker_quorum_lost{connections="refused"}
+            or (fairlead_speaker_quorum_lost{answers="unwatched"}
+              unless on (service_namespace, service_name) ALERTS{alertname="FairleadConnectionsUnanswered", alertstate="firing"})
             or (fairlead_speaker_quorum_lost and on (vip, port, protocol) fairlead_speaker_unanswered{connections="some"}))
           or (fairlead_speaker_frontends_without_quorum > 0 unless fairlead_speaker_reconcile_refusals_total)
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ if $labels.instance }}A port on {{ or $labels.node $labels.instance }} has too few healthy backends{{ else }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }} has too few healthy backends, and its clients fail{{ end }}"
-          description: "The events of its VIP name the ports and the failed checks."
+          summary: "{{ if $labels.instance }}A port on {{ or $labels.node $labels.instance }} has too few healthy backends{{ else }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }} has too few healthy backends{{ end }}"
+          description: "Its clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks."
       - alert: FairleadHealthChecksFail
         expr: |-
           max by (service_namespace, service_name) (fairlead_speaker_quorum_lost)
             unless on (service_namespace, service_name) (fairlead_speaker_quorum_lost{connections="refused"}
+              or fairlead_speaker_quorum_lost{answers="unwatched"}
               or (fairlead_speaker_quorum_lost and on (vip, port, protocol) fairlead_speaker_unanswered{connections="some"}))
         for: 5m
         labels: {severity: warning}

@@ -38,6 +38,16 @@ func (v VIP) frontend(port model.Frontend) *v1alpha1.Frontend {
 	return nil
 }
 
+// virtualServices returns the virtual services of a port: up to three, see model.Mark.
+func (v VIP) virtualServices(port model.Frontend) (services []model.VirtualService) {
+	for _, service := range v.Plan.State.VirtualServices {
+		if service.ByAddress() == port {
+			services = append(services, service)
+		}
+	}
+	return services
+}
+
 // sendsTo reports whether one of some backends gets new connections of a port.
 func (v VIP) sendsTo(port model.Frontend, backends ...netip.Addr) bool {
 	service, _ := v.Plan.State.VirtualService(port)

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/traffic"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
@@ -28,8 +29,9 @@ func NewMetrics() *Metrics {
 			"Backends of a port that get no new connections from this node, because both clients and a probe have failed there.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
 		quorumLost: prometheus.NewDesc("fairlead_speaker_quorum_lost",
-			"1 for each port that this node serves with fewer healthy backends than its quorum. Its connections are refused, or forwarded anyway.",
-			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections"}, nil),
+			"1 for each port that this node serves with fewer healthy backends than its quorum. Its connections are refused, or forwarded anyway. "+
+				"Their answers are watched by outlier detection, or unwatched.",
+			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections", "answers"}, nil),
 	}
 }
 
@@ -70,7 +72,7 @@ func (m *Monitor) updateMetrics() {
 		}
 	}
 	for _, vip := range m.thinned {
-		series = append(series, metrics.lostQuorums(vip)...)
+		series = append(series, m.lostQuorums(vip)...)
 		for port, f := range vip.frontends() {
 			if ejected, _ := vip.takenOut(port); len(ejected) > 0 {
 				series = append(series, gauge(metrics.ejected, len(ejected), port, f))
@@ -81,18 +83,37 @@ func (m *Monitor) updateMetrics() {
 }
 
 // lostQuorums has no series on a standby, whose checks concern no client.
-func (m *Metrics) lostQuorums(vip VIP) (series []prometheus.Metric) {
+func (m *Monitor) lostQuorums(vip VIP) (series []prometheus.Metric) {
 	if !vip.Plan.Serves() {
 		return nil
 	}
 	byPort := fallbacks(vip.Plan.Shortfalls)
+	if len(byPort) == 0 {
+		return nil
+	}
+	down := m.FailingOwnPods(vip.Plan)
 	for port, f := range vip.frontends() {
-		switch byPort[port] {
-		case plan.FallbackRefuse:
-			series = append(series, gauge(m.quorumLost, 1, port, f, "refused"))
-		case plan.FallbackAll, plan.FallbackLastResort:
-			series = append(series, gauge(m.quorumLost, 1, port, f, "forwarded"))
+		if byPort[port] == "" {
+			continue
 		}
+		connections, answers := "forwarded", "unwatched"
+		if byPort[port] == plan.FallbackRefuse {
+			connections = "refused"
+		}
+		if m.watchesAnswers(traffic.Port{VirtualServices: vip.virtualServices(port), Down: down}, port.Proto) {
+			answers = "watched"
+		}
+		series = append(series, gauge(m.config.Metrics.quorumLost, 1, port, f, connections, answers))
 	}
 	return series
+}
+
+// watchesAnswers reports whether outlier detection would notice that the clients of a port get no answer. A silent UDP server
+// looks like one that has nothing to say.
+func (m *Monitor) watchesAnswers(port traffic.Port, proto model.Protocol) bool {
+	if proto != model.TCP || m.config.Detector == nil || m.config.Detector.IsOff() {
+		return false
+	}
+	visible, all := port.VisibleBackends()
+	return len(visible) == all
 }

@@ -36,6 +36,7 @@ type Checker interface {
 // Detector finds broken backends, as outlier.Detector does.
 type Detector interface {
 	Findings() *outlier.Findings
+	IsOff() bool
 	Run(context.Context)
 }
 

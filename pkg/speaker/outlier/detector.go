@@ -70,6 +70,9 @@ func New(config Config) *Detector {
 	return d
 }
 
+// IsOff reports whether the user forbids probes.
+func (d *Detector) IsOff() bool { return d.config.Off != nil && d.config.Off() }
+
 // Findings returns the same pointer for as long as nothing changes. Any goroutine may call it.
 func (d *Detector) Findings() *Findings { return d.findings.Load() }
 
@@ -201,7 +204,7 @@ func (d *Detector) nameClients(now time.Time) error {
 func (d *Detector) decide(now time.Time) {
 	d.trySiblings()
 	slices.SortFunc(d.open, comparePorts)
-	isOff := d.config.Off != nil && d.config.Off()
+	isOff := d.IsOff()
 	probes := map[model.Target][]probe{}
 	findings := &Findings{}
 	for _, p := range d.open {
