@@ -256,6 +256,9 @@ type StaleFlows struct {
 	Pods      []netip.Addr   // whose egress has changed
 	Endpoints []UDPEndpoints // of UDP ports that are new, or have lost an endpoint
 	Loop      bool           // the second pass of the policy loop
+
+	// Redirected gets each established connection that is removed because of Bound. Optional.
+	Redirected func(Connection)
 }
 
 // UDPEndpoints are the endpoints to which the DNAT of another program may still lead the flows of some ports.
