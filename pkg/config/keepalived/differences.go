@@ -3,6 +3,9 @@ package keepalived
 import (
 	"maps"
 	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 // noteDifferences names what fairlead-lb does differently although all settings of an instance are converted.
@@ -21,6 +24,15 @@ func (c *converter) noteDifferences(vip *lbVIP) {
 	if len(vip.Notify) > 0 {
 		c.differs("notify")
 	}
+}
+
+// adviseFailoverTimeout names the setting that replaces an advert_int which somebody has chosen. It is only advice, because
+// lb.yaml has one timeout for all VIPs.
+func (c *converter) adviseFailoverTimeout(advert *statement, silentSeconds float64) {
+	silence := time.Duration(silentSeconds * float64(time.Second)).Round(time.Millisecond)
+	nearest := min(max(silence, lbyaml.MinFailoverTimeout), lbyaml.MaxFailoverTimeout)
+	c.advice.add(advert, "keepalived lets a holder be silent for at least %v, and fairlead-lb replaces it after %v. "+
+		"To come closest to keepalived, add failoverTimeout: %v to lb.yaml", silence, lbyaml.DefaultFailoverTimeout, nearest)
 }
 
 // differs names a row of the table "Differences" in docs/reference/keepalived.md that concerns the files.

@@ -189,6 +189,9 @@ func (f *config) readMasterDown(instance *statement, priority int) int {
 	if f.isStrict(instance) {
 		adverts = 3
 	}
+	if interval != 1 {
+		f.adviseFailoverTimeout(advert, float64(adverts)*interval)
+	}
 	skew := float64(256-priority) / 256
 	return int(math.Ceil((float64(adverts) + skew) * interval))
 }

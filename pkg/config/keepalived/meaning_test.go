@@ -194,3 +194,25 @@ func TestAnOrdinaryFileGetsFourNotesWithTheAdviceFirst(t *testing.T) {
 		t.Errorf("got\n%s%s", got.YAML, strings.Join(got.Notes, "\n"))
 	}
 }
+
+func TestAChosenAdvertIntGetsANoteOnTheFailoverTimeout(t *testing.T) {
+	plain := convert(t, instanceWith("nopreempt"))
+	for settings, want := range map[string]string{
+		"":                                   "",
+		"advert_int 1.0":                     "",
+		"advert_int soon":                    "",
+		"advert_int 5":                       "15s",
+		"advert_int 2\ndown_timer_adverts 5": "10s",
+		"advert_int 255":                     "1m0s",
+		"advert_int 0.5":                     "1.5s",
+	} {
+		got := convert(t, instanceWith("nopreempt\n"+settings))
+		_, rest, _ := strings.Cut(strings.Join(got.Notes, "\n"), "add failoverTimeout: ")
+		if advised, _, _ := strings.Cut(rest, " "); advised != want {
+			t.Errorf("%q has the notes %q, want the timeout %q", settings, got.Notes, want)
+		}
+		if string(got.YAML) != string(plain.YAML) {
+			t.Errorf("%q changes the file:\n%s", settings, got.YAML)
+		}
+	}
+}

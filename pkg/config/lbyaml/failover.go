@@ -64,16 +64,20 @@ func wholeNumber(minimum, maximum float64) *schema {
 
 func seconds(count int32) time.Duration { return time.Duration(count) * time.Second }
 
-// The range of failoverTimeout. The minimum is the default: five peer keepalives in a row must be missing.
-const minFailoverTimeout, maxFailoverTimeout = 500 * time.Millisecond, time.Minute
+// The default of failoverTimeout, and its range.
+const (
+	DefaultFailoverTimeout = 500 * time.Millisecond
+	MinFailoverTimeout     = DefaultFailoverTimeout
+	MaxFailoverTimeout     = time.Minute
+)
 
 // parseFailoverTimeout returns 0 for the default, so that a file means the same with and without it.
 func (p *Problems) parseFailoverTimeout(text string) time.Duration {
 	timeout, err := time.ParseDuration(text)
-	if text == "" || timeout == minFailoverTimeout {
+	if text == "" || timeout == DefaultFailoverTimeout {
 		return 0
 	}
-	if err != nil || timeout < minFailoverTimeout || timeout > maxFailoverTimeout {
+	if err != nil || timeout < MinFailoverTimeout || timeout > MaxFailoverTimeout {
 		p.Add("failoverTimeout", "%s is not possible: write a duration from 500ms to 60s, with its unit", excerpt(text))
 	}
 	return timeout
