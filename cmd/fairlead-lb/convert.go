@@ -26,8 +26,8 @@ func convertCommand() *cobra.Command {
 		Long: `Prints the lb.yaml for the keepalived.conf of one or more hosts, or for an alive.yaml.
 
 Name one keepalived.conf for each host. The command runs no script and changes nothing. On standard
-error it names each setting that it leaves out, with file and line. If such a setting needs your
-decision, the command prints the rest, and exits with status 1.`,
+error it names the settings that it leaves out. If such a setting needs your decision, the command
+names its file and line, prints the rest, and exits with status 1.`,
 		Example: "  fairlead-lb convert lb1/keepalived.conf lb2/keepalived.conf --hosts 192.0.2.1,192.0.2.2 > lb.yaml",
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			files, err := readFilesToConvert(paths, configIDs)

@@ -39,6 +39,8 @@ type group struct {
 	master       bool
 	preempt      bool
 	preemptDelay int
+	// ignoresNopreempt says that the file has a nopreempt without effect: see readPreemption.
+	ignoresNopreempt bool
 	// masterDown is how long the host waits for a better master before it takes over, in seconds.
 	masterDown int
 

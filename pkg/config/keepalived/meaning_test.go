@@ -129,6 +129,9 @@ func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
 		{raised("100\npreempt_delay 30"), raised("98\npreempt_delay 30"), ""},
 		{raised("100\npreempt_delay 30"), raised("90"), ""},
 		{instanceWith("priority 101\npreempt_delay 30"), instanceWith(""), ""},
+		{raised("100\nstate MASTER\nnopreempt"), raised("98\nnopreempt"), "ignores its nopreempt because of state MASTER"},
+		{raised("100\nstate BACKUP\nnopreempt"), raised("98\nnopreempt"), ""},
+		{raised("100\nstate MASTER"), raised("98"), ""},
 		{raised("252"), raised("249"), tooHigh},
 		{raised("255"), raised("252"), tooHigh},
 	} {

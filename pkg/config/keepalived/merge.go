@@ -181,11 +181,16 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 		vip.Priorities[m.host] = m.priority
 		c.output.spend(m.host, m.host)
 		differs := m.preempt != first.preempt || m.preemptDelay != first.preemptDelay
+		canOutrank := weighted && m.bestPriority() >= first.worstPriority()
 		switch {
 		case weighted && m.preempt && !first.preempt:
 			c.problems.add(first.from, "only some hosts have nopreempt, and in lb.yaml weights then move no VIP: "+
 				"remove the weights from hostChecks, or set preempt: true")
-		case differs && weighted && m.bestPriority() >= first.worstPriority():
+		case canOutrank && first.ignoresNopreempt && !m.preempt:
+			c.problems.add(first.from, "keepalived ignores its nopreempt because of state MASTER or priority 255, but obeys that of %s. "+
+				"lb.yaml has one setting, which also decides when a weight moves the VIP: "+
+				"write state BACKUP and a priority below 255, or remove nopreempt from all files, or remove the weights", m.from.place)
+		case canOutrank && differs:
 			c.problems.add(m.from, "its nopreempt or preempt_delay differs from %s, and lb.yaml has one setting, which also "+
 				"decides when a weight moves the VIP: write the same in all files, with state BACKUP, or remove the weights", first.from.place)
 		case differs:

@@ -15,6 +15,7 @@ func (f *config) readPreemption(instance *statement, g *group) {
 	if s := instance.take("preempt"); s != nil && s.keyword == "nopreempt" {
 		g.preempt = alwaysPreempts
 		if alwaysPreempts {
+			g.ignoresNopreempt = true
 			f.noteHarmless("nopreempt of a MASTER")
 		}
 	}
