@@ -18,7 +18,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/election/leaseless"
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 const (
@@ -58,7 +58,7 @@ func BenchmarkHostsAtRest(b *testing.B) {
 	s.Serve(b, "n3", "http:80")
 	server, hosts := s.HostAddress(b, "n3", true), failoverNodes[:2]
 	empty := emptyGuest(b, s)
-	for _, vips := range []int{2, leaseless.MostVIPs} {
+	for _, vips := range []int{2, lbyaml.MostVIPs} {
 		b.Run(fmt.Sprintf("kernel=%s/vips=%d", kernelKind(), vips), func(b *testing.B) {
 			file := fmt.Appendf(nil, "hosts: [%s, %s]\nvips:\n", s.HostAddress(b, "n1", true),
 				s.HostAddress(b, "n2", true))

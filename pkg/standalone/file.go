@@ -20,7 +20,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/keepalived"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
-	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
@@ -91,10 +90,6 @@ func parse(path string, raw []byte) (*Content, error) {
 	content.HostFile, err = lbyaml.ParseHostFile(name, text)
 	if err != nil {
 		return nil, err
-	}
-	if count := len(content.VIPs); count > leaseless.MostVIPs {
-		return nil, fmt.Errorf("%s: vips: the file has %d VIPs, and at most %d are possible: give the "+
-			"other VIPs to other hosts, with a file of their own", name, count, leaseless.MostVIPs)
 	}
 	if !isAlive { // Alive has these notes, with the lines of its file
 		content.Notes = content.HostFile.Notes

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/fairlead/fairlead/pkg/election/leaseless"
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 // listOf returns a list of addresses in one line.
@@ -48,14 +48,14 @@ func TestNotesOfAnAliveYAMLNameItsFields(t *testing.T) {
 
 func TestFileWithTooManyVIPsIsRefused(t *testing.T) {
 	text := "hosts: [192.0.2.1]\nvips:\n"
-	for i := range leaseless.MostVIPs {
+	for i := range lbyaml.MostVIPs {
 		text += fmt.Sprintf("- {address: 192.0.%d.%d}\n", 10+i/200, i%200+1)
 	}
 	if _, err := parse("lb.yaml", []byte(text)); err != nil {
-		t.Errorf("%d VIPs are refused: %v", leaseless.MostVIPs, err)
+		t.Errorf("%d VIPs are refused: %v", lbyaml.MostVIPs, err)
 	}
 	_, err := parse("lb.yaml", []byte(text+"- {address: 192.0.99.1}\n"))
-	if err == nil || !strings.Contains(err.Error(), "lb.yaml: vips: the file has 2001 VIPs") {
+	if err == nil || !strings.Contains(err.Error(), "lb.yaml: the file has 2001 VIPs") {
 		t.Errorf("the error about too many VIPs is: %v", err)
 	}
 }

@@ -1,9 +1,12 @@
 package keepalived
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 const definedScript = "vrrp_script web {\nscript /bin/check\n}\n"
@@ -217,5 +220,16 @@ func TestAChosenAdvertIntGetsANoteOnTheFailoverTimeout(t *testing.T) {
 		if string(got.YAML) != string(plain.YAML) {
 			t.Errorf("%q changes the file:\n%s", settings, got.YAML)
 		}
+	}
+}
+
+func TestMoreVIPsThanAFileMayHaveNeedADecision(t *testing.T) {
+	var further strings.Builder
+	for i := range lbyaml.MostVIPs {
+		fmt.Fprintf(&further, "10.0.%d.%d\n", i/200, i%200+1)
+	}
+	got := convert(t, instanceWith("virtual_ipaddress_excluded {\n"+further.String()+"}")).Problems
+	if len(got) != 1 || !strings.Contains(got[0], "the file has 2001 VIPs") {
+		t.Errorf("the problems are %q", got)
 	}
 }

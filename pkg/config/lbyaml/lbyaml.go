@@ -180,6 +180,10 @@ func specSchema(text []byte) *schema {
 	return definition.Spec.Versions[0].Schema.OpenAPIV3Schema.Properties["spec"]
 }
 
+// MostVIPs is the number of VIPs for which the messages between the hosts have room, also while a host hands all VIPs
+// over to one other host.
+const MostVIPs = 2000
+
 // ParseHostFile reads lb.yaml. The name of the file appears in errors. The error joins the errors
 // of all fields, with the place, the value, the problem and the remedy.
 func ParseHostFile(name string, data []byte) (*HostFile, error) {
@@ -218,6 +222,10 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 	}
 	if len(vips) == 0 {
 		p.Add("", "the file has no VIP: add vips, or controlPlane")
+	}
+	if len(vips) > MostVIPs {
+		p.Add("", "the file has %d VIPs, and at most %d are possible: give the other VIPs to other hosts, "+
+			"with a file of their own", len(vips), MostVIPs)
 	}
 	if addresses := countAddresses(file.Hosts); addresses*len(vips) > maxOrder {
 		p.Add("", "the file has %d addresses of hosts and %d VIPs, and their product may be at most %d: "+

@@ -26,10 +26,6 @@ const (
 	maxUnpackedSize = 4 << 20
 )
 
-// MostVIPs is the number of VIPs for which the messages have room, also while a host hands all VIPs
-// over to one other host.
-const MostVIPs = 2000
-
 // costs has the cost of each VIP of a host. The holder with the lower cost wins: see state.holderCost.
 type costs map[string]int
 

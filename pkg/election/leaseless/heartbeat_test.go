@@ -12,6 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 func exampleHeartbeat(vips int) heartbeat {
@@ -58,7 +60,7 @@ func TestMessagesHaveRoomForAllVIPs(t *testing.T) {
 	successor, b := strings.Repeat("h", 64), exampleHeartbeat(0)
 	b.Leaving, b.Hears = map[string]handOver{}, map[string]costs{successor: {}}
 	random := rand.New(rand.NewPCG(1, 2))
-	for range MostVIPs {
+	for range lbyaml.MostVIPs {
 		host := random.Uint64()
 		name := fmt.Sprintf("2001-0db8-0000-0000-%04x-%04x-%04x-%04x", host>>48, host>>32&0xffff,
 			host>>16&0xffff, host&0xffff)
@@ -69,8 +71,8 @@ func TestMessagesHaveRoomForAllVIPs(t *testing.T) {
 		t.Errorf("the message has %d bytes, more than %d; error %v", len(data), maxHeartbeatSize, err)
 	}
 	got, err := new(codec).decode(data)
-	if err != nil || len(got.Leaving) != MostVIPs {
-		t.Errorf("the message arrived with %d VIPs and error %v, want %d", len(got.Leaving), err, MostVIPs)
+	if err != nil || len(got.Leaving) != lbyaml.MostVIPs {
+		t.Errorf("the message arrived with %d VIPs and error %v, want %d", len(got.Leaving), err, lbyaml.MostVIPs)
 	}
 }
 
