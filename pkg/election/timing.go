@@ -165,7 +165,7 @@ const (
 	MaxFailoverTimeout     = 10 * time.Second
 )
 
-// NeedsFastProbes reports whether keepalives and searches must run at twice their speed to fit into a failover timeout.
+// NeedsFastProbes reports whether keepalives, pings and searches must run at twice their speed to fit into a failover timeout.
 // With that factor the keepalives still share their wake-ups with other work: see package tick.
 func NeedsFastProbes(timeout time.Duration) bool { return timeout < DefaultFailoverTimeout }
 

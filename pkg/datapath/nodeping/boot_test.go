@@ -3,6 +3,7 @@ package nodeping
 import "testing"
 
 func TestOnlyARefusalAfterASilenceShowsABoot(t *testing.T) {
+	doubtTicks := pace{}.ticks(doubtTime)
 	for name, test := range map[string]struct {
 		to          Destination
 		silentTicks int

@@ -21,35 +21,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
-const (
-	// tickEvery is the unit of all other times.
-	tickEvery = 100 * time.Millisecond
-	// A node that answers gets a ping every pingTicks. With many nodes the pause grows, so that a tick
-	// has pingsPerTick at most.
-	pingTicks, pingsPerTick = 2, 100
-	// A node that misses a ping gets retries pings at each tick. It is suspect after suspectTicks, and dead
-	// after deadTicks. So 33 pings in a row must get lost.
-	retries, suspectTicks, deadTicks = 4, 3, 9
-	// If most nodes are suspect, this one may have lost its link for a moment, and waits cutOffTicks. When a link returns,
-	// the kernel sends an ARP or NDP request for each neighbour only once a second (retrans_time_ms).
-	cutOffTicks = 30
-	// A node in doubt gets a Check every checkTicks. After filteredAfter checks that it passes without an answer
-	// to a ping, a firewall drops the pings.
-	checkTicks, filteredAfter = 5, 3
-	// A Check ends after checkTimeoutTicks. A timeout by the clock would expire while this process stalls, and discard the
-	// answer that waits in the kernel: see TestAStarvedPingerCallsNoLivingNodeDead.
-	checkTimeoutTicks = 10
-	// A node whose speaker is gone is dead if no program answers for unservedTicks, which is three checks.
-	unservedTicks = 18
-	// After doubtTicks a ping is enough again, because Kubernetes knows the state of the pods by then.
-	doubtTicks = 1200
-	// The pods of a node that shuts down have ended after shutdownTicks, the default grace period.
-	shutdownTicks = 300
-	// limitTicks pass between two calls of Config.NeighbourLimit.
-	limitTicks = 100
-	// openEvery is the time between two attempts to open the socket.
-	openEvery = 10 * time.Second
-)
+// openEvery is the time between two attempts to open the socket.
+const openEvery = 10 * time.Second
 
 // Conn has the methods of a Socket.
 type Conn interface {
@@ -81,6 +54,8 @@ type Config struct {
 	// NeighbourLimit returns the size of the kernel's neighbour table, or 0 if it is unknown. A pinged node on the LAN
 	// keeps an entry, and a full table cuts this node off from new pods and clients. So pings take half of it at most.
 	NeighbourLimit func() int
+	// Fast halves the time until a silent node is dead, by twice as many pings a second.
+	Fast bool
 	// Open replaces the function Open. Nil outside tests.
 	Open func() (Conn, error)
 }
@@ -88,6 +63,7 @@ type Config struct {
 // Pinger pings some nodes all the time.
 type Pinger struct {
 	config Config
+	pace   pace
 	wake   chan struct{}
 	wanted atomic.Pointer[map[Path]Target]
 	result atomic.Pointer[Result]
@@ -108,7 +84,7 @@ func New(config Config) *Pinger {
 	if config.Open == nil {
 		config.Open = func() (Conn, error) { return Open() }
 	}
-	p := &Pinger{config: config, wake: make(chan struct{}, 1), timeouts: map[int][]context.CancelFunc{}}
+	p := &Pinger{config: config, pace: pace{fast: config.Fast}, wake: make(chan struct{}, 1), timeouts: map[int][]context.CancelFunc{}}
 	p.wanted.Store(new(map[Path]Target))
 	p.result.Store(&Result{})
 	return p
@@ -139,13 +115,13 @@ func (p *Pinger) Run(ctx context.Context, checks ...Check) {
 			await(ctx, time.After(openEvery))
 			continue
 		}
-		for range tick.Every(ctx, tickEvery, nil) {
+		for range tick.Every(ctx, p.pace.period(), nil) {
 			if !p.runTick(ctx, conn) {
 				break
 			}
 		}
 		conn.Close()
-		p.endChecks(p.tick + checkTimeoutTicks)
+		p.endChecks(p.tick + p.pace.ticks(checkTimeout))
 	}
 }
 
@@ -167,16 +143,14 @@ func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
 			state.recordReply(addr)
 		}
 	}
-	connected, patience := !p.mostAreSuspect(), deadTicks
-	if !connected {
-		patience = cutOffTicks
-	}
+	connected := !p.mostAreSuspect()
+	patience := p.pace.patience(len(p.paths), connected)
 	for _, state := range p.paths {
 		state.readChecks(p.tick)
 		state.judge(p.tick, patience)
 	}
 	p.publishResult()
-	every := max(pingTicks, (len(p.paths)+pingsPerTick-1)/pingsPerTick)
+	every := p.pace.round(len(p.paths))
 	for i, state := range p.paths {
 		state.ping(conn, (p.tick+i)%every == 0, connected)
 		if state.needsCheck(p.tick) {
@@ -188,7 +162,7 @@ func (p *Pinger) runTick(ctx context.Context, conn Conn) bool {
 
 // readNeighbourLimit follows an administrator who changes the limit.
 func (p *Pinger) readNeighbourLimit() {
-	if p.config.NeighbourLimit == nil || p.tick%limitTicks != 0 {
+	if p.config.NeighbourLimit == nil || p.tick%p.pace.ticks(limitEvery) != 0 {
 		return
 	}
 	if limit := p.config.NeighbourLimit(); limit != p.limit {
@@ -229,7 +203,7 @@ func (p *Pinger) applyTargets(ctx context.Context) {
 		state := before[path]
 		target := (*wanted)[path]
 		if state == nil || !slices.Equal(state.Addresses, target.Addresses) {
-			state = &pathState{Target: target, path: path, doubtUntil: p.tick + doubtTicks, servedAt: p.tick}
+			state = &pathState{Target: target, path: path, pace: p.pace, doubtUntil: p.tick + p.pace.ticks(doubtTime), servedAt: p.tick}
 			state.dead = target.WasDead || target.Speaker == SpeakerShutsDown
 			if target.WasDead {
 				state.suspectBoot()
@@ -272,7 +246,7 @@ func (p *Pinger) publishResult() {
 		switch {
 		case state.dead:
 			now.Dead = append(now.Dead, state.path)
-		case state.missed >= deadTicks && !state.answersPings:
+		case state.missed >= p.pace.ticks(usualDeadTime) && !state.answersPings:
 			now.Unknown = append(now.Unknown, state.path)
 		}
 	}
@@ -290,7 +264,7 @@ func (p *Pinger) startChecks(ctx context.Context, state *pathState) {
 	state.checkAt = p.tick + checkTicks
 	path, addr := state.pathToCheck(), state.Addresses[state.answering]
 	ctx, cancel := context.WithCancel(ctx)
-	end := p.tick + checkTimeoutTicks
+	end := p.tick + p.pace.ticks(checkTimeout)
 	p.timeouts[end] = append(p.timeouts[end], cancel)
 	for _, check := range p.config.Checks {
 		p.checks.Go(func() { state.evidence.Or(int32(check(ctx, path, addr))) })

@@ -38,8 +38,14 @@ type network struct {
 	everDead map[string]bool
 }
 
-// play runs a test with nodes that have answered, unless they are silent from the start.
+// play runs a test at each pace.
 func play(t *testing.T, count int, silent []string, test func(*network)) {
+	t.Run("usual", func(t *testing.T) { playAt(t, usual, count, silent, test) })
+	t.Run("fast", func(t *testing.T) { playAt(t, fast, count, silent, test) })
+}
+
+// playAt runs a test with nodes that have answered, unless they are silent from the start.
+func playAt(t *testing.T, at pace, count int, silent []string, test func(*network)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{
 			t: t, nodes: map[string][]netip.Addr{}, silent: map[netip.Addr]bool{}, checked: map[string]bool{},
@@ -50,7 +56,7 @@ func play(t *testing.T, count int, silent []string, test func(*network)) {
 				netip.MustParseAddr(fmt.Sprintf("10.0.%d.%d", i/256, i%256)), netip.MustParseAddr(fmt.Sprint("fd00::", i)),
 			}
 		}
-		n.Pinger = New(Config{Notify: n.noteDead, Checks: []Check{n.check}, NeighbourLimit: n.neighbourLimit, Open: func() (Conn, error) {
+		n.Pinger = New(Config{Fast: at.fast, Notify: n.noteDead, Checks: []Check{n.check}, NeighbourLimit: n.neighbourLimit, Open: func() (Conn, error) {
 			n.change(func() { n.open = true })
 			return n, nil
 		}})
@@ -167,7 +173,7 @@ func (n *network) nobodyDies(wait time.Duration, unknown ...string) {
 
 func TestASilentNodeIsDeadUntilItAnswers(t *testing.T) {
 	for count, within := range map[int]time.Duration{1: 1200 * time.Millisecond, 200: 1200 * time.Millisecond, 1000: 1900 * time.Millisecond} {
-		play(t, count, nil, func(n *network) {
+		playAt(t, usual, count, nil, func(n *network) {
 			n.power(false, "n0")
 			n.after(800 * time.Millisecond)
 			n.after(within-800*time.Millisecond, "n0")
@@ -196,7 +202,7 @@ func TestOneFamilyKeepsANodeAlive(t *testing.T) {
 }
 
 func TestANodeThatIsCutOffForAMomentTakesNobodyForDead(t *testing.T) {
-	for _, count := range []int{2, 3, 200} {
+	for _, count := range []int{2, 3, 200, mostFastPaths, 700, 1000} {
 		play(t, count, nil, func(n *network) {
 			n.change(func() { n.loss = 1 })
 			time.Sleep(2500 * time.Millisecond)
@@ -247,7 +253,7 @@ func TestNodesStayDeadWhileOthersDie(t *testing.T) {
 
 func TestLossAndDelayKillNobodyAndReviveNobody(t *testing.T) {
 	play(t, 3, nil, func(n *network) {
-		n.change(func() { n.loss, n.delay = 0.5, 400*time.Millisecond }) // 30 % and 200 ms each way
+		n.change(func() { n.loss, n.delay = 0.5, 4*n.pace.period() }) // 30 % and 200 ms each way, at the usual pace
 		n.nobodyDies(30 * time.Minute)
 		n.power(false, "n0")
 		n.after(2*time.Second, "n0")
@@ -321,9 +327,10 @@ func TestAReplyCountsForEachPathToItsAddress(t *testing.T) {
 }
 
 func TestPingsPerSecondAreBounded(t *testing.T) {
-	for count, want := range map[int]int{2: 10, 200: 1000, 1000: 1000, 3000: 1000} {
+	for _, count := range []int{2, 200, 1000, 3000} {
 		play(t, count, nil, func(n *network) {
-			time.Sleep(tickEvery / 2)
+			want := min(count*pingsToANode[n.pace], 1000)
+			time.Sleep(n.pace.period() / 2)
 			n.change(func() { n.sent = 0 })
 			time.Sleep(6 * time.Second)
 			n.change(func() {
@@ -343,7 +350,7 @@ func TestPingsTakeHalfOfTheNeighbourTableAtMost(t *testing.T) {
 		n.power(false, "n7")
 		n.nobodyDies(10*time.Second, "n6", "n7")
 		n.change(func() {
-			if want := 6 * 5 * 10; n.sent < want-6 || n.sent > want+6 {
+			if want := 6 * pingsToANode[n.pace] * 10; n.sent < want-6 || n.sent > want+6 {
 				t.Errorf("%d pings in 10 s, want %d for six nodes", n.sent, want)
 			}
 		})

@@ -42,6 +42,7 @@ const (
 type pathState struct {
 	Target
 	path         Path
+	pace         pace
 	answering    int  // the index of the address that answered last
 	sent         int  // pings since then
 	missed       int  // ticks with a ping since the last reply or passed Check
@@ -68,12 +69,12 @@ func (s *pathState) setSpeaker(state SpeakerState, tick int) {
 		return
 	}
 	s.Speaker = state
-	s.doubtUntil = tick + doubtTicks
+	s.doubtUntil = tick + s.pace.ticks(doubtTime)
 	s.servedAt = tick
 	s.endsBy = 0
 	if state == SpeakerShutsDown {
 		s.dead = true
-		s.endsBy = tick + shutdownTicks
+		s.endsBy = tick + s.pace.ticks(shutdownTime)
 	}
 }
 
@@ -121,12 +122,12 @@ func (s *pathState) readChecks(tick int) {
 func (s *pathState) judge(tick, patience int) {
 	stoppedAnswering := s.answersPings && s.missed >= patience
 	staysDown := s.dead && s.missed >= deadTicks
-	onlyKernelAnswers := s.Speaker != SpeakerRuns && tick-s.servedAt >= unservedTicks
+	onlyKernelAnswers := s.Speaker != SpeakerRuns && tick-s.servedAt >= s.pace.ticks(unservedTime)
 	switch {
 	case stoppedAnswering || staysDown:
 		s.dead = true
 		s.suspectBoot()
-		s.doubtUntil = tick + doubtTicks // it stays dead while it boots
+		s.doubtUntil = tick + s.pace.ticks(doubtTime) // it stays dead while it boots
 	case tick >= s.doubtUntil:
 		s.dead = false
 		s.boot = notBooted

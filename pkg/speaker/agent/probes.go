@@ -63,7 +63,10 @@ func (a *Agent) newPinger() *nodeping.Pinger {
 	if err == nil && port != 0 {
 		checks = append(checks, pings.TCP(uint16(port)))
 	}
-	return nodeping.New(nodeping.Config{Notify: a.notify, Checks: checks, Open: pings.Open, NeighbourLimit: pings.NeighbourLimit})
+	return nodeping.New(nodeping.Config{
+		Notify: a.notify, Checks: checks, Open: pings.Open, NeighbourLimit: pings.NeighbourLimit,
+		Fast: election.NeedsFastProbes(a.flags.FailoverTimeout),
+	})
 }
 
 func (a *Agent) newTunnelProber() *tunnelprobe.Prober {

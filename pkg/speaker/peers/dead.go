@@ -11,7 +11,7 @@ import (
 // the node or the path to its pods is dead. The pinger counts the times (nodeping, pathState.judge), and calls a path dead:
 //
 //   - if it has answered pings before, and now neither a ping nor a check is answered for 0.9 s. The time is 3 s if most
-//     nodes stop at once, because then the fault may be here;
+//     nodes stop at once, because then the fault may be here. A short failover timeout halves only the 0.9 s;
 //   - if the node's speaker has said that the node shuts down: see SpeakerState;
 //   - if the speaker is gone, and no backend accepts a connection for 1.8 s: see SpeakerState;
 //   - if it is new, and the node was dead before: see ReportedDead.

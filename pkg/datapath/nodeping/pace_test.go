@@ -1,0 +1,50 @@
+package nodeping
+
+import (
+	"testing"
+	"time"
+)
+
+var (
+	usual, fast = pace{}, pace{fast: true}
+	// pingsToANode has the pings of a second, in a small cluster.
+	pingsToANode = map[pace]int{usual: 5, fast: 10}
+)
+
+func TestAFastPingerFindsADeadNodeSooner(t *testing.T) {
+	const patience = 400 * time.Millisecond
+	for count, within := range map[int]time.Duration{
+		1: 550 * time.Millisecond, 100: 550 * time.Millisecond, 500: 950 * time.Millisecond, 1000: 1900 * time.Millisecond,
+	} {
+		playAt(t, fast, count, nil, func(n *network) {
+			n.power(false, "n0")
+			n.after(patience)
+			n.after(within-patience, "n0")
+		})
+	}
+}
+
+func TestADeathNeeds33LostPings(t *testing.T) {
+	play(t, 1, nil, func(n *network) {
+		time.Sleep(n.pace.period() / 2)
+		n.power(false, "n0")
+		n.change(func() { n.sent = 0 })
+		lost := 0
+		for lost < 100 && len(n.Result().Dead) == 0 {
+			n.change(func() { lost = n.sent })
+			time.Sleep(n.pace.period())
+		}
+		if lost != 33 {
+			n.t.Errorf("the node is dead after %d lost pings", lost)
+		}
+	})
+}
+
+func TestBackendsWithoutASpeakerMayPauseForASecond(t *testing.T) {
+	play(t, 1, nil, func(n *network) {
+		n.change(func() { n.podless = true })
+		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
+		n.nobodyDies(1700 * time.Millisecond)
+		n.after(300*time.Millisecond, "n0")
+	})
+}
