@@ -11,6 +11,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/announce/layer2"
 	"github.com/fairlead/fairlead/pkg/announce/pmtu"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -27,7 +28,9 @@ import (
 
 // build makes the elector and the speaker.
 func (b *balancer) build(config Config, registry *prometheus.Registry, logger klog.Logger) {
-	announcer := setup.NewAnnouncer(logger, &b.speaker, config.host().Isolated())
+	announcing := setup.AnnouncerConfig(logger, &b.speaker, config.host().Isolated())
+	announcing.FastSearch = func() bool { return leaseless.NeedsFastProbes(b.file.Load().FailoverTimeout) }
+	announcer := layer2.New(announcing)
 	b.elector = leaseless.New(leaseless.Config{
 		Host: b.name, Port: config.Port, Clock: election.BootTime,
 		Notify: func() { b.speaker.Notify() },

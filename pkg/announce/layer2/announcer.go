@@ -55,8 +55,8 @@ type Config struct {
 	// AnswersProbes makes the Announcer answer ARP probes for its addresses. The kernel does so for its own addresses and
 	// for proxy NDP, but not for proxy ARP, which an isolated datapath uses (net/ipv4/arp.c, arp_process).
 	AnswersProbes bool
-	// FastSearch halves the time of Search. The packets stay the same.
-	FastSearch bool
+	// FastSearch reports whether a Search takes half the time. The packets stay the same. Optional.
+	FastSearch func() bool
 
 	link link // nil: the kernel's network interfaces
 }
@@ -71,7 +71,7 @@ type Announcer struct {
 	ignores   func(string) bool
 	isForeign func(string) bool
 	answers   bool
-	fast      bool
+	fast      func() bool
 	monitor   *monitor
 	reported  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
 	wake      chan struct{}          // buffered: wakes Run

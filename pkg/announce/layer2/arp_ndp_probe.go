@@ -49,7 +49,7 @@ func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[ne
 func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	s := newProbeSession(bindings, a.holder)
 	s.sparing = true
-	s.fast = a.fast
+	s.fast = a.fast != nil && a.fast()
 	found, err := a.await(ctx, s)
 	if len(found) < len(bindings) {
 		a.monitor.overhear()

@@ -211,6 +211,8 @@ func TestAChosenAdvertIntGetsANoteOnTheFailoverTimeout(t *testing.T) {
 		"advert_int 2\ndown_timer_adverts 5": "10s",
 		"advert_int 255":                     "1m0s",
 		"advert_int 0.5":                     "1.5s",
+		"advert_int 0.1":                     "300ms",
+		"advert_int 0.01":                    "150ms",
 	} {
 		got := convert(t, instanceWith("nopreempt\n"+settings))
 		_, rest, _ := strings.Cut(strings.Join(got.Notes, "\n"), "add failoverTimeout: ")

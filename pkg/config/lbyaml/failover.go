@@ -67,7 +67,7 @@ func seconds(count int32) time.Duration { return time.Duration(count) * time.Sec
 // The default of failoverTimeout, and its range.
 const (
 	DefaultFailoverTimeout = 500 * time.Millisecond
-	MinFailoverTimeout     = DefaultFailoverTimeout
+	MinFailoverTimeout     = 150 * time.Millisecond
 	MaxFailoverTimeout     = time.Minute
 )
 
@@ -78,7 +78,7 @@ func (p *Problems) parseFailoverTimeout(text string) time.Duration {
 		return 0
 	}
 	if err != nil || timeout < MinFailoverTimeout || timeout > MaxFailoverTimeout {
-		p.Add("failoverTimeout", "%s is not possible: write a duration from 500ms to 60s, with its unit", excerpt(text))
+		p.Add("failoverTimeout", "%s is not possible: write a duration from 150ms to 60s, with its unit", excerpt(text))
 	}
 	return timeout
 }

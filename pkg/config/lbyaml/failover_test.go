@@ -69,12 +69,24 @@ func TestFaultyFailoverFieldsAreRefused(t *testing.T) {
 		"announce: [BGP], preempt: true":              "the one holder",
 		"name: a}\n- {address: 192.0.2.13/33":         "from 1 to 32",
 		"name: a}\nfailoverTimeout: 3 #":              "with its unit",
-		"name: a}\nfailoverTimeout: 100ms #":          "from 500ms to 60s",
+		"name: a}\nfailoverTimeout: 149ms #":          "from 150ms to 60s",
 	} {
 		_, err := ParseHostFile("lb.yaml", []byte("hosts: [192.0.2.1]\nvips:\n- {address: 192.0.2.11}\n"+
 			"- {address: 192.0.2.12, movesWith: 192.0.2.11}\n- {address: 192.0.2.10, "+fields+"}\n"))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s gives error %v, want %q", fields, err, want)
+		}
+	}
+}
+
+func TestAFailoverTimeoutMayBeShorterThanTheDefault(t *testing.T) {
+	for text, want := range map[string]time.Duration{"150ms": 150 * time.Millisecond, "0.5s": 0} {
+		file, err := ParseHostFile("lb.yaml", []byte("hosts: [192.0.2.1]\nvips: [{address: 192.0.2.11}]\nfailoverTimeout: "+text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if file.FailoverTimeout != want {
+			t.Errorf("%s is read as %v, want %v", text, file.FailoverTimeout, want)
 		}
 	}
 }

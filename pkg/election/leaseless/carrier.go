@@ -71,5 +71,5 @@ func (s *state) leavesAt(v *vip) election.Instant {
 	if v.carrier.lostAt == 0 {
 		return 0
 	}
-	return v.carrier.lostAt.Add(peerTimeout + s.extraSilence())
+	return v.carrier.lostAt.Add(s.slowestPace().scale(peerTimeout) + s.extraSilence())
 }

@@ -46,7 +46,7 @@ func (s *state) next(now election.Instant) step {
 	out.changed = s.changed
 	s.changed = false
 	if out.changed || now >= s.heartbeatAt {
-		s.heartbeatAt = now.Add(heartbeatInterval)
+		s.heartbeatAt = now.Add(s.ownPace().scale(heartbeatInterval))
 		message := s.nextHeartbeat(now)
 		out.heartbeat = &message
 	}

@@ -18,7 +18,8 @@
 //  5. Fence. The permit to hold VIPs ends 3 s after the last step of the elector. The kernel of a
 //     killed or frozen process then removes the VIPs.
 //
-// Settings.FailoverTimeout lengthens all times for which a holder may be silent.
+// A long Settings.FailoverTimeout lengthens all times for which a holder may be silent. A short one makes the hosts
+// send faster, and leaves the permit alone: see pace.go.
 //
 // There is no quorum: with two hosts, the survivor must serve alone. If the LAN splits, each side has a holder, so
 // a server that stores data needs its own fencing. Two hosts may keep a VIP for good in one case:
@@ -51,7 +52,7 @@ const (
 	// Each next host of the list takes a VIP rankDelay later, so that the host before can probe by ARP or NDP and send
 	// a message.
 	rankDelay = 300 * time.Millisecond
-	// probeTime is the time for an ARP or NDP probe. Probe of package layer2 takes 140 ms.
+	// probeTime is the time for an ARP or NDP probe. Probe of package layer2 takes 140 ms, or 70 ms: see NeedsFastProbes.
 	probeTime = 200 * time.Millisecond
 	// reprobeAfter is the pause between two probes while a neighbour answers for a VIP. Each next host of the list
 	// waits probeStagger longer. If two hosts that do not hear each other asked at the same time, each would take the

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"reflect"
 	"strconv"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -34,7 +35,7 @@ func (c costs) equal(other costs) bool {
 	return reflect.ValueOf(c).Pointer() == reflect.ValueOf(other).Pointer() || maps.Equal(c, other)
 }
 
-// heartbeat is the message that a host sends to its peers ten times a second.
+// heartbeat is the message that a host sends to its peers, by default ten times a second.
 type heartbeat struct {
 	// Seq counts the messages of the sender's process. It must be the first field: see codec.
 	Seq     uint64 `json:"seq"`
@@ -66,6 +67,8 @@ type heartbeat struct {
 	Reports map[string]Report `json:"reports,omitempty"`
 	// Promoted has the VIPs whose notify commands on the sender were told MASTER, and have not run for another state since.
 	Promoted map[string]bool `json:"promoted,omitempty"`
+	// Pace is the sender's failover timeout in nanoseconds, if that is shorter than the default.
+	Pace time.Duration `json:"pace,omitempty"`
 }
 
 // handOver names the successor of a holder.

@@ -14,7 +14,7 @@ import (
 
 // Settings are what the file says about the election, besides the hosts.
 type Settings struct {
-	// FailoverTimeout is how long a holder may be silent. 0 means the default, which is also the minimum.
+	// FailoverTimeout is how long a holder may be silent. 0 means the default.
 	FailoverTimeout time.Duration
 	// NoConflictDetection ignores the answers of machines that are no hosts of the file.
 	NoConflictDetection bool

@@ -20,7 +20,7 @@ func (s *state) staysAtRest(now election.Instant, out *step) bool {
 		return false
 	}
 	for _, p := range s.living {
-		probeAt := p.at.Add(peerTimeout - probeTime)
+		probeAt := p.at.Add(s.paceWith(p.peer).scale(peerTimeout - probeTime))
 		if now >= probeAt {
 			return false
 		}
@@ -50,6 +50,6 @@ func (s *state) isSettled(name string, v *vip) bool {
 // catchUp does for a VIP of a peer what followHolder would have done during the rest.
 func (s *state) catchUp(v *vip) {
 	if p := s.peers[v.lastHost]; p != nil && !v.held {
-		v.freeAt = p.at.Add(peerTimeout + s.extraSilence())
+		v.freeAt = s.silentAt(p).Add(s.extraSilence())
 	}
 }

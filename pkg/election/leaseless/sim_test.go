@@ -48,7 +48,9 @@ type setup struct {
 	// dropsProbes says that the switches pass no ARP or NDP probes.
 	dropsProbes bool
 	settings    Settings
-	broken      broken
+	// timeouts has the failover timeouts of the first hosts, in the place of that in settings.
+	timeouts []time.Duration
+	broken   broken
 }
 
 // broken breaks one rule on purpose. The breaks are outside state: they change the input or output.
@@ -177,7 +179,7 @@ func (s *sim) start(h *simHost) {
 		}
 	}
 	h.state.setHosts(order, "")
-	h.state.setSettings(s.setup.settings)
+	h.state.setSettings(s.setup.settingsOf(h))
 	h.state.informed = s.setup.broken.early
 	state := h.state
 	s.after(s.upTo(50*time.Millisecond), func() {

@@ -15,10 +15,14 @@ const foreignMAC = "02:machine"
 // probeVIP sends ARP or NDP probes for a VIP, three times.
 func (s *sim) probeVIP(h *simHost, vip string) {
 	state := h.state
-	h.asks[vip] = s.now + probeTime
+	takes, apart := probeTime, 60*time.Millisecond
+	if NeedsFastProbes(state.settings.FailoverTimeout) {
+		takes, apart = takes/2, apart/2
+	}
+	h.asks[vip] = s.now + takes
 	user := model.AddressClaim{Probing: true}
 	for i := range 3 {
-		s.after(time.Duration(i)*60*time.Millisecond, func() {
+		s.after(time.Duration(i)*apart, func() {
 			for _, other := range s.hosts {
 				if other == h || !s.near(h, other) || s.lost() || s.lost() {
 					continue
@@ -37,7 +41,7 @@ func (s *sim) probeVIP(h *simHost, vip string) {
 			}
 		})
 	}
-	s.after(probeTime, func() {
+	s.after(takes, func() {
 		if h.state != state {
 			return
 		}

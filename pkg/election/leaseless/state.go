@@ -308,9 +308,9 @@ func (s *state) recordRefusal(now election.Instant, from netip.Addr) {
 	}
 }
 
-// alive reports whether a host was heard within peerTimeout.
+// alive reports whether a host was heard lately.
 func (s *state) alive(now election.Instant, p *peer) bool {
-	return p != nil && now < p.at.Add(peerTimeout)
+	return p != nil && now < s.silentAt(p)
 }
 
 // hostOf returns the host with a MAC address.

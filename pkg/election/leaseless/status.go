@@ -18,7 +18,7 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 		Version: heartbeatVersion, Host: s.host, Epoch: s.epoch, Seq: s.seq, File: s.digest,
 		Addresses: s.own, MACs: s.macs, Links: s.links, Stopping: s.stopping,
 		FailedVIPs: s.failedVIPs, BackendsUnreachable: s.unhealthyVIPs, Reports: s.reports,
-		Promoted: s.promoted, Holds: s.rest.holds, Hears: map[string]costs{},
+		Promoted: s.promoted, Holds: s.rest.holds, Hears: map[string]costs{}, Pace: s.ownPace().inMessage(),
 	}
 	if b.Holds == nil || s.changed {
 		b.Holds, b.Leaving = s.listHeld()
@@ -28,7 +28,7 @@ func (s *state) nextHeartbeat(now election.Instant) heartbeat {
 	}
 	for host, p := range s.peers {
 		switch {
-		case now >= p.at.Add(heardWindow):
+		case now >= p.at.Add(s.paceWith(p).scale(heardWindow)):
 		case p.receivesNothing():
 			b.Hears[host] = costs{}
 		default:

@@ -52,7 +52,8 @@ func (s *state) takeIfFree(now election.Instant, name string, v *vip, out *step)
 func (s *state) takeIfUnanswered(now election.Instant, name string, v *vip, due election.Instant, out *step) {
 	probe := &v.probe
 	isFree := now < probe.freeAt.Add(answerLasts)
-	askAt := max(due.Add(-probeTime), probe.nextAt)
+	lead := s.paceWith(s.peers[v.lastHost]).scale(probeTime)
+	askAt := max(due.Add(-lead), probe.nextAt)
 	switch {
 	case probe.running: // a switch with ARP inspection shuts a port that sends a probe at each step
 	case isFree && now >= due:
@@ -116,14 +117,14 @@ func (s *state) followHolder(now election.Instant, name string, v *vip) {
 		_, holds := p.heartbeat.Holds[name]
 		// A peer that hands the VIP to a third host still serves it (TestAVIPIsNotFreeWhileAnyPeerServesIt).
 		if _, leaving := p.heartbeat.Leaving[name]; holds || leaving {
-			until = max(until, p.at.Add(peerTimeout))
+			until = max(until, s.silentAt(p.peer))
 			v.lastHost = p.host
 		}
 	}
 	// A firewall may drop the messages between the holder and this host only. A third host then tells of the holder.
 	for _, report := range s.indirectReports {
 		if _, holds := report.holds[name]; holds {
-			until = max(until, report.by.at.Add(peerTimeout))
+			until = max(until, s.silentAt(report.by.peer))
 			v.lastHost = report.host
 		}
 	}
@@ -145,7 +146,7 @@ func (s *state) silenceEnds(name string, v *vip) election.Instant {
 	if p == nil || !p.had(name) || p.receivesNothing() {
 		return 0
 	}
-	return p.at.Add(peerTimeout + s.extraSilence())
+	return s.silentAt(p).Add(s.extraSilence())
 }
 
 // namedBy returns why the host is the successor of a holder, or "". If another peer holds the VIP, the naming is

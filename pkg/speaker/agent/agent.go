@@ -89,7 +89,7 @@ func (a *Agent) Serve(ctx context.Context, companions ...func(context.Context) e
 
 func (a *Agent) newAnnouncer() datapath.Announcer {
 	config := setup.AnnouncerConfig(a.machine.Logger, &a.Speaker, a.flags.Host.Isolated())
-	config.FastSearch = election.NeedsFastProbes(a.flags.FailoverTimeout)
+	config.FastSearch = func() bool { return election.NeedsFastProbes(a.flags.FailoverTimeout) }
 	return a.machine.Network.NewAnnouncer(config)
 }
 

@@ -14,7 +14,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/announce/layer2"
-	"github.com/fairlead/fairlead/pkg/datapath"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/tick"
@@ -44,13 +43,8 @@ func Run(command *cobra.Command) int {
 	return 0
 }
 
-// NewAnnouncer returns the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
+// AnnouncerConfig configures the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
 // later, but before the first announcement.
-func NewAnnouncer(logger klog.Logger, agent **speaker.Speaker, isolated bool) datapath.Announcer {
-	return layer2.New(AnnouncerConfig(logger, agent, isolated))
-}
-
-// AnnouncerConfig returns the settings of NewAnnouncer.
 func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool) layer2.Config {
 	return layer2.Config{
 		Allowed:       func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },

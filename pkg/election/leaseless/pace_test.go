@@ -1,0 +1,141 @@
+package leaseless
+
+import (
+	"flag"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+)
+
+const shortest = lbyaml.MinFailoverTimeout
+
+var simFailoverTimeout = flag.Duration("failover-timeout", 0, "the failover timeout of simulated hosts, unless a test sets one")
+
+func (s setup) settingsOf(h *simHost) Settings {
+	settings := s.settings
+	if h.index < len(s.timeouts) {
+		settings.FailoverTimeout = s.timeouts[h.index]
+	} else if settings.FailoverTimeout == 0 {
+		settings.FailoverTimeout = *simFailoverTimeout
+	}
+	return settings
+}
+
+func hurried(hosts int) setup {
+	return setup{hosts: hosts, settings: Settings{FailoverTimeout: shortest}}
+}
+
+func TestAShortTimeoutReplacesADeadHolderSooner(t *testing.T) {
+	for _, hosts := range []int{2, 3, 5} {
+		playSites(t, hurried(hosts), func(s site) {
+			s.powerOff(s.hosts[0])
+			s.staysOn(120*time.Millisecond, nobody)
+			s.endsOn(160*time.Millisecond, "lb2")
+			s.staysOn(3*time.Second, "lb2")
+		})
+	}
+}
+
+func TestAShortTimeoutOutlastsStallsAndLoss(t *testing.T) {
+	playSites(t, hurried(2), func(s site) {
+		for i := range 20 {
+			h := s.hosts[i%2]
+			h.frozen, h.stopped = true, s.now
+			s.staysOn(time.Second, "lb1")
+			s.thaw(h)
+			s.staysOn(time.Second, "lb1")
+		}
+		s.setup.loss = 5
+		s.staysOn(2*time.Minute, "lb1")
+	})
+}
+
+func TestAShortTimeoutIsRolledOutHostByHost(t *testing.T) {
+	playSites(t, setup{hosts: 3}, func(s site) {
+		standby := s.hosts[1]
+		probes := maps.Clone(standby.asks)
+		for _, timeout := range []time.Duration{shortest, 0, shortest, 3 * time.Second} {
+			for _, i := range s.rng.Perm(len(s.hosts)) {
+				h := s.hosts[i]
+				s.deliver(h, func() { h.state.setSettings(Settings{FailoverTimeout: timeout}) })
+				s.staysOn(3*time.Second, "lb1")
+			}
+		}
+		if !maps.Equal(probes, standby.asks) {
+			t.Fatal("the standby has probed for the VIP of a healthy holder")
+		}
+	})
+}
+
+func TestHostsWithDifferentTimeoutsChooseOneSuccessor(t *testing.T) {
+	for _, timeouts := range [][]time.Duration{{shortest, 0, shortest}, {0, shortest, shortest}, {shortest, shortest, 0}} {
+		playSites(t, setup{hosts: 3, timeouts: timeouts}, func(s site) {
+			third := s.hosts[2].state.vips[testVIP]
+			since := third.since
+			s.powerOff(s.hosts[0])
+			s.endsOn(700*time.Millisecond, "lb2")
+			s.staysOn(3*time.Second, "lb2")
+			if third.since != since {
+				t.Fatalf("with the timeouts %v lb3 has taken the VIP, too", timeouts)
+			}
+		})
+	}
+}
+
+// Otherwise the servers of both hosts would be primaries for a while.
+func TestAHolderWithoutCarrierIsUnfitAfterTheShortTimeout(t *testing.T) {
+	playSites(t, hurried(2), func(s site) {
+		holder := s.hosts[0]
+		s.bounce(0, holder)
+		_ = s.run(s.now+200*time.Millisecond, nil) // without watches there is no error
+		if role := holder.state.role(s.time(holder), testVIP); role != Unfit {
+			t.Fatalf("the role is %d", role)
+		}
+	})
+}
+
+func TestOnlyAShortTimeoutChangesTheMessages(t *testing.T) {
+	for timeout, want := range map[time.Duration]struct {
+		interval time.Duration
+		pace     string
+		fast     bool
+	}{
+		0:           {interval: 100 * time.Millisecond},
+		time.Minute: {interval: 100 * time.Millisecond},
+		shortest:    {30 * time.Millisecond, "150000000}", true},
+	} {
+		p := newPlace(t)
+		p.setSettings(Settings{FailoverTimeout: timeout})
+		next := p.next(p.now)
+		text, err := new(codec).encode(*next.heartbeat)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, sent, _ := strings.Cut(string(text), `"pace":`)
+		if interval := next.wake.Sub(p.now); interval != want.interval || sent != want.pace {
+			t.Errorf("with %v the host sends %s every %v", timeout, text, interval)
+		}
+		if NeedsFastProbes(timeout) != want.fast {
+			t.Errorf("with %v fast probes should be %t", timeout, want.fast)
+		}
+	}
+}
+
+// In a third of the plays, one host has the default and one a value in between.
+func TestEveryVIPHasOneHolderWithShortTimeouts(t *testing.T) {
+	for i := range runs(t) {
+		seed := firstSeed() + i
+		with := setupOf(seed)
+		with.settings.FailoverTimeout = shortest
+		if seed%3 == 0 {
+			with.timeouts = []time.Duration{shortest, 0, 2 * shortest}
+		}
+		s := newSim(seed, with)
+		if err := s.play(); err != nil {
+			t.Errorf("seed %d (%v): %v", seed, s, err)
+		}
+	}
+}
