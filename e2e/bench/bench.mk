@@ -56,6 +56,7 @@ bench-ablation: setup
 
 # Failover in a lab for each of CONTROL_PLANES. With 0 it measures speakers and fairlead-lb beside keepalived. With 3 and 1,
 # the holder dies with a pod and its part of the control plane. BENCH=etcd selects faults. Needs a quiet machine.
+# MANIFESTS=e2e/bench/short-timeout gives the speakers a failover timeout of 150 ms.
 CONTROL_PLANES ?= 0 3 1
 .PHONY: bench-failover bench-failover-0 bench-failover-1 bench-failover-3
 bench-failover: $(addprefix bench-failover-,$(CONTROL_PLANES))
@@ -65,6 +66,15 @@ bench-failover-1 bench-failover-3: bench-failover-%: setup
 	FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$(RUNS) $(GO) test -count=1 -timeout 240m -run '^$$' -benchtime 1x \
 	  -exec "$(CURDIR)/bin/lab run --families ipv4 --control-planes $* --manifests $(CURDIR)/$(MANIFESTS) --" \
 	  -bench 'RealNode/$(BENCH)' ./e2e/bench
+
+# fairlead-lb and keepalived on the same two hosts, with default and with short timers: failover, stalls, loss and the cost at rest.
+# It is a part of CONTROL_PLANES=0, unless NODES is set. BENCH=short selects the timers.
+.PHONY: bench-failover-hosts
+bench-failover-0: $(if $(NODES),,bench-failover-hosts)
+bench-failover-hosts: setup
+	FAIRLEAD_E2E=1 FAIRLEAD_RUNS=$(RUNS) $(GO) test -count=1 -timeout 60m -run '^$$' -benchtime 1x \
+	  -exec "$(CURDIR)/bin/lab run --nodes 3 --families ipv4 --product none --kube-proxy none --kernel host --" \
+	  -bench 'HostTimers/$(BENCH)' ./e2e/bench
 
 # The gap after the death of the holder's own server, for fairlead-lb and keepalived with the same check.
 .PHONY: bench-dead-server

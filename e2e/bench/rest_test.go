@@ -164,7 +164,7 @@ func measureRest(b *testing.B, s *scenario.Scenario, program string, empty float
 func readProcesses(b *testing.B, s *scenario.Scenario, program string, nodes []string, script, files string) (values []float64) {
 	for _, node := range nodes {
 		out, err := s.Output(b.Context(), node, "sh", "-ec", fmt.Sprintf(
-			`pid=$(pgrep --ns $$ --nslist net -x %s); awk '%s' /proc/$pid/%s`, program, script, files))
+			`pids=$(pgrep --ns $$ --nslist net -x %s); for pid in $pids; do awk '%s' /proc/$pid/%s; done`, program, script, files))
 		must(b, err)
 		values = append(values, sum(b, out))
 	}

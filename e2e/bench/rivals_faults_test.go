@@ -16,6 +16,8 @@ import (
 const (
 	// reactionTime is how long an agent gets to join its peers, or to react to the end of a fault.
 	reactionTime = 4 * time.Second
+	// recoveryTime follows the stalls. Until then Fairlead's standbys wait longer for the holder, which would count for the next row.
+	recoveryTime = 15 * time.Second
 	// failoverLimit is how long a client waits for a failover, and outageLimit the same without an API server.
 	failoverLimit, outageLimit = 2 * time.Minute, 20 * time.Second
 )
@@ -29,6 +31,7 @@ func (c *comparison) playStalls(b *testing.B) {
 		time.Sleep(3 * time.Second)
 	}
 	recordCell(b, "addresses that move when the agent stalls for 1 s", "%d", c.holders.movedSince(began))
+	time.Sleep(recoveryTime)
 }
 
 const lossRules = `table netdev loss {
