@@ -14,4 +14,51 @@
 // answers for the VIP, and a standby takes a VIP for which nobody answers. So two nodes may have a VIP for as long as
 // they do not hear each other: see "Split brain" in docs/concepts/failover.md. Only with the policy Release and without
 // liveness messages does one node at a time announce a VIP, while clock rates differ by less than TTake/TSelf.
+//
+// # A map of the files
+//
+// Evidence is what a speaker finds out:
+//
+//	observe.go, etcd_restore.go            what the Leases say
+//	peer_liveness.go                       whether one peer answers keepalives
+//	census.go                              whether most peers do, or this node is cut off
+//	search.go                              whether the VIPs of a silent holder still answer ARP or NDP
+//	link_watch.go                          whether a living holder still answers on a second link
+//	link_evidence.go, link_requests.go     who answers for one VIP, and whether its link works
+//	api_outage.go                          whether this speaker's writes work
+//
+// Judgement draws the conclusions:
+//
+//	view.go, decide.go                     the input and the steps of a decision
+//	timing.go, timers.go                   its durations, and when the next one is due
+//	failure_detection.go, revocation.go    when a peer is dead, and who says so
+//	removed_nodes.go, gossip_upgrade.go    peers that are gone for good, or run an old release
+//
+// Placement chooses the nodes:
+//
+//	placement.go, rebalance.go             where a VIP belongs
+//	acquire.go, first_acquire.go           who takes a free VIP
+//	successors.go                          who takes the VIPs of a dead holder
+//	handover.go, fallback_node.go          planned moves
+//	roster.go, resting.go                  which speakers take part
+//
+// Phases are what this node does with one VIP:
+//
+//	vip_state.go, transition_log.go        the phases, and the record of their changes
+//	transitions.go                         changes that the Lease decides
+//	transitions_by_link.go, carrier.go     changes that the link decides
+//
+// Leases are what speakers write:
+//
+//	leases.go, read_leases.go              their names and fields, and how other programs read them
+//	heartbeat*.go, bound_vips.go           the Lease of a speaker
+//	holder_lease.go, succession.go         the Lease of a VIP, and the one write that moves many VIPs
+//
+// I/O connects all that with the world:
+//
+//	state.go, requests.go                  events in, requests out
+//	elector*.go, watch.go                  the client of the API server, and its watch of Leases
+//	arp_ndp_probe.go, clock*.go            the LAN and the clock
+//	status.go, peer_status.go, server.go   the results, for the speaker
+//	metrics.go                             the results, for Prometheus
 package election
