@@ -167,3 +167,9 @@ bench-nodes:
 bench-api: setup
 	FAIRLEAD_E2E=1 $(GO) test -count=1 -timeout 60m -exec "$(CURDIR)/bin/lab run --nodes 1 --kube-proxy none --" \
 	  -run '^$$' -bench 'APILoad/$(BENCH)' -benchtime 1x ./e2e/bench
+
+# A planned move with 20,000 clients that only wait: the time until each has its reset, new requests, and the speaker's memory.
+.PHONY: bench-tickles
+bench-tickles: setup
+	FAIRLEAD_E2E=1 $(GO) test -count=1 -timeout 30m -exec "$(CURDIR)/bin/lab run --nodes 3 --families ipv4 --kernel=$(KERNEL) --" \
+	  -run '^$$' -bench Tickles -benchtime 1x ./e2e/bench
