@@ -30,7 +30,7 @@ var different = byKeyword([]explanation{
 	{"a host without a carrier on the VIP's interface always hands over", "dont_track_primary"},
 	{"fairlead-lb has metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
 	{"a host waits for the first result of a check, which applies whatever rise says", "init_fail"},
-	{"hosts share no connection table. With the scheduler mh, connections survive a failover", "lvs_sync_daemon lvs_sync_daemon_interface"},
+	{"hosts share no connection table. With the scheduler mh, a connection survives a failover once its client sends", "lvs_sync_daemon lvs_sync_daemon_interface"},
 	{noMail, "smtp_alert smtp_alert_vrrp smtp_alert_checker notification_email"},
 	{noCheckSetting, "warmup hysteresis http_protocol enable_sni"},
 })
