@@ -48,20 +48,21 @@ func CheckProgram(t *testing.T, root *cobra.Command, leftOut ...string) {
 	if root.HasSubCommands() {
 		text = commands
 	}
-	// Flags that the same commands take share a table. The most special flags come first.
-	slices.SortStableFunc(flags, func(a, b string) int { return len(takers[a]) - len(takers[b]) })
-	for len(flags) > 0 {
-		group := takers[flags[0]]
-		text += "\nFlags of " + strings.Join(group, ", ") + ":\n" + table("flag", "default", "meaning")
-		flags = slices.DeleteFunc(flags, func(line string) bool {
-			if !slices.Equal(takers[line], group) {
-				return false
-			}
-			text += line
-			return true
-		})
-	}
+	text += flagTable(flags, takers, root.HasSubCommands())
 	checkSection(t, "../../docs/reference/commands.md", root.DisplayName(), text)
+}
+
+// flagTable returns the table of a program's flags. takers has the commands of each row. The most special flags come first.
+func flagTable(rows []string, takers map[string][]string, hasCommands bool) string {
+	if !hasCommands {
+		return table("flag", "default", "meaning") + strings.Join(rows, "")
+	}
+	text := table("command", "flag", "default", "meaning")
+	byTakers := func(a, b string) int { return len(takers[a]) - len(takers[b]) }
+	for _, line := range slices.SortedStableFunc(slices.Values(rows), byTakers) {
+		text += "| " + strings.Join(takers[line], ", ") + " " + line
+	}
+	return text
 }
 
 func flagRow(f *pflag.Flag) string {

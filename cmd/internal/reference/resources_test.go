@@ -3,6 +3,7 @@ package reference
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -82,12 +83,18 @@ func sections(path string, object *schema, printed map[string]string) string {
 			}
 			label = "[" + label + "](#" + strings.NewReplacer(" ", "-", ".", "").Replace(strings.ToLower(heading)) + ")"
 		}
-		out += row(label, strings.Join(notes, "; "), field.Description)
+		out += row(label, strings.Join(notes, "; "), withoutSubject(name, field.Description))
 	}
 	if len(ofPool) > 0 {
 		out += "\nThese fields are [as in the pool](#vippool-spec): " + strings.Join(ofPool, ", ") + ".\n"
 	}
 	return out + inner
+}
+
+// withoutSubject shortens "NAME is the port" to "the port", because the row begins with the name.
+func withoutSubject(name, description string) string {
+	subject := regexp.MustCompile(`^` + name + ` (?:is|are) ((?:the|an?) )`)
+	return subject.ReplaceAllString(description, "$1")
 }
 
 // element returns the schema of the values of a list or a map, and otherwise s.

@@ -74,11 +74,15 @@ func checkAnnotationPages(t *testing.T, blocks, keys map[string]string) {
 	internal := "\nFairlead's programs write these for each other. Users write [other annotations](../reference/annotations.md).\n"
 	for _, title := range slices.Sorted(maps.Keys(blocks)) {
 		heading, more, _ := strings.Cut(strings.TrimSuffix(title, ".\n"), ". ")
+		if strings.HasPrefix(heading, "Conditions") {
+			public += "\n## " + heading + "\n\nSee [conditions and events](conditions.md).\n"
+			continue
+		}
 		section := "\n## " + heading + "\n"
 		if more != "" {
 			section += "\n" + more + ".\n"
 		}
-		section += table("name", "meaning") + blocks[title]
+		section += table("name", "meaning") + mergeEqualRows(blocks[title])
 		// Comments call a key by the name of its constant.
 		section = word.ReplaceAllStringFunc(section, func(name string) string { return cmp.Or(keys[name], name) })
 		if strings.HasSuffix(heading, "Leases") || strings.HasSuffix(heading, "NodeQuery") {
@@ -89,6 +93,23 @@ func checkAnnotationPages(t *testing.T, blocks, keys map[string]string) {
 	}
 	checkPage(t, "annotations.md", "Annotations and labels", public)
 	checkPage(t, "../develop/labels.md", "Internal labels and annotations", internal)
+}
+
+// mergeEqualRows gives the names with the same meaning one row.
+func mergeEqualRows(rows string) (merged string) {
+	var meanings []string
+	names := map[string][]string{}
+	for line := range strings.Lines(rows) {
+		name, meaning, _ := strings.Cut(strings.TrimPrefix(line, "| "), " | ")
+		if names[meaning] == nil {
+			meanings = append(meanings, meaning)
+		}
+		names[meaning] = append(names[meaning], name)
+	}
+	for _, meaning := range meanings {
+		merged += "| " + strings.Join(names[meaning], ", ") + " | " + meaning
+	}
+	return merged
 }
 
 // TestReferenceHasAllMetrics lists the calls of Prometheus' constructors. The texts in the

@@ -6,6 +6,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 type VIPPoolStatus struct {
 	// +optional
 	IPv4 *FamilyUsage `json:"ipv4,omitempty"`
+	// ipv6 has the same counts as ipv4, for IPv6.
 	// +optional
 	IPv6 *FamilyUsage `json:"ipv6,omitempty"`
 	// conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains

@@ -384,7 +384,7 @@ spec:
                 description: >-
                   forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
                   and Transparent for pods of a pool with BGP in announce and the scheduler mh.
-                  With the other ways the backends see the client's address, the client gets the answer
+                  With Transparent, Direct and Tunnel the backends see the client's address, the client gets the answer
                   directly, not through the holder of the VIP, and connections continue when the VIP moves.
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
                   Static, and pods on the host network) and that listen on the port of the Service. For other
@@ -1134,9 +1134,7 @@ spec:
                 - capacity
                 type: object
               ipv6:
-                description: >-
-                  FamilyUsage counts the addresses of one family. The counts are decimal strings, because an IPv6
-                  pool can contain more than 2^63 addresses.
+                description: ipv6 has the same counts as ipv4, for IPv6.
                 properties:
                   allocated:
                     description: allocated is the number of addresses in use.
