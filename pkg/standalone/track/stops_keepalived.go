@@ -90,12 +90,13 @@ func findStop(script string) (runsStop, thenFails bool) {
 }
 
 // mayMove reports whether the failure of a check with a weight, or with none, can take the VIP from its preferred host.
+// With equal priorities the holder keeps the VIP.
 func mayMove(failover lbyaml.Failover, weight int) bool {
 	if weight == 0 {
 		return true
 	}
 	priorities := slices.Sorted(maps.Values(failover.Priorities))
 	slices.Reverse(priorities)
-	isTooFar := len(priorities) > 1 && priorities[0]-priorities[1] > max(weight, -weight)
+	isTooFar := len(priorities) > 1 && priorities[0]-priorities[1] >= max(weight, -weight)
 	return failover.Preempt && !isTooFar
 }

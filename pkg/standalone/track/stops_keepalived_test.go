@@ -45,6 +45,9 @@ func TestAStopIsOnlyANoteIfTheVIPMayMoveWithoutIt(t *testing.T) {
 	for settings, want := range map[string]string{
 		ranked + "hostChecks: [{command: [%s], weight: -20}]": "note",
 		ranked + "hostChecks: [{command: [%s], weight: 2}]":   "failure",
+		ranked + "hostChecks: [{command: [%s], weight: -11}]": "note",
+		ranked + "hostChecks: [{command: [%s], weight: -10}]": "failure",
+		ranked + "hostChecks: [{command: [%s], weight: 10}]":  "failure",
 		"notify: [{command: [%s]}]":                           "note",
 	} {
 		for _, text := range []string{"systemctl stop keepalived; exit 1", "pkill keepalived"} {
