@@ -36,10 +36,6 @@ const (
 	InsideLink = "fl-d"
 )
 
-// DefaultPath is the mount point of the namespace. The namespace outlives the speaker, so that a
-// new speaker can continue to use it.
-const DefaultPath = "/run/fairlead/netns"
-
 // Addresses of the link. All of them are in model.IsolatedHosts. The IPv4 addresses are link-local
 // (RFC 3927). The IPv6 addresses are unique local ones (RFC 4193), because the source address of
 // packets that leave the namespace needs at least the scope of the destination (RFC 6724, rule 2).
