@@ -63,7 +63,7 @@ func TestSetUpSaysWhyItFails(t *testing.T) {
 			command: `ln -s "$(command -v dirname)" ~ && rm ~/apt-get && PATH=~ $BASH e2e/packages.sh lab`, want: "has no apt-get",
 		},
 		"a download fails while the compiler works": {
-			"e2e/setup.sh ./e2e/lab", "go", goOfVersion("1.99.0") + `[ "$1 $2" = "build -tags" ] && sleep 20 && echo compiled; exit 1`, "has the whole output",
+			"e2e/setup.sh ./e2e/lab", "go", goOfVersion("1.99.0") + `[ "$1 $2" = "build -tags" ] && sleep 600 && echo compiled; exit 1`, "has the whole output",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
