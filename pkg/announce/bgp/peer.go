@@ -63,8 +63,9 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 			ConnectRetry: 2, IdleHoldTimeAfterReset: 1,
 		}},
 		Transport: &api.Transport{RemotePort: uint32(p.Port)},
-		// The router may be many hops away. Only routers of other AS numbers need the setting.
-		EbgpMultihop: &api.EbgpMultihop{Enabled: true, MultihopTtl: 255},
+		// The node sends with TTL 255 and accepts any TTL: the router may be many hops away, or have TTL security (RFC 5082).
+		// gobgp applies EbgpMultihop only to a peer with another, named AS number.
+		TtlSecurity: &api.TtlSecurity{Enabled: true, TtlMin: 1},
 	}
 	if p.Source.IsValid() {
 		peer.Transport.LocalAddress = p.Source.String()

@@ -14,6 +14,9 @@ const (
 	// its problem. After hangTime the node tries anew: gobgp alone would wait for four minutes.
 	openTime = 3 * time.Second
 	hangTime = 15 * time.Second
+	// maxRetryPause ends the pause after a failed attempt. gobgp doubles it with each refusal, up to two minutes. The value
+	// lies between its pauses of 8 and 16 s, so that no attempt is under way.
+	maxRetryPause = 9 * time.Second
 )
 
 // routeCounts counts routes by family.
@@ -134,16 +137,16 @@ func (s *session) explainSilence() string {
 	return text + "it is not on a link of the node, so allow more hops there (FRR: ebgp-multihop)"
 }
 
-// hangs reports whether an attempt to open a session should be given up. It does so once for an attempt.
+// hangs reports whether a session should be opened anew, because an attempt or the pause after it takes too long.
 func (s *sessions) hangs(router netip.Addr, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known := s.all[router]
-	if known == nil || known.silentFor(now) < hangTime {
+	if known == nil || known.Problem == "" {
 		return false
 	}
-	known.connectedAt = time.Time{}
-	return true
+	pausesTooLong := !known.failedAt.IsZero() && now.Sub(known.failedAt) >= maxRetryPause
+	return pausesTooLong || known.silentFor(now) >= hangTime
 }
 
 // recordConnected records that the node has sent its OPEN message in a new connection.
@@ -152,5 +155,6 @@ func (s *sessions) recordConnected(router netip.Addr) {
 	defer s.mu.Unlock()
 	if known := s.all[router]; known != nil && known.Problem != "" {
 		known.connectedAt = time.Now()
+		known.failedAt = time.Time{}
 	}
 }

@@ -62,6 +62,7 @@ type session struct {
 	collidedAt, endedAt time.Time
 	// connectedAt is when the node sent an OPEN message that has no answer yet, or zero.
 	connectedAt time.Time
+	failedAt    time.Time // when the last attempt failed, or zero if another one has begun
 	bfdSince    time.Time // when BFD was last up, or switched off
 }
 
@@ -87,12 +88,14 @@ func (s *sessions) forget(router netip.Addr) {
 	delete(s.all, router)
 }
 
-// recordOpening records the first attempt to open a session.
+// recordOpening records that a session is being opened. The problem of an earlier attempt stays.
 func (s *sessions) recordOpening(peer Peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if known := s.all[peer.Router]; known != nil && known.peer == peer {
-		return // an earlier attempt failed
+		known.connectedAt = time.Time{}
+		known.failedAt = time.Time{}
+		return
 	}
 	s.all[peer.Router] = &session{
 		Session: Session{Router: peer.Router, Since: time.Now(), Local: peer.local(), Problem: Connecting},
@@ -129,6 +132,7 @@ func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
 		known.Since = at
 		known.Problem = ""
 		known.connectedAt = time.Time{}
+		known.failedAt = time.Time{}
 		known.id = state.RouterID
 		known.Local = peer.Transport.LocalAddress.Unmap().WithZone("")
 		known.capabilities = capabilitiesOf(state)
@@ -186,7 +190,12 @@ func (s *sessions) recordFailure(router netip.Addr, explain func(*session) strin
 		return
 	}
 	known.connectedAt = time.Time{}
-	if problem := explain(known); problem != "" && problem != known.Problem {
+	problem := explain(known)
+	if problem == "" {
+		return
+	}
+	known.failedAt = time.Now()
+	if problem != known.Problem {
 		known.Problem = problem
 		s.klog.Info("There is no BGP session", "router", router, "reason", problem)
 		s.notify()
