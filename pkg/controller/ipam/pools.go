@@ -92,8 +92,9 @@ func resolvePools(objects []*v1alpha1.VIPPool) []*vipPool {
 		pools = append(pools, readPool(object))
 	}
 	slices.SortFunc(pools, olderFirst)
-	for i, p := range pools {
-		for _, older := range pools[:i] {
+	overlapping := overlappingPools(pools)
+	for i, p := range overlapping {
+		for _, older := range overlapping[:i] {
 			if older.deleting() {
 				continue
 			}
@@ -110,6 +111,34 @@ func resolvePools(objects []*v1alpha1.VIPPool) []*vipPool {
 		return cmp.Or(a.comparePriority(b), cmp.Compare(a.name(), b.name()))
 	})
 	return pools
+}
+
+// overlappingPools returns the pools that have an address in common with another one, in the given order. It sorts the
+// ranges, because thousands of pools have too many pairs to compare.
+func overlappingPools(pools []*vipPool) []*vipPool {
+	type part struct {
+		iprange.Range
+		pool *vipPool
+	}
+	var parts []part
+	for _, p := range pools {
+		for _, r := range p.set.Ranges() {
+			parts = append(parts, part{r, p})
+		}
+	}
+	slices.SortFunc(parts, func(a, b part) int { return a.First.Compare(b.First) })
+	overlaps := map[*vipPool]bool{}
+	var furthest part
+	for _, next := range parts {
+		if !furthest.Last.Less(next.First) {
+			overlaps[furthest.pool] = true
+			overlaps[next.pool] = true
+		}
+		if furthest.Last.Less(next.Last) {
+			furthest = next
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(pools), func(p *vipPool) bool { return !overlaps[p] })
 }
 
 // comparePriority compares two pools by priority and limits: the part of the order that all Services share.

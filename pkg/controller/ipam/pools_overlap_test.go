@@ -1,0 +1,49 @@
+package ipam
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+func TestSortingFindsTheSameOverlapsAsComparingAllPairs(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	anyRange := func() v1alpha1.AddressRange {
+		network := []string{"192.0.2.", "2001:db8::"}[random.IntN(2)]
+		first := random.IntN(80)
+		return v1alpha1.AddressRange(fmt.Sprint(network, first, "-", network, first+random.IntN(12)))
+	}
+	for range 500 {
+		pools := make([]*vipPool, 6)
+		for i := range pools {
+			pools[i] = readPool(&v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{anyRange(), anyRange()}}})
+		}
+		found := overlappingPools(pools)
+		for _, p := range pools {
+			want := slices.ContainsFunc(pools, func(other *vipPool) bool {
+				_, overlap := iprange.Overlap(p.set, other.set)
+				return overlap && other != p
+			})
+			if got := slices.Contains(found, p); got != want {
+				t.Fatalf("pool %v overlaps: %t, want %t", p.object.Spec.Addresses, got, want)
+			}
+		}
+	}
+}
+
+func BenchmarkSet20000Pools(b *testing.B) {
+	pools := make([]*v1alpha1.VIPPool, 20_000)
+	for i := range pools {
+		pools[i] = &v1alpha1.VIPPool{}
+		pools[i].Name = fmt.Sprint("p", i)
+		pools[i].Spec.Addresses = []v1alpha1.AddressRange{v1alpha1.AddressRange(fmt.Sprintf("10.1.%d.%d/32", i/256, i%256))}
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		NewAllocator(Events{Wake: func(Requester) {}, PoolChanged: func(string) {}}).SetPools(pools)
+	}
+}
