@@ -18,6 +18,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Reasons of events about ConfigMaps.
@@ -254,8 +255,7 @@ func (c *Controller) mappedFrontends(
 		case len(ofTarget) == 0:
 			addProblem("has no port: add the ports that are to answer on %s", m.Addr)
 		case len(svc.Spec.IPFamilies) > 0 && !slices.Contains(svc.Spec.IPFamilies, family):
-			addProblem("has no %s endpoints, and %s is %s: add %s to its spec.ipFamilies", family, m.Addr,
-				family, family)
+			addProblem("has no %s endpoints, and %s is %s: %s", family, m.Addr, family, reason.NoFamily.Remedy)
 		case viprequest.DescribeClosed(ofTarget, family) != "":
 			addProblem("is closed: %s", viprequest.DescribeClosed(ofTarget, family))
 		}

@@ -164,7 +164,7 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 			[]string{`"nonsense" names no Service: write namespace/service`},
 			[]string{`key "203.0.113.500"`},
 			[]string{`key "127.0.0.1"`, "loopback"},
-			[]string{"has no IPv6 endpoints", "add IPv6 to its spec.ipFamilies"},
+			[]string{"has no IPv6 endpoints", "set its spec.ipFamilyPolicy to PreferDualStack"},
 		)
 		// The frontends of an invalid line stay until the line is valid again.
 		w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")

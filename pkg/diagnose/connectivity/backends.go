@@ -289,6 +289,8 @@ func (j *judge) whyNoBackend() (found reason.Finding, certain bool) {
 	switch {
 	case ready:
 		return reason.NoBackend.For(""), false
+	case reason.MissingFamily(j.VIP, service).Found():
+		return reason.MissingFamily(j.VIP, service), true
 	case len(unready) > 0:
 		return reason.PodsNotReady.For(listNames(unready)), true
 	case endpoints > 0 && len(service.Spec.Selector) > 0 && target.Type == intstr.String:

@@ -239,6 +239,10 @@ var cases = map[string]judgeCase{
 	}, "failed this machine, broken backend, broken backend", "no pod listens on port 8080, to which targetPort"},
 	"a misspelt targetPort": {func(s *fixture) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `named "htpp"`},
 	"no pod":                {func(s *fixture) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", `"app=web"`},
+	"an address of another family": {func(s *fixture) {
+		s.port.Backends, s.slice.Endpoints = nil, nil
+		s.Services["shop/web"].Object.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol}
+	}, "broken backend", "spec.ipFamilyPolicy"},
 	"no ready pod": {func(s *fixture) {
 		s.port.Backends, s.slice.Endpoints = nil, s.slice.Endpoints[:1]
 		s.slice.Endpoints[0].Conditions.Ready = new(false)

@@ -55,7 +55,7 @@ func (c *Cluster) holderLacks(vip *v1alpha1.VIP) bool {
 // doubtAboutVacancy doubts that no node may hold a VIP, if a speaker has lately fallen silent. Without the API server that
 // speaker goes by what it read last, and may serve the VIP provisionally.
 func (c *Cluster) doubtAboutVacancy(byStatus reason.Finding) reason.Finding {
-	if !slices.Contains([]*reason.Reason{reason.NoCandidate, reason.NoLocalPod, reason.NodeAddress}, byStatus.Reason) {
+	if !slices.Contains([]*reason.Reason{reason.NoCandidate, reason.NoLocalPod, reason.NoLocalEndpoint, reason.NodeAddress}, byStatus.Reason) {
 		return reason.Finding{}
 	}
 	missed := c.silentNodes()

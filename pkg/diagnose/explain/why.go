@@ -185,7 +185,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.Code = found.Code()
 	a.Healthy = !found.Found()
 	a.LacksPeer = c.lacksPeer(vip)
-	a.Summary = a.healthySummary()
+	a.Summary = a.healthySummary(vip)
 	if found.Found() {
 		a.Summary = found.About(a.Address) + "."
 	}
@@ -282,21 +282,25 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 
 // healthySummary is the summary of a VIP without a problem. It does not say that the VIP answers, because no packet
 // was sent.
-func (a *Answer) healthySummary() string {
+func (a *Answer) healthySummary(vip *v1alpha1.VIP) string {
 	backends := strings.Replace(a.Backends, "/", " of ", 1) + " backends"
 	nodes := "node " + a.Node + " holds it"
 	if len(a.Services) > 1 {
 		backends += " of its " + countNoun(len(a.Services), "Service")
 	}
+	backends += " are ready"
+	if reason.OnlyOpensPorts(vip) {
+		backends = "it leads to no Service, but to the ports of the node itself"
+	}
 	if a.LacksPeer && a.Node == "" {
-		return fmt.Sprintf("%s %s, and %s are ready. %s.", a.Address, reason.NoPeer.Effect, backends, reason.NoPeer.For())
+		return fmt.Sprintf("%s %s, and %s. %s.", a.Address, reason.NoPeer.Effect, backends, reason.NoPeer.For())
 	}
 	if a.bgpOnly {
 		nodes = a.describeAnnouncers()
 	} else if a.Node == "" { // the Leases could not be read
 		nodes = "its nodes announce it by BGP"
 	}
-	return fmt.Sprintf("%s %s: %s, and %s are ready.", a.Address, reason.Announced.Effect, nodes, backends)
+	return fmt.Sprintf("%s %s: %s, and %s.", a.Address, reason.Announced.Effect, nodes, backends)
 }
 
 func problemsOf(vip *v1alpha1.VIP) (out []Problem) {

@@ -29,6 +29,8 @@ func Judge(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		return cmp.Or(judgeAnnounced(vip, service), unansweredAt(vip, service))
 	case held == nil || held.Reason == v1alpha1.VIPReasonFreed:
 		return NotAnnounced.For()
+	case held.Reason == NoLocalPod.Code && lacksSelector(service):
+		return NoLocalEndpoint.For()
 	case held.Reason == NoLocalPod.Code:
 		return NoLocalPod.For() // the message may name Services of other tenants
 	case reported[held.Reason] != nil:
@@ -49,6 +51,7 @@ func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		return Contested.As(conflict.Message)
 	case service != nil:
 		return cmp.Or(withoutRelay(vip, service.Namespace+"/"+service.Name), unserved(vip, service))
+	case OnlyOpensPorts(vip):
 	case withoutRelay(vip, "").Found():
 		return withoutRelay(vip, "")
 	case vip.Status.Backends == "" || strings.HasPrefix(vip.Status.Backends, "0/"):
@@ -77,16 +80,43 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 			return failed.For(ports)
 		case kind != "":
 			return NoServer.For(ports, kind)
+		case MissingFamily(vip, service).Found():
+			return MissingFamily(vip, service)
 		case some:
 			return NoTargetPort.For(ports)
 		case len(service.Spec.Selector) > 0:
 			return noPod(service)
-		case service.Spec.Type != "" || len(service.Spec.Ports) > 0:
+		case lacksSelector(service):
 			return NoSelector.For(ports, service.Name)
 		}
 		return NoBackend.For(ports)
 	}
 	return Finding{}
+}
+
+// lacksSelector reports whether another program than Kubernetes writes the endpoints of a Service. It is false if only the
+// name of the Service is known.
+func lacksSelector(service *corev1.Service) bool {
+	isKnown := service != nil && (service.Spec.Type != "" || len(service.Spec.Ports) > 0)
+	return isKnown && len(service.Spec.Selector) == 0
+}
+
+// MissingFamily finds that Kubernetes lists no pods of a Service in the family of a VIP. A ConfigMap can map such an address.
+func MissingFamily(vip *v1alpha1.VIP, service *corev1.Service) Finding {
+	family := corev1.IPv4Protocol
+	if strings.Contains(vip.Spec.Address, ":") {
+		family = corev1.IPv6Protocol
+	}
+	if families := service.Spec.IPFamilies; lacksSelector(service) || len(families) == 0 || slices.Contains(families, family) {
+		return Finding{}
+	}
+	return NoFamily.For(string(family))
+}
+
+// OnlyOpensPorts reports whether a VIP needs no backends, because it leads to the node's own ports, as for a ConfigMap's
+// line with an empty value.
+func OnlyOpensPorts(vip *v1alpha1.VIP) bool {
+	return len(vip.Spec.Frontends) == 0 && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 }
 
 // noPod is for a Service with a selector and without any backend. Pods that lack a named port are no

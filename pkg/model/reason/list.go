@@ -41,6 +41,10 @@ var (
 	NoLocalPod  = &Reason{Code: v1alpha1.VIPReasonNoLocalPod, Effect: silent,
 		Sentence: "spec.externalTrafficPolicy is Local, and no node that could hold the address has a ready pod of the Service",
 		Remedy:   "start a pod on such a node, or set the policy to Cluster"}
+	// NoLocalEndpoint is for a Service without a selector, whose endpoints may lack the optional nodeName.
+	NoLocalEndpoint = &Reason{Code: v1alpha1.VIPReasonNoLocalPod, Effect: silent,
+		Sentence: "spec.externalTrafficPolicy is Local, and no ready endpoint has the nodeName of a node that could hold the address",
+		Remedy:   "the Service has no spec.selector, so write its endpoints with such a nodeName, or set the policy to Cluster"}
 	LeftPool = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent,
 		Sentence: "no node can hold it, and VIPPool %s no longer covers it",
 		Remedy:   "name another address in the Service's annotation fairlead.dev/addresses, or name none and set spec.reclaim: Reassign in the pool"}
@@ -126,6 +130,9 @@ var (
 		Remedy: "start pods with spec.selector %q and a port named %q, or correct the selector or spec.ports[].targetPort"}
 	NoSelector = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
 		Remedy: "the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
+	NoFamily = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
+		Sentence: "the Service has no %[1]s endpoints, because its spec.ipFamilies lacks %[1]s",
+		Remedy:   "set its spec.ipFamilyPolicy to PreferDualStack, which needs a dual-stack cluster, or map an address of its family"}
 	OnlyDummy = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
 		Sentence: "the only endpoint is the dummy of Cilium's Gateway or Ingress, whose connections only Cilium can take",
 		Remedy:   "set forwarding ServiceProxy in the pool, or allowServiceProxy there and annotation fairlead.dev/forwarding: ServiceProxy"}

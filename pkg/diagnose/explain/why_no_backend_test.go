@@ -1,0 +1,55 @@
+package explain
+
+import (
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+func TestAnAddressWithOpenPortsNeedsNoBackend(t *testing.T) {
+	facts := testFacts()
+	vip := facts.VIPs[0]
+	vip.Spec.Frontends = nil
+	vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerConfigMap, Name: "vips", OpenPorts: true}}
+	vip.Status.Backends = "0/0"
+	if got := New(facts).ExplainFor(vip, nil); !got.Healthy || !strings.Contains(got.Summary, "the ports of the node itself") {
+		t.Errorf("healthy=%t: %s", got.Healthy, got.Summary)
+	}
+}
+
+func TestAServiceWithoutUsableEndpointsLearnsTheCause(t *testing.T) {
+	unserved := func(facts *Facts) { facts.VIPs[0].Status.Unserved = "shop/web" }
+	vacant := func(facts *Facts) {
+		clear(facts.HolderLeases)
+		facts.VIPs[0].Status = v1alpha1.VIPStatus{Conditions: []metav1.Condition{
+			{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoLocalPod},
+		}}
+	}
+	web := map[string]string{"app": "web"}
+	for _, test := range []struct {
+		change   func(*Facts)
+		selector map[string]string
+		family   corev1.IPFamily
+		want     string
+	}{
+		{unserved, web, corev1.IPv6Protocol, "its spec.ipFamilies lacks IPv4: set its spec.ipFamilyPolicy"},
+		{unserved, web, corev1.IPv4Protocol, "start pods"},
+		{unserved, nil, corev1.IPv6Protocol, "create an EndpointSlice"},
+		{vacant, nil, corev1.IPv4Protocol, "no ready endpoint has the nodeName"},
+		{vacant, web, corev1.IPv4Protocol, "start a pod"},
+	} {
+		facts := testFacts()
+		test.change(&facts)
+		service := &corev1.Service{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+			Spec:       corev1.ServiceSpec{Type: corev1.ServiceTypeNodePort, Selector: test.selector, IPFamilies: []corev1.IPFamily{test.family}},
+		}
+		if got := New(facts).ExplainFor(facts.VIPs[0], service).Summary; !strings.Contains(got, test.want) {
+			t.Errorf("the summary is %q, want %q", got, test.want)
+		}
+	}
+}
