@@ -28,6 +28,8 @@ type judge struct {
 	accepted map[string]values
 	// changingUntil is when an edit of a Service or of its pool has taken effect.
 	changingUntil map[string]time.Duration
+	// separatesAt is when a Service leaves a shared address, as its condition has announced.
+	separatesAt map[string]time.Duration
 	// drainsUntil is when the connections from before such an edit have ended.
 	drainsUntil map[string]time.Duration
 	awaitedAt   time.Duration // when a request last failed that Fairlead could have served
@@ -58,7 +60,7 @@ func newJudge(story Story, stage Stage) *judge {
 	return &judge{
 		world: newWorld(story), stage: stage, slack: stage.Layout().Slack, tracks: map[Frontend]*track{}, changingUntil: map[string]time.Duration{},
 		drainsUntil: map[string]time.Duration{}, accepted: map[string]values{}, verdict: Verdict{Requests: NewTally()},
-		doubleSince: map[netip.Addr]time.Duration{}, failures: map[string]failureSpell{},
+		doubleSince: map[netip.Addr]time.Duration{}, failures: map[string]failureSpell{}, separatesAt: map[string]time.Duration{},
 	}
 }
 
@@ -124,6 +126,7 @@ func (j *judge) followServices() {
 	}
 	tracks := map[Frontend]*track{}
 	for _, name := range j.services {
+		j.followSeparation(name)
 		if j.isChanging(name) && (!j.apiWorks() || j.faults.Has(Cluster, "api-slow", "stale-watches", "kill-controller")) {
 			j.changingUntil[name] = j.now + controllerTime + recoveryTime
 		}

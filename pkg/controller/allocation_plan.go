@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -22,6 +23,10 @@ type allocationPlan struct {
 	request ipam.Request
 	// notes name the problems of addresses that the Service keeps.
 	notes []string
+	// separatesAt is when the Service leaves an address that it may no longer share, or zero. awaitsSeparation says
+	// that this time has not come yet.
+	separatesAt      time.Time
+	awaitsSeparation bool
 	// poolsVersion is the version of the pools with which the plan began.
 	poolsVersion int
 }
@@ -67,12 +72,7 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 	}
 	published := publishedAddresses(svc)
 	earlier := earlierAddresses(svc)
-	byFamily := map[iprange.Family][]*v1alpha1.VIP{}
-	for _, vip := range own {
-		if addr, ok := ipam.AddressOf(vip); ok {
-			byFamily[iprange.FamilyOf(addr)] = append(byFamily[iprange.FamilyOf(addr)], vip)
-		}
-	}
+	byFamily := groupByFamily(own)
 	for _, family := range p.request.Families {
 		want := ipam.AddressRequest{
 			Family: family, Address: request.Addresses[corev1.IPFamily(family)], Pool: request.Pool,
@@ -93,6 +93,13 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 			if keeps {
 				continue
 			}
+			if why := c.whySeparating(vips[best], &p.request, want, published); why != "" {
+				p.separatesAt = c.separationTime(keyOf(svc))
+				if c.config.Now().Before(p.separatesAt) {
+					p.awaitSeparation(why)
+					continue
+				}
+			}
 			want.Replaces = true
 		}
 		want.Earlier = firstOfFamily(earlier, family)
@@ -102,6 +109,16 @@ func (c *Controller) planAllocation(svc *corev1.Service, request viprequest.Requ
 		p.surplus = append(p.surplus, vips...)
 	}
 	return p
+}
+
+func groupByFamily(vips []*v1alpha1.VIP) map[iprange.Family][]*v1alpha1.VIP {
+	byFamily := map[iprange.Family][]*v1alpha1.VIP{}
+	for _, vip := range vips {
+		if addr, ok := ipam.AddressOf(vip); ok {
+			byFamily[iprange.FamilyOf(addr)] = append(byFamily[iprange.FamilyOf(addr)], vip)
+		}
+	}
+	return byFamily
 }
 
 // allPortsTaken reports whether other Services have every port of a request on a VIP. Then the Service

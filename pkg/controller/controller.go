@@ -43,6 +43,7 @@ type Controller struct {
 	annotationConflicts statusConflicts
 	externalIPWarnings  sync.Map                               // the last warning about externalIPs, by Service
 	failingServices     sync.Map                               // when to report the error of a Service next
+	separations         sync.Map                               // when a Service leaves a shared address
 	unconfirmed         atomic.Pointer[sets.Set[announcement]] // nil unless this replica leads
 	watchdog            *leaderelection.HealthzAdaptor
 

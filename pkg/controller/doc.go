@@ -18,10 +18,16 @@
 //
 // A Service keeps its address while possible. A bad annotation, a smaller or deleted pool, or a
 // request for an unavailable address does not release the address. A Service loses an address only
-// in these cases: Fairlead no longer serves the Service; the Service drops the family; the Service
-// gets another address by name; other Services have all ports of the Service on a shared address;
-// or the pool has the policy Reassign. If a Service requires both families and only one is
-// available, the controller releases addresses that were never published.
+// in these cases:
+//   - Fairlead no longer serves the Service, or the Service drops the family.
+//   - The Service asks for another address or pool, and gets it.
+//   - Other Services have all ports of the Service on a shared address.
+//   - The Service has disagreed for 30 s with an earlier Service on a shared address, and gets another.
+//   - The Service got the address by a ConfigMap's line, and is taken out of that line.
+//   - No pool covers the address, and its pool has the policy Reassign.
+//
+// If a Service requires both families and only one is available, the controller releases addresses
+// that were never published.
 //
 // The package never touches a node, Services of other load balancers (except for addresses from
 // Fairlead), the holder of a VIP, or the existence of VIP objects that people created. The package

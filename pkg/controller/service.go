@@ -45,6 +45,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 		stopServing: func(ctx context.Context, svc *corev1.Service, vips []*v1alpha1.VIP) error {
 			c.statusConflicts.forget(key)
 			c.annotationConflicts.forget(key)
+			c.separations.Delete(key)
 			c.statusConflicts.recordPublished(key, nil)
 			c.warnOfExternalIPs(key, svc)
 			if svc == nil {
@@ -107,6 +108,7 @@ func (c *Controller) allocateForService(
 	ctx context.Context, svc *corev1.Service, request viprequest.Request, own []*v1alpha1.VIP,
 ) error {
 	p := c.planAllocation(svc, request, own)
+	c.scheduleSeparation(keyOf(svc), &p)
 	b := serviceBinding(request, &p.request)
 	b.published = publishedAddresses(svc)
 	b.hasPaddedRanges = hasPaddedRanges(svc)

@@ -71,9 +71,12 @@ func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 
 // mayShare reports whether the Services of two frontends agree to share an address. If they want the same port, the
 // port stays closed for the later one.
-func mayShare(a, b v1alpha1.Frontend) bool {
+func mayShare(a, b v1alpha1.Frontend) bool { return sharingDisagreement(a, b) == "" }
+
+// sharingDisagreement tells the Service of frontend a why mayShare is false.
+func sharingDisagreement(a, b v1alpha1.Frontend) string {
 	a.Port, a.EndPort = 0, 0
-	return viprequest.Disagreement(a, b) == ""
+	return viprequest.Disagreement(a, b)
 }
 
 // refusingSharers returns a frontend of each Service that joined a VIP before the requester, and does not agree to

@@ -50,6 +50,7 @@ func TestFirstServiceKeepsASharedAddress(t *testing.T) {
 				stop() // another leader knows the order, too
 				change(w)
 				w.start()
+				time.Sleep(separationDelay)
 				w.wantIngress("guest", "192.0.2.1")
 				w.wantIngress("host", "192.0.2.0")
 			})
@@ -65,6 +66,7 @@ func TestServiceThatComesBackIsTheLast(t *testing.T) {
 		w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeLoadBalancer })
 		w.wantVIPs("192.0.2.0=host+guest")
 		w.edit("host", stopsSharing)
+		time.Sleep(separationDelay)
 		w.wantVIPs("192.0.2.0=guest 192.0.2.1=host")
 	})
 }
