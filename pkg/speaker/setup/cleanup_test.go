@@ -1,0 +1,36 @@
+package setup
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func writeFiles(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	for name, text := range files {
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestACautiousCleanupLeavesTheSysctls(t *testing.T) {
+	const name = "ipv4/vs/conntrack"
+	for cautious, want := range map[bool]string{true: "1", false: "0"} {
+		dir := t.TempDir()
+		writeFiles(t, dir, map[string]string{name: "1", "sysctls.json": `{"` + name + `": {"was": "0", "set": "1"}}`})
+		if _, err := restoreSysctls(t.Context(), &Node{ProcSysNet: dir, StateDir: dir, Cautious: cautious}); err != nil {
+			t.Fatal(err)
+		}
+		got, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil || strings.TrimSpace(string(got)) != want {
+			t.Errorf("cautious %t: the sysctl is %q with error %v, want %s", cautious, got, err, want)
+		}
+	}
+}
