@@ -153,6 +153,9 @@ func (b *balancer) reload(ctx context.Context, content *standalone.Content) {
 		}
 	}
 	b.applyFile(content)
+	if content != nil {
+		b.layers.LogDSRFirewall(ctx, content.DSRPackets())
+	}
 }
 
 // applyFile puts a new content into force. nil means that the file is invalid now.
@@ -205,6 +208,7 @@ func (b *balancer) run(
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() {
+		b.layers.LogDSRFirewall(working, file.DSRPackets())
 		standalone.Follow(working, file, reload, func(content *standalone.Content) { b.reload(working, content) })
 	})
 	work.Go(func() { b.host.Checks.Run(working) })

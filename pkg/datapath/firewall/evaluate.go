@@ -99,28 +99,6 @@ func Stranger(vip netip.Addr) netip.Addr {
 	return netip.MustParseAddr("2001:db8:ffff::1")
 }
 
-// AdmitsOnlyNew returns a chain that may admit a client's SYN, and is certain to drop its later packets if they are
-// untracked. The chain is zero if there is none.
-func (r *Ruleset) AdmitsOnlyNew(syn Packet) (DropChain, error) {
-	for _, chain := range r.filterChains {
-		if !syn.traverses(chain) {
-			continue
-		}
-		// Any client is for a port that only some networks may use, and the stranger for a chain that trusts some hosts.
-		for _, client := range []netip.Addr{{}, Stranger(syn.To.Addr)} {
-			syn.client = client
-			ack := syn
-			ack.untracked = true
-			first := r.evaluateBaseChain(chain, syn)
-			isAdmitted := first&dropped == 0 || (first != dropped && !client.IsValid())
-			if isAdmitted && r.evaluateBaseChain(chain, ack) == dropped {
-				return chain.dropChain(), r.err
-			}
-		}
-	}
-	return DropChain{}, r.err
-}
-
 // outcomes is the set of things that may happen to a packet in a chain. It has several members if a rule
 // depends on something unknown, such as a rate limit.
 type outcomes uint8
@@ -164,6 +142,8 @@ type traversal struct {
 	ruleset   *Ruleset
 	packet    Packet
 	rulesSeen int
+	// metNotrack says that a rule may have exempted the packet from conntrack.
+	metNotrack bool
 }
 
 // evaluateChain follows the packet through a chain. If a rule may match or not, it follows both ways.

@@ -22,9 +22,9 @@ type Packet struct {
 	// AnswerOf makes the packet the answer of a backend, which the node forwards. Out may then be unknown.
 	AnswerOf netip.AddrPort
 
-	client    netip.Addr // invalid: any client
-	untracked bool       // a later packet of a connection by DSR
-	relayed   bool       // DNAT has changed the port to that of the PROXY protocol relay
+	client  netip.Addr // invalid: any client
+	later   LaterState // if set, this is a later packet of a connection by DSR
+	relayed bool       // DNAT has changed the port to that of the PROXY protocol relay
 }
 
 const (
@@ -33,6 +33,8 @@ const (
 	ipvsPriority = 99
 	// dnatPriority is where the kernel runs all DNAT chains (NF_IP_PRI_NAT_DST).
 	dnatPriority = -100
+	// conntrackPriority is where a packet gets its state in prerouting (NF_IP_PRI_CONNTRACK).
+	conntrackPriority = -200
 )
 
 // protocolNumbers has the IANA protocol numbers.
@@ -73,8 +75,8 @@ func (p Packet) stateAndFlags() (state uint16, flags byte) {
 	if p.AnswerOf.IsValid() {
 		return stateEstablished, flagSYN | flagACK
 	}
-	if p.untracked {
-		return stateUntracked, flagACK
+	if p.later != 0 {
+		return uint16(p.later), flagACK
 	}
 	return stateNew, flagSYN
 }

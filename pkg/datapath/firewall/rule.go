@@ -66,7 +66,9 @@ func (r *ruleState) evaluateExpression(name string, data []byte) {
 	number := func(kind uint16) uint64 { return nfnetlink.Number(data, kind) }
 	value := func(kind uint16) []byte { return nfnetlink.Attribute(data, kind, unix.NFTA_DATA_VALUE) }
 	switch name {
-	case "counter", "log", "notrack":
+	case "counter", "log":
+	case "notrack":
+		r.metNotrack = true
 	case "payload":
 		header := r.packet.header(number(unix.NFTA_PAYLOAD_BASE))
 		from := min(number(unix.NFTA_PAYLOAD_OFFSET), uint64(len(header)))
@@ -101,6 +103,8 @@ func (r *ruleState) evaluateExpression(name string, data []byte) {
 		r.verdict = verdictDrop
 	case "target": // of iptables
 		switch nfnetlink.String(data, unix.NFTA_TARGET_NAME) {
+		case "CT", "NOTRACK":
+			r.metNotrack = true
 		case "NFQUEUE":
 			r.verdict = verdictUnknown
 		case "REJECT":
@@ -220,8 +224,10 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 		r.mismatch = plain && info.Dest&uint16(xt.AddrTypeLocal) == 0
 		r.unsure = r.unsure || !plain
 	case *xt.Tcp:
-		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags == 0 && info.Option == 0)
-		r.mismatch = r.mismatch || info.InvFlags == 0 && flags&info.FlagsMask != info.FlagsCmp
+		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags&^xt.TcpInvFlags == 0 && info.Option == 0)
+		hasFlags := flags&info.FlagsMask == info.FlagsCmp
+		isInverted := info.InvFlags&xt.TcpInvFlags != 0
+		r.mismatch = r.mismatch || hasFlags == isInverted
 	case *xt.Udp:
 		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags == 0)
 	case *xt.ConntrackMtinfo3:
@@ -229,7 +235,7 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 			r.unsure = true
 			return
 		}
-		if r.packet.untracked {
+		if state == stateUntracked {
 			state = xtUntracked
 		}
 		if r.packet.relayed {

@@ -14,6 +14,12 @@ func (s *Sysctls) HasIPVSConntrack() bool {
 	return value == ipvsConntrack.value || s.isNeeded(ipvsConntrack)
 }
 
+// HasLooseConntrack reports whether conntrack takes an unknown TCP packet without SYN for new, as by default.
+func (s *Sysctls) HasLooseConntrack() bool {
+	value, _ := s.read("netfilter/nf_conntrack_tcp_loose") // it is on when nf_conntrack is loaded
+	return value != "0"
+}
+
 // LimitTo leaves the sysctls of all other features alone from now on. It restores none, because pods, containers or
 // a speaker may have come to depend on them.
 func (s *Sysctls) LimitTo(needs model.Needs) { s.needs = &needs }

@@ -92,9 +92,14 @@ func (s survey) otherPrograms(ctx context.Context) []sysctl.Finding {
 	return append(findings, returnPaths(), s.kubeProxy())
 }
 
+// lacksNFTables reports whether a request for rules would load nf_tables, or fail.
+func (s survey) lacksNFTables() bool {
+	return s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing)
+}
+
 // findDropChains lists the firewalls of a hook. There are none before nf_tables is loaded.
 func (s survey) findDropChains(ctx context.Context, hook string) ([]firewall.DropChain, error) {
-	if s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing) {
+	if s.lacksNFTables() {
 		return nil, nil
 	}
 	return firewall.DropChains(ctx, hook)

@@ -5,17 +5,29 @@ import (
 	"fmt"
 	"net/netip"
 
+	"k8s.io/klog/v2"
+
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// dsrFirewall finds the frontends with DSR of which a firewall would admit only the SYNs: see model.Needs.IPVSConntrack.
-// inputFirewall reports rules that cannot be read.
-func (s survey) dsrFirewall(ctx context.Context, syns []firewall.Packet) (findings []sysctl.Finding) {
-	if len(syns) == 0 || !s.neededSysctls().HasIPVSConntrack() {
-		return nil
+// LogDSRFirewall logs what check would say about the firewall and the frontends with DSR. Call it after Provide: a new
+// masqueraded port changes the state in which the firewall sees the packets of all other ports.
+func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
+	for _, finding := range l.dsrFirewall(syns) {
+		logger := klog.FromContext(ctx).WithValues("reason", finding.Detail, "remedy", finding.Remedy)
+		if finding.State == sysctl.Note {
+			logger.Info("A firewall may break connections of " + finding.What)
+		} else {
+			logger.Error(nil, "A firewall breaks the connections of "+finding.What)
+		}
 	}
-	if chains, _ := s.findDropChains(ctx, "input"); len(chains) == 0 {
+}
+
+// dsrFirewall finds the frontends with DSR of which a firewall would admit only the SYNs.
+// inputFirewall reports rules that cannot be read.
+func (l *Layers) dsrFirewall(syns []firewall.Packet) (findings []sysctl.Finding) {
+	if len(syns) == 0 {
 		return nil
 	}
 	rules, err := firewall.Open(StandaloneTable)
@@ -23,17 +35,36 @@ func (s survey) dsrFirewall(ctx context.Context, syns []firewall.Packet) (findin
 		return nil
 	}
 	defer rules.Close()
+	later := l.laterState()
 	for _, syn := range syns {
-		chain, err := rules.AdmitsOnlyNew(syn)
+		chain, forAll, err := rules.AdmitsOnlySYN(syn, later)
 		if err != nil || chain == (firewall.DropChain{}) {
 			continue
 		}
-		findings = append(findings, sysctl.Finding{
+		finding := sysctl.Finding{
 			What: "frontend " + netip.AddrPortFrom(syn.To.Addr, syn.To.Port).String(), State: sysctl.NeedsYou,
-			Why:    "with net.ipv4.vs.conntrack=1, only the first packet of a connection by Direct or Tunnel is new",
-			Detail: chain.String() + " admits the port only in the conntrack state new, so every request fails",
-			Remedy: fmt.Sprintf("let the rule for TCP port %d accept the state untracked, too, or remove its condition on the state", syn.To.Port),
-		})
+			Why:    "the firewall sees no answers of Direct or Tunnel, so their connections never count as established",
+			Detail: fmt.Sprintf("%s admits a client's SYN, but drops its later packets, which have the conntrack state %s", chain, later),
+			Remedy: "run " + chain.AcceptWithoutSYN(syn.To.Addr) + ", and add the same rule to the configuration of the firewall",
+		}
+		if !forAll {
+			finding.Detail += ", unless a rule trusts the client's address"
+		}
+		// keepalived has the same state, so a site that has worked with it has only trusted clients.
+		if !forAll && later == firewall.LaterNew {
+			finding.State = sysctl.Note
+		}
+		findings = append(findings, finding)
 	}
 	return findings
+}
+
+// laterState returns the state of a client's packets after the SYN: see model.Needs.IPVSConntrack. If conntrack calls
+// them invalid, Fairlead's rules make them untracked.
+func (l *Layers) laterState() firewall.LaterState {
+	sysctls := l.neededSysctls()
+	if sysctls.HasIPVSConntrack() || !sysctls.HasLooseConntrack() {
+		return firewall.LaterUntracked
+	}
+	return firewall.LaterNew
 }

@@ -51,7 +51,11 @@ func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []str
 	if !needs.IPVS {
 		return slices.Concat(findings, routing, []sysctl.Finding{s.inputFirewall(ctx), returnPaths()})
 	}
-	return slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), routing, s.otherPrograms(ctx), s.dsrFirewall(ctx, dsr))
+	findings = slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), routing, s.otherPrograms(ctx))
+	if s.lacksNFTables() {
+		return findings
+	}
+	return append(findings, s.dsrFirewall(dsr)...)
 }
 
 // Report writes findings. The error says how many need a person.
