@@ -37,7 +37,7 @@ var works = map[Settings]Settings{
 	ConfigMap: balancing&^ServiceProxy | UDP | Affinity | Local | SourceRanges | ProxyProtocol | LastResort | Gateway | ECMP | Shared,
 	Isolated: balancing&^(Transparent|DSR) | PortRange | UDP | Affinity | Local | SourceRanges | LastResort |
 		Gateway | Shared | ConfigMap,
-	NodePorts: All &^ Affinity, // the rules for NodeBackends apply
+	NodePorts: All &^ (Affinity | Local), // the rules for NodeBackends apply
 }
 
 func TestEachPairIsJudged(t *testing.T) {

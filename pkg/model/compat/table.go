@@ -87,6 +87,9 @@ var Table = []Rule{
 	{Setting: Affinity, With: NodePorts, If: ECMP, Unless: ProxyProtocol, Verdict: Warned, Effect: reason.NoAffinity,
 		Why: why("routers that hash ports send a client to several nodes, and kube-proxy takes each of them for another client",
 			"let the routers hash only addresses, or choose backends of kind Pods")},
+	{Setting: NodePorts, With: Local, Unless: ServiceProxy, Verdict: Warned, Effect: reason.LosesInUpdates,
+		Why: why("with externalTrafficPolicy Local a NodePort drops connections until kube-proxy knows a new pod, "+
+			"and pods behind it do not see their clients", "choose backends of kind Pods")},
 	{Setting: Egress, With: Masquerade, If: UDP | PortRange, Unless: Local, Verdict: Warned, Effect: reason.OtherSourcePort,
 		Why: why("with Masquerade the client's flow occupies the port from which the pod sends to that client, as for RTP",
 			"set externalTrafficPolicy Local, or forwarding Transparent")},
