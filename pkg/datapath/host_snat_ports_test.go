@@ -60,19 +60,21 @@ func sendFrom(t *testing.T, space *netnstest.Space, proto, from, to string) {
 }
 
 // The previous holder may take answers to its old translated ports for its own. The new holder
-// must therefore avoid these ports, and no others.
+// must therefore avoid these ports, and no others. A reserved port stays one, as NFS demands.
 func TestKernelNewHolderAvoidsEarlierSNATPorts(t *testing.T) {
 	n := buildHost(t)
 	elsewhere := []string{"10.0.0.101", "fd00::101"}
 	n.backends[0].Address("eth0", "10.0.0.101/24", "fd00::101/64")
 	n.closed = model.Closed(netip.MustParseAddr(elsewhere[0]), netip.MustParseAddr(elsewhere[1]))
 	n.apply()
-	const asked, other = 41000, 42000
+	const asked, other, reserved = 41000, 42000, 711
 	for i, vip := range vips {
 		for _, proto := range []string{"tcp", "udp"} {
-			sendFrom(t, n.holder, proto, netip.AddrPortFrom(netip.MustParseAddr(holders[i]),
-				asked).String(), net.JoinHostPort(elsewhere[i], "8080"))
-			for _, port := range []uint16{asked, other} {
+			for _, port := range []uint16{asked, reserved} {
+				sendFrom(t, n.holder, proto, netip.AddrPortFrom(netip.MustParseAddr(holders[i]),
+					port).String(), net.JoinHostPort(elsewhere[i], "8080"))
+			}
+			for _, port := range []uint16{asked, other, reserved} {
 				sendFrom(t, n.client, proto, netip.AddrPortFrom(netip.MustParseAddr(clients[i]),
 					port).String(), net.JoinHostPort(vip, "80"))
 			}
@@ -81,12 +83,14 @@ func TestKernelNewHolderAvoidsEarlierSNATPorts(t *testing.T) {
 	var flows []*netlink.ConntrackFlow
 	netnstest.Eventually(t, "all connections are tracked", time.Minute, func() bool {
 		flows = n.translated()
-		return len(flows) >= 8
+		return len(flows) >= 12
 	})
 	for _, flow := range flows {
 		switch source := flow.Reverse.DstPort; {
 		case flow.Forward.SrcPort == other && source != other:
 			t.Errorf("source port %d differs from the client's port: %v", source, flow)
+		case flow.Forward.SrcPort == reserved && source >= 1024:
+			t.Errorf("source port %d, want one below 1024: %v", source, flow)
 		case flow.Forward.SrcPort == asked && (source < 1024 || source >= 32768):
 			t.Errorf("source port %d, want 1024 to 32767: %v", source, flow)
 		}

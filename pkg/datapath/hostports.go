@@ -16,7 +16,7 @@ import (
 
 // hostPorts is the result of the last probe for host ports.
 type hostPorts struct {
-	probes []model.Frontend // the ports of service proxy frontends, at the addresses of this node
+	probes []model.Frontend // this node's backends, and the ports of service proxy frontends at its addresses
 	found  []model.Frontend // see Table.HostPorts
 }
 
@@ -37,11 +37,14 @@ func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPo
 	}
 }
 
-// hostPortProbes returns the ports at which a host port would collide with a frontend.
-func hostPortProbes(state model.NodeState) []model.Frontend {
+// hostPortProbes returns the ports at which a host port would collide with a frontend, or be a backend.
+func (s *step) hostPortProbes() []model.Frontend {
 	probes := map[model.Frontend]bool{} // most VIPs have the same few ports
-	for _, redirect := range possibleRedirects(state) {
+	for _, redirect := range possibleRedirects(s.want) {
 		probes[model.Frontend{Addr: redirect.Node, Port: redirect.Port, Proto: redirect.Proto}] = true
+	}
+	for _, own := range s.possibleOwnHostPorts(s.want.VIPs) {
+		probes[probeOf(own)] = true
 	}
 	return slices.SortedFunc(maps.Keys(probes), model.Frontend.Compare)
 }
@@ -52,16 +55,19 @@ func (s *step) addKnownHostPortRedirects() {
 	if s.cache[LayerNFTables] == cacheUnknown && s.hostPorts.probes == nil {
 		s.findHostPorts(nil)
 	}
+	s.want.ProbesOwnBackends = s.mayHaveOwnHostPorts()
+	s.withOwnHostPorts = s.want.VIPs
+	s.want.VIPs = s.withoutOwnHostPorts(s.withOwnHostPorts)
 	s.setHostPortRedirects()
+	s.redirectToOwnHostPorts(s.before) // IPVS still has these weights
 }
 
-// probeHostPorts looks for host ports that collide with new frontends, and adds their redirects. The table must
-// already have these frontends.
+// probeHostPorts looks for host ports at new frontends and backends. The table must already have the rules for probes.
 func (s *step) probeHostPorts() {
-	probes := hostPortProbes(s.want)
+	probes := s.hostPortProbes()
 	if s.tableRead || !slices.Equal(probes, s.hostPorts.probes) {
 		s.findHostPorts(probes)
-		s.setHostPortRedirects()
+		s.want.VIPs = s.withoutOwnHostPorts(s.withOwnHostPorts)
 	}
 }
 
@@ -74,7 +80,7 @@ func (s *step) findHostPorts(probes []model.Frontend) {
 	s.hostPorts = hostPorts{probes, found}
 }
 
-// setHostPortRedirects puts a redirect into the wanted state for each frontend that collides with a host port.
+// setHostPortRedirects puts a redirect into the wanted state for each frontend that collides with a host port, or needs one.
 func (s *step) setHostPortRedirects() {
 	s.want.HostPortRedirects = nil
 	if len(s.hostPorts.found) == 0 {
@@ -90,6 +96,7 @@ func (s *step) setHostPortRedirects() {
 			s.want.HostPortRedirects = append(s.want.HostPortRedirects, redirect)
 		}
 	}
+	s.redirectToOwnHostPorts(s.want.VIPs)
 }
 
 // portOf returns a frontend with only the family of its address.

@@ -27,6 +27,7 @@ type step struct {
 
 	tableRead         bool         // this Apply has read the whole nftables table, and it is now as wanted
 	bindingsUnchanged bool         // exactly the wanted VIPs are bound and announced
+	withOwnHostPorts  model.VIPs   // the wanted VIPs before this node left out its host ports
 	flushing          []netip.Addr // VIPs that lose backends in this Apply: see conn_flush.go
 }
 
@@ -70,11 +71,12 @@ func (s *step) run(ctx context.Context) error {
 	}
 
 	// 4. Change IPVS, as far as the time budget allows.
+	s.probeHostPorts()
 	s.syncIPVS(bound)
 	s.scheduleBackendRestore()
 
 	// 5. Write the final nftables rules: open the new ports, and drop the obsolete VIPs.
-	s.probeHostPorts()
+	s.setHostPortRedirects()
 	if err := s.syncNFTables(ctx, s.tableState(s.remainingObsoleteVIPs())); err != nil {
 		if s.findVIPsRefusedByNFTables(ctx) {
 			return s.run(ctx)

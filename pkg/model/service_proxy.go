@@ -10,7 +10,7 @@ import (
 const KubeProxyDevice = "kube-ipvs0"
 
 // HostPortRedirect is how a frontend with forwarding ServiceProxy reaches the service proxy if a pod has a hostPort
-// with the same number: by its NodePort.
+// with the same number: by its NodePort. For an OwnBackend that is a host port, Node and NodePort name that backend.
 type HostPortRedirect struct {
 	Frontend
 	// NodePort is 0 if the Service has none.

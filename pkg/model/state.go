@@ -44,6 +44,10 @@ type VIP struct {
 	DSRBackends []DSRBackend
 	// HasOwnDSRBackend says that the node is a DSR backend of a frontend, as the holder or not.
 	HasOwnDSRBackend bool
+	// ForwardsByDSR says that a virtual service without a mark has forwarding Direct or Tunnel.
+	ForwardsByDSR bool
+	// OwnBackends are the backends at addresses of this node, for frontends with DSR or with backends of kind Nodes or Static.
+	OwnBackends []OwnBackend
 	// ServiceProxyFrontends are the frontends whose connections the cluster's service proxy takes.
 	ServiceProxyFrontends []Frontend
 	// InternalServiceProxyFrontends are the frontends of VirtualServices whose connections from this node and its pods the service
@@ -121,7 +125,7 @@ type Shared struct {
 
 	// PodSourceIPs has the address from which this node reaches each of Pods.
 	PodSourceIPs map[netip.Addr]netip.Addr
-	// PodLinks are the interfaces of pods. For source ranges, InternalServiceProxyFrontends and Transparent these pods count as this node.
+	// PodLinks are the interfaces of pods. For source ranges, DSR, InternalServiceProxyFrontends and Transparent these pods count as this node.
 	PodLinks []string
 	// LoopLinks are the interfaces of pods, if Pods has the unspecified address.
 	LoopLinks []string
@@ -129,6 +133,8 @@ type Shared struct {
 	Untracked []Frontend
 	// HostPortRedirects are those of the VIPs whose frontends meet a host port.
 	HostPortRedirects []HostPortRedirect
+	// ProbesOwnBackends says that the node looks for host ports at some OwnBackends.
+	ProbesOwnBackends bool
 	// OwnTunnelDevices are the tunnel devices that no other program uses.
 	OwnTunnelDevices []string
 	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.

@@ -116,6 +116,34 @@ func (s *Snapshot) interfaceToHolder(vip *v1alpha1.VIP, addr netip.Addr) string 
 	return name
 }
 
+// dsrServersOf returns the backends that have a VIP on an interface, because some port reaches them by DSR. Only backends
+// other than pods could see the VIP as source IP, so without these the result is empty.
+func (s *Snapshot) dsrServersOf(vip *v1alpha1.VIP, addr netip.Addr) map[netip.Addr]bool {
+	if !slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return !onPods(&f) }) {
+		return nil
+	}
+	servers := map[netip.Addr]bool{}
+	for i := range vip.Spec.Frontends {
+		frontend := &vip.Spec.Frontends[i]
+		if !s.forwardsByDSR(frontend, nil) { // saves the list of members
+			continue
+		}
+		members, _ := s.members(addr, frontend) // the plan of the frontend reports the error
+		if !s.forwardsByDSR(frontend, members) {
+			continue
+		}
+		for _, m := range members {
+			servers[m.addr.Addr()] = true
+		}
+	}
+	return servers
+}
+
+func (s *Snapshot) forwardsByDSR(frontend *v1alpha1.Frontend, members []member) bool {
+	forwarding, _ := s.forwarding(frontend, members) // the plan of the frontend reports the error
+	return forwarding != model.Masquerade
+}
+
 // snatSource chooses the source address for packets to the backends of a frontend. Nodes and listed
 // addresses see the VIP if the VIP is in a network of this node: answers to the VIP then take the
 // same way as answers to the node.
@@ -125,12 +153,15 @@ func (s *Snapshot) snatSource(frontend *v1alpha1.Frontend, vip netip.Addr, membe
 			return inNetworkOf(item, vip) && inNetworkOf(item, m.addr.Addr())
 		})
 	}
+	hasVIP := func(m member) bool { return s.dsrServers[m.addr.Addr()] }
 	switch {
 	case onPods(frontend) && isLocal(frontend):
 		return model.FromClient
 	case onPods(frontend):
 		return model.FromNode
 	case s.gateway != "" && slices.ContainsFunc(members, offLink): // their answers to the VIP would take another link
+		return model.FromNode
+	case slices.ContainsFunc(members, hasVIP): // they would answer themselves
 		return model.FromNode
 	}
 	for _, candidate := range s.Interfaces {

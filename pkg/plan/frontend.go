@@ -21,12 +21,14 @@ type frontendPlan struct {
 	onlySourceRanges bool              // the kernel gets only the source ranges
 	dsrBackend       *model.DSRBackend // set if this node is a backend and the holder balances
 	isDSRBackend     bool              // whoever balances
-	tunnelEndpoint   netip.Addr        // where this node takes tunnelled packets, if at all
-	encapsulates     bool              // backends get their packets in tunnels
-	transparent      *transparent      // set if pods of all nodes see the client
-	relayed          model.Relayed     // has no PROXY protocol version unless clients go to the relay
-	nodePort         uint16            // for a host port redirect
-	endpoints        []netip.Addr      // for the same: those that may be on this node
+	usesDSR          bool              // the forwarding is Direct or Tunnel
+	ownBackend       *model.OwnBackend
+	tunnelEndpoint   netip.Addr    // where this node takes tunnelled packets, if at all
+	encapsulates     bool          // backends get their packets in tunnels
+	transparent      *transparent  // set if pods of all nodes see the client
+	relayed          model.Relayed // has no PROXY protocol version unless clients go to the relay
+	nodePort         uint16        // for a host port redirect
+	endpoints        []netip.Addr  // for the same: those that may be on this node
 	snats            []model.SNAT
 	keepsSourceIP    bool         // some backends see the client
 	dsrUplinks       []string     // the uplinks, if no answer to their clients passes this node
@@ -102,10 +104,20 @@ func (f frontendPlan) addTo(p *VIPPlan) {
 		return
 	}
 	state.HasOwnDSRBackend = state.HasOwnDSRBackend || f.isDSRBackend
+	if f.ownBackend != nil {
+		state.OwnBackends = append(state.OwnBackends, *f.ownBackend)
+	}
 	if f.dsrBackend != nil {
 		state.DSRBackends = append(state.DSRBackends, *f.dsrBackend)
 		return
 	}
+	f.addBalancingTo(p)
+}
+
+// addBalancingTo adds what a node needs that balances the frontend, by IPVS or by the service proxy.
+func (f frontendPlan) addBalancingTo(p *VIPPlan) {
+	state := p.State
+	state.ForwardsByDSR = state.ForwardsByDSR || f.usesDSR
 	if f.usesServiceProxy {
 		state.ServiceProxyFrontends = append(state.ServiceProxyFrontends, f.virtualService.Frontend)
 		p.ServiceProxyEndpoints = append(p.ServiceProxyEndpoints, f.virtualService)
@@ -183,31 +195,13 @@ func (s *Snapshot) planFrontend(
 	fitWeights(out.virtualService.Backends, scheduler)
 	if !s.backendOnly {
 		out.avoidDeadNodes(s, slices.Concat(members, nodePorts.dead), forwarding)
+		out.drainEvacuatedNodes(s, frontend, members)
 		out.listFailedChecks()
 		out.eject(s, frontend)
 		out.keepsBusyPods = keepsBusyPods(frontend, members)
 	}
-	switch {
-	case s.isTransparent(frontend) && out.forwardingProblem == nil:
-		out.planTransparent(s, members)
-	case forwarding == model.Masquerade:
-		source := s.snatSource(frontend, addr, members)
-		out.snats = snatsFor(key, out.virtualService.Backends, source)
-		out.keepsSourceIP = source == model.FromClient
-	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
-		out.dsrBackend = s.dsrBackend(key, forwarding, members)
-		if out.dsrBackend != nil {
-			out.tunnelEndpoint = out.dsrBackend.TunnelEndpoint
-		}
-	case (s.Routed[vip] || s.Leaving[vip]) && scheduler.Slots() == 0:
-		out.keepOnThisNode(s)
-	}
-	if forwarding == model.Tunnel && out.dsrBackend == nil {
-		out.avoidFailedTunnels(s)
-	}
-	if forwarding != model.Masquerade && out.dsrBackend == nil && s.gateway != "" {
-		out.avoidNodesWithoutGateway(s)
-	}
+	out.planForwarding(s, vip, frontend, members, forwarding)
+	out.planOwnBackend(s, vip, frontend, members)
 	if s.backendOnly {
 		out.keepLocalBackends(s, members)
 	}
@@ -219,6 +213,33 @@ func (s *Snapshot) planFrontend(
 	out.pods = s.policyLoopPods(frontend, members, out.virtualService.Backends)
 	out.bypassProblem = out.policyProblem(s, members)
 	return out, nil
+}
+
+// planForwarding plans the way of packets to the chosen backends.
+func (f *frontendPlan) planForwarding(s *Snapshot, vip string, frontend *v1alpha1.Frontend, members []member, forwarding model.Forwarding) {
+	key := f.virtualService.Frontend
+	f.usesDSR = forwarding != model.Masquerade
+	switch {
+	case s.isTransparent(frontend) && f.forwardingProblem == nil:
+		f.planTransparent(s, members)
+	case forwarding == model.Masquerade:
+		source := s.snatSource(frontend, key.Addr, members)
+		f.snats = snatsFor(key, f.virtualService.Backends, source)
+		f.keepsSourceIP = source == model.FromClient
+	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
+		f.dsrBackend = s.dsrBackend(key, forwarding, members)
+		if f.dsrBackend != nil {
+			f.tunnelEndpoint = f.dsrBackend.TunnelEndpoint
+		}
+	case (s.Routed[vip] || s.Leaving[vip]) && f.virtualService.Scheduler.Slots() == 0:
+		f.keepOnThisNode(s)
+	}
+	if forwarding == model.Tunnel && f.dsrBackend == nil {
+		f.avoidFailedTunnels(s)
+	}
+	if forwarding != model.Masquerade && f.dsrBackend == nil && s.gateway != "" {
+		f.avoidNodesWithoutGateway(s)
+	}
 }
 
 // planChecks decides which backends this node checks.

@@ -84,6 +84,7 @@ type Snapshot struct {
 	proxyProtocols  map[netip.AddrPort]model.ProxyProtocol // of the backends of that VIP
 	rangeFrontends  []v1alpha1.Frontend                    // all frontends of that VIP, if it has a port range
 	gateway         v1alpha1.GatewayAddress                // of that VIP
+	dsrServers      map[netip.Addr]bool                    // of that VIP
 	untrustedSlices map[types.NamespacedName]string        // see inputs.untrustedSlices
 }
 
@@ -146,6 +147,7 @@ func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 		snapshot.rangeFrontends = vip.Spec.Frontends
 	}
 	snapshot.gateway = vip.Spec.Gateway
+	snapshot.dsrServers = snapshot.dsrServersOf(vip, addr)
 	errs := p.planFrontends(snapshot, vip)
 	p.Checked = distinctChecks(p.Checked)
 	p.locations = sortedUnique(p.locations, backendLocation.compare)

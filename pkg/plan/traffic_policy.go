@@ -94,8 +94,8 @@ func (s *Snapshot) withoutOwnNodePort(vip netip.Addr, frontend *v1alpha1.Fronten
 		return frontend, skippedNodePorts{}
 	}
 	others, err := s.members(vip, frontend)
-	lives := func(m member) bool { return m.readiness == ready && s.DeadNodes[m.node] == "" }
-	if err != nil || slices.ContainsFunc(others, lives) {
+	serves := func(m member) bool { return s.isBetterThanPods(frontend, m) }
+	if err != nil || slices.ContainsFunc(others, serves) {
 		return frontend, skippedNodePorts{}
 	}
 	isSelf := func(node NodeInfo) bool { return node.Name == s.Node }

@@ -181,6 +181,7 @@ func union[T comparable](plans []*VIPPlan, list func(*VIPPlan) []T, compare func
 func orderLists(vip *model.VIP) {
 	vip.VirtualServices = sortedUnique(vip.VirtualServices, model.CompareVirtualServices)
 	vip.DSRBackends = sortedUnique(vip.DSRBackends, func(a, b model.DSRBackend) int { return a.Compare(b.Frontend) })
+	vip.OwnBackends = sortedUnique(vip.OwnBackends, func(a, b model.OwnBackend) int { return a.Compare(b.Frontend) })
 	vip.SourceRanges = sortedUnique(vip.SourceRanges,
 		func(a, b model.SourceRanges) int { return a.Frontend.Compare(b.Frontend) })
 	vip.ServiceProxyFrontends = sortedUnique(vip.ServiceProxyFrontends, model.Frontend.Compare)

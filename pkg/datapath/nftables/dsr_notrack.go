@@ -28,7 +28,8 @@ func (t *Table) NATedFrontends(s model.Shared) (map[netip.AddrPort]bool, error) 
 	tunnelPeers := model.SetOf(s.TunnelPeers)
 	err := t.deleteFlows(func(f flow) bool {
 		client := f.src.Addr()
-		if f.proto == unix.IPPROTO_TCP && f.replySrc != f.dst && !found[f.dst] && !tunnelPeers[client] &&
+		isNode := tunnelPeers[client] || client == f.dst.Addr() // the holder's processes send from the VIP
+		if f.proto == unix.IPPROTO_TCP && f.replySrc != f.dst && !found[f.dst] && !isNode &&
 			!slices.ContainsFunc(s.MasqueradedNetworks, func(network netip.Prefix) bool { return network.Contains(client) }) {
 			found[f.dst] = true
 		}

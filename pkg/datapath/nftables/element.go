@@ -92,6 +92,7 @@ func elementsOf(s model.NodeState) ([]element, error) {
 		elements = appendAccess(elements, vip)
 		elements = appendForwarding(elements, vip)
 		elements = appendSNATs(elements, vip)
+		elements = appendDSRClients(elements, vip)
 		if len(vip.PortRanges) > 0 {
 			elements = append(elements[:first], extendPortRanges(elements[first:], vip)...)
 		}

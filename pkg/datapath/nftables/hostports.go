@@ -16,9 +16,9 @@ import (
 )
 
 // Host ports are rules of iptables, of iptables-legacy or of nftables, in any form. So the package reads none of
-// them. It lets the first packet of a connection arrive on lo, and rules/service-proxy.nft records where it would go.
+// them. It lets the first packet of a connection arrive on lo, and rules/hostport-probe.nft records where it would go.
 
-// Names of the sets and maps of rules/service-proxy.nft and rules/hostports.nft.
+// Names of the sets and maps of rules/hostport-probe.nft and rules/hostports.nft.
 const (
 	hostPorts4, hostPorts6 = "hostports4", "hostports6"
 	detoured4, detoured6   = "detoured4", "detoured6"
@@ -30,7 +30,7 @@ const (
 // HostPorts sends a probe to each of some ports of this node. It returns the ports that other programs have lately
 // translated, sorted, each with the new destination as its address. A result may come only with the next call.
 //
-// Probes need a table with a frontend of the service proxy. The first call with probes must be in a thread of the
+// Probes need a table with the part hostport-probe. The first call with probes must be in a thread of the
 // namespace. HostPorts may run at the same time as the other methods.
 func (t *Table) HostPorts(probes []model.Frontend) (found []model.Frontend, err error) {
 	for _, probe := range probes {

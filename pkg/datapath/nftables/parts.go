@@ -26,11 +26,11 @@ var optionalParts = []struct {
 	{"pmtu", func(s model.NodeState) bool { return s.Multipath }, nil},
 	{"loop", func(s model.NodeState) bool { return len(s.Pods) > 0 }, appendLoopPods},
 	{"relay", func(s model.NodeState) bool { return s.UsesRelay }, nil},
-	{"service-proxy", anyVIP(func(vip *model.VIP) bool {
-		return len(vip.ServiceProxyFrontends)+len(vip.InternalServiceProxyFrontends) > 0
-	}), nil},
+	{"hostport-probe", func(s model.NodeState) bool { return s.ProbesOwnBackends || usesServiceProxy(s) }, nil},
+	{"service-proxy", usesServiceProxy, nil},
 	{"internal-traffic", anyVIP(func(vip *model.VIP) bool { return len(vip.InternalServiceProxyFrontends) > 0 }), nil},
 	{"hostports", func(s model.NodeState) bool { return len(s.HostPortRedirects) > 0 }, appendHostPortRedirects},
+	{"dsr-clients", anyVIP(func(vip *model.VIP) bool { return vip.ForwardsByDSR }), nil},
 	{"dsr-notrack", func(s model.NodeState) bool { return len(s.Untracked) > 0 }, appendUntracked},
 	{"egress", func(s model.NodeState) bool { return len(s.Egress) > 0 }, appendEgress},
 	{"gateway", func(s model.NodeState) bool { return len(s.Gateways) > 0 }, appendGateways},
@@ -39,6 +39,12 @@ var optionalParts = []struct {
 
 func anyVIP(matches func(*model.VIP) bool) func(model.NodeState) bool {
 	return func(s model.NodeState) bool { return slices.ContainsFunc(s.VIPs, matches) }
+}
+
+func usesServiceProxy(s model.NodeState) bool {
+	return slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool {
+		return len(vip.ServiceProxyFrontends)+len(vip.InternalServiceProxyFrontends) > 0
+	})
 }
 
 func hasTunnels(s model.NodeState) bool { return len(s.TunnelEndpoints)+len(s.PodTunnels) > 0 }

@@ -26,6 +26,7 @@ const (
 var frontendSets = model.SetOf([]string{
 	services4, services6, restricted4, restricted6, sources4, sources6, barred4, barred6, translations4, translations6,
 	onesided4, onesided6, tunnelled4, tunnelled6, outside4, outside6, unwrapped4, unwrapped6, portRanges4, portRanges6,
+	nearest4, nearest6,
 })
 
 // leaderSets are the sets that lead a frontend to its marked virtual services.

@@ -36,6 +36,9 @@ func allForwardings() model.NodeState {
 				VIP: addr, Backend: netip.AddrPortFrom(s.Pods[i], 80), Proto: model.TCP, Source: model.FromClient,
 			}},
 		})
+		dsr := s.VIPs.Find(addr)
+		dsr.ForwardsByDSR = true
+		dsr.VirtualServices[0].Backends = []model.Backend{{Addr: netip.AddrPortFrom(s.TunnelPeers[i], 80), Weight: 1, Forwarding: model.Direct}}
 		s.Untracked = append(slices.Clone(s.Untracked), tcp)
 		s.HostPortRedirects = append(s.HostPortRedirects, model.HostPortRedirect{
 			Frontend: udp, NodePort: 30053, Node: s.TunnelPeers[i], HostPortPods: s.Pods[i : i+1],

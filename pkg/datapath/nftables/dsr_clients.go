@@ -1,0 +1,54 @@
+package nftables
+
+import (
+	"net/netip"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Names of the sets and maps of rules/dsr-clients.nft.
+const (
+	nearest4, nearest6 = "nearest4", "nearest6"
+	chosen4, chosen6   = "chosen4", "chosen6"
+)
+
+// appendDSRClients adds the elements that lead this node's own clients to one backend of each DSR frontend.
+func appendDSRClients(elements []element, vip *model.VIP) []element {
+	if !vip.ForwardsByDSR {
+		return elements
+	}
+	for _, service := range vip.VirtualServices {
+		backend := nearestBackend(vip, service)
+		if service.Mark != 0 || !backend.IsValid() {
+			continue
+		}
+		nearest := frontendElement(service.Frontend, nearest4, nearest6)
+		nearest.value = backend.String()
+		chosen := addressElement(vip.Addr, chosen4, chosen6)
+		chosen.backend = backend
+		elements = append(elements, nearest, chosen)
+	}
+	return elements
+}
+
+// nearestBackend returns this node's own DSR backend if that takes connections, and otherwise the first that does.
+// The result is invalid if no other host takes any. IPVS then serves all clients, even by a socket that is bound to the VIP.
+func nearestBackend(vip *model.VIP, service model.VirtualService) netip.Addr {
+	var own, other netip.Addr
+	ownBackend := vip.OwnBackend(service.Frontend)
+	for _, b := range service.Backends {
+		addr := b.Addr.Addr()
+		if b.Weight == 0 || b.Forwarding == model.Masquerade || addr.Is4() != vip.Addr.Is4() {
+			continue
+		}
+		if b.Addr == ownBackend {
+			own = addr
+		} else if !other.IsValid() {
+			other = addr
+		}
+	}
+	if own.IsValid() && other.IsValid() {
+		return own
+	}
+	return other
+}

@@ -1,0 +1,31 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// planOwnBackend finds the backend at an address of this node. A standby names it, too, so that it knows its host ports
+// before a takeover. An isolated datapath reaches its node like any other.
+func (f *frontendPlan) planOwnBackend(s *Snapshot, vip string, frontend *v1alpha1.Frontend, members []member) {
+	self := s.nodeIndex.byName[s.Node]
+	isNeeded := f.usesDSR || hasListedBackends(frontend)
+	if !isNeeded || self == nil || s.Isolated || s.backendOnly {
+		return
+	}
+	key := f.virtualService.Frontend
+	i := slices.IndexFunc(members, func(m member) bool {
+		addr := m.addr.Addr()
+		isOwn := slices.Contains(self.Addresses, addr) || slices.Contains(self.Own, addr)
+		return isOwn && addr.Is4() == key.Addr.Is4()
+	})
+	if i < 0 {
+		return
+	}
+	f.ownBackend = &model.OwnBackend{
+		Frontend: key, Backend: members[i].addr, MayBeHostPort: hasListedBackends(frontend),
+		GetsForwarded: f.usesDSR && (s.Routed[vip] || s.Leaving[vip]),
+	}
+}
