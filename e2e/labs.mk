@@ -72,8 +72,14 @@ test-lab: $(if $(filter $(NAME),$(labs)),setup)
 	$(or $(lab.$(NAME)),$(error NAME="$(NAME)" is no lab: choose one of $(labs)))
 
 # Speakers of each release and of this tree side by side, during an upgrade. Needs a quiet machine.
+# First the table of ordinary days is compared with that of the last release. Early releases have none.
+days := e2e/scripts/ordinary-days.md
 .PHONY: test-upgrade
 test-upgrade: setup
+	set -e; last=$(lastword $(RELEASE)); table=$$(git ls-tree --name-only $$last $(days)); \
+	  if [ -z "$$table" ]; then echo "$$last has no table of ordinary days"; exit; fi; \
+	  git show $$last:$(days) >bin/released-days.md; \
+	  FAIRLEAD_RELEASED_DAYS=$(CURDIR)/bin/released-days.md $(GO) test -count=1 ./e2e/scripts -v -run '^TestNoDayIsWorse'
 	set -e; for commit in $(RELEASE); do echo "upgrading from $$commit"; release=$$(e2e/release.sh $$commit); \
 	  FAIRLEAD_UPGRADE=1 $(call in_lab,--nodes 3 --release $$release,AnUpgrade); done
 

@@ -19,6 +19,15 @@ type act struct {
 // takesLong reports whether make test leaves an act out.
 func (a act) takesLong() bool { return a.name == "rollout-100s" || strings.HasPrefix(a.name, "boot-") }
 
+// statusMargin returns how much the times of status may vary. In the controllers' election client-go waits at random
+// for up to 4.4 s.
+func (a act) statusMargin() time.Duration {
+	if a.name == "new-controller" || strings.HasPrefix(a.name, "boot-") {
+		return 5 * time.Second
+	}
+	return statusEvery // one look may come before or after a change
+}
+
 func anySite(daySite) bool        { return true }
 func severalNodes(s daySite) bool { return s.nodes > 1 }
 func withLine(s daySite) bool     { return s.line }
@@ -46,8 +55,7 @@ var acts = []act{
 	{"join", "A node joins, and gets no pod.", anySite, func(d *day) { check(d.Join("n4")) }},
 	{"retire", "n1 is drained and shut down, and its Node is deleted 5 s later.", severalNodes, (*day).retire},
 
-	{"edit-service", "The Service gets a second port.", anySite,
-		edit("service", "spec: {ports: [{name: http, port: 80, targetPort: 8080}, {name: https, port: 443, targetPort: 8443}]}")},
+	{"edit-service", "The Service gets a second port.", anySite, (*day).addPort},
 	{"recreate-service", "The Service is deleted, and applied again 5 s later.", anySite, recreate("service", pause)},
 	{"recreate-wanted-service", "The same, while a Service of another team waits for the address for 15 s.", anySite, (*day).recreateWanted},
 	{"edit-pool", "The pool grows.", anySite, func(d *day) { check(d.put([]byte(d.place.pool(119)))) }},
@@ -144,6 +152,10 @@ func (d *day) retire() {
 
 func edit(kind, change string) func(*day) {
 	return func(d *day) { check(d.patch(keyOf(kind, objectNames[kind]), change)) }
+}
+
+func (d *day) addPort() {
+	edit("service", fmt.Sprintf("spec: {ports: [%s, %s]}", d.place.port("http", 80, 8080), d.place.port("https", 443, 8443)))(d)
 }
 
 func recreate(kind string, after time.Duration) func(*day) {

@@ -10,6 +10,7 @@ type daySite struct {
 	name                    string
 	nodes, pods             int
 	local, line, bgp, proxy bool
+	backends                string // their kind, unless they are pods
 }
 
 var daySites = []daySite{
@@ -19,6 +20,8 @@ var daySites = []daySite{
 	{name: "Local, one pod", nodes: 3, pods: 1, local: true},
 	{name: "ConfigMap", nodes: 3, pods: 3, line: true},
 	{name: "ServiceProxy", nodes: 3, pods: 3, proxy: true},
+	{name: "Nodes", nodes: 3, pods: 3, backends: "Nodes"},
+	{name: "NodePort", nodes: 3, pods: 3, backends: "NodePort"},
 	{name: "BGP", nodes: 3, pods: 3, bgp: true},
 	{name: "BGP, Local, one pod", nodes: 3, pods: 1, bgp: true, local: true},
 }
@@ -64,13 +67,25 @@ func (s daySite) pool(last int) string {
 	if s.proxy {
 		settings += ", forwarding: ServiceProxy"
 	}
+	if s.backends != "" {
+		settings += ", backends: {kind: " + s.backends + "}"
+	}
 	v4, v6 := s.networks()
 	return fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, metadata: {name: main},
   spec: {addresses: [%[1]s100-%[1]s%[3]d, "%[2]s100-%[2]s%[3]d"], %[4]s}}`, v4, v6, last, settings)
 }
 
 const dayServiceFormat = `{apiVersion: v1, kind: Service, metadata: {%s}, spec: {%s, selector: {app: web},
-  ipFamilyPolicy: RequireDualStack, ipFamilies: [IPv4, IPv6], ports: [{name: http, port: %d, targetPort: 8080}]}}`
+  ipFamilyPolicy: RequireDualStack, ipFamilies: [IPv4, IPv6], ports: [%s]}}`
+
+// port returns a port of a Service. The simulated API server allocates no NodePorts.
+func (s daySite) port(name string, number, target int) string {
+	fields := fmt.Sprintf("name: %s, port: %d, targetPort: %d", name, number, target)
+	if s.backends == "NodePort" {
+		fields += fmt.Sprint(", nodePort: ", firstNodePort+number)
+	}
+	return "{" + fields + "}"
+}
 
 func (s daySite) service() string {
 	settings := "type: LoadBalancer"
@@ -80,13 +95,13 @@ func (s daySite) service() string {
 	if s.local {
 		settings += ", externalTrafficPolicy: Local"
 	}
-	return fmt.Sprintf(dayServiceFormat, "name: web", settings, 80)
+	return fmt.Sprintf(dayServiceFormat, "name: web", settings, s.port("http", 80, 8080))
 }
 
 // otherTeam returns the Service shop/cart, which asks for the addresses of web.
 func (s daySite) otherTeam(port int) string {
 	metadata := fmt.Sprintf("namespace: shop, name: cart, annotations: {fairlead.dev/addresses: %q}", strings.Join(s.addresses(), ","))
-	return fmt.Sprintf(dayServiceFormat, metadata, "type: LoadBalancer", port)
+	return fmt.Sprintf(dayServiceFormat, metadata, "type: LoadBalancer", s.port("http", port, 8080))
 }
 
 func (s daySite) configMap(services string) string {

@@ -19,12 +19,8 @@ type cell struct {
 	status             string // the last one
 }
 
-const (
-	// failedMargin is for the order of goroutines. A first failed request has no margin.
-	failedMargin = time.Second
-	// statusMargin is for the controllers' election, in which client-go waits at random for up to 4.4 s.
-	statusMargin = 5 * time.Second
-)
+// failedMargin is for the order of goroutines. A first failed request has no margin.
+const failedMargin = time.Second
 
 func (c cell) isWorseThan(old cell) bool {
 	failsMore := c.failed > old.failed+failedMargin || old.failed == 0 && c.failed > 0
@@ -33,7 +29,7 @@ func (c cell) isWorseThan(old cell) bool {
 }
 
 // misleadsMoreThan reports whether status is red for longer without an outage, or says less about the same outage.
-func (c cell) misleadsMoreThan(old cell) bool {
+func (c cell) misleadsMoreThan(old cell, statusMargin time.Duration) bool {
 	if c.failed == 0 {
 		return c.red > old.red+statusMargin
 	}
@@ -41,7 +37,7 @@ func (c cell) misleadsMoreThan(old cell) bool {
 	return saysLess && c.red+c.warned < c.failed-statusMargin
 }
 
-func (c cell) resembles(other cell) bool {
+func (c cell) resembles(other cell, statusMargin time.Duration) bool {
 	saysTheSame := (c.red-other.red).Abs() <= statusMargin && (c.warned-other.warned).Abs() <= statusMargin
 	return saysTheSame && !c.isWorseThan(other) && !other.isWorseThan(c)
 }
@@ -156,8 +152,8 @@ func (table dayTable) compare(t *testing.T, a act, site daySite) {
 	at := [2]string{a.name, site.name}
 	want, known := table.cells[at]
 	switch {
-	case known && got.resembles(want):
-	case known && (got.isWorseThan(want) || got.misleadsMoreThan(want)):
+	case known && got.resembles(want, a.statusMargin()):
+	case known && (got.isWorseThan(want) || got.misleadsMoreThan(want, a.statusMargin())):
 		t.Errorf("A cell may only get better.\nwas: %v\nis:  %v\n%s", want, got, diary)
 	case *update:
 		table.cells[at] = got

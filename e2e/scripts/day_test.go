@@ -96,7 +96,11 @@ func (d *day) wait(duration time.Duration) {
 }
 
 func (d *day) countReply(reply stories.Reply, lasted time.Duration) {
-	if slices.ContainsFunc(reply.Answers, func(a stories.Answer) bool { return !strings.HasPrefix(a.Backend, "web") }) {
+	prefix := "web"
+	if d.place.backends == "Nodes" {
+		prefix = "n"
+	}
+	if slices.ContainsFunc(reply.Answers, func(a stories.Answer) bool { return !strings.HasPrefix(a.Backend, prefix) }) {
 		reply.Failure = "another Service answers"
 	}
 	if reply.Failure != d.failing[reply.Frontend] {
