@@ -37,8 +37,27 @@ func (c *Cluster) Preflight(p *Part, pools []*v1alpha1.VIPPool) {
 		return // only speakers know the networks of the nodes
 	}
 	for _, pool := range pools {
-		c.checkRanges(p, pool, nodes)
+		var own Part // adding a note searches all others, which is too slow for thousands of pools
+		c.checkRanges(&own, pool, nodes)
+		p.Problems = append(p.Problems, own.Problems...)
+		p.Notes = append(p.Notes, own.Notes...)
 	}
+	p.Problems = p.Problems.merged()
+	p.Notes = p.Notes.merged()
+}
+
+// merged returns one note for each message, with the objects of all.
+func (ns Notes) merged() (out Notes) {
+	byMessage := map[string]int{}
+	for _, note := range ns {
+		if i, known := byMessage[note.Message]; known {
+			out[i].Objects = append(out[i].Objects, note.Objects...)
+			continue
+		}
+		byMessage[note.Message] = len(out)
+		out = append(out, note)
+	}
+	return out
 }
 
 // nodesWithSpeakers returns the nodes whose networks are known.

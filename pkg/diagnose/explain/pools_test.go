@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -87,5 +88,18 @@ func talosAt(address string) func(*Facts) {
 	return func(f *Facts) {
 		f.Nodes[0].Status.NodeInfo.OSImage = "Talos (v1.13.9)"
 		f.Nodes[0].Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}}
+	}
+}
+
+func TestPoolsWithTheSameProblemShareANote(t *testing.T) {
+	pools := []*v1alpha1.VIPPool{{}, {}}
+	for i, name := range []string{"a", "b"} {
+		pools[i].Name = name
+		pools[i].Spec.Addresses = []v1alpha1.AddressRange{"198.51.100.0/28"}
+	}
+	var p Part
+	New(testFacts()).Preflight(&p, pools)
+	if len(p.Problems) == 0 || len(p.Problems[0].Objects) != 2 {
+		t.Errorf("the problems are %v, want one of both pools", p.Problems)
 	}
 }
