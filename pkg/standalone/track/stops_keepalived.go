@@ -28,6 +28,8 @@ var (
 	stopCommand = regexp.MustCompile(commandStart + "(" + stopsUnit + "|" + killsByName + "|" + killsByPID + ")" + wordEnd)
 	// mereText matches comments, quoted text and here-documents.
 	mereText = regexp.MustCompile(`(?m)(^|[ \t])#.*|'[^']*'|"(\\.|[^"\\])*"|<<-? *['"]?[A-Z]+(?s:.*?)^\t*[A-Z]+$`)
+	// nameOrPath matches the name of a process, a unit or a file.
+	nameOrPath = regexp.MustCompile(`[A-Za-z/][\w./-]+`)
 	// exitCommand finds the status with which a script or a function ends.
 	exitCommand = regexp.MustCompile(`\b(?:exit|return)[ \t]+([^\s;]+)`)
 	// finalKill matches a kill whose status is that of the script. Unlike systemctl stop, it fails once keepalived is gone.
@@ -44,11 +46,13 @@ type Stop struct {
 
 // FindStops returns the scripts of this host that stop keepalived, or seem to.
 func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
-	movesByFailing := map[string]bool{} // by the place of a check
+	movesByFailing := map[string]bool{}      // by the place of a check
+	vipsOf := map[string][]lbyaml.Failover{} // likewise
 	for _, failover := range failoversOf(file, own) {
 		for _, check := range failover.Checks {
 			if command := check.Probe.Command; command != nil {
 				movesByFailing[command.Place] = mayMove(failover, check.Weight)
+				vipsOf[command.Place] = append(vipsOf[command.Place], failover)
 			}
 		}
 	}
@@ -62,7 +66,8 @@ func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
 			}
 			runsStop, thenFails := findStop(text)
 			if runsStop || keepalived.StopPattern.MatchString(text) {
-				stillWorks := thenFails && moves
+				needsScript := func(vip lbyaml.Failover) bool { return !hasCheckOfSameServer(vip, text) }
+				stillWorks := thenFails && moves || !slices.ContainsFunc(vipsOf[command.Place], needsScript)
 				stops = append(stops, Stop{Script: fmt.Sprintf("%s: %s", command.Place, path), Certain: isCheck && runsStop && !stillWorks})
 			}
 		}
@@ -87,6 +92,25 @@ func findStop(script string) (runsStop, thenFails bool) {
 	}
 	exit := exitCommand.FindStringSubmatch(code[stop[1]:])
 	return true, exit != nil && exit[1] != "0"
+}
+
+// hasCheckOfSameServer reports whether a plain command, such as "pidof nginx", moves the VIP for something that a script
+// names, too. A check of anything else would leave the VIP with the script's dead server.
+func hasCheckOfSameServer(failover lbyaml.Failover, script string) bool {
+	names := nameOrPath.FindAllString(mereText.ReplaceAllString(script, " "), -1)
+	for _, check := range failover.Checks {
+		command := check.Probe.Command
+		if command == nil || len(command.Args) < 2 || !mayMove(failover, check.Weight) {
+			continue
+		}
+		program, err := findProgram(command.Args[0])
+		_, isScript := readScript(program)
+		isPlain := err == nil && !isScript && len(scriptsOf(command.Args)) == 0
+		if isPlain && slices.Contains(names, command.Args[len(command.Args)-1]) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayMove reports whether the failure of a check with a weight, or with none, can take the VIP from its preferred host.

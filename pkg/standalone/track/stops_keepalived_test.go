@@ -57,3 +57,19 @@ func TestAStopIsOnlyANoteIfTheVIPMayMoveWithoutIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAStopIsOnlyANoteBesideACheckOfTheSameServer(t *testing.T) {
+	const text = "[ -e /run/nginx.pid ] || systemctl stop keepalived # unlike /run/down"
+	for other, want := range map[string]string{
+		"{command: [test, -e, /run/nginx.pid]}":             "note",
+		"{command: [test, -e, /run/nginx.pid], weight: -5}": "failure",
+		"{command: [test, '!', -e, /run/down]}":             "failure",
+		"{command: ['[', -e, /run/up, ']']}":                "failure",
+		"{port: 22}":                                        "failure",
+	} {
+		settings := "preempt: true, priorities: {192.0.2.1: 100, 192.0.2.2: 90}, hostChecks: [{command: [%s, /run/nginx.pid]}, " + other + "]"
+		if got := judgeStop(t, settings, text); got != want {
+			t.Errorf("beside %s: got %s, want %s", other, got, want)
+		}
+	}
+}
