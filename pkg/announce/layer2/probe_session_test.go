@@ -259,3 +259,20 @@ func TestAStandbyHearsAnotherDuringItsSearch(t *testing.T) {
 		}
 	})
 }
+
+// A reload of lb.yaml changes the failover timeout of a running announcer.
+func TestEachSearchAsksWhetherItIsFast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fast := false
+		a, _, stop := startAnnouncer(Config{FastSearch: func() bool { return fast }})
+		defer stop()
+		for _, want := range []time.Duration{140 * ms, 70 * ms, 140 * ms} {
+			began := time.Now()
+			_, err := a.Search(t.Context(), []model.Binding{binding("eth0", "10.0.0.1")})
+			if took := time.Since(began); err != nil || took != want {
+				t.Errorf("the search took %v with the error %v, want %v", took, err, want)
+			}
+			fast = !fast
+		}
+	})
+}
