@@ -26,3 +26,15 @@ func TestTheRemedyForAChainHasTheAddressOfItsFamily(t *testing.T) {
 		}
 	}
 }
+
+// Older versions of iptables-nft write "! --syn" as a match, and newer ones as expressions of nftables.
+func TestNotSYNOfIptablesMatchesOnlyLaterPackets(t *testing.T) {
+	notSYN := []byte{0, 0, 0xff, 0xff, 0, 0, 0xff, 0xff, 0, 0x17, flagSYN, 4, 0, 0, 0, 0} // struct xt_tcp
+	for later, matches := range map[LaterState]bool{0: false, LaterNew: true} {
+		r := &ruleState{traversal: &traversal{packet: Packet{later: later}}}
+		r.matchIptables("tcp", 0, notSYN)
+		if r.unsure || r.mismatch == matches {
+			t.Errorf("state %d: mismatch %t and unsure %t, want a match: %t", later, r.mismatch, r.unsure, matches)
+		}
+	}
+}
