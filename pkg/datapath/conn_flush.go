@@ -204,5 +204,12 @@ func (d *Datapath) FlushLocalConnections() error {
 		}
 	}
 	d.mu.Unlock()
-	return d.kernel.Table.Flush(stale)
+	if len(stale.Bound) == 0 || d.Arrived == nil {
+		return d.kernel.Table.Flush(stale)
+	}
+	var redirected []model.Connection
+	stale.Redirected = func(c model.Connection) { redirected = append(redirected, c) }
+	err := d.kernel.Table.Flush(stale)
+	d.Arrived(stale.Bound, redirected)
+	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -17,6 +18,8 @@ type Kernel struct {
 	IPVS      IPVS
 	Addresses Addresses
 	Announcer Announcer
+	// Tickles is for the speaker, which knows when VIPs move. Optional.
+	Tickles tickle.Kernel
 	// Isolated says that IPVS is not in the host's namespace.
 	Isolated bool
 	// Standalone says that the host gets only what its VIPs need: see model.Needs.

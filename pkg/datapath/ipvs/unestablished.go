@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,13 +21,15 @@ type Connection struct {
 	Backend netip.Addr
 }
 
+const connectionTable = "/proc/thread-self/net/ip_vs_conn"
+
 // listedBytes are some 5,000 connections. For each page of the list, the kernel walks its table from the beginning.
 const listedBytes = 400 << 10
 
 // Unestablished returns the TCP connections that are in their handshake or were reset, in the calling thread's network
 // namespace. Of a large table it reads only the beginning.
 func Unestablished() ([]Connection, error) {
-	table, err := os.Open("/proc/thread-self/net/ip_vs_conn")
+	table, err := os.Open(connectionTable)
 	if err != nil {
 		return nil, fmt.Errorf("list the connections of IPVS: %w", err)
 	}
@@ -34,24 +37,27 @@ func Unestablished() ([]Connection, error) {
 	return parseUnestablished(io.LimitReader(table, listedBytes))
 }
 
-// parseUnestablished reads lines such as "TCP 0A580002 9C40 0A576401 0050 0AF40202 1F90 SYN_RECV 58".
 func parseUnestablished(table io.Reader) (connections []Connection, err error) {
+	err = eachConnection(table, func(c model.Connection) {
+		connections = append(connections, Connection{Client: c.Client, To: c.Frontend(), Backend: c.Backend.Addr()})
+	}, "SYN_RECV", "CLOSE")
+	return connections, err
+}
+
+// eachConnection visits the TCP connections in some states. It reads lines such as
+// "TCP 0A580002 9C40 0A576401 0050 0AF40202 1F90 SYN_RECV 58".
+func eachConnection(table io.Reader, visit func(model.Connection), states ...string) error {
 	const protocol, client, vip, backend, state, expires = 0, 1, 3, 5, 7, 8
 	lines := bufio.NewScanner(table)
 	for lines.Scan() {
 		fields := strings.Fields(lines.Text())
-		if len(fields) <= expires || fields[protocol] != "TCP" {
-			continue
-		}
-		if fields[state] == "SYN_RECV" || fields[state] == "CLOSE" {
-			to := parseEndpoint(fields[vip:])
-			connections = append(connections, Connection{
-				Client: parseEndpoint(fields[client:]), Backend: parseEndpoint(fields[backend:]).Addr(),
-				To: model.Frontend{Addr: to.Addr(), Port: to.Port(), Proto: model.TCP},
+		if len(fields) > expires && fields[protocol] == "TCP" && slices.Contains(states, fields[state]) {
+			visit(model.Connection{
+				Client: parseEndpoint(fields[client:]), To: parseEndpoint(fields[vip:]), Backend: parseEndpoint(fields[backend:]),
 			})
 		}
 	}
-	return connections, lines.Err()
+	return lines.Err()
 }
 
 // parseEndpoint reads an address and a port in hexadecimal. An invalid result matches no frontend.

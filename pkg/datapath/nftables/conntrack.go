@@ -44,24 +44,25 @@ func lacksConntrack() bool {
 // namespace. A node may have millions of connections. So deleteFlows checks every connection as it
 // arrives from the kernel, and stores only the matches.
 func deleteFlows(match func(flow) bool) error {
+	if err := changeFlows(match, nl.IPCTNL_MSG_CT_DELETE, bytes.Clone); err != nil {
+		return fmt.Errorf("remove connections from conntrack: %w (needed: module nf_conntrack_netlink)", err)
+	}
+	return nil
+}
+
+// changeFlows sends a request for each matching connection. bodyFor makes it from the connection's message in the list.
+// It lists both families at once, because the kernel walks its whole hash table for each list.
+func changeFlows(match func(flow) bool, change int, bodyFor func(listed []byte) []byte) error {
 	if lacksConntrack() {
 		return nil
 	}
 	// All requests share one socket, because opening and closing a socket takes milliseconds.
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
-		return fmt.Errorf("remove connections from conntrack: %w", err)
+		return err
 	}
 	defer socket.Close()
 	sockets := map[int]*nl.SocketHandle{unix.NETLINK_NETFILTER: {Socket: socket}}
-	if err := deleteMatchingFlows(sockets, match); err != nil {
-		return fmt.Errorf("remove connections from conntrack: %w (needed: module nf_conntrack_netlink)", err)
-	}
-	return nil
-}
-
-// deleteMatchingFlows lists both families at once, because the kernel walks its whole hash table for each list.
-func deleteMatchingFlows(sockets map[int]*nl.SocketHandle, match func(flow) bool) error {
 	request := func(operation, flags int, body []byte) *nl.NetlinkRequest {
 		req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|operation, flags)
 		req.Sockets = sockets
@@ -73,12 +74,12 @@ func deleteMatchingFlows(sockets map[int]*nl.SocketHandle, match func(flow) bool
 	failed := request(nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP, anyFamily.Serialize()).ExecuteIter(unix.NETLINK_NETFILTER, 0,
 		func(message []byte) bool {
 			if len(message) >= nl.SizeofNfgenmsg && match(parseFlow(message[nl.SizeofNfgenmsg:])) {
-				matching = append(matching, bytes.Clone(message))
+				matching = append(matching, bodyFor(message))
 			}
 			return true
 		})
 	for _, message := range matching {
-		_, err := request(nl.IPCTNL_MSG_CT_DELETE, unix.NLM_F_ACK, message).Execute(unix.NETLINK_NETFILTER, 0)
+		_, err := request(change, unix.NLM_F_ACK, message).Execute(unix.NETLINK_NETFILTER, 0)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			failed = errors.Join(failed, err)
 		}

@@ -54,14 +54,18 @@ func (t *table) Flush(stale model.StaleFlows) error {
 	if changes == 0 && !stale.Loop {
 		return nil
 	}
+	toLastHolder := unbalanced(stale.Bound)
 	all := []func(flow) bool{
-		unbalanced(stale.Bound), udpFlowsTo(stale.Switched), unanswered(stale.Dead), restartableFlowsOf(stale.Pods),
+		toLastHolder, udpFlowsTo(stale.Switched), unanswered(stale.Dead), restartableFlowsOf(stale.Pods),
 		forwardedByDSR(stale.Draining), toFormerEndpoints(stale.Endpoints),
 	}
 	if stale.Loop {
 		all = append(all, flow.isSecondPass)
 	}
 	return t.deleteFlows(func(f flow) bool {
+		if stale.Redirected != nil && f.isEstablished() && toLastHolder(f) {
+			stale.Redirected(f.toConnection())
+		}
 		return slices.ContainsFunc(all, func(matches func(flow) bool) bool { return matches(f) })
 	})
 }

@@ -16,38 +16,45 @@ import (
 // ConntrackEntries returns the conntrack entries of connections to some addresses, in the calling thread's network
 // namespace. A node may have millions. Of a table above the limit it reads only the beginning, and all is false.
 func ConntrackEntries(to []netip.Addr, limit int) (tracked []model.ConntrackEntry, all bool, err error) {
+	isWanted := model.SetOf(to)
+	all, err = eachFlow(func(read int) bool { return read < limit }, func(f flow) {
+		if isWanted[f.dst.Addr()] {
+			tracked = append(tracked, f.toEntry())
+		}
+	})
+	return tracked, all, err
+}
+
+// eachFlow visits the entries of conntrack for as long as goesOn says so, and reports whether it has read all.
+func eachFlow(goesOn func(read int) bool, visit func(flow)) (all bool, err error) {
 	if lacksConntrack() {
-		return nil, true, nil
+		return true, nil
 	}
 	socket, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
 	if err != nil {
-		return nil, false, fmt.Errorf("read conntrack: %w", err)
+		return false, fmt.Errorf("read conntrack: %w", err)
 	}
 	defer socket.Close()
 	request := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
 	request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
 	if err := socket.Send(request); err != nil {
-		return nil, false, fmt.Errorf("read conntrack: %w", err)
+		return false, fmt.Errorf("read conntrack: %w", err)
 	}
-	isWanted := model.SetOf(to)
-	for read := 0; read < limit; {
+	for read := 0; goesOn(read); {
 		messages, _, err := socket.Receive()
 		if err != nil {
-			return nil, false, fmt.Errorf("read conntrack: %w", err)
+			return false, fmt.Errorf("read conntrack: %w", err)
 		}
 		for _, message := range messages {
 			kind := message.Header.Type
 			if kind == unix.NLMSG_DONE || kind == unix.NLMSG_ERROR {
-				return tracked, kind == unix.NLMSG_DONE, nil
+				return kind == unix.NLMSG_DONE, nil
 			}
-			f := parseFlow(message.Data[min(len(message.Data), nfnetlink.HeaderLen):])
-			if isWanted[f.dst.Addr()] {
-				tracked = append(tracked, f.toEntry())
-			}
+			visit(parseFlow(message.Data[min(len(message.Data), nfnetlink.HeaderLen):]))
 		}
 		read += len(messages)
 	}
-	return tracked, false, nil
+	return false, nil
 }
 
 func (f flow) toEntry() model.ConntrackEntry {

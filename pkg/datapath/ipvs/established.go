@@ -1,0 +1,38 @@
+package ipvs
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// EachEstablished visits the established TCP connections of the calling thread's network namespace until a deadline, and
+// reports whether it has read the whole table. Unlike conntrack, IPVS also knows the backends of DSR.
+func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool, err error) {
+	file, err := os.Open(connectionTable)
+	if err != nil {
+		return false, fmt.Errorf("list the connections of IPVS: %w", err)
+	}
+	defer func() { _ = file.Close() }()
+	table := &readerUntil{Reader: file, deadline: deadline}
+	err = eachConnection(table, visit, "ESTABLISHED")
+	return err == nil && !table.late, err
+}
+
+// readerUntil ends at a deadline.
+type readerUntil struct {
+	io.Reader
+	deadline time.Time
+	late     bool
+}
+
+func (r *readerUntil) Read(buffer []byte) (int, error) {
+	r.late = time.Now().After(r.deadline)
+	if r.late {
+		return 0, io.EOF
+	}
+	return r.Reader.Read(buffer)
+}

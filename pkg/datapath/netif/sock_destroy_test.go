@@ -1,0 +1,42 @@
+package netif
+
+import (
+	"errors"
+	"net"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+func TestKernelDestroysOnlyTheMatchingSocket(t *testing.T) {
+	netnstest.Enter(t)
+	for _, address := range []string{"127.0.0.1:80", "[::1]:80"} {
+		listener, err := net.Listen("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer listener.Close()
+		var conns [2]net.Conn
+		for i := range conns {
+			conns[i], err = net.Dial("tcp", address)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conns[i].Close()
+		}
+		destroyed, err := DestroySockets(func(s model.Socket) bool {
+			return s.Local.String() == conns[0].LocalAddr().String() && s.Remote.String() == address
+		})
+		if destroyed != 1 || err != nil {
+			t.Fatalf("%d sockets to %s are destroyed, with the error %v", destroyed, address, err)
+		}
+		for i, want := range []error{unix.ECONNABORTED, nil} {
+			if _, err := conns[i].Write([]byte("?")); !errors.Is(err, want) {
+				t.Errorf("connection %d to %s has the error %v, want %v", i, address, err, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package nftables
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// The functions of this file act on the TCP connections whose client may wait for data, in the conntrack table of the
+// calling thread's network namespace.
+
+// EachEstablished visits the connections until a deadline, and reports whether it has read the whole table.
+func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool, err error) {
+	goesOn := func(int) bool { return time.Now().Before(deadline) }
+	return eachFlow(goesOn, func(f flow) {
+		if f.isEstablished() {
+			visit(f.toConnection())
+		}
+	})
+}
+
+// DeleteEstablished removes the matching connections.
+func DeleteEstablished(match func(model.Connection) bool) error {
+	return deleteFlows(established(match))
+}
+
+// ProlongEstablished sets the timeout of the matching connections, until their next packet.
+func ProlongEstablished(match func(model.Connection) bool, timeout time.Duration) error {
+	seconds := nl.NewRtAttr(nl.CTA_TIMEOUT, binary.BigEndian.AppendUint32(nil, uint32(timeout.Seconds()))).Serialize()
+	err := changeFlows(established(match), nl.IPCTNL_MSG_CT_NEW, func(listed []byte) []byte {
+		header, attributes := listed[:nfnetlink.HeaderLen], listed[nfnetlink.HeaderLen:]
+		tuple := nl.NewRtAttr(unix.NLA_F_NESTED|nl.CTA_TUPLE_ORIG, nfnetlink.Attribute(attributes, nl.CTA_TUPLE_ORIG))
+		return slices.Concat(header, tuple.Serialize(), seconds)
+	})
+	if err != nil {
+		return fmt.Errorf("prolong connections in conntrack: %w", err)
+	}
+	return nil
+}
+
+func established(match func(model.Connection) bool) func(flow) bool {
+	return func(f flow) bool { return f.isEstablished() && match(f.toConnection()) }
+}
+
+// isEstablished is also true if the client has only closed its sending side.
+func (f flow) isEstablished() bool {
+	return !f.isSecondPass() && (f.tcpState == nl.TCP_CONNTRACK_ESTABLISHED || f.ending() == model.ClosedByClient)
+}
+
+func (f flow) toConnection() model.Connection {
+	return model.Connection{
+		Client: f.src, To: f.dst, Backend: f.replySrc, SourceIP: f.replyDst.Addr(),
+		Replied: f.status&statusReplied != 0, DNAT: f.status&statusDNAT != 0,
+	}
+}

@@ -1,0 +1,137 @@
+package tickle
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// neighboursFollow is the time in which neighbours and routers change to the next node. Until then clients still
+	// open connections through this one.
+	neighboursFollow = 200 * time.Millisecond
+	// lastRounds is the time for two rounds before the VIP leaves.
+	lastRounds = roundEvery + 150*time.Millisecond
+)
+
+// Move says that another node has begun to serve a VIP. This node expects to have the VIP until a time.
+type Move struct {
+	VIP   *model.VIP
+	Until time.Time
+}
+
+// Moved tickles the clients on other hosts, for as long as Config.IsLeaving allows it. Some fabrics learn addresses from
+// packets, and a later tickle would draw the VIP back.
+func (t *Tickler) Moved(moves ...Move) {
+	t.moves.add(slices.DeleteFunc(moves, func(m Move) bool { return !hasTCP(m.VIP) })...)
+}
+
+// Hurry ends the wait for replies in flight, because the node is about to lose all its VIPs. Call it once at most.
+func (t *Tickler) Hurry() { close(t.hurry) }
+
+func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
+	sleep(ctx, neighboursFollow)
+	moves = append(moves, t.moves.take()...)
+	until := slices.MinFunc(moves, func(a, b Move) int { return a.Until.Compare(b.Until) }).Until
+	continuing := &batch{Tickler: t, cause: "a VIP has moved, and their connections can go on"}
+	breaking := &batch{Tickler: t, cause: "a VIP has moved, and their connections end"}
+	isLocal := t.localClients(ctx)
+	t.eachAffected(ctx, model.Map(moves, func(m Move) *model.VIP { return m.VIP }), func(c model.Connection) {
+		switch {
+		case isLocal(c): // its answer would stay on this node: see Released
+		case hasSNATToVIP(c):
+			continuing.add(c)
+		default:
+			breaking.add(c)
+		}
+	})
+	// This node still passes the replies to requests in flight, and a reset would cut them. So resets come as late as a
+	// node with half the pace can afford.
+	lead := lastRounds + 2*time.Duration(breaking.found+continuing.found)*time.Second/packetsPerSecond
+	continuing.start(ctx, func() { continuing.send(ctx, t.IsLeaving) })
+	breaking.start(ctx, func() {
+		select {
+		case <-ctx.Done():
+		case <-t.hurry:
+		case <-time.After(time.Until(until) - lead):
+		}
+		breaking.send(ctx, t.IsLeaving)
+	})
+}
+
+// eachAffected visits the connections to some VIPs whose replies depend on this node.
+func (t *Tickler) eachAffected(ctx context.Context, vips model.VIPs, visit func(model.Connection)) {
+	vips = model.Sorted(vips, (*model.VIP).Compare)
+	all, err := t.Kernel.Tracked(time.Now().Add(trackedWithin), func(c model.Connection) {
+		if dependsOnHolder(vips.Find(c.To.Addr()), c) {
+			visit(c)
+		}
+	})
+	if err != nil {
+		klog.FromContext(ctx).Error(err, "Cannot find the TCP clients to tickle, so some may hang")
+	} else if !all {
+		klog.FromContext(ctx).Info("Read only a part of conntrack, so further TCP clients are left out", "within", trackedWithin)
+	}
+}
+
+// dependsOnHolder reports whether a connection needs the NAT of its node. The VIP may be nil.
+func dependsOnHolder(vip *model.VIP, c model.Connection) bool {
+	switch {
+	case !isFrontend(vip, c.Frontend()):
+		return false
+	case c.Client.Addr() == vip.Addr:
+		return true
+	case c.Backend == c.To: // DSR
+		return false
+	case isTransparent(vip, c):
+		return false
+	}
+	// A stray ACK earns a reset. So an entry without a reply is an idle connection from an earlier holder.
+	return c.Replied || hasSNATToVIP(c)
+}
+
+// hasSNATToVIP reports whether the replies go to whichever node holds the VIP.
+func hasSNATToVIP(c model.Connection) bool { return c.SourceIP == c.To.Addr() }
+
+// isTransparent reports whether a connection to a pod of this node will go on through a tunnel.
+func isTransparent(vip *model.VIP, c model.Connection) bool {
+	if c.DNAT || c.SourceIP != c.Client.Addr() {
+		return false
+	}
+	leader := vip.LeaderOf(c.Frontend())
+	return slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
+		return s.ByAddress() == leader && s.Mark != 0 && !s.Mark.IsRange()
+	})
+}
+
+// isFrontend is false for the ports of other programs at the address. The VIP may be nil.
+func isFrontend(vip *model.VIP, port model.Frontend) bool {
+	if vip == nil {
+		return false
+	}
+	_, balanced := vip.VirtualService(port)
+	inRange := func(r model.PortRange) bool { return r.Contains(port) }
+	return balanced || slices.Contains(vip.ServiceProxyFrontends, port) || slices.ContainsFunc(vip.PortRanges, inRange)
+}
+
+// hasTCP reports whether a VIP has a TCP frontend. The VIP may be nil.
+func hasTCP(vip *model.VIP) bool {
+	if vip == nil {
+		return false
+	}
+	return slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool { return carriesTCP(vip, s.Frontend) }) ||
+		slices.ContainsFunc(vip.ServiceProxyFrontends, func(f model.Frontend) bool { return f.Proto == model.TCP })
+}
+
+// carriesTCP reports whether a virtual service has TCP connections. One with a mark may serve several protocols.
+func carriesTCP(vip *model.VIP, service model.Frontend) bool {
+	follows := func(r model.PortRange) bool { return r.Proto == model.TCP && r.Leader == service.ByAddress() }
+	return service.Proto == model.TCP || service.Mark != 0 && slices.ContainsFunc(vip.PortRanges, follows)
+}
+
+func (t *Tickler) serves(vip netip.Addr) bool { return t.Served(vip) != nil }

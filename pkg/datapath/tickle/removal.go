@@ -1,0 +1,173 @@
+package tickle
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// IPVS and conntrack forget a backend's connections together with the backend. So it stays with weight 0 until its
+// clients are listed, which usually takes milliseconds.
+
+const (
+	// balancedWithin limits a reading of IPVS. For each page of the list, most kernels walk the table from the beginning.
+	balancedWithin = 400 * time.Millisecond
+	// keptAtMost limits the wait of a backend. It allows for a reading with its pause, and for the next one.
+	keptAtMost = 4 * balancedWithin
+	// afterRemoval is the time for the removal, and for the kernel to forget the connections.
+	afterRemoval = 500 * time.Millisecond
+)
+
+// removal is the backends that one change takes from a virtual service.
+type removal struct {
+	vip      *model.VIP
+	service  model.Frontend
+	backends []model.Backend
+	deadline time.Time
+	listed   atomic.Bool
+}
+
+// keptBackends is the state of KeepUntilListed.
+type keptBackends struct {
+	planned model.VIPs
+	waiting []*removal
+}
+
+// KeepUntilListed notices the backends that a plan removes from the node's VIPs, and tickles their clients afterwards. It
+// returns the plan with those backends that must stay for a moment. Only one goroutine may call it, and must do so again
+// after the returned time, unless that is 0.
+func (t *Tickler) KeepUntilListed(planned model.VIPs) (vips model.VIPs, again time.Duration) {
+	var found []*removal
+	for old, vip := range planned.Since(t.kept.planned) {
+		if old != nil && vip != nil && t.serves(vip.Addr) {
+			found = append(found, findRemovals(old, vip)...)
+		}
+	}
+	t.kept.planned = planned
+	t.kept.waiting = slices.DeleteFunc(t.kept.waiting, func(r *removal) bool { return r.listed.Load() || !time.Now().Before(r.deadline) })
+	t.kept.waiting = append(t.kept.waiting, found...)
+	t.removals.add(found...)
+	if len(t.kept.waiting) == 0 {
+		return planned, 0
+	}
+	var changed model.VIPs
+	for addr, removals := range model.IndexBy(t.kept.waiting, func(r *removal) netip.Addr { return r.vip.Addr }) {
+		if vip := planned.Find(addr); vip != nil {
+			changed = append(changed, withKeptBackends(vip, removals))
+		}
+	}
+	return planned.With(changed...), max(time.Until(t.kept.waiting[0].deadline), time.Millisecond)
+}
+
+// findRemovals leaves out the virtual services that end, because nothing would answer a client there. The clients from a
+// tunnel are those of another node.
+func findRemovals(old, vip *model.VIP) (found []*removal) {
+	for _, was := range old.VirtualServices {
+		now, stays := vip.VirtualService(was.Frontend)
+		if !stays || was.Mark.IsDecap() || !carriesTCP(old, was.Frontend) {
+			continue
+		}
+		if removed := missingFrom(now.Backends, was.Backends); len(removed) > 0 {
+			found = append(found, &removal{vip: old, service: was.Frontend, backends: removed, deadline: time.Now().Add(keptAtMost)})
+		}
+	}
+	return found
+}
+
+// missingFrom returns the backends that a list lacks, with weight 0.
+func missingFrom(list, backends []model.Backend) (missing []model.Backend) {
+	for listed, b := range model.Pairs(list, backends, model.Backend.Compare) {
+		if len(listed) == 0 {
+			drained := b[0]
+			drained.Weight = 0
+			missing = append(missing, drained)
+		}
+	}
+	return missing
+}
+
+func withKeptBackends(vip *model.VIP, removals []*removal) *model.VIP {
+	services := slices.Clone(vip.VirtualServices)
+	for _, r := range removals {
+		i, stays := slices.BinarySearchFunc(services, r.service, model.VirtualService.Compare)
+		if !stays {
+			continue
+		}
+		all := slices.Concat(services[i].Backends, missingFrom(services[i].Backends, r.backends))
+		if slots := services[i].Scheduler.Slots(); slots == 0 || len(all) <= slots {
+			services[i].Backends = model.Sorted(all, model.Backend.Compare)
+		}
+	}
+	return vip.WithVirtualServices(services)
+}
+
+func (t *Tickler) handleRemovals(ctx context.Context, removals []*removal) {
+	started := time.Now()
+	batches := t.listRemoved(removals)
+	for _, r := range removals {
+		r.listed.Store(true)
+	}
+	t.Notify()
+	for port, b := range batches {
+		b.start(ctx, func() { b.tellOfRemoval(ctx, port) })
+	}
+	sleep(ctx, 2*time.Since(started)) // a long rollout takes a third of a CPU at most
+}
+
+// listRemoved returns the clients of removed backends, by port. It reads the table only if IPVS counts any.
+func (t *Tickler) listRemoved(removals []*removal) map[model.Frontend]*batch {
+	batches, counted := map[model.Frontend]*batch{}, map[model.Frontend]int{}
+	vips, removed := map[netip.Addr]*model.VIP{}, map[model.PortBackend]bool{}
+	for _, r := range removals {
+		port := r.service.ByAddress()
+		open, err := t.Kernel.OpenConnections(r.service)
+		for _, backend := range r.backends {
+			if err != nil || open[backend.Addr] > 0 {
+				batches[port] = &batch{Tickler: t, cause: "a backend of " + netip.AddrPortFrom(port.Addr, port.Port).String() + " was removed"}
+				counted[port] += open[backend.Addr]
+				vips[port.Addr] = r.vip
+				removed[model.PortBackend{Frontend: port, Backend: backend.Addr}] = true
+			}
+		}
+	}
+	if len(batches) == 0 {
+		return nil
+	}
+	all, err := t.Kernel.Balanced(time.Now().Add(balancedWithin), func(c model.Connection) {
+		vip := vips[c.To.Addr()]
+		if vip == nil {
+			return
+		}
+		exact := model.PortBackend{Frontend: c.Frontend(), Backend: c.Backend}
+		inRange := model.PortBackend{Frontend: vip.LeaderOf(c.Frontend()), Backend: netip.AddrPortFrom(c.Backend.Addr(), 0)}
+		if removed[exact] {
+			batches[exact.Frontend].add(c)
+		} else if removed[inRange] {
+			batches[inRange.Frontend].add(c)
+		}
+	})
+	for port, b := range batches {
+		b.err = cmp.Or(b.err, err)
+		if !all {
+			b.found = max(b.found, counted[port])
+		}
+	}
+	return batches
+}
+
+// tellOfRemoval waits for another backend, which sends the resets. Without one IPVS answers by ICMP, and TCP ignores that.
+func (b *batch) tellOfRemoval(ctx context.Context, port model.Frontend) {
+	sleep(ctx, afterRemoval)
+	b.destroySockets(ctx, func(model.Socket) bool { return false })
+	answers := func(s model.VirtualService) bool { return s.ByAddress() == port && s.TakesConnections() }
+	await(ctx, func() bool {
+		vip := b.Served(port.Addr)
+		return len(b.clients) == 0 || vip != nil && slices.ContainsFunc(vip.VirtualServices, answers)
+	})
+	b.send(ctx, b.serves)
+}

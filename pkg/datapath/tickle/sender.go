@@ -1,0 +1,93 @@
+package tickle
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
+)
+
+// sendBuffer has room for the packets that wait for ARP or NDP. With the default, one dead client would block all others.
+const sendBuffer = 8 << 20
+
+// Sender sends tickles by raw sockets, which it opens at their first use. They receive nothing.
+type Sender struct {
+	mu      sync.Mutex
+	sockets map[int]int // by address family
+}
+
+// Send tickles a client. The packet is routed by its source, because a VIP may have its own gateway.
+func (s *Sender) Send(from, to netip.AddrPort) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	family, source, destination := routingOf(from.Addr(), to.Addr())
+	socket, err := s.open(family)
+	if err != nil {
+		return fmt.Errorf("open a raw socket: %w (needed: CAP_NET_RAW)", err)
+	}
+	if err := unix.Sendmsg(socket, packet(from, to), source, destination, 0); err != nil {
+		return fmt.Errorf("send a SYN-ACK from %s to %s: %w", from, to, err)
+	}
+	return nil
+}
+
+func routingOf(from, to netip.Addr) (family int, source []byte, destination unix.Sockaddr) {
+	if to.Is4() {
+		return unix.AF_INET, unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: from.As4()}), &unix.SockaddrInet4{Addr: to.As4()}
+	}
+	return unix.AF_INET6, unix.PktInfo6(&unix.Inet6Pktinfo{Addr: from.As16()}), &unix.SockaddrInet6{Addr: to.As16()}
+}
+
+func (s *Sender) open(family int) (int, error) {
+	if socket, isOpen := s.sockets[family]; isOpen {
+		return socket, nil
+	}
+	socket, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+	if err != nil {
+		return 0, err
+	}
+	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer) // a user namespace refuses it
+	if family == unix.AF_INET6 {
+		_ = unix.SetsockoptInt(socket, unix.SOL_IPV6, unix.IPV6_FREEBIND, 1) // without it Sendmsg reports a VIP that is not local
+	}
+	if s.sockets == nil {
+		s.sockets = map[int]int{}
+	}
+	s.sockets[family] = socket
+	return socket, nil
+}
+
+// Close closes the sockets.
+func (s *Sender) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, socket := range s.sockets {
+		_ = unix.Close(socket) // nothing is buffered
+	}
+	s.sockets = nil
+}
+
+// packet returns a SYN-ACK with random sequence numbers. A stateful firewall of Linux passes that, and drops a bare ACK
+// outside the window. The kernel fills in the length and the checksum of an IPv4 header.
+func packet(from, to netip.AddrPort) []byte {
+	const length, synAck, window, ttl = 20, 0x12, 1024, 64
+	segment := make([]byte, length)
+	binary.BigEndian.PutUint16(segment, from.Port())
+	binary.BigEndian.PutUint16(segment[2:], to.Port())
+	binary.BigEndian.PutUint64(segment[4:], rand.Uint64())
+	binary.BigEndian.PutUint16(segment[12:], length/4<<12|synAck)
+	binary.BigEndian.PutUint16(segment[14:], window)
+	addresses := slices.Concat(from.Addr().AsSlice(), to.Addr().AsSlice())
+	pseudoHeader := slices.Concat(addresses, []byte{0, unix.IPPROTO_TCP, 0, length})
+	binary.BigEndian.PutUint16(segment[16:], checksum.OfSegment(pseudoHeader, segment))
+	if to.Addr().Is6() {
+		return slices.Concat([]byte{0x60, 0, 0, 0, 0, length, unix.IPPROTO_TCP, ttl}, addresses, segment)
+	}
+	return slices.Concat([]byte{0x45, 0, 0, 0, 0, 0, 0, 0, ttl, unix.IPPROTO_TCP, 0, 0}, addresses, segment)
+}

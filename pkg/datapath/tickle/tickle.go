@@ -1,0 +1,141 @@
+// Package tickle lets TCP clients that only wait, such as subscribers, learn that their connection has moved or ended.
+//
+// A tickle (the "tickle ACK" of Samba's CTDB) is a segment with a wrong sequence number. The client answers with an ACK
+// (RFC 9293, section 3.10.7.4), which takes today's path. There it continues the connection, or earns a reset. So a
+// needless tickle breaks nothing. There are four occasions:
+//
+//   - move.go: another node has begun to serve a VIP that this node still has. The clients are on other hosts.
+//   - local_clients.go: a VIP has left this node, or has arrived. The clients are its own programs and pods.
+//   - removal.go: this node removes a backend.
+//
+// The package does nothing at rest, and no method waits for the kernel. Nodes share no state, so nobody tickles the
+// clients of a dead holder.
+package tickle
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Kernel has the connections of a node: see Host. Several goroutines use it.
+type Kernel interface {
+	// Tracked reads conntrack, and Balanced reads IPVS. Both report whether they have come to the end before a deadline.
+	Tracked(deadline time.Time, visit func(model.Connection)) (all bool, err error)
+	Balanced(deadline time.Time, visit func(model.Connection)) (all bool, err error)
+	OpenConnections(model.Frontend) (map[netip.AddrPort]int, error)
+	// Forget and Prolong change entries of conntrack.
+	Forget(match func(model.Connection) bool) error
+	Prolong(match func(model.Connection) bool, timeout time.Duration) error
+
+	IsLocal(netip.Addr) bool
+	Reroute(vip netip.Addr) error
+	LocalClients() ([]netip.Prefix, error)
+	DestroySockets(match func(model.Socket) bool) (int, error)
+	Send(from, to netip.AddrPort) error
+}
+
+// Config configures a Tickler. Several goroutines call its functions.
+type Config struct {
+	Kernel Kernel
+	// Served returns the state of a VIP that the node has now, and otherwise nil.
+	Served func(vip netip.Addr) *model.VIP
+	// IsLeaving reports whether the node still has a VIP whose clients go to another node.
+	IsLeaving       func(vip netip.Addr) bool
+	ServedElsewhere func(vip netip.Addr) bool
+	// Notify asks for another call of KeepUntilListed. It must not block.
+	Notify func()
+	// Count gets the number of connections that have had their first tickle, or whose socket was destroyed.
+	Count func(connections int)
+}
+
+// Tickler tickles the clients of one node.
+type Tickler struct {
+	Config
+	moves    *queue[Move]
+	releases *queue[*model.VIP]
+	arrivals *queue[arrival]
+	removals *queue[*removal]
+	kept     keptBackends
+	hurry    chan struct{}
+
+	pace       *rate.Limiter
+	remembered atomic.Int64 // the clients of all batches
+	work       sync.WaitGroup
+}
+
+// New returns a Tickler that sends nothing before Run.
+func New(config Config) *Tickler {
+	return &Tickler{
+		Config: config, moves: newQueue[Move](), releases: newQueue[*model.VIP](), arrivals: newQueue[arrival](),
+		removals: newQueue[*removal](), hurry: make(chan struct{}), pace: rate.NewLimiter(packetsPerSecond, 2*packetsAtOnce),
+	}
+}
+
+// Run works until the context ends. The local clients of released VIPs then still get one tickle.
+func (t *Tickler) Run(ctx context.Context) {
+	t.work.Go(func() { t.moves.run(ctx, t.handleMoves) })
+	t.work.Go(func() { t.arrivals.run(ctx, t.handleArrivals) })
+	t.work.Go(func() { t.removals.run(ctx, t.handleRemovals) })
+	t.releases.run(ctx, t.handleReleases)
+	t.releases.handle(ctx, t.handleReleases)
+	t.work.Wait()
+}
+
+// queue collects events while its handler is busy, so that many VIPs share one reading of the kernel's table.
+type queue[T any] struct {
+	mu     sync.Mutex
+	events []T
+	wake   chan struct{}
+}
+
+func newQueue[T any]() *queue[T] { return &queue[T]{wake: make(chan struct{}, 1)} }
+
+func (q *queue[T]) add(events ...T) {
+	if len(events) == 0 {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.events = append(q.events, events...)
+	model.Wake(q.wake)
+}
+
+func (q *queue[T]) take() []T {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	events := q.events
+	q.events = nil
+	return events
+}
+
+func (q *queue[T]) handle(ctx context.Context, handler func(context.Context, []T)) {
+	if events := q.take(); len(events) > 0 {
+		handler(ctx, events)
+	}
+}
+
+func (q *queue[T]) run(ctx context.Context, handler func(context.Context, []T)) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-q.wake:
+			q.handle(ctx, handler)
+		}
+	}
+}
+
+// sleep ends early with the context.
+func sleep(ctx context.Context, duration time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(duration):
+	}
+}
