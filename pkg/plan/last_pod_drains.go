@@ -1,0 +1,54 @@
+package plan
+
+import (
+	"net/netip"
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// LastPodDrains reports whether a holder keeps a VIP without candidates, because the last pod of a Service with the
+// policy Local has failed its readiness there, and may still have connections. These would freeze without the VIP. The
+// holder's last plan has that pod as a backend until its drain ends.
+func (c *Candidacy) LastPodDrains(
+	vip *v1alpha1.VIP, holder string, last *model.VIP, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+) bool {
+	if len(c.Nodes) > 0 || c.Excluded[holder].Reason != reason.NoPodThere || last == nil {
+		return false
+	}
+	return slices.ContainsFunc(vip.Spec.Frontends, func(frontend v1alpha1.Frontend) bool {
+		all := endpoints(serviceOf(&frontend))
+		if !needsLocalPods(&frontend) || nodesWithPods(all)[holder] {
+			return false
+		}
+		return slices.ContainsFunc(endpointsOn(holder, all), func(pod discoveryv1.Endpoint) bool {
+			if frontend.IsDelegated() { // nobody counts the connections of the service proxy, so the grace period is the limit
+				return isTrue(pod.Conditions.Terminating, false)
+			}
+			return isTCPBackend(last, pod.Addresses[0])
+		})
+	})
+}
+
+func endpointsOn(node string, all []*discoveryv1.EndpointSlice) (found []discoveryv1.Endpoint) {
+	for _, slice := range all {
+		for _, endpoint := range slice.Endpoints {
+			if endpoint.NodeName != nil && *endpoint.NodeName == node && len(endpoint.Addresses) > 0 {
+				found = append(found, endpoint)
+			}
+		}
+	}
+	return found
+}
+
+func isTCPBackend(vip *model.VIP, pod string) bool {
+	addr, _ := netip.ParseAddr(pod) // an invalid address is no backend
+	return slices.ContainsFunc(vip.VirtualServices, func(service model.VirtualService) bool {
+		return service.Proto == model.TCP && slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Addr.Addr() == addr })
+	})
+}
