@@ -38,6 +38,7 @@ and INT the VIPs move to other hosts before the program exits.`,
 	}
 	config.addFlags(root.Flags())
 	config.Node.IdleTimeout.AddFlag(root.Flags())
+	config.Node.AddTickleFlag(root.Flags())
 	root.PersistentFlags().StringVar(&config.File, "config", "", "file with the VIPs, an lb.yaml or an "+
 		"alive.yaml; if empty, the first that exists of "+fmt.Sprint(standalone.DefaultFiles))
 	root.PersistentFlags().StringVar(&config.Node.StateDir, "state-dir", "/run/fairlead-lb",

@@ -17,6 +17,7 @@ func (s *Speaker) HandleAddressClaim(claim model.AddressClaim) {
 	s.lanConflicts.HandleAddressClaim(claim)
 	if !claim.Probing {
 		s.elector.HeardAnnouncement(viprequest.VIPName(claim.Addr), claim.MAC)
+		s.tickles.heardAnnouncement(claim.Addr)
 		return
 	}
 	if s.lanConflicts.IsForeign(claim.MAC) {

@@ -58,6 +58,17 @@ func (s *Speaker) fillCandidates(vips []*v1alpha1.VIP, status election.Status, n
 	})
 }
 
+// fillLastPodDrains fills the column lastPodDrains. It follows the plan of the last reconcile, so it asks for the next.
+func (s *Speaker) fillLastPodDrains() {
+	for _, r := range s.table.all() {
+		r.lastPodDrains = r.held && r.candidacy != nil &&
+			r.candidacy.LastPodDrains(r.vip, s.config.Node, r.planned().State, s.cluster.EndpointSlices)
+		if r.lastPodDrains {
+			s.replanIn(time.Second)
+		}
+	}
+}
+
 // restingWait is the time for which a VIP waits for a resting node. The zero value does not wait.
 type restingWait struct {
 	until time.Time
@@ -74,7 +85,7 @@ func (w restingWait) hasEnded(vip *v1alpha1.VIP, next *plan.Candidacy, now time.
 
 // concernsElection reports whether the election must learn of the change of a row.
 func concernsElection(was, now *row) bool {
-	if was.vip != now.vip || was.refusal != now.refusal {
+	if was.vip != now.vip || was.refusal != now.refusal || was.lastPodDrains != now.lastPodDrains {
 		return true
 	}
 	if was.candidacy != now.candidacy || was.awaits != now.awaits || was.gatewayOutage != now.gatewayOutage {
@@ -125,7 +136,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink, leaveReason string) election
 		LeaveReason:   leaveReason, MoveTo: r.vip.Annotations[v1alpha1.AnnotationMoveTo],
 		Link: link, LinkDown: err != nil, NoCarrier: s.lacksCarrier(link), SeparateLink: err == nil && link != livenessLink,
 	}
-	if r.gatewayOutage.Keeps && !slices.Contains(vip.Candidates, s.config.Node) {
+	if (r.gatewayOutage.Keeps || r.lastPodDrains) && !slices.Contains(vip.Candidates, s.config.Node) {
 		vip.Candidates = append(slices.Clone(vip.Candidates), s.config.Node)
 		slices.Sort(vip.Candidates)
 		vip.Weights = nil

@@ -60,6 +60,7 @@ func (s *Speaker) watch(ctx context.Context, status election.Status, now time.Ti
 	vips = s.table.admitted()
 	s.fillCandidates(vips, status, now)
 	s.fillGatewayOutages(status, now)
+	s.fillLastPodDrains()
 	s.deadNodes.Follow(ctx, s.peers, s.nodes.all)
 	s.sendCandidates(status)
 	s.probeNewVIPsEarly()
@@ -92,7 +93,8 @@ func (s *Speaker) apply(
 	s.keeper.passLongLived(status.LongLived)
 	s.publishHeld(result.State.Bindings, status.Leaving)
 	s.withdrawStaleRoutes(ctx)
-	outcome, err := s.datapath.Apply(ctx, result.State, status.Settled)
+	state := s.tickles.beforeApply(result.State, s.replanIn)
+	outcome, err := s.datapath.Apply(ctx, state, status.Settled)
 	s.datapath.QueueUDPEndpoints(s.udpEndpoints.update(&s.table, s.cluster.EndpointSlices))
 	s.keeper.applied(outcome)
 	s.replanIn(outcome.ReapplyAfter)
@@ -186,6 +188,7 @@ func (s *Speaker) fillKernel(outcome datapath.Outcome) {
 func (s *Speaker) report(ctx context.Context, outcome datapath.Outcome, status election.Status) {
 	redo := s.table.redo
 	changed := s.table.commit(s.verdictFiller())
+	s.tickles.afterApply(changed)
 	healthChanges := changed.forHealth()
 	s.health.Update(healthChanges)
 	for _, c := range changed {

@@ -112,7 +112,9 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 func (s *Speaker) withdraw(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	s.announceable.Store(nil)
+	s.tickles.beginWithdrawal()
 	s.routing.Withdraw(ctx)
+	s.tickles.endWithdrawal()
 	s.beginTable(election.Status{Resting: s.role.resting, Roster: s.role.roster})
 	s.routedVIPs = nil
 	result := plan.Node(s.snapshot(s.table.admitted()))

@@ -31,6 +31,7 @@ type row struct {
 	candidacy     *plan.Candidacy
 	awaits        restingWait
 	gatewayOutage gateway.Outage
+	lastPodDrains bool // see plan.Candidacy.LastPodDrains
 	held, leaving bool
 	egressOverlap plan.EgressOverlap
 

@@ -10,7 +10,7 @@ type Forwarding string
 const (
 	// ForwardMasquerade rewrites the destination to the address and port of the backend, and also
 	// rewrites the source. Pods see the node's address as source. Nodes and listed addresses see
-	// the VIP as source, so that their connections survive when another node takes over the VIP.
+	// the VIP as source, so that their connections go on after a planned move of the VIP.
 	// With externalTrafficPolicy Local the source remains the client's address.
 	ForwardMasquerade Forwarding = "Masquerade"
 	// ForwardTransparent shows the client's address to pods. Packets to a pod on another node travel

@@ -253,6 +253,7 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 	found := reason.Judge(vip, service)
 	explained := last == "" && found.Found() && found.Reason != reason.NotAnnounced
 	toldByHolder := found.Reason == reason.Taken || found.Reason == reason.NotBound
+	drains := found.Reason != nil && found.Reason.Code == reason.NoLocalPod.Code // the holder stays for the last pod
 	switch doubt := c.doubtAbout(vip, found); {
 	case doubt.Found():
 		return doubt
@@ -270,7 +271,7 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.HolderLost.For(last, c.speakerProblem(last))
 	case a.Node == "" && !explained:
 		return reason.NoHolder.For()
-	case a.Node != "" && last == "" && !toldByHolder:
+	case a.Node != "" && last == "" && !toldByHolder && !drains:
 		return reason.NotYet.For(a.Node)
 	case found.Found() && c.predatesProxyProtocol(a.Node, vip, service):
 		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())

@@ -93,6 +93,7 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 	f.addLinkFlags(flags)
 	kube.AddRetiredFlags(flags)
 	f.Host.AddFlags(flags)
+	f.Host.AddTickleFlag(flags)
 }
 
 // addMetricsFlags adds the flags of the HTTP servers.

@@ -16,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -29,6 +30,8 @@ type Layers struct {
 	provided model.Needs     // only for fairlead-lb: see Provide
 	noIPVS   bool
 	lock     *os.File // see Node.lock
+
+	tickleSender tickle.Sender
 	// Only in isolated placement:
 	namespace    *isolated.Namespace
 	isolatedLink *isolated.Kernel
@@ -138,15 +141,17 @@ func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 		return datapath.Kernel{
 			Sysctls: l.sysctlsOf("", ""), Table: l.table, IPVS: l.balancer(),
 			Addresses: l.node.addresses(l.Host),
-			Announcer: announcer, Standalone: l.node.standalone(),
+			Announcer: announcer, Tickles: l.tickles(), Standalone: l.node.standalone(),
 		}
 	}
-	return datapath.Isolated{
+	kernel := datapath.Isolated{
 		Inside: l.namespace.Do, Sysctls: l.sysctlsOf(sysctl.Inside, isolated.InsideLink),
 		Table: l.table, IPVS: l.balancer(),
 		OutsideSysctls: l.outsideSysctls(), OutsideTable: l.outside,
 		Host: l.Host, VIPs: l.isolatedLink, Link: isolated.HostLink,
 	}.Kernel(announcer)
+	kernel.Tickles = l.tickles()
+	return kernel
 }
 
 // Owned lists the VIPs that Fairlead owns on this node.
@@ -198,6 +203,7 @@ func (l *Layers) LeaveOther(ctx context.Context) error {
 // Close closes the sockets.
 func (l *Layers) Close() {
 	l.Shared.close()
+	l.tickleSender.Close()
 	if l.isolatedLink != nil {
 		l.isolatedLink.Close()
 	}

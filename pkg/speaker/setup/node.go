@@ -21,6 +21,8 @@ type Node struct {
 	IdleTimeout IdleTimeout
 	// NoPolicyLoop sends packets to pods of this node directly, without the policy loop: see model.LoopOut.
 	NoPolicyLoop bool
+	// NoTickle turns package tickle off.
+	NoTickle bool
 	// Table is the name of the nftables table. Empty: the name for speakers.
 	Table string
 	// Cautious makes Cleanup leave what other programs may have come to use.

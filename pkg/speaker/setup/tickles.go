@@ -1,0 +1,25 @@
+package setup
+
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
+)
+
+// AddTickleFlag adds --no-tickle.
+func (n *Node) AddTickleFlag(flags *pflag.FlagSet) {
+	flags.BoolVar(&n.NoTickle, "no-tickle", false,
+		"send TCP clients no tickle ACK when their VIP moves or their backend is removed: clients that only wait then hang")
+}
+
+// tickles returns datapath.Kernel.Tickles.
+func (l *Layers) tickles() tickle.Kernel {
+	if l.node.NoTickle {
+		return nil
+	}
+	host := tickle.Host{Sender: &l.tickleSender, Links: l.Host, IPVS: l.ipvs}
+	if l.namespace != nil {
+		host.Inside = l.namespace.Do
+	}
+	return host
+}

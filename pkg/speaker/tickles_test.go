@@ -1,0 +1,54 @@
+package speaker
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/plan"
+	"github.com/fairlead/fairlead/pkg/speaker/routing"
+)
+
+// electorWithServer knows one other node for all VIPs, or none.
+type electorWithServer struct {
+	Elector
+	node string
+}
+
+func (e electorWithServer) Server(string) election.Server { return election.Server{Node: e.node} }
+
+func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
+	ranks := &plan.Candidacy{Ranks: map[string]int{"n2": 0}}
+	holder, leaving := row{bound: "eth0"}, row{bound: "eth0", leaving: true}
+	announcer := row{routed: true, candidacy: ranks, route: routing.Route{Wanted: true, Served: true}}
+	withoutRoute := row{routed: true, candidacy: ranks, route: routing.Route{Served: true}}
+	for name, test := range map[string]struct {
+		was, now  row
+		heard     bool
+		successor string
+		after     time.Duration
+		want      bool
+	}{
+		"the successor announces the VIP":     {holder, leaving, true, "n2", 0, true},
+		"the successor is only named":         {holder, leaving, false, "n2", time.Second, false},
+		"the fabric passes no gratuitous ARP": {holder, leaving, false, "n2", unheardFor, true},
+		"the holder only hears nobody":        {holder, leaving, false, "", time.Minute, false},
+		"a rival announces a VIP that stays":  {holder, holder, true, "n2", time.Minute, false},
+		"the VIP is gone":                     {leaving, holder, true, "n2", 0, false},
+		"the route ends":                      {announcer, withoutRoute, false, "", 0, true},
+		"the route stays":                     {announcer, announcer, false, "", 0, false},
+		"the node never had a route":          {withoutRoute, withoutRoute, false, "", 0, false},
+	} {
+		now := time.Now()
+		follower := &tickles{servers: servers{self: "n1", elector: electorWithServer{node: test.successor}, table: &table{}}}
+		test.now.addr = netip.MustParseAddr("192.0.2.100")
+		if test.heard {
+			follower.heard = map[netip.Addr]time.Time{test.now.addr: now}
+		}
+		d := follower.departureOf(&test.was, &test.now, now)
+		if got := d != nil && !follower.endOf(d, &test.now, now.Add(test.after)).IsZero(); got != test.want {
+			t.Errorf("%s: clients are tickled: %t, want %t", name, got, test.want)
+		}
+	}
+}
