@@ -1,0 +1,70 @@
+package bench
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+)
+
+// BenchmarkTickles moves a VIP with many clients that only wait, while another client sends requests.
+func BenchmarkTickles(b *testing.B) {
+	s, ctx := scenario.Connect(b)
+	s.TemporaryPool(b, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = forwardingForKernel(b, s) })
+	scenario.Must(b, s.AddWebPods(ctx, "news", "n3"))
+	s.Publisher(b, "news-1")
+	_, err := s.CreateService(ctx, scenario.Service("news", scenario.IPv4Only, scenario.ForSubscribers))
+	scenario.Must(b, err)
+	addresses, err := s.Addresses(ctx, "news", 1)
+	scenario.Must(b, err)
+	vip := addresses[0]
+	s.WaitForAnswer(b, "far", vip, 80)
+	scenario.Must(b, s.Move(ctx, vip, "n1"))
+	fates := s.Subscribe(b, "client", 20_000, vip)
+
+	ctx = scenario.WithTimeout(b.Context(), b)
+	probe, err := s.Probe(ctx, "far", cluster.ProbeOptions{Every: 20 * time.Millisecond, Timeout: time.Second}, scenario.URL(vip, 80))
+	scenario.Must(b, err)
+	scenario.Must(b, scenario.Until(ctx, probe.Up))
+	time.Sleep(5 * time.Second) // until the client's program is idle
+	before := speakerPeakMiB(b, s, "n1")
+	moved := time.Now()
+	scenario.Must(b, s.MoveTo(ctx, vip, "n2"))
+	got := fates(moved.Add(20 * time.Second))[vip]
+	requests, err := probe.Stop()
+	scenario.Must(b, err)
+
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(got.Reset), "reset")
+	b.ReportMetric(float64(got.Hung), "hung")
+	b.ReportMetric(got.LastReset.Sub(moved).Seconds(), "last-reset-s")
+	b.ReportMetric(float64(requests[0].Sent), "requests")
+	b.ReportMetric(float64(requests[0].Failed), "failed-requests")
+	b.ReportMetric(before, "peak-MiB-before")
+	b.ReportMetric(speakerPeakMiB(b, s, "n1"), "peak-MiB")
+}
+
+// forwardingForKernel returns the default if the nodes have IPVS.
+func forwardingForKernel(b *testing.B, s *scenario.Scenario) v1alpha1.Forwarding {
+	if _, err := s.Output(b.Context(), "n1", "test", "-e", "/proc/net/ip_vs"); err != nil {
+		return v1alpha1.ForwardServiceProxy
+	}
+	return v1alpha1.ForwardMasquerade
+}
+
+// speakerPeakMiB returns the most resident memory that a speaker has had.
+func speakerPeakMiB(b *testing.B, s *scenario.Scenario, node string) float64 {
+	processes, err := s.Processes(b.Context())
+	scenario.Must(b, err)
+	i := slices.IndexFunc(processes, func(p cluster.Process) bool { return p.Name == "fairlead-speaker-"+node })
+	line, err := s.Output(b.Context(), node, "grep", "VmHWM", fmt.Sprintf("/proc/%d/status", processes[i].PID))
+	scenario.Must(b, err)
+	var kiB float64
+	_, err = fmt.Sscanf(line, "VmHWM: %f", &kiB)
+	scenario.Must(b, err)
+	return kiB / 1024
+}

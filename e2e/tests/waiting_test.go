@@ -1,0 +1,217 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/fairlead/fairlead/e2e/lab/subscribe"
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// The clients of these tests only wait. LAB_ARGS="--manifests $PWD/e2e/tests/testdata/no-tickle" makes the tests fail.
+
+const (
+	subscribersEach = 4
+	// ticklesEnd is when a node has sent its last tickle, after a VIP or a backend has left it.
+	ticklesEnd = 3 * time.Second
+	hangsAfter = 15 * time.Second
+)
+
+// fate is what must become of the connections of clients outside the cluster. No client may hang.
+type fate string
+
+const goesOn, isReset, eitherWay fate = "goes on", "is reset", "goes on or is reset"
+
+// newsSite has Services for the publishers in the pods with the label app=news.
+type newsSite struct {
+	*scenario.Scenario
+	t        *testing.T
+	services map[netip.Addr]newsService
+	publish  []func()
+}
+
+type newsService struct {
+	name string
+	want fate
+}
+
+// newNewsSite has the pods reader-1 to reader-3 on n1 to n3.
+func newNewsSite(t *testing.T) *newsSite {
+	s, _ := connect(t)
+	site := &newsSite{Scenario: s, t: t, services: map[netip.Addr]newsService{}}
+	s.AddRelays(t)
+	site.addPods("reader", "n1", "n2", "n3")
+	return site
+}
+
+func (n *newsSite) addPods(app string, nodes ...string) {
+	must(n.t, n.AddWebPods(n.t.Context(), app, nodes...))
+	n.t.Cleanup(func() {
+		for i := range nodes {
+			must(n.t, n.DeletePod(withTimeout(context.Background(), n.t), fmt.Sprint(app, "-", i+1)))
+		}
+	})
+}
+
+func (n *newsSite) addPublishers(hosts ...string) {
+	for _, host := range hosts {
+		n.publish = append(n.publish, n.Publisher(n.t, host))
+	}
+}
+
+// offer creates a Service with an annotation or none, as a key and a value.
+func (n *newsSite) offer(name string, want fate, pool string, annotation ...string) {
+	service := scenario.Service(name, scenario.ForSubscribers, func(service *corev1.Service) {
+		service.Spec.Selector["app"] = "news"
+		service.Annotations = map[string]string{viprequest.AnnotationPool: pool}
+		if len(annotation) > 0 {
+			service.Annotations[annotation[0]] = annotation[1]
+		}
+	})
+	for _, addr := range exposePods(n.t, n.Scenario, service, 2, 0) {
+		n.services[addr] = newsService{name, want}
+	}
+}
+
+func (n *newsSite) addresses() []netip.Addr {
+	return slices.SortedFunc(maps.Keys(n.services), netip.Addr.Compare)
+}
+
+func (n *newsSite) moveAllTo(node string) {
+	must(n.t, moveAll(withTimeout(n.t.Context(), n.t), n.Scenario, n.addresses(), node))
+}
+
+// play lets clients on some hosts wait during an act. Then the publishers send a message.
+func (n *newsSite) play(hosts []string, act func()) (failures error) {
+	waiting := map[string]func(time.Time) map[netip.Addr]subscribe.Fates{}
+	for _, host := range hosts {
+		waiting[host] = n.Subscribe(n.t, host, subscribersEach, n.addresses()...)
+	}
+	act()
+	time.Sleep(ticklesEnd)
+	for _, publish := range n.publish {
+		publish()
+	}
+	deadline := time.Now().Add(hangsAfter)
+	for _, host := range hosts {
+		for addr, got := range waiting[host](deadline) {
+			want := eitherWay
+			if host == "client" || host == "far" {
+				want = n.services[addr].want
+			}
+			if got.Hung > 0 || want == goesOn && got.Reset > 0 || want == isReset && got.Served > 0 {
+				failures = errors.Join(failures, fmt.Errorf("from %s to %s at %s, %d connections go on, %d are reset and %d hang; want that each %s",
+					host, n.services[addr].name, addr, got.Served, got.Reset, got.Hung, want))
+			}
+		}
+	}
+	return failures
+}
+
+var everyPlace = []string{"client", "far", "n1", "n2", "n3", "reader-1", "reader-2", "reader-3"}
+
+func TestWaitingClientsLearnOfAMove(t *testing.T) {
+	n := newNewsSite(t)
+	n.addPods("news", "n3")
+	n.addPublishers("news-1", "n1", "n2", "n3")
+	toNodes := func(kind v1alpha1.BackendKind, nodes ...string) string {
+		return n.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {
+			spec.Backends = &v1alpha1.Backends{Kind: kind, NodeSelector: scenario.NodesNamed(nodes...)}
+			if kind == v1alpha1.BackendNodes {
+				spec.Backends.Port = subscribe.Port
+			}
+		})
+	}
+	pods := n.TemporaryPool(t)
+	n.offer("masquerade", isReset, pods)
+	n.offer("service-proxy", isReset, pods, viprequest.AnnotationForwarding, "ServiceProxy")
+	n.offer("nodes", goesOn, toNodes(v1alpha1.BackendNodes, "n3"))
+	if !n.isIsolated() {
+		n.offer("relay", isReset, pods, viprequest.AnnotationProxyProtocol, "v2")
+		n.offer("transparent", goesOn, pods, viprequest.AnnotationForwarding, "Transparent")
+		n.offer("holders", isReset, toNodes(v1alpha1.BackendNodes, "n1", "n2"))
+		n.offer("all-nodeports", eitherWay, toNodes(v1alpha1.BackendNodePort, "n1", "n2", "n3"))
+	}
+	flawless(t, func() error {
+		n.moveAllTo("n1")
+		time.Sleep(5 * time.Second) // for four seconds a backend on the last holder does not see the VIP
+		return n.play(everyPlace, func() { n.moveAllTo("n2") })
+	})
+}
+
+func (n *newsSite) isIsolated() bool {
+	isolated, err := scenario.Isolated(n.t.Context(), n.Cluster, "n1")
+	must(n.t, err)
+	return isolated
+}
+
+// The pod is cut off, and its Service has no backend for a moment, as with a StatefulSet on a dead node.
+func TestWaitingClientsLearnOfARemovedBackend(t *testing.T) {
+	n := newNewsSite(t)
+	ctx := withTimeout(t.Context(), t)
+	n.addPods("news", "n3")
+	n.Publisher(t, "news-1")
+	pool := n.TemporaryPool(t, scenario.OnNodes("n1"), func(spec *v1alpha1.VIPPoolSpec) { spec.DrainSeconds = new(int32(1)) })
+	n.offer("masquerade", isReset, pool)
+	if !n.isIsolated() {
+		n.offer("relay", isReset, pool, viprequest.AnnotationProxyProtocol, "v2")
+		n.offer("transparent", isReset, pool, viprequest.AnnotationForwarding, "Transparent")
+	}
+	must(t, n.play(everyPlace, func() {
+		_, err := n.Output(ctx, "news-1", "nft", "table inet lost { chain out { type filter hook output priority 0; policy drop; }; }")
+		must(t, err)
+		must(t, n.DeletePod(ctx, "news-1"))
+		must(t, scenario.Until(ctx, func() error {
+			table, err := n.Output(ctx, "n1", "sh", "-c", scenario.Everywhere("ipvsadm -Ln"))
+			if strings.Contains(table, "-> 10.244.3.") || strings.Contains(table, "-> [fd00:244:3:") {
+				return fmt.Errorf("the pod is still a backend:\n%s", table)
+			}
+			return err
+		}))
+		time.Sleep(ticklesEnd)
+		must(t, n.AddWebPods(ctx, "news", "n2"))
+	}))
+}
+
+func TestWaitingClientsLearnOfAChangedRoute(t *testing.T) {
+	soakOnly(t, "make test-all has a move on the LAN")
+	n := newNewsSite(t)
+	ctx := withTimeout(t.Context(), t)
+	n.addPods("news", "n3")
+	n.addPublishers("news-1")
+	n.Edge(t, nil)
+	must(t, n.ChangePool(ctx, "edge", scenario.OnNodes("n1", "n2")))
+	router := n.RouteDuring(t, "router", routerConfig(t))
+	n.offer("masquerade", isReset, "edge", viprequest.AnnotationForwarding, "Masquerade")
+	n.offer("transparent", goesOn, "edge")
+	for name, leave := range map[string]func(context.Context, netip.Addr, string) error{
+		"cordon":   func(ctx context.Context, _ netip.Addr, node string) error { return n.Cordon(ctx, node, true) },
+		"shutdown": stopSpeaker(n.Scenario, n.ShutDown, true),
+	} {
+		ctx := withTimeout(t.Context(), t)
+		must(t, router.WaitForHops(ctx, 2, n.addresses()...))
+		must(t, n.Cordon(ctx, "n2", true))
+		must(t, router.WaitForHops(ctx, 1, n.addresses()...))
+		if err := n.play([]string{"far", "n1"}, func() {
+			must(t, n.Cordon(ctx, "n2", false))
+			must(t, router.WaitForHops(ctx, 2, n.addresses()...))
+			must(t, leave(ctx, netip.Addr{}, "n1"))
+			must(t, router.WaitForHops(ctx, 1, n.addresses()...))
+		}); err != nil {
+			t.Errorf("after a %s: %v", name, err)
+		}
+		must(t, n.Cordon(ctx, "n1", false))
+		must(t, stopSpeaker(n.Scenario, n.ShutDown, false)(ctx, netip.Addr{}, "n1"))
+	}
+}
