@@ -46,7 +46,7 @@ var explanations = map[model.ProbeStep]struct{ cause, remedy string }{
 		"accept IP protocol PROTOCOL from the nodes (ufw allow from NODES, or firewall-cmd --permanent " +
 			"--add-protocol=PROTOCOL and firewall-cmd --reload)"},
 	model.StepRouted: {"a reverse path filter or a rule of the prerouting hook drops the packets from DEVICE",
-		"FILTER"},
+		"FILTER. If the backend is a hostPort, choose forwarding Direct or backends of kind Pods instead"},
 	model.StepAdmitted: {"a firewall drops the packets from DEVICE",
 		"accept them before other rules (ufw: put " +
 			"'-I CHAIN -i DEVICE -d NETWORK -j ACCEPT' before COMMIT in /etc/ufw/RULES, and run ufw reload; " +
