@@ -63,7 +63,7 @@ func TestNodesThatHaveTheVIPSeeTheClient(t *testing.T) {
 				holder, err := s.Holder(withTimeout(ctx, t), addr, "")
 				must(t, err)
 				for _, host := range []string{"client", "far", "n3"} {
-					// Programs on the holder would send from the VIP to the VIP.
+					// Programs on the holder reach only one backend.
 					if host == holder {
 						continue
 					}

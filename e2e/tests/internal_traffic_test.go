@@ -127,7 +127,12 @@ func wantInternalTrafficRefused(t *testing.T, s *scenario.Scenario) {
 func addHostPort(t *testing.T, s *scenario.Scenario, node string) {
 	t.Helper()
 	s.Serve(t, node, "http:2222")
-	const rule = "fib daddr type local tcp dport 80 redirect to :2222"
+	addPortmapRules(t, s, node, "fib daddr type local tcp dport 80 redirect to :2222")
+}
+
+// addPortmapRules adds DNAT for arriving packets and for the node's own, until the test ends.
+func addPortmapRules(t *testing.T, s *scenario.Scenario, node, rule string) {
+	t.Helper()
 	_, err := s.Output(t.Context(), node, "nft", strings.ReplaceAll("table inet like-portmap { "+
 		"chain pre { type nat hook prerouting priority -101; RULE; }; chain out { type nat hook output priority -101; RULE; }; }",
 		"RULE", rule))
