@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -89,7 +90,12 @@ func (n *newsSite) addresses() []netip.Addr {
 }
 
 func (n *newsSite) moveAllTo(node string) {
-	must(n.t, moveAll(withTimeout(n.t.Context(), n.t), n.Scenario, n.addresses(), node))
+	for addr := range n.services {
+		must(n.t, n.MoveTo(n.t.Context(), addr, node))
+	}
+	for addr := range n.services {
+		awaitHolder(n.t, n.Scenario, addr, node)
+	}
 }
 
 // play lets clients on some hosts wait during an act. Then the publishers send a message.
@@ -146,8 +152,24 @@ func TestWaitingClientsLearnOfAMove(t *testing.T) {
 	flawless(t, func() error {
 		n.moveAllTo("n1")
 		time.Sleep(5 * time.Second) // for four seconds a backend on the last holder does not see the VIP
-		return n.play(everyPlace, func() { n.moveAllTo("n2") })
+		return n.play(everyPlace, func() {
+			n.moveAllTo("n2")
+			n.awaitLastingEntries("n2")
+		})
 	})
+}
+
+// awaitLastingEntries waits until conntrack would keep all idle connections from the last holder for more than minutes.
+func (n *newsSite) awaitLastingEntries(node string) {
+	shortLived := regexp.MustCompile(` \d{1,3} ESTABLISHED src=(10.88.0.2|fd88::2) .*UNREPLIED. src=(10.87.0.3|fd87::3) .*`) // from far to n3
+	ctx := withTimeout(n.t.Context(), n.t)
+	must(n.t, scenario.Until(ctx, func() error {
+		table, err := n.Output(ctx, node, "sh", "-c", scenario.Everywhere("conntrack -L"))
+		if entry := shortLived.FindString(table); entry != "" {
+			return errors.New("an idle connection with SNAT to its VIP ends soon:" + entry)
+		}
+		return err
+	}))
 }
 
 func (n *newsSite) isIsolated() bool {
