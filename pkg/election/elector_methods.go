@@ -26,6 +26,12 @@ func (e *Elector) Holders(vip string) (nodes []string) {
 	return nodes
 }
 
+// Predecessors calls State.Predecessors.
+func (e *Elector) Predecessors(vip string) (nodes []string) {
+	e.update(func(Instant) { nodes = e.state.Predecessors(vip) })
+	return nodes
+}
+
 // PermitUntil returns when the permit to announce VIPs ends, unless Run prolongs the permit.
 func (e *Elector) PermitUntil() Instant {
 	e.mu.Lock()

@@ -66,6 +66,16 @@ func (s *State) Holders(vip string) []string {
 	return append(s.leaseHolders(vip), s.view.States[vip].Other)
 }
 
+// Predecessors is Holders for a node that takes a VIP. After a failover the Lease still names the dead node, and the holder
+// before that one has long given the VIP up. Its connections as a backend can go on.
+func (s *State) Predecessors(vip string) []string {
+	lease := s.view.Leases[vip]
+	if named := lease.Recorded.Node; named != "" && named != s.view.Self.Node {
+		return []string{lease.Holder.Node, named, s.view.States[vip].Other}
+	}
+	return s.Holders(vip)
+}
+
 func (s *State) leaseHolders(vip string) []string {
 	holder, lease := s.view.Leases[vip], s.leases[HolderLeaseName(vip)]
 	if lease == nil {

@@ -50,6 +50,8 @@ type Elector interface {
 	PermitUntil() election.Instant
 	// Holders lists the last known holders of a VIP. Names may repeat or be empty.
 	Holders(vip string) []string
+	// Predecessors lists those of Holders that may still have a VIP when this node takes it.
+	Predecessors(vip string) []string
 	// Server returns the other node that serves a VIP.
 	Server(vip string) election.Server
 	// HeardAnnouncement passes the MAC address of another host that announced a VIP of the node.

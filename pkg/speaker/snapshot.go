@@ -156,7 +156,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 
 // lastHolders returns the addresses of the other nodes that last held a VIP.
 func (s *Speaker) lastHolders(vip netip.Addr) (addresses []netip.Addr) {
-	for _, node := range s.elector.Holders(viprequest.VIPName(vip)) {
+	for _, node := range s.elector.Predecessors(viprequest.VIPName(vip)) {
 		if node != s.config.Node {
 			addresses = append(addresses, s.nodes.peers.LastHeartbeat(node).Addresses...)
 		}

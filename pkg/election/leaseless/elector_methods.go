@@ -90,6 +90,9 @@ func (e *Elector) Holders(vip string) (hosts []string) {
 	return e.state.holders(vip)
 }
 
+// Predecessors is Holders, because heartbeats name no earlier holder.
+func (e *Elector) Predecessors(vip string) []string { return e.Holders(vip) }
+
 // Holder returns the name of the holder of a VIP, or "". since is the time of the takeover if the
 // host is the holder, else 0.
 func (e *Elector) Holder(vip string) (host string, since election.Instant) {
