@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
@@ -53,7 +54,7 @@ func (j *judge) conntrackSteps() (steps []Step) {
 
 // unknownBackendsOf returns the addresses that have got connections, and that no EndpointSlice lists.
 func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
-	if !isMasqueraded(j.frontend) {
+	if !isMasqueraded(j.frontend) || j.mayUseHostPort(port) {
 		return nil // a backend may hand the VIP to a host port
 	}
 	if len(port.UnknownBackends) == 0 || len(port.Backends) == 0 || j.frontend.IsDelegated() && len(j.endpointSlices()) == 0 {
@@ -67,6 +68,17 @@ func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	}
 	slices.Sort(unknown)
 	return unknown
+}
+
+// mayUseHostPort reports whether a port of a node is a backend. If that is the holder's host port, conntrack shows its pod.
+func (j *judge) mayUseHostPort(port *PortFindings) bool {
+	backends := j.frontend.Backends
+	if backends == nil {
+		return false
+	}
+	isNode := func(b Backend) bool { return j.isNodeAddress(b.Addr.Addr()) }
+	listsNode := backends.Kind == v1alpha1.BackendStatic && slices.ContainsFunc(port.Backends, isNode)
+	return backends.Kind == v1alpha1.BackendNodes || listsNode
 }
 
 // returnRouteSteps judges the half-open connections of real clients, as after asymmetric routing. They tell of
