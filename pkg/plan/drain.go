@@ -130,13 +130,17 @@ func (d *drainer) podPhase(addr netip.Addr) PodPhase {
 	if !onPods(d.spec) {
 		return PodListed
 	}
-	if d.phases == nil {
-		d.phases = podPhases(d.snapshot.Slices(serviceOf(d.spec)))
-	}
-	if phase, listed := d.phases[addr.String()]; listed {
+	if phase, listed := d.listedPods()[addr.String()]; listed {
 		return phase
 	}
 	return PodUnlisted
+}
+
+func (d *drainer) listedPods() map[string]PodPhase {
+	if d.phases == nil {
+		d.phases = podPhases(d.snapshot.Slices(serviceOf(d.spec)))
+	}
+	return d.phases
 }
 
 // podPhases returns the phase of each pod in the EndpointSlices, by address. A rolling update of
@@ -167,13 +171,23 @@ func (d *drainer) drains(addr netip.AddrPort) bool {
 	}
 	drain := Drain{
 		Frontend: d.virtualService.Frontend, Backend: addr, Limit: limit, Pod: d.podPhase(addr.Addr()),
-		WhilePodLives: onPods(d.spec) && d.spec.DrainSeconds == nil,
+		WhilePodLives: (onPods(d.spec) || d.isPodBesideNodePorts(addr)) && d.spec.DrainSeconds == nil,
 		Anywhere:      d.routed || d.snapshot.isTransparent(d.spec) || d.traffic.marked,
 	}
 	if d.isNodePortOfDeadNode(addr) {
 		drain.Pod, drain.WhilePodLives = PodListed, false
 	}
 	return d.continues(drain)
+}
+
+// isPodBesideNodePorts reports whether a backend is a listed pod that got connections while no NodePort could take
+// them: see withoutOwnNodePort. Otherwise the end of a cordon would cut these connections.
+func (d *drainer) isPodBesideNodePorts(addr netip.AddrPort) bool {
+	if !onNodePorts(d.spec) || int32(addr.Port()) == d.spec.NodePort {
+		return false
+	}
+	_, listed := d.listedPods()[addr.Addr().String()]
+	return listed
 }
 
 // isNodePortOfDeadNode reports whether a backend is silent with its node, and no pod that has ended. A frontend goes
