@@ -87,15 +87,15 @@ var Table = []Rule{
 	{Setting: Affinity, With: NodePorts, If: ECMP, Unless: ProxyProtocol, Verdict: Warned, Effect: reason.NoAffinity,
 		Why: why("routers that hash ports send a client to several nodes, and kube-proxy takes each of them for another client",
 			"let the routers hash only addresses, or choose backends of kind Pods")},
-	{Setting: NodePorts, With: Local, Unless: ServiceProxy, Verdict: Warned, Effect: reason.LosesInUpdates,
-		Why: why("with externalTrafficPolicy Local a NodePort drops connections until kube-proxy knows a new pod, "+
-			"and pods behind it do not see their clients", "choose backends of kind Pods")},
 	{Setting: Egress, With: Masquerade, If: UDP | PortRange, Unless: Local, Verdict: Warned, Effect: reason.OtherSourcePort,
 		Why: why("with Masquerade the client's flow occupies the port from which the pod sends to that client, as for RTP",
 			"set externalTrafficPolicy Local, or forwarding Transparent")},
 	{Setting: Gateway, With: ServiceProxy, If: Isolated, Verdict: Warned, Effect: reason.NoGateway,
 		Why: why("beside an isolated datapath the replies of the service proxy ignore the gateway", "choose forwarding Masquerade")},
 
+	{Setting: NodePorts, With: Local, Unless: ServiceProxy, Verdict: Noted,
+		Why: why("with externalTrafficPolicy Local a NodePort drops connections until kube-proxy knows a new pod, "+
+			"and pods behind it do not see their clients", "choose backends of kind Pods")},
 	{Setting: PortRange, With: UDP, Unless: Egress | StaticBackends, Verdict: Noted,
 		Why: why("datagrams that a pod sends first have the address of its node", "for RTP set annotation fairlead.dev/egress")},
 	{Setting: PortRange, With: Affinity, If: UDP, Verdict: Noted,

@@ -37,7 +37,6 @@ var (
 	OwnAffinity     = Effect{"OwnAffinity", "%s may send a client to another pod than the port ranges do"}
 	SeveralSources  = Effect{"SeveralSources", "backends of %s may see one client with several source IPs"}
 	OtherSourcePort = Effect{"OtherSourcePort", "datagrams from %s may leave with another source port"}
-	LosesInUpdates  = Effect{"LosesInUpdates", "%s may lose requests while its pods are replaced"}
 	NoGateway       = Effect{"NoGateway", "clients behind the gateway get no answers"}
 	NoEgress        = Effect{"NoEgress", "pods leave the cluster with the address of their node"}
 )
