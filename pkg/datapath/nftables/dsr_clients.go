@@ -2,6 +2,7 @@ package nftables
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -10,6 +11,7 @@ import (
 const (
 	nearest4, nearest6 = "nearest4", "nearest6"
 	chosen4, chosen6   = "chosen4", "chosen6"
+	direct6            = "direct6"
 )
 
 // appendDSRClients adds the elements that lead this node's own clients to one backend of each DSR frontend.
@@ -27,6 +29,10 @@ func appendDSRClients(elements []element, vip *model.VIP) []element {
 		chosen := addressElement(vip.Addr, chosen4, chosen6)
 		chosen.backend = backend
 		elements = append(elements, nearest, chosen)
+		isDirect := func(b model.Backend) bool { return b.Forwarding == model.Direct }
+		if vip.Addr.Is6() && slices.ContainsFunc(service.Backends, isDirect) {
+			elements = append(elements, element{set: direct6, addr: vip.Addr})
+		}
 	}
 	return elements
 }
