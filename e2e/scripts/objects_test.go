@@ -182,11 +182,11 @@ func (p *play) setPods(args []string) error {
 	counts := map[string]int{}
 	for _, text := range args[1:] {
 		node, state, _ := strings.Cut(text, ":")
-		if !slices.Contains([]string{"", "unready", "terminating"}, state) {
-			return fmt.Errorf("pod %q: write NODE, NODE:unready or NODE:terminating", text)
+		if !slices.Contains([]string{"", "unready", "terminating", "terminating,unready"}, state) {
+			return fmt.Errorf("pod %q: write NODE, NODE:unready, NODE:terminating or NODE:terminating,unready", text)
 		}
 		counts[node]++
-		pod := stories.Pod{Node: node, Unready: state == "unready", Terminating: state == "terminating"}
+		pod := stories.Pod{Node: node, Unready: strings.Contains(state, "unready"), Terminating: strings.Contains(state, "terminating")}
 		pods = append(pods, storyPod{pod, 10*slices.Index(p.services, k) + counts[node]})
 	}
 	return p.putSlices(service, pods)

@@ -13,8 +13,10 @@ import (
 )
 
 // LastPodDrains reports whether a holder keeps a VIP without candidates, because the last pod of a Service with the
-// policy Local has failed its readiness there, and may still have connections. These would freeze without the VIP. The
-// holder's last plan has that pod as a backend until its drain ends.
+// policy Local terminates there, has failed its readiness, and may still have connections. These would freeze without the
+// VIP. The holder's last plan has that pod as a backend until its drain ends.
+//
+// A pod that does not terminate may be ready again in seconds. New clients wait that out only if no node refuses them.
 func (c *Candidacy) LastPodDrains(
 	vip *v1alpha1.VIP, holder string, last *model.VIP, endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) bool {
@@ -27,10 +29,8 @@ func (c *Candidacy) LastPodDrains(
 			return false
 		}
 		return slices.ContainsFunc(endpointsOn(holder, all), func(pod discoveryv1.Endpoint) bool {
-			if frontend.IsDelegated() { // nobody counts the connections of the service proxy, so the grace period is the limit
-				return isTrue(pod.Conditions.Terminating, false)
-			}
-			return isTCPBackend(last, pod.Addresses[0])
+			mayHaveConnections := frontend.IsDelegated() || isTCPBackend(last, pod.Addresses[0]) // nobody counts those of the service proxy
+			return isTrue(pod.Conditions.Terminating, false) && mayHaveConnections
 		})
 	})
 }
