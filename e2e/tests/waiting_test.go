@@ -139,11 +139,13 @@ func TestWaitingClientsLearnOfAMove(t *testing.T) {
 			}
 		})
 	}
-	pods := n.TemporaryPool(t)
+	pods := n.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) { spec.AllowServiceProxy = true })
 	n.offer("masquerade", isReset, pods)
 	n.offer("service-proxy", isReset, pods, viprequest.AnnotationForwarding, "ServiceProxy")
 	n.offer("nodes", goesOn, toNodes(v1alpha1.BackendNodes, "n3"))
+	places := []string{"client", "far", "n3", "reader-3"} // an isolated datapath does not tell the holders' own clients
 	if !n.isIsolated() {
+		places = everyPlace
 		n.offer("relay", isReset, pods, viprequest.AnnotationProxyProtocol, "v2")
 		n.offer("transparent", goesOn, pods, viprequest.AnnotationForwarding, "Transparent")
 		n.offer("holders", isReset, toNodes(v1alpha1.BackendNodes, "n1", "n2"))
@@ -152,7 +154,7 @@ func TestWaitingClientsLearnOfAMove(t *testing.T) {
 	flawless(t, func() error {
 		n.moveAllTo("n1")
 		time.Sleep(5 * time.Second) // for four seconds a backend on the last holder does not see the VIP
-		return n.play(everyPlace, func() {
+		return n.play(places, func() {
 			n.moveAllTo("n2")
 			n.awaitLastingEntries("n2")
 		})
@@ -230,6 +232,9 @@ func TestWaitingClientsLearnOfAChangedRoute(t *testing.T) {
 			must(t, router.WaitForHops(ctx, 2, n.addresses()...))
 			must(t, leave(ctx, netip.Addr{}, "n1"))
 			must(t, router.WaitForHops(ctx, 1, n.addresses()...))
+			if name == "cordon" {
+				time.Sleep(30 * time.Second) // the node waits for slow replies
+			}
 		}); err != nil {
 			t.Errorf("after a %s: %v", name, err)
 		}

@@ -17,6 +17,9 @@ const (
 	handoverLasts = 2200 * time.Millisecond
 	// withdrawalLasts is how long a node has a VIP after it has withdrawn the route: see package routing.
 	withdrawalLasts = time.Second
+	// slowReplies is how long a node waits that has lost its routers, but keeps the VIP. It still passes all replies, so
+	// its clients hang only once it is switched off.
+	slowReplies = 30 * time.Second
 	// Some fabrics pass no gratuitous ARP. After unheardFor the node asks the election for a successor instead, and
 	// repeats that for askFor.
 	unheardFor, askEvery, askFor = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
@@ -106,15 +109,15 @@ func (t *tickles) beforeApply(state model.NodeState, replanIn func(time.Duration
 	if t == nil {
 		return state
 	}
-	replanIn(t.followDepartures(time.Now()))
+	t.followDepartures(time.Now(), replanIn)
 	vips, again := t.tickler.KeepUntilListed(state.VIPs)
 	replanIn(again)
 	state.VIPs = vips
 	return state
 }
 
-// followDepartures returns when to call it again, or 0.
-func (t *tickles) followDepartures(now time.Time) (again time.Duration) {
+// followDepartures passes on each leaving VIP once, when its time has come.
+func (t *tickles) followDepartures(now time.Time, replanIn func(time.Duration)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.heard, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > heardFor })
@@ -128,15 +131,17 @@ func (t *tickles) followDepartures(now time.Time) (again time.Duration) {
 		if d.told {
 			continue
 		}
-		if until := t.endOf(d, r, now); !until.IsZero() {
+		switch until := t.endOf(d, r, now); {
+		case !until.IsZero():
 			d.told = true
 			t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: until})
-		} else if now.Sub(d.since) < askFor {
-			again = askEvery
+		case d.routed:
+			replanIn(slowReplies - now.Sub(d.since))
+		case now.Sub(d.since) < askFor:
+			replanIn(askEvery)
 		}
 	}
 	t.leaving = leaving
-	return again
 }
 
 // departureOf returns the known or a new departure of a VIP, or nil.
@@ -156,14 +161,13 @@ func (t *tickles) departureOf(was, r *row, now time.Time) *departure {
 	return nil
 }
 
-// endOf returns until when a VIP stays at least. The time is zero while no other node serves the VIP.
+// endOf returns until when a VIP stays at least. The time is zero while it is too early for tickles.
 func (t *tickles) endOf(d *departure, r *row, now time.Time) time.Time {
 	heardAt, heard := t.heard[r.addr]
 	switch {
-	case d.routed && r.route.IsEnding():
+	case d.routed && (r.route.IsEnding() || now.Sub(d.since) >= slowReplies):
 		return now.Add(withdrawalLasts)
 	case d.routed:
-		return now.Add(handoverLasts)
 	case heard:
 		return heardAt.Add(handoverLasts)
 	case now.Sub(d.since) >= unheardFor && t.servers.isServedElsewhere(r.addr):
@@ -193,9 +197,8 @@ func (t *tickles) beginWithdrawal() {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tickler.Hurry()
 	for _, r := range t.servers.table.published() {
-		if r.routed && t.leaving[r.addr] == nil {
+		if d := t.leaving[r.addr]; r.routed && (d == nil || !d.told) {
 			t.leaving[r.addr] = &departure{routed: true, told: true}
 			t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: time.Now().Add(withdrawalLasts)})
 		}

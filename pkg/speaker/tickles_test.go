@@ -36,9 +36,10 @@ func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
 		"the holder only hears nobody":        {holder, leaving, false, "", time.Minute, false},
 		"a rival announces a VIP that stays":  {holder, holder, true, "n2", time.Minute, false},
 		"the VIP is gone":                     {leaving, holder, true, "n2", 0, false},
-		"the route ends":                      {announcer, withoutRoute, false, "", 0, true},
-		"the route stays":                     {announcer, announcer, false, "", 0, false},
-		"the node never had a route":          {withoutRoute, withoutRoute, false, "", 0, false},
+		"the route ends":                      {announcer, withoutRoute, false, "", slowReplies, true},
+		"replies still pass the node":         {announcer, withoutRoute, false, "n2", 20 * time.Second, false},
+		"the route stays":                     {announcer, announcer, false, "", time.Minute, false},
+		"the node never had a route":          {withoutRoute, withoutRoute, false, "", time.Minute, false},
 	} {
 		now := time.Now()
 		follower := &tickles{servers: servers{self: "n1", elector: electorWithServer{node: test.successor}, table: &table{}}}

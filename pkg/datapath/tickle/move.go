@@ -15,8 +15,8 @@ const (
 	// neighboursFollow is the time in which neighbours and routers change to the next node. Until then clients still
 	// open connections through this one.
 	neighboursFollow = 200 * time.Millisecond
-	// lastRounds is the time for two rounds before the VIP leaves.
-	lastRounds = roundEvery + 150*time.Millisecond
+	// lastMoment is the margin of a busy node before the VIP leaves.
+	lastMoment = 300 * time.Millisecond
 )
 
 // Move says that another node has begun to serve a VIP. This node expects to have the VIP until a time.
@@ -30,9 +30,6 @@ type Move struct {
 func (t *Tickler) Moved(moves ...Move) {
 	t.moves.add(slices.DeleteFunc(moves, func(m Move) bool { return !hasTCP(m.VIP) })...)
 }
-
-// Hurry ends the wait for replies in flight, because the node is about to lose all its VIPs. Call it once at most.
-func (t *Tickler) Hurry() { close(t.hurry) }
 
 func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	sleep(ctx, neighboursFollow)
@@ -51,15 +48,11 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 		}
 	})
 	// This node still passes the replies to requests in flight, and a reset would cut them. So resets come as late as a
-	// node with half the pace can afford.
-	lead := lastRounds + 2*time.Duration(breaking.found+continuing.found)*time.Second/packetsPerSecond
+	// node with half the pace can afford, even if that leaves time for only one round.
+	lead := lastMoment + 2*time.Duration(breaking.found+continuing.found)*time.Second/packetsPerSecond
 	continuing.start(ctx, func() { continuing.send(ctx, t.IsLeaving) })
 	breaking.start(ctx, func() {
-		select {
-		case <-ctx.Done():
-		case <-t.hurry:
-		case <-time.After(time.Until(until) - lead):
-		}
+		sleep(ctx, time.Until(until)-lead)
 		breaking.send(ctx, t.IsLeaving)
 	})
 }

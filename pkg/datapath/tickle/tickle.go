@@ -63,7 +63,6 @@ type Tickler struct {
 	arrivals *queue[arrival]
 	removals *queue[*removal]
 	kept     keptBackends
-	hurry    chan struct{}
 
 	pace       *rate.Limiter
 	remembered atomic.Int64 // the clients of all batches
@@ -74,7 +73,7 @@ type Tickler struct {
 func New(config Config) *Tickler {
 	return &Tickler{
 		Config: config, moves: newQueue[Move](), releases: newQueue[*model.VIP](), arrivals: newQueue[arrival](),
-		removals: newQueue[*removal](), hurry: make(chan struct{}), pace: rate.NewLimiter(packetsPerSecond, 2*packetsAtOnce),
+		removals: newQueue[*removal](), pace: rate.NewLimiter(packetsPerSecond, 2*packetsAtOnce),
 	}
 }
 

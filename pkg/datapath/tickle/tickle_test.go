@@ -20,7 +20,7 @@ func (n *node) handOver(vip *model.VIP) {
 }
 
 func TestWhoIsTickledInAMove(t *testing.T) {
-	const early, late, never = "[200ms 750ms 1.3s]", "[1.5s 2.05s]", "[]"
+	const early, late, never = "[200ms 750ms 1.3s]", "[1.9s]", "[]"
 	vip := vipWith(pod)
 	transparent := model.Frontend{Addr: web.Addr(), Port: 81, Proto: model.TCP}
 	vip.VirtualServices = append(vip.VirtualServices, model.VirtualService{Frontend: transparent}, model.VirtualService{Frontend: transparent.Outside()})
