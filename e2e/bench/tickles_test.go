@@ -1,10 +1,14 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
@@ -14,12 +18,17 @@ import (
 // BenchmarkTickles moves a VIP with many clients that only wait, while another client sends requests.
 func BenchmarkTickles(b *testing.B) {
 	s, ctx := scenario.Connect(b)
-	s.TemporaryPool(b, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = forwardingForKernel(b, s) })
+	forwarding, mode := forwardingForKernel(b, s)
+	s.TemporaryPool(b, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = forwarding })
 	scenario.Must(b, s.AddWebPods(ctx, "news", "n3"))
+	b.Cleanup(func() { scenario.Must(b, s.DeletePod(context.Background(), "news-1")) })
 	s.Publisher(b, "news-1")
 	_, err := s.CreateService(ctx, scenario.Service("news", scenario.IPv4Only, scenario.ForSubscribers))
 	scenario.Must(b, err)
-	addresses, err := s.Addresses(ctx, "news", 1)
+	b.Cleanup(func() {
+		scenario.Must(b, s.Core.CoreV1().Services(scenario.Namespace).Delete(context.Background(), "news", metav1.DeleteOptions{}))
+	})
+	addresses, err := s.AddressesIn(ctx, mode, "news", 1)
 	scenario.Must(b, err)
 	vip := addresses[0]
 	s.WaitForAnswer(b, "far", vip, 80)
@@ -49,11 +58,11 @@ func BenchmarkTickles(b *testing.B) {
 }
 
 // forwardingForKernel returns the default if the nodes have IPVS.
-func forwardingForKernel(b *testing.B, s *scenario.Scenario) v1alpha1.Forwarding {
+func forwardingForKernel(b *testing.B, s *scenario.Scenario) (v1alpha1.Forwarding, corev1.LoadBalancerIPMode) {
 	if _, err := s.Output(b.Context(), "n1", "test", "-e", "/proc/net/ip_vs"); err != nil {
-		return v1alpha1.ForwardServiceProxy
+		return v1alpha1.ForwardServiceProxy, corev1.LoadBalancerIPModeVIP
 	}
-	return v1alpha1.ForwardMasquerade
+	return v1alpha1.ForwardMasquerade, corev1.LoadBalancerIPModeProxy
 }
 
 // speakerPeakMiB returns the most resident memory that a speaker has had.

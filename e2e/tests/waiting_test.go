@@ -73,14 +73,23 @@ func (n *newsSite) addPublishers(hosts ...string) {
 
 // offer creates a Service with an annotation or none, as a key and a value.
 func (n *newsSite) offer(name string, want fate, pool string, annotation ...string) {
-	service := scenario.Service(name, scenario.ForSubscribers, func(service *corev1.Service) {
+	var addresses []netip.Addr
+	n.t.Cleanup(func() { must(n.t, n.Gone(withTimeout(context.Background(), n.t), addresses...)) })
+	temporaryService(n.t, n.Scenario, name, func(service *corev1.Service) {
+		scenario.ForSubscribers(service)
 		service.Spec.Selector["app"] = "news"
 		service.Annotations = map[string]string{viprequest.AnnotationPool: pool}
 		if len(annotation) > 0 {
 			service.Annotations[annotation[0]] = annotation[1]
 		}
 	})
-	for _, addr := range exposePods(n.t, n.Scenario, service, 2, 0) {
+	mode := corev1.LoadBalancerIPModeProxy
+	if slices.Contains(annotation, string(v1alpha1.ForwardServiceProxy)) {
+		mode = corev1.LoadBalancerIPModeVIP
+	}
+	addresses, err := n.AddressesIn(withTimeout(n.t.Context(), n.t), mode, name, 2)
+	must(n.t, err)
+	for _, addr := range addresses {
 		n.services[addr] = newsService{name, want}
 	}
 }
