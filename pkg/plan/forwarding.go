@@ -144,6 +144,19 @@ func (s *Snapshot) forwardsByDSR(frontend *v1alpha1.Frontend, members []member) 
 	return forwarding != model.Masquerade
 }
 
+// planSNAT plans the source IP that masqueraded backends see. A DSR server never sees the VIP, because it would answer itself.
+func (f *frontendPlan) planSNAT(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
+	source := s.snatSource(frontend, f.virtualService.Addr, members)
+	f.snats = snatsFor(f.virtualService.Frontend, f.virtualService.Backends, source)
+	f.keepsSourceIP = source == model.FromClient
+	if source != model.FromVIP || len(f.snats) == 0 {
+		return
+	}
+	hasVIP := func(snat model.SNAT) bool { return s.dsrServers[snat.Backend.Addr()] }
+	f.allSeeVIP = !slices.ContainsFunc(f.snats, hasVIP)
+	f.snats = slices.DeleteFunc(f.snats, hasVIP)
+}
+
 // snatSource chooses the source address for packets to the backends of a frontend. Nodes and listed
 // addresses see the VIP if the VIP is in a network of this node: answers to the VIP then take the
 // same way as answers to the node.
@@ -153,15 +166,12 @@ func (s *Snapshot) snatSource(frontend *v1alpha1.Frontend, vip netip.Addr, membe
 			return inNetworkOf(item, vip) && inNetworkOf(item, m.addr.Addr())
 		})
 	}
-	hasVIP := func(m member) bool { return s.dsrServers[m.addr.Addr()] }
 	switch {
 	case onPods(frontend) && isLocal(frontend):
 		return model.FromClient
 	case onPods(frontend):
 		return model.FromNode
 	case s.gateway != "" && slices.ContainsFunc(members, offLink): // their answers to the VIP would take another link
-		return model.FromNode
-	case slices.ContainsFunc(members, hasVIP): // they would answer themselves
 		return model.FromNode
 	}
 	for _, candidate := range s.Interfaces {

@@ -30,6 +30,7 @@ type frontendPlan struct {
 	nodePort         uint16        // for a host port redirect
 	endpoints        []netip.Addr  // for the same: those that may be on this node
 	snats            []model.SNAT
+	allSeeVIP        bool         // as source IP
 	keepsSourceIP    bool         // some backends see the client
 	dsrUplinks       []string     // the uplinks, if no answer to their clients passes this node
 	pods             []netip.Addr // of this node
@@ -223,9 +224,7 @@ func (f *frontendPlan) planForwarding(s *Snapshot, vip string, frontend *v1alpha
 	case s.isTransparent(frontend) && f.forwardingProblem == nil:
 		f.planTransparent(s, members)
 	case forwarding == model.Masquerade:
-		source := s.snatSource(frontend, key.Addr, members)
-		f.snats = snatsFor(key, f.virtualService.Backends, source)
-		f.keepsSourceIP = source == model.FromClient
+		f.planSNAT(s, frontend, members)
 	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
 		f.dsrBackend = s.dsrBackend(key, forwarding, members)
 		if f.dsrBackend != nil {

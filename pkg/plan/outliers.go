@@ -46,8 +46,7 @@ func (f *frontendPlan) planProbes(s *Snapshot, p *VIPPlan) {
 	}
 	// Probes come from the VIP if connections do. Those of the relay come from the node, and a speaker cannot use the addresses
 	// of an isolated datapath.
-	seesVIP := len(f.snats) > 0 && f.snats[0].Source == model.FromVIP
-	if !seesVIP || f.relayed.ProxyProtocol != 0 || s.Isolated {
+	if !f.allSeeVIP || f.relayed.ProxyProtocol != 0 || s.Isolated {
 		return
 	}
 	if p.probedFromVIP == nil {
