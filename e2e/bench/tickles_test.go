@@ -15,14 +15,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// BenchmarkTickles moves a VIP with many clients that only wait, while another client sends requests.
+// BenchmarkTickles moves a VIP with many clients that only wait, while another client sends requests. Clients and
+// servers are two programs each, because some machines limit a process to 20,000 open files.
 func BenchmarkTickles(b *testing.B) {
 	s, ctx := scenario.Connect(b)
 	forwarding, mode := forwardingForKernel(b, s)
 	s.TemporaryPool(b, func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = forwarding })
-	scenario.Must(b, s.AddWebPods(ctx, "news", "n3"))
-	b.Cleanup(func() { scenario.Must(b, s.DeletePod(context.Background(), "news-1")) })
-	s.Publisher(b, "news-1")
+	scenario.Must(b, s.AddWebPods(ctx, "news", "n3", "n3"))
+	for _, pod := range []string{"news-1", "news-2"} {
+		b.Cleanup(func() { scenario.Must(b, s.DeletePod(context.Background(), pod)) })
+		s.Publisher(b, pod)
+	}
 	_, err := s.CreateService(ctx, scenario.Service("news", scenario.IPv4Only, scenario.ForSubscribers))
 	scenario.Must(b, err)
 	b.Cleanup(func() {
@@ -33,24 +36,25 @@ func BenchmarkTickles(b *testing.B) {
 	vip := addresses[0]
 	s.WaitForAnswer(b, "far", vip, 80)
 	scenario.Must(b, s.Move(ctx, vip, "n1"))
-	fates := s.Subscribe(b, "client", 20_000, vip)
+	first, second := s.Subscribe(b, "client", 10_000, vip), s.Subscribe(b, "far", 10_000, vip)
 
 	ctx = scenario.WithTimeout(b.Context(), b)
 	probe, err := s.Probe(ctx, "far", cluster.ProbeOptions{Every: 20 * time.Millisecond, Timeout: time.Second}, scenario.URL(vip, 80))
 	scenario.Must(b, err)
 	scenario.Must(b, scenario.Until(ctx, probe.Up))
-	time.Sleep(5 * time.Second) // until the client's program is idle
+	time.Sleep(5 * time.Second) // until the clients' programs are idle
 	before := speakerPeakMiB(b, s, "n1")
 	moved := time.Now()
 	scenario.Must(b, s.MoveTo(ctx, vip, "n2"))
-	got := fates(moved.Add(20 * time.Second))[vip]
+	deadline := moved.Add(20 * time.Second)
+	near, far := first(deadline)[vip], second(deadline)[vip]
 	requests, err := probe.Stop()
 	scenario.Must(b, err)
 
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(got.Reset), "reset")
-	b.ReportMetric(float64(got.Hung), "hung")
-	b.ReportMetric(got.LastReset.Sub(moved).Seconds(), "last-reset-s")
+	b.ReportMetric(float64(near.Reset+far.Reset), "reset")
+	b.ReportMetric(float64(near.Hung+far.Hung), "hung")
+	b.ReportMetric(max(near.LastReset.Sub(moved), far.LastReset.Sub(moved)).Seconds(), "last-reset-s")
 	b.ReportMetric(float64(requests[0].Sent), "requests")
 	b.ReportMetric(float64(requests[0].Failed), "failed-requests")
 	b.ReportMetric(before, "peak-MiB-before")
