@@ -22,15 +22,18 @@ func writeFiles(t *testing.T, dir string, files map[string]string) {
 
 func TestACautiousCleanupLeavesTheSysctls(t *testing.T) {
 	const name = "ipv4/vs/conntrack"
-	for cautious, want := range map[bool]string{true: "1", false: "0"} {
+	for _, test := range []struct {
+		cautious bool
+		want     string
+	}{{true, "1"}, {false, "0"}} {
 		dir := t.TempDir()
 		writeFiles(t, dir, map[string]string{name: "1", "sysctls.json": `{"` + name + `": {"was": "0", "set": "1"}}`})
-		if _, err := restoreSysctls(t.Context(), &Node{ProcSysNet: dir, StateDir: dir, Cautious: cautious}); err != nil {
+		if _, err := restoreSysctls(t.Context(), &Node{ProcSysNet: dir, StateDir: dir, Cautious: test.cautious}); err != nil {
 			t.Fatal(err)
 		}
 		got, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil || strings.TrimSpace(string(got)) != want {
-			t.Errorf("cautious %t: the sysctl is %q with error %v, want %s", cautious, got, err, want)
+		if err != nil || strings.TrimSpace(string(got)) != test.want {
+			t.Errorf("cautious %t: the sysctl is %q with error %v, want %s", test.cautious, got, err, test.want)
 		}
 	}
 }
