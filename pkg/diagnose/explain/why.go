@@ -253,7 +253,6 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 	found := reason.Judge(vip, service)
 	explained := last == "" && found.Found() && found.Reason != reason.NotAnnounced
 	toldByHolder := found.Reason == reason.Taken || found.Reason == reason.NotBound
-	drains := found.Reason != nil && found.Reason.Code == reason.NoLocalPod.Code // the holder stays for the last pod
 	switch doubt := c.doubtAbout(vip, found); {
 	case doubt.Found():
 		return doubt
@@ -271,7 +270,7 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.HolderLost.For(last, c.speakerProblem(last))
 	case a.Node == "" && !explained:
 		return reason.NoHolder.For()
-	case a.Node != "" && last == "" && !toldByHolder && !drains:
+	case a.Node != "" && last == "" && !toldByHolder && !c.staysForLastPod(vip, a.Node, found):
 		return reason.NotYet.For(a.Node)
 	case found.Found() && c.predatesProxyProtocol(a.Node, vip, service):
 		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())
@@ -279,6 +278,12 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.LeftPool.For(vip.Spec.Pool)
 	}
 	return cmp.Or(notMapped(vip), found, missingPort(vip, service))
+}
+
+// staysForLastPod reports whether the holder keeps a VIP only for a pod that drains. The status alone cannot tell that: it also
+// finds no local pod if the speaker of the pod's node has crashed, and that node's kernel still serves.
+func (c *Cluster) staysForLastPod(vip *v1alpha1.VIP, holder string, byStatus reason.Finding) bool {
+	return byStatus.Code() == reason.NoLocalPod.Code && c.candidates[vip.Name].Excluded[holder].Reason == reason.NoPodThere
 }
 
 // healthySummary is the summary of a VIP without a problem. It does not say that the VIP answers, because no packet
