@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -36,25 +37,26 @@ func BenchmarkTickles(b *testing.B) {
 	vip := addresses[0]
 	s.WaitForAnswer(b, "far", vip, 80)
 	scenario.Must(b, s.Move(ctx, vip, "n1"))
-	first, second := s.Subscribe(b, "client", 10_000, vip), s.Subscribe(b, "far", 10_000, vip)
+	first, second := s.Subscribe(b, "client", 10_000, vip), s.Subscribe(b, "client", 10_000, vip)
 
 	ctx = scenario.WithTimeout(b.Context(), b)
 	probe, err := s.Probe(ctx, "far", cluster.ProbeOptions{Every: 20 * time.Millisecond, Timeout: time.Second}, scenario.URL(vip, 80))
 	scenario.Must(b, err)
 	scenario.Must(b, scenario.Until(ctx, probe.Up))
 	time.Sleep(5 * time.Second) // until the clients' programs are idle
+	separateFromClients(b, s, "n1")
 	before := speakerPeakMiB(b, s, "n1")
 	moved := time.Now()
 	scenario.Must(b, s.MoveTo(ctx, vip, "n2"))
 	deadline := moved.Add(20 * time.Second)
-	near, far := first(deadline)[vip], second(deadline)[vip]
+	one, other := first(deadline)[vip], second(deadline)[vip]
 	requests, err := probe.Stop()
 	scenario.Must(b, err)
 
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(near.Reset+far.Reset), "reset")
-	b.ReportMetric(float64(near.Hung+far.Hung), "hung")
-	b.ReportMetric(max(near.LastReset.Sub(moved), far.LastReset.Sub(moved)).Seconds(), "last-reset-s")
+	b.ReportMetric(float64(one.Reset+other.Reset), "reset")
+	b.ReportMetric(float64(one.Hung+other.Hung), "hung")
+	b.ReportMetric(max(one.LastReset.Sub(moved), other.LastReset.Sub(moved)).Seconds(), "last-reset-s")
 	b.ReportMetric(float64(requests[0].Sent), "requests")
 	b.ReportMetric(float64(requests[0].Failed), "failed-requests")
 	b.ReportMetric(before, "peak-MiB-before")
@@ -69,12 +71,27 @@ func forwardingForKernel(b *testing.B, s *scenario.Scenario) (v1alpha1.Forwardin
 	return v1alpha1.ForwardMasquerade, corev1.LoadBalancerIPModeProxy
 }
 
-// speakerPeakMiB returns the most resident memory that a speaker has had.
-func speakerPeakMiB(b *testing.B, s *scenario.Scenario, node string) float64 {
+// separateFromClients keeps the programs of the host "client" off the CPU of a speaker, as on a machine of their own. Linux would
+// wake them on the CPU that has sent the tickle. That CPU still does the work of all kernels on the packet's way.
+func separateFromClients(b *testing.B, s *scenario.Scenario, node string) {
+	if runtime.NumCPU() < 2 {
+		return
+	}
+	const script = `taskset -apc 0 $0 && pgrep --ns $$ --nslist net -x lab | xargs -n 1 taskset -apc 1`
+	_, err := s.Output(b.Context(), "client", "sh", "-c", script, fmt.Sprint(speakerPID(b, s, node)))
+	scenario.Must(b, err)
+}
+
+func speakerPID(b *testing.B, s *scenario.Scenario, node string) int {
 	processes, err := s.Processes(b.Context())
 	scenario.Must(b, err)
 	i := slices.IndexFunc(processes, func(p cluster.Process) bool { return p.Name == "fairlead-speaker-"+node })
-	line, err := s.Output(b.Context(), node, "grep", "VmHWM", fmt.Sprintf("/proc/%d/status", processes[i].PID))
+	return processes[i].PID
+}
+
+// speakerPeakMiB returns the most resident memory that a speaker has had.
+func speakerPeakMiB(b *testing.B, s *scenario.Scenario, node string) float64 {
+	line, err := s.Output(b.Context(), node, "grep", "VmHWM", fmt.Sprintf("/proc/%d/status", speakerPID(b, s, node)))
 	scenario.Must(b, err)
 	var kiB float64
 	_, err = fmt.Sscanf(line, "VmHWM: %f", &kiB)
