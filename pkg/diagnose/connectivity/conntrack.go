@@ -70,10 +70,10 @@ func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	return unknown
 }
 
-// mayUseHostPort reports whether a port of a node is a backend. If that is the holder's host port, conntrack shows its pod.
+// mayUseHostPort reports whether a port of a node is the only backend. If that is the holder's host port, conntrack shows its pod.
 func (j *judge) mayUseHostPort(port *PortFindings) bool {
 	backends := j.frontend.Backends
-	if backends == nil {
+	if backends == nil || port.Active != 1 {
 		return false
 	}
 	isNode := func(b Backend) bool { return j.isNodeAddress(b.Addr.Addr()) }
