@@ -49,6 +49,8 @@ type OutlierPolicy struct {
 	OwnPods bool
 	// Source is the source IP of probes, if the backends see the VIP. Their firewalls may admit nothing else.
 	Source netip.Addr
+	// DSRServers have the VIP themselves, so their probes come from the node.
+	DSRServers map[netip.Addr]bool
 	// ProxyProtocol begins each probe.
 	ProxyProtocol ProxyProtocol
 }

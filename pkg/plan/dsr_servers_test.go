@@ -21,4 +21,9 @@ func TestAServerThatHasTheVIPDoesNotSeeItAsSourceIP(t *testing.T) {
 	if len(snats) != 1 || snats[0].Backend.String() != "10.87.9.2:81" || snats[0].Source != model.FromVIP {
 		t.Errorf("SNATs %v, want the VIP as source IP only toward 10.87.9.2:81", snats)
 	}
+	mixed := port(81, v1alpha1.ForwardMasquerade)
+	policy := result.VIPPlans[0].OutlierPolicy(&mixed)
+	if !policy.Source.IsValid() || len(policy.DSRServers) != 1 {
+		t.Errorf("probes come from %v, except to %v; want the VIP, except to 10.87.9.1", policy.Source, policy.DSRServers)
+	}
 }

@@ -149,12 +149,9 @@ func (f *frontendPlan) planSNAT(s *Snapshot, frontend *v1alpha1.Frontend, member
 	source := s.snatSource(frontend, f.virtualService.Addr, members)
 	f.snats = snatsFor(f.virtualService.Frontend, f.virtualService.Backends, source)
 	f.keepsSourceIP = source == model.FromClient
-	if source != model.FromVIP || len(f.snats) == 0 {
-		return
+	if source == model.FromVIP {
+		f.snats = slices.DeleteFunc(f.snats, func(snat model.SNAT) bool { return s.dsrServers[snat.Backend.Addr()] })
 	}
-	hasVIP := func(snat model.SNAT) bool { return s.dsrServers[snat.Backend.Addr()] }
-	f.allSeeVIP = !slices.ContainsFunc(f.snats, hasVIP)
-	f.snats = slices.DeleteFunc(f.snats, hasVIP)
 }
 
 // snatSource chooses the source address for packets to the backends of a frontend. Nodes and listed

@@ -30,7 +30,6 @@ type frontendPlan struct {
 	nodePort         uint16        // for a host port redirect
 	endpoints        []netip.Addr  // for the same: those that may be on this node
 	snats            []model.SNAT
-	allSeeVIP        bool         // as source IP
 	keepsSourceIP    bool         // some backends see the client
 	dsrUplinks       []string     // the uplinks, if no answer to their clients passes this node
 	pods             []netip.Addr // of this node

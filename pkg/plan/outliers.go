@@ -23,6 +23,7 @@ func (p *VIPPlan) OutlierPolicy(frontend *v1alpha1.Frontend) model.OutlierPolicy
 	policy.KeepsBusyPods = slices.Contains(p.keepBusyPods, keyOf(p.address(), frontend))
 	if p.probedFromVIP[keyOf(p.address(), frontend)] {
 		policy.Source = p.address()
+		policy.DSRServers = p.dsrServers
 	}
 	for _, out := range p.TakenOut {
 		if out.Ejected && out.Frontend == keyOf(p.address(), frontend) {
@@ -46,13 +47,15 @@ func (f *frontendPlan) planProbes(s *Snapshot, p *VIPPlan) {
 	}
 	// Probes come from the VIP if connections do. Those of the relay come from the node, and a speaker cannot use the addresses
 	// of an isolated datapath.
-	if !f.allSeeVIP || f.relayed.ProxyProtocol != 0 || s.Isolated {
+	seesVIP := len(f.snats) > 0 && f.snats[0].Source == model.FromVIP
+	if !seesVIP || f.relayed.ProxyProtocol != 0 || s.Isolated {
 		return
 	}
 	if p.probedFromVIP == nil {
 		p.probedFromVIP = map[model.Frontend]bool{}
 	}
 	p.probedFromVIP[f.virtualService.ByAddress()] = true
+	p.dsrServers = s.dsrServers
 }
 
 // answersStayLocal reports whether the answers of a pod pass no other node than its own.

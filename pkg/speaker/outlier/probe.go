@@ -61,7 +61,8 @@ func (p *port) addProbes(probes map[model.Target][]probe) {
 // sourceFor returns the source IP that a backend sees of clients, except while these arrive and fail. Probes would then keep
 // a rate limit closed for all of them, and their first answer clears the backend anyway.
 func (p *port) sourceFor(b *backend) netip.Addr {
-	if b.refuses.byClients && !b.ejected {
+	clientsFail := b.refuses.byClients && !b.ejected
+	if clientsFail || p.Outliers.DSRServers[b.addr.Addr()] {
 		return netip.Addr{}
 	}
 	return p.Outliers.Source
