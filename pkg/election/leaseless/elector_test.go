@@ -149,7 +149,12 @@ func (w *wire) eventually(what string, done func() bool) {
 
 // move hands the VIP over, while the neighbours hear the successor for 2 s.
 func (w *wire) move(from, to *wireHost) error {
-	if err := from.Move(testVIP, to.name); err != nil {
+	err := from.Move(testVIP, to.name)
+	for end := time.Now().Add(handOverMax); err != nil && time.Now().Before(end); {
+		time.Sleep(heartbeatInterval)
+		err = from.Move(testVIP, to.name)
+	}
+	if err != nil {
 		return err
 	}
 	for end := time.Now().Add(handOverMax); len(w.holders(testVIP, nil)) < 2; time.Sleep(10 * time.Millisecond) {
@@ -179,14 +184,18 @@ func TestThreeHostsKeepOneHolderThroughFailureAndMove(t *testing.T) {
 	t.Logf("%s took the VIP: %s", holder.name, holder.Why(testVIP))
 
 	// Moved. After a stall of a busy machine the hosts have not heard each other, and rightly refuse or give up a move.
-	w.eventually("a move, in which both hosts serve the VIP, ends at the successor", func() bool {
-		holder, other = w.holder(hosts...)
+	const attempts = 3
+	for attempt := 1; ; attempt++ {
 		err := w.move(holder, other)
-		if err != nil {
-			t.Log(err)
+		if err == nil {
+			break
 		}
-		return err == nil
-	})
+		if attempt == attempts {
+			t.Fatal(err)
+		}
+		t.Log(err)
+		holder, other = w.holder(hosts...)
+	}
 
 	// Stopped: the VIP goes to a host that runs.
 	other.HandOverAll()
