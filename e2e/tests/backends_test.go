@@ -102,6 +102,42 @@ func isIsolated(t *testing.T, s *scenario.Scenario) bool {
 
 var everyNode = []string{"n1", "n2", "n3"}
 
+func TestBackendsThatAreNodePortsAnswer(t *testing.T) {
+	soakOnly(t, "the test of pairs has NodePorts, except with an isolated datapath")
+	s, ctx := connect(t)
+	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {
+		spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}
+	})
+	addresses := webService(t, s, "nodeports", "n1", "n2")
+	service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(ctx, "nodeports",
+		metav1.GetOptions{})
+	must(t, err)
+	port := uint16(service.Spec.Ports[0].NodePort)
+	for _, addr := range addresses {
+		wanted := ""
+		for _, node := range everyNode {
+			weights := map[netip.AddrPort]int{}
+			for _, other := range everyNode {
+				// kube-proxy translates packets from an isolated datapath.
+				if other != node || isIsolated(t, s) {
+					weights[netip.AddrPortFrom(s.HostAddress(t, other, addr.Is4()), port)] = 1
+				}
+			}
+			wantServer(t, s, []string{node}, addr, "mh", sameOnAllNodes(weights))
+			// kube-proxy has programmed the port.
+			s.WaitForAnswer(t, "client", s.HostAddress(t, node, addr.Is4()), int(port))
+			wanted = fmt.Sprintf("%d/%d", len(weights), len(weights))
+		}
+		wantBackends(t, s, addr, wanted)
+		for _, host := range []string{"client", "far", "n1", "n2", "n3", "nodeports-1"} {
+			if servers := answeringServers(t, s, host, addr); len(servers) != 2 {
+				t.Errorf("24 requests to VIP %s from %s were answered by %v, not by both pods",
+					addr, host, servers)
+			}
+		}
+	}
+}
+
 func TestBackendsThatAreNodesFollowTheirHealthPort(t *testing.T) {
 	soakOnly(t, "waits for many health checks")
 	s, _ := connect(t)
