@@ -204,8 +204,12 @@ func TestOneFamilyKeepsANodeAlive(t *testing.T) {
 func TestANodeThatIsCutOffForAMomentTakesNobodyForDead(t *testing.T) {
 	for _, count := range []int{2, 3, 200, mostFastPaths, 700, 1000} {
 		play(t, count, nil, func(n *network) {
+			// The link changes between two ticks. If it returns amid the pings of one tick, the nodes that were pinged
+			// before can count as dead until their next check.
+			synctest.Wait()
 			n.change(func() { n.loss = 1 })
 			time.Sleep(2500 * time.Millisecond)
+			synctest.Wait()
 			n.change(func() { n.loss = 0 })
 			n.nobodyDies(10 * time.Second)
 		})
