@@ -147,31 +147,6 @@ func (w *wire) eventually(what string, done func() bool) {
 	}
 }
 
-// move hands the VIP over, while the neighbours hear the successor for 2 s.
-func (w *wire) move(from, to *wireHost) error {
-	err := from.Move(testVIP, to.name)
-	for end := time.Now().Add(handOverMax); err != nil && time.Now().Before(end); {
-		time.Sleep(heartbeatInterval)
-		err = from.Move(testVIP, to.name)
-	}
-	if err != nil {
-		return err
-	}
-	for end := time.Now().Add(handOverMax); len(w.holders(testVIP, nil)) < 2; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			return fmt.Errorf("%s and %s did not both serve the VIP", from.name, to.name)
-		}
-	}
-	for range 2 {
-		from.HeardAnnouncement(testVIP, "02:"+to.name)
-		time.Sleep(handOverMin)
-	}
-	if holder, _ := w.holder(from, to); holder != to {
-		return fmt.Errorf("%s has the VIP after its move to %s", holder.name, to.name)
-	}
-	return nil
-}
-
 func TestThreeHostsKeepOneHolderThroughFailureAndMove(t *testing.T) {
 	w := &wire{T: t}
 	hosts := []*wireHost{w.start(0), w.start(1), w.start(2)}
@@ -183,18 +158,25 @@ func TestThreeHostsKeepOneHolderThroughFailureAndMove(t *testing.T) {
 	holder, other := w.holder(hosts...)
 	t.Logf("%s took the VIP: %s", holder.name, holder.Why(testVIP))
 
-	// Moved. After a stall of a busy machine the hosts have not heard each other, and rightly refuse or give up a move.
-	const attempts = 3
-	for attempt := 1; ; attempt++ {
-		err := w.move(holder, other)
-		if err == nil {
-			break
-		}
-		if attempt == attempts {
-			t.Fatal(err)
-		}
-		t.Log(err)
+	// Moved: the neighbours hear the successor for 2 s. After a stall of a busy machine the hosts rightly refuse a move,
+	// until they have heard each other again.
+	w.eventually("the holder accepts a move", func() bool {
 		holder, other = w.holder(hosts...)
+		err := holder.Move(testVIP, other.name)
+		if err != nil {
+			t.Log(err)
+		}
+		return err == nil
+	})
+	w.eventually("the old and the new holder both serve the VIP", func() bool {
+		return len(w.holders(testVIP, nil)) == 2
+	})
+	for range 2 {
+		holder.HeardAnnouncement(testVIP, "02:"+other.name)
+		time.Sleep(handOverMin)
+	}
+	if moved, _ := w.holder(hosts...); moved != other {
+		t.Errorf("%s has the VIP after its move to %s", moved.name, other.name)
 	}
 
 	// Stopped: the VIP goes to a host that runs.
