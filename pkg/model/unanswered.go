@@ -45,7 +45,7 @@ type OutlierPolicy struct {
 	Ejected  []netip.AddrPort
 	// KeepsBusyPods says that a timeout ejects no backend.
 	KeepsBusyPods bool
-	// OwnPods says that each node sees only the answers of its own pods, which can tell one client from another.
+	// OwnPods says that each node sees only the answers of its own pods. These pods can tell one client from another.
 	OwnPods bool
 	// Source is the source IP of probes, if the backends see the VIP. Their firewalls may admit nothing else.
 	Source netip.Addr

@@ -1,8 +1,8 @@
 // Package tickle lets TCP clients that only wait, such as subscribers, learn that their connection has moved or ended.
 //
 // A tickle (the "tickle ACK" of Samba's CTDB) is a segment with a wrong sequence number. The client answers with an ACK
-// (RFC 9293, section 3.10.7.4), which takes today's path. There it continues the connection, or earns a reset. So a
-// needless tickle breaks nothing. These files have the occasions:
+// (RFC 9293, section 3.10.7.4). The ACK reaches the node that has the VIP now, and continues the connection or earns a reset.
+// A node sends tickles on these occasions:
 //
 //   - move.go: another node has begun to serve a VIP that this node still has. The clients are on other hosts.
 //   - local_clients.go: a VIP has left this node, or has arrived. The clients are its own programs and pods.
