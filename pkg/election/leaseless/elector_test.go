@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,18 +21,21 @@ import (
 const testPort = 37476
 
 // wire is a LAN of electors that exchange real messages. Each elector has an address of the loopback interface. wire
-// answers probes like the kernels of the hosts.
+// answers probes like the kernels of the hosts. Its clock advances only when all messages have arrived, because by the
+// real clock a stall of a busy machine looks like the death of all peers.
 type wire struct {
 	*testing.T
+	ticks atomic.Int64
 	mu    sync.Mutex
 	hosts []*wireHost
 }
 
 type wireHost struct {
 	*Elector
-	name string
-	stop context.CancelFunc
-	done chan struct{}
+	name  string
+	stop  context.CancelFunc
+	done  chan struct{}
+	ended bool
 }
 
 func loopback(host int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 76, byte(host + 1)}) }
@@ -39,7 +43,7 @@ func loopback(host int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 76, 
 func (w *wire) start(index int) *wireHost {
 	h := &wireHost{name: fmt.Sprintf("lb%d", index+1), done: make(chan struct{})}
 	h.Elector = New(Config{
-		Host: h.name, Port: testPort, Clock: election.BootTime, Notify: func() {},
+		Host: h.name, Port: testPort, Clock: w.now, Notify: func() {},
 		Probe: func(_ context.Context, vips []string) (map[string]model.AddressClaim, error) {
 			used := map[string]model.AddressClaim{}
 			for _, vip := range vips {
@@ -59,6 +63,7 @@ func (w *wire) start(index int) *wireHost {
 	h.SetInfo(election.Info{Addresses: []netip.Addr{loopback(index)}})
 	ctx, cancel := context.WithCancel(w.Context())
 	h.stop = cancel
+	h.step(ctx) // opens the socket, so that the first tick loses no message
 	go func() {
 		defer close(h.done)
 		if err := h.Run(ctx); err != nil {
@@ -75,7 +80,6 @@ func (w *wire) start(index int) *wireHost {
 // TestElectorKeepsInheritedVIPsUntilItKnowsItsHost calls an Elector as a starting speaker does: the
 // speaker has bound no VIP yet.
 func TestElectorKeepsInheritedVIPsUntilItKnowsItsHost(t *testing.T) {
-	w := &wire{T: t}
 	e := New(Config{Host: "lb1", Port: testPort, Clock: election.BootTime, Notify: func() {}})
 	e.SetHosts(map[string][]netip.Addr{testVIP: {loopback(0)}}, "file")
 	e.SetBound(map[string]bool{testVIP: true})
@@ -88,7 +92,7 @@ func TestElectorKeepsInheritedVIPsUntilItKnowsItsHost(t *testing.T) {
 		t.Error("the host takes part before it knows its addresses")
 	}
 	e.SetInfo(election.Info{Addresses: []netip.Addr{loopback(0)}})
-	w.eventually("the elector decides", func() bool { return e.Status().Settled })
+	waitUntil(t, "the elector decides", func() bool { return e.Status().Settled })
 	if hold := e.Status().Hold; !slices.Equal(hold, []string{testVIP}) {
 		t.Errorf("the host holds %v, want the inherited VIP", hold)
 	}
@@ -101,6 +105,7 @@ func TestElectorKeepsInheritedVIPsUntilItKnowsItsHost(t *testing.T) {
 func (h *wireHost) end() {
 	h.stop()
 	<-h.done
+	h.ended = true
 }
 
 // holders lists the hosts that hold a VIP, except the host "without".
@@ -110,7 +115,7 @@ func (w *wire) holders(vip string, without *wireHost) (names []string) {
 	w.mu.Unlock()
 	for _, h := range hosts {
 		holds := h != without && slices.Contains(h.Status().Hold, vip)
-		if holds && h.PermitUntil() > election.BootTime() {
+		if holds && h.PermitUntil() > w.now() {
 			names = append(names, h.name)
 		}
 	}
@@ -138,11 +143,61 @@ func (w *wire) holder(hosts ...*wireHost) (holder, other *wireHost) {
 	return holder, other
 }
 
+func (w *wire) now() election.Instant {
+	return election.Instant(0).Add(time.Hour + time.Duration(w.ticks.Load())*heartbeatInterval)
+}
+
+// tick advances the clock to the next heartbeat, and waits until the running hosts have exchanged their messages.
+func (w *wire) tick() {
+	w.Helper()
+	w.ticks.Add(1)
+	running := slices.DeleteFunc(slices.Clone(w.hosts), func(h *wireHost) bool { return h.ended })
+	for _, sender := range running {
+		waitUntil(w.T, sender.name+" decides, and its peers hear it", func() bool {
+			at, seq := sender.lastStep()
+			missesIt := func(h *wireHost) bool { return h != sender && !h.hasHeard(sender.name, seq) }
+			return at == w.now() && !slices.ContainsFunc(running, missesIt)
+		})
+	}
+}
+
+// lastStep returns the time of the host's last decision, and the number of its last message.
+func (h *wireHost) lastStep() (at election.Instant, seq uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.state.steppedAt, h.state.seq
+}
+
+func (h *wireHost) hasHeard(sender string, seq uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.state.peers[sender]
+	return p != nil && p.heartbeat.Seq >= seq
+}
+
+// pass lets time pass on the clock of the hosts.
+func (w *wire) pass(duration time.Duration) {
+	w.Helper()
+	for range duration / heartbeatInterval {
+		w.tick()
+	}
+}
+
+// eventually lets time pass on the clock of the hosts until a condition holds.
 func (w *wire) eventually(what string, done func() bool) {
 	w.Helper()
+	for end := w.now().Add(time.Minute); !done(); w.tick() {
+		if w.now() > end {
+			w.Fatalf("this did not happen within a minute of the hosts' time: %s", what)
+		}
+	}
+}
+
+func waitUntil(t *testing.T, what string, done func() bool) {
+	t.Helper()
 	for end := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			w.Fatalf("this did not happen within a minute: %s", what)
+			t.Fatalf("this did not happen within a minute: %s", what)
 		}
 	}
 }
@@ -158,22 +213,16 @@ func TestThreeHostsKeepOneHolderThroughFailureAndMove(t *testing.T) {
 	holder, other := w.holder(hosts...)
 	t.Logf("%s took the VIP: %s", holder.name, holder.Why(testVIP))
 
-	// Moved: the neighbours hear the successor for 2 s. After a stall of a busy machine the hosts rightly refuse a move,
-	// until they have heard each other again.
-	w.eventually("the holder accepts a move", func() bool {
-		holder, other = w.holder(hosts...)
-		err := holder.Move(testVIP, other.name)
-		if err != nil {
-			t.Log(err)
-		}
-		return err == nil
-	})
+	// Moved: the neighbours hear the successor for 2 s.
+	if err := holder.Move(testVIP, other.name); err != nil {
+		t.Fatal(err)
+	}
 	w.eventually("the old and the new holder both serve the VIP", func() bool {
 		return len(w.holders(testVIP, nil)) == 2
 	})
 	for range 2 {
 		holder.HeardAnnouncement(testVIP, "02:"+other.name)
-		time.Sleep(handOverMin)
+		w.pass(handOverMin)
 	}
 	if moved, _ := w.holder(hosts...); moved != other {
 		t.Errorf("%s has the VIP after its move to %s", moved.name, other.name)
