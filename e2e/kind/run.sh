@@ -11,10 +11,11 @@ client=$cluster-client port=80
 answer() { docker exec "$client" curl -gsf -m 5 "http://$1:$port/hostname"; }
 
 # during COMMAND... asks both addresses once a second while COMMAND runs. One curl does it: a process
-# for each request would leave no time for Kubernetes on a slow processor.
+# for each request would leave no time for Kubernetes on a slow processor. Its list lasts for half an hour,
+# because a longer one takes many seconds to read, in which nothing is asked.
 during() {
   docker exec -d "$client" bash -c "
-    for i in {1..20000}; do
+    for i in {1..2000}; do
       printf 'url = http://%s:$port/hostname\noutput = /dev/null\n' $ip4 [$ip6]
     done > /urls
     echo \$\$ > /pid

@@ -48,9 +48,9 @@ RUN ctr oci spec | jq 'del(.process.rlimits) \
     > /etc/containerd/cri-base.json
 COPY node/ /usr/bin/
 RUN kubeadm version -o short | tr -d '\n' > /kind/version
-# kubelet must not kill a control plane that is only slow.
-RUN mkdir /kind/patches && for name in etcd kube-apiserver; do \
-      echo "{spec: {containers: [{name: $name, livenessProbe: null}]}}" \
+# kubelet must not kill a control plane that is only slow, nor slow it down with a probe in each second.
+RUN mkdir /kind/patches && for name in etcd kube-apiserver kube-scheduler; do \
+      echo "{spec: {containers: [{name: $name, livenessProbe: null, readinessProbe: {periodSeconds: 30}}]}}" \
         > "/kind/patches/$name+strategic.yaml"; done
 COPY node.sh /usr/local/bin/
 RUN sed -i 's|^exec "\$@"|node.sh\n&|' /usr/local/bin/entrypoint

@@ -19,6 +19,8 @@ kubeadmConfigPatches:
   - |
     kind: InitConfiguration
     skipPhases: [preflight, addon/coredns]
+    # No test reads the statistics of containers, which a kubelet would collect every 10 s.
+    nodeRegistration: {kubeletExtraArgs: {housekeeping-interval: 1m}}
     patches: {directory: /kind/patches}
     timeouts:
       controlPlaneComponentHealthCheck: 15m
@@ -27,6 +29,7 @@ kubeadmConfigPatches:
   - |
     kind: JoinConfiguration
     skipPhases: [preflight]
+    nodeRegistration: {kubeletExtraArgs: {housekeeping-interval: 1m}}
     timeouts: {tlsBootstrap: 15m, kubeletHealthCheck: 10m, kubernetesAPICall: 5m, discovery: 10m}
   - |
     kind: KubeletConfiguration

@@ -1,5 +1,5 @@
 # Does the work of kind's network plugin once. Each node gets a configuration for its pods, and routes
-# to the pods of the other nodes. run.sh reads this file when kind has made the cluster.
+# to the pods of the other nodes. prepare.sh reads this file.
 
 # kind returns as soon as the last node has joined, which may be before that node has its pod networks.
 kubectl wait nodes --all --for=jsonpath='{.spec.podCIDR}' --timeout=5m </dev/null >/dev/null

@@ -12,6 +12,6 @@ disk=$("$here/images.sh" "$1" "$2")
 # The guest writes its changes to another file, so that the disk keeps nothing but images.
 changes=$(mktemp -d)
 trap 'rm -rf "$changes"' EXIT
-export CONFIG=$here/cluster.yaml PREPARE=$here/cni.sh NODE_IMAGE=kindest/node:offline
+export CONFIG=$here/cluster.yaml PREPARE=$here/prepare.sh NODE_IMAGE=kindest/node:offline
 "$root/bin/lab" vm --kernel "$kernel" --memory 6144M --disk "$changes/disk,$disk" -- \
   "$here/guest.sh" "${@:3}"
