@@ -20,9 +20,9 @@ import (
 // testPort is the port of the hosts on the loopback interface.
 const testPort = 37476
 
-// wire is a LAN of electors that exchange real messages. Each elector has an address of the loopback interface. wire
-// answers probes like the kernels of the hosts. Its clock advances only when all messages have arrived, because by the
-// real clock a stall of a busy machine looks like the death of all peers.
+// wire is a LAN of electors that exchange real messages. Each elector has a loopback address.
+// The wire answers ARP probes as a kernel would. The test clock advances only when all messages have arrived.
+// With the real clock, a stalled test would look like dead peers.
 type wire struct {
 	*testing.T
 	ticks atomic.Int64
@@ -77,8 +77,7 @@ func (w *wire) start(index int) *wireHost {
 	return h
 }
 
-// TestElectorKeepsInheritedVIPsUntilItKnowsItsHost calls an Elector as a starting speaker does: the
-// speaker has bound no VIP yet.
+// A starting speaker has bound no VIP yet. This test makes the same calls as that speaker.
 func TestElectorKeepsInheritedVIPsUntilItKnowsItsHost(t *testing.T) {
 	e := New(Config{Host: "lb1", Port: testPort, Clock: election.BootTime, Notify: func() {}})
 	e.SetHosts(map[string][]netip.Addr{testVIP: {loopback(0)}}, "file")
@@ -108,7 +107,7 @@ func (h *wireHost) end() {
 	h.ended = true
 }
 
-// holders lists the hosts that hold a VIP, except the host "without".
+// holders lists the hosts that hold a VIP. The list leaves out the host in the parameter "without".
 func (w *wire) holders(vip string, without *wireHost) (names []string) {
 	w.mu.Lock()
 	hosts := slices.Clone(w.hosts)
@@ -122,8 +121,7 @@ func (w *wire) holders(vip string, without *wireHost) (names []string) {
 	return names
 }
 
-// holder waits until the hosts agree on the only holder of the VIP, and returns the holder and a
-// standby. On a busy machine any host may be the first.
+// holder waits until all hosts name the same single holder. It returns that holder and a standby.
 func (w *wire) holder(hosts ...*wireHost) (holder, other *wireHost) {
 	w.Helper()
 	w.eventually("all hosts name the same holder", func() bool {
@@ -147,7 +145,7 @@ func (w *wire) now() election.Instant {
 	return election.Instant(0).Add(time.Hour + time.Duration(w.ticks.Load())*heartbeatInterval)
 }
 
-// tick advances the clock to the next heartbeat, and waits until the running hosts have exchanged their messages.
+// tick advances the test clock by one heartbeat interval. It then waits until all running hosts have heard each other.
 func (w *wire) tick() {
 	w.Helper()
 	w.ticks.Add(1)
@@ -161,7 +159,7 @@ func (w *wire) tick() {
 	}
 }
 
-// lastStep returns the time of the host's last decision, and the number of its last message.
+// lastStep returns when the host last decided. It also returns the sequence number of the last heartbeat.
 func (h *wireHost) lastStep() (at election.Instant, seq uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -175,7 +173,7 @@ func (h *wireHost) hasHeard(sender string, seq uint64) bool {
 	return p != nil && p.heartbeat.Seq >= seq
 }
 
-// pass lets time pass on the clock of the hosts.
+// pass advances the test clock by a duration.
 func (w *wire) pass(duration time.Duration) {
 	w.Helper()
 	for range duration / heartbeatInterval {
@@ -183,7 +181,7 @@ func (w *wire) pass(duration time.Duration) {
 	}
 }
 
-// eventually lets time pass on the clock of the hosts until a condition holds.
+// eventually advances the test clock until a condition holds.
 func (w *wire) eventually(what string, done func() bool) {
 	w.Helper()
 	for end := w.now().Add(time.Minute); !done(); w.tick() {
