@@ -30,7 +30,7 @@ func runTests(t *testing.T, preflight, variables, targets string) (string, error
 		*bad*) echo '` + failingTest + `'; exit 2 ;;
 		*) echo 'lab: no guest'; exit 2 ;;
 		esac`}
-	return shell(t, "cp e2e/{test,totals,failures}.sh ~ && "+variables+" ~/test.sh ~/test.log "+targets+
+	return shell(t, "cp e2e/{test,timed,totals,failures}.sh ~ && "+variables+" ~/test.sh ~/test.log "+targets+
 		" && grep -q chatter ~/test.log", standIns)
 }
 

@@ -8,6 +8,7 @@
 # IPVS=no: the labs run on this kernel, although it has no ip_vs
 # LEFT_OUT: what only make test-all runs, for the last lines
 # LOW_PRIORITY: the command that gives the COMPUTING targets their priority
+# TIMES: the file in which timed.sh records the time of each target
 set -uo pipefail
 log=$1 first=$2 computing=$3 waiting=$4
 parts=${log%.log}-logs
@@ -32,13 +33,14 @@ progress() {
   done
 }
 
-# run 'TARGET...' [COMMAND...] makes one target after the other. COMMAND starts make.
+# run LANE 'TARGET...' [COMMAND...] makes one target after the other. COMMAND starts make.
 run() {
   local target part
-  for target in $1; do
+  for target in $2; do
     part=$parts/$target.log
     # shellcheck disable=SC2086
-    "${@:2}" make -j1 --no-print-directory --old-file=setup ${target/:/ NAME=} TEST_ARGS=-v </dev/null 2>&1 |
+    "$here/timed.sh" "$1" "$target" "${@:3}" \
+      make -j1 --no-print-directory --old-file=setup ${target/:/ NAME=} TEST_ARGS=-v </dev/null 2>&1 |
       tee "$part" | grep --text --line-buffered '^--- ' | progress "$target"
     if [ "${PIPESTATUS[0]}" = 0 ]; then
       touch "$parts/$target.ok"
@@ -55,7 +57,7 @@ obstacle=$("$here/preflight.sh" $ipvs 2>&1)
 case $? in
   0)
     obstacle=''
-    make --no-print-directory $setup || obstacle='The set-up of the lab has failed.' status=1
+    "$here/timed.sh" alone $setup make --no-print-directory $setup || obstacle='The set-up of the lab has failed.' status=1
     ;;
   1) [ "${CI:-false}" = false ] || status=1 ;;
   *) echo "$obstacle" >&2; exit 1 ;;
@@ -67,10 +69,10 @@ if [ -n "$obstacle" ]; then
 fi
 
 echo "The tests write their output to $parts."
-run "$first"
+run alone "$first"
 # Unlike a job in the background, both sides of a pipe end at Ctrl-C.
 # shellcheck disable=SC2086
-{ run "$computing" ${LOW_PRIORITY:-nice -n 19} >&3 3>&- | run "$waiting" 3>&-; } 3>&1
+{ run computing "$computing" ${LOW_PRIORITY:-nice -n 19} >&3 3>&- | run labs "$waiting" 3>&-; } 3>&1
 
 for target in $first $computing $waiting; do
   cat "$parts/$target.log" >>"$log"

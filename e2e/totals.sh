@@ -1,6 +1,7 @@
 #!/bin/sh
 # Usage: totals.sh 'TARGET...' LOG
-# Reads the output of go test -v for some targets of the Makefile. It prints why tests were skipped, and last the totals.
+# Reads the output of go test -v for some targets of the Makefile. It prints which checks needed another attempt, why tests
+# were skipped, and last the totals.
 # A test counts once, however many targets ran it, and a subtest only if it was skipped. A test is skipped if no target ran it,
 # unless its last reason says "make" and names another target.
 awk -v targets=" $1 " '
@@ -30,6 +31,11 @@ function note_skip(key,    why, target) {
 BEGIN { rank["SKIP:"] = 1; rank["PASS:"] = 2; rank["FAIL:"] = 3 }
 /^=== (RUN|CONT|NAME) / { running = $3 }
 match($0, /^ +[a-z0-9_]+\.go:[0-9]+: /) { message[running] = substr($0, RLENGTH + 1) }
+# A check that is tried again says so by logRetry of e2e/tests.
+match($0, /^ +[a-z0-9_]+\.go:[0-9]+: attempt [0-9]+: /) && !retries[running]++ {
+	retried[++checks] = running
+	cause[running] = substr($0, RLENGTH + 1, 200)
+}
 /^--- FAIL: make / { total["FAIL:"]++; next }
 /^ *--- (PASS|FAIL|SKIP): / && rank[$2] > rank[pending[$3]] { pending[$3] = $2 }
 /^(ok  |FAIL)\t/ { settle($2) }
@@ -38,6 +44,10 @@ END {
 	for (key in result) {
 		if (result[key] == "SKIP:") note_skip(key)
 		else if (name[key] !~ /\//) total[result[key]]++
+	}
+	for (i = 1; i <= checks; i++) {
+		test = retried[i]
+		printf "Retried %s %s: %s\n", test, (retries[test] == 1 ? "once" : retries[test] " times, first"), cause[test]
 	}
 	for (why in skips) printf "Skipped%s%s: %s\n", examples[why], (skips[why] > 3 ? " and " (skips[why] - 3) " more" : ""), why
 	printf "%d passed, %d failed, %d skipped\n", total["PASS:"], total["FAIL:"], total["SKIP:"]

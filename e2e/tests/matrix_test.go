@@ -119,8 +119,14 @@ func (c *combination) checkClients(t *testing.T) {
 					must(t, c.checkPorts(ctx, clients[kind], addr))
 					return
 				}
+				attempt := 0
 				must(t, scenario.Until(ctx, func() error {
-					return c.checkPorts(ctx, clients[kind], addr)
+					attempt++
+					err := c.checkPorts(ctx, clients[kind], addr)
+					if err != nil {
+						logRetry(t, attempt, err)
+					}
+					return err
 				}))
 			})
 		}

@@ -45,8 +45,14 @@ func flawless(t *testing.T, check func() error) {
 			t.Errorf("attempt %d, the last: %v", attempt, err)
 			return
 		}
-		t.Logf("attempt %d of %d: %v", attempt, attempts, err)
+		logRetry(t, attempt, err)
 	}
+}
+
+// logRetry records a failed attempt in the words that e2e/totals.sh looks for, so that the summary names the check.
+func logRetry(t *testing.T, attempt int, err error) {
+	t.Helper()
+	t.Logf("attempt %d: %v", attempt, err)
 }
 
 // Longest times without an answer.
