@@ -108,7 +108,7 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 	if !server.TakesConnections() || slices.Contains(n.lacks, model.ModuleIPVS) {
 		return fmt.Errorf("%s has no backend", n.name)
 	}
-	j.noteSpared(server)
+	j.noteSpared(n, server)
 	backends := slices.DeleteFunc(server.Backends, func(b model.Backend) bool { return b.Weight == 0 })
 	chosen := n.number % len(backends) // the client's backend with persistence
 	hashesAddress := server.Scheduler == model.Maglev || server.Scheduler == model.SourceHash
@@ -134,11 +134,11 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 	return nil
 }
 
-func (j *journey) noteSpared(server model.VirtualService) {
+func (j *journey) noteSpared(n *node, server model.VirtualService) {
 	for _, b := range server.Backends {
 		for _, p := range j.pods {
 			if b.Weight == 0 && p.address(j.client.Is4()) == b.Addr.Addr() {
-				j.reply.Spared = append(j.reply.Spared, p.Name)
+				j.reply.Spared = append(j.reply.Spared, stories.SparedPod{Name: p.Name, By: n.name})
 			}
 		}
 	}

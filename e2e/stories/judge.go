@@ -28,8 +28,8 @@ type judge struct {
 	accepted map[string]values
 	// changingUntil is when an edit of a Service or of its pool has taken effect.
 	changingUntil map[string]time.Duration
-	// separatesAt is when a Service leaves a shared address, as its condition has announced.
-	separatesAt map[string]time.Duration
+	// separations has the Services that leave a shared address, as their condition has announced.
+	separations map[string]*separation
 	// drainsUntil is when the connections from before such an edit have ended.
 	drainsUntil map[string]time.Duration
 	awaitedAt   time.Duration // when a request last failed that Fairlead could have served
@@ -60,7 +60,7 @@ func newJudge(story Story, stage Stage) *judge {
 	return &judge{
 		world: newWorld(story), stage: stage, slack: stage.Layout().Slack, tracks: map[Frontend]*track{}, changingUntil: map[string]time.Duration{},
 		drainsUntil: map[string]time.Duration{}, accepted: map[string]values{}, verdict: Verdict{Requests: NewTally()},
-		doubleSince: map[netip.Addr]time.Duration{}, failures: map[string]failureSpell{}, separatesAt: map[string]time.Duration{},
+		doubleSince: map[netip.Addr]time.Duration{}, failures: map[string]failureSpell{}, separations: map[string]*separation{},
 	}
 }
 
@@ -127,7 +127,7 @@ func (j *judge) followServices() {
 	tracks := map[Frontend]*track{}
 	for _, name := range j.services {
 		j.followSeparation(name)
-		if j.isChanging(name) && (!j.apiWorks() || j.faults.Has(Cluster, "api-slow", "stale-watches", "kill-controller")) {
+		if j.isChanging(name) && j.hindersController() {
 			j.changingUntil[name] = j.now + controllerTime + recoveryTime
 		}
 		frontends := j.frontendsOf(j.service(name))
@@ -149,6 +149,11 @@ func (j *judge) followServices() {
 		}
 	}
 	j.tracks = tracks
+}
+
+// hindersController reports whether a present fault delays the controller, or makes it elect another leader.
+func (j *judge) hindersController() bool {
+	return !j.apiWorks() || j.faults.Has(Cluster, "api-slow", "stale-watches", "kill-controller")
 }
 
 func (j *judge) isChanging(service string) bool {

@@ -56,6 +56,11 @@ func (s service) mustHaveEjected(f Frontend) bool {
 	return broken > 0 && broken <= sound
 }
 
+// owesConnections reports whether a node must use a sound pod. With Local, a node that has a pod uses those of no other node.
+func (s service) owesConnections(node string, p Pod) bool {
+	return !s.isLocal() || node == p.Node || !s.hasPodOn(node)
+}
+
 // checkSoundPods wants connections for each sound pod, whatever clients and other pods do.
 func (j *judge) checkSoundPods(s service, reply Reply) {
 	if len(reply.Spared) == 0 || !s.hasOnlyPodFaults() {
@@ -68,7 +73,8 @@ func (j *judge) checkSoundPods(s service, reply Reply) {
 	for _, p := range j.pods {
 		fault := Fault{"silent", p.Node}
 		wasBroken := j.faults[fault] || (j.endedAt[fault] > 0 && j.now < j.endedAt[fault]+returnTime)
-		if p.Service == s.name && s.isReady(p) && !wasBroken && slices.Contains(reply.Spared, p.Name) {
+		isDenied := func(spared SparedPod) bool { return spared.Name == p.Name && s.owesConnections(spared.By, p) }
+		if p.Service == s.name && s.isReady(p) && !wasBroken && slices.ContainsFunc(reply.Spared, isDenied) {
 			j.broken("bystanders", "pod %s is sound, and gets no connections to %v", p.Name, reply.Frontend)
 		}
 	}

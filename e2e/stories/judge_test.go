@@ -1,6 +1,7 @@
 package stories
 
 import (
+	"cmp"
 	"net/netip"
 	"testing"
 	"time"
@@ -29,7 +30,9 @@ func (s span) has(t time.Duration) bool { return s.from <= t.Seconds() && t.Seco
 // flawed stands for a load balancer with given flaws. Its VIP is on n1, and on n2 after the first gap.
 type flawed struct {
 	Stage
-	gap, secondGap, twoHolders, resets, floods, alarm, spares span
+	gap, secondGap, twoHolders, resets, floods, alarm, spares, separates span
+	// sparedBy is the node that spares the first pod, if that is not n1.
+	sparedBy string
 	// hasSibling gives the Service a second pod, on n2.
 	hasSibling bool
 
@@ -48,6 +51,9 @@ func (f *flawed) Services() []*corev1.Service {
 	service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: testVIP.String()}}
 	if f.alarm.has(f.now) {
 		service.Status.Conditions = []metav1.Condition{{Type: "fairlead.dev/Reachable", Reason: "Unanswered"}}
+	}
+	if f.separates.has(f.now) {
+		service.Status.Conditions = []metav1.Condition{{Message: "unless the Services agree within 30s, this one gets another address"}}
 	}
 	return []*corev1.Service{service}
 }
@@ -71,7 +77,7 @@ func (f *flawed) Ask(frontends []Frontend) []Reply {
 		reply.Failure, reply.Answers = "no answer", nil
 	}
 	if f.spares.has(f.now) {
-		reply.Spared = []string{"a-1"}
+		reply.Spared = []SparedPod{{Name: "a-1", By: cmp.Or(f.sparedBy, "n1")}}
 	}
 	if f.resets.has(f.now) {
 		reply.Broken = Break{Backend: "a-1"}
@@ -108,6 +114,7 @@ func TestTheJudgeNoticesFlaws(t *testing.T) {
 	const (
 		death     = "at 20s for 20s poweroff n1\n"
 		twoCauses = death + "at 19s for 21s skew n2"
+		local     = "set a externalTrafficPolicy Local\n"
 	)
 	for _, c := range []struct {
 		name, events string
@@ -136,6 +143,14 @@ func TestTheJudgeNoticesFlaws(t *testing.T) {
 		{"and returns", "at 20s for 20s silent n3", flawed{hasSibling: true, spares: span{29, 50}}, "bystanders"},
 		{"a refused client takes no pod out", "at 20s for 20s outsider cluster", flawed{spares: span{25, 26}}, "bystanders"},
 		{"and raises no alarm", "at 20s for 20s outsider cluster", flawed{alarm: span{35, 40}}, "truth"},
+		{"with Local a node spares the pods of others", local, flawed{hasSibling: true, spares: span{25, 26}, sparedBy: "n2"}, ""},
+		{"but not its own", local, flawed{hasSibling: true, spares: span{25, 26}, sparedBy: "n3"}, "bystanders"},
+		{"nor any while it has none", local, flawed{hasSibling: true, spares: span{25, 26}}, "bystanders"},
+		{"nor with Cluster", "", flawed{hasSibling: true, spares: span{25, 26}, sparedBy: "n2"}, "bystanders"},
+		{"the move from a shared address may cost requests", "", flawed{separates: span{10, 40}, gap: span{40, 42}}, ""},
+		{"but not before its time", "", flawed{separates: span{10, 40}, gap: span{30, 32}}, "served"},
+		{"and it must come", "", flawed{separates: span{10, 60}}, "truth"},
+		{"later with a new controller", "at 20s for 1s kill-controller cluster", flawed{separates: span{10, 55}}, ""},
 		{"the switch counts ARP", death, flawed{gap: span{20, 20.8}, floods: span{21, 22}}, "link"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
