@@ -20,6 +20,10 @@ var deaths = []struct {
 	{"slow-etcd", 1, scenario.Death{SlowStore: true}},
 }
 
+// restBeforeDeath lets speakers forget the arrangements for a death. Pinning resets all API connections, so peer keepalives are
+// slow for a moment, and standbys then wait longer for the holder. This is three half-lives of their memory of a slow reply.
+const restBeforeDeath = 10 * time.Second
+
 // BenchmarkRealNode switches a holder off that has one of three pods, and a part of the control plane. Each fault gives
 // two figures: the longest time without a holder's answer, and the time from the first to the last failed request to
 // the pods. It needs a lab with --control-planes.
@@ -35,6 +39,7 @@ func BenchmarkRealNode(b *testing.B) {
 		if death.servers != len(members) {
 			continue
 		}
+		death.Rest = restBeforeDeath
 		b.Run("fault="+death.name, func(b *testing.B) {
 			var gaps, failing []time.Duration
 			for run := range failoverRuns(b) {

@@ -18,6 +18,8 @@ type Death struct {
 	Leader bool
 	// SlowStore means that etcd is slow from the same moment until the VIP answers again.
 	SlowStore bool
+	// Rest is how long the cluster is left alone between these arrangements and the death.
+	Rest time.Duration
 }
 
 // Seen is what a client saw of a Site.
@@ -49,6 +51,7 @@ func (s *Site) KillHolder(t testing.TB, death Death) Seen {
 		if err != nil {
 			return err
 		}
+		time.Sleep(death.Rest)
 		probe = s.Watch(t)
 		time.Sleep(time.Second) // for the watches that pinning has ended
 		err = s.checkArranged(ctx, death, node)
