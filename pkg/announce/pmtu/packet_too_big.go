@@ -43,11 +43,15 @@ type Forwarder struct {
 	nodes  atomic.Pointer[Nodes]
 	needed chan struct{}
 	need   func()
+	listen func(ctx context.Context, network string) (net.PacketConn, error)
 }
 
 // New returns a Forwarder that opens no socket before Set.
-func New() *Forwarder {
-	f := &Forwarder{needed: make(chan struct{})}
+func New() *Forwarder { return NewOnSockets(listen) }
+
+// NewOnSockets is New for a simulated network.
+func NewOnSockets(listen func(ctx context.Context, network string) (net.PacketConn, error)) *Forwarder {
+	f := &Forwarder{needed: make(chan struct{}), listen: listen}
 	f.need = sync.OnceFunc(func() { close(f.needed) })
 	return f
 }
@@ -67,7 +71,7 @@ func (f *Forwarder) Run(ctx context.Context) {
 	}
 	var families sync.WaitGroup
 	for _, network := range []string{"ip4:1", "ip6:58"} {
-		conn, err := listen(ctx, network)
+		conn, err := f.listen(ctx, network)
 		if err != nil { // a node may lack IPv6
 			klog.FromContext(ctx).Info("Cannot pass ICMP errors on to other nodes", "network", network,
 				"problem", err.Error())
