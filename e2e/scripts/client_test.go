@@ -28,6 +28,9 @@ type client struct {
 	proxied map[model.Frontend]time.Time
 	open    map[model.Frontend][]*connection
 	holders map[netip.Addr][]string // at the last look
+
+	subscribers []*subscriber
+	portsUsed   uint16
 }
 
 type neighbour struct {
@@ -71,6 +74,7 @@ func (w *world) look() {
 			continue
 		}
 		n.kernel.expire()
+		n.kernel.connections.follow(n.kernel.servers)
 		for _, b := range must(n.kernel.addresses.Bound()) {
 			if n.isOn(b.Addr) {
 				holders[b.Addr] = append(holders[b.Addr], n.name)
@@ -90,6 +94,7 @@ func (w *world) look() {
 	}
 	for frontend, gap := range w.client.gaps {
 		gap.note(w.request(frontend))
+		w.keepWaiting(frontend)
 	}
 	for _, connections := range w.client.open {
 		for _, c := range connections {

@@ -138,6 +138,8 @@ type kernel struct {
 	addresses *netif.Fake
 	counters  *counters
 
+	connections *connectionTable
+
 	mu          sync.Mutex
 	until       map[model.Binding]time.Time
 	routedUntil time.Time
@@ -146,7 +148,7 @@ type kernel struct {
 func newKernel(n *node) *kernel {
 	k := &kernel{
 		table: nftables.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.links()...),
-		counters: newCounters(), until: map[model.Binding]time.Time{},
+		counters: newCounters(), connections: &connectionTable{}, until: map[model.Binding]time.Time{},
 	}
 	k.follow(n)
 	return k
@@ -169,7 +171,7 @@ func (k *kernel) follow(n *node) {
 
 func (k *kernel) clone(n *node) *kernel {
 	c := newKernel(n)
-	c.counters = k.counters
+	c.counters, c.connections = k.counters, k.connections
 	if len(k.table.List().Parts) > 0 {
 		c.table = nftables.NewFake(k.table.State())
 	}

@@ -15,6 +15,8 @@ func (p *program) fakePings() *agent.Pings {
 	return &agent.Pings{
 		Open: func() (nodeping.Conn, error) { return &pingSocket{process: p.process}, nil },
 		TCP:  func(uint16) nodeping.Check { return p.connects },
+
+		NeighbourLimit: func() int { return 1024 }, // the default of gc_thresh3
 	}
 }
 

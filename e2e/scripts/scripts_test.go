@@ -136,6 +136,7 @@ func (p *play) commands() map[string]command {
 	maps.Copy(all, p.faultCommands())
 	maps.Copy(all, p.checkCommands())
 	maps.Copy(all, p.switchCommands())
+	maps.Copy(all, p.subscriberCommands())
 	return all
 }
 

@@ -12,9 +12,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/fairlead/fairlead/pkg/announce/layer2"
+	"github.com/fairlead/fairlead/pkg/announce/pmtu"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -40,13 +42,10 @@ func (n *node) clock() election.Instant {
 // start starts a speaker with the world's flags, and some more.
 func (n *node) start(flags ...string) {
 	process, ctx := n.spawn(n.name, n)
-	p := &program{process: process, registry: prometheus.NewRegistry()}
-	clients := p.clients()
+	p := &program{process: process}
 	ofManifest := []string{"--node-name=" + n.name, "--node-ips=" + n.own[0].String(), fmt.Sprint("--candidates=", n.candidates)}
-	whole := must(agent.New(must(agent.ParseFlags(slices.Concat(ofManifest, n.flags, flags)...)), agent.Machine{
-		API:    agent.API{Clients: clients, Leases: clients, Recorder: p, Removed: func() bool { return !p.runs() }},
-		Kernel: p.fakeKernel(), Network: p.fakeNetwork(), Registry: p.registry,
-	}))
+	parsed := must(agent.ParseFlags(slices.Concat(ofManifest, n.flags, flags)...))
+	whole := must(agent.New(parsed, p.machine(parsed)))
 	p.agent = whole.Speaker
 	n.locked(func() { n.speaker = p })
 	n.running.Go(func() {
@@ -58,18 +57,36 @@ func (n *node) start(flags ...string) {
 	})
 }
 
-func (p *program) fakeKernel() agent.Kernel {
+func (p *program) machine(flags agent.Flags) agent.Machine {
+	p.registry = prometheus.NewRegistry()
+	clients := p.clients()
+	return agent.Machine{
+		API:    agent.API{Clients: clients, Leases: clients, Recorder: p, Removed: func() bool { return !p.runs() }},
+		Kernel: p.fakeKernel(flags), Network: p.fakeNetwork(), Registry: p.registry,
+		RestChanged: func(bool) {}, // all programs share one heap
+	}
+}
+
+func (p *program) fakeKernel(flags agent.Flags) agent.Kernel {
 	n, k := p.node, p.node.kernel
 	return agent.Kernel{
 		Clock: n.clock,
 		Datapath: func(announcer datapath.Announcer) datapath.Kernel {
-			return datapath.Kernel{
-				Sysctls: sysctl.NewFake(), Table: k.table, IPVS: k.servers, Addresses: timed{k.addresses, k, p.process}, Announcer: announcer,
+			layers := datapath.Kernel{
+				Sysctls: sysctl.NewFake(), Table: flushing{k.table, k, p.process}, IPVS: k.servers,
+				Addresses: timed{k.addresses, k, p.process}, Announcer: announcer,
 			}
+			if !flags.Host.NoTickle {
+				layers.Tickles = tickling{k, p.process}
+			}
+			return layers
 		},
 		Host: speaker.Host{
 			WatchInterfaces: k.addresses.Watch, MissingModule: n.lack, BlockedVIPs: n.blockers, Counters: counterReader{k, p.process},
-			SourceIP: n.sourceIP, GatewayTo: n.gatewayTo, Gateways: n,
+			SourceIP: n.sourceIP, GatewayTo: n.gatewayTo, Gateways: n, Standalone: noStandalone{},
+			Cilium:          func(context.Context) (model.Cilium, error) { return model.Cilium{}, nil },
+			InputDropChains: func(context.Context) ([]firewall.DropChain, error) { return nil, nil },
+			WatchFilters:    func(ctx context.Context, _ func()) { <-ctx.Done() },
 		},
 		NewRelay: func(func(), bool) speaker.ProxyRelay { return &n.relay },
 	}
@@ -85,7 +102,7 @@ func (p *program) fakeNetwork() agent.Network {
 		WrapKeepalives: func(keepalives election.Liveness) election.Liveness { return freezable{keepalives, p.process} },
 		BGP: &agent.BGP{
 			NewRouter: func(notify func()) routing.Router { return &session{process: p.process, notify: notify} },
-			Routes:    p.node,
+			Routes:    p.node, PMTU: pmtu.NewOnSockets(listenForICMP),
 		},
 	}
 }

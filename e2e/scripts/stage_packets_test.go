@@ -45,6 +45,7 @@ func (s *stage) ask(f stories.Frontend) stories.Reply {
 	}
 	if !f.UDP {
 		j.keepConnection()
+		s.keepWaiting(j.frontend)
 	}
 	return j.reply
 }

@@ -1,0 +1,117 @@
+package scripts
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// connectionTable is what conntrack and IPVS of one kernel know of the clients that only wait. The world's mu guards it.
+type connectionTable struct{ entries []tableEntry }
+
+type tableEntry struct {
+	model.Connection
+	service   model.Frontend // zero: IPVS does not know the connection
+	untracked bool           // conntrack does not
+	counted   bool           // see keepWaiting
+}
+
+func (e tableEntry) isBalanced() bool { return e.service.Addr.IsValid() }
+
+func (t *connectionTable) find(client, to netip.AddrPort) (tableEntry, bool) {
+	for _, e := range t.entries {
+		if e.Client == client && e.To == to {
+			return e, true
+		}
+	}
+	return tableEntry{}, false
+}
+
+func (t *connectionTable) add(entry tableEntry) {
+	t.remove(func(e tableEntry) bool { return e.Client == entry.Client && e.To == entry.To })
+	t.entries = append(t.entries, entry)
+}
+
+func (t *connectionTable) remove(match func(tableEntry) bool) {
+	t.entries = slices.DeleteFunc(t.entries, match)
+}
+
+// follow forgets the connections of removed backends, as with expire_nodest_conn, and lets IPVS count the others.
+func (t *connectionTable) follow(servers *ipvs.Fake) {
+	t.remove(func(e tableEntry) bool {
+		server, _, _ := servers.VirtualService(e.service)
+		return e.isBalanced() && !slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Addr == e.Backend })
+	})
+	for _, e := range t.entries {
+		if e.counted && e.isBalanced() {
+			servers.Connect(e.service, e.Backend, 1)
+		}
+	}
+}
+
+// schedule returns the entry that the node's kernel would make for a packet of an unknown connection.
+func (n *node) schedule(client, to netip.AddrPort) (entry tableEntry, answered bool) {
+	entry.Connection = model.Connection{Client: client, To: to, SourceIP: n.sourceIP(to.Addr()), Replied: true}
+	f := entry.Frontend()
+	vip := n.kernel.table.State().VIPs.Find(f.Addr)
+	server, marked, _ := n.kernel.servers.VirtualService(f.Outside())
+	if !marked || client.Addr() != outsideAddress(f.Addr) {
+		server, _, _ = n.kernel.servers.VirtualService(f)
+	}
+	if vip.UsesServiceProxy(f) { // any address stands for the choice of this node's kube-proxy
+		entry.Backend, entry.DNAT = netip.AddrPortFrom(n.podNetworks[f.Addr.BitLen()/128].Addr(), f.Port), true
+		return entry, true
+	}
+	if vip == nil || !server.TakesConnections() {
+		return entry, false
+	}
+	backend := chooseByHash(client, server.Backends)
+	sees := func(source model.SNATSource) bool {
+		return slices.Contains(vip.SNATs, model.SNAT{VIP: f.Addr, Proto: f.Proto, Backend: backend.Addr, Source: source})
+	}
+	entry.service, entry.Backend, entry.untracked = server.Frontend, backend.Addr, backend.Forwarding != model.Masquerade
+	switch {
+	case entry.untracked, server.Mark != 0, sees(model.FromClient):
+		entry.SourceIP = client.Addr()
+	case sees(model.FromVIP):
+		entry.SourceIP = f.Addr
+	}
+	return entry, true
+}
+
+// chooseByHash is like mh: all nodes choose alike, and a backend that comes or goes moves only its own share.
+func chooseByHash(client netip.AddrPort, backends []model.Backend) model.Backend {
+	score := func(b model.Backend) string {
+		if b.Weight == 0 {
+			return ""
+		}
+		return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, client, b.Addr)))
+	}
+	return slices.MaxFunc(backends, func(a, b model.Backend) int { return cmp.Compare(score(a), score(b)) })
+}
+
+// flushing is a process's way to the nftables table. Unlike the fake, it removes entries from conntrack.
+type flushing struct {
+	*nftables.Fake
+	kernel  *kernel
+	process *process
+}
+
+func (f flushing) Flush(stale model.StaleFlows) error {
+	f.process.locked(func() {
+		f.kernel.connections.remove(func(e tableEntry) bool {
+			toLastHolder := !f.process.dead && e.Backend == e.To && slices.Contains(stale.Bound, e.To.Addr())
+			if toLastHolder && stale.Redirected != nil {
+				stale.Redirected(e.Connection)
+			}
+			return toLastHolder
+		})
+	})
+	return f.Fake.Flush(stale)
+}

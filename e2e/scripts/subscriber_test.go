@@ -1,0 +1,179 @@
+package scripts
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// subscriber is a TCP connection whose client only waits. It sends nothing but the ACK that answers a tickle. The
+// world's mu guards it.
+type subscriber struct {
+	model.Connection // as it began
+	host             string
+	home             *node // nil for the client outside the cluster
+	reset            bool
+}
+
+const (
+	outsideHost = "client"
+	// Subscribers have the ports from firstPort on. Those below belong to keepWaiting.
+	firstPort = 40000
+	// portsTried is enough for the hash to choose each backend of a script.
+	portsTried = 64
+)
+
+func (p *play) subscriberCommands() map[string]command {
+	onHosts := func(usage string, run func(word, host string) error) command {
+		return silently(usage+" HOST...", func(args []string) error {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			for _, host := range args[1:] {
+				if err := run(args[0], host); err != nil {
+					return fmt.Errorf("%s: %w", host, err)
+				}
+			}
+			return nil
+		})
+	}
+	return map[string]command{"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("FATE", p.expectFate)}
+}
+
+// outsideAddress returns the address of the client in the family of a VIP.
+func outsideAddress(vip netip.Addr) netip.Addr {
+	if vip.Is4() {
+		return netip.MustParseAddr("192.0.2.50")
+	}
+	return netip.MustParseAddr("2001:db8::50")
+}
+
+// findHost returns the node and the source IP of a host. Linux gives a program of the holder the VIP as source IP.
+func (w *world) findHost(host string, vip netip.Addr) (*node, netip.Addr, error) {
+	if host == outsideHost {
+		return nil, outsideAddress(vip), nil
+	}
+	name, isPod := strings.CutPrefix(host, "pod-")
+	n, err := w.nodeNamed(name)
+	switch {
+	case err != nil:
+		return nil, netip.Addr{}, err
+	case isPod:
+		return n, n.podNetworks[vip.BitLen()/128].Addr(), nil
+	case n.isLocal(vip):
+		return n, vip, nil
+	}
+	return n, n.sourceIP(vip), nil
+}
+
+// subscribe opens a connection from a host to each backend of a frontend, through each node that gets its packets.
+func (w *world) subscribe(frontend, host string) error {
+	to := netip.MustParseAddrPort(frontend)
+	home, addr, err := w.findHost(host, to.Addr())
+	if err != nil {
+		return err
+	}
+	taken := map[string]bool{}
+	for range portsTried {
+		w.client.portsUsed++
+		s := &subscriber{host: host, home: home}
+		s.Client, s.To = netip.AddrPortFrom(addr, firstPort+w.client.portsUsed), to
+		n, opened, answered := w.reach(s)
+		if !answered || taken[n.name+opened.Backend.String()] {
+			continue
+		}
+		taken[n.name+opened.Backend.String()] = true
+		s.Connection = opened.Connection
+		n.kernel.connections.add(opened)
+		if home != nil && home != n {
+			home.kernel.connections.add(tableEntry{Connection: model.Connection{Client: s.Client, To: to, Backend: to, SourceIP: addr, Replied: true}})
+		}
+		w.client.subscribers = append(w.client.subscribers, s)
+	}
+	if len(taken) == 0 {
+		return fmt.Errorf("no backend of %s answers", frontend)
+	}
+	return nil
+}
+
+// reach returns the node that takes the next packet of a subscriber, with the entry that it has or would make.
+func (w *world) reach(s *subscriber) (n *node, entry tableEntry, answered bool) {
+	vip := s.To.Addr()
+	if ways := w.entries(vip); s.home != nil && s.home.kernel != nil && s.home.isLocal(vip) {
+		n = s.home
+	} else if len(ways) > 0 {
+		n = ways[int(s.Client.Port())%len(ways)]
+	}
+	if n == nil || !n.isOn(vip) || !n.isLocal(vip) {
+		return nil, entry, false
+	}
+	if known, found := n.kernel.connections.find(s.Client, s.To); found && known.Backend != s.To {
+		return n, known, true
+	}
+	entry, answered = n.schedule(s.Client, s.To)
+	entry.counted = true
+	return n, entry, answered
+}
+
+// continuesWith reports whether the backend would know the packets of an entry. Otherwise it answers with a reset.
+func (s *subscriber) continuesWith(e tableEntry) bool {
+	return e.Backend == s.Backend && e.SourceIP == s.SourceIP
+}
+
+// answerTickle sends the ACK of a subscriber.
+func (w *world) answerTickle(s *subscriber) {
+	n, entry, answered := w.reach(s)
+	switch {
+	case s.reset || !answered:
+	case s.continuesWith(entry):
+		n.kernel.connections.add(entry)
+	default:
+		s.reset = true
+	}
+}
+
+func (w *world) fateOf(s *subscriber) string {
+	_, entry, answered := w.reach(s)
+	switch {
+	case s.reset:
+		return "reset"
+	case answered && s.continuesWith(entry):
+		return "served"
+	}
+	return "untold"
+}
+
+func (w *world) expectFate(fate, host string) error {
+	var fates []string
+	for _, s := range w.client.subscribers {
+		if s.host == host {
+			fates = append(fates, w.fateOf(s))
+		}
+	}
+	if len(fates) == 0 || slices.ContainsFunc(fates, func(got string) bool { return got != fate }) {
+		return fmt.Errorf("the subscribers are %v", fates)
+	}
+	return nil
+}
+
+// keepWaiting gives each node that serves a frontend an idle connection of the client, so that every move has somebody to
+// tickle. IPVS does not count it, because it would prolong each drain.
+func (w *world) keepWaiting(f model.Frontend) {
+	if f.Proto != model.TCP {
+		return
+	}
+	for _, n := range w.entries(f.Addr) {
+		if n.kernel == nil {
+			continue
+		}
+		client, to := netip.AddrPortFrom(outsideAddress(f.Addr), uint16(firstPort-n.number)), netip.AddrPortFrom(f.Addr, f.Port)
+		if _, found := n.kernel.connections.find(client, to); found || !n.isLocal(f.Addr) {
+			continue
+		}
+		if entry, answered := n.schedule(client, to); answered {
+			n.kernel.connections.add(entry)
+		}
+	}
+}

@@ -1,0 +1,128 @@
+package scripts
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// tickling is a process's tickle.Kernel. A frozen process stands still at its next reading, and sends nothing.
+type tickling struct {
+	kernel  *kernel
+	process *process
+}
+
+// change calls a function with the world's mu, unless the process has no effects.
+func (t tickling) change(do func()) {
+	t.process.locked(func() {
+		if !t.process.frozen && !t.process.dead {
+			do()
+		}
+	})
+}
+
+func (t tickling) entries() (entries []tableEntry) {
+	t.process.thawed()
+	t.change(func() { entries = slices.Clone(t.kernel.connections.entries) })
+	return entries
+}
+
+func (t tickling) Tracked(_ time.Time, visit func(model.Connection)) (bool, error) {
+	for _, e := range t.entries() {
+		if !e.untracked {
+			visit(e.Connection)
+		}
+	}
+	return true, nil
+}
+
+func (t tickling) Balanced(_ time.Time, visit func(model.Connection)) (bool, error) {
+	for _, e := range t.entries() {
+		if e.isBalanced() {
+			visit(model.Connection{Client: e.Client, To: e.To, Backend: e.Backend})
+		}
+	}
+	return true, nil
+}
+
+func (t tickling) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {
+	counts := map[netip.AddrPort]int{}
+	for _, e := range t.entries() {
+		if e.service == f {
+			counts[e.Backend]++
+		}
+	}
+	return counts, nil
+}
+
+func (t tickling) Forget(match func(model.Connection) bool) error {
+	t.change(func() { t.kernel.connections.remove(func(e tableEntry) bool { return match(e.Connection) }) })
+	return nil
+}
+
+// Prolong changes nothing, because entries have no timeout.
+func (tickling) Prolong(func(model.Connection) bool, time.Duration) error { return nil }
+
+// Reroute changes nothing, because sockets keep no routes.
+func (tickling) Reroute(netip.Addr) error { return nil }
+
+func (t tickling) IsLocal(addr netip.Addr) (is bool) {
+	n := t.process.node
+	isDSRBackend := func(b model.DSRBackend) bool { return b.Addr == addr }
+	t.change(func() {
+		is = n.isLocal(addr) || slices.Contains(n.own, addr) || slices.ContainsFunc(t.kernel.addresses.DSRBackends(), isDSRBackend)
+	})
+	return is
+}
+
+func (t tickling) LocalClients() ([]netip.Prefix, error) {
+	n := t.process.node
+	own := model.Map(n.own, func(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) })
+	return slices.Concat(own, n.podNetworks), nil
+}
+
+func (t tickling) DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
+	n := t.process.node
+	t.change(func() {
+		for _, s := range n.client.subscribers {
+			if s.host == n.name && !s.reset && match(model.Socket{Local: s.Client, Remote: s.To}) {
+				s.reset = true
+				destroyed++
+			}
+		}
+	})
+	return destroyed, nil
+}
+
+// Send also checks the rule that holds in every script and story.
+func (t tickling) Send(from, to netip.AddrPort) error {
+	n := t.process.node
+	t.change(func() {
+		leavesNode := n.hostOf(to.Addr()) != n && to.Addr() != from.Addr()
+		if leavesNode && !n.isLocal(from.Addr()) {
+			n.failures = append(n.failures, fmt.Errorf("at %s %s tickled %s from %s, which it lacks", time.Now().Format("04:05.00"), n.name, to, from))
+		}
+		for _, s := range n.client.subscribers {
+			if s.Client == to && s.To == from && n.tickleReaches(s) {
+				n.answerTickle(s)
+			}
+		}
+	})
+	return nil
+}
+
+// tickleReaches reports whether a tickle of the node arrives at a subscriber's socket.
+func (n *node) tickleReaches(s *subscriber) bool {
+	vip := s.To.Addr()
+	switch s.home {
+	case nil:
+		return n.isOn(vip)
+	case n: // after a release, the NAT of conntrack expects the backend as sender
+		entry, _ := n.kernel.connections.find(s.Client, s.To)
+		return s.Client.Addr() != vip && (n.isLocal(vip) || !entry.isBalanced())
+	}
+	return n.isOn(vip) && s.home.isOn(vip) && !s.home.isLocal(vip) // or else it is a martian
+}
