@@ -61,7 +61,8 @@ func (n *node) schedule(client, to netip.AddrPort) (entry tableEntry, answered b
 	f := entry.Frontend()
 	vip := n.kernel.table.State().VIPs.Find(f.Addr)
 	server, marked, _ := n.kernel.servers.VirtualService(f.Outside())
-	if !marked || client.Addr() != outsideAddress(f.Addr) {
+	isOutside := client.Addr() == outsideAddress(f.Addr)
+	if !marked || !isOutside {
 		server, _, _ = n.kernel.servers.VirtualService(f)
 	}
 	if vip.UsesServiceProxy(f) { // any address stands for the choice of this node's kube-proxy
@@ -77,7 +78,7 @@ func (n *node) schedule(client, to netip.AddrPort) (entry tableEntry, answered b
 	}
 	entry.service, entry.Backend, entry.untracked = server.Frontend, backend.Addr, backend.Forwarding != model.Masquerade
 	switch {
-	case entry.untracked, server.Mark != 0, sees(model.FromClient):
+	case entry.untracked, isOutside && sees(model.FromClient):
 		entry.SourceIP = client.Addr()
 	case sees(model.FromVIP):
 		entry.SourceIP = f.Addr

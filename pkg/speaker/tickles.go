@@ -42,8 +42,10 @@ type tickles struct {
 
 // departure is a VIP that the node still has, while its clients change to another node.
 type departure struct {
-	since        time.Time
-	routed, told bool
+	since  time.Time
+	routed bool
+	// diverted and told say that the tickler has had the calls of Diverted and Moved.
+	diverted, told bool
 }
 
 func newTickles(config Config, serving servers, permit func() time.Duration, notify func()) *tickles {
@@ -131,7 +133,12 @@ func (t *tickles) followDepartures(now time.Time, replanIn func(time.Duration)) 
 		if d.told {
 			continue
 		}
-		switch until := t.endOf(d, r, now); {
+		until := t.endOf(d, r, now)
+		if !d.diverted && (d.routed || !until.IsZero()) {
+			d.diverted = true
+			t.tickler.Diverted(r.planned().State)
+		}
+		switch {
 		case !until.IsZero():
 			d.told = true
 			t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: until})
@@ -198,10 +205,15 @@ func (t *tickles) beginWithdrawal() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, r := range t.servers.table.published() {
-		if d := t.leaving[r.addr]; r.routed && (d == nil || !d.told) {
-			t.leaving[r.addr] = &departure{routed: true, told: true}
-			t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: time.Now().Add(withdrawalLasts)})
+		d := t.leaving[r.addr]
+		if !r.routed || d != nil && d.told {
+			continue
 		}
+		t.leaving[r.addr] = &departure{routed: true, diverted: true, told: true}
+		if d == nil || !d.diverted {
+			t.tickler.Diverted(r.planned().State)
+		}
+		t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: time.Now().Add(withdrawalLasts)})
 	}
 }
 

@@ -91,17 +91,6 @@ func dependsOnHolder(vip *model.VIP, c model.Connection) bool {
 // hasSNATToVIP reports whether the replies go to whichever node holds the VIP.
 func hasSNATToVIP(c model.Connection) bool { return c.SourceIP == c.To.Addr() }
 
-// isTransparent reports whether a connection to a pod of this node will go on through a tunnel.
-func isTransparent(vip *model.VIP, c model.Connection) bool {
-	if c.DNAT || c.SourceIP != c.Client.Addr() {
-		return false
-	}
-	leader := vip.LeaderOf(c.Frontend())
-	return slices.ContainsFunc(vip.VirtualServices, func(s model.VirtualService) bool {
-		return s.ByAddress() == leader && s.Mark != 0 && !s.Mark.IsRange()
-	})
-}
-
 // isFrontend is false for the ports of other programs at the address. The VIP may be nil.
 func isFrontend(vip *model.VIP, port model.Frontend) bool {
 	if vip == nil {

@@ -5,6 +5,7 @@
 // A node sends tickles on these occasions:
 //
 //   - move.go: another node has begun to serve a VIP that this node still has. The clients are on other hosts.
+//   - transparent.go: the same for the clients of Transparent, who need their tickles before the pods change.
 //   - local_clients.go: a VIP has left this node, or has arrived. The clients are its own programs and pods.
 //   - removal.go: this node removes a backend.
 //
@@ -58,11 +59,12 @@ type Config struct {
 // Tickler tickles the clients of one node.
 type Tickler struct {
 	Config
-	moves    *queue[Move]
-	releases *queue[*model.VIP]
-	arrivals *queue[arrival]
-	removals *queue[*removal]
-	kept     keptBackends
+	moves      *queue[Move]
+	diversions *queue[*model.VIP]
+	releases   *queue[*model.VIP]
+	arrivals   *queue[arrival]
+	removals   *queue[*removal]
+	kept       keptBackends
 
 	pace       *rate.Limiter
 	remembered atomic.Int64 // the clients of all batches
@@ -73,13 +75,14 @@ type Tickler struct {
 func New(config Config) *Tickler {
 	return &Tickler{
 		Config: config, moves: newQueue[Move](), releases: newQueue[*model.VIP](), arrivals: newQueue[arrival](),
-		removals: newQueue[*removal](), pace: rate.NewLimiter(packetsPerSecond, 2*packetsAtOnce),
+		diversions: newQueue[*model.VIP](), removals: newQueue[*removal](), pace: rate.NewLimiter(packetsPerSecond, 2*packetsAtOnce),
 	}
 }
 
 // Run works until the context ends. The local clients of released VIPs then still get one tickle.
 func (t *Tickler) Run(ctx context.Context) {
 	t.work.Go(func() { t.moves.run(ctx, t.handleMoves) })
+	t.work.Go(func() { t.diversions.run(ctx, t.handleDiversions) })
 	t.work.Go(func() { t.arrivals.run(ctx, t.handleArrivals) })
 	t.work.Go(func() { t.removals.run(ctx, t.handleRemovals) })
 	t.releases.run(ctx, t.handleReleases)

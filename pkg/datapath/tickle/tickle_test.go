@@ -13,6 +13,7 @@ import (
 const handover = 2200 * time.Millisecond
 
 func (n *node) handOver(vip *model.VIP) {
+	n.Diverted(vip)
 	n.Moved(Move{VIP: vip, Until: time.Now().Add(handover)})
 	n.after(handover)
 	n.set(func() { n.vip = nil })
@@ -42,7 +43,9 @@ func TestWhoIsTickledInAMove(t *testing.T) {
 		"idle since the last move":                    {outsider, 80, pod, web.Addr(), false, early},
 		"without a handshake":                         {outsider, 80, pod, nodeIP, false, never},
 		"DSR":                                         {outsider, 80, web, outsider.Addr(), true, never},
-		"Transparent to the holder's pod":             {outsider, 81, pod, outsider.Addr(), true, never},
+		"Transparent to the holder's pod":             {outsider, 81, pod, outsider.Addr(), true, early},
+		"Transparent through a tunnel":                {outsider, 81, pod, outsider.Addr(), false, early},
+		"Transparent from the holder's pod":           {ownPod, 81, pod, nodeIP, true, never},
 		"Transparent from another node":               {outsider, 81, pod, nodeIP, true, late},
 		"another program's port":                      {outsider, 22, pod, nodeIP, true, never},
 		"a pod of the holder":                         {ownPod, 80, pod, nodeIP, true, never},
