@@ -71,6 +71,7 @@ nav:
       - operate/bgp-sessions.md
       - operate/tunnels.md
       - operate/monitoring.md
+      - operate/runbooks.md
       - operate/maintenance.md
       - operate/upgrade.md
       - operate/large-clusters.md

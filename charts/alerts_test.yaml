@@ -28,8 +28,9 @@ tests:
             exp_annotations:
               summary: b has no BGP session
               description: &remedy The node gets no connections for VIPs by BGP. See kubectl get bgppeers.fairlead.dev for the reason.
+              runbook_url: &runbook https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobgpsession
           - exp_labels: {instance: c, node: n3, pod: p, state: established, severity: critical}
-            exp_annotations: {summary: n3 has no BGP session, description: *remedy}
+            exp_annotations: {summary: n3 has no BGP session, description: *remedy, runbook_url: *runbook}
 
   - name: the loss of the only BGPPeer is one alert, whatever the number of VIPs
     interval: 1m
@@ -95,17 +96,20 @@ tests:
             exp_annotations:
               summary: Service shop/dead has a port at which no backend answers
               description: Clients keep trying, and fail. kubectl fairlead test shop/dead looks for the cause.
+              runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadconnectionsunanswered
       - alertname: FairleadSomeConnectionsUnanswered
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: warning, service_namespace: shop, service_name: partly}
             exp_annotations:
               summary: Some connections to Service shop/partly get no answer
-              description: kubectl fairlead why shop/partly names the pods or the node.
+              description: Some clients wait or are refused. kubectl fairlead why shop/partly names the pods or the node.
+              runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsomeconnectionsunanswered
           - exp_labels: {severity: warning, vip: 192.0.2.3}
             exp_annotations:
               summary: Some connections to 192.0.2.3 get no answer
-              description: kubectl fairlead why 192.0.2.3 names the pods or the node.
+              description: Some clients wait or are refused. kubectl fairlead why 192.0.2.3 names the pods or the node.
+              runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsomeconnectionsunanswered
 
   - name: failed health checks are one alert of their Service, which is critical if clients are refused
     interval: 1m
@@ -139,11 +143,13 @@ tests:
           - exp_labels: {severity: critical, service_namespace: shop, service_name: hung}
             exp_annotations:
               summary: Service shop/hung has too few healthy backends
-              description: Its clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
+              description: Clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
+              runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobackends
           - exp_labels: {severity: critical, instance: old}
             exp_annotations:
               summary: A port on old has too few healthy backends
-              description: Its clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
+              description: Clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
+              runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobackends
     promql_expr_test:
       - expr: count by (service_name) (ALERTS{alertname="FairleadHealthChecksFail"})
         eval_time: 6m

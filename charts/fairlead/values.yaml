@@ -80,5 +80,6 @@ monitoring:
   podMonitor: false   # these two need the Prometheus operator
   rules: false
   disabledAlerts: []  # alerts to leave out, such as FairleadNoBGPPeer where Calico announces the pools
+  runbookURL: ""      # your copy of the page with the runbooks, without an anchor. Empty: that of the project
   dashboard: false    # a ConfigMap for the sidecar of Grafana
   labels: {}          # of the PodMonitor, the rules and the dashboard, by which they are selected

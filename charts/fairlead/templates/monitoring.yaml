@@ -26,6 +26,9 @@ spec:
 {{- end }}
 {{- $alerts = regexReplaceAll $rule $alerts "" }}
 {{- end }}
+{{- with .Values.monitoring.runbookURL }}
+{{- $alerts = regexReplaceAllLiteral `runbook_url: "[^#]*` $alerts (printf `runbook_url: "%s` .) }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
