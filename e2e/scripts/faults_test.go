@@ -238,6 +238,7 @@ func setRelay(n *node, args []string) error {
 func damage(n *node, args []string) (err error) {
 	switch k := n.kernel; args[0] {
 	case "nft":
+		k.tableDeleted.Store(true)
 		k.table.Vanish()
 	case "addresses":
 		k.addresses.Expire(must(k.addresses.Bound())...)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
@@ -137,6 +138,8 @@ type kernel struct {
 	servers   *ipvs.Fake
 	addresses *netif.Fake
 	counters  *counters
+	// tableDeleted says that another program has deleted the table, and no speaker has restored it.
+	tableDeleted atomic.Bool
 
 	connections *connectionTable
 
@@ -182,6 +185,10 @@ func (k *kernel) clone(n *node) *kernel {
 	must(c.addresses.Route(k.addresses.Routed(), time.Second))
 	must(c.addresses.ConfigureDSR(k.addresses.DSRBackends()))
 	must(c.addresses.ConfigureDecap(k.addresses.DecapVIPs(), nil))
+	for _, device := range k.addresses.TunnelsUp() {
+		must(c.addresses.BringUpTunnel(device))
+	}
+	c.tableDeleted.Store(k.tableDeleted.Load())
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, b := range bound {

@@ -89,6 +89,9 @@ func (n *node) printAddresses(out *strings.Builder) {
 	for _, addr := range addresses.DecapVIPs() {
 		fmt.Fprintln(out, addr, "is local for packets from tunnels")
 	}
+	for _, device := range slices.Sorted(slices.Values(addresses.TunnelsUp())) {
+		fmt.Fprintln(out, device, "is up")
+	}
 	for _, r := range addresses.GatewayRoutes() {
 		fmt.Fprintln(out, r.VIPs, "leave through", r.Addr, "on", r.Interface)
 	}

@@ -73,8 +73,8 @@ func (p *program) fakeKernel(flags agent.Flags) agent.Kernel {
 		Clock: n.clock,
 		Datapath: func(announcer datapath.Announcer) datapath.Kernel {
 			layers := datapath.Kernel{
-				Sysctls: sysctl.NewFake(), Table: flushing{k.table, k, p.process}, IPVS: k.servers,
-				Addresses: timed{k.addresses, k, p.process}, Announcer: announcer,
+				Sysctls: sysctl.NewFake(), Table: guardedTable{flushing{k.table, k, p.process}}, IPVS: k.servers,
+				Addresses: guardedAddresses{timed{k.addresses, k, p.process}}, Announcer: announcer,
 			}
 			if !flags.Host.NoTickle {
 				layers.Tickles = tickling{k, p.process}

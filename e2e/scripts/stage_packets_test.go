@@ -164,6 +164,8 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 	switch {
 	case b.Forwarding != model.Direct && host.drops != "" && host.drops != model.StepAnswered:
 		return fmt.Errorf("%s drops packets in tunnels", host.name)
+	case b.Forwarding == model.Tunnel && !slices.Contains(host.kernel.addresses.TunnelsUp(), model.TunnelDevice(key.Addr, addr)):
+		return fmt.Errorf("the tunnel device of %s is down", host.name)
 	case !host.isOn(key.Addr):
 		return fmt.Errorf("the replies of %s do not reach the client", host.name)
 	case there.IsDSRBackend(key.ByAddress()), slices.Contains(host.own, addr) && host.choosesItself(key):

@@ -12,13 +12,14 @@ import (
 // NDP.
 
 // addDSRAddresses adds the VIPs of new DSR backends before this node, as the old holder, unbinds them. The node
-// then accepts the packets from the next holder without a gap.
+// then accepts the packets from the next holder without a gap. A VIP that is new to the nftables table waits,
+// because all ports of the node would be open at its address.
 func (s *step) addDSRAddresses() {
 	if s.applied == nil {
 		return
 	}
 	have := s.applied.VIPs.DSRBackends()
-	want := s.want.VIPs.DSRBackends()
+	want := slices.DeleteFunc(s.want.VIPs.DSRBackends(), func(b model.DSRBackend) bool { return s.table.VIPs.Find(b.Addr) == nil })
 	if len(want) > 0 && !slices.Equal(have, want) {
 		s.setDSRAddresses(append(have, want...))
 	}
@@ -38,14 +39,20 @@ func (s *step) setDSRAddresses(backends []model.DSRBackend) {
 	s.outcome.Writes += made
 	works := func(r model.DSRBackend) bool { return model.FailureOf(err, r.Addr) == nil }
 	if slices.ContainsFunc(backends, works) {
-		// a tunnel device has no settings before its creation
-		changed, errSysctls := s.kernel.Sysctls.ConfigureDSR()
-		s.outcome.Writes += len(changed)
-		err = cmp.Or(errSysctls, err)
+		err = cmp.Or(s.setDSRSysctls(), err)
 	}
-	if err == nil {
-		return
+	if err != nil {
+		s.failDSRBackends(backends, err)
 	}
+}
+
+func (s *step) setDSRSysctls() error {
+	changed, err := s.kernel.Sysctls.ConfigureDSR()
+	s.outcome.Writes += len(changed)
+	return err
+}
+
+func (s *step) failDSRBackends(backends []model.DSRBackend, err error) {
 	s.vipErrs = append(s.vipErrs, err)
 	s.Invalidate(LayerAddresses)
 	for _, backend := range backends {

@@ -26,6 +26,7 @@ func (n *network) forwardTo(vip netip.Addr, forwarding model.Forwarding, addrs [
 		if forwarding == model.Tunnel {
 			dsr.TunnelEndpoint = addr
 			state.TunnelEndpoints = []netip.Addr{addr}
+			state.TunnelDevices = []string{model.TunnelDevice(vip, addr)}
 			state.TunnelPeers = []netip.Addr{netip.MustParseAddr(holders[0]), netip.MustParseAddr(holders[1])}
 		}
 		state.VIPs = model.VIPs{{Addr: vip, DSRBackends: []model.DSRBackend{dsr}}}
@@ -139,5 +140,27 @@ func TestKernelTunnelsOfOtherProgramsGoOn(t *testing.T) {
 	run(t, n.client, "", "ip", "route", "add", vips[0], "dev", "to1")
 	if name, _, err := n.client.AskBriefly("tcp", "10.0.0.10", vips[0], 80); err == nil {
 		t.Errorf("%s answered a packet for the VIP that a stranger had wrapped", name)
+	}
+}
+
+// The address 169.254.74.83 on tunl0 says that fairlead-lb uses the device, too. Its VIP is 10.8.0.1.
+func TestKernelADeviceSharedWithFairleadLBHasAGuard(t *testing.T) {
+	n := newNetwork(t)
+	backend := n.backends[0]
+	run(t, backend, "", "sh", "-ec", "ip address add 169.254.74.83/32 dev tunl0 scope host; ip link set tunl0 up")
+	backend.Address("lo", "10.8.0.1/32")
+	n.forwardTo(netip.MustParseAddr(vips[0]), model.Tunnel, []string{"10.0.0.21", "10.0.0.22"})
+	backend.Address("eth0", "10.0.0.23/24")
+	run(t, n.client, "", "sh", "-ec", "ip link add stranger up type ipip local 10.0.0.10 remote 10.0.0.23; "+
+		"ip route add 10.8.0.1 dev stranger; ip route add 10.0.0.22 dev stranger")
+	if _, _, err := n.client.Ask("tcp", "10.0.0.10", "10.8.0.1", 22); err != nil {
+		t.Errorf("the VIP of fairlead-lb: %v", err)
+	}
+	if name, _, err := n.client.AskBriefly("tcp", "10.0.0.10", "10.0.0.22", 22); err == nil {
+		t.Errorf("%s answered a packet that the shared device has forwarded", name)
+	}
+	run(t, backend, "", "nft", "flush", "set", "inet", "fairlead", "shared")
+	if _, _, err := n.client.Ask("tcp", "10.0.0.10", "10.0.0.22", 22); err != nil {
+		t.Errorf("the packet fails without the guard, too: %v", err)
 	}
 }

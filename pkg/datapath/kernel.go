@@ -80,7 +80,9 @@ type Addresses interface {
 	Unbind([]model.Binding) map[netip.Addr]error
 	ConfigureDSR([]model.DSRBackend) (int, error)
 	ConfigureDecap(vips, endpoints []netip.Addr) (int, error)
+	BringUpTunnel(name string) (int, error)
 	OwnTunnels() []string
+	SharedTunnels() []string
 	OtherTunnels() bool
 	SyncRoutesToHolders([]model.Binding) (int, error)
 	SyncNextHops([]model.NextHop) (int, error)

@@ -35,6 +35,17 @@ func (s *step) remainingObsoleteVIPs() []netip.Addr {
 	return out
 }
 
+// dropObsoleteVIPs takes the VIPs out of the table of which nothing else is left.
+func (s *step) dropObsoleteVIPs(ctx context.Context) {
+	remaining := s.remainingObsoleteVIPs()
+	if len(remaining) == len(s.obsolete) {
+		return
+	}
+	if err := s.syncNFTables(ctx, s.tableState(remaining)); err != nil {
+		s.errs = append(s.errs, err)
+	}
+}
+
 // transitionTable returns the table for the time while virtual services change. Obsolete VIPs stay in the
 // table until their virtual services are gone. A new port of a bound VIP stays closed until its virtual service
 // exists, because the host itself may listen on the port. A port that the last Apply postponed stays

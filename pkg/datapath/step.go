@@ -48,7 +48,7 @@ func (s *step) run(ctx context.Context) error {
 	s.keepIPVSUntilServiceProxyReady()
 	s.trackStaleKubeProxyServices()
 	s.ensurePolicyLoop(ctx)
-	s.readTunnelDeviceOwners()
+	s.guardTunnelDevices()
 	s.addDSRAddresses()
 	s.ensureRelaySysctl()
 	s.readConntrackTimeouts()
@@ -75,9 +75,9 @@ func (s *step) run(ctx context.Context) error {
 	s.syncIPVS(bound)
 	s.scheduleBackendRestore()
 
-	// 5. Write the final nftables rules: open the new ports, and drop the obsolete VIPs.
+	// 5. Write the final nftables rules: open the new ports.
 	s.setHostPortRedirects()
-	if err := s.syncNFTables(ctx, s.tableState(s.remainingObsoleteVIPs())); err != nil {
+	if err := s.syncNFTables(ctx, s.tableState(s.obsolete)); err != nil {
 		if s.findVIPsRefusedByNFTables(ctx) {
 			return s.run(ctx)
 		}
@@ -95,8 +95,12 @@ func (s *step) run(ctx context.Context) error {
 	s.bindAndAnnounceVIPs(bound)
 	s.addRoutedVIPs()
 	s.syncDSRAddresses()
+	s.bringUpTunnelDevices()
 	s.syncTunnelDecap()
 	s.syncNextHops()
+
+	// 7. Drop the obsolete VIPs from the table. It has closed their ports for as long as an address or a route made them local.
+	s.dropObsoleteVIPs(ctx)
 	return errors.Join(s.errs...)
 }
 

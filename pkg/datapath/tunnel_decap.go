@@ -16,20 +16,6 @@ type decapState struct {
 	err             error
 }
 
-// readTunnelDeviceOwners adds to the wanted state which tunnel devices only Fairlead uses, and whether another
-// program has IP-in-IP devices.
-func (s *step) readTunnelDeviceOwners() {
-	if len(s.want.TunnelEndpoints) == 0 {
-		s.ownTunnelDevices = nil
-		s.otherTunnels = false
-	} else if s.ownTunnelDevices == nil || s.cache[LayerAddresses] != cacheValid {
-		s.ownTunnelDevices = s.kernel.Addresses.OwnTunnels()
-		s.otherTunnels = s.kernel.Addresses.OtherTunnels()
-	}
-	s.want.OwnTunnelDevices = s.ownTunnelDevices
-	s.want.OtherTunnels = s.otherTunnels
-}
-
 // syncTunnelDecap lets this node decapsulate the packets that other nodes send through tunnels to its pods. A
 // failure concerns no VIP: the other nodes then masquerade connections to these pods.
 func (s *step) syncTunnelDecap() {
@@ -56,13 +42,6 @@ func (s *step) syncTunnelDecap() {
 	if s.cache[LayerAddresses] != cacheValid || last.err != nil || want.sctp != last.sctp ||
 		!slices.Equal(want.vips, last.vips) || !slices.Equal(want.endpoints, last.endpoints) {
 		s.configureDecap(&want)
-		if len(s.want.TunnelEndpoints) == 0 && s.settled && !s.hasTunnelBackends() {
-			made, err := s.kernel.Addresses.ReleaseTunnels()
-			s.outcome.Writes += made
-			if err != nil {
-				s.vipErrs = append(s.vipErrs, err)
-			}
-		}
 		*last = want
 	}
 	s.outcome.TunnelEndpoints = last.endpoints
@@ -92,17 +71,4 @@ func (s *step) configureDecap(want *decapState) {
 	if errSysctls != nil {
 		want.endpoints = nil
 	}
-}
-
-// hasTunnelBackends reports whether any backend gets its packets in a tunnel. This node may then have been such
-// a backend a moment ago, and the last holder may still send packets here.
-func (s *step) hasTunnelBackends() bool {
-	for _, vip := range s.want.VIPs {
-		for _, service := range vip.VirtualServices {
-			if slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Forwarding == model.Tunnel }) {
-				return true
-			}
-		}
-	}
-	return false
 }

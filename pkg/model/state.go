@@ -85,8 +85,11 @@ type Shared struct {
 	// backend is FromClient. Otherwise the replies would not return through IPVS on the node.
 	// Connections of backends to their own VIP are translated, too.
 	MasqueradedNetworks []netip.Prefix
-	// TunnelEndpoints are the addresses of this node that take packets in tunnels, and only from TunnelPeers.
+	// TunnelEndpoints are the addresses of this node that take packets in tunnels, and only from TunnelPeers. Without
+	// endpoints no tunnel device is up for Fairlead, and with endpoints the devices have their guard.
 	TunnelEndpoints, TunnelPeers []netip.Addr
+	// TunnelDevices decapsulate the packets to those of TunnelEndpoints that are backends with forwarding Tunnel.
+	TunnelDevices []string
 	// PodTunnels say where the pods of other nodes are, for frontends that are Outside. Uplinks are the
 	// interfaces of clients outside the cluster.
 	PodTunnels []PodTunnel
@@ -137,6 +140,8 @@ type Shared struct {
 	ProbesOwnBackends bool
 	// OwnTunnelDevices are the tunnel devices that no other program uses.
 	OwnTunnelDevices []string
+	// SharedTunnelDevices are the tunnel devices that only a speaker and fairlead-lb use. The speaker guards them.
+	SharedTunnelDevices []string
 	// OtherTunnels says that other programs have tunnel devices which may take the packets for VIPs.
 	OtherTunnels bool
 	// ShortTimeouts says that the timeouts of conntrack do not tell closed TCP connections from open ones.

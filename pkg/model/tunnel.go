@@ -5,6 +5,19 @@ import (
 	"slices"
 )
 
+// TunnelDevice returns the device that decapsulates a VIP's packets at a tunnel endpoint: the fallback device of the tunnel
+// type. The device accepts packets from all senders. The kernel creates the device when it loads the tunnel module.
+func TunnelDevice(vip, endpoint netip.Addr) string {
+	switch {
+	case endpoint.Is6():
+		return "ip6tnl0"
+	case vip.Is4():
+		return "tunl0"
+	default:
+		return "sit0"
+	}
+}
+
 // TunnelFailure says why the tunnel probes to a node fail. Other nodes then masquerade connections to the
 // backends of this node.
 type TunnelFailure struct {

@@ -59,6 +59,9 @@ func (s *Snapshot) canHaveVIP(frontend *v1alpha1.Frontend, m member) bool {
 func (s *Snapshot) dsrBackend(
 	key model.Frontend, forwarding model.Forwarding, members []member,
 ) *model.DSRBackend {
+	if forwarding == model.Masquerade {
+		return nil
+	}
 	i := slices.IndexFunc(members, func(m member) bool {
 		return m.readiness != notServing && s.nodeIndex.hasAddress(s.Node, m.addr.Addr())
 	})

@@ -95,6 +95,9 @@ func (f frontendPlan) addTo(p *VIPPlan) {
 	if f.tunnelEndpoint.IsValid() {
 		p.shared.TunnelEndpoints = append(p.shared.TunnelEndpoints, f.tunnelEndpoint)
 	}
+	if f.tunnelEndpoint.IsValid() && f.usesDSR {
+		p.shared.TunnelDevices = append(p.shared.TunnelDevices, model.TunnelDevice(f.virtualService.Addr, f.tunnelEndpoint))
+	}
 	state := p.State
 	state.SourceRanges = append(state.SourceRanges, f.ranges...)
 	if f.deniedLocally {
@@ -205,7 +208,6 @@ func (s *Snapshot) planFrontend(
 	if s.backendOnly {
 		out.keepLocalBackends(s, members)
 	}
-	out.isDSRBackend = forwarding != model.Masquerade && s.dsrBackend(key, forwarding, members) != nil
 	if !frontend.IsRange() {
 		out.planDSR(s)
 	}
@@ -219,16 +221,17 @@ func (s *Snapshot) planFrontend(
 func (f *frontendPlan) planForwarding(s *Snapshot, vip string, frontend *v1alpha1.Frontend, members []member, forwarding model.Forwarding) {
 	key := f.virtualService.Frontend
 	f.usesDSR = forwarding != model.Masquerade
+	own := s.dsrBackend(key, forwarding, members)
+	if own != nil { // in every role, because the last holder or another announcer may send packets here
+		f.isDSRBackend, f.tunnelEndpoint = true, own.TunnelEndpoint
+	}
 	switch {
 	case s.isTransparent(frontend) && f.forwardingProblem == nil:
 		f.planTransparent(s, members)
 	case forwarding == model.Masquerade:
 		f.planSNAT(s, frontend, members)
 	case !s.Held[vip] && !s.Routed[vip]: // otherwise this node balances
-		f.dsrBackend = s.dsrBackend(key, forwarding, members)
-		if f.dsrBackend != nil {
-			f.tunnelEndpoint = f.dsrBackend.TunnelEndpoint
-		}
+		f.dsrBackend = own
 	case (s.Routed[vip] || s.Leaving[vip]) && f.virtualService.Scheduler.Slots() == 0:
 		f.keepOnThisNode(s)
 	}

@@ -140,6 +140,7 @@ func (s *Snapshot) sharedState(plans []*VIPPlan) model.Shared {
 	endpoints := union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.TunnelEndpoints }, netip.Addr.Compare)
 	shared := model.Shared{
 		MasqueradedNetworks: s.podNetworks(shown), TunnelEndpoints: endpoints, TunnelPeers: s.tunnelPeers(endpoints),
+		TunnelDevices:  union(plans, func(p *VIPPlan) []string { return p.shared.TunnelDevices }, strings.Compare),
 		PodTunnels:     union(plans, func(p *VIPPlan) []model.PodTunnel { return p.shared.PodTunnels }, model.PodTunnel.Compare),
 		Pods:           union(plans, func(p *VIPPlan) []netip.Addr { return p.shared.Pods }, netip.Addr.Compare),
 		Uplinks:        union(plans, func(p *VIPPlan) []string { return p.shared.Uplinks }, strings.Compare),

@@ -15,19 +15,10 @@ import (
 )
 
 // ConfigureDSR sets the addresses of the dummy device to the VIPs that this node serves as a backend with direct
-// server return (DSR). Without addresses the device does not exist. ConfigureDSR also brings up the tunnel
-// devices that decapsulate packets for the VIPs. ReleaseTunnels takes them down again. The result is the number
-// of changes. If only some VIPs fail, the error is model.Failures.
+// server return (DSR). Without addresses the device does not exist. The result is the number of changes. If only some
+// VIPs fail, the error is model.Failures.
 func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err error) {
-	var want []netip.Addr
-	tunnels := map[string][]netip.Addr{}
-	for _, backend := range dsrBackends {
-		want = append(want, backend.Addr)
-		if backend.TunnelEndpoint.IsValid() {
-			name := tunnelFor(backend.Addr, backend.TunnelEndpoint)
-			tunnels[name] = append(tunnels[name], backend.Addr)
-		}
-	}
+	want := model.Map(dsrBackends, func(backend model.DSRBackend) netip.Addr { return backend.Addr })
 	slices.SortFunc(want, netip.Addr.Compare)
 	want = slices.Compact(want)
 	if len(want) == 0 {
@@ -38,20 +29,11 @@ func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err 
 		return 0, err
 	}
 	failures := model.Failures{}
-	for name, vips := range tunnels {
-		up, err := k.bringUpTunnel(name)
-		changed += up
-		if err != nil {
-			for _, vip := range vips {
-				failures[vip] = err
-			}
-		}
-	}
-	made, err := k.setAddresses(link, want, failures)
+	changed, err = k.setAddresses(link, want, failures)
 	if err == nil {
 		err = k.replaceOldDummy(link, want, failures)
 	}
-	return changed + made, cmp.Or(err, failures.Err())
+	return changed, cmp.Or(err, failures.Err())
 }
 
 // setAddresses sets the addresses of a device, without a lifetime, and adds to the failures.

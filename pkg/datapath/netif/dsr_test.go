@@ -40,7 +40,7 @@ func TestKernelDSRAddressIsNotListedAsBound(t *testing.T) {
 			[]string{"fd09::9/128"}},
 		{nil, 1, nil},
 	} {
-		changed, err := k.ConfigureDSR(step.receivers)
+		changed, err := serve(k, step.receivers)
 		if err != nil || changed != step.changes {
 			t.Errorf("%v: %d changes, want %d; error %v", step.receivers, changed, step.changes,
 				err)

@@ -24,6 +24,7 @@ type Fake struct {
 	gateways    []model.GatewayRoute
 	nextHops    []model.NextHop
 	decapVIPs   []netip.Addr
+	tunnelsUp   []string
 	fail        func(model.Binding) error
 	changed     chan struct{} // closed at the next change of links or addresses
 }
@@ -203,26 +204,6 @@ func (f *Fake) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err er
 	return 1, nil
 }
 
-// ConfigureDecap behaves like Kernel.ConfigureDecap.
-func (f *Fake) ConfigureDecap(vips, _ []netip.Addr) (changed int, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if slices.Equal(f.decapVIPs, vips) {
-		return 0, nil
-	}
-	f.decapVIPs = slices.Clone(vips)
-	return 1, nil
-}
-
-// ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node without tunnel devices.
-func (f *Fake) ReleaseTunnels() (changed int, err error) { return 0, nil }
-
-// OwnTunnels behaves like Kernel.OwnTunnels.
-func (f *Fake) OwnTunnels() []string { return tunnelNames }
-
-// OtherTunnels behaves like Kernel.OtherTunnels on a node without tunnel devices.
-func (f *Fake) OtherTunnels() bool { return false }
-
 // SyncRoutesToHolders behaves like Kernel.SyncRoutesToHolders on a node without the interfaces.
 func (f *Fake) SyncRoutesToHolders([]model.Binding) (changed int, err error) { return 0, nil }
 
@@ -285,13 +266,6 @@ func (f *Fake) LinkTo(to netip.Addr) string {
 
 // PodLinks behaves like Kernel.PodLinks on a node without pods.
 func (f *Fake) PodLinks() ([]string, error) { return nil, nil }
-
-// DecapVIPs returns the VIPs of the last call of ConfigureDecap.
-func (f *Fake) DecapVIPs() []netip.Addr {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.decapVIPs
-}
 
 // DSRBackends returns the DSR backends of the last call of ConfigureDSR.
 func (f *Fake) DSRBackends() []model.DSRBackend {

@@ -13,7 +13,7 @@ func TestKernelASpeakerAndAHostShareTheTunnelDevices(t *testing.T) {
 	k := real(t)
 	configure := func(program string, backends ...model.DSRBackend) {
 		k.RoutedName = program
-		_, err := k.ConfigureDSR(backends)
+		_, err := serve(k, backends)
 		check(t, err)
 		if len(backends) == 0 {
 			_, err = k.ReleaseTunnels()
@@ -27,6 +27,9 @@ func TestKernelASpeakerAndAHostShareTheTunnelDevices(t *testing.T) {
 		for _, k.RoutedName = range programs {
 			if slices.Contains(k.OwnTunnels(), "tunl0") {
 				t.Errorf("%s would drop the packets of the other program", k.RoutedName)
+			}
+			if guards := slices.Contains(k.SharedTunnels(), "tunl0"); guards != (k.RoutedName == DefaultRouted) {
+				t.Errorf("%s guards the shared device: %v", k.RoutedName, guards)
 			}
 		}
 		configure(programs[0])

@@ -51,7 +51,7 @@ func (k *Kernel) configureDecapFamily(is4 bool, vips []netip.Addr) (changed int,
 	var from []string
 	var routes []netlink.Route
 	if len(vips) > 0 {
-		changed, err = k.bringUpTunnel(name)
+		changed, err = k.BringUpTunnel(name)
 		if err != nil {
 			return changed, err
 		}

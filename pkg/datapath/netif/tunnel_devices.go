@@ -29,7 +29,7 @@ var (
 const aliasRaised = "brought up by Fairlead"
 
 // deviceMarks are the placeholders and the alias of one program. A speaker and fairlead-lb may share a tunnel device.
-// Each then takes the other's placeholder for a foreign address, and so neither takes the device down nor guards it.
+// Each then takes the other's placeholder for a foreign address, and so does not take the device down: see SharedTunnels.
 type deviceMarks struct {
 	used, raised netip.Addr
 	alias        string
@@ -62,20 +62,6 @@ func isRealIPv4(addr netip.Addr) bool {
 
 var tunnelNames = []string{"tunl0", "ip6tnl0", "sit0"}
 
-// tunnelFor returns the device that decapsulates a VIP's packets at an outer address: the fallback
-// device of the tunnel type. The device accepts packets from all senders. The kernel creates the
-// device when it loads the tunnel module.
-func tunnelFor(vip, outer netip.Addr) string {
-	switch {
-	case outer.Is6():
-		return "ip6tnl0"
-	case vip.Is4():
-		return "tunl0"
-	default:
-		return "sit0"
-	}
-}
-
 // tunnelLink returns a tunnel device. If the device is missing, tunnelLink adds the device, and the
 // kernel loads the module.
 func (k *Kernel) tunnelLink(name string) (netlink.Link, error) {
@@ -102,8 +88,9 @@ func (k *Kernel) tunnelLink(name string) (netlink.Link, error) {
 	return link, nil
 }
 
-// bringUpTunnel brings up a tunnel device.
-func (k *Kernel) bringUpTunnel(name string) (changed int, err error) {
+// BringUpTunnel brings up a tunnel device, which then decapsulates the packets of all senders. So the nftables table must
+// have the guard first, and keep it until ReleaseTunnels. The result is the number of changes.
+func (k *Kernel) BringUpTunnel(name string) (changed int, err error) {
 	link, err := k.tunnelLink(name)
 	if err != nil {
 		return 0, fmt.Errorf("device %s for tunnelled packets: %w", name, err)
@@ -195,6 +182,19 @@ func (k *Kernel) OwnTunnels() []string {
 		}
 		have, err := k.classifyAddresses(link)
 		return err != nil || !have.raised || len(have.foreign) > 0
+	})
+}
+
+// SharedTunnels returns, for a speaker, the tunnel devices that fairlead-lb has brought up and no third program uses.
+func (k *Kernel) SharedTunnels() []string {
+	isOfThirdProgram := func(addr netip.Addr) bool { return addr != standaloneMarks.raised }
+	return slices.DeleteFunc(slices.Clone(tunnelNames), func(name string) bool {
+		link, err := k.link(name)
+		if err != nil {
+			return true
+		}
+		have, err := k.classifyAddresses(link)
+		return err != nil || len(have.foreign) == 0 || slices.ContainsFunc(have.foreign, isOfThirdProgram)
 	})
 }
 

@@ -26,6 +26,19 @@ var allTunnels = []model.DSRBackend{
 	dsrBackend("10.9.9.9", "10.0.0.1"), dsrBackend("fd09::9", "10.0.0.1"), dsrBackend("fd09::9", "fd00::1"),
 }
 
+// serve makes the node a DSR backend, with the tunnel devices for that.
+func serve(k *Kernel, backends []model.DSRBackend) (changed int, err error) {
+	changed, err = k.ConfigureDSR(backends)
+	for _, backend := range backends {
+		if err == nil && backend.TunnelEndpoint.IsValid() {
+			var made int
+			made, err = k.BringUpTunnel(model.TunnelDevice(backend.Addr, backend.TunnelEndpoint))
+			changed += made
+		}
+	}
+	return changed, err
+}
+
 func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
 	for name, before := range map[string]string{
 		"down": "link set lo up", "up": "link set tunl0 up", "with an address": "address add 10.7.0.1/32 dev ip6tnl0",
@@ -40,7 +53,7 @@ func TestKernelTunnelDevicesAreLeftAsTheyWere(t *testing.T) {
 				return ip(t, "-br -4 address") + ip(t, "-br -6 address show scope global") + ip(t, "-br link show up")
 			}
 			was := state()
-			_, err := k.ConfigureDSR(allTunnels)
+			_, err := serve(k, allTunnels)
 			check(t, err)
 			for line := range strings.Lines(ip(t, "-o address")) {
 				fields := strings.Fields(line)
@@ -71,13 +84,13 @@ func TestKernelTunnelDeviceStaysOursWithoutItsAddresses(t *testing.T) {
 			for _, command := range before {
 				ip(t, command)
 			}
-			_, err := k.ConfigureDSR(allTunnels)
+			_, err := serve(k, allTunnels)
 			check(t, err)
 			ip(t, "-4 address flush dev tunl0")
 			if !slices.Contains(k.OwnTunnels(), "tunl0") {
 				t.Error("tunl0 counts as another program's")
 			}
-			_, err = k.ConfigureDSR(allTunnels)
+			_, err = serve(k, allTunnels)
 			check(t, err)
 			if now := ip(t, "address show tunl0"); !strings.Contains(now, placeholderRaised.String()) {
 				t.Errorf("a released speaker would lack its record:\n%s", now)
@@ -111,7 +124,7 @@ func TestKernelDevicesOfEarlierReleasesAreReplaced(t *testing.T) {
 	if route := ip(t, "route get fd08::8"); !strings.HasPrefix(route, "local") {
 		t.Errorf("the VIP is not local: %s", route)
 	}
-	_, err = k.ConfigureDSR(allTunnels)
+	_, err = serve(k, allTunnels)
 	check(t, err)
 	all := ip(t, "-br address")
 	for word, want := range map[string]bool{

@@ -40,7 +40,7 @@ const (
 	podLinks, uplinks            = "podlinks", "uplinks"
 	onesided4, onesided6         = "onesided4", "onesided6"
 	quoted4, quoted6             = "quoted4", "quoted6"
-	segments                     = "segments"
+	segments, sharedDevices      = "segments", "shared"
 	usedMarks, fitting           = "marks", "fitting"
 )
 
@@ -204,7 +204,9 @@ func appendShared(elements []element, s model.Shared) []element {
 		elements = append(elements, element{set: byFamily(c.Pod, carriers4, carriers6), addr: c.Pod,
 			value: c.Endpoint.String()})
 	}
-	links := map[string][]string{uplinks: s.Uplinks, podLinks: s.PodLinks, guarded: s.OwnTunnelDevices, anyPod: s.LoopLinks}
+	links := map[string][]string{
+		uplinks: s.Uplinks, podLinks: s.PodLinks, guarded: s.OwnTunnelDevices, sharedDevices: s.SharedTunnelDevices, anyPod: s.LoopLinks,
+	}
 	for set, names := range links {
 		for _, name := range names {
 			elements = append(elements, element{set: set, addr: linkKey(name)})

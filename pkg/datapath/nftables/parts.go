@@ -47,7 +47,10 @@ func usesServiceProxy(s model.NodeState) bool {
 	})
 }
 
-func hasTunnels(s model.NodeState) bool { return len(s.TunnelEndpoints)+len(s.PodTunnels) > 0 }
+// hasTunnels also holds without endpoints, if the devices could not be taken down.
+func hasTunnels(s model.NodeState) bool {
+	return len(s.TunnelEndpoints)+len(s.PodTunnels)+len(s.OwnTunnelDevices) > 0
+}
 
 // hasHairpins also asks for the policy loop (s.Pods). It shows that the kernel has the conntrack zones of hairpin.nft.
 func hasHairpins(s model.NodeState) bool {

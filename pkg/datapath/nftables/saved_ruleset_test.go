@@ -22,6 +22,7 @@ func everything() model.NodeState { return withGatewaysAndRanges(allForwardings(
 func allForwardings() model.NodeState {
 	s := model.NodeState{VIPs: slices.Clone(example.VIPs), Shared: example.Shared}
 	s.OwnTunnelDevices, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
+	s.SharedTunnelDevices = []string{"ip6tnl0"}
 	s.BalancesToPods = true
 	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
 	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}

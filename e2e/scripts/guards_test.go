@@ -1,0 +1,97 @@
+package scripts
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// unguarded returns what a kernel has open without its guard: see docs/operate/security.md.
+func (k *kernel) unguarded() error {
+	table := k.table.State()
+	if up := k.addresses.TunnelsUp(); len(up) > 0 {
+		listing := k.table.List()
+		for _, device := range up {
+			if !slices.Contains(listing.Parts, "tunnels") || !slices.Contains(table.OwnTunnelDevices, device) {
+				return fmt.Errorf("%s decapsulates the packets of strangers", device)
+			}
+		}
+	}
+	local := slices.Concat(k.addresses.Routed(), k.addresses.DecapVIPs())
+	for _, binding := range must(k.addresses.Bound()) {
+		local = append(local, binding.Addr)
+	}
+	for _, backend := range k.addresses.DSRBackends() {
+		local = append(local, backend.Addr)
+	}
+	for _, vip := range local {
+		if table.VIPs.Find(vip) == nil {
+			return fmt.Errorf("all ports of the node are open at %s", vip)
+		}
+	}
+	return nil
+}
+
+// checkGuards follows each write that may open something, or remove a guard. So it also finds what a crash at that moment
+// would leave. Nothing has a guard between another program's deletion of the table and its repair.
+func (p *process) checkGuards(k *kernel) {
+	if k.tableDeleted.Load() {
+		return
+	}
+	if err := k.unguarded(); err != nil {
+		p.locked(func() {
+			if !p.dead {
+				p.failures = append(p.failures, fmt.Errorf("on %s at %s, %w", p.name, time.Now().Format("04:05.00"), err))
+			}
+		})
+	}
+}
+
+// guardedTable and guardedAddresses check the guards after the writes of a speaker.
+type guardedTable struct{ flushing }
+
+func (t guardedTable) Sync(ctx context.Context, want model.NodeState) (bool, error) {
+	defer t.written()
+	return t.flushing.Sync(ctx, want)
+}
+
+func (t guardedTable) Apply(ctx context.Context, from, to model.NodeState) error {
+	defer t.written()
+	return t.flushing.Apply(ctx, from, to)
+}
+
+func (t guardedTable) written() {
+	t.kernel.tableDeleted.Store(false)
+	t.process.checkGuards(t.kernel)
+}
+
+type guardedAddresses struct{ timed }
+
+func (a guardedAddresses) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+	defer a.process.checkGuards(a.kernel)
+	return a.timed.Bind(bindings, lifetime)
+}
+
+func (a guardedAddresses) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
+	defer a.process.checkGuards(a.kernel)
+	return a.timed.Route(vips, lifetime)
+}
+
+func (a guardedAddresses) ConfigureDSR(backends []model.DSRBackend) (int, error) {
+	defer a.process.checkGuards(a.kernel)
+	return a.timed.ConfigureDSR(backends)
+}
+
+func (a guardedAddresses) ConfigureDecap(vips, endpoints []netip.Addr) (int, error) {
+	defer a.process.checkGuards(a.kernel)
+	return a.timed.ConfigureDecap(vips, endpoints)
+}
+
+func (a guardedAddresses) BringUpTunnel(name string) (int, error) {
+	defer a.process.checkGuards(a.kernel)
+	return a.timed.BringUpTunnel(name)
+}
