@@ -58,6 +58,8 @@ func TestEachForwardingKeepsItsPromises(t *testing.T) {
 		t.Cleanup(func() { must(t, s.DeletePod(context.Background(), "rows-"+node)) })
 	}
 	s.Serve(t, "client", listen...)
+	// An ICMP error that arrives while the client is still inside connect only makes Linux repeat the SYN.
+	shellDuring(t, s, "far", "tc qdisc add dev eth0 root netem delay 1ms", "tc qdisc delete dev eth0 root")
 	nodes := func(kind v1alpha1.BackendKind, names ...string) *v1alpha1.Backends {
 		out := &v1alpha1.Backends{Kind: kind, NodeSelector: scenario.NodesNamed(names...)}
 		if kind == v1alpha1.BackendNodes {

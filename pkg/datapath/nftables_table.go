@@ -66,7 +66,9 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 			if service.Mark != 0 && len(s.table.VIPs) > 0 && !was.TakesConnections() {
 				service.Backends = nil // until it has backends, IPVS finds the virtual service by address
 			}
-			if exists || !reachable || service.Mark != 0 {
+			// The last holder sends packets to a DSR backend, and IPVS would refuse them until the virtual service is complete.
+			getsPackets := reachable || old.IsDSRBackend(service.Frontend)
+			if exists || !getsPackets || service.Mark != 0 {
 				services = append(services, service)
 			} else if old.UsesServiceProxy(service.Frontend) { // the service proxy serves meanwhile
 				proxied = append(proxied, service.Frontend)

@@ -20,6 +20,7 @@ type frontendPlan struct {
 	routed           bool              // connections enter through all nodes
 	onlySourceRanges bool              // the kernel gets only the source ranges
 	dsrBackend       *model.DSRBackend // set if this node is a backend and the holder balances
+	nextDSRBackend   *model.DSRBackend // set if this node is a backend, and balances until its successor has taken over
 	isDSRBackend     bool              // whoever balances
 	usesDSR          bool              // the forwarding is Direct or Tunnel
 	ownBackend       *model.OwnBackend
@@ -109,6 +110,9 @@ func (f frontendPlan) addTo(p *VIPPlan) {
 	state.HasOwnDSRBackend = state.HasOwnDSRBackend || f.isDSRBackend
 	if f.ownBackend != nil {
 		state.OwnBackends = append(state.OwnBackends, *f.ownBackend)
+	}
+	if f.nextDSRBackend != nil {
+		state.DSRBackends = append(state.DSRBackends, *f.nextDSRBackend)
 	}
 	if f.dsrBackend != nil {
 		state.DSRBackends = append(state.DSRBackends, *f.dsrBackend)
@@ -224,6 +228,11 @@ func (f *frontendPlan) planForwarding(s *Snapshot, vip string, frontend *v1alpha
 	own := s.dsrBackend(key, forwarding, members)
 	if own != nil { // in every role, because the last holder or another announcer may send packets here
 		f.isDSRBackend, f.tunnelEndpoint = true, own.TunnelEndpoint
+	}
+	// The successor's packets must find the VIP here, also if this speaker stalls and its own VIP expires. Without a virtual
+	// service so far the role would open the port while IPVS is yet to be built.
+	if _, balances := s.previousBackends(key); balances && s.Leaving[vip] {
+		f.nextDSRBackend = own
 	}
 	switch {
 	case s.isTransparent(frontend) && f.forwardingProblem == nil:

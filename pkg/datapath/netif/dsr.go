@@ -21,6 +21,7 @@ func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err 
 	want := model.Map(dsrBackends, func(backend model.DSRBackend) netip.Addr { return backend.Addr })
 	slices.SortFunc(want, netip.Addr.Compare)
 	want = slices.Compact(want)
+	k.awaitSuccessorsOf(want)
 	if len(want) == 0 {
 		return k.deleteDummy(k.dsrName())
 	}
@@ -34,6 +35,29 @@ func (k *Kernel) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err 
 		err = k.replaceOldDummy(link, want, failures)
 	}
 	return changed, cmp.Or(err, failures.Err())
+}
+
+// awaitSuccessorsOf waits until the IPv6 VIPs that leave the dummy device, and that the node now holds or announces, are
+// local without the device. Packets would meet "no route to host" in between.
+func (k *Kernel) awaitSuccessorsOf(staying []netip.Addr) {
+	link, _ := k.dummy(k.dsrName(), false) // the caller meets the same error
+	if link == nil {
+		return
+	}
+	addresses, _ := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(nil, netlink.FAMILY_V6) }) // the same
+	leaving := map[netip.Addr]bool{}
+	elsewhere := map[int][]netip.Addr{}
+	for _, a := range addresses {
+		p, _ := prefixOf(a.IPNet)
+		if a.LinkIndex != link.Attrs().Index {
+			elsewhere[a.LinkIndex] = append(elsewhere[a.LinkIndex], p.Addr())
+		} else if p.Addr().IsGlobalUnicast() && !model.Has(staying, p.Addr()) {
+			leaving[p.Addr()] = true
+		}
+	}
+	for index, vips := range elsewhere {
+		k.awaitLocalRoutes(index, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !leaving[vip] }))
+	}
 }
 
 // setAddresses sets the addresses of a device, without a lifetime, and adds to the failures.

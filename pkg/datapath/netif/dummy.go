@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -87,28 +88,34 @@ func (k *Kernel) hasOldDummy(name string) bool {
 	return err == nil && old.Type() == "dummy"
 }
 
-// replaceOldDummy deletes the device of an earlier release as soon as its successor takes packets for the
-// VIPs. The kernel adds the route for an IPv6 address a moment after the address.
+// replaceOldDummy deletes the device of an earlier release as soon as its successor takes packets for the VIPs.
 func (k *Kernel) replaceOldDummy(successor netlink.Link, vips []netip.Addr, failed model.Failures) error {
 	name := successor.Attrs().Name
 	if !k.hasOldDummy(name) {
 		return nil
 	}
-	local := &netlink.Route{Table: unix.RT_TABLE_LOCAL, LinkIndex: successor.Attrs().Index}
-	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		missing := model.SetOf(vips)
+	added := slices.DeleteFunc(slices.Clone(vips), func(vip netip.Addr) bool { return failed[vip] != nil })
+	if !k.awaitLocalRoutes(successor.Attrs().Index, added) {
+		return nil // the next call tries again
+	}
+	_, err := k.deleteLink(oldNames[name])
+	return err
+}
+
+// awaitLocalRoutes reports whether an interface takes packets for some of its addresses within a second. The kernel adds
+// the route for an IPv6 address a moment after the address.
+func (k *Kernel) awaitLocalRoutes(index int, vips []netip.Addr) bool {
+	missing := model.SetOf(vips)
+	local := &netlink.Route{Table: unix.RT_TABLE_LOCAL, LinkIndex: index}
+	for deadline := time.Now().Add(time.Second); len(missing) > 0 && time.Now().Before(deadline); {
 		routes, _ := k.handle.RouteListFiltered(netlink.FAMILY_ALL, local, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF)
 		for _, route := range routes {
 			to, _ := prefixOf(route.Dst)
 			delete(missing, to.Addr())
 		}
-		for vip := range failed {
-			delete(missing, vip)
-		}
-		if len(missing) == 0 {
-			_, err := k.deleteLink(oldNames[name])
-			return err
+		if len(missing) > 0 {
+			time.Sleep(2 * time.Millisecond)
 		}
 	}
-	return nil // the next call tries again
+	return len(missing) == 0
 }
