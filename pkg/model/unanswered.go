@@ -49,10 +49,18 @@ type OutlierPolicy struct {
 	OwnPods bool
 	// Source is the source IP of probes, if the backends see the VIP. Their firewalls may admit nothing else.
 	Source netip.Addr
-	// DSRServers have the VIP themselves, so their probes come from the node.
-	DSRServers map[netip.Addr]bool
+	// SeeNode has the backends that see the node all the same: DSR servers, and those on another leg of the node.
+	SeeNode map[netip.Addr]bool
 	// ProxyProtocol begins each probe.
 	ProxyProtocol ProxyProtocol
+}
+
+// SourceFor returns the VIP if a backend sees it as source IP. Otherwise the result is invalid.
+func (p OutlierPolicy) SourceFor(backend netip.Addr) netip.Addr {
+	if p.SeeNode[backend] {
+		return netip.Addr{}
+	}
+	return p.Source
 }
 
 // NamedBackends is how many backends a message names. Unanswered has one more if there are others.

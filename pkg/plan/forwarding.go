@@ -147,59 +147,6 @@ func (s *Snapshot) forwardsByDSR(frontend *v1alpha1.Frontend, members []member) 
 	return forwarding != model.Masquerade
 }
 
-// planSNAT plans the source IP that masqueraded backends see. A DSR server never sees the VIP, because it would answer itself.
-func (f *frontendPlan) planSNAT(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
-	source := s.snatSource(frontend, f.virtualService.Addr, members)
-	f.snats = snatsFor(f.virtualService.Frontend, f.virtualService.Backends, source)
-	f.keepsSourceIP = source == model.FromClient
-	if source == model.FromVIP {
-		f.snats = slices.DeleteFunc(f.snats, func(snat model.SNAT) bool { return s.dsrServers[snat.Backend.Addr()] })
-	}
-}
-
-// snatSource chooses the source address for packets to the backends of a frontend. Nodes and listed
-// addresses see the VIP if the VIP is in a network of this node: answers to the VIP then take the
-// same way as answers to the node.
-func (s *Snapshot) snatSource(frontend *v1alpha1.Frontend, vip netip.Addr, members []member) model.SNATSource {
-	offLink := func(m member) bool {
-		return !slices.ContainsFunc(s.Interfaces, func(item model.Interface) bool {
-			return inNetworkOf(item, vip) && inNetworkOf(item, m.addr.Addr())
-		})
-	}
-	switch {
-	case onPods(frontend) && isLocal(frontend):
-		return model.FromClient
-	case onPods(frontend):
-		return model.FromNode
-	case s.gateway != "" && slices.ContainsFunc(members, offLink): // their answers to the VIP would take another link
-		return model.FromNode
-	}
-	for _, candidate := range s.Interfaces {
-		containsVIP := func(p netip.Prefix) bool { return p.Contains(vip) }
-		if slices.ContainsFunc(candidate.Prefixes, containsVIP) {
-			return model.FromVIP
-		}
-	}
-	return model.FromNode
-}
-
-// snatsFor lists the backends that see another source IP than the node's: the VIP or the client.
-func snatsFor(
-	key model.Frontend, backends []model.Backend, source model.SNATSource,
-) (out []model.SNAT) {
-	if source == model.FromNode {
-		return nil
-	}
-	for _, backend := range backends {
-		if backend.Forwarding == model.Masquerade {
-			out = append(out, model.SNAT{
-				VIP: key.Addr, Proto: key.Proto, Backend: backend.Addr, Source: source,
-			})
-		}
-	}
-	return out
-}
-
 // applySettings sets the forwarding, weight and connection limit of the backends that are members.
 // The last resort is always masqueraded, and backends that only drain keep their settings.
 func applySettings(

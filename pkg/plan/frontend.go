@@ -31,6 +31,7 @@ type frontendPlan struct {
 	nodePort         uint16        // for a host port redirect
 	endpoints        []netip.Addr  // for the same: those that may be on this node
 	snats            []model.SNAT
+	seeNode          []netip.Addr // the backends that do not see the VIP, although their kind does
 	keepsSourceIP    bool         // some backends see the client
 	dsrUplinks       []string     // the uplinks, if no answer to their clients passes this node
 	pods             []netip.Addr // of this node

@@ -23,7 +23,7 @@ func (p *VIPPlan) OutlierPolicy(frontend *v1alpha1.Frontend) model.OutlierPolicy
 	policy.KeepsBusyPods = slices.Contains(p.keepBusyPods, keyOf(p.address(), frontend))
 	if p.probedFromVIP[keyOf(p.address(), frontend)] {
 		policy.Source = p.address()
-		policy.DSRServers = p.dsrServers
+		policy.SeeNode = p.seeNode
 	}
 	for _, out := range p.TakenOut {
 		if out.Ejected && out.Frontend == keyOf(p.address(), frontend) {
@@ -53,9 +53,12 @@ func (f *frontendPlan) planProbes(s *Snapshot, p *VIPPlan) {
 	}
 	if p.probedFromVIP == nil {
 		p.probedFromVIP = map[model.Frontend]bool{}
+		p.seeNode = map[netip.Addr]bool{}
 	}
 	p.probedFromVIP[f.virtualService.ByAddress()] = true
-	p.dsrServers = s.dsrServers
+	for _, backend := range f.seeNode {
+		p.seeNode[backend] = true
+	}
 }
 
 // answersStayLocal reports whether the answers of a pod pass no other node than its own.

@@ -46,6 +46,10 @@ type Snapshot struct {
 	FirstGatewaySlot int
 	// Interfaces of this node.
 	Interfaces []model.Interface
+	// LinkTo returns the interface of this node's route to another host, or "". RouteRound changes when LinkTo has other
+	// answers. Without the function, all hosts behind routers count as reached by the VIP's interface.
+	LinkTo     func(netip.Addr) string
+	RouteRound int
 	// Routers are addresses in the networks where this node meets its gateways and BGP routers.
 	Routers []netip.Addr
 	// Held contains the names of the VIPs for which this node is the holder. Routed contains the
@@ -80,6 +84,7 @@ type Snapshot struct {
 
 	disputed        map[netip.Addr]string                  // see disputes
 	nodeIndex       nodeIndex                              // of Nodes
+	plainVIPs       []netip.Addr                           // see plainAddresses
 	backendOnly     bool                                   // for the VIP that is being planned
 	proxyProtocols  map[netip.AddrPort]model.ProxyProtocol // of the backends of that VIP
 	rangeFrontends  []v1alpha1.Frontend                    // all frontends of that VIP, if it has a port range

@@ -55,12 +55,14 @@ type nodeSettings struct {
 	proxyUsesIPVS bool
 	stalePods     []netip.Addr
 	gatewaySlot   int
+	routeRound    int
+	plainVIPs     []netip.Addr
 }
 
 func (s *Snapshot) nodeSettings() nodeSettings {
 	return nodeSettings{
 		s.Node, s.Isolated, s.Resting, s.Cilium, s.PolicyBypass, s.Interfaces,
-		s.Routers, s.NoRelay, s.MissingModule, s.ProxyUsesIPVS, s.StalePods, s.FirstGatewaySlot,
+		s.Routers, s.NoRelay, s.MissingModule, s.ProxyUsesIPVS, s.StalePods, s.FirstGatewaySlot, s.RouteRound, s.plainVIPs,
 	}
 }
 
@@ -72,6 +74,7 @@ func (p *Planner) Node(snapshot Snapshot) Result {
 	}
 	snapshot.disputed = p.disputed
 	snapshot.nodeIndex = p.nodeIndex
+	snapshot.plainVIPs = plainAddresses(snapshot.VIPs)
 	changed := p.changesIn(&snapshot, nodesChanged)
 	p.remember(&snapshot)
 

@@ -49,7 +49,7 @@ type VIPPlan struct {
 	keepsSourceIP       bool                    // some backends see the client's source IP
 	locations           []backendLocation       // sorted
 	probedFromVIP       map[model.Frontend]bool // see model.OutlierPolicy.Source
-	dsrServers          map[netip.Addr]bool     // see model.OutlierPolicy.DSRServers
+	seeNode             map[netip.Addr]bool     // see model.OutlierPolicy.SeeNode
 	keepBusyPods        []model.Frontend        // see keepsBusyPods
 	bindOn              string                  // where the node binds the VIP; empty on a standby
 	routeToHolderOn     string                  // see model.NodeState.RoutesToHolders

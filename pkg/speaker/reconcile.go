@@ -252,6 +252,7 @@ func (s *Speaker) resync(ctx context.Context) {
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)
 	s.deadNodes.RoutesChanged()
+	s.backendLinks.followRoutes()
 	s.host.read(ctx)
 	s.sourceIPs.refresh()
 	s.Notify()

@@ -126,7 +126,11 @@ func (s *Speaker) readInterfaces() (err error) {
 		own = append(own, foreign...)
 		slices.SortFunc(own, netip.Addr.Compare)
 	}
-	s.links = linksToPlan(found, s.links)
+	links := linksToPlan(found, s.links)
+	if !reflect.DeepEqual(s.links, links) {
+		s.backendLinks.forget()
+	}
+	s.links = links
 	interfaces := withCarrier(s.links)
 	s.reannounce(interfaces)
 	s.interfaces = interfaces
@@ -150,7 +154,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
 		Isolated: s.config.Isolated, Cilium: s.host.cilium(), FirstGatewaySlot: s.gateways.FirstSlot(),
 		MissingModule: s.host.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.ByHost(),
-		Judged: verdicts.Judged, Ejected: verdicts.Ejected,
+		Judged: verdicts.Judged, Ejected: verdicts.Ejected, LinkTo: s.backendLinks.linkTo, RouteRound: s.backendLinks.currentRound(),
 	}
 }
 

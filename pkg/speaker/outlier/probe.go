@@ -62,10 +62,10 @@ func (p *port) addProbes(probes map[model.Target][]probe) {
 // a rate limit closed for all of them, and their first answer clears the backend anyway.
 func (p *port) sourceFor(b *backend) netip.Addr {
 	clientsFail := b.refuses.byClients && !b.ejected
-	if clientsFail || p.Outliers.DSRServers[b.addr.Addr()] {
+	if clientsFail {
 		return netip.Addr{}
 	}
-	return p.Outliers.Source
+	return p.Outliers.SourceFor(b.addr.Addr())
 }
 
 // record takes the result of the check, and reports whether it is news.
