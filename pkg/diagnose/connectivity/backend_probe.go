@@ -79,6 +79,8 @@ type probeMethod struct {
 	// noRetry leaves out the second attempt after silence.
 	noRetry bool
 	isRange bool
+	// policy says which backends see the VIP as source IP. It is zero unless replies to the VIP come to this node.
+	policy model.OutlierPolicy
 }
 
 // probeBackends probes backends, and writes the outcomes into them.
@@ -101,6 +103,7 @@ func (c *connector) probeBackends(ctx context.Context, backends []Backend, m pro
 				b.Detail = found.detail
 				b.Symptom = found.symptom
 				b.Reply = found.reply
+				b.OnlyAnswersNode = found.onlyAnswersNode
 			})
 		}
 	}
@@ -161,11 +164,27 @@ func (c *connector) probeBackend(ctx context.Context, addr netip.AddrPort, m pro
 		if found.outcome != Answered && found.outcome != NotTried {
 			found.outcome = Unhealthy
 		}
+	case found.outcome == Answered && m.proto == model.TCP:
+		found = c.repeatFromVIP(ctx, addr, m, found)
 	}
 	if found.outcome == Unreached && m.proto != model.TCP && !checked.Down && checked.Target.Check.Timeout > connectTimeout {
 		return attemptResult{detail: "its health check takes longer than the test waits"}
 	}
 	return found.excuseMissingSNI(target.Check)
+}
+
+// repeatFromVIP connects to a backend that has answered the node once more, if the source IP of its clients is the VIP.
+func (c *connector) repeatFromVIP(ctx context.Context, addr netip.AddrPort, m probeMethod, first attemptResult) attemptResult {
+	vip := m.policy.SourceFor(addr.Addr())
+	if !vip.IsValid() {
+		return first
+	}
+	check := model.Check{Type: model.CheckTCP, Timeout: connectTimeout, ProxyProtocol: m.check.ProxyProtocol}
+	second := resultOf(ctx, c.check(ctx, model.Target{Addr: addr, Check: check, Source: vip}))
+	if second.outcome != Unreached {
+		return first
+	}
+	return attemptResult{outcome: Unreached, detail: second.detail + " with source IP " + vip.String(), onlyAnswersNode: true}
 }
 
 // retryTogglingProxyProtocol repeats a failed request with a header of the PROXY protocol, or without it.

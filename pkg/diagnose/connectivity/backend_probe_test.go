@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -45,5 +46,26 @@ func TestAnEjectedBackendIsListedUnlikeADrainingOne(t *testing.T) {
 	}
 	if got, want := backendsOf(vipPlan, key, nil), []Backend{{Addr: ejected, Excluded: true}}; !slices.Equal(got, want) {
 		t.Errorf("backends %+v, want %+v", got, want)
+	}
+}
+
+func TestABackendThatSeesTheVIPMustAnswerTheVIP(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.10")
+	lost, seesNode := netip.MustParseAddrPort("10.1.0.1:80"), netip.MustParseAddrPort("10.1.0.2:80")
+	sound := netip.MustParseAddrPort("10.1.0.3:80")
+	tries := newConnector()
+	tries.check = func(_ context.Context, target model.Target) error {
+		if target.Source == vip && target.Addr != sound {
+			return syscall.EHOSTUNREACH
+		}
+		return nil
+	}
+	got := []Backend{{Addr: lost}, {Addr: seesNode}, {Addr: sound}}
+	tries.probeBackends(t.Context(), got, probeMethod{
+		proto: model.TCP, check: model.Check{Type: model.CheckTCP},
+		policy: model.OutlierPolicy{Source: vip, SeeNode: map[netip.Addr]bool{seesNode.Addr(): true}},
+	})
+	if got[0].Outcome != Unreached || !got[0].OnlyAnswersNode || got[1].Outcome != Answered || got[2].Outcome != Answered {
+		t.Errorf("backends %+v, want only the first to fail, from the VIP", got)
 	}
 }

@@ -41,6 +41,8 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 		return j.whyNotListening(t)
 	case len(drops) > 0:
 		return j.whyDropped(drops[0])
+	case probe.OnlyAnswersNode:
+		return reason.RepliesMissVIP.For(t.name(), from, j.addr)
 	case probe.Symptom != "":
 		return j.whyNoReply(t, from, probe.Symptom, ownPasses)
 	case probe.Outcome == Unhealthy:

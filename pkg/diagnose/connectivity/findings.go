@@ -236,6 +236,8 @@ type Backend struct {
 	Detail  string  `json:"detail,omitempty"`
 	Symptom Symptom `json:"symptom,omitempty"`
 	Reply   Reply   `json:"reply,omitempty"`
+	// OnlyAnswersNode says that the backend answers the node's address, and not the VIP, which its clients have as source IP.
+	OnlyAnswersNode bool `json:"onlyAnswersNode,omitempty"`
 	// Excluded says that the backend gets no new connections, because of its health check, its ejection or its dead node.
 	Excluded bool `json:"out,omitempty"`
 	// DeadNode names the node of the backend if it does not answer pings.

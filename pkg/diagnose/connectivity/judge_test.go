@@ -88,6 +88,10 @@ var cases = map[string]judgeCase{
 	"a healthy Service":        {func(*fixture) {}, "", "pods web-1, web-2: from n1: accepts connections"},
 	"a healthy Service by BGP": {(*fixture).routed, "", "n1 sent the route to 10.9.0.1"},
 
+	"a backend whose replies miss the VIP": {func(s *fixture) {
+		s.port.Backends[0].Outcome, s.port.Backends[0].OnlyAnswersNode = Unreached, true
+	}, "broken backend", "the source IP of its clients, do not return"},
+
 	"a VIP with its own gateway": {func(s *fixture) { s.withGateway("192.0.2.254", "192.0.2.254", "eth0") },
 		"", "n1: answers to remote clients leave through 192.0.2.254 on eth0"},
 	"a gateway that the kernel does not use": {func(s *fixture) { s.withGateway("192.0.2.254", "10.9.0.1", "eth1") },

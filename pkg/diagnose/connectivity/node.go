@@ -218,6 +218,9 @@ func (v *vipProbe) methodFor(f *v1alpha1.Frontend) probeMethod {
 	if v.vipPlan != nil {
 		m.checks = checksOf(v.vipPlan, keyOf(v.addr, f), f.HealthCheck)
 	}
+	if v.found.Serves && !v.vip.Spec.ByBGP() { // a router may send the replies to another announcer
+		m.policy = v.vipPlan.OutlierPolicy(f)
+	}
 	return m
 }
 

@@ -146,6 +146,8 @@ type attemptResult struct {
 	reply   Reply
 	status  int  // of HTTP
 	quiet   bool // a datagram got neither a reply nor an error
+	// onlyAnswersNode is as in Backend.
+	onlyAnswersNode bool
 }
 
 var largeFails = attemptResult{outcome: Unhealthy, symptom: LargeFails, detail: "small requests get an answer, and large ones none"}

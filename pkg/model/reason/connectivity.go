@@ -154,6 +154,10 @@ var (
 			"and a firewall in the pod"}
 	CutOff = &Reason{Code: "BackendUnreached", Sentence: "{node} %[1]s does not reach %[2]s%[3]s",
 		Remedy: "possible are a backend or {node} that is down, a missing route, and a firewall on the path%[4]s"}
+	RepliesMissVIP = &Reason{Code: "RepliesMissVIP",
+		Sentence: "%[1]s answers {node} %[2]s, and its replies to %[3]s, the source IP of its clients, do not return",
+		Remedy: "let the backend's route to %[3]s lead to the {node}s, and admit that address in firewalls and reverse path filters " +
+			"on the way"}
 	BetweenNodes = &Reason{Code: "BetweenNodes", Sentence: "%[1]s answers its own node, and not node %[2]s%[3]s",
 		Remedy: "look at the pod network between %[2]s and %[4]s: the network plugin, routes, IP forwarding, and firewalls, " +
 			"also for the port of an overlay such as VXLAN%[5]s"}
