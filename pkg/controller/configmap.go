@@ -230,6 +230,7 @@ func (c *Controller) mappedFrontends(
 		size := ipam.SizeOf(len(svc.Spec.Ports), len(svc.Spec.LoadBalancerSourceRanges))
 		return size.Excess(c.allocator.PoolOf(m.Addr, ""))
 	}
+	needsEndpoints := func(f v1alpha1.Frontend) bool { return leadsToPods(f, c.allocator.PoolOf(m.Addr, "")) }
 	for _, target := range m.Targets {
 		addProblem := func(format string, args ...any) {
 			problems = append(problems, fmt.Sprintf("key %q: Service %s ", target.Key,
@@ -254,7 +255,7 @@ func (c *Controller) mappedFrontends(
 			continue
 		case len(ofTarget) == 0:
 			addProblem("has no port: add the ports that are to answer on %s", m.Addr)
-		case len(svc.Spec.IPFamilies) > 0 && !slices.Contains(svc.Spec.IPFamilies, family):
+		case len(svc.Spec.IPFamilies) > 0 && !slices.Contains(svc.Spec.IPFamilies, family) && slices.ContainsFunc(ofTarget, needsEndpoints):
 			addProblem("has no %s endpoints, and %s is %s: %s", family, m.Addr, family, reason.NoFamily.Remedy)
 		case viprequest.DescribeClosed(ofTarget, family) != "":
 			addProblem("is closed: %s", viprequest.DescribeClosed(ofTarget, family))

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -79,4 +80,23 @@ func TestAMappedServiceTakesNothingFromOtherServices(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestALineToListedServersNeedsNoEndpointsOfItsFamily(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("servers", func(spec *v1alpha1.VIPPoolSpec) {
+			spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"2001:db8:1::1"}}
+		}, "2001:db8::1/128")
+		w.start(mapped)
+		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.configMap("servers", "2001:db8::1=default/nginx", "pods", "2001:db8::2=default/nginx")
+		w.wantMapped("2001:db8::1=nginx:80 2001:db8::2=nginx:80")
+		w.quiet()
+		for _, vip := range w.vips() {
+			if isFalse := meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPMapped); isFalse != (vip.Spec.Pool == "") {
+				t.Errorf("%s has the conditions %+v, want a problem only with the line to pods", vip.Name, vip.Status.Conditions)
+			}
+		}
+	})
 }

@@ -82,6 +82,12 @@ func withPoolSettings(
 	return frontend, problem
 }
 
+// leadsToPods reports whether a frontend reaches the endpoints of its Service, directly or by its NodePort. The pool may be nil.
+func leadsToPods(frontend v1alpha1.Frontend, pool *v1alpha1.VIPPool) bool {
+	frontend, _ = withPoolSettings(frontend, pool, nil) // the VIP's reconcile reports the problem
+	return frontend.Backends == nil || !slices.Contains([]v1alpha1.BackendKind{v1alpha1.BackendNodes, v1alpha1.BackendStatic}, frontend.Backends.Kind)
+}
+
 // defaultForwarding returns Transparent for pods behind a BGP pool with the scheduler mh or none, so that
 // connections survive when ECMP routers send them to another node. For other frontends the result is empty,
 // which means Masquerade.

@@ -132,7 +132,8 @@ var (
 		Remedy: "the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
 	NoFamily = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
 		Sentence: "the Service has no %[1]s endpoints, because its spec.ipFamilies lacks %[1]s",
-		Remedy:   "set its spec.ipFamilyPolicy to PreferDualStack, which needs a dual-stack cluster, or map an address of its family"}
+		Remedy: "set its spec.ipFamilyPolicy to PreferDualStack, which needs a dual-stack cluster, or map an address of its family. " +
+			"A VIPPool with backends of kind Static needs no endpoints"}
 	OnlyDummy = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
 		Sentence: "the only endpoint is the dummy of Cilium's Gateway or Ingress, whose connections only Cilium can take",
 		Remedy:   "set forwarding ServiceProxy in the pool, or allowServiceProxy there and annotation fairlead.dev/forwarding: ServiceProxy"}
