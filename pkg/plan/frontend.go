@@ -55,6 +55,7 @@ type frontendPlan struct {
 	forwardingProblem  error // why packets are masqueraded although the pool asks for another way
 	bypassProblem      error // why NetworkPolicies may not apply
 	dummyProblem       error // why the only endpoint is no backend
+	familyProblem      error // why no node is a backend
 	hostNetworkProblem error // why a port range lacks backends
 	limitProblem       error // why backends are missing
 }
@@ -191,6 +192,7 @@ func (s *Snapshot) planFrontend(
 		},
 		traffic: s.trafficOf(frontend), ranges: ranges, deniedLocally: deniedLocally, routed: s.Routed[vip], dummyProblem: s.dummyProblem(frontend),
 	}
+	out.familyProblem = s.nodeFamilyProblem(addr, frontend, members)
 	members, out.hostNetworkProblem = s.withoutNodes(frontend, members)
 	members, out.limitProblem = limitMembers(members, ports, scheduler)
 	out.planChecks(s, frontend, members, ports)

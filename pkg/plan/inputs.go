@@ -39,6 +39,9 @@ func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 		in.usesNodes = in.usesNodes || traitsOf(&vip.Spec.Frontends[i]).readsNodes
 		in.choosesNodes = in.choosesNodes || !onPods(&vip.Spec.Frontends[i])
 	}
+	addr, _ := addressOf(vip) // the plan reports the error
+	mayLackNodeAddresses := func(s service) bool { return hasEmptyFamily(s.slices, addr) }
+	in.usesNodes = in.usesNodes || slices.ContainsFunc(in.services, mayLackNodeAddresses)
 	return in
 }
 

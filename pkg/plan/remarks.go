@@ -28,6 +28,7 @@ func (f *frontendPlan) reportProblems(frontend *v1alpha1.Frontend, problems *por
 	problems.add(reason.LacksBackends.Format, frontend, f.limitProblem)
 	p.addRemark(reason.LacksBackends, frontend, f.hostNetworkProblem)
 	p.addRemark(reason.DummyBackend, frontend, f.dummyProblem)
+	p.addRemark(reason.NoNodeInFamily, frontend, f.familyProblem)
 }
 
 // RemarksFor returns the remarks in the status of a VIP: those that follow from its candidates, and those of a node's

@@ -273,6 +273,9 @@ func (j *judge) podPorts() string {
 // whyNoBackend says why the frontend may have no backend, and whether the EndpointSlices prove it.
 func (j *judge) whyNoBackend() (found reason.Finding, certain bool) {
 	service := j.Services[ServiceOf(j.frontend)].Object
+	if missing := reason.MissingNodeAddress(j.VIP, ServiceOf(j.frontend)); missing.Found() {
+		return missing, true
+	}
 	if j.backendKind() != v1alpha1.BackendPods {
 		return reason.NoServer.For("", j.backendKind()), false
 	}

@@ -55,7 +55,7 @@ func judgeAnnounced(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 	case withoutRelay(vip, "").Found():
 		return withoutRelay(vip, "")
 	case vip.Status.Backends == "" || strings.HasPrefix(vip.Status.Backends, "0/"):
-		return cmp.Or(failedChecks(vip, vip.Spec.Frontends), NoBackend).For("")
+		return cmp.Or(MissingNodeAddress(vip, ""), cmp.Or(failedChecks(vip, vip.Spec.Frontends), NoBackend).For(""))
 	}
 	return Finding{}
 }
@@ -76,6 +76,8 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		switch failed, kind := failedChecks(vip, frontends), backendKind(frontends); {
 		case RemarksOf(vip).Of(name).Find(DummyBackend) != nil:
 			return OnlyDummy.For()
+		case MissingNodeAddress(vip, name).Found():
+			return MissingNodeAddress(vip, name)
 		case failed != nil && !some:
 			return failed.For(ports)
 		case kind != "":
@@ -103,14 +105,26 @@ func lacksSelector(service *corev1.Service) bool {
 
 // MissingFamily finds that Kubernetes lists no pods of a Service in the family of a VIP. A ConfigMap can map such an address.
 func MissingFamily(vip *v1alpha1.VIP, service *corev1.Service) Finding {
-	family := corev1.IPv4Protocol
-	if strings.Contains(vip.Spec.Address, ":") {
-		family = corev1.IPv6Protocol
-	}
+	family := familyOf(vip)
 	if families := service.Spec.IPFamilies; lacksSelector(service) || len(families) == 0 || slices.Contains(families, family) {
 		return Finding{}
 	}
 	return NoFamily.For(string(family))
+}
+
+// MissingNodeAddress finds that a Service ("namespace/name") has no backends because the Nodes lack the family of a VIP.
+func MissingNodeAddress(vip *v1alpha1.VIP, service string) Finding {
+	if RemarksOf(vip).Of(service).Find(NoNodeInFamily) == nil {
+		return Finding{}
+	}
+	return NoNodeAddress.For(string(familyOf(vip)))
+}
+
+func familyOf(vip *v1alpha1.VIP) corev1.IPFamily {
+	if strings.Contains(vip.Spec.Address, ":") {
+		return corev1.IPv6Protocol
+	}
+	return corev1.IPv4Protocol
 }
 
 // OnlyOpensPorts reports whether a VIP needs no backends, because it leads to the node's own ports, as for a ConfigMap's

@@ -134,6 +134,9 @@ var (
 		Sentence: "the Service has no %[1]s endpoints, because its spec.ipFamilies lacks %[1]s",
 		Remedy: "set its spec.ipFamilyPolicy to PreferDualStack, which needs a dual-stack cluster, or map an address of its family. " +
 			"A VIPPool with backends of kind Static needs no endpoints"}
+	NoNodeAddress = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
+		Sentence: "the {Nodes list|file's hosts have} no %[1]s address, so {no node and no pod on a node's network|no host} can be a backend",
+		Remedy:   "{start each kubelet with both of its addresses, as in --node-ip=192.0.2.1,2001:db8::1|list the servers' %[1]s addresses as backends}"}
 	OnlyDummy = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
 		Sentence: "the only endpoint is the dummy of Cilium's Gateway or Ingress, whose connections only Cilium can take",
 		Remedy:   "set forwarding ServiceProxy in the pool, or allowServiceProxy there and annotation fairlead.dev/forwarding: ServiceProxy"}

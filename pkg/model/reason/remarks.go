@@ -34,6 +34,7 @@ var (
 	NoRelayRuns  = Effect{"NoRelay", "%s takes no connections"}
 
 	LacksBackends   = Effect{"LacksBackends", "%s lacks backends"}
+	NoNodeInFamily  = Effect{"NoNodeInFamily", "%s reaches no node"}
 	OwnAffinity     = Effect{"OwnAffinity", "%s may send a client to another pod than the port ranges do"}
 	SeveralSources  = Effect{"SeveralSources", "backends of %s may see one client with several source IPs"}
 	OtherSourcePort = Effect{"OtherSourcePort", "datagrams from %s may leave with another source port"}
