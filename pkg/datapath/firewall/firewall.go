@@ -5,6 +5,7 @@
 //   - DropChains finds the chains that drop by default.
 //   - BlockedVIPs finds the rules that drop or reject a single address.
 //   - Open returns a Ruleset, which evaluates the rules for a given packet.
+//   - Flowtables finds the flowtables, which may offload connections past IPVS.
 //   - UsesConntrack finds rules that would miss untracked packets.
 package firewall
 

@@ -52,6 +52,26 @@ func (j *judge) conntrackSteps() (steps []Step) {
 	return steps
 }
 
+// flowtableSteps warns of flowtables on the nodes that were asked, if replies pass IPVS. The connections of a test are too short
+// to be offloaded, so they prove nothing.
+func (j *judge) flowtableSteps() []Step {
+	if j.frontend.IsDelegated() || !isMasqueraded(j.frontend) {
+		return nil
+	}
+	var nodes, names []string
+	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
+		if found := j.Findings[node].Flowtables; len(found) > 0 {
+			nodes = append(nodes, node)
+			names = append(names, found...)
+		}
+	}
+	if len(nodes) == 0 {
+		return nil
+	}
+	s := j.newStep(stepFlowtable, Warning, "%s: another program has a flowtable", listNames(nodes))
+	return []Step{s.because(reason.Flowtable.For(listNames(model.Distinct(names))))}
+}
+
 // unknownBackendsOf returns the addresses that have got connections, and that no EndpointSlice lists.
 func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	if !isMasqueraded(j.frontend) || j.mayUseHostPort(port) {

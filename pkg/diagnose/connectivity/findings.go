@@ -78,6 +78,8 @@ type Findings struct {
 	// Conntrack counts the entries of the node's table, which holds ConntrackMax.
 	Conntrack    int `json:"conntrack,omitempty"`
 	ConntrackMax int `json:"conntrackMax,omitempty"`
+	// Flowtables are those of other programs.
+	Flowtables []string `json:"flowtables,omitempty"`
 	// Traced says that the ports have Traces. TraceError says why the kernel has refused the trace.
 	Traced     bool   `json:"traced,omitempty"`
 	TraceError string `json:"untraced,omitempty"`

@@ -68,9 +68,9 @@ func (j *judge) path() Path {
 		path.EndPort = f.EndPort
 		path.Protocol = string(f.Protocol)
 		backends := j.backendSteps()
-		path.Steps = slices.Concat(path.Steps, j.conntrackSteps(), j.firewallSteps(anyBroken(backends)), j.relaySteps(), j.stepsPerNode(stepTables, j.tablesStep),
-			j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.gatewaySteps(), j.returnRouteSteps(), j.nextHolderSteps(),
-			j.egressPolicySteps(), j.egressSteps())
+		path.Steps = slices.Concat(path.Steps, j.conntrackSteps(), j.flowtableSteps(), j.firewallSteps(anyBroken(backends)), j.relaySteps(),
+			j.stepsPerNode(stepTables, j.tablesStep), j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.gatewaySteps(),
+			j.returnRouteSteps(), j.nextHolderSteps(), j.egressPolicySteps(), j.egressSteps())
 		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
 		path.depth = j.probeDepth()
 		node := j.nodeCall()

@@ -88,6 +88,9 @@ var cases = map[string]judgeCase{
 	"a healthy Service":        {func(*fixture) {}, "", "pods web-1, web-2: from n1: accepts connections"},
 	"a healthy Service by BGP": {(*fixture).routed, "", "n1 sent the route to 10.9.0.1"},
 
+	"another program's flowtable": {func(s *fixture) {
+		s.Findings["n1"] = Findings{VIPs: s.Findings["n1"].VIPs, Flowtables: []string{"inet firewalld fastpath"}}
+	}, "warning flowtable", "NftablesFlowtable=off"},
 	"a backend whose replies miss the VIP": {func(s *fixture) {
 		s.port.Backends[0].Outcome, s.port.Backends[0].OnlyAnswersNode = Unreached, true
 	}, "broken backend", "the source IP of its clients, do not return"},

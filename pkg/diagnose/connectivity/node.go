@@ -64,6 +64,8 @@ type Kernel interface {
 	// Gauges reads the counters of the kernel and the relay.
 	Gauges() Gauges
 	ReturnRoute(vip, client netip.Addr) ReturnRoute
+	// Flowtables names the flowtables of other programs that may take packets past IPVS.
+	Flowtables() []string
 }
 
 // Node answers questions about one node.
@@ -97,7 +99,7 @@ func (n *Node) answer(ctx context.Context, q Question, vipLimit int) (Findings, 
 	if err != nil {
 		return Findings{}, err
 	}
-	findings := Findings{VIPs: map[string]*VIPFindings{}}
+	findings := Findings{VIPs: map[string]*VIPFindings{}, Flowtables: n.kernel.Flowtables()}
 	var probes []*vipProbe
 	for _, vip := range n.speaker.VIPs() {
 		frontends, selected := q.Frontends(vip)

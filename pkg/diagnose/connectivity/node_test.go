@@ -71,6 +71,7 @@ type fakeNode struct {
 
 func (f *fakeNode) VIPs() []*v1alpha1.VIP                     { return []*v1alpha1.VIP{f.vip} }
 func (f *fakeNode) Route(*v1alpha1.VIP) ([]string, string)    { return nil, "" }
+func (f *fakeNode) Flowtables() []string                      { return nil }
 func (f *fakeNode) LacksRoute(_ string, _, _ netip.Addr) bool { return false }
 
 func (f *fakeNode) OwnPods(*v1alpha1.VIP, *v1alpha1.Frontend) []netip.AddrPort { return f.own }

@@ -95,6 +95,7 @@ const (
 	stepCaller       = "this machine"
 	stepNodeClient   = "from a node"
 	stepConntrack    = "conntrack"
+	stepFlowtable    = "flowtable"
 	stepReturnRoute  = "return route"
 	stepNextHolder   = "next holder"
 	stepPods         = "from pods"

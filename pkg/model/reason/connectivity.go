@@ -95,6 +95,10 @@ var (
 	ConntrackFull = &Reason{Code: "ConntrackFull",
 		Sentence: "the conntrack table of {node} %[1]s is full, or nearly so, and a full table drops new connections",
 		Remedy:   "raise net.netfilter.nf_conntrack_max{ (kube-proxy sets it by --conntrack-max-per-core)|}; conntrack -L on %[1]s shows what fills it"}
+	Flowtable = &Reason{Code: "Flowtable",
+		Sentence: "flowtable %[1]s of another program may offload connections past IPVS, which then hang after their first packets",
+		Remedy: "if connections hang, switch the offload off: NftablesFlowtable=off in firewalld.conf, --fastpath-threshold=0 for " +
+			"kindnet, nftablesFlowTableOffload: Disabled for Calico, or remove the rule with \"flow add\""}
 	BackendsFull = &Reason{Code: "BackendsFull",
 		Sentence: "all backends are at or near maxConnections: %d, which also counts the connections that closed within two minutes",
 		Remedy:   "raise backends.maxConnections by 120 for each new connection a second, or remove it"}

@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // settings checks the settings of IPVS, and the sysctls.
@@ -84,6 +85,7 @@ func (s survey) otherPrograms(ctx context.Context) []sysctl.Finding {
 	findings := s.forwardFirewalls(ctx)
 	if !s.node.Isolated() {
 		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
+		findings = append(findings, s.flowtables()...)
 	}
 	if !s.node.standalone() {
 		findings = append(findings, s.node.tunnelProbeFindings()...)
@@ -143,6 +145,23 @@ func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 		finding.Remedy = "check whether iptables-legacy -S FORWARD begins with -P FORWARD DROP"
 	}
 	return []sysctl.Finding{finding}
+}
+
+// flowtables notes the flowtables of other programs. IPVS does not tell conntrack that it translates the destination, so a
+// flowtable would restore only the source. Most flowtables never get such a connection, so they are no fault.
+func (s survey) flowtables() []sysctl.Finding {
+	if s.lacksNFTables() {
+		return nil
+	}
+	names, _ := firewall.Flowtables() // forwardFirewalls reports rules that cannot be read
+	if len(names) == 0 {
+		return nil
+	}
+	found := reason.Flowtable.For(strings.Join(names, ", "))
+	return []sysctl.Finding{{
+		What: "flowtables", State: sysctl.Note, Why: "IPVS must see all packets of a connection",
+		Detail: found.Sentence(), Remedy: found.Remedy(),
+	}}
 }
 
 // returnPaths checks the routes to clients behind routers. A node with several networks answers

@@ -56,6 +56,14 @@ func (p testKernel) Gauges() connectivity.Gauges {
 	return gauges
 }
 
+func (p testKernel) Flowtables() []string {
+	if p.node.Isolated() {
+		return nil // the host only routes and masquerades, which a flowtable can repeat
+	}
+	names, _ := firewall.Flowtables() // CheckFirewalls reports rules that cannot be read
+	return names
+}
+
 func (p testKernel) ReturnRoute(vip, client netip.Addr) connectivity.ReturnRoute {
 	link, gateway, err := p.Host.WayBack(vip, client)
 	switch {
