@@ -12,10 +12,11 @@ import (
 	"strings"
 	"testing"
 
-	helmchart "helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	helmchart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	"sigs.k8s.io/kustomize/api/krusty"
 	"sigs.k8s.io/kustomize/kyaml/filesys"
 	"sigs.k8s.io/yaml"
@@ -70,11 +71,15 @@ func byName(t *testing.T, text string) map[string]object {
 // render returns the objects of helm template. kinds already exist in the cluster.
 func render(t *testing.T, values string, kinds ...string) (map[string]object, error) {
 	t.Helper()
-	return renderWith(t, engine.Render, "fairlead-system", values, kinds...)
+	return renderWith(t, withoutCluster, "fairlead-system", values, kinds...)
 }
 
-// renderer is engine.Render, or the same with a cluster.
-type renderer func(*helmchart.Chart, chartutil.Values) (map[string]string, error)
+// renderer is withoutCluster, or the same with a cluster.
+type renderer func(*helmchart.Chart, common.Values) (map[string]string, error)
+
+func withoutCluster(chart *helmchart.Chart, values common.Values) (map[string]string, error) {
+	return engine.Render(chart, values)
+}
 
 func renderWith(t *testing.T, render renderer, namespace, values string, kinds ...string) (map[string]object, error) {
 	t.Helper()
@@ -82,13 +87,13 @@ func renderWith(t *testing.T, render renderer, namespace, values string, kinds .
 	if err != nil {
 		t.Fatal(err)
 	}
-	read, err := chartutil.ReadValues([]byte(values))
+	read, err := common.ReadValues([]byte(values))
 	if err != nil {
 		t.Fatal(err)
 	}
-	capabilities := chartutil.DefaultCapabilities.Copy()
+	capabilities := common.DefaultCapabilities.Copy()
 	capabilities.APIVersions = append(slices.Clone(capabilities.APIVersions), kinds...)
-	all, err := chartutil.ToRenderValues(chart, read, chartutil.ReleaseOptions{Name: "fairlead", Namespace: namespace}, capabilities)
+	all, err := util.ToRenderValues(chart, read, common.ReleaseOptions{Name: "fairlead", Namespace: namespace}, capabilities)
 	if err != nil {
 		return nil, err
 	}
@@ -304,7 +309,7 @@ func TestInvalidChartValuesAreRefused(t *testing.T) {
 // No two objects may get one name if the release is in kube-system.
 func TestChartFitsIntoKubeSystem(t *testing.T) {
 	values := "image: " + image + "\nrelay: {enabled: true}\ntenantPolicy: true"
-	objects, err := renderWith(t, engine.Render, "kube-system", values, openshift)
+	objects, err := renderWith(t, withoutCluster, "kube-system", values, openshift)
 	if usual := mustRender(t, "relay: {enabled: true}\ntenantPolicy: true", openshift); err != nil || len(objects) != len(usual) {
 		t.Errorf("kube-system gets %d of %d objects, error %v", len(objects), len(usual), err)
 	}
@@ -363,7 +368,7 @@ func TestMonitoringUsesOnlyExistingMetrics(t *testing.T) {
 }
 
 func TestTheVersionThatFluxGivesMakesAValidLabel(t *testing.T) {
-	likeFlux := func(chart *helmchart.Chart, values chartutil.Values) (map[string]string, error) {
+	likeFlux := func(chart *helmchart.Chart, values common.Values) (map[string]string, error) {
 		chart.Metadata.Version = "0.1.0+0123456789ab"
 		return engine.Render(chart, values)
 	}

@@ -4,10 +4,12 @@ import (
 	"strings"
 	"testing"
 
-	helmchart "helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	helmchart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
+	"helm.sh/helm/v4/pkg/engine"
 )
 
 func TestTheChartWorksAsADependency(t *testing.T) {
@@ -20,10 +22,10 @@ func TestTheChartWorksAsADependency(t *testing.T) {
 		parent := &helmchart.Chart{Metadata: &helmchart.Metadata{Name: "platform", Dependencies: []*helmchart.Dependency{dependency}}}
 		parent.AddDependency(chart)
 		values := object{"global": object{"site": "a"}, "fairlead": object{"enabled": enabled, "image": image}}
-		if err := chartutil.ProcessDependenciesWithMerge(parent, values); err != nil {
+		if err := chartutil.ProcessDependencies(parent, values); err != nil {
 			t.Fatal(err)
 		}
-		all, err := chartutil.ToRenderValues(parent, values, chartutil.ReleaseOptions{Name: "platform", Namespace: "lb"}, nil)
+		all, err := util.ToRenderValues(parent, values, common.ReleaseOptions{Name: "platform", Namespace: "lb"}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,7 +25,7 @@ jobs:
     uses: ./.github/workflows/soak.yml
     with:
       # The other targets need a quiet machine or qemu. On a shared runner they would stop a release by chance.
-      targets: '["test-all", "test-chart", "dist"]'
+      targets: '["test-all", "test-chart", "test-chart-helm3", "dist"]'
     permissions:
       contents: read
   release:

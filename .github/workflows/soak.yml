@@ -19,7 +19,7 @@ jobs:
         # The first three are make soak. Each has its own machine, so that the lab's stays quiet.
         target: >-
           ${{ fromJSON(inputs.targets || '["soak-simulations", "soak-lab", "soak-controller", "test-upgrade", "test-upgrade-lb",
-          "test-lab NAME=keepalived", "test-chart", "test-alerts", "test-oldest", "dist", "test-debian-kernels",
+          "test-lab NAME=keepalived", "test-chart", "test-chart-helm3", "test-alerts", "test-oldest", "dist", "test-debian-kernels",
           "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.30.3", "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.37.2"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 340 # GitHub ends a job after 360
