@@ -10,8 +10,9 @@ import (
 
 // avoidsNodePort reports whether a node's NodePort should get no new connections, because the node is cordoned or in
 // maintenance, and may soon reboot. With externalTrafficPolicy Local that NodePort is the only way to the node's pods.
+// With session affinity each node's service proxy has a record of its own, so another NodePort would pick another pod.
 func (s *Snapshot) avoidsNodePort(frontend *v1alpha1.Frontend, name string) bool {
-	if !onNodePorts(frontend) || isLocal(frontend) {
+	if !onNodePorts(frontend) || isLocal(frontend) || frontend.AffinitySeconds > 0 {
 		return false
 	}
 	node := s.nodeIndex.byName[name]
