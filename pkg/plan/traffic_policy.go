@@ -65,8 +65,10 @@ func (s *Snapshot) effectiveTrafficPolicy(
 	}
 	everywhere := frontend.DeepCopy()
 	everywhere.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyCluster
-	if routed {
+	if routed || frontend.Forwarding == v1alpha1.ForwardTransparent {
 		everywhere.Forwarding = v1alpha1.ForwardMasquerade // the nodes of the pods expect no tunnel
+	}
+	if routed {
 		return everywhere
 	}
 	previous, _ := s.previousBackends(key)
