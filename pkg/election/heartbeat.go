@@ -3,8 +3,6 @@ package election
 import (
 	"errors"
 	"fmt"
-	"net/netip"
-	"slices"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -106,26 +104,7 @@ func (s *State) nextHeartbeatInfo(last *coordinationv1.Lease) Info {
 		return info
 	}
 	before, _ := decodeInfo(last.Annotations[annotationSpeaker]) // a damaged heartbeat says nothing
-	unprobed := func(ipv6 bool) bool {
-		if ipv6 {
-			return info.Unprobed6
-		}
-		return info.Unprobed4
-	}
-	info.TunnelEndpoints = slices.Clone(info.TunnelEndpoints)
-	info.TunnelFailures = slices.Clone(info.TunnelFailures)
-	for _, end := range before.TunnelEndpoints {
-		if unprobed(end.Is6()) {
-			info.TunnelEndpoints = append(info.TunnelEndpoints, end)
-		}
-	}
-	for _, closure := range before.TunnelFailures {
-		if unprobed(closure.IPv6) {
-			info.TunnelFailures = append(info.TunnelFailures, closure)
-		}
-	}
-	slices.SortFunc(info.TunnelEndpoints, netip.Addr.Compare)
-	return info
+	return info.withTunnelsOf(before)
 }
 
 // continuedEpoch returns the epoch of a starting speaker. The speaker continues the epoch of the

@@ -30,7 +30,8 @@ type Info struct {
 	// Unprobed4 and Unprobed6 say to copy the TunnelEndpoints and TunnelFailures of a family from the last heartbeat.
 	// The kernel decapsulates packets without a speaker, so they stay valid until a tunnel probe of the new speaker
 	// has a result.
-	Unprobed4, Unprobed6 bool `json:"-"`
+	Unprobed4 bool `json:"unprobed4,omitempty"`
+	Unprobed6 bool `json:"unprobed6,omitempty"`
 	// ProbesTunnels says that the speaker takes part in the tunnel probes of other nodes.
 	ProbesTunnels bool `json:"tries,omitempty"`
 	// SkipsTunnelProbes says that the speaker does not probe the tunnels to its own node.
@@ -113,6 +114,37 @@ func (i Info) MACs() []string {
 // stopping returns the info of a node that is no candidate any more. It still serves during its handovers.
 func (i Info) stopping() Info {
 	return Info{ShuttingDown: i.ShuttingDown, StoppingMACs: i.MACs(), StandaloneVIPs: i.StandaloneVIPs}
+}
+
+// withTunnelsOf fills in the tunnels of the families that are not probed yet, from an earlier info of the node. A speaker
+// does so for its own heartbeat. Its peers do so, too, because a standby deletes its heartbeat when it ends.
+func (i Info) withTunnelsOf(before Info) Info {
+	inherits4 := i.Unprobed4 && !i.describesTunnels(false)
+	inherits6 := i.Unprobed6 && !i.describesTunnels(true)
+	if !inherits4 && !inherits6 {
+		return i
+	}
+	inherits := map[bool]bool{false: inherits4, true: inherits6}
+	i.TunnelEndpoints = slices.Clone(i.TunnelEndpoints)
+	i.TunnelFailures = slices.Clone(i.TunnelFailures)
+	for _, end := range before.TunnelEndpoints {
+		if inherits[end.Is6()] {
+			i.TunnelEndpoints = append(i.TunnelEndpoints, end)
+		}
+	}
+	for _, failure := range before.TunnelFailures {
+		if inherits[failure.IPv6] {
+			i.TunnelFailures = append(i.TunnelFailures, failure)
+		}
+	}
+	slices.SortFunc(i.TunnelEndpoints, netip.Addr.Compare)
+	return i
+}
+
+// describesTunnels reports whether the info has a tunnel endpoint or a failure in one family.
+func (i Info) describesTunnels(ipv6 bool) bool {
+	return slices.ContainsFunc(i.TunnelEndpoints, func(end netip.Addr) bool { return end.Is6() == ipv6 }) ||
+		slices.ContainsFunc(i.TunnelFailures, func(f model.TunnelFailure) bool { return f.IPv6 == ipv6 })
 }
 
 // Lacks reports whether the node is known to lack a VIP whose Lease names it.

@@ -131,7 +131,7 @@ func (s *State) observePeer(now Instant, node string, heartbeat *coordinationv1.
 		if s.view.Infos[node].Resting && epoch != "" && s.aliveNodes != nil {
 			s.aliveNodes[node] = true // or Status would show neither a rest nor a speaker until the next decision
 		}
-		s.setPeerInfo(node, info)
+		s.setPeerInfo(node, info.withTunnelsOf(s.view.Infos[node]))
 	}
 	changed := last.Version == "" || last.Epoch != peer.Epoch || !sameInfo
 	s.signals.StatusChanged = s.signals.StatusChanged || changed

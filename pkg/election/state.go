@@ -265,8 +265,7 @@ func (s *State) SetVIPs(now Instant, vips []VIP, from Status) {
 // SetInfo sets the description of the node for the peers. The first call makes the speaker take
 // part.
 func (s *State) SetInfo(info Info) {
-	sameUnprobed := s.info.Unprobed4 == info.Unprobed4 && s.info.Unprobed6 == info.Unprobed6
-	if s.participates && sameUnprobed && s.info.encode() == info.encode() {
+	if s.participates && s.info.encode() == info.encode() {
 		return
 	}
 	s.info = info

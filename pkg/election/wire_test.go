@@ -27,7 +27,8 @@ import (
 //	821db32  linkFaults, podsUnreached, shuttingDown, silent, stoppingMACs, unbound
 //	6adc55a  bound, cilium, lastingError, reachedGateways, unanswered
 //	077ffae  problems, standaloneVIPs
-var heartbeatSamples = []string{releasedInfo, infoOf077ffae}
+//	0.1.0    unprobed4, unprobed6
+var heartbeatSamples = []string{releasedInfo, infoOf077ffae, infoOf010}
 
 const releasedInfo = `{
 	"interfaces": {"eth0": ["10.0.0.0/24"]}, "macs": {"eth0": "02:00:00:00:00:01"},
@@ -67,6 +68,9 @@ const infoOf077ffae = `{
 	"linkFaults": [{"interface": "eth1", "holder": "b", "vip": "10.0.1.5", "noWitness": true}],
 	"problems": [{"code": "Unlisted", "severity": "note", "vip": "10.0.0.5", "service": "shop/web", "arguments": ["Ejected", "16"]}]
 }`
+
+// infoOf010 has the keys that version 0.1.0 has added.
+const infoOf010 = `{"interfaces": {}, "headers": true, "unprobed4": true, "unprobed6": true}`
 
 const releasedRoster = `{
 	"members": {
