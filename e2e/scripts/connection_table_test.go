@@ -56,11 +56,15 @@ func (t *connectionTable) follow(servers *ipvs.Fake) {
 }
 
 // schedule returns the entry that the node's kernel would make for a packet of an unknown connection.
-func (n *node) schedule(client, to netip.AddrPort) (entry tableEntry, answered bool) {
+func (n *node) schedule(client, to netip.AddrPort, isSYN bool) (entry tableEntry, answered bool) {
 	entry.Connection = model.Connection{Client: client, To: to, SourceIP: n.sourceIP(to.Addr()), Replied: true}
 	f := entry.Frontend()
 	vip := n.kernel.table.State().VIPs.Find(f.Addr)
-	server, marked, _ := n.kernel.servers.VirtualService(f.Outside())
+	outside := f.Outside()
+	if isSYN {
+		outside = n.outsideSYNs(f)
+	}
+	server, marked, _ := n.kernel.servers.VirtualService(outside)
 	isOutside := client.Addr() == outsideAddress(f.Addr)
 	if !marked || !isOutside {
 		server, _, _ = n.kernel.servers.VirtualService(f)

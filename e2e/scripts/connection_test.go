@@ -94,7 +94,7 @@ func (p *play) connect(args []string) error {
 }
 
 func (n *node) accept(f model.Frontend) (opened []*connection) {
-	server, marked, _ := n.kernel.servers.VirtualService(f.Outside())
+	server, marked, _ := n.kernel.servers.VirtualService(n.outsideSYNs(f))
 	if !marked {
 		server, _, _ = n.kernel.servers.VirtualService(f)
 	}
@@ -106,6 +106,14 @@ func (n *node) accept(f model.Frontend) (opened []*connection) {
 		}
 	}
 	return opened
+}
+
+// outsideSYNs returns the virtual service to which the rules of Transparent lead new connections from outside.
+func (n *node) outsideSYNs(f model.Frontend) model.Frontend {
+	if vip := n.kernel.table.State().VIPs.Find(f.Addr); vip != nil && slices.Contains(vip.DivertedSYNs, f) {
+		return f.ForSYNs()
+	}
+	return f.Outside()
 }
 
 func (p *play) disconnect(args []string) (err error) {

@@ -88,7 +88,7 @@ func (j *journey) enter(n *node) error {
 		return j.proxy(n, true)
 	}
 	leader := vip.LeaderOf(f)
-	for _, key := range []model.Frontend{leader.Outside(), leader.Range(), f} {
+	for _, key := range []model.Frontend{n.outsideSYNs(leader), leader.Range(), f} {
 		if _, marked := vip.VirtualService(key); marked {
 			return j.balance(n, vip, key)
 		}

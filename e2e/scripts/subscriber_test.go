@@ -112,7 +112,7 @@ func (w *world) reach(s *subscriber) (n *node, entry tableEntry, answered bool) 
 	if known, found := n.kernel.connections.find(s.Client, s.To); found && known.Backend != s.To {
 		return n, known, true
 	}
-	entry, answered = n.schedule(s.Client, s.To)
+	entry, answered = n.schedule(s.Client, s.To, !s.Backend.IsValid())
 	entry.counted = true
 	return n, entry, answered
 }
@@ -172,7 +172,7 @@ func (w *world) keepWaiting(f model.Frontend) {
 		if _, found := n.kernel.connections.find(client, to); found || !n.isLocal(f.Addr) {
 			continue
 		}
-		if entry, answered := n.schedule(client, to); answered {
+		if entry, answered := n.schedule(client, to, true); answered {
 			n.kernel.connections.add(entry)
 		}
 	}

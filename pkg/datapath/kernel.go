@@ -63,6 +63,7 @@ type IPVS interface {
 	Has(model.Frontend) (bool, error)
 	VirtualService(model.Frontend) (model.VirtualService, bool, error)
 	Connections(model.Frontend) (map[netip.AddrPort]int, error)
+	OpenConnections(model.Frontend) (map[netip.AddrPort]int, error)
 	Apply([]ipvs.Change) (int, error)
 }
 

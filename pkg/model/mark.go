@@ -13,9 +13,12 @@ import (
 //   - Decap: packets that arrived through a tunnel. They go to pods of this node only, so that
 //     two nodes with different backends never send a packet to each other.
 //
+// A node that gets a VIP while a pod terminates has a fourth for a while: see ForSYNs.
+//
 // The marks exist only from shortly before until shortly after IPVS: see package nftables.
 
-// Mark is the mark of a packet. Fairlead's marks begin with the byte markOwner, and those of port ranges with rangeOwner.
+// Mark is the mark of a packet. The first byte and the last bit tell Fairlead's marks apart, and the rest is a hash of the
+// frontend. Released speakers know both first bytes, so they remove any of these services after a downgrade.
 type Mark uint32
 
 const (
@@ -23,6 +26,8 @@ const (
 	rangeOwner Mark = 0xfb << 24
 	ownerMask  Mark = 0xff << 24
 	decap      Mark = 1
+	forSYNs         = rangeOwner | 1
+	kindMask        = ownerMask | 1
 )
 
 // Outside returns the frontend for clients outside the cluster.
@@ -49,6 +54,13 @@ func (f Frontend) Range() Frontend {
 	return f
 }
 
+// ForSYNs returns the frontend that takes the new connections of Outside while their port is in VIP.DivertedSYNs.
+func (f Frontend) ForSYNs() Frontend {
+	f = f.Outside()
+	f.Mark = forSYNs | f.Mark&^kindMask
+	return f
+}
+
 // ByAddress returns the frontend that IPVS finds by its address.
 func (f Frontend) ByAddress() Frontend {
 	f.Mark = 0
@@ -56,15 +68,21 @@ func (f Frontend) ByAddress() Frontend {
 }
 
 // IsOurs reports whether a mark may be one of Fairlead's.
-func (m Mark) IsOurs() bool { return m&ownerMask == markOwner || m.IsRange() }
+func (m Mark) IsOurs() bool { return m&ownerMask == markOwner || m&ownerMask == rangeOwner }
 
 // IsRange reports whether a mark is that of Frontend.Range.
-func (m Mark) IsRange() bool { return m&ownerMask == rangeOwner }
+func (m Mark) IsRange() bool { return m&kindMask == rangeOwner }
+
+// IsOutside reports whether a mark is that of Frontend.Outside.
+func (m Mark) IsOutside() bool { return m&kindMask == markOwner }
+
+// IsForSYNs reports whether a mark is that of Frontend.ForSYNs.
+func (m Mark) IsForSYNs() bool { return m&kindMask == forSYNs }
 
 // IsDecap reports whether a mark is for packets that arrived through a tunnel.
-func (m Mark) IsDecap() bool { return m.IsOurs() && m&decap != 0 }
+func (m Mark) IsDecap() bool { return m&kindMask == markOwner|decap }
 
-// Outside returns the mark of the same frontend for clients outside the cluster.
+// Outside returns the mark without its last bit. A frontend owns both marks that differ only in this bit.
 func (m Mark) Outside() Mark { return m &^ decap }
 
 // next returns the mark to try if this one is taken.

@@ -48,3 +48,18 @@ func TestAFrontendKeepsItsMark(t *testing.T) {
 	}
 	plan("the speaker restarts", Serving(kernel...), older, newer)
 }
+
+func TestEachMarkHasOneKind(t *testing.T) {
+	port := Frontend{Addr: netip.MustParseAddr("10.0.0.1"), Port: 80, Proto: TCP}
+	kinds := []func(Mark) bool{Mark.IsOutside, Mark.IsDecap, Mark.IsRange, Mark.IsForSYNs}
+	for i, f := range []Frontend{port.Outside(), port.Decap(), port.Range(), port.ForSYNs()} {
+		for j, isKind := range kinds {
+			if isKind(f.Mark) != (i == j) || isKind(f.Mark.next()) != (i == j) {
+				t.Errorf("mark %#x or its successor is of kind %d: %t, want kind %d", f.Mark, j, isKind(f.Mark), i)
+			}
+		}
+		if first := f.Mark >> 24; !f.Mark.IsOurs() || first != 0xfa && first != 0xfb {
+			t.Errorf("a released speaker would not remove the service with mark %#x", f.Mark)
+		}
+	}
+}

@@ -39,6 +39,8 @@ type VIP struct {
 	VirtualServices []VirtualService
 	// PortRanges are the frontends of VirtualServices that have more than one port, or share a virtual service with a range.
 	PortRanges []PortRange
+	// DivertedSYNs are the frontends whose new connections from outside go to the virtual service of Frontend.ForSYNs.
+	DivertedSYNs []Frontend
 	// DSRBackends are the frontends that the node serves as a backend. The VIP exists on the node but is
 	// not announced.
 	DSRBackends []DSRBackend
@@ -163,6 +165,19 @@ func (v *VIP) VirtualService(frontend Frontend) (VirtualService, bool) {
 	if v != nil {
 		if i, found := slices.BinarySearchFunc(v.VirtualServices, frontend, VirtualService.Compare); found {
 			return v.VirtualServices[i], true
+		}
+	}
+	return VirtualService{}, false
+}
+
+// MarkedService returns the virtual service of a port with one kind of mark, such as Mark.IsOutside. The mark may differ
+// from the port's hash: see SeparateMarks. A nil VIP has none.
+func (v *VIP) MarkedService(port Frontend, isKind func(Mark) bool) (VirtualService, bool) {
+	if v != nil {
+		for _, service := range v.VirtualServices {
+			if service.ByAddress() == port && isKind(service.Mark) {
+				return service, true
+			}
 		}
 	}
 	return VirtualService{}, false

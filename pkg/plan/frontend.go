@@ -215,6 +215,7 @@ func (s *Snapshot) planFrontend(
 	if s.backendOnly {
 		out.keepLocalBackends(s, members)
 	}
+	out.planSYNService(s, vip)
 	if !frontend.IsRange() {
 		out.planDSR(s)
 	}

@@ -17,6 +17,7 @@ type inputs struct {
 	vip          *v1alpha1.VIP
 	held, routed bool
 	leaving      bool
+	arriving     bool
 	backendOnly  bool
 	services     []service
 	usesNodes    bool
@@ -33,7 +34,7 @@ type service struct {
 func inputsOf(s *Snapshot, vip *v1alpha1.VIP, previous *model.VIP) inputs {
 	in := inputs{
 		vip: vip, held: s.Held[vip.Name], routed: s.Routed[vip.Name], leaving: s.Leaving[vip.Name], backendOnly: s.isBackendOnly(vip),
-		services: servicesOf(vip, s.Slices, usesEndpoints), previous: previous, usesNodes: s.Routed[vip.Name],
+		services: servicesOf(vip, s.Slices, usesEndpoints), previous: previous, usesNodes: s.Routed[vip.Name], arriving: s.Arriving[vip.Name],
 	}
 	for i := range vip.Spec.Frontends {
 		in.usesNodes = in.usesNodes || traitsOf(&vip.Spec.Frontends[i]).readsNodes

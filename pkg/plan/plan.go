@@ -57,6 +57,8 @@ type Snapshot struct {
 	Held, Routed map[string]bool
 	// Leaving contains the held VIPs that another node may have, too.
 	Leaving map[string]bool
+	// Arriving contains the held and routed VIPs whose connections have come from another node within ArrivalLasts.
+	Arriving map[string]bool
 	// Resting says that the node takes no part in the election. Reports says that it writes the status of
 	// the VIPs by BGP. See backendOnly.go.
 	Resting, Reports bool
@@ -78,8 +80,10 @@ type Snapshot struct {
 	// DrainProgress returns for how long a backend has got no new connections, and whether the
 	// backend's last connection has ended. Without this function every drain starts now.
 	DrainProgress func(Drain) (since time.Duration, empty bool)
-	// DrainRound changes when DrainProgress may have other answers. A Planner then plans the VIPs
-	// with draining backends again. 0 means that the answers may always be others.
+	// KeepsSYNService reports whether a port's virtual service of model.Frontend.ForSYNs may still have connections. Optional.
+	KeepsSYNService func(port model.Frontend) bool
+	// DrainRound changes when these two functions may have other answers. A Planner then plans the VIPs
+	// that drain again. 0 means that the answers may always be others.
 	DrainRound int
 
 	disputed        map[netip.Addr]string                  // see disputes
@@ -103,6 +107,8 @@ type Result struct {
 	Draining []Drain
 	// Overdue lists the backends whose drain time is over. This plan removes them.
 	Overdue []Drain
+	// WithSYNService lists the ports that have a virtual service of model.Frontend.ForSYNs.
+	WithSYNService []model.Frontend
 	// ReplanAfter is the time after which the plan changes although the snapshot does not. 0 means
 	// never.
 	ReplanAfter time.Duration

@@ -31,6 +31,7 @@ var randomChanges = map[string]func(*history){
 	"Held":             func(h *history) { h.Held = someOf(h, h.vipNames()) },
 	"Routed":           func(h *history) { h.Routed = someOf(h, h.vipNames()) },
 	"Leaving":          func(h *history) { h.Leaving = someOf(h, h.vipNames()) },
+	"Arriving":         func(h *history) { h.Arriving = someOf(h, h.vipNames()) },
 	"Resting":          func(h *history) { h.Resting = h.rarely() },
 	"Reports":          func(h *history) { h.Reports = !h.Reports },
 	"Down":             func(h *history) { h.Down = someOf(h, h.targets()) },
@@ -41,6 +42,7 @@ var randomChanges = map[string]func(*history){
 	"StalePods":        func(h *history) { h.StalePods = oneOf(h, nil, []netip.Addr{netip.MustParseAddr("10.244.1.2")}) },
 	"Previous":         func(h *history) { h.Previous = oneOf(h, nil, model.Serving(h.Previous.VirtualServices()...)) },
 	"DrainProgress":    (*history).advanceDrains,
+	"KeepsSYNService":  (*history).changeSYNServices,
 	"DrainRound":       (*history).advanceDrains,
 }
 
@@ -113,5 +115,12 @@ func (h *history) killNode() {
 
 func (h *history) advanceDrains() {
 	h.now += time.Duration(h.IntN(1000)) * time.Second
+	h.DrainRound++
+}
+
+// changeSYNServices ends the connections of some such services. A service that is gone does not return by itself.
+func (h *history) changeSYNServices() {
+	busy := someOf(h, Node(h.Snapshot).WithSYNService)
+	h.KeepsSYNService = func(port model.Frontend) bool { return busy[port] }
 	h.DrainRound++
 }

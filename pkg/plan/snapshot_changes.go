@@ -83,6 +83,9 @@ func (c *snapshotChanges) affectBackends(in *inputs, last *VIPPlan) bool {
 	if len(c.ejections) > 0 && c.ejections[last.address()] {
 		return true
 	}
+	if len(last.draining) > 0 && in.arriving != c.snapshot.Arriving[last.VIP] {
+		return true
+	}
 	return last.isOutdated(c.checked, c.drains) || last.hasBackendOn(c.hosts) || !in.hasEndpointsOf(c.snapshot.Slices)
 }
 

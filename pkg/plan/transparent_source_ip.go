@@ -31,10 +31,20 @@ type transparent struct {
 	services   []model.VirtualService
 	uplinks    []string
 	podTunnels []model.PodTunnel
+
+	synService  *model.VirtualService // see planSYNService
+	divertsSYNs bool
 }
 
 func (t *transparent) addTo(p *VIPPlan) {
 	p.State.VirtualServices = append(p.State.VirtualServices, t.services...)
+	if t.synService != nil {
+		p.State.VirtualServices = append(p.State.VirtualServices, *t.synService)
+		p.withSYNService = append(p.withSYNService, t.synService.ByAddress())
+	}
+	if t.divertsSYNs {
+		p.State.DivertedSYNs = append(p.State.DivertedSYNs, t.synService.ByAddress())
+	}
 	p.shared.Uplinks = append(p.shared.Uplinks, t.uplinks...)
 	p.shared.PodTunnels = append(p.shared.PodTunnels, t.podTunnels...)
 }

@@ -55,6 +55,7 @@ type VIPPlan struct {
 	routeToHolderOn     string                  // see model.NodeState.RoutesToHolders
 	routed, backendOnly bool
 	draining, overdue   []Drain
+	withSYNService      []model.Frontend
 	replanAfter         time.Duration
 }
 
@@ -75,7 +76,7 @@ func (p *VIPPlan) address() netip.Addr { return cmp.Or(p.State, &model.VIP{}).Ad
 // isOutdated reports whether time or a changed health check may change the plan. drained says that
 // drains may have ended.
 func (p *VIPPlan) isOutdated(changedTargets map[netip.AddrPort]bool, drained bool) bool {
-	return p != nil && (drained && len(p.draining)+len(p.overdue) > 0 || len(changedTargets) > 0 &&
+	return p != nil && (drained && len(p.draining)+len(p.overdue)+len(p.withSYNService) > 0 || len(changedTargets) > 0 &&
 		slices.ContainsFunc(p.Checked, func(c CheckedBackend) bool {
 			return changedTargets[c.Target.Addr]
 		}))
@@ -110,6 +111,7 @@ func (r *Result) withVIPPlans(s *Snapshot, pathsChanged bool, plans []*VIPPlan, 
 		}
 		out.Draining = append(out.Draining, vipPlan.draining...)
 		out.Overdue = append(out.Overdue, vipPlan.overdue...)
+		out.WithSYNService = append(out.WithSYNService, vipPlan.withSYNService...)
 		out.ReplanAfter = earlier(out.ReplanAfter, vipPlan.replanAfter)
 	}
 	state.VIPs.SeparateMarks(s.Previous)
@@ -190,6 +192,7 @@ func orderLists(vip *model.VIP) {
 	vip.InternalServiceProxyFrontends = sortedUnique(vip.InternalServiceProxyFrontends, model.Frontend.Compare)
 	vip.HostPortRedirects = sortedUnique(vip.HostPortRedirects, func(a, b model.HostPortRedirect) int { return a.Compare(b.Frontend) })
 	vip.Endpoints = sortedUnique(vip.Endpoints, netip.Addr.Compare)
+	vip.DivertedSYNs = sortedUnique(vip.DivertedSYNs, model.Frontend.Compare)
 	vip.DSRFrontends = sortedUnique(vip.DSRFrontends, model.Frontend.Compare)
 	vip.DeniedLocally = sortedUnique(vip.DeniedLocally, model.Frontend.Compare)
 	vip.Relayed = sortedUnique(vip.Relayed, func(a, b model.Relayed) int { return a.Compare(b.Frontend) })

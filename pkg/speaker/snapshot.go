@@ -155,6 +155,7 @@ func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
 		Isolated: s.config.Isolated, Cilium: s.host.cilium(), FirstGatewaySlot: s.gateways.FirstSlot(),
 		MissingModule: s.host.lastMissingModule(), ProxyUsesIPVS: s.proxyUsesIPVS, DeadNodes: s.deadNodes.ByHost(),
 		Judged: verdicts.Judged, Ejected: verdicts.Ejected, LinkTo: s.backendLinks.linkTo, RouteRound: s.backendLinks.currentRound(),
+		Arriving: s.arriving, KeepsSYNService: s.drains.KeepsSYNService,
 	}
 }
 

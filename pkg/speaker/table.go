@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -35,8 +36,9 @@ type row struct {
 	held, leaving bool
 	egressOverlap plan.EgressOverlap
 
-	route   routing.Route
-	vipPlan *plan.VIPPlan
+	route     routing.Route
+	arrivedAt time.Time // see fillArrivals
+	vipPlan   *plan.VIPPlan
 	// outage says which connections of clients get no answer, on any node.
 	outage *health.Outage
 

@@ -71,3 +71,8 @@ func (f *Fake) Connections(frontend model.Frontend) (map[netip.AddrPort]int, err
 	}
 	return counts, nil
 }
+
+// OpenConnections behaves like Kernel.OpenConnections. All connections of the fake are established.
+func (f *Fake) OpenConnections(frontend model.Frontend) (map[netip.AddrPort]int, error) {
+	return f.Connections(frontend)
+}

@@ -26,6 +26,9 @@ func (None) Has(model.Frontend) (bool, error) { return false, nil }
 // Connections counts none.
 func (None) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, nil }
 
+// OpenConnections counts none.
+func (None) OpenConnections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, nil }
+
 // Apply returns ErrNoIPVS.
 func (None) Apply([]Change) (int, error) { return 0, ErrNoIPVS }
 

@@ -41,6 +41,7 @@ const (
 	onesided4, onesided6         = "onesided4", "onesided6"
 	quoted4, quoted6             = "quoted4", "quoted6"
 	segments, sharedDevices      = "segments", "shared"
+	syns                         = "syns"
 	usedMarks, fitting           = "marks", "fitting"
 )
 
@@ -91,6 +92,7 @@ func elementsOf(s model.NodeState) ([]element, error) {
 		}
 		elements = appendAccess(elements, vip)
 		elements = appendForwarding(elements, vip)
+		elements = appendDivertedSYNs(elements, vip)
 		elements = appendSNATs(elements, vip)
 		elements = appendDSRClients(elements, vip)
 		if len(vip.PortRanges) > 0 {
@@ -161,8 +163,11 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			elements = appendRangeMark(elements, vip, service)
 			continue
 		}
-		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)},
-			frontendElement(f, tunnelled4, tunnelled6))
+		elements = append(elements, element{set: usedMarks, addr: markKey(f.Mark)})
+		if f.Mark.IsForSYNs() {
+			continue
+		}
+		elements = append(elements, frontendElement(f, tunnelled4, tunnelled6))
 		mark := frontendElement(f, unwrapped4, unwrapped6)
 		if !f.Mark.IsDecap() {
 			mark = frontendElement(f, outside4, outside6)
@@ -184,6 +189,18 @@ func appendForwarding(elements []element, vip *model.VIP) []element {
 			frontendElement(r.Frontend, sockets4, sockets6))
 		if r.TunnelEndpoint.IsValid() {
 			elements = append(elements, frontendElement(r.Frontend, tunnelled4, tunnelled6))
+		}
+	}
+	return elements
+}
+
+// appendDivertedSYNs leads from the mark for clients outside the cluster to the mark for their SYNs.
+func appendDivertedSYNs(elements []element, vip *model.VIP) []element {
+	for _, port := range vip.DivertedSYNs {
+		from, exists := vip.MarkedService(port, model.Mark.IsOutside)
+		to, _ := vip.MarkedService(port, model.Mark.IsForSYNs)
+		if exists && to.TakesConnections() {
+			elements = append(elements, element{set: syns, addr: markKey(from.Mark), value: markValue(to.Mark)})
 		}
 	}
 	return elements

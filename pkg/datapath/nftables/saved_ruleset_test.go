@@ -29,7 +29,8 @@ func allForwardings() model.NodeState {
 	for i, addr := range addrs("10.0.0.101", "fd00::101") {
 		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
 		s.VIPs = s.VIPs.With(&model.VIP{
-			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap()),
+			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap(), tcp.ForSYNs()),
+			DivertedSYNs:          []model.Frontend{tcp},
 			ServiceProxyFrontends: model.Sorted([]model.Frontend{tcp, udp}, model.Frontend.Compare), // tcp is in a handover
 			DeniedLocally:         []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
 			InternalServiceProxyFrontends: []model.Frontend{tcp},

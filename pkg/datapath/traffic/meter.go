@@ -24,7 +24,7 @@ import (
 // Port is a frontend that this node has in IPVS.
 type Port struct {
 	Service types.NamespacedName
-	// VirtualServices are the IPVS virtual services of the frontend: up to three, see model.Mark.
+	// VirtualServices are the IPVS virtual services of the frontend: up to four, see model.Mark.
 	VirtualServices []model.VirtualService
 	// Held says that this node is the holder of the VIP.
 	Held bool

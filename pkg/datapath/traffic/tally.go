@@ -18,7 +18,7 @@ type tally struct {
 	// unsettled says that the counters of the backends may still rise for the same traffic.
 	unsettled bool
 	// The last counters of each IPVS service.
-	byAddress, outside, decap, portRange ipvs.Counters
+	byAddress, outside, syns, decap, portRange ipvs.Counters
 }
 
 // add takes the counters of the IPVS service with a mark, and reports whether they have changed.
@@ -29,6 +29,8 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 		last = &t.byAddress
 	case mark.IsRange():
 		last = &t.portRange
+	case mark.IsForSYNs():
+		last = &t.syns
 	case mark.IsDecap():
 		last = &t.decap
 	}

@@ -5,6 +5,7 @@ package drain
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -42,6 +43,7 @@ type Tracker struct {
 	mu       sync.Mutex
 	planned  model.VIPs // of the last plan; at first the kernel's virtual services
 	draining map[backendKey]*backendState
+	syns     synServices
 	ended    bool // a drain ended since the last round
 	round    int
 	roundAt  time.Time
@@ -111,6 +113,7 @@ func (d *Tracker) Load() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.planned, d.loaded = model.Serving(services...), true
+	d.syns = synServicesIn(services)
 	return nil
 }
 
@@ -155,6 +158,7 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.planned = result.State.VIPs
+	d.syns = d.syns.after(result)
 	if slices.Equal(d.listed, result.Draining) && slices.Equal(d.bound, bound) &&
 		len(result.Overdue) == 0 {
 		return
@@ -220,7 +224,7 @@ func (d *Tracker) Run(ctx context.Context) {
 		if started.Before(notBefore) {
 			continue
 		}
-		if err := d.countConnections(); err != nil {
+		if err := errors.Join(d.countConnections(), d.countSYNServices()); err != nil {
 			klog.FromContext(ctx).Error(err,
 				"Cannot count connections, backends drain until their deadline")
 		}

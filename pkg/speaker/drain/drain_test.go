@@ -167,8 +167,9 @@ func (failing) Has(model.Frontend) (bool, error)                 { return false,
 func (failing) VirtualService(model.Frontend) (model.VirtualService, bool, error) {
 	return model.VirtualService{}, false, errRead
 }
-func (failing) Connections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, errRead }
-func (failing) Apply([]ipvs.Change) (int, error)                           { return 0, errRead }
+func (failing) Connections(model.Frontend) (map[netip.AddrPort]int, error)     { return nil, errRead }
+func (failing) OpenConnections(model.Frontend) (map[netip.AddrPort]int, error) { return nil, errRead }
+func (failing) Apply([]ipvs.Change) (int, error)                               { return 0, errRead }
 
 func TestUnreadableIPVSTableEndsNoDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

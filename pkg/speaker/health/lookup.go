@@ -38,7 +38,7 @@ func (v VIP) frontend(port model.Frontend) *v1alpha1.Frontend {
 	return nil
 }
 
-// virtualServices returns the virtual services of a port: up to three, see model.Mark.
+// virtualServices returns the virtual services of a port: up to four, see model.Mark.
 func (v VIP) virtualServices(port model.Frontend) (services []model.VirtualService) {
 	for _, service := range v.Plan.State.VirtualServices {
 		if service.ByAddress() == port {
