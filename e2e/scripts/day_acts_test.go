@@ -51,6 +51,8 @@ var acts = []act{
 		d.cordon(true)
 		d.cordon(false)
 	}},
+	{"drain", "n1 is cordoned, and its pod terminates at once. The successor is ready 3 s later, and the pod ends after 12 s. Some clients are idle.",
+		severalNodes, (*day).drain},
 	{"reboot", "n1 is cordoned, drained, off for 20 s, and uncordoned.", anySite, (*day).reboot},
 	{"join", "A node joins, and gets no pod.", anySite, func(d *day) { check(d.Join("n4")) }},
 	{"retire", "n1 is drained and shut down, and its Node is deleted 5 s later.", severalNodes, (*day).retire},
@@ -118,6 +120,30 @@ func (d *day) cordon(on bool) {
 	d.record("cordon of n1: %t", on)
 	check(d.patch(keyOf("node", "n1"), fmt.Sprintf("spec: {unschedulable: %t}", on)))
 	d.wait(pause)
+}
+
+// drain is kubectl drain with a Deployment: the successor of a pod starts only when that pod terminates.
+func (d *day) drain() {
+	d.locked(func() {
+		for _, f := range d.frontends {
+			check(d.subscribe(f.At.String(), outsideHost))
+		}
+	})
+	d.record("n1 is drained")
+	check(d.patch(keyOf("node", "n1"), "spec: {unschedulable: true}"))
+	pods := d.podList()
+	pods[0].Terminating = true
+	check(d.SetPods(pods))
+	d.wait(3 * time.Second)
+	d.addPod("web", "n2")
+	d.wait(9 * time.Second)
+	d.locked(func() {
+		if err := d.expectFate("served", outsideHost); err != nil {
+			d.cell.broke = true
+			d.record("an idle connection broke: %v", err)
+		}
+	})
+	check(d.SetPods(d.podList()[1:]))
 }
 
 // drainAndShutDown empties n1, and switches it off. The successor of its pod is ready in time, if there is another node.

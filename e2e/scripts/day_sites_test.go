@@ -10,6 +10,7 @@ type daySite struct {
 	name                    string
 	nodes, pods             int
 	local, line, bgp, proxy bool
+	transparent             bool   // on the LAN; with BGP it is the default
 	backends                string // their kind, unless they are pods
 }
 
@@ -20,6 +21,7 @@ var daySites = []daySite{
 	{name: "Local, one pod", nodes: 3, pods: 1, local: true},
 	{name: "ConfigMap", nodes: 3, pods: 3, line: true},
 	{name: "ServiceProxy", nodes: 3, pods: 3, proxy: true},
+	{name: "Transparent", nodes: 3, pods: 3, transparent: true},
 	{name: "Nodes", nodes: 3, pods: 3, backends: "Nodes"},
 	{name: "NodePort", nodes: 3, pods: 3, backends: "NodePort"},
 	{name: "BGP", nodes: 3, pods: 3, bgp: true},
@@ -66,6 +68,9 @@ func (s daySite) pool(last int) string {
 	}
 	if s.proxy {
 		settings += ", forwarding: ServiceProxy"
+	}
+	if s.transparent {
+		settings += ", forwarding: Transparent"
 	}
 	if s.backends != "" {
 		settings += ", backends: {kind: " + s.backends + "}"

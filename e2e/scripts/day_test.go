@@ -205,11 +205,11 @@ func (d *day) hasPod(c *connection) bool {
 	})
 }
 
-// continuesElsewhere reports whether the router has moved a connection to nodes that send it to its pod's node. With Transparent
+// continuesElsewhere reports whether a connection has moved to nodes that send it to its pod's node. With Transparent
 // all nodes choose by the same hash, and only the pod's node has state.
 func (d *day) continuesElsewhere(c *connection) bool {
 	ways := d.entries(c.vip)
-	if !d.place.bgp || len(ways) == 0 || slices.Contains(ways, c.entry) {
+	if !d.place.bgp && !d.place.transparent || len(ways) == 0 || slices.Contains(ways, c.entry) {
 		return false
 	}
 	host := c.entry.hostOf(c.backend.Addr())
