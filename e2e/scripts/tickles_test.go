@@ -102,7 +102,8 @@ func (t tickling) Send(from, to netip.AddrPort) error {
 	n := t.process.node
 	t.change(func() {
 		leavesNode := n.hostOf(to.Addr()) != n && to.Addr() != from.Addr()
-		if leavesNode && !n.isLocal(from.Addr()) {
+		entry, _ := n.kernel.connections.find(to, from)
+		if leavesNode && !n.isLocal(from.Addr()) && !entry.DNAT { // the replies of kube-proxy leave from the VIP anyway
 			n.failures = append(n.failures, fmt.Errorf("at %s %s tickled %s from %s, which it lacks", time.Now().Format("04:05.00"), n.name, to, from))
 		}
 		for _, s := range n.client.subscribers {

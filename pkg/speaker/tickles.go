@@ -17,9 +17,6 @@ const (
 	handoverLasts = 2200 * time.Millisecond
 	// withdrawalLasts is how long a node has a VIP after it has withdrawn the route: see package routing.
 	withdrawalLasts = time.Second
-	// slowReplies is how long a node waits that has lost its routers, but keeps the VIP. It still passes all replies, so
-	// its clients hang only once it is switched off.
-	slowReplies = 30 * time.Second
 	// Some fabrics pass no gratuitous ARP. After unheardFor the node asks the election for a successor instead, and
 	// repeats that for askFor.
 	unheardFor, askEvery, askFor = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
@@ -141,9 +138,9 @@ func (t *tickles) followDepartures(now time.Time, replanIn func(time.Duration)) 
 		switch {
 		case !until.IsZero():
 			d.told = true
-			t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: until})
+			t.tickler.Moved(tickle.Move{VIP: r.planned().State, Since: d.since, Until: until})
 		case d.routed:
-			replanIn(slowReplies - now.Sub(d.since))
+			replanIn(tickle.SlowReplies - now.Sub(d.since))
 		case now.Sub(d.since) < askFor:
 			replanIn(askEvery)
 		}
@@ -172,7 +169,7 @@ func (t *tickles) departureOf(was, r *row, now time.Time) *departure {
 func (t *tickles) endOf(d *departure, r *row, now time.Time) time.Time {
 	heardAt, heard := t.heard[r.addr]
 	switch {
-	case d.routed && (r.route.IsEnding() || now.Sub(d.since) >= slowReplies):
+	case d.routed && (r.route.IsEnding() || now.Sub(d.since) >= tickle.SlowReplies): // a cordoned node keeps the VIP
 		return now.Add(withdrawalLasts)
 	case d.routed:
 	case heard:
@@ -213,7 +210,7 @@ func (t *tickles) beginWithdrawal() {
 		if d == nil || !d.diverted {
 			t.tickler.Diverted(r.planned().State)
 		}
-		t.tickler.Moved(tickle.Move{VIP: r.planned().State, Until: time.Now().Add(withdrawalLasts)})
+		t.tickler.Moved(tickle.Move{VIP: r.planned().State, Since: time.Now(), Until: time.Now().Add(withdrawalLasts)})
 	}
 }
 

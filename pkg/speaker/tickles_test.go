@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/plan"
 	"github.com/fairlead/fairlead/pkg/speaker/routing"
@@ -36,7 +37,7 @@ func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
 		"the holder only hears nobody":        {holder, leaving, false, "", time.Minute, false},
 		"a rival announces a VIP that stays":  {holder, holder, true, "n2", time.Minute, false},
 		"the VIP is gone":                     {leaving, holder, true, "n2", 0, false},
-		"the route ends":                      {announcer, withoutRoute, false, "", slowReplies, true},
+		"the route ends":                      {announcer, withoutRoute, false, "", tickle.SlowReplies, true},
 		"replies still pass the node":         {announcer, withoutRoute, false, "n2", 20 * time.Second, false},
 		"the route stays":                     {announcer, announcer, false, "", time.Minute, false},
 		"the node never had a route":          {withoutRoute, withoutRoute, false, "", time.Minute, false},

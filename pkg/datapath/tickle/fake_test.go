@@ -44,6 +44,7 @@ type node struct {
 	mu                            sync.Mutex
 	vip                           *model.VIP // nil: the node lacks it
 	elsewhere, keepsAddress       bool
+	stays                         bool // the VIP does not leave
 	lacksDestroy                  bool
 	readingTakes                  time.Duration
 	connections, prolonged        []model.Connection
@@ -58,7 +59,7 @@ func onNode(t *testing.T, connections []model.Connection, test func(*testing.T, 
 		n := &node{began: time.Now(), vip: vipWith(pod), connections: connections, sent: map[netip.AddrPort][]time.Duration{}}
 		served := func(netip.Addr) *model.VIP { return locked(n, &n.vip) }
 		n.Tickler = New(Config{
-			Kernel: n, Served: served, IsLeaving: func(vip netip.Addr) bool { return served(vip) != nil },
+			Kernel: n, Served: served, IsLeaving: func(vip netip.Addr) bool { return served(vip) != nil && !locked(n, &n.stays) },
 			ServedElsewhere: func(netip.Addr) bool { return locked(n, &n.elsewhere) },
 			Notify:          func() { n.set(func() { n.reconciles++ }) },
 			Count:           func(told int) { n.set(func() { n.counted += told }) },

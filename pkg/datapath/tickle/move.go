@@ -17,16 +17,21 @@ const (
 	neighboursFollow = 200 * time.Millisecond
 	// lastMoment is the margin of a busy node before the VIP leaves.
 	lastMoment = 300 * time.Millisecond
+	// SlowReplies is how long resets wait on a node that goes on passing replies. Its clients hang only if it loses
+	// its power in that time.
+	SlowReplies = 30 * time.Second
 )
 
-// Move says that another node has begun to serve a VIP. This node expects to have the VIP until a time.
+// Move says that another node has begun to serve a VIP.
 type Move struct {
-	VIP   *model.VIP
-	Until time.Time
+	VIP *model.VIP
+	// Since is when the VIP began to leave. This node expects to have it until Until.
+	Since, Until time.Time
 }
 
 // Moved tickles the clients on other hosts, for as long as Config.IsLeaving allows it. Some fabrics learn addresses from
-// packets, and a later tickle would draw the VIP back.
+// packets, and a later tickle would draw the VIP back. The clients of the service proxy are the exception, because
+// their replies leave the node from the VIP anyway.
 func (t *Tickler) Moved(moves ...Move) {
 	t.moves.add(slices.DeleteFunc(moves, func(m Move) bool { return !hasTCP(m.VIP) })...)
 }
@@ -35,14 +40,19 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	sleep(ctx, neighboursFollow)
 	moves = append(moves, t.moves.take()...)
 	until := slices.MinFunc(moves, func(a, b Move) int { return a.Until.Compare(b.Until) }).Until
+	since := slices.MaxFunc(moves, func(a, b Move) int { return a.Since.Compare(b.Since) }).Since
+	vips := model.VIPs(model.Sorted(model.Map(moves, func(m Move) *model.VIP { return m.VIP }), (*model.VIP).Compare))
 	continuing := &batch{Tickler: t, cause: "a VIP has moved, and their connections can go on"}
 	breaking := &batch{Tickler: t, cause: "a VIP has moved, and their connections end"}
+	proxied := &batch{Tickler: t, cause: "a VIP has moved, and their connections through the service proxy end"}
 	isLocal := t.localClients(ctx)
-	t.eachAffected(ctx, model.Map(moves, func(m Move) *model.VIP { return m.VIP }), func(c model.Connection) {
+	t.eachAffected(ctx, vips, func(c model.Connection) {
 		switch {
 		case isLocal(c): // its answer would stay on this node: see Released
 		case hasSNATToVIP(c):
 			continuing.add(c)
+		case vips.Find(c.To.Addr()).UsesServiceProxy(c.Frontend()):
+			proxied.add(c)
 		default:
 			breaking.add(c)
 		}
@@ -54,6 +64,11 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	breaking.start(ctx, func() {
 		sleep(ctx, time.Until(until)-lead)
 		breaking.send(ctx, t.IsLeaving)
+	})
+	// The service proxy passes replies without the VIP. A speaker that ends tickles at once.
+	proxied.start(ctx, func() {
+		sleep(ctx, SlowReplies-time.Since(since))
+		proxied.send(ctx, func(vip netip.Addr) bool { return t.IsLeaving(vip) || !t.serves(vip) })
 	})
 }
 

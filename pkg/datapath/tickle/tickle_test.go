@@ -14,7 +14,7 @@ const handover = 2200 * time.Millisecond
 
 func (n *node) handOver(vip *model.VIP) {
 	n.Diverted(vip)
-	n.Moved(Move{VIP: vip, Until: time.Now().Add(handover)})
+	n.Moved(Move{VIP: vip, Since: time.Now(), Until: time.Now().Add(handover)})
 	n.after(handover)
 	n.set(func() { n.vip = nil })
 	n.after(time.Minute)
@@ -37,7 +37,7 @@ func TestWhoIsTickledInAMove(t *testing.T) {
 	}{
 		"a client of a pod waits for its reply first": {outsider, 80, pod, nodeIP, true, late},
 		"with the policy Local":                       {outsider, 80, pod, outsider.Addr(), true, late},
-		"through the service proxy":                   {outsider, 82, pod, nodeIP, true, late},
+		"through the service proxy":                   {outsider, 82, pod, nodeIP, true, "[30s 30.55s 31.1s]"},
 		"in a port range":                             {outsider, 1500, pod, nodeIP, true, late},
 		"a backend that sees the VIP":                 {outsider, 80, pod, web.Addr(), true, early},
 		"idle since the last move":                    {outsider, 80, pod, web.Addr(), false, early},
@@ -61,6 +61,19 @@ func TestWhoIsTickledInAMove(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheClientsOfTheServiceProxyGetNoTickleIfTheVIPReturns(t *testing.T) {
+	vip := &model.VIP{Addr: web.Addr(), ServiceProxyFrontends: []model.Frontend{frontend}}
+	onNode(t, []model.Connection{masqueraded(outsider)}, func(t *testing.T, n *node) {
+		n.Moved(Move{VIP: vip, Since: time.Now(), Until: time.Now().Add(handover)})
+		n.after(10 * time.Second)
+		n.set(func() { n.stays = true })
+		n.after(time.Minute)
+		if len(n.sent) > 0 {
+			t.Errorf("tickles %v, want none", n.sent)
+		}
+	})
 }
 
 func TestManyClientsArePaced(t *testing.T) {
