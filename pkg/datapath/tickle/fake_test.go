@@ -1,8 +1,10 @@
 package tickle
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"net/netip"
 	"slices"
 	"sync"
@@ -47,6 +49,7 @@ type node struct {
 	stays                         bool // the VIP does not leave
 	lacksDestroy                  bool
 	readingTakes                  time.Duration
+	listedByIPVS                  int // before its deadline; 0: all
 	connections, prolonged        []model.Connection
 	sockets                       []model.Socket
 	sent                          map[netip.AddrPort][]time.Duration
@@ -105,7 +108,14 @@ func (n *node) Tracked(_ time.Time, visit func(model.Connection)) (bool, error) 
 }
 
 func (n *node) Balanced(deadline time.Time, visit func(model.Connection)) (bool, error) {
-	return n.Tracked(deadline, func(c model.Connection) { visit(model.Connection{Client: c.Client, To: c.To, Backend: c.Backend}) })
+	read, most := 0, cmp.Or(locked(n, &n.listedByIPVS), math.MaxInt)
+	_, err := n.Tracked(deadline, func(c model.Connection) {
+		read++
+		if read <= most {
+			visit(model.Connection{Client: c.Client, To: c.To, Backend: c.Backend})
+		}
+	})
+	return read <= most, err
 }
 
 func (n *node) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {

@@ -17,8 +17,8 @@ import (
 const (
 	// balancedWithin limits a reading of IPVS. For each page of the list, most kernels walk the table from the beginning.
 	balancedWithin = 400 * time.Millisecond
-	// keptAtMost limits the wait of a backend. It allows for a reading with its pause, and for the next one.
-	keptAtMost = 4 * balancedWithin
+	// keptAtMost limits the wait of a backend. It allows for a listing with its pause, and for the next one.
+	keptAtMost = 4 * (balancedWithin + trackedWithin)
 	// afterRemoval is the time for the removal, and for the kernel to forget the connections.
 	afterRemoval = 500 * time.Millisecond
 )
@@ -138,17 +138,19 @@ func (t *Tickler) listRemoved(removals []*removal) map[model.Frontend]*batch {
 	if len(batches) == 0 {
 		return nil
 	}
-	all, err := t.Kernel.Balanced(time.Now().Add(balancedWithin), func(c model.Connection) {
+	listed := map[client]bool{}
+	all, err := t.eachOfIPVS(func(c model.Connection) {
 		vip := vips[c.To.Addr()]
-		if vip == nil {
+		if vip == nil || listed[client{c.Client, c.To}] {
 			return
 		}
-		exact := model.PortBackend{Frontend: c.Frontend(), Backend: c.Backend}
-		inRange := model.PortBackend{Frontend: vip.LeaderOf(c.Frontend()), Backend: netip.AddrPortFrom(c.Backend.Addr(), 0)}
-		if removed[exact] {
-			batches[exact.Frontend].add(c)
-		} else if removed[inRange] {
-			batches[inRange.Frontend].add(c)
+		to := model.PortBackend{Frontend: c.Frontend(), Backend: c.Backend}
+		if !removed[to] {
+			to = model.PortBackend{Frontend: vip.LeaderOf(c.Frontend()), Backend: netip.AddrPortFrom(c.Backend.Addr(), 0)} // in a range
+		}
+		if removed[to] {
+			listed[client{c.Client, c.To}] = true
+			batches[to.Frontend].add(c)
 		}
 	})
 	for port, b := range batches {
@@ -158,6 +160,21 @@ func (t *Tickler) listRemoved(removals []*removal) map[model.Frontend]*batch {
 		}
 	}
 	return batches
+}
+
+// eachOfIPVS visits the connections of IPVS, some of them twice, and reports whether its own table was enough. Up to
+// Linux 6.12 at least, a large one takes too long. conntrack then has the masqueraded connections.
+func (t *Tickler) eachOfIPVS(visit func(model.Connection)) (all bool, err error) {
+	all, err = t.Kernel.Balanced(time.Now().Add(balancedWithin), visit)
+	if all {
+		return true, err
+	}
+	_, errTracked := t.Kernel.Tracked(time.Now().Add(trackedWithin), func(c model.Connection) {
+		if !c.DNAT && c.Backend != c.To {
+			visit(c)
+		}
+	})
+	return false, cmp.Or(err, errTracked)
 }
 
 // tellOfRemoval waits for another backend, which sends the resets. Without one IPVS answers by ICMP, and TCP ignores that.

@@ -190,6 +190,20 @@ func TestTheClientsOfARemovedBackendWaitForAnotherOne(t *testing.T) {
 	})
 }
 
+func TestConntrackHasTheClientsThatIPVSListsTooLate(t *testing.T) {
+	ofServiceProxy := masqueraded(at("10.244.1.10:40000"))
+	ofServiceProxy.DNAT = true
+	onNode(t, []model.Connection{masqueraded(outsider), masqueraded(ownPod), ofServiceProxy}, func(t *testing.T, n *node) {
+		n.set(func() { n.listedByIPVS = 1 })
+		n.reconcile(vipWith(pod, pod2))
+		n.reconcile(vipWith(pod2))
+		n.after(5 * time.Second)
+		if len(n.sent) != 2 || len(n.sent[outsider]) != rounds || len(n.sent[ownPod]) != rounds {
+			t.Errorf("tickles %v, want %d for each of %s and %s", n.sent, rounds, outsider, ownPod)
+		}
+	})
+}
+
 func TestOnlyTheClientsOfTheRemovedBackendAreTickledInARange(t *testing.T) {
 	rangeWith := func(pods ...netip.AddrPort) *model.VIP {
 		vip := vipWith(model.Map(pods, func(p netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(p.Addr(), 0) })...)
