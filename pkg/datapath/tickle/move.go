@@ -68,7 +68,9 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	// The service proxy passes replies without the VIP. A speaker that ends tickles at once.
 	proxied.start(ctx, func() {
 		sleep(ctx, SlowReplies-time.Since(since))
-		proxied.send(ctx, func(vip netip.Addr) bool { return t.IsLeaving(vip) || !t.serves(vip) })
+		hasReturned := cached(t.stays)
+		proxied.drop(func(c client) bool { return hasReturned(c.frontend.Addr()) })
+		proxied.send(ctx, func(vip netip.Addr) bool { return !t.stays(vip) })
 	})
 }
 
@@ -132,3 +134,5 @@ func carriesTCP(vip *model.VIP, service model.Frontend) bool {
 }
 
 func (t *Tickler) serves(vip netip.Addr) bool { return t.Served(vip) != nil }
+
+func (t *Tickler) stays(vip netip.Addr) bool { return t.serves(vip) && !t.IsLeaving(vip) }
