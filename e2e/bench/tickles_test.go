@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 )
 
 // BenchmarkTickles moves a VIP with many clients that only wait, while another client sends requests. Clients and
@@ -49,6 +50,9 @@ func BenchmarkTickles(b *testing.B) {
 	moved := time.Now()
 	scenario.Must(b, s.MoveTo(ctx, vip, "n2"))
 	deadline := moved.Add(20 * time.Second)
+	if forwarding == v1alpha1.ForwardServiceProxy {
+		deadline = deadline.Add(tickle.SlowReplies)
+	}
 	one, other := first(deadline)[vip], second(deadline)[vip]
 	requests, err := probe.Stop()
 	scenario.Must(b, err)

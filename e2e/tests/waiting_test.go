@@ -18,6 +18,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 )
 
 // The clients of these tests only wait. LAB_ARGS="--manifests $PWD/e2e/tests/testdata/no-tickle" makes the tests fail.
@@ -165,7 +166,9 @@ func TestWaitingClientsLearnOfAMove(t *testing.T) {
 		time.Sleep(5 * time.Second) // for four seconds a backend on the last holder does not see the VIP
 		return n.play(places, func() {
 			n.moveAllTo("n2")
+			proxyResets := time.Now().Add(tickle.SlowReplies)
 			n.awaitLastingEntries("n2")
+			time.Sleep(time.Until(proxyResets))
 		})
 	})
 }
@@ -242,7 +245,7 @@ func TestWaitingClientsLearnOfAChangedRoute(t *testing.T) {
 			must(t, leave(ctx, netip.Addr{}, "n1"))
 			must(t, router.WaitForHops(ctx, 1, n.addresses()...))
 			if name == "cordon" {
-				time.Sleep(30 * time.Second) // the node waits for slow replies
+				time.Sleep(tickle.SlowReplies)
 			}
 		}); err != nil {
 			t.Errorf("after a %s: %v", name, err)
