@@ -1,0 +1,135 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// TestADrainKeepsTheConnectionsOfTransparent drains the holder n1, whose pod terminates and is replaced on n2. The clients are
+// idle until then, so n2 learns of them only by tickles. These come while the pod terminates, so n2 must keep its weight.
+func TestADrainKeepsTheConnectionsOfTransparent(t *testing.T) {
+	s, _ := connect(t)
+	skipIfIsolated(t, s)
+	s.TemporaryPool(t, scenario.OnNodes("n1", "n2"))
+	attempt := 0
+	flawless(t, func() error {
+		attempt++
+		d := &drainedSite{Scenario: s, t: t, app: fmt.Sprint("drained", attempt), open: map[*connection]string{}}
+		return d.play()
+	})
+}
+
+// drainedSite has a Service with the pods APP-1 on n1 and APP-2 on n3.
+type drainedSite struct {
+	*scenario.Scenario
+	t         *testing.T
+	app       string
+	addresses []netip.Addr
+	open      map[*connection]string // with their pods
+}
+
+func (d *drainedSite) play() (failures error) {
+	t, terminating := d.t, d.app+"-1"
+	d.addresses = linesService(t, d.Scenario, d.app, v1alpha1.ForwardTransparent, "n1", "n3")
+	for _, addr := range d.addresses {
+		waitForListener(t, d.Scenario, addr)
+		moveTo(t, d.Scenario, addr, "n1")
+	}
+	d.awaitTunnels("n1", 1)
+	d.awaitTunnels("n2", 2)
+	d.connectToBothPods()
+
+	must(t, d.Cordon(t.Context(), "n1", true))
+	defer func() { must(t, d.Cordon(context.Background(), "n1", false)) }()
+	must(t, d.TerminatePod(t.Context(), terminating))
+	for _, addr := range d.addresses {
+		awaitHolder(t, d.Scenario, addr, "n2")
+	}
+	for i := range 8 {
+		addr := d.addresses[i%len(d.addresses)]
+		if c, pod := d.dial(addr); pod == terminating || !scenario.Mentions(c.answer.Text(), d.HostAddress(t, "client", addr.Is4())) {
+			failures = errors.Join(failures, fmt.Errorf("during the drain, a new connection to %s is answered by %q", addr, c.answer.Text()))
+		}
+	}
+	d.await("n2", "nft list table inet fairlead", func(rules string) bool { return !strings.Contains(rules, "divert-syn") })
+	d.replacePod()
+
+	for c, pod := range d.open {
+		if answer, err := c.ask(); err != nil || answer != pod {
+			failures = errors.Join(failures, fmt.Errorf("a connection to %s is answered by %q: %w", pod, answer, err))
+		}
+		c.end()
+	}
+	for _, addr := range d.addresses {
+		service := fmt.Sprintf("FWM  %d ", model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}.ForSYNs().Mark)
+		d.await("n2", "ipvsadm -Ln", func(table string) bool { return !strings.Contains(table, service) })
+	}
+	return failures
+}
+
+func (d *drainedSite) dial(addr netip.Addr) (*connection, string) {
+	c, pod := openConnection(d.t, d.Scenario, "client", addr, 9000)
+	d.open[c] = pod
+	return c, pod
+}
+
+// connectToBothPods opens at least three connections to each pod by each address.
+func (d *drainedSite) connectToBothPods() {
+	for _, addr := range d.addresses {
+		counts := map[string]int{}
+		must(d.t, scenario.Until(withTimeout(d.t.Context(), d.t), func() error {
+			_, pod := d.dial(addr)
+			counts[pod]++
+			if min(counts[d.app+"-1"], counts[d.app+"-2"]) < 3 {
+				return fmt.Errorf("the connections to %s go to %v", addr, counts)
+			}
+			return nil
+		}))
+	}
+}
+
+func (d *drainedSite) replacePod() {
+	addLinesPod(d.t, d.Scenario, d.app, 3, "n2")
+	d.t.Cleanup(func() { must(d.t, d.DeletePod(withTimeout(context.Background(), d.t), d.app+"-3")) })
+	for _, addr := range d.addresses {
+		must(d.t, scenario.Until(withTimeout(d.t.Context(), d.t), func() error {
+			service, _, err := scenario.ReadVirtualService(d.t.Context(), d.Cluster, "n2", netip.AddrPortFrom(addr, 9000))
+			if err == nil && len(service.Weights) < 3 {
+				return fmt.Errorf("n2 lacks the new pod: %v", service)
+			}
+			return err
+		}))
+	}
+}
+
+// awaitTunnels waits until a node has some tunnels for each address. Until their probes have passed, it masquerades.
+func (d *drainedSite) awaitTunnels(node string, tunnels int) {
+	for _, addr := range d.addresses {
+		mark := model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}.Outside().Mark
+		command := fmt.Sprintf("ipvsadm -Ln -f %d", mark)
+		if addr.Is6() {
+			command += " -6"
+		}
+		d.await(node, command, func(table string) bool { return strings.Count(table, "Tunnel") == tunnels })
+	}
+}
+
+// await repeats a command on a node until its output is right.
+func (d *drainedSite) await(node, command string, isRight func(output string) bool) {
+	ctx := withTimeout(d.t.Context(), d.t)
+	must(d.t, scenario.Until(ctx, func() error {
+		output, err := d.Output(ctx, node, strings.Fields(command)...)
+		if err == nil && !isRight(output) {
+			return fmt.Errorf("%s on %s prints:\n%s", command, node, output)
+		}
+		return err
+	}))
+}
