@@ -73,6 +73,7 @@ nav:
       - operate/monitoring.md
       - operate/runbooks.md
       - operate/maintenance.md
+      - operate/planned-moves.md
       - operate/upgrade.md
       - operate/large-clusters.md
       - operate/firewalls.md

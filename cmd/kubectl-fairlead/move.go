@@ -16,8 +16,8 @@ import (
 // connectionsInAMove is a paragraph of the help of move and rebalance.
 const connectionsInAMove = `New connections work throughout. Open connections to pods break with forwarding Masquerade,
 the default, and with ServiceProxy or externalTrafficPolicy Local. They go on with Transparent,
-Direct and Tunnel, if the scheduler is the default, mh. For other backends, see
-docs/concepts/forwarding.md#connections-when-a-vip-moves.`
+Direct and Tunnel, if the scheduler is the default, mh, and the backends have not changed since
+they began. For all cases, see docs/operate/planned-moves.md.`
 
 const moveLong = `Asks the holder of a VIP to hand it over to another node, and waits
 until that node announces the VIP. For a Service, all VIPs are moved one after the other.

@@ -15,7 +15,8 @@ const (
 	ForwardMasquerade Forwarding = "Masquerade"
 	// ForwardTransparent shows the client's address to pods. Packets to a pod on another node travel
 	// through a tunnel to that node, and the node answers the client directly. So connections
-	// continue when another node takes over the VIP. Pods may listen on any port.
+	// continue when another node takes over the VIP, unless the pods have changed since they began.
+	// Pods may listen on any port.
 	ForwardTransparent Forwarding = "Transparent"
 	// ForwardDirect sends packets unchanged to a backend on the same link-layer network, and the
 	// backend answers the client directly (direct server return). The backend is a node or a

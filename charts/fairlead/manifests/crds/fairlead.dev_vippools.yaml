@@ -385,7 +385,7 @@ spec:
                   forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
                   and Transparent for pods of a pool with BGP in announce and the scheduler mh.
                   With Transparent, Direct and Tunnel the backends see the client's address, the client gets the answer
-                  directly, not through the holder of the VIP, and connections continue when the VIP moves.
+                  directly, not through the holder of the VIP, and most connections continue when the VIP moves.
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
                   Static, and pods on the host network) and that listen on the port of the Service. For other
                   backends the speaker uses Masquerade, and an event of the VIP states the reason.
