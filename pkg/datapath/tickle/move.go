@@ -42,7 +42,7 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	until := slices.MinFunc(moves, func(a, b Move) int { return a.Until.Compare(b.Until) }).Until
 	since := slices.MaxFunc(moves, func(a, b Move) int { return a.Since.Compare(b.Since) }).Since
 	vips := model.VIPs(model.Sorted(model.Map(moves, func(m Move) *model.VIP { return m.VIP }), (*model.VIP).Compare))
-	continuing := &batch{Tickler: t, cause: "a VIP has moved, and their connections can go on"}
+	continuing := &batch{Tickler: t, cause: "a VIP has moved, and their connections go on only if the next holder picks the same backend"}
 	breaking := &batch{Tickler: t, cause: "a VIP has moved, and their connections end"}
 	proxied := &batch{Tickler: t, cause: "a VIP has moved, and their connections through the service proxy end"}
 	isLocal := t.localClients(ctx)

@@ -32,7 +32,7 @@ func (t *Tickler) handleDiversions(ctx context.Context, vips []*model.VIP) {
 			masqueraded[client{c.Client, c.To}] = true
 		}
 	})
-	b := &batch{Tickler: t, cause: "a VIP has moved, and their connections go on through tunnels"}
+	b := &batch{Tickler: t, cause: "a VIP has moved, and their connections go on only if the next holder picks the same pod"}
 	isLocal := t.localClients(ctx)
 	var all bool
 	all, b.err = t.Kernel.Balanced(time.Now().Add(balancedWithin), func(c model.Connection) {
