@@ -9,35 +9,37 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// BenchmarkAblation shows where the time of Masquerade goes. The holder loses its speaker, and then one group of chains
-// after the other. The lab is of no use afterwards.
+// ablation is a difference between the holder and the limit, and the command that ends it on one of both.
+type ablation struct{ without, node, command string }
+
+var ablations = []ablation{
+	{"nothing", nodeHolder, "true"},
+	{"restoring-replies", nodeHolder, "nft flush chain inet fairlead reply-check"},
+	// A kernel that once had a routing rule keeps the slow lookup, so the limit gets such rules instead.
+	{"routing-rules", nodeLimit, "for table in 7476 7477; do ip rule add priority 76 iif lo fwmark $table lookup $table; done"},
+	// From here on the holder's own pod gets its first packets directly.
+	{"chains-of-the-loop", nodeHolder, deleteChains("route-output", "raw-prerouting", "prerouting-before-conntrack", "filter-forward")},
+	{"prerouting", nodeHolder, deleteChains("filter-prerouting")},
+	{"input-and-output", nodeHolder, deleteChains("filter-input", "output-before-ipvs", "output-after-ipvs", "nat-output")},
+	{"postrouting", nodeHolder, deleteChains("filter-postrouting")},
+}
+
+// BenchmarkAblation shows what keeps Masquerade from the limit of BenchmarkLimit. The holder loses its speaker, and then one
+// group of rules after the other. The lab is of no use afterwards.
 func BenchmarkAblation(b *testing.B) {
 	s, ctx := connect(b)
 	if nodes, err := s.Nodes(ctx); err != nil || len(nodes) != packetNodes {
 		b.Skipf("needs %d nodes: run make bench-ablation", packetNodes)
 	}
-	c := newPacketbed(b, s)
-	duels := []duel{c.againstKubeProxy(b, masquerade, farPod), c.withoutVIP("no-vip", holderPod)}
-	c.holdWithoutSpeakers(b, duels[0].ours)
-	for _, step := range []struct{ without, command string }{
-		{"nothing", "true"},
-		{"prerouting", deleteChains("filter-prerouting")},
-		{"input-and-output", deleteChains("filter-input", "output-before-ipvs", "output-after-ipvs", "nat-output")},
-		{"postrouting", deleteChains("filter-postrouting")},
-		{"snat_reroute", "sysctl -qw net.ipv4.vs.snat_reroute=0"},
-	} {
+	c, limit := newLimitbed(b, s)
+	c.families = []ipFamily{ipv4}
+	holder := c.holderEntry(b, "today", nodeHolder)
+	c.holdWithoutSpeaker(b, holder.far, holder.own)
+	for _, step := range ablations {
 		b.Run("without="+step.without, func(b *testing.B) {
-			// Unanswered SYNs would use up the ports for masquerading. IPVS forgets them with their backend.
-			_, err := c.Output(b.Context(), nodeHolder, "sh", "-ec", step.command+`
-				sysctl -qw net.ipv4.vs.expire_nodest_conn=1
-				saved=$(ipvsadm -Sn); ipvsadm -C; sleep 2; echo "$saved" | ipvsadm -R`)
+			_, err := c.Output(b.Context(), step.node, "sh", "-ec", step.command)
 			must(b, err)
-			for _, node := range []string{nodeHolder, nodePlain, nodeFar} {
-				_, err := c.Output(b.Context(), node, "conntrack", "-F")
-				must(b, err)
-			}
-			c.compareBursts(b, "new", duels)
-			c.compareHolders(b, duels[:1])
+			c.compareWithLimit(b, limit, holder)
 		})
 	}
 }
@@ -50,20 +52,20 @@ func deleteChains(chains ...string) string {
 	return strings.Join(commands, "\n")
 }
 
-// holdWithoutSpeakers kills the speakers of all candidates, and gives the holder its VIPs without a lifetime.
-func (c *packetbed) holdWithoutSpeakers(b *testing.B, vips addressPair) {
+// holdWithoutSpeaker kills the holder's speaker, and gives the node its VIPs without a lifetime.
+func (c *packetbed) holdWithoutSpeaker(b *testing.B, pairs ...addressPair) {
 	b.Helper()
-	for _, node := range []string{nodeFar, nodeThird, nodeHolder} {
-		must(b, c.Fault(b.Context(), cluster.KillSpeaker, node))
-		b.Cleanup(func() { must(b, c.Fault(context.Background(), cluster.StartSpeaker, node)) })
-	}
-	for _, vip := range vips {
-		_, err := c.Output(b.Context(), nodeHolder, "ip", "address", "replace", vip.String(), "dev", "lo")
-		must(b, err)
-		b.Cleanup(func() {
-			_, err := c.Output(context.Background(), nodeHolder, "ip", "address", "flush", "dev", "lo", "to", vip.String())
+	must(b, c.Fault(b.Context(), cluster.KillSpeaker, nodeHolder))
+	b.Cleanup(func() { must(b, c.Fault(context.Background(), cluster.StartSpeaker, nodeHolder)) })
+	for _, vips := range pairs {
+		for _, vip := range vips {
+			_, err := c.Output(b.Context(), nodeHolder, "ip", "address", "replace", vip.String(), "dev", "lo")
 			must(b, err)
-		})
+			b.Cleanup(func() {
+				_, err := c.Output(context.Background(), nodeHolder, "ip", "address", "flush", "dev", "lo", "to", vip.String())
+				must(b, err)
+			})
+		}
+		c.route(b, vips, nodeHolder)
 	}
-	c.route(b, vips, nodeHolder)
 }

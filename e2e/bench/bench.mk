@@ -45,10 +45,23 @@ bench-datapath: bench-packets
 # beside kube-proxy and beside a node without Fairlead. Also downloads through limited links, beside ServiceProxy.
 # MANIFESTS=e2e/bench/no-policy-loop shows what the loop for NetworkPolicies costs.
 .PHONY: bench-packets
-bench-packets: setup
+bench-packets: bench-limit
 	$(call bench_packets,$(MANIFESTS))
 
-# Where the time of Masquerade goes: the holder loses one group of chains after the other. Needs a quiet machine.
+# Of these only Masquerade on a holder with a backend pod: this tree, the last release and kube-proxy, each beside IPVS with one SNAT rule.
+.PHONY: bench-limit
+bench-limit: setup
+	release=$$(e2e/release.sh $(lastword $(RELEASE))) && FAIRLEAD_E2E=1 FAIRLEAD_UPGRADE=1 $(GO) test -count=1 -timeout 30m \
+	  -exec "$(CURDIR)/bin/lab run --nodes 5 --release $$release --" -run '^$$' -bench Limit -benchtime 1x ./e2e/bench
+
+# New connections beside kube-proxy's default mode, with each number of Services in SIZES.
+SIZES ?= 100 1000 5000
+.PHONY: bench-iptables
+bench-iptables: setup
+	FAIRLEAD_E2E=1 FAIRLEAD_SIZES='$(SIZES)' $(GO) test -count=1 -timeout 60m -run '^$$' -bench BesideIPTables -benchtime 1x \
+	  -exec "$(CURDIR)/bin/lab run --nodes 3 --kube-proxy none,iptables --" ./e2e/bench
+
+# What keeps Masquerade from that limit: the holder loses one group of rules after the other. Needs a quiet machine.
 .PHONY: bench-ablation
 bench-ablation: setup
 	FAIRLEAD_E2E=1 $(GO) test -count=1 -timeout 30m -exec "$(CURDIR)/bin/lab run --nodes 5 --" \

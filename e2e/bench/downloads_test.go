@@ -24,6 +24,9 @@ const (
 	downloadRounds      = 5
 )
 
+// downloadPool is the key of the only pool of BenchmarkDownloads.
+const downloadPool = "downloads"
+
 // BenchmarkDownloads measures downloads from pods on three nodes whose links are limited. With ServiceProxy, as with
 // MetalLB, all answers leave by the link of the holder. With Transparent each leaves by the link of its own node.
 func BenchmarkDownloads(b *testing.B) {
@@ -34,8 +37,8 @@ func BenchmarkDownloads(b *testing.B) {
 	if isolated {
 		b.Skip("an isolated datapath only masquerades")
 	}
-	c := &packetbed{testbed: &testbed{Scenario: s}}
-	c.pool = s.TemporaryPool(b, scenario.OnNodes(nodes[0]), func(spec *v1alpha1.VIPPoolSpec) { spec.AllowServiceProxy = true })
+	c := &packetbed{testbed: &testbed{Scenario: s}, pools: map[string]string{}}
+	c.pools[downloadPool] = s.TemporaryPool(b, scenario.OnNodes(nodes[0]), func(spec *v1alpha1.VIPPoolSpec) { spec.AllowServiceProxy = true })
 	for _, node := range nodes {
 		name := "download-" + node
 		_, err := s.AddPod(b.Context(), cluster.Pod{
@@ -72,7 +75,7 @@ func (c *packetbed) downloadsBy(b *testing.B, forwarding v1alpha1.Forwarding, po
 	service := c.temporaryService(b, "download-"+strings.ToLower(string(forwarding)), func(service *corev1.Service) {
 		scenario.IPv4Only(service)
 		service.Spec.Selector = map[string]string{"app": "download"}
-		service.Annotations = map[string]string{viprequest.AnnotationPool: c.pool, viprequest.AnnotationForwarding: string(forwarding)}
+		service.Annotations = map[string]string{viprequest.AnnotationPool: c.pools[downloadPool], viprequest.AnnotationForwarding: string(forwarding)}
 	})
 	ctx := withTimeout(b.Context(), b)
 	mode := corev1.LoadBalancerIPModeProxy

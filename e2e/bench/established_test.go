@@ -15,9 +15,9 @@ import (
 const endsAtEntry, endsAtBackend, endsAtClient = 1, 2, 3
 
 // compareEstablished measures the packets of established connections on their whole way.
-func (c *packetbed) compareEstablished(b *testing.B, duels []duel) {
-	for _, traffic := range []load.Traffic{load.ToServer, load.FromServer, load.Download} {
-		eachDuel(b, "established="+string(traffic), duels, func(b *testing.B, d duel, family ipFamily) {
+func (c *packetbed) compareEstablished(b *testing.B, duels []duel, kinds ...load.Traffic) {
+	for _, traffic := range kinds {
+		c.eachDuel(b, "established="+string(traffic), duels, func(b *testing.B, d duel, family ipFamily) {
 			ours, rival := fastest(b, c.sendSegments(b, d, family, traffic), d.ours[family], burstRounds/2)
 			reportBursts(b, "send/s", ours, rival)
 		})
@@ -27,6 +27,14 @@ func (c *packetbed) compareEstablished(b *testing.B, duels []duel) {
 // compareHolders measures the time of the holder alone, beside that of the node with kube-proxy. The holder limits
 // what a VIP can carry. The duels have their backends on nodeFar, and only the first has answers through the holder.
 func (c *packetbed) compareHolders(b *testing.B, duels []duel) {
+	c.endPacketsOnArrival(b)
+	c.compareShares(b, duels, load.ToServer, nodeFar, endsAtBackend)
+	c.compareShares(b, duels[:1], load.FromServer, "client", endsAtClient)
+	c.compareShares(b, duels, load.SYNs, nodeFar, endsAtBackend)
+}
+
+// endPacketsOnArrival lets the hosts drop and count the packets with their DSCP values.
+func (c *packetbed) endPacketsOnArrival(b *testing.B) {
 	for host, dscp := range map[string]int{
 		nodeHolder: endsAtEntry, nodePlain: endsAtEntry, nodeFar: endsAtBackend, "client": endsAtClient,
 	} {
@@ -39,31 +47,24 @@ func (c *packetbed) compareHolders(b *testing.B, duels []duel) {
 			must(b, err)
 		})
 	}
-	for _, part := range []struct {
-		traffic load.Traffic
-		duels   []duel
-		next    string
-		dscp    int
-	}{
-		{load.ToServer, duels, nodeFar, endsAtBackend},
-		{load.FromServer, duels[:1], "client", endsAtClient},
-		{load.SYNs, duels, nodeFar, endsAtBackend},
-	} {
-		eachDuel(b, "holder="+string(part.traffic), part.duels, func(b *testing.B, d duel, family ipFamily) {
-			c.takeEnded(b, part.next)
-			results := c.sendSegments(b, d, family, part.traffic, fmt.Sprintf("--share=%d,%d", endsAtEntry, part.dscp))
-			if ended, sent := c.takeEnded(b, part.next), len(results)*int(results[0].Done); ended < sent {
-				b.Fatalf("only %d of %d packets have passed the node of entry", ended, sent)
-			}
-			var ours, rival []float64
-			for _, round := range roundsOf(results, d.ours[family]) {
-				ours, rival = append(ours, round[0].P50US), append(rival, round[1].P50US)
-			}
-			b.ReportMetric(median(ours), "us")
-			b.ReportMetric(median(rival), "rival-us")
-			figures{"packet/s": rival}.reportRatio(b, figures{"packet/s": ours}) // of times, so in reverse
-		})
-	}
+}
+
+// compareShares measures the time between the arrival of packets at the node of entry, and at the next host.
+func (c *packetbed) compareShares(b *testing.B, duels []duel, traffic load.Traffic, next string, dscp int) {
+	c.eachDuel(b, "holder="+string(traffic), duels, func(b *testing.B, d duel, family ipFamily) {
+		c.takeEnded(b, next)
+		results := c.sendSegments(b, d, family, traffic, fmt.Sprintf("--share=%d,%d", endsAtEntry, dscp))
+		if ended, sent := c.takeEnded(b, next), len(results)*int(results[0].Done); ended < sent {
+			b.Fatalf("only %d of %d packets have passed the node of entry", ended, sent)
+		}
+		var ours, rival []float64
+		for _, round := range roundsOf(results, d.ours[family]) {
+			ours, rival = append(ours, round[0].P50US), append(rival, round[1].P50US)
+		}
+		b.ReportMetric(median(ours), "us")
+		b.ReportMetric(median(rival), "rival-us")
+		figures{"packet/s": rival}.reportRatio(b, figures{"packet/s": ours}) // of times, so in reverse
+	})
 }
 
 // takeEnded returns how many packets of compareHolders a host has dropped since the last call.

@@ -38,7 +38,8 @@ var portsIdle = []uint16{83, 84, 85}
 // packetbed contains the backends of BenchmarkPackets, and makes ways to them.
 type packetbed struct {
 	*testbed
-	pool       string
+	families   []ipFamily             // that are measured
+	pools      map[string]string      // by holder
 	ends       map[string]addressPair // by pod
 	namespaces map[string]string      // by host
 	made       int                    // Services for kube-proxy
@@ -46,21 +47,30 @@ type packetbed struct {
 	balanced, sources addressPair
 }
 
+// newPacketbed makes the nodes of BenchmarkPackets.
 func newPacketbed(b *testing.B, s *scenario.Scenario) *packetbed {
+	b.Helper()
+	c := packetbedWithPods(b, s, nodeFar, nodePlain, nodeHolder, nodeIdle, nodeThird)
+	c.removeFairlead(b, nodePlain)
+	c.pools[nodeHolder] = s.TemporaryPool(b, scenario.OnNodes(nodeHolder, nodeFar, nodeThird), func(spec *v1alpha1.VIPPoolSpec) {
+		spec.PreferredNodes = []v1alpha1.PreferredNodes{{Weight: 100, NodeSelector: *scenario.NodesNamed(nodeHolder)}}
+	})
+	return c
+}
+
+// packetbedWithPods gives some nodes a pod each, which the client reaches through its node.
+func packetbedWithPods(b *testing.B, s *scenario.Scenario, nodes ...string) *packetbed {
 	b.Helper()
 	c := &packetbed{
 		testbed: &testbed{Scenario: s}, ends: map[string]addressPair{}, namespaces: map[string]string{},
+		families: []ipFamily{ipv4, ipv6}, pools: map[string]string{},
 		balanced: parseAddresses("10.87.230.0", "fd87::230:0"), sources: parseAddresses("10.87.2.0", "fd87::2:0"),
 	}
-	c.removeFairlead(b, nodePlain)
-	c.pool = s.TemporaryPool(b, scenario.OnNodes(nodeHolder, nodeFar, nodeThird), func(spec *v1alpha1.VIPPoolSpec) {
-		spec.PreferredNodes = []v1alpha1.PreferredNodes{{Weight: 100, NodeSelector: *scenario.NodesNamed(nodeHolder)}}
-	})
 	listen := fmt.Sprintf("tcp:%d", portLines)
 	s.Serve(b, farHost, listen)
 	c.nodes, c.backends = []string{farHost}, []addressPair{c.addressesOf(b, farHost)}
-	for _, node := range []string{nodeFar, nodePlain, nodeHolder, nodeIdle, nodeThird} {
-		name := "pod-" + node
+	for _, node := range nodes {
+		name := podOf(node)
 		_, err := s.AddPod(b.Context(), cluster.Pod{
 			Name: name, Node: node, Listen: []string{listen}, Labels: map[string]string{"app": name},
 		})
@@ -71,6 +81,8 @@ func newPacketbed(b *testing.B, s *scenario.Scenario) *packetbed {
 	}
 	return c
 }
+
+func podOf(node string) string { return "pod-" + node }
 
 // route lets the client reach addresses through a node.
 func (c *packetbed) route(b *testing.B, to addressPair, node string) {
@@ -137,10 +149,16 @@ func (c *packetbed) byKubeProxy(b *testing.B, backend string) addressPair {
 }
 
 // byVIP returns VIPs of the holder.
-func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) (to addressPair) {
+func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) addressPair {
 	b.Helper()
-	service := c.serviceFor(b, forwarding, backend, func(service *corev1.Service) {
-		service.Annotations = map[string]string{viprequest.AnnotationPool: c.pool, viprequest.AnnotationForwarding: forwarding}
+	return c.byVIPOf(b, nodeHolder, forwarding, backend)
+}
+
+// byVIPOf returns VIPs of a node that has a pool.
+func (c *packetbed) byVIPOf(b *testing.B, node, forwarding, backend string) (to addressPair) {
+	b.Helper()
+	service := c.serviceFor(b, node+"-"+forwarding, backend, func(service *corev1.Service) {
+		service.Annotations = map[string]string{viprequest.AnnotationPool: c.pools[node], viprequest.AnnotationForwarding: forwarding}
 	})
 	vips, err := c.Addresses(withTimeout(b.Context(), b), service.Name, int(bothFamilies))
 	must(b, err)
@@ -149,8 +167,8 @@ func (c *packetbed) byVIP(b *testing.B, forwarding, backend string) (to addressP
 		to[ipv4], to[ipv6] = to[ipv6], to[ipv4]
 	}
 	for _, vip := range vips {
-		if holder, err := c.Holder(withTimeout(b.Context(), b), vip, ""); err != nil || holder != nodeHolder {
-			b.Fatalf("VIP %s is held by %s, want %s: %v", vip, holder, nodeHolder, err)
+		if holder, err := c.Holder(withTimeout(b.Context(), b), vip, ""); err != nil || holder != node {
+			b.Fatalf("VIP %s is held by %s, want %s: %v", vip, holder, node, err)
 		}
 	}
 	c.awaitAnswers(b, to, forwarding != masquerade)

@@ -58,7 +58,7 @@ func BenchmarkPackets(b *testing.B) {
 		})
 		c.compareBursts(b, "with=own-pod", duels)
 	}
-	c.compareEstablished(b, duels)
+	c.compareEstablished(b, duels, load.ToServer, load.FromServer, load.Download)
 	b.Run("alone", func(b *testing.B) { c.compareHolders(b, throughHolder) })
 	b.Run(fmt.Sprintf("idle=%d", idleConnections), func(b *testing.B) { c.besideIdle(b, duels[0]) })
 	if !isolated {
@@ -81,9 +81,9 @@ func (c *packetbed) withoutVIP(name, pod string) duel {
 	return duel{name, c.ends[pod], c.ends[plainPod], [2]string{pod, plainPod}}
 }
 
-func eachDuel(b *testing.B, name string, duels []duel, measure func(*testing.B, duel, ipFamily)) {
+func (c *packetbed) eachDuel(b *testing.B, name string, duels []duel, measure func(*testing.B, duel, ipFamily)) {
 	b.Helper()
-	for _, family := range []ipFamily{ipv4, ipv6} {
+	for _, family := range c.families {
 		b.Run(name+"/family="+family.String(), func(b *testing.B) {
 			for _, d := range duels {
 				b.Run("path="+d.name, func(b *testing.B) {
@@ -98,7 +98,7 @@ func eachDuel(b *testing.B, name string, duels []duel, measure func(*testing.B, 
 
 func (c *packetbed) compareBursts(b *testing.B, name string, duels []duel) {
 	b.Helper()
-	eachDuel(b, name, duels, func(b *testing.B, d duel, family ipFamily) {
+	c.eachDuel(b, name, duels, func(b *testing.B, d duel, family ipFamily) {
 		ours, rival := c.bursts(b, d, family)
 		reportBursts(b, unitFlows, ours, rival)
 	})
