@@ -79,6 +79,10 @@ func TestAdviceCannotHurt(t *testing.T) {
 			s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Answered, Answered})
 			s.call.Outcome, s.port.Backends[1].Excluded = Answered, true
 		}, "warning backend", "run kubectl fairlead move 192.0.2.10 n2"},
+		"no move helps a backend whose replies miss the VIP": {func(s *fixture) {
+			s.probedBy([2]Outcome{Unreached, Unreached}, [2]Outcome{Answered, Answered})
+			s.port.Backends[0].OnlyAnswersNode, s.port.Backends[1].OnlyAnswersNode = true, true
+		}, "failed this machine, broken backend, broken backend", "Remedy: let the backend's route"},
 		"a move would lose another pod": {func(s *fixture) { s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Unreached, Answered}) },
 			"failed this machine, broken backend, warning next holder", "Remedy: look at the pod network"},
 		"a node that runs is not dead": {func(s *fixture) {

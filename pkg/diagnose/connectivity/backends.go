@@ -189,7 +189,8 @@ func (j *judge) reachAfterMove() (byHolder, byNext int) {
 		}
 	}
 	for _, t := range j.backends {
-		if t.byNode[j.Holder].Outcome == Answered {
+		// The next holder lacks the VIP, so only the probes from the nodes' own addresses compare.
+		if probe := t.byNode[j.Holder]; probe.Outcome == Answered || probe.OnlyAnswersNode {
 			byHolder++
 		}
 		if t.byNode[j.Client].Outcome == Answered {

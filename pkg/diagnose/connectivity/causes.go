@@ -183,6 +183,7 @@ func (j *judge) nextHolderSteps() []Step {
 	for _, t := range j.backends {
 		probe := t.byNode[j.Client]
 		switch {
+		case t.worst.OnlyAnswersNode: // the next holder has not tried the VIP as source IP
 		case probe.Outcome == Answered, probe.Tunnel && !probe.Excluded && t.byNode[t.node].Outcome == Answered:
 			reached++
 		case probe.Outcome == NotTried, len(t.answers) == 0, probe.DSR, probe.Tunnel && !probe.Excluded:
