@@ -18,24 +18,39 @@ func (s *step) addDSRAddresses() {
 	if s.applied == nil {
 		return
 	}
-	have := s.applied.VIPs.DSRBackends()
+	have := s.dsrAddresses
 	want := slices.DeleteFunc(s.want.VIPs.DSRBackends(), func(b model.DSRBackend) bool { return s.table.VIPs.Find(b.Addr) == nil })
 	if len(want) > 0 && !slices.Equal(have, want) {
-		s.setDSRAddresses(append(have, want...))
+		s.setDSRAddresses(slices.Concat(have, want))
 	}
 }
 
-// syncDSRAddresses makes the node the DSR backend of exactly the wanted VIPs. Call it after the held VIPs are
-// bound.
+// syncDSRAddresses makes the node the DSR backend of the wanted VIPs. Call it after the held VIPs are bound.
 func (s *step) syncDSRAddresses() {
 	want := s.want.VIPs.DSRBackends()
-	if s.cache[LayerAddresses] != cacheValid || !slices.Equal(s.applied.VIPs.DSRBackends(), want) {
+	for _, backend := range s.dsrAddresses {
+		if s.awaitsOwnVIP(backend) {
+			want = append(want, backend)
+		}
+	}
+	if s.cache[LayerAddresses] != cacheValid || !slices.Equal(s.dsrAddresses, want) {
 		s.setDSRAddresses(want)
 	}
 }
 
+// awaitsOwnVIP reports whether a backend has become the holder or an announcer, and lacks the VIP so far, as when IPVS has
+// used up its time budget. Without its DSR address it would send the last holder's packets back until their TTL expires.
+func (s *step) awaitsOwnVIP(backend model.DSRBackend) bool {
+	vip := s.want.VIPs.Find(backend.Addr)
+	if vip == nil || !vip.HasOwnDSRBackend || len(vip.DSRBackends) > 0 {
+		return false
+	}
+	return !model.Binds(s.outcome.Bound, vip.Addr) && !model.Has(s.outcome.Routed, vip.Addr)
+}
+
 func (s *step) setDSRAddresses(backends []model.DSRBackend) {
 	made, err := s.kernel.Addresses.ConfigureDSR(backends)
+	s.dsrAddresses = backends
 	s.outcome.Writes += made
 	works := func(r model.DSRBackend) bool { return model.FailureOf(err, r.Addr) == nil }
 	if slices.ContainsFunc(backends, works) {

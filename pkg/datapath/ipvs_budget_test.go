@@ -176,3 +176,19 @@ func TestReleaseOfALargeVIPDoesNotDelayOthers(t *testing.T) {
 		}
 	})
 }
+
+func TestANewHolderKeepsItsDSRAddressUntilItsVIPIsBound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, d := slowKernel()
+		apply(t, d, backend())
+		want := holder()
+		want.VIPs = want.VIPs.With(&model.VIP{Addr: vip4, HasOwnDSRBackend: true, VirtualServices: large(vip4, 1)})
+		if outcome := apply(t, d, want); model.Binds(outcome.Bound, vip4) || len(f.Addresses.DSRBackends()) != 1 {
+			t.Errorf("while IPVS is built, %v are bound, and the DSR addresses are %v", outcome.Bound, f.Addresses.DSRBackends())
+		}
+		finish(t, d, want)
+		if !model.Binds(f.Bound(), vip4) || len(f.Addresses.DSRBackends()) != 0 {
+			t.Errorf("in the end %v are bound, and the DSR addresses are %v", f.Bound(), f.Addresses.DSRBackends())
+		}
+	})
+}
