@@ -25,13 +25,13 @@ import (
 //   - The next holder makes conntrack forget its own connections to the last holder: see FlushLocalConnections.
 
 const (
-	// flushAfter is how long a node waits for late answers after the release of a VIP.
-	flushAfter = 500 * time.Millisecond
+	// FlushAfter is how long a node waits for late answers after the release of a VIP.
+	FlushAfter = 500 * time.Millisecond
 	// flushFor is how long a VIP's virtual services have no backends. The kernel ends the connections one
 	// timer tick later, in a work queue.
 	flushFor = time.Second
 	// flushedAtOnce is how many recorded VIPs one Apply checks for connections after a start.
-	// The next group follows flushAfter later. There may be ten thousand VIPs, and a takeover
+	// The next group follows FlushAfter later. There may be ten thousand VIPs, and a takeover
 	// cannot wait for so many answers.
 	flushedAtOnce = 256
 )
@@ -85,7 +85,7 @@ func (s *step) trackHeldVIPs(now time.Time) {
 	for addr := range s.holding {
 		if !wanted[addr] {
 			delete(s.holding, addr)
-			s.released[addr] = flushSchedule{due: now.Add(flushAfter)}
+			s.released[addr] = flushSchedule{due: now.Add(FlushAfter)}
 		}
 	}
 	if !s.recordReleased {
@@ -100,7 +100,7 @@ func (s *step) releaseRecordedVIPs(now time.Time) {
 	for i, addr := range s.record.Addrs() {
 		if _, leaves := s.released[addr]; !leaves && !s.holding[addr] {
 			s.released[addr] = flushSchedule{
-				due: now.Add(time.Duration(1+i/flushedAtOnce) * flushAfter),
+				due: now.Add(time.Duration(1+i/flushedAtOnce) * FlushAfter),
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func (s *step) removeBackendsToFlush(now time.Time) {
 			flushing = append(flushing, withoutBackendsToFlush(vip))
 		case vip != nil && flush.until.IsZero() && s.hasConnectionsToFlush(vip):
 			if !s.ServedElsewhere(addr) {
-				s.released[addr] = flushSchedule{due: now.Add(flushAfter)}
+				s.released[addr] = flushSchedule{due: now.Add(FlushAfter)}
 				continue
 			}
 			flushing = append(flushing, withoutBackendsToFlush(vip))

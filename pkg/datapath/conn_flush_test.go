@@ -59,7 +59,7 @@ func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 		f.connect(mixed(holder()).VIPs.VirtualServices()...)
 		outcome := apply(t, d, mixed(standby()))
 		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
-			outcome.ReapplyAfter != flushAfter {
+			outcome.ReapplyAfter != FlushAfter {
 			t.Errorf(
 				"right after the release: %d and %d backends, not 3 and 1; reapply after %s",
 				four,
@@ -168,12 +168,12 @@ func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
 		f.connect(holder().VIPs.VirtualServices()[0])
 		d := f.NewDatapath()
 		outcome := apply(t, d, standby())
-		if outcome.ReapplyAfter != flushAfter || outcome.Writes != 0 {
+		if outcome.ReapplyAfter != FlushAfter || outcome.Writes != 0 {
 			t.Errorf(
 				"%d writes, next Apply after %s, want %s",
 				outcome.Writes,
 				outcome.ReapplyAfter,
-				flushAfter,
+				FlushAfter,
 			)
 		}
 		time.Sleep(outcome.ReapplyAfter)
@@ -204,7 +204,7 @@ func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
 		d := f.NewDatapath()
 		apply(t, d, many)
 		for lot, want := range [][2]int{{0, 1}, {0, 0}} {
-			time.Sleep(flushAfter)
+			time.Sleep(FlushAfter)
 			apply(t, d, many)
 			if have := [2]int{f.count(t, first), f.count(t, last)}; have != want {
 				t.Errorf(

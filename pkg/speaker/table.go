@@ -42,6 +42,8 @@ type row struct {
 	// outage says which connections of clients get no answer, on any node.
 	outage *health.Outage
 
+	departure departure
+
 	// The kernel.
 	bound   string // the interface
 	routed  bool   // the kernel takes packets of routers
@@ -73,8 +75,8 @@ func (r *row) planned() *plan.VIPPlan { return cmp.Or(r.vipPlan, noPlan) }
 // noRow stands for a VIP before it came, and after it went.
 var noRow = &row{}
 
-// table has a row for each VIP, sorted by name. Only the reconcile goroutine uses it, apart from published
-// and find.
+// table has a row for each VIP, sorted by name. Only the reconcile goroutine uses it, apart from published,
+// publishedDeparture and find.
 type table struct {
 	rows      []*row
 	was       []*row // each row at the last commit
@@ -83,6 +85,7 @@ type table struct {
 	// redo makes all rows count as changed until the next commit. It is for facts of the whole node.
 	redo, open bool
 	last       atomic.Pointer[[]*row]
+	departures atomic.Pointer[map[netip.Addr]departure] // see publishDepartures
 }
 
 // begin makes the rows match the VIPs of the cluster. Columns keep their values.

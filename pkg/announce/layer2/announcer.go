@@ -28,8 +28,9 @@ import (
 // its issue 172). After five announcements a slow refresh repairs omissions, for example when a
 // switch restarted.
 const (
-	burstCount      = 5
-	burstInterval   = 1100 * time.Millisecond
+	burstCount = 5
+	// BurstInterval also times the tickles of a handover.
+	BurstInterval   = 1100 * time.Millisecond
 	refreshInterval = 30 * time.Second
 )
 

@@ -85,15 +85,15 @@ func (s *schedule) defend(b model.Binding, now time.Time) bool {
 	return true
 }
 
-// repeat restarts the burst of a binding. An announcement within the last burstInterval stands for the first one: a
+// repeat restarts the burst of a binding. An announcement within the last BurstInterval stands for the first one: a
 // neighbour that has learnt another address since would ignore a second, and two holders must not flood the LAN.
 func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 	e := s.entries[b]
 	if e == nil {
 		return false
 	}
-	if now.Sub(e.announced) < burstInterval {
-		e.nextAt = e.announced.Add(burstInterval)
+	if now.Sub(e.announced) < BurstInterval {
+		e.nextAt = e.announced.Add(BurstInterval)
 		e.sent = 1
 	} else {
 		e.nextAt = now
@@ -127,7 +127,7 @@ func (s *schedule) markSent(b model.Binding, now time.Time) (probe bool) {
 	e.announced = now
 	switch {
 	case e.sent < burstCount:
-		e.nextAt = now.Add(burstInterval)
+		e.nextAt = now.Add(BurstInterval)
 	case e.sent == burstCount:
 		e.nextAt = wholeSecond(now.Add(firstRefresh(b.Addr)))
 	default:
@@ -145,7 +145,7 @@ func wholeSecond(t time.Time) time.Time { return t.Add(-time.Duration(t.Nanoseco
 // announcement succeeds.
 func (s *schedule) retryLater(b model.Binding, now time.Time) {
 	e := s.entries[b]
-	e.nextAt = now.Add(burstInterval)
+	e.nextAt = now.Add(BurstInterval)
 	e.sent = 0
 	heap.Fix(&s.queue, e.index)
 }

@@ -40,11 +40,11 @@ func TestRepeatRestartsTheBurst(t *testing.T) {
 	for range burstCount - 1 {
 		s.markSent(b, now)
 	}
-	s.repeat(b, now.Add(burstInterval/2))
-	if pause := s.next().Sub(now); pause != burstInterval {
+	s.repeat(b, now.Add(BurstInterval/2))
+	if pause := s.next().Sub(now); pause != BurstInterval {
 		t.Errorf("right after an announcement the next one follows in %v", pause)
 	}
-	now = now.Add(burstInterval)
+	now = now.Add(BurstInterval)
 	if !s.repeat(b, now) {
 		t.Fatal("repeat does not restart the burst")
 	}
@@ -55,7 +55,7 @@ func TestRepeatRestartsTheBurst(t *testing.T) {
 		if ask := s.markSent(b, now); ask != (i == burstCount-1) {
 			t.Errorf("a probe follows announcement %d: %v", i+1, ask)
 		}
-		now = now.Add(burstInterval)
+		now = now.Add(BurstInterval)
 	}
 	if s.formOf(b) != requestAndReply {
 		t.Error("a refresh lacks the request or the reply")

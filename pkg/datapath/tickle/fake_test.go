@@ -63,6 +63,7 @@ func onNode(t *testing.T, connections []model.Connection, test func(*testing.T, 
 		served := func(netip.Addr) *model.VIP { return locked(n, &n.vip) }
 		n.Tickler = New(Config{
 			Kernel: n, Served: served, IsLeaving: func(vip netip.Addr) bool { return served(vip) != nil && !locked(n, &n.stays) },
+			LateReplies: 500 * time.Millisecond, LongestHandover: 5 * time.Second,
 			ServedElsewhere: func(netip.Addr) bool { return locked(n, &n.elsewhere) },
 			Notify:          func() { n.set(func() { n.reconciles++ }) },
 			Count:           func(told int) { n.set(func() { n.counted += told }) },

@@ -17,12 +17,8 @@ import (
 // of a move tickles its own. These packets do not leave the node.
 
 const (
-	// lateReplies is how long the old holder still passes replies to its pods: see flushAfter in package datapath.
-	lateReplies = 500 * time.Millisecond
 	// afterArrival leaves time for the takeover, and for replies in flight.
 	afterArrival = 1500 * time.Millisecond
-	// longestHandover is the time in which the old holder sends its tickles.
-	longestHandover = 5 * time.Second
 	// establishedTimeout is the default of conntrack. IPVS removes the entry earlier, together with its own.
 	establishedTimeout = 120 * time.Hour
 )
@@ -43,7 +39,7 @@ func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
 		}
 	})
 	b.start(ctx, func() {
-		sleep(ctx, lateReplies)
+		sleep(ctx, t.LateReplies)
 		await(ctx, func() bool { return t.anyHasNode(used) })
 		// The VIP may have returned. A DSR backend and kube-proxy in ipvs mode keep the address anyway.
 		isGone := cached(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
@@ -139,7 +135,7 @@ func isSourceIP(vip *model.VIP) bool {
 // reply to the client's ACK, and conntrack would forget such an entry after five minutes
 // (nf_conntrack_tcp_timeout_unacknowledged). The backend's next message would then be lost.
 func (t *Tickler) keepIdleConnections(ctx context.Context, vips map[netip.Addr]bool) {
-	sleep(ctx, longestHandover)
+	sleep(ctx, t.LongestHandover)
 	if ctx.Err() != nil {
 		return
 	}

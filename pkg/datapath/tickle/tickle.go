@@ -50,6 +50,10 @@ type Config struct {
 	// IsLeaving reports whether the node still has a VIP whose clients go to another node.
 	IsLeaving       func(vip netip.Addr) bool
 	ServedElsewhere func(vip netip.Addr) bool
+	// LateReplies is how long an old holder still passes replies to its pods.
+	LateReplies time.Duration
+	// LongestHandover is the time in which the last holder sends its tickles.
+	LongestHandover time.Duration
 	// Notify asks for another call of KeepUntilListed. It must not block.
 	Notify func()
 	// Count gets the number of connections that have had their first tickle, or whose socket was destroyed.

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// withdrawGrace is how long a node serves a VIP after it withdrew the route. A router takes a tenth
+	// WithdrawGrace is how long a node serves a VIP after it withdrew the route. A router takes a tenth
 	// of a second to send packets elsewhere.
-	withdrawGrace = time.Second
+	WithdrawGrace = time.Second
 	// firstRoutesTimeout limits how long a new speaker waits until its kernel serves all VIPs, before it
 	// opens sessions. A router forgets kept routes that a new session does not repeat.
 	firstRoutesTimeout = 10 * time.Second
@@ -147,7 +147,7 @@ func (r *Announcer) fillRoute(v Row, now time.Time) {
 	case admitted && v.Candidacy.Serves(r.config.Node) && !route.lacksBackends:
 		route.Served, route.servedUntil = true, time.Time{}
 	case route.Served && route.servedUntil.IsZero():
-		route.servedUntil = now.Add(withdrawGrace)
+		route.servedUntil = now.Add(WithdrawGrace)
 	case !now.Before(route.servedUntil):
 		route.Served, route.servedUntil = false, time.Time{}
 	}
@@ -209,7 +209,7 @@ func (r *Announcer) Withdraw(ctx context.Context) {
 	}
 	select {
 	case <-ctx.Done():
-	case <-time.After(withdrawGrace):
+	case <-time.After(WithdrawGrace):
 	}
 }
 

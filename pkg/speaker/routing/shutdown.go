@@ -54,7 +54,7 @@ func (r *Announcer) withdrawWithoutGracefulRestart(ctx context.Context) {
 	}
 	klog.FromContext(ctx).Info("Withdrawing BGP routes from routers without graceful restart", "routers", r.withdrawnFrom)
 	r.announce(ctx, r.rankPenalty)
-	time.Sleep(withdrawGrace) // until the routers use other nodes
+	time.Sleep(WithdrawGrace) // until the routers use other nodes
 }
 
 // prepareUnknownStop does what suits both a new speaker and a reboot: routers shall keep the routes no longer than
@@ -90,7 +90,7 @@ func (r *Announcer) prepareUnknownStop(ctx context.Context) error {
 		}
 	}
 	if stay || move {
-		time.Sleep(withdrawGrace) // until the routers have the routes
+		time.Sleep(WithdrawGrace) // until the routers have the routes
 	}
 	return nil
 }

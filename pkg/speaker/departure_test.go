@@ -43,13 +43,15 @@ func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
 		"the node never had a route":          {withoutRoute, withoutRoute, false, "", time.Minute, false},
 	} {
 		now := time.Now()
-		follower := &tickles{servers: servers{self: "n1", elector: electorWithServer{node: test.successor}, table: &table{}}}
-		test.now.addr = netip.MustParseAddr("192.0.2.100")
+		serving := servers{self: "n1", elector: electorWithServer{node: test.successor}, table: &table{}}
+		r := &test.now
+		r.addr = netip.MustParseAddr("192.0.2.100")
+		var heardAt time.Time
 		if test.heard {
-			follower.heard = map[netip.Addr]time.Time{test.now.addr: now}
+			heardAt = now
 		}
-		d := follower.departureOf(&test.was, &test.now, now)
-		if got := d != nil && !follower.endOf(d, &test.now, now.Add(test.after)).IsZero(); got != test.want {
+		r.departure = departureOf(&test.was, r, now)
+		if got := r.departure.hasBegun() && !r.staysUntil(now.Add(test.after), heardAt, serving).IsZero(); got != test.want {
 			t.Errorf("%s: clients are tickled: %t, want %t", name, got, test.want)
 		}
 	}
