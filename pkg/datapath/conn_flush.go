@@ -49,10 +49,8 @@ type flushSchedule struct {
 	until time.Time // when to restore the backends; zero: they are not removed yet
 }
 
-// flushReleasedVIPs records which VIPs the node got and released. While IPVS must flush the connections of a
-// released VIP, it removes the backends from the wanted state.
-func (s *step) flushReleasedVIPs(have []model.Binding) {
-	now := time.Now()
+// trackReleases records which VIPs the node got and released.
+func (s *step) trackReleases(have []model.Binding) {
 	if s.holding == nil {
 		s.holding = map[netip.Addr]bool{}
 		s.released = map[netip.Addr]flushSchedule{}
@@ -61,9 +59,8 @@ func (s *step) flushReleasedVIPs(have []model.Binding) {
 		}
 	}
 	if !s.bindingsUnchanged || !slices.Equal(s.want.Routed, s.applied.Routed) {
-		s.trackHeldVIPs(now)
+		s.trackHeldVIPs(time.Now())
 	}
-	s.removeBackendsToFlush(now)
 }
 
 // trackHeldVIPs compares the held VIPs with the wanted VIPs.
@@ -107,12 +104,14 @@ func (s *step) releaseRecordedVIPs(now time.Time) {
 }
 
 // removeBackendsToFlush removes the backends of released VIPs from the wanted state while the kernel flushes
-// their connections.
-func (s *step) removeBackendsToFlush(now time.Time) {
+// their connections. That time begins with the change of IPVS, so scheduleBackendRestore asks for the next Apply.
+func (s *step) removeBackendsToFlush(state model.NodeState) (model.NodeState, time.Time) {
+	now := time.Now()
 	var flushing model.VIPs
 	for addr, flush := range s.released {
-		switch vip := s.want.VIPs.Find(addr); {
-		case now.Before(flush.due):
+		hasReturned := model.Binds(state.Bindings, addr) || model.Has(state.Routed, addr)
+		switch vip := state.VIPs.Find(addr); {
+		case hasReturned, now.Before(flush.due):
 		case vip != nil && now.Before(flush.until):
 			flushing = append(flushing, withoutBackendsToFlush(vip))
 		case vip != nil && flush.until.IsZero() && s.hasConnectionsToFlush(vip):
@@ -126,7 +125,8 @@ func (s *step) removeBackendsToFlush(now time.Time) {
 			delete(s.released, addr)
 		}
 	}
-	s.want.VIPs = s.want.VIPs.With(flushing...)
+	state.VIPs = state.VIPs.With(flushing...)
+	return state, time.Time{}
 }
 
 // scheduleBackendRestore sets when the VIPs that lost backends for a flush in this Apply get them back. It also
@@ -142,9 +142,7 @@ func (s *step) scheduleBackendRestore() {
 		if !flush.until.IsZero() {
 			change = flush.until
 		}
-		if next.IsZero() || change.Before(next) {
-			next = change
-		}
+		next = earlier(next, change)
 	}
 	if !next.IsZero() {
 		s.reapplyAt(next)

@@ -145,7 +145,7 @@ func (s *step) syncIPVS(have []model.Binding) {
 		s.reapplyAt(s.stopped)
 	}
 	s.want.VIPs = s.want.VIPs.With(postponed...)
-	s.excludeRefusedVIPs()
+	s.amend(s.excludeRefusedVIPs) // IPVS may have refused further ones
 }
 
 // budgetDeadlines returns when this Apply stops changing the virtual services of takeovers and of other VIPs. If

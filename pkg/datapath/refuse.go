@@ -50,20 +50,21 @@ func (s *step) retryRefusedVIPs() {
 }
 
 // excludeRefusedVIPs replaces the wanted states of the refused VIPs by what the kernel has.
-func (s *step) excludeRefusedVIPs() {
+func (s *step) excludeRefusedVIPs(state model.NodeState) (_ model.NodeState, again time.Time) {
 	if len(s.refused) == 0 {
-		return
+		return state, again
 	}
 	var kept model.VIPs
 	for vip, r := range s.refused {
 		kept = append(kept, r.kept)
 		s.outcome.Failed[vip] = r.err
-		s.reapplyAt(r.due)
+		again = earlier(again, r.due)
 	}
-	s.want.VIPs = s.want.VIPs.With(kept...)
-	s.want.Bindings = slices.DeleteFunc(slices.Clone(s.want.Bindings), func(b model.Binding) bool {
+	state.VIPs = state.VIPs.With(kept...)
+	state.Bindings = slices.DeleteFunc(slices.Clone(state.Bindings), func(b model.Binding) bool {
 		return s.refused[b.Addr] != nil && s.refused[b.Addr].closed
 	})
+	return state, again
 }
 
 func (s *step) recordRefusal(vip netip.Addr, r refusal) {

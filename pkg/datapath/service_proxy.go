@@ -19,16 +19,16 @@ const handoverGrace = 30 * time.Second
 
 // keepIPVSUntilServiceProxyReady keeps virtual services in the wanted state for handoverGrace after their
 // frontends went to the service proxy.
-func (s *step) keepIPVSUntilServiceProxyReady() {
+func (s *step) keepIPVSUntilServiceProxyReady(state model.NodeState) (_ model.NodeState, again time.Time) {
 	var kept model.VIPs
 	deadlines := map[netip.Addr]time.Time{}
-	for old, vip := range s.want.VIPs.Since(s.before) {
+	for old, vip := range state.VIPs.Since(s.before) {
 		if old == nil || vip == nil || len(vip.ServiceProxyFrontends) == 0 {
 			continue
 		}
 		services := slices.DeleteFunc(slices.Clone(old.VirtualServices), func(service model.VirtualService) bool {
 			// kube-proxy in ipvs mode adopts the virtual service. Backends of Direct and Tunnel no longer have the VIP.
-			return !vip.UsesServiceProxy(service.Frontend) || s.belongsToKubeProxy(&s.want, service.Frontend) ||
+			return !vip.UsesServiceProxy(service.Frontend) || s.belongsToKubeProxy(&state, service.Frontend) ||
 				slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Forwarding != model.Masquerade })
 		})
 		until, began := s.handoverUntil[vip.Addr]
@@ -42,13 +42,14 @@ func (s *step) keepIPVSUntilServiceProxyReady() {
 		both.SNATs = slices.Compact(model.Sorted(slices.Concat(vip.SNATs, s.snatsDuringHandover(old)), model.SNAT.Compare))
 		kept = append(kept, both)
 		deadlines[vip.Addr] = until
-		s.reapplyAt(until)
+		again = earlier(again, until)
 	}
 	s.handoverUntil = deadlines
 	if len(kept) > 0 {
-		s.want.VIPs = s.want.VIPs.With(kept...)
-		s.want.Pods = slices.Compact(model.Sorted(slices.Concat(s.want.Pods, s.table.Pods), netip.Addr.Compare))
+		state.VIPs = state.VIPs.With(kept...)
+		state.Pods = slices.Compact(model.Sorted(slices.Concat(state.Pods, s.table.Pods), netip.Addr.Compare))
 	}
+	return state, again
 }
 
 // snatsDuringHandover returns the SNATs of a VIP that stay for handoverGrace. Replies to the VIP would not reach an

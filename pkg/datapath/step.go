@@ -37,7 +37,7 @@ type step struct {
 func (s *step) run(ctx context.Context) error {
 	s.want = s.requested
 	s.limitToNeeds()
-	s.excludeRefusedVIPs()
+	s.amendPlan()
 	bound, err := s.readKernelState(ctx)
 	if err != nil {
 		return err
@@ -45,7 +45,6 @@ func (s *step) run(ctx context.Context) error {
 
 	// 1. Prepare the node. DSR addresses come before an unbind, so that the node never lacks the VIP.
 	s.ensureStrictARP()
-	s.keepIPVSUntilServiceProxyReady()
 	s.trackStaleKubeProxyServices()
 	s.ensurePolicyLoop(ctx)
 	s.guardTunnelDevices()
@@ -56,7 +55,7 @@ func (s *step) run(ctx context.Context) error {
 	// 2. Take down the VIPs that leave this node.
 	s.removeUnwantedRoutedVIPs()
 	s.unbindUnwantedVIPs(bound)
-	s.flushReleasedVIPs(bound)
+	s.trackReleases(bound)
 	s.findObsoleteVIPs()
 
 	// 3. Write the nftables rules that IPVS needs. New ports of reachable VIPs stay closed.
