@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,5 +39,36 @@ func TestKernelDestroysOnlyTheMatchingSocket(t *testing.T) {
 				t.Errorf("connection %d to %s has the error %v, want %v", i, address, err, want)
 			}
 		}
+	}
+}
+
+// Linux 5.10 lists a socket that its program has closed, and refuses to destroy it.
+func TestKernelDestroysOpenSocketsAmongClosedOnes(t *testing.T) {
+	netnstest.Enter(t)
+	const address, each = "127.0.0.1:80", 10
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	for i := range 2 * each {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		server, err := listener.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		if i < each {
+			conn.Close()
+		}
+	}
+	time.Sleep(300 * time.Millisecond) // for the server's delayed ACK of each FIN
+	destroyed, err := DestroySockets(func(s model.Socket) bool { return s.Remote.String() == address })
+	if destroyed != each || err != nil {
+		t.Errorf("%d sockets are destroyed, with the error %v; want %d", destroyed, err, each)
 	}
 }
