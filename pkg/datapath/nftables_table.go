@@ -76,7 +76,8 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 		}
 		vip = vip.WithVirtualServices(services)
 		if old != nil { // until the terminating pods have lost their weight
-			vip.DivertedSYNs = slices.Concat(vip.DivertedSYNs, old.DivertedSYNs)
+			both := slices.Concat(vip.DivertedSYNs, old.DivertedSYNs)
+			vip.DivertedSYNs = slices.Compact(model.Sorted(both, model.Frontend.Compare))
 		}
 		vip.ServiceProxyFrontends = model.Sorted(proxied, model.Frontend.Compare)
 		vip.InternalServiceProxyFrontends = slices.DeleteFunc(slices.Clone(vip.InternalServiceProxyFrontends), func(f model.Frontend) bool {

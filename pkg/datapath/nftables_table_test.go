@@ -56,3 +56,30 @@ func TestNftablesTableIsReadOnceAtStart(t *testing.T) {
 		}
 	})
 }
+
+// A new connection must not reach a terminating pod, which may have closed its port.
+func TestSYNsAreDivertedUntilTheTerminatingPodHasLostItsWeight(t *testing.T) {
+	outside := virtualService(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080")
+	port := outside.Frontend
+	syns := virtualService(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080")
+	syns.Backends[0].Weight = 0
+	outside.Frontend, syns.Frontend = port.Outside(), port.ForSYNs()
+	diverting := with(holder(), outside, syns)
+	diverting.VIPs[0].DivertedSYNs = []model.Frontend{port}
+	f := NewFakeKernel(nftables.NewFake())
+	d := f.NewDatapath()
+	apply(t, d, diverting)
+
+	f.Table.Refuse(func(next model.NodeState) error {
+		service, _, _ := f.IPVS.VirtualService(port.Outside())
+		if len(next.VIPs[0].DivertedSYNs) == 0 && service.Backends[0].Weight > 0 {
+			t.Error("the diversion ends while the pod has its weight")
+		}
+		return nil
+	})
+	outside.Backends = syns.Backends
+	apply(t, d, with(holder(), outside, syns))
+	if diverted := f.Table.State().VIPs[0].DivertedSYNs; len(diverted) > 0 {
+		t.Errorf("the SYNs of %v are still diverted", diverted)
+	}
+}
