@@ -69,10 +69,15 @@ func (d *drainedSite) play() (failures error) {
 		c.end()
 	}
 	for _, addr := range d.addresses {
-		service := fmt.Sprintf("FWM  %d ", model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}.ForSYNs().Mark)
-		d.await("n2", "ipvsadm -Ln", func(table string) bool { return !strings.Contains(table, service) })
+		port := model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}
+		d.await("n2", "ipvsadm -Ln", func(table string) bool { return listsMark(table, port.Outside()) && !listsMark(table, port.ForSYNs()) })
 	}
 	return failures
+}
+
+// listsMark reports whether the output of ipvsadm has a virtual service. That program prints marks with a sign.
+func listsMark(table string, service model.Frontend) bool {
+	return strings.Contains(table, fmt.Sprintf("FWM  %d ", int32(service.Mark)))
 }
 
 func (d *drainedSite) dial(addr netip.Addr) (*connection, string) {
