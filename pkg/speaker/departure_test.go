@@ -56,3 +56,24 @@ func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
 		}
 	}
 }
+
+// The table of a speaker that has stalled still has the departure, but its kernel may have lost the VIP.
+func TestTicklesOnTheLANEndWithThePermit(t *testing.T) {
+	vip := netip.MustParseAddr("192.0.2.100")
+	for name, test := range map[string]struct {
+		routed bool
+		permit time.Duration
+		want   bool
+	}{
+		"a handover":               {false, time.Second, true},
+		"a handover after a stall": {false, -time.Second, false},
+		"a route needs no permit":  {true, -time.Second, true},
+	} {
+		rows := &table{rows: []*row{{addr: vip, departure: departure{since: time.Now(), routed: test.routed}}}, was: []*row{noRow}}
+		rows.publishDepartures()
+		follower := &tickles{servers: servers{table: rows}, permit: func() time.Duration { return test.permit }}
+		if got := follower.isLeaving(vip); got != test.want {
+			t.Errorf("%s: tickles may leave: %t, want %t", name, got, test.want)
+		}
+	}
+}
