@@ -62,7 +62,7 @@ func (p *play) faultCommands() map[string]command {
 		"stop":         p.onNode(" [shutdown]", p.stopSpeaker),
 		"start":        p.onNode(" [Release]", p.startSpeaker),
 		"freeze":       p.altering("", func(n *node, _ []string) { n.speaker.frozen = true }),
-		"thaw":         p.altering("", func(n *node, _ []string) { n.speaker.frozen = false }),
+		"thaw":         p.altering(" [tickles]", thaw),
 		"poweroff":     p.onNode("", p.powerOff),
 		"boot":         p.altering("", func(n *node, _ []string) { n.kernel, n.cuts = newKernel(n), []string{"pods"} }),
 		"data-network": silently("", func([]string) error { p.twoNetworks = true; return nil }),
@@ -226,6 +226,12 @@ func (p *play) cut(n *node, args []string) error {
 	})
 	return oneOf(args[0], "api", "lan", "carrier", "in", "out", "port", "ping", "ping4", "tcp", "gateway",
 		"data", "data-carrier", "overlay", "pods", "hosts")
+}
+
+// thaw lets a speaker go on, or only its tickles: after a stall any goroutine may be the first.
+func thaw(n *node, args []string) {
+	onlyTickles := len(args) > 0
+	n.speaker.frozen, n.speaker.ticklesFirst = onlyTickles, onlyTickles
 }
 
 func setRelay(n *node, args []string) error {

@@ -15,19 +15,27 @@ type tickling struct {
 	process *process
 }
 
-// change calls a function with the world's mu, unless the process has no effects.
-func (t tickling) change(do func()) {
-	t.process.locked(func() {
-		if !t.process.frozen && !t.process.dead {
+// change calls a function with the world's mu, unless the process has no effects. It reports whether the process is held.
+func (t tickling) change(do func()) (held bool) {
+	p := t.process
+	p.locked(func() {
+		held = p.frozen && !p.ticklesFirst && !p.dead
+		if !held && !p.dead {
 			do()
 		}
 	})
+	return held
 }
 
 func (t tickling) entries() (entries []tableEntry) {
-	t.process.thawed()
-	t.change(func() { entries = slices.Clone(t.kernel.connections.entries) })
-	return entries
+	for {
+		changed := *t.process.changed.Load()
+		held := t.change(func() { entries = slices.Clone(t.kernel.connections.entries) })
+		if !held {
+			return entries
+		}
+		<-changed
+	}
 }
 
 func (t tickling) Tracked(_ time.Time, visit func(model.Connection)) (bool, error) {

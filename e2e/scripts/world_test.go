@@ -98,6 +98,7 @@ type process struct {
 	name         string
 	stop         context.CancelFunc // like SIGTERM
 	frozen, dead bool
+	ticklesFirst bool // its tickles go on while it is frozen
 }
 
 var errDead = errors.New("the process has ended")
