@@ -237,6 +237,8 @@ func (j *judge) backendStep(t *probedBackend) Step {
 		return seen(OK, "from %s: %s", listNames(t.fails), acceptsConnections) // clients ask for another path than nodes
 	case t.worst.Symptom == ServerError && !j.anyAnswers():
 		failed.State = Warning
+	case t.worst.OnlyAnswersNode && clientsPass: // in the seconds after a move, clients of the last holder have another source IP
+		failed.State = Warning
 	case t.byTunnel() && own.Outcome == Answered && !j.policies.admitNobody:
 		return seen(OK, "from its own node: %s; clients come by tunnel", cmp.Or(own.Detail, acceptsConnections))
 	case t.byTunnel() && own.Outcome == NotTried && t.worst.Symptom == "" && j.policiesMayExcludeNodes():

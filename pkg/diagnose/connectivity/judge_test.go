@@ -92,8 +92,12 @@ var cases = map[string]judgeCase{
 		s.Findings["n1"] = Findings{VIPs: s.Findings["n1"].VIPs, Flowtables: []string{"inet firewalld fastpath"}}
 	}, "warning flowtable", "NftablesFlowtable=off"},
 	"a backend whose replies miss the VIP": {func(s *fixture) {
+		s.silent()
 		s.port.Backends[0].Outcome, s.port.Backends[0].OnlyAnswersNode = Unreached, true
-	}, "broken backend", "the source IP of its clients, do not return"},
+	}, "failed this machine, broken backend", "the source IP of its clients, do not return"},
+	"the same while all clients pass, as right after a move": {func(s *fixture) {
+		s.port.Backends[0].Outcome, s.port.Backends[0].OnlyAnswersNode = Unreached, true
+	}, "warning backend", "the source IP of its clients, do not return"},
 
 	"a VIP with its own gateway": {func(s *fixture) { s.withGateway("192.0.2.254", "192.0.2.254", "eth0") },
 		"", "n1: answers to remote clients leave through 192.0.2.254 on eth0"},
