@@ -27,6 +27,8 @@ var randomChanges = map[string]func(*history){
 	"PolicyBypass":     func(h *history) { h.PolicyBypass = oneOf(h, "", "no veth") },
 	"FirstGatewaySlot": func(h *history) { h.FirstGatewaySlot = oneOf(h, 0, model.GatewaySlots) },
 	"Interfaces":       func(h *history) { h.Interfaces = oneOf(h, []model.Interface{eth0}, []model.Interface{eth0, uplink}) },
+	"LinkTo":           (*history).changeRoutes,
+	"RouteRound":       (*history).changeRoutes,
 	"Routers":          func(h *history) { h.Routers = oneOf(h, nil, []netip.Addr{uplink.Prefixes[0].Addr().Next()}) },
 	"Held":             func(h *history) { h.Held = someOf(h, h.vipNames()) },
 	"Routed":           func(h *history) { h.Routed = someOf(h, h.vipNames()) },
@@ -47,6 +49,13 @@ var randomChanges = map[string]func(*history){
 }
 
 var uplink = model.Interface{Name: "eth1", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.99.0.0/16")}}
+
+// changeRoutes leads to all hosts behind routers by one interface.
+func (h *history) changeRoutes() {
+	link := oneOf(h, "", eth0.Name, uplink.Name)
+	h.LinkTo = func(netip.Addr) string { return link }
+	h.RouteRound++
+}
 
 func TestEachInputOfThePlanHasARandomChange(t *testing.T) {
 	for field := range reflect.TypeFor[Snapshot]().Fields() {
