@@ -18,7 +18,7 @@ func Flowtables() (names []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }() // nothing was written
 	for _, family := range families {
 		err := conn.Query(unix.NFT_MSG_GETFLOWTABLE, family, netlink.Dump, func(attributes []byte) {
 			table, name := nfnetlink.String(attributes, flowtableTable), nfnetlink.String(attributes, flowtableName)
