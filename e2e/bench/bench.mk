@@ -55,7 +55,7 @@ bench-limit: setup
 	  -exec "$(CURDIR)/bin/lab run --nodes 5 --release $$release --" -run '^$$' -bench Limit -benchtime 1x ./e2e/bench
 
 # New connections beside kube-proxy's default mode, with each number of Services in SIZES.
-SIZES ?= 100 1000 5000
+SIZES ?= 100 500 1000 5000
 .PHONY: bench-iptables
 bench-iptables: setup
 	FAIRLEAD_E2E=1 FAIRLEAD_SIZES='$(SIZES)' $(GO) test -count=1 -timeout 60m -run '^$$' -bench BesideIPTables -benchtime 1x \

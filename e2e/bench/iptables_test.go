@@ -15,7 +15,6 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/fairlead/fairlead/e2e/lab/load"
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
@@ -47,10 +46,7 @@ func BenchmarkBesideIPTables(b *testing.B) {
 			middle := rules[size/2]
 			_, err := c.Output(b.Context(), "client", "ip", "route", "replace", middle.String(), "via", c.addressesOf(b, nodePlain)[ipv4].String())
 			must(b, err)
-			duels := []duel{{"today", holder.far, addressPair{ipv4: middle}, [2]string{farPod, farPod}}}
-			c.compareBursts(b, "new", duels)
-			c.endPacketsOnArrival(b)
-			c.compareShares(b, duels, load.SYNs, nodeFar, endsAtBackend)
+			c.compareBursts(b, "new", []duel{{"today", holder.far, addressPair{ipv4: middle}, [2]string{farPod, farPod}}})
 		})
 	}
 }
