@@ -124,16 +124,21 @@ func (i Info) withTunnelsOf(before Info) Info {
 	if !inherits4 && !inherits6 {
 		return i
 	}
-	inherits := map[bool]bool{false: inherits4, true: inherits6}
+	inherits := func(ipv6 bool) bool {
+		if ipv6 {
+			return inherits6
+		}
+		return inherits4
+	}
 	i.TunnelEndpoints = slices.Clone(i.TunnelEndpoints)
 	i.TunnelFailures = slices.Clone(i.TunnelFailures)
 	for _, end := range before.TunnelEndpoints {
-		if inherits[end.Is6()] {
+		if inherits(end.Is6()) {
 			i.TunnelEndpoints = append(i.TunnelEndpoints, end)
 		}
 	}
 	for _, failure := range before.TunnelFailures {
-		if inherits[failure.IPv6] {
+		if inherits(failure.IPv6) {
 			i.TunnelFailures = append(i.TunnelFailures, failure)
 		}
 	}
