@@ -26,6 +26,7 @@ func runTests(t *testing.T, preflight, variables, targets string) (string, error
 	t.Helper()
 	standIns := map[string]string{"preflight.sh": preflight, "make": `case "$*" in
 		*" setup"*) ;;
+		*blocked*) until [ -e ~/test-logs/good-shared2.ok ]; do sleep 0.1; done ;;
 		*good*) echo '` + passingTests + `'; printf 'ok  \t%s\n' "$4" ;;
 		*bad*) echo '` + failingTest + `'; exit 2 ;;
 		*) echo 'lab: no guest'; exit 2 ;;
@@ -49,13 +50,23 @@ func TestTheRunnerShowsFailuresAndEndsWithTotals(t *testing.T) {
 	}
 }
 
+func TestTheFreeLaneTakesTheSharedLabs(t *testing.T) {
+	for lanes, free := range map[string]string{"good blocked": "computing", "blocked good": "labs"} {
+		out, err := runTests(t, "exit 0", "trap 'cat ~/times' EXIT; TIMES=~/times", "'' "+lanes+" 'good-shared1 good-shared2'")
+		if err != nil || strings.Count(out, "|good-shared") != 2 {
+			t.Errorf("%s: error %v; want each shared lab once in\n%s", lanes, err, out)
+		}
+		wantParts(t, out, "3 passed, 0 failed", free+"|good-shared1|0|", free+"|good-shared2|0|")
+	}
+}
+
 func TestWithoutALabTheRunnerSaysSoAndFailsOnlyInCI(t *testing.T) {
 	for variables, wantFailure := range map[string]bool{"": false, "CI=true": true} {
-		out, err := runTests(t, "echo no root; exit 1", variables, "bad1 good bad2")
+		out, err := runTests(t, "echo no root; exit 1", variables, "bad1 good bad2 bad3")
 		if (err != nil) != wantFailure {
 			t.Errorf("with %q the error is %v", variables, err)
 		}
-		wantParts(t, out, "test.log.\nNOT RUN: bad1 bad2\nno root\n", "1 passed, 0 failed, 1 skipped")
+		wantParts(t, out, "test.log.\nNOT RUN: bad1 bad2 bad3\nno root\n", "1 passed, 0 failed, 1 skipped")
 	}
 }
 

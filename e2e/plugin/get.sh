@@ -6,5 +6,6 @@ here=$(cd "$(dirname "$0")" && pwd)
 out=$(cd "$here/../.." && pwd)/bin/lab-plugin
 "$here/../packages.sh" plugin
 [ -e "$out" ] || echo "compiling flannel and the network policies of K3s" >&2
-CGO_ENABLED=0 go -C "$here" build -buildvcs=false -o "$out" . >&2
+# Another lab may be running, whose checks need the CPUs.
+CGO_ENABLED=0 nice -n 19 go -C "$here" build -buildvcs=false -o "$out" . >&2
 echo "$out"
