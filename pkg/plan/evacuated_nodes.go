@@ -10,13 +10,20 @@ import (
 
 // avoidsNodePort reports whether a node's NodePort should get no new connections, because the node is cordoned or in
 // maintenance, and may soon reboot. With externalTrafficPolicy Local that NodePort is the only way to the node's pods.
-// With session affinity each node's service proxy has a record of its own, so another NodePort would pick another pod.
 func (s *Snapshot) avoidsNodePort(frontend *v1alpha1.Frontend, name string) bool {
-	if !onNodePorts(frontend) || isLocal(frontend) || frontend.AffinitySeconds > 0 {
+	if !onNodePorts(frontend) || isLocal(frontend) {
 		return false
 	}
 	node := s.nodeIndex.byName[name]
-	return node != nil && evacuationReason(*node).Found()
+	if node == nil {
+		return false
+	}
+	if frontend.AffinitySeconds > 0 {
+		// Another node's service proxy would pick another pod, which is too high a price for a mere cordon.
+		_, maintenance := node.Labels[v1alpha1.LabelMaintenance]
+		return maintenance
+	}
+	return evacuationReason(*node).Found()
 }
 
 // drainEvacuatedNodes gives weight 0 to the NodePorts of such nodes, unless no other backend takes connections. They keep
