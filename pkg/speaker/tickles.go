@@ -13,6 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/tickle"
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/speaker/drain"
 	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
@@ -32,14 +33,14 @@ type tickles struct {
 	heard map[netip.Addr]time.Time // the last gratuitous ARP of another node
 }
 
-func newTickles(config Config, serving servers, permit func() time.Duration, notify func()) *tickles {
+func newTickles(config Config, serving servers, drains *drain.Tracker, permit func() time.Duration, notify func()) *tickles {
 	if config.Kernel.Tickles == nil {
 		return nil
 	}
 	t := &tickles{servers: serving, permit: permit, notify: notify, heard: map[netip.Addr]time.Time{}}
 	t.tickler = tickle.New(tickle.Config{
 		Kernel: config.Kernel.Tickles, Served: t.served, IsLeaving: t.isLeaving, ServedElsewhere: serving.isServedElsewhere,
-		LateReplies: datapath.FlushAfter, LongestHandover: election.DefaultTiming().HandOverMax,
+		LongTerminating: drains.LongTerminating, LateReplies: datapath.FlushAfter, LongestHandover: election.DefaultTiming().HandOverMax,
 		Notify: notify, Count: func(connections int) { config.Metrics.tickled.Add(float64(connections)) },
 	})
 	return t

@@ -51,6 +51,7 @@ type node struct {
 	readingTakes                  time.Duration
 	listedByIPVS                  int // before its deadline; 0: all
 	connections, prolonged        []model.Connection
+	longTerminating               map[netip.Addr]bool
 	sockets                       []model.Socket
 	sent                          map[netip.AddrPort][]time.Duration
 	counted, readings, reconciles int
@@ -65,6 +66,7 @@ func onNode(t *testing.T, connections []model.Connection, test func(*testing.T, 
 			Kernel: n, Served: served, IsLeaving: func(vip netip.Addr) bool { return served(vip) != nil && !locked(n, &n.stays) },
 			LateReplies: 500 * time.Millisecond, LongestHandover: 5 * time.Second,
 			ServedElsewhere: func(netip.Addr) bool { return locked(n, &n.elsewhere) },
+			LongTerminating: func() map[netip.Addr]bool { return locked(n, &n.longTerminating) },
 			Notify:          func() { n.set(func() { n.reconciles++ }) },
 			Count:           func(told int) { n.set(func() { n.counted += told }) },
 		})

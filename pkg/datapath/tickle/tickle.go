@@ -50,6 +50,8 @@ type Config struct {
 	// IsLeaving reports whether the node still has a VIP whose clients go to another node.
 	IsLeaving       func(vip netip.Addr) bool
 	ServedElsewhere func(vip netip.Addr) bool
+	// LongTerminating returns the pods to which the next node of a VIP leads no connection any more.
+	LongTerminating func() map[netip.Addr]bool
 	// LateReplies is how long an old holder still passes replies to its pods.
 	LateReplies time.Duration
 	// LongestHandover is the time in which the last holder sends its tickles.

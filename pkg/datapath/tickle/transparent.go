@@ -34,10 +34,12 @@ func (t *Tickler) handleDiversions(ctx context.Context, vips []*model.VIP) {
 	})
 	b := &batch{Tickler: t, cause: "a VIP has moved, and their connections go on only if the next holder picks the same pod"}
 	isLocal := t.localClients(ctx)
+	lost := t.LongTerminating()
 	var all bool
 	all, b.err = t.Kernel.Balanced(time.Now().Add(balancedWithin), func(c model.Connection) {
 		switch {
 		case !hasTunnels(diverted.Find(c.To.Addr()), c.Frontend()), masqueraded[client{c.Client, c.To}], isLocal(c):
+		case lost[c.Backend.Addr()]: // a tickle could only cut its reply, and the pod's own FIN tells a client that waits
 		case len(b.clients) < maxDiverted:
 			b.add(c)
 		default:

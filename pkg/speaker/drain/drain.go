@@ -140,6 +140,19 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 	return time.Since(known.since), known.empty || gone
 }
 
+// LongTerminating returns the pods that have been terminating for too long to be found after a move: see plan.ArrivalLasts.
+func (d *Tracker) LongTerminating() map[netip.Addr]bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	pods := map[netip.Addr]bool{}
+	for key, backend := range d.draining {
+		if backend.pod == plan.PodTerminating && time.Since(backend.since) >= plan.ArrivalLasts {
+			pods[key.backend.Addr()] = true
+		}
+	}
+	return pods
+}
+
 // NextRound returns a number that changes when a drain has ended, and once in countEvery. A rolling
 // update leaves thousands of draining backends, and the speaker must not plan them at every event.
 func (d *Tracker) NextRound() int {
