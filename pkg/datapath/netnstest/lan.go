@@ -1,6 +1,7 @@
 package netnstest
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -215,6 +216,9 @@ func Sysctl(path, value string) error {
 // calling thread's namespace, and false if no interface has the address.
 func Lifetimes(addr string) (flags, preferred, valid int, found bool, err error) {
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	for errors.Is(err, netlink.ErrDumpInterrupted) { // an address has expired during the read
+		addresses, err = netlink.AddrList(nil, netlink.FAMILY_ALL)
+	}
 	if err != nil {
 		return 0, 0, 0, false, err
 	}
