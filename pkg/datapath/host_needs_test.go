@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
@@ -26,8 +27,15 @@ func plainHost(t *testing.T) (n *network, state model.NodeState) {
 	return n, state
 }
 
-// expectHost connects to the holder's own server at both VIPs, and looks at what the host does beside that.
 func (n *network) expectHost(want string) {
+	n.t.Helper()
+	if got := n.probeHost(); got != want {
+		n.t.Errorf("the host has %s, want %s", got, want)
+	}
+}
+
+// probeHost connects to the holder's own server at both VIPs, and tells what the host does beside that.
+func (n *network) probeHost() (facts string) {
 	n.t.Helper()
 	var before int
 	n.holder.Do(func() error { before, _ = sysctl.Conntrack(); return nil })
@@ -42,13 +50,11 @@ func (n *network) expectHost(want string) {
 			return strings.TrimSpace(string(value))
 		}
 		after, _ := sysctl.Conntrack()
-		got := fmt.Sprintf("forwarding %s %s, IPVS %s, tracks %t",
+		facts = fmt.Sprintf("forwarding %s %s, IPVS %s, tracks %t",
 			read("ipv4/ip_forward"), read("ipv6/conf/all/forwarding"), read("ipv4/vs/conntrack"), after > before)
-		if got != want {
-			n.t.Errorf("the host has %s, want %s", got, want)
-		}
 		return nil
 	})
+	return facts
 }
 
 func TestKernelPlainVIPsMakeNoRouter(t *testing.T) {
@@ -89,6 +95,8 @@ func TestKernelAReloadBringsWhatFrontendsAndClosedPortsNeed(t *testing.T) {
 			t.Errorf("the new frontend of %s: %v", vip.Addr, err)
 		}
 		n.node.apply(plain) // containers may have come to need forwarding
-		n.expectHost(forwarding + ", IPVS 1, tracks false")
+		// The kernel frees deleted rules in the background, and tracks connections until then.
+		want := forwarding + ", IPVS 1, tracks false"
+		netnstest.Eventually(t, want, 20*time.Second, func() bool { return n.probeHost() == want })
 	}
 }

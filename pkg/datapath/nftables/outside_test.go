@@ -3,9 +3,11 @@ package nftables
 import (
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 	"github.com/fairlead/fairlead/pkg/model"
@@ -94,15 +96,31 @@ func TestKernelKeepaliveDatagramSetsTheFenceTimeout(t *testing.T) {
 	if set := nft(t, "list", "set", "inet", OutsideTable, "live"); strings.Contains(set, "expires") {
 		t.Errorf("the fence is open before the first datagram: %s", set)
 	}
-	for _, seconds := range []string{"1", "3"} {
-		if err := send(seconds); err == nil {
-			t.Error("no rule rejected the datagram")
+	netnstest.Eventually(t, "the fence is open for 3 s", time.Minute, func() bool {
+		sent := time.Now()
+		for _, seconds := range []string{"1", "3"} {
+			if err := send(seconds); err == nil {
+				t.Error("no rule rejected the datagram")
+			}
 		}
+		left := fenceTimeLeft(t)
+		// A slow machine takes a part of the time to start nft.
+		return left > time.Second && left <= 3*time.Second && left+time.Since(sent) >= 2900*time.Millisecond
+	})
+}
+
+// fenceTimeLeft returns when the element of the set live expires, or 0 without one.
+func fenceTimeLeft(t *testing.T) time.Duration {
+	t.Helper()
+	found := regexp.MustCompile(`expires (\w+)`).FindStringSubmatch(nft(t, "list", "set", "inet", OutsideTable, "live"))
+	if found == nil {
+		return 0
 	}
-	if set := nft(t, "list", "set", "inet", OutsideTable, "live"); !strings.Contains(set,
-		"expires 2s") && !strings.Contains(set, "expires 3s") {
-		t.Errorf("the fence is not open for 3 s: %s", set)
+	left, err := time.ParseDuration(found[1])
+	if err != nil {
+		t.Fatal(err)
 	}
+	return left
 }
 
 func TestTheHostMasqueradesOnlyServiceProxyPortsThatStillHaveAVirtualService(t *testing.T) {
