@@ -103,7 +103,7 @@ func TestImitatedCalicoFindsTheNodesOwnAddress(t *testing.T) {
 
 // Calico enforces NetworkPolicies only in the forward hook. The policy here admits only far.
 func TestImitatedCalicoEnforcesItsPolicies(t *testing.T) {
-	soakOnly(t, "make test-more has the real policies of K3s")
+	soakOnly(t, "TestNeighbourFlannel has the real policies of K3s")
 	s, ctx := connect(t)
 	pool := s.TemporaryPool(t, scenario.OnNodes("n1"))
 	addresses := slices.Concat(
