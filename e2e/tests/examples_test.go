@@ -77,6 +77,8 @@ func TestExampleOfEgressRelaysMail(t *testing.T) {
 	s.RunDuring(t, "far", mailRelay, "exec /usr/bin/python3 -u - >/run/mailbox")
 	s.RunDuring(t, "mail", mailRelay, "exec /usr/bin/python3 - "+s.HostAddress(t, "far", true).String())
 	vip := applyExample(t, s, "egress.md", "mail", familyCount(t, s))[0]
+	// The relay accepts a mail that it cannot deliver, and tries only once.
+	waitForSuccess(t, s, "far", "ss -Hltn sport = :25 | grep .")
 	waitForSuccess(t, s, "client", `printf 'Subject: hello\r\n\r\nhello\r\n' |
 		curl -sS -m 20 -T - --mail-from a@example.org --mail-rcpt b@example.com smtp://`+vip.String())
 	waitForSuccess(t, s, "far", fmt.Sprintf(`grep -F "X-Peer: ('%s'" /run/mailbox`, vip))
