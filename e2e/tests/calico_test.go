@@ -37,7 +37,7 @@ func forwardedBy(forwarding v1alpha1.Forwarding, pool string) func(*corev1.Servi
 var calicoIgnores = regexp.MustCompile(`^(lo$|dummy|tunl|veth|kube-ipvs|cni|pod)`)
 
 // firstFound returns the first global address of each device that Calico considers, for each family.
-// Calico takes the one of the newest device.
+// Calico takes the address of the newest device.
 func firstFound(t *testing.T, s *scenario.Scenario, node string) (found []netip.Addr) {
 	t.Helper()
 	out, err := s.Output(t.Context(), node, "ip", "-o", "address")
