@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"os"
+	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/model"
@@ -13,28 +16,26 @@ import (
 // unguarded returns what a kernel has open without its guard: see docs/operate/security.md.
 func (k *kernel) unguarded() error {
 	table := k.table.State()
-	if up := k.addresses.TunnelsUp(); len(up) > 0 {
-		listing := k.table.List()
-		for _, device := range up {
-			if !slices.Contains(listing.Parts, "tunnels") || !slices.Contains(table.OwnTunnelDevices, device) {
-				return fmt.Errorf("%s decapsulates the packets of strangers", device)
-			}
+	for _, device := range k.addresses.TunnelsUp() {
+		if !k.table.HasPart("tunnels") || !slices.Contains(table.OwnTunnelDevices, device) {
+			return fmt.Errorf("%s decapsulates the packets of strangers", device)
 		}
 	}
-	local := slices.Concat(k.addresses.Routed(), k.addresses.DecapVIPs())
-	for _, binding := range must(k.addresses.Bound()) {
-		local = append(local, binding.Addr)
-	}
-	for _, backend := range k.addresses.DSRBackends() {
-		local = append(local, backend.Addr)
-	}
-	for _, vip := range local {
-		if table.VIPs.Find(vip) == nil {
-			return fmt.Errorf("all ports of the node are open at %s", vip)
+	for _, addr := range k.addresses.LocalAddresses() {
+		closed := table.VIPs.Find(addr) != nil || placeholders().Contains(addr) && k.table.HasPart("hooks")
+		if !closed {
+			return fmt.Errorf("all ports of the node are open at %s", addr)
 		}
 	}
 	return nil
 }
+
+// placeholders returns the subnet that the rules close besides the VIPs.
+var placeholders = sync.OnceValue(func() netip.Prefix {
+	rules := must(os.ReadFile("../../pkg/datapath/nftables/rules/hooks.nft"))
+	definition := regexp.MustCompile(`(?s)define placeholders = (\S+).*daddr \$placeholders goto drop-placeholder`)
+	return netip.MustParsePrefix(string(definition.FindSubmatch(rules)[1]))
+})
 
 // checkGuards follows each write that may open something, or remove a guard. So it also finds what a crash at that moment
 // would leave. Nothing has a guard between another program's deletion of the table and its repair.
@@ -94,4 +95,9 @@ func (a guardedAddresses) ConfigureDecap(vips, endpoints []netip.Addr) (int, err
 func (a guardedAddresses) BringUpTunnel(name string) (int, error) {
 	defer a.process.checkGuards(a.kernel)
 	return a.timed.BringUpTunnel(name)
+}
+
+func (a guardedAddresses) AddLoopPlaceholder() (int, error) {
+	defer a.process.checkGuards(a.kernel)
+	return a.timed.AddLoopPlaceholder()
 }

@@ -62,6 +62,9 @@ func newNodeOrHost(t testing.TB, space *netnstest.Space, standalone bool) *node 
 			return err
 		}
 		t.Cleanup(func() { balancer.Close(); addresses.Close() })
+		if standalone {
+			addresses.RoutedName = netif.StandaloneRouted
+		}
 		n.table = table
 		n.Datapath = datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: table, IPVS: balancer, Addresses: addresses, Announcer: announcer, Standalone: standalone,

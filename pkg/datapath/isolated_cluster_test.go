@@ -113,6 +113,13 @@ func (c *cluster) open() {
 		}
 		c.t.Cleanup(space.Close)
 		hosts := &sysctl.Sysctls{Side: sysctl.Outside, Link: isolated.HostLink}
+		outside, err := nftables.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr())
+		if err != nil {
+			return err
+		}
+		if err := outside.Guard(c.t.Context()); err != nil {
+			return err
+		}
 		c.joint, err = isolated.New(space, hosts.Proxy)
 		if err != nil {
 			return err
@@ -120,11 +127,7 @@ func (c *cluster) open() {
 		c.t.Cleanup(c.joint.Close)
 		parts := datapath.Isolated{
 			Inside: space.Do, Sysctls: &sysctl.Sysctls{Side: sysctl.Inside, Link: isolated.InsideLink},
-			OutsideSysctls: hosts, VIPs: c.joint, Link: isolated.HostLink,
-		}
-		parts.OutsideTable, err = nftables.NewOutside(isolated.Inside4.Addr(), isolated.Inside6.Addr())
-		if err != nil {
-			return err
+			OutsideSysctls: hosts, OutsideTable: outside, VIPs: c.joint, Link: isolated.HostLink,
 		}
 		if err := space.Do(func() (err error) {
 			parts.Table, err = nftables.New("")

@@ -90,6 +90,7 @@ type Addresses interface {
 	SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (int, error)
 	ReleaseTunnels() (int, error)
 	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)
+	AddLoopPlaceholder() (int, error)
 	PodLinks() ([]string, error)
 }
 

@@ -16,6 +16,8 @@ type localPods struct {
 	bypass  error // why the policy loop lacks some of the wanted pods
 	refused bool  // the kernel did not know the rules of the policy loop
 
+	hasPlaceholder bool // AddLoopPlaceholder has followed the last EnsurePolicyLoop
+
 	links      []string
 	linksKnown bool
 }
@@ -36,6 +38,7 @@ func (s *step) ensurePolicyLoop(ctx context.Context) {
 	}
 	if s.cache[LayerAddresses] != cacheValid || !slices.Equal(known.wanted, pods) {
 		known.wanted = pods
+		known.hasPlaceholder = false
 		known.loop, known.bypass = s.configurePolicyLoop(ctx, pods)
 	}
 	s.want.Pods = known.loop.Pods
@@ -46,6 +49,23 @@ func (s *step) ensurePolicyLoop(ctx context.Context) {
 	}
 	if slices.ContainsFunc(s.want.Pods, netip.Addr.IsUnspecified) {
 		s.want.LoopLinks = links
+	}
+}
+
+// addLoopPlaceholder follows the write of the nftables table, which closes the placeholder. If it fails, the final table has no
+// policy loop, and IPVS sends to the pods directly.
+func (s *step) addLoopPlaceholder() {
+	known := &s.localPods
+	if len(known.loop.Pods) == 0 || known.hasPlaceholder {
+		return
+	}
+	made, err := s.kernel.Addresses.AddLoopPlaceholder()
+	s.outcome.Writes += made
+	known.hasPlaceholder = err == nil
+	if err != nil {
+		known.loop, known.bypass = model.PolicyLoop{}, err
+		s.want.Pods, s.want.PodSourceIPs, s.want.LoopLinks = nil, nil, nil
+		s.outcome.PolicyBypass = err
 	}
 }
 

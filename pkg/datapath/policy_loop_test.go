@@ -22,6 +22,14 @@ func TestVIPsServeAndReportABypassWithoutThePolicyLoop(t *testing.T) {
 					return nil
 				})
 			},
+			"no placeholder": func(f *FakeKernel) {
+				f.Addresses.FailOn(func(b model.Binding) error {
+					if b.Interface == model.LoopIn {
+						return lacking
+					}
+					return nil
+				})
+			},
 			"no veth": func(f *FakeKernel) {
 				f.Addresses.FailOn(func(b model.Binding) error {
 					if b.Interface == model.LoopOut {

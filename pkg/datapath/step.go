@@ -68,6 +68,7 @@ func (s *step) run(ctx context.Context) error {
 		s.reportAlreadyBound(bound)
 		return errors.Join(append(s.errs, err)...)
 	}
+	s.addLoopPlaceholder()
 
 	// 4. Change IPVS, as far as the time budget allows.
 	s.probeHostPorts()

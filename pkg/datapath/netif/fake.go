@@ -25,6 +25,7 @@ type Fake struct {
 	nextHops    []model.NextHop
 	decapVIPs   []netip.Addr
 	tunnelsUp   []string
+	loopAddress netip.Addr // the placeholder of the policy loop
 	fail        func(model.Binding) error
 	changed     chan struct{} // closed at the next change of links or addresses
 }
@@ -253,7 +254,43 @@ func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, chang
 			return model.PolicyLoop{}, 0, err
 		}
 	}
+	if len(pods) == 0 {
+		f.loopAddress = netip.Addr{}
+	}
 	return model.PolicyLoop{Pods: pods}, 0, nil
+}
+
+// AddLoopPlaceholder behaves like Kernel.AddLoopPlaceholder. A failure of the interface model.LoopIn makes it fail.
+func (f *Fake) AddLoopPlaceholder() (changed int, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.fail != nil {
+		if err := f.fail(model.Binding{Addr: speakerMarks.used, Interface: model.LoopIn}); err != nil {
+			return 0, err
+		}
+	}
+	f.loopAddress = speakerMarks.used
+	return 0, nil
+}
+
+// LocalAddresses returns all addresses that calls of the Fake have made local: VIPs and placeholders.
+func (f *Fake) LocalAddresses() []netip.Addr {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	local := slices.Concat(f.routed, f.decapVIPs)
+	for binding := range f.bound {
+		local = append(local, binding.Addr)
+	}
+	for _, backend := range f.dsrBackends {
+		local = append(local, backend.Addr)
+	}
+	if len(f.tunnelsUp) > 0 {
+		local = append(local, speakerMarks.raised)
+	}
+	if f.loopAddress.IsValid() {
+		local = append(local, f.loopAddress)
+	}
+	return local
 }
 
 // LinkTo returns eth0, or nothing for an own address.

@@ -59,6 +59,15 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 	return loop, changed, err
 }
 
+// AddLoopPlaceholder completes the policy loop. A placeholder is a local address, so the nftables table must close it first.
+func (k *Kernel) AddLoopPlaceholder() (changed int, err error) {
+	link, err := k.link(model.LoopIn)
+	if err != nil {
+		return 0, fmt.Errorf("find device %s: %w", model.LoopIn, err)
+	}
+	return k.ensureIPv4(link)
+}
+
 // findPodSourceIPs returns the pods that are not on the host's network, with the source IP of the route to each.
 func (k *Kernel) findPodSourceIPs(pods []netip.Addr) model.PolicyLoop {
 	loop := model.PolicyLoop{SourceIPs: map[netip.Addr]netip.Addr{}}
@@ -99,11 +108,6 @@ func (k *Kernel) addLoopDevices() (changed int, err error) {
 		if err == nil && link.Attrs().RawFlags&(unix.IFF_UP|unix.IFF_NOARP) != unix.IFF_UP|unix.IFF_NOARP {
 			changed++
 			err = errors.Join(k.handle.LinkSetARPOff(link), k.handle.LinkSetUp(link))
-		}
-		if err == nil && name == model.LoopIn {
-			var numbered int
-			numbered, err = k.ensureIPv4(link)
-			changed += numbered
 		}
 		if err != nil {
 			return changed, fmt.Errorf("bring up device %s: %w", name, err)

@@ -47,6 +47,13 @@ func (f *Fake) List() Listing {
 	return out
 }
 
+// HasPart reports whether the table has the rules of a file of the directory rules.
+func (f *Fake) HasPart(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.exists && slices.Contains(partsOf(f.state), name)
+}
+
 // String has a line for the parts, and one for each set, map and chain.
 func (l Listing) String() string {
 	text := "parts: " + cmp.Or(strings.Join(l.Parts, ", "), "none") + "\n"

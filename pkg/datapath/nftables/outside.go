@@ -12,8 +12,8 @@ import (
 // OutsideTable is the name of the table on the host of an isolated datapath.
 const OutsideTable = "fairlead-outside"
 
-// outsideParts are all parts of the host's table. Every VIP needs the first part. A frontend that waits for the
-// service proxy needs both parts.
+// outsideParts are all parts of the host's table. The first part closes the addresses of the link to the namespace, so
+// the host has it even without VIPs. A frontend that waits for the service proxy needs both parts.
 var outsideParts = []string{"outside", "outside-handover"}
 
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table masquerades packets
@@ -51,6 +51,16 @@ func (o *Outside) Sync(_ context.Context, want model.VIPs) (changed bool, err er
 	return o.syncTo(outsideContentOf(want), o.lacksMasquerade)
 }
 
+// Guard writes the rules that close the addresses of the link, and must come before the link. It leaves a table with
+// VIPs to the next Sync, because the table is the record of the previous speaker.
+func (o *Outside) Guard(ctx context.Context) error {
+	owned, err := o.Owned(ctx)
+	if err == nil && len(owned) == 0 {
+		_, err = o.Sync(ctx, nil)
+	}
+	return err
+}
+
 // Verify behaves like Table.Verify, with the VIPs that Sync wrote.
 func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
 	return o.verify(func() (bool, error) { return o.hasContent(outsideContentOf(want)) })
@@ -58,8 +68,8 @@ func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
 
 // outsideContentOf returns the content of the table for a list of VIPs.
 func outsideContentOf(vips model.VIPs) (c content) {
+	c.parts = outsideParts[:1]
 	for _, vip := range vips {
-		c.parts = outsideParts[:1]
 		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked6))
 		for _, f := range vip.ServiceProxyFrontends {
 			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))

@@ -125,9 +125,13 @@ func (l *Layers) open() (err error) {
 			return err
 		}
 	}
-	if l.namespace != nil {
-		l.isolatedLink, err = isolated.New(l.namespace, l.outsideSysctls().Proxy)
+	if l.namespace == nil {
+		return nil
 	}
+	if err := l.outside.Guard(context.Background()); err != nil {
+		return err
+	}
+	l.isolatedLink, err = isolated.New(l.namespace, l.outsideSysctls().Proxy)
 	return err
 }
 
