@@ -5,11 +5,15 @@
 #   --ipvs    also a kernel with ip_vs, if the running one has none
 #   --tests   also the commands and servers that the tests use
 # LDFLAGS, TAGS: flags of the linker and build tags for these programs
+# QUICK: yes if the programs need no debug information
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . e2e/common.sh
 cache=${FAIRLEAD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/fairlead}
 flags=(-tags "${TAGS:-}" -ldflags "${LDFLAGS:-}")
+# The linker also leaves out the debug information.
+[ "${QUICK:-}" != yes ] || flags=(-tags "${TAGS:-}" -ldflags=-w -ldflags "${LDFLAGS:-} -w")
+export GOGC=400 # The compiler and the linker spend less time on garbage collection.
 
 ipvs='' servers='' sets=(lab)
 while [[ $1 == --* ]]; do
