@@ -17,7 +17,9 @@ require (
 	github.com/sirupsen/logrus v1.9.3
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
-	github.com/vishvananda/netlink v1.3.1
+	// No release has HandleOptions.DisableVFInfoCollection yet. Without it, each request for a link makes the driver of an
+	// SR-IOV card describe all virtual functions, which delays a failover. Use the first release after v1.3.1.
+	github.com/vishvananda/netlink v1.3.2-0.20260629151558-4e35dc940f49
 	github.com/vishvananda/netns v0.0.5
 	go.yaml.in/yaml/v3 v3.0.5
 	golang.org/x/net v0.64.0

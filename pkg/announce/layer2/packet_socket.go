@@ -71,7 +71,7 @@ func newPacketLink(
 }
 
 func (p *packetLink) ensureSocket(name string) (changed bool, err error) {
-	ifi, err := net.InterfaceByName(name)
+	ifi, err := interfaceByName(name)
 	if err == nil {
 		err = checkEthernet(ifi)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -42,7 +43,7 @@ const callTimeout = 5 * time.Second
 func New(space *Namespace, prepare func(name string) error) (*Kernel, error) {
 	k := &Kernel{space: space, prepare: prepare, keepalive: &keepalive{}}
 	var err error
-	k.host, err = netlink.NewHandle(unix.NETLINK_ROUTE)
+	k.host, err = netif.NewHandle()
 	if err != nil {
 		return nil, fmt.Errorf("open a netlink socket for routes and neighbours: %w", err)
 	}
@@ -70,7 +71,7 @@ func (k *Kernel) Close() {
 	k.keepalive.close()
 	for _, handle := range []*netlink.Handle{k.host, k.inside} {
 		if handle != nil {
-			handle.Close()
+			_ = handle.Close()
 		}
 	}
 }

@@ -6,9 +6,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -19,11 +18,11 @@ func Present(path string) (bool, error) {
 	if exists || err != nil {
 		return exists, err
 	}
-	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	handle, err := netif.NewHandle()
 	if err != nil {
 		return false, fmt.Errorf("open a netlink socket: %w", err)
 	}
-	defer handle.Close()
+	defer func() { _ = handle.Close() }()
 	link, err := findLink(handle, HostLink)
 	return link != nil, err
 }
@@ -38,11 +37,11 @@ var ErrStays = errors.New("the network namespace of the isolated datapath could 
 // namespace with its contents. It returns a line for each removed item, and continues after an
 // error.
 func Remove(path string, ours []netip.Addr) (removed []string, err error) {
-	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	handle, err := netif.NewHandle()
 	if err != nil {
 		return nil, fmt.Errorf("open a netlink socket: %w", err)
 	}
-	defer handle.Close()
+	defer func() { _ = handle.Close() }()
 	k := &Kernel{host: handle}
 	neighbours, err := k.proxyEntries()
 	failures := []error{err}

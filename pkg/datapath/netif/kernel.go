@@ -22,7 +22,6 @@ import (
 // methods.
 type Kernel struct {
 	handle *netlink.Handle // serialises the requests on its one socket
-	lookup sync.Mutex      // LinkByName changes the handle without a lock on old kernels
 
 	writing sync.Mutex        // held while addresses are written
 	writes  *nl.NetlinkSocket // sends many addresses at once, unlike the handle
@@ -47,21 +46,27 @@ type Kernel struct {
 // callTimeout ends a request whose answer was lost. A request takes microseconds.
 const callTimeout = 5 * time.Second
 
+// NewHandle opens a netlink socket for the links, addresses and routes of the calling thread's network namespace. Its requests
+// leave out the virtual functions of SR-IOV. A driver may need a millisecond for each, and the kernel locks all links meanwhile.
+func NewHandle() (*netlink.Handle, error) {
+	return netlink.NewHandleWithOptions(netlink.HandleOptions{DisableVFInfoCollection: true}, unix.NETLINK_ROUTE)
+}
+
 // New opens the interfaces of the calling thread's network namespace. Bind and Refresh call prepare with the
 // name of an interface, to turn on proxy NDP there: see sysctl.Sysctls. A caller that binds no VIPs needs no
 // prepare.
 func New(prepare func(name string) error) (*Kernel, error) {
-	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	handle, err := NewHandle()
 	if err != nil {
 		return nil, fmt.Errorf("open a netlink socket for interfaces and addresses: %w", err)
 	}
 	if err := handle.SetSocketTimeout(callTimeout); err != nil {
-		handle.Close()
+		_ = handle.Close()
 		return nil, fmt.Errorf("set the timeout of a netlink socket: %w", err)
 	}
 	writes, err := openWriteSocket()
 	if err != nil {
-		handle.Close()
+		_ = handle.Close()
 		return nil, err
 	}
 	k := &Kernel{handle: handle, writes: writes, prepare: prepare, RoutedName: DefaultRouted}
@@ -71,7 +76,7 @@ func New(prepare func(name string) error) (*Kernel, error) {
 
 // Close closes the sockets.
 func (k *Kernel) Close() {
-	k.handle.Close()
+	_ = k.handle.Close() // nothing is buffered
 	k.writes.Close()
 }
 
@@ -208,8 +213,4 @@ func (k *Kernel) Bound() ([]model.Binding, error) {
 	return bound, nil
 }
 
-func (k *Kernel) link(name string) (netlink.Link, error) {
-	k.lookup.Lock()
-	defer k.lookup.Unlock()
-	return k.handle.LinkByName(name)
-}
+func (k *Kernel) link(name string) (netlink.Link, error) { return k.handle.LinkByName(name) }
