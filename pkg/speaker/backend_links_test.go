@@ -3,6 +3,8 @@ package speaker
 import (
 	"net/netip"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestBackendLinksFollowTheRoutes(t *testing.T) {
@@ -21,7 +23,26 @@ func TestBackendLinksFollowTheRoutes(t *testing.T) {
 	}
 	route = "back"
 	links.followRoutes()
-	if link := links.linkTo(backend); link != "back" || links.currentRound() == 0 {
-		t.Errorf("link %q in round %d, want back and a new plan", link, links.currentRound())
+	lookups = 0
+	if link := links.linkTo(backend); link != "back" || links.currentRound() == 0 || lookups > 0 {
+		t.Errorf("link %q in round %d after %d lookups, want back and a new plan without a lookup", link, links.currentRound(), lookups)
+	}
+}
+
+func TestOnlyALinkWithASubnetRepeatsTheLookups(t *testing.T) {
+	lan := model.Interface{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
+	vlan := model.Interface{Name: "dmz", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.98.0.0/24")}}
+	for want, added := range map[int]model.Interface{1: {Name: "cali1234"}, 2: vlan} {
+		lookups := 0
+		links := &backendLinks{lookUp: func(netip.Addr) string {
+			lookups++
+			return lan.Name
+		}}
+		links.linkTo(netip.MustParseAddr("10.9.0.1"))
+		links.followLinks([]model.Interface{lan}, []model.Interface{lan, added})
+		links.linkTo(netip.MustParseAddr("10.9.0.1"))
+		if lookups != want {
+			t.Errorf("%d lookups with the new link %s, want %d", lookups, added.Name, want)
+		}
 	}
 }

@@ -127,9 +127,7 @@ func (s *Speaker) readInterfaces() (err error) {
 		slices.SortFunc(own, netip.Addr.Compare)
 	}
 	links := linksToPlan(found, s.links)
-	if !reflect.DeepEqual(s.links, links) {
-		s.backendLinks.forget()
-	}
+	s.backendLinks.followLinks(s.links, links)
 	s.links = links
 	interfaces := withCarrier(s.links)
 	s.reannounce(interfaces)
