@@ -135,7 +135,7 @@ func TestSplittingAPoolKeepsAllocatedAddresses(t *testing.T) {
 		w.pool("high", time.Minute, "192.0.2.2/31")
 		w.wantPool("low", "2/2/0", "False Overlap")
 		w.deletePool("old")
-		w.wantPool("low", "2/2/0", "False Exhausted")
+		w.wantPool("low", "2/2/0", "True Exhausted")
 		w.wantPool("high", "2/1/1", "True AddressesAvailable")
 		w.wantPoolGone("old")
 		w.wantCondition("c", `True Allocated: has 192.0.2.2 from VIPPool "high"`)

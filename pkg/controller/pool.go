@@ -155,7 +155,8 @@ func familyUsage(usage map[iprange.Family]iprange.Usage, family iprange.Family) 
 }
 
 // readyCondition returns the condition Ready of a pool. The message for a ready pool has no counts,
-// so that the message seldom changes.
+// so that the message seldom changes. A full pool is ready, because it works as intended: Helm 4 and Flux
+// wait for as long as any object has Ready=False.
 func readyCondition(p ipam.PoolStatus) (status metav1.ConditionStatus, reason, message string) {
 	if p.Reason != "" {
 		return metav1.ConditionFalse, p.Reason, p.Problem
@@ -165,7 +166,7 @@ func readyCondition(p ipam.PoolStatus) (status metav1.ConditionStatus, reason, m
 	case len(p.Usage) == 0:
 		return metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") + "; add a range of unused addresses"
 	case len(free) == 0:
-		return metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") +
+		return metav1.ConditionTrue, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") +
 			"; add a range, or delete Services that no longer need their addresses"
 	case len(full) > 0:
 		return metav1.ConditionTrue, v1alpha1.PoolReasonReady, strings.Join(free, ", ") +
@@ -204,7 +205,7 @@ func (c *Controller) recordPoolEvent(old, object *v1alpha1.VIPPool) {
 		return
 	}
 	kind := corev1.EventTypeNormal
-	if after.Status != metav1.ConditionTrue {
+	if after.Reason != v1alpha1.PoolReasonReady {
 		kind = corev1.EventTypeWarning
 	}
 	c.config.Recorder.Event(object, kind, after.Reason, truncateMessage(after.Message))

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 func (w *world) wantPool(name, counts, ready string) {
@@ -63,13 +64,14 @@ func TestPoolStatusReportsUsageAndProblems(t *testing.T) {
 	})
 }
 
-func TestFullPoolReportsExhausted(t *testing.T) {
+func TestAFullPoolIsReadyAndReportsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.pool("a", 0, "192.0.2.1")
 		w.start()
 		w.create(service("one", "IPv4"))
-		w.wantPool("a", "1/1/0", "False Exhausted: IPv4: 1 of 1 addresses allocated; add a range")
+		w.wantPool("a", "1/1/0", "True Exhausted: IPv4: 1 of 1")
+		w.wantEvent("Warning Exhausted")
 		w.deleteService("one")
 		w.wantPool("a", "1/0/1", "True AddressesAvailable")
 	})
@@ -104,5 +106,12 @@ func TestAFamilyWithoutAGatewayIsNamed(t *testing.T) {
 	spec.Gateways[0] = "192.0.2.1"
 	if got := gatewayProblems(spec); len(got) > 0 {
 		t.Errorf("with a gateway: %q", got)
+	}
+}
+
+func TestAPoolWithoutAUsableAddressIsNotReady(t *testing.T) {
+	status, reason, _ := readyCondition(ipam.PoolStatus{Excluded: "192.0.2.1 (an address of node n1)"})
+	if status != metav1.ConditionFalse || reason != v1alpha1.PoolReasonExhausted {
+		t.Errorf("Ready is %s with the reason %s, want False and Exhausted", status, reason)
 	}
 }
