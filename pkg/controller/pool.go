@@ -112,7 +112,7 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 		return
 	}
 	status, reason, message := readyCondition(p)
-	remarks := slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec))
+	remarks := slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec), preferenceProblems(&object.Spec))
 	if p.Excluded != "" {
 		remarks = slices.Insert(remarks, 0, p.Excluded)
 	}

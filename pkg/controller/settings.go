@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -27,7 +28,7 @@ func copyPoolSettings(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bo
 	spec.WithdrawWithoutBackends = settings.WithdrawWithoutBackends
 	spec.Aggregate = aggregateOf(settings, spec.Address, networks)
 	spec.MaxAnnouncers = settings.MaxAnnouncers
-	spec.ClusterNetworks = settings.ClusterNetworks
+	spec.ClusterNetworks = unlessMistyped(settings.ClusterNetworks, spec.ClusterNetworks, isInvalidNetwork)
 	spec.Gateway = gatewayFor(spec, settings.Gateways)
 	if managed || spec.Interfaces == nil {
 		spec.Interfaces = settings.Interfaces
@@ -36,8 +37,37 @@ func copyPoolSettings(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bo
 		spec.NodeSelector = settings.NodeSelector
 	}
 	if managed || spec.PreferredNodes == nil {
-		spec.PreferredNodes = settings.PreferredNodes
+		spec.PreferredNodes = unlessMistyped(settings.PreferredNodes, spec.PreferredNodes, isInvalidPreference)
 	}
+}
+
+// unlessMistyped returns the entries of a pool's list for a VIP. Speakers ignore an invalid entry, so a typo in an entry would
+// remove it. While the list has an invalid entry, the VIP therefore keeps its previous list, if it has one.
+func unlessMistyped[T any](wanted, previous []T, isInvalid func(T) bool) []T {
+	if !slices.ContainsFunc(wanted, isInvalid) || len(previous) == 0 {
+		return wanted
+	}
+	return previous
+}
+
+func isInvalidNetwork(network v1alpha1.Network) bool {
+	_, err := network.Parse()
+	return err != nil
+}
+
+func isInvalidPreference(preferred v1alpha1.PreferredNodes) bool {
+	_, err := metav1.LabelSelectorAsSelector(&preferred.NodeSelector)
+	return err != nil
+}
+
+// preferenceProblems names the entries of spec.preferredNodes that are invalid.
+func preferenceProblems(spec *v1alpha1.VIPPoolSpec) (problems []string) {
+	for i := range spec.PreferredNodes {
+		if _, err := metav1.LabelSelectorAsSelector(&spec.PreferredNodes[i].NodeSelector); err != nil {
+			problems = append(problems, fmt.Sprintf("spec.preferredNodes[%d].nodeSelector: %v", i, err))
+		}
+	}
+	return problems
 }
 
 // withPoolSettings fills the settings that a Service leaves open with the settings of the VIP's pool.

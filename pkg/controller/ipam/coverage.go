@@ -52,6 +52,8 @@ func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Covera
 			"or ask for another address", addr, owner.Describe(addr))
 	case a.describeClusterRange(addr) != "":
 		out.Message = fmt.Sprintf("%s is %s: ask for another address", addr, a.describeClusterRange(addr))
+	case from != nil && from.mistyped && !from.deleting():
+		return Coverage{Message: fmt.Sprintf("%s is from VIPPool %q, which is invalid. Correct %s", addr, named, from.problem)}
 	case forOthers != nil:
 		out.Message = fmt.Sprintf("%s is in VIPPool %q, which is for other Services now (%s)",
 			addr, forOthers.name(), a.describeRestrictions(forOthers, r))

@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -27,6 +28,10 @@ type vipPool struct {
 	// reason (one of v1alpha1) and problem say why the pool gives no address; "" if the pool is
 	// valid.
 	reason, problem string
+	// mistyped says that a field cannot be parsed. That is no decision of the owner, so the VIPs of the pool keep their
+	// addresses and settings. settings is then the last version without such a mistake, or nil if none is known.
+	mistyped bool
+	settings *v1alpha1.VIPPool
 
 	namespaceSelectors, serviceSelectors []labels.Selector
 }
@@ -160,12 +165,7 @@ func trueFirst(a, b bool) int {
 
 // readPool reads the fields of a pool. readPool does not compare the pool with other pools.
 func readPool(object *v1alpha1.VIPPool) *vipPool {
-	p := &vipPool{object: object}
-	invalid := func(field string, err error) {
-		p.reason = v1alpha1.PoolReasonInvalid
-		p.problem = fmt.Sprintf("%s: %v", field, err)
-		p.set, p.whole = iprange.Set{}, iprange.Set{}
-	}
+	p := &vipPool{object: object, settings: object}
 	whole, err := iprange.Parse(object.Spec.Addresses)
 	excluded, errExclude := iprange.Parse(slices.Concat(object.Spec.Exclude, gatewayRanges(object)))
 	var avoid iprange.Avoid
@@ -180,18 +180,16 @@ func readPool(object *v1alpha1.VIPPool) *vipPool {
 	var errNamespaces, errServices error
 	p.namespaceSelectors, errNamespaces = parseSelectors(object.Spec.NamespaceSelectors)
 	p.serviceSelectors, errServices = parseSelectors(object.Spec.ServiceSelectors)
-	switch {
-	case err != nil:
-		invalid("spec.addresses", err)
-	case errExclude != nil:
-		invalid("spec.exclude", errExclude)
-	case errNamespaces != nil:
-		invalid("spec.namespaceSelectors", errNamespaces)
-	case errServices != nil:
-		invalid("spec.serviceSelectors", errServices)
-	case !p.hasFamily(iprange.IPv4) && !p.hasFamily(iprange.IPv6):
-		invalid("spec.exclude",
-			fmt.Errorf("spec.addresses has no address left: exclude less, or add a range"))
+	problem := cmp.Or(inField("spec.addresses", err), inField("spec.exclude", errExclude),
+		inField("spec.namespaceSelectors", errNamespaces), inField("spec.serviceSelectors", errServices),
+		checkSettings(&object.Spec))
+	p.mistyped = problem != nil
+	if problem == nil && !p.hasFamily(iprange.IPv4) && !p.hasFamily(iprange.IPv6) {
+		problem = errors.New("spec.exclude: spec.addresses has no address left: exclude less, or add a range")
+	}
+	if problem != nil {
+		p.reason, p.problem = v1alpha1.PoolReasonInvalid, problem.Error()
+		p.set, p.whole = iprange.Set{}, iprange.Set{}
 	}
 	p.free = iprange.NewAllocator(p.set)
 	return p
@@ -254,7 +252,7 @@ func (a *Allocator) HasPools() bool {
 }
 
 // PoolOf returns the pool whose settings apply to an address: the pool that gives the address, or
-// else the named pool. The result is nil if neither exists.
+// else the named pool. The result is nil if neither exists, or if the named pool has no known valid version.
 func (a *Allocator) PoolOf(addr netip.Addr, named string) *v1alpha1.VIPPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -264,7 +262,7 @@ func (a *Allocator) PoolOf(addr netip.Addr, named string) *v1alpha1.VIPPool {
 			return p.object
 		}
 		if p.name() == named {
-			found = p.object
+			found = p.settings
 		}
 	}
 	return found

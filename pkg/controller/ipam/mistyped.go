@@ -1,0 +1,54 @@
+package ipam
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	nodeplan "github.com/fairlead/fairlead/pkg/plan"
+)
+
+// checkSettings finds a setting that the API server accepts, and with which no speaker could serve a VIP of the pool.
+func checkSettings(spec *v1alpha1.VIPPoolSpec) error {
+	backends := cmp.Or(spec.Backends, &v1alpha1.Backends{})
+	check := cmp.Or(spec.HealthCheck, &v1alpha1.HealthCheck{})
+	for _, text := range backends.Addresses {
+		if addr, err := netip.ParseAddr(text); err != nil || addr.Is4In6() {
+			return fmt.Errorf("spec.backends.addresses: %q is not a valid IP address", text)
+		}
+	}
+	for _, text := range check.LastResort {
+		if server, err := netip.ParseAddrPort(text); err != nil || server.Addr().Is4In6() {
+			return fmt.Errorf("spec.healthCheck.lastResort: %q is not a valid IP address and port", text)
+		}
+	}
+	_, errNodes := metav1.LabelSelectorAsSelector(spec.NodeSelector)
+	_, errBackends := metav1.LabelSelectorAsSelector(backends.NodeSelector)
+	_, _, errCheck := nodeplan.CheckOf(&v1alpha1.Frontend{Protocol: "TCP", HealthCheck: spec.HealthCheck})
+	return cmp.Or(inField("spec.nodeSelector", errNodes), inField("spec.backends.nodeSelector", errBackends),
+		inField("spec.healthCheck", errCheck))
+}
+
+// inField adds the name of a field to an error, which may be nil.
+func inField(field string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", field, err)
+}
+
+// keepSettings gives a mistyped pool the settings of its previous version.
+func (p *vipPool) keepSettings(previous []*vipPool) {
+	if !p.mistyped {
+		return
+	}
+	p.settings = nil
+	for _, old := range previous {
+		if old.name() == p.name() {
+			p.settings = old.settings
+		}
+	}
+}

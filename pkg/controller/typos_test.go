@@ -1,0 +1,88 @@
+package controller
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// wantUnchanged waits until the controller is idle, and compares the specs of all VIPs with earlier ones.
+func (w *world) wantUnchanged(before []v1alpha1.VIP) {
+	w.Helper()
+	w.quiet()
+	now := w.vips()
+	if len(now) != len(before) {
+		w.Fatalf("%d VIPs (%s), want %d", len(now), w.allocated(), len(before))
+	}
+	for i := range now {
+		if !equality.Semantic.DeepEqual(now[i].Spec, before[i].Spec) {
+			w.Errorf("the VIP is %+v, and was %+v", now[i].Spec, before[i].Spec)
+		}
+	}
+}
+
+func inRack(operator metav1.LabelSelectorOperator) *metav1.LabelSelector {
+	return &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "rack", Operator: operator, Values: []string{"a"}}}}
+}
+
+func reassigning(spec *v1alpha1.VIPPoolSpec) {
+	spec.Reclaim = v1alpha1.ReclaimReassign
+	spec.NodeSelector = inRack("In")
+	spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"203.0.113.1"}}
+	spec.PreferredNodes = []v1alpha1.PreferredNodes{{Weight: 1, NodeSelector: *inRack("In")}}
+	spec.ClusterNetworks = []v1alpha1.Network{"10.244.0.0/16"}
+}
+
+func TestATypoInAPoolChangesNoVIP(t *testing.T) {
+	for field, typo := range map[string]func(*v1alpha1.VIPPoolSpec){
+		"spec.addresses":          func(s *v1alpha1.VIPPoolSpec) { s.Addresses = append(s.Addresses, "192.0.2.200/28") },
+		"spec.exclude":            func(s *v1alpha1.VIPPoolSpec) { s.Exclude = []v1alpha1.AddressRange{"192.0.2.9-192.0.2.8"} },
+		"spec.serviceSelectors":   func(s *v1alpha1.VIPPoolSpec) { s.ServiceSelectors = []metav1.LabelSelector{*inRack("in")} },
+		"spec.nodeSelector":       func(s *v1alpha1.VIPPoolSpec) { s.NodeSelector = inRack("in") },
+		"spec.backends.addresses": func(s *v1alpha1.VIPPoolSpec) { s.Backends.Addresses = append(s.Backends.Addresses, "203.0.113") },
+		"spec.healthCheck.lastResort": func(s *v1alpha1.VIPPoolSpec) {
+			s.HealthCheck = &v1alpha1.HealthCheck{LastResort: []string{"203.0.113:80"}}
+		},
+		"spec.preferredNodes":  func(s *v1alpha1.VIPPoolSpec) { s.PreferredNodes[0].NodeSelector = *inRack("in") },
+		"spec.clusterNetworks": func(s *v1alpha1.VIPPoolSpec) { s.ClusterNetworks[0] = "10.244.0.0/160" },
+	} {
+		t.Run(field, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.poolWith("lan", reassigning, "192.0.2.0/28")
+				w.pool("other", 0, "198.51.100.0/28")
+				_, stop := w.start()
+				w.create(service("any", "IPv4"))
+				w.create(service("pinned", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.9")))
+				w.wantVIPs("192.0.2.0=any 192.0.2.9=pinned")
+				before := w.vips()
+				w.editPool("lan", typo)
+				w.wantEvent(field)
+				w.wantUnchanged(before)
+				stop() // the next controller has never seen the valid pool
+				w.start()
+				w.wantUnchanged(before)
+				w.wantIngress("any", "192.0.2.0")
+				w.wantIngress("pinned", "192.0.2.9")
+			})
+		})
+	}
+}
+
+func TestExcludingAWholePoolMovesItsServices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("lan", reassigning, "192.0.2.0/28")
+		w.pool("other", 0, "198.51.100.0/28")
+		w.start()
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = s.Addresses })
+		w.wantIngress("web", "198.51.100.0")
+	})
+}
