@@ -46,7 +46,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 			c.statusConflicts.forget(key)
 			c.annotationConflicts.forget(key)
 			c.separations.Delete(key)
-			c.statusConflicts.recordPublished(key, nil)
+			c.statusConflicts.published.Delete(key)
 			c.warnOfExternalIPs(key, svc)
 			if svc == nil {
 				return nil

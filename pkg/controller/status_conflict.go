@@ -49,25 +49,33 @@ type statusConflict struct {
 type statusConflicts struct {
 	mu        sync.Mutex
 	byService map[types.NamespacedName]*statusConflict
-	// serviceProxyAddresses has, by Service, the addresses with ipMode VIP that the controller published
-	// last. A Service without such an address has no entry.
-	serviceProxyAddresses sync.Map
+	// published has, by Service, the ownChangeKey of the status that the controller published last, unless that is empty.
+	published sync.Map
 }
 
-// recordPublished records the status of a Service, to tell a change of the forwarding from an overwrite.
+// ownChangeKey differs between two statuses of a Service that AnnotationAllocated cannot tell apart. The annotation has no
+// ipMode, and keeps the last addresses while a Service has none.
+func ownChangeKey(entries []corev1.LoadBalancerIngress) string {
+	if len(entries) == 0 {
+		return "no address"
+	}
+	return serviceProxyAddresses(entries)
+}
+
+// recordPublished records the status of a Service, to tell the controller's own changes from an overwrite.
 func (s *statusConflicts) recordPublished(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
-	if text := serviceProxyAddresses(entries); text != "" {
-		s.serviceProxyAddresses.Store(service, text)
+	if key := ownChangeKey(entries); key != "" {
+		s.published.Store(service, key)
 	} else {
-		s.serviceProxyAddresses.Delete(service)
+		s.published.Delete(service)
 	}
 }
 
-// changesIPMode reports whether the controller itself is about to change the ipMode of a Service.
-func (s *statusConflicts) changesIPMode(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
-	last, _ := s.serviceProxyAddresses.Load(service)
-	text, _ := last.(string)
-	return text != serviceProxyAddresses(entries)
+// isOwnChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an address again.
+func (s *statusConflicts) isOwnChange(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
+	last, _ := s.published.Load(service)
+	key, _ := last.(string)
+	return key != ownChangeKey(entries)
 }
 
 // forService returns the conflict about the status of a Service. If there is no conflict, the result has no
@@ -99,7 +107,7 @@ func (c *Controller) backOffFromOverwrite(
 	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
 ) (wait time.Duration, report string) {
 	key := keyOf(svc)
-	if !isStatusOverwritten(svc, entries) || dropsFamily(svc, entries) || c.statusConflicts.changesIPMode(key, entries) {
+	if !isStatusOverwritten(svc, entries) || dropsFamily(svc, entries) || c.statusConflicts.isOwnChange(key, entries) {
 		return 0, c.expireConflict(&c.statusConflicts, key)
 	}
 	conflict := c.statusConflicts.forService(key)

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
@@ -109,6 +110,25 @@ func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
 		time.Sleep(minAnnotationBackoff + statusConflictTimeout)
 		if got := w.condition("web"); !isAnnotated() || strings.Contains(got, note) {
 			t.Errorf("after the last removal the annotation is back: %t, and the condition is %q", isAnnotated(), got)
+		}
+	})
+}
+
+func TestAnAddressThatReturnsIsNoOverwrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("lan", reassigning, "192.0.2.0/30")
+		w.start()
+		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
+		for range reportedOverwrites + 1 {
+			w.wantIngress("web", "192.0.2.1")
+			w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = []v1alpha1.AddressRange{"192.0.2.1"} })
+			w.wantIngress("web", "")
+			w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = nil })
+		}
+		w.wantIngress("web", "192.0.2.1")
+		if got := w.condition("web"); !strings.HasPrefix(got, "True Allocated") {
+			t.Errorf("the condition is %q, want the reason Allocated", got)
 		}
 	})
 }
