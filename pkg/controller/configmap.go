@@ -17,6 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
@@ -58,7 +59,9 @@ func (c *Controller) mapAddresses(
 ) error {
 	r := ipam.ConfigMap(types.NamespacedName{Namespace: cm.Namespace, Name: cm.Name})
 	mappings, err := viprequest.FromConfigMap(cm.Data)
-	problems := splitErrors(err)
+	invalid := splitErrors(err)
+	problems := model.Map(invalid, error.Error)
+	mappings = withUnplacedLines(mappings, invalid, r.NamespacedName, own)
 	c.configMaps.indexMappings(r.NamespacedName, mappings)
 	var errs []error
 	for i := range mappings {
@@ -84,13 +87,11 @@ func (c *Controller) mapAddresses(
 	return err
 }
 
-func splitErrors(err error) (texts []string) {
+func splitErrors(err error) []error {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, e := range joined.Unwrap() {
-			texts = append(texts, e.Error())
-		}
+		return joined.Unwrap()
 	}
-	return texts
+	return nil
 }
 
 // mapAddress reconciles one VIP with the entries of a ConfigMap. It reports problems on the
@@ -250,6 +251,9 @@ func (c *Controller) mappedFrontends(
 		switch {
 		case err != nil:
 			addProblem("cannot be used: %v", err)
+			if vip, exists := c.vip(viprequest.VIPName(m.Addr)); exists { // like a Service of type LoadBalancer
+				ofTarget = mappedBefore(vip, key, target.Service)
+			}
 		case excess(svc) != "":
 			addProblem("cannot be used: %s", excess(svc))
 			continue

@@ -49,7 +49,8 @@ func (c *Controller) linesOf(vip *v1alpha1.VIP) (lines []viprequest.Mapping) {
 		if cm == nil {
 			return nil
 		}
-		all, _ := viprequest.FromConfigMap(cm.Data) // each mapping has its own mistakes
+		all, err := viprequest.FromConfigMap(cm.Data)
+		all = withUnplacedLines(all, splitErrors(err), owner.NamespacedName, []*v1alpha1.VIP{vip})
 		lines = append(lines, slices.DeleteFunc(all, func(m viprequest.Mapping) bool { return m.Addr != addr })...)
 	}
 	return lines

@@ -64,6 +64,8 @@ var methods = map[Method]v1alpha1.Forwarding{
 // remedy.
 type LineError struct {
 	Key, Line, Problem, Remedy string
+	// Unplaced is what the line would map, if only its address is invalid. It has no Addr.
+	Unplaced *Mapping
 }
 
 func (e *LineError) Error() string {
@@ -102,7 +104,7 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 			errs = append(errs, readLine(found, key, keyAddr, keyErr, line))
 		}
 		if keyErr != nil && strings.TrimSpace(data[key]) == "" {
-			errs = append(errs, &LineError{key, "", "names no address", keyErr.Error()})
+			errs = append(errs, &LineError{key, "", "names no address", keyErr.Error(), unplaced(key, "")})
 		}
 	}
 	out := make([]Mapping, 0, len(found))
@@ -138,7 +140,7 @@ func readLine(
 	if before, after, hasAddress := strings.Cut(line, "="); hasAddress {
 		parsed, err := parseAddress(strings.TrimSpace(before))
 		if err != nil {
-			return &LineError{key, line, "has no valid address before =", err.Error()}
+			return &LineError{key, line, "has no valid address before =", err.Error(), unplaced(key, strings.TrimSpace(after))}
 		}
 		addr = parsed
 		keyErr = nil
@@ -147,7 +149,7 @@ func readLine(
 	if keyErr != nil {
 		return &LineError{key, line, "has no address, and its key is not an address",
 			keyErr.Error() +
-				"; or write the address at the start of the line (2001:db8::10=default/nginx)"}
+				"; or write the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, rest)}
 	}
 	m := mappingOf(found, addr, key)
 	if rest == "" {
@@ -163,6 +165,18 @@ func readLine(
 		m.Targets = append(m.Targets, target)
 	}
 	return nil
+}
+
+// unplaced reads the part of a line behind its invalid address. The result is nil if that part is invalid, too.
+func unplaced(key, rest string) *Mapping {
+	if rest == "" {
+		return &Mapping{Keys: []string{key}, EmptyValue: true}
+	}
+	target, err := parseTarget(key, rest, rest)
+	if err != nil {
+		return nil
+	}
+	return &Mapping{Keys: []string{key}, Targets: []Target{target}}
 }
 
 // parseAddress parses an address. IPv6 addresses may contain "-" instead of ":". The error text is
@@ -181,7 +195,7 @@ func parseTarget(key, line, text string) (Target, error) {
 	namespace, name, ok := strings.Cut(strings.TrimSpace(text), "/")
 	if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
 		len(validation.IsDNS1123Label(name)) > 0 {
-		return Target{}, &LineError{key, line, "names no Service", lineForm}
+		return Target{}, &LineError{key, line, "names no Service", lineForm, nil}
 	}
 	t := Target{Key: key, Service: types.NamespacedName{Namespace: namespace, Name: name},
 		Method: Method(strings.ToUpper(strings.TrimSpace(method)))}
@@ -190,7 +204,7 @@ func parseTarget(key, line, text string) (Target, error) {
 		return t, nil
 	}
 	return Target{}, &LineError{key, line, fmt.Sprintf("has the forwarding method %q", method),
-		lineForm}
+		lineForm, nil}
 }
 
 // Frontends returns a frontend for each port of the target's Service, for an address of the given
