@@ -48,6 +48,7 @@ type Announcer struct {
 	node           bgp.Node
 	peers          []bgp.Peer
 	peerNames      map[netip.Addr]string // BGPPeer of each router
+	requests       []sessionRequest      // the same sessions as peers, with the names of their BGPPeers
 	failedSessions []model.BGPSession    // sessions that cannot be opened
 	withdrawnFrom  []netip.Addr          // routers from which a stopping speaker has withdrawn
 	// shuttingDown withdraws all routes, while the speaker still hands over its VIPs on the LAN.

@@ -46,7 +46,8 @@ func (r *Announcer) findPeers(
 		r.failedSessions = append(r.failedSessions, fault)
 	}
 	r.addresses.update(own, nodes[i].Addresses)
-	winners, losers := r.onePerRouter(r.sessionRequests(nodes[i], interfaces, fail))
+	winners, losers := r.onePerRouter(r.withMistypedPeers(r.sessionRequests(nodes[i], interfaces, fail)))
+	r.requests = winners
 	r.peers = nil
 	r.peerNames = map[netip.Addr]string{}
 	for _, c := range winners {

@@ -94,3 +94,29 @@ func TestWithheldRoutesArePublishedAndDelayNoOther(t *testing.T) {
 		}
 	}
 }
+
+func TestATypoInABGPPeerClosesNoSession(t *testing.T) {
+	for name, typo := range map[string]func(*v1alpha1.BGPPeerSpec){
+		"addresses":     func(spec *v1alpha1.BGPPeerSpec) { spec.Addresses[0] = ":::" },
+		"sourceAddress": func(spec *v1alpha1.BGPPeerSpec) { spec.SourceAddress = ":::" },
+		"nodeSelector": func(spec *v1alpha1.BGPPeerSpec) {
+			spec.NodeSelector = &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "rack", Operator: "in"}}}
+		},
+	} {
+		peer := bgpPeer("fabric", "10.87.254.1")
+		r, _, _ := testRouting(peer)
+		before := slices.Clone(r.peers)
+		typo(&peer.Spec)
+		for range 2 {
+			r.findPeers([]plan.NodeInfo{thisNode}, rack, nil)
+			if len(before) != 1 || !slices.Equal(r.peers, before) {
+				t.Errorf("with a typo in %s the sessions are %+v, and were %+v", name, r.peers, before)
+			}
+		}
+		r.config.Peers = &fakePeers{[]*v1alpha1.BGPPeer{bgpPeer("fabric", "10.87.254.2")}}
+		r.findPeers([]plan.NodeInfo{thisNode}, rack, nil)
+		if len(r.peers) != 1 || r.peers[0].Router == router1 {
+			t.Errorf("after the correction of %s the sessions are %+v, want only the new router", name, r.peers)
+		}
+	}
+}
