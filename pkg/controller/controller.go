@@ -37,7 +37,7 @@ type Controller struct {
 	allocator           *ipam.Allocator
 	configMaps          *configMaps
 	nodes               nodeAddresses
-	ranges              clusterRanges
+	ranges              ipam.ClusterRanges
 	writes              *ownWrites
 	statusConflicts     statusConflicts
 	annotationConflicts statusConflicts

@@ -158,7 +158,7 @@ func servedByVIP(object any) (keys []string, err error) {
 
 func (c *Controller) serviceChanged(old, svc *corev1.Service) {
 	key := keyOf(svc)
-	if c.ranges.observeService(svc) {
+	if c.ranges.ObserveService(svc) {
 		c.poolQueue.Add(poolItem{nodes: true})
 	}
 	var published []netip.Addr

@@ -21,7 +21,6 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
-	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/election"
 	listers "github.com/fairlead/fairlead/pkg/generated/listers/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/kube"
@@ -139,15 +138,15 @@ func (n *nodeAddresses) waitForBGPPeers(ctx context.Context) {
 	cache.WaitForCacheSync(ctx.Done(), n.bgpPeersSynced)
 }
 
-// findOwners returns the owner of each address, and updates the networks, gateways and kube-proxy facts of n.
+// findOwners returns the nodes and the owner of each address, and updates the networks, gateways and kube-proxy facts of n.
 // Unless recheck is 0, the caller must call it again after that time.
 func (n *nodeAddresses) findOwners(
 	nodes []*corev1.Node, peers []*v1alpha1.BGPPeer, now time.Time,
-) (owners map[netip.Addr]nodeplan.Owner, recheck time.Duration) {
+) (infos []nodeplan.NodeInfo, owners map[netip.Addr]nodeplan.Owner, recheck time.Duration) {
 	slices.SortFunc(nodes, func(a, b *corev1.Node) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortFunc(peers, func(a, b *v1alpha1.BGPPeer) int { return strings.Compare(a.Name, b.Name) })
 	n.gateways = map[netip.Addr]int{}
-	infos := make([]nodeplan.NodeInfo, 0, len(nodes))
+	infos = make([]nodeplan.NodeInfo, 0, len(nodes))
 	var proxy kubeProxyFacts
 	for _, node := range nodes {
 		var info election.Info
@@ -162,10 +161,11 @@ func (n *nodeAddresses) findOwners(
 		}
 		infos = append(infos, kube.NodeInfo(node, info.NodeInfo(true)))
 	}
+	kube.DropUnusedPodNetworks(infos)
 	n.kubeProxy.Store(&proxy)
 	n.networks.Store(new(nodeNetworks(nodes, infos)))
 	_, recheck = n.own.See(infos, peers, now)
-	return n.own.All(), recheck
+	return infos, n.own.All(), recheck
 }
 
 // confirmedAddresses lists the owned addresses that do not rest on the report of a single speaker, whose
@@ -205,19 +205,13 @@ func (c *Controller) syncNodeAddresses(ctx context.Context) error {
 	}
 	networks := c.nodes.knownNetworks()
 	proxy := *cmp.Or(c.nodes.kubeProxy.Load(), &kubeProxyFacts{})
-	owners, recheck := c.nodes.findOwners(nodes, peers, c.config.Now())
+	infos, owners, recheck := c.nodes.findOwners(nodes, peers, c.config.Now())
 	if recheck > 0 {
 		c.poolQueue.AddAfter(poolItem{nodes: true}, recheck)
 	}
-	ranges := c.ranges.list()
-	for _, node := range nodes { // findOwners sorted them
-		for _, network := range kube.PodNetworks(node) {
-			ranges = append(ranges, ipam.ClusterRange{Network: network, Use: "pods"})
-		}
-	}
 	changed, affectsPools := c.allocator.SetOwners(owners, c.nodes.confirmedAddresses(nodes, owners))
 	proxyChanged := proxy != *c.nodes.kubeProxy.Load()
-	if c.allocator.SetClusterRanges(ranges) || proxyChanged || !slices.Equal(networks, c.nodes.knownNetworks()) {
+	if c.allocator.SetClusterRanges(c.ranges.List(infos)) || proxyChanged || !slices.Equal(networks, c.nodes.knownNetworks()) {
 		c.reloadPools(ctx)
 	} else if affectsPools {
 		c.readPools(ctx)

@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// NodeInfo adds the properties of a Node object to what the node's speaker reported: see election.Info.NodeInfo.
+// NodeInfo adds the properties of a Node object to what the node's speaker reported: see election.Info.NodeInfo. Pass the results for
+// all nodes to DropUnusedPodNetworks.
 func NodeInfo(node *corev1.Node, reported plan.NodeInfo) plan.NodeInfo {
 	info := reported
 	info.Name = node.Name
@@ -17,7 +18,7 @@ func NodeInfo(node *corev1.Node, reported plan.NodeInfo) plan.NodeInfo {
 	info.Ready = NodeReady(node)
 	info.Cordoned = node.Spec.Unschedulable
 	info.Addresses = NodeAddresses(node)
-	info.PodNetworks = PodNetworks(node)
+	info.PodNetworks = podCIDRs(node)
 	for _, named := range node.Status.Addresses {
 		addr, err := netip.ParseAddr(named.Address)
 		// kubelet reads the internal address from an interface, and may read a VIP there.
@@ -39,8 +40,31 @@ func NodeReady(node *corev1.Node) bool {
 	return false
 }
 
-// PodNetworks returns the pod networks of a node, if Kubernetes assigns them.
-func PodNetworks(node *corev1.Node) (out []netip.Prefix) {
+// DropUnusedPodNetworks removes the podCIDRs that are really networks of nodes. Plugins such as Calico ignore the field, so
+// Kubernetes may assign the LAN to a node without any harm. Such a podCIDR contains the address of a node. In IPv6 that must be
+// another node, because providers route one prefix to a host for the host itself and its pods.
+func DropUnusedPodNetworks(nodes []plan.NodeInfo) {
+	var all []netip.Addr
+	for i := range nodes {
+		all = append(all, nodes[i].Addresses...)
+	}
+	slices.SortFunc(all, netip.Addr.Compare)
+	for i := range nodes {
+		node := &nodes[i]
+		node.PodNetworks = slices.DeleteFunc(node.PodNetworks, func(network netip.Prefix) bool {
+			at, _ := slices.BinarySearchFunc(all, network.Addr(), netip.Addr.Compare)
+			for ; at < len(all) && network.Contains(all[at]); at++ {
+				if all[at].Is4() || !slices.Contains(node.Addresses, all[at]) {
+					return true
+				}
+			}
+			return false
+		})
+	}
+}
+
+// podCIDRs returns the pod networks of a node, if Kubernetes assigns them.
+func podCIDRs(node *corev1.Node) (out []netip.Prefix) {
 	for _, cidr := range node.Spec.PodCIDRs {
 		if prefix, err := netip.ParsePrefix(cidr); err == nil {
 			out = append(out, prefix.Masked())

@@ -57,3 +57,27 @@ func TestSpeakersPeerOverOneAddressFamily(t *testing.T) {
 		}
 	}
 }
+
+func TestAPodCIDRWithTheAddressOfANodeIsNoPodNetwork(t *testing.T) {
+	for podCIDR, isUsed := range map[string]bool{
+		"10.244.1.0/24":    true,
+		"192.168.1.0/24":   false, // the node's own LAN
+		"192.168.2.0/24":   false, // the LAN of the other node
+		"2001:db8:a::/64":  true,  // a prefix for the host and its pods
+		"2001:db8:b::/64":  false,
+		"2001:db8::/32":    false,
+		"fd00:244:1::/112": true,
+	} {
+		nodes := []plan.NodeInfo{
+			{
+				Addresses:   []netip.Addr{netip.MustParseAddr("192.168.1.5"), netip.MustParseAddr("2001:db8:a::1")},
+				PodNetworks: []netip.Prefix{netip.MustParsePrefix(podCIDR)},
+			},
+			{Addresses: []netip.Addr{netip.MustParseAddr("192.168.2.5"), netip.MustParseAddr("2001:db8:b::1")}},
+		}
+		DropUnusedPodNetworks(nodes)
+		if got := len(nodes[0].PodNetworks) == 1; got != isUsed {
+			t.Errorf("%s counts as a pod network: %v, want %v", podCIDR, got, isUsed)
+		}
+	}
+}

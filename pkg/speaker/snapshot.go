@@ -85,6 +85,7 @@ func (s *Speaker) readNodes(status election.Status) {
 		}
 		n.all = append(n.all, kube.NodeInfo(node, info))
 	}
+	kube.DropUnusedPodNetworks(n.all)
 	rests := func(m plan.NodeInfo) bool { return m.Resting }
 	n.awake, n.resting = n.all, nil
 	if !status.Resting && slices.ContainsFunc(n.all, rests) {

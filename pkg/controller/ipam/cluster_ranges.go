@@ -4,15 +4,90 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
+	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 )
 
 // ClusterRange is a network that the cluster itself uses. No VIP gets an address of such a network.
 type ClusterRange struct {
 	Network netip.Prefix
 	Use     string // "pods"
+}
+
+// ClusterRanges collects the networks that the cluster itself uses, for the controller and for the forecast of a migration.
+// Several goroutines may call its methods.
+type ClusterRanges struct {
+	mu sync.Mutex
+	// spans has the smallest network around the ClusterIPs of all Services, for IPv4 and IPv6. The
+	// API server has one range of each family unless it has ServiceCIDR objects, so a span is never
+	// larger than the range.
+	spans     [2]netip.Prefix
+	addresses model.ClusterAddresses
+}
+
+// ObserveService widens the spans to the ClusterIPs of a Service, and reports whether a span grew.
+func (r *ClusterRanges) ObserveService(svc *corev1.Service) (grew bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, text := range svc.Spec.ClusterIPs {
+		addr, err := netip.ParseAddr(text)
+		if err != nil {
+			continue // "None"
+		}
+		span := &r.spans[0]
+		if addr.Is6() {
+			span = &r.spans[1]
+		}
+		if span.Contains(addr) {
+			continue
+		}
+		bits := addr.BitLen()
+		if span.IsValid() {
+			bits = span.Bits()
+			for !netip.PrefixFrom(addr, bits).Masked().Contains(span.Addr()) {
+				bits--
+			}
+		}
+		*span = netip.PrefixFrom(addr, bits).Masked()
+		grew = true
+	}
+	return grew
+}
+
+// SetAddresses replaces what the API server reports.
+func (r *ClusterRanges) SetAddresses(addresses model.ClusterAddresses) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.addresses = addresses
+}
+
+// List returns the ranges, with the pod networks of some nodes. The spans count only if the cluster has no ServiceCIDR objects.
+func (r *ClusterRanges) List(nodes []nodeplan.NodeInfo) (all []ClusterRange) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	forServices := r.addresses.ServiceCIDRs
+	if len(forServices) == 0 {
+		forServices = r.spans[:]
+	}
+	for _, network := range forServices {
+		if network.IsValid() {
+			all = append(all, ClusterRange{network, "ClusterIPs of Services"})
+		}
+	}
+	for _, addr := range r.addresses.APIServers {
+		all = append(all, ClusterRange{netip.PrefixFrom(addr, addr.BitLen()), "the API server"})
+	}
+	for i := range nodes {
+		for _, network := range nodes[i].PodNetworks {
+			all = append(all, ClusterRange{network, "pods"})
+		}
+	}
+	return all
 }
 
 // SetClusterRanges replaces the networks that the cluster itself uses. If the result is true, the caller

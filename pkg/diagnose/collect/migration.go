@@ -9,6 +9,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/kube"
 )
 
 // ForecastMigration says what becomes of each present Service once some pools are applied. It works before Fairlead is
@@ -37,5 +38,6 @@ func (r *Reader) ForecastMigration(ctx context.Context, pools []*v1alpha1.VIPPoo
 	if len(s.facts.Unread) > 0 {
 		return nil, errors.New(s.facts.Unread[0])
 	}
-	return explain.New(s.facts).ForecastMigration(s.installation, pools, namespaces.Items), nil
+	used, _ := kube.ReadClusterAddresses(ctx, r.Clients.Core) // without ServiceCIDRs, the Services show the range of ClusterIPs
+	return explain.New(s.facts).ForecastMigration(s.installation, pools, namespaces.Items, used), nil
 }

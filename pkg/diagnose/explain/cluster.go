@@ -91,6 +91,7 @@ func newCluster(facts Facts) *Cluster {
 		}
 		c.nodes = append(c.nodes, kube.NodeInfo(node, facts.Heartbeats[node.Name].Info.NodeInfo(c.live[node.Name])))
 	}
+	kube.DropUnusedPodNetworks(c.nodes)
 	for _, node := range c.liveNodes() {
 		for _, fault := range facts.Heartbeats[node].Info.LinkFaults {
 			c.linkFaults = append(c.linkFaults, linkFault{fault, node})

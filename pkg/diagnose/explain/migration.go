@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -31,7 +32,9 @@ type migration struct {
 
 // ForecastMigration says for each Service with an address whether it keeps the address and its answers once the pools are
 // applied, and what to set. It uses Services and Deployments of the installation.
-func (c *Cluster) ForecastMigration(in Installation, pools []*v1alpha1.VIPPool, namespaces []corev1.Namespace) (lines []string) {
+func (c *Cluster) ForecastMigration(
+	in Installation, pools []*v1alpha1.VIPPool, namespaces []corev1.Namespace, used model.ClusterAddresses,
+) (lines []string) {
 	m := migration{
 		Cluster: c, rules: in.serviceRules(), speakers: c.nodesWithSpeakers(), ofNodes: c.nodeAddresses(),
 		allocator: ipam.NewAllocator(ipam.Events{Wake: func(ipam.Requester) {}, PoolChanged: func(string) {}}),
@@ -44,6 +47,12 @@ func (c *Cluster) ForecastMigration(in Installation, pools []*v1alpha1.VIPPool, 
 	for _, pool := range pools {
 		all[pool.Name] = pool
 	}
+	var ranges ipam.ClusterRanges
+	ranges.SetAddresses(used)
+	for i := range in.Services {
+		ranges.ObserveService(&in.Services[i])
+	}
+	m.allocator.SetClusterRanges(ranges.List(c.nodes))
 	m.allocator.SetPools(slices.Collect(maps.Values(all)))
 	for _, namespace := range namespaces {
 		m.allocator.SetNamespace(namespace.Name, namespace.Labels)

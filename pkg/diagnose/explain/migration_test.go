@@ -2,6 +2,7 @@ package explain
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestForecastOfAMigration(t *testing.T) {
@@ -35,13 +37,42 @@ func TestForecastOfAMigration(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	lines := New(facts).ForecastMigration(in, []*v1alpha1.VIPPool{converted}, nil)
+	lines := New(facts).ForecastMigration(in, []*v1alpha1.VIPPool{converted}, nil, model.ClusterAddresses{})
 	if len(lines) != len(cases) {
 		t.Fatalf("got the lines %q", lines)
 	}
 	for i, test := range cases {
 		if !strings.Contains(lines[i], test.want) {
 			t.Errorf("got %q, want %q", lines[i], test.want)
+		}
+	}
+}
+
+func TestTheForecastExcludesWhatTheControllerExcludes(t *testing.T) {
+	pool := &v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{"192.0.2.128/28"}}}
+	pool.Name = "lan"
+	for name, test := range map[string]struct {
+		podCIDR string
+		used    model.ClusterAddresses
+		keeps   bool
+	}{
+		"an unused podCIDR is the LAN": {podCIDR: "192.0.2.0/24", keeps: true},
+		"pods have the address":        {podCIDR: "192.0.2.128/25"},
+		"ClusterIPs have it":           {used: model.ClusterAddresses{ServiceCIDRs: []netip.Prefix{netip.MustParsePrefix("192.0.2.128/25")}}},
+		"the API server has it":        {used: model.ClusterAddresses{APIServers: []netip.Addr{netip.MustParseAddr("192.0.2.130")}}},
+	} {
+		facts, in := healthyCluster(4)
+		talosAt("192.0.2.1")(&facts)
+		facts.Nodes[0].Spec.PodCIDRs = []string{test.podCIDR}
+		in.Services = make([]corev1.Service, 1)
+		const service = "{metadata: {namespace: shop, name: web}, spec: {type: LoadBalancer, ports: [{port: 80}]}, " +
+			"status: {loadBalancer: {ingress: [{ip: 192.0.2.130}]}}}"
+		if err := yaml.Unmarshal([]byte(service), &in.Services[0]); err != nil {
+			t.Fatal(err)
+		}
+		lines := New(facts).ForecastMigration(in, []*v1alpha1.VIPPool{pool}, nil, test.used)
+		if len(lines) != 1 || strings.Contains(lines[0], "keeps 192.0.2.130") != test.keeps {
+			t.Errorf("%s: got %q, want that the Service keeps its address: %v", name, lines, test.keeps)
 		}
 	}
 }
