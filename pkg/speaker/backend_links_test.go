@@ -4,6 +4,10 @@ import (
 	"net/netip"
 	"testing"
 
+	corefake "k8s.io/client-go/kubernetes/fake"
+
+	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -44,5 +48,18 @@ func TestOnlyALinkWithASubnetRepeatsTheLookups(t *testing.T) {
 		if lookups != want {
 			t.Errorf("%d lookups with the new link %s, want %d", lookups, added.Name, want)
 		}
+	}
+}
+
+func TestAResyncFindsAChangedRouteToABackend(t *testing.T) {
+	f := datapath.NewFakeKernel(nftables.NewFake())
+	speaker, backend := memberOn(t, f, corefake.NewSimpleClientset()), netip.MustParseAddr("10.9.0.1")
+	if link := speaker.backendLinks.linkTo(backend); link != "eth0" {
+		t.Fatalf("the route takes %q, want eth0", link)
+	}
+	f.Addresses.SetOwn(backend) // no interface leads to it now
+	speaker.resync(t.Context())
+	if link := speaker.backendLinks.linkTo(backend); link != "" || speaker.backendLinks.currentRound() == 0 {
+		t.Errorf("the route takes %q in round %d, want no interface and a new plan", link, speaker.backendLinks.currentRound())
 	}
 }

@@ -42,10 +42,16 @@ func (f *Fake) BringUpTunnel(name string) (changed int, err error) {
 	return 1, nil
 }
 
-// ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node whose tunnel devices no other program uses.
+// ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node whose tunnel devices no other program uses. A failure of
+// the name of a device that is up keeps all devices up.
 func (f *Fake) ReleaseTunnels() (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	for i := 0; f.fail != nil && i < len(f.tunnelsUp); i++ {
+		if err := f.fail(model.Binding{Interface: f.tunnelsUp[i]}); err != nil {
+			return 0, err
+		}
+	}
 	changed = len(f.tunnelsUp)
 	f.tunnelsUp = nil
 	return changed, nil

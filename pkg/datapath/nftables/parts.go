@@ -70,7 +70,7 @@ func AllParts() (parts []string) {
 // partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
 // meet no hook.
 func partsOf(s model.NodeState) (parts []string) {
-	if s.Plain {
+	if s.Plain && !hasTunnels(s) {
 		return plainParts(s)
 	}
 	for _, part := range optionalParts {
