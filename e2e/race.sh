@@ -20,7 +20,7 @@ done
 
 export CGO_ENABLED=1
 status=0
-go test -race -short -timeout 30m "$@" "${real[@]}" || status=1
+go test -race -timeout 30m "$@" "${real[@]}" || status=1
 # The race detector crashes if two threads run timers of the same virtual clock (golang/go#78156). With one thread it still finds races.
-go test -race -short -timeout 30m -cpu 1 "$@" "${virtual[@]}" || status=1
+go test -race -timeout 30m -cpu 1 "$@" "${virtual[@]}" || status=1
 exit $status

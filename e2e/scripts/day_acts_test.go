@@ -16,9 +16,6 @@ type act struct {
 	play       func(*day)
 }
 
-// takesLong reports whether make test leaves an act out.
-func (a act) takesLong() bool { return a.name == "rollout-100s" || strings.HasPrefix(a.name, "boot-") }
-
 // statusMargin returns how much the times of status may vary. In the controllers' election client-go waits at random
 // for up to 4.4 s.
 func (a act) statusMargin() time.Duration {

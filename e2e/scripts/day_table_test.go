@@ -118,23 +118,15 @@ func (table dayTable) String() string {
 }
 
 func TestOrdinaryDays(t *testing.T) {
-	compareDays(t, func(a act) bool { return !a.takesLong() })
-}
-
-func TestLongOrdinaryDays(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make test-simulations plays these acts")
+	if !isLongRun() {
+		t.Skip("make test-simulations plays the ordinary days, and so does FAIRLEAD_LONG=1")
 	}
-	compareDays(t, act.takesLong)
-}
-
-func compareDays(t *testing.T, selects func(act) bool) {
 	useOneThread(t)
 	text := string(must(os.ReadFile(daysFile)))
 	table := parseDays(text)
 	for _, a := range acts {
 		for _, site := range daySites {
-			if selects(a) && a.fits(site) {
+			if a.fits(site) {
 				t.Run(a.name+"/"+site.name, func(t *testing.T) { table.compare(t, a, site) })
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
-// With -short, as in make test, shortStories are played. Their seeds follow those of a long run, because make test-all has both.
+// By default, shortStories are played. Their seeds follow those of a long run, because make test-all has both.
 const defaultStories, shortStories = 100, 10
 
 var (
@@ -85,7 +85,10 @@ func TestStories(t *testing.T) {
 	}
 }
 
-func isShortRun() bool { return testing.Short() && *firstSeed == 1 && *storyCount == defaultStories }
+// isLongRun reports whether make test-simulations runs the tests. All stories and days would exceed the timeout of go test.
+func isLongRun() bool { return os.Getenv("FAIRLEAD_LONG") != "" }
+
+func isShortRun() bool { return !isLongRun() && *firstSeed == 1 && *storyCount == defaultStories }
 
 func wantsMore(played uint64, began time.Time) bool {
 	if *storyTime > 0 {

@@ -13,15 +13,18 @@ import (
 
 const simFaults, simEnd = 90 * time.Second, 150 * time.Second
 
-// shortRuns is the number of schedules with -short, as in make test.
+// shortRuns is the number of schedules by default.
 const shortRuns = 2
+
+// isLongRun reports whether make test-simulations or the soak runs the tests. Their many seeds would exceed the timeout of go test.
+func isLongRun() bool { return os.Getenv("FAIRLEAD_LONG") != "" }
 
 // runs returns how many schedules a test plays. FAIRLEAD_SIM_RUNS sets the number for a soak.
 func runs(t *testing.T) uint64 {
 	t.Helper()
 	text := os.Getenv("FAIRLEAD_SIM_RUNS")
 	switch {
-	case text == "" && testing.Short():
+	case text == "" && !isLongRun():
 		return shortRuns
 	case text == "":
 		return 12
@@ -38,7 +41,7 @@ func runs(t *testing.T) uint64 {
 func seeds(t *testing.T) (out []uint64) {
 	t.Helper()
 	first := uint64(shortRuns)
-	if testing.Short() {
+	if !isLongRun() {
 		first = 0
 	}
 	for seed := range runs(t) {

@@ -58,7 +58,7 @@ func clusters(t *testing.T, sizes []int, with setup, play func(*testing.T, *sim)
 	t.Helper()
 	with.policy, with.liveness, with.pause = Hold, true, promptly
 	for _, with.nodes = range sizes {
-		if testing.Short() { // the keepalives grow with the square of the nodes
+		if !isLongRun() { // the keepalives grow with the square of the nodes
 			with.nodes = min(with.nodes, 6)
 		}
 		with.vips = min(with.nodes+1, 6)

@@ -6,11 +6,14 @@ import (
 	"testing"
 )
 
-// With -short, as in make test, shortRuns are played. Their seeds follow those of a long run, because make test-all has both.
+// By default, shortRuns are played. Their seeds follow those of a long run, because make test-all has both.
 const longRuns, shortRuns = 300, 32
 
+// isLongRun reports whether make test-simulations or the soak runs the tests. Their many seeds would exceed the timeout of go test.
+func isLongRun() bool { return os.Getenv("FAIRLEAD_LONG") != "" }
+
 func firstSeed() uint64 {
-	if testing.Short() {
+	if !isLongRun() {
 		return longRuns
 	}
 	return 0
@@ -21,7 +24,7 @@ func runs(t *testing.T) uint64 {
 	t.Helper()
 	text := os.Getenv("FAIRLEAD_SIM_RUNS")
 	switch {
-	case text == "" && testing.Short():
+	case text == "" && !isLongRun():
 		return shortRuns
 	case text == "":
 		return longRuns
