@@ -43,8 +43,8 @@ func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
 			users[0].Namespace != service.Namespace {
 			return false
 		}
-		if users[0] == service {
-			return true
+		if users[0] == service { // a Service that requests its own address from a misspelt pool keeps the address
+			return len(seen) > 1 || a.coverageOf(want.Address, vip.Spec.Pool, r).Reassign
 		}
 		family := want.Family
 		want = nil

@@ -25,6 +25,10 @@ type Coverage struct {
 func (a *Allocator) CoverageOf(addr netip.Addr, named string, r *Request) Coverage {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	return a.coverageOf(addr, named, r)
+}
+
+func (a *Allocator) coverageOf(addr netip.Addr, named string, r *Request) Coverage {
 	owner, owned := a.owners[addr]
 	owned = owned && a.confirmed[addr]
 	ofNode := owned && owner.IsNode()
