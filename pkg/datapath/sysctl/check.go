@@ -2,7 +2,7 @@
 // proxy NDP and those of IPVS. It also checks a node's capabilities, and reports missing features that it cannot
 // provide.
 //
-// The package owns the sysctls listed here, in one network namespace, and sets each to the value that the
+// The package owns the sysctls of list.go, in one network namespace, and sets each to the value that the
 // datapath needs. The original values are recorded. Only Undo restores them, except for values that other
 // programs may depend on. The package loads no modules and changes no firewall.
 //

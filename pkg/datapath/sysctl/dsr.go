@@ -4,38 +4,18 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
-
-	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // strictARPSettings are for a node that has VIPs but does not announce them on the LAN, such as a DSR backend
 // (ip-sysctl.rst).
-var strictARPSettings = []setting{
-	{"ipv4/conf/all/arp_ignore", "1", "only the holder may answer ARP requests for a VIP", ""},
-	{
-		"ipv4/conf/all/arp_announce", "2",
-		"only the holder may send ARP requests with a VIP as sender", "",
-	},
-}
+var strictARPSettings = []setting{arpIgnore, arpAnnounce}
 
 // tunnelSettings make tunnel devices accept packets from clients that are reachable through
 // another interface.
-var tunnelSettings = []setting{
-	{
-		"ipv4/conf/tunl0/rp_filter", "2",
-		"replies to tunnelled packets do not go through the tunnel", "",
-	},
-	{
-		"ipv4/conf/ip6tnl0/rp_filter", "2",
-		"replies to tunnelled packets do not go through the tunnel", "",
-	},
-}
+var tunnelSettings = []setting{tunnelFilter4, tunnelFilter6}
 
 // policyLoopSettings let packets return through the policy loop to pods of this node: see model.LoopOut.
-var policyLoopSettings = []setting{
-	{"ipv4/conf/" + model.LoopIn + "/rp_filter", "2", "packets in the policy loop have the address of a client", ""},
-	{"ipv4/conf/" + model.LoopIn + "/accept_local", "1", "packets in the policy loop may be masqueraded", ""},
-}
+var policyLoopSettings = []setting{loopFilter, loopAcceptLocal}
 
 // ConfigureDSR sets strict ARP and loose reverse path filters on tunnel devices, for a backend with direct
 // server return (DSR). Clients' packets reach the node through the holder or a tunnel, and replies go directly
@@ -51,12 +31,10 @@ func (s *Sysctls) ConfigureDSR() (changed []string, err error) {
 // With sctp, associations continue after a change of holder. In return, a masqueraded association gets no answer
 // when its pod ends. Without sctp, the kernel aborts the association at once.
 func (s *Sysctls) ConfigureDecap(tunnels, sctp bool) (changed []string, err error) {
-	sloppy := setting{"ipv4/vs/sloppy_sctp", "0", "associations of ended pods are aborted", noIPVS}
+	settings := []setting{strictSCTP}
 	if sctp {
-		sloppy.value = "1"
-		sloppy.why = "associations continue after a change of holder"
+		settings = []setting{sloppySCTP}
 	}
-	settings := []setting{sloppy}
 	if tunnels {
 		settings = append(settings, s.ofExistingDevices(tunnelSettings)...)
 	}

@@ -5,7 +5,7 @@ package sysctl
 func (s *Sysctls) ConfigureGateways(interfaces []string) (changed []string, err error) {
 	var all []setting
 	for _, name := range interfaces {
-		all = append(all, setting{"ipv4/conf/" + name + "/src_valid_mark", "1", "requests come through the gateway of a VIP", ""})
+		all = append(all, validMark.on(name))
 	}
 	return s.setAll(s.ofExistingDevices(all))
 }

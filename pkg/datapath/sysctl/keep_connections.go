@@ -1,8 +1,5 @@
 package sysctl
 
-// expireConnections is required unless KeepConnections has turned it off.
-var expireConnections = setting{"ipv4/vs/expire_nodest_conn", "1", "connections of a removed backend end", noIPVS}
-
 // KeepConnections says whether IPVS keeps the connections of a removed backend. They go on when the backend returns.
 // Meanwhile Apply leaves the sysctl alone, so another user of IPVS has the last word. KeepConnections does nothing
 // if the sysctl is read-only, or for an isolated datapath.
@@ -13,8 +10,7 @@ func (s *Sysctls) KeepConnections(keep bool) error {
 	s.keepsConnections = keep
 	want := expireConnections
 	if keep {
-		want.value = "0"
-		want.why = "connections outlive an emptied IPVS table"
+		want = keepConnections
 	}
 	_, err := s.set(want)
 	return err

@@ -6,8 +6,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-var ipvsConntrack = setting{"ipv4/vs/conntrack", "1", "source translation needs conntrack entries", noIPVS}
-
 // HasIPVSConntrack reports whether net.ipv4.vs.conntrack is on, or will be after Apply. A speaker may have set it.
 func (s *Sysctls) HasIPVSConntrack() bool {
 	value, _ := s.read(ipvsConntrack.path) // it is off when ip_vs is loaded
@@ -48,17 +46,17 @@ func (s *Sysctls) SurveyRouting() (findings []Finding) {
 		isOn := value == want.value
 		_, wasOff := changes[want.path]
 		name := sysctlName(want.path)
-		finding := Finding{What: "routing", State: Note, Why: "neighbours should not reach other networks through this host"}
+		finding := Finding{What: "routing", State: Note, Why: "neighbors should not reach other networks through this host"}
 		switch {
 		case err != nil, isOn && !wasOff:
 			continue
 		case s.isNeeded(want):
-			finding.Detail = fmt.Sprintf("masqueraded backends need %s=1, with which this host routes all other packets, too", name)
-			finding.Remedy = "if this host has several networks, let its firewall forward only established connections " +
+			finding.Detail = fmt.Sprintf("masqueraded backends need %s=1, so this host also routes all other packets", name)
+			finding.Remedy = "if this host has several networks, allow only established connections in its firewall's forward chain " +
 				"(docs/tasks/standalone.md#what-changes-on-a-host)"
 		case isOn:
-			finding.Detail = fmt.Sprintf("Fairlead has set %s=1, and no VIP needs that any more", name)
-			finding.Remedy = fmt.Sprintf("run sysctl -w %s=0, unless pods, containers or neighbours need this host as a router", name)
+			finding.Detail = fmt.Sprintf("Fairlead has set %s=1, but no VIP needs it any longer", name)
+			finding.Remedy = fmt.Sprintf("run sysctl -w %s=0, unless pods, containers or neighbors need this host as a router", name)
 		default:
 			continue
 		}

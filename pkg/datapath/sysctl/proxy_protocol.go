@@ -7,5 +7,5 @@ func (s *Sysctls) ConfigureRelay() (changed []string, err error) {
 	if s.Side != "" {
 		return nil, nil
 	}
-	return s.setAll([]setting{{"ipv4/tcp_tw_reuse", "1", "the relay reuses the ports of closed connections", ""}})
+	return s.setAll([]setting{reuseTimeWait})
 }

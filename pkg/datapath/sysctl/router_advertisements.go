@@ -51,13 +51,13 @@ func (s *Sysctls) keepAdvertisements(names []string) (changed []string, err erro
 		if !s.acceptsUntilItForwards(name) {
 			continue
 		}
-		path := "ipv6/conf/" + name + "/accept_ra"
-		done, err := s.set(setting{path: path, value: "2", why: "router advertisements are accepted while forwarding"})
+		want := acceptAdvertisements.on(name)
+		done, err := s.set(want)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the interface of a pod may just have gone
 			return changed, fmt.Errorf("IPv6 forwarding stays off, because %s would ignore router advertisements: %w", name, err)
 		}
 		if done {
-			changed = append(changed, sysctlName(path))
+			changed = append(changed, sysctlName(want.path))
 		}
 	}
 	return changed, nil

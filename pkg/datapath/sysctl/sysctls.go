@@ -15,51 +15,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// setting is a sysctl: its path below /proc/sys/net, the required value, the reason, and the cause
-// if the file is missing.
-type setting struct {
-	path, value, why, ifMissing string
-}
-
-// Causes of missing files.
-const (
-	noIPVS      = "IPVS is not loaded in this network namespace: modprobe ip_vs"
-	noConntrack = "connection tracking is not loaded: modprobe nf_conntrack"
-)
-
-// The settings are written in this order (linux/Documentation/networking/ipvs-sysctl.rst,
-// ip-sysctl.rst, nf_conntrack-sysctl.rst).
+// The settings are written in this order. Two are handled separately: forwarding6 changes how a host configures its
+// own addresses and routes, and halfClosed only replaces the kernel's default.
 var (
-	balancing = []setting{
-		ipvsConntrack,
-		{"ipv4/vs/sloppy_tcp", "1", "connections continue after a change of holder", noIPVS},
-		{"ipv4/vs/conn_reuse_mode", "1", "a reused client port gets a new backend", noIPVS},
-		expireConnections,
-		{"ipv4/vs/expire_quiescent_template", "1", "affinity to a draining backend ends", noIPVS},
-	}
-	forwarding = []setting{
-		{
-			"netfilter/nf_conntrack_tcp_be_liberal", "1",
-			"connections from another holder count as valid", noConntrack,
-		},
-		forwarding4,
-	}
-	forwarding4 = setting{"ipv4/ip_forward", "1", "packets are forwarded to backends", ""}
+	balancing  = []setting{ipvsConntrack, sloppyTCP, reuseMode, expireConnections, expireAffinity}
+	forwarding = []setting{liberalConntrack, forwarding4}
 	// settings is the complete list for a host datapath.
 	settings = slices.Concat(balancing, forwarding)
 )
-
-// forwarding6 is handled separately, because it changes how a host configures its own addresses
-// and routes.
-var forwarding6 = setting{
-	"ipv6/conf/all/forwarding", "1", "packets are forwarded to IPv6 backends, once there is an IPv6 VIP", "",
-}
-
-// halfClosed is handled separately, because the speaker only replaces the kernel's default. kube-proxy
-// sets the same value (--conntrack-tcp-timeout-close-wait).
-var halfClosed = setting{
-	"netfilter/nf_conntrack_tcp_timeout_close_wait", "3600", "half-closed connections live on", noConntrack,
-}
 
 // halfClosedDefault is the kernel's default (net/netfilter/nf_conntrack_proto_tcp.c, tcp_timeouts).
 const halfClosedDefault = "60"
@@ -111,21 +74,12 @@ func (s *Sysctls) onlyNeeded(settings []setting) []setting {
 
 // settingsOfSide returns the settings of the namespace's role.
 func (s *Sysctls) settingsOfSide() []setting {
-	conf := func(path, value, why string) setting {
-		return setting{path: "ipv4/conf/" + path, value: value, why: why}
-	}
 	switch s.Side {
 	case Outside:
-		return append(slices.Clone(forwarding),
-			conf(s.Link+"/rp_filter", "2",
-				"packets from the datapath's namespace may have a client's source address"))
+		return append(slices.Clone(forwarding), outsideFilter.on(s.Link))
 	case Inside:
-		const inbound, outbound = "clients of all networks arrive through one link",
-			"packets leave through the link they arrived on"
 		return slices.Concat(balancing, forwarding, []setting{
-			conf("all/rp_filter", "0", inbound), conf(s.Link+"/rp_filter", "0", inbound),
-			conf("all/send_redirects", "0", outbound),
-			conf(s.Link+"/send_redirects", "0", outbound),
+			insideFilter.on("all"), insideFilter.on(s.Link), insideRedirects.on("all"), insideRedirects.on(s.Link),
 		})
 	default:
 		return slices.Concat(settings, s.ofExistingDevices(policyLoopSettings))
@@ -135,10 +89,7 @@ func (s *Sysctls) settingsOfSide() []setting {
 // Proxy makes the kernel answer at once by proxy ARP and proxy NDP for VIPs on an interface, although they are
 // reached through another interface.
 func (s *Sysctls) Proxy(name string) error {
-	_, err := s.set(setting{
-		path: "ipv4/neigh/" + name + "/proxy_delay", value: "0", why: answersAtOnce,
-	})
-	if err != nil {
+	if _, err := s.set(proxyDelay4.on(name)); err != nil {
 		return err
 	}
 	disabled, err := s.read("ipv6/conf/" + name + "/disable_ipv6")
@@ -147,12 +98,6 @@ func (s *Sysctls) Proxy(name string) error {
 	}
 	return s.EnableProxyNDP(name)
 }
-
-// Reasons for the settings of Proxy and EnableProxyNDP.
-const (
-	answersAtOnce     = "requests for VIPs are answered without delay"
-	answersNeighbours = "neighbour solicitations for VIPs are answered"
-)
 
 // EnableProxyNDP turns on proxy NDP, so that the kernel answers for IPv6 VIPs on an interface without an address
 // there: see package netif. The kernel answers by proxy only on interfaces that forward packets (ndisc_recv_ns
@@ -167,12 +112,8 @@ func (s *Sysctls) EnableProxyNDP(name string) error {
 			return err
 		}
 	}
-	for _, setting := range []setting{
-		{path: conf + "forwarding", value: "1", why: answersNeighbours},
-		{path: conf + "proxy_ndp", value: "1", why: answersNeighbours},
-		{path: "ipv6/neigh/" + name + "/proxy_delay", value: "0", why: answersAtOnce},
-	} {
-		if _, err := s.set(setting); err != nil {
+	for _, setting := range []setting{interfaceForwarding6, proxyNDP, proxyDelay6} {
+		if _, err := s.set(setting.on(name)); err != nil {
 			return err
 		}
 	}
@@ -252,8 +193,7 @@ func (s *Sysctls) set(want setting) (changed bool, err error) {
 		return fmt.Errorf("sysctl %s must be %s (%s): %w: %s",
 			sysctlName(want.path), want.value, want.why, err, remedy)
 	}
-	remedy := fmt.Sprintf("set it on the host (sysctl -w %s=%s), or let the program write %s "+
-		"(mount the host's /proc/sys/net)",
+	remedy := fmt.Sprintf("run sysctl -w %s=%s on the host, or mount the host's /proc/sys/net so that %s is writable",
 		sysctlName(want.path), want.value, s.file(want.path))
 	current, err := s.read(want.path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -57,7 +57,7 @@ func (s *Sysctls) readRecord() (map[string]sysctlChange, error) {
 func (s *Sysctls) writeRecord(changes map[string]sysctlChange) error {
 	fail := func(err error) error {
 		if errors.Is(err, fs.ErrPermission) {
-			err = fmt.Errorf("%w: let root write the directory; with SELinux the pod needs seLinuxOptions.type spc_t", err)
+			err = fmt.Errorf("%w. Make the directory writable for root. With SELinux, the pod needs seLinuxOptions.type spc_t", err)
 		}
 		return fmt.Errorf("record the original values of sysctls: %w", err)
 	}

@@ -1,0 +1,216 @@
+package sysctl
+
+import (
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// setting is a sysctl with the value that Fairlead writes. Only declare makes one, so that List is complete.
+type setting struct {
+	path      string // below /proc/sys/net
+	value     string
+	why       string // the reason, which check and errors print, too
+	when      string // when the value is written
+	effect    string // what changes for traffic that does not belong to a VIP
+	ifMissing string // the cause if the file is missing
+}
+
+// anyInterface stands for the name of an interface in a path: see setting.on.
+const anyInterface = "IFACE"
+
+// on returns the setting for one interface.
+func (s setting) on(name string) setting {
+	s.path = strings.Replace(s.path, anyInterface, name, 1)
+	return s
+}
+
+// Entry describes a sysctl that Fairlead sets, for docs/reference/sysctls.md.
+type Entry struct {
+	Name, Value, When, Reason, Effect string
+	// Stays says that Undo does not restore the original value.
+	Stays bool
+}
+
+var declared []setting
+
+func declare(s setting) setting {
+	declared = append(declared, s)
+	return s
+}
+
+// List returns all sysctls that Fairlead can set, in the order of this file.
+func List() (entries []Entry) {
+	for _, s := range declared {
+		entries = append(entries, Entry{
+			Name: sysctlName(s.path), Value: s.value, When: s.when, Reason: s.why, Effect: s.effect, Stays: isShared(s.path),
+		})
+	}
+	return entries
+}
+
+// Causes of missing files.
+const (
+	noIPVS      = "IPVS is not loaded in this network namespace. Run modprobe ip_vs"
+	noConntrack = "connection tracking is not loaded. Run modprobe nf_conntrack"
+)
+
+// Texts that several settings share.
+const (
+	always       = "always"
+	withIPVS     = "with IPVS"
+	withProxyNDP = "with an IPv6 VIP in Layer 2 mode, or with the isolated datapath, on the VIP's interface"
+	withLoop     = "while a local pod is a backend"
+	withTunnels  = "together with `arp_ignore`, or when the node receives `Transparent` traffic"
+	insideLinks  = "inside the isolated datapath, on `all` and `fl-d`"
+	noEffect     = "none"
+	allOfIPVS    = "applies to all IPVS services"
+)
+
+// The sysctls of every node (linux/Documentation/networking/ip-sysctl.rst, nf_conntrack-sysctl.rst, ipvs-sysctl.rst).
+var (
+	forwarding4 = declare(setting{
+		path: "ipv4/ip_forward", value: "1", when: always,
+		why:    "packets are forwarded to backends",
+		effect: "the node routes all IPv4 packets that its firewall allows",
+	})
+	liberalConntrack = declare(setting{
+		path: "netfilter/nf_conntrack_tcp_be_liberal", value: "1", when: always, ifMissing: noConntrack,
+		why:    "connections that move from another node stay valid",
+		effect: "conntrack no longer marks TCP packets outside the window as `INVALID`, except resets, so firewalls do not drop them as invalid",
+	})
+	// kube-proxy sets the same value (--conntrack-tcp-timeout-close-wait).
+	halfClosed = declare(setting{
+		path: "netfilter/nf_conntrack_tcp_timeout_close_wait", value: "3600", ifMissing: noConntrack,
+		when:   "if it has the kernel's default of " + halfClosedDefault,
+		why:    "half-closed connections stay open",
+		effect: "conntrack keeps every half-closed connection for an hour, as with kube-proxy",
+	})
+	ipvsConntrack = declare(setting{
+		path: "ipv4/vs/conntrack", value: "1", when: withIPVS, ifMissing: noIPVS,
+		why:    "SNAT needs conntrack entries",
+		effect: "connections to other IPVS services also keep conntrack entries",
+	})
+	sloppyTCP = declare(setting{
+		path: "ipv4/vs/sloppy_tcp", value: "1", when: withIPVS, ifMissing: noIPVS,
+		why:    "connections continue when a VIP moves",
+		effect: "other IPVS services also accept a TCP connection without its SYN",
+	})
+	reuseMode = declare(setting{
+		path: "ipv4/vs/conn_reuse_mode", value: "1", when: withIPVS, ifMissing: noIPVS,
+		why: "a reused client port gets a new backend", effect: allOfIPVS,
+	})
+	expireAffinity = declare(setting{
+		path: "ipv4/vs/expire_quiescent_template", value: "1", when: withIPVS, ifMissing: noIPVS,
+		why: "session affinity ends when a backend drains", effect: allOfIPVS,
+	})
+	expireConnections = declare(setting{
+		path: "ipv4/vs/expire_nodest_conn", value: "1", ifMissing: noIPVS,
+		when: "with IPVS, [at certain times](#expire_nodest_conn)",
+		why:  "connections to a removed backend are closed", effect: allOfIPVS,
+	})
+	keepConnections = declare(setting{
+		path: "ipv4/vs/expire_nodest_conn", value: "0", when: "at all other times", ifMissing: noIPVS,
+		why: "connections survive if another program empties IPVS", effect: allOfIPVS,
+	})
+	strictSCTP = declare(setting{
+		path: "ipv4/vs/sloppy_sctp", value: "0", when: withIPVS, ifMissing: noIPVS,
+		why: "SCTP associations with a stopped pod are aborted", effect: allOfIPVS,
+	})
+)
+
+// The sysctls of IPv6.
+var (
+	forwarding6 = declare(setting{
+		path: "ipv6/conf/all/forwarding", value: "1", when: "with the first IPv6 VIP, or with the isolated datapath",
+		why:    "packets are forwarded to the backends of IPv6 VIPs",
+		effect: "the node routes all IPv6 packets that its firewall allows, and [new interfaces ignore router advertisements](#router-advertisements)",
+	})
+	acceptAdvertisements = declare(setting{
+		path: "ipv6/conf/IFACE/accept_ra", value: "2",
+		when:   "before IPv6 forwarding is turned on, on interfaces that accept router advertisements",
+		why:    "router advertisements are accepted while forwarding",
+		effect: "the node keeps its advertised addresses and routes",
+	})
+	interfaceForwarding6 = declare(setting{
+		path: "ipv6/conf/IFACE/forwarding", value: "1", when: withProxyNDP,
+		why:    "proxy NDP works only on an interface that forwards",
+		effect: "the node's neighbor advertisements have the router flag, but this sysctl alone routes no packets",
+	})
+	proxyNDP = declare(setting{
+		path: "ipv6/conf/IFACE/proxy_ndp", value: "1", when: withProxyNDP,
+		why:    "neighbor solicitations for VIPs are answered",
+		effect: "proxy entries of other programs become active, too",
+	})
+	proxyDelay6 = declare(setting{
+		path: "ipv6/neigh/IFACE/proxy_delay", value: "0", when: withProxyNDP,
+		why: "proxy NDP answers without delay", effect: "applies to all proxy entries of the interface",
+	})
+)
+
+// The sysctls of single features.
+var (
+	loopFilter = declare(setting{
+		path: "ipv4/conf/" + model.LoopIn + "/rp_filter", value: "2", when: withLoop,
+		why: "packets in the policy loop have a client's source IP", effect: noEffect,
+	})
+	loopAcceptLocal = declare(setting{
+		path: "ipv4/conf/" + model.LoopIn + "/accept_local", value: "1", when: withLoop,
+		why: "packets in the policy loop may have the node's source IP", effect: noEffect,
+	})
+	arpIgnore = declare(setting{
+		path: "ipv4/conf/all/arp_ignore", value: "1",
+		when:   "on a backend of `Direct` or `Tunnel`, with a BGP VIP, or if kube-proxy in ipvs mode has bound a VIP",
+		why:    "only the holder may answer ARP requests for a VIP",
+		effect: "each interface answers ARP requests only for its own addresses",
+	})
+	arpAnnounce = declare(setting{
+		path: "ipv4/conf/all/arp_announce", value: "2", when: "together with `arp_ignore`",
+		why:    "only the holder may send ARP requests with a VIP as sender",
+		effect: "all ARP requests prefer an address of the outgoing interface as sender",
+	})
+	tunnelFilter4 = declare(setting{
+		path: "ipv4/conf/tunl0/rp_filter", value: "2", when: withTunnels,
+		why:    "replies to tunneled packets do not use the tunnel",
+		effect: "the reverse path filter is loose for all packets on this device, also for those of a CNI plugin",
+	})
+	tunnelFilter6 = declare(setting{
+		path: "ipv4/conf/ip6tnl0/rp_filter", value: "2", when: withTunnels,
+		why: "replies to tunneled packets do not use the tunnel", effect: "as for `tunl0`",
+	})
+	sloppySCTP = declare(setting{
+		path: "ipv4/vs/sloppy_sctp", value: "1", when: "while a `Transparent` Service has an SCTP port", ifMissing: noIPVS,
+		why:    "SCTP associations continue when a VIP moves",
+		effect: "a masqueraded association gets no answer instead of an abort when its pod stops",
+	})
+	validMark = declare(setting{
+		path: "ipv4/conf/IFACE/src_valid_mark", value: "1", when: "on the interface of a pool's IPv4 gateway",
+		why:    "requests arrive through the gateway of a VIP",
+		effect: "the reverse path filter of the interface also uses the packet marks of other programs",
+	})
+	reuseTimeWait = declare(setting{
+		path: "ipv4/tcp_tw_reuse", value: "1", when: "with the PROXY protocol",
+		why:    "the relay reuses the ports of closed connections",
+		effect: "all outgoing connections of the host network may reuse ports in TIME-WAIT",
+	})
+)
+
+// The sysctls of the isolated datapath.
+var (
+	proxyDelay4 = declare(setting{
+		path: "ipv4/neigh/IFACE/proxy_delay", value: "0", when: "with the isolated datapath, on the VIP's interface",
+		why: "proxy ARP answers without delay", effect: "applies to all proxy ARP on the interface",
+	})
+	outsideFilter = declare(setting{
+		path: "ipv4/conf/IFACE/rp_filter", value: "2", when: "with the isolated datapath, on `fl-h`",
+		why: "packets from the datapath may have a client's source IP", effect: noEffect,
+	})
+	insideFilter = declare(setting{
+		path: "ipv4/conf/IFACE/rp_filter", value: "0", when: insideLinks,
+		why: "all clients arrive through one link", effect: noEffect,
+	})
+	insideRedirects = declare(setting{
+		path: "ipv4/conf/IFACE/send_redirects", value: "0", when: insideLinks,
+		why: "packets leave through the link on which they arrived", effect: noEffect,
+	})
+)
