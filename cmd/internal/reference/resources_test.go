@@ -50,7 +50,12 @@ func TestReferenceHasAllFields(t *testing.T) {
 		root := version.Schema.OpenAPIV3Schema
 		page += fmt.Sprintf("\n## %s\n\n`apiVersion: %s/%s`, resource `%s.%[2]s`, scope %[5]s.\n\n%s\n",
 			kind, crd.Spec.Group, version.Name, crd.Spec.Names.Plural, crd.Spec.Scope, root.Description)
-		page += sections(kind+" spec", root.Properties["spec"], printed) + sections(kind+" status", root.Properties["status"], printed)
+		if kind == "VIPPool" {
+			page += poolSections(t, kind+" spec", root.Properties["spec"], printed)
+		} else {
+			page += sections(kind+" spec", root.Properties["spec"], printed)
+		}
+		page += sections(kind+" status", root.Properties["status"], printed)
 	}
 	checkPage(t, "resources.md", "Fields of the resources (API reference)", page)
 }
@@ -58,9 +63,15 @@ func TestReferenceHasAllFields(t *testing.T) {
 // sections returns a table with the fields of an object, followed by the tables of the objects in it. printed has
 // the headings of the earlier tables by their content, so that a field with the same type links there.
 func sections(path string, object *schema, printed map[string]string) string {
-	out, inner := "\n### "+path+"\n"+table("field", "type", "meaning"), ""
+	fields, inner := fieldTable(path, object, slices.Sorted(maps.Keys(object.Properties)), printed)
+	return "\n### " + path + "\n" + fields + inner
+}
+
+// fieldTable returns the table of some fields of an object, and the sections of the objects in these fields.
+func fieldTable(path string, object *schema, names []string, printed map[string]string) (out, inner string) {
+	out = table("field", "type", "meaning")
 	var ofPool []string
-	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
+	for _, name := range names {
 		field := object.Properties[name]
 		label, notes := "`"+name+"`", []string{field.typeName()}
 		if strings.Contains(strings.Join(strings.Fields(field.Description), " "), ", as in the pool.") {
@@ -88,7 +99,7 @@ func sections(path string, object *schema, printed map[string]string) string {
 	if len(ofPool) > 0 {
 		out += "\nThese fields are [as in the pool](#vippool-spec): " + strings.Join(ofPool, ", ") + ".\n"
 	}
-	return out + inner
+	return out, inner
 }
 
 // withoutSubject shortens "NAME is the port" to "the port", because the row begins with the name.
