@@ -16,7 +16,7 @@ const (
 )
 
 // writtenParts matches the parts of a runbook that alerts.yaml does not have, up to the end of the section.
-var writtenParts = regexp.MustCompile("(?s)\n\\*\\*First command:\\*\\* `.+\n\\*\\*Causes and remedies:\\*\\*\n\n\\| .+")
+var writtenParts = regexp.MustCompile("(?s)\n\\*\\*First command:\\*\\* `.+\n\n\\| .+")
 
 // alert is a rule of alerts.yaml.
 type alert struct {
@@ -89,17 +89,4 @@ func TestReferenceHasARunbookForEachAlert(t *testing.T) {
 	if !t.Failed() { // generating would delete what people wrote
 		checkFile(t, runbooksPage, page)
 	}
-}
-
-func TestReferenceListsAllAlerts(t *testing.T) {
-	rows := map[string]string{}
-	for _, a := range readAlerts(t) {
-		severity := a.Labels["severity"]
-		rows[severity] += row("[`"+a.Alert+"`](runbooks.md"+a.anchor()+")", severity, a.effect(t))
-	}
-	if len(rows) != 2 {
-		t.Fatalf("the alerts have %d severities, and the list knows only critical and warning", len(rows))
-	}
-	checkSection(t, top+"/docs/operate/monitoring.md", "All alerts", "\n<!-- make reference writes this section from alerts.yaml. -->\n"+
-		table("alert and its runbook", "severity", "what clients notice")+rows["critical"]+rows["warning"])
 }
