@@ -93,6 +93,7 @@ nav:
       - reference/conditions.md
       - reference/codes.md
       - reference/node.md
+      - reference/sysctls.md
       - reference/limits.md
       - reference/failover-limits.md
       - What convert makes of each field: reference/convert.md
@@ -101,6 +102,7 @@ nav:
       - reference/conformance.md
   - Develop:
       - design.md
+      - develop/decisions.md
       - develop/datapath.md
       - develop/election.md
       - develop/benchmarks.md
