@@ -32,6 +32,7 @@ nav:
       - start/install.md
       - start/packages.md
       - start/platforms.md
+      - start/cilium.md
       - start/networks.md
       - FAQ: start/faq.md
   - Concepts:
@@ -70,6 +71,7 @@ nav:
       - troubleshooting.md
       - operate/bgp-sessions.md
       - operate/tunnels.md
+      - operate/lb-faults.md
       - operate/monitoring.md
       - operate/runbooks.md
       - operate/maintenance.md
@@ -87,6 +89,7 @@ nav:
       - reference/commands.md
       - reference/metrics.md
       - reference/chart.md
+      - reference/helm.md
       - reference/lb-yaml.md
       - reference/keepalived.md
       - reference/combinations.md
@@ -96,6 +99,8 @@ nav:
       - reference/sysctls.md
       - reference/limits.md
       - reference/failover-limits.md
+      - reference/move-limits.md
+      - reference/test.md
       - What convert makes of each field: reference/convert.md
       - reference/glossary.md
       - performance.md
