@@ -122,8 +122,12 @@ func (p *parser) readLine(at place, line string, depth int) error {
 	if match := includePattern.FindStringSubmatch(line); match != nil {
 		return p.include(&statement{place: at, keyword: "include"}, strings.Trim(match[1], `"`))
 	}
-	return p.readPieces(at, line)
+	return p.readPieces(at, passwordPattern.ReplaceAllString(line, "${1} hidden${2}"))
 }
+
+// passwordPattern matches a line with a password, which ends at the braces that close blocks. The conversion needs no password.
+// So the parser drops it, and no message can repeat it, whichever block a missing brace has put it in.
+var passwordPattern = regexp.MustCompile(`^([^"']*?\bauth_pass)[\s=:]+[^\s{].*?(\s\}.*|\}+)?$`)
 
 // readPieces reads the statements and braces of a line.
 func (p *parser) readPieces(at place, line string) error {

@@ -74,7 +74,13 @@ func (p *Problems) addNote(path, format string, args ...any) {
 }
 
 func (p *Problems) formatMessage(line int, path, format string, args ...any) string {
-	return p.describePlace(line, path) + ": " + fmt.Sprintf(format, args...)
+	args = slices.Clone(args)
+	for i, arg := range args {
+		if text, isText := arg.(string); isText {
+			args[i] = hideInlinePassword(text)
+		}
+	}
+	return p.describePlace(line, hideInlinePassword(path)) + ": " + fmt.Sprintf(format, args...)
 }
 
 func (p *Problems) describePlace(line int, path string) string {

@@ -141,7 +141,7 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 	}
 	shown := map[goyaml.Kind]string{
 		goyaml.MappingNode: "an object", goyaml.SequenceNode: "a list",
-		goyaml.ScalarNode: excerpt(node.Value),
+		goyaml.ScalarNode: excerptAt(path, node.Value),
 	}
 	p.Add(path, "%s has the wrong type: %s", shown[node.Kind], forms[s.Type])
 	return nil
@@ -149,7 +149,7 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 
 func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any {
 	out := map[string]any{}
-	for _, f := range p.fieldsOf(path, object) {
+	for _, f := range p.fieldsOf(path, p.withoutPasswordTail(path, object)) {
 		fieldPath := joinPath(path, f.Name)
 		property := cmp.Or(s.Properties[f.Name], s.AdditionalProperties)
 		p.lines[fieldPath] = f.Line
@@ -232,7 +232,7 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 	}
 	switch {
 	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "" || strings.Contains(text, yamlfile.NotUTF8):
-		p.Add(path, "%s contains %s", excerpt(text), yamlfile.Lookalike(text))
+		p.Add(path, "%s contains %s", excerptAt(path, text), yamlfile.Lookalike(text))
 	case slices.Contains(s.clusterOnly, text):
 		p.Add(path, "%s needs the Services of a cluster, which a file does not have: use one of %s",
 			excerpt(text), strings.Join(s.Enum, ", "))
@@ -261,7 +261,7 @@ func (s *schema) checkNumber(p *Problems, path, text string) any {
 	number, err := strconv.Atoi(text)
 	if err != nil || strconv.Itoa(number) != text || float64(number) < minimum ||
 		float64(number) > maximum {
-		p.Add(path, "%s is not possible: write a whole number from %.0f to %.0f", excerpt(text),
+		p.Add(path, "%s is not possible: write a whole number from %.0f to %.0f", excerptAt(path, text),
 			minimum, maximum)
 		return nil
 	}

@@ -24,8 +24,9 @@ func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error
 		if err := decoder.Decode(&json.RawMessage{}); err != nil && values == 0 {
 			return false, nil //nolint:nilerr // YAML has braces, too
 		} else if err != nil {
+			// The decoder's error quotes the text, which may be a password.
 			return true, &Error{1 + bytes.Count(data[:len(data)-len(rest)], []byte("\n")),
-				"the value that begins here is not valid JSON: " + err.Error()}
+				"the value that starts on this line is not valid JSON. Check its quotes, commas and brackets"}
 		}
 	}
 	s := &jsonStream{Decoder: json.NewDecoder(bytes.NewReader(data)), data: data, line: 1}

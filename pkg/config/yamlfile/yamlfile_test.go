@@ -75,7 +75,7 @@ func TestValuesOfJSONHaveTheirLines(t *testing.T) {
 
 // mistakes are texts with a part of their error.
 var mistakes = map[string]string{
-	"{}\n\n{\"a\": }":          "line 3: the value that begins here is not valid JSON",
+	"{}\n\n{\"a\": }":          "line 3: the value that starts on this line is not valid JSON",
 	"{a: 1}\n{a: 2}\n":         "line 2: the file is not valid YAML: the text goes on after the end of a document",
 	"a: 1\npassword: *hunter2": "line 2: the file is not valid YAML: a value begins with *, but is no alias",
 	"\na: &a {<<: *a}":         "line 2: a value is nested more than 100 deep, or an alias contains itself",
