@@ -57,7 +57,9 @@ var unneeded = byKeyword([]explanation{
 
 // unsupported has the problem and the remedy of keywords that have no equivalent.
 var unsupported = byKeyword([]explanation{
-	{"fairlead-lb moves no routes or rules: set them in a notify command, or give the VIP a gateway", "virtual_routes virtual_rules"},
+	{"fairlead-lb does not move routes or rules with a VIP. Set gateway on the VIP in lb.yaml (docs/tasks/gateway.md). " +
+		"For other routes, use a notify command, but note that fairlead-lb does not restore such a route if it is lost",
+		"virtual_routes virtual_rules"},
 	{"fairlead-lb manages only VIPs: move this to the host's network configuration",
 		"static_ipaddress static_routes static_rules track_group"},
 	{"there is no such check: write an entry of hostChecks with a command",

@@ -235,3 +235,12 @@ func TestMoreVIPsThanAFileMayHaveNeedADecision(t *testing.T) {
 		t.Errorf("the problems are %q", got)
 	}
 }
+
+// A notify command does not run again when the address is repaired, and the kernel removes the route with the address.
+func TestTheFirstAdviceForRoutesIsAGateway(t *testing.T) {
+	problems := convert(t, instanceWith("virtual_routes {\n0.0.0.0/0 via 192.0.2.254\n}")).Problems
+	before, _, hasNotify := strings.Cut(strings.Join(problems, "\n"), "notify")
+	if !hasNotify || !strings.Contains(before, "gateway") {
+		t.Errorf("want gateway before notify in %q", problems)
+	}
+}
