@@ -158,6 +158,10 @@ func (k *kubeVIPPods) convert() bool {
 	if isOn(controlPlane) {
 		k.noteControlPlane(controlPlane)
 	}
+	if balances := k.setting("lb_enable", "enableLoadBalancer"); isOn(balances) {
+		balances.note("enables load balancing for the API servers, which is not converted", "it does not affect Services. "+
+			"To replace it, use controlPlane in fairlead-lb (docs/tasks/control-plane.md)")
+	}
 	if !isOn(services) && (services.isSet() || isOn(controlPlane)) {
 		k.setting("vip_arp", "arp").ignore()
 		k.setting("vip_interface", "interface").ignore()

@@ -33,6 +33,13 @@ func (n *node) noEquivalent(remedy string, usual ...string) {
 	}
 }
 
+// noteUnconverted adds a note if the node is set. It is for a setting that the user can transfer by hand.
+func (n *node) noteUnconverted(remedy string) {
+	if n.isSet() {
+		n.noteValue("", "is not converted", remedy)
+	}
+}
+
 // noteUnused adds a note for everything that the conversion has neither used nor reported.
 func (n *node) noteUnused() {
 	switch {
