@@ -57,3 +57,22 @@ func (p *Problems) withoutPasswordTail(path string, object *goyaml.Node) *goyaml
 func (p *Problems) hasColonAfter(key *goyaml.Node) bool {
 	return strings.Contains(p.text[key.Line-1], key.Value+":")
 }
+
+// maxPassword is the length of the longest key of TCP MD5, in bytes (TCP_MD5SIG_MAXKEYLEN in linux/tcp.h).
+const maxPassword = 80
+
+// commentAsPassword matches a password that YAML takes for a comment.
+var commentAsPassword = regexp.MustCompile(`password["']?:\s+#\S`)
+
+// checkPassword refuses the passwords with which no session can open: those that YAML would drop, and those that are too long.
+func (p *Problems) checkPassword(path string, field yamlfile.Field) {
+	value := field.Value
+	hasOwnTag := value.Style&goyaml.TaggedStyle != 0 && !strings.HasPrefix(value.Tag, "!!")
+	isLost := yamlfile.IsNull(value) && (value.Anchor != "" || commentAsPassword.MatchString(p.text[field.Line-1]))
+	if hasOwnTag || isLost {
+		p.Add(path, "the value starts with !, & or #, which have a special meaning in YAML. Put it in quotes")
+	}
+	if len(yamlfile.Resolve(value).Value) > maxPassword {
+		p.Add(path, "the value is too long. TCP MD5 allows at most %d bytes", maxPassword)
+	}
+}

@@ -153,6 +153,12 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 		fieldPath := joinPath(path, f.Name)
 		property := cmp.Or(s.Properties[f.Name], s.AdditionalProperties)
 		p.lines[fieldPath] = f.Line
+		if property != nil && f.Name == "password" {
+			p.checkPassword(fieldPath, f)
+		}
+		if property != nil && property.Type == "" {
+			s.checkIndentation(p, fieldPath, f.Value)
+		}
 		switch {
 		case property != nil && yamlfile.IsNull(f.Value) && property.expectsFields:
 			out[f.Name] = property.checkObject(p, fieldPath, &goyaml.Node{})
@@ -187,6 +193,18 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 		}
 	}
 	return out
+}
+
+// checkIndentation refuses an object of s that is indented into a field which accepts every value, and would get lost there.
+func (s *schema) checkIndentation(p *Problems, path string, value *goyaml.Node) {
+	if value.Kind != goyaml.MappingNode {
+		return
+	}
+	for _, f := range yamlfile.Fields(value, func(yamlfile.Field, string) {}) {
+		if sibling := s.Properties[f.Name]; sibling != nil && sibling.Type == "object" {
+			p.AddAt(f.Line, joinPath(path, f.Name), "the field is indented too far. Move it one level up")
+		}
+	}
 }
 
 // checkEmpty adds a note about a field without a value, for example because all its entries are
