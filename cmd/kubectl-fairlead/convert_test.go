@@ -92,11 +92,11 @@ func TestConvert(t *testing.T) {
 		{name: "missing file", args: []string{file, file + "x"}, failed: "pool.yamlx"},
 		{name: "empty standard input", failed: "standard input is empty"},
 		{
-			name: "invalid router", in: peer, notes: "is not an AS number",
+			name: "invalid router", in: peer, notes: "is not a valid ASN",
 			failed: "nothing to convert in standard input",
 		},
 		{name: "invalid document after a valid one", in: pool + "---\na: [", failed: "standard input: line 6"},
-		{name: "endless file", args: []string{"/dev/zero", "/dev/zero"}, failed: "at most 16 MiB"},
+		{name: "endless file", args: []string{"/dev/zero", "/dev/zero"}, failed: "limit is 16 MiB"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			cmd := command(oneNode(nil, `{`+onLAN+`}`))

@@ -90,8 +90,8 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	for _, a := range slices.Concat(lan.all, bgp.all) {
 		if !a.services.covers(d.services) && (len(lan.all) > 0 && !lan.services.covers(d.services) ||
 			len(bgp.all) > 0 && !bgp.services.covers(d.services)) {
-			a.serviceField.note("chooses among the Services, and Fairlead announces all addresses of a pool",
-				"pool "+d.name+" gives no address to other Services; create another pool for them")
+			a.serviceField.note("selects only some Services, but Fairlead announces every address that a pool allocates",
+				"pool "+d.name+" therefore allocates addresses only to the selected Services. Create another pool for the other Services")
 		}
 	}
 	if len(bgp.all) > 0 {
@@ -116,17 +116,17 @@ func (d *poolDraft) alignLANAndBGP(lan, bgp advertisementSet) (advertisementSet,
 	both, possible := lan.services.intersect(bgp.services)
 	switch {
 	case bgp.all[0].nodeField != nil && !selectorListOf(lan.nodes()).merged().same(selectorListOf(bgp.nodes()).merged()):
-		o.noteObject("has BGPAdvertisements and L2Advertisements for different nodes",
-			"the pool is announced on the LAN alone; create another pool for BGP")
+		o.noteObject("has BGPAdvertisements and L2Advertisements that select different nodes",
+			"the converted pool uses only Layer 2. Create another pool for BGP")
 	case possible && lan.services.withoutExceptions().same(bgp.services.withoutExceptions()):
 		return advertisementSet{lan.all, both}, advertisementSet{bgp.all, both}
 	case bgp.services.covers(lan.services):
-		o.noteObject("has only some Services on the LAN, and more by BGP",
-			"the pool is announced by BGP alone; create another pool for the LAN")
+		o.noteObject("advertises more Services over BGP than over Layer 2",
+			"the converted pool uses only BGP. Create another pool for Layer 2")
 		return advertisementSet{}, bgp
 	default:
-		o.noteObject("has other Services by BGP than on the LAN",
-			"the pool is announced on the LAN alone; create another pool for BGP")
+		o.noteObject("advertises different Services over BGP and over Layer 2",
+			"the converted pool uses only Layer 2. Create another pool for BGP")
 	}
 	return lan, advertisementSet{}
 }
@@ -135,8 +135,9 @@ func (d *poolDraft) applyBGP(s advertisementSet) {
 	d.spec.Communities = s.communities()
 	if s.differs(func(a *advertisement) any { return a.services }) &&
 		s.differs(func(a *advertisement) any { return []any{a.nodes, a.communities} }) {
-		d.from.object().noteObject("has advertisements whose Services differ in nodes or communities ("+s.names()+")",
-			"all Services of the pool get the nodes and communities of all; create a pool for each")
+		d.from.object().noteObject("has advertisements that use different nodes or communities for different Services ("+s.names()+")",
+			"all Services of the converted pool use the combined nodes and communities. "+
+				"To keep them separate, create one pool for each advertisement")
 	}
 	d.selectNodes(s.all[0].nodeField, s.nodes())
 }
@@ -154,9 +155,10 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 		}
 	}
 	if differences > 1 {
-		o.noteObject(fmt.Sprintf("has %ss that differ in two of nodes, interfaces and Services (%s)",
+		o.noteObject(fmt.Sprintf("has %ss that cannot be merged, because they differ in at least two of nodes, interfaces "+
+			"and Services (%s)",
 			first.object().Kind, s.names()),
-			fmt.Sprintf("the pool uses the settings of %s; create a pool for each of the others",
+			fmt.Sprintf("the converted pool uses the settings of %s. Create a separate pool for each of the others",
 				first.object().Name))
 		s.all = s.all[:1]
 		if services, ok := d.services.intersect(first.services); ok {
@@ -168,8 +170,8 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 	}
 	if len(d.spec.Interfaces) > 1 {
 		first.interfaceField.noteValue(strings.Join(d.spec.Interfaces, ","),
-			"are several interfaces, and all of them answer",
-			"Fairlead uses the first one that exists on the node; list the best interface first")
+			"lists several interfaces, but Fairlead announces a VIP on only one",
+			"it uses the first interface that exists on the node, so put the preferred one first in spec.interfaces")
 	}
 	d.selectNodes(first.nodeField, s.nodes())
 }
@@ -193,9 +195,8 @@ func (d *poolDraft) selectNodes(field *node, selectors []metav1.LabelSelector) {
 	var exact bool
 	d.spec.NodeSelector, exact = anyOf(selectors)
 	if !exact {
-		field.noteValue("", "cannot be combined into one selector for pool "+d.name,
-			"the pool uses the first selector; give all these nodes a common label and select it "+
-				"in spec.nodeSelector")
+		field.noteValue("", "cannot be combined into a single node selector for pool "+d.name,
+			"only the first selector is converted. Add a common label to all these nodes, and select it in spec.nodeSelector")
 	}
 }
 
@@ -204,8 +205,8 @@ func noteUnusedAdvertisements(all ...*advertisement) {
 	for _, a := range all {
 		if !a.used {
 			o := a.object()
-			o.collector.add(Note{o.String(), a.serviceField.parent.path(), "", "applies to no pool of the input",
-				"convert it together with its pools"})
+			o.collector.add(Note{o.String(), a.serviceField.parent.path(), "", "does not match any pool in the input",
+				"add its pools to the input, and convert again"})
 		}
 	}
 }
@@ -234,8 +235,8 @@ func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Com
 			_, err := strconv.ParseUint(text, 10, bits)
 			return err != nil
 		}) {
-			field.note("is not a community, and the input has no Community with this name",
-				"the community is left out; write two numbers up to 65535, or add the Community")
+			field.note("is not a valid BGP community or the name of a Community in the input",
+				"it is not converted. Use a value such as 64512:100, or add the Community to the input")
 			continue
 		}
 		out = append(out, v1alpha1.Community(value))

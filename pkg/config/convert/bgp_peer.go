@@ -21,12 +21,12 @@ const (
 
 // Remedies for settings of sessions that several load balancers have.
 const (
-	remedyPort = "let the router listen on port 179"
-	remedyID   = "each node has its own identifier"
-	remedyTime = "sessions of Fairlead have a fixed time for this"
-	remedyBFD  = "with bfd: true, a node sends a packet every 300 ms, and three missing packets count; " +
-		"a slower router decides"
-	remedyPreference = "set communities of the pool, and let the routers choose by them"
+	remedyPort = "Fairlead always connects to port 179. Configure the router to listen on that port"
+	remedyID   = "each node chooses its own BGP router ID"
+	remedyTime = "this timer is not configurable in Fairlead"
+	remedyBFD  = "when spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. " +
+		"The router can negotiate a longer interval"
+	remedyPreference = "set spec.communities of the VIPPool, and configure the routers to set the local preference by community"
 )
 
 // peerDraft is a router with the fields of its source. Fields that the source lacks are missing nodes.
@@ -47,11 +47,11 @@ type peerDraft struct {
 func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	hold := d.hold.duration()
 	if d.keepalive.isSet() && !d.keepalive.used && d.keepalive.duration()*3 != hold {
-		d.keepalive.note("has no equivalent", "nodes send three messages within holdSeconds")
+		d.keepalive.note("has no equivalent in Fairlead", "the keepalive interval is always one third of spec.holdSeconds")
 	}
 	d.password.ignore() // it gets its note below, if the router is converted
 	spec, ok := d.spec()
-	if !ok || !allLimitsConverted(d.limits, "router "+d.name) {
+	if !ok || !allLimitsConverted(d.limits, "BGP peer "+d.name) {
 		return "", false
 	}
 	d.setSource(&spec)
@@ -62,23 +62,23 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	var exact bool
 	spec.NodeSelector, exact = anyOf(d.nodes)
 	if !exact {
-		d.limits[0].noteValue("", "cannot be combined into one selector",
-			"the BGPPeer uses the first selector; create a BGPPeer for each of the others")
+		d.limits[0].noteValue("", "cannot be combined into a single node selector",
+			"only the first selector is converted. Create a separate BGPPeer for each of the others")
 	}
 	name, problem := c.uniqueName(c.peerNames, d.name)
 	if problem != "" {
-		d.router.object().noteValue(d.name, problem, "the BGPPeer is named "+name)
+		d.router.object().noteValue(d.name, problem, "the converted BGPPeer is named "+name)
 	}
 	if hold != 0 {
 		spec.HoldSeconds = int32(min(max(hold/time.Second, minHoldSeconds), maxHoldSeconds))
 		if time.Duration(spec.HoldSeconds)*time.Second != hold {
-			d.hold.note("is not possible", fmt.Sprintf("the BGPPeer has %d seconds", spec.HoldSeconds))
+			d.hold.note("is not a supported hold time", fmt.Sprintf("the converted BGPPeer uses %d seconds instead", spec.HoldSeconds))
 		}
 	}
 	if d.password.isSet() {
-		d.password.noteValue("", "is in another place in Fairlead",
-			"kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal="+name+
-				"=PASSWORD, with all BGPPeers in one command")
+		d.password.noteValue("", "is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp",
+			"run \"kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal="+name+
+				"=PASSWORD\", with one --from-literal for each BGPPeer that has a password")
 	}
 	c.result.Peers = append(c.result.Peers, v1alpha1.BGPPeer{
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.SchemeGroupVersion.String(), Kind: "BGPPeer"},
@@ -90,13 +90,13 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 
 // setSource converts the source of the sessions.
 func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
-	const leftOut = "the route to the router decides the source address; correct it"
+	const leftOut = "the converted BGPPeer uses the source address of the route to the router. Correct the value, and convert again"
 	if d.source != nil && d.source.isSet() {
 		source, err := netip.ParseAddr(d.source.text())
 		source = source.Unmap()
 		if err != nil || source.Zone() != "" ||
 			!d.gateways && source.Is6() != isIPv6(string(spec.Addresses[0])) {
-			d.source.note("is not an IP address of the family of router "+d.name, leftOut)
+			d.source.note("is not an IP address in the same IP family as router "+d.name, leftOut)
 		} else {
 			spec.SourceAddress = source.String()
 		}
@@ -104,7 +104,7 @@ func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
 	switch field := d.sourceInterface; {
 	case field == nil || !field.isSet():
 	case spec.SourceAddress != "":
-		field.note("is set beside a source address", "the BGPPeer has the address")
+		field.note("is ignored, because a source address is also set", "the converted BGPPeer uses the source address")
 	case !interfaceName.MatchString(field.text()):
 		field.note("is not a valid interface name", leftOut)
 	default:
@@ -117,7 +117,7 @@ var interfaceName = regexp.MustCompile(`^[^\s/%:]{1,15}$`)
 
 // spec converts the AS numbers and the address. The first invalid one gets a note.
 func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
-	const leftOut = "the router is left out; correct it"
+	const leftOut = "the BGP peer is not converted. Correct the value, and convert again"
 	local, localProblem := asnOf(d.localASN)
 	asn, problem := asnOf(d.asn)
 	anyASN := !d.asn.isSet() || d.asn.value == "0"
@@ -131,7 +131,7 @@ func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 		d.router.note("is not an IP address", leftOut)
 	case router.Zone() != "" &&
 		(router.Is4In6() || !router.IsLinkLocalUnicast() || !interfaceName.MatchString(router.Zone())):
-		d.router.note("is not a link-local address with an interface", leftOut)
+		d.router.note("has an interface suffix, but is not a link-local IPv6 address with a valid interface name", leftOut)
 	default:
 		ok = true
 	}
@@ -149,9 +149,9 @@ func asnOf(n *node) (asn v1alpha1.ASN, problem string) {
 	number, err := strconv.ParseInt(n.text(), 10, 64)
 	switch {
 	case err != nil || number < 1 || number > maxASN:
-		return 0, "is not an AS number"
+		return 0, "is not a valid ASN"
 	case number == 23456 || number == 65535:
-		return 0, "is a reserved AS number (RFC 6793, RFC 7300)"
+		return 0, "is a reserved ASN (RFC 6793, RFC 7300)"
 	}
 	return v1alpha1.ASN(number), ""
 }

@@ -21,7 +21,8 @@ func aggregateOf(ipv4, ipv6 *node) v1alpha1.Aggregate {
 	read := func(field *node, bits int64) int32 {
 		length := field.number()
 		if field.isSet() && (length < 1 || length > bits) {
-			field.note(fmt.Sprintf("is not a length from 1 to %d", bits), "nodes announce each address separately")
+			field.note(fmt.Sprintf("is not a prefix length from 1 to %d", bits), "the converted pool announces a separate route "+
+				"for each address")
 			return 0
 		}
 		return int32(length % bits)
@@ -56,7 +57,7 @@ func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 		other := d.lengthsOf(a)
 		if other != d.lengthsOf(all[0]) {
 			d.from.object().noteObject("has advertisements with different aggregation lengths",
-				"pool "+d.name+" has only the narrowest routes; aggregate these on the routers")
+				"pool "+d.name+" announces only the most specific routes. Aggregate them on the routers if you need the shorter prefixes")
 		}
 		lengths.IPv4Length = narrower(lengths.IPv4Length, other.IPv4Length)
 		lengths.IPv6Length = narrower(lengths.IPv6Length, other.IPv6Length)
@@ -82,12 +83,12 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 		case len(own) == len(d.routes) || d.isAllowedBy(own, lengths, r.nodes):
 			d.spec.BGPPeers = append(d.spec.BGPPeers, r.name)
 			if len(advertisementSet{all: own}.communities()) < len(d.spec.Communities) {
-				o.noteObject("has other communities for router "+r.name+" than for others",
-					"all routers of pool "+d.name+" get all its communities")
+				o.noteObject("sends different communities to BGP peer "+r.name+" than to other peers",
+					"every peer of the converted pool "+d.name+" receives all of the pool's communities")
 			}
 		default:
-			o.noteObject("is announced to router "+r.name+" only for some Services, nodes or aggregation lengths",
-				"this router does not learn pool "+d.name+"; create another pool with the router in spec.bgpPeers")
+			o.noteObject("is advertised to BGP peer "+r.name+" for only some Services, nodes or aggregation lengths",
+				"that peer will not receive any routes of pool "+d.name+". Create another pool that lists the peer in spec.bgpPeers")
 		}
 	}
 	switch {
@@ -99,8 +100,9 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 			nobody += "-else"
 		}
 		d.spec.BGPPeers = []string{nobody}
-		o.noteObject("has no router that gets all of pool "+d.name,
-			"Services keep their addresses, and no router learns them; replace "+nobody+" in spec.bgpPeers")
+		o.noteObject("has no BGP peer that receives all routes of pool "+d.name,
+			"Services will keep their addresses, but the addresses will not be announced. "+
+				"Replace the placeholder "+nobody+" in spec.bgpPeers with the names of your BGPPeers")
 	}
 }
 
@@ -108,8 +110,9 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 // would then announce single addresses beside the aggregate, which the source does not do.
 func (d *poolDraft) setWithdrawWithoutBackends() {
 	if d.spec.Aggregate != nil {
-		d.from.object().noteObject("withdraws the aggregate of pool "+d.name+" while no Service has an endpoint",
-			"the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses")
+		d.from.object().noteObject("withdraws the aggregate route of pool "+d.name+" when no Service has endpoints",
+			"Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends. "+
+				"The routers then also receive a route for each address")
 		return
 	}
 	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)

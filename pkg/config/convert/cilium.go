@@ -73,12 +73,12 @@ var plainName = regexp.MustCompile(`^\^?([a-zA-Z0-9_-]{1,15})\$?$`)
 
 func (c *cilium) convertL2Policy(spec *node) {
 	if !spec.get("loadBalancerIPs").flag() {
-		spec.note("announces no addresses of load balancers, because loadBalancerIPs is not true",
-			"the policy is left out")
+		spec.note("does not announce LoadBalancer IPs, because loadBalancerIPs is not true",
+			"the policy is not converted")
 		return
 	}
-	spec.get("externalIPs").noEquivalent("Fairlead does not announce spec.externalIPs of Services; ask "+
-		"for these addresses with the annotation fairlead.dev/addresses", "false")
+	spec.get("externalIPs").noEquivalent("Fairlead does not announce spec.externalIPs of Services. "+
+		"Request these addresses with the annotation fairlead.dev/addresses", "false")
 	a := ciliumServices(spec.get("serviceSelector"))
 	a.nodeField = spec.get("nodeSelector")
 	a.interfaceField = spec.get("interfaces")
@@ -89,9 +89,8 @@ func (c *cilium) convertL2Policy(spec *node) {
 			a.interfaces = append(a.interfaces, name[1])
 			continue
 		}
-		pattern.note("is a pattern, and Fairlead takes names",
-			"list the interfaces in spec.interfaces of the pools, or none: the interface in the network "+
-				"of the address is the default")
+		pattern.note("is a regular expression, but Fairlead needs exact interface names",
+			"list the names in spec.interfaces of the VIPPools. If that field is empty, Fairlead uses the interface in the VIP's subnet")
 	}
 	c.lan = append(c.lan, a)
 }
@@ -119,12 +118,13 @@ func (c *cilium) convertPool(o *object) {
 	}
 	if disabled.flag() {
 		d.spec.AutoAssign = new(bool)
-		disabled.note("has no equivalent", "the pool gives addresses only to Services that ask for it")
+		disabled.note("has no equivalent in Fairlead", "the converted pool has spec.autoAssign set to false, so it only allocates "+
+			"addresses to Services that request it")
 	}
 	if !d.applyAdvertisements(c.lan, c.bgp) {
-		o.noteObject("is not announced by any object of the input",
-			"the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and "+
-				"CiliumL2AnnouncementPolicies")
+		o.noteObject("is not announced by any advertisement or policy in the input",
+			"the converted pool uses Layer 2. To keep your current behavior, add your CiliumBGPAdvertisements and "+
+				"CiliumL2AnnouncementPolicies to the input, and convert again")
 	}
 	for _, part := range c.byFamily(d) {
 		part.setBGPPeers(c.routersFor(strings.Join(part.addresses, ",")), false)
@@ -150,9 +150,9 @@ func (d *poolDraft) splitNamespaces() bool {
 				field := d.limits[max(0, slices.IndexFunc(d.limits, func(limit *node) bool {
 					return strings.Contains(limit.displayValue(), ciliumServiceName)
 				}))]
-				field.noteValue(strings.Join(r.Values, ","), "selects Services by name",
-					"pool "+d.name+" is left out; create a VIPPool with autoAssign: false, and set the "+
-						"annotation fairlead.dev/pool on these Services")
+				field.noteValue(strings.Join(r.Values, ","), "selects Services by name, which Fairlead does not support",
+					"pool "+d.name+" is not converted. Create a VIPPool with spec.autoAssign set to false, and add the annotation "+
+						"fairlead.dev/pool to these Services")
 				return false
 			case ciliumServiceNamespace:
 				r.Key = labelNamespace
@@ -163,8 +163,8 @@ func (d *poolDraft) splitNamespaces() bool {
 		}
 	}
 	if services.varies() && namespaces.varies() {
-		d.from.object().noteObject("is announced for other labels in each namespace",
-			"the pool uses the first selector; create a pool for each of the others")
+		d.from.object().noteObject("selects Services by different labels in different namespaces",
+			"only the first selector is converted. Create a separate pool for each of the others")
 		services, namespaces = services[:1], namespaces[:1]
 	}
 	d.services = services.merged()

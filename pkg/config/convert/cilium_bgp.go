@@ -58,16 +58,16 @@ func (c *cilium) reachesNoRouter(a *advertisement) bool {
 			return false
 		}
 	}
-	a.serviceField.parent.note("is sent to no router of the result", "the advertisement is left out")
+	a.serviceField.parent.note("is not sent to any of the converted BGP peers", "the advertisement is not converted")
 	return true
 }
 
 // notePodRoutes adds a note about the routes to pod or node networks that Cilium announces in the same BGP
 // sessions.
 func notePodRoutes(field *node) {
-	field.note("announces networks of pods or nodes, which Fairlead does not",
-		"a router accepts one session from a node: leave this router to Cilium, with the pools, or use "+
-			"another one for Fairlead")
+	field.note("advertises routes other than Service addresses, such as pod CIDRs, which Fairlead does not support",
+		"a router accepts only one session from each node. Keep using Cilium for this router and its pools, or peer Fairlead with a "+
+			"different router")
 }
 
 // announcesLoadBalancers reads a list of kinds of addresses.
@@ -95,7 +95,7 @@ func (c *cilium) convertAdvertisement(entry *node) {
 	}
 	selector := entry.get("selector")
 	if !selector.exists() {
-		selector.note("is missing, so Cilium announces no Service", "the advertisement is left out")
+		selector.note("is not set, so Cilium does not advertise any Service", "the advertisement is not converted")
 		return
 	}
 	a := ciliumServices(selector)
@@ -121,18 +121,19 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 	router := ciliumRouter{from: peer}
 	switch {
 	case reference.isSet() && config.parent == reference:
-		reference.get("name").note("is not in the input, so the router gets all pools",
-			"convert it together with the CiliumBGPPeerConfig")
+		reference.get("name").note("is not in the input, so this BGP peer will receive the routes of all pools",
+			"add the CiliumBGPPeerConfig to the input, and convert again")
 	case !complete:
 		c.add(Note{Object: peer.object().String(),
-			Problem: "the input does not say which advertisements the routers get, so they get all pools",
-			Remedy:  "convert it together with CiliumBGPAdvertisements, and the families that select them"})
+			Problem: "every BGP peer will receive the routes of all pools, because the input does not show which " +
+				"advertisements each peer gets",
+			Remedy: "add the CiliumBGPAdvertisements and the CiliumBGPPeerConfigs that select them to the input, and convert again"})
 	default:
 		router.learns = c.advertisementsByFamily(config.get("families"))
 		if len(router.learns) == 0 {
 			peer.ignore()
-			peer.noteValue(name, "gets no advertisement of Services (families of its CiliumBGPPeerConfig)",
-				"the router is left out")
+			peer.noteValue(name, "does not receive any Service advertisement, according to spec.families of its CiliumBGPPeerConfig",
+				"the BGP peer is not converted")
 			return
 		}
 	}
@@ -144,7 +145,8 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 		d.gateways = true
 		discovery.get("mode").ignore("DefaultGateway")
 		discovery.get("defaultGateway.addressFamily").noEquivalent(
-			"a node takes its gateways for IPv6 only if it has none for IPv4; set spec.addresses", "ipv4")
+			"a node peers with its IPv6 default gateways only if it has no IPv4 gateway. "+
+				"List the routers in spec.addresses of the BGPPeer", "ipv4")
 	}
 	config.get("ebgpMultihop").ignore() // sessions of Fairlead are always multihop
 	d.source = peer.get("localAddress")
@@ -215,8 +217,8 @@ func (c *cilium) convertVirtualRouter(from *node, name string) {
 	kinds := from.get("serviceAdvertisements")
 	if !selector.exists() || kinds.isSet() && !announcesLoadBalancers(kinds) {
 		from.get("localASN").ignore()
-		from.get("neighbors").note("get no address of a load balancer (serviceSelector)",
-			"the routers are left out")
+		from.get("neighbors").note("do not receive any LoadBalancer IP (see serviceSelector)",
+			"these BGP peers are not converted")
 		return
 	}
 	a := ciliumServices(selector)
@@ -242,8 +244,8 @@ func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 				return !(selectorList{requirementsOf(*nodes)}).covers(router.nodes)
 			}) {
 			c.add(Note{Object: "VIPPool/" + p.Name, Field: "spec.nodeSelector",
-				Problem: "comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too",
-				Remedy:  "remove it if all nodes with a session shall announce the pool"})
+				Problem: "was copied from a CiliumL2AnnouncementPolicy, but in Fairlead it also limits which nodes announce over BGP",
+				Remedy:  "remove it if every node with a BGP session should announce the pool"})
 		}
 	}
 }
@@ -278,6 +280,7 @@ func (c *cilium) byFamily(d poolDraft) []poolDraft {
 	ipv6.addresses = slices.DeleteFunc(slices.Clone(d.addresses), isIPv4)
 	ipv6.exclude = nil
 	d.addresses = slices.DeleteFunc(d.addresses, isIPv6)
-	d.from.object().noteObject("has other routers for IPv6 than for IPv4", "its IPv6 addresses are in pool "+ipv6.name)
+	d.from.object().noteObject("uses different BGP peers for IPv6 and IPv4", "its IPv6 addresses were moved to a "+
+		"separate pool named "+ipv6.name)
 	return []poolDraft{d, ipv6}
 }

@@ -146,7 +146,7 @@ func removeDuplicates(objects []*object) []*object {
 			return false
 		}
 		if !first.peek("spec").equal(o.peek("spec")) || !first.peek("data").equal(o.peek("data")) {
-			o.noteObject("appears twice in the input", "the first one is converted; remove the other")
+			o.noteObject("appears twice in the input", "only the first copy is converted. Remove the duplicate")
 		}
 		return true
 	})
@@ -167,7 +167,7 @@ func (c *collector) noteUnknown(objects []*object) {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
 		const maxNames = 5
-		c.add(Note{Problem: fmt.Sprintf("not converted: kind %s (%s)", kind, model.ListFew(byKind[kind], maxNames))})
+		c.add(Note{Problem: fmt.Sprintf("objects of kind %s are not converted (%s)", kind, model.ListFew(byKind[kind], maxNames))})
 	}
 }
 

@@ -69,8 +69,8 @@ func inwinPool(spec *node, name string) poolDraft {
 func (c *collector) inwinIP(o *object, renamed map[string]string) {
 	for _, field := range []*node{o.get("spec.updateNamespace"), o.get("spec.markNamespaceRefresh")} {
 		if field.flag() {
-			field.note("requests an annotation with the address on the namespace, which has no equivalent",
-				"read spec.address of the VIP")
+			field.note("requests a namespace annotation with the address, which Fairlead does not support",
+				"read the address from spec.address of the VIP object instead")
 		}
 	}
 	pool := o.get("spec.poolName")
@@ -85,7 +85,7 @@ func (c *collector) inwinIP(o *object, renamed map[string]string) {
 		}
 		addr, err := netip.ParseAddr(want.value)
 		if err != nil || addr.Zone() != "" || addr.Is4In6() {
-			want.note("is not an IP address", "the reservation will get any free address of its pool")
+			want.note("is not an IP address", "the converted VIP will reserve any free address in its pool")
 			continue
 		}
 		claim.Spec.Address = addr.String()
@@ -107,16 +107,16 @@ func (c *collector) reservationName(o *object) string {
 	problem := ""
 	if _, err := viprequest.ParseVIPName(objectName(want)); err == nil {
 		want = "claim-" + want
-		problem = "is an address, but such names belong to the VIPs of the controller"
+		problem = "looks like an IP address, and such VIP names are reserved for the controller"
 	}
 	if namespace != "" && c.reservationNames[want] > 0 {
 		want = want + "-" + namespace
-		problem = "is used in several namespaces, but VIPs have no namespace"
+		problem = "is used in several namespaces, but VIP objects are cluster-scoped"
 	}
 	name, changed := c.uniqueName(c.reservationNames, want)
 	problem = cmp.Or(problem, changed)
 	if problem != "" {
-		o.noteValue(o.Name, problem, "the VIP is named "+name)
+		o.noteValue(o.Name, problem, "the converted VIP is named "+name)
 	}
 	return name
 }

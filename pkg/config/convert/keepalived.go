@@ -77,28 +77,27 @@ func convertKeepalived(c *collector, objects []*object) {
 func (c *collector) noteBalancing() {
 	object := "ConfigMap/" + mapNamespace + "/" + mapName
 	c.result.Notes = append(c.result.Notes,
-		Note{Object: object, Problem: "kube-keepalived-vip sends a client to the same pod for 1800 s " +
-			"(persistence_timeout), and Fairlead does not",
-			Remedy: "set sessionAffinity: ClientIP in Services that need it"},
-		Note{Object: object, Problem: "kube-keepalived-vip uses the scheduler wlc, and Fairlead mh",
-			Remedy: "to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP " +
-				"moves"},
-		Note{Object: object, Problem: "kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead " +
-			"trusts the readiness that Kubernetes reports",
-			Remedy: "to check pods as well, set spec.healthCheck of the VIPPool"})
+		Note{Object: object, Problem: "kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but " +
+			"Fairlead does not",
+			Remedy: "set spec.sessionAffinity to ClientIP on the Services that need this"},
+		Note{Object: object, Problem: "kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default",
+			Remedy: "to keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves"},
+		Note{Object: object, Problem: "kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies " +
+			"on pod readiness",
+			Remedy: "to run health checks as well, set spec.healthCheck of the VIPPool"})
 }
 
 // keepalivedEntry adds an address and its Services to lines.
 func keepalivedEntry(field *node, lines map[string][]string) {
 	addr, iface, ok := keepalivedAddress(field.name)
 	if !ok {
-		field.note("is not an address",
-			"the entry is left out; write IPv4 (192.0.2.10), or IPv6 with - instead of :")
+		field.note("does not have an IP address as its key",
+			"the entry is not converted. Use an IPv4 address, or an IPv6 address with dashes instead of colons")
 		return
 	}
 	if iface != "" {
-		field.noteValue(iface, "names an interface, but Fairlead sets interfaces per pool",
-			"add it to spec.interfaces of the pool with the address")
+		field.noteValue(iface, "specifies an interface, but Fairlead configures interfaces per pool",
+			"add it to spec.interfaces of the VIPPool that contains the address")
 	}
 	name := viprequest.VIPName(addr)
 	entries := strings.FieldsFunc(field.text(), func(r rune) bool { return r == '\n' || r == ',' })
@@ -106,8 +105,8 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 		return strings.TrimSpace(entry) == ""
 	})
 	if len(entries) == 0 {
-		field.note("names no Service, so all ports of the address are open to programs of the nodes",
-			"remove the key, unless such programs use the address")
+		field.note("does not list a Service, so clients can reach every port of the node through this address",
+			"remove the entry unless programs on the nodes use the address")
 		if _, ok := lines[name]; !ok {
 			lines[name] = nil // an address without a Service
 		}
@@ -118,17 +117,16 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 		method, err := checkEntry(entry)
 		if err != nil {
 			field.noteValue(entry, err.Error(),
-				"the line is left out; write namespace/service, or namespace/service:NAT")
+				"the line is not converted. Use the format namespace/service or namespace/service:NAT")
 			continue
 		}
 		switch method {
 		case "DR":
-			field.noteValue(entry, "requests DR",
-				"used for pods on the host network that listen on the Service port; other pods "+
-					"use NAT")
+			field.noteValue(entry, "requests direct routing (DR)",
+				"Fairlead uses direct routing only for hostNetwork pods that listen on the Service port. Other pods use NAT")
 		case "PROXY":
-			field.noteValue(entry, "requests the PROXY protocol, which needs the relay",
-				"add it by kubectl apply -k manifests/relay, or by relay.enabled=true in the values of the chart")
+			field.noteValue(entry, "requests the PROXY protocol, which requires Fairlead's relay",
+				"install the relay with the Helm value relay.enabled=true, or with \"kubectl apply -k manifests/relay\"")
 		}
 		lines[name] = append(lines[name], entry)
 	}
@@ -140,10 +138,10 @@ func checkEntry(entry string) (method string, err error) {
 	namespace, name, ok := strings.Cut(service, "/")
 	if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
 		len(validation.IsDNS1123Label(name)) > 0 {
-		return "", errors.New("does not name a Service")
+		return "", errors.New("is not a valid reference to a Service")
 	}
 	if named && !slices.Contains([]string{"NAT", "DR", "PROXY"}, method) {
-		return "", fmt.Errorf("has the unknown method %q", method)
+		return "", fmt.Errorf("has the unknown forwarding method %q", method)
 	}
 	return method, nil
 }

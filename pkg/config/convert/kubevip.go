@@ -56,7 +56,7 @@ func convertKubeVIP(c *collector, objects []*object) {
 		case first == nil:
 			first = pods
 		default:
-			o.noteObject("announces Services, too", "the pools get the settings of "+first.from.String())
+			o.noteObject("is a second kube-vip that announces Services", "the converted pools use the settings of "+first.from.String())
 		}
 	}
 	for _, o := range ofKind(objects, "ConfigMap") {
@@ -75,11 +75,11 @@ func (k *kubeVIP) convert() {
 			_, namespace, _ := strings.Cut(key, "-")
 			namespaces[namespace] = true
 		case strings.HasPrefix(key, kubeVIPShare) && isOn(entry):
-			entry.noteValue("", "lets all Services share addresses, but in Fairlead each Service must agree",
+			entry.noteValue("", "allows all Services to share addresses, but in Fairlead each Service must opt in",
 				"set the annotation metallb.io/allow-shared-ip to the same value on Services "+
 					"that may share an address")
 		case key == kubeVIPSearchOrder:
-			entry.noEquivalent("Fairlead assigns the lowest free address", "asc")
+			entry.noEquivalent("Fairlead always allocates the lowest free address", "asc")
 		}
 		k.data[entry.name] = entry
 	}
@@ -92,9 +92,9 @@ func (k *kubeVIP) convert() {
 	}
 	if namespaces[kubeVIPGlobal] && k.convertPool(kubeVIPGlobal) && len(converted) > 0 {
 		k.data[k.addressKey(kubeVIPGlobal)].noteValue("",
-			fmt.Sprintf("is not used by kube-vip for namespaces with their own addresses (%s), but Fairlead "+
-				"uses it when these addresses run out", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
-			"to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool")
+			fmt.Sprintf("is not used by kube-vip for namespaces that have their own range (%s), but Fairlead falls back to it when "+
+				"their range is full", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
+			"to prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool")
 	}
 	k.noteInterfaces(converted)
 }
@@ -120,14 +120,14 @@ func (k *kubeVIP) convertPool(namespace string) bool {
 	key := k.addressKey(namespace)
 	if unread := k.data[kubeVIPRange+namespace]; unread != nil && unread.name != key && unread.isSet() {
 		unread.note("is ignored by kube-vip, because a CIDR takes precedence",
-			"the addresses are left out; add them to a pool to use them")
+			"these addresses are not converted. To use them, add them to a VIPPool")
 	}
 	if key == "" {
 		return false
 	}
 	entry := k.data[key]
 	if entry.text() == kubeVIPDHCP {
-		entry.note("leaves the addresses to DHCP, which has no equivalent",
+		entry.note("requests addresses from DHCP, which Fairlead does not support",
 			"create a VIPPool with addresses that the DHCP server does not assign")
 		return false
 	}
@@ -174,8 +174,8 @@ func (k *kubeVIP) noteInterfaces(converted map[string]bool) {
 	for _, entry := range k.from.get("data").fields() {
 		namespace, ok := strings.CutPrefix(entry.name, kubeVIPInterface)
 		if ok && namespace != kubeVIPGlobal && !converted[namespace] {
-			entry.note("belongs to a namespace without a separate pool",
-				fmt.Sprintf("create a pool with spec.namespaces [%s] and spec.interfaces [%s]",
+			entry.note("is for a namespace that does not have its own pool",
+				fmt.Sprintf("create a VIPPool with spec.namespaces [%s] and spec.interfaces [%s]",
 					namespace, entry.value))
 		}
 	}

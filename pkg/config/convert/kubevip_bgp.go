@@ -52,23 +52,23 @@ func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 	fields := make([]string, 7)
 	copy(fields, strings.SplitN(rest, ":", len(fields)))
 	if _, err := netip.ParseAddr(address); err != nil {
-		entry.noteValue("", "does not begin with an IP address",
-			"the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS")
+		entry.noteValue("", "does not start with an IP address",
+			"the BGP peer is not converted. Use the format 192.0.2.1:ASN or [2001:db8::1]:ASN")
 		return false
 	}
 	d.router = entry.add("address", address)
 	d.asn = entry.add("AS", fields[0])
 	d.password = entry.add("password", fields[1])
 	if port, err := strconv.ParseUint(fields[3], 10, 16); err == nil && port != 179 {
-		entry.add("port", fields[3]).noteValue(fields[3], "has no equivalent", remedyPort)
+		entry.add("port", fields[3]).noteValue(fields[3], "has no equivalent in Fairlead", remedyPort)
 	}
 	if fields[4]+fields[6] != "" {
-		entry.noteValue("", "has settings for next hops, or unknown ones", "they are not converted")
+		entry.noteValue("", "has next-hop (MP-BGP) settings or unknown fields", "these settings are not converted")
 	}
 	on, times, _ := strings.Cut(fields[5], ";")
 	d.bfd = isOn(entry.add("BFD", on))
 	if d.bfd && times != "300;300;3" && strings.Trim(times, ";") != "" {
-		entry.peek("BFD").noteValue(times, "has no equivalent", remedyBFD)
+		entry.peek("BFD").noteValue(times, "has no equivalent in Fairlead", remedyBFD)
 	}
 	return true
 }

@@ -57,7 +57,7 @@ func readKubeVIPPods(o *object) *kubeVIPPods {
 	ignoreFieldsOf[corev1.Container](container, "command", "args", "env", "envFrom")
 	for _, other := range container.parent.children {
 		if other != container {
-			other.noteValue(other.peek("name").value, "is another container", "it is not converted")
+			other.noteValue(other.peek("name").value, "is not the kube-vip container", "it is not converted")
 		}
 	}
 	// Notes name a variable as env.NAME, and a flag as args.--NAME.
@@ -81,8 +81,8 @@ func (k *kubeVIPPods) readVariables(variables []*node) {
 		// Speakers know the name and the address of their node.
 		from.ignore()
 		if from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
-			last[name].noteValue("", "has its value in another place (valueFrom)",
-				"the value is not converted; write it into the input, unless it is a password")
+			last[name].noteValue("", "uses valueFrom, so its value is not in the input",
+				"unless it is a password, put the value in the input and convert again")
 		}
 	}
 }
@@ -167,7 +167,7 @@ func (k *kubeVIPPods) convert() bool {
 		k.setting("vip_interface", "interface").ignore()
 		k.pod.get("nodeSelector").ignore()
 		k.pod.get("affinity").ignore()
-		k.from.noteObject("announces no Services, because svc_enable is not true", "its settings are left out")
+		k.from.noteObject("does not announce Services, because svc_enable is not true", "its settings are not converted")
 		return false
 	}
 	if k.byBGP() {
@@ -185,13 +185,12 @@ func (k *kubeVIPPods) noteControlPlane(enabled *node) {
 			field = address
 		}
 	}
-	remedy := "it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to " +
-		"fairlead-lb (docs/tasks/control-plane.md)"
+	remedy := "it is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb " +
+		"first (docs/tasks/control-plane.md)"
 	if k.byBGP() {
-		remedy += ". A router accepts one session from a node, so kube-vip and Fairlead cannot both use " +
-			"BGP there"
+		remedy += ". A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node"
 	}
-	field.note("is the address of the API server (cp_enable), which ends with kube-vip", remedy)
+	field.note("configures the API server's VIP (cp_enable), which stops working when you remove kube-vip", remedy)
 }
 
 // Labels of control planes. The first one replaced the second in Kubernetes 1.20.
@@ -229,13 +228,14 @@ func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node)
 	}
 	for _, label := range []string{labelControlPlane, labelMaster} {
 		if slices.ContainsFunc(selectors, hasLabel(label)) {
-			k.from.noteObject("runs on control planes, so the result selects nodes by the label "+label,
-				"with kubeadm these nodes announce nothing; remove their label "+
-					"node.kubernetes.io/exclude-from-external-load-balancers, or the selectors")
+			k.from.noteObject("runs on control plane nodes, so the converted objects select nodes with the label "+label,
+				"on kubeadm clusters, these nodes do not announce VIPs because they have the label "+
+					"node.kubernetes.io/exclude-from-external-load-balancers. Remove that label, or remove the node selectors")
 		}
 	}
 	if k.from.Kind == "Pod" {
-		k.from.noteObject("does not say on which other nodes kube-vip runs", "set spec.nodeSelector of the result")
+		k.from.noteObject("is a single Pod, so the input does not show which other "+
+			"nodes run kube-vip", "set spec.nodeSelector in the converted objects")
 	}
 	return selectors, []*node{required, labels}
 }
@@ -270,7 +270,7 @@ func podNetworks(list *node) (networks []v1alpha1.Network) {
 	for text := range strings.FieldsSeq(strings.ReplaceAll(list.text(), ",", " ")) {
 		network, err := v1alpha1.Network(text).Parse()
 		if err != nil {
-			list.note("is no list of networks", "write the pod networks into spec.clusterNetworks of the pool")
+			list.note("is not a list of CIDRs", "add the pod CIDRs to spec.clusterNetworks of the VIPPool")
 			return nil
 		}
 		networks = append(networks, v1alpha1.Network(network.String()))
@@ -279,15 +279,15 @@ func podNetworks(list *node) (networks []v1alpha1.Network) {
 }
 
 func (k *kubeVIPPods) noteNoPool() {
-	remedy := "convert it together with the ConfigMap kubevip, or create a VIPPool"
+	remedy := "add the ConfigMap kubevip to the input and convert again, or create a VIPPool"
 	k.setting("vip_arp", "arp").ignore()
 	if k.byBGP() {
-		remedy += " with announce: [BGP]"
+		remedy += " with spec.announce set to [BGP]"
 	}
-	k.from.noteObject("announces Services, but the input has no addresses for them", remedy)
+	k.from.noteObject("announces Services, but the input has no address ranges for them", remedy)
 	for _, field := range []*node{k.pod.get("nodeSelector"), k.pod.get("affinity.nodeAffinity")} {
 		if field.isSet() && !k.byBGP() { // BGPPeers have the nodes
-			field.note("limits the nodes, and there is no pool to limit", "set spec.nodeSelector of your VIPPool")
+			field.note("selects nodes, but the input has no pool to apply the selector to", "set it in spec.nodeSelector of your VIPPool")
 		}
 	}
 }

@@ -33,11 +33,11 @@ func TestLongListsAreNotCutShort(t *testing.T) {
 		{"lists at the limit of a pool", hugePool(255, 16), 1, ""},
 		{
 			"too many ranges", hugePool(256, 0), 0,
-			"has 257 ranges of addresses, but a pool may have only 256",
+			"has 257 address ranges, but the limit for a VIPPool is 256",
 		},
 		{
 			"too many selectors", hugePool(0, 17), 0,
-			"has 17 namespace selectors, but a pool may have only 16",
+			"has 17 namespace selectors, but the limit for a VIPPool is 16",
 		},
 		{
 			"adjacent ranges are merged below the limit",
@@ -80,7 +80,7 @@ func TestNoteIsOnePrintableLine(t *testing.T) {
 	note := Note{
 		"Pool/a\nb\x1b[2J", "spec.x", "v\n" + strings.Repeat("ä", 100), "is odd", "change it",
 	}
-	want := `Pool/a�b�[2J: spec.x "v\n` + strings.Repeat("ä", 78) + `…" is odd: change it`
+	want := `Pool/a�b�[2J: spec.x "v\n` + strings.Repeat("ä", 78) + `…" is odd. Change it.`
 	if note.String() != want {
 		t.Errorf("%s, want %s", note, want)
 	}

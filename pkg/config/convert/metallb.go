@@ -122,7 +122,7 @@ func (m *metallb) noteMissing(pools []*object) {
 	for _, a := range slices.Concat(m.l2, m.bgp) {
 		for _, name := range a.pools {
 			if !known[name.value] {
-				name.note("is not in the input", "convert it together with the IPAddressPool")
+				name.note("is not in the input", "add that IPAddressPool to the input, and convert again")
 			}
 		}
 		noteUnusedAdvertisements(&a.advertisement)
@@ -173,7 +173,7 @@ func (m *metallb) convertPool(o *object) {
 	m.convertServiceAllocation(o.get("spec.serviceAllocation"), &d)
 	if !d.applyAdvertisements(advertisementsOf(o, m.l2), advertisementsOf(o, m.bgp)) && m.complete {
 		o.noteObject("has no advertisement in the input, so MetalLB does not announce it",
-			"Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that")
+			"Fairlead will announce it over Layer 2. If you do not want that, change spec.announce or remove the pool")
 	}
 	m.setRouters(&d)
 	m.addPool(d)
@@ -185,7 +185,7 @@ func (m *metallb) convertServiceAllocation(from *node, d *poolDraft) {
 	priority := from.get("priority")
 	if priority.number() < 0 {
 		priority.note("is negative, and MetalLB defines no order for negative values",
-			"set spec.priority of the pool; the highest priority comes first")
+			"set spec.priority of the VIPPool. In Fairlead, the pool with the highest number is used first")
 	}
 	d.spec.Priority = m.priority[priority.number()]
 	d.spec.Namespaces = from.get("namespaces").texts()
@@ -194,8 +194,8 @@ func (m *metallb) convertServiceAllocation(from *node, d *poolDraft) {
 	if from.exists() && from.unconvertedPart() == nil && d.spec.AutoAssign == nil &&
 		len(d.spec.Namespaces)+len(d.spec.NamespaceSelectors)+len(d.services) == 0 {
 		d.spec.AutoAssign = new(bool)
-		from.noteValue("", "selects no Services, so MetalLB uses the pool only on request",
-			"the pool gets autoAssign: false; remove this if every Service may use the pool")
+		from.noteValue("", "does not select any Services, so MetalLB uses the pool only when a Service requests it",
+			"the converted pool has spec.autoAssign set to false. Remove that field if any Service may use the pool")
 	}
 }
 

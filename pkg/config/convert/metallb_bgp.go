@@ -44,8 +44,8 @@ func (m *metallb) convertPeers(all []*object) {
 		learns := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool { return a.reaches(o.Name) })
 		if len(m.bgp) > 0 && !learns {
 			o.get("spec").ignore()
-			o.noteObject("is in spec.peers of no BGPAdvertisement, so the router learns no address",
-				"the router is left out")
+			o.noteObject("is not in spec.peers of any BGPAdvertisement, so it does not receive any routes",
+				"the BGP peer is not converted")
 		} else if name, ok := m.convertPeer(o.get("spec"), o.Name); ok {
 			add(o.Name, name, selectorListOf(validSelectors(o.get("spec.nodeSelectors").items()...)))
 		}
@@ -55,8 +55,8 @@ func (m *metallb) convertPeers(all []*object) {
 			if !converted[peer.value] {
 				name, _ := m.uniqueName(m.peerNames, peer.value)
 				add(peer.value, name, nil)
-				peer.note("is not a router of the result", "pools have "+name+" in spec.bgpPeers; create "+
-					"this BGPPeer, or remove the name")
+				peer.note("is not one of the converted BGP peers", "the converted pools still list "+name+" in spec.bgpPeers. "+
+					"Create that BGPPeer, or remove the name from the pools")
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 	}
 	if vrf := spec.get("vrf"); vrf.isSet() {
 		spec.ignore()
-		vrf.note("has no equivalent", "the router is left out, because its sessions would use another network")
+		vrf.note("has no equivalent in Fairlead", "the BGP peer is not converted, because its sessions would run outside the VRF")
 		return "", false
 	}
 	dynamic := spec.get("dynamicASN")
@@ -90,7 +90,7 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 	if dynamic.used {
 		d.asn = d.localASN
 	}
-	dynamic.noEquivalent("the BGPPeer accepts any AS number; set spec.asn")
+	dynamic.noEquivalent("the converted BGPPeer accepts any remote ASN. To restrict it, set spec.asn")
 	if local := spec.get("localASN"); local.isSet() { // the number that this router sees
 		d.localASN.ignore()
 		d.localASN = local
@@ -103,7 +103,8 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 	spec.get("peerPort").noEquivalent(remedyPort, "179", "0")
 	spec.get("connectTime").noEquivalent(remedyTime)
 	spec.get("routerID").noEquivalent(remedyID)
-	spec.get("interface").noEquivalent("Fairlead needs the address of the router, such as fe80::1%eth0")
+	spec.get("interface").noEquivalent("set spec.addresses of a BGPPeer to the router's link-local address and interface, such " +
+		"as fe80::1%eth0")
 	// Sessions of Fairlead are always multihop, and carry both families.
 	spec.get("ebgpMultiHop").ignore()
 	spec.get("dualStackAddressFamily").ignore()

@@ -17,7 +17,7 @@ type Note struct {
 	Remedy  string
 }
 
-// String returns one line: object: field "value" problem: remedy.
+// String returns one line: object: field "value" problem. Remedy.
 func (n Note) String() string {
 	var b strings.Builder
 	if n.Object != "" {
@@ -29,9 +29,12 @@ func (n Note) String() string {
 	if n.Value != "" {
 		fmt.Fprintf(&b, "%q ", yamlfile.Shorten(n.Value))
 	}
-	b.WriteString(n.Problem)
+	b.WriteString(n.Problem + ".")
 	if n.Remedy != "" {
-		b.WriteString(": " + n.Remedy)
+		b.WriteString(" " + strings.ToUpper(n.Remedy[:1]) + n.Remedy[1:])
+		if !strings.HasSuffix(n.Remedy, "?") {
+			b.WriteString(".")
+		}
 	}
 	return strings.Map(yamlfile.Printable, b.String())
 }

@@ -60,21 +60,21 @@ func (c *collector) addPool(d poolDraft) (name string, ok bool) {
 		return "", false
 	}
 	if len(spec.Addresses) == 0 {
-		d.addressField.noteValue("", "has no usable address", "the pool is left out")
+		d.addressField.noteValue("", "has no valid address", "the pool is not converted")
 		return "", false
 	}
 	if problem := checkListSizes(spec); problem != "" {
-		d.from.noteValue("", problem, "the pool is left out; split it into several pools")
+		d.from.noteValue("", problem, "the pool is not converted. Split it into several pools")
 		return "", false
 	}
 	if err := checkLimits(spec); err != nil {
-		d.limits[0].noteValue("", err.Error(), "the pool is left out; correct it")
+		d.limits[0].noteValue("", err.Error(), "the pool is not converted. Correct the field, and convert again")
 		return "", false
 	}
 	name, problem := c.uniqueName(c.poolNames, d.name)
 	if problem != "" {
 		o.noteValue(d.name, problem,
-			fmt.Sprintf("the pool is named %s; Services that request it need the new name", name))
+			fmt.Sprintf("the converted pool is named %s. Update the Services that request it by name", name))
 	}
 	c.result.Pools = append(c.result.Pools, v1alpha1.VIPPool{
 		TypeMeta: metav1.TypeMeta{
@@ -135,7 +135,7 @@ func interfaceNames(fields ...*node) (out []string) {
 	for _, field := range fields {
 		if name := field.text(); name == "" || len(name) > maxInterfaceName {
 			field.note("is not a valid interface name",
-				fmt.Sprintf("the interface is left out; use 1 to %d characters", maxInterfaceName))
+				fmt.Sprintf("the interface is not converted. A name must have 1 to %d characters", maxInterfaceName))
 		} else {
 			out = append(out, name)
 		}
@@ -150,8 +150,8 @@ func checkListSizes(spec v1alpha1.VIPPoolSpec) string {
 		name      string
 		size, max int
 	}{
-		{"ranges of addresses", len(spec.Addresses), maxRanges},
-		{"ranges to exclude", len(spec.Exclude), maxRanges},
+		{"address ranges", len(spec.Addresses), maxRanges},
+		{"excluded ranges", len(spec.Exclude), maxRanges},
 		{"namespaces", len(spec.Namespaces), maxNamespaces},
 		{"namespace selectors", len(spec.NamespaceSelectors), maxSelectors},
 		{"service selectors", len(spec.ServiceSelectors), maxSelectors},
@@ -160,7 +160,7 @@ func checkListSizes(spec v1alpha1.VIPPoolSpec) string {
 		{"routers", len(spec.BGPPeers), maxPeers},
 	} {
 		if list.size > list.max {
-			return fmt.Sprintf("has %d %s, but a pool may have only %d",
+			return fmt.Sprintf("has %d %s, but the limit for a VIPPool is %d",
 				list.size, list.name, list.max)
 		}
 	}
@@ -171,12 +171,12 @@ func checkListSizes(spec v1alpha1.VIPPoolSpec) string {
 func checkLimits(spec v1alpha1.VIPPoolSpec) error {
 	for _, namespace := range spec.Namespaces {
 		if len(validation.IsDNS1123Label(namespace)) > 0 {
-			return fmt.Errorf("names %q, which is not the name of a namespace", namespace)
+			return fmt.Errorf("contains %q, which is not a valid namespace name", namespace)
 		}
 	}
 	for _, selector := range slices.Concat(spec.NamespaceSelectors, spec.ServiceSelectors) {
 		if _, err := metav1.LabelSelectorAsSelector(&selector); err != nil {
-			return fmt.Errorf("has a selector that matches nothing: %w", err)
+			return fmt.Errorf("has an invalid selector (%w)", err)
 		}
 	}
 	return nil
@@ -263,9 +263,9 @@ func (c *collector) noteOverlaps() {
 			shared, _ := iprange.Overlap(iprange.NewSet(p.Range), iprange.NewSet(furthest.Range))
 			noted[pair] = true
 			c.add(Note{"VIPPool/" + c.result.Pools[pair[1]].Name, "spec.addresses", shared.Common.String(),
-				fmt.Sprintf("is also in pool %s, and Fairlead uses only the older pool for shared addresses",
+				fmt.Sprintf("overlaps pool %s, and Fairlead allocates overlapping addresses only from the older pool",
 					c.result.Pools[pair[0]].Name),
-				"remove the addresses from one of the pools"})
+				"remove these addresses from one of the two pools"})
 		}
 		if furthest.Last.Less(p.Last) {
 			furthest = p

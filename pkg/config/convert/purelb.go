@@ -29,11 +29,11 @@ func convertPureLB(c *collector, objects []*object) {
 	for _, o := range ofKind(objects, "ServiceGroup") {
 		spec := o.get("spec")
 		spec.get("netbox").noEquivalent(
-			"NetBox manages its addresses; create a VIPPool with the addresses for this cluster")
+			"Fairlead cannot get addresses from NetBox. Create a VIPPool with the addresses for this cluster")
 		spec.get("external").noEquivalent(
-			"another program manages its addresses; create a VIPPool with the addresses for this cluster")
+			"Fairlead cannot get addresses from an external IPAM. Create a VIPPool with the addresses for this cluster")
 		spec.get("epic").noEquivalent(
-			"a gateway manages its addresses; create a VIPPool with addresses of a network of the nodes")
+			"Fairlead cannot get addresses from an EPIC gateway. Create a VIPPool with addresses in a subnet of the nodes")
 		for _, pools := range []*node{spec.get("local"), spec.get("remote")} {
 			if pools.exists() {
 				c.purelbGroup(o, pools, agents)
@@ -55,9 +55,8 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 	}
 	o.get("spec.namespaceDefault").ignore("false")
 	if !o.get("spec.enforceNamespaces").flag() && namespaces.isSet() {
-		namespaces.note("does not exclude other namespaces in PureLB",
-			"Fairlead uses the pool only for these namespaces; add other namespaces to its "+
-				"spec.namespaces")
+		namespaces.note("does not prevent other namespaces from using the pool in PureLB, but it does in Fairlead",
+			"if other namespaces use the pool, add them to spec.namespaces of the VIPPool")
 	}
 	onRequest := o.Name != purelbDefault && !namespaces.isSet()
 	if onRequest {
@@ -66,8 +65,8 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 	if pools == o.get("spec.remote") {
 		d.spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		c.add(Note{o.String(), pools.path(), "",
-			"is announced by a routing program, whose routers the input lacks",
-			"the pool gets announce: [BGP]; create a BGPPeer for the routers"})
+			"is announced by a separate routing daemon, whose BGP peers are not in the input",
+			"the converted pool uses BGP. Create a BGPPeer for your routers"})
 	}
 	var nodes []metav1.LabelSelector
 	for _, agent := range agents {
@@ -77,8 +76,8 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 	}
 	d.selectNodes(d.limits[len(d.limits)-1], nodes)
 	if name, ok := c.addPool(d); ok && onRequest {
-		o.noteObject("is selected by the annotation purelb.io/service-group: "+o.Name,
-			"set the annotation on these Services to fairlead.dev/pool: "+name)
+		o.noteObject("is requested by Services with the annotation purelb.io/service-group="+o.Name,
+			"add this annotation to those Services: fairlead.dev/pool="+name)
 	}
 }
 
@@ -88,7 +87,7 @@ func purelbAddresses(pools *node) (addresses []string) {
 		if text := p.get("pool").text(); text != "" {
 			addresses = append(addresses, rangeFromAddress(text))
 			p.get("subnet").ignore() // Fairlead finds the network at the interfaces
-			p.get("aggregation").noEquivalent("Fairlead binds each VIP as a single address",
+			p.get("aggregation").noEquivalent("Fairlead always adds a VIP as a single address (/32 or /128)",
 				"default", "/32", "/128")
 		}
 	}
@@ -113,9 +112,9 @@ func purelbAgent(local *node) {
 	for _, field := range []*node{local.get("localint"), local.get("localInterface"), local.get("interfaces")} {
 		field.ignore("default")
 		if field.isSet() && !field.used {
-			field.note("is a setting of pools in Fairlead",
-				"add the interfaces to spec.interfaces of the pools, unless the interface with the VIP's "+
-					"network is right")
+			field.note("is configured per pool in Fairlead",
+				"by default, Fairlead uses the interface in the VIP's subnet. "+
+					"To use other interfaces, list them in spec.interfaces of the VIPPools")
 		}
 	}
 	local.get("extlbint").ignore("kube-lb0")

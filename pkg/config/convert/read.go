@@ -99,9 +99,9 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 	case n.kind == goyaml.SequenceNode: // as jq writes the items
 		items = n
 	case n.kind != goyaml.MappingNode:
-		return nil, errors.New("not a Kubernetes object: write fields (name: value)")
+		return nil, errors.New("not a Kubernetes object. Expected a YAML mapping with apiVersion and kind")
 	case o.Kind == "":
-		return nil, errors.New("not a Kubernetes object: the kind is missing")
+		return nil, errors.New("not a Kubernetes object, because kind is missing")
 	case !strings.HasSuffix(o.Kind, "List") || items.kind != goyaml.SequenceNode:
 		return append(objects, o), nil
 	}

@@ -16,11 +16,19 @@ import (
 func (n *node) note(problem, remedy string) { n.noteValue(n.displayValue(), problem, remedy) }
 
 // noteValue is note with another value, which must not be a password. A note about a whole object leaves
-// its fields to noteUnused.
+// its fields to noteUnused, and its value is a name.
 func (n *node) noteValue(value, problem, remedy string) {
 	o := n.object()
 	n.noted = n.parent != nil
-	o.collector.add(Note{o.String(), n.path(), value, problem, remedy})
+	field := n.path()
+	switch {
+	case field != "":
+	case value == "":
+		problem = "this object " + problem
+	default:
+		field = "name"
+	}
+	o.collector.add(Note{o.String(), field, value, problem, remedy})
 }
 
 // noEquivalent adds a note if the node is set, and has none of the usual values.
@@ -29,7 +37,7 @@ func (n *node) noEquivalent(remedy string, usual ...string) {
 		n.ignore(usual...)
 	}
 	if n.isSet() && !n.used {
-		n.note("has no equivalent", remedy)
+		n.note("has no equivalent in Fairlead", remedy)
 	}
 }
 
@@ -55,7 +63,8 @@ func (n *node) noteUnused() {
 	case n.intendedName() != "":
 		n.note("is not converted", "did you mean "+n.intendedName()+"?")
 	default:
-		n.note("is not converted", "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings")
+		n.note("is not converted", "to look for an equivalent setting, run \"kubectl explain --api-version=fairlead.dev/v1alpha1 "+
+			"vippools.spec\" (or bgppeers.spec)")
 	}
 }
 
@@ -120,11 +129,11 @@ func allLimitsConverted(limits []*node, result string) bool {
 	all := true
 	for _, limit := range limits {
 		if part := limit.unconvertedPart(); part != nil {
-			remedy := result + " is left out; correct or remove the field"
+			remedy := result + " is not converted. Correct or remove the field, and convert again"
 			if name := part.intendedName(); name != "" {
-				remedy = result + " is left out; did you mean " + name + "?"
+				remedy = result + " is not converted. Did you mean " + name + "?"
 			}
-			part.note("is a limit that cannot be converted", remedy)
+			part.note("is a restriction that cannot be converted", remedy)
 			all = false
 		}
 	}

@@ -73,8 +73,8 @@ func outputOf(t *testing.T, documents []*goyaml.Node) string {
 }
 
 // wholePart matches the notes about a part that is left out with all its fields.
-var wholePart = regexp.MustCompile(`the (router|policy|advertisement) is left out|pods or nodes|` +
-	`not converted: kind|announces no Services|appears twice|Services by name|another container`)
+var wholePart = regexp.MustCompile(`[Tt]he (BGP peer|policy|advertisement) is not converted|such as pod CIDRs|` +
+	`objects of kind|does not announce Services|appears twice|Services by name|not the kube-vip container`)
 
 // TestEveryNewFieldIsNamed adds a field that no load balancer has to every part of every case.
 func TestEveryNewFieldIsNamed(t *testing.T) {
@@ -109,7 +109,7 @@ func TestTheLimitIsOnAllInputsAndTheirEmbeddedFiles(t *testing.T) {
 			t.Errorf("%s alone: %v", input.Name, err)
 		}
 		_, err := Convert(plain, input)
-		if err == nil || !strings.Contains(err.Error(), "at most 16 MiB, with the values of YAML aliases") {
+		if err == nil || !strings.Contains(err.Error(), "16 MiB after YAML aliases") {
 			t.Errorf("%s after another input: %v", input.Name, err)
 		}
 	}

@@ -111,7 +111,7 @@ func (n *node) peek(name string) *node {
 // get returns the field at a path such as "timers.holdTimeSeconds".
 func (n *node) get(path string) *node {
 	for name := range strings.SplitSeq(path, ".") {
-		n.expect(goyaml.MappingNode, "fields (name: value)")
+		n.expect(goyaml.MappingNode, "a mapping of keys and values")
 		if !slices.Contains(n.lookedUp, name) {
 			n.lookedUp = append(n.lookedUp, name)
 		}
@@ -130,7 +130,7 @@ func (n *node) expect(kind goyaml.Kind, form string) []*node {
 }
 
 func (n *node) failWrongType(form string) {
-	n.fail(fmt.Errorf("%q has the wrong type: write %s", yamlfile.Shorten(n.displayValue()), form))
+	n.fail(fmt.Errorf("%q has the wrong type. Expected %s", yamlfile.Shorten(n.displayValue()), form))
 }
 
 // fail records an invalid object. The conversion then fails, because a cluster contains no invalid
@@ -149,7 +149,7 @@ func (n *node) items() []*node { return n.expect(goyaml.SequenceNode, "a list") 
 
 // fields returns all fields, sorted by name.
 func (n *node) fields() []*node {
-	return slices.SortedFunc(slices.Values(n.expect(goyaml.MappingNode, "fields (name: value)")),
+	return slices.SortedFunc(slices.Values(n.expect(goyaml.MappingNode, "a mapping of keys and values")),
 		func(a, b *node) int { return strings.Compare(a.name, b.name) })
 }
 
@@ -169,7 +169,7 @@ func (n *node) texts() (out []string) {
 func (n *node) number() int64 {
 	number, err := strconv.ParseInt(n.text(), 10, 64)
 	if err != nil && n.isSet() {
-		n.failWrongType("a whole number")
+		n.failWrongType("an integer")
 	}
 	return number
 }
@@ -189,7 +189,7 @@ func (n *node) duration() time.Duration {
 	}
 	duration, err := time.ParseDuration(n.value)
 	if err != nil && n.isSet() {
-		n.failWrongType("a time such as 90s")
+		n.failWrongType("a duration such as 90s")
 	}
 	return duration
 }

@@ -81,11 +81,11 @@
       localASN: 64512
       sourceInterface: lo
   notes:
-  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "isp" gets no advertisement of Services (families of its CiliumBGPPeerConfig): the router is left out'
-  - 'CiliumBGPPeerConfig/core: spec.transport.peerPort "1179" has no equivalent: let the router listen on port 179'
-  - 'CiliumBGPPeerConfig/core: spec.bfd.detectionMultiplier "5" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
-  - 'CiliumBGPAdvertisement/unused: spec.advertisements[0] "{advertisementType: Service, service: {addresses: [LoadBalancerIP]}}" is sent to no router of the result: the advertisement is left out'
-  - 'CiliumBGPAdvertisement/core: spec.advertisements[0].selector "{matchExpressions: [{key: private, operator: NotIn, values: [true]}]}" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[0] "isp" does not receive any Service advertisement, according to spec.families of its CiliumBGPPeerConfig. The BGP peer is not converted.'
+  - 'CiliumBGPPeerConfig/core: spec.transport.peerPort "1179" has no equivalent in Fairlead. Fairlead always connects to port 179. Configure the router to listen on that port.'
+  - 'CiliumBGPPeerConfig/core: spec.bfd.detectionMultiplier "5" has no equivalent in Fairlead. When spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. The router can negotiate a longer interval.'
+  - 'CiliumBGPAdvertisement/unused: spec.advertisements[0] "{advertisementType: Service, service: {addresses: [LoadBalancerIP]}}" is not sent to any of the converted BGP peers. The advertisement is not converted.'
+  - 'CiliumBGPAdvertisement/core: spec.advertisements[0].selector "{matchExpressions: [{key: private, operator: NotIn, values: [true]}]}" selects only some Services, but Fairlead announces every address that a pool allocates. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
 - name: a router that gets a part of the Services or families does not get the pool
   input: |
     apiVersion: cilium.io/v2
@@ -197,8 +197,8 @@
       asn: 64513
       localASN: 64512
   notes:
-  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[2].peerConfigRef.name "unknown" is not in the input, so the router gets all pools: convert it together with the CiliumBGPPeerConfig'
-  - 'CiliumLoadBalancerIPPool/edge: is announced to router isp only for some Services, nodes or aggregation lengths: this router does not learn pool edge; create another pool with the router in spec.bgpPeers'
+  - 'CiliumBGPClusterConfig/all: spec.bgpInstances[0].peers[2].peerConfigRef.name "unknown" is not in the input, so this BGP peer will receive the routes of all pools. Add the CiliumBGPPeerConfig to the input, and convert again.'
+  - 'CiliumLoadBalancerIPPool/edge: this object is advertised to BGP peer isp for only some Services, nodes or aggregation lengths. That peer will not receive any routes of pool edge. Create another pool that lists the peer in spec.bgpPeers.'
 - name: defaults of the API server have no note
   input: |
     apiVersion: cilium.io/v2

@@ -50,7 +50,7 @@
       - matchLabels:
           color: red
   notes:
-  - 'CiliumL2AnnouncementPolicy/red: spec.externalIPs "true" has no equivalent: Fairlead does not announce spec.externalIPs of Services; ask for these addresses with the annotation fairlead.dev/addresses'
+  - 'CiliumL2AnnouncementPolicy/red: spec.externalIPs "true" has no equivalent in Fairlead. Fairlead does not announce spec.externalIPs of Services. Request these addresses with the annotation fairlead.dev/addresses.'
 - name: an exception of one way applies to both
   input: |
     apiVersion: cilium.io/v2
@@ -119,8 +119,8 @@
       asn: 64513
       localASN: 64512
   notes:
-  - 'CiliumBGPAdvertisement/all: spec.advertisements[0].selector "{matchExpressions: [{key: io.kubernetes.service.namespace, operator: NotIn, valu…" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
-  - 'VIPPool/edge: spec.nodeSelector comes from a CiliumL2AnnouncementPolicy, and in Fairlead it limits BGP, too: remove it if all nodes with a session shall announce the pool'
+  - 'CiliumBGPAdvertisement/all: spec.advertisements[0].selector "{matchExpressions: [{key: io.kubernetes.service.namespace, operator: NotIn, valu…" selects only some Services, but Fairlead announces every address that a pool allocates. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
+  - 'VIPPool/edge: spec.nodeSelector was copied from a CiliumL2AnnouncementPolicy, but in Fairlead it also limits which nodes announce over BGP. Remove it if every node with a BGP session should announce the pool.'
 - name: other Services by BGP than on the LAN
   input: |
     apiVersion: cilium.io/v2
@@ -151,7 +151,7 @@
       - 198.51.100.0/26
       internalTraffic: ServiceProxy
   notes:
-  - 'CiliumLoadBalancerIPPool/edge: has other Services by BGP than on the LAN: the pool is announced on the LAN alone; create another pool for BGP'
+  - 'CiliumLoadBalancerIPPool/edge: this object advertises different Services over BGP and over Layer 2. The converted pool uses only Layer 2. Create another pool for BGP.'
 - name: objects that announce nothing
   input: |
     apiVersion: cilium.io/v2
@@ -183,8 +183,8 @@
       - 198.51.100.0/26
       internalTraffic: ServiceProxy
   notes:
-  - 'CiliumL2AnnouncementPolicy/off: spec "{interfaces: [eth0]}" announces no addresses of load balancers, because loadBalancerIPs is not true: the policy is left out'
-  - 'CiliumBGPAdvertisement/none: spec.advertisements[0].service.addresses[0] "ClusterIP" has no equivalent: Fairlead announces only the addresses of its pools'
-  - 'CiliumBGPAdvertisement/none: spec.advertisements[0].selector is missing, so Cilium announces no Service: the advertisement is left out'
-  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].routerID "192.0.2.9" has no equivalent: each node has its own identifier'
-  - 'CiliumLoadBalancerIPPool/edge: is not announced by any object of the input: the pool is announced on the LAN; convert it together with CiliumBGPAdvertisements and CiliumL2AnnouncementPolicies'
+  - 'CiliumL2AnnouncementPolicy/off: spec "{interfaces: [eth0]}" does not announce LoadBalancer IPs, because loadBalancerIPs is not true. The policy is not converted.'
+  - 'CiliumBGPAdvertisement/none: spec.advertisements[0].service.addresses[0] "ClusterIP" has no equivalent in Fairlead. Fairlead announces only the addresses of its pools.'
+  - 'CiliumBGPAdvertisement/none: spec.advertisements[0].selector is not set, so Cilium does not advertise any Service. The advertisement is not converted.'
+  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].routerID "192.0.2.9" has no equivalent in Fairlead. Each node chooses its own BGP router ID.'
+  - 'CiliumLoadBalancerIPPool/edge: this object is not announced by any advertisement or policy in the input. The converted pool uses Layer 2. To keep your current behavior, add your CiliumBGPAdvertisements and CiliumL2AnnouncementPolicies to the input, and convert again.'

@@ -86,10 +86,10 @@
         matchLabels:
           rack: a
   notes:
-  - 'CiliumBGPAdvertisement/services: spec.advertisements[0].advertisementType "PodCIDR" announces networks of pods or nodes, which Fairlead does not: a router accepts one session from a node: leave this router to Cilium, with the pools, or use another one for Fairlead'
-  - 'CiliumBGPClusterConfig/fabric: the input does not say which advertisements the routers get, so they get all pools: convert it together with CiliumBGPAdvertisements, and the families that select them'
-  - 'CiliumBGPPeerConfig/tor: spec.authSecretRef is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=tor1=PASSWORD, with all BGPPeers in one command'
-  - 'CiliumBGPClusterConfig/fabric: spec.bgpInstances[0].peers[1].autoDiscovery.defaultGateway.addressFamily "ipv6" has no equivalent: a node takes its gateways for IPv6 only if it has none for IPv4; set spec.addresses'
+  - 'CiliumBGPAdvertisement/services: spec.advertisements[0].advertisementType "PodCIDR" advertises routes other than Service addresses, such as pod CIDRs, which Fairlead does not support. A router accepts only one session from each node. Keep using Cilium for this router and its pools, or peer Fairlead with a different router.'
+  - 'CiliumBGPClusterConfig/fabric: every BGP peer will receive the routes of all pools, because the input does not show which advertisements each peer gets. Add the CiliumBGPAdvertisements and the CiliumBGPPeerConfigs that select them to the input, and convert again.'
+  - 'CiliumBGPPeerConfig/tor: spec.authSecretRef is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=tor1=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
+  - 'CiliumBGPClusterConfig/fabric: spec.bgpInstances[0].peers[1].autoDiscovery.defaultGateway.addressFamily "ipv6" has no equivalent in Fairlead. A node peers with its IPv6 default gateways only if it has no IPv4 gateway. List the routers in spec.addresses of the BGPPeer.'
 - name: Cilium on the LAN
   input: |
     apiVersion: cilium.io/v2alpha1
@@ -126,8 +126,8 @@
         matchLabels:
           edge: "yes"
   notes:
-  - 'CiliumL2AnnouncementPolicy/lan: spec.interfaces[1] "^ens[0-9]+" is a pattern, and Fairlead takes names: list the interfaces in spec.interfaces of the pools, or none: the interface in the network of the address is the default'
-  - 'CiliumLoadBalancerIPPool/one: spec.serviceSelector "web" selects Services by name: pool one is left out; create a VIPPool with autoAssign: false, and set the annotation fairlead.dev/pool on these Services'
+  - 'CiliumL2AnnouncementPolicy/lan: spec.interfaces[1] "^ens[0-9]+" is a regular expression, but Fairlead needs exact interface names. List the names in spec.interfaces of the VIPPools. If that field is empty, Fairlead uses the interface in the VIP''s subnet.'
+  - 'CiliumLoadBalancerIPPool/one: spec.serviceSelector "web" selects Services by name, which Fairlead does not support. Pool one is not converted. Create a VIPPool with spec.autoAssign set to false, and add the annotation fairlead.dev/pool to these Services.'
 - name: Cilium before v1.16
   input: |
     apiVersion: cilium.io/v2alpha1

@@ -53,8 +53,8 @@
     spec:
       pool: default-inwinstack
   notes:
-  - 'ServiceGroup/purelb/default: "default" is already used by another object: the pool is named default-purelb; Services that request it need the new name'
-  - 'Pool/default: "default" is already used by another object: the pool is named default-inwinstack; Services that request it need the new name'
+  - 'ServiceGroup/purelb/default: name "default" is already used by another object. The converted pool is named default-purelb. Update the Services that request it by name.'
+  - 'Pool/default: name "default" is already used by another object. The converted pool is named default-inwinstack. Update the Services that request it by name.'
 - name: lists with and without item kinds, and duplicate objects
   input: |
     apiVersion: v1
@@ -88,7 +88,7 @@
       - 192.0.2.32/28
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/m/a: appears twice in the input: the first one is converted; remove the other'
+  - 'IPAddressPool/m/a: this object appears twice in the input. Only the first copy is converted. Remove the duplicate.'
 - name: one note for each unsupported kind
   input: |
     apiVersion: v1
@@ -122,9 +122,9 @@
       - 192.0.2.0/28
       internalTraffic: ServiceProxy
   notes:
-  - 'not converted: kind ConfigMap (kube-root-ca.crt)'
-  - 'not converted: kind IPAddressPool (c)'
-  - 'not converted: kind Service (a, b)'
+  - objects of kind ConfigMap are not converted (kube-root-ca.crt).
+  - objects of kind IPAddressPool are not converted (c).
+  - objects of kind Service are not converted (a, b).
 - name: a stream of JSON, and a list without a kind
   input: |
     {"apiVersion":"metallb.io/v1beta1","kind":"IPAddressPool","metadata":{"name":"a"},"spec":{"addresses":["192.0.2.0/28"]}}

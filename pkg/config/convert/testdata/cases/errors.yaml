@@ -9,13 +9,13 @@
   error: 'read the test: line 3: the file is not valid YAML: did not find expected node content'
 - name: text without an object
   input: just text
-  error: 'read the test: line 1: not a Kubernetes object: write fields (name: value)'
+  error: 'read the test: line 1: not a Kubernetes object. Expected a YAML mapping with apiVersion and kind'
 - name: object without a kind
   input: 'apiVersion: v1'
-  error: 'read the test: line 1: not a Kubernetes object: the kind is missing'
+  error: 'read the test: line 1: not a Kubernetes object, because kind is missing'
 - name: an item that is no object
   input: '{kind: List, items: [{kind: A}, 1]}'
-  error: 'read the test: line 1: items[1]: not a Kubernetes object: write fields (name: value)'
+  error: 'read the test: line 1: items[1]: not a Kubernetes object. Expected a YAML mapping with apiVersion and kind'
 - name: field with the wrong type
   input: '{apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: lan}, spec: {addresses: all}}'
   error: 'read IPAddressPool/lan: spec…'
@@ -29,4 +29,4 @@
   input: |
     kind: A
     kind: B
-  error: 'read the test: line 2: kind: the field is also in line 1: remove one'
+  error: 'read the test: line 2: kind: the field is already set on line 1. Remove the duplicate'

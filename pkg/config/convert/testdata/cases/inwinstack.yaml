@@ -48,7 +48,7 @@
       - 203.0.113.0/28
       autoAssign: false
   notes:
-  - 'Pool/asked: spec.gateway "203.0.113.1" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'Pool/asked: spec.gateway "203.0.113.1" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: inwinSTACK pools of earlier versions
   input: |
     apiVersion: inwinstack.com/v1alpha1
@@ -132,8 +132,8 @@
       address: 192.0.2.7
       pool: test
   notes:
-  - 'IP/shop/has: spec.markNamespaceRefresh "true" requests an annotation with the address on the namespace, which has no equivalent: read spec.address of the VIP'
-  - 'IP/shop/has: spec.mac "00:00:5e:00:53:01" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'IP/shop/has: spec.markNamespaceRefresh "true" requests a namespace annotation with the address, which Fairlead does not support. Read the address from spec.address of the VIP object instead.'
+  - 'IP/shop/has: spec.mac "00:00:5e:00:53:01" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: reservations get unique names
   input: |
     apiVersion: inwinstack.com/v1
@@ -173,9 +173,9 @@
       address: 192.0.2.9
       pool: test
   notes:
-  - 'IP/shop/web: spec.poolName "test" is not in the input: create a VIPPool with this name, or correct spec.pool'
-  - 'IP/blog/web: spec.wantedAddress "nonsense" is not an IP address: the reservation will get any free address of its pool'
-  - 'IP/blog/web: spec.poolName "test" is not in the input: create a VIPPool with this name, or correct spec.pool'
-  - 'IP/blog/web: "web" is used in several namespaces, but VIPs have no namespace: the VIP is named web-blog'
-  - 'IP/shop/192.0.2.9: spec.poolName "test" is not in the input: create a VIPPool with this name, or correct spec.pool'
-  - 'IP/shop/192.0.2.9: "192.0.2.9" is an address, but such names belong to the VIPs of the controller: the VIP is named claim-192.0.2.9'
+  - 'IP/shop/web: spec.poolName "test" is not in the input. Create a VIPPool with this name, or correct spec.pool.'
+  - 'IP/blog/web: spec.wantedAddress "nonsense" is not an IP address. The converted VIP will reserve any free address in its pool.'
+  - 'IP/blog/web: spec.poolName "test" is not in the input. Create a VIPPool with this name, or correct spec.pool.'
+  - 'IP/blog/web: name "web" is used in several namespaces, but VIP objects are cluster-scoped. The converted VIP is named web-blog.'
+  - 'IP/shop/192.0.2.9: spec.poolName "test" is not in the input. Create a VIPPool with this name, or correct spec.pool.'
+  - 'IP/shop/192.0.2.9: name "192.0.2.9" looks like an IP address, and such VIP names are reserved for the controller. The converted VIP is named claim-192.0.2.9.'

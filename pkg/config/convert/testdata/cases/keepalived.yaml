@@ -22,10 +22,10 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.52 names no Service, so all ports of the address are open to programs of the nodes: remove the key, unless such programs use the address'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends a client to the same pod for 1800 s (persistence_timeout), and Fairlead does not: set sessionAffinity: ClientIP in Services that need it'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the scheduler wlc, and Fairlead mh: to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP moves'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead trusts the readiness that Kubernetes reports: to check pods as well, set spec.healthCheck of the VIPPool'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.52 does not list a Service, so clients can reach every port of the node through this address. Remove the entry unless programs on the nodes use the address.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'
 - name: note for forwarding methods DR and PROXY
   input: |
     apiVersion: v1
@@ -48,11 +48,11 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "default/echoheaders:DR" requests DR: used for pods on the host network that listen on the Service port; other pods use NAT'
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "default/web:PROXY" requests the PROXY protocol, which needs the relay: add it by kubectl apply -k manifests/relay, or by relay.enabled=true in the values of the chart'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends a client to the same pod for 1800 s (persistence_timeout), and Fairlead does not: set sessionAffinity: ClientIP in Services that need it'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the scheduler wlc, and Fairlead mh: to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP moves'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead trusts the readiness that Kubernetes reports: to check pods as well, set spec.healthCheck of the VIPPool'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "default/echoheaders:DR" requests direct routing (DR). Fairlead uses direct routing only for hostNetwork pods that listen on the Service port. Other pods use NAT.'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "default/web:PROXY" requests the PROXY protocol, which requires Fairlead''s relay. Install the relay with the Helm value relay.enabled=true, or with "kubectl apply -k manifests/relay".'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'
 - name: several keys with the same address
   input: |
     apiVersion: v1
@@ -77,10 +77,10 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.51@eth1 "eth1" names an interface, but Fairlead sets interfaces per pool: add it to spec.interfaces of the pool with the address'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends a client to the same pod for 1800 s (persistence_timeout), and Fairlead does not: set sessionAffinity: ClientIP in Services that need it'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the scheduler wlc, and Fairlead mh: to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP moves'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead trusts the readiness that Kubernetes reports: to check pods as well, set spec.healthCheck of the VIPPool'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.51@eth1 "eth1" specifies an interface, but Fairlead configures interfaces per pool. Add it to spec.interfaces of the VIPPool that contains the address.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'
 - name: invalid lines are left out
   input: |
     apiVersion: v1
@@ -99,11 +99,11 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "web" does not name a Service: the line is left out; write namespace/service, or namespace/service:NAT'
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "default/web:TUN" has the unknown method "TUN": the line is left out; write namespace/service, or namespace/service:NAT'
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "a/b/c" does not name a Service: the line is left out; write namespace/service, or namespace/service:NAT'
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "nonsense" does not name a Service: the line is left out; write namespace/service, or namespace/service:NAT'
-  - 'ConfigMap/default/vip-configmap: data.note "not an address" is not an address: the entry is left out; write IPv4 (192.0.2.10), or IPv6 with - instead of :'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends a client to the same pod for 1800 s (persistence_timeout), and Fairlead does not: set sessionAffinity: ClientIP in Services that need it'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the scheduler wlc, and Fairlead mh: to keep wlc, set spec.scheduler of the VIPPool, but connections then end when a VIP moves'
-  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip checks pods by TCP (TCP_CHECK), and Fairlead trusts the readiness that Kubernetes reports: to check pods as well, set spec.healthCheck of the VIPPool'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "web" is not a valid reference to a Service. The line is not converted. Use the format namespace/service or namespace/service:NAT.'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "default/web:TUN" has the unknown forwarding method "TUN". The line is not converted. Use the format namespace/service or namespace/service:NAT.'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "a/b/c" is not a valid reference to a Service. The line is not converted. Use the format namespace/service or namespace/service:NAT.'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "nonsense" is not a valid reference to a Service. The line is not converted. Use the format namespace/service or namespace/service:NAT.'
+  - 'ConfigMap/default/vip-configmap: data.note "not an address" does not have an IP address as its key. The entry is not converted. Use an IPv4 address, or an IPv6 address with dashes instead of colons.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
+  - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'

@@ -90,12 +90,12 @@
           operator: Exists
       sourceInterface: lo
   notes:
-  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/tasks/control-plane.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
-  - 'DaemonSet/kube-vip-ds: runs on control planes, so the result selects nodes by the label node-role.kubernetes.io/control-plane: with kubeadm these nodes announce nothing; remove their label node.kubernetes.io/exclude-from-external-load-balancers, or the selectors'
-  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent: let the router listen on port 179'
-  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
-  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD, with all BGPPeers in one command'
-  - 'DaemonSet/kube-vip-ds: env.enable_upnp "true" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" configures the API server''s VIP (cp_enable), which stops working when you remove kube-vip. It is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb first (docs/tasks/control-plane.md). A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node.'
+  - 'DaemonSet/kube-vip-ds: this object runs on control plane nodes, so the converted objects select nodes with the label node-role.kubernetes.io/control-plane. On kubeadm clusters, these nodes do not announce VIPs because they have the label node.kubernetes.io/exclude-from-external-load-balancers. Remove that label, or remove the node selectors.'
+  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent in Fairlead. Fairlead always connects to port 179. Configure the router to listen on that port.'
+  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent in Fairlead. When spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. The router can negotiate a longer interval.'
+  - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
+  - 'DaemonSet/kube-vip-ds: env.enable_upnp "true" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: flags count as variables do
   input: |
     apiVersion: v1
@@ -132,10 +132,10 @@
         matchLabels:
           edge: "yes"
   notes:
-  - 'DaemonSet/flags: spec.template.spec.containers[1] "sidecar" is another container: it is not converted'
-  - 'DaemonSet/flags: spec.template.spec.containers[0].envFrom "[{configMapRef: {name: more}}]" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/flags: args.--peerPass "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/flags: args.--tableID "7" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/flags: spec.template.spec.containers[1] "sidecar" is not the kube-vip container. It is not converted.'
+  - 'DaemonSet/flags: spec.template.spec.containers[0].envFrom "[{configMapRef: {name: more}}]" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
+  - 'DaemonSet/flags: args.--peerPass "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
+  - 'DaemonSet/flags: args.--tableID "7" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: pods for the control plane alone say nothing about pools
   input: |
     apiVersion: v1
@@ -169,9 +169,9 @@
       allowEgress: true
       internalTraffic: ServiceProxy
   notes:
-  - 'DaemonSet/control: env.vip_address "192.0.2.100" is the address of the API server (cp_enable), which ends with kube-vip: it is not converted. Keep kube-vip for it, with svc_enable: false, or first move it to fairlead-lb (docs/tasks/control-plane.md). A router accepts one session from a node, so kube-vip and Fairlead cannot both use BGP there'
-  - 'DaemonSet/control: announces no Services, because svc_enable is not true: its settings are left out'
-  - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/control: env.vip_address "192.0.2.100" configures the API server''s VIP (cp_enable), which stops working when you remove kube-vip. It is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb first (docs/tasks/control-plane.md). A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node.'
+  - 'DaemonSet/control: this object does not announce Services, because svc_enable is not true. Its settings are not converted.'
+  - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: the pod networks of egress go into the pool
   input: |
     apiVersion: v1
@@ -233,15 +233,15 @@
       asn: 64513
       localASN: 64512
   notes:
-  - 'DaemonSet/odd: env.bgp_hold_time has its value in another place (valueFrom): the value is not converted; write it into the input, unless it is a password'
-  - 'DaemonSet/odd: env.bgp_peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD, with all BGPPeers in one command'
-  - 'DaemonSet/odd: env.bgp_peers[1] does not begin with an IP address: the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS'
-  - 'DaemonSet/odd: env.bgp_peers[2] does not begin with an IP address: the router is left out; write 192.0.2.1:AS or [2001:db8::1]:AS'
-  - 'DaemonSet/odd: announces Services, but the input has no addresses for them: convert it together with the ConfigMap kubevip, or create a VIPPool with announce: [BGP]'
-  - 'DaemonSet/odd: env.routers "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/odd: env.https_proxy "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/odd: args[0] "sh" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
-  - 'DaemonSet/odd: args.-c "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'DaemonSet/odd: env.bgp_hold_time uses valueFrom, so its value is not in the input. Unless it is a password, put the value in the input and convert again.'
+  - 'DaemonSet/odd: env.bgp_peers[0].password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
+  - 'DaemonSet/odd: env.bgp_peers[1] does not start with an IP address. The BGP peer is not converted. Use the format 192.0.2.1:ASN or [2001:db8::1]:ASN.'
+  - 'DaemonSet/odd: env.bgp_peers[2] does not start with an IP address. The BGP peer is not converted. Use the format 192.0.2.1:ASN or [2001:db8::1]:ASN.'
+  - 'DaemonSet/odd: this object announces Services, but the input has no address ranges for them. Add the ConfigMap kubevip to the input and convert again, or create a VIPPool with spec.announce set to [BGP].'
+  - 'DaemonSet/odd: env.routers "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
+  - 'DaemonSet/odd: env.https_proxy "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
+  - 'DaemonSet/odd: args[0] "sh" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
+  - 'DaemonSet/odd: args.-c "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: nodes that no selector can express
   input: |
     apiVersion: v1
@@ -264,7 +264,7 @@
             image: ghcr.io/kube-vip/kube-vip:v1.0.0
             env: [{name: vip_arp, value: "true"}]
   notes:
-  - 'DaemonSet/named: spec.template.spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchFields "[{key: metadata.name, operator: In, values: [n1]}]" is a limit that cannot be converted: pool kubevip-global is left out; correct or remove the field'
+  - 'DaemonSet/named: spec.template.spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchFields "[{key: metadata.name, operator: In, values: [n1]}]" is a restriction that cannot be converted. Pool kubevip-global is not converted. Correct or remove the field, and convert again.'
 - name: a limit on nodes without a pool
   input: |
     apiVersion: v1
@@ -274,6 +274,6 @@
       nodeSelector: {edge: "yes"}
       containers: [{env: [{name: vip_arp, value: "true"}, {name: bgp_peerpass, vaule: hunter2}]}]
   notes:
-  - 'Pod/kube-vip: announces Services, but the input has no addresses for them: convert it together with the ConfigMap kubevip, or create a VIPPool'
-  - 'Pod/kube-vip: spec.nodeSelector "{edge: yes}" limits the nodes, and there is no pool to limit: set spec.nodeSelector of your VIPPool'
-  - 'Pod/kube-vip: spec.containers[0].env[1].vaule "(hidden)" is not converted: did you mean value?'
+  - 'Pod/kube-vip: this object announces Services, but the input has no address ranges for them. Add the ConfigMap kubevip to the input and convert again, or create a VIPPool.'
+  - 'Pod/kube-vip: spec.nodeSelector "{edge: yes}" selects nodes, but the input has no pool to apply the selector to. Set it in spec.nodeSelector of your VIPPool.'
+  - 'Pod/kube-vip: spec.containers[0].env[1].vaule "(hidden)" is not converted. Did you mean value?'

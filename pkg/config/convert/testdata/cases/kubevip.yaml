@@ -37,7 +37,7 @@
       - eth3
       internalTraffic: ServiceProxy
   notes:
-  - 'ConfigMap/kube-system/kubevip: data.cidr-global is not used by kube-vip for namespaces with their own addresses (dev), but Fairlead uses it when these addresses run out: to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool'
+  - 'ConfigMap/kube-system/kubevip: data.cidr-global is not used by kube-vip for namespaces that have their own range (dev), but Fairlead falls back to it when their range is full. To prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool.'
 - name: kube-vip ranges without CIDRs
   input: |
     apiVersion: v1
@@ -70,7 +70,7 @@
       allowEgress: true
       internalTraffic: ServiceProxy
   notes:
-  - 'ConfigMap/kube-system/kubevip: data.range-global is not used by kube-vip for namespaces with their own addresses (dev), but Fairlead uses it when these addresses run out: to prevent this, exclude these namespaces in spec.namespaceSelectors of the pool'
+  - 'ConfigMap/kube-system/kubevip: data.range-global is not used by kube-vip for namespaces that have their own range (dev), but Fairlead falls back to it when their range is full. To prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool.'
 - name: skip-end-ips-in-cidr excludes the ends of IPv4 networks
   input: |
     apiVersion: v1
@@ -115,8 +115,8 @@
       allowEgress: true
       internalTraffic: ServiceProxy
   notes:
-  - 'ConfigMap/kube-system/kubevip: data.range-dev "192.0.2.40-192.0.2.50" is ignored by kube-vip, because a CIDR takes precedence: the addresses are left out; add them to a pool to use them'
-  - 'ConfigMap/kube-system/kubevip: data.range-global "192.0.2.20-192.0.2.30" is ignored by kube-vip, because a CIDR takes precedence: the addresses are left out; add them to a pool to use them'
+  - 'ConfigMap/kube-system/kubevip: data.range-dev "192.0.2.40-192.0.2.50" is ignored by kube-vip, because a CIDR takes precedence. These addresses are not converted. To use them, add them to a VIPPool.'
+  - 'ConfigMap/kube-system/kubevip: data.range-global "192.0.2.20-192.0.2.30" is ignored by kube-vip, because a CIDR takes precedence. These addresses are not converted. To use them, add them to a VIPPool.'
 - name: settings without an equivalent
   input: |
     apiVersion: v1
@@ -143,11 +143,11 @@
       namespaces:
       - dev
   notes:
-  - 'ConfigMap/kube-system/my-provider: data.allow-share-dev lets all Services share addresses, but in Fairlead each Service must agree: set the annotation metallb.io/allow-shared-ip to the same value on Services that may share an address'
-  - 'ConfigMap/kube-system/my-provider: data.search-order "desc" has no equivalent: Fairlead assigns the lowest free address'
-  - 'ConfigMap/kube-system/my-provider: data.cidr-global "0.0.0.0/32" leaves the addresses to DHCP, which has no equivalent: create a VIPPool with addresses that the DHCP server does not assign'
-  - 'ConfigMap/kube-system/my-provider: data.interface-test "eth7" belongs to a namespace without a separate pool: create a pool with spec.namespaces [test] and spec.interfaces [eth7]'
-  - 'ConfigMap/kube-system/my-provider: data.config-x "other" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'ConfigMap/kube-system/my-provider: data.allow-share-dev allows all Services to share addresses, but in Fairlead each Service must opt in. Set the annotation metallb.io/allow-shared-ip to the same value on Services that may share an address.'
+  - 'ConfigMap/kube-system/my-provider: data.search-order "desc" has no equivalent in Fairlead. Fairlead always allocates the lowest free address.'
+  - 'ConfigMap/kube-system/my-provider: data.cidr-global "0.0.0.0/32" requests addresses from DHCP, which Fairlead does not support. Create a VIPPool with addresses that the DHCP server does not assign.'
+  - 'ConfigMap/kube-system/my-provider: data.interface-test "eth7" is for a namespace that does not have its own pool. Create a VIPPool with spec.namespaces [test] and spec.interfaces [eth7].'
+  - 'ConfigMap/kube-system/my-provider: data.config-x "other" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: kube-vip by BGP
   input: |
     apiVersion: apps/v1
@@ -211,4 +211,4 @@
         matchLabels:
           edge: "yes"
   notes:
-  - 'DaemonSet/kube-system/kube-vip-ds: env.bgp_peers[1].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-2=PASSWORD, with all BGPPeers in one command'
+  - 'DaemonSet/kube-system/kube-vip-ds: env.bgp_peers[1].password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-2=PASSWORD", with one --from-literal for each BGPPeer that has a password.'

@@ -79,7 +79,7 @@
       - 198.51.100.0/28
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/metallb-system/wan: has no advertisement in the input, so MetalLB does not announce it: Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that'
+  - 'IPAddressPool/metallb-system/wan: this object has no advertisement in the input, so MetalLB does not announce it. Fairlead will announce it over Layer 2. If you do not want that, change spec.announce or remove the pool.'
 - name: advertisements for single nodes become one selector
   input: |
     apiVersion: metallb.io/v1beta1
@@ -180,8 +180,8 @@
         matchLabels:
           role: edge
   notes:
-  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into one selector for pool lan: the pool uses the first selector; give all these nodes a common label and select it in spec.nodeSelector'
-  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into one selector for pool wan: the pool uses the first selector; give all these nodes a common label and select it in spec.nodeSelector'
+  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into a single node selector for pool lan. Only the first selector is converted. Add a common label to all these nodes, and select it in spec.nodeSelector.'
+  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into a single node selector for pool wan. Only the first selector is converted. Add a common label to all these nodes, and select it in spec.nodeSelector.'
 - name: an advertisement cannot restrict another one
   input: |
     apiVersion: metallb.io/v1beta1
@@ -286,9 +286,9 @@
         matchLabels:
           role: edge
   notes:
-  - 'L2Advertisement/metallb-system/l2-4: spec.interfaces[1] "an-interface-name-that-is-long" is not a valid interface name: the interface is left out; use 1 to 15 characters'
-  - 'L2Advertisement/metallb-system/l2-3: spec.interfaces "eth1,eth2" are several interfaces, and all of them answer: Fairlead uses the first one that exists on the node; list the best interface first'
-  - 'L2Advertisement/metallb-system/l2-3: spec.ipAddressPools[1] "old" is not in the input: convert it together with the IPAddressPool'
+  - 'L2Advertisement/metallb-system/l2-4: spec.interfaces[1] "an-interface-name-that-is-long" is not a valid interface name. The interface is not converted. A name must have 1 to 15 characters.'
+  - 'L2Advertisement/metallb-system/l2-3: spec.interfaces "eth1,eth2" lists several interfaces, but Fairlead announces a VIP on only one. It uses the first interface that exists on the node, so put the preferred one first in spec.interfaces.'
+  - 'L2Advertisement/metallb-system/l2-3: spec.ipAddressPools[1] "old" is not in the input. Add that IPAddressPool to the input, and convert again.'
 - name: advertisements with different nodes and interfaces use the first one
   input: |
     apiVersion: metallb.io/v1beta1
@@ -339,4 +339,4 @@
         matchLabels:
           role: edge
   notes:
-  - 'IPAddressPool/metallb-system/lan: has L2Advertisements that differ in two of nodes, interfaces and Services (l2-1, l2-2): the pool uses the settings of l2-1; create a pool for each of the others'
+  - 'IPAddressPool/metallb-system/lan: this object has L2Advertisements that cannot be merged, because they differ in at least two of nodes, interfaces and Services (l2-1, l2-2). The converted pool uses the settings of l2-1. Create a separate pool for each of the others.'

@@ -44,11 +44,11 @@
       - 192.0.2.64/28
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/a: spec.serviceAllocation.namespaceSelectors[0].matchLabel "{team: bank}" is a limit that cannot be converted: pool a is left out; did you mean matchLabels?'
-  - 'IPAddressPool/b: spec.serviceAlocation "{namespaces: [bank]}" is a limit that cannot be converted: pool b is left out; did you mean serviceAllocation?'
-  - 'IPAddressPool/c: spec.autoAsign "false" is a limit that cannot be converted: pool c is left out; did you mean autoAssign?'
-  - 'L2Advertisement/d: spec.nodeSelector "[{matchLabels: {rack: a}}]" is a limit that cannot be converted: pool d is left out; did you mean nodeSelectors?'
-  - 'IPAddressPool/good: spec.avoidBugyIPs "true" is not converted: did you mean avoidBuggyIPs?'
+  - 'IPAddressPool/a: spec.serviceAllocation.namespaceSelectors[0].matchLabel "{team: bank}" is a restriction that cannot be converted. Pool a is not converted. Did you mean matchLabels?'
+  - 'IPAddressPool/b: spec.serviceAlocation "{namespaces: [bank]}" is a restriction that cannot be converted. Pool b is not converted. Did you mean serviceAllocation?'
+  - 'IPAddressPool/c: spec.autoAsign "false" is a restriction that cannot be converted. Pool c is not converted. Did you mean autoAssign?'
+  - 'L2Advertisement/d: spec.nodeSelector "[{matchLabels: {rack: a}}]" is a restriction that cannot be converted. Pool d is not converted. Did you mean nodeSelectors?'
+  - 'IPAddressPool/good: spec.avoidBugyIPs "true" is not converted. Did you mean avoidBuggyIPs?'
 - name: Services of an advertisement limit the pool, and localASN is what the router sees
   input: |
     apiVersion: metallb.io/v1beta1
@@ -92,7 +92,7 @@
       asn: 64513
       localASN: 65010
   notes:
-  - 'BGPAdvertisement/public: spec.serviceSelectors "[{matchLabels: {public: true}}]" chooses among the Services, and Fairlead announces all addresses of a pool: pool edge gives no address to other Services; create another pool for them'
+  - 'BGPAdvertisement/public: spec.serviceSelectors "[{matchLabels: {public: true}}]" selects only some Services, but Fairlead announces every address that a pool allocates. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
 - name: routers that must not learn everything
   input: |
     apiVersion: metallb.io/v1beta1
@@ -177,16 +177,16 @@
       - 192.0.2.2
       localASN: 64512
   notes:
-  - 'BGPAdvertisement/b: spec.communities[0] "70000:1" is not a community, and the input has no Community with this name: the community is left out; write two numbers up to 65535, or add the Community'
-  - 'BGPPeer/a: spec.password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=a=PASSWORD, with all BGPPeers in one command'
-  - 'BGPPeer/none: is in spec.peers of no BGPAdvertisement, so the router learns no address: the router is left out'
-  - 'BGPPeer/reserved: spec.myASN "65535" is a reserved AS number (RFC 6793, RFC 7300): the router is left out; correct it'
-  - 'BGPPeer/typo: spec.nodeSelectors[0].labels "{rack: a}" is a limit that cannot be converted: router typo is left out; correct or remove the field'
-  - 'BGPPeer/vrf: spec.vrf "red" has no equivalent: the router is left out, because its sessions would use another network'
-  - 'BGPAdvertisement/a: spec.peers[1] "vrf" is not a router of the result: pools have vrf in spec.bgpPeers; create this BGPPeer, or remove the name'
-  - 'BGPAdvertisement/a: spec.peers[2] "typo" is not a router of the result: pools have typo in spec.bgpPeers; create this BGPPeer, or remove the name'
-  - 'BGPAdvertisement/a: spec.peers[3] "reserved" is not a router of the result: pools have reserved in spec.bgpPeers; create this BGPPeer, or remove the name'
-  - 'BGPPeer/b: spec.pasword "(hidden)" is not converted: did you mean password?'
+  - 'BGPAdvertisement/b: spec.communities[0] "70000:1" is not a valid BGP community or the name of a Community in the input. It is not converted. Use a value such as 64512:100, or add the Community to the input.'
+  - 'BGPPeer/a: spec.password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=a=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
+  - 'BGPPeer/none: this object is not in spec.peers of any BGPAdvertisement, so it does not receive any routes. The BGP peer is not converted.'
+  - 'BGPPeer/reserved: spec.myASN "65535" is a reserved ASN (RFC 6793, RFC 7300). The BGP peer is not converted. Correct the value, and convert again.'
+  - 'BGPPeer/typo: spec.nodeSelectors[0].labels "{rack: a}" is a restriction that cannot be converted. BGP peer typo is not converted. Correct or remove the field, and convert again.'
+  - 'BGPPeer/vrf: spec.vrf "red" has no equivalent in Fairlead. The BGP peer is not converted, because its sessions would run outside the VRF.'
+  - 'BGPAdvertisement/a: spec.peers[1] "vrf" is not one of the converted BGP peers. The converted pools still list vrf in spec.bgpPeers. Create that BGPPeer, or remove the name from the pools.'
+  - 'BGPAdvertisement/a: spec.peers[2] "typo" is not one of the converted BGP peers. The converted pools still list typo in spec.bgpPeers. Create that BGPPeer, or remove the name from the pools.'
+  - 'BGPAdvertisement/a: spec.peers[3] "reserved" is not one of the converted BGP peers. The converted pools still list reserved in spec.bgpPeers. Create that BGPPeer, or remove the name from the pools.'
+  - 'BGPPeer/b: spec.pasword "(hidden)" is not converted. Did you mean password?'
 - name: routers without an advertisement
   input: |
     apiVersion: metallb.io/v1beta1
@@ -217,7 +217,7 @@
       - 192.0.2.1
       localASN: 64512
   notes:
-  - 'IPAddressPool/edge: has no advertisement in the input, so MetalLB does not announce it: Fairlead will announce it on the LAN; set spec.announce, or remove the pool if you do not want that'
+  - 'IPAddressPool/edge: this object has no advertisement in the input, so MetalLB does not announce it. Fairlead will announce it over Layer 2. If you do not want that, change spec.announce or remove the pool.'
 - name: all keys and documents of the ConfigMap count
   input: |
     apiVersion: v1
@@ -261,6 +261,6 @@
       holdSeconds: 30
       localASN: 64512
   notes:
-  - 'ConfigMap/config: data.config[1].peers[0].peer-port "1179" has no equivalent: let the router listen on port 179'
-  - 'ConfigMap/config: data.config[1].peers[0].password is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router-1=PASSWORD, with all BGPPeers in one command'
-  - 'ConfigMap/config: data.config.old "(hidden)" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'ConfigMap/config: data.config[1].peers[0].peer-port "1179" has no equivalent in Fairlead. Fairlead always connects to port 179. Configure the router to listen on that port.'
+  - 'ConfigMap/config: data.config[1].peers[0].password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router-1=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
+  - 'ConfigMap/config: data.config.old "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'

@@ -122,8 +122,8 @@
       autoAssign: false
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/metallb-system/asked: spec.serviceAllocation.priority "-1" is negative, and MetalLB defines no order for negative values: set spec.priority of the pool; the highest priority comes first'
-  - 'IPAddressPool/metallb-system/asked: spec.serviceAllocation selects no Services, so MetalLB uses the pool only on request: the pool gets autoAssign: false; remove this if every Service may use the pool'
+  - 'IPAddressPool/metallb-system/asked: spec.serviceAllocation.priority "-1" is negative, and MetalLB defines no order for negative values. Set spec.priority of the VIPPool. In Fairlead, the pool with the highest number is used first.'
+  - 'IPAddressPool/metallb-system/asked: spec.serviceAllocation does not select any Services, so MetalLB uses the pool only when a Service requests it. The converted pool has spec.autoAssign set to false. Remove that field if any Service may use the pool.'
 - name: invalid addresses get a note, and valid ones stay
   input: |
     apiVersion: metallb.io/v1beta1
@@ -145,12 +145,12 @@
       - 192.0.2.0/28
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.300/24" is not a CIDR: write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10)'
-  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.9-192.0.2.1" ends before it begins: write 192.0.2.1-192.0.2.9'
-  - 'IPAddressPool/metallb-system/lan: spec.addresses "224.0.0.0/24" holds addresses of 224.0.0.0/4, which is multicast (RFC 5771): leave them out: nobody could connect to them'
-  - 'IPAddressPool/metallb-system/none: spec.addresses "lan" holds "lan", which is not an IP address: write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10)'
-  - 'IPAddressPool/metallb-system/none: spec.addresses has no usable address: the pool is left out'
-  - 'IPAddressPool/metallb-system/lan: spec.brandNew "{x: 1}" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.300/24" is not a CIDR. Write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10).'
+  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.9-192.0.2.1" ends before it begins. Write 192.0.2.1-192.0.2.9.'
+  - 'IPAddressPool/metallb-system/lan: spec.addresses "224.0.0.0/24" holds addresses of 224.0.0.0/4, which is multicast (RFC 5771). Leave them out: nobody could connect to them.'
+  - 'IPAddressPool/metallb-system/none: spec.addresses "lan" holds "lan", which is not an IP address. Write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10).'
+  - 'IPAddressPool/metallb-system/none: spec.addresses has no valid address. The pool is not converted.'
+  - 'IPAddressPool/metallb-system/lan: spec.brandNew "{x: 1}" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: pool with an invalid restriction is left out
   input: |
     apiVersion: metallb.io/v1beta1
@@ -177,8 +177,8 @@
       - 192.0.2.32/28
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/metallb-system/lan: spec.serviceAllocation names "No_Namespace", which is not the name of a namespace: the pool is left out; correct it'
-  - 'IPAddressPool/metallb-system/wan: spec.serviceAllocation has a selector that matches nothing: "Near" is not a valid label selector operator: the pool is left out; correct it'
+  - 'IPAddressPool/metallb-system/lan: spec.serviceAllocation contains "No_Namespace", which is not a valid namespace name. The pool is not converted. Correct the field, and convert again.'
+  - 'IPAddressPool/metallb-system/wan: spec.serviceAllocation has an invalid selector ("Near" is not a valid label selector operator). The pool is not converted. Correct the field, and convert again.'
 - name: notes for BGP settings and overlapping pools
   input: |
     apiVersion: metallb.io/v1beta2
@@ -290,14 +290,14 @@
           - b
       sourceAddress: 10.0.0.2
   notes:
-  - 'BGPAdvertisement/metallb-system/all: spec.localPref "200" has no equivalent: set communities of the pool, and let the routers choose by them'
-  - 'BGPAdvertisement/metallb-system/all: spec.communities[2] "far" is not a community, and the input has no Community with this name: the community is left out; write two numbers up to 65535, or add the Community'
-  - 'BFDProfile/metallb-system/fast: spec is not converted: with bfd: true, a node sends a packet every 300 ms, and three missing packets count; a slower router decides'
-  - 'BGPPeer/metallb-system/router: spec.passwordSecret is in another place in Fairlead: kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router=PASSWORD, with all BGPPeers in one command'
-  - 'BGPPeer/metallb-system/wrong: spec.peerAddress "router.example" is not an IP address: the router is left out; correct it'
-  - 'BGPAdvertisement/metallb-system/all: spec.peers[1] "wrong" is not a router of the result: pools have wrong in spec.bgpPeers; create this BGPPeer, or remove the name'
-  - 'not converted: kind ServiceL2Status (metallb-system/l2-x)'
-  - 'VIPPool/other: spec.addresses "192.0.2.8/29" is also in pool lan, and Fairlead uses only the older pool for shared addresses: remove the addresses from one of the pools'
+  - 'BGPAdvertisement/metallb-system/all: spec.localPref "200" has no equivalent in Fairlead. Set spec.communities of the VIPPool, and configure the routers to set the local preference by community.'
+  - 'BGPAdvertisement/metallb-system/all: spec.communities[2] "far" is not a valid BGP community or the name of a Community in the input. It is not converted. Use a value such as 64512:100, or add the Community to the input.'
+  - 'BFDProfile/metallb-system/fast: spec is not converted. When spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. The router can negotiate a longer interval.'
+  - 'BGPPeer/metallb-system/router: spec.passwordSecret is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
+  - 'BGPPeer/metallb-system/wrong: spec.peerAddress "router.example" is not an IP address. The BGP peer is not converted. Correct the value, and convert again.'
+  - 'BGPAdvertisement/metallb-system/all: spec.peers[1] "wrong" is not one of the converted BGP peers. The converted pools still list wrong in spec.bgpPeers. Create that BGPPeer, or remove the name from the pools.'
+  - objects of kind ServiceL2Status are not converted (metallb-system/l2-x).
+  - 'VIPPool/other: spec.addresses "192.0.2.8/29" overlaps pool lan, and Fairlead allocates overlapping addresses only from the older pool. Remove these addresses from one of the two pools.'
 - name: AddressPool of earlier versions
   input: |
     apiVersion: metallb.io/v1beta1
@@ -332,7 +332,7 @@
       internalTraffic: ServiceProxy
       withdrawWithoutBackends: true
   notes:
-  - 'AddressPool/metallb-system/wan: spec.bgpAdvertisements[0].localPref "100" has no equivalent: set communities of the pool, and let the routers choose by them'
+  - 'AddressPool/metallb-system/wan: spec.bgpAdvertisements[0].localPref "100" has no equivalent in Fairlead. Set spec.communities of the VIPPool, and configure the routers to set the local preference by community.'
 - name: MetalLB ConfigMap
   input: |
     apiVersion: v1
@@ -387,5 +387,5 @@
       asn: 64500
       localASN: 64501
   notes:
-  - 'ConfigMap/metallb-system/config: data.config.address-pools[1].bgp-advertisements[0].localpref "100" has no equivalent: set communities of the pool, and let the routers choose by them'
-  - 'ConfigMap/metallb-system/config: "My Pool" is not a valid object name: the pool is named my-pool; Services that request it need the new name'
+  - 'ConfigMap/metallb-system/config: data.config.address-pools[1].bgp-advertisements[0].localpref "100" has no equivalent in Fairlead. Set spec.communities of the VIPPool, and configure the routers to set the local preference by community.'
+  - 'ConfigMap/metallb-system/config: name "My Pool" is not a valid object name. The converted pool is named my-pool. Update the Services that request it by name.'

@@ -40,8 +40,8 @@
       autoAssign: false
       internalTraffic: ServiceProxy
   notes:
-  - 'ServiceGroup/purelb/edge: spec.local.v4pools[0].aggregation "/24" has no equivalent: Fairlead binds each VIP as a single address'
-  - 'ServiceGroup/purelb/edge: is selected by the annotation purelb.io/service-group: edge: set the annotation on these Services to fairlead.dev/pool: edge'
+  - 'ServiceGroup/purelb/edge: spec.local.v4pools[0].aggregation "/24" has no equivalent in Fairlead. Fairlead always adds a VIP as a single address (/32 or /128).'
+  - 'ServiceGroup/purelb/edge: this object is requested by Services with the annotation purelb.io/service-group=edge. Add this annotation to those Services: fairlead.dev/pool=edge.'
 - name: PureLB fields before dual stack
   input: |
     apiVersion: purelb.io/v1
@@ -106,11 +106,11 @@
       - 192.0.2.0/28
       internalTraffic: ServiceProxy
   notes:
-  - 'ServiceGroup/purelb-system/routed: spec.namespaces "[shop]" does not exclude other namespaces in PureLB: Fairlead uses the pool only for these namespaces; add other namespaces to its spec.namespaces'
-  - 'ServiceGroup/purelb-system/routed: spec.remote is announced by a routing program, whose routers the input lacks: the pool gets announce: [BGP]; create a BGPPeer for the routers'
-  - 'ServiceGroup/purelb/box: spec.netbox "{url: https://netbox.example, tenant: t}" has no equivalent: NetBox manages its addresses; create a VIPPool with the addresses for this cluster'
-  - 'LBNodeAgent/purelb/default: spec.local.localint "eth1" is a setting of pools in Fairlead: add the interfaces to spec.interfaces of the pools, unless the interface with the VIP''s network is right'
-  - 'LBNodeAgent/purelb/other: spec.local.interfaces "[eth2]" is a setting of pools in Fairlead: add the interfaces to spec.interfaces of the pools, unless the interface with the VIP''s network is right'
+  - 'ServiceGroup/purelb-system/routed: spec.namespaces "[shop]" does not prevent other namespaces from using the pool in PureLB, but it does in Fairlead. If other namespaces use the pool, add them to spec.namespaces of the VIPPool.'
+  - 'ServiceGroup/purelb-system/routed: spec.remote is announced by a separate routing daemon, whose BGP peers are not in the input. The converted pool uses BGP. Create a BGPPeer for your routers.'
+  - 'ServiceGroup/purelb/box: spec.netbox "{url: https://netbox.example, tenant: t}" has no equivalent in Fairlead. Fairlead cannot get addresses from NetBox. Create a VIPPool with the addresses for this cluster.'
+  - 'LBNodeAgent/purelb/default: spec.local.localint "eth1" is configured per pool in Fairlead. By default, Fairlead uses the interface in the VIP''s subnet. To use other interfaces, list them in spec.interfaces of the VIPPools.'
+  - 'LBNodeAgent/purelb/other: spec.local.interfaces "[eth2]" is configured per pool in Fairlead. By default, Fairlead uses the interface in the VIP''s subnet. To use other interfaces, list them in spec.interfaces of the VIPPools.'
 - name: PureLB group with namespaces
   input: |
     apiVersion: purelb.io/v2
@@ -145,7 +145,7 @@
       namespaces:
       - blog
   notes:
-  - 'ServiceGroup/purelb/blog: spec.namespaces "[blog]" does not exclude other namespaces in PureLB: Fairlead uses the pool only for these namespaces; add other namespaces to its spec.namespaces'
+  - 'ServiceGroup/purelb/blog: spec.namespaces "[blog]" does not prevent other namespaces from using the pool in PureLB, but it does in Fairlead. If other namespaces use the pool, add them to spec.namespaces of the VIPPool.'
 - name: the nodes of the agents limit the pools
   input: |
     apiVersion: purelb.io/v2
@@ -170,4 +170,4 @@
         matchLabels:
           role: edge
   notes:
-  - 'LBNodeAgent/default: spec.local.garpConfig "{enabled: false}" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'LBNodeAgent/default: spec.local.garpConfig "{enabled: false}" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'

@@ -62,7 +62,7 @@
       bfd: true
       localASN: 64512
   notes:
-  - 'IPAddressPool/public: withdraws the aggregate of pool public while no Service has an endpoint: the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses'
+  - 'IPAddressPool/public: this object withdraws the aggregate route of pool public when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends. The routers then also receive a route for each address.'
 - name: a router that got only the aggregate does not get single addresses
   input: |
     {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
@@ -111,14 +111,14 @@
       - 192.0.2.2
       localASN: 64512
   notes:
-  - 'BGPAdvertisement/zoned: spec.aggregationLength "33" is not a length from 1 to 32: nodes announce each address separately'
-  - 'BGPPeer/core: spec.sourceAddress "2001:db8::11" is not an IP address of the family of router core: the route to the router decides the source address; correct it'
-  - 'BGPPeer/zoned: spec.peerAddress "2001:db8::1%eth0" is not a link-local address with an interface: the router is left out; correct it'
-  - 'BGPAdvertisement/zoned: spec.peers[0] "zoned" is not a router of the result: pools have zoned in spec.bgpPeers; create this BGPPeer, or remove the name'
-  - 'IPAddressPool/edge: has advertisements with different aggregation lengths: pool edge has only the narrowest routes; aggregate these on the routers'
-  - 'IPAddressPool/edge: is announced to router isp only for some Services, nodes or aggregation lengths: this router does not learn pool edge; create another pool with the router in spec.bgpPeers'
-  - 'BGPAdvertisement/zoned: spec.ipAddressPools[0] "other" is not in the input: convert it together with the IPAddressPool'
-  - 'BGPAdvertisement/zoned: spec applies to no pool of the input: convert it together with its pools'
+  - 'BGPAdvertisement/zoned: spec.aggregationLength "33" is not a prefix length from 1 to 32. The converted pool announces a separate route for each address.'
+  - 'BGPPeer/core: spec.sourceAddress "2001:db8::11" is not an IP address in the same IP family as router core. The converted BGPPeer uses the source address of the route to the router. Correct the value, and convert again.'
+  - 'BGPPeer/zoned: spec.peerAddress "2001:db8::1%eth0" has an interface suffix, but is not a link-local IPv6 address with a valid interface name. The BGP peer is not converted. Correct the value, and convert again.'
+  - 'BGPAdvertisement/zoned: spec.peers[0] "zoned" is not one of the converted BGP peers. The converted pools still list zoned in spec.bgpPeers. Create that BGPPeer, or remove the name from the pools.'
+  - 'IPAddressPool/edge: this object has advertisements with different aggregation lengths. Pool edge announces only the most specific routes. Aggregate them on the routers if you need the shorter prefixes.'
+  - 'IPAddressPool/edge: this object is advertised to BGP peer isp for only some Services, nodes or aggregation lengths. That peer will not receive any routes of pool edge. Create another pool that lists the peer in spec.bgpPeers.'
+  - 'BGPAdvertisement/zoned: spec.ipAddressPools[0] "other" is not in the input. Add that IPAddressPool to the input, and convert again.'
+  - 'BGPAdvertisement/zoned: spec does not match any pool in the input. Add its pools to the input, and convert again.'
 - name: a router does not get the routes of nodes that kept them from it
   input: |
     {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
@@ -173,7 +173,7 @@
       - 192.0.2.2
       localASN: 64512
   notes:
-  - 'IPAddressPool/edge: is announced to router b only for some Services, nodes or aggregation lengths: this router does not learn pool edge; create another pool with the router in spec.bgpPeers'
+  - 'IPAddressPool/edge: this object is advertised to BGP peer b for only some Services, nodes or aggregation lengths. That peer will not receive any routes of pool edge. Create another pool that lists the peer in spec.bgpPeers.'
 - name: a pool of Cilium is split if only one family has a router
   input: |
     {apiVersion: cilium.io/v2, kind: CiliumLoadBalancerIPPool, metadata: {name: edge}, spec: {blocks: [{cidr: 198.51.100.0/24}, {cidr: "2001:db8::/64"}]}}
@@ -219,8 +219,8 @@
       - fe80::1%eth0
       localASN: 64512
   notes:
-  - 'CiliumLoadBalancerIPPool/edge: has other routers for IPv6 than for IPv4: its IPv6 addresses are in pool edge-ipv6'
-  - 'CiliumLoadBalancerIPPool/edge: has no router that gets all of pool edge-ipv6: Services keep their addresses, and no router learns them; replace nobody in spec.bgpPeers'
+  - 'CiliumLoadBalancerIPPool/edge: this object uses different BGP peers for IPv6 and IPv4. Its IPv6 addresses were moved to a separate pool named edge-ipv6.'
+  - 'CiliumLoadBalancerIPPool/edge: this object has no BGP peer that receives all routes of pool edge-ipv6. Services will keep their addresses, but the addresses will not be announced. Replace the placeholder nobody in spec.bgpPeers with the names of your BGPPeers.'
 - name: two load balancers keep their own routers
   input: |
     {apiVersion: v1, kind: ConfigMap, metadata: {name: config}, data: {config: "{peers: [{my-asn: 64512, peer-address: 192.0.2.1, source-address: 192.0.2.11}], address-pools: [{name: old, protocol: bgp, addresses: [198.51.100.0/24], bgp-advertisements: [{aggregation-length: 24}]}]}"}}
@@ -282,7 +282,7 @@
       localASN: 64512
       sourceAddress: 192.0.2.12
   notes:
-  - 'ConfigMap/config: withdraws the aggregate of pool old while no Service has an endpoint: the aggregate stays; set spec.withdrawWithoutBackends if the routers may also get single addresses'
+  - 'ConfigMap/config: this object withdraws the aggregate route of pool old when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends. The routers then also receive a route for each address.'
 - name: a node of Cilium with its own source address gets a BGPPeer
   input: |
     {apiVersion: cilium.io/v2, kind: CiliumBGPClusterConfig, metadata: {name: all}, spec: {nodeSelector: {matchLabels: {rack: a}}, bgpInstances: [{name: one, localASN: 64512, peers: [{name: tor, peerAddress: 192.0.2.1}]}]}}
@@ -320,5 +320,5 @@
           rack: a
       sourceAddress: 10.0.0.1
   notes:
-  - 'CiliumBGPClusterConfig/all: the input does not say which advertisements the routers get, so they get all pools: convert it together with CiliumBGPAdvertisements, and the families that select them'
-  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].peers[1].localAddress "10.0.0.2" is not converted: kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec and bgppeers.spec list all settings'
+  - 'CiliumBGPClusterConfig/all: every BGP peer will receive the routes of all pools, because the input does not show which advertisements each peer gets. Add the CiliumBGPAdvertisements and the CiliumBGPPeerConfigs that select them to the input, and convert again.'
+  - 'CiliumBGPNodeConfigOverride/n1: spec.bgpInstances[0].peers[1].localAddress "10.0.0.2" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
