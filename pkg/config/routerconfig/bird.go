@@ -12,12 +12,12 @@ import (
 
 // birdHeader lists the protocols that BIRD allows only once, so that they must stand in the router's own bird.conf.
 func birdHeader(paths int) string {
-	return fmt.Sprintf(`# Include this file in bird.conf. That file also needs these protocols, or their settings in its own:
+	return fmt.Sprintf(`# Include this file in bird.conf. bird.conf must also define these protocols, or add these settings to its existing ones:
 #   protocol device {}
 #   protocol direct { ipv4; ipv6; }
 #   protocol kernel { ipv4 { import all; export where source = RTS_BGP; }; learn; merge paths on limit %d; }
 #   protocol kernel { ipv6 { import all; export where source = RTS_BGP; }; learn; merge paths on limit %[1]d; }
-#   protocol bfd {} # if a BGPPeer has bfd
+#   protocol bfd {} # only if a BGPPeer sets spec.bfd
 `, min(max(paths, minPaths), birdMaxPaths)) + strings.ReplaceAll(frrHeader, "!", "#")
 }
 
@@ -44,7 +44,7 @@ func (c peerConfig) bird() string {
 	printed := map[netip.Addr]bool{}
 	for _, n := range c.neighbors {
 		if !n.addr.IsValid() {
-			fmt.Fprintf(&b, "# node %s: its address is not known\n", n.node)
+			fmt.Fprintf(&b, "# node %s: skipped, because its source address is unknown\n", n.node)
 			continue
 		}
 		if printed[n.addr] {
@@ -80,12 +80,12 @@ func (c peerConfig) birdTemplate() string {
 	line("local as %d;", c.asn)
 	line("passive on; # the nodes open the sessions")
 	line("hold time %d;", cmp.Or(c.peer.Spec.HoldSeconds, v1alpha1.DefaultHoldSeconds))
-	line("error wait time 1, 5; # by default a node waits for a minute after an error")
+	line("error wait time 1, 5; # by default, BIRD refuses a node for a minute after an error")
 	line("graceful restart aware;")
 	if c.peer.Spec.BFD {
 		line("bfd on;")
 	}
-	line("# If Secret %s has a password for the BGPPeer:", c.secret)
+	line("# If Secret %s has a password for this BGPPeer, uncomment and complete the next line:", c.secret)
 	line(`# password "PASSWORD";`)
 	sets := map[string][]string{}
 	for _, routes := range acceptedRoutes(c.peer, c.pools) {

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-const frrHeader = `! A Linux router sends all connections of a client to one node. To spread them by port, run there:
+const frrHeader = `! By default, a Linux router sends all connections of a client to one node. To spread them by port, run on the router:
 !   sysctl -w net.ipv4.fib_multipath_hash_policy=3 net.ipv4.fib_multipath_hash_fields=0x37
 !   sysctl -w net.ipv6.fib_multipath_hash_policy=3 net.ipv6.fib_multipath_hash_fields=0x37
 `
@@ -24,10 +24,10 @@ func (c peerConfig) frr() string {
 	var b strings.Builder
 	group := peerGroupOf(c.peer)
 	list, lists := prefixLists(c.peer, c.pools)
-	fmt.Fprintf(&b, "! BGPPeer %s: its nodes have AS number %d\n%s", c.peer.Name, c.peer.Spec.LocalASN, lists)
+	fmt.Fprintf(&b, "! BGPPeer %s: the nodes use ASN %d\n%s", c.peer.Name, c.peer.Spec.LocalASN, lists)
 	if slices.ContainsFunc(c.neighbors, func(n neighbor) bool { return n.multihop }) {
-		b.WriteString("! The nodes are not on a link of the router, so its default route may lead to them.\n" +
-			"ip nht resolve-via-default\nipv6 nht resolve-via-default\n")
+		b.WriteString("! The nodes are not directly connected to this router, so allow next hops to resolve through the default " +
+			"route.\nip nht resolve-via-default\nipv6 nht resolve-via-default\n")
 	}
 	fmt.Fprintf(&b, "route-map %s-out deny 10\nexit\n!\nrouter bgp %d\n", group, c.asn)
 	if c.mixedASNs {
@@ -64,11 +64,11 @@ func (c peerConfig) frrNeighbors() string {
 	if c.hasLinkLocal() {
 		line("%s capability extended-nexthop", group)
 	}
-	fmt.Fprintf(&b, " ! If Secret %s has a password for the BGPPeer:\n", c.secret)
+	fmt.Fprintf(&b, " ! If Secret %s has a password for this BGPPeer, uncomment and complete the next line:\n", c.secret)
 	fmt.Fprintf(&b, " ! neighbor %s password PASSWORD\n", group)
 	for _, n := range c.neighbors {
 		if !n.addr.IsValid() {
-			fmt.Fprintf(&b, " ! node %s: its address is not known\n", n.node)
+			fmt.Fprintf(&b, " ! node %s: skipped, because its source address is unknown\n", n.node)
 			continue
 		}
 		fmt.Fprintf(&b, " ! node %s\n", n.node)

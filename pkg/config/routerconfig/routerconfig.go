@@ -74,7 +74,8 @@ func Generate(cluster Cluster, options Options) (text string, warnings []string,
 	}
 	if options.Running != "" && len(warnings) > 0 { // a neighbor that works might be among the removed ones
 		options.Running = ""
-		warnings = append(warnings, "--running: until then the result removes nothing")
+		warnings = append(warnings, "--running is ignored until the warnings above are resolved, so the output does not remove old "+
+			"neighbors or prefix lists")
 	}
 	header, render := frrHeader, peerConfig.frr
 	if options.Format == BIRD {
@@ -96,8 +97,8 @@ func peerConfigs(cluster Cluster, options Options) (configs []peerConfig, err er
 		return options.Peer != "" && peer.Name != options.Peer
 	})
 	if len(peers) == 0 {
-		return nil, fmt.Errorf("there is no BGPPeer %s: create one (docs/tasks/bgp.md), or look at kubectl get "+
-			"bgppeers.fairlead.dev", options.Peer)
+		return nil, fmt.Errorf("%s was not found. List the existing ones with kubectl get bgppeers.fairlead.dev, "+
+			"or create one (docs/tasks/bgp.md)", strings.TrimSpace("BGPPeer "+options.Peer))
 	}
 	for i := range peers {
 		config := peerConfig{
@@ -111,8 +112,8 @@ func peerConfigs(cluster Cluster, options Options) (configs []peerConfig, err er
 			continue
 		}
 		if config.asn == 0 && config.peer.Spec.ASN == nil {
-			return nil, fmt.Errorf("BGPPeer %s accepts routers with any AS number: name the AS number of "+
-				"the router, for example --asn=64513", config.peer.Name)
+			return nil, fmt.Errorf("the router's ASN is unknown, because BGPPeer %s does not set spec.asn. "+
+				"Specify it with --asn, for example --asn=64513", config.peer.Name)
 		}
 		if config.asn == 0 {
 			config.asn = uint32(*config.peer.Spec.ASN)
@@ -120,8 +121,8 @@ func peerConfigs(cluster Cluster, options Options) (configs []peerConfig, err er
 		configs = append(configs, config)
 	}
 	if len(configs) == 0 {
-		return nil, fmt.Errorf("--router: no node has the router %s: compare it with spec.addresses of the "+
-			"BGPPeers, or with the default gateways of the nodes", options.Router)
+		return nil, fmt.Errorf("no node peers with router %s. Set --router to an address in spec.addresses of a BGPPeer, or to a default "+
+			"gateway of the nodes", options.Router)
 	}
 	return configs, nil
 }
@@ -133,19 +134,19 @@ func (c peerConfig) warnings(format Format) (out []string) {
 		applies func(neighbor) bool
 		text    string
 	}{
-		{func(n neighbor) bool { return !n.addr.IsValid() }, "has not told from which address its sessions " +
-			"come: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
-		{func(n neighbor) bool { return n.guessed && n.multihop && n.addr.IsValid() }, "seems to need multihop, but has " +
-			"not reported a session: look at kubectl get bgppeers.fairlead.dev, and run the command again"},
+		{func(n neighbor) bool { return !n.addr.IsValid() }, "has not reported the source address of its BGP sessions. " +
+			"Check kubectl get bgppeers.fairlead.dev, then run this command again"},
+		{func(n neighbor) bool { return n.guessed && n.multihop && n.addr.IsValid() }, "probably needs multihop, but has not reported a " +
+			"session yet. Check kubectl get bgppeers.fairlead.dev, then run this command again"},
 		{func(n neighbor) bool { return n.isLinkLocal() && c.routerInterface == "" },
-			"has a link-local address: name the router's interface to the nodes with --interface"},
+			"uses a link-local address. Set --interface to the router's interface that connects to the nodes"},
 		{func(n neighbor) bool {
 			before, seen := multihop[n.addr]
 			multihop[n.addr] = n.multihop
 			return seen && before != n.multihop && c.peer.Spec.BFD
-		}, "is on a link of only some routers, and BFD differs for them: choose a router with --router"},
+		}, "is directly connected to only some of the routers, so they need different BFD settings. Select one router with --router"},
 		{func(n neighbor) bool { return format == BIRD && c.peer.Spec.BFD && n.multihop && !n.router.IsValid() },
-			"has several routers that are hops away, and BIRD needs its own address for BFD: choose a router with --router"},
+			"peers with several multihop routers, and BIRD needs the router's own address for BFD. Select one router with --router"},
 	} {
 		if i := slices.IndexFunc(c.neighbors, kind.applies); i >= 0 {
 			out = append(out, fmt.Sprintf("BGPPeer %s: node %s %s", c.peer.Name, c.neighbors[i].node, kind.text))

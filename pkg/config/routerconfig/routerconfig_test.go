@@ -22,7 +22,7 @@ func TestMultihopIsDoubtfulUntilTheNodeReportsItsSession(t *testing.T) {
 			Interfaces: []model.Interface{{Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}},
 		}
 		_, warnings, err := Generate(Cluster{Peers: []v1alpha1.BGPPeer{peer}, Nodes: []Node{node}}, Options{ASN: 64513})
-		warns := strings.Contains(strings.Join(warnings, "\n"), "seems to need multihop")
+		warns := strings.Contains(strings.Join(warnings, "\n"), "needs multihop")
 		if err != nil || warns != want {
 			t.Errorf("with the sessions %v: warnings %q and error %v, want a warning: %t", sessions, warnings, err, want)
 		}
