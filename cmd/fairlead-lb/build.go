@@ -74,15 +74,15 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 func (b *balancer) addMetrics(registry *prometheus.Registry) {
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_host_checks_failing",
-		Help: "Host checks of the file that fail on this host.",
+		Help: "Number of host checks that are failing on this host.",
 	}, func() float64 { return float64(b.host.Checks.Failing()) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
-		Help: "VIPs of the file that no host has, or that this host announces by BGP to no router.",
+		Help: "Number of VIPs that no host holds, or that this host does not announce to any BGP router.",
 	}, func() float64 { return float64(len(withoutHolder(b.host.Status()))) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",
-		Help: "1, or 0 if the file with the VIPs changed and has errors.",
+		Help: "Whether the configuration file is valid (1), or the last reload failed (0).",
 	}, func() float64 {
 		if b.invalid.Load() {
 			return 0

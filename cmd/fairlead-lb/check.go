@@ -14,14 +14,13 @@ import (
 func checkCommand(config *Config) *cobra.Command {
 	var fileOnly bool
 	command := &cobra.Command{
-		Use: "check [FILE]",
-		Short: "Checks the file, and prints a table of this host's requirements; changes nothing, and exits " +
-			"with status 1 if one of them needs your action",
-		Long: `Checks the file, and prints a table of this host's requirements. The command changes nothing. It
-exits with status 1 if the file has an error, or if a requirement needs your action.
+		Use:   "check [FILE]",
+		Short: "Check the configuration file and this host's requirements, without changing anything",
+		Long: `Check the configuration file, and print a table of this host's requirements. The command changes nothing.
+It exits with status 1 if the file has an error, or if you must fix a requirement.
 
-If you name a file that does not list this host, for example on your workstation, the command
-checks only the file. On a listed host, that includes the programs, users and permissions of its commands.`,
+If you pass a FILE that does not list this host, for example on your workstation, only the file is checked.
+On a listed host, the programs, users and permissions of the file's commands are checked as well.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(args) > 0 {
@@ -56,6 +55,6 @@ checks only the file. On a listed host, that includes the programs, users and pe
 			return setup.Report(w, findings)
 		},
 	}
-	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the file, not this host")
+	command.Flags().BoolVar(&fileOnly, "file-only", false, "check only the configuration file, and skip this host's requirements")
 	return command
 }

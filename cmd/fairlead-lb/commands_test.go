@@ -103,7 +103,7 @@ func TestStatusFailsWhileAVIPIsNotAnnounced(t *testing.T) {
 	for _, bad := range []standalone.VIPStatus{{}, {Holder: "BGP", Unrouted: true}} {
 		bad.Address, bad.Why = "192.0.2.2", "the cause"
 		err := checkAllAnnounced(standalone.Status{VIPs: []standalone.VIPStatus{held, bad}})
-		if err == nil || err.Error() != "1 of 2 VIPs are not announced; 192.0.2.2: the cause" {
+		if err == nil || err.Error() != "1 of 2 VIPs are not announced. VIP 192.0.2.2: the cause" {
 			t.Errorf("%+v: %v", bad, err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestTheManualPageHasTheHelp(t *testing.T) {
 			t.Errorf("the manual page lacks the command %s", command.Name())
 		}
 	}
-	for _, text := range []string{".TH", "--metrics-address", "--file-only", "the signal HUP"} {
+	for _, text := range []string{".TH", "--metrics-address", "--file-only", "SIGHUP"} {
 		if !strings.Contains(page, text) {
 			t.Errorf("the manual page lacks %q", text)
 		}

@@ -13,7 +13,7 @@ import (
 func (b *balancer) statusWithConflicts() standalone.Status {
 	clusterVIPs, err := setup.ClusterVIPs(context.Background())
 	if err != nil {
-		b.logger.Error(err, "Cannot read the VIPs of a speaker on this host")
+		b.logger.Error(err, "Cannot read the VIPs of the Kubernetes speaker on this host")
 	}
 	return b.host.StatusWithTraffic().WithConflicts(clusterVIPs)
 }

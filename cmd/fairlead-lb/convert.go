@@ -22,12 +22,12 @@ func convertCommand() *cobra.Command {
 	var hosts, configIDs []string
 	command := &cobra.Command{
 		Use:   "convert FILE...",
-		Short: "Prints the lb.yaml for the keepalived.conf of one or more hosts, or for an alive.yaml",
-		Long: `Prints the lb.yaml for the keepalived.conf of one or more hosts, or for an alive.yaml.
+		Short: "Convert keepalived.conf files or an alive.yaml to lb.yaml",
+		Long: `Convert the keepalived.conf files of one or more hosts, or an alive.yaml, and print the resulting lb.yaml.
 
-Name one keepalived.conf for each host. The command runs no script and changes nothing. On standard
-error it names the settings that it leaves out. If such a setting needs your decision, the command
-names its file and line, prints the rest, and exits with status 1.`,
+Pass one keepalived.conf for each host. The command does not run any script or change any file. Omitted
+settings are listed on standard error. If a setting needs a decision from you, the command reports its file
+and line, prints everything else, and exits with status 1.`,
 		Example: "  fairlead-lb convert lb1/keepalived.conf lb2/keepalived.conf --hosts 192.0.2.1,192.0.2.2 > lb.yaml",
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			files, err := readFilesToConvert(paths, configIDs)
@@ -39,31 +39,33 @@ names its file and line, prints the rest, and exits with status 1.`,
 				return convertKeepalived(cmd, files, hosts)
 			}
 			if len(files) > 1 || len(hosts) > 0 || len(configIDs) > 0 {
-				return fmt.Errorf("%s is not a keepalived.conf: convert an alive.yaml alone, and without flags", files[i].Path)
+				return fmt.Errorf("%s does not look like a keepalived.conf. To convert an alive.yaml, pass it as the only file, without "+
+					"--hosts or --config-ids", files[i].Path)
 			}
 			return convertAlive(cmd, files[0])
 		},
 	}
 	command.Flags().StringSliceVar(&hosts, "hosts", nil,
-		"an address of each host, in the order of the files; needed unless the files have unicast addresses")
+		"IP address of each host, in the same order as the files. Required unless the files contain unicast addresses")
 	command.Flags().StringSliceVar(&configIDs, "config-ids", nil,
-		"the host name or keepalived's --config-id for each file; needed for lines that begin with @")
+		"hostname or keepalived --config-id for each file. Required if lines start with @")
 	return command
 }
 
 func readFilesToConvert(paths, configIDs []string) ([]keepalived.File, error) {
 	if len(paths) == 0 {
-		return nil, errors.New("no file to convert: name the keepalived.conf of each host, or an alive.yaml")
+		return nil, errors.New("no file to convert. Specify the keepalived.conf of each host, or an alive.yaml")
 	}
 	if len(configIDs) > 0 && len(configIDs) != len(paths) {
-		return nil, fmt.Errorf("--config-ids has %d names for %d files: name a file for each host, even if all have the same",
+		return nil, fmt.Errorf("--config-ids has %d names, but there are %d files. "+
+			"Specify one file for each host, and repeat the path if hosts share a file",
 			len(configIDs), len(paths))
 	}
 	files := make([]keepalived.File, len(paths))
 	for i, path := range paths {
 		text, err := readWithinLimit(path)
 		if err != nil {
-			return nil, fmt.Errorf("read the file to convert: %w", err)
+			return nil, fmt.Errorf("cannot read the file to convert: %w", err)
 		}
 		files[i] = keepalived.File{Path: path, Text: text}
 	}
@@ -110,10 +112,10 @@ func convertKeepalived(cmd *cobra.Command, files []keepalived.File, hosts []stri
 	for _, host := range hosts {
 		addr, err := netip.ParseAddr(strings.TrimSpace(host))
 		if err != nil {
-			return fmt.Errorf("--hosts: %q is not an IP address: write for example 192.0.2.1,192.0.2.2", host)
+			return fmt.Errorf("--hosts: %q is not an IP address. Use a list such as 192.0.2.1,192.0.2.2", host)
 		}
 		if slices.Contains(input.Hosts, addr) {
-			return fmt.Errorf("--hosts: %s is listed twice: remove one", addr)
+			return fmt.Errorf("--hosts: %s is listed twice. Remove the duplicate", addr)
 		}
 		input.Hosts = append(input.Hosts, addr)
 	}
@@ -125,7 +127,8 @@ func convertKeepalived(cmd *cobra.Command, files []keepalived.File, hosts []stri
 		return err
 	}
 	if len(result.Problems) > 0 {
-		return fmt.Errorf("these settings are not converted, and need your decision:\n%s", strings.Join(result.Problems, "\n"))
+		return fmt.Errorf("the following settings were not converted. "+
+			"Resolve them before you use the output:\n%s", strings.Join(result.Problems, "\n"))
 	}
 	return nil
 }

@@ -22,10 +22,10 @@ func TestConvertTellsItsInputsApart(t *testing.T) {
 	for _, c := range []struct{ args, output, failure string }{
 		{"lb1 lb1 --hosts 192.0.2.1,192.0.2.2", "address: 192.0.2.100/24", ""},
 		{"routes.conf --hosts 192.0.2.1", "address: 192.0.2.100/24", "routes.conf, line 2: static_routes"},
-		{"lb1", "", "add --hosts"},
+		{"lb1", "", "Set --hosts"},
 		{"lb1 --hosts lb1", "", `"lb1" is not an IP address`},
-		{"lb1 --config-ids a,b", "", "2 names for 1 files"},
-		{"lb1 alive", "", "alive is not a keepalived.conf"},
+		{"lb1 --config-ids a,b", "", "--config-ids has 2 names"},
+		{"lb1 alive", "", "alive does not look like a keepalived.conf"},
 		{"alive", "", "instances: the list is empty"},
 		{"haproxy.cfg", "", "to controlPlane"},
 		{"", "", "no file to convert"},

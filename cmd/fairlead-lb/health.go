@@ -21,7 +21,7 @@ func checkAllHealthy(status standalone.Status) error {
 	if len(bad) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d of %d VIPs fail their checks; %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Failing)
+	return fmt.Errorf("%d of %d VIPs are failing health checks. VIP %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Failing)
 }
 
 // writeHealth prints a table of the host checks and a table of the backends, unless they are empty.
@@ -44,7 +44,7 @@ func writeHealth(w io.Writer, status standalone.Status) error {
 	}
 	for _, vip := range status.VIPs {
 		if vip.NotifyError != "" {
-			fmt.Fprintf(table, "\nThe last notification for %s: %s\n", vip.Address, vip.NotifyError)
+			fmt.Fprintf(table, "\nThe last notify command for %s did not succeed. %s\n", vip.Address, vip.NotifyError)
 		}
 	}
 	if len(status.CommandErrors) > 0 {

@@ -27,7 +27,7 @@ func TestStatusShowsChecksAndBackends(t *testing.T) {
 			t.Errorf("no row %q in:\n%s", row, &out)
 		}
 	}
-	if err := checkAllHealthy(status); fmt.Sprint(err) != "1 of 1 VIPs fail their checks; 192.0.2.10: the cause" {
+	if err := checkAllHealthy(status); fmt.Sprint(err) != "1 of 1 VIPs are failing health checks. VIP 192.0.2.10: the cause" {
 		t.Errorf("got error %v", err)
 	}
 }

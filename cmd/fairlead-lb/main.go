@@ -20,16 +20,15 @@ func command() *cobra.Command {
 	var config Config
 	root := &cobra.Command{
 		Use:   "fairlead-lb",
-		Short: "Holds, announces and balances the virtual IPs of a file, without a Kubernetes cluster",
-		Long: `Holds, announces and balances the virtual IPs of a file, without a Kubernetes cluster.
+		Short: "Announce and load balance virtual IPs (VIPs) without a Kubernetes cluster",
+		Long: `Announce and load balance virtual IPs (VIPs) without a Kubernetes cluster.
 
-Run the program with the same file on two or more hosts of a network. One host has each VIP, unless
-all announce it by BGP. If that host dies, another host has the VIP within a second, or later with
-a longer failoverTimeout.
+Run fairlead-lb with the same configuration file on two or more hosts in the same network. Each VIP is held
+by one host, unless all hosts announce it over BGP. If that host fails, another host takes over within a
+second, or later if you increase failoverTimeout.
 
-The program reads the file again when the file changes, and after the signal HUP. If the file has
-an error then, the log names it, and the last valid content stays in force. After the signals TERM
-and INT the VIPs move to other hosts before the program exits.`,
+The file is reloaded when it changes, and on SIGHUP. If the new file has an error, fairlead-lb logs the error
+and keeps the last valid configuration. On SIGTERM or SIGINT, it moves its VIPs to other hosts before it exits.`,
 		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -39,12 +38,12 @@ and INT the VIPs move to other hosts before the program exits.`,
 	config.addFlags(root.Flags())
 	config.Node.IdleTimeout.AddFlag(root.Flags())
 	config.Node.AddTickleFlag(root.Flags())
-	root.PersistentFlags().StringVar(&config.File, "config", "", "file with the VIPs, an lb.yaml or an "+
-		"alive.yaml; if empty, the first that exists of "+fmt.Sprint(standalone.DefaultFiles))
+	root.PersistentFlags().StringVar(&config.File, "config", "", "path to the configuration file (lb.yaml or alive.yaml). "+
+		"Defaults to the first existing file of "+fmt.Sprint(standalone.DefaultFiles))
 	root.PersistentFlags().StringVar(&config.Node.StateDir, "state-dir", "/run/fairlead-lb",
-		"directory of the host for state that outlives the program")
+		"directory on the host for state that is kept across restarts")
 	root.PersistentFlags().StringVar(&config.Node.ProcSysNet, "proc-sys-net", "/proc/sys/net",
-		"writable mount of the host's /proc/sys/net (the mount of a container is read-only)")
+		"path to a writable mount of the host's /proc/sys/net. Set it in a container, where /proc/sys is read-only")
 	kube.AddLogFlags(root.PersistentFlags())
 	root.AddCommand(statusCommand(&config), testCommand(&config), moveCommand(&config), checkCommand(&config),
 		cleanupCommand(&config), prepareCommand(&config), convertCommand(), manifestCommand(),
@@ -55,7 +54,7 @@ and INT the VIPs move to other hosts before the program exits.`,
 func moveCommand(config *Config) *cobra.Command {
 	return &cobra.Command{
 		Use:   "move VIP [HOST]",
-		Short: "Moves a VIP from this host to another host; run it on the host that has the VIP",
+		Short: "Move a VIP to another host. Run this on the host that holds the VIP",
 		Args:  cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			host := ""
@@ -70,7 +69,7 @@ func moveCommand(config *Config) *cobra.Command {
 func prepareCommand(config *Config) *cobra.Command {
 	return &cobra.Command{
 		Use:   "prepare",
-		Short: "Loads the kernel modules, for a container that may not do so itself",
+		Short: "Load the required kernel modules on behalf of a container that is not allowed to load them",
 		Args:  cobra.NoArgs,
 		Run:   func(cmd *cobra.Command, _ []string) { setup.Prepare(cmd.Context(), config.host()) },
 	}
@@ -79,8 +78,8 @@ func prepareCommand(config *Config) *cobra.Command {
 func cleanupCommand(config *Config) *cobra.Command {
 	cleanup := &cobra.Command{
 		Use: "cleanup",
-		Short: "Removes all state of fairlead-lb from this host: VIPs, IPVS services and the nftables " +
-			"table; restores sysctls, except beside a speaker. Refuses while fairlead-lb runs on the host",
+		Short: "Remove the VIPs, IPVS services and nftables table of fairlead-lb from this host, and restore the sysctls unless a " +
+			"Kubernetes speaker also uses them. Stop fairlead-lb first",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := setup.RefuseWhileRunning(cmd.Context(), config.host(), cmd.Root()); err != nil {
@@ -90,6 +89,6 @@ func cleanupCommand(config *Config) *cobra.Command {
 		},
 	}
 	cleanup.Flags().BoolVar(&config.Node.Cautious, "cautious", false,
-		"leave the sysctls and the IPVS timeout, and refuse if another program may have taken over the IPVS services of a VIP")
+		"do not restore sysctls or the IPVS timeout, and stop if another program may now be using the IPVS services of a VIP")
 	return cleanup
 }

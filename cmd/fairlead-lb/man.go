@@ -11,10 +11,9 @@ import (
 
 func manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man",
-		Short: "Prints the manual page: write it to /usr/local/share/man/man8/fairlead-lb.8, or read it with " +
-			"fairlead-lb man | man -l -",
-		Args: cobra.NoArgs,
+		Use:   "man",
+		Short: "Print the man page. Save it as /usr/local/share/man/man8/fairlead-lb.8, or read it with fairlead-lb man | man -l -",
+		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := cmd.OutOrStdout().Write(manualPage(cmd.Root()))
 			return err

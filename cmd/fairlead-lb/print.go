@@ -32,30 +32,28 @@ const placeholder = "registry.invalid/fairlead:devel"
 func manifestCommand() *cobra.Command {
 	var image string
 	command := &cobra.Command{
-		Use: "manifest",
-		Short: "Prints the static pod for control-plane nodes: write it to " +
-			"/etc/kubernetes/manifests/fairlead-lb.yaml",
-		Args: cobra.NoArgs,
+		Use:   "manifest",
+		Short: "Print a static pod manifest for control plane nodes. Save it as /etc/kubernetes/manifests/fairlead-lb.yaml",
+		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if image == "" {
-				return errors.New("--image is empty: name the image that the nodes pull, for example " +
+				return errors.New("--image is required. Set it to the Fairlead image that the nodes pull, for example " +
 					"REGISTRY/fairlead:" + version.String())
 			}
 			_, err := io.WriteString(cmd.OutOrStdout(), strings.ReplaceAll(staticPod, placeholder, image))
 			return err
 		},
 	}
-	command.Flags().StringVar(&image, "image", "", "image of Fairlead (required)")
+	command.Flags().StringVar(&image, "image", "", "Fairlead container image (required)")
 	return command
 }
 
 func unitCommand() *cobra.Command {
 	var ofRelay bool
 	command := &cobra.Command{
-		Use: "unit",
-		Short: "Prints the systemd unit for hosts without a container runtime: write it to " +
-			"/etc/systemd/system/fairlead-lb.service",
-		Args: cobra.NoArgs,
+		Use:   "unit",
+		Short: "Print a systemd unit that runs fairlead-lb without a container. Save it as /etc/systemd/system/fairlead-lb.service",
+		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text := unit
 			if ofRelay {
@@ -65,7 +63,7 @@ func unitCommand() *cobra.Command {
 			return err
 		},
 	}
-	command.Flags().BoolVar(&ofRelay, "relay", false, "print the unit of the relay for the PROXY protocol instead: "+
-		"write it to /etc/systemd/system/fairlead-relay.service")
+	command.Flags().BoolVar(&ofRelay, "relay", false, "print the unit for the PROXY protocol relay instead. "+
+		"Save it as /etc/systemd/system/fairlead-relay.service")
 	return command
 }

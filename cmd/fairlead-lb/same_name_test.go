@@ -18,7 +18,7 @@ func TestStatusBlamesTheSameNameAndNotThePort(t *testing.T) {
 		if err := writeStatus(&out, status); err != nil {
 			t.Fatal(err)
 		}
-		blamesName, blamesPort := strings.Contains(out.String(), "name of this host"), strings.Contains(out.String(), "UDP port")
+		blamesName, blamesPort := strings.Contains(out.String(), "same hostname"), strings.Contains(out.String(), "UDP port")
 		if blamesName != sameName || blamesPort == sameName {
 			t.Errorf("with SameName %v the status is\n%s", sameName, &out)
 		}
@@ -40,7 +40,7 @@ func TestStatusFailsForTheSameName(t *testing.T) {
 	if err := wait.PollUntilContextTimeout(t.Context(), 10*time.Millisecond, time.Minute, true, answers); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := run(t, "status", "--state-dir", dir); err == nil || !strings.Contains(err.Error(), "192.0.2.2 has the same host name") {
+	if _, err := run(t, "status", "--state-dir", dir); err == nil || !strings.Contains(err.Error(), "192.0.2.2 has the same hostname") {
 		t.Errorf("status ends with the error %v", err)
 	}
 }

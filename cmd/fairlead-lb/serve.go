@@ -38,12 +38,11 @@ type Config struct {
 
 func (c *Config) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.MetricsAddress, "metrics-address", fmt.Sprintf(":%d", setup.StandaloneMetricsPort),
-		"host:port of /metrics, /healthz and /readyz; without a host fairlead-lb listens on the addresses "+
-			"of this host in the file and on loopback")
+		"host:port for /metrics, /healthz and /readyz. If the host is omitted, fairlead-lb listens on loopback and on this host's "+
+			"addresses in the configuration file")
 	c.Traffic.AddFlag(flags)
 	kube.AddPprofFlag(flags, &c.PprofAddress)
-	flags.IntVar(&c.Port, "port", 7476, "UDP port on which the hosts find the holder of each VIP, the "+
-		"same on all hosts")
+	flags.IntVar(&c.Port, "port", 7476, "UDP port that the hosts use to elect the holder of each VIP. Must be the same on all hosts")
 }
 
 // host returns the part of the configuration about the kernel.
@@ -95,7 +94,7 @@ func serve(ctx context.Context, config Config) error {
 	}
 	name, err := os.Hostname()
 	if err != nil {
-		return fmt.Errorf("read the name of this host: %w", err)
+		return fmt.Errorf("cannot read the hostname: %w", err)
 	}
 	logger := klog.FromContext(ctx)
 	logger.Info("Starting fairlead-lb", "version", version.String(), "host", name, "file", content.Path, "vips", len(content.VIPs))
@@ -103,7 +102,7 @@ func serve(ctx context.Context, config Config) error {
 		logger.Info(note, "file", content.Path)
 	}
 	if err := content.CheckCommands(); err != nil {
-		logger.Error(err, "Some commands of the file will fail")
+		logger.Error(err, "Some commands in the configuration file cannot run on this host")
 	}
 	tick.RelaxTimers()
 	layers, err := setup.Open(config.host())
@@ -117,8 +116,7 @@ func serve(ctx context.Context, config Config) error {
 		return err
 	}
 	if !content.ListsHost(b.own) {
-		return fmt.Errorf("%s: hosts: none of the listed addresses is an address of this host (%v): "+
-			"add one of these", content.Path, b.own)
+		return fmt.Errorf("%s: hosts does not list this host. Add one of its addresses %v", content.Path, b.own)
 	}
 	if err := layers.Provide(ctx, content.Needs()); err != nil {
 		return err
@@ -148,7 +146,8 @@ func (b *balancer) listedAddresses() (addresses []string) {
 func (b *balancer) reload(ctx context.Context, content *standalone.Content) {
 	if content != nil {
 		if err := b.layers.Provide(ctx, content.Needs()); err != nil {
-			b.logger.Error(err, "Ignoring the change of the file until the next reload, the last valid content stays in force")
+			b.logger.Error(err, "Cannot apply the configuration file on this kernel, keeping the last valid configuration until "+
+				"the next reload")
 			content = nil
 		}
 	}
@@ -182,7 +181,8 @@ func (b *balancer) chooseControlPlaneScheduler(content *standalone.Content) {
 		return
 	}
 	if scheduler := v1alpha1.Scheduler(b.layers.MissingModule().Instead); scheduler != "" {
-		b.logger.Info("This kernel has no ip_vs_mh, so connections to the control plane break when its VIP moves", "scheduler", scheduler)
+		b.logger.Info("Kernel module ip_vs_mh is missing, so connections to the control plane will break "+
+			"when its VIP moves", "scheduler", scheduler)
 		content.SetControlPlaneScheduler(scheduler)
 	}
 }

@@ -21,19 +21,19 @@ func statusCommand(config *Config) *cobra.Command {
 	var output string
 	command := &cobra.Command{
 		Use:   "status",
-		Short: "Prints which host has each VIP and why, which hosts are heard, and the traffic",
-		Long: `Prints which host has each VIP and why, which hosts are heard, and the traffic that this host
-has counted for each port. It also lists the checks of the hosts, and each backend with its health,
-its weight and its open connections through this host.
+		Short: "Show which host holds each VIP, the state of the hosts and backends, and traffic counters",
+		Long: `Show which host holds each VIP and why, which hosts are responding, and this host's traffic counters for each
+port. The output also lists the host checks, and each backend with its health, its weight and its open
+connections through this host.
 
-The exit status is 1 while no host has a VIP, or while this host announces a VIP by BGP to no router.
-It is also 1 while the holder of a VIP fails a host check, all backends of a port fail their checks,
-a command of the file cannot run, or connections arrive at this host and get no answer. Any other problem of this host counts, too,
-unless its line begins with "note".`,
+The exit status is 1 if a VIP has no holder, or if this host does not announce a BGP VIP to any router. It is
+also 1 if the holder of a VIP fails a host check, if all backends of a port fail their health checks, if a
+configured command cannot run, or if connections reach this host but get no reply. Any other problem on this
+host also results in status 1, unless its line starts with "note".`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
-				return fmt.Errorf("--output is %q: write table or json", output)
+				return fmt.Errorf("invalid --output %q. Use table or json", output)
 			}
 			status, err := standalone.AskStatus(cmd.Context(), config.Node.StateDir)
 			if err != nil {
@@ -50,7 +50,7 @@ unless its line begins with "note".`,
 			return errors.Join(err, checkNoConflicts(status), checkNoFault(status), checkNamesDiffer(status))
 		},
 	}
-	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
+	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")
 	return command
 }
 
@@ -66,7 +66,7 @@ func checkAllAnnounced(status standalone.Status) error {
 	if len(bad) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d of %d VIPs are not announced; %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Why)
+	return fmt.Errorf("%d of %d VIPs are not announced. VIP %s: %s", len(bad), len(status.VIPs), bad[0].Address, bad[0].Why)
 }
 
 // checkNamesDiffer returns an error if another host has the name of this host, as a cloned machine does.
@@ -75,8 +75,8 @@ func checkNamesDiffer(status standalone.Status) error {
 	if i < 0 {
 		return nil
 	}
-	return fmt.Errorf("%s has the same host name as this host, so neither can hand a VIP over: "+
-		"rename one by hostnamectl, and restart its fairlead-lb", status.Hosts[i].Address)
+	return fmt.Errorf("%s has the same hostname as this host, so VIPs cannot move between them. "+
+		"Rename one of the hosts with hostnamectl, then restart fairlead-lb on it", status.Hosts[i].Address)
 }
 
 func humanDuration(seconds float64) string {
@@ -99,21 +99,21 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		return err
 	}
 	fmt.Fprintln(w)
-	fmt.Fprintln(table, "HOST\tADDRESS\tHEARD\tFILE")
+	fmt.Fprintln(table, "HOST\tADDRESS\tLAST SEEN\tFILE")
 	for _, host := range status.Hosts {
 		heard, file := humanDuration(host.SilentSeconds)+" ago", "the same"
 		switch {
 		case host.This:
 			heard, file = "this host", status.File
 		case host.SameName:
-			heard, file = "ignored, because it has the name of this host", "-"
+			heard, file = "ignored, because it has the same hostname as this host", "-"
 		case !host.Heard:
 			heard, file = "never", "-"
 		case !host.SameFile:
-			file = "another: copy " + status.File + " to all hosts"
+			file = "different (copy " + status.File + " to all hosts)"
 		}
 		if host.Deaf {
-			heard += ", but it does not hear this host"
+			heard += ", but it does not receive this host's messages"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", host.Name, host.Address, heard, file)
 	}
@@ -132,7 +132,8 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	}
 	writeNotes(w, status)
 	if !status.Valid {
-		fmt.Fprintf(w, "\n%s has errors, and the last valid content is in force: run fairlead-lb check, and then reload\n",
+		fmt.Fprintf(w, "\n%s has errors or could not be applied, so the last valid configuration is still in use. "+
+			"Run fairlead-lb check to see the errors, fix them, and reload.\n",
 			status.File)
 	}
 	return nil
@@ -148,9 +149,9 @@ func writeUnheard(w io.Writer, status standalone.Status) {
 		return unheard && !host.SameName
 	}
 	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) { // an older program tells no port
-		fmt.Fprintf(w, "\nNot all hosts hear each other, so a VIP may stay with a holder that fails its checks. "+
-			"If fairlead-lb runs on all, open UDP port %d between them. "+
-			"A router between them has the same effect, and makes each MASTER: fairlead-lb check names it.\n", status.Port)
+		fmt.Fprintf(w, "\nSome hosts are not receiving each other's messages, so a VIP may stay on a host that fails its checks. "+
+			"Check that fairlead-lb is running on all hosts, and that UDP port %d is open between them. "+
+			"If a router separates the hosts, each one becomes MASTER. To detect such a router, run fairlead-lb check.\n", status.Port)
 	}
 }
 
@@ -159,6 +160,6 @@ func move(ctx context.Context, w io.Writer, stateDir, vip, host string) error {
 	if err := standalone.AskMove(ctx, stateDir, vip, host); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "%s moves: fairlead-lb status shows the result\n", vip)
+	_, err := fmt.Fprintf(w, "Moving %s. To see the result, run: fairlead-lb status\n", vip)
 	return err
 }

@@ -16,19 +16,18 @@ func testCommand(config *Config) *cobra.Command {
 	var noConnect bool
 	command := &cobra.Command{
 		Use:   "test [VIP]",
-		Short: "Tests the path to a VIP, or to all VIPs, step by step; exits with status 1 if a step is broken",
-		Long: `Tests the path to a VIP, or to all VIPs, for each port: 20 connections from this host; who answers ARP
-or NDP, or which routers were sent the route; the firewall and the tables of this host, if it has
-the VIP; and each backend. A port for HTTP gets whole requests, and a UDP port datagrams. If anything
-fails, the test tries again while the kernel traces the packets.
+		Short: "Test each step of the path to one VIP or all VIPs. Exits with status 1 if a step fails",
+		Long: `Test the path to one VIP or all VIPs. For each port, the command opens 20 connections from this host. It then
+checks who answers ARP or NDP (or which routers were sent the route), this host's firewall and forwarding
+tables if it holds the VIP, and each backend. HTTP ports are tested with complete requests, and UDP ports with
+datagrams. If a step fails, the test is repeated with kernel packet tracing.
 
-The verdict comes first, with cause and remedy. The last line says how far the proof goes.
-
-The exit status is 0 if no step is broken, and 1 if a step is, or if nothing could be seen.`,
+The output starts with the result, its cause and the remedy. The last line says what the test could verify.
+The exit status is 0 if no step failed. It is 1 if a step failed, or if nothing could be tested.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if output != "table" && output != "json" {
-				return fmt.Errorf("--output is %q: write table or json", output)
+				return fmt.Errorf("invalid --output %q. Use table or json", output)
 			}
 			vip := ""
 			if len(args) > 0 {
@@ -46,13 +45,14 @@ The exit status is 0 if no step is broken, and 1 if a step is, or if nothing cou
 				err = encoder.Encode(result)
 			}
 			if err == nil && !result.Healthy {
-				err = errors.New("the test has not passed")
+				err = errors.New("the test did not pass")
 			}
 			return err
 		},
 	}
-	command.Flags().StringVarP(&output, "output", "o", "table", "form of the output: table or json")
-	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not connect to the VIP from this host, because it is no client")
+	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")
+	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not open test connections to the VIP. "+
+		"Use this if this host is not an allowed client")
 	command.Flags().StringVar(&path, "http", "", connectivity.RequestUsage)
 	return command
 }

@@ -12,7 +12,7 @@ import (
 // writeTraffic prints a table of the ports, unless this host serves none.
 func writeTraffic(w io.Writer, status standalone.Status) error {
 	if status.TrafficError != "" {
-		fmt.Fprintf(w, "\nThe traffic is unknown: %s\n", status.TrafficError)
+		fmt.Fprintf(w, "\nCannot read the traffic counters: %s\n", status.TrafficError)
 	}
 	table := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	amount := func(count uint64) string { return model.Amount(float64(count)) }

@@ -71,7 +71,7 @@ func describeAllDown(frontend *v1alpha1.Frontend, listed map[netip.AddrPort]Back
 		}
 	}
 	first := slices.MinFunc(slices.Collect(maps.Keys(listed)), netip.AddrPort.Compare)
-	return fmt.Sprintf("all backends of port %s fail their checks, such as %s: %s", frontend.Ports(), first, listed[first].Reason)
+	return fmt.Sprintf("all backends of port %s are failing their health checks (%s: %s)", frontend.Ports(), first, listed[first].Reason)
 }
 
 // listedBackends returns the backends that the file has for a frontend. The kernel lacks those that have failed.
@@ -100,7 +100,7 @@ func (h *Host) listedBackends(vipPlan *plan.VIPPlan, frontend *v1alpha1.Frontend
 		listed[checked.Backend] = item
 	}
 	for _, addr := range vipPlan.OutlierPolicy(frontend).Ejected {
-		listed[addr] = BackendStatus{Health: Down, Reason: "it accepts no connection of clients or probes", Weight: listed[addr].Weight}
+		listed[addr] = BackendStatus{Health: Down, Reason: "connections from clients and probes are failing", Weight: listed[addr].Weight}
 	}
 	return listed
 }

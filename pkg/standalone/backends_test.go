@@ -55,7 +55,7 @@ vips:
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("error %v, backends (-want +got):\n%s", err, diff)
 	}
-	if !strings.HasPrefix(failing, "all backends of port 81/TCP fail") {
+	if !strings.HasPrefix(failing, "all backends of port 81/TCP are failing") {
 		t.Errorf("the problem is %q", failing)
 	}
 }

@@ -49,8 +49,8 @@ func (c *Content) CheckHostListed() sysctl.Finding {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 	} else if !c.ListsHost(own) {
 		finding.State = sysctl.NeedsYou
-		finding.Detail = fmt.Sprintf("%s lists no address of this host", c.Path)
-		finding.Remedy = fmt.Sprintf("add one of %v to hosts", own)
+		finding.Detail = fmt.Sprintf("%s does not list any address of this host", c.Path)
+		finding.Remedy = fmt.Sprintf("add one of this host's addresses %v to hosts", own)
 	}
 	return finding
 }
@@ -58,7 +58,7 @@ func (c *Content) CheckHostListed() sysctl.Finding {
 // CheckFreeAddresses checks whether a VIP has the address of a network or of a router of this host.
 func (c *Content) CheckFreeAddresses() sysctl.Finding {
 	finding := sysctl.Finding{
-		What: "addresses", State: sysctl.OK, Why: "no VIP may have the address of a network or of a router",
+		What: "addresses", State: sysctl.OK, Why: "a VIP must not be the network address of a subnet or the address of a router",
 	}
 	interfaces, err := netif.New(nil)
 	if err != nil {
@@ -90,7 +90,7 @@ func (c *Content) CheckFreeAddresses() sysctl.Finding {
 	}
 	if len(taken) > 0 {
 		finding.State, finding.Detail = sysctl.NeedsYou, strings.Join(taken, "; ")
-		finding.Remedy = "use another address for the VIP in " + c.Path
+		finding.Remedy = "choose a different address for the VIP in " + c.Path
 	}
 	return finding
 }
@@ -102,7 +102,7 @@ const certificateTimeout = 2 * time.Second
 func (c *Content) CheckCertificates(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "certificates", State: sysctl.OK,
-		Why: "clients of the control plane connect to the VIP, and check the certificate for its address",
+		Why: "clients connect to the API server through the VIP, so its certificate must include the VIP",
 	}
 	var invalid []string
 	for _, vip := range c.VIPs {
@@ -123,8 +123,8 @@ func (c *Content) CheckCertificates(ctx context.Context) sysctl.Finding {
 	}
 	if len(invalid) > 0 {
 		finding.State, finding.Detail = sysctl.NeedsYou, strings.Join(invalid, "; ")
-		finding.Remedy = "add the VIP to apiServer.certSANs of kubeadm's ClusterConfiguration, remove " +
-			"apiserver.crt and apiserver.key, and run kubeadm init phase certs apiserver"
+		finding.Remedy = "add the VIP to apiServer.certSANs in kubeadm's ClusterConfiguration. " +
+			"Then remove apiserver.crt and apiserver.key, and run kubeadm init phase certs apiserver"
 	}
 	return finding
 }

@@ -36,7 +36,7 @@ func (c *Content) findLeftoverVIPs(own []netip.Addr, unannounced map[string][]ne
 	for _, device := range slices.Sorted(maps.Keys(unannounced)) {
 		for _, address := range unannounced[device] {
 			if slices.ContainsFunc(c.Order[viprequest.VIPName(address.Addr())], isOwn) {
-				found = append(found, fmt.Sprintf("%s is on %s", address.Addr(), device))
+				found = append(found, fmt.Sprintf("%s is already configured on %s", address.Addr(), device))
 				commands = append(commands, fmt.Sprintf("ip address del %s dev %s", address, device))
 			}
 		}
@@ -45,9 +45,10 @@ func (c *Content) findLeftoverVIPs(own []netip.Addr, unannounced map[string][]ne
 		return nil
 	}
 	return []sysctl.Finding{{
-		What: "leftover VIPs", State: sysctl.NeedsYou, Why: "a host takes no VIP that it has as an address of its own",
+		What: "leftover VIPs", State: sysctl.NeedsYou, Why: "a host cannot hold a VIP that is already configured as one of " +
+			"its own addresses",
 		Detail: strings.Join(found, "; "),
-		Remedy: "fairlead-lb adds the addresses for Direct and Tunnel itself. Remove them from the host's network " +
-			"configuration, and once fairlead-lb has started, run " + strings.Join(commands, "; "),
+		Remedy: "remove these addresses from the host's network configuration, because fairlead-lb adds them itself for Direct and " +
+			"Tunnel forwarding. After fairlead-lb has started, run " + strings.Join(commands, "; "),
 	}}
 }

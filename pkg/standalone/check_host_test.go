@@ -100,7 +100,7 @@ func TestOnlyDSRToOtherHostsIsComparedWithTheFirewall(t *testing.T) {
 func TestARouterFailsTheCheckIfNoMessageAvoidsIt(t *testing.T) {
 	for name, test := range map[string]struct{ settings, gateway4, gateway6, want string }{
 		"one LAN":                {},
-		"a router":               {"", "192.0.2.254", "fe80::1", "through router fe80::1"},
+		"a router":               {"", "192.0.2.254", "fe80::1", "behind router fe80::1"},
 		"a router in one family": {"", "192.0.2.254", "", ""},
 		"the peer as next hop":   {"", "192.0.2.2", "fe80::1", ""},
 		"no common VIP":          {", hosts: [192.0.2.1]", "192.0.2.254", "fe80::1", ""},

@@ -53,17 +53,19 @@ func (c *Content) findNodePorts(
 			}
 			backend, name := backends[i], netip.AddrPortFrom(addr, uint16(frontend.Port))
 			finding := sysctl.Finding{
-				What: "frontend " + name.String(), Why: "a holder cannot reach its own NodePorts and host ports",
-				Remedy: "let the server listen on the host's network, or replace the frontend by openPorts: true " +
+				What: "frontend " + name.String(), Why: "the host that holds a VIP cannot forward to its own NodePorts and hostPorts",
+				Remedy: "run the server on the host network, or remove the frontend and set openPorts to true " +
 					"(docs/tasks/control-plane.md#ingress-on-the-same-address)",
 			}
 			switch state := probe(ctx, frontend.Protocol, backend); {
 			case state == portTranslated:
 				finding.State = sysctl.NeedsYou
-				finding.Detail = fmt.Sprintf("backend %s is a NodePort or a host port, so the holder's share of the connections fails", backend)
+				finding.Detail = fmt.Sprintf("backend %s is a NodePort or hostPort, so connections to it fail while this "+
+					"host holds the VIP", backend)
 			case state == portSilent && backend.Port() >= firstNodePort && backend.Port() <= lastNodePort:
 				finding.State = sysctl.Note
-				finding.Detail = fmt.Sprintf("nothing listens at backend %s; if it is a NodePort, the holder's share of the connections fails", backend)
+				finding.Detail = fmt.Sprintf("nothing is listening on backend %s. If it is a NodePort, connections to it will fail while "+
+					"this host holds the VIP", backend)
 			default:
 				continue
 			}

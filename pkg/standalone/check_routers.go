@@ -35,9 +35,11 @@ func (c *Content) findRouters(own []netip.Addr, route routeLookup) (findings []s
 		}
 		if router := routerBetween(c.Hosts[this], peer, route); router.IsValid() {
 			findings = append(findings, sysctl.Finding{
-				What: "host " + peer.Addresses[0].String(), State: sysctl.NeedsYou, Why: "hosts ignore messages that have passed a router",
-				Detail: fmt.Sprintf("the route to it leads through router %s, so both hosts can be MASTER", router),
-				Remedy: "list the hosts by their addresses in a common LAN or VLAN. Without one, announce the VIPs by BGP, or keep keepalived",
+				What: "host " + peer.Addresses[0].String(), State: sysctl.NeedsYou, Why: "hosts must be on the same LAN, because they " +
+					"ignore election messages that crossed a router",
+				Detail: fmt.Sprintf("that host is behind router %s, so both hosts can become MASTER at the same time", router),
+				Remedy: "in hosts, use addresses that are on the same LAN or VLAN. " +
+					"If the hosts do not share one, announce the VIPs over BGP, or keep using keepalived",
 			})
 		}
 	}

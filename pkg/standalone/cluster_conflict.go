@@ -11,8 +11,8 @@ func (s Status) WithConflicts(clusterVIPs []netip.Addr) Status {
 	inCluster := model.SetOf(model.Map(clusterVIPs, netip.Addr.String))
 	s.VIPs = model.Map(s.VIPs, func(vip VIPStatus) VIPStatus {
 		if inCluster[vip.Address] {
-			vip.Conflict = "a Service or ConfigMap of this host's cluster has the same address, and the two cannot share it: " +
-				"find it with kubectl fairlead status, and give it another address"
+			vip.Conflict = "a Service or ConfigMap in this host's Kubernetes cluster uses the same address. " +
+				"Find it with kubectl fairlead status, and change its address"
 		}
 		return vip
 	})

@@ -43,14 +43,14 @@ func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 // CheckScripts finds the scripts of this host that run, but cannot have their intended effect. Each gets a note, and a
 // certain failure also gets a finding.
 func (c *Content) CheckScripts() (notes []string, failures []sysctl.Finding) {
-	const remedy = "let a check without a weight exit with status 1 instead"
+	const remedy = "run the script as a host check without a weight, and make it exit with status 1 instead of stopping keepalived"
 	own, _ := localAddresses() // CheckCommands reports the error
 	for _, stop := range track.FindStops(c.HostFile, own) {
-		notes = append(notes, stop.Script+" seems to stop keepalived, which moves no VIP of fairlead-lb: "+remedy)
+		notes = append(notes, stop.Script+" appears to stop keepalived, which does not move a VIP of fairlead-lb. To move the VIP, "+remedy)
 		if stop.Certain {
 			failures = append(failures, sysctl.Finding{
-				What: "host checks", State: sysctl.NeedsYou, Why: "only the exit status of a check moves a VIP",
-				Detail: stop.Script + " stops keepalived, so the VIP would stay with a dead server", Remedy: remedy,
+				What: "host checks", State: sysctl.NeedsYou, Why: "a check script can only move a VIP through its exit status",
+				Detail: stop.Script + " stops keepalived, so the VIP would stay on this host when the server fails", Remedy: remedy,
 			})
 		}
 	}

@@ -37,7 +37,7 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 		}
 		test.Targets = append(test.Targets, way)
 		if way.Holder != "" && way.Holder != h.Name {
-			elsewhere[way.Holder] = errors.New("it has the VIP: run fairlead-lb test there")
+			elsewhere[way.Holder] = errors.New("that host holds the VIP. Run fairlead-lb test on it")
 		}
 	}
 	test.Ask = func(ctx context.Context, _ []string, question connectivity.Question) connectivity.Replies {

@@ -123,7 +123,7 @@ func socketPath(stateDir string) string { return filepath.Join(stateDir, "socket
 // Serve answers AskStatus, AskMove and AskTest on a socket in a directory until the context ends.
 func (c *Control) Serve(ctx context.Context, stateDir string) error {
 	if err := os.MkdirAll(stateDir, 0o755); err != nil {
-		return fmt.Errorf("make the directory for the state: %w; choose another with --state-dir", err)
+		return fmt.Errorf("cannot create the state directory: %w. Set --state-dir to a writable directory", err)
 	}
 	path := socketPath(stateDir)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -221,8 +221,8 @@ func request(
 	}}
 	response, err := client.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("ask the fairlead-lb of this host: %w (does it run? in a container, use "+
-			"docker exec CONTAINER fairlead-lb status)", err)
+		return nil, fmt.Errorf("cannot connect to fairlead-lb on this host (%w). Check that it is running and that you are root. "+
+			"If it runs in a container, run this command inside that container", err)
 	}
 	defer func() { _ = response.Body.Close() }() // the body is read
 	answer, err := io.ReadAll(response.Body)
@@ -230,7 +230,8 @@ func request(
 		return nil, fmt.Errorf("read the answer of fairlead-lb: %w", err)
 	}
 	if response.StatusCode == http.StatusNotFound {
-		return nil, errors.New("the running fairlead-lb is of an older release, and lacks this command: restart it")
+		return nil, errors.New("the running fairlead-lb is an older version that does not support this command. " +
+			"Restart it to use the installed version")
 	}
 	if response.StatusCode != http.StatusOK {
 		return nil, errors.New(strings.TrimSpace(string(answer)))

@@ -55,15 +55,15 @@ func Find(paths []string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("there is no %s: write one (see docs/tasks/standalone.md), or name another file "+
-		"with --config", strings.Join(paths, " and no "))
+	return "", fmt.Errorf("no configuration file found at %s. Create one (see docs/tasks/standalone.md), or specify its "+
+		"path with --config", strings.Join(paths, " or "))
 }
 
 // Read reads an lb.yaml or an alive.yaml. The error lists all mistakes.
 func Read(path string) (*Content, error) {
 	raw, err := load(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the VIPs: %w", err)
+		return nil, fmt.Errorf("cannot read the configuration file: %w", err)
 	}
 	return parse(path, raw)
 }

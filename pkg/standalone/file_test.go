@@ -66,10 +66,10 @@ vips: [{address: 198.51.100.1, announce: [BGP]}]
 
 func TestErrorsNameTheFileThatPeopleWrote(t *testing.T) {
 	for text, want := range map[string]string{
-		alive + "instances: []\n": "alive.yaml, line 3: instances: the field is also in line 1: remove one",
-		"hosts: []\nhosts: []\n":  "alive.yaml, line 2: hosts: the field is also in line 1: remove one",
-		"instances:\n":            "alive.yaml, line 1: instances: the list is empty: add a VIP",
-		alive + "  ipvs: {ips: [192.0.2.20], ports: [{raw_check: x}]}\n": "alive.yaml, line 3: instances[0].ipvs.ports[0].port: the field is missing: add it",
+		alive + "instances: []\n": "alive.yaml, line 3: instances: the field is already set on line 1. Remove the duplicate",
+		"hosts: []\nhosts: []\n":  "alive.yaml, line 2: hosts: the field is already set on line 1. Remove the duplicate",
+		"instances:\n":            "alive.yaml, line 1: instances: the list is empty. Add at least one VIP",
+		alive + "  ipvs: {ips: [192.0.2.20], ports: [{raw_check: x}]}\n": "alive.yaml, line 3: instances[0].ipvs.ports[0].port: required field is missing",
 	} {
 		path := filepath.Join(t.TempDir(), "alive.yaml")
 		write(t, path, text)

@@ -103,7 +103,7 @@ func (h *Host) statusOf(file *Content) Status {
 func (h *Host) describeRoutes(vip *v1alpha1.VIP) (text string, unrouted bool) {
 	routers, problems := h.Speaker.Route(vip)
 	if len(routers) == 0 {
-		return cmp.Or(problems, "this host has no router: list addresses in bgp, or add a default route"), true
+		return cmp.Or(problems, "this host has no BGP router. Set bgp[].addresses in the configuration file, or add a default route"), true
 	}
 	return strings.TrimSuffix("this host announces it to "+strings.Join(routers, ", ")+"; "+problems, "; "), false
 }
@@ -159,8 +159,8 @@ func (h *Host) Move(address, host string) error {
 		return err
 	}
 	if !vip.Spec.OnLAN() {
-		return fmt.Errorf("all hosts announce %s by BGP, so there is nothing to move: stop "+
-			"fairlead-lb on the host that shall get no connections", vip.Spec.Address)
+		return fmt.Errorf("cannot move %s, because every host announces it over BGP. "+
+			"To take traffic away from a host, stop fairlead-lb on that host", vip.Spec.Address)
 	}
 	return h.Elector.Move(vip.Name, host)
 }
@@ -169,7 +169,7 @@ func (h *Host) Move(address, host string) error {
 func findVIP(file *Content, address string) (*v1alpha1.VIP, error) {
 	addr, err := netip.ParseAddr(address)
 	if err != nil {
-		return nil, fmt.Errorf("%q is no IP address: name a VIP of %s", address, file.Path)
+		return nil, fmt.Errorf("%q is not an IP address. Specify the address of a VIP in %s", address, file.Path)
 	}
 	var known []string
 	for _, item := range file.VIPs {
@@ -178,5 +178,5 @@ func findVIP(file *Content, address string) (*v1alpha1.VIP, error) {
 		}
 		known = append(known, item.Spec.Address)
 	}
-	return nil, fmt.Errorf("%s is no VIP of %s: name one of %s", addr, file.Path, strings.Join(known, ", "))
+	return nil, fmt.Errorf("%s is not a VIP in %s. Specify one of %s", addr, file.Path, strings.Join(known, ", "))
 }

@@ -104,9 +104,10 @@ func describeFailingHolder(holder string, reports map[string]leaseless.Report) s
 	}
 	for _, host := range slices.Sorted(maps.Keys(reports)) {
 		if reports[host].Failure == "" && !reports[host].Pending {
-			return fmt.Sprintf("on the holder %s, %s. %s passes its checks: if the VIP stays, compare priorities, weights and preempt",
+			return fmt.Sprintf("on %s, which holds the VIP, %s. Host %s passes its checks. "+
+				"If the VIP does not move to it, check priorities, weight and preempt",
 				holder, failure, host)
 		}
 	}
-	return fmt.Sprintf("no host passes its checks, so %s keeps the VIP. Its %s", holder, failure)
+	return fmt.Sprintf("no host passes its checks, so %s keeps the VIP. On that host, %s", holder, failure)
 }

@@ -21,8 +21,8 @@ func TestTheLimitsAreOnTheWholeFile(t *testing.T) {
 	document := "---\nvips:\n- {address: 192.0.2.9, frontends: [&f {port: 80, backends: {addresses: " +
 		listOf(10, 100) + "}}" + strings.Repeat(", *f", 400) + "]}\n"
 	for want, text := range map[string]string{
-		"with the values of YAML aliases":       "hosts: [192.0.2.1]\n" + strings.Repeat(document, 20),
-		"4001 addresses of hosts and 1000 VIPs": "hosts: " + listOf(10, 4001) + "\ncontrolPlane: " + listOf(11, 1000),
+		"after YAML aliases":                    "hosts: [192.0.2.1]\n" + strings.Repeat(document, 20),
+		"host addresses (4001) and VIPs (1000)": "hosts: " + listOf(10, 4001) + "\ncontrolPlane: " + listOf(11, 1000),
 	} {
 		if _, err := parse("lb.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200v, want %q", err, want)
@@ -31,7 +31,7 @@ func TestTheLimitsAreOnTheWholeFile(t *testing.T) {
 }
 
 func TestAnEndlessFileIsRefused(t *testing.T) {
-	if _, err := Read("/dev/zero"); err == nil || !strings.HasSuffix(err.Error(), "write at most 4 MiB") {
+	if _, err := Read("/dev/zero"); err == nil || !strings.HasSuffix(err.Error(), "limit is 4 MiB") {
 		t.Error(err)
 	}
 }

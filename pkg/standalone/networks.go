@@ -41,7 +41,7 @@ func (h *Host) RouteNetworks(ctx context.Context, sync func(map[model.Binding]ne
 		}
 		_, err := sync(want)
 		if err != nil && failure == nil {
-			klog.FromContext(ctx).Error(err, "Cannot route the network of a VIP, will retry")
+			klog.FromContext(ctx).Error(err, "Cannot add the route for a VIP's subnet, will retry")
 		}
 		synced = want
 		syncedAt = time.Now()

@@ -57,7 +57,7 @@ type aliveVIP struct {
 const lbHeader = `# Converted from %s. Every host needs the same file.
 `
 
-const lbSchedulers = `# With "scheduler: mh", the default, connections survive when a VIP moves.
+const lbSchedulers = `# To keep connections open when a VIP moves, use "scheduler: mh" (the default).
 `
 
 // IsAlive reports whether a file is an alive.yaml. Only an alive.yaml has the field instances, which
@@ -85,7 +85,7 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	}
 	a.Read(data, &content)
 	if len(content.Instances) == 0 && a.Err() == nil {
-		a.Add("instances", "the list is empty: add a VIP")
+		a.Add("instances", "the list is empty. Add at least one VIP")
 	}
 	for i, instance := range content.Instances {
 		a.convertInstance(fmt.Sprintf("instances[%d]", i), instance)
@@ -117,12 +117,12 @@ var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])
 
 // describeNotAlive says what Alive reads, and what to do with the file of another program.
 func describeNotAlive(data []byte) string {
-	text := "the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. " +
-		"fairlead-lb convert also reads a keepalived.conf. For another file, such as haproxy.cfg, write an lb.yaml yourself " +
-		"(see docs/tasks/standalone.md)"
+	text := "the file is not an alive.yaml, because it has no instances field. " +
+		"fairlead-lb convert reads only alive.yaml and keepalived.conf. " +
+		"For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)"
 	if bind := haproxyBind.FindSubmatch(data); bind != nil {
-		text += fmt.Sprintf(". fairlead-lb answers on VIPs only: add \"VIP:%s\" to controlPlane, and write "+
-			"VIP:%[1]s where clients use localhost:%[1]s or port %[1]s of a node", bind[1])
+		text += fmt.Sprintf(". fairlead-lb only accepts connections on VIPs. "+
+			"Add \"VIP:%s\" to controlPlane, and change clients that use localhost:%[1]s or port %[1]s of a node to VIP:%[1]s", bind[1])
 	}
 	return text
 }
@@ -193,22 +193,20 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 	}
 	a.parseAddress(path+".vip.vip", in.VIP.VIP)
 	if len(in.VIP.Peer) == 0 {
-		a.Add(path+".vip.peer", "the list is empty: write the addresses of all hosts that may hold "+
-			"the VIP")
+		a.Add(path+".vip.peer", "the list is empty. Add the address of each host that can hold the VIP")
 	}
 	for i, text := range in.VIP.Peer {
 		if addr := a.parseAddress(fmt.Sprintf("%s.vip.peer[%d]", path, i), text); addr.IsValid() {
 			a.addHost(addr)
 		}
 		if len(a.hosts) > maxPeers {
-			a.Add(path+".vip.peer", "the file has more than %d hosts: split it into several files", maxPeers)
+			a.Add(path+".vip.peer", "the file has more than %d hosts. Split it into several files", maxPeers)
 			break
 		}
 	}
 	if in.IPVS != nil {
 		if len(in.IPVS.IPs) == 0 || len(in.IPVS.Ports) == 0 {
-			a.Add(path+".ipvs", "ips or ports are missing: add them, or remove ipvs if servers of "+
-				"the host itself use the VIP")
+			a.Add(path+".ipvs", "ipvs needs both ips and ports. Add them, or remove ipvs if the VIP is for servers on the host itself")
 		}
 		for i, text := range in.IPVS.IPs {
 			a.parseAddress(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
@@ -216,7 +214,7 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 		// lb.yaml repeats the backends for each port.
 		a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports)
 		if a.backends > lbyaml.FileLimit.Values {
-			a.Add(path+".ipvs", "the ports of the file have more than %d servers together: remove some",
+			a.Add(path+".ipvs", "the file has more than %d servers across all ports. Remove some servers or ports",
 				lbyaml.FileLimit.Values)
 		}
 		for i, port := range in.IPVS.Ports {
@@ -229,22 +227,21 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 
 func (a *alive) noteUnused(in aliveInstance) {
 	if in.VIP.ID != nil {
-		a.note("vip.id has no effect: the address identifies the VIP")
+		a.note("vip.id is ignored, because a VIP is identified by its address")
 	}
 	if in.VIP.CheckInterval != nil || in.VIP.CheckTimeout != nil {
-		a.note("vip.check_interval and vip.check_timeout have no effect: hosts tell each other ten " +
-			"times a second that they work")
+		a.note("vip.check_interval and vip.check_timeout are ignored, because hosts exchange heartbeats ten times per second")
 	}
 	if in.KubeLock != nil || in.VIP.KubeLock != nil {
-		a.note("kube_lock has no effect: hosts need no API server to decide which one holds a VIP. " +
-			"Delete the kubeconfigs from the hosts")
+		a.note("kube_lock is ignored, because the hosts elect the holder of a VIP without an API server. " +
+			"Delete its kubeconfig files from the hosts")
 	}
 }
 
 func (a *alive) parseAddress(path, text string) netip.Addr {
 	addr, err := netip.ParseAddr(text)
 	if err != nil {
-		a.Add(path, "%q is not an IP address: write for example 192.0.2.10 or 2001:db8::10",
+		a.Add(path, "%q is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10",
 			yamlfile.Shorten(text))
 	}
 	return addr

@@ -65,7 +65,7 @@ func TestWordsWithoutMeaningForTheBalancingArePassedOver(t *testing.T) {
 			if err != nil || string(lb) != string(plain) {
 				t.Errorf("%s: error %v, result\n%s", word, err, lb)
 			}
-			if len(notes) != 1 || !strings.HasPrefix(notes[0], "alive.yaml: "+keyword+": left out, because ") {
+			if len(notes) != 1 || !strings.HasPrefix(notes[0], "alive.yaml: "+keyword+": ignored because ") {
 				t.Errorf("%s: notes %q", word, notes)
 			}
 		}

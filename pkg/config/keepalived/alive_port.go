@@ -28,7 +28,7 @@ func (a *alive) convertPort(path string, ips []string, in alivePort) aliveFronte
 	server.keyword = "real_server"
 	server.values = []string{netip.IPv4Unspecified().String()}
 	for _, s := range virtual.takeAll(server.keyword) {
-		f.reject(s, "the block is not used: list the server in ipvs.ips")
+		f.reject(s, "this block is not supported in alive.yaml. List the server in ipvs.ips instead")
 	}
 	delete(virtual.byKeyword, server.keyword)
 	virtual.add(server)
@@ -60,11 +60,11 @@ func (f *config) skipForAllServers(blocks scope) {
 		for _, s := range block.block {
 			switch {
 			case s.keyword == "weight" && s.takeValue(0) == "0":
-				f.reject(s, "with 0 no server would get connections: write a number from 1 to 65535")
+				f.reject(s, "with weight 0, no server would receive connections. Use a number from 1 to 65535")
 			case s.keyword == "weight":
-				f.skip(s, "left out, because all servers of a port have the same")
+				f.skip(s, "ignored because all servers of a port have the same weight")
 			case s.keyword == "ops":
-				f.skip(s, "left out, because all packets from one port of a client go to one backend")
+				f.skip(s, "ignored because fairlead-lb sends all packets from one client port to the same backend")
 			}
 		}
 	}

@@ -18,8 +18,8 @@ import (
 func (c *converter) parseFragment(path string, text lbyaml.Text) *statement {
 	root := &statement{place: place{path, text.LineOf(1)}}
 	if word := keywordInComment(text); word != "" {
-		c.problems.addAt(root.place, word+" is in a comment, which ends with the text: write the text as a "+
-			"block (|), with the comment in a line of its own")
+		c.problems.addAt(root.place, word+" is commented out, because YAML joined the lines of this value. "+
+			"Use a literal block (|), and put the comment on its own line")
 	}
 	p := &parser{converter: c, input: &budget{}, open: []*statement{root}}
 	for i, line := range strings.Split(text.Value, "\n") {
@@ -88,7 +88,7 @@ func suggestKeyword(word string) string {
 	known := slices.Sorted(maps.Keys(valueCounts))
 	isSimilar := func(keyword string) bool { return viprequest.Similar(word, keyword) }
 	if slices.Contains(known, word) || !slices.ContainsFunc(known, isSimilar) {
-		return "check the braces before it, or remove it"
+		return "check its spelling and the braces before it, or remove it"
 	}
 	return viprequest.Suggest(word, known)
 }

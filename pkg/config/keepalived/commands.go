@@ -17,7 +17,7 @@ type tracker struct {
 	check func() action
 }
 
-const onlyTheFirst = "left out, because keepalived uses only the first"
+const onlyTheFirst = "omitted because it is a duplicate, and keepalived uses only the first one"
 
 var weightBounds = bounds{-254, 254, 0}
 
@@ -37,7 +37,7 @@ func (f *config) findTrackers(keyword string, read func(*statement) action) map[
 func (f *config) skipUntracked() {
 	for _, s := range slices.Concat(f.root.byKeyword["vrrp_script"], f.root.byKeyword["vrrp_track_process"]) {
 		if !s.read && !s.reported {
-			f.skip(s, "left out, because no instance tracks it")
+			f.skip(s, "omitted because no vrrp_instance tracks it")
 		}
 	}
 }
@@ -46,7 +46,7 @@ func (f *config) skipUntracked() {
 func (f *config) readScript(s *statement) action {
 	script := s.take("script")
 	if script == nil {
-		f.skip(s, "left out, because keepalived skips a block without a script")
+		f.skip(s, "omitted because keepalived ignores a block without a script")
 		return action{}
 	}
 	timeout := f.number(s.take("timeout"), bounds{0, 3600, 0})
@@ -68,7 +68,7 @@ func (f *config) readScript(s *statement) action {
 func (f *config) readProcess(s *statement) action {
 	process := s.take("process")
 	if process.takeValue(0) == "" {
-		f.skip(s, "left out, because keepalived skips a block without a process")
+		f.skip(s, "omitted because keepalived ignores a block without a process")
 		return action{}
 	}
 	if process.takeValue(0) == "keepalived" {
@@ -84,9 +84,10 @@ func (f *config) readProcess(s *statement) action {
 	}
 	quorum := s.take("quorum")
 	if f.number(quorum, bounds{1, 65535, 1}) > 1 {
-		f.problems.add(quorum, "the check passes with one process: write a command that counts them")
+		f.problems.add(quorum, "a quorum is not supported, so the converted check passes as long as one process runs. "+
+			"Replace it with a command that counts the processes")
 	}
-	f.advice.add(process, "the hosts need the program pgrep, which looks for the process once a second")
+	f.advice.add(process, "the converted check runs pgrep once per second. Make sure that pgrep is installed on all hosts")
 	return action{Command: command, Weight: f.number(s.take("weight"), weightBounds), from: process}
 }
 
@@ -94,7 +95,7 @@ func (f *config) readProcess(s *statement) action {
 func (f *config) readTracked(s *statement) (checks []action) {
 	for _, entry := range f.takeTracked(s, "track_interface") {
 		if s.keyword == "vrrp_instance" && entry.keyword == s.take("interface").takeValue(0) {
-			f.skip(entry, "left out, because keepalived skips the instance's own interface in this list")
+			f.skip(entry, "omitted because keepalived ignores the instance's own interface in this list")
 			continue
 		}
 		checks = f.appendCheck(checks, entry, action{Interface: entry.keyword, from: entry}, false)
@@ -117,7 +118,7 @@ func (f *config) takeTracked(s *statement, keyword string) (entries []*statement
 		case seen[entry.keyword]:
 			f.skip(entry, onlyTheFirst)
 		case len(entry.values) > 0 && !hasWeight:
-			f.skip(entry, "left out, because keepalived skips a line that is neither NAME nor NAME weight NUMBER")
+			f.skip(entry, "omitted because keepalived ignores lines that are not in the format \"NAME\" or \"NAME weight NUMBER\"")
 		default:
 			seen[entry.keyword] = true
 			entries = append(entries, entry)
@@ -128,7 +129,7 @@ func (f *config) takeTracked(s *statement, keyword string) (entries []*statement
 
 func (f *config) appendTracker(checks []action, entry *statement, t *tracker) []action {
 	if t == nil || t.from.order > entry.order {
-		f.skip(entry, "left out, because keepalived skips a check that is not defined above this line")
+		f.skip(entry, "omitted because keepalived ignores a check that is not defined earlier in the file")
 		return checks
 	}
 	t.from.read = true
@@ -150,7 +151,7 @@ func (f *config) appendCheck(checks []action, entry *statement, check action, re
 		}
 	}
 	if reversed {
-		f.problems.add(entry, "a check cannot be reversed: write an entry of hostChecks whose command has the opposite exit status")
+		f.problems.add(entry, "reverse is not supported. Add an entry to hostChecks with a command that returns the opposite exit status")
 		return checks
 	}
 	return append(checks, check)
@@ -170,7 +171,8 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 				continue
 			}
 			if user := s.takeValue(1); user != "" && user != "root" {
-				f.advice.add(s, "%q is a user, as in keepalived. If you meant an argument, put the whole command in quotes", yamlfile.Shorten(user))
+				f.advice.add(s, "%q is treated as a user name, as in keepalived. "+
+					"If you meant an argument, put the whole command in quotes", yamlfile.Shorten(user))
 			}
 			if state, single := strings.CutPrefix(keyword, "notify_"); single {
 				notify.States = []string{strings.ToUpper(state)}
@@ -192,14 +194,15 @@ var StopPattern = regexp.MustCompile(`(?m)^[^#\n]*\b((stop|killall|pkill)( +-\w+
 // watchPattern matches the usual ways in which a check looks for keepalived itself.
 var watchPattern = regexp.MustCompile(`\b(pidof|pgrep|is-active|status|(killall|pkill) +-0)( +-[-\w]+)* +keepalived(\.service)?($|[\s"';])`)
 
-const watchesKeepalived = "the check looks for keepalived, and fails once fairlead-lb has replaced it: remove the check"
+const watchesKeepalived = "this check tests whether keepalived is running, so it will always fail after the migration. Remove the check"
 
 // readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
 func (f *config) readCommand(s *statement) []string {
 	written := s.takeValue(0)
 	text := strings.TrimSpace(unescape(written)) // keepalived 2.2 reads escapes in the line, and again in the command
 	if strings.Contains(written, `\`) {
-		f.advice.add(s, "its backslashes are read twice, as in keepalived 2.2. The latest versions read them once, so compare the command")
+		f.advice.add(s, "backslashes in the command were unescaped twice, as in keepalived 2.2. "+
+			"Newer versions unescape them once, so verify the converted command")
 	}
 	if strings.HasPrefix(text, "<") { // keepalived gives "</dev/tcp/127.0.0.1/80" to a shell, and only bash knows that path
 		return []string{"/bin/bash", "-c", text}
@@ -210,16 +213,18 @@ func (f *config) readCommand(s *statement) []string {
 		return nil
 	}
 	if len(words) == 0 {
-		f.reject(s, "the command is empty: name a program")
+		f.reject(s, "the command is empty. Specify a program")
 		return nil
 	}
 	if i := slices.IndexFunc(words, operatorPattern.MatchString); i >= 0 {
-		f.advice.add(s, `%q is a plain argument, as in keepalived 2. For a shell write command: [/bin/sh, -c, "…"]`, yamlfile.Shorten(words[i]))
+		f.advice.add(s, `%q is passed as a plain argument, as in keepalived 2. To use a shell, set command to [/bin/sh, -c, "…"]`,
+			yamlfile.Shorten(words[i]))
 	}
 	if s.keyword == "script" && watchPattern.MatchString(text) {
 		f.problems.add(s, watchesKeepalived)
 	} else if StopPattern.MatchString(text) {
-		f.problems.add(s, "stopping keepalived moves no VIP of fairlead-lb: let a check without a weight exit with status 1 instead")
+		f.problems.add(s, "stopping keepalived does not move a VIP of fairlead-lb. "+
+			"Use a host check without a weight that exits with status 1 instead")
 	}
 	for i, word := range words {
 		words[i] = unescape(word)
@@ -239,8 +244,9 @@ func takeUser(s *statement, index int) string {
 func (f *config) userOrDefault(command *statement, user string) string {
 	user = cmp.Or(user, f.scriptUser)
 	if user == "" && f.global("enable_script_security") != nil {
-		f.advice.addAt(command.place, "the command runs as keepalived_script, because of enable_script_security. If the hosts lack that user, "+
-			"keepalived never ran the command: remove it, or name another user")
+		f.advice.addAt(command.place, "the command will run as user keepalived_script, because enable_script_security is set. "+
+			"If that user does not exist on the hosts, keepalived never ran the command. "+
+			"In that case, remove the command or set a different user")
 		return "keepalived_script"
 	}
 	if user == "" {

@@ -31,8 +31,8 @@ func (c *converter) noteDifferences(vip *lbVIP) {
 func (c *converter) adviseFailoverTimeout(advert *statement, silentSeconds float64) {
 	silence := time.Duration(silentSeconds * float64(time.Second)).Round(time.Millisecond)
 	nearest := min(max(silence, lbyaml.MinFailoverTimeout), lbyaml.MaxFailoverTimeout)
-	c.advice.add(advert, "keepalived lets a holder be silent for at least %v, and fairlead-lb replaces it after %v. "+
-		"To come closest to keepalived, add failoverTimeout: %v to lb.yaml", silence, lbyaml.DefaultFailoverTimeout, nearest)
+	c.advice.add(advert, "keepalived waits at least %v before a failover, but fairlead-lb waits %v. "+
+		"For the closest match, add \"failoverTimeout: %v\" to lb.yaml", silence, lbyaml.DefaultFailoverTimeout, nearest)
 }
 
 // differs names a row of the table "Differences" in docs/reference/keepalived.md that concerns the files.

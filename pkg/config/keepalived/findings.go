@@ -83,10 +83,10 @@ func (c *converter) reportUnread(parent *statement) {
 		switch {
 		case s.reported:
 		case s.overridden:
-			c.notes.add(s, "has no effect, because the same setting follows")
+			c.notes.add(s, "ignored because a later line overrides it")
 		case s.read:
 			if s.valuesRead < len(s.values) {
-				c.notes.add(s, "the line is ignored from word %d on, as in keepalived", s.valuesRead+2)
+				c.notes.add(s, "word %d and the rest of the line are ignored, as in keepalived", s.valuesRead+2)
 			}
 			c.reportUnread(s)
 		case s.misplaced && s.keyword == "nb_get_retry" && !c.fragments: // most tutorials have it in a TCP_CHECK
@@ -94,7 +94,7 @@ func (c *converter) reportUnread(parent *statement) {
 		case s.misplaced:
 			c.reportUnknown(parent, s)
 		case unsupported[s.keyword] != "" && c.fragments:
-			c.problems.add(s, "remove it from alive.yaml. In an lb.yaml, too, %s", unsupported[s.keyword])
+			c.problems.add(s, "this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that %s", unsupported[s.keyword])
 		case unsupported[s.keyword] != "":
 			c.problems.add(s, "%s", unsupported[s.keyword])
 		case different[s.keyword] != "":
@@ -112,15 +112,15 @@ func (c *converter) reportUnread(parent *statement) {
 // reportUnknown names a keyword that keepalived skips. It skips only that line, and not a block that begins there.
 func (c *converter) reportUnknown(parent, s *statement) {
 	if c.fragments {
-		c.problems.add(s, "the keyword is unknown in this place: %s", suggestKeyword(s.keyword))
+		c.problems.add(s, "unknown or misplaced keyword, %s", suggestKeyword(s.keyword))
 		return
 	}
 	isNested := parent.keyword != ""
 	hidesBlocks := s.has("vrrp_instance") || s.has("vrrp_script") || s.has("vrrp_sync_group") || s.has("virtual_server")
 	if (s.hasBraces && isNested) || hidesBlocks {
-		c.problems.add(s, "keepalived does not know this block here, and so misreads the lines after it: "+
-			"check its spelling and the braces before it")
+		c.problems.add(s, "keepalived does not recognize this block here, so it misreads the lines that follow. "+
+			"Check the spelling of the keyword and the braces before it")
 		return
 	}
-	c.notes.add(s, "left out, because keepalived skips a keyword that it does not know in this place")
+	c.notes.add(s, "omitted because keepalived ignores unknown or misplaced keywords")
 }

@@ -29,14 +29,15 @@ func (f *config) readHealthCheck(blocks scope, server netip.Addr, port int) (che
 		for _, s := range blocks[len(blocks)-1].takeAll(kind.keyword) {
 			f.output.spend(s.keyword)
 			if check != nil {
-				f.reject(s, "a backend has only one check: remove the others")
+				f.reject(s, "only one health check per backend is supported. Remove the extra checks")
 				continue
 			}
 			check = f.readChecker(slices.Concat(blocks, scope{s}), kind)
 			check.Port = cmp.Or(f.number(s.take("connect_port"), portBounds), port)
 			target := s.take("connect_ip")
 			if endpoint, _ := parseEndpoint(target.takeValue(0), ""); target != nil && endpoint.Addr() != server {
-				f.reject(target, "a check connects to the backend itself: let it answer at its own address")
+				f.reject(target, "fairlead-lb always sends health checks to the backend's own address. "+
+					"Make the backend answer them on that address")
 			}
 		}
 	}
@@ -68,16 +69,16 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 	urls := s.takeAll("url")
 	f.output.values += len(urls)
 	if len(urls) == 0 {
-		f.problems.add(s, "the check has no url: add url { path / }")
+		f.problems.add(s, "the check has no url. Add url { path / }")
 		return
 	}
 	for _, url := range urls[1:] {
-		f.reject(url, "a check requests only one page: remove the others")
+		f.reject(url, "only one url per health check is supported. Remove the extra url blocks")
 	}
 	url := urls[0]
 	check.Path = url.take("path").takeValue(0)
 	if check.Path == "" {
-		f.problems.add(url, "the path is missing: add path /")
+		f.problems.add(url, "the url block has no path. Add one, such as \"path /\"")
 	}
 	check.Host = slices.Concat(blocks, scope{url}).take("virtualhost").takeValue(0)
 	for _, codes := range url.takeAll("status_code") {
@@ -98,11 +99,12 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 	switch {
 	case quorum <= lightest:
 	case !virtual.has("sorry_server"):
-		f.notes.add(s, "left out, because keepalived goes on using the remaining servers if there is no sorry_server")
+		f.notes.add(s, "omitted because keepalived keeps using the remaining servers when there is no sorry_server")
 	case lightest == slices.Max(weights):
 		out.HealthCheck.Quorum = (quorum + lightest - 1) / lightest
 	default:
-		f.problems.add(s, "the weights differ, and lb.yaml counts backends: set healthCheck.quorum to their number")
+		f.problems.add(s, "keepalived adds up the weights of the servers, but lb.yaml counts backends, and these weights differ. "+
+			"Set healthCheck.quorum to the minimum number of healthy backends")
 	}
 	sorry := virtual.take("sorry_server")
 	if sorry == nil {
@@ -111,7 +113,7 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 	server, ok := parseEndpoint(sorry.takeValue(0), sorry.takeValue(1))
 	isLocal := server.Addr().IsLoopback() && !f.fragments // released files may have that
 	if !ok || isLocal {
-		f.reject(sorry, "a last resort needs an address that all hosts reach: write for example 192.0.2.80 8080")
+		f.reject(sorry, "the address is invalid or loopback. Use an address that all hosts can reach, such as 192.0.2.80 8080")
 		return
 	}
 	server = netip.AddrPortFrom(server.Addr(), cmp.Or(server.Port(), uint16(out.Port)))

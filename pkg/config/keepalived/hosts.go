@@ -25,7 +25,7 @@ func (f *config) readLink(instance *statement) *link {
 	device := instance.take("interface")
 	l := &link{from: instance, device: device.takeValue(0)}
 	if device != nil && l.device == "" {
-		f.reject(device, "the name is missing: write for example interface eth0")
+		f.reject(device, "the interface name is missing. Add it, as in \"interface eth0\"")
 	}
 	if s := instance.take("unicast_src_ip"); s != nil {
 		l.source = f.readHostAddress(s, s.takeValue(0))
@@ -42,7 +42,7 @@ func (f *config) readPeers(entry *statement) (peers []string) {
 	line := strings.Join(entry.takeWords(), " ")
 	for word := range strings.FieldsSeq(strings.ReplaceAll(line, ",", " ")) {
 		if word == "min_ttl" || word == "max_ttl" {
-			f.notes.add(entry, "the limits of the TTL are left out, because fairlead-lb does not use VRRP")
+			f.notes.add(entry, "min_ttl and max_ttl are omitted because fairlead-lb does not use VRRP")
 			break
 		}
 		if peer := f.readHostAddress(entry, word); peer != "" {
@@ -56,11 +56,11 @@ func (f *config) readPeers(entry *statement) (peers []string) {
 func (f *config) readHostAddress(s *statement, text string) string {
 	prefix, err := parsePrefix(text)
 	if err != nil {
-		f.problems.add(s, "%q is not an IP address: write the address of the host", yamlfile.Shorten(text))
+		f.problems.add(s, "%q is not an IP address. Use the IP address of the host", yamlfile.Shorten(text))
 		return ""
 	}
 	if !prefix.Addr().IsGlobalUnicast() {
-		f.notes.add(s, "left out, because lb.yaml needs addresses of hosts that are not link-local or loopback")
+		f.notes.add(s, "omitted because lb.yaml cannot identify a host by a link-local or loopback address")
 		return ""
 	}
 	return prefix.Addr().String()
@@ -77,12 +77,13 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 		for _, host := range named[i] {
 			hosts = appendNew(hosts, host)
 			if len(hosts) > maxHosts {
-				return nil, fmt.Errorf("%s: there are more than %d hosts: remove some peers", f.root.file, maxHosts)
+				return nil, fmt.Errorf("%s: there are more than %d hosts. Remove some peers", f.root.file, maxHosts)
 			}
 		}
 	}
 	if len(given) > 0 && len(hosts) > len(given) {
-		return nil, fmt.Errorf("the files name the host %s, which --hosts lacks: list all hosts by their unicast addresses", hosts[len(given)])
+		return nil, fmt.Errorf("the files refer to host %s, which is not in --hosts. "+
+			"Set --hosts to the unicast addresses of all hosts", hosts[len(given)])
 	}
 	fileOf := map[string]string{}
 	for i, f := range configs {
@@ -95,20 +96,20 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 		case i < len(given):
 			f.host = given[i].String()
 		default:
-			return nil, fmt.Errorf("%s does not name the address of its host: %s", f.root.file, addHosts)
+			return nil, fmt.Errorf("%s does not contain the address of its own host. %s", f.root.file, addHosts)
 		}
 		if other := fileOf[f.host]; other != "" {
-			return nil, fmt.Errorf("%s and %s both belong to the host %s: name one file for each host", other, f.root.file, f.host)
+			return nil, fmt.Errorf("%s and %s both belong to host %s. Specify only one file for each host", other, f.root.file, f.host)
 		}
 		fileOf[f.host] = f.root.file
 	}
 	if len(hosts) < 2 && len(given) == 0 {
-		return nil, fmt.Errorf("the files name no second host: %s", addHosts)
+		return nil, fmt.Errorf("the files mention only one host. %s", addHosts)
 	}
 	return hosts, nil
 }
 
-const addHosts = "add --hosts with an address of each host, in the order of the files, such as --hosts 192.0.2.1,192.0.2.2"
+const addHosts = "Set --hosts to the address of each host, in the same order as the files, for example --hosts 192.0.2.1,192.0.2.2"
 
 // chooseLink selects the network whose addresses name the hosts, and returns these addresses. Instances in other
 // networks name the same hosts by other addresses. A network with a known host is preferred, so that all files agree.
@@ -129,7 +130,8 @@ func (f *config) chooseLink(known []string) (hosts []string) {
 			hosts = append(hosts, l.peers...)
 			continue
 		}
-		f.notes.add(l.from, "its unicast addresses are left out, because lb.yaml names the hosts as another instance does")
+		f.notes.add(l.from, "the unicast addresses of this instance are omitted because lb.yaml identifies the hosts by the addresses of "+
+			"another instance")
 		l.peers = nil
 	}
 	return hosts

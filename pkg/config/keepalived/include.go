@@ -29,11 +29,12 @@ func (p *parser) include(s *statement, pattern string) error {
 			return fmt.Errorf("include %s: %w", yamlfile.Shorten(pattern), err)
 		}
 		if len(names) == 0 {
-			p.problems.add(s, "no file matches %s: copy the host's files, or remove the line if it has none", yamlfile.Shorten(pattern))
+			p.problems.add(s, "no file matches %s. Copy the included files from the host, or remove the line "+
+				"if there are none", yamlfile.Shorten(pattern))
 		}
 		for _, name := range names {
 			if path.IsAbs(pattern) {
-				p.notes.add(s, "read %s", name)
+				p.notes.add(s, "read the file %s", name)
 			}
 			if err := p.readFile(name); err != nil {
 				return err
@@ -79,7 +80,7 @@ func isHidden(name string) bool { return strings.HasPrefix(path.Base(name), ".")
 
 func (p *parser) readFile(name string) error {
 	if slices.Contains(p.files, name) || len(p.files) > maxDepth {
-		return fmt.Errorf("%s includes itself: change the pattern", name)
+		return fmt.Errorf("%s includes itself. Change the include pattern", name)
 	}
 	info, err := p.includes.Stat(name)
 	if err != nil {
@@ -89,7 +90,7 @@ func (p *parser) readFile(name string) error {
 		return nil
 	}
 	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is not a regular file: change the pattern", name)
+		return fmt.Errorf("%s is not a regular file. Change the include pattern", name)
 	}
 	file, err := p.includes.Open(name)
 	if err != nil {
@@ -118,7 +119,7 @@ func (p *parser) expandBraces(pattern string) (done []string, err error) {
 			expanded := match[1] + alternative + match[3]
 			p.input.spend(expanded)
 			if len(queue) > maxPatterns || p.input.err() != nil {
-				return nil, fmt.Errorf("include %s has too many alternatives: use a wildcard", yamlfile.Shorten(pattern))
+				return nil, fmt.Errorf("include %s expands to too many patterns. Use a wildcard instead", yamlfile.Shorten(pattern))
 			}
 			queue = append(queue, expanded)
 		}

@@ -133,7 +133,7 @@ func (f *config) readInstance(s *statement) *group {
 	for _, entry := range s.takeEntries("virtual_ipaddress") {
 		prefix, err := parsePrefix(entry.keyword)
 		if err != nil {
-			f.reject(entry, "this is not an IP address: write for example 192.0.2.10/24")
+			f.reject(entry, "this is not an IP address. Use an address such as 192.0.2.10/24")
 		}
 		if entry.reported {
 			continue
@@ -146,7 +146,7 @@ func (f *config) readInstance(s *statement) *group {
 	}
 	f.readPreemption(s, g)
 	if len(g.addresses) == 0 {
-		f.problems.add(s, "%s has no address: add virtual_ipaddress, or remove the instance", yamlfile.Shorten(name))
+		f.problems.add(s, "%s has no VIP. Add a virtual_ipaddress block, or remove the instance", yamlfile.Shorten(name))
 	}
 	return g
 }
@@ -162,7 +162,8 @@ func (f *config) skipOtherFamily(instance *statement) {
 			}
 			first = cmp.Or(first, prefix.Addr())
 			if prefix.Addr().Is4() != first.Is4() {
-				f.skip(entry, "left out, because keepalived skips an address of the other family, except in virtual_ipaddress_excluded")
+				f.skip(entry, "omitted because keepalived ignores addresses of a second IP family unless they are in "+
+					"virtual_ipaddress_excluded")
 			}
 		}
 	}
@@ -172,7 +173,7 @@ func (f *config) readPriority(s *statement) int {
 	possible := bounds{1, ownerPriority, 100}
 	priority, err := strconv.Atoi(s.takeValue(0))
 	if err == nil && (priority < possible.least || priority > possible.most) {
-		f.skip(s, "left out, because keepalived uses 100 for a priority that is not from 1 to 255")
+		f.skip(s, "omitted because the value is not between 1 and 255. keepalived uses priority 100 in that case")
 		return possible.fallback
 	}
 	return f.number(s, possible)
@@ -183,7 +184,7 @@ func (f *config) readMasterDown(instance *statement, priority int) int {
 	advert := instance.take("advert_int")
 	interval, err := strconv.ParseFloat(cmp.Or(advert.takeValue(0), "1"), 64)
 	if inRange := interval > 0 && interval <= 255; err != nil || !inRange {
-		f.skip(advert, "left out, because it is no number of seconds up to 255")
+		f.skip(advert, "omitted because the value must be a number of seconds above 0 and up to 255")
 		interval = 1
 	}
 	global := scope(f.root.takeAll("global_defs")).take("vrrp_down_timer_adverts")
@@ -220,10 +221,11 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 		case "no_track", "use_vmac", "home", "nodad", "-nodad", "mngtmpaddr", "noprefixroute":
 			f.differs("options of an address")
 		case "peer", "autojoin":
-			f.problems.add(entry, "the line is not converted from %q on: write the address with dev as its only option", option)
+			f.problems.add(entry, "option %q and the rest of the line are not converted. Remove all options except dev", option)
 			return device
 		default:
-			f.notes.add(entry, "%q is left out, because keepalived skips it. Each address needs a line of its own", yamlfile.Shorten(option))
+			f.notes.add(entry, "%q is omitted because keepalived ignores it. "+
+				"If it is an address, put it on its own line", yamlfile.Shorten(option))
 		}
 	}
 	return device
@@ -233,7 +235,7 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 func (f *config) withoutWeighted(checks []action, where string) (kept []action) {
 	for _, check := range checks {
 		if check.Weight != 0 {
-			f.notes.add(check.from, "left out, because keepalived ignores a check with a weight %s", where)
+			f.notes.add(check.from, "omitted because keepalived ignores a check with a weight %s", where)
 			continue
 		}
 		kept = append(kept, check)

@@ -74,7 +74,8 @@ func Convert(in Input) (*Result, error) {
 		}
 		if !root.has("vrrp_instance") {
 			return nil, errors.Join(c.problems.asError(),
-				fmt.Errorf("%s has no vrrp_instance: name a keepalived.conf with a VIP, and copy its included files, too", file.Path))
+				fmt.Errorf("%s has no vrrp_instance. Specify a keepalived.conf that defines a VIP, and also copy the files "+
+					"that it includes", file.Path))
 		}
 		configs = append(configs, c.readConfig(root))
 	}
@@ -106,7 +107,7 @@ func (b *budget) spend(words ...string) {
 func (b *budget) err() error {
 	limit := lbyaml.FileLimit
 	if b.bytes > limit.MiB<<20 || b.values > limit.Values {
-		return fmt.Errorf("convert at most %d MiB and %d values at once", limit.MiB, limit.Values)
+		return fmt.Errorf("the limit is %d MiB and %d values", limit.MiB, limit.Values)
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func TestAnUnknownKeywordIsNamedWhereverItStands(t *testing.T) {
 				continue // one note covers that block, and keeps its content secret
 			}
 			in.Files[0].Text = []byte(strings.Join(slices.Insert(slices.Clone(lines), i, "novelty"), "\n"))
-			named := regexp.MustCompile(fmt.Sprintf("a.conf, line %d: novelty|without harm: .*novelty", i+1))
+			named := regexp.MustCompile(fmt.Sprintf("a.conf, line %d: novelty|need them: .*novelty", i+1))
 			if got := render(in); !named.MatchString(got) {
 				t.Errorf("%s, line %d: got\n%s", path, i+1, got)
 			}
@@ -136,14 +136,14 @@ func TestSettingsMeanWhatTheyMeanToKeepalived(t *testing.T) {
 		{"a master without a priority is the owner", "state MASTER", "{192.0.2.1: 255, 192.0.2.2: 254}"},
 		{"the owner ignores weights", "priority 255\ntrack_interface { eth1 weight 2 }", "ignores a check with a weight"},
 		{"a lone backup has a master", "state BACKUP", "  hosts: [192.0.2.2, 192.0.2.1]"},
-		{"weights need preemption", "nopreempt\ntrack_interface { eth1 weight -50 }", "do not move the VIP"},
+		{"weights need preemption", "nopreempt\ntrack_interface { eth1 weight -50 }", "will not move the VIP"},
 		{"quotes protect comments and braces", `notify_stop "/bin/x #{ !}"`, `[/bin/x, '#{', '!}']`},
 		{"a backslash protects a comment", `notify_stop /bin/a\#b#c`, `[/bin/a#b]`},
 		{"escapes", `notify_stop "/bin/x f\x69l\145 '\"a b\"' \\t\cA"`, `[/bin/x, file, '"a b"', "\t\x01"]`},
 		{"escaped quotes hold words together", `notify_stop "/bin/sh -c \"a b\""`, `[/bin/sh, -c, a b]`},
-		{"an unquoted argument has a note", `notify_stop /bin/x stop`, `"stop" is a user`},
+		{"an unquoted argument has a note", `notify_stop /bin/x stop`, `"stop" is treated as a user`},
 		{"equal priorities have a note", "state MASTER\npriority 1", "any instance, equal priorities"},
-		{"an interface needs a name", "interface", "line 3: interface: the name is missing"},
+		{"an interface needs a name", "interface", "line 3: interface: the interface name is missing"},
 		{"single quotes", `notify_stop '/bin/x a'`, `[/bin/x, a]`},
 		{"an unquoted argument is a user", `notify_stop /bin/x a b`, `user: a:b`},
 		{"the first notification counts", "notify_stop /bin/a\nnotify_stop /bin/b", `[/bin/a]`},
@@ -163,21 +163,21 @@ func TestUnreadableFilesAreRefused(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"", "a.conf has no vrrp_instance"},
 		{"include conf.d/*", "a.conf, line 1: include: no file matches"},
-		{"\nscript \"a", "a.conf, line 2: a quote has no end"},
+		{"\nscript \"a", "a.conf, line 2: a quote is not closed"},
 		{"priority {{ priority }}", "placeholder"},
 		{"priority ${PRIORITY}", "placeholder"},
 		{"@a priority 1", "--config-ids"},
-		{"~SEQ(N, 1, 3) x", "write the repeated lines out"},
-		{"{", "a block has no keyword"},
+		{"~SEQ(N, 1, 3) x", "~SEQ and ~LST are not supported"},
+		{"{", "no keyword before {"},
 		{"include *.conf", "a.conf includes itself"},
 		{"include pipe", "not a regular file"},
-		{"include " + strings.Repeat("{a,b}", 30), "too many alternatives"},
-		{"$A=x $A\n$A", "a parameter contains itself"},
+		{"include " + strings.Repeat("{a,b}", 30), "too many patterns"},
+		{"$A=x $A\n$A", "a parameter refers to itself"},
 		{strings.Repeat("a {", 100), "nested more than"},
 		{strings.Repeat(" ", lbyaml.FileLimit.MiB<<20+1), "the input is too large"},
 		{"$A=" + long + "\n" + strings.Repeat("${A}", 1000), "the input is too large"},
 		{"vrrp_script s { script " + long + " }\n" + trackers.String(), "the result is too large"},
-		{instanceWith("unicast_peer { 192.0.2.3 }"), "192.0.2.3, which --hosts lacks"},
+		{instanceWith("unicast_peer { 192.0.2.3 }"), "192.0.2.3, which is not in --hosts"},
 	} {
 		if _, err := Convert(oneFile(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.40q: got %v, want %s", c.text, err, c.want)
@@ -189,9 +189,9 @@ func TestHostsAreNeverGuessed(t *testing.T) {
 	multicast := File{Path: "a.conf", Text: []byte(instanceWith(""))}
 	unicast := File{Path: "b.conf", Text: []byte(instanceWith("unicast_src_ip 192.0.2.1"))}
 	for want, files := range map[string][]File{
-		"a.conf does not name the address of its host": {unicast, multicast},
-		"the files name no second host":                {unicast},
-		"both belong to the host 192.0.2.1":            {unicast, unicast},
+		"a.conf does not contain the address": {unicast, multicast},
+		"the files mention only one host":     {unicast},
+		"both belong to host 192.0.2.1":       {unicast, unicast},
 	} {
 		if got := render(Input{Files: files}); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)

@@ -14,23 +14,25 @@ var onlyIn = map[string][]string{
 }
 
 // aboutKeepalived is also the reason for all settings of global_defs that no table lists.
-const aboutKeepalived = "it concerns only keepalived itself"
+const aboutKeepalived = "it only configures the keepalived process"
 
 const (
-	noMail         = "fairlead-lb sends no mail. Use its metrics, or notify"
+	noMail         = "fairlead-lb does not send email. Use its metrics or a notify command instead"
 	noCheckSetting = "fairlead-lb has no such setting for health checks"
 )
 
 // different has the keywords whose loss users may notice, and why they are left out. The manual has a row for each.
 var different = byKeyword([]explanation{
-	{"peer keepalives have no password. Admit UDP port 7476 only from the hosts", "authentication auth_hmac"},
-	{"fairlead-lb does not use VRRP. In strict mode keepalived may drop packets to the VIP; now they reach the host's servers",
+	{"the messages between fairlead-lb hosts are not authenticated. Allow UDP port 7476 only from the hosts", "authentication auth_hmac"},
+	{"fairlead-lb does not use VRRP. Packets to the VIP that keepalived's strict mode may have dropped now reach the servers on the host",
 		"vrrp_strict strict_mode"},
-	{"the VIP has the MAC address of its holder, and no interface of its own", "use_vmac use_vmac_addr vmac_xmit_base use_ipvlan"},
-	{"a host without a carrier on the VIP's interface always hands over", "dont_track_primary"},
-	{"fairlead-lb has metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
-	{"a host waits for the first result of a check, which applies whatever rise says", "init_fail"},
-	{"hosts share no connection table. With the scheduler mh, a connection survives a failover once its client sends", "lvs_sync_daemon lvs_sync_daemon_interface"},
+	{"fairlead-lb uses the MAC address of the host, and does not create an " +
+		"interface for the VIP", "use_vmac use_vmac_addr vmac_xmit_base use_ipvlan"},
+	{"a host always releases a VIP when the VIP's interface loses carrier", "dont_track_primary"},
+	{"fairlead-lb provides Prometheus metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
+	{"a host waits for the first result of each check, and applies it regardless of rise", "init_fail"},
+	{"hosts do not synchronize connection tables. With the mh scheduler, a connection resumes after a failover when the client sends " +
+		"its next packet", "lvs_sync_daemon lvs_sync_daemon_interface"},
 	{noMail, "smtp_alert smtp_alert_vrrp smtp_alert_checker notification_email"},
 	{noCheckSetting, "warmup hysteresis http_protocol enable_sni"},
 })
@@ -45,13 +47,13 @@ var unneeded = byKeyword([]explanation{
 	{"fairlead-lb has its own schedule for gratuitous ARP", `garp_group garp_master_delay garp_master_refresh
 		garp_master_repeat garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_extra_if vmac_garp_intvl`},
 	{noMail, "notification_email_from smtp_server smtp_connect_timeout smtp_helo_name"},
-	{"fairlead-lb always refuses programs that others may write", "enable_script_security"},
-	{"a new backend waits for its first check if whenAllFail is Closed, and not otherwise", "alpha"},
+	{"fairlead-lb never runs programs that other users can modify", "enable_script_security"},
+	{"whenAllFail decides this. If it is Closed, a new backend receives no traffic until its first check passes", "alpha"},
 	{"no converted health check uses it", `delay_loop connect_timeout retry nb_get_retry delay_before_retry virtualhost
 		inhibit_on_failure sorry_server`},
 	{noCheckSetting, `omega ha_suspend log_all_failures fast_recovery
 		tls_compliant sorry_server_inhibit delay fork_delay terminate_delay`},
-	{"the scheduler always works like this", "mh-port mh-fallback sh-fallback"},
+	{"the scheduler always behaves this way in fairlead-lb", "mh-port mh-fallback sh-fallback"},
 	{"IPVS does not need it", "nat_mask ip_family hashed"},
 })
 
@@ -60,29 +62,33 @@ var unsupported = byKeyword([]explanation{
 	{"fairlead-lb does not move routes or rules with a VIP. Set gateway on the VIP in lb.yaml (docs/tasks/gateway.md). " +
 		"For other routes, use a notify command, but note that fairlead-lb does not restore such a route if it is lost",
 		"virtual_routes virtual_rules"},
-	{"fairlead-lb manages only VIPs: move this to the host's network configuration",
+	{"fairlead-lb only manages VIPs. Move this setting to the host's network configuration",
 		"static_ipaddress static_routes static_rules track_group"},
-	{"there is no such check: write an entry of hostChecks with a command",
+	{"fairlead-lb does not support this kind of check. Add an entry with a command to hostChecks instead",
 		"track_file vrrp_track_file track_bfd bfd_instance quorum quorum_max param_match interface_up_down_delays"},
-	{"fairlead-lb has no VRFs: keep keepalived for this instance", "vrf"},
-	{"fairlead-lb stays in its network namespace: set NetworkNamespacePath in its unit", "net_namespace net_namespace_ipvs"},
-	{"there is no such setting: use ExecStartPre or ExecStopPost in the unit",
+	{"fairlead-lb does not support VRFs. Keep using keepalived for this instance", "vrf"},
+	{"fairlead-lb does not switch network namespaces. " +
+		"Set NetworkNamespacePath in its systemd unit instead", "net_namespace net_namespace_ipvs"},
+	{"fairlead-lb does not support this setting. Use ExecStartPre or ExecStopPost in its systemd unit instead",
 		"startup_script shutdown_script vrrp_startup_delay vrrp_delay_after_boot"},
-	{"there is no such setting: run ipvsadm --set at boot", "lvs_timeouts"},
-	{"there is no such notification: use notify, which reports MASTER, BACKUP, FAULT and STOP", `notify_deleted
+	{"fairlead-lb does not support this setting. Run ipvsadm --set at boot instead", "lvs_timeouts"},
+	{"fairlead-lb does not support this notification. Use notify, which reports the states MASTER, BACKUP, FAULT and STOP", `notify_deleted
 		notify_master_rx_lower_pri notify_priority_changes notify_fifo notify_fifo_script vrrp_notify_fifo
 		vrrp_notify_fifo_script lvs_notify_fifo lvs_notify_fifo_script`},
-	{"backends run no commands: if the command moves the VIP, write an entry of hostChecks instead",
+	{"fairlead-lb does not run commands when a backend changes state. " +
+		"If the command is meant to move the VIP, add an entry to hostChecks instead",
 		"notify_up notify_down quorum_up quorum_down"},
-	{"backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC",
+	{"fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead",
 		"MISC_CHECK SMTP_CHECK DNS_CHECK BFD_CHECK PING_CHECK FILE_CHECK"},
-	{"a check compares only the status code and a fixed text: set healthCheck.bodyContains",
+	{"health checks can only match the status code and a fixed string. Set healthCheck.bodyContains instead",
 		"digest regex regex_no_match regex_options regex_stack regex_min_offset regex_max_offset"},
-	{"the content of a UDP check is not converted: set healthCheck.payload and expectedReply",
+	{"the payload settings of UDP checks are not converted. Set healthCheck.payload and healthCheck.expectedReply by hand",
 		"payload require_reply min_reply_length max_reply_length"},
-	{"the kernel chooses the source of a check: let the backends admit the hosts' addresses", "bindto bind_if bind_port fwmark"},
-	{"checks have no client certificate, and one name: set healthCheck.host, verifyCertificate and caBundle", "SSL sni_name"},
-	{"fairlead-lb does not set this option of IPVS: remove it if you can do without",
+	{"the source of health checks cannot be configured. " +
+		"Allow connections from the hosts' addresses on the backends", "bindto bind_if bind_port fwmark"},
+	{"health checks do not support client certificates or a separate SNI name. " +
+		"Use healthCheck.host, verifyCertificate and caBundle for the other TLS settings", "SSL sni_name"},
+	{"fairlead-lb does not support this IPVS option. Remove it if you do not need it",
 		"sh-port flag-1 flag-2 flag-3 lthreshold persistence_engine persistence_granularity sorry_server_lvs_method"},
 })
 

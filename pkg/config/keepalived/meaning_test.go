@@ -2,6 +2,7 @@ package keepalived
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,6 +29,7 @@ func convert(t *testing.T, text string) *Result {
 func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
 	instance, server := instanceWith(""), serverWith("", "")
 	plain := convert(t, instance+server)
+	omitted := regexp.MustCompile("omitted because .*keepalived")
 	for name, text := range map[string]string{
 		"an unknown keyword":             instanceWith("prority 90") + server,
 		"an unknown block at the top":    "global_def {\nscript_user nobody\n}\n" + instance + server,
@@ -44,7 +46,7 @@ func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
 		"an empty virtual server":        instance + server + "virtual_server 192.0.2.200 80 {\n}",
 	} {
 		got := convert(t, text)
-		if string(got.YAML) != string(plain.YAML) || !strings.Contains(strings.Join(got.Notes, "\n"), "left out, because keepalived") {
+		if string(got.YAML) != string(plain.YAML) || !omitted.MatchString(strings.Join(got.Notes, "\n")) {
 			t.Errorf("%s: got\n%s%q", name, got.YAML, got.Notes)
 		}
 	}
@@ -87,20 +89,20 @@ func TestWhatKeepalivedImpliesIsWrittenOut(t *testing.T) {
 func TestAnotherMeaningNeedsADecision(t *testing.T) {
 	instance := instanceWith("")
 	for text, want := range map[string]string{
-		instance + serverWith("lb_kind NAT", ""):                 "no longer see the client's address",
-		instance + serverWith("sorry_server 192.0.2.80 80", ""):  "no longer sees the client's address",
-		instance + serverWith("protocol UDP\nops", ""):           "go to one backend",
-		instanceWith("virtual_ipaddress { 192.0.2.9 dev lo }"):   "no host takes a VIP on lo",
-		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines after it",
-		instanceWith(`notify_fault "systemctl stop keepalived"`): "moves no VIP",
+		instance + serverWith("lb_kind NAT", ""):                 "no longer see the client's IP address",
+		instance + serverWith("sorry_server 192.0.2.80 80", ""):  "no longer sees the client's IP address",
+		instance + serverWith("protocol UDP\nops", ""):           "go to the same backend",
+		instanceWith("virtual_ipaddress { 192.0.2.9 dev lo }"):   "cannot announce a VIP on lo",
+		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines that follow",
+		instanceWith(`notify_fault "systemctl stop keepalived"`): "does not move a VIP",
 
-		"vrrp_track_process c {\nprocess nginx\nweight 5\n}\n" + syncGroupWith("", "track_process { c }", ""): "one priority for all",
+		"vrrp_track_process c {\nprocess nginx\nweight 5\n}\n" + syncGroupWith("", "track_process { c }", ""): "one priority for the whole group",
 
 		definedScript + syncGroupWith("sync_group_tracking_weight", "track_script { web weight 5 }", "track_script { web weight 9 }"): "differ from",
 
-		"vrrp_script c {\nscript \"pidof keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"):      "looks for keepalived",
-		"vrrp_script c {\nscript \"killall -0 keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"): "looks for keepalived",
-		"vrrp_track_process c {\nprocess keepalived\n}\n" + instanceWith("track_process {\nc\n}"):       "looks for keepalived",
+		"vrrp_script c {\nscript \"pidof keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"):      "whether keepalived is running",
+		"vrrp_script c {\nscript \"killall -0 keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"): "whether keepalived is running",
+		"vrrp_track_process c {\nprocess keepalived\n}\n" + instanceWith("track_process {\nc\n}"):       "whether keepalived is running",
 	} {
 		if got := convert(t, text).Problems; len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("%shas the problems %q, want %q", text, got, want)
@@ -108,13 +110,13 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 	}
 	in := oneFile(instance + serverWith("", ""))
 	in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instance)})
-	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: another host") {
+	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: the block is missing") {
 		t.Errorf("a virtual server of one host becomes\n%s", got)
 	}
 }
 
 func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
-	const otherID, tooHigh = "its virtual_router_id differs from a.conf", "above 254"
+	const otherID, tooHigh = "virtual_router_id differs from a.conf", "above 254"
 	withID := func(id string) string { return "virtual_router_id " + id }
 	group := syncGroupWith("", withID("7"), withID("8"))
 	raised := func(priority string) string {
@@ -132,7 +134,7 @@ func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
 		{raised("100\npreempt_delay 30"), raised("98\npreempt_delay 30"), ""},
 		{raised("100\npreempt_delay 30"), raised("90"), ""},
 		{instanceWith("priority 101\npreempt_delay 30"), instanceWith(""), ""},
-		{raised("100\nstate MASTER\nnopreempt"), raised("98\nnopreempt"), "ignores its nopreempt because of state MASTER"},
+		{raised("100\nstate MASTER\nnopreempt"), raised("98\nnopreempt"), "ignores nopreempt here because of state MASTER"},
 		{raised("100\nstate BACKUP\nnopreempt"), raised("98\nnopreempt"), ""},
 		{raised("100\nstate MASTER"), raised("98"), ""},
 		{raised("252"), raised("249"), tooHigh},
@@ -193,8 +195,8 @@ func TestAnOrdinaryFileGetsFourNotesWithTheAdviceFirst(t *testing.T) {
 		"track_script { web weight -20 }\nnotify /bin/tell\nvirtual_ipaddress_excluded { 2001:db8::9/64 }")
 	got := convert(t, global+definedScript+instance+serverWith("lb_algo sh", "nb_get_retry 3"))
 	wanted := []string{
-		"an IPv6 VIP is on lo, and is not the source IP", "name the files of all hosts", "notification_email, authentication",
-		"without harm: nb_get_retry, nopreempt of a MASTER, router_id, smtp_server, virtual_router_id",
+		"adds IPv6 VIPs to lo", "pass the files of all hosts", "notification_email, authentication",
+		"need them: nb_get_retry, nopreempt with state MASTER, router_id, smtp_server, virtual_router_id",
 	}
 	if !slices.EqualFunc(got.Notes, wanted, strings.Contains) || !strings.Contains(string(got.YAML), "fall: 2") {
 		t.Errorf("got\n%s%s", got.YAML, strings.Join(got.Notes, "\n"))
@@ -215,8 +217,8 @@ func TestAChosenAdvertIntGetsANoteOnTheFailoverTimeout(t *testing.T) {
 		"advert_int 0.01":                    "150ms",
 	} {
 		got := convert(t, instanceWith("nopreempt\n"+settings))
-		_, rest, _ := strings.Cut(strings.Join(got.Notes, "\n"), "add failoverTimeout: ")
-		if advised, _, _ := strings.Cut(rest, " "); advised != want {
+		_, rest, _ := strings.Cut(strings.Join(got.Notes, "\n"), `add "failoverTimeout: `)
+		if advised, _, _ := strings.Cut(rest, `"`); advised != want {
 			t.Errorf("%q has the notes %q, want the timeout %q", settings, got.Notes, want)
 		}
 		if string(got.YAML) != string(plain.YAML) {

@@ -28,7 +28,8 @@ func (c *converter) mergeGroups(configs []*config, hosts []string) (vips []*lbVI
 				sets = append(sets, nil)
 			}
 			if slices.ContainsFunc(sets[n], func(m member) bool { return m.host == f.host }) {
-				c.problems.add(g.from, "its addresses already move with another instance: give each address one instance, alike in all files")
+				c.problems.add(g.from, "this instance shares addresses with another instance. "+
+					"Put each address in only one instance, and group the addresses the same way in all files")
 				continue
 			}
 			sets[n] = append(sets[n], member{*g, f.host})
@@ -62,8 +63,8 @@ func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
 func (c *converter) compareRouterIDs(first, other address) {
 	bothHaveOne := first.routerID != "" && other.routerID != ""
 	if bothHaveOne && first.routerID != other.routerID {
-		c.problems.add(other.from, "its virtual_router_id differs from %s, so keepalived binds the address on both hosts, and "+
-			"fairlead-lb on one: if you want that, write the same in all files", first.from.place)
+		c.problems.add(other.from, "virtual_router_id differs from %s. keepalived therefore assigns this address to both hosts, but "+
+			"fairlead-lb assigns it to only one. If one is enough, use the same virtual_router_id in all files", first.from.place)
 	}
 }
 
@@ -75,10 +76,11 @@ func (c *converter) checkHighestPriority(members []member) {
 		switch {
 		case m.priority == ownerPriority, m.bestPriority() == limit:
 		case len(highest) > 1:
-			c.problems.add(m.from, "its weights raise the priority above 254, where keepalived stops and lb.yaml does not: "+
-				"lower the priorities until each is at most 254 with its weights")
+			c.problems.add(m.from, "the weights can raise the priority above 254. "+
+				"keepalived caps it at 254 but fairlead-lb does not, so a different host may win. "+
+				"Lower the priorities so that priority plus weights is at most 254")
 		default:
-			c.notes.add(m.from, "its weights raise the priority to 255, where keepalived stops at 254")
+			c.notes.add(m.from, "the weights can raise the priority to 255 in fairlead-lb, whereas keepalived caps it at 254")
 		}
 	}
 }
@@ -98,10 +100,11 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 			vip.files++
 			c.compareRouterIDs(vip.source, a)
 			if a.Prefix != vip.source.Prefix || a.closed != vip.source.closed {
-				c.problems.add(a.from, "the prefix length or no_accept differs from %s: write the same in all files", vip.source.from.place)
+				c.problems.add(a.from, "the prefix length or no_accept differs from %s. "+
+					"Use the same settings in all files", vip.source.from.place)
 			}
 			if a.device == "lo" {
-				c.problems.add(a.from, "no host takes a VIP on lo: name the interface of the LAN instead")
+				c.problems.add(a.from, "fairlead-lb cannot announce a VIP on lo. Use the LAN interface instead")
 			}
 			if a.device != "" {
 				vip.Interfaces = appendNew(vip.Interfaces, a.device)
@@ -113,15 +116,16 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 			vip.MovesWith = vips[0].source.Addr().String()
 		}
 		if vip.files < len(members) {
-			c.problems.add(vip.source.from, "another host's instance lacks this address: list the same addresses in all files")
+			c.problems.add(vip.source.from, "this address is missing from the same instance on another host. "+
+				"List the same addresses in all files")
 		}
 		if vip.source.Addr().Is6() {
-			c.advice.addAt(vip.source.from.place, "an IPv6 VIP is on lo, and is not the source IP of its holder's own connections: "+
-				"adapt the scripts and firewalls that expect otherwise")
+			c.advice.addAt(vip.source.from.place, "fairlead-lb adds IPv6 VIPs to lo, and does not use them as the source address of the "+
+				"host's outgoing connections. Update any scripts or firewall rules that rely on keepalived's behavior")
 		}
 		if len(vip.Interfaces) > 1 {
-			c.advice.add(vip.source.from, "each host uses the first of %s that it has. If that is wrong for a host, "+
-				"change interfaces in its copy of lb.yaml", strings.Join(vip.Interfaces, ", "))
+			c.advice.add(vip.source.from, "the files use different interfaces (%s), and each host will use the first one that it has. "+
+				"If that is wrong for a host, edit interfaces in its copy of lb.yaml", strings.Join(vip.Interfaces, ", "))
 		}
 	}
 	return vips
@@ -157,8 +161,8 @@ func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed
 		}
 	}
 	if len(hosts) > 0 {
-		c.advice.add(model.from, "there is no file for %s, so the same settings and priority %d are assumed. "+
-			"For the real ones, name the files of all hosts", strings.Join(hosts, ", "), model.priority)
+		c.advice.add(model.from, "no file was given for %s, so the same settings and priority %d are assumed. "+
+			"To use the real settings, pass the files of all hosts", strings.Join(hosts, ", "), model.priority)
 	}
 	return assumed
 }
@@ -184,23 +188,24 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 		canOutrank := weighted && m.bestPriority() >= first.worstPriority()
 		switch {
 		case weighted && m.preempt && !first.preempt:
-			c.problems.add(first.from, "only some hosts have nopreempt, and in lb.yaml weights then move no VIP: "+
-				"remove the weights from hostChecks, or set preempt: true")
+			c.problems.add(first.from, "only some hosts have nopreempt. lb.yaml has one preempt setting for all hosts, and without "+
+				"preemption a weighted check never moves the VIP. Remove the weights from hostChecks, or set preempt to true")
 		case canOutrank && first.ignoresNopreempt && !m.preempt:
-			c.problems.add(first.from, "keepalived ignores its nopreempt because of state MASTER or priority 255, but obeys that of %s. "+
-				"lb.yaml has one setting, which also decides when a weight moves the VIP: "+
-				"write state BACKUP and a priority below 255, or remove nopreempt from all files, or remove the weights", m.from.place)
+			c.problems.add(first.from, "keepalived ignores nopreempt here because of state MASTER or priority 255, but applies it at %s. "+
+				"lb.yaml has one preempt setting for all hosts, which also decides whether a weighted check moves the VIP. "+
+				"Use state BACKUP and a priority below 255, remove nopreempt from all files, or remove the weights", m.from.place)
 		case canOutrank && differs:
-			c.problems.add(m.from, "its nopreempt or preempt_delay differs from %s, and lb.yaml has one setting, which also "+
-				"decides when a weight moves the VIP: write the same in all files, with state BACKUP, or remove the weights", first.from.place)
+			c.problems.add(m.from, "nopreempt or preempt_delay differs from %s. "+
+				"lb.yaml has one setting for all hosts, which also decides when a weighted check moves the VIP. "+
+				"Use the same settings and state BACKUP in all files, or remove the weights", first.from.place)
 		case differs:
 			c.differs("preemption that differs between hosts")
 		}
 	}
 	c.noteDifferences(vip)
 	if weighted && !weightsCanMove(members) {
-		c.advice.add(first.from, "as in keepalived, failed checks with a weight do not move the VIP, because of nopreempt or "+
-			"the distance of the priorities. To move it, remove the weights")
+		c.advice.add(first.from, "a failing check with a weight will not move the VIP, because nopreempt is set or the priorities are "+
+			"too far apart. keepalived behaves the same way. To move the VIP when a check fails, remove the weights")
 	}
 }
 

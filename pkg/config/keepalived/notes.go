@@ -12,12 +12,12 @@ import (
 // the specific ones stand out.
 func (c *converter) noteLines() []string {
 	rows := append([]string{"any instance"}, c.differences...)
-	general := "Before the move, admit UDP port 7476 from the hosts alone, and run fairlead-lb check on each. " +
-		"Read docs/reference/keepalived.md#differences for: " + strings.Join(rows, ", ")
+	general := "Before you migrate, allow UDP port 7476 only between the hosts, and run fairlead-lb check on each host. " +
+		"These rows of docs/reference/keepalived.md#differences apply to your configuration: " + strings.Join(rows, ", ")
 	lines := slices.Concat(c.advice.lines(), []string{general}, c.notes.lines())
 	if len(c.needless) > 0 {
 		keywords := strings.Join(slices.Sorted(maps.Keys(c.needless)), ", ")
-		lines = append(lines, "Left out without harm: "+strings.Map(yamlfile.Printable, keywords))
+		lines = append(lines, "Omitted because fairlead-lb does not need them: "+strings.Map(yamlfile.Printable, keywords))
 	}
 	return lines
 }
@@ -26,7 +26,7 @@ func (c *converter) noteLines() []string {
 func (c *converter) leaveOut(s *statement, why string) {
 	switch {
 	case c.fragments:
-		c.notes.add(s, "left out, because %s", why)
+		c.notes.add(s, "ignored because %s", why)
 	case different[s.keyword] != "":
 		c.differs(s.keyword)
 	default:

@@ -60,7 +60,7 @@ func (c *converter) parse(file File, includes Includes, input *budget) (*stateme
 
 func (p *parser) reportOpenBlocks() {
 	for _, block := range p.open[1:] {
-		p.problems.add(block, "the block has no end: check that the file is complete, and add }")
+		p.problems.add(block, "the block is not closed. Check that the file is complete, and add the missing }")
 	}
 }
 
@@ -114,10 +114,11 @@ func (p *parser) readLine(at place, line string, depth int) error {
 		return p.readSubstituted(at, replaced, depth+1)
 	}
 	if strings.HasPrefix(line, "~") {
-		return errors.New("~SEQ and ~LST are not converted: write the repeated lines out")
+		return errors.New("~SEQ and ~LST are not supported. Replace them with the lines that they expand to")
 	}
 	if templatePattern.MatchString(line) {
-		return errors.New("the line has a placeholder without a value: write the value, or convert the file that the template produces")
+		return errors.New("the line contains an unresolved template placeholder. " +
+			"Convert the rendered file instead, or replace the placeholder with its value")
 	}
 	if match := includePattern.FindStringSubmatch(line); match != nil {
 		return p.include(&statement{place: at, keyword: "include"}, strings.Trim(match[1], `"`))
@@ -146,7 +147,8 @@ func (p *parser) applyCondition(line string) (string, error) {
 		return line, nil
 	}
 	if p.main.ConfigID == "" {
-		return "", errors.New("the line depends on the name of the host: name the file once for each host, and add --config-ids NAME,NAME")
+		return "", errors.New("the line starts with @, so it depends on the hostname. " +
+			"Pass the file once for each host, and add --config-ids NAME,NAME")
 	}
 	negated := match[1] != ""
 	named := match[2] == p.main.ConfigID
@@ -162,13 +164,13 @@ func (p *parser) readPiece(at place, piece string) error {
 	case "":
 	case "{":
 		if p.last == nil {
-			return errors.New("a block has no keyword: write one before {")
+			return errors.New("there is no keyword before {. Add the keyword, or remove the brace")
 		}
 		if len(p.open) > maxDepth {
-			return fmt.Errorf("blocks are nested more than %d deep: close the earlier ones with }", maxDepth)
+			return fmt.Errorf("blocks are nested more than %d levels deep. Check for missing closing braces", maxDepth)
 		}
 		if takesValue := valueCounts[p.last.keyword][0] > 0; takesValue && p.last.keyword != "real_server" {
-			p.reject(p.last, "has a block, but needs only a value: remove the braces")
+			p.reject(p.last, "this keyword takes a value, not a block. Remove the braces")
 		}
 		p.last.hasBraces = true
 		p.open = append(p.open, p.last)
@@ -176,10 +178,10 @@ func (p *parser) readPiece(at place, piece string) error {
 	case "}":
 		p.last = nil
 		if len(p.open) == 1 && p.fragments {
-			return errors.New("} ends no block: remove it")
+			return errors.New("} has no matching opening brace. Remove it")
 		}
 		if len(p.open) == 1 {
-			p.notes.add(&statement{place: at, keyword: piece}, "ends no block, and is ignored, as in keepalived")
+			p.notes.add(&statement{place: at, keyword: piece}, "this brace has no matching opening brace and is ignored, as in keepalived")
 			return nil
 		}
 		p.open = p.open[:len(p.open)-1]

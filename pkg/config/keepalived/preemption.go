@@ -8,7 +8,7 @@ import (
 // readPreemption reads nopreempt and preempt_delay. keepalived ignores both in an instance that starts as the master.
 // Strict mode and the authentication AH let only the owner start so.
 func (f *config) readPreemption(instance *statement, g *group) {
-	const ignored = "left out, because keepalived ignores it with state MASTER or priority 255"
+	const ignored = "omitted because keepalived ignores it with state MASTER or priority 255"
 	strict := f.isStrict(instance)
 	startsAsMaster := g.master && !strict && !f.usesAH(instance, g)
 	alwaysPreempts := startsAsMaster || g.priority == ownerPriority
@@ -16,7 +16,7 @@ func (f *config) readPreemption(instance *statement, g *group) {
 		g.preempt = alwaysPreempts
 		if alwaysPreempts {
 			g.ignoresNopreempt = true
-			f.noteHarmless("nopreempt of a MASTER")
+			f.noteHarmless("nopreempt with state MASTER")
 		}
 	}
 	switch {
@@ -25,10 +25,10 @@ func (f *config) readPreemption(instance *statement, g *group) {
 		f.notes.add(instance.take("preempt_delay"), ignored)
 		g.preemptDelay = 0
 	case strict:
-		f.notes.add(instance.take("preempt_delay"), "left out, because keepalived ignores it in strict mode")
+		f.notes.add(instance.take("preempt_delay"), "omitted because keepalived ignores it in strict mode")
 		g.preemptDelay = 0
 	case !g.preempt:
-		f.notes.add(instance.take("preempt_delay"), "left out, because keepalived ignores it with nopreempt")
+		f.notes.add(instance.take("preempt_delay"), "omitted because keepalived ignores it with nopreempt")
 		g.preemptDelay = 0
 	}
 }

@@ -144,7 +144,7 @@ func (c *converter) numberAt(s *statement, index int, b bounds) int {
 	whole := math.Ceil(exact)
 	inRange := whole >= float64(b.least) && whole <= float64(b.most)
 	if err != nil || !inRange {
-		c.problems.add(s, "%q is not possible: write a number from %d to %d", yamlfile.Shorten(text), b.least, b.most)
+		c.problems.add(s, "%q is not valid. Use a number from %d to %d", yamlfile.Shorten(text), b.least, b.most)
 		return b.fallback
 	}
 	if whole != exact {

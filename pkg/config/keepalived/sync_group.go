@@ -11,7 +11,7 @@ import (
 func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 	members := f.takeMembers(s, free)
 	if len(members) == 0 {
-		f.skip(s, "left out, because the group has no instance")
+		f.skip(s, "omitted because the group has no instance")
 		return
 	}
 	membersHaveWeights := cmp.Or(s.take("sync_group_tracking_weight"), s.take("global_tracking")) != nil
@@ -22,7 +22,7 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 	for _, other := range members[1:] {
 		sameElection := other.priority == first.priority && other.preempt == first.preempt && other.preemptDelay == first.preemptDelay
 		if !sameElection {
-			f.notes.add(other.from, "takes its priority and preemption from the first instance of its group")
+			f.notes.add(other.from, "this instance now uses the priority and preemption settings of the first instance in its sync group")
 		}
 		first.addresses = append(first.addresses, other.addresses...)
 		first.devices = append(first.devices, other.devices...)
@@ -37,7 +37,7 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 	hasOwner := slices.ContainsFunc(members, func(g *group) bool { return g.priority == ownerPriority })
 	for _, check := range f.readTracked(s) {
 		if hasOwner && check.Weight != 0 {
-			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in a sync group with priority 255")
+			f.notes.add(check.from, "the weight is omitted because keepalived ignores it in a sync group with priority 255")
 			check.Weight = 0
 		}
 		first.checks = append(first.checks, check)
@@ -49,14 +49,15 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 func (f *config) takeMembers(s *statement, free map[string]*group) (members []*group) {
 	for _, list := range s.takeAll("group") {
 		if len(members) > 0 {
-			f.skip(list, "left out, because keepalived skips a second list of instances")
+			f.skip(list, "omitted because keepalived ignores a second list of instances")
 			continue
 		}
 		for _, entry := range list.block {
 			entry.read = true
 			for _, name := range entry.takeWords() {
 				if free[name] == nil {
-					f.notes.add(entry, "%s is no vrrp_instance, or is in a group already, and is ignored", yamlfile.Shorten(name))
+					f.notes.add(entry, "%s is ignored because it is not a vrrp_instance, or is already "+
+						"in a sync group", yamlfile.Shorten(name))
 					continue
 				}
 				members = append(members, free[name])
@@ -72,8 +73,8 @@ func (f *config) refuseUnequalWeights(members []*group) {
 	first := members[0].weightedChecks()
 	for _, other := range members[1:] {
 		if !slices.Equal(other.weightedChecks(), first) {
-			f.problems.add(other.from, "its checks with a weight differ from those of the first instance of its group, and lb.yaml "+
-				"has one priority for all: move these checks to the vrrp_sync_group")
+			f.problems.add(other.from, "the weighted checks of this instance differ from those of the first instance in its sync group, "+
+				"but lb.yaml has one priority for the whole group. Move these checks to the vrrp_sync_group")
 		}
 	}
 }
@@ -92,7 +93,7 @@ func (g *group) weightedChecks() (keys []string) {
 func (f *config) clearInterfaceWeights(checks []action) {
 	for i, check := range checks {
 		if check.Interface != "" && check.Weight != 0 {
-			f.notes.add(check.from, "the weight is left out, because keepalived ignores it in an instance of a sync group")
+			f.notes.add(check.from, "the weight is omitted because keepalived ignores it in an instance of a sync group")
 			checks[i].Weight = 0
 		}
 	}
@@ -102,8 +103,8 @@ func (f *config) clearInterfaceWeights(checks []action) {
 func (f *config) refuseWeightedProcesses(checks []action) (kept []action) {
 	for _, check := range checks {
 		if check.from.keyword == "process" && check.Weight != 0 {
-			f.problems.add(check.from, "its weight counts for one instance of a sync group, and lb.yaml has one priority for all: "+
-				"move track_process to the vrrp_sync_group")
+			f.problems.add(check.from, "the weight applies to only one instance of a sync group, but lb.yaml has one priority for the "+
+				"whole group. Move track_process to the vrrp_sync_group")
 			continue
 		}
 		kept = append(kept, check)

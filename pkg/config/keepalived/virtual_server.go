@@ -41,15 +41,16 @@ func (c *converter) addFrontends(out *lbFile, configs []*config) {
 				vip.Frontends = append(vip.Frontends, next)
 				vip.OpenPorts = !vip.source.closed
 			} else if !first.equal(next) {
-				c.problems.add(next.from, "differs from %s, and all hosts share one lb.yaml: write the same in all files. "+
-					"If each host serves only itself, use hostChecks instead", first.from.place)
+				c.problems.add(next.from, "the block differs from %s, but all hosts share one lb.yaml. "+
+					"Use the same settings in all files. If each host only forwards to itself, use hostChecks instead", first.from.place)
 			}
 		}
 	}
 	for _, vip := range out.VIPs {
 		for _, f := range vip.Frontends {
 			if files[service{f.vip, f.Protocol, f.Port}] < vip.files {
-				c.problems.add(f.from, "another host of the VIP lacks it, and all hosts share one lb.yaml: write the same in all files")
+				c.problems.add(f.from, "the block is missing from the file of another host of this VIP, but all hosts share one lb.yaml. "+
+					"Add it to all files")
 			}
 		}
 	}
@@ -76,7 +77,7 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 	}
 	for _, s := range f.root.takeAll("virtual_server") {
 		if !s.has("real_server") {
-			f.skip(s, "left out, because keepalived skips a virtual server without a real_server")
+			f.skip(s, "omitted because keepalived ignores a virtual server without a real_server")
 			continue
 		}
 		for _, target := range f.readTargets(s, groups) {
@@ -84,7 +85,8 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 				return nil
 			}
 			if vips[target.Addr()] == nil {
-				f.reject(s, "no vrrp_instance has the address %s: add it to one, or remove the virtual server", target.Addr())
+				f.reject(s, "%s is not a VIP of any vrrp_instance. "+
+					"Add it to virtual_ipaddress, or remove the virtual server", target.Addr())
 				continue
 			}
 			if out := f.readVirtualServer(s, target); len(out.Backends.Addresses) > 0 {
@@ -95,7 +97,7 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 	}
 	for _, s := range f.root.byKeyword["virtual_server_group"] {
 		if len(s.block) > 0 && !s.block[0].read {
-			f.skip(s, "left out, because no virtual server uses it")
+			f.skip(s, "omitted because no virtual server uses it")
 		}
 	}
 	return frontends
@@ -107,7 +109,8 @@ func (f *config) readTargets(s *statement, groups map[string][]*statement) (targ
 		f.output.spend(address)
 		target, ok := parseEndpoint(address, port)
 		if !ok || target.Port() == 0 {
-			f.reject(at, "only one address with one port is converted, and no fwmark or range: write frontends, with endPort for many ports")
+			f.reject(at, "only a single address with a port can be converted, not a fwmark or a range. "+
+				"Add frontends to lb.yaml by hand, and use endPort for a port range")
 			return
 		}
 		targets = append(targets, target)
@@ -124,7 +127,7 @@ func (f *config) readTargets(s *statement, groups map[string][]*statement) (targ
 		add(entry, entry.keyword, entry.takeValue(0))
 	}
 	if len(targets) == 0 {
-		f.reject(s, "the group has no address with a port: list them in virtual_server_group")
+		f.reject(s, "the group has no entry with an address and a port. Add such entries to its virtual_server_group")
 	}
 	return targets
 }
@@ -156,13 +159,13 @@ func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend
 	}
 	weights := f.readRealServers(s, &out)
 	if len(weights) == 0 {
-		f.reject(s, "there is no usable real_server: add one, or remove the virtual server")
+		f.reject(s, "there is no usable real_server. Add one, or remove the virtual server")
 		return out
 	}
 	if out.HealthCheck != nil {
 		f.readQuorum(s, &out, weights)
 	} else if quorum := s.take("quorum"); quorum != nil {
-		f.skip(quorum, "left out, because no converted health check uses it")
+		f.skip(quorum, "omitted because no converted health check uses it")
 	}
 	return out
 }
@@ -183,9 +186,9 @@ func (f *config) readChoice(s *statement, choices ...string) string {
 		}
 	}
 	if f.fragments {
-		f.reject(s, "%q is not possible: use one of %s", yamlfile.Shorten(value), strings.Join(choices, ", "))
+		f.reject(s, "%q is not supported. Use one of %s", yamlfile.Shorten(value), strings.Join(choices, ", "))
 	} else {
-		f.skip(s, "left out, because keepalived skips a value other than "+strings.Join(choices, ", "))
+		f.skip(s, "omitted because keepalived ignores a value other than "+strings.Join(choices, ", "))
 	}
 	return ""
 }
@@ -194,7 +197,7 @@ func (f *config) readChoice(s *statement, choices ...string) string {
 func (f *config) keepMeaning(s *statement, out *frontend) {
 	if out.Protocol == "" {
 		out.Protocol = "UDP"
-		f.advice.add(s, "has no protocol, and so balances UDP, as in keepalived. If you meant TCP, add protocol TCP")
+		f.advice.add(s, "no protocol is set, so UDP is used, as in keepalived. If you meant TCP, add \"protocol TCP\"")
 	}
 	if out.HealthCheck != nil {
 		f.differs("a checked real server")
@@ -207,16 +210,18 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 		out.AffinitySeconds = max(out.AffinitySeconds, 1) // any affinity makes mh hash only the client's address
 	}
 	if ops := s.take("ops"); ops != nil && out.Protocol == "UDP" {
-		f.reject(ops, "all packets from one port of a client go to one backend: remove the line if you can do without")
+		f.reject(ops, "one-packet scheduling is not supported, so all packets from one client port go to the same backend. "+
+			"Remove the line if that is acceptable")
 	} else if ops != nil {
-		f.skip(ops, "left out, because keepalived ignores it except with UDP")
+		f.skip(ops, "omitted because keepalived only applies it to UDP")
 	}
 	if out.Forwarding == string(v1alpha1.ForwardMasquerade) {
-		f.problems.add(s, "NAT becomes Masquerade (SNAT), so the backends no longer see the client's address: keep that if they do not need it. "+
-			"Otherwise set forwarding: Direct and give them the VIP on lo, or set proxyProtocol")
+		f.problems.add(s, "NAT is converted to Masquerade (SNAT), so the backends no longer see the client's IP address. "+
+			"If they do not need it, keep the result. Otherwise, set forwarding to Direct and add the VIP to lo on the backends, or "+
+			"set proxyProtocol")
 	} else if out.HealthCheck != nil && len(out.HealthCheck.LastResort) > 0 {
-		f.problems.add(s.take("sorry_server"), "a last resort gets connections to its own address by Masquerade (SNAT), and no longer sees "+
-			"the client's address: keep lastResort if it can do without, or remove it")
+		f.problems.add(s.take("sorry_server"), "this server is converted to lastResort, which uses Masquerade (SNAT) to the server's own "+
+			"address, so it no longer sees the client's IP address. If that is not acceptable, remove lastResort")
 	}
 }
 
@@ -236,7 +241,7 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 		f.output.spend(s.takeValue(0), s.takeValue(1))
 		server, ok := parseEndpoint(s.takeValue(0), s.takeValue(1))
 		if !ok {
-			f.reject(s, "%q is not an address with a port: write for example 192.0.2.20 80", yamlfile.Shorten(strings.Join(s.values, " ")))
+			f.reject(s, "%q is not an IP address and a port. Use a value such as 192.0.2.20 80", yamlfile.Shorten(strings.Join(s.values, " ")))
 			continue
 		}
 		if seen[server] {
@@ -249,8 +254,8 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 			first = settings
 		}
 		if !reflect.DeepEqual(settings, first) {
-			f.problems.add(s, "its port, forwarding, limit or check differs from the first real_server, "+
-				"and all backends of a frontend share these: write the same for all")
+			f.problems.add(s, "the port, forwarding method, connection limit or health check differs from the first real_server, but all "+
+				"backends of a frontend share these settings. Use the same settings for every real_server")
 		}
 		weight := f.number(scope{virtual, s}.take("weight"), bounds{0, math.MaxUint16, 1})
 		weights = append(weights, weight)
@@ -279,7 +284,7 @@ func (f *config) readServerSettings(blocks scope, server netip.AddrPort, fronten
 	}
 	settings.check = f.readHealthCheck(blocks, server.Addr(), settings.port)
 	if settings.forwarding != v1alpha1.ForwardMasquerade && settings.port != frontendPort {
-		f.notes.add(s, "its port counts only for the check, because DR and TUN change no port")
+		f.notes.add(s, "the port is only used for the health check, because DR and TUN cannot change the destination port")
 		settings.port = frontendPort
 	}
 	return settings
@@ -291,7 +296,7 @@ func (f *config) readForwarding(s *statement) v1alpha1.Forwarding {
 		return v1alpha1.ForwardDirect
 	case "TUN":
 		if kind := s.takeValue(2); kind != "" && kind != "ipip" {
-			f.reject(s, "there are no tunnels of type %s: let the backends accept IPIP", yamlfile.Shorten(kind))
+			f.reject(s, "tunnel type %s is not supported. Configure the backends to accept IPIP", yamlfile.Shorten(kind))
 		}
 		return v1alpha1.ForwardTunnel
 	}

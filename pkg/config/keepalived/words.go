@@ -8,7 +8,7 @@ import (
 	"unicode"
 )
 
-var errOpenQuote = errors.New("a quote has no end: close it in the same line")
+var errOpenQuote = errors.New("a quote is not closed. Add the closing quote on the same line")
 
 // cutComment returns a line without its comment. # and ! begin a comment, except after a backslash or in double quotes.
 func cutComment(line string) string {

@@ -49,7 +49,7 @@ func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGP
 		p.checkSource(path, entry, hosts)
 		name := cmp.Or(entry.Name, path)
 		if _, taken := passwords[name]; taken {
-			p.Add(path+".name", "%s is the name of an earlier entry: choose another", excerpt(name))
+			p.Add(path+".name", "the name %s is already used by another entry of bgp. Choose a different name", excerpt(name))
 		}
 		peers = append(peers,
 			&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: entry.BGPPeerSpec})
@@ -65,7 +65,8 @@ func (p *Problems) parseRouter(path, text string) netip.Addr {
 		return p.parseAddress(path, text)
 	}
 	if !interfacePattern.MatchString(addr.Zone()) {
-		p.Add(path, "%s is link-local: add the interface that leads to the router, as in %s%%eth0",
+		p.Add(path, "%s is a link-local address without an interface. "+
+			"Append the interface that connects to the router, for example %s%%eth0",
 			excerpt(text), addr.WithZone(""))
 	}
 	return addr
@@ -81,22 +82,21 @@ func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	switch {
 	case !source.IsValid():
 	case entry.SourceInterface != "":
-		p.Add(path, "%s and sourceInterface both choose the address from which sessions come: remove one "+
-			"of the two", source)
+		p.Add(path, "sourceAddress %s cannot be combined with sourceInterface. Remove one of the two fields", source)
 	case slices.ContainsFunc(entry.Addresses, func(router v1alpha1.RouterAddress) bool {
 		return strings.Contains(string(router), ":") != source.Is6()
 	}):
-		p.Add(path, "%s and all addresses must be of one family: write an entry for each family", source)
+		p.Add(path, "%s is not in the same IP family as the routers in addresses. Use a separate entry of bgp for each family", source)
 	case hosts > 1:
-		p.addNote(path, "only one host has %s: write its own address into the file of each host, or use "+
-			"sourceInterface", source)
+		p.addNote(path, "%s can be the source address of only one host. "+
+			"Use sourceInterface instead, or set a different sourceAddress in each host's file", source)
 	}
 }
 
 // checkRouterOnce records the path of a router in the file, or adds a note if an earlier entry has the router.
 func (p *Problems) checkRouterOnce(named map[netip.Addr]string, path string, router netip.Addr, subject string) {
 	if first := named[router]; first != "" {
-		p.addNote(path, "%s also in %s, and a router takes one session from a host: remove one of the two",
+		p.addNote(path, "%s also listed in %s. A router accepts only one session from each host, so remove one of the two",
 			subject, first)
 		return
 	}
@@ -106,28 +106,28 @@ func (p *Problems) checkRouterOnce(named map[netip.Addr]string, path string, rou
 // checkASN checks what the schema of an AS number says in CEL.
 func (p *Problems) checkASN(path string, asn *v1alpha1.ASN) {
 	if asn != nil && (*asn == 23456 || *asn == 65535) {
-		p.Add(path, "%d is reserved (RFC 6793, RFC 7300): use the AS number of your hosts or routers, or "+
-			"a private one (64512 to 65534)", *asn)
+		p.Add(path, "ASN %d is reserved (RFC 6793, RFC 7300). Use the ASN assigned to your hosts or routers, or a private ASN "+
+			"(64512 to 65534)", *asn)
 	}
 }
 
 // checkRoutes checks the settings for BGP of a VIP.
 func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 	if object.Spec.ByBGP() && len(f.Peers) == 0 {
-		p.Add(vip.path+".announce", "BGP needs routers: add bgp: [{localASN: 64512}] at the top, with the "+
-			"AS number of the hosts")
+		p.Add(vip.path+".announce", "no BGP router is configured. Add a top-level field such as \"bgp: [{localASN: 64512}]\", with the "+
+			"ASN of the hosts")
 	}
 	for _, peer := range f.Peers {
 		if slices.ContainsFunc(peer.Spec.Addresses, func(text v1alpha1.RouterAddress) bool {
 			router, err := netip.ParseAddr(string(text))
 			return err == nil && router == vip.addr
 		}) {
-			p.addNote(vip.addressPath, "%s is a router of %s, so no host takes it: choose an address that no "+
-				"machine has", vip.addr, peer.Name)
+			p.addNote(vip.addressPath, "no host will announce %s, because it is the address of a router in %s. "+
+				"Choose an unused address for the VIP", vip.addr, peer.Name)
 		}
 	}
 	if !object.Spec.OnLAN() && len(vip.Hosts) > 0 {
-		p.Add(vip.path+".hosts", "all hosts announce a VIP by BGP: remove the field")
+		p.Add(vip.path+".hosts", "hosts cannot be set for a BGP VIP, because every host announces it. Remove the field")
 	}
 	f.checkPeersOf(p, vip)
 	f.checkAggregate(p, vip)
@@ -143,8 +143,8 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 			valid = valid && err == nil
 		}
 		if !valid {
-			p.Add(indexPath(vip.path+".communities", i), "%s must be two numbers up to 65535 (64512:100), or "+
-				"three numbers up to 4294967295 (64512:1:100)", excerpt(string(community)))
+			p.Add(indexPath(vip.path+".communities", i), "%s is not a valid BGP community. "+
+				"Use two numbers up to 65535 (64512:100), or three numbers up to 4294967295 (64512:1:100)", excerpt(string(community)))
 		}
 	}
 }
@@ -153,8 +153,8 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 func (f *HostFile) checkPeersOf(p *Problems, vip fileVIP) {
 	for i, name := range vip.BGPPeers {
 		if _, exists := f.Passwords[name]; !exists {
-			p.Add(indexPath(vip.path+".bgpPeers", i), "%s is not the name of an entry of bgp: correct it, or add the "+
-				"field name to the entry", excerpt(name))
+			p.Add(indexPath(vip.path+".bgpPeers", i), "no entry of bgp is named %s. Correct the name, or set it in the name field of "+
+				"an entry of bgp", excerpt(name))
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
 		}
 	}
 	if i := slices.IndexFunc(inUse, route.Contains); i >= 0 {
-		p.Add(vip.path+".aggregate", "%s contains %s, the address of a host or router: raise the length, or "+
-			"take a VIP of another network", route, inUse[i])
+		p.Add(vip.path+".aggregate", "the aggregate route %s includes %s, which belongs to a host or router. "+
+			"Use a longer prefix, or a VIP in a different subnet", route, inUse[i])
 	}
 }

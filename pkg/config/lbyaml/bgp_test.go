@@ -59,23 +59,23 @@ vips:
 
 func TestMistakesAboutRoutersHaveRemedies(t *testing.T) {
 	for _, test := range []struct{ old, new, want string }{
-		{"localASN: 64512", "localASN: 65535", "line 2: bgp[0].localASN: 65535 is reserved"},
-		{"localASN: 64512", "asn: 1", "line 2: bgp[0].localASN: the field is missing: add it"},
+		{"localASN: 64512", "localASN: 65535", "line 2: bgp[0].localASN: ASN 65535 is reserved"},
+		{"localASN: 64512", "asn: 1", "line 2: bgp[0].localASN: required field is missing"},
 		{"192.0.2.254", "router", `line 2: bgp[0].addresses[0]: "router" is not an IP address`},
-		{"password: secret", "nodeSelector: {}", "line 2: bgp[0].nodeSelector: the field is about objects of a cluster"},
-		{`"64512:100"`, "no-export", `line 4: vips[0].communities[0]: "no-export" must be two numbers`},
-		{"announce: [BGP]", "announce: [BGP], hosts: [192.0.2.1]", "line 4: vips[0].hosts: all hosts announce a VIP by BGP"},
-		{"192.0.2.254", "'fe80::1'", `bgp[0].addresses[0]: "fe80::1" is link-local: add the interface`},
-		{"192.0.2.254", "'2001:db8::1%eth0'", "write a unicast address without a zone"},
+		{"password: secret", "nodeSelector: {}", "line 2: bgp[0].nodeSelector: this field is only supported in a Kubernetes cluster"},
+		{`"64512:100"`, "no-export", `line 4: vips[0].communities[0]: "no-export" is not a valid BGP community`},
+		{"announce: [BGP]", "announce: [BGP], hosts: [192.0.2.1]", "line 4: vips[0].hosts: hosts cannot be set for a BGP VIP"},
+		{"192.0.2.254", "'fe80::1'", `bgp[0].addresses[0]: "fe80::1" is a link-local address without an interface`},
+		{"192.0.2.254", "'2001:db8::1%eth0'", "is not a routable address"},
 		{"password: secret", "sourceAddress: eth0", `bgp[0].sourceAddress: "eth0" is not an IP address`},
-		{"password: secret", "sourceAddress: '2001:db8::1'", "2001:db8::1 and all addresses must be of one family"},
-		{"password: secret", "sourceAddress: 192.0.2.1, sourceInterface: lo", "remove one of the two"},
-		{"password: secret", "sourceInterface: 192.0.2.0/24", "write for example lo"},
-		{"password: secret", "name: a}, {localASN: 1, name: a", `bgp[1].name: "a" is the name of an earlier entry`},
-		{"[BGP]", "[BGP], bgpPeers: [core]", `vips[0].bgpPeers[0]: "core" is not the name of an entry of bgp`},
-		{"[BGP]", "[BGP], aggregate: {ipv4Length: 33}", "write a whole number from 0 to 32"},
-		{"[BGP]", "[BGP], aggregate: {ipv4Length: 4}", "vips[0].aggregate: 192.0.0.0/4 contains 192.0.2.1"},
-		{"bgp: [{localASN: 64512, addresses: [192.0.2.254], password: secret}]", "", "line 4: vips[0].announce: BGP needs routers"},
+		{"password: secret", "sourceAddress: '2001:db8::1'", "2001:db8::1 is not in the same IP family"},
+		{"password: secret", "sourceAddress: 192.0.2.1, sourceInterface: lo", "cannot be combined with sourceInterface"},
+		{"password: secret", "sourceInterface: 192.0.2.0/24", "such as lo"},
+		{"password: secret", "name: a}, {localASN: 1, name: a", `bgp[1].name: the name "a" is already used`},
+		{"[BGP]", "[BGP], bgpPeers: [core]", `vips[0].bgpPeers[0]: no entry of bgp is named "core"`},
+		{"[BGP]", "[BGP], aggregate: {ipv4Length: 33}", "an integer from 0 to 32"},
+		{"[BGP]", "[BGP], aggregate: {ipv4Length: 4}", "vips[0].aggregate: the aggregate route 192.0.0.0/4 includes 192.0.2.1"},
+		{"bgp: [{localASN: 64512, addresses: [192.0.2.254], password: secret}]", "", "line 4: vips[0].announce: no BGP router is configured"},
 	} {
 		_, err := ParseHostFile("lb.yaml", []byte(strings.Replace(hostsWithRouter, test.old, test.new, 1)))
 		if err == nil || !strings.Contains(err.Error(), test.want) {
@@ -88,12 +88,12 @@ func TestMistakesAboutRoutersHaveRemedies(t *testing.T) {
 func TestAMistakeAboutOneRouterLeavesTheFileValid(t *testing.T) {
 	for _, test := range []struct{ old, new, want string }{
 		{"secret}]", "secret}, {localASN: 64521, addresses: [192.0.2.254]}]",
-			"bgp[1].addresses[0]: 192.0.2.254 is also in bgp[0].addresses[0]"},
-		{"secret}]", "secret}, {localASN: 1}, {localASN: 2}]", "bgp[2]: the default gateways are also in bgp[1]"},
-		{"password: secret", "sourceAddress: 192.0.2.1", "only one host has 192.0.2.1"},
-		{"192.0.2.100", "192.0.2.100, aggregate: {}", "vips[1].aggregate: the field has no effect on 192.0.2.100"},
-		{"[BGP]", "[BGP], withdrawWithoutBackends: true", "there are no backends for 198.51.100.1"},
-		{"198.51.100.1", "192.0.2.254", "vips[0].address: 192.0.2.254 is a router of bgp[0], so no host takes it"},
+			"bgp[1].addresses[0]: 192.0.2.254 is also listed in bgp[0].addresses[0]"},
+		{"secret}]", "secret}, {localASN: 1}, {localASN: 2}]", "bgp[2]: the default gateways are also listed in bgp[1]"},
+		{"password: secret", "sourceAddress: 192.0.2.1", "sourceAddress: 192.0.2.1 can be the source address of only one host"},
+		{"192.0.2.100", "192.0.2.100, aggregate: {}", "vips[1].aggregate: this field has no effect on 192.0.2.100"},
+		{"[BGP]", "[BGP], withdrawWithoutBackends: true", "withdrawWithoutBackends: this field has no effect on 198.51.100.1"},
+		{"198.51.100.1", "192.0.2.254", "vips[0].address: no host will announce 192.0.2.254"},
 	} {
 		file, err := ParseHostFile("lb.yaml", []byte(strings.Replace(hostsWithRouter, test.old, test.new, 1)))
 		if err != nil {

@@ -24,13 +24,12 @@ func (p *Problems) parseAddress(path, text string) netip.Addr {
 	addr, err := netip.ParseAddr(text)
 	switch {
 	case err != nil:
-		p.Add(path, "%s is not an IP address: write for example 192.0.2.10 or 2001:db8::10",
+		p.Add(path, "%s is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10",
 			excerpt(text))
 	case addr.Is4In6():
-		p.Add(path, "%s is an IPv4-mapped IPv6 address: write %s", excerpt(text), addr.Unmap())
+		p.Add(path, "%s is an IPv4-mapped IPv6 address. Use %s instead", excerpt(text), addr.Unmap())
 	case addr.Zone() != "" || !addr.IsGlobalUnicast():
-		p.Add(path, "%s cannot be reached from other networks: write a unicast address without a "+
-			"zone", excerpt(text))
+		p.Add(path, "%s is not a routable address. Use a unicast address that is not loopback or link-local and has no zone", excerpt(text))
 	default:
 		return addr
 	}
@@ -42,13 +41,13 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 	paths := map[netip.Addr]string{}
 	for _, vip := range vips {
 		if first := paths[vip.addr]; first != "" && vip.addr.IsValid() {
-			p.Add(vip.addressPath, "%s is also the address of %s: write all its ports in one entry",
+			p.Add(vip.addressPath, "%s is already the address of %s. Put all ports of a VIP in one entry",
 				vip.addr, p.placeOf(first))
 		}
 		paths[vip.addr] = vip.path
 		p.checkGateway(vip)
 		if f.hasAddress(vip.addr) {
-			p.Add(vip.addressPath, "%s is the address of a host: choose an address that no machine has",
+			p.Add(vip.addressPath, "%s is the address of a host. Choose an unused address for the VIP",
 				vip.addr)
 		}
 	}
@@ -58,7 +57,7 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 			frontend := &vip.Frontends[i]
 			port, path := viprequest.PortString(*frontend), vip.frontendPath(i)
 			if ports[port] {
-				p.Add(path, "port %s is listed twice: remove one", port)
+				p.Add(path, "port %s is listed twice. Remove the duplicate", port)
 			}
 			ports[port] = true
 			p.checkPortRange(path, frontend, vip.Frontends[:i])
@@ -70,8 +69,8 @@ func (f *HostFile) checkVIPs(p *Problems, vips []fileVIP) {
 			p.checkProxyProtocol(path, frontend, vip.Frontends)
 			for j, text := range frontend.Backends.Addresses {
 				if addr, err := netip.ParseAddr(text); err == nil && paths[addr] != "" {
-					p.Add(indexPath(path+".backends.addresses", j), "%s is a VIP: write the address of a "+
-						"server", addr)
+					p.Add(indexPath(path+".backends.addresses", j), "%s is a VIP and cannot be a backend. "+
+						"Use the server's own address", addr)
 				}
 			}
 		}
@@ -86,7 +85,7 @@ func (p *Problems) checkGateway(vip fileVIP) {
 	case err != nil:
 		p.Add(vip.path+".gateway", "%v", err)
 	case router.Is4() != vip.addr.Is4() || router == vip.addr:
-		p.Add(vip.path+".gateway", "%s is no router for %s: write the %s address of the router on the VIP's link",
+		p.Add(vip.path+".gateway", "%s cannot be the gateway for %s. Use the %s address of the router on the VIP's subnet",
 			vip.Gateway, vip.addr, viprequest.FamilyOf(vip.addr))
 	}
 }
@@ -103,14 +102,14 @@ func (f *HostFile) checkFrontend(
 	f.checkBackends(p, path+".backends", vip, frontend)
 	if port := frontend.Backends.Port; port != 0 && port != frontend.Port &&
 		frontend.Forwarding != "" && frontend.Forwarding != v1alpha1.ForwardMasquerade {
-		p.Add(path+".forwarding", "%s cannot change the port from %d to %d: let the backends "+
-			"listen on port %[2]d, or use Masquerade", frontend.Forwarding, frontend.Port, port)
+		p.Add(path+".forwarding", "%s forwarding cannot change the port from %d to %d. "+
+			"Configure the backends to listen on port %[2]d, or use Masquerade", frontend.Forwarding, frontend.Port, port)
 	}
 	for i, text := range frontend.SourceRanges {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil || prefix.Addr().Is4() != vip.Is4() {
-			p.Add(indexPath(path+".sourceRanges", i), "%s is not a network of family %s: write a CIDR of "+
-				"this family, or remove it", excerpt(text), viprequest.FamilyOf(vip))
+			p.Add(indexPath(path+".sourceRanges", i), "%s is not an %s CIDR. Correct it, or remove it if it is meant for a VIP of the "+
+				"other IP family", excerpt(text), viprequest.FamilyOf(vip))
 		}
 	}
 	if frontend.HealthCheck == nil {
@@ -122,16 +121,17 @@ func (f *HostFile) checkFrontend(
 	}
 	transport := model.CheckType(frontend.HealthCheck.Type).Transport()
 	if frontend.HealthCheck.Port == 0 && frontend.IsRange() {
-		p.Add(path, "a port range has no port to check: set port to one on which the backends always listen")
+		p.Add(path, "the health check of a port range needs its own port. "+
+			"Set healthCheck.port to a port on which the backends always listen")
 	} else if frontend.HealthCheck.Port == 0 && model.Protocol(frontend.Protocol) != transport {
-		p.Add(path, "type %s cannot check a port of protocol %s: set port to one that the check can "+
-			"use", frontend.HealthCheck.Type, frontend.Protocol)
+		p.Add(path, "a health check of type %s cannot test a %s port. "+
+			"Set healthCheck.port to a port that supports this check", frontend.HealthCheck.Type, frontend.Protocol)
 	}
 	for i, text := range frontend.HealthCheck.LastResort {
 		addr, err := netip.ParseAddrPort(text)
 		if err != nil || addr.Port() == 0 || addr.Addr().Is4() != vip.Is4() {
-			p.Add(indexPath(path+".lastResort", i), "%s is not an address of family %s with a port: write "+
-				"one, or remove it", excerpt(text), viprequest.FamilyOf(vip))
+			p.Add(indexPath(path+".lastResort", i), "%s is not an %s address with a port. "+
+				"Use the format ADDRESS:PORT, or [ADDRESS]:PORT for IPv6", excerpt(text), viprequest.FamilyOf(vip))
 		}
 	}
 }
@@ -147,16 +147,17 @@ func (f *HostFile) checkBackends(
 				return a.Is4() == vip.Is4()
 			})
 		}) {
-			p.Add(path, "no host has an address of family %s: add one to hosts", viprequest.FamilyOf(vip))
+			p.Add(path, "kind Nodes uses the hosts as backends, but no host has an %s address. "+
+				"Add their addresses of this family to the top-level hosts list", viprequest.FamilyOf(vip))
 		}
 		if len(backends.Addresses) > 0 {
-			p.Add(path, "addresses are for kind Static: set kind to Static, or remove the field")
+			p.Add(path, "addresses can only be used with kind Static. Set kind to Static, or remove addresses")
 		}
 		backends.Weights = f.weightsOfHosts(p, path+".weights", backends.Weights)
 		return
 	}
 	if len(backends.Addresses) == 0 {
-		p.Add(path, "kind Static needs addresses: list the backends there")
+		p.Add(path, "no backends are listed. Add their IP addresses to backends.addresses")
 	}
 	// A tunnel can carry IPv6 packets to backends that have only IPv4 addresses.
 	isIPv6 := func(text string) bool { return strings.Contains(text, ":") }
@@ -169,14 +170,14 @@ func (f *HostFile) checkBackends(
 		switch {
 		case !addr.IsValid():
 		case addr.Is4() != want4:
-			p.Add(path, "%s is not of the VIP's family, %s: remove it, or write another VIP for it",
+			p.Add(path, "%s is not an %s address like the VIP. Remove this backend, or move it to a VIP of its own IP family",
 				addr, viprequest.FamilyOf(vip))
 		}
 		known = append(known, addr)
 	}
 	for text := range backends.Weights {
 		if addr, err := netip.ParseAddr(text); err != nil || !slices.Contains(known, addr) {
-			p.Add(path+".weights", "%s is not in addresses: add it there, or remove the weight",
+			p.Add(path+".weights", "%s has a weight but is not in backends.addresses. Add the address to that list, or remove its weight",
 				excerpt(text))
 		}
 	}
@@ -224,7 +225,7 @@ func checkConflicts(c *v1alpha1.HealthCheck) (messages []string) {
 func (p *Problems) checkPortRange(path string, frontend *v1alpha1.Frontend, earlier []v1alpha1.Frontend) {
 	for i := range earlier {
 		if other := &earlier[i]; other.Ports() != frontend.Ports() && other.Overlaps(frontend) {
-			p.Add(path, "%s overlaps %s: give each port to one frontend", frontend.Ports(), other.Ports())
+			p.Add(path, "%s overlaps %s. Change the ports so that each belongs to only one frontend", frontend.Ports(), other.Ports())
 		}
 	}
 	if !frontend.IsRange() || frontend.Backends == nil {
@@ -232,12 +233,13 @@ func (p *Problems) checkPortRange(path string, frontend *v1alpha1.Frontend, earl
 	}
 	switch {
 	case frontend.EndPort < frontend.Port:
-		p.Add(path+".endPort", "%d is below port %d: write the last port of the range", frontend.EndPort, frontend.Port)
+		p.Add(path+".endPort", "%d is lower than port %d. Set endPort to the last port of the range", frontend.EndPort, frontend.Port)
 	case frontend.Backends.Port != 0:
-		p.Add(path+".backends.port", "%d does not apply, because backends get each port of a range unchanged: remove the field",
+		p.Add(path+".backends.port", "backend port %d cannot be used with a port range, because ports in a range are forwarded "+
+			"unchanged. Remove the field",
 			frontend.Backends.Port)
 	case frontend.HealthCheck != nil && len(frontend.HealthCheck.LastResort) > 0:
-		p.Add(path+".healthCheck.lastResort", "a last resort has one port, and cannot serve a range: remove the field")
+		p.Add(path+".healthCheck.lastResort", "lastResort cannot be used with a port range, because it has only one port. Remove the field")
 	}
 }
 
@@ -253,11 +255,12 @@ func (p *Problems) checkProxyProtocol(path string, f *v1alpha1.Frontend, all []v
 	}
 	switch {
 	case f.Protocol != corev1.ProtocolTCP:
-		p.Add(path, "%s is for TCP, and the port has protocol %s: remove the field", f.ProxyProtocol, f.Protocol)
+		p.Add(path, "PROXY protocol %s requires TCP, but this frontend uses %s. Remove the field", f.ProxyProtocol, f.Protocol)
 	case slices.ContainsFunc(all, func(o v1alpha1.Frontend) bool {
 		return o.Overlaps(&v1alpha1.Frontend{Port: port, Protocol: f.Protocol})
 	}):
-		p.Add(path, "the relay needs port %d of the VIP for %s, and a frontend has it: use another port", port, f.ProxyProtocol)
+		p.Add(path, "port %d of the VIP is reserved for the PROXY protocol %s relay, but a frontend uses it. "+
+			"Move that frontend to a different port", port, f.ProxyProtocol)
 	}
 }
 
@@ -267,6 +270,6 @@ func (p *Problems) checkCombinations(path string, frontend v1alpha1.Frontend) {
 	port := compat.Of(&frontend)
 	for _, rule := range port.Rules(compat.Refused) {
 		found := port.Explain(rule)
-		p.Add(path+"."+rule.InFile.Field, "%s: %s", found.In(reason.OnHosts).Sentence(), rule.InFile.Remedy)
+		p.Add(path+"."+rule.InFile.Field, "%s. To fix this, %s", found.In(reason.OnHosts).Sentence(), rule.InFile.Remedy)
 	}
 }

@@ -27,7 +27,7 @@ func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
 		}
 		if host, isPort := strings.CutSuffix(entry, fmt.Sprintf(":%d", controlPlanePort)); isPort {
 			if _, err := netip.ParseAddr(host); err == nil { // 2001:db8::10:6443
-				p.Add(path, "%s may be an address, or an address with a port: write [%s]:%d or [%s]:%[3]d",
+				p.Add(path, "%s is ambiguous. Use [%s]:%d if the last part is the port, or [%s]:%[3]d if it belongs to the address",
 					entry, host, controlPlanePort, entry)
 			}
 		}

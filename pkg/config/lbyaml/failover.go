@@ -78,7 +78,7 @@ func (p *Problems) parseFailoverTimeout(text string) time.Duration {
 		return 0
 	}
 	if err != nil || timeout < MinFailoverTimeout || timeout > MaxFailoverTimeout {
-		p.Add("failoverTimeout", "%s is not possible: write a duration from 150ms to 60s, with its unit", excerpt(text))
+		p.Add("failoverTimeout", "%s is not a valid timeout. Use a duration from 150ms to 60s, including the unit", excerpt(text))
 	}
 	return timeout
 }
@@ -92,7 +92,7 @@ func (p *Problems) parseVIPAddress(path, text string) (netip.Addr, netip.Prefix)
 	}
 	network, err := netip.ParsePrefix(text)
 	if err != nil || network.Bits() == 0 {
-		p.Add(path, "%s has no valid prefix length: write one from 1 to %d, or only the address", excerpt(text), addr.BitLen())
+		p.Add(path, "%s has an invalid prefix length. Use a length from 1 to %d, or omit it", excerpt(text), addr.BitLen())
 	}
 	if network.IsSingleIP() {
 		return addr, netip.Prefix{}
@@ -114,8 +114,8 @@ func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
 		switch {
 		case len(fields) == 0 || !vip.addr.IsValid():
 		case slices.Contains(vip.Announce, v1alpha1.AnnounceBGP):
-			p.Add(vip.path+"."+fields[0], "the field is about the one holder of a VIP, and all hosts announce %s by BGP: "+
-				"remove it. To avoid hosts without a working server, use backends of kind Nodes with a healthCheck", vip.addr)
+			p.Add(vip.path+"."+fields[0], "this field only applies to a VIP with a single holder, but every host announces %s over BGP. "+
+				"Remove the field. To avoid hosts whose server is down, use backends of kind Nodes with a healthCheck", vip.addr)
 		case vip.MovesWith != "":
 			f.addFollower(p, vip, byAddr)
 		default:
@@ -136,15 +136,15 @@ func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*
 		fields = append(fields, "hosts")
 	}
 	for _, field := range fields {
-		p.Add(vip.path+"."+field, "%s moves with %s: write the field at that VIP", vip.addr, addr)
+		p.Add(vip.path+"."+field, "this field cannot be set on %s, which uses movesWith. Set it on VIP %s instead", vip.addr, addr)
 	}
 	switch leader := byAddr[addr]; {
 	case leader == nil || addr == vip.addr:
-		p.Add(path, "%s is no other VIP of this file: write the address of one", addr)
+		p.Add(path, "%s is not another VIP in this file. Set movesWith to the address of the VIP that this one should follow", addr)
 	case leader.MovesWith != "":
-		p.Add(path, "%s has movesWith itself: name a VIP without that field", addr)
+		p.Add(path, "%s uses movesWith itself. Set movesWith to a VIP that does not follow another VIP", addr)
 	case slices.Contains(leader.Announce, v1alpha1.AnnounceBGP):
-		p.Add(path, "all hosts announce %s by BGP: name a VIP with one holder", addr)
+		p.Add(path, "%s cannot be followed, because every host announces it over BGP. Set movesWith to a Layer 2 VIP", addr)
 	default:
 		name := viprequest.VIPName(vip.addr)
 		f.MovesWith[name] = viprequest.VIPName(addr)
@@ -158,17 +158,19 @@ func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
 		RequireChecks: vip.RequireHostChecks,
 	}
 	if vip.RequireHostChecks && !slices.ContainsFunc(vip.HostChecks, func(c fileHostCheck) bool { return c.Weight == 0 }) {
-		p.addNote(vip.path+".requireHostChecks", "no check can make a host give up %s: add an entry of hostChecks without a weight", vip.addr)
+		p.addNote(vip.path+".requireHostChecks", "this field has no effect, because %s has no host check without a weight. "+
+			"Add such a check to hostChecks", vip.addr)
 	}
 	if vip.PreemptDelaySeconds > 0 && !vip.Preempt {
-		p.addNote(vip.path+".preemptDelaySeconds", "the field has no effect: add preempt: true")
+		p.addNote(vip.path+".preemptDelaySeconds", "this field has no effect unless preempt is true. "+
+			"Set preempt to true, or remove the field")
 	}
 	for i, entry := range vip.HostChecks {
 		path := indexPath(vip.path+".hostChecks", i)
 		out.Checks = append(out.Checks, f.parseHostCheck(p, path, entry))
 		if entry.Weight != 0 && !vip.Preempt {
-			p.addNote(path+".weight", "without preempt, the holder keeps %s while this check fails: remove the weight, "+
-				"or add preempt: true", vip.addr)
+			p.addNote(path+".weight", "%s will not move when this check fails, because weights only take effect with preempt. "+
+				"Remove the weight, or set preempt to true", vip.addr)
 		}
 	}
 	for i, entry := range vip.Notify {
@@ -186,7 +188,7 @@ func (f *HostFile) parsePriorities(p *Problems, vip fileVIP) map[netip.Addr]int 
 			continue
 		}
 		if priorities[host.Addresses[0]] != 0 {
-			p.Add(path, "the host of %s is listed twice: remove one", text)
+			p.Add(path, "the host with address %s is listed twice. Remove the duplicate", text)
 		}
 		priorities[host.Addresses[0]] = vip.Priorities[text]
 	}
@@ -202,7 +204,7 @@ func (f *HostFile) parseHostAddress(p *Problems, path, text string) Host {
 		}
 	}
 	if addr.IsValid() {
-		p.Add(path, "%s is not the address of a host: add it to hosts at the top", addr)
+		p.Add(path, "%s is not in the top-level hosts list. Correct the address, or add it to that list", addr)
 	}
 	return Host{}
 }

@@ -166,7 +166,7 @@ func (f *HostFile) parseHostCheck(p *Problems, path string, entry fileHostCheck)
 		program := entry.Command[0]
 		subjects = append(subjects, program[strings.LastIndex(program, "/")+1:])
 	} else if entry.User != "" {
-		p.Add(path+".user", "%s has no command to run: remove the field", excerpt(entry.User))
+		p.Add(path+".user", "user %s is set, but the check has no command. Remove the user field", excerpt(entry.User))
 	}
 	if entry.Interface != "" {
 		probe.Interface = entry.Interface
@@ -176,7 +176,7 @@ func (f *HostFile) parseHostCheck(p *Problems, path string, entry fileHostCheck)
 		subjects = append(subjects, fmt.Sprintf("port-%d", entry.Port))
 	}
 	if len(subjects) != 1 {
-		p.Add(path, "a check has either a command, or an interface, or a port with the fields of its type: write one of them")
+		p.Add(path, "a host check needs exactly one of command, interface or port. Fields such as type and path can only be used with port")
 		return HostCheck{}
 	}
 	if entry.asksServer() {
@@ -190,18 +190,18 @@ func (f *HostFile) parseHostCheck(p *Problems, path string, entry fileHostCheck)
 // parseTarget reads a check that asks a server.
 func (p *Problems) parseTarget(path string, entry fileHostCheck) model.Target {
 	if entry.Port == 0 {
-		p.Add(path+".port", "the field is missing: add the port of the server")
+		p.Add(path+".port", "required field is missing. Set it to the port of the server to check")
 	}
 	for _, problem := range checkConflicts(&entry.HealthCheck) {
 		p.Add(path, "%s", problem)
 	}
 	addr, err := netip.ParseAddr(cmp.Or(entry.Address, "127.0.0.1"))
 	if err != nil {
-		p.Add(path+".address", "%s is not an IP address: write for example 127.0.0.1 or \"::1\"", excerpt(entry.Address))
+		p.Add(path+".address", "%s is not an IP address. Use an address such as 127.0.0.1 or \"::1\"", excerpt(entry.Address))
 	}
 	check, _, err := plan.CheckOf(&v1alpha1.Frontend{HealthCheck: &entry.HealthCheck})
 	if err != nil { // the schema has checked all other fields
-		p.Add(path+".expectedCodes", "%s has an empty range: write the lower code first", excerpt(entry.ExpectedCodes))
+		p.Add(path+".expectedCodes", "%s contains a reversed range. Put the lower status code first", excerpt(entry.ExpectedCodes))
 	}
 	return model.Target{Addr: netip.AddrPortFrom(addr, uint16(entry.Port)), Check: check}
 }
@@ -219,12 +219,12 @@ func (f *HostFile) parseNotification(p *Problems, path string, entry fileNotific
 func (p *Problems) parseCommand(path string, entry fileCommand, timeoutSeconds int32) Command {
 	path += ".command"
 	if len(entry.Command) == 0 || entry.Command[0] == "" {
-		p.Add(path, "the program is missing: write [PROGRAM, ARGUMENT]")
+		p.Add(path, "the command is empty. Use the format [PROGRAM, ARGUMENT]")
 		return Command{}
 	}
 	if program := entry.Command[0]; !strings.HasPrefix(program, "/") && strings.ContainsAny(program, "/ ") {
-		p.Add(path, "%s is neither an absolute path nor the name of a program: write [PROGRAM, ARGUMENT], "+
-			"because no shell reads the command", excerpt(program))
+		p.Add(path, "%s is not an absolute path or a program name. "+
+			"Commands do not run in a shell, so use the format [PROGRAM, ARGUMENT]", excerpt(program))
 	}
 	return Command{
 		Args: entry.Command, User: entry.User, Timeout: seconds(timeoutSeconds),

@@ -125,8 +125,8 @@ var fileSchema = sync.OnceValue(func() *schema {
 	vip.Properties["name"] = &schema{Type: "string", Pattern: namePattern}
 	vip.Properties["interfaces"].Items = &schema{Type: "string", Pattern: interfacePattern}
 
-	vip.Properties["frontends"].whenEmpty = "all ports of the VIP are closed. List the open ports, " +
-		"or remove the field to open all ports of the host"
+	vip.Properties["frontends"].whenEmpty = "all ports of the VIP are closed. List the ports to open, or remove the field to open all " +
+		"ports of the host"
 	frontend := vip.Properties["frontends"].Items
 	frontend.Properties["internalTraffic"].ignored = true
 	frontend.accept("port", "endPort", "protocol", "sourceRanges", "scheduler", "backends", "forwarding", "proxyProtocol",
@@ -143,7 +143,7 @@ var fileSchema = sync.OnceValue(func() *schema {
 		return way == string(v1alpha1.ForwardTransparent) || way == string(v1alpha1.ForwardServiceProxy) // both need pods
 	})
 
-	frontend.Properties["sourceRanges"].whenEmpty = "all clients may connect"
+	frontend.Properties["sourceRanges"].whenEmpty = "all clients are allowed"
 	frontend.Properties["healthCheck"].whenEmpty = "the backends are not checked"
 	addFailoverFields(vip, frontend.Properties["healthCheck"])
 
@@ -221,15 +221,15 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 		vips = append(vips, vip)
 	}
 	if len(vips) == 0 {
-		p.Add("", "the file has no VIP: add vips, or controlPlane")
+		p.Add("", "the file defines no VIPs. Add an entry to vips or controlPlane")
 	}
 	if len(vips) > MostVIPs {
-		p.Add("", "the file has %d VIPs, and at most %d are possible: give the other VIPs to other hosts, "+
-			"with a file of their own", len(vips), MostVIPs)
+		p.Add("", "the file has %d VIPs, but the limit is %d. "+
+			"Move some VIPs to a separate group of hosts with its own file", len(vips), MostVIPs)
 	}
 	if addresses := countAddresses(file.Hosts); addresses*len(vips) > maxOrder {
-		p.Add("", "the file has %d addresses of hosts and %d VIPs, and their product may be at most %d: "+
-			"split hosts and VIPs into several files", addresses, len(vips), maxOrder)
+		p.Add("", "the file has too many host addresses (%d) and VIPs (%d). The two numbers multiplied must not exceed %d. "+
+			"Split the hosts and VIPs into groups with separate files", addresses, len(vips), maxOrder)
 		return nil, p.Err()
 	}
 	file.checkVIPs(p, vips)
@@ -263,7 +263,7 @@ func (f *HostFile) addVIP(p *Problems, index int, vip fileVIP) {
 	case object.Spec.OnLAN():
 		f.Networks[object.Name] = vip.network
 	default:
-		p.addNote(vip.addressPath, "the prefix length has no effect with BGP: to announce a network, use aggregate")
+		p.addNote(vip.addressPath, "the prefix length has no effect on a BGP VIP. To announce a whole subnet, set aggregate")
 	}
 }
 
@@ -319,7 +319,7 @@ func (f *HostFile) order(p *Problems, index int, vip fileVIP) (out []netip.Addr)
 		switch host := f.parseHostAddress(p, path, text); {
 		case len(host.Addresses) == 0:
 		case slices.Contains(out, host.Addresses[0]):
-			p.Add(path, "the host of %s is listed twice: remove one", text)
+			p.Add(path, "the host with address %s is listed twice. Remove the duplicate", text)
 		default:
 			out = append(out, host.Addresses...)
 		}
@@ -331,14 +331,14 @@ func (f *HostFile) order(p *Problems, index int, vip fileVIP) (out []netip.Addr)
 func (p *Problems) parseHosts(entries []string) (hosts []Host) {
 	seen := map[netip.Addr]bool{}
 	if len(entries) == 0 {
-		p.Add("hosts", "the list is empty: write the addresses of the hosts that may hold VIPs")
+		p.Add("hosts", "the list is empty. Add the address of each host that runs fairlead-lb")
 	}
 	for i, entry := range entries {
 		var host Host
 		for text := range strings.SplitSeq(entry, ",") {
 			addr := p.parseAddress(indexPath("hosts", i), strings.TrimSpace(text))
 			if seen[addr] {
-				p.Add(indexPath("hosts", i), "%s is listed twice: remove one", addr)
+				p.Add(indexPath("hosts", i), "%s is listed twice. Remove the duplicate", addr)
 			}
 			if addr.IsValid() {
 				seen[addr] = true
@@ -351,8 +351,8 @@ func (p *Problems) parseHosts(entries []string) (hosts []Host) {
 			if len(entries) == 1 {
 				report = p.Add
 			}
-			report(indexPath("hosts", i), "%s are in one network, so they are hardly one host: write a text for "+
-				"each host, or only one address of the host", entry)
+			report(indexPath("hosts", i), "%s are in the same subnet, but one entry describes one host. "+
+				"If they are different hosts, use a separate entry for each. Otherwise, keep only one address", entry)
 		}
 		hosts = append(hosts, host)
 	}

@@ -63,14 +63,14 @@ func TestInvalidHostFileIsRefusedWithRemedies(t *testing.T) {
 		want       []string
 	}{
 		{"an empty file", "", []string{
-			"lb.yaml: the file is empty: write fields (name: value)",
+			"lb.yaml: the file is empty. See docs/tasks/standalone.md for an example",
 		}},
 		{"a file of another program", "global_defs {\n}\n", []string{
-			"lb.yaml: the file has no fields (name: value): write an lb.yaml or an alive.yaml, see docs/tasks/standalone.md",
+			"lb.yaml: the file is not a YAML mapping of keys and values. See docs/tasks/standalone.md for an example",
 		}},
-		{"no VIP", hosts, []string{"lb.yaml: the file has no VIP: add vips, or controlPlane"}},
+		{"no VIP", hosts, []string{"lb.yaml: the file defines no VIPs. Add an entry to vips or controlPlane"}},
 		{"a repeated field", hosts + hosts, []string{
-			"lb.yaml, line 2: hosts: the field is also in line 1: remove one",
+			"lb.yaml, line 2: hosts: the field is already set on line 1. Remove the duplicate",
 		}},
 		{"errors of several parts", `
 hosts: [192.0.2.1, 192.0.2.1, 192.0.2, "fe80::1%eth0", "::ffff:192.0.2.3"]
@@ -81,81 +81,81 @@ vips:
 - {address: 192.0.2.101, interfaces: [a-very-long-name], hosts: [192.0.2.9, 192.0.2.1, 192.0.2.1]}
 - {address: 192.0.2.103, nodeSelector: {}}
 `, []string{
-			"lb.yaml, line 4: vipz: the field is unknown: did you mean vips?",
-			"lb.yaml, line 6: vips[0].addess: the field is unknown: did you mean address?",
-			"lb.yaml, line 6: vips[0].address: the field is missing: add it",
-			`lb.yaml, line 7: vips[1].interfaces[0]: "a-very-long-name" does not have the right form: write for example eth0`,
-			"lb.yaml, line 8: vips[2].nodeSelector: the field is about objects of a cluster, which a file does not have: remove the field",
-			"lb.yaml, line 2: hosts[1]: 192.0.2.1 is listed twice: remove one",
-			`lb.yaml, line 2: hosts[2]: "192.0.2" is not an IP address: write for example 192.0.2.10 or 2001:db8::10`,
-			`lb.yaml, line 2: hosts[3]: "fe80::1%eth0" cannot be reached from other networks: write a unicast address without a zone`,
-			`lb.yaml, line 2: hosts[4]: "::ffff:192.0.2.3" is an IPv4-mapped IPv6 address: write 192.0.2.3`,
-			"lb.yaml, line 3: controlPlane[0]: 192.0.2.1 is the address of a host: choose an address that no machine has",
-			"lb.yaml, line 7: vips[1].address: 192.0.2.101 is also the address of controlPlane[1]: write all its ports in one entry",
-			"lb.yaml, line 3: controlPlane[2]: port 4300/TCP is listed twice: remove one",
-			"lb.yaml, line 7: vips[1].hosts[0]: 192.0.2.9 is not the address of a host: add it to hosts at the top",
-			"lb.yaml, line 7: vips[1].hosts[2]: the host of 192.0.2.1 is listed twice: remove one",
+			"lb.yaml, line 4: vipz: unknown field, did you mean vips?",
+			"lb.yaml, line 6: vips[0].addess: unknown field, did you mean address?",
+			"lb.yaml, line 6: vips[0].address: required field is missing",
+			`lb.yaml, line 7: vips[1].interfaces[0]: "a-very-long-name" has an invalid format. Use a value such as eth0`,
+			"lb.yaml, line 8: vips[2].nodeSelector: this field is only supported in a Kubernetes cluster. Remove it",
+			"lb.yaml, line 2: hosts[1]: 192.0.2.1 is listed twice. Remove the duplicate",
+			`lb.yaml, line 2: hosts[2]: "192.0.2" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10`,
+			`lb.yaml, line 2: hosts[3]: "fe80::1%eth0" is not a routable address. Use a unicast address that is not loopback or link-local and has no zone`,
+			`lb.yaml, line 2: hosts[4]: "::ffff:192.0.2.3" is an IPv4-mapped IPv6 address. Use 192.0.2.3 instead`,
+			"lb.yaml, line 3: controlPlane[0]: 192.0.2.1 is the address of a host. Choose an unused address for the VIP",
+			"lb.yaml, line 7: vips[1].address: 192.0.2.101 is already the address of controlPlane[1]. Put all ports of a VIP in one entry",
+			"lb.yaml, line 3: controlPlane[2]: port 4300/TCP is listed twice. Remove the duplicate",
+			"lb.yaml, line 7: vips[1].hosts[0]: 192.0.2.9 is not in the top-level hosts list. Correct the address, or add it to that list",
+			"lb.yaml, line 7: vips[1].hosts[2]: the host with address 192.0.2.1 is listed twice. Remove the duplicate",
 		}},
 		{"values that the schema does not allow", frontend(`protocol: IP, service: {}, healthCheck: {path: healthz, ` +
 			`expectedCodes: [200], quorum: 0, timeoutSeconds: 1.5, verifyCertificate: 1}`), []string{
-			path + `protocol: "IP" is not possible: use one of TCP, UDP, SCTP`,
-			path + `service: the field is about objects of a cluster, which a file does not have: remove the field`,
-			path + `healthCheck.path: "healthz" does not have the right form: write for example /healthz`,
-			path + `healthCheck.quorum: "0" is not possible: write a whole number from 1 to 1000`,
-			path + `healthCheck.timeoutSeconds: "1.5" is not possible: write a whole number from 1 to 60`,
-			path + `healthCheck.verifyCertificate: "1" has the wrong type: write true or false`,
-			path + `backends: the field is missing: add it`,
+			path + `protocol: "IP" is not supported. Use one of TCP, UDP, SCTP`,
+			path + `service: this field is only supported in a Kubernetes cluster. Remove it`,
+			path + `healthCheck.path: "healthz" has an invalid format. Use a value such as /healthz`,
+			path + `healthCheck.quorum: "0" is not valid. Use an integer from 1 to 1000`,
+			path + `healthCheck.timeoutSeconds: "1.5" is not valid. Use an integer from 1 to 60`,
+			path + `healthCheck.verifyCertificate: "1" has the wrong type. Expected true or false`,
+			path + `backends: required field is missing`,
 		}},
 		{"a header for UDP", frontend("protocol: UDP, proxyProtocol: v1, backends: {kind: Nodes}"), []string{
-			path + "proxyProtocol: v1 is for TCP, and the port has protocol UDP: remove the field",
+			path + "proxyProtocol: PROXY protocol v1 requires TCP, but this frontend uses UDP. Remove the field",
 		}},
 		{"a header with direct return", frontend("forwarding: Direct, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
-			path + "proxyProtocol: the relay's connections are masqueraded, and the header names the client: remove proxyProtocol or forwarding",
+			path + "proxyProtocol: the relay's connections are masqueraded, and the header names the client. To fix this, remove proxyProtocol or forwarding",
 		}},
 		{"a header with affinity", frontend("scheduler: sh, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
-			path + "proxyProtocol: behind the relay for the PROXY protocol IPVS sees only one client: remove affinitySeconds, and use another scheduler than sh",
+			path + "proxyProtocol: behind the relay for the PROXY protocol IPVS sees only one client. To fix this, remove affinitySeconds, and use another scheduler than sh",
 		}},
 		{"backends of a cluster", frontend("backends: {kind: Pods}"), []string{
-			path + `backends.kind: "Pods" is not possible: use one of Static, Nodes`,
+			path + `backends.kind: "Pods" is not supported. Use one of Static, Nodes`,
 		}},
 		{"forwarding by the service proxy", frontend("forwarding: ServiceProxy, " + servers), []string{
-			path + `forwarding: "ServiceProxy" needs the Services of a cluster, which a file does not have: ` +
-				`use one of Masquerade, Direct, Tunnel`,
+			path + `forwarding: "ServiceProxy" is only supported in a Kubernetes cluster. ` +
+				`Use one of Masquerade, Direct, Tunnel`,
 		}},
 		{"forwarding to pods", frontend("forwarding: Transparent, " + servers), []string{
-			path + `forwarding: "Transparent" is not possible: use one of Masquerade, Direct, Tunnel`,
+			path + `forwarding: "Transparent" is not supported. Use one of Masquerade, Direct, Tunnel`,
 		}},
 		{"no backends", frontend("backends: {}"), []string{
-			path + "backends: kind Static needs addresses: list the backends there",
+			path + "backends: no backends are listed. Add their IP addresses to backends.addresses",
 		}},
 		{"backends that cannot serve the VIP",
 			frontend(`backends: {addresses: [192.0.2.100, "2001:db8::20"], weights: {192.0.2.21: 2}}`), []string{
-				path + "backends.addresses[1]: 2001:db8::20 is not of the VIP's family, IPv4: remove it, or write another VIP for it",
-				path + `backends.weights: "192.0.2.21" is not in addresses: add it there, or remove the weight`,
-				path + "backends.addresses[0]: 192.0.2.100 is a VIP: write the address of a server",
+				path + "backends.addresses[1]: 2001:db8::20 is not an IPv4 address like the VIP. Remove this backend, or move it to a VIP of its own IP family",
+				path + `backends.weights: "192.0.2.21" has a weight but is not in backends.addresses. Add the address to that list, or remove its weight`,
+				path + "backends.addresses[0]: 192.0.2.100 is a VIP and cannot be a backend. Use the server's own address",
 			}},
 		{"hosts without the VIP's family", "hosts: [192.0.2.1]\ncontrolPlane: [\"2001:db8::100\"]", []string{
-			"lb.yaml, line 2: controlPlane[0].backends: no host has an address of family IPv6: add one to hosts",
+			"lb.yaml, line 2: controlPlane[0].backends: kind Nodes uses the hosts as backends, but no host has an IPv6 address. Add their addresses of this family to the top-level hosts list",
 		}},
 		{"the weight of an unknown host",
 			frontend("backends: {kind: Nodes, weights: {192.0.2.9: 2}}"), []string{
-				path + "backends.weights: 192.0.2.9 is not the address of a host: add it to hosts at the top",
+				path + "backends.weights: 192.0.2.9 is not in the top-level hosts list. Correct the address, or add it to that list",
 			}},
 		{"direct server return with another backend port",
 			frontend("forwarding: Direct, backends: {addresses: [192.0.2.20], port: 8080}"), []string{
-				path + "forwarding: Direct cannot change the port from 80 to 8080: let the backends listen on port 80, or use Masquerade",
+				path + "forwarding: Direct forwarding cannot change the port from 80 to 8080. Configure the backends to listen on port 80, or use Masquerade",
 			}},
 		{"IPv6 source range of an IPv4 VIP", frontend(servers + `, sourceRanges: ["2001:db8::/32", 10.0.0.0/8]`), []string{
-			path + `sourceRanges[0]: "2001:db8::/32" is not a network of family IPv4: write a CIDR of this family, or remove it`,
+			path + `sourceRanges[0]: "2001:db8::/32" is not an IPv4 CIDR. Correct it, or remove it if it is meant for a VIP of the other IP family`,
 		}},
 		{"TCP health check of a UDP port", frontend(servers + ", protocol: UDP, healthCheck: {}"), []string{
-			path + "healthCheck: type TCP cannot check a port of protocol UDP: set port to one that the check can use",
+			path + "healthCheck: a health check of type TCP cannot test a UDP port. Set healthCheck.port to a port that supports this check",
 		}},
 		{"IPv6 last resort of an IPv4 VIP", frontend(servers + `, healthCheck: {lastResort: ["[2001:db8::80]:80"]}`), []string{
-			path + `healthCheck.lastResort[0]: "[2001:db8::80]:80" is not an address of family IPv4 with a port: write one, or remove it`,
+			path + `healthCheck.lastResort[0]: "[2001:db8::80]:80" is not an IPv4 address with a port. Use the format ADDRESS:PORT, or [ADDRESS]:PORT for IPv6`,
 		}},
 		{"nested aliases", "a: &a [x, x, x, x, x, x, x, x, x]\n" + nestedAliases(7), []string{
-			"lb.yaml: the file is too large: write at most 500000 values, with those of YAML aliases",
+			"lb.yaml: the file is too large. The limit is 500000 values after YAML aliases are expanded",
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -220,15 +220,15 @@ func TestHostFileChecksGatewaysAndPortRanges(t *testing.T) {
 	frontends := func(text string) string { return "frontends: [{port: 100, " + text + "}]" }
 	for fields, want := range map[string]string{
 		"gateway: 192.0.2.254/24, " + frontends("endPort: 200, "+servers): "",
-		"gateway: '2001:db8::1'":                                              "gateway: 2001:db8::1 is no router for 192.0.2.100",
-		"gateway: 192.0.2.100":                                                "gateway: 192.0.2.100 is no router",
+		"gateway: '2001:db8::1'":                                              "gateway: 2001:db8::1 cannot be the gateway for 192.0.2.100",
+		"gateway: 192.0.2.100":                                                "gateway: 192.0.2.100 cannot be the gateway",
 		"gateway: router":                                                     `gateway: "router" is not the address of a router`,
-		frontends("endPort: 99, " + servers):                                  "endPort: 99 is below port 100",
+		frontends("endPort: 99, " + servers):                                  "endPort: 99 is lower than port 100",
 		frontends("endPort: 200, backends: {kind: Nodes}"):                    "Nodes would open the servers of the hosts",
-		frontends("endPort: 200, healthCheck: {}, " + servers):                "a port range has no port to check",
-		frontends("endPort: 200, proxyProtocol: v2, " + servers):              "takes no port ranges: remove proxyProtocol or endPort",
+		frontends("endPort: 200, healthCheck: {}, " + servers):                "a port range needs its own port",
+		frontends("endPort: 200, proxyProtocol: v2, " + servers):              "takes no port ranges. To fix this, remove proxyProtocol or endPort",
 		frontends("endPort: 200, " + servers + "}, {port: 150, " + servers):   "150/TCP overlaps 100-200/TCP",
-		frontends("endPort: 200, backends: {addresses: [10.0.0.1], port: 1}"): "backends get each port of a range unchanged",
+		frontends("endPort: 200, backends: {addresses: [10.0.0.1], port: 1}"): "backend port 1 cannot be used with a port range",
 	} {
 		_, err := ParseHostFile("lb.yaml", []byte("hosts: [192.0.2.1]\nvips: [{address: 192.0.2.100, "+fields+"}]\n"))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

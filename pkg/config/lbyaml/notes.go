@@ -14,8 +14,8 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 	byBGP := func(vip fileVIP) bool { return slices.Contains(vip.Announce, v1alpha1.AnnounceBGP) }
 	isOpenByDefault := func(vip fileVIP) bool { return vip.Frontends == nil && vip.OpenPorts == nil }
 	if vip, which := firstMatchingVIP(vips, isOpenByDefault); vip != nil {
-		p.addNote(vip.path+".frontends", "the field is missing: all ports of %s are open to the servers of the "+
-			"host. To close the others, list the open ports", which)
+		p.addNote(vip.path+".frontends", "the field is not set, so clients can reach every port of the host through %s. "+
+			"To restrict this, list the allowed ports in this field", which)
 	}
 	for _, field := range []struct {
 		name  string
@@ -27,15 +27,17 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 		{"withdrawWithoutBackends", func(v fileVIP) bool { return v.Withdraw }},
 	} {
 		if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return field.isSet(v) && !byBGP(v) }); vip != nil {
-			p.addNote(vip.path+"."+field.name, "the field has no effect on %s: add announce: [BGP]", which)
+			p.addNote(vip.path+"."+field.name, "this field has no effect on %s, because it only applies to BGP. "+
+				"Set announce to [BGP], or remove the field", which)
 		}
 	}
 	if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return v.Withdraw && len(v.Frontends) == 0 }); vip != nil {
-		p.addNote(vip.path+".withdrawWithoutBackends", "there are no backends for %s: add frontends with "+
-			"backends and a healthCheck", which)
+		p.addNote(vip.path+".withdrawWithoutBackends", "this field has no effect on %s, because there are no backends. "+
+			"Add frontends with backends and a healthCheck", which)
 	}
 	if hasRouters && !slices.ContainsFunc(vips, byBGP) {
-		p.addNote("bgp", "the routers learn no VIP: add announce: [BGP] to their VIPs")
+		p.addNote("bgp", "BGP routers are configured, but no VIP is announced to them. "+
+			"Set announce to [BGP] on the VIPs that they should learn")
 	}
 }
 

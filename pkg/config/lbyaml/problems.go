@@ -118,14 +118,13 @@ func (p *Problems) read(data []byte, schema *schema, value any) {
 	root := p.parse(data)
 	if root == nil {
 		if len(p.errs) == 0 {
-			p.Add("", "the file is empty: write fields (name: value)")
+			p.Add("", "the file is empty. See docs/tasks/standalone.md for an example")
 		}
 		p.broken = p.paths
 		return
 	}
 	if root.Kind != goyaml.MappingNode {
-		p.Add("", "the file has no fields (name: value): write an lb.yaml or an alive.yaml, see "+
-			"docs/tasks/standalone.md")
+		p.Add("", "the file is not a YAML mapping of keys and values. See docs/tasks/standalone.md for an example")
 		p.broken = p.paths
 		return
 	}

@@ -52,8 +52,8 @@ type schema struct {
 var examples = map[string]string{
 	"addresses": "192.0.2.20", "bodyContains": `"status":"UP"`, "expectedCodes": `"200-399"`,
 	"caBundle": "-----BEGIN CERTIFICATE-----", "grpcService": "shop.Cart", "interfaces": "eth0",
-	"host": "www.example.com", "lastResort": `"192.0.2.80:8080"`, "name": "shop, without spaces, commas and slashes",
-	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core", "interface": "eth1", "user": "nobody, or nobody:nogroup",
+	"host": "www.example.com", "lastResort": `"192.0.2.80:8080"`, "name": "shop (no spaces, commas or slashes)",
+	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core", "interface": "eth1", "user": "nobody or nobody:nogroup",
 }
 
 // schemaOf describes the values that json.Unmarshal reads into a Go type.
@@ -135,15 +135,15 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 		}
 	}
 	forms := map[string]string{
-		"object": "write fields (name: value)", "array": "write a list: [ENTRY, ENTRY]",
-		"boolean": "write true or false", "string": "write a text", "lines": "write a text",
-		"integer": "write a whole number",
+		"object": "a mapping of keys and values", "array": "a list, such as [a, b]",
+		"boolean": "true or false", "string": "a string", "lines": "a string",
+		"integer": "an integer",
 	}
 	shown := map[goyaml.Kind]string{
 		goyaml.MappingNode: "an object", goyaml.SequenceNode: "a list",
 		goyaml.ScalarNode: excerptAt(path, node.Value),
 	}
-	p.Add(path, "%s has the wrong type: %s", shown[node.Kind], forms[s.Type])
+	p.Add(path, "%s has the wrong type. Expected %s", shown[node.Kind], forms[s.Type])
 	return nil
 }
 
@@ -170,15 +170,15 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 		case property != nil:
 			out[f.Name] = property.check(p, fieldPath, f.Value)
 			if property.ignored {
-				p.addNote(fieldPath, "%s has no effect outside a cluster: remove the field", excerpt(f.Value.Value))
+				p.addNote(fieldPath, "%s is ignored, because this field only applies in a Kubernetes cluster. "+
+					"Remove the field", excerpt(f.Value.Value))
 			}
 		case slices.Contains(s.clusterOnly, f.Name):
-			p.Add(fieldPath, "the field is about objects of a cluster, which a file does not have: "+
-				"remove the field")
+			p.Add(fieldPath, "this field is only supported in a Kubernetes cluster. Remove it")
 		case yamlfile.Lookalike(f.Name) != "":
-			p.Add(fieldPath, "the name contains %s", yamlfile.Lookalike(f.Name))
+			p.Add(fieldPath, "the field name contains %s", yamlfile.Lookalike(f.Name))
 		default:
-			p.Add(fieldPath, "the field is unknown: %s",
+			p.Add(fieldPath, "unknown field, %s",
 				viprequest.Suggest(f.Name, slices.Sorted(maps.Keys(s.Properties))))
 		}
 	}
@@ -189,7 +189,7 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 	}
 	for _, name := range s.Required {
 		if _, isSet := out[name]; !isSet {
-			p.Add(joinPath(path, name), "the field is missing: add it")
+			p.Add(joinPath(path, name), "required field is missing")
 		}
 	}
 	return out
@@ -210,16 +210,16 @@ func (s *schema) checkIndentation(p *Problems, path string, value *goyaml.Node) 
 // checkEmpty adds a note about a field without a value, for example because all its entries are
 // comments.
 func (s *schema) checkEmpty(p *Problems, path string) {
-	p.addNote(path, "the field is empty: %s", cmp.Or(s.whenEmpty, "it has no effect"))
+	p.addNote(path, "the field is empty, so %s", cmp.Or(s.whenEmpty, "it has no effect"))
 }
 
 func (s *schema) checkList(p *Problems, path string, list *goyaml.Node) any {
 	entries := list.Content
 	if s.MinItems != nil && len(entries) < *s.MinItems {
-		p.Add(path, "the list has %d entries: write at least %d", len(entries), *s.MinItems)
+		p.Add(path, "the list has %d entries, but needs at least %d", len(entries), *s.MinItems)
 	}
 	if s.MaxItems != nil && len(entries) > *s.MaxItems {
-		p.Add(path, "the list has %d entries: write at most %d", len(entries), *s.MaxItems)
+		p.Add(path, "the list has %d entries, but the limit is %d", len(entries), *s.MaxItems)
 	}
 	if len(entries) == 0 && s.whenEmpty != "" {
 		s.checkEmpty(p, path)
@@ -231,7 +231,7 @@ func (s *schema) checkList(p *Problems, path string, list *goyaml.Node) any {
 			continue
 		}
 		if text, ok := out[i].(string); ok && seen[text] {
-			p.Add(indexPath(path, i), "%s is listed twice: remove one", excerpt(text))
+			p.Add(indexPath(path, i), "%s is listed twice. Remove the duplicate", excerpt(text))
 		} else if ok {
 			seen[text] = true
 		}
@@ -252,14 +252,14 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 	case node.Style&quoted == 0 && yamlfile.Lookalike(text) != "" || strings.Contains(text, yamlfile.NotUTF8):
 		p.Add(path, "%s contains %s", excerptAt(path, text), yamlfile.Lookalike(text))
 	case slices.Contains(s.clusterOnly, text):
-		p.Add(path, "%s needs the Services of a cluster, which a file does not have: use one of %s",
+		p.Add(path, "%s is only supported in a Kubernetes cluster. Use one of %s",
 			excerpt(text), strings.Join(s.Enum, ", "))
 	case len(s.Enum) > 0:
-		p.Add(path, "%s is not possible: use one of %s", excerpt(text), strings.Join(s.Enum, ", "))
+		p.Add(path, "%s is not supported. Use one of %s", excerpt(text), strings.Join(s.Enum, ", "))
 	case s.MaxLength != nil && length > *s.MaxLength:
-		p.Add(path, "%s has %d characters: write at most %d", excerpt(text), length, *s.MaxLength)
+		p.Add(path, "%s has %d characters, but the limit is %d", excerpt(text), length, *s.MaxLength)
 	case s.MinLength != nil && length < *s.MinLength, s.Pattern != nil && !s.Pattern.MatchString(text):
-		p.Add(path, "%s does not have the right form: write for example %s", excerpt(text),
+		p.Add(path, "%s has an invalid format. Use a value such as %s", excerpt(text),
 			examples[name])
 	}
 	return text
@@ -279,7 +279,7 @@ func (s *schema) checkNumber(p *Problems, path, text string) any {
 	number, err := strconv.Atoi(text)
 	if err != nil || strconv.Itoa(number) != text || float64(number) < minimum ||
 		float64(number) > maximum {
-		p.Add(path, "%s is not possible: write a whole number from %.0f to %.0f", excerptAt(path, text),
+		p.Add(path, "%s is not valid. Use an integer from %.0f to %.0f", excerptAt(path, text),
 			minimum, maximum)
 		return nil
 	}

@@ -54,8 +54,8 @@ func (p *Problems) mergeDocuments(documents []*goyaml.Node) *goyaml.Node {
 	lists := map[string]*goyaml.Node{}
 	for _, document := range documents {
 		if document.Kind != goyaml.MappingNode {
-			p.AddAt(document.Line, "", "a second document begins here, and not both have fields: write "+
-				"fields (name: value)")
+			p.AddAt(document.Line, "", "the YAML document that starts here is not a mapping of keys and values. "+
+				"Correct it, or remove the --- before it")
 			continue
 		}
 		for _, f := range p.fieldsOf("", document) {

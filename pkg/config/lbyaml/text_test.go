@@ -90,27 +90,27 @@ func TestAMistakeInYAMLHasItsLineAndCause(t *testing.T) {
 	replace := func(old, text string) string { return strings.Replace(plainFile, old, text, 1) }
 	for _, tc := range []struct{ name, file, want string }{
 		{"a no-break space behind a colon", replace("name: ", "name:\u00a0"),
-			"line 4: the file is not valid YAML: the line contains a no-break space (U+00A0), which looks like a space: type a space instead"},
+			"line 4: the file is not valid YAML: the line contains a no-break space (U+00A0). Replace it with a normal space"},
 		{"a no-break space in a value", replace("192.0.2.100", "192.0.2.100\u00a0"),
-			"line 3: vips[0].address: \"192.0.2.100\u00a0\" contains a no-break space (U+00A0), which looks like a space: type a space instead"},
+			"line 3: vips[0].address: \"192.0.2.100\u00a0\" contains a no-break space (U+00A0). Replace it with a normal space"},
 		{"a value in another encoding", replace(`"8"`, "\"B\xfcro\""),
-			"line 4: vips[0].name: \"B\uFFFDro\" contains a character that is not UTF-8: save the file as UTF-8"},
+			"line 4: vips[0].name: \"B\uFFFDro\" contains a character that is not UTF-8. Save the file as UTF-8"},
 		{"a tab", replace("  name", "\tname"),
-			"line 4: the file is not valid YAML: a tab indents the line: indent with spaces"},
+			"line 4: the file is not valid YAML: the line is indented with a tab. Use spaces instead"},
 		{"a missing colon", replace("name: ", "name "),
 			"line 4: the file is not valid YAML: could not find expected ':'"},
 		{"a list without an end", replace("[192.0.2.20]", "[192.0.2.20"),
 			"line 7: the file is not valid YAML: did not find expected ',' or ']'"},
 		{"a number with a zero in front", replace("1936", "0120"),
-			`line 8: vips[0].frontends[0].healthCheck.port: "0120" is not possible: write a whole number from 1 to 65535`},
+			`line 8: vips[0].frontends[0].healthCheck.port: "0120" is not valid. Use an integer from 1 to 65535`},
 		{"a field twice", replace("  frontends", "  name: x\n  frontends"),
-			"line 5: vips[0].name: the field is also in line 4: remove one"},
+			"line 5: vips[0].name: the field is already set on line 4. Remove the duplicate"},
 		{"hosts in one text", replace("192.0.2.1, 192.0.2.2", `"192.0.2.1, 192.0.2.2"`),
-			"line 1: hosts[0]: 192.0.2.1, 192.0.2.2 are in one network, so they are hardly one host: write a text for each host, or only one address of the host"},
+			"line 1: hosts[0]: 192.0.2.1, 192.0.2.2 are in the same subnet, but one entry describes one host. If they are different hosts, use a separate entry for each. Otherwise, keep only one address"},
 		{"an IPv6 address with a port, without brackets", "hosts: ['2001:db8::1']\ncontrolPlane: ['2001:db8::10:6443']\n",
-			"line 2: controlPlane[0]: 2001:db8::10:6443 may be an address, or an address with a port: write [2001:db8::10]:6443 or [2001:db8::10:6443]:6443"},
+			"line 2: controlPlane[0]: 2001:db8::10:6443 is ambiguous. Use [2001:db8::10]:6443 if the last part is the port, or [2001:db8::10:6443]:6443 if it belongs to the address"},
 		{"a document of another form", plainFile + "---\n- 1\n",
-			"line 16: a second document begins here, and not both have fields: write fields (name: value)"},
+			"line 16: the YAML document that starts here is not a mapping of keys and values. Correct it, or remove the --- before it"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			_, err := ParseHostFile("lb.yaml", []byte(tc.file))
@@ -130,8 +130,7 @@ func TestAHostBesideOthersMayHaveTwoAddressesOfOneNetwork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"lb.yaml, line 1: hosts[0]: 192.0.2.1,192.0.2.2 are in one network, so they are hardly " +
-		"one host: write a text for each host, or only one address of the host"}
+	want := []string{"lb.yaml, line 1: hosts[0]: 192.0.2.1,192.0.2.2 are in the same subnet, but one entry describes one host. If they are different hosts, use a separate entry for each. Otherwise, keep only one address"}
 	if diff := cmp.Diff(want, file.Notes); diff != "" || len(file.Hosts) != 2 {
 		t.Errorf("%d hosts, and the notes %s", len(file.Hosts), diff)
 	}
@@ -146,20 +145,20 @@ func TestEmptyFieldsOpenNothing(t *testing.T) {
 		notes      []string
 	}{
 		{"without the field frontends all ports are open", start + "#  frontends: []\n- address: 192.0.2.101\n", true, []string{
-			"lb.yaml, line 3: vips[0].frontends: the field is missing: all ports of 192.0.2.100 and 1 more are open to the servers of the host. To close the others, list the open ports",
+			"lb.yaml, line 3: vips[0].frontends: the field is not set, so clients can reach every port of the host through 192.0.2.100 and 1 more. To restrict this, list the allowed ports in this field",
 		}},
 		{"routers and communities without announce", start + `  communities: ["64512:100"]
   frontends: [{port: 80, backends: {addresses: [192.0.2.20]}}]
 bgp: [{localASN: 64512}]
 `, false, []string{
-			"lb.yaml, line 4: vips[0].communities: the field has no effect on 192.0.2.100: add announce: [BGP]",
-			"lb.yaml, line 6: bgp: the routers learn no VIP: add announce: [BGP] to their VIPs",
+			"lb.yaml, line 4: vips[0].communities: this field has no effect on 192.0.2.100, because it only applies to BGP. Set announce to [BGP], or remove the field",
+			"lb.yaml, line 6: bgp: BGP routers are configured, but no VIP is announced to them. Set announce to [BGP] on the VIPs that they should learn",
 		}},
 		{"frontends with comments only", start + "  frontends:\n#  - port: 80\n", false, []string{
-			"lb.yaml, line 4: vips[0].frontends: the field is empty: all ports of the VIP are closed. List the open ports, or remove the field to open all ports of the host",
+			"lb.yaml, line 4: vips[0].frontends: the field is empty, so all ports of the VIP are closed. List the ports to open, or remove the field to open all ports of the host",
 		}},
 		{"an empty list", start + "  frontends: []\n", false, []string{
-			"lb.yaml, line 4: vips[0].frontends: the field is empty: all ports of the VIP are closed. List the open ports, or remove the field to open all ports of the host",
+			"lb.yaml, line 4: vips[0].frontends: the field is empty, so all ports of the VIP are closed. List the ports to open, or remove the field to open all ports of the host",
 		}},
 		{"other empty fields", start + `  name:
   frontends:
@@ -169,9 +168,9 @@ bgp: [{localASN: 64512}]
     # - 10.0.0.0/8
     healthCheck:
 `, false, []string{
-			"lb.yaml, line 4: vips[0].name: the field is empty: it has no effect",
-			"lb.yaml, line 8: vips[0].frontends[0].sourceRanges: the field is empty: all clients may connect",
-			"lb.yaml, line 10: vips[0].frontends[0].healthCheck: the field is empty: the backends are not checked",
+			"lb.yaml, line 4: vips[0].name: the field is empty, so it has no effect",
+			"lb.yaml, line 8: vips[0].frontends[0].sourceRanges: the field is empty, so all clients are allowed",
+			"lb.yaml, line 10: vips[0].frontends[0].healthCheck: the field is empty, so the backends are not checked",
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

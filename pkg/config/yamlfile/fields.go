@@ -35,7 +35,7 @@ func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []F
 		if key.Tag == "!!merge" {
 			merged = append(merged, mergedFields(f, report)...)
 		} else if !add(f) {
-			report(f, fmt.Sprintf("the field is also in line %d: remove one", lines[f.Name]))
+			report(f, fmt.Sprintf("the field is already set on line %d. Remove the duplicate", lines[f.Name]))
 		}
 	}
 	for _, f := range merged {
@@ -56,7 +56,7 @@ func mergedFields(key Field, report func(Field, string)) (fields []Field) {
 			fields = append(fields, mergedFields(key, report)...)
 		}
 	default:
-		report(key, "the value has no fields: name an object, for example <<: *web")
+		report(key, "the value of a merge key must be a mapping or an alias of one, such as *web")
 	}
 	return fields
 }

@@ -19,7 +19,7 @@ func locateSyntaxError(data []byte, err error) (line int, cause string) {
 		return found != nil && found.Error() == err.Error()
 	})
 	if tab.Match(lines[line-1]) {
-		return line, "a tab indents the line: indent with spaces"
+		return line, "the line is indented with a tab. Use spaces instead"
 	}
 	for i := line; i > 0; i-- {
 		if name := Lookalike(string(comment.ReplaceAll(lines[i-1], nil))); name != "" {
@@ -29,9 +29,9 @@ func locateSyntaxError(data []byte, err error) (line int, cause string) {
 	cause = yamlPrefix.ReplaceAllString(err.Error(), "")
 	switch {
 	case strings.HasPrefix(cause, "unknown anchor"): // the name may be a password
-		return line, "a value begins with *, but is no alias: write it in quotes, or add the anchor"
+		return line, "a value starts with *, which YAML reads as an alias. Put the value in quotes, or define the anchor"
 	case strings.HasSuffix(cause, "<document start>"):
-		return line, "the text goes on after the end of a document: write --- between documents"
+		return line, "there is more text after the end of a YAML document. Check the indentation, or separate documents with ---"
 	}
 	return line, cause
 }
@@ -45,20 +45,20 @@ var (
 
 // lookalikes are characters that web pages, word processors and chats put into copied text.
 var lookalikes = map[rune]string{
-	'\u00A0': "a no-break space (U+00A0), which looks like a space: type a space instead",
-	'\u202F': "a narrow no-break space (U+202F), which looks like a space: type a space instead",
-	'\u3000': "an ideographic space (U+3000), which looks like a space: type a space instead",
-	'\u200B': "a zero width space (U+200B), which nobody sees: type the line again",
-	'\u2060': "a word joiner (U+2060), which nobody sees: type the line again",
-	'\uFEFF': "a byte order mark (U+FEFF), which nobody sees: type the line again",
-	'\uFFFD': "a character that is not UTF-8: save the file as UTF-8",
-	'\u201C': "a typographic quote (U+201C): type \" instead",
-	'\u201D': "a typographic quote (U+201D): type \" instead",
-	'\u201E': "a typographic quote (U+201E): type \" instead",
-	'\u2018': "a typographic quote (U+2018): type ' instead",
-	'\u2019': "a typographic quote (U+2019): type ' instead",
-	'`':      "a backquote, with which Markdown marks code: remove it",
-	'\uFF1A': "a full-width colon (U+FF1A): type : instead",
+	'\u00A0': "a no-break space (U+00A0). Replace it with a normal space",
+	'\u202F': "a narrow no-break space (U+202F). Replace it with a normal space",
+	'\u3000': "an ideographic space (U+3000). Replace it with a normal space",
+	'\u200B': "an invisible zero-width space (U+200B). Retype the line",
+	'\u2060': "an invisible word joiner (U+2060). Retype the line",
+	'\uFEFF': "an invisible byte order mark (U+FEFF). Retype the line",
+	'\uFFFD': "a character that is not UTF-8. Save the file as UTF-8",
+	'\u201C': "a typographic quote (U+201C). Replace it with a straight quote (\")",
+	'\u201D': "a typographic quote (U+201D). Replace it with a straight quote (\")",
+	'\u201E': "a typographic quote (U+201E). Replace it with a straight quote (\")",
+	'\u2018': "a typographic quote (U+2018). Replace it with a straight quote (')",
+	'\u2019': "a typographic quote (U+2019). Replace it with a straight quote (')",
+	'`':      "a backtick. Remove it, or put the value in quotes if the backtick is intended",
+	'\uFF1A': "a full-width colon (U+FF1A). Replace it with a normal colon",
 }
 
 // Lookalike describes the first character of a text that looks like another one (a no-break space, a

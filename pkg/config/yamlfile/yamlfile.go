@@ -103,7 +103,7 @@ func (r *Reader) read(data []byte) (documents []*goyaml.Node, err error) {
 }
 
 func tooLarge(format string, limit int) error {
-	return &Error{Cause: "the file is too large: write at most " + fmt.Sprintf(format, limit)}
+	return &Error{Cause: "the file is too large. The limit is " + fmt.Sprintf(format, limit)}
 }
 
 // countSeparators counts the line breaks, commas, brackets and list markers of a text, as an estimate of the
@@ -129,11 +129,11 @@ func (r *Reader) count(node *goyaml.Node, depth int, repeated bool) error {
 		r.bytes += len(node.Value)
 	}
 	if r.bytes > r.Limit.MiB<<20 {
-		return tooLarge("%d MiB, with the values of YAML aliases", r.Limit.MiB)
+		return tooLarge("%d MiB after YAML aliases are expanded", r.Limit.MiB)
 	}
 	r.values++
 	if r.values > r.Limit.Values {
-		return tooLarge("%d values, with those of YAML aliases", r.Limit.Values)
+		return tooLarge("%d values after YAML aliases are expanded", r.Limit.Values)
 	}
 	for _, part := range node.Content {
 		if err := r.count(part, depth+1, repeated); err != nil {
@@ -144,8 +144,8 @@ func (r *Reader) count(node *goyaml.Node, depth int, repeated bool) error {
 }
 
 func tooDeep(line int) error {
-	return &Error{line, fmt.Sprintf("a value is nested more than %d deep, or an alias contains itself: "+
-		"remove it", maxDepth)}
+	return &Error{line, fmt.Sprintf("a value is nested more than %d levels deep, or a YAML alias refers to itself. "+
+		"Remove that value or alias", maxDepth)}
 }
 
 // eachYAML calls use for each document, until the first error.

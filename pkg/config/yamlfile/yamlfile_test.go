@@ -76,16 +76,16 @@ func TestValuesOfJSONHaveTheirLines(t *testing.T) {
 // mistakes are texts with a part of their error.
 var mistakes = map[string]string{
 	"{}\n\n{\"a\": }":          "line 3: the value that starts on this line is not valid JSON",
-	"{a: 1}\n{a: 2}\n":         "line 2: the file is not valid YAML: the text goes on after the end of a document",
-	"a: 1\npassword: *hunter2": "line 2: the file is not valid YAML: a value begins with *, but is no alias",
-	"\na: &a {<<: *a}":         "line 2: a value is nested more than 100 deep, or an alias contains itself",
+	"{a: 1}\n{a: 2}\n":         "line 2: the file is not valid YAML: there is more text after the end of a YAML document",
+	"a: 1\npassword: *hunter2": "line 2: the file is not valid YAML: a value starts with *",
+	"\na: &a {<<: *a}":         "line 2: a value is nested more than 100 levels deep",
 
-	strings.Repeat("[", 200) + strings.Repeat("]", 200):                  "nested more than 100 deep",
-	strings.Repeat("---\n[a, b, c]\n", 251):                              "at most 1000 values, with those",
-	strings.Repeat("[1]", 501):                                           "at most 1000 values, with those",
-	"- &a [a, b, c]\n" + strings.Repeat("- *a\n", 250):                   "at most 1000 values, with those",
-	"[" + strings.Repeat("a,", 2000):                                     "at most 1000 values or lines",
-	"&a " + strings.Repeat("a", 20_000) + strings.Repeat("\n--- *a", 60): "at most 1 MiB, with the values",
+	strings.Repeat("[", 200) + strings.Repeat("]", 200):                  "nested more than 100 levels deep",
+	strings.Repeat("---\n[a, b, c]\n", 251):                              "limit is 1000 values after YAML aliases",
+	strings.Repeat("[1]", 501):                                           "limit is 1000 values after YAML aliases",
+	"- &a [a, b, c]\n" + strings.Repeat("- *a\n", 250):                   "limit is 1000 values after YAML aliases",
+	"[" + strings.Repeat("a,", 2000):                                     "limit is 1000 values or lines",
+	"&a " + strings.Repeat("a", 20_000) + strings.Repeat("\n--- *a", 60): "limit is 1 MiB after YAML aliases",
 }
 
 func TestMistakesAndLimits(t *testing.T) {
@@ -104,7 +104,7 @@ func TestTheLimitIsOnAllTexts(t *testing.T) {
 	if _, err := r.Read(text); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Read(text); err == nil || err.Error() != "the file is too large: write at most 1 MiB" {
+	if _, err := r.Read(text); err == nil || err.Error() != "the file is too large. The limit is 1 MiB" {
 		t.Error(err)
 	}
 }

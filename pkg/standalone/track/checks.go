@@ -162,7 +162,7 @@ func (c *Checks) record(logger klog.Logger, r *runner, output string, err error)
 	defer c.mu.Unlock()
 	last := r.verdict
 	if last.Known && errors.Is(err, healthcheck.ErrNotMade) {
-		logger.Error(err, "Cannot run a host check, its verdict stays unchanged")
+		logger.Error(err, "Cannot run host check, keeping its previous result")
 		return
 	}
 	r.verdict = last.after(r.probe, output, err)
@@ -171,9 +171,9 @@ func (c *Checks) record(logger klog.Logger, r *runner, output string, err error)
 	}
 	c.publish()
 	if r.verdict.fails() {
-		logger.Info("A host check fails", "reason", r.verdict.Failure, "output", output)
+		logger.Info("Host check failed", "reason", r.verdict.Failure, "output", output)
 	} else {
-		logger.Info("A host check passes")
+		logger.Info("Host check passed")
 	}
 }
 

@@ -88,7 +88,7 @@ func scriptsOf(args []string) (scripts []string) {
 func findProgram(name string) (string, error) {
 	if filepath.IsAbs(name) {
 		if _, err := exec.LookPath(name); err != nil {
-			return "", fmt.Errorf("cannot run %s (%w): install it, and make it executable", name, errors.Unwrap(err))
+			return "", fmt.Errorf("cannot run %s (%w). Check that the file exists and is executable", name, errors.Unwrap(err))
 		}
 		return name, nil
 	}
@@ -97,7 +97,7 @@ func findProgram(name string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("there is no program %s in %s: install it, or write its path", name, searchPath)
+	return "", fmt.Errorf("program %s was not found in %s. Install it, or use its absolute path", name, searchPath)
 }
 
 // asUser returns the credential and the environment for USER or USER:GROUP, or for the user of this process.
@@ -123,7 +123,7 @@ func asUser(text string) (program, error) {
 	uid, errUser := strconv.ParseUint(account.Uid, 10, 32)
 	gid, errGroup := strconv.ParseUint(group, 10, 32)
 	if errUser != nil || errGroup != nil {
-		return program{}, fmt.Errorf("/etc/group has no group %s: create it, or write its number", group)
+		return program{}, fmt.Errorf("group %s was not found in /etc/group. Create the group, or use its numeric ID", group)
 	}
 	out.credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)} // without supplementary groups
 	return out, nil
@@ -135,7 +135,7 @@ func findUser(name string) (*user.User, error) {
 		return account, nil
 	}
 	if _, err := strconv.ParseUint(name, 10, 32); err != nil {
-		return nil, fmt.Errorf("/etc/passwd has no user %s: create it, or write its number", name)
+		return nil, fmt.Errorf("user %s was not found in /etc/passwd. Create the user, or use its numeric ID", name)
 	}
 	if account, err := user.LookupId(name); err == nil {
 		return account, nil
@@ -181,9 +181,10 @@ func run(ctx context.Context, command lbyaml.Command, output *os.File) error {
 func (p program) withRemedy(err error) error {
 	switch {
 	case errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ENOENT):
-		return fmt.Errorf("%w: a script needs a first line such as #!/bin/sh, that interpreter, and Unix line ends", err)
+		return fmt.Errorf("%w. Check that the script starts with a line such as #!/bin/sh, that this interpreter is installed, and that "+
+			"the script has Unix line endings", err)
 	case errors.Is(err, syscall.EPERM) && p.credential != nil:
-		return fmt.Errorf("%w: another user needs the capabilities SETUID, SETGID and KILL", err)
+		return fmt.Errorf("%w. To run commands as another user, fairlead-lb needs the capabilities SETUID, SETGID and KILL", err)
 	}
 	return err
 }

@@ -165,7 +165,8 @@ func (v *notifiedVIP) enter(logger klog.Logger, state lbyaml.State, priority int
 		v.waiting = append(v.waiting, next)
 	}
 	if len(v.waiting) > maxWaiting {
-		logger.Error(nil, "Skipping a notification, because the commands are too slow", "vip", v.address, "state", v.waiting[0].state)
+		logger.Error(nil, "Skipping the notify commands for a state change, because earlier commands "+
+			"are still running", "vip", v.address, "state", v.waiting[0].state)
 		v.waiting = v.waiting[1:]
 	}
 }
@@ -222,7 +223,7 @@ func (n *Notifier) runCommand(ctx context.Context, vip *notifiedVIP, state lbyam
 		logger.Error(err, "A notify command failed")
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		vip.failure = fmt.Sprintf("%s failed for %s: %v", command.Args[0], state, err)
+		vip.failure = fmt.Sprintf("%s failed for state %s: %v", command.Args[0], state, err)
 	}
 }
 

@@ -37,7 +37,7 @@ func CheckFile(path string, commands []lbyaml.Command) error {
 		return nil
 	}
 	if err := checkPermissions(path, uint32(os.Geteuid())); err != nil {
-		return fmt.Errorf("%s: the file has commands, and %w", filepath.Base(path), err)
+		return fmt.Errorf("%s: a file that contains commands must be protected from other users, but %w", filepath.Base(path), err)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func checkPermissions(path string, uid uint32) error {
 	if !filepath.IsAbs(path) {
 		dir, err := os.Getwd()
 		if err != nil {
-			return fmt.Errorf("the directory of %s is unknown: %w", path, err)
+			return fmt.Errorf("cannot determine the directory of %s: %w", path, err)
 		}
 		path = dir + "/" + path
 	}
@@ -72,7 +72,7 @@ func checkPermissions(path string, uid uint32) error {
 		rest = rest[1:]
 		info, err := os.Lstat(next)
 		if err != nil {
-			return fmt.Errorf("the permissions of %s are unknown: %w", path, err)
+			return fmt.Errorf("cannot check the permissions of %s: %w", path, err)
 		}
 		if err := checkEntry(next, info, uid); err != nil {
 			return err
@@ -84,7 +84,7 @@ func checkPermissions(path string, uid uint32) error {
 		links++
 		target, err := os.Readlink(next)
 		if err != nil || links > maxSymlinks {
-			return fmt.Errorf("the symbolic link %s leads nowhere: correct it", next)
+			return fmt.Errorf("the symbolic link %s cannot be resolved. Correct its target", next)
 		}
 		if filepath.IsAbs(target) {
 			dir = "/"
@@ -97,7 +97,8 @@ func checkPermissions(path string, uid uint32) error {
 func checkEntry(path string, info fs.FileInfo, uid uint32) error {
 	stat := info.Sys().(*syscall.Stat_t)
 	if stat.Uid != 0 && stat.Uid != uid {
-		return fmt.Errorf("user %d owns %s: run chown -h root %[2]s, or use another path", stat.Uid, path)
+		return fmt.Errorf("%[2]s is owned by user %[1]d, who could replace it. "+
+			"Run chown -h root %[2]s, or use a different path", stat.Uid, path)
 	}
 	writers := info.Mode() & 0o022
 	switch {
@@ -105,7 +106,7 @@ func checkEntry(path string, info fs.FileInfo, uid uint32) error {
 	case info.IsDir() && info.Mode()&fs.ModeSticky != 0: // only the owner can replace an entry
 	case info.IsDir() && writers == 0o020 && stat.Gid == 0:
 	case writers != 0:
-		return fmt.Errorf("others may write %s: run chmod go-w %[1]s, or use another path", path)
+		return fmt.Errorf("%s is writable by other users. Run chmod go-w %[1]s, or use a different path", path)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ func checkCommand(command lbyaml.Command) error {
 	}
 	for path := found.path; path != "/"; path = filepath.Dir(path) {
 		if deniesExecution(path, found.credential) {
-			return fmt.Errorf("user %s may not use %s: install the program in /usr/local/bin with mode 755, or choose another user", command.User, path)
+			return fmt.Errorf("user %s does not have execute permission on %s. "+
+				"Install the program in /usr/local/bin with mode 755, or use a different user", command.User, path)
 		}
 	}
 	if err := checkFirstLine(found.path); err != nil {
@@ -78,10 +79,10 @@ func checkFirstLine(path string) error {
 	line, hasMark := strings.CutPrefix(line, "#!")
 	words := strings.Fields(line)
 	if !hasMark || len(words) == 0 {
-		return fmt.Errorf("%s does not begin with #! and an interpreter: add a first line such as #!/bin/sh", path)
+		return fmt.Errorf("%s does not start with #! and an interpreter. Add a first line such as #!/bin/sh", path)
 	}
 	if strings.HasSuffix(line, "\r") {
-		return fmt.Errorf("%s has Windows line ends: run dos2unix %[1]s", path)
+		return fmt.Errorf("%s has Windows line endings. Run dos2unix %[1]s", path)
 	}
 	name := filepath.Join("/", words[0]) // commands run in that directory
 	searchesPath := filepath.Base(name) == "env" && len(words) == 2
@@ -117,6 +118,6 @@ func checkProcessName(args []string) error {
 	if len(name) <= maxProcessName && !filepath.IsAbs(name) {
 		return nil
 	}
-	return fmt.Errorf("%s never finds %s, because the name of a process has no directory and at most %d characters: write %.*s",
+	return fmt.Errorf("%s will never match %s, because process names have no directory and at most %d characters. Use %.*s instead",
 		args[0], name, maxProcessName, maxProcessName, filepath.Base(name))
 }

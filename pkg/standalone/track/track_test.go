@@ -154,17 +154,17 @@ func TestCommandsThatOthersCouldChangeAreRefused(t *testing.T) {
 		"a safe program":                   {safe, "command: [" + safe + "]", ""},
 		"a writable file without commands": {writable, "port: 80", ""},
 		"a program of another host":        {safe, "command: [/missing], hosts: [192.0.2.2]", ""},
-		"a writable file":                  {writable, "command: [" + safe + "]", "the file has commands, and others may write"},
-		"a writable program":               {safe, "command: [" + writable + "]", "line 2: vips[0].hostChecks[0].command: others may"},
+		"a writable file":                  {writable, "command: [" + safe + "]", "must be protected from other users, but " + writable},
+		"a writable program":               {safe, "command: [" + writable + "]", "line 2: vips[0].hostChecks[0].command: " + writable + " is writable"},
 		"a writable script of a shell":     {safe, "command: [sh, " + writable + "]", "chmod go-w " + writable},
 		"the same behind options":          {safe, "command: [timeout, '2', sh, -e, " + writable + "]", "chmod go-w " + writable},
 		"the same in a line of the shell":  {safe, "command: [sh, -c, '" + writable + " now']", "chmod go-w " + writable},
 		"writable data":                    {safe, "command: [timeout, '2', cat, " + writable + "]", ""},
 		"a writable directory":             {safe, "command: [" + inOpenDir + "]", "chmod go-w " + filepath.Dir(inOpenDir)},
 		"a link through such a directory":  {safe, "command: [" + safe + ".link]", "chmod go-w " + filepath.Dir(inOpenDir)},
-		"a missing program":                {safe, "command: [/missing]", "install it"},
+		"a missing program":                {safe, "command: [/missing]", "cannot run /missing"},
 		"a program of another user":        {safe, "command: [" + safe + "], user: '4711'", "user "},
-		"a missing user":                   {safe, "command: [sh], user: no-such-user", "has no user"},
+		"a missing user":                   {safe, "command: [sh], user: no-such-user", "user no-such-user was not found"},
 	} {
 		commands := Commands(fileWith(t, "hostChecks: [{%s}]", test.check), own)
 		err := errors.Join(CheckFile(test.file, commands), CheckCommands(commands))
@@ -224,7 +224,7 @@ func TestCommandsAreToldOfEachChangeInOrder(t *testing.T) {
 	}
 	stop := start(t, notifier.Run)
 	must(t, os.WriteFile(path+".go", nil, 0o600))
-	await(t, "false failed for FAULT: exit status 1", func() string { return notifier.Failure(testVIP) })
+	await(t, "false failed for state FAULT: exit status 1", func() string { return notifier.Failure(testVIP) })
 	await(t, false, promoted.Load)
 	stop()
 	told, err := os.ReadFile(path + ".log")
@@ -256,16 +256,16 @@ func TestCommandsThatCanNeverPassAreFound(t *testing.T) {
 	path := script(t, "")
 	for text, want := range map[string]string{
 		"#! /bin/sh -e\n": "", "#!/usr/bin/env sh\n": "", "#!/usr/bin/env -S sh -e\n": "",
-		"exit 0\n": "add a first line", "": "add a first line", "#!/bin/sh\r\n": "Windows line ends",
-		"#!/missing\n": "cannot run /missing", "#!/usr/bin/env missing\n": "no program missing",
+		"exit 0\n": "Add a first line", "": "Add a first line", "#!/bin/sh\r\n": "dos2unix",
+		"#!/missing\n": "cannot run /missing", "#!/usr/bin/env missing\n": "program missing was not found",
 	} {
 		must(t, os.WriteFile(path, []byte(text), 0o700))
 		expect(text, checkCommand(lbyaml.Command{Args: []string{path}}), want)
 	}
 	for line, want := range map[string]string{
 		"pgrep -x kube-controller": "", "pgrep -f kube-controller-manager": "", "pgrep haproxy|nginx|envoy": "",
-		"pidof kube-controller-manager": "", "pkill -0 /sbin/nginx": "write nginx",
-		"pgrep -x kube-controller-manager": "write kube-controller",
+		"pidof kube-controller-manager": "", "pkill -0 /sbin/nginx": "Use nginx",
+		"pgrep -x kube-controller-manager": "Use kube-controller",
 	} {
 		expect(line, checkProcessName(strings.Fields(line)), want)
 	}

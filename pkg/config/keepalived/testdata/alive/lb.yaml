@@ -1,5 +1,5 @@
 # Converted from alive.yaml. Every host needs the same file.
-# With "scheduler: mh", the default, connections survive when a VIP moves.
+# To keep connections open when a VIP moves, use "scheduler: mh" (the default).
 hosts: ['192.0.2.116,2001:db8::192:0:2:116', '192.0.2.75,2001:db8::192:0:2:75']
 vips:
 - address: 192.0.2.118

@@ -1,11 +1,11 @@
 - name: no instance
   alive: 'instances:'
-  error: 'alive.yaml, line 1: instances: the list is empty: add a VIP'
+  error: 'alive.yaml, line 1: instances: the list is empty. Add at least one VIP'
 - name: a wrong type
   alive: 'instances: [{vip: {vip: []}}]'
   error: |-
-    alive.yaml, line 1: instances[0].vip.vip: a list has the wrong type: write a text
-    alive.yaml, line 1: instances[0].vip.peer: the list is empty: write the addresses of all hosts that may hold the VIP
+    alive.yaml, line 1: instances[0].vip.vip: a list has the wrong type. Expected a string
+    alive.yaml, line 1: instances[0].vip.peer: the list is empty. Add the address of each host that can hold the VIP
 - name: errors of several instances
   alive: |
     instances:
@@ -13,11 +13,11 @@
     - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
       ipvs: {ips: [z]}
   error: |-
-    alive.yaml, line 2: instances[0].vip.interfaces: the field is unknown: did you mean interface?
-    alive.yaml, line 2: instances[0].vip.vip: "192.0.2.300" is not an IP address: write for example 192.0.2.10 or 2001:db8::10
-    alive.yaml, line 2: instances[0].vip.peer[0]: "x" is not an IP address: write for example 192.0.2.10 or 2001:db8::10
-    alive.yaml, line 4: instances[1].ipvs: ips or ports are missing: add them, or remove ipvs if servers of the host itself use the VIP
-    alive.yaml, line 4: instances[1].ipvs.ips[0]: "z" is not an IP address: write for example 192.0.2.10 or 2001:db8::10
+    alive.yaml, line 2: instances[0].vip.interfaces: unknown field, did you mean interface?
+    alive.yaml, line 2: instances[0].vip.vip: "192.0.2.300" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10
+    alive.yaml, line 2: instances[0].vip.peer[0]: "x" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10
+    alive.yaml, line 4: instances[1].ipvs: ipvs needs both ips and ports. Add them, or remove ipvs if the VIP is for servers on the host itself
+    alive.yaml, line 4: instances[1].ipvs.ips[0]: "z" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10
 - name: wrong values of a virtual server
   alive: |
     instances:
@@ -39,16 +39,16 @@
             quorum_down "/bin/mail now"
           raw_check: TCP_CHECK { connect_ip 192.0.2.20 }
   error: |-
-    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: delay_loop: "x" is not possible: write a number from 1 to 3600
-    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: lb_algo: "fair" is not possible: use one of rr, wrr, lc, wlc, lblc, lblcr, dh, sh, mh, fo, ovf, sed, nq, twos
-    alive.yaml, line 10: instances[0].ipvs.ports[0].virtual_server_config: lb_kind: there are no tunnels of type gue: let the backends accept IPIP
-    alive.yaml, line 11: instances[0].ipvs.ports[0].virtual_server_config: protocol: "ICMP" is not possible: use one of TCP, UDP, SCTP
-    alive.yaml, line 12: instances[0].ipvs.ports[0].virtual_server_config: quorum: "0" is not possible: write a number from 1 to 2147483647
-    alive.yaml, line 13: instances[0].ipvs.ports[0].virtual_server_config: sorry_server: a last resort needs an address that all hosts reach: write for example 192.0.2.80 8080
-    alive.yaml, line 14: instances[0].ipvs.ports[0].virtual_server_config: lb_alg: the keyword is unknown in this place: did you mean lb_algo?
-    alive.yaml, line 15: instances[0].ipvs.ports[0].virtual_server_config: real_server: the block is not used: list the server in ipvs.ips
-    alive.yaml, line 17: instances[0].ipvs.ports[0].virtual_server_config: quorum_down: remove it from alive.yaml. In an lb.yaml, too, backends run no commands: if the command moves the VIP, write an entry of hostChecks instead
-    alive.yaml, line 18: instances[0].ipvs.ports[0].raw_check: connect_ip: a check connects to the backend itself: let it answer at its own address
+    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: delay_loop: "x" is not valid. Use a number from 1 to 3600
+    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: lb_algo: "fair" is not supported. Use one of rr, wrr, lc, wlc, lblc, lblcr, dh, sh, mh, fo, ovf, sed, nq, twos
+    alive.yaml, line 10: instances[0].ipvs.ports[0].virtual_server_config: lb_kind: tunnel type gue is not supported. Configure the backends to accept IPIP
+    alive.yaml, line 11: instances[0].ipvs.ports[0].virtual_server_config: protocol: "ICMP" is not supported. Use one of TCP, UDP, SCTP
+    alive.yaml, line 12: instances[0].ipvs.ports[0].virtual_server_config: quorum: "0" is not valid. Use a number from 1 to 2147483647
+    alive.yaml, line 13: instances[0].ipvs.ports[0].virtual_server_config: sorry_server: the address is invalid or loopback. Use an address that all hosts can reach, such as 192.0.2.80 8080
+    alive.yaml, line 14: instances[0].ipvs.ports[0].virtual_server_config: lb_alg: unknown or misplaced keyword, did you mean lb_algo?
+    alive.yaml, line 15: instances[0].ipvs.ports[0].virtual_server_config: real_server: this block is not supported in alive.yaml. List the server in ipvs.ips instead
+    alive.yaml, line 17: instances[0].ipvs.ports[0].virtual_server_config: quorum_down: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, add an entry to hostChecks instead
+    alive.yaml, line 18: instances[0].ipvs.ports[0].raw_check: connect_ip: fairlead-lb always sends health checks to the backend's own address. Make the backend answer them on that address
 - name: checks without an equivalent
   alive: |
     instances:
@@ -81,14 +81,14 @@
               }
             }
   error: |-
-    alive.yaml, line 10: instances[0].ipvs.ports[0].raw_check: MISC_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
-    alive.yaml, line 13: instances[0].ipvs.ports[0].raw_check: SMTP_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
-    alive.yaml, line 15: instances[0].ipvs.ports[0].raw_check: DNS_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
-    alive.yaml, line 17: instances[0].ipvs.ports[0].raw_check: BFD_CHECK: remove it from alive.yaml. In an lb.yaml, too, backends have no such check: write a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC
-    alive.yaml, line 19: instances[0].ipvs.ports[0].raw_check: notify_up: remove it from alive.yaml. In an lb.yaml, too, backends run no commands: if the command moves the VIP, write an entry of hostChecks instead
-    alive.yaml, line 20: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: a backend has only one check: remove the others
-    alive.yaml, line 26: instances[0].ipvs.ports[0].raw_check: url: the path is missing: add path /
-    alive.yaml, line 27: instances[0].ipvs.ports[0].raw_check: digest: remove it from alive.yaml. In an lb.yaml, too, a check compares only the status code and a fixed text: set healthCheck.bodyContains
+    alive.yaml, line 10: instances[0].ipvs.ports[0].raw_check: MISC_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
+    alive.yaml, line 13: instances[0].ipvs.ports[0].raw_check: SMTP_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
+    alive.yaml, line 15: instances[0].ipvs.ports[0].raw_check: DNS_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
+    alive.yaml, line 17: instances[0].ipvs.ports[0].raw_check: BFD_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
+    alive.yaml, line 19: instances[0].ipvs.ports[0].raw_check: notify_up: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, add an entry to hostChecks instead
+    alive.yaml, line 20: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: only one health check per backend is supported. Remove the extra checks
+    alive.yaml, line 26: instances[0].ipvs.ports[0].raw_check: url: the url block has no path. Add one, such as "path /"
+    alive.yaml, line 27: instances[0].ipvs.ports[0].raw_check: digest: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that health checks can only match the status code and a fixed string. Set healthCheck.bodyContains instead
 - name: misplaced braces
   alive: |
     instances:
@@ -104,12 +104,12 @@
             TCP_CHECK {
               retry 1
   error: |-
-    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: } ends no block: remove it
-    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: a quote has no end: close it in the same line
-    alive.yaml, line 11: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: the block has no end: check that the file is complete, and add }
+    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: } has no matching opening brace. Remove it
+    alive.yaml, line 9: instances[0].ipvs.ports[0].virtual_server_config: a quote is not closed. Add the closing quote on the same line
+    alive.yaml, line 11: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: the block is not closed. Check that the file is complete, and add the missing }
 - name: VIP with the address of a host
   alive: 'instances: [{vip: {vip: 192.0.2.1, peer: [192.0.2.1]}}]'
-  error: 'alive.yaml, line 1: instances[0].vip.vip: 192.0.2.1 is the address of a host: choose an address that no machine has'
+  error: 'alive.yaml, line 1: instances[0].vip.vip: 192.0.2.1 is the address of a host. Choose an unused address for the VIP'
 - name: another word behind a value
   alive: |
     instances:
@@ -121,8 +121,7 @@
           virtual_server_config: |
           raw_check: |
             TCP_CHECK { connect_port 1936 fast }
-  error: |-
-    alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: fast: the keyword is unknown in this place: check the braces before it, or remove it
+  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: fast: unknown or misplaced keyword, check its spelling and the braces before it, or remove it'
 - name: a misspelt word in a line
   alive: |
     instances:
@@ -134,8 +133,7 @@
           virtual_server_config: |
           raw_check: |
             TCP_CHECK { connect_timeout 10 conect_port 1936 }
-  error: |-
-    alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: conect_port: the keyword is unknown in this place: did you mean connect_port?
+  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: conect_port: unknown or misplaced keyword, did you mean connect_port?'
 - name: braces behind a value
   alive: |
     instances:
@@ -147,8 +145,7 @@
           virtual_server_config: |
           raw_check: |
             connect_timeout 10 { retry 1 }
-  error: |-
-    alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: connect_timeout: has a block, but needs only a value: remove the braces
+  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: connect_timeout: this keyword takes a value, not a block. Remove the braces'
 - name: a comment that YAML makes longer
   alive: |
     instances:
@@ -160,7 +157,7 @@
           virtual_server_config: "lb_algo rr # fast
             lb_kind DR"
           raw_check: |
-  error: 'alive.yaml, line 7: instances[0].ipvs.ports[0].virtual_server_config: lb_kind is in a comment, which ends with the text: write the text as a block (|), with the comment in a line of its own'
+  error: 'alive.yaml, line 7: instances[0].ipvs.ports[0].virtual_server_config: lb_kind is commented out, because YAML joined the lines of this value. Use a literal block (|), and put the comment on its own line'
 - name: servers without a weight
   alive: |
     instances:
@@ -172,8 +169,7 @@
           virtual_server_config: |
             weight 0
           raw_check: |
-  error: |-
-    alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: weight: with 0 no server would get connections: write a number from 1 to 65535
+  error: 'alive.yaml, line 8: instances[0].ipvs.ports[0].virtual_server_config: weight: with weight 0, no server would receive connections. Use a number from 1 to 65535'
 - name: a port without a number
   alive: |
     instances:
@@ -184,20 +180,20 @@
         - port:
           virtual_server_config: |
           raw_check: |
-  error: 'alive.yaml, line 6: instances[0].ipvs.ports[0].port: the field is missing: add it'
+  error: 'alive.yaml, line 6: instances[0].ipvs.ports[0].port: required field is missing'
 - name: a block ipvs with comments only
   alive: |
     instances:
     - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
       ipvs:
       #  ips: []
-  error: 'alive.yaml, line 3: instances[0].ipvs: ips or ports are missing: add them, or remove ipvs if servers of the host itself use the VIP'
+  error: 'alive.yaml, line 3: instances[0].ipvs: ipvs needs both ips and ports. Add them, or remove ipvs if the VIP is for servers on the host itself'
 - name: a VIP twice
   alive: |
     instances:
     - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
     - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
-  error: 'alive.yaml, line 3: instances[1].vip.vip: 192.0.2.118 is also the address of instances[0]: write all its ports in one entry'
+  error: 'alive.yaml, line 3: instances[1].vip.vip: 192.0.2.118 is already the address of instances[0]. Put all ports of a VIP in one entry'
 - name: a backend of the other family
   alive: |
     instances:
@@ -208,21 +204,21 @@
         - port: 80
           virtual_server_config: |
           raw_check: |
-  error: 'alive.yaml, line 4: instances[0].ipvs.ips[0]: 2001:db8::20 is not of the VIP''s family, IPv4: remove it, or write another VIP for it'
+  error: 'alive.yaml, line 4: instances[0].ipvs.ips[0]: 2001:db8::20 is not an IPv4 address like the VIP. Remove this backend, or move it to a VIP of its own IP family'
 - name: a misspelt field at the top
   alive: |
     Instance:
     - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
-  error: 'alive.yaml, line 1: Instance: the field is unknown: did you mean instances?'
+  error: 'alive.yaml, line 1: Instance: unknown field, did you mean instances?'
 - name: a file of keepalived
   alive: |
     vrrp_instance VI_1 {
       interface eth0
     }
-  error: 'alive.yaml: the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. fairlead-lb convert also reads a keepalived.conf. For another file, such as haproxy.cfg, write an lb.yaml yourself (see docs/tasks/standalone.md)'
+  error: 'alive.yaml: the file is not an alive.yaml, because it has no instances field. fairlead-lb convert reads only alive.yaml and keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)'
 - name: a file of haproxy
   alive: |
     frontend k8s
         bind *:4300
         default_backend masters
-  error: 'alive.yaml: the file is no alive.yaml, which is YAML with the field instances, a list of VIPs. fairlead-lb convert also reads a keepalived.conf. For another file, such as haproxy.cfg, write an lb.yaml yourself (see docs/tasks/standalone.md). fairlead-lb answers on VIPs only: add "VIP:4300" to controlPlane, and write VIP:4300 where clients use localhost:4300 or port 4300 of a node'
+  error: 'alive.yaml: the file is not an alive.yaml, because it has no instances field. fairlead-lb convert reads only alive.yaml and keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md). fairlead-lb only accepts connections on VIPs. Add "VIP:4300" to controlPlane, and change clients that use localhost:4300 or port 4300 of a node to VIP:4300'

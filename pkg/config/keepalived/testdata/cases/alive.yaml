@@ -12,7 +12,7 @@
             }
   want: |
     # Converted from alive.yaml. Every host needs the same file.
-    # With "scheduler: mh", the default, connections survive when a VIP moves.
+    # To keep connections open when a VIP moves, use "scheduler: mh" (the default).
     hosts: [192.0.2.1]
     vips:
     - address: 192.0.2.118
@@ -43,7 +43,7 @@
         scheduler: mh
         backends: {kind: Static, addresses: [192.0.2.20]}
   notes:
-  - 'alive.yaml: sorry_server: left out, because no converted health check uses it'
+  - 'alive.yaml: sorry_server: ignored because no converted health check uses it'
 - name: every setting that has an equivalent
   alive: |
     instances:
@@ -121,12 +121,12 @@
         backends: {kind: Static, addresses: [192.0.2.20]}
         healthCheck: {type: HTTP, path: /, expectedCodes: [200-299], intervalSeconds: 60, timeoutSeconds: 5, retrySeconds: 3, rise: 1, fall: 2, removeAfterSeconds: 0}
   notes:
-  - 'alive.yaml: quorum: left out, because keepalived goes on using the remaining servers if there is no sorry_server'
-  - 'alive.yaml: ops: left out, because all packets from one port of a client go to one backend'
-  - 'alive.yaml: alpha: left out, because a new backend waits for its first check if whenAllFail is Closed, and not otherwise'
-  - 'alive.yaml: omega: left out, because fairlead-lb has no such setting for health checks'
-  - 'alive.yaml: hysteresis: left out, because fairlead-lb has no such setting for health checks'
-  - 'alive.yaml: warmup: left out, because fairlead-lb has no such setting for health checks'
+  - 'alive.yaml: quorum: omitted because keepalived keeps using the remaining servers when there is no sorry_server'
+  - 'alive.yaml: ops: ignored because fairlead-lb sends all packets from one client port to the same backend'
+  - 'alive.yaml: alpha: ignored because whenAllFail decides this. If it is Closed, a new backend receives no traffic until its first check passes'
+  - 'alive.yaml: omega: ignored because fairlead-lb has no such setting for health checks'
+  - 'alive.yaml: hysteresis: ignored because fairlead-lb has no such setting for health checks'
+  - 'alive.yaml: warmup: ignored because fairlead-lb has no such setting for health checks'
 - name: a UDP port with a TCP check
   alive: |
     instances:
@@ -170,7 +170,7 @@
     - address: 2001:db8::9
       hosts: ['2001:db8::2']
   notes:
-  - 'alive.yaml, line 2: instances[0].ipvs.ports: the field is missing: all ports of 192.0.2.118 and 2 more are open to the servers of the host. To close the others, list the open ports'
+  - 'alive.yaml, line 2: instances[0].ipvs.ports: the field is not set, so clients can reach every port of the host through 192.0.2.118 and 2 more. To restrict this, list the allowed ports in this field'
 - name: a setting that is written twice
   alive: |
     instances:
@@ -184,7 +184,7 @@
             TCP_CHECK { connect_port 81 connect_port 1936 }
   want: |
     # Converted from alive.yaml. Every host needs the same file.
-    # With "scheduler: mh", the default, connections survive when a VIP moves.
+    # To keep connections open when a VIP moves, use "scheduler: mh" (the default).
     hosts: [192.0.2.1]
     vips:
     - address: 192.0.2.118
@@ -194,7 +194,7 @@
         backends: {kind: Static, addresses: [192.0.2.20]}
         healthCheck: {type: TCP, port: 1936, intervalSeconds: 60, timeoutSeconds: 5, retrySeconds: 1, rise: 1, fall: 2, removeAfterSeconds: 0}
   notes:
-  - 'alive.yaml: connect_port: has no effect, because the same setting follows'
+  - 'alive.yaml: connect_port: ignored because a later line overrides it'
 - name: settings behind a check, and without one
   alive: |
     instances:
@@ -206,7 +206,7 @@
         - {port: 81, virtual_server_config: "delay_loop 5 quorum 2"}
   want: |
     # Converted from alive.yaml. Every host needs the same file.
-    # With "scheduler: mh", the default, connections survive when a VIP moves.
+    # To keep connections open when a VIP moves, use "scheduler: mh" (the default).
     hosts: [192.0.2.1]
     vips:
     - address: 192.0.2.118
@@ -219,6 +219,6 @@
         scheduler: wlc
         backends: {kind: Static, addresses: [192.0.2.20]}
   notes:
-  - 'alive.yaml: virtualhost: left out, because no converted health check uses it'
-  - 'alive.yaml: quorum: left out, because no converted health check uses it'
-  - 'alive.yaml: delay_loop: left out, because no converted health check uses it'
+  - 'alive.yaml: virtualhost: ignored because no converted health check uses it'
+  - 'alive.yaml: quorum: omitted because no converted health check uses it'
+  - 'alive.yaml: delay_loop: ignored because no converted health check uses it'
