@@ -185,6 +185,25 @@ func (p *Probe) Events() []ProbeEvent {
 	return slices.Clone(p.events)
 }
 
+// Started returns an error until each URL has a first result, or the probe has ended.
+func (p *Probe) Started() error {
+	select {
+	case <-p.done:
+		return nil // Wait and Stop return its error
+	default:
+	}
+	asked := map[string]bool{}
+	for _, event := range p.Events() {
+		asked[event.URL] = true
+	}
+	for _, url := range p.urls {
+		if !asked[url] {
+			return fmt.Errorf("the probe has no result for %s yet", url)
+		}
+	}
+	return nil
+}
+
 // Up returns an error if a URL does not answer, or has not been asked yet.
 func (p *Probe) Up() error {
 	up := map[string]bool{}

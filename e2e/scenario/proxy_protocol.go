@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
@@ -26,13 +27,20 @@ func (s *Scenario) RunDuring(t testing.TB, host, input, command string) (stop fu
 	t.Helper()
 	signals, ended := make(chan os.Signal, 1), make(chan error, 1)
 	var out bytes.Buffer
+	ctx, kill := context.WithCancel(context.Background())
 	go func() {
 		stdio := cluster.Stdio{In: strings.NewReader(input), Err: &out, Signals: signals}
-		ended <- s.Exec(context.Background(), host, stdio, "sh", "-c", command)
+		ended <- s.Exec(ctx, host, stdio, "sh", "-c", command)
 	}()
 	stop = sync.OnceFunc(func() {
+		defer kill()
+		defer time.AfterFunc(Timeout, kill).Stop()
 		signals <- syscall.SIGTERM
-		if err := <-ended; t.Failed() {
+		err := <-ended
+		if ctx.Err() != nil {
+			t.Errorf("%s on %s did not exit within %v after SIGTERM", command, host, Timeout)
+		}
+		if t.Failed() {
 			t.Logf("%s on %s: %v\n%s", command, host, err, &out)
 		}
 	})

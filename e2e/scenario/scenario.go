@@ -36,6 +36,9 @@ type Scenario struct {
 	cluster.Cluster
 	Core     kubernetes.Interface
 	Fairlead versioned.Interface
+	// Settled makes Fault and Probe wait until what they start is ready, and gives commands a deadline. Tests set it.
+	// Benchmarks, stories and the demo do not, because they measure or act during a start.
+	Settled bool
 }
 
 // New connects to a cluster as its administrator.
@@ -60,8 +63,10 @@ func New(c cluster.Cluster) (*Scenario, error) {
 const pollInterval = 10 * time.Millisecond
 
 // Until waits until check returns nil. If the context ends first, Until returns the last error of
-// check.
+// check. A context without a deadline ends after Timeout.
 func Until(ctx context.Context, check func() error) (err error) {
+	ctx, cancel := withDefaultTimeout(ctx, Timeout)
+	defer cancel()
 	for {
 		missing := check()
 		if missing == nil || errors.Is(missing, cluster.ErrUnsupported) {

@@ -193,12 +193,9 @@ func TestClientsOfARoutedAddressWaitForAnotherWay(t *testing.T) {
 	}))
 	// After a boot an installed speaker reaches the Service kubernetes only when kube-proxy runs. This lab's speakers
 	// have the API server's own address.
-	proxyRuns := func(ctx context.Context) error {
-		return scenario.Until(ctx, func() error { return r.CheckKubeProxy(ctx, "n3") })
-	}
 	t.Run("node added", r.nothing(func(ctx context.Context, _ *crowd) error {
-		return errors.Join(r.Fault(ctx, cluster.PowerOn, "n3"), r.Fault(ctx, cluster.FreezeSpeaker, "n3"), proxyRuns(ctx),
-			r.Fault(ctx, cluster.ThawSpeaker, "n3"), r.hops(ctx, 3))
+		return errors.Join(r.Cluster.Fault(ctx, cluster.PowerOn, "n3"), r.Fault(ctx, cluster.FreezeSpeaker, "n3"),
+			r.WaitForKubeProxy(ctx, "n3"), r.Fault(ctx, cluster.ThawSpeaker, "n3"), r.hops(ctx, 3))
 	}))
 	t.Run("kube-proxy restarts", r.waits(time.Second, func(ctx context.Context, _ *crowd) error {
 		booted := func() error { return r.CheckBooted(ctx, "n3") }

@@ -45,6 +45,7 @@ func startRivals(t *testing.T) (addresses []netip.Addr, first, second *rivalClus
 	t.Cleanup(func() { must(t, s.DeleteSecond(context.Background())) })
 	other, err := scenario.New(beside)
 	must(t, err)
+	other.Settled = true
 	first = &rivalCluster{Scenario: s, name: "first"}
 	second = &rivalCluster{Scenario: other, name: "second"}
 	first.other, second.other = second, first

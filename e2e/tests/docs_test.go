@@ -172,7 +172,7 @@ func runCommands(ctx context.Context, t *testing.T, commands string) {
 // tryCommands is like outputOfCommands, and logs the output.
 func tryCommands(ctx context.Context, t *testing.T, commands string) error {
 	t.Helper()
-	out, err := outputOfCommands(ctx, commands)
+	out, err := outputOfCommands(withTimeout(ctx, t), commands)
 	if err == nil {
 		t.Log(out)
 	}

@@ -16,10 +16,17 @@ import (
 
 // Short names of the most frequent helpers.
 var (
-	connect     = scenario.Connect
 	withTimeout = scenario.WithTimeout
 	must        = scenario.Must
 )
+
+// connect returns the cluster and the context of a test. Boots and probes return only when they are ready.
+func connect(t testing.TB) (*scenario.Scenario, context.Context) {
+	t.Helper()
+	s, ctx := scenario.Connect(t)
+	s.Settled = true
+	return s, ctx
+}
 
 // webService creates a dual-stack Service with one pod on each of the named nodes, and returns the
 // addresses. Service and pods end with the test, which fails if the nodes keep any trace of them.

@@ -61,7 +61,10 @@ func TestHostsThatStartTogetherServe(t *testing.T) {
 		must(t, s.Fault(ctx, cluster.PowerOff, host))
 	}
 	for _, host := range hosts {
-		must(t, s.Fault(ctx, cluster.PowerOn, host))
+		must(t, s.Cluster.Fault(withTimeout(ctx, t), cluster.PowerOn, host)) // the second host does not wait for the first
+	}
+	for _, host := range hosts {
+		must(t, s.WaitForKubeProxy(ctx, host))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
 	findHolder(t, s, vip, hosts...)

@@ -20,7 +20,7 @@ func runPlugin(ctx context.Context, t *testing.T, args ...string) (out, failed s
 	t.Helper()
 	bin, err := filepath.Abs("../../bin")
 	must(t, err)
-	cmd := exec.CommandContext(ctx, "kubectl", append([]string{"fairlead"}, args...)...)
+	cmd := exec.CommandContext(withTimeout(ctx, t), "kubectl", append([]string{"fairlead"}, args...)...)
 	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
