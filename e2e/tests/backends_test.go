@@ -63,6 +63,13 @@ func wantBackends(t *testing.T, s *scenario.Scenario, addr netip.Addr, want stri
 	}))
 }
 
+// waitUntilServed waits until a VIP on the LAN has its backends, such as "2/2", and the client reaches its holder. It opens no connection.
+func waitUntilServed(t *testing.T, s *scenario.Scenario, addr netip.Addr, backends string) {
+	t.Helper()
+	wantBackends(t, s, addr, backends)
+	waitForSuccess(t, s, "client", "ping -c 1 -W 1 "+addr.String())
+}
+
 // askOften sends requests, each on a new connection, and returns the answers: the name of the server,
 // and the client's address as the server saw it.
 func askOften(

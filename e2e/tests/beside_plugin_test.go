@@ -193,6 +193,7 @@ func TestNeighbourFlannel(t *testing.T) {
 		for way, addresses := range w.vips {
 			for _, addr := range addresses {
 				for _, host := range []string{"n1", "n2", sitePod("n1"), sitePod("n2")} {
+					s.WaitForAnswer(t, host, addr, 80)
 					if _, _, err := askOften(ctx, s, host, addr, 12); err != nil {
 						t.Errorf("%s VIP %s on n1 is not answered on %s: %v", way, addr, host, err)
 					}

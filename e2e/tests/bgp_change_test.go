@@ -60,7 +60,9 @@ func TestAPoolMovesFromTheLANToBGP(t *testing.T) {
 	for _, addr := range addresses {
 		waitUntilClientSeen(t, s, "far", addr, 2)
 	}
-	expectNothing(t, watchFar(t, s, addresses, func(ctx context.Context) error { return thereAndBack(ctx, func() {}) }))
+	flawless(t, func() error {
+		return checkNoLoss(watchFar(t, s, addresses, func(ctx context.Context) error { return thereAndBack(ctx, func() {}) }))
+	})
 }
 
 // notOnLAN waits until no node holds the VIPs on the LAN.

@@ -86,9 +86,11 @@ type event func(ctx context.Context, open *crowd) error
 func (r routedService) nothing(happen event) func(*testing.T) {
 	return func(t *testing.T) {
 		open := openCrowd(t, r.Scenario, "far", 20, r.addresses...)
-		expectNothing(t, watchURLs(t, r.Scenario, "far", r.urls(), patience, func(ctx context.Context) error {
-			return errors.Join(happen(ctx, open), open.intact())
-		}))
+		flawless(t, func() error {
+			return checkNoLoss(watchURLs(t, r.Scenario, "far", r.urls(), patience, func(ctx context.Context) error {
+				return errors.Join(happen(ctx, open), open.intact())
+			}))
+		})
 	}
 }
 
@@ -98,8 +100,11 @@ func (r routedService) waits(most time.Duration, happen event) func(*testing.T) 
 	return func(t *testing.T) {
 		open := openCrowd(t, r.Scenario, "far", 20, r.addresses...)
 		patiently := func(context.Context) error {
-			expectNothing(t, watchURLs(t, r.Scenario, "far", scenario.URLs(r.addresses), scenario.Timeout,
-				func(ctx context.Context) error { return errors.Join(happen(ctx, open), open.intact()) }))
+			seen := watchURLs(t, r.Scenario, "far", scenario.URLs(r.addresses), scenario.Timeout,
+				func(ctx context.Context) error { return errors.Join(happen(ctx, open), open.intact()) })
+			if err := checkNoLoss(seen); err != nil {
+				t.Error(err)
+			}
 			return nil
 		}
 		if !strict() {

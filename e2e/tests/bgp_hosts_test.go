@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // hostsFile lets all hosts announce a VIP to the lab's router. Each %s is for an address of a server.
@@ -57,13 +59,14 @@ func TestAllHostsAnnounceAVIP(t *testing.T) {
 	vip := netip.MustParseAddr("198.51.100.100")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, vip))
 	s.WaitForAnswer(t, "far", vip, 80)
-	if status := balancerStatus(t, s, "n1"); !strings.Contains(status, "this host announces it to") {
-		t.Errorf("the status does not name the router:\n%s", status)
-	}
+	waitForBalancedVIP(t, s, "n1", vip.String(), "a route to the router", func(vip standalone.VIPStatus) bool {
+		return !vip.Unrouted && scenario.Mentions(vip.Why, s.HostAddress(t, "router", true))
+	})
 	must(t, balancer.End(withTimeout(ctx, t), syscall.SIGTERM))
-	if hops, err := router.Hops(ctx, vip); err != nil || len(hops) != 1 {
-		t.Errorf("after a host ended, the router sends packets to %v (%v), want one host", hops, err)
-	}
+	// A router that expects the host to restart keeps the route for RestartTime.
+	soon, cancel := context.WithTimeout(ctx, bgp.RestartTime/2)
+	defer cancel()
+	must(t, router.WaitForHops(soon, 1, vip))
 	s.WaitForAnswer(t, "far", vip, 80)
 }
 

@@ -56,22 +56,25 @@ func TestTwoRouters(t *testing.T) {
 	t.Run("one of them dies", func(t *testing.T) {
 		waitForSessions(t, s, "fabric", "6/6", "")
 		answer(t, 3, 3)
-		waitForBFD(t, s, "fabric", "6/6") // it comes up later than the sessions
-		dropUnrouted(t, s, "client")      // on a busy machine BFD may lose the living router, too
+		dropUnrouted(t, s, "client") // on a busy machine BFD may lose the living router, too
 		link := func(ctx context.Context, state string) error {
 			_, err := s.Output(ctx, "fabric", "ip", "link", "set", "lan-router", state)
 			return err
 		}
 		t.Cleanup(func() { must(t, link(context.Background(), "up")) })
-		expectNothing(t, watchFrom(t, s, "client", vips, func(ctx context.Context) error {
-			if err := link(ctx, "down"); err != nil {
-				return err
-			}
-			waitForSessions(t, s, "fabric", "3/6", "BFD lost the router")
-			return link(ctx, "up")
-		}))
-		waitForSessions(t, s, "fabric", "6/6", "")
-		answer(t, 3, 3)
+		flawless(t, func() error {
+			waitForBFD(t, s, "fabric", "6/6") // it comes up later than the sessions
+			seen := watchFrom(t, s, "client", vips, func(ctx context.Context) error {
+				if err := link(ctx, "down"); err != nil {
+					return err
+				}
+				waitForSessions(t, s, "fabric", "3/6", "BFD lost the router")
+				return link(ctx, "up")
+			})
+			waitForSessions(t, s, "fabric", "6/6", "")
+			answer(t, 3, 3)
+			return checkNoLoss(seen)
+		})
 	})
 	must(t, s.Fairlead.FairleadV1alpha1().BGPPeers().Delete(ctx, "fabric", metav1.DeleteOptions{}))
 

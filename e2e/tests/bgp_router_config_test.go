@@ -48,6 +48,16 @@ func paste(t *testing.T, router *scenario.Router, args ...string) {
 	}
 }
 
+// pasteOverRunning is like paste, and also removes what the router's running configuration no longer needs.
+func pasteOverRunning(t *testing.T, router *scenario.Router) {
+	t.Helper()
+	running, err := router.Show(t.Context(), "show running-config")
+	must(t, err)
+	file := t.TempDir() + "/running"
+	must(t, os.WriteFile(file, []byte(running), 0o600))
+	paste(t, router, "--running", file)
+}
+
 // sessionCounts returns for each neighbor of FRR how often its session was established and dropped.
 func sessionCounts(t *testing.T, router *scenario.Router) []string {
 	t.Helper()
@@ -60,7 +70,6 @@ func sessionCounts(t *testing.T, router *scenario.Router) []string {
 // routes that stay must not be interrupted.
 func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	s, ctx := connect(t)
-	ctx = withTimeout(ctx, t)
 	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) {
 		patientPeer(spec)
 		spec.NodeSelector = scenario.NodesNamed("n1", "n2")
@@ -85,24 +94,24 @@ func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	awaitAll(t, s, "far", udpURLs(four))
 	before := sessionCounts(t, router) // FRR may reset a session while it starts
 
-	expectNothing(t, watchURLs(t, s, "far", udpURLs(four), patience, func(ctx context.Context) error {
-		setNodes(`"n1","n2","n3"`)
-		paste(t, router)
-		must(t, router.WaitForHops(ctx, 3, addresses...))
-		s.WaitForAnswer(t, "far", six, 80)
-		paste(t, router)
-		setAddresses("198.51.100.0/28") // the Service retains its address, and the router must refuse it
-		paste(t, router)
-		return router.WaitForHops(ctx, 0, six)
-	}))
-
-	setNodes(`"n1","n2"`)
-	running, err := router.Show(ctx, "show running-config")
-	must(t, err)
-	file := t.TempDir() + "/running"
-	must(t, os.WriteFile(file, []byte(running), 0o600))
-	paste(t, router, "--running", file)
-	running, err = router.Show(ctx, "show running-config", "show bgp neighbors")
+	flawless(t, func() error {
+		seen := watchURLs(t, s, "far", udpURLs(four), patience, func(ctx context.Context) error {
+			setAddresses("198.51.100.0/28", "fd51::/124")
+			setNodes(`"n1","n2","n3"`)
+			paste(t, router)
+			must(t, router.WaitForHops(ctx, 3, addresses...))
+			s.WaitForAnswer(t, "far", six, 80)
+			paste(t, router)
+			setAddresses("198.51.100.0/28") // the Service retains its address, and the router must refuse it
+			paste(t, router)
+			return router.WaitForHops(ctx, 0, six)
+		})
+		setNodes(`"n1","n2"`)
+		pasteOverRunning(t, router)
+		must(t, router.WaitForHops(ctx, 2, four...))
+		return checkNoLoss(seen)
+	})
+	running, err := router.Show(ctx, "show running-config", "show bgp neighbors")
 	must(t, err)
 	if strings.Contains(running, "10.87.0.3") || strings.Count(running, "\nip prefix-list ") != 1 {
 		t.Errorf("want only n1 and n2, and one list for IPv4:\n%s", running)
@@ -110,7 +119,6 @@ func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	if after := sessionCounts(t, router); len(before) != 2 || !slices.Equal(after, before) {
 		t.Errorf("the sessions of n1 and n2 had %q, and have %q", before, after)
 	}
-	must(t, router.WaitForHops(ctx, 2, four...))
 }
 
 // onHosts runs a script on some hosts, and another one at the end of the test. $1 is the number of a node,

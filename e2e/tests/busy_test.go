@@ -89,9 +89,11 @@ func TestAVIPThatIsGoneForAMomentLosesNoRequest(t *testing.T) {
 	skipIfIsolated(t, s)
 	s.TemporaryPool(t, scenario.OnNodes("n3"))
 	addresses := webService(t, s, "lapse", "n1", "n2")
-	w := startWatch(t, s, addresses[:1])
 	remove := fmt.Sprintf("for i in $(seq 12); do ip address delete %s/32 dev eth0; sleep 0.3; done", addresses[0])
-	_, err := s.Output(ctx, "n3", "sh", "-c", remove)
-	must(t, err)
-	must(t, w.stop())
+	flawless(t, func() error {
+		w := startWatch(t, s, addresses[:1])
+		_, err := s.Output(ctx, "n3", "sh", "-c", remove)
+		must(t, err)
+		return w.stop()
+	})
 }

@@ -151,13 +151,14 @@ func (r *rivalCluster) waitForRefusal(t *testing.T, addr netip.Addr, node string
 		return nil
 	}))
 	waitForEvent(t, r.Scenario, "VIP", viprequest.VIPName(addr), mac, "not announced")
-	conflicts := 0
-	for _, node := range r.nodes {
-		conflicts += readMetric(t, r.Scenario, node, "fairlead_speaker_address_conflicts")
-	}
-	if conflicts == 0 {
-		t.Errorf("no node of the %s cluster counts a conflict in its metrics", r.name)
-	}
+	must(t, scenario.Until(ctx, func() error {
+		for _, node := range r.nodes {
+			if readMetric(t, r.Scenario, node, "fairlead_speaker_address_conflicts") > 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("no node of the %s cluster counts a conflict in its metrics", r.name)
+	}))
 }
 
 // wantOnlyAnnouncer performs an action. Meanwhile, only nodes of the cluster may announce the

@@ -23,6 +23,7 @@ func TestUDPAndSCTPFlowsLeaveATerminatingPod(t *testing.T) {
 	terminating, remaining := "moving-1", "moving-2"
 	var flows []*flow
 	for _, addr := range addresses {
+		waitUntilServed(t, s, addr, "8/8")
 		for _, protocol := range []string{"udp", "sctp"} {
 			from := 20000 + uint16(portsPerFlow*len(flows))
 			flows = append(flows, openFlow(t, s, protocol, from, netip.AddrPortFrom(addr, 9000),

@@ -22,8 +22,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// twoPodService creates a Service with pods on n1 and n2, and returns its addresses. The pods have
-// the servers in listens, and the Service uses the target port.
+// twoPodService creates a Service with pods on n1 and n2, and returns its addresses when they are served.
+// The pods have the servers in listens, and the Service uses the target port.
 func twoPodService(
 	t *testing.T, s *scenario.Scenario, name string, port int32, listens ...string,
 ) []netip.Addr {
@@ -36,9 +36,13 @@ func twoPodService(
 		})
 		must(t, err)
 	}
-	return exposePods(t, s, scenario.Service(name, func(service *corev1.Service) {
+	addresses := exposePods(t, s, scenario.Service(name, func(service *corev1.Service) {
 		service.Spec.Ports[0].TargetPort = intstr.FromInt32(port)
 	}), 2, 2)
+	for _, addr := range addresses {
+		waitUntilServed(t, s, addr, "2/2")
+	}
+	return addresses
 }
 
 // hostWeights returns the expected weights of pods or nodes at a port. A host with a weight below
@@ -323,6 +327,7 @@ func TestAnHTTPSCheckVerifiesTheCertificate(t *testing.T) {
 		}
 	}
 	for _, addr := range addresses {
+		waitForServers(t, s, "client", scenario.URL(addr, 80), name+"-2") // the status may change before the kernel
 		for server := range answeringServers(t, s, "client", addr) {
 			if server != name+"-2" {
 				t.Errorf("VIP %s is answered by %s, which fails its health check", addr, server)

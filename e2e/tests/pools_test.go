@@ -102,8 +102,10 @@ func waitForDeletion(t *testing.T, s *scenario.Scenario, pool string) {
 func TestARenamedPoolLosesNoRequest(t *testing.T) {
 	s, ctx := connect(t)
 	// Of two pools that were created in the same second, the first name counts as the older one.
-	const before, after = "first", "second"
-	createPool := func(name string) {
+	pools := 0
+	createPool := func() string {
+		pools++
+		name := fmt.Sprint("renamed-", pools)
 		_, err := s.CreatePool(ctx, name, "10.87.101.0/28", "fd87::101:0/124")
 		must(t, err)
 		t.Cleanup(func() {
@@ -112,29 +114,30 @@ func TestARenamedPoolLosesNoRequest(t *testing.T) {
 				must(t, err)
 			}
 		})
+		return name
 	}
-	createPool(before)
+	pool := createPool()
 	addresses := webService(t, s, "renamed", "n1")
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
-	probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Every: 20 * time.Millisecond},
-		scenario.URLs(addresses)...)
-	must(t, err)
-	must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
-	createPool(after)
-	waitForPool(t, s, after, v1alpha1.PoolReasonOverlap)
-	must(t, s.Fairlead.FairleadV1alpha1().VIPPools().Delete(ctx, before, metav1.DeleteOptions{}))
-	waitForDeletion(t, s, before)
-	wantService(t, s, "renamed", fmt.Sprintf("has %s from VIPPool %q", addresses[0], after))
-	seen, err := probe.Stop()
-	must(t, err)
-	for _, summary := range seen {
-		if summary.Failed > 0 || summary.Answered == 0 {
-			t.Errorf("%s: %d requests failed, and %d were answered", summary.URL, summary.Failed,
-				summary.Answered)
+	flawless(t, func() (failed error) {
+		probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Every: 20 * time.Millisecond}, scenario.URLs(addresses)...)
+		must(t, err)
+		must(t, scenario.Until(ctx, probe.Up))
+		before := pool
+		pool = createPool()
+		waitForPool(t, s, pool, v1alpha1.PoolReasonOverlap)
+		must(t, s.Fairlead.FairleadV1alpha1().VIPPools().Delete(ctx, before, metav1.DeleteOptions{}))
+		waitForDeletion(t, s, before)
+		wantService(t, s, "renamed", addresses[0].String(), pool)
+		summaries, err := probe.Stop()
+		must(t, err)
+		for _, seen := range summaries {
+			failed = errors.Join(failed, checkProbe(seen))
 		}
-	}
+		return failed
+	})
 }
 
 // TestServicesShareAnAddressOnDisjointPorts creates two Services on one address, and deletes the

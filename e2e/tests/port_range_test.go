@@ -63,8 +63,11 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 	for _, addr := range addresses {
 		waitForServer(t, s, "client", "udp", netip.AddrPortFrom(addr, 20000))
 		// A server of the holder listens on 12345, and the pods on 60000.
-		if open := scanPorts(t, s, addr, "--ports", "9999,12345,59999,60000").Open; len(open) != 1 || open[0] != 59999 {
-			t.Errorf("%s has the open ports %v, want only 59999", addr, open)
+		if open := scanPorts(t, s, addr, "--ports", "9999,12345,60000").Open; len(open) > 0 {
+			t.Errorf("%s has the open ports %v outside its range or its pods", addr, open)
+		}
+		if open := scanPorts(t, s, addr, "--timeout", patient, "--ports", "59999").Open; len(open) != 1 {
+			t.Errorf("port 59999 of %s is not open", addr)
 		}
 	}
 

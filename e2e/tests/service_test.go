@@ -103,6 +103,7 @@ func TestBackendsFollowReadiness(t *testing.T) {
 			}
 			return nil
 		}))
+		waitForServers(t, s, "client", scenario.URL(addr, 80), "ready-2") // the status may change before the kernel
 		if servers := answeringServers(t, s, "client", addr); len(servers) != 1 || !servers["ready-2"] {
 			t.Errorf("VIP %s was answered by %v, want only the ready pod", addr, servers)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // TestTheAddressOfAnotherMachineIsLeftAlone lists the address of a machine that serves none of the
@@ -102,16 +103,15 @@ func TestAKilledProgramThatStartsAgainKeepsItsVIP(t *testing.T) {
 		balancers[host] = s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
-	holder := findHolder(t, s, vip, hosts...)
-	must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGKILL))
-	s.BalanceDuring(t, holder, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		if out := balancerStatus(t, s, holder); !strings.Contains(out, "an earlier process") {
-			return errors.New("the new process did not keep the VIP:\n" + out)
+	flawless(t, func() error { // a slow start loses the VIP to the other host
+		waitUntilHeard(t, s, hosts...)
+		holder := findHolder(t, s, vip, hosts...)
+		must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGKILL))
+		balancers[holder] = s.BalanceDuring(t, holder, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		status := waitForBalancedVIP(t, s, holder, vip.String(), "a holder", func(vip standalone.VIPStatus) bool { return vip.Holder != "" })
+		if now := findHolder(t, s, vip, hosts...); now != holder || !strings.Contains(status.Why, "an earlier process") {
+			return fmt.Errorf("the new process on %s did not keep the VIP, which is on %s: %s", holder, now, status.Why)
 		}
 		return nil
-	}))
-	if now := findHolder(t, s, vip, hosts...); now != holder {
-		t.Errorf("%s has the VIP of %s", now, holder)
-	}
+	})
 }

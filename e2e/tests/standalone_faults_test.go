@@ -221,17 +221,22 @@ func TestAMoveReachesServersOnTheLastHolder(t *testing.T) {
 	}
 	waitForServers(t, s, "client", scenario.URL(vip, 80), hosts...)
 	for range 3 {
-		holder := findHolder(t, s, vip, hosts...)
-		other := hosts[1-slices.Index(hosts, holder)]
-		probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URL(vip, 80))
-		must(t, err)
-		must(t, s.Exec(ctx, holder, cluster.Stdio{}, "fairlead-lb", "move", vip.String(), other))
-		waitForVIP(t, s, vip, other, hosts)
-		summaries, err := probe.Stop()
-		must(t, err)
-		t.Logf("while the VIP moved from %s to %s: %+v", holder, other, summaries[0])
-		if failed := summaries[0].Failed; failed*20 > summaries[0].Sent {
-			t.Errorf("%d of %d requests failed", failed, summaries[0].Sent)
-		}
+		flawless(t, func() error {
+			waitUntilHeard(t, s, hosts...)
+			holder := findHolder(t, s, vip, hosts...)
+			other := hosts[1-slices.Index(hosts, holder)]
+			probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URL(vip, 80))
+			must(t, err)
+			must(t, s.Exec(ctx, holder, cluster.Stdio{}, "fairlead-lb", "move", vip.String(), other))
+			waitForVIP(t, s, vip, other, hosts)
+			summaries, err := probe.Stop()
+			must(t, err)
+			seen := summaries[0]
+			t.Logf("while the VIP moved from %s to %s: %+v", holder, other, seen)
+			if seen.Failed*20 > seen.Sent {
+				return checkProbe(seen)
+			}
+			return nil
+		})
 	}
 }

@@ -89,32 +89,20 @@ func TestTwoHostsServeAnAliveYAML(t *testing.T) {
 	waitForBothVIPs("client")
 	waitForBothVIPs("n1")
 	waitForBothVIPs("n2")
-	holder := findHolder(t, s, vip4, hosts...)
-	t.Logf("status on %s:\n%s", holder, balancerStatus(t, s, holder))
-
-	asked, err := s.Probe(ctx, "client", cluster.ProbeOptions{},
-		scenario.URL(vip4, 8080), scenario.URL(vip6, 8080))
-	must(t, err)
-	must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGTERM))
-	other := hosts[1-slices.Index(hosts, holder)]
-	waitForVIP(t, s, vip4, other, hosts)
-	summaries, err := asked.Stop()
-	must(t, err)
-	for _, summary := range summaries {
-		t.Logf("while fairlead-lb ended: %+v", summary)
-		// Backends behind the last holder must answer, although it still has the VIP.
-		if summary.Failed*10 > summary.Sent || strict() && summary.Failed > 0 {
-			t.Errorf("%s: %d of %d requests failed", summary.URL, summary.Failed, summary.Sent)
-		}
-	}
-
-	balancers[holder] = s.BalanceDuring(t, holder, path, text)
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		if out := balancerStatus(t, s, other); !strings.Contains(out, "the same") {
-			return errors.New("the status does not show a living other host:\n" + out)
-		}
-		return nil
-	}))
+	waitUntilHeard(t, s, hosts...)
+	var holder, other string
+	flawless(t, func() error {
+		holder = findHolder(t, s, vip4, hosts...)
+		other = hosts[1-slices.Index(hosts, holder)]
+		t.Logf("status on %s:\n%s", holder, balancerStatus(t, s, holder))
+		failed := checkHandover(t, s, []string{scenario.URL(vip4, 8080), scenario.URL(vip6, 8080)}, func() {
+			must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGTERM))
+			waitForVIP(t, s, vip4, other, hosts)
+		})
+		balancers[holder] = s.BalanceDuring(t, holder, path, text)
+		waitUntilHeard(t, s, hosts...)
+		return failed
+	})
 	must(t, balancers[other].End(withTimeout(ctx, t), syscall.SIGKILL))
 	waitForVIP(t, s, vip4, holder, hosts)
 	waitForVIP(t, s, vip6, holder, hosts)
@@ -125,6 +113,24 @@ func TestTwoHostsServeAnAliveYAML(t *testing.T) {
 	for _, addr := range service {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
+}
+
+// checkHandover sends requests while a holder stops, and returns an error if too many fail. Backends behind the last
+// holder must answer, although it still has the VIP.
+func checkHandover(t *testing.T, s *scenario.Scenario, urls []string, stopHolder func()) (failed error) {
+	t.Helper()
+	probe, err := s.Probe(t.Context(), "client", cluster.ProbeOptions{}, urls...)
+	must(t, err)
+	stopHolder()
+	summaries, err := probe.Stop()
+	must(t, err)
+	for _, seen := range summaries {
+		t.Logf("while fairlead-lb ended: %+v", seen)
+		if seen.Failed*10 > seen.Sent || strict() {
+			failed = errors.Join(failed, checkProbe(seen))
+		}
+	}
+	return failed
 }
 
 // damageFile damages the file of fairlead-lb on a host, and waits until the status reports the

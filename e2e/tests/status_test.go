@@ -25,14 +25,21 @@ func TestTrafficAndStatus(t *testing.T) {
 		s.TemporaryPool(t, transparent)
 		tunnels = "open to 3 nodes"
 	}
-	addr := webService(t, s, "counted", "n1", "n2", "n3")[0]
-	waitForStatus(t, "", tunnels, "3 of 3 work", "all are answered, between 3 speakers")
-	waitForWhy(withTimeout(t.Context(), t), t, "default/counted", "3 of 3 backends are ready")
-
-	waitForConnections(t, s, addr, 0)
-	_, _, err := askOften(t.Context(), s, "client", addr, 30)
-	must(t, err)
-	waitForConnections(t, s, addr, 30)
+	var addr netip.Addr
+	attempt := 0
+	flawless(t, func() error { // a repeated SYN or a move of the VIP spoils the counters for good
+		attempt++
+		name := fmt.Sprint("counted", attempt)
+		addr = webService(t, s, name, "n1", "n2", "n3")[0]
+		waitForStatus(t, "", tunnels, "3 of 3 work", "all are answered, between 3 speakers")
+		waitForWhy(withTimeout(t.Context(), t), t, "default/"+name, "3 of 3 backends are ready")
+		if err := checkConnections(t, s, addr, 0); err != nil {
+			return err
+		}
+		_, _, err := askOften(t.Context(), s, "client", addr, 30)
+		must(t, err)
+		return checkConnections(t, s, addr, 30)
+	})
 	s.ProbeDuring(t, addr, func(ctx context.Context) error {
 		return scenario.Until(ctx, func() error {
 			var top explain.Top
@@ -50,9 +57,12 @@ func TestTrafficAndStatus(t *testing.T) {
 		"add rule inet wall in udp dport 7475 drop"
 	open := changeHost(t, s, "n2", "nft '"+wall+"'", "nft delete table inet wall")
 	waitForStatus(t, "Signs of life", "n2: its peer keepalives get no answer from any other node", "open UDP port 7475")
-	if count := readMetric(t, s, "n2", "fairlead_speaker_unheard_peers"); count != 2 {
-		t.Errorf("the metric of n2 misses %d peers, want 2", count)
-	}
+	must(t, scenario.Until(t.Context(), func() error {
+		if count := readMetric(t, s, "n2", "fairlead_speaker_unheard_peers"); count != 2 {
+			return fmt.Errorf("the metric of n2 misses %d peers, want 2", count)
+		}
+		return nil
+	}))
 	open()
 	waitForStatus(t, "", "all are answered, between 3 speakers")
 }
@@ -77,12 +87,14 @@ func waitForStatus(t *testing.T, troubled string, texts ...string) {
 	}))
 }
 
-// waitForConnections waits until the metrics of all nodes have counted a number of connections to a VIP.
-func waitForConnections(t *testing.T, s *scenario.Scenario, addr netip.Addr, want int) {
+// checkConnections waits until the metrics of all nodes have counted a number of connections to a VIP. It returns an error
+// if they count more, or if a standby has a series before the first connection.
+func checkConnections(t *testing.T, s *scenario.Scenario, addr netip.Addr, want int) error {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
+	var sum, series int
 	must(t, scenario.Until(ctx, func() error {
-		sum, series := 0, 0
+		sum, series = 0, 0
 		for _, node := range []string{"n1", "n2", "n3"} {
 			text, err := s.Output(ctx, node, "curl", "-s", "http://localhost:7473/metrics")
 			if err != nil {
@@ -97,9 +109,13 @@ func waitForConnections(t *testing.T, s *scenario.Scenario, addr netip.Addr, wan
 				}
 			}
 		}
-		if sum != want || series == 0 || want == 0 && series > 1 {
-			return fmt.Errorf("%d series count %d connections, want %d; standbys have no series", series, sum, want)
+		if sum < want || series == 0 {
+			return fmt.Errorf("%d series count %d connections, want %d", series, sum, want)
 		}
 		return nil
 	}))
+	if sum > want || want == 0 && series > 1 {
+		return fmt.Errorf("%d series count %d connections, want %d; standbys have no series", series, sum, want)
+	}
+	return nil
 }

@@ -43,8 +43,8 @@ func (d *drainedSite) play() (failures error) {
 		waitForListener(t, d.Scenario, addr)
 		moveTo(t, d.Scenario, addr, "n1")
 	}
-	d.awaitTunnels("n1", 1)
-	d.awaitTunnels("n2", 2)
+	awaitTunnels(t, d.Scenario, "n1", 1, d.addresses...)
+	awaitTunnels(t, d.Scenario, "n2", 2, d.addresses...)
 	d.connectToBothPods()
 
 	must(t, d.Cordon(t.Context(), "n1", true))
@@ -59,7 +59,7 @@ func (d *drainedSite) play() (failures error) {
 			failures = errors.Join(failures, fmt.Errorf("during the drain, a new connection to %s is answered by %q", addr, c.answer.Text()))
 		}
 	}
-	d.await("n2", "nft list table inet fairlead", func(rules string) bool { return !strings.Contains(rules, "divert-syn") })
+	awaitOutput(t, d.Scenario, "n2", "nft list table inet fairlead", func(rules string) bool { return !strings.Contains(rules, "divert-syn") })
 	d.replacePod()
 
 	for c, pod := range d.open {
@@ -70,7 +70,7 @@ func (d *drainedSite) play() (failures error) {
 	}
 	for _, addr := range d.addresses {
 		port := model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}
-		d.await("n2", "ipvsadm -Ln", func(table string) bool { return listsMark(table, port.Outside()) && !listsMark(table, port.ForSYNs()) })
+		awaitOutput(t, d.Scenario, "n2", "ipvsadm -Ln", func(table string) bool { return listsMark(table, port.Outside()) && !listsMark(table, port.ForSYNs()) })
 	}
 	return failures
 }
@@ -115,23 +115,25 @@ func (d *drainedSite) replacePod() {
 	}
 }
 
-// awaitTunnels waits until a node has some tunnels for each address. Until their probes have passed, it masquerades.
-func (d *drainedSite) awaitTunnels(node string, tunnels int) {
-	for _, addr := range d.addresses {
+// awaitTunnels waits until a node has some tunnels for port 9000 of each address. Until their probes have passed, it masquerades.
+func awaitTunnels(t *testing.T, s *scenario.Scenario, node string, tunnels int, addresses ...netip.Addr) {
+	t.Helper()
+	for _, addr := range addresses {
 		mark := model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}.Outside().Mark
 		command := fmt.Sprintf("ipvsadm -Ln -f %d", mark)
 		if addr.Is6() {
 			command += " -6"
 		}
-		d.await(node, command, func(table string) bool { return strings.Count(table, "Tunnel") == tunnels })
+		awaitOutput(t, s, node, command, func(table string) bool { return strings.Count(table, "Tunnel") == tunnels })
 	}
 }
 
-// await repeats a command on a node until its output is right.
-func (d *drainedSite) await(node, command string, isRight func(output string) bool) {
-	ctx := withTimeout(d.t.Context(), d.t)
-	must(d.t, scenario.Until(ctx, func() error {
-		output, err := d.Output(ctx, node, strings.Fields(command)...)
+// awaitOutput repeats a command on a node until its output is right.
+func awaitOutput(t *testing.T, s *scenario.Scenario, node, command string, isRight func(output string) bool) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		output, err := s.Output(ctx, node, strings.Fields(command)...)
 		if err == nil && !isRight(output) {
 			return fmt.Errorf("%s on %s prints:\n%s", command, node, output)
 		}

@@ -46,7 +46,10 @@ func TestPodsThatSeeClientsKeepTheSettingsOfTheirPool(t *testing.T) {
 		}
 		svc.Spec.LoadBalancerSourceRanges = []string{"10.87.0.0/16"} // without far
 	}), 1, len(everyNode))[0]
-	wantBackends(t, s, addr, "6/6")
+	waitUntilServed(t, s, addr, "6/6")
+	holder, err := s.Holder(ctx, addr, "")
+	must(t, err)
+	awaitTunnels(t, s, holder, 2, addr) // a backend that changes from masquerading to a tunnel counts from 0 again
 	open, to := map[string]int{}, netip.AddrPortFrom(addr, 9000)
 	_, server, err := tryConnection(t, s, "client", "tcp", 0, to)
 	for ; err == nil && open[server] < 9; _, server, err = tryConnection(t, s, "client", "tcp", 0, to) {
@@ -66,6 +69,7 @@ func TestPodsThatSeeClientsKeepTheSettingsOfTheirPool(t *testing.T) {
 		"nft 'add chain inet closed in { type filter hook input priority 0; }'; "+
 		"nft add rule inet closed in tcp dport 8082 tcp flags syn reject with tcp reset"))
 	wantBackends(t, s, addr, "5/6")
+	waitForServers(t, s, "client", scenario.URL(addr, 80), "settled-1", "settled-3") // the status may change before the kernel
 	if servers := answeringServers(t, s, "client", addr); len(servers) != 2 || servers["settled-2"] {
 		t.Errorf("%v answer, although settled-2 fails its health check", servers)
 	}

@@ -84,12 +84,12 @@ func watchURLs(
 // interval is the time between two requests to one of the URLs, for 100 requests a second.
 func interval(urls []string) time.Duration { return time.Duration(len(urls)) * 10 * time.Millisecond }
 
-// expectNothing fails if a client lost a request.
-func expectNothing(t *testing.T, seen noticed) {
-	t.Helper()
+// checkNoLoss returns an error if a client lost a request.
+func checkNoLoss(seen noticed) error {
 	if seen.failed > 0 {
-		t.Errorf("%d of %d requests failed", seen.failed, seen.sent)
+		return fmt.Errorf("%d of %d requests failed", seen.failed, seen.sent)
 	}
+	return nil
 }
 
 // awaitAll waits until 20 requests in a row to each URL are answered. Then every node serves.

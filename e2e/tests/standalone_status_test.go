@@ -1,0 +1,57 @@
+package tests
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/standalone"
+)
+
+// waitForBalancer waits until the status of fairlead-lb on a host passes a check, and returns that status.
+func waitForBalancer(t *testing.T, s *scenario.Scenario, host, want string, check func(standalone.Status) bool) (status standalone.Status) {
+	t.Helper()
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		out, failed := s.Output(ctx, host, "fairlead-lb", "status", "-o", "json") // it also fails while a VIP has a problem
+		status = standalone.Status{}
+		if err := json.Unmarshal([]byte(out), &status); err != nil {
+			return errors.Join(failed, err)
+		}
+		if !check(status) {
+			return fmt.Errorf("waiting for %s, but the status of %s is:\n%s", want, host, out)
+		}
+		return nil
+	}))
+	return status
+}
+
+// waitForBalancedVIP is like waitForBalancer, for one VIP.
+func waitForBalancedVIP(
+	t *testing.T, s *scenario.Scenario, host, address, want string, check func(standalone.VIPStatus) bool,
+) standalone.VIPStatus {
+	t.Helper()
+	var found standalone.VIPStatus
+	waitForBalancer(t, s, host, want+" at VIP "+address, func(status standalone.Status) bool {
+		return slices.ContainsFunc(status.VIPs, func(vip standalone.VIPStatus) bool {
+			found = vip
+			return vip.Address == address && check(vip)
+		})
+	})
+	return found
+}
+
+// waitUntilHeard waits until some hosts hear all hosts of their file, and all have the same file.
+func waitUntilHeard(t *testing.T, s *scenario.Scenario, hosts ...string) {
+	t.Helper()
+	for _, host := range hosts {
+		waitForBalancer(t, s, host, "all hosts to hear each other", func(status standalone.Status) bool {
+			return len(status.Hosts) > 1 && !slices.ContainsFunc(status.Hosts, func(other standalone.HostStatus) bool {
+				return !other.Heard || other.Deaf || !other.SameFile || other.SilentSeconds > 1
+			})
+		})
+	}
+}
