@@ -196,7 +196,7 @@ func (n *network) closed(node string, port uint16) (v4, v6 string) {
 // wantOpen checks for a time that nodes take packets for port 80.
 func (n *network) wantOpen(during time.Duration, nodes ...string) {
 	n.Helper()
-	for end := time.Now().Add(during); !time.Now().After(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(during); !time.Now().After(end); advance(100 * time.Millisecond) {
 		for _, node := range nodes {
 			if v4, v6 := n.closed(node, 80); v4+v6 != "" {
 				n.Fatalf("%s is closed: IPv4 %q, IPv6 %q", node, v4, v6)

@@ -10,6 +10,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
+// advance lets time pass, and then waits for the work of a tick at the same instant. Otherwise the test would race with it.
+func advance(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
 // dropping loses all packets at a step of n003's rounds.
 func dropping(at model.ProbeStep) faults {
 	return faults{drops: func(from, to string, step model.ProbeStep, _ uint16, _ int) bool {
@@ -40,7 +46,7 @@ func TestANodeReportsATunnelFailureWithinTenSecondsAndReturns(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork(t, 3, 1, 1, faults{})
-				time.Sleep(retryInterval)
+				advance(retryInterval)
 				n.wantOpen(0, n.names...)
 				n.set(fault)
 				n.wantOpen(10*time.Second, "n001", "n002")
@@ -48,10 +54,10 @@ func TestANodeReportsATunnelFailureWithinTenSecondsAndReturns(t *testing.T) {
 					if v4, v6 := n.closed("n003", 80); !strings.Contains(v4, want) || !strings.Contains(v6, want) {
 						t.Fatalf("IPv4 is closed for %q, and IPv6 for %q", v4, v6)
 					}
-					time.Sleep(time.Second)
+					advance(time.Second)
 				}
 				n.set(faults{})
-				time.Sleep(5 * time.Second)
+				advance(5 * time.Second)
 				n.wantOpen(0, n.names...)
 			})
 		})
@@ -62,7 +68,7 @@ func TestNoTunnelIsOpenBeforeItsProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 3, 1, 1, dropping(model.StepAdmitted))
 		for range 100 {
-			time.Sleep(retryInterval)
+			advance(retryInterval)
 			for _, end := range addressesOf("n003") {
 				if n.nodes["n003"].Result().Open(end) {
 					t.Fatalf("%s is open", end)
@@ -78,16 +84,16 @@ func TestOnlyANodeWithoutBackendsWaitsWithItsFirstProbe(t *testing.T) {
 		for _, name := range []string{"n002", "n003"} {
 			n.nodes[name].Set(model.NodeState{}, view{n, name})
 		}
-		time.Sleep(probeInterval)
+		advance(probeInterval)
 		served := n.nodes["n001"].input.Load().NodeState
 		served.TunnelEndpoints = addressesOf("n002")
 		n.nodes["n002"].Set(served, view{n, "n002"})
 		n.nodes["n003"].Set(model.NodeState{Shared: model.Shared{TunnelEndpoints: addressesOf("n003")}}, view{n, "n003"})
-		time.Sleep(retryInterval)
+		advance(retryInterval)
 		if !n.nodes["n002"].Result().Probed4 || n.nodes["n003"].Result().Probed4 {
 			t.Errorf("results with a backend %+v, and without %+v", n.nodes["n002"].Result(), n.nodes["n003"].Result())
 		}
-		time.Sleep(idleStartDelay)
+		advance(idleStartDelay)
 		if !n.nodes["n003"].Result().Probed4 {
 			t.Error("the node without backends makes no trial")
 		}
@@ -117,7 +123,7 @@ func TestSlowNodesAndLostPacketsCloseNoTunnel(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newNetwork(t, 3, 1, 1, faults{})
-				time.Sleep(retryInterval)
+				advance(retryInterval)
 				n.set(fault)
 				n.wantOpen(2*time.Minute, "n002", "n003")
 			})
@@ -130,7 +136,7 @@ func TestAClosedPortFailsAlone(t *testing.T) {
 		n := newNetwork(t, 2, 1, 30, faults{drops: func(_, _ string, step model.ProbeStep, port uint16, _ int) bool {
 			return step == model.StepAdmitted && port > 80
 		}})
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		n.wantOpen(time.Minute, "n002")
 		for port := uint16(81); port < 110; port++ {
 			if v4, v6 := n.closed("n002", port); v4 == "" || v6 == "" {
@@ -146,17 +152,17 @@ func TestOneBrokenEntryKeepsATunnelClosed(t *testing.T) {
 	}}
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 5, 5, 1, broken)
-		time.Sleep(15 * time.Second)
+		advance(15 * time.Second)
 		for range 30 {
 			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "from node n004 do not arrive") {
 				t.Fatalf("n001 is closed for %q", v4)
 			}
-			time.Sleep(time.Second)
+			advance(time.Second)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 5, 2, 1, broken)
-		time.Sleep(retryInterval)
+		advance(retryInterval)
 		n.wantOpen(30*time.Second, n.names...) // n004 is no entry
 	})
 }
@@ -171,15 +177,15 @@ func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
 			}
 			return to == "n004" && step == model.StepClientACK || step == model.StepClientSYN && syns[[2]string{from, to}]%5 == 0
 		}})
-		time.Sleep(30 * time.Second)
+		advance(30 * time.Second)
 		for range 60 {
 			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "node n004 admits a client's SYN") {
 				t.Fatalf("n001 is closed for %q", v4)
 			}
-			time.Sleep(time.Second)
+			advance(time.Second)
 		}
 		n.set(faults{})
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		n.wantOpen(0, n.names...)
 	})
 }
@@ -189,7 +195,7 @@ func TestTunnelMTUFollowsThePartnersRouteToThePods(t *testing.T) {
 		n := newNetwork(t, 2, 1, 1, faults{podMTU: 1450})
 		wantSizes := func(after time.Duration, mtu int) {
 			t.Helper()
-			time.Sleep(after)
+			advance(after)
 			if got := n.nodes["n002"].Result().TunnelMTU; got != (model.TunnelMTU{MTU4: mtu, MTU6: mtu}) {
 				t.Errorf("sizes %+v, want MTU %d", got, mtu)
 			}
@@ -210,7 +216,7 @@ func TestTheMessagesOfANodeDoNotGrowWithTheCluster(t *testing.T) {
 	for _, nodes := range []int{3, 100} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNetwork(t, nodes, nodes, 20, faults{})
-			time.Sleep(5*probeInterval - time.Millisecond)
+			advance(5*probeInterval - time.Millisecond)
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			if want := nodes * 5 * 2 * 2; n.requests != want { // a request and a reply for each family
