@@ -145,7 +145,7 @@ func TestKernelVIPsStopAnsweringAfterTheirLifetime(t *testing.T) { expectExpiry(
 func expectExpiry(t *testing.T, n *network) {
 	for i, vip := range vips {
 		n.client.Forget()
-		if err := ping(n.client, i == 1, vip); err != nil {
+		if err := ping(n.client, i == 1, vip, 10*time.Second); err != nil {
 			t.Errorf("ping %s: %v", vip, err)
 		}
 	}
@@ -162,7 +162,7 @@ func expectExpiry(t *testing.T, n *network) {
 			return gone
 		})
 		n.client.Forget()
-		if err := ping(n.client, i == 1, vip); err == nil {
+		if err := ping(n.client, i == 1, vip, time.Second); err == nil {
 			t.Errorf("%s answers after its lifetime", vip)
 		}
 		if mac := n.client.Neighbour(vip); mac != nil {
@@ -199,9 +199,7 @@ func TestKernelVIPIsNeverABackendOfAnotherVIP(t *testing.T) {
 				count++
 			}
 		}
-		if received() == 0 {
-			t.Errorf("%s got no datagram before it became a VIP", other)
-		}
+		netnstest.Eventually(t, "a datagram for "+other+" before it becomes a VIP", 10*time.Second, func() bool { return received() > 0 })
 		n.closed = append(n.closed, &model.VIP{Addr: addr})
 		n.apply()
 		if count := received(); count > 0 {
@@ -231,7 +229,7 @@ func TestKernelNodePortRulesDoNotAffectVIPs(t *testing.T) {
 }
 
 // ping sends an echo request and waits for the reply.
-func ping(s *netnstest.Space, ipv6 bool, to string) error {
+func ping(s *netnstest.Space, ipv6 bool, to string, timeout time.Duration) error {
 	return s.Try(func() error {
 		network, request := "ip4:icmp", []byte{8, 0, 0xf7, 0xff, 0, 0, 0, 0} // with its checksum
 		if ipv6 {
@@ -243,7 +241,7 @@ func ping(s *netnstest.Space, ipv6 bool, to string) error {
 			return err
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(time.Second))
+		_ = conn.SetDeadline(time.Now().Add(timeout))
 		if _, err := conn.Write(request); err != nil {
 			return err
 		}

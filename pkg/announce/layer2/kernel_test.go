@@ -16,6 +16,10 @@ import (
 
 var vip4, vip6 = binding("eth0", "10.0.0.100"), binding("eth0", "fd00::100")
 
+// beforeRefresh is the deadline for an announcement. A new link may lose the first frames of a burst. The first refresh
+// comes later, so it cannot make up for a missing burst.
+const beforeRefresh = refreshInterval / 2
+
 var oldMAC = net.HardwareAddr{2, 0, 0, 0, 0, 1}
 
 // newPair returns a neighbour that knows both VIPs under an old MAC address, and a host with an
@@ -58,7 +62,7 @@ func TestKernelNeighbourLearnsTheMACAddressOfTheHolder(t *testing.T) {
 			t.Errorf("%v: %v", b, err)
 		}})
 	a.Set([]model.Binding{vip4, vip6})
-	netnstest.Eventually(t, "the neighbour learns the new MAC address", time.Second,
+	netnstest.Eventually(t, "the neighbour learns the new MAC address", beforeRefresh,
 		neighbourHasMAC(neighbour, macOf(host)))
 }
 
@@ -73,7 +77,7 @@ func TestKernelVIPIsNotAnnouncedUntilAllowed(t *testing.T) {
 		t.Error("a VIP was announced although not allowed")
 	}
 	allowed.Store(true)
-	netnstest.Eventually(t, "the neighbour learns the new MAC address", 2*time.Second,
+	netnstest.Eventually(t, "the neighbour learns the new MAC address", beforeRefresh,
 		neighbourHasMAC(neighbour, macOf(host)))
 }
 
@@ -87,10 +91,10 @@ func TestKernelNewMACAddressOfTheInterfaceIsAnnounced(t *testing.T) {
 			reports[b] = append(reports[b], err)
 		}})
 	a.Set([]model.Binding{vip4, vip6})
-	netnstest.Eventually(t, "the first announcement", 5*time.Second,
+	netnstest.Eventually(t, "the first announcement", beforeRefresh,
 		neighbourHasMAC(neighbour, macOf(host)))
 	host.Do(func() error { return netnstest.Link("eth0", false) })
-	netnstest.Eventually(t, "the report that the link is down", 3*time.Second, func() bool {
+	netnstest.Eventually(t, "the report that the link is down", beforeRefresh, func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(reports[vip4]) == 1 && len(reports[vip6]) == 1
@@ -102,10 +106,10 @@ func TestKernelNewMACAddressOfTheInterfaceIsAnnounced(t *testing.T) {
 		}
 		return netnstest.Link("eth0", true)
 	})
-	netnstest.Eventually(t, "the neighbour learns the new MAC address", 5*time.Second,
+	netnstest.Eventually(t, "the neighbour learns the new MAC address", beforeRefresh,
 		neighbourHasMAC(neighbour, other))
 	// The neighbour learns the address from the packet; the callback is called afterwards.
-	netnstest.Eventually(t, "the reports that the link is up", 5*time.Second, func() bool {
+	netnstest.Eventually(t, "the reports that the link is up", beforeRefresh, func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(reports[vip4]) > 1 && len(reports[vip6]) > 1

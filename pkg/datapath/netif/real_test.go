@@ -159,6 +159,7 @@ func TestKernelAddressExpiresAfterItsLifetime(t *testing.T) {
 	k := real(t)
 	kept, left := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "fd00::100")},
 		[]model.Binding{on("eth0", "10.0.0.101"), on("eth0", "fd00::101")}
+	beforeBinding := time.Now()
 	check(t, k.Refresh(append(left, kept...), 2*time.Second)) // Refresh also binds missing VIPs
 	if have := bound(t, k); len(have) != 4 {
 		t.Fatalf("bound: %v", have)
@@ -169,14 +170,15 @@ func TestKernelAddressExpiresAfterItsLifetime(t *testing.T) {
 			return b.Interface != "" && slices.Contains(left, b)
 		})
 	}
-	for !unbound() {
-		check(t, k.Refresh(kept, 2*time.Second))
-		if time.Since(start) > 5*time.Second {
-			t.Fatalf("after %s still bound: %v", time.Since(start), bound(t, k))
+	// A pause of the test must not count, so the age is taken before a reading that finds the addresses, and after one that does not.
+	for age := time.Since(start); !unbound(); age = time.Since(start) {
+		if age > 3500*time.Millisecond {
+			t.Fatalf("after %s still bound: %v", age, bound(t, k))
 		}
+		check(t, k.Refresh(kept, 2*time.Second))
 		time.Sleep(100 * time.Millisecond)
 	}
-	if took := time.Since(start); took < 1500*time.Millisecond || took > 3500*time.Millisecond {
+	if took := time.Since(beforeBinding); took < 1500*time.Millisecond {
 		t.Errorf("the addresses expired after %s, want about 2 s", took)
 	}
 	check(t, unbind(k, model.Binding{Addr: left[1].Addr})) // the proxy entry has no lifetime
@@ -292,8 +294,9 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 		}
 		return err
 	})
+	netnstest.Eventually(t, "a call for many changes", 10*time.Second, func() bool { return calls.Load() > before })
 	time.Sleep(5 * debounce)
-	if n := calls.Load() - before; n == 0 || time.Duration(n-1)*debounce > time.Since(began) {
+	if n := calls.Load() - before; time.Duration(n-1)*debounce > time.Since(began) {
 		t.Errorf("%d changes within %v made %d calls", changes, time.Since(began), n)
 	}
 }

@@ -3,6 +3,8 @@ package netif
 import (
 	"errors"
 	"net"
+	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,7 +68,12 @@ func TestKernelDestroysOpenSocketsAmongClosedOnes(t *testing.T) {
 			conn.Close()
 		}
 	}
-	time.Sleep(300 * time.Millisecond) // for the server's delayed ACK of each FIN
+	netnstest.Eventually(t, "the server's delayed ACK of each FIN", time.Minute, func() bool {
+		const finWait2 = " 0100007F:0050 05 " // the remote address and the state
+		sockets, err := os.ReadFile("/proc/thread-self/net/tcp")
+		check(t, err)
+		return strings.Count(string(sockets), finWait2) == each
+	})
 	destroyed, err := DestroySockets(func(s model.Socket) bool { return s.Remote.String() == address })
 	if destroyed != each || err != nil {
 		t.Errorf("%d sockets are destroyed, with the error %v; want %d", destroyed, err, each)

@@ -36,10 +36,13 @@ func TestKernelTraceNamesTheRuleThatDrops(t *testing.T) {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	for _, to := range []string{"127.0.0.2:80", "127.0.0.2:81", "127.0.0.3:81", "[::1]:82"} {
-		if conn, err := net.DialTimeout("tcp", to, 300*time.Millisecond); err == nil {
+	for _, to := range []string{"127.0.0.2:80", "127.0.0.2:81", "127.0.0.3:81"} { // accepted or refused
+		if conn, err := net.DialTimeout("tcp", to, time.Minute); err == nil {
 			defer conn.Close()
 		}
+	}
+	if conn, err := net.DialTimeout("tcp", "[::1]:82", 300*time.Millisecond); err == nil { // dropped
+		defer conn.Close()
 	}
 	tracked, all, err := ConntrackEntries(servers[:1], 1000)
 	tracked = slices.DeleteFunc(tracked, func(t model.ConntrackEntry) bool { return t.Progress != model.ProgressCompleted })
