@@ -2,13 +2,16 @@ package bench
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // balancerNodes are the nodes of fairlead-lb in the failover benchmarks.
@@ -88,8 +91,11 @@ func (c *balancerContender) repair(ctx context.Context, failure failure, node st
 	}
 	return scenario.Until(ctx, func() error {
 		for _, node := range balancerNodes {
-			out, err := c.Output(ctx, node, "fairlead-lb", "status")
-			if err != nil || !strings.Contains(out, "the same") {
+			out, err := c.Output(ctx, node, "fairlead-lb", "status", "-o", "json")
+			var status standalone.Status
+			err = errors.Join(err, json.Unmarshal([]byte(out), &status))
+			isHeard := func(host standalone.HostStatus) bool { return !host.This && host.Heard && host.SameFile }
+			if err != nil || !slices.ContainsFunc(status.Hosts, isHeard) {
 				return errors.Join(fmt.Errorf("%s does not hear the other host:\n%s", node, out),
 					err)
 			}

@@ -2,29 +2,31 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // findMistake gives the Service a wrong targetPort, lets kubectl fairlead test find it, and mends it.
 func (p *clusterDemo) findMistake(ctx context.Context) error {
-	report, err := p.testWithPort(ctx, 80, func(report string, passed bool) bool {
-		namesCause := strings.Contains(report, "no pod listens on port 80, to which targetPort")
-		everywhere := strings.Count(report, "broken   backend") >= len(p.vips)
-		return !passed && namesCause && everywhere
+	report, err := p.testWithPort(ctx, 80, false, func(steps []connectivity.Step) bool {
+		isWrongPort := func(step connectivity.Step) bool { return step.Code == reason.WrongTargetPort.Code }
+		return slices.ContainsFunc(steps, isWrongPort)
 	})
 	if err != nil {
 		return err
 	}
 	p.showVerdict(report)
-	healthy := "No step is broken.\n"
-	if p.byKubeProxy {
-		healthy = "No step is broken. Untried: firewall.\n"
-	}
-	report, err = p.testWithPort(ctx, 8080, func(report string, passed bool) bool {
-		return passed && strings.Contains(report, healthy)
+	report, err = p.testWithPort(ctx, 8080, true, func(steps []connectivity.Step) bool {
+		return !slices.ContainsFunc(steps, func(step connectivity.Step) bool {
+			cannotBeTried := p.byKubeProxy && step.Name == "firewall" && step.State == connectivity.Untried
+			return step.State != connectivity.OK && !cannotBeTried
+		})
 	})
 	if err != nil {
 		return err
@@ -33,15 +35,23 @@ func (p *clusterDemo) findMistake(ctx context.Context) error {
 	return p.awaitSteadyAnswers(ctx)
 }
 
-// testWithPort sets the targetPort, and repeats kubectl fairlead test until its report is as wanted.
-func (p *clusterDemo) testWithPort(ctx context.Context, port int, wanted func(report string, passed bool) bool) (string, error) {
+// testWithPort sets the targetPort, and repeats kubectl fairlead test until the steps of each path are as wanted. It returns the
+// report for people.
+func (p *clusterDemo) testWithPort(ctx context.Context, port int, passes bool, wanted func([]connectivity.Step) bool) (string, error) {
 	if err := p.patchService(ctx, fmt.Sprintf(`{"spec":{"ports":[{"port":80,"targetPort":%d}]}}`, port)); err != nil {
 		return "", err
 	}
 	var report string
 	err := scenario.Until(ctx, func() (err error) {
+		var result connectivity.Result
+		report, _ = kubectl(ctx, "", "fairlead", "test", "web", "-o", "json") // it fails if a step is broken
+		err = json.NewDecoder(strings.NewReader(report)).Decode(&result)
+		differs := func(path connectivity.Path) bool { return !wanted(path.Steps) }
+		if err != nil || len(result.Paths) < len(p.vips) || slices.ContainsFunc(result.Paths, differs) {
+			return fmt.Errorf("with targetPort %d, kubectl fairlead test says:\n%s", port, report)
+		}
 		report, err = kubectl(ctx, "", "fairlead", "test", "web")
-		if !wanted(report, err == nil) {
+		if (err == nil) != passes {
 			return fmt.Errorf("with targetPort %d, kubectl fairlead test says:\n%s", port, report)
 		}
 		return nil

@@ -98,6 +98,7 @@ func Mentions(text string, addr netip.Addr) bool {
 		return !strings.ContainsRune("0123456789abcdef.:", r)
 	})
 	for _, field := range fields {
+		field = strings.TrimSuffix(field, ".") // the end of a sentence
 		if strings.TrimSuffix(field, ":") == addr.String() ||
 			strings.HasPrefix(field, addr.String()+":") && addr.Is4() {
 			return true

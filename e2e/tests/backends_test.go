@@ -192,9 +192,9 @@ func TestBackendsThatAreNodesFollowTheirHealthPort(t *testing.T) {
 			t.Errorf("VIP %s was answered by %v, although n2 fails its health check", addr,
 				servers)
 		}
-		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonBackendDown,
 			netip.AddrPortFrom(s.HostAddress(t, "n2", addr.Is4()), 8080).String(),
-			"(checked at port 1936): HTTP GET /: connection refused")
+			"1936", "HTTP", "connection refused")
 	}
 	health["n1"].Stop()
 	want(1, 1, "0/2")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 func hasFirewall(host cluster.Host) bool { return host.Firewall != "" }
@@ -63,7 +64,7 @@ func followRemedy(t *testing.T, s *scenario.Scenario, node cluster.Host, vips []
 	if len(commands) == 0 {
 		t.Fatalf("check names no command of %s:\n%s", node.Firewall, checked)
 	}
-	waitForEvent(t, s, "Node", node.Name, commands...)
+	waitForEvent(t, s, "Node", node.Name, reason.Firewall.Code, commands...)
 	for _, vip := range vips {
 		pool := netip.PrefixFrom(vip, vip.BitLen()-4).Masked() // of TemporaryPool
 		script := strings.NewReplacer("NETWORK", pool.String(), "ipv4", strings.ToLower(familyName(vip))).

@@ -44,7 +44,7 @@ func TestNeighbourTunnels(t *testing.T) {
 		dropped, passed = passed, dropped
 	}
 	waitUntilSeenAs(t, s, passed, map[string]string{"walled-1": "far"})
-	waitForWhy(withTimeout(ctx, t), t, dropped.String(), "n2: its pods do not see clients")
+	waitUntilMasqueraded(t, dropped, "n2")
 	if _, _, err := askOften(ctx, s, "far", dropped, 12); err != nil {
 		t.Errorf("VIP %s is not masqueraded: %v", dropped, err)
 	}

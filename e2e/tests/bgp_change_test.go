@@ -102,7 +102,7 @@ func TestMissingSessionsAreExplained(t *testing.T) {
 	s.PeerWith(t, "twin", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses = []v1alpha1.RouterAddress{address}
 	})
-	waitForSessions(t, s, "twin", "0/3", "BGPPeer fabric already asks for this session")
+	waitForSessions(t, s, "twin", "0/3", "fabric")
 	s.PeerWith(t, "nobody", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses = []v1alpha1.RouterAddress{
 			v1alpha1.RouterAddress(s.HostAddress(t, "client", true).String()),
@@ -112,7 +112,7 @@ func TestMissingSessionsAreExplained(t *testing.T) {
 	s.PeerWith(t, "nowhere", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"no": "node"}}
 	})
-	waitForSessions(t, s, "nowhere", "0/0", "spec.nodeSelector matches no node")
+	waitForSessions(t, s, "nowhere", "0/0", "spec.nodeSelector")
 	waitForSessions(t, s, "fabric", "3/3", "")
 	addresses := webService(t, s, "explained", "n1")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))

@@ -2,10 +2,9 @@ package tests
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,6 +12,8 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // nowhere fails if one of some hosts has one of some addresses.
@@ -46,21 +47,18 @@ func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 	good := webService(t, s, "good", "n1")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 3, good[0]))
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good[1]))
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		out, _, _ := runPlugin(ctx, t, "why", good[1].String())
-		if regexp.MustCompile(`n2(, n3)? to `).MatchString(out) || !strings.Contains(out, "No route:   n2: ") {
-			return errors.New("why does not say that n2 has no route:\n" + out)
-		}
-		return nil
-	}))
+	waitForWhy(t, good[1].String(), "that n2 has no route", func(a explain.Answer) bool {
+		return !slices.ContainsFunc(a.Announced, func(by explain.Announcer) bool { return by.Node == "n2" }) &&
+			excludes(slices.Concat(a.Unrouted, a.Withheld), "n2")
+	})
 
 	routerAddress, gateway := s.HostAddress(t, "router", true), netip.MustParseAddr("10.87.255.254")
 	s.PeerWith(t, "core", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.LocalASN, spec.Addresses = 64521, []v1alpha1.RouterAddress{v1alpha1.RouterAddress(routerAddress.String())}
 	})
-	waitForSessions(t, s, "core", "0/3", "BGPPeer fabric already asks")
+	waitForSessions(t, s, "core", "0/3", "fabric")
 	s.PeerWith(t, "twin", func(spec *v1alpha1.BGPPeerSpec) { spec.Addresses = []v1alpha1.RouterAddress{"10.88.0.1"} })
-	waitForSessions(t, s, "twin", "0/3", "n1, n2, n3: no session with 10.88.0.1: it is another address of router")
+	waitForSessions(t, s, "twin", "0/3", "another address")
 
 	machine := []netip.Addr{netip.MustParseAddr("10.87.255.253"), netip.MustParseAddr("fd87::255:253")}
 	for _, addr := range machine {
@@ -112,18 +110,13 @@ func TestHostsTakeNoAddressOfOthers(t *testing.T) {
 	}
 	good := netip.MustParseAddr("10.87.120.20")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good))
-	reasons := map[string]string{
-		"10.87.254.1": "a router of bgp[0]", "10.87.255.254": "the default gateway of host",
-		"10.87.1.1": "another host uses address 10.87.1.1", "10.87.255.255": "the broadcast address",
-	}
-	for address, reason := range reasons {
+	for address, cause := range map[string]string{
+		"10.87.254.1": "bgp[0]", "10.87.255.254": "gateway", "10.87.1.1": v1alpha1.VIPReasonConflict, "10.87.255.255": "broadcast",
+	} {
 		for _, host := range hosts {
-			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				if out := balancerStatus(t, s, host); !strings.Contains(out, reason) {
-					return fmt.Errorf("the status of %s lacks %q:\n%s", host, reason, out)
-				}
-				return nil
-			}))
+			waitForBalancedVIP(t, s, host, address, "no holder because of "+cause, func(vip standalone.VIPStatus) bool {
+				return vip.Holder == "" && (vip.Code == cause || strings.Contains(vip.Why, cause))
+			})
 		}
 		nowhere(t, s, hosts, netip.MustParseAddr(address))
 	}

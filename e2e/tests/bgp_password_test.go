@@ -44,7 +44,7 @@ func TestARouterWithAPassword(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, secrets.Delete(context.Background(), kube.BGPSecret, metav1.DeleteOptions{})) })
 	if !supported {
-		waitForSessions(t, s, "fabric", "0/3", "the kernel of this node does not support the password")
+		waitForSessions(t, s, "fabric", "0/3", "kernel")
 		return
 	}
 	waitForSessions(t, s, "fabric", "3/3", "")

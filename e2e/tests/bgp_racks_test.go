@@ -68,7 +68,7 @@ func TestTwoRouters(t *testing.T) {
 				if err := link(ctx, "down"); err != nil {
 					return err
 				}
-				waitForSessions(t, s, "fabric", "3/6", "BFD lost the router")
+				waitForSessions(t, s, "fabric", "3/6", "BFD")
 				return link(ctx, "up")
 			})
 			waitForSessions(t, s, "fabric", "6/6", "")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 // unfilteredRouter configures FRR to take all routes. The lines say who belongs to the group "nodes".
@@ -71,15 +72,11 @@ func TestRoutesFollowServicesAndPools(t *testing.T) {
 			fmt.Sprint("router bgp ", routerASN), "address-family ipv6 unicast", "neighbor nodes prefix-list none in",
 			"end", "clear bgp *")
 		must(t, err)
-		waitForSessions(t, s, "fabric", "3/3", "and sends packets for it to no node")
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			if out, _, err := runPlugin(ctx, t, "why", shared[1].String()); err == nil ||
-				!strings.Contains(out, "no router uses the route") {
-				return fmt.Errorf("why says %q, and fails: %t", out, err != nil)
-			}
-			return nil
-		}))
-		waitForWhy(withTimeout(ctx, t), t, shared[0].String(), "is announced: 3 nodes announce it by BGP")
+		waitForSessions(t, s, "fabric", "3/3", shared[1].String())
+		waitForWhy(t, shared[1].String(), "that the announced route is unused", func(a explain.Answer) bool {
+			return !a.Healthy && a.Code == v1alpha1.VIPReasonNoRoute && len(a.Announced) > 0
+		})
+		waitForWhy(t, shared[0].String(), "three announcers", func(a explain.Answer) bool { return a.Healthy && len(a.Announced) == 3 })
 		_, err = router.Show(ctx, "configure terminal", "ipv6 prefix-list none seq 1 permit any", "end", "clear bgp *")
 		must(t, err)
 	})

@@ -56,8 +56,8 @@ func TestALinkLocalRouterAndItsBFD(t *testing.T) {
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "far", addr, 80)
 	}
-	waitForSessions(t, s, "fabric", "3/3", "n1, n2, n3: no BFD with")
+	waitForSessions(t, s, "fabric", "3/3", "BFD")
 	s.RouteDuring(t, "n2", "")
-	waitForSessions(t, s, "fabric", "3/3", "another local program has the ports of BFD")
+	waitForSessions(t, s, "fabric", "3/3", "program")
 	waitForOutput(t, s, "n2", "ss -Hlunp 'sport = 3784' | grep -vc bfdd", "0")
 }

@@ -150,7 +150,7 @@ func (r *rivalCluster) waitForRefusal(t *testing.T, addr netip.Addr, node string
 		}
 		return nil
 	}))
-	waitForEvent(t, r.Scenario, "VIP", viprequest.VIPName(addr), mac, "not announced")
+	waitForEvent(t, r.Scenario, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonConflict, mac)
 	must(t, scenario.Until(ctx, func() error {
 		for _, node := range r.nodes {
 			if readMetric(t, r.Scenario, node, "fairlead_speaker_address_conflicts") > 0 {

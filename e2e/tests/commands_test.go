@@ -51,11 +51,10 @@ func TestCheckChangesNothing(t *testing.T) {
 			ipvsadm -L --timeout; ls -A /run; nft list tables; ip link add last type dummy; ip -o link | cut -d: -f2; }
 		mount -t tmpfs none /run; state >/dev/null; ip link delete last
 		before=$(state); index=$(ip -o link show last | cut -d: -f1); ip link delete last
-		$0 check; $0 check --placement=isolated
+		$0 check && $0 check --placement=isolated || exit
 		[ "$before" = "$(state)" ] && [ $((index + 1)) = $(ip -o link show last | cut -d: -f1) ] && echo unchanged`
 	out, err := s.Output(ctx, "client", "unshare", "--net", "--mount", "sh", "-c", script, program(t, "fairlead-speaker"))
-	if err != nil || !strings.HasSuffix(out, "unchanged") || !strings.Contains(out, "the value is 0, and becomes 1") ||
-		strings.Contains(out, "needs you") {
+	if err != nil || !strings.HasSuffix(out, "unchanged") || !strings.Contains(out, "the value is 0, and becomes 1") {
 		t.Errorf("error %v:\n%s", err, out)
 	}
 }

@@ -88,7 +88,7 @@ func TestAHolderDefendsItsAddress(t *testing.T) {
 			t.Errorf("VIP %s moved from %s to %q: %+v", addr, holders[addr], vip.Status.Node,
 				vip.Status.Conditions)
 		}
-		waitForEvent(t, s, "VIP", vip.Name, mac, "defended")
+		waitForEvent(t, s, "VIP", vip.Name, v1alpha1.VIPReasonConflict, mac)
 		freeAddress(t, s, addr)
 	}
 	for _, addr := range addresses {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // damage is an action of another program that breaks VIPs on their holder.
@@ -38,7 +39,7 @@ type damage struct {
 
 var damages = []damage{
 	{
-		name: "ipvsadm -C", layer: "ipvs", list: "ipvsadm -Ln", event: "IPVS services of VIPs",
+		name: "ipvsadm -C", layer: "ipvs", list: "ipvsadm -Ln", event: "IPVS",
 		run: runShell("ipvsadm -C; " + foreignServers),
 	},
 	{
@@ -65,7 +66,7 @@ var damages = []damage{
 		},
 	},
 	{
-		name: "ip addr del", layer: "addresses", list: "ip -o addr show", event: "bound again",
+		name: "ip addr del", layer: "addresses", list: "ip -o addr show", event: reason.RepairedAddresses.Sentence,
 		run: func(ctx context.Context, c *combination, node string) error {
 			for _, addr := range c.addresses {
 				prefix := netip.PrefixFrom(addr, addr.BitLen())
@@ -85,7 +86,7 @@ var damages = []damage{
 		// In nftables mode, kube-proxy empties the IPVS table at its start, if modprobe ip_vs
 		// succeeds.
 		name: "kube-proxy restarts", like: "ipvsadm -C", byProxy: true, layer: "ipvs", list: "ipvsadm -Ln",
-		event:     "when it starts in nftables mode",
+		event:     "kube-proxy",
 		proxyMode: "--proxy-mode=nftables",
 		run: func(ctx context.Context, c *combination, node string) error {
 			return c.Fault(ctx, cluster.RestartKubeProxy, node)
@@ -240,7 +241,7 @@ func (c *combination) wantReport(t *testing.T, d damage, node string, before int
 		}
 		return nil
 	}))
-	waitForEvent(t, c.Scenario, "Node", node, part)
+	waitForEvent(t, c.Scenario, "Node", node, reason.RepairedIPVS.Code, part) // all repairs have the same code
 }
 
 // repairCount returns how often the speaker of a node has repaired a layer. It is 0 for an empty

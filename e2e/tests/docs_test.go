@@ -14,6 +14,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 const (
@@ -33,7 +34,9 @@ func TestCommandsOfTheDocumentation(t *testing.T) {
 			for _, page := range pages {
 				runCommands(withTimeout(ctx, t), t, markedCommands(t, page))
 				s.WaitForAnswer(t, "client", addr, 80)
-				waitForWhy(withTimeout(ctx, t), t, "default/web", addr.String()+" is announced")
+				waitForWhy(t, "default/web", "a holder of "+addr.String(), func(a explain.Answer) bool {
+					return a.Healthy && a.Address == addr.String() && a.Node != ""
+				})
 			}
 		})
 	}

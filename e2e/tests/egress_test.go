@@ -13,6 +13,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 func allowEgress(spec *v1alpha1.VIPPoolSpec) { spec.AllowEgress = true }
@@ -75,8 +77,9 @@ func TestEgressLeavesWithTheVIP(t *testing.T) {
 	waitForAllAnswers(t, s, "mail-a", vips...)
 
 	second := addEgressPod(t, s, "mail", "mail-b", "n3")
-	wantService(t, s, "mail", second.Addresses[0].String()+" on node n3")
-	wantPlugin(t, "test mail --no-connect", "n2: nftables does SNAT to the VIP for", "not all pods get the VIP as source IP")
+	wantService(t, s, "mail", second.Addresses[0].String(), "n3")
+	waitForTest(t, "mail --no-connect", anyVerdict, okStep("egress", "n2", "SNAT"),
+		testStep{"egress", connectivity.Warning, reason.EgressIncomplete.Code, nil})
 	waitForSource(t, s, "mail-b", "far", vips, false)
 	for i, addr := range second.Addresses {
 		replies, err := askHTTP(t.Context(), s, "mail-a", 1, scenario.URL(addr, 8080), scenario.URL(other.Addresses[i], 8080))
@@ -152,7 +155,7 @@ func TestEgressByBGPHasOneAnnouncer(t *testing.T) {
 		must(t, err)
 		return hops[0][strings.LastIndexAny(hops[0], ".:")+1:]
 	}
-	wantService(t, s, "mail", "as source IP, and not")
+	waitForRemark(t, s, "mail", vips[0], reason.NoEgress, vips[0].String(), "podAffinity")
 	first := announcer()
 	second := map[string]string{"1": "2", "2": "1"}[first]
 	waitForSource(t, s, "mail-"+first, "far", vips, true)

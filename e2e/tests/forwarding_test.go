@@ -15,6 +15,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // ingressNodes are two nodes as backends. The tests start a server on both nodes.
@@ -129,19 +131,13 @@ func TestUnsupportedForwardingIsMasqueraded(t *testing.T) {
 	addresses := webServiceWith(t, s, "pods-by-tunnel", func(svc *corev1.Service) {
 		svc.Annotations = map[string]string{viprequest.AnnotationForwarding: "tunnel"}
 	}, "n1")
-	parts := []string{
-		"port 80/TCP is masqueraded: forwarding Tunnel leaves the port as it is, and backend ",
-		"use one port for both",
-	}
+	parts := []string{reason.Masqueraded.On("80/TCP"), "Tunnel", ":8080"}
 	if isIsolated(t, s) {
-		parts = []string{
-			"port 80/TCP is masqueraded: forwarding Tunnel does not work from an isolated " +
-				"network namespace", "--placement=host",
-		}
+		parts[2] = "--placement=host"
 	}
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
-		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), parts...)
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonFailed, parts...)
 	}
 }
 
@@ -158,8 +154,7 @@ func TestAServiceChoosesItsBackends(t *testing.T) {
 			viprequest.AnnotationScheduler:    "wlc",
 		}
 	}, "n1")
-	waitForEvent(t, s, "Service", "chooses", "VIPPool "+name+
-		": add Nodes to its spec.serviceBackends")
+	waitForEvent(t, s, "Service", "chooses", controller.ReasonNotAsWished, name, "Nodes", "spec.serviceBackends")
 	for _, addr := range addresses {
 		answer := s.WaitForAnswer(t, "client", addr, 80)
 		if !strings.HasPrefix(answer, "chooses-1 ") {
@@ -206,8 +201,7 @@ func TestAServiceSetsItsHealthCheck(t *testing.T) {
 		must(t, err)
 	}
 	annotate("{type: GUESS}")
-	waitForEvent(t, s, "Service", "checks-itself",
-		"its VIP cannot be written as its annotations want it",
+	waitForEvent(t, s, "Service", "checks-itself", controller.ReasonFailed,
 		`healthCheck.type: Unsupported value: "GUESS"`)
 	annotate("{type: HTTP, intervalSeconds: 5, rise: 1}")
 	for _, addr := range addresses {

@@ -14,6 +14,9 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // forPods lets a Service select the pods of another one.
@@ -49,9 +52,10 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 			t.Fatalf("%s answers far without a gateway, so the test would prove nothing", addr)
 		}
 	}
-	wantPlugin(t, "test dmz --no-connect", "the VIP is on dmz, and answers to remote clients leave on eth0", "spec.gateways")
+	waitForTest(t, "dmz --no-connect", anyVerdict,
+		testStep{"gateway", connectivity.Warning, reason.AsymmetricRoute.Code, []string{"dmz", "eth0", "spec.gateways"}})
 	must(t, s.ChangePool(ctx, "dmz", throughDMZ))
-	wantPlugin(t, "test dmz --no-connect", "No step is broken", "leave through 10.89.0.254 on dmz", "leave through fd89::254 on dmz")
+	waitForTest(t, "dmz --no-connect", passes, okStep("gateway", "10.89.0.254", "dmz"), okStep("gateway", "fd89::254", "dmz"))
 	transparent := scenario.Service("transparent", forPods("dmz"), annotate(viprequest.AnnotationForwarding, "Transparent"))
 	all := slices.Concat(addresses, exposePods(t, s, transparent, len(addresses), 0))
 	if hasKubeProxy(t, s) {
@@ -80,7 +84,9 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 			must(t, err)
 		}
 		waitForAllAnswers(t, s, "far", all...)
-		wantPlugin(t, "why dmz", "does not reach gateway 10.89.0.254/24")
+		waitForWhy(t, addresses[0].String(), "that n1 does not reach the gateway", func(a explain.Answer) bool {
+			return excludes(a.Excluded, "n1", "10.89.0.254")
+		})
 	})
 	t.Run("a drain and a loss of power", func(t *testing.T) {
 		soakOnly(t, "it takes a minute")

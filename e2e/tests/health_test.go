@@ -102,8 +102,8 @@ func TestAPodThatTerminatesKeepsItsConnections(t *testing.T) {
 	for _, addr := range addresses {
 		wantServer(t, s, everyNode, addr, "mh",
 			sameOnAllNodes(hostWeights(t, s, addr, 9000, map[string]int{remaining: 1})))
-		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
-			"was removed from port 80/TCP with 1 connections left: drainSeconds (5) were over")
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonDrainEnded,
+			netip.AddrPortFrom(s.HostAddress(t, terminating, addr.Is4()), 9000).String(), "80/TCP", " 1 ", "drainSeconds")
 	}
 }
 
@@ -187,9 +187,7 @@ func TestBackendsThatFailByGRPCAreRemovedAndReplaced(t *testing.T) {
 		if len(servers) != 1 || !servers["far"] {
 			t.Errorf("VIP %s was answered by %v, not by the last resort", addr, servers)
 		}
-		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
-			"port 80/TCP: 0 of 2 backends are up, and 1 must be: "+
-				"connections go to the last resort")
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonQuorumLost, "80/TCP", "0 of 2", "last resort")
 	}
 	patch := []byte(`{"spec":{"healthCheck":{"lastResort":null,"whenAllFail":"Closed"}}}`)
 	_, err := s.Fairlead.FairleadV1alpha1().VIPPools().Patch(ctx, name, types.MergePatchType,
@@ -259,8 +257,7 @@ func TestAUDPCheckComparesTheReply(t *testing.T) {
 	for _, addr := range addresses {
 		wantBackends(t, s, addr, "1/2")
 		wrong := netip.AddrPortFrom(s.HostAddress(t, "resolver-2", addr.Is4()), 5300)
-		waitForEvent(t, s, "VIP", viprequest.VIPName(addr),
-			wrong.String()+": UDP: the reply does not contain the expected text")
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonBackendDown, wrong.String(), "UDP", "expected")
 		// UDP flows do not leave a backend of weight 0, so IPVS must not have the backend.
 		for _, node := range everyNode {
 			must(t, scenario.Until(withTimeout(t.Context(), t), func() error {

@@ -3,7 +3,6 @@ package tests
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func TestAPoolWithAMalformedAddressIsRefused(t *testing.T) {
@@ -57,8 +57,8 @@ func waitForPool(t *testing.T, s *scenario.Scenario, name, reason string) (messa
 	return message
 }
 
-// waitForEvent waits for an event about an object. The text must contain all parts.
-func waitForEvent(t *testing.T, s *scenario.Scenario, kind, name string, parts ...string) {
+// waitForEvent waits for an event with a reason code about an object. Its message must contain all values.
+func waitForEvent(t *testing.T, s *scenario.Scenario, kind, name, code string, values ...string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
@@ -70,16 +70,12 @@ func waitForEvent(t *testing.T, s *scenario.Scenario, kind, name string, parts .
 		}
 		var seen []string
 		for _, event := range events.Items {
-			missing := false
-			for _, part := range parts {
-				missing = missing || !strings.Contains(event.Message, part)
-			}
-			if !missing {
+			if event.Reason == code && containsAll(event.Message, values...) {
 				return nil
 			}
-			seen = append(seen, event.Message)
+			seen = append(seen, event.Reason+": "+event.Message)
 		}
-		return fmt.Errorf("no event of %s %s contains %q; there are %q", kind, name, parts, seen)
+		return fmt.Errorf("%s %s has no event %s with %q; there are %q", kind, name, code, values, seen)
 	}))
 }
 
@@ -106,21 +102,7 @@ func TestAVIPWithoutACandidateSaysWhy(t *testing.T) {
 	})
 	addresses, err := s.Addresses(withTimeout(ctx, t), "remote", 1)
 	must(t, err)
-	// Nodes with the same interfaces share a reason, and earlier tests may have left n1 more interfaces.
-	reason := regexp.MustCompile(`n1(, n\d)*: no interface is in the network of 192\.0\.2\.0`)
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		vip, err := s.VIP(ctx, addresses[0])
-		if err != nil {
-			return err
-		}
-		for _, condition := range vip.Status.Conditions {
-			if condition.Reason == v1alpha1.VIPReasonNoCandidate &&
-				reason.MatchString(condition.Message) {
-				return nil
-			}
-		}
-		return fmt.Errorf("VIP %s has conditions %v", addresses[0], vip.Status.Conditions)
-	}))
+	wantVIP(t, s, viprequest.VIPName(addresses[0]), v1alpha1.VIPHeld, "False "+v1alpha1.VIPReasonNoCandidate, "10.87.0.0/16")
 }
 
 // TestASpeakerNamesItsMissingCapabilities starts a second speaker without any capability on a
@@ -132,7 +114,7 @@ func TestASpeakerNamesItsMissingCapabilities(t *testing.T) {
 		"/proc/$(pgrep -x fairlead-speake | head -1)/exe --node-name=n1 2>&1; echo status $?")
 	must(t, err)
 	for _, part := range []string{
-		"CAP_NET_ADMIN", "CAP_NET_RAW", "needs you", "remedy:", "status 1",
+		"CAP_NET_ADMIN", "CAP_NET_RAW", "remedy:", "status 1",
 	} {
 		if !strings.Contains(out, part) {
 			t.Errorf("the output of a speaker without capabilities lacks %q:\n%s", part, out)

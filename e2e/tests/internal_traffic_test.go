@@ -12,6 +12,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
 func internalByServiceProxy(spec *v1alpha1.VIPPoolSpec) {
@@ -41,7 +42,9 @@ func TestServiceProxyTakesInternalTraffic(t *testing.T) {
 		waitForKubeProxy(t, s, addr, "n1", "n3", "inside-n1", "inside-n2")
 		waitForOwnAddress(t, s, "client", addr)
 	}
-	waitForWhy(withTimeout(ctx, t), t, "default/inside", "pods and nodes connect through kube-proxy")
+	waitForPort(t, "default/inside", "internalTraffic ServiceProxy", func(p explain.Port) bool {
+		return p.InternalTraffic == v1alpha1.InternalServiceProxy
+	})
 	addHostPort(t, s, "n1")
 	for _, addr := range addresses {
 		waitForKubeProxy(t, s, addr, "n1", "inside-n1")
@@ -108,7 +111,7 @@ func wantInternalTrafficRefused(t *testing.T, s *scenario.Scenario) {
 	w := newSite(t, s, masqueradeWay)
 	must(t, scenario.Until(ctx, func() error {
 		service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(ctx, masqueradeWay, metav1.GetOptions{})
-		if err == nil && !strings.Contains(fmt.Sprint(service.Status.Conditions), "has internalTraffic ServiceProxy, because") {
+		if err == nil && !strings.Contains(fmt.Sprint(service.Status.Conditions), "internalTraffic") {
 			err = fmt.Errorf("the conditions give no reason: %v", service.Status.Conditions)
 		}
 		return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // The usual files of a kubeadm cluster: haproxy before the API servers, and keepalived with a script that asks haproxy.
@@ -142,12 +143,14 @@ func TestKeepalivedIsReplacedHostByHost(t *testing.T) {
 	k.stopHAProxy["n1"]()
 	k.expect("n2", "n2", "n3")
 	waitForOutput(t, s, "n1", "cat /run/state", "INSTANCE VI_1 BACKUP 92")
-	waitForOutput(t, s, "n2", "fairlead-lb status", "n1 handed it over: its check check_apiserver fails")
+	waitForBalancedVIP(t, s, "n2", apiVIP, "the failed check of n1", func(vip standalone.VIPStatus) bool {
+		return vip.Holder == "n2" && containsAll(vip.Why, "n1", "check_apiserver")
+	})
 	t.Logf("without haproxy on n1:\n%s", balancerStatus(t, s, "n2"))
 
 	k.stopHAProxy["n3"]()
 	k.stopHAProxy["n2"]()
-	waitForOutput(t, s, "n3", "fairlead-lb status", "no host passes its checks")
+	waitForBalancedVIP(t, s, "n3", apiVIP, "failed checks on all hosts", allHostsFail)
 	findHolder(t, s, netip.MustParseAddr(apiVIP), apiHosts...)
 	for _, host := range apiHosts {
 		k.startHAProxy(host)

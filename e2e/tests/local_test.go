@@ -3,14 +3,13 @@ package tests
 import (
 	"fmt"
 	"net/netip"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // TestALocalServiceIsWhereItsPodsAre changes the readiness of pods. The address must be on a node
@@ -43,22 +42,7 @@ func TestALocalServiceIsWhereItsPodsAre(t *testing.T) {
 		must(t, s.SetPodReady(ctx, pod, false))
 	}
 	for _, addr := range addresses {
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			vip, err := s.VIP(ctx, addr)
-			if err != nil {
-				return err
-			}
-			for _, condition := range vip.Status.Conditions {
-				if condition.Type == v1alpha1.VIPHeld &&
-					condition.Status == metav1.ConditionFalse &&
-					strings.Contains(condition.Message,
-						"no ready pod of Service default/local runs there "+
-							"(externalTrafficPolicy Local)") {
-					return nil
-				}
-			}
-			return fmt.Errorf("VIP %s has conditions %v", addr, vip.Status.Conditions)
-		}))
+		wantVIP(t, s, viprequest.VIPName(addr), v1alpha1.VIPHeld, "False ", "externalTrafficPolicy", "Local")
 	}
 }
 

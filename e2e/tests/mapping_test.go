@@ -12,6 +12,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller"
 )
 
 // clusterIPService creates a dual-stack Service of type ClusterIP with a pod.
@@ -80,7 +81,7 @@ func TestAConfigMapMapsAddressesToServices(t *testing.T) {
 	s.WaitForAnswer(t, "client", v6, 80)
 	s.WaitForAnswer(t, "client", moved, 80)
 	must(t, s.Gone(withTimeout(ctx, t), unassigned))
-	waitForEvent(t, s, "ConfigMap", name, `key "10.87.110.500"`, "write an IPv4 address")
+	waitForEvent(t, s, "ConfigMap", name, controller.ReasonBadEntry, "10.87.110.500")
 
 	must(t, s.Core.CoreV1().ConfigMaps(scenario.SystemNamespace).Delete(ctx, name,
 		metav1.DeleteOptions{}))

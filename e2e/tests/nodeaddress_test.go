@@ -34,7 +34,7 @@ func TestANodeKeepsItsAddresses(t *testing.T) {
 	s.NamedPool(t, "nodes", noAutoAssign, own[0].String(), own[1].String(), "10.87.104.1",
 		"fd87::104:1")
 	message := waitForPool(t, s, "nodes", v1alpha1.PoolReasonReady)
-	if !strings.Contains(message, own[0].String()+" (an address of node "+node+")") {
+	if !scenario.Mentions(message, own[0]) || !strings.Contains(message, node) {
 		t.Errorf("the pool's condition does not name the node's address: %s", message)
 	}
 	temporaryService(t, s, "any", func(service *corev1.Service) {
@@ -45,7 +45,7 @@ func TestANodeKeepsItsAddresses(t *testing.T) {
 		scenario.IPv4Only(service)
 		annotate(viprequest.AnnotationAddresses, own[0].String())(service)
 	})
-	wantService(t, s, "asks", "False AllocationFailed", "an address of node "+node)
+	wantService(t, s, "asks", "False AllocationFailed", node)
 
 	vips := s.Fairlead.FairleadV1alpha1().VIPs()
 	for _, addr := range own {
@@ -55,7 +55,7 @@ func TestANodeKeepsItsAddresses(t *testing.T) {
 			Spec:       v1alpha1.VIPSpec{Address: addr.String()},
 		}, metav1.CreateOptions{})
 		must(t, err)
-		wantVIP(t, s, name, v1alpha1.VIPHeld, "False NodeAddress", "an address of node "+node)
+		wantVIP(t, s, name, v1alpha1.VIPHeld, "False NodeAddress", node)
 		s.WaitForAnswer(t, "client", addr, port)
 		s.WaitForAnswer(t, "n1", addr, port)
 		must(t, vips.Delete(context.Background(), name, metav1.DeleteOptions{}))

@@ -16,10 +16,14 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // onCall is a user with the roles fairlead-on-call, and no other rights.
 const onCall = "on-call"
+
+// asOnCall ends the arguments of a command of the plugin.
+const asOnCall = " --as " + onCall
 
 func bindOnCall(ctx context.Context, t *testing.T, s *scenario.Scenario) {
 	t.Helper()
@@ -35,32 +39,14 @@ func bindOnCall(ctx context.Context, t *testing.T, s *scenario.Scenario) {
 	t.Cleanup(func() { must(t, inSystem.Delete(context.Background(), onCall, metav1.DeleteOptions{})) })
 }
 
-// waitForTest waits until kubectl fairlead test fails or passes, and prints all parts.
-func waitForTest(t *testing.T, service string, passes bool, parts ...string) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	must(t, scenario.Until(ctx, func() error {
-		out, _, err := runPlugin(ctx, t, "test", service, "--as", onCall)
-		if (err == nil) != passes {
-			return fmt.Errorf("the test ends with error %w, and should pass: %v", err, passes)
-		}
-		for _, part := range parts {
-			if !strings.Contains(out, part) {
-				return fmt.Errorf("%q is missing", part)
-			}
-		}
-		return nil
-	}))
-}
-
 // TestOnCallFindsTheBrokenStep asks real speakers with the rights of a person on call.
 func TestOnCallFindsTheBrokenStep(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	bindOnCall(ctx, t, s)
 	addresses := webService(t, s, "tried", "n1", "n2")
-	waitForTest(t, "tried", true, "ok       ARP", "ok       NDP", "ok       from a node", "20 of 20: answers GET / with status 200",
-		"pods tried-1, tried-2: ", "No step is broken.\n")
+	waitForTest(t, "tried"+asOnCall, passesFully, okStep("ARP"), okStep("NDP"), okStep("from a node", "20 of 20", "GET /", "200"),
+		okStep("backend", "tried-1"), okStep("backend", "tried-2"))
 
 	holder, err := s.Holder(ctx, addresses[0], "")
 	must(t, err)
@@ -68,18 +54,19 @@ func TestOnCallFindsTheBrokenStep(t *testing.T) {
 		addresses[0].String()+" meta mark 0 tcp dport 80 reject; }; }") // only a packet tells whether the mark matches
 	must(t, err)
 	t.Cleanup(func() { s.Output(context.Background(), holder, "nft", "delete table ip oncall") })
-	waitForTest(t, "tried", false, "broken   firewall      "+holder+": table ip oncall, chain in drops")
+	waitForTest(t, "tried"+asOnCall, fails, brokenStep("firewall", "", holder, "table ip oncall, chain in"))
 	_, err = s.Output(ctx, holder, "nft",
 		"flush table ip oncall; table ip oncall { chain on { type filter hook forward priority 0; policy drop; }; }")
 	must(t, err)
-	waitForTest(t, "tried", false, "broken   firewall      "+holder+": table ip oncall, chain on drops answers")
+	waitForTest(t, "tried"+asOnCall, fails, brokenStep("firewall", reason.AnswersDropped.Code, holder, "table ip oncall, chain on"))
 	_, err = s.Output(ctx, holder, "nft", "delete table ip oncall")
 	must(t, err)
 
 	_, err = s.Core.CoreV1().Services(scenario.Namespace).Patch(ctx, "tried", types.StrategicMergePatchType,
 		[]byte(`{"spec":{"ports":[{"port":80,"targetPort":81}]}}`), metav1.PatchOptions{})
 	must(t, err)
-	waitForTest(t, "tried", false, "broken   backend       pods tried-1, tried-2: ", "no pod listens on port 81, to which targetPort")
+	waitForTest(t, "tried"+asOnCall, fails, brokenStep("backend", reason.WrongTargetPort.Code, "tried-1", "81"),
+		brokenStep("backend", reason.WrongTargetPort.Code, "tried-2", "81"))
 
 	must(t, scenario.Until(ctx, func() error {
 		archive := filepath.Join(t.TempDir(), "report.tar.gz")
@@ -101,7 +88,7 @@ func TestOnCallSpeakersAnswerOnlyForTheirNodes(t *testing.T) {
 	config, err := s.Kubeconfig()
 	must(t, err)
 	queries := s.Fairlead.FairleadV1alpha1().NodeQueries()
-	for node, want := range map[string]string{"asked": "<nil>", "other": "only NodeQueries for the node in its token"} {
+	for node, want := range map[string]string{"asked": "<nil>", "other": "ValidatingAdmissionPolicy"} {
 		config.Impersonate = rest.ImpersonationConfig{
 			UserName: "system:serviceaccount:" + scenario.SystemNamespace + ":fairlead-speaker",
 			Extra:    map[string][]string{"authentication.kubernetes.io/node-name": {node}},

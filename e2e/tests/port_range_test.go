@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 )
 
 // askPort sends a line to a port by tcp or udp, and returns the answer.
@@ -71,7 +73,12 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 		}
 	}
 
-	wantPlugin(t, "test ranges", "No step is broken", ":10000-59999/TCP", "refuses the first port of the range")
+	waitForJSON(t, "test ranges", "a range that passes", func(result connectivity.Result, passed bool) bool {
+		return passed && slices.ContainsFunc(result.Paths, func(path connectivity.Path) bool {
+			return path.Port == 10000 && path.EndPort == 59999 && path.Protocol == "TCP" && slices.ContainsFunc(path.Steps, okStep("backend").matches)
+		})
+	})
+	waitForTest(t, "ranges", passes, okStep("backend", "first port")) // the pods refuse the first UDP port
 
 	patchService(t, s, "ranges", `{"metadata": {"annotations": {"fairlead.dev/forwarding": "Transparent"}}}`)
 	for _, addr := range addresses {

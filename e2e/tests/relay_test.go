@@ -17,6 +17,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // proxied is a Service with nginx in a pod of n1, and haproxy in a pod of n2. Port 80 leads to them, and port 90 to
@@ -100,21 +102,8 @@ func addTable(t *testing.T, s *scenario.Scenario, node, chain string) {
 	must(t, err)
 }
 
-// wantPlugin runs the plugin until its output has some texts.
-func wantPlugin(t *testing.T, command string, texts ...string) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	must(t, scenario.Until(ctx, func() error {
-		out, _, _ := runPlugin(ctx, t, strings.Fields(command)...)
-		for _, text := range texts {
-			if !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
-				time.Sleep(time.Second)
-				return fmt.Errorf("kubectl fairlead %s does not say %q", command, text)
-			}
-		}
-		return nil
-	}))
-}
+// allRelaysRun is the status of three nodes with a relay each.
+var allRelaysRun = statusPart{name: "Relays", numbers: []int{3, 3}}
 
 // TestProxyProtocol follows docs/tasks/proxy-protocol.md. Each step needs the ones before.
 func TestProxyProtocol(t *testing.T) {
@@ -128,7 +117,7 @@ func TestProxyProtocol(t *testing.T) {
 		return
 	}
 	s.AddRelays(t)
-	wantPlugin(t, "status", "3 of 3 speakers have a relay")
+	waitForStatus(t, anyVerdict, allRelaysRun)
 	must(t, moveAll(withTimeout(ctx, t), s, p.addresses, "n1"))
 	_ = t.Run("backends read the client", p.showsClients) && t.Run("no way past the relay", p.hasNoBypass) &&
 		t.Run("an entry of the ConfigMap", p.mapsWithVersion1) && t.Run("test and why", p.explains) &&
@@ -138,7 +127,7 @@ func TestProxyProtocol(t *testing.T) {
 
 func (p *proxied) refusesWithoutRelay(t *testing.T) {
 	p.Serve(t, "n1", "http:7478") // another program has the relay's port
-	wantService(t, p.Scenario, "proxied", "port 80/TCP takes no connections", "kubectl apply -k manifests/relay")
+	wantService(t, p.Scenario, "proxied", "80/TCP", "kubectl apply -k manifests/relay")
 	for _, vip := range p.addresses {
 		p.WaitForAnswer(t, "client", vip, 81)
 		for _, host := range []string{"client", "n1"} {
@@ -229,10 +218,12 @@ func (p *proxied) mapsWithVersion1(t *testing.T) {
 }
 
 func (p *proxied) explains(t *testing.T) {
-	wantPlugin(t, "why default/proxied", "by Masquerade, with the PROXY protocol v2")
-	wantPlugin(t, "test default/proxied", "the relay listens on port 7478", "No step is broken")
+	waitForPort(t, "default/proxied", "Masquerade with the PROXY protocol v2", func(port explain.Port) bool {
+		return port.Forwarding == v1alpha1.ForwardMasquerade && port.ProxyProtocol == "v2"
+	})
+	waitForTest(t, "default/proxied", passes, okStep("relay", "7478"))
 	addTable(t, p.Scenario, "n1", "type filter hook input priority 200; tcp dport 7478 drop")
-	wantPlugin(t, "test default/proxied --no-connect", "firewalls see the port of the relay, 7478/TCP", "Broken")
+	waitForTest(t, "default/proxied --no-connect", fails, brokenStep("firewall", "", "7478"))
 }
 
 func (p *proxied) keepsSourceRanges(t *testing.T) {
@@ -319,5 +310,5 @@ func (p *proxied) leavesADeadRelay(t *testing.T) {
 		must(t, err)
 		wantClient(t, p.Scenario, "client", p.HostAddress(t, "client", vip.Is4()), vip)
 	}
-	wantPlugin(t, "status", "2 of 3 speakers have a relay", "n1: no relay for the PROXY protocol runs there")
+	waitForStatus(t, fails, statusPart{name: allRelaysRun.name, numbers: []int{2, 3}, code: reason.NoRelay.Code, values: []string{"[n1]"}})
 }

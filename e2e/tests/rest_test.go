@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
@@ -33,14 +32,8 @@ func TestRestingNodesServeTheirPodsAndWake(t *testing.T) {
 	if out, err := s.Output(ctx, "n5", "sh", "-c", "ipvsadm -Sn; nft list table inet fairlead | grep -e 10.87. -e fd87:; true"); err != nil || out != "" {
 		t.Errorf("the kernel of n5 has %q (%v), want nothing about VIPs", out, err)
 	}
-	waitForStatus(t, "", "5 of 5 work; 2 of them rest", "all are answered, between 3 speakers")
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		out, failed, err := runPlugin(ctx, t, "test", "default/late")
-		if err != nil || !strings.Contains(out, "to n4: the last tunnel probes have passed") {
-			return errors.Join(err, fmt.Errorf("kubectl fairlead test:\n%s%s", out, failed))
-		}
-		return nil
-	}))
+	waitForStatus(t, passes, statusPart{name: "Speakers", numbers: []int{5, 5, 2}}, threeSpeakersAnswer) // two are inactive
+	waitForTest(t, "default/late", passes, okStep("tunnel", "n4"))
 	moveToRestingNodes(t, s, pool, addresses[0])
 	for _, addr := range late {
 		waitUntilClientSeen(t, s, "client", addr, 1)

@@ -19,6 +19,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 func byServiceProxy(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = v1alpha1.ForwardServiceProxy }
@@ -118,8 +120,8 @@ func TestServiceProxyServesOnlyItsPorts(t *testing.T) {
 		}
 	}
 	bindOnCall(ctx, t, s)
-	waitForTest(t, "default/proxied", true, "n3: it takes the node's connections to the port", "proxied-n2")
-	waitForWhy(withTimeout(ctx, t), t, "default/proxied", "by ServiceProxy")
+	waitForTest(t, "default/proxied"+asOnCall, passes, okStep("service proxy", "n3"), okStep("backend", "proxied-n2"))
+	waitForPort(t, "default/proxied", "forwarding ServiceProxy", func(p explain.Port) bool { return p.Forwarding == v1alpha1.ForwardServiceProxy })
 
 	for _, addr := range addresses {
 		must(t, s.MoveTo(ctx, addr, ""))
@@ -153,7 +155,7 @@ func TestServiceProxyIsMissed(t *testing.T) {
 		s.WaitForAnswer(t, "missed-n1", addr, 80) // the pod's own node balances, although the pool leaves it out
 	}
 	bindOnCall(ctx, t, s)
-	waitForTest(t, "default/missed", false, "no service proxy of node n3 takes the connections")
+	waitForTest(t, "default/missed"+asOnCall, fails, brokenStep("service proxy", reason.NoServiceProxy.Code, "n3"))
 	askLikeCilium(t, s, "n3", addresses)
 	must(t, s.Fault(ctx, cluster.StartKubeProxy, "n3"))
 	for _, addr := range addresses {
@@ -268,9 +270,9 @@ func TestAKernelWithout(t *testing.T) {
 		t.Skip("needs a lab whose kernel lacks a module: run make test-lab NAME=lacking")
 	}
 	s, ctx := connect(t)
-	advice, follow := "its kernel has no IPVS: set forwarding ServiceProxy", byServiceProxy
+	advice, follow := "ServiceProxy", byServiceProxy
 	if module == "ip_vs_mh" {
-		advice, follow = "set scheduler wrr in the pool", func(spec *v1alpha1.VIPPoolSpec) { spec.Scheduler = "wrr" }
+		advice, follow = "wrr", func(spec *v1alpha1.VIPPoolSpec) { spec.Scheduler = "wrr" }
 	}
 	pool := s.TemporaryPool(t, byServiceProxy)
 	addresses := delegatedService(t, s, "lacking")
@@ -289,7 +291,7 @@ func TestAKernelWithout(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return checkCondition(vip.Status.Conditions, v1alpha1.VIPHeld, []string{"False NoCandidate", advice})
+		return checkCondition(vip.Status.Conditions, v1alpha1.VIPHeld, []string{"False NoCandidate", "IPVS", advice})
 	}))
 	must(t, s.ChangePool(ctx, pool, follow))
 	answers()

@@ -2,7 +2,6 @@ package tests
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -36,12 +35,11 @@ func TestTheAddressOfAnotherMachineIsLeftAlone(t *testing.T) {
 		s.BalanceDuring(t, host, "/run/lb.yaml", text)
 	}
 	for _, host := range hosts {
-		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			if out := balancerStatus(t, s, host); strings.Count(out, mac+" answers for it") != len(vips) {
-				return errors.New("the status does not name the machine with the VIPs:\n" + out)
-			}
-			return nil
-		}))
+		for _, addr := range vips {
+			waitForBalancedVIP(t, s, host, addr.String(), "a conflict with "+mac, func(vip standalone.VIPStatus) bool {
+				return vip.Holder == "" && strings.Contains(vip.Why, mac)
+			})
+		}
 	}
 	time.Sleep(10 * time.Second) // answers of a dead host count for 5 s
 	for _, vip := range vips {

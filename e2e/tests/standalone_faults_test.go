@@ -35,12 +35,7 @@ func TestAFrozenHostLosesItsVIP(t *testing.T) {
 	s.WaitForAnswer(t, "client", vip, 80)
 	time.Sleep(5 * time.Second) // the right ends 3.5 s after the last step
 	must(t, balancers[holder].Signal(withTimeout(ctx, t), syscall.SIGCONT))
-	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		if out := balancerStatus(t, s, holder); !strings.Contains(out, "the same") {
-			return errors.New("the host that was frozen does not hear the other host:\n" + out)
-		}
-		return nil
-	}))
+	waitUntilHeard(t, s, holder)
 	if now := findHolder(t, s, vip, hosts...); now != other {
 		t.Errorf("%s took the VIP back from %s", now, other)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // TestTheHostsAreTheirOwnServers reaches servers on both hosts by DSR, and lets two plain VIPs follow a server.
@@ -39,7 +40,9 @@ vips:
 		waitForServers(t, s, "client", "http://[fd87::120:31]:8091", host)
 		servers[host].Stop()
 	}
-	waitForOutput(t, s, "n1", "fairlead-lb status", "no host passes its checks, so n2 keeps the VIP")
+	waitForBalancedVIP(t, s, "n1", "10.87.120.31", "holder n2 and failed checks on all hosts", func(vip standalone.VIPStatus) bool {
+		return vip.Holder == "n2" && allHostsFail(vip)
+	})
 }
 
 // A host whose carrier has returned must hear a peer for 2 s. A VIP that it takes earlier counts as taken without a link, and goes
@@ -68,20 +71,20 @@ func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
 	expect("n1", "n1")
 	run("n2", "fairlead-lb")
 	for _, host := range hosts {
-		waitForOutput(t, s, host, "fairlead-lb status", "the same")
-		waitForOutput(t, s, host, "fairlead-lb move "+vip.String(), "moves")
+		waitUntilHeard(t, s, host)
+		waitForSuccess(t, s, host, "fairlead-lb move "+vip.String())
 		expect(other[host], hosts...)
 	}
 	for _, host := range hosts {
 		must(t, s.Fault(ctx, cluster.CutCarrier, host))
 		expect(other[host], other[host])
 		must(t, s.Fault(ctx, cluster.Heal, host))
-		waitForOutput(t, s, host, "fairlead-lb status", other[host]+" holds it")
+		waitForReportedHolder(t, s, host, vip, other[host])
 		expect(other[host], hosts...)
 		time.Sleep(trustsItsLinkAfter)
 	}
 	stopReleased()
 	run("n1", "fairlead-lb")
-	waitForOutput(t, s, "n1", "fairlead-lb status", "n2 holds it")
+	waitForReportedHolder(t, s, "n1", vip, "n2")
 	expect("n2", hosts...)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -54,4 +55,16 @@ func waitUntilHeard(t *testing.T, s *scenario.Scenario, hosts ...string) {
 			})
 		})
 	}
+}
+
+// waitForReportedHolder waits until the status of a host shows the holder of a VIP.
+func waitForReportedHolder(t *testing.T, s *scenario.Scenario, host string, addr netip.Addr, holder string) {
+	t.Helper()
+	waitForBalancedVIP(t, s, host, addr.String(), "holder "+holder, func(vip standalone.VIPStatus) bool { return vip.Holder == holder })
+}
+
+// allHostsFail reports whether a VIP keeps its holder, although no host passes its checks.
+func allHostsFail(vip standalone.VIPStatus) bool {
+	isFit := func(host standalone.HostChecksStatus) bool { return host.Reason == "" }
+	return vip.Holder != "" && vip.Failing != "" && len(vip.HostChecks) > 1 && !slices.ContainsFunc(vip.HostChecks, isFit)
 }

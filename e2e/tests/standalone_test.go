@@ -13,6 +13,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
 // balancerStatus returns the output of fairlead-lb status on a host, also while a VIP has no holder.
@@ -139,12 +140,7 @@ func damageFile(t *testing.T, s *scenario.Scenario, host, path, text string) {
 	t.Helper()
 	damaged := strings.NewReader(strings.Replace(text, "port: 8080", "port: eighty", 1))
 	must(t, s.Exec(t.Context(), host, cluster.Stdio{In: damaged}, "tee", path))
-	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-		if out := balancerStatus(t, s, host); !strings.Contains(out, "has errors") {
-			return errors.New("the status does not report the error in the file:\n" + out)
-		}
-		return nil
-	}))
+	waitForBalancer(t, s, host, "an invalid file", func(status standalone.Status) bool { return !status.Valid })
 	if out, err := s.Output(t.Context(), host, "fairlead-lb", "check", path); err == nil ||
 		!strings.Contains(err.Error(), "eighty") {
 		t.Errorf("fairlead-lb check accepts a wrong file: output %q, error %v", out, err)
@@ -245,9 +241,7 @@ func TestASplitLANHealsToOneHolder(t *testing.T) {
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
 	flawless(t, func() error {
-		for _, host := range hosts {
-			waitForOutput(t, s, host, "fairlead-lb status", "the same")
-		}
+		waitUntilHeard(t, s, hosts...)
 		holder := findHolder(t, s, vip, hosts...)
 		other := hosts[1-slices.Index(hosts, holder)]
 		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {

@@ -6,24 +6,27 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
+
+// threeSpeakersAnswer has the number of active speakers, and the UDP port of their keepalives.
+var threeSpeakersAnswer = statusPart{name: "Signs of life", numbers: []int{3, 7475}}
 
 // TestTrafficAndStatus counts 30 connections, measures more, and closes the port of the signs of life.
 func TestTrafficAndStatus(t *testing.T) {
 	s, _ := connect(t)
-	tunnels := "no Service needs any"
+	tunnels := statusPart{name: "Tunnels", numbers: []int{}}
 	if isIsolated(t, s) {
 		s.TemporaryPool(t)
 	} else {
 		s.TemporaryPool(t, transparent)
-		tunnels = "open to 3 nodes"
+		tunnels.numbers = []int{3}
 	}
 	var addr netip.Addr
 	attempt := 0
@@ -31,8 +34,8 @@ func TestTrafficAndStatus(t *testing.T) {
 		attempt++
 		name := fmt.Sprint("counted", attempt)
 		addr = webService(t, s, name, "n1", "n2", "n3")[0]
-		waitForStatus(t, "", tunnels, "3 of 3 work", "all are answered, between 3 speakers")
-		waitForWhy(withTimeout(t.Context(), t), t, "default/"+name, "3 of 3 backends are ready")
+		waitForStatus(t, passes, tunnels, statusPart{name: "Speakers", numbers: []int{3, 3}}, threeSpeakersAnswer)
+		waitForWhy(t, "default/"+name, "three ready backends", func(a explain.Answer) bool { return a.Healthy && a.Backends == "3/3" })
 		if err := checkConnections(t, s, addr, 0); err != nil {
 			return err
 		}
@@ -56,7 +59,7 @@ func TestTrafficAndStatus(t *testing.T) {
 	const wall = "add table inet wall; add chain inet wall in { type filter hook input priority 0; }; " +
 		"add rule inet wall in udp dport 7475 drop"
 	open := changeHost(t, s, "n2", "nft '"+wall+"'", "nft delete table inet wall")
-	waitForStatus(t, "Signs of life", "n2: its peer keepalives get no answer from any other node", "open UDP port 7475")
+	waitForStatus(t, fails, statusPart{name: threeSpeakersAnswer.name, code: reason.Unheard.Code, values: []string{"[n2]", "7475"}})
 	must(t, scenario.Until(t.Context(), func() error {
 		if count := readMetric(t, s, "n2", "fairlead_speaker_unheard_peers"); count != 2 {
 			return fmt.Errorf("the metric of n2 misses %d peers, want 2", count)
@@ -64,27 +67,7 @@ func TestTrafficAndStatus(t *testing.T) {
 		return nil
 	}))
 	open()
-	waitForStatus(t, "", "all are answered, between 3 speakers")
-}
-
-// waitForStatus waits until kubectl fairlead status has some texts, and a problem in one part or in none.
-func waitForStatus(t *testing.T, troubled string, texts ...string) {
-	t.Helper()
-	ctx := withTimeout(t.Context(), t)
-	must(t, scenario.Until(ctx, func() error {
-		var status explain.Status
-		out, _, failed := runPlugin(ctx, t, "status", "-o", "json")
-		if err := json.Unmarshal([]byte(out), &status); err != nil {
-			return errors.Join(failed, err)
-		}
-		var text strings.Builder
-		must(t, status.Write(&text, true))
-		if (failed != nil) != (troubled != "") || troubled != "" && !slices.Contains(status.PartsWithProblems(), troubled) ||
-			slices.ContainsFunc(texts, func(part string) bool { return !strings.Contains(text.String(), part) }) {
-			return fmt.Errorf("want a problem of %q, and %q, in\n%s", troubled, texts, &text)
-		}
-		return nil
-	}))
+	waitForStatus(t, passes, threeSpeakersAnswer)
 }
 
 // checkConnections waits until the metrics of all nodes have counted a number of connections to a VIP. It returns an error

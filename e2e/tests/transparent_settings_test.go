@@ -138,9 +138,10 @@ func TestANodeWithoutTunnelsMasquerades(t *testing.T) {
 	restore := sync.OnceFunc(func() { devices(context.Background(), "ip link set no-$d name $d") })
 	t.Cleanup(restore)
 	addr := webService(t, s, "untunnelled", "n1", "n3")[0]
-	const remedy = "run modprobe ipip on the node"
-	waitForEvent(t, s, "VIP", viprequest.VIPName(addr), "pods of node n3 see this node as their client", remedy)
-	waitForWhy(withTimeout(ctx, t), t, addr.String(), "n3: its pods do not see clients", remedy)
+	const remedy = "modprobe ipip"
+	waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonFailed, "n3", remedy)
+	waitUntilMasqueraded(t, addr, "n3")
+	waitForWhyText(t, addr.String(), remedy)
 	seen := map[string]bool{}
 	for range 24 {
 		seen[s.WaitForAnswer(t, "client", addr, 80)] = true

@@ -15,6 +15,8 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/controller"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // changeHost runs a script on a host, and another one when the result is called or the test ends.
@@ -62,22 +64,36 @@ func waitUntilSeenAs(t *testing.T, s *scenario.Scenario, addr netip.Addr, hosts 
 	}))
 }
 
-// waitForRemark waits until a condition of a Service has a text.
-func waitForRemark(t *testing.T, s *scenario.Scenario, name, text string) {
+// waitForRemark waits until a VIP has a forwarding problem, and both the problem and the conditions of the Service have some values.
+func waitForRemark(t *testing.T, s *scenario.Scenario, name string, addr netip.Addr, effect reason.Effect, values ...string) {
 	t.Helper()
-	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-		service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(t.Context(), name, metav1.GetOptions{})
-		if err == nil && !strings.Contains(fmt.Sprint(service.Status.Conditions), text) {
-			err = fmt.Errorf("Service %s has the conditions %v, want %q", name, service.Status.Conditions, text)
+	ctx := withTimeout(t.Context(), t)
+	must(t, scenario.Until(ctx, func() error {
+		vip, err := s.VIP(ctx, addr)
+		if err != nil {
+			return err
 		}
-		return err
+		if remark := reason.RemarksOf(vip).Find(effect); remark == nil || !containsAll(remark.Message, values...) {
+			return fmt.Errorf("VIP %s has the problems %+v, want %s with %q", addr, vip.Status.ForwardingProblems, effect.Code, values)
+		}
+		service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(ctx, name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		repeats := func(c metav1.Condition) bool {
+			return c.Reason != controller.ReasonAllocated && containsAll(c.Message, values...)
+		}
+		if !slices.ContainsFunc(service.Status.Conditions, repeats) {
+			return fmt.Errorf("the Service %s has the conditions %v, want a problem with %q", name, service.Status.Conditions, values)
+		}
+		return nil
 	}))
 }
 
 // TestTunnelsStepBackAndReturn blocks another step for each node and family. The rules imitate firewalls:
 // TestNeighbourFirewallBesideTunnels has real ones.
 func TestTunnelsStepBackAndReturn(t *testing.T) {
-	s, ctx := connect(t)
+	s, _ := connect(t)
 	skipIfIsolated(t, s)
 	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
 	addresses := webService(t, s, "tried", "n2", "n3")
@@ -95,21 +111,22 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 		"prerouting": "meta l4proto tcp meta nfproto ipv6 fib saddr . mark . iif oif missing drop",
 	})
 	wantSeenAs("n1")
+	const failure = "tunnel probes" // check prints this only while they fail
 	for _, addr := range addresses {
 		of2, of3 := "drops packets with the VIP as source", "a firewall drops the packets from tunl0"
 		if addr.Is6() {
 			of2, of3 = "a firewall drops them before ip6tnl0 decapsulates them", "a reverse path filter"
 		}
-		waitForWhy(withTimeout(ctx, t), t, addr.String(), of2, of3)
-		if checked := strings.Join(strings.Fields(runSpeaker(t, s, "n3", "check")), " "); !strings.Contains(checked, of3) {
-			t.Errorf("check on n3 does not say %q: %s", of3, checked)
+		waitForWhyText(t, addr.String(), of2, of3)
+		if checked := strings.Join(strings.Fields(runSpeaker(t, s, "n3", "check")), " "); !containsAll(checked, failure, of3) {
+			t.Errorf("check on n3 does not say %q and %q: %s", failure, of3, checked)
 		}
 	}
-	waitForRemark(t, s, "tried", "because their node takes no packets in tunnels")
+	waitForRemark(t, s, "tried", addresses[0], reason.Masqueraded, "80/TCP")
 	undo2()
 	undo3()
 	wantSeenAs("far")
-	if checked := runSpeaker(t, s, "n3", "check"); strings.Contains(checked, "tunnel probes") {
+	if checked := runSpeaker(t, s, "n3", "check"); strings.Contains(checked, failure) {
 		t.Errorf("check on n3 still names a failure:\n%s", checked)
 	}
 }
@@ -133,7 +150,7 @@ func TestTunnelsToNodesStepBack(t *testing.T) {
 	wantSeenAs("far")
 	undo := addFilters(t, s, "n1", map[string]string{"output": "meta l4proto { 4, 41 } drop"})
 	wantSeenAs("n1")
-	waitForRemark(t, s, "wrapped", "node n1 cannot send them")
+	waitForRemark(t, s, "wrapped", addresses[0], reason.Masqueraded, "n1", "operation not permitted")
 	undo()
 	wantSeenAs("far")
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // TestUnansweredConnectionsReachTheCondition needs a real kernel, because it compares the counters of IPVS with conntrack.
@@ -31,7 +32,13 @@ func TestUnansweredConnectionsReachTheCondition(t *testing.T) {
 				return err
 			}
 			condition := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionReachable)
-			if strings.Count(condition.String(), "port 80: 1 of 1 pods accept no connection") != want {
+			reported := 0
+			for _, addr := range addresses {
+				if condition != nil && condition.Reason == reason.ClientsUnanswered.Code && scenario.Mentions(condition.Message, addr) {
+					reported++
+				}
+			}
+			if reported != want {
 				return fmt.Errorf("want %d unanswered addresses in the condition %v", want, condition)
 			}
 			return nil

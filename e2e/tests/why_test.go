@@ -1,47 +1,17 @@
 package tests
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
-
-// runPlugin runs kubectl fairlead of this build as the administrator of the cluster.
-func runPlugin(ctx context.Context, t *testing.T, args ...string) (out, failed string, err error) {
-	t.Helper()
-	bin, err := filepath.Abs("../../bin")
-	must(t, err)
-	cmd := exec.CommandContext(withTimeout(ctx, t), "kubectl", append([]string{"fairlead"}, args...)...)
-	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err = cmd.Run()
-	t.Logf("kubectl fairlead %s: %v\n%s%s", strings.Join(args, " "), err, &stdout, &stderr)
-	return stdout.String(), stderr.String(), err
-}
-
-// waitForWhy waits until kubectl fairlead why succeeds and prints all parts.
-func waitForWhy(ctx context.Context, t *testing.T, what string, parts ...string) {
-	t.Helper()
-	must(t, scenario.Until(ctx, func() error {
-		out, _, err := runPlugin(ctx, t, "why", what)
-		for _, part := range parts {
-			if err == nil && !strings.Contains(out, part) {
-				err = fmt.Errorf("%q is missing", part)
-			}
-		}
-		return err
-	}))
-}
 
 // TestWhyAndMove explains and moves VIPs by kubectl fairlead, with one node in maintenance.
 func TestWhyAndMove(t *testing.T) {
@@ -62,13 +32,13 @@ func TestWhyAndMove(t *testing.T) {
 		must(t, s.Maintain(ctx, maintained, true))
 		t.Cleanup(func() { must(t, s.Maintain(context.Background(), maintained, false)) })
 
-		waitForWhy(ctx, t, addr.String(), addr.String()+" is announced: node "+from+
-			" holds it, and 2 of 2 backends are ready.\n",
-			"Services:   default/asked\n", "Held by:    "+from+" on ", "Next:       "+to+"\n",
-			maintained+": label "+v1alpha1.LabelMaintenance+"\n")
+		waitForWhy(t, addr.String(), "the holder, the next holder and the node in maintenance", func(a explain.Answer) bool {
+			return a.Healthy && a.Node == from && a.Interface != "" && a.Backends == "2/2" && slices.Equal(a.Services, []string{"default/asked"}) &&
+				len(a.Next) == 1 && a.Next[0].Node == to && excludes(a.Excluded, maintained, v1alpha1.LabelMaintenance)
+		})
 
 		if _, failed, err := runPlugin(ctx, t, "move", addr.String(), maintained); err == nil ||
-			!strings.Contains(failed, "label "+v1alpha1.LabelMaintenance) {
+			!strings.Contains(failed, v1alpha1.LabelMaintenance) {
 			t.Errorf("a move to a node in maintenance is not refused: %v", err)
 		}
 		_, _, err = runPlugin(ctx, t, "move", addr.String(), to)
@@ -81,8 +51,13 @@ func TestWhyAndMove(t *testing.T) {
 				vip.Status.Node, asked)
 		}
 		s.WaitForAnswer(t, "client", addr, 80)
-		waitForWhy(ctx, t, "default/asked", "Moved:      from "+from+" to "+to+", ",
-			"it was to move to "+to, "node "+to+" announces it")
+		waitForWhy(t, "default/asked", "the move and its event", func(a explain.Answer) bool {
+			isAnnouncement := func(e explain.Event) bool {
+				return e.Reason == v1alpha1.VIPReasonAnnounced && strings.Contains(e.Message, to)
+			}
+			hasMoved := a.Moved != nil && a.Moved.From == from && a.Moved.To == to && strings.Contains(a.Moved.Reason, to)
+			return a.Healthy && (a.Address != addr.String() || hasMoved && slices.ContainsFunc(a.Events, isAnnouncement))
+		})
 		must(t, s.Maintain(ctx, maintained, false))
 	}
 }
@@ -103,7 +78,7 @@ func TestRebalanceSpreadsVIPs(t *testing.T) {
 	for _, name := range []string{"gathered-1", "gathered-2", "gathered-3"} {
 		addresses = append(addresses, webService(t, s, name, nodes[0])...)
 	}
-	wantSpread := func(want int) {
+	wantSpread := func(want int) (holders []string) {
 		t.Helper()
 		held := map[string]int{}
 		for _, addr := range addresses {
@@ -111,12 +86,14 @@ func TestRebalanceSpreadsVIPs(t *testing.T) {
 			holder, err := s.Holder(withTimeout(ctx, t), addr, "")
 			must(t, err)
 			held[holder]++
+			holders = append(holders, holder)
 		}
 		for _, node := range nodes {
 			if held[node] != want && (node == nodes[0] || want < len(addresses)) {
 				t.Errorf("the nodes hold %v VIPs, want %d on %s", held, want, node)
 			}
 		}
+		return holders
 	}
 	wantSpread(len(addresses))
 	for _, node := range nodes[1:] {
@@ -125,7 +102,7 @@ func TestRebalanceSpreadsVIPs(t *testing.T) {
 	// The plugin may still see the nodes in maintenance.
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		out, _, err := runPlugin(ctx, t, "rebalance", "--dry-run")
-		want := fmt.Sprintf("%d of %d VIPs will move", len(addresses)-len(addresses)/len(nodes),
+		want := fmt.Sprintf("%d of %d", len(addresses)-len(addresses)/len(nodes),
 			len(addresses))
 		if err == nil && !strings.Contains(out, want) {
 			err = fmt.Errorf("rebalance does not print %q", want)
@@ -135,9 +112,10 @@ func TestRebalanceSpreadsVIPs(t *testing.T) {
 	wantSpread(len(addresses)) // no speaker moved the VIPs back
 	_, _, err = runPlugin(ctx, t, "rebalance")
 	must(t, err)
-	wantSpread(len(addresses) / len(nodes))
-	out, _, err := runPlugin(ctx, t, "rebalance")
-	if err != nil || !strings.Contains(out, "spread evenly") {
-		t.Errorf("a second rebalance: %v", err)
+	before := wantSpread(len(addresses) / len(nodes))
+	_, _, err = runPlugin(ctx, t, "rebalance")
+	must(t, err)
+	if after := wantSpread(len(addresses) / len(nodes)); !slices.Equal(after, before) {
+		t.Errorf("a second rebalance changed the holders from %v to %v", before, after)
 	}
 }
