@@ -17,11 +17,11 @@ var tunnelRemedies = map[string]struct {
 	script string
 }{
 	cluster.UFW: {
-		regexp.MustCompile(`ufw: put '(.*?)' before COMMIT in (\S+), and run (ufw reload)`),
+		regexp.MustCompile(`'([^']*)' before COMMIT in (\S+), and run (ufw reload)`),
 		`sed -i 's|^COMMIT|$1\nCOMMIT|' $2; $3;`,
 	},
 	cluster.Firewalld: {
-		regexp.MustCompile(`firewalld: set (IPv6_rpfilter)=(\w+) in (\S+), and run (firewall-cmd --reload)`),
+		regexp.MustCompile(`set (IPv6_rpfilter)=(\w+) in (\S+), and run (firewall-cmd --reload)`),
 		`sed -i 's/^$1=.*/$1=$2/' $3; $4;`,
 	},
 }

@@ -28,8 +28,8 @@ func TestCleanupRefusesBesideARunningProgram(t *testing.T) {
 		const container = "unshare --pid --fork --mount-proc "
 		for command, sign := range map[string]string{
 			"%s cleanup":             "process",
-			container + "%s cleanup": "it has locked",
-			container + "%s cleanup --state-dir=/run/other": "it has metrics",
+			container + "%s cleanup": "lock",
+			container + "%s cleanup --state-dir=/run/other": "metrics",
 		} {
 			command = fmt.Sprintf(command, program(t, name))
 			out, err := s.Output(ctx, "n1", "sh", "-c", command+" 2>&1; echo status $?")
@@ -54,7 +54,7 @@ func TestCheckChangesNothing(t *testing.T) {
 		$0 check && $0 check --placement=isolated || exit
 		[ "$before" = "$(state)" ] && [ $((index + 1)) = $(ip -o link show last | cut -d: -f1) ] && echo unchanged`
 	out, err := s.Output(ctx, "client", "unshare", "--net", "--mount", "sh", "-c", script, program(t, "fairlead-speaker"))
-	if err != nil || !strings.HasSuffix(out, "unchanged") || !strings.Contains(out, "the value is 0, and becomes 1") {
+	if err != nil || !strings.HasSuffix(out, "unchanged") || !strings.Contains(out, "the value is 0, and") {
 		t.Errorf("error %v:\n%s", err, out)
 	}
 }

@@ -53,7 +53,7 @@ func TestEgressLeavesWithTheVIP(t *testing.T) {
 		s.Serve(t, host, "http:8080", "udp:9000")
 	}
 	vips := serviceWithPods(t, s, "mail", nil, nil, annotate("kube-vip.io/egress", "true"))
-	addEgressPod(t, s, "mail", "mail-a", "n2")
+	first := addEgressPod(t, s, "mail", "mail-a", "n2")
 	other := addEgressPod(t, s, "other", "other", "n2")
 	wantService(t, s, "mail", "spec.allowEgress")
 	waitForSource(t, s, "mail-a", "far", vips, false)
@@ -78,7 +78,7 @@ func TestEgressLeavesWithTheVIP(t *testing.T) {
 
 	second := addEgressPod(t, s, "mail", "mail-b", "n3")
 	wantService(t, s, "mail", second.Addresses[0].String(), "n3")
-	waitForTest(t, "mail --no-connect", anyVerdict, okStep("egress", "n2", "SNAT"),
+	waitForTest(t, "mail --no-connect", anyVerdict, okStep("egress", "n2", first.Addresses[0].String()),
 		testStep{"egress", connectivity.Warning, reason.EgressIncomplete.Code, nil})
 	waitForSource(t, s, "mail-b", "far", vips, false)
 	for i, addr := range second.Addresses {

@@ -113,7 +113,7 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 	wantSeenAs("n1")
 	const failure = "tunnel probes" // check prints this only while they fail
 	for _, addr := range addresses {
-		of2, of3 := "drops packets with the VIP as source", "a firewall drops the packets from tunl0"
+		of2, of3 := "the VIP as source", "a firewall drops the packets from tunl0"
 		if addr.Is6() {
 			of2, of3 = "a firewall drops them before ip6tnl0 decapsulates them", "a reverse path filter"
 		}

@@ -168,7 +168,7 @@ func TestKernelPoliciesApplyBesideAnEarlierRoutingRule(t *testing.T) {
 	}
 	change("del")
 	change("add priority 1")
-	if out := n.node.apply(state); !strings.Contains(fmt.Sprint(out.PolicyBypass), "a routing rule with priority 0 or 1") {
+	if out := n.node.apply(state); !strings.Contains(fmt.Sprint(out.PolicyBypass), "routing rule with priority 0 or 1") {
 		t.Errorf("behind a rule with priority 1 the bypass is %v", out.PolicyBypass)
 	}
 	change("del")

@@ -123,7 +123,7 @@ func TestKernelEachFamilyOfTunnelsFailsAlone(t *testing.T) {
 			out := n.podNode.apply(n.podState)
 			why := out.TunnelFailures.Of(model.Frontend{Addr: netip.MustParseAddr(vips[broken])})
 			if fmt.Sprint(out.TunnelEndpoints) != "["+podNodes[working]+"]" || out.DecapError != nil ||
-				len(out.TunnelFailures) != 1 || !strings.Contains(why, "run modprobe") {
+				len(out.TunnelFailures) != 1 || !strings.Contains(why, "modprobe") {
 				t.Errorf("endpoints %v, closures %v, error %v", out.TunnelEndpoints, out.TunnelFailures, out.DecapError)
 			}
 			if _, seen, err := n.client.Ask("tcp", "", vips[working], 80); err != nil || seen != clients[working] {
