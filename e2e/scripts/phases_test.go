@@ -12,7 +12,7 @@ import (
 var phaseLine = regexp.MustCompile(`logger="(\w+)".* vips=\["(.*)"\] reason="(.*)" phase="(\w+)"`)
 
 // awaitsRenewal is left out, because it appears by chance: a new holder's Lease and its renewal arrive in either order.
-const awaitsRenewal = "the Lease names this node, but no recent renewal confirms it"
+const awaitsRenewal = "the Lease assigns the VIP to this node, but this node has not renewed its heartbeat recently"
 
 // printPhases prints the phases of each VIP on this node since the last time, with their reasons.
 func (n *node) printPhases(out *strings.Builder) {

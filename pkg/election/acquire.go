@@ -148,13 +148,13 @@ func (d *decider) freeSince(vip VIP) Instant {
 func (d *decider) freeReason(vip string) string {
 	holder := d.view.Leases[vip].Holder
 	if holder.Node == "" {
-		return "nobody held it"
+		return "no node held it"
 	}
 	peer := d.view.Peers[holder.Node]
 	if peer.RevokedEpoch == holder.Epoch && peer.RevokedReason != "" {
 		return peer.RevokedReason
 	}
-	return fmt.Sprintf("node %s gave up its epoch %s", holder.Node, holder.Epoch)
+	return fmt.Sprintf("the speaker on node %s restarted or rejoined the election", holder.Node)
 }
 
 // giveUpVIPs gives up the VIPs that the node must leave and no other node can have, and deletes

@@ -69,6 +69,8 @@ func (e *Elector) probeWitness(ctx context.Context, link string) bool {
 
 func (e *Elector) logProbeError(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		e.failures.Do(func() { klog.FromContext(ctx).Error(err, "Cannot ask by ARP or NDP whether a node is gone") })
+		e.failures.Do(func() {
+			klog.FromContext(ctx).Error(err, "Cannot send ARP or NDP probes to check whether a node is down")
+		})
 	}
 }

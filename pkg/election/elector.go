@@ -245,7 +245,7 @@ func (e *Elector) start(ctx context.Context, request *Request) {
 		}
 		logger := klog.FromContext(ctx)
 		if errors.Is(err, ErrConflict) {
-			logger.V(2).Info("Another speaker was first", "lease", request.key)
+			logger.V(2).Info("Another speaker updated the Lease first", "lease", request.key)
 			return
 		}
 		e.failures.Do(func() { logger.Error(err, "Cannot write Lease, will retry", "lease", request.key) })

@@ -21,7 +21,8 @@ func (s *State) LeaseRestored(now Instant, lease *coordinationv1.Lease) {
 		return
 	}
 	if now > s.restoredAt.Add(s.timing.HoldFor) {
-		s.logger.Info("Leases have earlier versions than before, as after a restore of etcd; VIPs stay on their nodes", "first", lease.Name)
+		s.logger.Info("Lease versions went backwards, probably because etcd was restored. VIPs stay on their "+
+			"nodes", "first", lease.Name)
 	}
 	s.restoredAt = now
 	s.view.ResumedAt = now // the peers need time to renew their restored heartbeats

@@ -241,11 +241,11 @@ const (
 func (d *decider) describe(cause causeOfDeath, peer Peer) string {
 	switch cause {
 	case speakerEnded:
-		return fmt.Sprintf("the speaker of node %s ended", peer.Node)
+		return fmt.Sprintf("the speaker on node %s stopped", peer.Node)
 	case goneFromLAN:
-		return fmt.Sprintf("node %s is gone from the LAN", peer.Node)
+		return fmt.Sprintf("node %s stopped responding on the LAN", peer.Node)
 	default:
 		unchanged := d.livesUntil(peer).Sub(max(peer.VersionSeen, d.view.ResumedAt)).Round(time.Second)
-		return fmt.Sprintf("the heartbeat of node %s did not change for %v", peer.Node, unchanged)
+		return fmt.Sprintf("node %s did not renew its heartbeat Lease for %v", peer.Node, unchanged)
 	}
 }

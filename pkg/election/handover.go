@@ -39,14 +39,14 @@ func (d *decider) handOver(vip VIP, place *placement) {
 	switch {
 	case d.mustMove(vip):
 		others.Candidates = []string{vip.MoveTo}
-		cause = cmp.Or(vip.MoveReason, "it was to move to "+vip.MoveTo)
+		cause = cmp.Or(vip.MoveReason, "a move was requested to "+vip.MoveTo)
 	case d.view.Stopping:
-		cause = "its speaker ended"
+		cause = "its speaker stopped"
 	case vip.NoCarrier:
 		others = d.withoutLatecomers(others)
 		cause = "its interface " + vip.Link + " had no carrier"
 	case d.isCandidate(vip):
-		cause = "the API server answers its speaker too slowly"
+		cause = "the API server responded too slowly to its speaker"
 	}
 	order := place.assign(d.withoutOffLink(others))
 	if len(order) == 0 {

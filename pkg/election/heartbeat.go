@@ -230,7 +230,7 @@ func (s *State) endHeartbeat() *Request {
 	}
 	lease := own.DeepCopy()
 	node := s.view.Self.Node
-	clearHolder(lease, node, fmt.Sprintf("the speaker of node %s ended", node))
+	clearHolder(lease, node, fmt.Sprintf("the speaker on node %s stopped", node))
 	lease.Annotations[annotationSpeaker] = s.info.stopping().encode()
 	writeSuccessions(lease, successions)
 	return &Request{Verb: Write, Lease: lease, answered: noFollowUp}
@@ -261,7 +261,7 @@ func (s *State) revoke(revocation Revocation) *Request {
 		if err != nil {
 			return nil, err
 		}
-		s.logger.Info("Revoked the epoch of a peer, its VIPs go to successors",
+		s.logger.Info("Marked another speaker as failed. Its VIPs move to other nodes",
 			"peer", revocation.Node, "epoch", revocation.Epoch, "reason", revocation.Reason,
 			"vips", len(revocation.Successors))
 		return &Request{Verb: Await, Lease: written, answered: noFollowUp}, nil

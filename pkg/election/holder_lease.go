@@ -62,7 +62,7 @@ func (s *State) giveUp(vip string) *Request {
 	s.view.GivenUp[vip] = last.ResourceVersion
 	lease := copyOrNewLease(last)
 	self := s.view.Self
-	move := Move{VIP: vip, Reason: "no node could hold it"}
+	move := Move{VIP: vip, Reason: "no node could announce it"}
 	fillHolderLease(lease, self, self.Node, move, metav1.NewMicroTime(s.wallClock()))
 	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
 		if err == nil {

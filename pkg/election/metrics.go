@@ -23,34 +23,37 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_speaker_lease_writes_total",
-			Help: "Writes of Leases by result (ok, lost, error) and kind: renew, " +
-				"heartbeat (revokes a peer), holder, record (the holder after a revocation), roster.",
+			Help: "Lease writes by result (ok, lost, error) and kind: renew (own heartbeat), heartbeat (marking another speaker as " +
+				"failed), holder (changing a VIP's holder), record (recording the holder after a failover) or roster (the list of " +
+				"active speakers).",
 		}, []string{"kind", "result"}),
 		revocations: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_speaker_revoked_total",
-			Help: "Times that this speaker's heartbeat was revoked by another or deleted.",
+			Help: "Number of times that another speaker marked this speaker as failed, or its heartbeat Lease was deleted.",
 		}),
 		peers: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_gossip_peers",
-			Help: "Speakers on other nodes by state: alive, refused (only the speaker has " +
-				"exited) or silent.",
+			Help: "Number of other speakers by keepalive state: alive, refused (the node is up but its speaker has exited) or silent " +
+				"(no response).",
 		}, []string{"state"}),
 		verdicts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_speaker_gossip_verdicts_total",
-			Help: "Peers that were declared dead, by reason: refused or silent.",
+			Help: "Number of times that keepalives showed another speaker to be down, by reason: refused (the speaker exited) or " +
+				"silent (no response).",
 		}, []string{"reason"}),
 		doubts: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_speaker_gossip_doubts_total",
-			Help: "False suspicions: a peer answered late. The network loses or delays packets, or " +
-				"a node lacks CPU time.",
+			Help: "Number of times that another speaker was suspected to be down but then responded. This indicates packet loss, " +
+				"network delay or a node that is short of CPU.",
 		}),
 		resting: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_resting",
-			Help: "1 while the speaker takes no part in the election, because enough other nodes can hold the VIPs.",
+			Help: "1 if this speaker is inactive in the election because enough other nodes can hold the VIPs, otherwise 0.",
 		}),
 		provisional: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_provisional_vips",
-			Help: "VIPs that this node took over because nobody answered for them, and that no Lease has confirmed yet.",
+			Help: "Number of VIPs that this node took over because no other node answered for them, and that are not yet confirmed " +
+				"by a Lease.",
 		}),
 	}
 	for _, state := range []PeerState{Alive, Refused, Silent} {

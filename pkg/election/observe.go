@@ -84,7 +84,7 @@ func (s *State) endEpoch(now Instant) {
 	if own := s.ownHeartbeat(); own != nil {
 		cause = own.Annotations
 	}
-	s.logger.Info("Epoch revoked, leaving the VIPs to their successors and starting a new one",
+	s.logger.Info("This speaker was marked as failed. Leaving its VIPs to other nodes and rejoining the election",
 		"node", s.view.Self.Node, "epoch", s.view.Self.Epoch, "vips", len(s.status.Hold),
 		"by", cause[annotationRevokedBy], "reason", cause[AnnotationReason])
 	s.view.Registered = false

@@ -164,12 +164,12 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 		case last.isSilent() && !state.isSilent():
 			s.view.ReturnedAt = now
 			s.signals.Decide = true
-			s.logger.Info("Peer answers again", "peer", node)
+			s.logger.Info("Another speaker is responding again", "peer", node)
 		case !last.isSilent() && state == Refused:
-			s.logger.Info("Peer is silent", "peer", node, "reason",
-				"the node refuses keepalives, so the speaker has exited")
+			s.logger.Info("Another speaker stopped responding", "peer", node, "reason",
+				"its node refuses keepalives, so the speaker has exited")
 		case !last.isSilent() && state == Silent:
-			s.logger.Info("Peer is silent", "peer", node, "reason", "the node does not answer")
+			s.logger.Info("Another speaker stopped responding", "peer", node, "reason", "its node does not respond to keepalives")
 		}
 	}
 	var silent, cannotWrite []string

@@ -118,7 +118,7 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 		return
 	}
 	if own != nil && !hasSuccessions(own) {
-		s.logger.Info("Resting, because enough other nodes can hold the VIPs")
+		s.logger.Info("Becoming inactive in the election, because enough other nodes can hold the VIPs")
 		s.resetElection(true, own)
 		*step = Step{Wake: now}
 	}
@@ -176,7 +176,7 @@ func (s *State) checkRoster(now Instant) *Request {
 	s.rest.askedAt = now
 	return getLease(RosterName, func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
 		if err != nil {
-			return nil, fmt.Errorf("read the roster: %w", err)
+			return nil, fmt.Errorf("read the list of active speakers: %w", err)
 		}
 		s.RosterChanged(now, found)
 		if s.roster.seenAt < s.rest.askedAt {

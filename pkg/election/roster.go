@@ -178,7 +178,7 @@ func (s *State) writeRoster(text string) *Request {
 	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
 		if err != nil && !errors.Is(err, ErrConflict) {
 			s.roster.notBefore = now.Add(rosterRetry)
-			return nil, fmt.Errorf("write the roster: %w", err)
+			return nil, fmt.Errorf("write the list of active speakers: %w", err)
 		}
 		if err == nil && s.roster.lease == last {
 			s.RosterChanged(now, written)

@@ -156,7 +156,7 @@ func (s *State) recordPeers(now Instant, decision Decision) {
 		s.view.ResumedAt = now // for the peers this is an outage of the API server
 	}
 	if !slices.Equal(s.view.LinkFaults, decision.LinkFaults) {
-		s.logger.Info("The list of holders that do not answer on their links has changed", "faults", decision.LinkFaults)
+		s.logger.Info("The list of VIP holders that do not answer ARP or NDP has changed", "faults", decision.LinkFaults)
 		s.view.LinkFaults = decision.LinkFaults
 		s.renewAtOnce()
 	}
@@ -215,7 +215,8 @@ func (s *State) startRequests(now Instant, decision Decision, step *Step) {
 // setHeld stores which VIPs the node may hold.
 func (s *State) setHeld(now Instant, decision Decision) {
 	if len(s.status.Hold) > 0 && len(decision.Hold) == 0 && now >= decision.PermitUntil {
-		s.logger.Info("Releasing all VIPs, the permit to announce them has ended", "vips", len(s.status.Hold))
+		s.logger.Info("Releasing all VIPs, because this speaker could not confirm in time that it still holds "+
+			"them", "vips", len(s.status.Hold))
 	}
 	if len(decision.Hold) > len(s.status.Hold)+s.timing.HandOverSingly {
 		s.announcingUntil = now.Add(s.timing.HandOverMax)

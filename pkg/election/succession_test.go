@@ -213,7 +213,7 @@ func TestOneWriteMovesAllVIPsOfADeadSpeaker(t *testing.T) {
 		}
 		checkHoldings := func(when string, held map[string]Holding) {
 			for name, holding := range held {
-				if holding.Holder.Node != "b" || holding.Previous != "a" || !strings.Contains(holding.Reason, "heartbeat of node a") || holding.Since.IsZero() {
+				if holding.Holder.Node != "b" || holding.Previous != "a" || !strings.Contains(holding.Reason, "node a did not renew") || holding.Since.IsZero() {
 					t.Errorf("%s holder Lease %s says %+v", when, name, holding)
 				}
 			}

@@ -17,13 +17,13 @@ type PhaseChange struct {
 
 // The reasons that several transitions share.
 const (
-	reasonLease       = "the Lease names node" // the log adds the node, and the Lease's own reason
-	reasonGone        = "its node does not answer"
-	reasonFree        = "no other host answers for it"
-	reasonAnswered    = "another host answers for it"
-	reasonBetterClaim = "another node has it, too, with a better claim"
-	reasonNoCarrier   = "its interface has no carrier"
-	reasonNoContact   = "no peer and no other host of the link answers"
+	reasonLease       = "the Lease assigns the VIP to node" // the log adds the node, and the Lease's own reason
+	reasonGone        = "the node that held the VIP is not responding"
+	reasonFree        = "no other host answers ARP or NDP for the VIP"
+	reasonAnswered    = "another host answers ARP or NDP for the VIP"
+	reasonBetterClaim = "another node also has the VIP and takes precedence"
+	reasonNoCarrier   = "the VIP's interface has no carrier"
+	reasonNoContact   = "no other speaker or host on the link is responding"
 )
 
 // vipsPerLine keeps a line of the log below the 16 KiB at which container runtimes split it.

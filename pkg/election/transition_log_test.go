@@ -23,8 +23,8 @@ func TestTheLogOfAFailoverHasTheAddressAndTheReason(t *testing.T) {
 	old := s.holderOf(t, s.vips[0])
 	old.down, old.ended = true, true
 	s.playFor(t, 10*time.Second, anything)
-	want := `"Taking VIPs" vips=["2001:db8::100"] reason="the Lease names node ` + s.holderOf(t, s.vips[0]).name +
-		`, because the speaker of node ` + old.name + ` ended"`
+	want := `"Taking VIPs" vips=["2001:db8::100"] reason="the Lease assigns the VIP to node ` + s.holderOf(t, s.vips[0]).name +
+		`, because the speaker on node ` + old.name + ` stopped"`
 	if !strings.Contains(log.String(), want) {
 		t.Errorf("the log lacks %s:\n%s", want, &log)
 	}

@@ -67,7 +67,7 @@ func (t *transition) leave(reason string) {
 // expire handles a VIP after the process stood still. Another node may have it by now, and the kernel has removed it unless
 // it is long-lived.
 func (t *transition) expire() {
-	const reason = "the speaker did not prolong its permit to announce in time"
+	const reason = "the speaker could not confirm in time that it still holds the VIP"
 	switch {
 	case t.Phase == Leaving || t.Holder != t.lease.Holder:
 		t.enter(Standby, "", reason)
@@ -129,15 +129,15 @@ func (t *transition) whyCannotServe() string {
 	case !t.view.Settled:
 		return "the speaker has not joined the election"
 	case t.vip.LinkDown:
-		return "this node has no interface for it"
+		return "this node has no usable interface for the VIP"
 	case t.vip.NoCarrier && !t.awaitsCarrier(*t.vip):
 		return reasonNoCarrier
 	case len(t.vip.Candidates) == 0 && !t.vip.NoCarrier:
 		// A restart of the switch also leaves no candidate, but all return together (script night-data-carrier-bounces).
-		return cmp.Or(t.vip.LeaveReason, "no node may hold it")
+		return cmp.Or(t.vip.LeaveReason, "no node is eligible to hold the VIP")
 	case t.view.Stopping && t.view.writesFail():
 		// No Lease can name a successor, and a standby takes over only when this kernel stops answering (TestWhenANodeLetsGo).
-		return "the speaker stops, and cannot hand over without the API server"
+		return "the speaker is stopping, and cannot hand the VIP over without the API server"
 	}
 	if !t.hasFreshRenewal() {
 		if t.view.Policy != Hold && t.Phase.serves() {
@@ -156,12 +156,12 @@ func (t *transition) whyCannotServe() string {
 // leaveReason says why the node may not keep the VIP.
 func (t *transition) leaveReason() string {
 	if t.view.Stopping {
-		return "the speaker stops"
+		return "the speaker is stopping"
 	}
 	if t.mustMove(*t.vip) {
-		return cmp.Or(t.vip.MoveReason, "a user has asked for the move")
+		return cmp.Or(t.vip.MoveReason, "a user requested the move")
 	}
-	return cmp.Or(t.vip.LeaveReason, "this node cannot hold it")
+	return cmp.Or(t.vip.LeaveReason, "this node cannot announce the VIP")
 }
 
 // whyPassedOn returns why the Leases give the VIP from this node to another, or "".
@@ -183,12 +183,12 @@ func (t *transition) whyPassedOn() string {
 	case namesPeer && holder != t.Holder:
 		return reasonLease
 	case t.view.Policy != Hold:
-		return "the Lease does not name this speaker, and --on-api-outage is Release"
+		return "the Lease does not assign the VIP to this speaker, and --on-api-outage is Release"
 	case !t.hasFreshRenewal(): // without the API server only the link ends a provisional hold
 		return ""
 	case t.stillRenews(holder.Node):
 		// This node took over because it heard nobody, but the holder lives. So this node is the isolated one.
-		return "the holder in the Lease still renews its heartbeat"
+		return "the node in the Lease is still renewing its heartbeat"
 	case t.mustLeave(*t.vip):
 		return t.leaveReason()
 	}
@@ -232,7 +232,7 @@ func (t *transition) mayClaimLease() bool {
 func (t *transition) claimLease() {
 	reason := "node " + t.lease.Holder.Node + " did not answer ARP or NDP for it"
 	if t.lease.Outdated {
-		reason = "it had moved since the backup from which etcd was restored"
+		reason = "it had moved after the etcd backup that was restored"
 	}
 	t.out.Acquire = append(t.out.Acquire, Move{VIP: t.vip.Name, To: t.view.Self, Reason: reason})
 }

@@ -36,7 +36,7 @@ func (t *transition) fromStandby() {
 func (t *transition) whyUnserved() string {
 	node := t.lease.Holder.Node
 	if node == t.view.Self.Node {
-		return "the Lease names this node, but no recent renewal confirms it"
+		return "the Lease assigns the VIP to this node, but this node has not renewed its heartbeat recently"
 	}
 	if t.isGone(node) {
 		return reasonGone
@@ -45,7 +45,7 @@ func (t *transition) whyUnserved() string {
 	// VIP that never had a Lease has no clients yet, and waits for the API server (TestWhenAStandbyTakesAVIP).
 	if t.view.writesFail() && t.lease.Seen > 0 {
 		if _, held := t.holderOf(t.vip.Name); !held {
-			return "it has no holder, and the API server takes no writes"
+			return "no node holds the VIP, and writes to the API server are failing"
 		}
 	}
 	return ""
@@ -72,7 +72,7 @@ func (t *transition) fromVacant() {
 	// renewals do not help clients while it is missing on the link of the VIP (TestWhenAStandbyTakesAVIP).
 	answersAgain := t.view.ReturnedAt > t.Since && t.peerAnswers(t.Other)
 	if (answersAgain || t.stillRenews(t.Other)) && !t.isGone(t.Other) {
-		t.enter(Elsewhere, t.Other, "its last node is back")
+		t.enter(Elsewhere, t.Other, "the node that last held the VIP is back")
 		return
 	}
 	t.requestContact(t.Since)
@@ -128,7 +128,7 @@ func (t *transition) fromElsewhere() {
 	case isLeaseHolder && !t.view.writesFail():
 		// While writes work, the Lease tells when that holder lets go. In an outage only probes do
 		// (TestAStandbyFollowsAProvisionalHolder).
-		t.enter(Standby, "", "the holder in the Lease serves it")
+		t.enter(Standby, "", "the node in the Lease is serving the VIP")
 	case t.isGone(t.Other):
 		t.vacate(t.Other, reasonGone)
 	case probe == probeUnanswered && !t.isSuspect(t.Other): // a search decides about a suspect
@@ -150,7 +150,7 @@ func (t *transition) fromAnnouncing() {
 	// After a revocation any candidate may acquire the VIP, and gratuitous ARP would take the clients from it. The address
 	// stays, because there may be no other candidate (TestWhenAHolderSendsNoGratuitousARP).
 	if t.view.RevokedAt > t.Since {
-		t.enter(Doubting, "", "a peer has revoked this speaker")
+		t.enter(Doubting, "", "another speaker marked this speaker as failed")
 		return
 	}
 	t.keepContact()
@@ -173,7 +173,7 @@ func (t *transition) meetRival(rival string) {
 	if t.isWeakerThan(rival) {
 		t.enter(Yielding, rival, reasonBetterClaim)
 	} else {
-		t.enter(Defending, rival, "another node has it, too, with a weaker claim")
+		t.enter(Defending, rival, "another node also has the VIP, but this node takes precedence")
 	}
 }
 
@@ -207,7 +207,7 @@ func (t *transition) fromDefending() {
 	case t.isWeakerThan(t.Other):
 		t.enter(Yielding, t.Other, reasonBetterClaim)
 	case probe == probeAnswered:
-		t.enter(Yielding, t.Other, "the other node does not yield")
+		t.enter(Yielding, t.Other, "the other node is not releasing the VIP")
 	case probe == probeUnanswered:
 		t.enter(Announcing, "", reasonFree)
 	}
@@ -240,7 +240,7 @@ func (t *transition) fromYielding() {
 	}
 	switch probe := t.probeOfPhase(); {
 	case probe == probeUnanswered:
-		t.enter(Doubting, "", "the other node has stopped answering for it")
+		t.enter(Doubting, "", "the other node stopped answering for the VIP")
 	case probe == probeAnswered && t.Probe.StartedAt >= ends:
 		t.enter(Elsewhere, t.Probe.By, reasonAnswered)
 	default:
@@ -256,7 +256,7 @@ func (t *transition) fromLeaving() {
 		// The API server has failed in the middle of the handover. The write may or may not have arrived, so the node asks the
 		// link. Otherwise nobody would announce the VIP until the outage ends (TestHowAHandoverEnds).
 		if t.view.writesFail() && t.isPast(due) {
-			t.enter(Doubting, "", "the API server did not take the handover")
+			t.enter(Doubting, "", "the handover could not be written to the API server")
 		}
 		return
 	}
@@ -271,6 +271,6 @@ func (t *transition) fromLeaving() {
 	}
 	t.requestContact(t.Since)
 	if t.hearsSince(t.Since) {
-		t.enter(Doubting, "", "the successor is gone")
+		t.enter(Doubting, "", "the node that should take over is not responding")
 	}
 }

@@ -167,7 +167,8 @@ func (s *State) setStates(now Instant, decision Decision) {
 func (s *State) deletions(next map[string]VIPState) (changes []PhaseChange) {
 	for vip, state := range s.view.States {
 		if _, stays := next[vip]; !stays && s.view.findVIP(vip) == nil {
-			changes = append(changes, PhaseChange{VIP: vip, From: state.Phase, Reason: "it was deleted, or has left Layer 2 mode"})
+			changes = append(changes, PhaseChange{VIP: vip, From: state.Phase, Reason: "the VIP was deleted, or is no longer in " +
+				"Layer 2 mode"})
 		}
 	}
 	return changes

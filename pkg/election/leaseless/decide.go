@@ -85,7 +85,7 @@ func (s *state) handleStartOrStall(now election.Instant) {
 		s.changed = true
 		for _, name := range s.names {
 			if s.bound[name] {
-				s.hold(now, name, s.vips[name], "an earlier process of this host had it")
+				s.hold(now, name, s.vips[name], "this host held it before fairlead-lb restarted")
 			}
 		}
 		return
@@ -100,7 +100,7 @@ func (s *state) handleStartOrStall(now election.Instant) {
 	for _, name := range s.names {
 		if v := s.vips[name]; v.held && !s.isOnlyHost(v) {
 			stood := now.Sub(last).Round(time.Second)
-			s.release(now, name, v, fmt.Sprintf("this process stood still for %v", stood))
+			s.release(now, name, v, fmt.Sprintf("this process was paused for %v", stood))
 		}
 	}
 }
@@ -174,11 +174,11 @@ func (s *state) reasonToYield(now election.Instant, name string, v *vip, out *st
 		case !holds:
 		case !p.receives(): // not known yet
 		case p.isOneWay(now):
-			return p.host + " has the VIP and does not hear this host"
+			return p.host + " has the VIP and does not receive this host's heartbeats"
 		case p.oneWaySince > 0:
 			out.wakeAt(p.oneWaySince.Add(oneWayAfter))
 		case better(cost, p.host, mine, s.host):
-			return p.host + " has the VIP too"
+			return p.host + " also has the VIP"
 		}
 	}
 	// After a takeover, an indirect report may be outdated: the silent holder may hear the host, and may have released
@@ -189,7 +189,7 @@ func (s *state) reasonToYield(now election.Instant, name string, v *vip, out *st
 	}
 	for _, report := range s.indirectReports {
 		if cost, holds := report.holds[name]; holds && better(cost, report.host, mine, s.host) {
-			return fmt.Sprintf("%s has the VIP too, says %s", report.host, report.by.host)
+			return fmt.Sprintf("%s also has the VIP, according to %s", report.host, report.by.host)
 		}
 	}
 	return ""

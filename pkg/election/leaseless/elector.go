@@ -133,7 +133,7 @@ func (e *Elector) wake() {
 func (e *Elector) probeVIPs(ctx context.Context, vips []string) {
 	users, err := e.config.Probe(ctx, vips)
 	if err != nil && ctx.Err() == nil {
-		klog.FromContext(ctx).Error(err, "Cannot ask on the LAN for VIPs, will retry")
+		klog.FromContext(ctx).Error(err, "Cannot send ARP or NDP probes for VIPs, will retry")
 	}
 	e.update(func(now election.Instant) {
 		for _, vip := range vips {
@@ -174,13 +174,13 @@ func (e *Elector) receive(ctx context.Context, from netip.Addr, data []byte) {
 	}
 	switch message, err := e.codecs[from].decode(data); {
 	case err != nil:
-		klog.FromContext(ctx).V(2).Info("Ignoring a message", "from", from, "problem", err.Error())
+		klog.FromContext(ctx).V(2).Info("Ignoring an invalid message from another host", "from", from, "problem", err.Error())
 	case message.Host == e.config.Host:
 		e.sameNameAt = e.config.Clock()
 		if e.sameNameHost != from {
 			e.sameNameHost = from
-			klog.FromContext(ctx).Error(nil, "Another host has the name of this host: the hosts "+
-				"ignore each other. Rename one of them", "name", message.Host, "address", from)
+			klog.FromContext(ctx).Error(nil, "Another host has the same name as this host, so they ignore each other. Rename one of "+
+				"them", "name", message.Host, "address", from)
 		}
 	case e.state.recordHeartbeat(e.config.Clock(), from, message):
 		e.wake()
@@ -205,7 +205,7 @@ func (e *Elector) Resign(ctx context.Context) error {
 	e.link.open(ctx, own)
 	defer e.link.close()
 	if len(e.link.sockets) < len(own) {
-		return fmt.Errorf("tell the other hosts that host %s ends: see the errors before",
+		return fmt.Errorf("cannot notify the other hosts that host %s is stopping. See the earlier errors in the log",
 			e.config.Host)
 	}
 	e.link.send(ctx, hosts, message)

@@ -33,7 +33,7 @@ func (s *state) rateGroups(now election.Instant) {
 	causes := map[string]string{} // by leader
 	for _, name := range s.info.BackendsUnreachable {
 		if v := s.vips[name]; v != nil {
-			causes[v.leader] = "it reaches no backend"
+			causes[v.leader] = "it cannot reach any backend"
 		}
 	}
 	failed := model.SetOf(s.failedVIPs)

@@ -160,7 +160,7 @@ func (s *state) continueMove(now election.Instant, name string, v *vip, out *ste
 		out.wakeAt(end)
 		return
 	}
-	s.logger.Info("Keeping VIP, the successor does not hold it", "vip", addressOf(name),
+	s.logger.Info("Keeping VIP, because the other host did not take it over", "vip", addressOf(name),
 		"successor", m.To)
 	v.move = move{failed: m.To}
 	s.changed = true
@@ -183,7 +183,7 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 	v := s.vips[name]
 	switch {
 	case v == nil:
-		return fmt.Errorf("the file has no VIP %s", name)
+		return fmt.Errorf("VIP %s is not in the configuration file", name)
 	case s.hostOfLeader(name, v) == s.host:
 		return s.moveTo(now, v.leader, host)
 	case !v.held:
@@ -191,11 +191,11 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 		if holder == "" {
 			return fmt.Errorf("no host holds VIP %s: %s", name, s.reason(now, name))
 		}
-		return fmt.Errorf("host %s holds VIP %s: run the command there", holder, name)
+		return fmt.Errorf("host %s holds VIP %s. Run the command on that host", holder, name)
 	case v.move.To != "":
-		return fmt.Errorf("VIP %s is moving to host %s: wait some seconds", name, v.move.To)
+		return fmt.Errorf("VIP %s is already moving to host %s. Try again in a few seconds", name, v.move.To)
 	case host == s.host:
-		return fmt.Errorf("host %s holds VIP %s already", host, name)
+		return fmt.Errorf("host %s already holds VIP %s", host, name)
 	case host == "":
 		host = s.successor(name, v, anyPeer)
 		if host == "" {
@@ -205,7 +205,7 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 	if why := s.whyNoMove(now, name, v, host); why != "" {
 		return fmt.Errorf("host %s cannot take VIP %s: %s", host, name, why)
 	}
-	s.handOver(now, name, v, handOver{To: host, Why: "a command moved it"})
+	s.handOver(now, name, v, handOver{To: host, Why: "a user requested the move"})
 	return nil
 }
 
@@ -213,7 +213,7 @@ func (s *state) moveTo(now election.Instant, name, host string) error {
 func (s *state) whyNoMove(now election.Instant, name string, v *vip, host string) string {
 	p := living{host, s.peers[host]}
 	if !s.alive(now, p.peer) {
-		return "it is silent"
+		return "it is not responding"
 	}
 	theirs, _ := ratingOf(name, v, p)
 	mine, report := s.ownRating(v), p.heartbeat.Reports[v.leader]
@@ -223,7 +223,9 @@ func (s *state) whyNoMove(now election.Instant, name string, v *vip, host string
 	case !s.canTake(now, name, v, host):
 		return "see the log of " + host
 	case s.preempts(v, mine, theirs, p.heartbeat.File == s.digest):
-		return "with preempt the VIP would return: stop fairlead-lb on this host, or prefer " + host + " in the file"
+		return "preempt is enabled, so the VIP would move back. Stop fairlead-lb on this host, or " +
+			"make " + host + " the preferred host in the " +
+			"configuration file"
 	}
 	return ""
 }

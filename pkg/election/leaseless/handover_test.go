@@ -38,7 +38,7 @@ func TestOnlyAHolderWithoutBackendsWaitsForANewPeer(t *testing.T) {
 	p.listens(steadyAfter-heartbeatInterval, talk{3: nil})
 	p.movesTo(handOver{}, "before the peer has checked its backends")
 	p.stopping = true
-	p.movesTo(handOver{"lb3", "its process ends"}, "at a stop")
+	p.movesTo(handOver{"lb3", "fairlead-lb is stopping"}, "at a stop")
 }
 
 func TestWithoutASuccessorOnlyAHostThatCannotServeLetsGo(t *testing.T) {
@@ -87,7 +87,7 @@ func TestAFollowerStaysWithItsLeader(t *testing.T) {
 }
 
 func TestAMoveFollowsWhatTheSuccessorDoes(t *testing.T) {
-	moving := handOver{"lb3", "a command moved it"}
+	moving := handOver{"lb3", "a user requested the move"}
 	for when, c := range map[string]struct {
 		then talk
 		want handOver
@@ -103,7 +103,7 @@ func TestAMoveFollowsWhatTheSuccessorDoes(t *testing.T) {
 		if err := p.moveTo(p.now, testVIP, ""); err != nil {
 			t.Fatal(err)
 		}
-		wantProblem(t, p.moveTo(p.now, testVIP, ""), "is moving")
+		wantProblem(t, p.moveTo(p.now, testVIP, ""), "already moving")
 		p.hears(3, holdsVIP)
 		p.listens(peerTimeout+heartbeatInterval, c.then)
 		p.holds(true, when)

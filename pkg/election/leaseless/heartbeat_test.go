@@ -64,7 +64,7 @@ func TestMessagesHaveRoomForAllVIPs(t *testing.T) {
 		host := random.Uint64()
 		name := fmt.Sprintf("2001-0db8-0000-0000-%04x-%04x-%04x-%04x", host>>48, host>>32&0xffff,
 			host>>16&0xffff, host&0xffff)
-		b.Leaving[name], b.Hears[successor][name] = handOver{successor, "its process ends"}, 1
+		b.Leaving[name], b.Hears[successor][name] = handOver{successor, "fairlead-lb is stopping"}, 1
 	}
 	data, err := new(codec).encode(b)
 	if err != nil || len(data) > maxHeartbeatSize {
@@ -116,9 +116,9 @@ func TestInvalidMessagesAreRefused(t *testing.T) {
 		`no JSON`:                      "read a message",
 		`{"version":2,"host":"lb1"}`:   "version 2",
 		"\x1f\x8bno gzip":              "unpack a message",
-		`{"version":1}`:                "name of 0 bytes",
+		`{"version":1}`:                "has 0 bytes",
 		`{"version":1,"host":"lb1"} {`: "read a message",
-		`{"version":1,"host":"` + strings.Repeat("x", 254) + `"}`:   "name of 254 bytes",
+		`{"version":1,"host":"` + strings.Repeat("x", 254) + `"}`:   "has 254 bytes",
 		`{"version":1,"host":"lb1","addresses":["not an address"]}`: "read a message",
 	} {
 		if _, err := new(codec).decode([]byte(text)); err == nil || !strings.Contains(err.Error(), problem) {

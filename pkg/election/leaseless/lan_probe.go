@@ -130,9 +130,9 @@ func (s *state) heardAnnouncement(now election.Instant, name, mac string) {
 	host, p := s.hostOf(mac)
 	switch {
 	case p == nil && now < v.since.Add(newFor):
-		s.release(now, name, v, "machine "+mac+" has the address")
+		s.release(now, name, v, "machine "+mac+" already uses the address")
 	case p == nil || s.alive(now, p) || !again: // messages decide; one announcement is no proof
 	case position(v.order, p.heartbeat.Addresses) < position(v.order, s.own):
-		s.release(now, name, v, host+" announces the VIP, and its messages do not arrive")
+		s.release(now, name, v, host+" announces the VIP, but its heartbeats do not arrive")
 	}
 }

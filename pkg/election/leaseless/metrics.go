@@ -20,12 +20,12 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		hosts: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_lb_hosts",
-			Help: "Other hosts of the file by state: heard, deaf (the host is heard, and does not " +
-				"hear this host) or silent.",
+			Help: "Number of other hosts in the configuration file by state: heard (heartbeats arrive in both directions), deaf (the " +
+				"other host does not receive this host's heartbeats) or silent (no heartbeats arrive).",
 		}, []string{"state"}),
 		files: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_lb_other_files",
-			Help: "Other hosts whose file differs from the file of this host.",
+			Help: "Number of other hosts whose configuration file differs from this host's.",
 		}),
 	}
 	registry.MustRegister(m.hosts, m.files)

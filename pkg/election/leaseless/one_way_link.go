@@ -94,7 +94,7 @@ func (s *state) recordPeerProbeResult(now election.Instant, addr netip.Addr, ans
 			r.nextAt = now.Add(peerProbeInterval)
 		}
 		if r.unanswered == maxUnanswered {
-			s.logger.Info("Ignoring the VIPs of a host that sends but receives nothing: check its link", "peer", host)
+			s.logger.Info("Ignoring the VIPs of a host that can send but not receive. Check its network link", "peer", host)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func (e *Elector) probePeer(ctx context.Context, addr netip.Addr) {
 	defer cancel()
 	answered, err := e.config.Answers(limited, addr)
 	if err != nil {
-		klog.FromContext(ctx).V(2).Info("Cannot ask on the LAN for a host", "address", addr, "problem", err.Error())
+		klog.FromContext(ctx).V(2).Info("Cannot send an ARP or NDP probe to another host", "address", addr, "problem", err.Error())
 	}
 	e.update(func(now election.Instant) { e.state.recordPeerProbeResult(now, addr, answered || err != nil) })
 }

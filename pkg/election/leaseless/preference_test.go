@@ -97,7 +97,7 @@ func TestACheckWithoutAResultMovesNothing(t *testing.T) {
 
 func TestAVIPReturnsToAPreferredHost(t *testing.T) {
 	playSites(t, setup{hosts: 3, settings: preempting(Preemption{ByOrder: true, Delay: 2 * time.Second})}, func(s site) {
-		wantProblem(t, s.hosts[0].state.moveTo(s.time(s.hosts[0]), testVIP, ""), "would return")
+		wantProblem(t, s.hosts[0].state.moveTo(s.time(s.hosts[0]), testVIP, ""), "preempt")
 		s.report(2, Report{Priority: 101})
 		s.staysOn(2*time.Second, "lb1")
 		s.endsOn(4*time.Second, "lb3")

@@ -60,7 +60,7 @@ func (l *link) open(ctx context.Context, own []netip.Addr) {
 		s, err := liveness.Listen(ctx, at, func(d liveness.Datagram) { l.handleDatagram(ctx, d) })
 		if err != nil {
 			if !l.refused[addr] {
-				logger.Error(err, "Cannot listen to the other hosts, will retry", "address", addr)
+				logger.Error(err, "Cannot listen for heartbeats from the other hosts, will retry", "address", addr)
 			}
 			l.refused[addr] = true
 			continue

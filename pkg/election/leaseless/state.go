@@ -346,7 +346,7 @@ func (s *state) resign(now election.Instant) {
 	s.stopping = true
 	for _, name := range s.names {
 		if v := s.vips[name]; v.held {
-			s.release(now, name, v, "its process ends")
+			s.release(now, name, v, "fairlead-lb is stopping")
 		}
 	}
 }

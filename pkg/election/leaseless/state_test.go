@@ -109,7 +109,7 @@ func TestSilentHolderIsReplacedAfterHalfASecond(t *testing.T) {
 	p.holds(false, "before lb3 was silent for long enough")
 	p.pass(2 * time.Millisecond)
 	p.holds(true, "after lb3 was silent")
-	if why := p.reason(p.now, testVIP); why != "lb3 was silent, and nobody answered" {
+	if why := p.reason(p.now, testVIP); why != "lb3 stopped responding, and no host answered for the VIP" {
 		t.Error("the reason is: ", why)
 	}
 }
@@ -239,14 +239,14 @@ func TestCompetingAnnouncementsMakeAHolderYieldOrStay(t *testing.T) {
 
 func TestRefusedMoveNamesTheReason(t *testing.T) {
 	p := newPlace(t)
-	for vip, problem := range map[string]string{"192.0.2.99": "no VIP", testVIP: "no host holds"} {
+	for vip, problem := range map[string]string{"192.0.2.99": "not in the configuration", testVIP: "no host holds"} {
 		wantProblem(t, p.moveTo(p.now, vip, ""), problem)
 	}
 	p.hears(3, holdsVIP)
 	wantProblem(t, p.moveTo(p.now, testVIP, ""), "host lb3 holds")
 	p = newPlace(t, testVIP)
 	wantProblem(t, p.moveTo(p.now, testVIP, "lb2"), "already")
-	wantProblem(t, p.moveTo(p.now, testVIP, "lb1"), "silent")
+	wantProblem(t, p.moveTo(p.now, testVIP, "lb1"), "not responding")
 	wantProblem(t, p.moveTo(p.now, testVIP, ""), "no other host")
 	p.hears(3, func(b *heartbeat) { b.FailedVIPs = []string{testVIP} })
 	wantProblem(t, p.moveTo(p.now, testVIP, "lb3"), "cannot take")

@@ -131,10 +131,10 @@ func (s *state) holders(name string) (hosts []string) {
 func (s *state) reason(now election.Instant, name string) string {
 	v := s.vips[name]
 	if v == nil {
-		return "the file has no such VIP"
+		return "the VIP is not in the configuration file"
 	}
 	if v.held && v.carrier.lost {
-		return "its interface has no carrier: check the cable and the switch"
+		return "its interface has no carrier. Check the cable and the switch port"
 	}
 	if v.held {
 		return v.why
@@ -149,7 +149,7 @@ func (s *state) reason(now election.Instant, name string) string {
 		return s.reasonToWait(now, v.probe.usedBy)
 	}
 	if now < s.silenceEnds(name, v) {
-		return v.lastHost + " has it, and has been silent for less than failoverTimeout"
+		return v.lastHost + " holds it and is not responding, but failoverTimeout has not expired yet"
 	}
 	return "no host holds it yet"
 }
@@ -158,18 +158,19 @@ func (s *state) reason(now election.Instant, name string) string {
 func (s *state) reasonToWait(now election.Instant, mac string) string {
 	switch host, p := s.hostOf(mac); {
 	case mac == "":
-		return "this host cannot ask on the LAN who has the address: see its log"
+		return "this host cannot send ARP or NDP probes to check whether the address is in use. Check its log"
 	case p == nil && s.mayBeUnheardHost(now, mac):
-		return fmt.Sprintf("machine %s answers for it, and a host of the file was never heard: if fairlead-lb runs there, "+
-			"open UDP port %d between the hosts. Otherwise end the use of the address on that machine, or correct the VIP in the file", mac, s.port)
+		return fmt.Sprintf("machine %s already uses the address, and one of the configured hosts has never sent a heartbeat. If "+
+			"fairlead-lb runs on that machine, open UDP port %d between the hosts. Otherwise remove the address from that machine, "+
+			"or correct the VIP in the configuration file", mac, s.port)
 	case p == nil:
-		return "machine " + mac + " answers for it: end the use of the address there, or correct " +
-			"the VIP in the file. If that is a router with proxy ARP, set conflictDetection: false"
+		return "machine " + mac + " already uses the address. Remove the address from that machine, or correct the VIP in the " +
+			"configuration file. If the machine is a router with proxy ARP, set conflictDetection: false"
 	case s.alive(now, p):
-		return host + " answers for it: another program there has the address"
+		return host + " already uses the address, through a program other than fairlead-lb"
 	default:
-		return fmt.Sprintf("%s (%s) answers for it, and its messages do not arrive: if fairlead-lb runs there, "+
-			"open UDP port %d between the hosts", host, mac, s.port)
+		return fmt.Sprintf("%s (%s) uses the address, but its heartbeats do not arrive. If fairlead-lb runs on that host, open UDP "+
+			"port %d between the hosts", host, mac, s.port)
 	}
 }
 

@@ -19,7 +19,7 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 	p.hears(1, func(b *heartbeat) { b.MACs = []string{peerMAC} })
 	p.hears(3, nil)
 	expect("02:00:00:00:00:99", "conflictDetection", "UDP")
-	expect(peerMAC, "another program", "UDP")
+	expect(peerMAC, "a program other than", "UDP")
 	p.pass(5 * time.Second)
 	expect(peerMAC, "UDP port 7000", "conflictDetection")
 }

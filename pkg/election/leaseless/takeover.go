@@ -45,7 +45,7 @@ func (s *state) takeIfFree(now election.Instant, name string, v *vip, out *step)
 		out.wakeAt(due)
 		return
 	}
-	s.hold(now, name, v, "the program of "+v.lastHost+" has ended")
+	s.hold(now, name, v, "fairlead-lb on "+v.lastHost+" has stopped")
 }
 
 // takeIfUnanswered probes for a VIP, and takes it when that is due if no machine has answered.
@@ -94,13 +94,13 @@ func (s *state) whyIneligible(name string, v *vip) string {
 	report := s.reports[v.leader]
 	switch {
 	case s.stopping:
-		return "its process ends"
+		return "fairlead-lb is stopping"
 	case ineligible:
-		return cmp.Or(reason, "it is no candidate")
+		return cmp.Or(reason, "it is not eligible")
 	case position(v.order, s.own) == len(v.order):
-		return "the file lists none of its addresses for the VIP"
+		return "none of its addresses is listed as a host for this VIP in the configuration file"
 	case s.isOwn(name):
-		return "another program of this host has the address, or it was left on lo: see fairlead-lb check"
+		return "another program on this host uses the address, or the address was left on lo. For details, run fairlead-lb check"
 	case report.forbidsKeeping():
 		return "its " + report.Failure
 	case report.forbidsTaking() && !v.held:
@@ -188,13 +188,13 @@ func (s *state) rank(name string, v *vip) (rank int) {
 func (s *state) reasonToTake(now election.Instant, v *vip) string {
 	switch last := s.peers[v.lastHost]; {
 	case v.lastHost == "":
-		return "it was free"
+		return "no host held it"
 	case last != nil && last.receivesNothing():
-		return v.lastHost + " sends but receives nothing"
+		return v.lastHost + " can send but not receive"
 	case s.alive(now, last):
 		return v.lastHost + " released it"
 	case v.probe.ping:
-		return v.lastHost + " was silent, and nobody answered a ping"
+		return v.lastHost + " stopped responding, and the VIP did not answer a ping"
 	}
-	return v.lastHost + " was silent, and nobody answered"
+	return v.lastHost + " stopped responding, and no host answered for the VIP"
 }

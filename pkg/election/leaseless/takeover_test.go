@@ -73,7 +73,7 @@ func TestANamedSuccessorLeavesAHolderAlone(t *testing.T) {
 func TestNobodyWaitsForAPeerThatCannotTakeTheVIP(t *testing.T) {
 	p := newPlace(t)
 	p.listens(listenFor+heartbeatInterval, talk{1: refusesVIP})
-	p.tookBecause("it was free")
+	p.tookBecause("no host held it")
 }
 
 func TestAReleasedVIPIsFreeDespiteTheFailoverTimeout(t *testing.T) {
@@ -100,14 +100,14 @@ func TestAPingSeesThroughASwitchThatAnswersForADeadHolder(t *testing.T) {
 		b.MACs = []string{peerMAC}
 	})
 	p.passAnswered(2 * outdatedAfter)
-	p.tookBecause("lb3 was silent, and nobody answered a ping")
+	p.tookBecause("lb3 stopped responding, and the VIP did not answer a ping")
 }
 
 func TestTheReasonOfATakeoverNamesAOneWayLink(t *testing.T) {
 	playSites(t, setup{hosts: 2}, func(s site) {
 		s.lan[1][0] = false
 		_ = s.run(s.now+5*time.Second, nil)
-		if got := s.hosts[1].state.vips[testVIP].why; got != "lb1 sends but receives nothing" {
+		if got := s.hosts[1].state.vips[testVIP].why; got != "lb1 can send but not receive" {
 			t.Fatalf("the reason is %q", got)
 		}
 	})

@@ -138,8 +138,8 @@ func (n *Monitor) Run(ctx context.Context) error {
 		}
 		if err.Error() != lastError {
 			lastError = err.Error()
-			logger.Error(err, "Cannot listen to other speakers, will retry; until then only "+
-				"Leases reveal dead speakers", "address", own, "port", n.config.Port)
+			logger.Error(err, "Cannot listen for keepalives from other speakers, will retry. Until then, failures are only detected "+
+				"through Leases, which is slower", "address", own, "port", n.config.Port)
 		}
 		n.sleep(ctx, openEvery)
 	}
@@ -377,6 +377,6 @@ func (n *Monitor) dueProbes() (probes map[netip.Addr]message, retryAfter time.Du
 func (n *Monitor) send(ctx context.Context, socket Conn, to netip.Addr, m message) {
 	err := socket.Send(netip.AddrPortFrom(to, uint16(n.config.Port)), m.encode())
 	if err != nil {
-		klog.FromContext(ctx).V(4).Info("Cannot send to a speaker", "to", to, "problem", err.Error())
+		klog.FromContext(ctx).V(4).Info("Cannot send a keepalive to another speaker", "to", to, "problem", err.Error())
 	}
 }

@@ -51,7 +51,7 @@ func NewReporter(config ReporterConfig, registry prometheus.Registerer) *Reporte
 	r.unheard.Store(new([]string))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_speaker_unheard_peers",
-		Help: "Speakers that renew their heartbeats and send this one no peer keepalives: UDP port 7475 is closed.",
+		Help: "Number of running speakers whose keepalives do not reach this speaker. Usually a firewall blocks UDP port 7475.",
 	}, func() float64 { return float64(len(*r.unheard.Load())) }))
 	return r
 }
@@ -98,9 +98,9 @@ func (r *Reporter) checkPeers(logger klog.Logger) {
 		return
 	}
 	if len(unheard) == 0 {
-		logger.Info("All living peers answer peer keepalives again")
+		logger.Info("Keepalives from all running speakers are arriving again")
 	} else {
-		logger.Info("Living peers answer no peer keepalives", "count", len(unheard),
+		logger.Info("Keepalives from some running speakers are not arriving", "count", len(unheard),
 			"problem", reason.Unheard.For(unheard[0], r.config.Port).String())
 	}
 	r.config.Notify()
