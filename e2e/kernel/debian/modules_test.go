@@ -88,7 +88,7 @@ func missingModuleIsNamed(t *testing.T) {
 		grep -v nft_fib_inet $index >/run/index; mount --bind /run/index $index; mount --bind /dev/null $file; echo $file $index`)
 	defer shell(t, "umount "+files)
 	for _, command := range []string{speaker + " check", speaker + " --node-name=n1"} {
-		if out := shell(t, "! "+command); !strings.Contains(out, "the kernel has no module nft_fib_inet") {
+		if out := shell(t, "! "+command); !strings.Contains(out, "missing kernel modules: nft_fib_inet") {
 			t.Errorf("%s does not name the module:\n%s", command, out)
 		}
 	}

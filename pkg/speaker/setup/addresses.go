@@ -30,7 +30,7 @@ func (besideSpeaker) EnsurePolicyLoop([]netip.Addr) (model.PolicyLoop, int, erro
 	return model.PolicyLoop{}, 0, nil
 }
 
-var errNoPolicyLoop = errors.New("its speaker has the flag --no-policy-loop: remove the flag, or use --placement=isolated")
+var errNoPolicyLoop = errors.New("the speaker runs with --no-policy-loop. Remove that flag, or use --placement=isolated")
 
 type withoutPolicyLoop struct{ *netif.Kernel }
 

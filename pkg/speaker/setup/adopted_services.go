@@ -24,8 +24,8 @@ func (l *Layers) refuseAdoptedServices(ctx context.Context, addresses *netif.Ker
 	}
 	hasKeepalived := findProcess("/proc", &cobra.Command{Use: "keepalived"}) != ""
 	if vip := findAdopted(frontends, vips, own, hasKeepalived); vip.IsValid() {
-		return fmt.Errorf("the IPVS services of %s may now belong to keepalived or another program, so they and "+
-			"the nftables table stay: to remove only the table, run nft delete table inet %s", vip, StandaloneTable)
+		return fmt.Errorf("the IPVS services of %s and the nftables table were not removed, because keepalived or another program "+
+			"may now be using the services. To remove only the table, run: nft delete table inet %s", vip, StandaloneTable)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 // CheckAPIServer finds speakers that reach the API server by a VIP of their own. After all speakers
 // stop at once, no node has the VIP, and no speaker can learn that it should hold the VIP.
 func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) sysctl.Finding {
-	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must reach it before any node holds a VIP"}
+	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must be able to reach it without using a VIP"}
 	config, err := client.RESTConfig()
 	if err != nil {
 		if client.Kubeconfig != "" { // otherwise the node may not have joined a cluster yet
@@ -35,10 +35,10 @@ func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) s
 	case err != nil:
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 	case slices.Contains(vips, addr):
-		finding.State, finding.Detail = sysctl.NeedsYou, fmt.Sprintf("speakers reach the API server by the VIP %s: "+
-			"after all speakers stopped at once, for example by a power failure, no node would hold the VIP again", addr)
-		finding.Remedy = "name an address of a control plane node in the kubeconfig of the speakers " +
-			"(in a pod: KUBERNETES_SERVICE_HOST), see docs/tasks/control-plane.md"
+		finding.State, finding.Detail = sysctl.NeedsYou, fmt.Sprintf("the speakers connect to the API server through the VIP %s. If "+
+			"all speakers stop at once, for example in a power failure, no node can announce that VIP again", addr)
+		finding.Remedy = "use the address of a control plane node in the speakers' kubeconfig (in a pod, set " +
+			"KUBERNETES_SERVICE_HOST). See docs/tasks/control-plane.md"
 	}
 	return finding
 }

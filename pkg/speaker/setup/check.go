@@ -30,15 +30,16 @@ func idleTimeout(read func() (time.Duration, error)) sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "IPVS timeout",
 		State: sysctl.OK,
-		Why:   "to keep idle TCP connections",
+		Why:   "to keep idle TCP connections open",
 	}
 	timeout, err := read()
 	if err != nil {
 		finding.State, finding.Detail = sysctl.NeedsYou, err.Error()
 	} else if timeout < ipvs.IdleTimeout {
-		finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("another program set the timeout to %v", timeout)
-		finding.Remedy = fmt.Sprintf("run ipvsadm --set %.0f 0 0, and raise the timeout in the program that lowered it "+
-			"(kube-proxy: --ipvs-tcp-timeout)",
+		finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("another program set the IPVS timeout for idle TCP connections to "+
+			"%v", timeout)
+		finding.Remedy = fmt.Sprintf("run ipvsadm --set %.0f 0 0. Also raise the timeout in the program that lowered it (for "+
+			"kube-proxy, --ipvs-tcp-timeout)",
 			ipvs.IdleTimeout.Seconds())
 	}
 	return finding
@@ -113,7 +114,7 @@ func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "forwarding firewalls",
 		State: sysctl.OK,
-		Why:   "packets to and from backends must pass",
+		Why:   "the firewall must allow forwarded packets to and from the backends",
 	}
 	chains, err := s.findDropChains(ctx, "forward")
 	if err != nil {
@@ -124,25 +125,26 @@ func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 		if s.node.Isolated() && d.Names(isolated.HostLink) {
 			continue
 		}
-		finding.Detail = d.String() + " drops packets that no rule accepts"
+		finding.Detail = d.String() + " drops all packets that no rule accepts"
 		if s.node.Isolated() {
 			finding.State = sysctl.NeedsYou
 			rule := fmt.Sprintf("nft insert rule %s %s %s", d.Family, d.Table, d.Chain)
 			finding.Remedy = fmt.Sprintf(
-				"run %s iifname %q accept; %s oifname %q accept, and add both rules to the firewall's configuration",
+				"run %s iifname %q accept; %s oifname %q accept. Then add both rules to the firewall's permanent configuration",
 				rule,
 				isolated.HostLink,
 				rule,
 				isolated.HostLink,
 			)
 		} else {
-			finding.State, finding.Remedy = sysctl.Note, "accept established connections, and connections to and from the backends' networks"
+			finding.State, finding.Remedy = sysctl.Note, "allow established connections, and connections to and from the backend "+
+				"subnets, in that chain"
 		}
 	}
 	if legacy, err := os.ReadFile("/proc/net/ip_tables_names"); err == nil &&
 		strings.Contains(string(legacy), "filter") && finding.State == sysctl.OK {
 		finding.State, finding.Detail = sysctl.Note, "this host has iptables-legacy rules, which Fairlead cannot read"
-		finding.Remedy = "check whether iptables-legacy -S FORWARD begins with -P FORWARD DROP"
+		finding.Remedy = "run iptables-legacy -S FORWARD, and check whether the policy is DROP"
 	}
 	return []sysctl.Finding{finding}
 }
@@ -170,7 +172,7 @@ func returnPaths() sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "return paths",
 		State: sysctl.OK,
-		Why:   "answers to clients behind routers must leave through the interface of the VIP",
+		Why:   "replies to clients behind a router must leave through the interface that has the VIP",
 	}
 	routes, err := findAsymmetricRoutes()
 	if err != nil {
@@ -179,14 +181,14 @@ func returnPaths() sysctl.Finding {
 	for _, route := range routes {
 		finding.State = sysctl.Note
 		finding.Detail += fmt.Sprintf(
-			"VIPs in %s on %s answer clients behind routers through %s, and routers or hosts with rp_filter=1 drop "+
-				"such answers; ",
+			"VIPs in %s on %s send replies to remote clients through %s, and routers or hosts with rp_filter=1 drop such replies; ",
 			route.Network,
 			route.Interface,
 			cmp.Or(route.Answers, "no route"),
 		)
 		finding.Remedy = fmt.Sprintf(
-			"name the router of %s in spec.gateways of its pools (lb.yaml: gateway), unless they have it", route.Network,
+			"add the router of %s to spec.gateways of the VIPPools in that subnet (in lb.yaml, set gateway). If it is already set, "+
+				"ignore this note", route.Network,
 		)
 	}
 	finding.Detail = strings.TrimSuffix(finding.Detail, "; ")
@@ -207,14 +209,14 @@ func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "input firewalls",
 		State: sysctl.OK,
-		Why:   "packets from clients to VIPs must pass",
+		Why:   "the firewall must allow packets from clients to the VIPs",
 	}
 	chains, err := s.findDropChains(ctx, "input")
 	if err != nil {
 		finding.State, finding.Detail = sysctl.Note, err.Error()
 	} else if len(chains) > 0 {
 		finding.State = sysctl.Note
-		finding.Detail = chains[0].String() + " drops packets that no rule accepts"
+		finding.Detail = chains[0].String() + " drops all packets that no rule accepts"
 		finding.Remedy = chains[0].AcceptVIPs()
 	}
 	return finding
@@ -225,7 +227,7 @@ func (s survey) tunnels() sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "tunnels",
 		State: sysctl.OK,
-		Why:   "for pools with forwarding Transparent or Tunnel",
+		Why:   "for VIPPools with spec.forwarding Transparent or Tunnel",
 	}
 	var missing []string
 	for _, tunnel := range []struct{ device, module string }{
@@ -239,13 +241,14 @@ func (s survey) tunnels() sysctl.Finding {
 	if len(missing) > 0 {
 		finding.State = sysctl.Note
 		finding.Detail = "kernel modules are not loaded: " + strings.Join(missing, ", ")
-		finding.Remedy = "run modprobe -a " + strings.Join(missing, " ") + ", if a pool needs tunnels"
+		finding.Remedy = "if a VIPPool uses tunnels, run: modprobe -a " + strings.Join(missing, " ")
 	}
 	if HasCilium() {
 		finding.State = sysctl.Note
-		finding.Detail = "Cilium may send answers of pods past netfilter (eBPF host routing). Connections are then " +
-			"masqueraded in spite of forwarding Transparent"
-		finding.Remedy = "set bpf.hostLegacyRouting=true in the values of Cilium (not with netkit), or use forwarding Masquerade"
+		finding.Detail = "Cilium's eBPF host routing may make replies from pods bypass netfilter. In that case connections are " +
+			"masqueraded, even with forwarding Transparent"
+		finding.Remedy = "set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit), or set spec.forwarding " +
+			"of the VIPPool to Masquerade"
 	}
 	return finding
 }
@@ -259,9 +262,9 @@ func (s survey) kubeProxy() sysctl.Finding {
 		Why:   "in ipvs mode kube-proxy deletes all IPVS services except its own",
 	}
 	if _, err := os.Stat("/sys/class/net/" + device); err == nil && !s.node.Isolated() {
-		finding.State, finding.Detail = sysctl.Note, "kube-proxy runs or ran in ipvs mode: interface "+device+" exists"
-		finding.Remedy = "add the addresses of the pools to ipvs.excludeCIDRs in kube-proxy's configuration, or run " +
-			"the speakers with --placement=isolated; for forwarding ServiceProxy, set ipvs.strictARP if any node has no speaker"
+		finding.State, finding.Detail = sysctl.Note, "kube-proxy is running in ipvs mode, or has done so (interface "+device+" exists)"
+		finding.Remedy = "add the address ranges of the VIPPools to ipvs.excludeCIDRs in kube-proxy's configuration, or run the " +
+			"speakers with --placement=isolated. If you use forwarding ServiceProxy and some node has no speaker, set ipvs.strictARP"
 		if s.node.standalone() {
 			finding.Remedy = "add the VIPs to ipvs.excludeCIDRs in kube-proxy's configuration"
 		}

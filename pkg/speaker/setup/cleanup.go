@@ -119,12 +119,12 @@ func Cleanup(ctx context.Context, node *Node) error {
 // needs, and would lose connections without them.
 func restoreSysctls(ctx context.Context, node *Node) (lines []string, err error) {
 	if node.Cautious {
-		return []string{"left all sysctls until the next boot: other programs may need them"}, nil
+		return []string{"did not restore the sysctls, because other programs may need them. The next reboot resets them"}, nil
 	}
 	if node.standalone() {
 		for _, table := range []string{nftables.DefaultTable, nftables.OutsideTable} {
 			if exists, err := nftables.Exists(ctx, table); exists || err != nil {
-				return []string{"left all sysctls: a speaker on this host may need them"}, err
+				return []string{"did not restore the sysctls, because a speaker on this host may need them"}, err
 			}
 		}
 	}

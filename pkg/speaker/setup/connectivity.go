@@ -110,7 +110,7 @@ func (p testKernel) VirtualService(frontend model.Frontend) (model.VirtualServic
 		return service, err
 	}
 	if !found {
-		return service, errors.New("IPVS has no service for the port")
+		return service, errors.New("the IPVS service for this port is missing")
 	}
 	return service, p.CheckOpen(frontend)
 }
@@ -129,7 +129,7 @@ func (p testKernel) CheckOpen(frontend model.Frontend) error {
 		return errors.New("the port is not open in nftables")
 	}
 	if !p.node.Isolated() && lacksAddress(frontend.Addr) {
-		return errors.New("no interface has the address")
+		return errors.New("the VIP is not configured on any interface")
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func (p testKernel) CheckReplyFirewalls(link string, to model.Frontend, backends
 		if found, err := firewalls.Evaluate(packet, clients); err == nil && len(found.Dropped) == len(clients) {
 			remedy := found.Chain.AcceptAnswers()
 			if !p.node.standalone() {
-				remedy += "; the chain must also pass new connections to the networks of pods"
+				remedy += ". The chain must also allow new connections to the pod subnets"
 			}
 			return connectivity.Firewall{Chain: found.Chain.String(), Remedy: remedy, Dropped: found.Dropped}
 		}
@@ -208,11 +208,13 @@ func (p testKernel) CheckReplyFirewalls(link string, to model.Frontend, backends
 // firewallRemedy says which rule makes a chain accept a packet.
 func firewallRemedy(chain firewall.DropChain, packet firewall.Packet) string {
 	if packet.Out != "" {
-		return fmt.Sprintf("let the chain accept packets from and to interface %s (check of fairlead-speaker or fairlead-lb has the rules)", packet.Out)
+		return fmt.Sprintf("allow packets from and to interface %s in that chain. To get the exact rules, run fairlead-speaker check "+
+			"or fairlead-lb check", packet.Out)
 	}
 	remedy := chain.AcceptVIP(packet.To.Addr)
 	if packet.ProxyProtocol != 0 {
-		remedy += fmt.Sprintf("; firewalls see the port of the relay, %d/TCP, instead of port %d", packet.ProxyProtocol.RelayPort(), packet.To.Port)
+		remedy += fmt.Sprintf(". The firewall sees the PROXY protocol relay's port %d/TCP instead of port "+
+			"%d", packet.ProxyProtocol.RelayPort(), packet.To.Port)
 	}
 	return remedy
 }

@@ -17,9 +17,9 @@ func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 	for _, finding := range l.dsrFirewall(syns) {
 		logger := klog.FromContext(ctx).WithValues("reason", finding.Detail, "remedy", finding.Remedy)
 		if finding.State == sysctl.Note {
-			logger.Info("A firewall may break connections of " + finding.What)
+			logger.Info("A firewall may break connections to " + finding.What)
 		} else {
-			logger.Error(nil, "A firewall breaks the connections of "+finding.What)
+			logger.Error(nil, "A firewall breaks connections to "+finding.What)
 		}
 	}
 }
@@ -43,12 +43,15 @@ func (l *Layers) dsrFirewall(syns []firewall.Packet) (findings []sysctl.Finding)
 		}
 		finding := sysctl.Finding{
 			What: "frontend " + netip.AddrPortFrom(syn.To.Addr, syn.To.Port).String(), State: sysctl.NeedsYou,
-			Why:    "the firewall sees no answers of Direct or Tunnel, so their connections never count as established",
-			Detail: fmt.Sprintf("%s admits a client's SYN, but drops its later packets, which have the conntrack state %s", chain, later),
-			Remedy: "run " + chain.AcceptWithoutSYN(syn.To.Addr) + ", and add the same rule to the configuration of the firewall",
+			Why: "with forwarding Direct or Tunnel, the firewall never sees the replies, so it does not treat connections as " +
+				"established",
+			Detail: fmt.Sprintf("%s allows a client's SYN but drops its later packets, which have the conntrack state "+
+				"%s", chain, later),
+			Remedy: "run " + chain.AcceptWithoutSYN(syn.To.Addr) + ". Then add the same rule to the firewall's permanent " +
+				"configuration",
 		}
 		if !forAll {
-			finding.Detail += ", unless a rule trusts the client's address"
+			finding.Detail += ", unless a rule allows the client's address"
 		}
 		// keepalived has the same state, so a site that has worked with it has only trusted clients.
 		if !forAll && later == firewall.LaterNew {

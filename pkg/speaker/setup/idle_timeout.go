@@ -17,8 +17,8 @@ const maxIdleTimeout = 120 * time.Hour
 
 // AddFlag adds the flag.
 func (t *IdleTimeout) AddFlag(flags *pflag.FlagSet) {
-	flags.Var(t, "tcp-idle-timeout", "time after which IPVS forgets a silent TCP connection, in whole minutes such as 30m or 3h; "+
-		"if unset, 24h or the timeout that another program has set")
+	flags.Var(t, "tcp-idle-timeout", "how long IPVS keeps an idle TCP connection, in whole minutes such as 30m or 3h; if unset, 24h "+
+		"or the timeout that another program has set")
 }
 
 // Set implements pflag.Value.
@@ -26,7 +26,7 @@ func (t *IdleTimeout) Set(text string) error {
 	value, err := time.ParseDuration(text)
 	inRange := value >= time.Minute && value <= maxIdleTimeout
 	if err != nil || !inRange || value%time.Minute != 0 {
-		return errors.New("set it to whole minutes from 1m to 120h, such as 30m or 3h")
+		return errors.New("must be a whole number of minutes between 1m and 120h, such as 30m or 3h")
 	}
 	*t = IdleTimeout(value)
 	return nil

@@ -68,10 +68,11 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 		switch finding := &findings[i]; {
 		case finding.What == itemIPVS && l.noIPVS && sysctl.InUserNamespace():
 			finding.State = sysctl.Note
-			finding.Detail += ", so this node serves only VIPs with forwarding ServiceProxy"
+			finding.Detail += ", so this node can only serve VIPs with forwarding ServiceProxy"
 		case finding.What == itemIPVS && l.noIPVS:
 			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy()
-			finding.Detail = "the kernel has no IPVS (module ip_vs), so this node serves only VIPs with forwarding ServiceProxy"
+			finding.Detail = "the kernel does not have IPVS (module ip_vs), so this node can only serve VIPs with forwarding " +
+				"ServiceProxy"
 		case finding.What == itemNFTables:
 			blameModules(finding, refusal, m, l.nftModules())
 			if !l.needs().Conntrack {
@@ -86,8 +87,8 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 // answering for the VIPs of a dead speaker.
 func (l *Layers) answerIPv6(link string) error {
 	if l.table != nil && !l.table.Rewrites() {
-		return errors.New("in a user namespace this kernel refuses a rule that IPv6 VIPs on a LAN need: announce " +
-			"the VIP by BGP, or " + sysctl.UserNamespaceRemedy)
+		return errors.New("IPv6 VIPs in Layer 2 mode need an nftables rule that this kernel does not allow in a user namespace. " +
+			"Announce the VIP with BGP, or " + sysctl.UserNamespaceRemedy)
 	}
 	return l.sysctlsOf("", "").EnableProxyNDP(link)
 }

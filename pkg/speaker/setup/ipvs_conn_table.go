@@ -40,11 +40,12 @@ func connTableFindings(file string) []sysctl.Finding {
 	if err != nil {
 		return nil
 	}
-	finding := sysctl.Finding{What: "IPVS connection table", State: sysctl.OK, Why: "to stay fast beside many connections"}
+	finding := sysctl.Finding{What: "IPVS connection table", State: sysctl.OK, Why: "to keep lookups fast when there are many " +
+		"connections"}
 	if bits < enoughBits {
 		finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("the table has only %d buckets", 1<<bits)
-		finding.Remedy = fmt.Sprintf("add ip_vs.%s=%d to the kernel's command line and reboot, if this host gets more than "+
-			"%d connections at a time", bucketParameter, bucketBits, 10<<bits)
+		finding.Remedy = fmt.Sprintf("if this host handles more than %[3]d concurrent connections, add ip_vs.%[1]s=%[2]d to the "+
+			"kernel command line and reboot", bucketParameter, bucketBits, 10<<bits)
 	}
 	return []sysctl.Finding{finding}
 }

@@ -57,7 +57,7 @@ func Open(node *Node) (*Layers, error) {
 // refuseMissing returns an error that lists the findings which need a person.
 func refuseMissing(findings []sysctl.Finding) error {
 	if missing := sysctl.Missing(findings); len(missing) > 0 {
-		return errors.New("this host lacks what Fairlead needs:\n" + sysctl.Render(missing))
+		return errors.New("this host does not meet Fairlead's requirements:\n" + sysctl.Render(missing))
 	}
 	return nil
 }
@@ -191,11 +191,11 @@ func (l *Layers) LeaveOther(ctx context.Context) error {
 	removed, err := leave(ctx, l.node)
 	logger := klog.FromContext(ctx)
 	for _, line := range removed {
-		logger.Info("Removed state of a speaker in the other placement", "removed", line)
+		logger.Info("Removed state left by a speaker that ran with a different --placement", "removed", line)
 	}
 	if errors.Is(err, isolated.ErrStays) {
 		logger.Info(
-			"Cannot remove all state of a speaker in isolated placement, the rest goes with the next boot",
+			"Cannot remove all state left by a speaker with --placement=isolated. The next reboot removes the rest",
 			"reason",
 			err.Error(),
 		)

@@ -104,6 +104,6 @@ func (m *modules) mayLoad(names ...string) bool {
 
 // modprobeRemedy returns the remedy for modules that the kernel lacks.
 func modprobeRemedy(names []string) string {
-	return "run modprobe -a " + strings.Join(names, " ") + " on the host; if that fails, install the kernel's " +
-		"extra modules, or boot a kernel that has them"
+	return "run modprobe -a " + strings.Join(names, " ") + " on the host. If that fails, install the kernel's extra modules package, " +
+		"or boot a kernel that has these modules"
 }

@@ -67,7 +67,7 @@ func TestCheckNamesAMissingModuleWithoutAskingTheKernel(t *testing.T) {
 			t.Errorf("without %s: the kernel was asked for nftables, and would load modules", missing)
 		}
 		f := findings[slices.IndexFunc(findings, func(f sysctl.Finding) bool { return f.What == want.item })]
-		if f.State != want.state || f.Detail != "the kernel has no module "+missing || !strings.Contains(f.Remedy, missing) {
+		if f.State != want.state || f.Detail != describeMissing([]string{missing}) || !strings.Contains(f.Remedy, missing) {
 			t.Errorf("without %s: %+v", missing, f)
 		}
 	}

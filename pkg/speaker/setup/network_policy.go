@@ -12,7 +12,7 @@ import (
 func (s survey) networkPolicies(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "NetworkPolicies", State: sysctl.OK,
-		Why: "plugins such as Calico enforce them only for packets that pass the forward hook",
+		Why: "network plugins such as Calico only enforce them for packets that pass through netfilter's forward hook",
 	}
 	if s.node.Isolated() || s.table == nil {
 		return finding // the host forwards all packets, or nftables is a finding of its own
@@ -26,7 +26,7 @@ func (s survey) networkPolicies(ctx context.Context) sysctl.Finding {
 	}
 	if err != nil {
 		finding.State = sysctl.Note
-		finding.Detail = "policies may not apply to connections from VIPs to pods of this node"
+		finding.Detail = "NetworkPolicies may not be enforced for connections through a VIP to pods on this node"
 		finding.Remedy = err.Error()
 	}
 	return finding

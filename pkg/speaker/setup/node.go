@@ -46,25 +46,26 @@ func (n *Node) AddFlags(flags *pflag.FlagSet) {
 		&n.Placement,
 		"placement",
 		placementHost,
-		"placement of the datapath: host (the node's network namespace) or isolated (a separate network namespace)",
+		"where IPVS and the nftables rules run: host (in the node's network namespace) or isolated (in a separate network namespace)",
 	)
 	n.IdleTimeout.AddFlag(flags)
-	flags.BoolVar(&n.NoPolicyLoop, "no-policy-loop", false, "send the first packets of connections directly to pods of "+
-		"this node, not through the forward hook: plugins such as Calico then enforce no NetworkPolicy for them")
+	flags.BoolVar(&n.NoPolicyLoop, "no-policy-loop", false, "send the first packet of a connection directly to pods on this node, "+
+		"bypassing netfilter's forward hook. Network plugins such as Calico then do not enforce NetworkPolicies for these connections")
 	flags.StringVar(&n.ProcSysNet, "proc-sys-net", "/proc/sys/net",
-		"writable mount of the node's /proc/sys/net (the mount of a container is read-only)")
+		"path of a writable mount of the node's /proc/sys/net, which is normally read-only in a container")
 	flags.StringVar(
 		&n.StateDir,
 		"state-dir",
 		"/run/fairlead",
-		"directory of the node for state that outlives the speaker: the original sysctls and the isolated datapath's namespace",
+		"directory on the node for state that must survive a restart of the speaker: the original sysctl values and the network "+
+			"namespace of --placement=isolated",
 	)
 }
 
 // Validate returns an error for the first invalid value.
 func (n *Node) Validate() error {
 	if n.Placement != placementHost && n.Placement != placementIsolated {
-		return fmt.Errorf("--placement is %q: set it to %s or %s", n.Placement, placementHost,
+		return fmt.Errorf("invalid --placement %q: must be %s or %s", n.Placement, placementHost,
 			placementIsolated)
 	}
 	return nil

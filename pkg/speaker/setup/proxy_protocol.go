@@ -20,19 +20,19 @@ func RelayCommand() *cobra.Command {
 	var config proxyproto.Config
 	command := &cobra.Command{
 		Use: "relay",
-		Short: "Writes the headers of the PROXY protocol for the ports that ask for them; runs beside the load " +
-			"balancer as user 7477, on the TCP ports 7477 and 7478",
+		Short: "Runs the relay that adds PROXY protocol headers for the ports that request them. It runs next to the load balancer " +
+			"as user 7477, and listens on TCP ports 7477 and 7478",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			klog.FromContext(cmd.Context()).Info("Starting the relay", "version", version.String())
 			if config.MaxConnections < 2 {
-				return fmt.Errorf("--max-connections=%d: set it to 2 or more, for example 65536", config.MaxConnections)
+				return fmt.Errorf("invalid --max-connections=%d: must be at least 2, for example 65536", config.MaxConnections)
 			}
 			if config.DrainTimeout < 0 {
-				return fmt.Errorf("--drain-timeout=%v: set it to 0 or more, for example 25s", config.DrainTimeout)
+				return fmt.Errorf("invalid --drain-timeout=%v: must not be negative, for example 25s", config.DrainTimeout)
 			}
 			if err := switchToRelayUser(); err != nil {
-				return fmt.Errorf("change to user %d: %w: start the relay as that user", model.RelayUser, err)
+				return fmt.Errorf("cannot switch to user %d: %w. Start the relay as that user", model.RelayUser, err)
 			}
 			r, err := proxyproto.Listen(config)
 			if err != nil {
@@ -41,11 +41,11 @@ func RelayCommand() *cobra.Command {
 			return r.Run(cmd.Context())
 		},
 	}
-	command.Flags().IntVar(&config.MaxConnections, "max-connections", 65536, "connections of all Services together, "+
-		"of which one Service gets half at most, and one namespace two thirds; "+
-		"each 16 KiB that wait for a slow peer count as a further connection")
+	command.Flags().IntVar(&config.MaxConnections, "max-connections", 65536, "maximum number of connections for all Services "+
+		"together. One Service can use half of them, and one namespace two thirds. Each 16 KiB buffered for a slow client or backend "+
+		"counts as another connection")
 	command.Flags().DurationVar(&config.DrainTimeout, "drain-timeout", 25*time.Second,
-		"time for which the relay serves its open connections after the signal TERM")
+		"how long the relay keeps serving open connections after SIGTERM")
 	return command
 }
 

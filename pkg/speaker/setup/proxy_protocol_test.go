@@ -12,7 +12,7 @@ func TestTheRelayNamesTheFirstBadFlag(t *testing.T) {
 		command.SetArgs(args)
 		command.SetOut(io.Discard)
 		command.SetErr(io.Discard)
-		if err := command.Execute(); err == nil || !strings.HasPrefix(err.Error(), args[0]+": set it to") {
+		if err := command.Execute(); err == nil || !strings.HasPrefix(err.Error(), "invalid "+args[0]) {
 			t.Errorf("%v: the error is %v", args, err)
 		}
 	}

@@ -53,11 +53,11 @@ func (n *Node) isLocked() bool {
 // lock, and a container may see neither their processes nor their files. So several checks look for them.
 func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
 	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
-	remedy := "take the node out of the DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). " +
-		"An uninstallation needs no cleanup: each speaker cleans its node"
+	remedy := "Remove the node from DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). You do not need " +
+		"cleanup to uninstall Fairlead, because each speaker cleans up its own node"
 	if node.standalone() {
 		port, prefix = StandaloneMetricsPort, "fairlead_lb_"
-		remedy = "end it first, by systemctl stop fairlead-lb, by docker stop, or by removing the manifest of its static pod"
+		remedy = "Stop it first with systemctl stop fairlead-lb, with docker stop, or by removing its static pod manifest"
 	}
 	evidence := cmp.Or(findProcess("/proc", program), node.findState())
 	for _, loopback := range []string{"127.0.0.1", "::1"} {
@@ -68,8 +68,8 @@ func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command)
 	if evidence == "" {
 		return nil
 	}
-	return fmt.Errorf("nothing was removed, because the program is running on this host (%s), and its clients would "+
-		"lose requests: %s", evidence, remedy)
+	return fmt.Errorf("nothing was removed, because the program is still running on this host (%s) and its clients would lose "+
+		"requests. %s", evidence, remedy)
 }
 
 // findProcess looks for the program without a subcommand, in the network namespace of this process.
@@ -99,7 +99,7 @@ const runningTimeout = 3 * time.Second
 // findState looks for the lock, and for the socket on which fairlead-lb answers its commands.
 func (n *Node) findState() string {
 	if n.isLocked() {
-		return "it has locked " + n.StateDir
+		return "it holds a lock on " + n.StateDir
 	}
 	socket := filepath.Join(n.StateDir, "socket")
 	conn, err := net.DialTimeout("unix", socket, runningTimeout)
@@ -125,9 +125,9 @@ func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) str
 	metrics, err := get(ctx, &client, "http://"+address.String()+"/metrics")
 	switch {
 	case strings.Contains(metrics, "\n"+prefix):
-		return "it has metrics at " + address.String()
+		return "it serves metrics at " + address.String()
 	case errors.Is(err, context.DeadlineExceeded):
-		return "a program listens on its port " + address.String() + " and does not answer"
+		return "a program listens on its port " + address.String() + " but does not respond"
 	}
 	return ""
 }

@@ -55,7 +55,7 @@ func TestTheStateDirectoryShowsOnlyALivingProgram(t *testing.T) {
 	}
 	want("")
 	lock := n.lock()
-	want("it has locked")
+	want("it holds a lock")
 	_ = lock.Close()
 	want("")
 	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(n.StateDir, "socket")})
@@ -70,9 +70,9 @@ func TestTheStateDirectoryShowsOnlyALivingProgram(t *testing.T) {
 
 func TestOnlyTheMetricsOfTheProgramCount(t *testing.T) {
 	for page, sign := range map[string]string{
-		"# HELP\nfairlead_speaker_revoked_total 0\n": "it has metrics",
+		"# HELP\nfairlead_speaker_revoked_total 0\n": "it serves metrics",
 		"# HELP\nfrr_bgp_session_up 1\n":             "",
-		"frozen":                                     "does not answer",
+		"frozen":                                     "does not respond",
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if page == "frozen" {

@@ -59,7 +59,7 @@ func (s survey) schedulerFinding(finding sysctl.Finding, names []string, ifMissi
 		finding.State = sysctl.OK
 		return finding
 	}
-	finding.Remedy = "choose another scheduler, or " + modprobeRemedy(append(missing, unknown...))
+	finding.Remedy = "use a different scheduler, or " + modprobeRemedy(append(missing, unknown...))
 	return finding
 }
 
@@ -74,9 +74,10 @@ func (s survey) poolSchedulers() []sysctl.Finding {
 	others := slices.DeleteFunc(schedulerModules(v1alpha1.Schedulers), func(name string) bool { return name == model.ModuleMaglev })
 	return []sysctl.Finding{
 		s.schedulerFinding(sysctl.Finding{
-			What: "IPVS scheduler mh", Why: "for pools without a scheduler, and for forwarding Transparent",
+			What: "IPVS scheduler mh", Why: "the default scheduler, also needed for forwarding Transparent",
 		}, []string{model.ModuleMaglev}, sysctl.Note),
-		s.schedulerFinding(sysctl.Finding{What: "IPVS schedulers", Why: "for pools with another scheduler than mh"}, others, sysctl.Note),
+		s.schedulerFinding(sysctl.Finding{What: "IPVS schedulers", Why: "for VIPPools that use a scheduler other than " +
+			"mh"}, others, sysctl.Note),
 	}
 }
 

@@ -62,7 +62,7 @@ func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []str
 func Report(w io.Writer, findings []sysctl.Finding) error {
 	fmt.Fprint(w, sysctl.Render(findings))
 	if missing := sysctl.Missing(findings); len(missing) > 0 {
-		return fmt.Errorf("%d of %d items need you: see the table", len(missing), len(findings))
+		return fmt.Errorf("%d of %d items need your action. See the remedies in the table above", len(missing), len(findings))
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (s survey) requirements() []sysctl.Finding {
 		switch finding := &findings[i]; {
 		case finding.State != sysctl.OK:
 		case finding.What == itemNamespace && s.namespace == nil:
-			finding.State, finding.Detail = sysctl.AtStart, "it does not exist yet: fairlead-speaker prepare creates it"
+			finding.State, finding.Detail = sysctl.AtStart, "the namespace does not exist yet. fairlead-speaker prepare creates it"
 		case finding.What == itemIPVS && s.ipvs == nil:
 			finding.State, finding.Detail = sysctl.AtStart, "the module ip_vs is not loaded yet"
 		case finding.What == itemNFTables:
@@ -141,7 +141,7 @@ func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 		finding.Detail, finding.Remedy = describeNotLoaded(unknown), modprobeRemedy(unknown)
 	default:
 		finding.State = sysctl.AtStart
-		finding.Detail = "modules are not loaded yet: " + strings.Join(s.modules.with(s.nftModules(), moduleLoadable), ", ")
+		finding.Detail = "kernel modules are not loaded yet: " + strings.Join(s.modules.with(s.nftModules(), moduleLoadable), ", ")
 	}
 }
 
@@ -153,18 +153,18 @@ func blameModules(finding *sysctl.Finding, refusal error, m *modules, names []st
 	missing, unknown := m.with(names, moduleMissing), m.with(names, moduleUnknown)
 	switch {
 	case len(missing) > 0:
-		finding.Detail, finding.Remedy = describeMissing(missing)+": "+finding.Detail, modprobeRemedy(missing)
+		finding.Detail, finding.Remedy = describeMissing(missing)+" ("+finding.Detail+")", modprobeRemedy(missing)
 	case len(unknown) > 0 && m.loads:
-		finding.Detail, finding.Remedy = describeNotLoaded(unknown)+": "+finding.Detail, modprobeRemedy(unknown)
+		finding.Detail, finding.Remedy = describeNotLoaded(unknown)+" ("+finding.Detail+")", modprobeRemedy(unknown)
 	}
 }
 
 func describeMissing(modules []string) string {
-	return "the kernel has no module " + strings.Join(modules, ", ")
+	return "missing kernel modules: " + strings.Join(modules, ", ")
 }
 
 func describeNotLoaded(modules []string) string {
-	return "modules are not loaded, unless they are built in: " + strings.Join(modules, ", ")
+	return "kernel modules are not loaded (they may be built in): " + strings.Join(modules, ", ")
 }
 
 // Older kernels cannot change the port of an SCTP packet, and refuse the basic rules.
@@ -172,13 +172,15 @@ const oldestMajor, oldestMinor = 5, 10
 
 func kernelVersion(release string) sysctl.Finding {
 	finding := sysctl.Finding{
-		What: "Linux", State: sysctl.OK, Why: fmt.Sprintf("the rules need version %d.%d or newer", oldestMajor, oldestMinor),
+		What: "Linux", State: sysctl.OK, Why: fmt.Sprintf("Fairlead's nftables rules need Linux %d.%d or "+
+			"newer", oldestMajor, oldestMinor),
 	}
 	var major, minor int
 	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
 	if err == nil && slices.Compare([]int{major, minor}, []int{oldestMajor, oldestMinor}) < 0 {
-		finding.State, finding.Detail = sysctl.Note, "the kernel is "+release
-		finding.Remedy = "boot a newer kernel, unless the item nftables is ok: a distribution may have added what is needed"
+		finding.State, finding.Detail = sysctl.Note, "the kernel version is "+release
+		finding.Remedy = "upgrade the kernel. If the item nftables is ok, your distribution has backported what Fairlead needs and " +
+			"you can ignore this note"
 	}
 	return finding
 }
@@ -187,11 +189,12 @@ func kernelVersion(release string) sysctl.Finding {
 func (s survey) deviceModules() sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "devices", State: sysctl.OK,
-		Why: "dummy for BGP, Direct and Tunnel; sit for IPv6 in IPv4; veth for NetworkPolicies and isolated placement",
+		Why: "module dummy is needed for BGP, Direct and Tunnel; sit for IPv6-in-IPv4 tunnels; veth for NetworkPolicies and isolated " +
+			"placement",
 	}
 	names := []string{"dummy", "sit", "veth"}
 	if s.node.standalone() {
-		names, finding.Why = names[:1], "dummy for VIPs by BGP, and for Direct and Tunnel to the hosts"
+		names, finding.Why = names[:1], "module dummy is needed for BGP, and for forwarding Direct or Tunnel to the load balancer hosts"
 	}
 	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
 	switch {
@@ -202,7 +205,7 @@ func (s survey) deviceModules() sysctl.Finding {
 			finding.State = sysctl.NeedsYou
 		}
 	case len(unknown) > 0 && s.modules.loads:
-		finding.Detail = describeNotLoaded(unknown) + "; the kernel loads them on demand, if it has them"
+		finding.Detail = describeNotLoaded(unknown) + ". The kernel loads them on demand if they are installed"
 	}
 	return finding
 }

@@ -9,7 +9,8 @@ import (
 // AddTickleFlag adds --no-tickle.
 func (n *Node) AddTickleFlag(flags *pflag.FlagSet) {
 	flags.BoolVar(&n.NoTickle, "no-tickle", false,
-		"send TCP clients no tickle ACK when their VIP moves or their backend is removed: clients that only wait then hang")
+		"do not send a tickle ACK to idle TCP clients when their VIP moves or their backend is removed. Clients that are waiting for "+
+			"data then hang instead of reconnecting")
 }
 
 // tickles returns datapath.Kernel.Tickles.

@@ -23,15 +23,15 @@ const (
 // AddFlag adds the flag with its default.
 func (t *TrafficMetrics) AddFlag(flags *pflag.FlagSet) {
 	*t = trafficServices
-	flags.Var(t, "traffic-metrics", "metrics of connections, packets and bytes: services (for each port of a VIP), "+
-		"backends (also for each backend of a port) or off")
+	flags.Var(t, "traffic-metrics", "which connection, packet and byte metrics to export: services (per port of a VIP), backends "+
+		"(also per backend) or off")
 }
 
 // Set implements pflag.Value.
 func (t *TrafficMetrics) Set(text string) error {
 	value := TrafficMetrics(text)
 	if value != trafficOff && value != trafficServices && value != trafficBackends {
-		return errors.New("set it to services, backends or off")
+		return errors.New("must be services, backends or off")
 	}
 	*t = value
 	return nil

@@ -44,8 +44,8 @@ func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
 			}
 		}
 		findings = append(findings, sysctl.Finding{
-			What: "tunnel probes", State: sysctl.Note, Why: "backends see their clients only through tunnels",
-			Detail: "this node takes no packets in tunnels for " + which + ": " + cmp.Or(failure.Cause, failure.Why),
+			What: "tunnel probes", State: sysctl.Note, Why: "backends need working tunnels to see the client's source IP",
+			Detail: "this node does not receive tunneled packets for " + which + ": " + cmp.Or(failure.Cause, failure.Why),
 			Remedy: failure.Remedy,
 		})
 	}

@@ -49,8 +49,8 @@ func watchThreads(ctx context.Context, tasks fs.FS) error {
 			samples[w] = before[w] + 1
 			if samples[w] > blockedSamples {
 				function, _ := fs.ReadFile(tasks, w.thread+"/wchan") // only for the message
-				return fmt.Errorf("a call has been blocked in the kernel for %v (function %q), so the program exits: see dmesg "+
-					"for the task that holds the lock, and reboot the node if this repeats", blockedSamples*watchEvery, function)
+				return fmt.Errorf("exiting because a system call has been blocked in the kernel for %v (function %q). Check dmesg "+
+					"for the task that holds the lock, and reboot the node if this happens again", blockedSamples*watchEvery, function)
 			}
 		}
 	}
