@@ -26,11 +26,11 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, state: established, severity: critical}
             exp_annotations:
-              summary: b has no BGP session
-              description: &remedy The node gets no connections for VIPs by BGP. See kubectl get bgppeers.fairlead.dev for the reason.
+              summary: b has no established BGP session
+              description: &remedy "The node does not receive traffic for VIPs in BGP mode. To see the reason, run: kubectl get bgppeers.fairlead.dev"
               runbook_url: &runbook https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobgpsession
           - exp_labels: {instance: c, node: n3, pod: p, state: established, severity: critical}
-            exp_annotations: {summary: n3 has no BGP session, description: *remedy, runbook_url: *runbook}
+            exp_annotations: {summary: n3 has no established BGP session, description: *remedy, runbook_url: *runbook}
 
   - name: the loss of the only BGPPeer is one alert, whatever the number of VIPs
     interval: 1m
@@ -94,8 +94,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, service_namespace: shop, service_name: dead}
             exp_annotations:
-              summary: Service shop/dead has a port at which no backend answers
-              description: Clients keep trying, and fail. kubectl fairlead test shop/dead looks for the cause.
+              summary: No backend is responding on a port of Service shop/dead
+              description: "All client connections to that port fail. To find the cause, run: kubectl fairlead test shop/dead"
               runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadconnectionsunanswered
       - alertname: FairleadSomeConnectionsUnanswered
         eval_time: 6m
@@ -103,12 +103,12 @@ tests:
           - exp_labels: {severity: warning, service_namespace: shop, service_name: partly}
             exp_annotations:
               summary: Some connections to Service shop/partly get no answer
-              description: Some clients wait or are refused. kubectl fairlead why shop/partly names the pods or the node.
+              description: "Some client connections time out or are refused. To see which pods or nodes are affected, run: kubectl fairlead why shop/partly"
               runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsomeconnectionsunanswered
           - exp_labels: {severity: warning, vip: 192.0.2.3}
             exp_annotations:
               summary: Some connections to 192.0.2.3 get no answer
-              description: Some clients wait or are refused. kubectl fairlead why 192.0.2.3 names the pods or the node.
+              description: "Some client connections time out or are refused. To see which pods or nodes are affected, run: kubectl fairlead why 192.0.2.3"
               runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsomeconnectionsunanswered
 
   - name: failed health checks are one alert of their Service, which is critical if clients are refused
@@ -143,12 +143,12 @@ tests:
           - exp_labels: {severity: critical, service_namespace: shop, service_name: hung}
             exp_annotations:
               summary: Service shop/hung has too few healthy backends
-              description: Clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
+              description: Client connections are failing, or may be failing where Fairlead cannot observe them. Check the events of the VIP for the affected ports and the failed health checks.
               runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobackends
           - exp_labels: {severity: critical, instance: old}
             exp_annotations:
               summary: A port on old has too few healthy backends
-              description: Clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks.
+              description: Client connections are failing, or may be failing where Fairlead cannot observe them. Check the events of the VIP for the affected ports and the failed health checks.
               runbook_url: https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobackends
     promql_expr_test:
       - expr: count by (service_name) (ALERTS{alertname="FairleadHealthChecksFail"})

@@ -6,5 +6,5 @@ spec:
   version: VERSION
   homepage: https://github.com/fairlead/fairlead
   shortDescription: Explain and move the VIPs of Fairlead
-  description: Says where the virtual IPs of Fairlead's Services are and why, moves them, and converts resources of other load balancers.
+  description: Shows which node holds each of Fairlead's virtual IPs and why, tests and moves them, and converts resources of other load balancers.
   platforms:

@@ -5,6 +5,6 @@
 systemctl daemon-reload || true
 for unit in fairlead-relay fairlead-lb; do
   if systemctl --quiet is-active $unit; then
-    echo "$unit still runs the previous version. On one host after the other, run: systemctl restart $unit"
+    echo "$unit is still running the previous version. On one host at a time, run: systemctl restart $unit"
   fi
 done

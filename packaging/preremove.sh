@@ -7,4 +7,4 @@ if command -v systemctl >/dev/null; then
 fi
 # A leftover table would keep the VIPs from the Services of a cluster. The command refuses while fairlead-lb runs in
 # a container, and fails without privileges. Neither may block the removal.
-fairlead-lb cleanup --cautious || echo "The package is removed all the same. The next boot clears what fairlead-lb has left." >&2
+fairlead-lb cleanup --cautious || echo "Removing the package anyway. The next reboot clears any state that fairlead-lb left behind." >&2

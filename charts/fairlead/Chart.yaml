@@ -1,6 +1,6 @@
 apiVersion: v2
 name: fairlead
-description: Services of type LoadBalancer for bare-metal Kubernetes, by IPVS, ARP and NDP
+description: A load balancer for bare-metal Kubernetes that uses IPVS, and announces addresses with ARP, NDP or BGP
 type: application
 version: 0.1.0
 appVersion: v0.1.0

@@ -1,85 +1,88 @@
-# The image of all pods. Set it as one string: REGISTRY/fairlead:TAG. A tool that needs the parts must set both repository and tag.
-# The chart refuses the placeholder registry.invalid.
+# The image for all pods. Required, because registry.invalid is only a placeholder.
+# Set it as one string (image: REGISTRY/fairlead:TAG), or set both repository and tag.
 image:
   repository: registry.invalid/fairlead
-  tag: ""             # empty: the chart's appVersion
-  digest: ""          # sha256:…, which decides over the tag
+  tag: ""             # defaults to the chart's appVersion
+  digest: ""          # sha256:…, which takes precedence over the tag
 imagePullPolicy: ""
 imagePullSecrets: []
 
-# spec.loadBalancerClass of the Services to serve, and whether to serve those without a class, too.
+# Fairlead handles Services that have this spec.loadBalancerClass.
 loadBalancerClass: fairlead.dev/lb
+# Also handle Services of type LoadBalancer that have no class.
 classless: true
 
-# Where the datapath is: host (in the node's network namespace) or isolated (in one of its own).
+# Where IPVS and the nftables rules run: host (in the node's network namespace) or isolated (in a separate one).
 placement: host
 
-# How long a holder may be silent before other nodes take its VIPs: 150ms to 10s. Raise it for virtual machines that pause.
+# How long the node that holds a VIP can be unresponsive before another node takes over, from 150ms to 10s.
+# Raise it if your nodes are virtual machines that can pause.
 failoverTimeout: 400ms
-# Whether speakers look for other hosts with the address of a VIP. Turn it off behind a router with proxy ARP.
+# Detect other hosts that use the address of a VIP. Disable it if your router uses proxy ARP.
 conflictDetection: true
-# Whether speakers probe a backend at which clients fail, and eject it if the probe fails, too.
+# Probe a backend when client connections to it fail, and stop sending it traffic if the probe also fails.
 outlierDetection: true
 
-# VIPPools by name, each with its spec: {lan: {addresses: [192.0.2.10-192.0.2.50]}}.
+# VIPPools to create, as a map from name to spec. Example: {lan: {addresses: [192.0.2.10-192.0.2.50]}}.
 pools: {}
-# BGPPeers by name, each with its spec: {fabric: {localASN: 64512}}.
+# BGPPeers to create, as a map from name to spec. Example: {fabric: {localASN: 64512}}.
 bgpPeers: {}
 
 controller:
   replicas: 2
-  resources: {}       # replaces that of the manifests, if set; likewise strategy and tolerations. GOMEMLIMIT follows the limit
+  resources: {}       # resources, strategy and tolerations replace the defaults if set. GOMEMLIMIT follows the memory limit
   strategy: {}
   nodeSelector: {}
   tolerations: []
-  affinity: {}        # the controllers prefer different nodes, unless podAntiAffinity is set
+  affinity: {}        # the replicas prefer different nodes unless you set podAntiAffinity
   podAnnotations: {}
   podLabels: {}
-  priorityClassName: "" # empty: system-cluster-critical
+  priorityClassName: "" # defaults to system-cluster-critical
   extraArgs: []
   env: []
 
 speaker:
   resources: {}
-  initResources: {}   # of the init container, which loads the kernel modules
+  initResources: {}   # resources of the init container, which loads the kernel modules
   updateStrategy: {}
   nodeSelector: {}
   tolerations: []
   affinity: {}
   podAnnotations: {}
   podLabels: {}
-  priorityClassName: "" # empty: system-node-critical
+  priorityClassName: "" # defaults to system-node-critical
   extraArgs: []
   env: []
-  seLinuxType: ""     # empty means spc_t, or with modulesAtBoot (Talos) the type of the runtime
-  modulesAtBoot: false # true where nodes load ip_vs and ip_vs_mh at boot: on Talos no container may load them
+  seLinuxType: ""     # defaults to spc_t, or to the container runtime's type if modulesAtBoot is true
+  modulesAtBoot: false # set to true if the nodes load ip_vs and ip_vs_mh at boot. Required on Talos
 
-# Writes the headers of the PROXY protocol, on the nodes of the speakers. Needs placement host.
+# The relay adds PROXY protocol headers. It runs on the same nodes as the speakers, and requires placement: host.
 relay:
   enabled: false
   resources: {}
   updateStrategy: {}
   podAnnotations: {}
   podLabels: {}
-  priorityClassName: "" # empty: that of the speakers
+  priorityClassName: "" # defaults to the speakers' class
   extraArgs: []
   env: []
 
-# Installs and updates the CustomResourceDefinitions. They stay when the release is uninstalled, and VIPs with them.
+# Install and update the CustomResourceDefinitions. Uninstalling the release does not delete them or the VIP objects.
 crds: true
 
-# For tenants who do not trust each other: refuses spec.externalIPs of Services, and endpoints that tenants write themselves.
+# For clusters with untrusted tenants. Rejects Services with spec.externalIPs, and endpoints that tenants create manually.
 tenantPolicy: false
 
+# Keep one controller replica running during node drains.
 podDisruptionBudget: false
-# Lets pods reach nothing of the controllers but their metrics. Speakers are in the nodes' network, where no policy applies.
+# Allow ingress to the controller only on its metrics port. Speakers use the host network, where NetworkPolicies do not apply.
 networkPolicy: false
 
 monitoring:
-  traffic: services   # metrics of traffic for each port of a Service; backends: also for each backend; or "off"
-  podMonitor: false   # these two need the Prometheus operator
+  traffic: services   # traffic metrics: services (per Service port), backends (also per backend) or "off"
+  podMonitor: false   # podMonitor and rules require the Prometheus Operator
   rules: false
-  disabledAlerts: []  # alerts to leave out, such as FairleadNoBGPPeer where Calico announces the pools
-  runbookURL: ""      # your copy of the page with the runbooks, without an anchor. Empty: that of the project
-  dashboard: false    # a ConfigMap for the sidecar of Grafana
-  labels: {}          # of the PodMonitor, the rules and the dashboard, by which they are selected
+  disabledAlerts: []  # alerts to disable, such as FairleadNoBGPPeer if Calico announces the pools
+  runbookURL: ""      # URL of your own copy of the runbooks page, without an anchor. Defaults to the project's page
+  dashboard: false    # create a ConfigMap for Grafana's dashboard sidecar
+  labels: {}          # labels for the PodMonitor, the rules and the dashboard, so that Prometheus and Grafana select them

@@ -27,8 +27,8 @@ spec:
   validations:
     - expression: authorizer.group('discovery.k8s.io').resource('endpointslices').namespace('kube-system').check('update').allowed()
       message: >-
-        label endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io is for the EndpointSlices that Kubernetes
-        makes from the selector of a Service; use another value
+        label endpointslice.kubernetes.io/managed-by=endpointslice-controller.k8s.io is reserved for the EndpointSlices that
+        Kubernetes creates from a Service's selector. Use a different value
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

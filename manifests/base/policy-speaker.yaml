@@ -33,10 +33,10 @@ spec:
   validations:
     - expression: variables.node != ''
       message: >-
-        the token of this speaker names no node; speakers need a token that is bound to their pod, and
-        an API server with the feature gate ServiceAccountTokenPodNodeInfo, which is on by default
+        this speaker's ServiceAccount token does not contain a node name. Use a token that is bound to the pod, and
+        enable the API server's feature gate ServiceAccountTokenPodNodeInfo, which is on by default
     - expression: variables.name.startsWith('speaker-') || variables.name.startsWith('vip-') || variables.name == 'roster'
-      message: speakers write only heartbeats (speaker-NODE), holder Leases (vip-NAME) and the roster
+      message: speakers may only write the Leases named speaker-NODE, vip-NAME and roster
     # A speaker renews the heartbeat of its own node. To revoke another's it empties that, and signs.
     - expression: |-
         !variables.name.startsWith('speaker-')
@@ -46,13 +46,15 @@ spec:
               && 'fairlead.dev/revoked-by' in variables.annotations
               && variables.annotations['fairlead.dev/revoked-by'] == variables.node)
       messageExpression: >-
-        'the speaker of node ' + variables.node + ' may revoke heartbeat ' + variables.name
-        + ' in its own name, and neither renew, create nor delete it'
+        'the speaker on node ' + variables.node + ' may not renew, create or delete Lease ' + variables.name
+        + ' for another node. It may only mark that speaker as failed, with fairlead.dev/revoked-by set to its own node'
     - expression: |-
         variables.name.startsWith('speaker-') || request.operation == 'DELETE'
         || ('fairlead.dev/written-by' in variables.annotations
             && variables.annotations['fairlead.dev/written-by'].startsWith(variables.node + '/'))
-      messageExpression: "'the speaker of node ' + variables.node + ' must sign Lease ' + variables.name + ' with its own name'"
+      messageExpression: >-
+        'the speaker on node ' + variables.node + ' must identify itself in the annotation fairlead.dev/written-by of Lease '
+        + variables.name
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -88,7 +90,7 @@ spec:
     - expression: >-
         has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
         && request.userInfo.extra['authentication.kubernetes.io/node-name'][0] == oldObject.spec.node
-      message: a speaker answers only NodeQueries for the node in its token
+      message: a speaker may only answer NodeQueries for its own node
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

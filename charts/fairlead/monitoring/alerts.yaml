@@ -7,8 +7,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: No speaker answers Prometheus
-          description: "If the speakers are really down, no VIP answers. See kubectl get pods in the namespace of Fairlead."
+          summary: "Prometheus cannot scrape any Fairlead speaker"
+          description: "If the speakers are down, all VIPs are unreachable. Check the pods of DaemonSet fairlead-speaker. If they are running, check the Prometheus scrape configuration."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnospeakers"
       - alert: FairleadVIPWithoutHolder
         # NoLocalPod is a Service with externalTrafficPolicy Local and without a pod, which its owner may want.
@@ -22,15 +22,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node announces {{ if $labels.service_name }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }}"
-          description: "Clients get no answer. kubectl fairlead why {{ if $labels.service_name }}{{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} names the reason."
+          description: "Clients cannot reach the address. To see the reason, run: kubectl fairlead why {{ if $labels.service_name }}{{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }}"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadvipwithoutholder"
       - alert: FairleadNoBGPPeer
         expr: count(max by (vip) (fairlead_vip_without_holder{reason="NoBGPPeer"})) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Fairlead announces no route, because no node has a BGPPeer
-          description: "Clients reach no VIP by BGP, unless another program announces the pools. Restore the BGPPeer. If a program such as Calico announces them, add no BGPPeer, and list this alert in the chart's monitoring.disabledAlerts."
+          summary: "Fairlead is not announcing any BGP routes, because no node has a BGPPeer"
+          description: "VIPs in BGP mode are unreachable, unless another program announces the pools. Create or restore the BGPPeer. If a program such as Calico announces the pools, add this alert to the chart's monitoring.disabledAlerts instead."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobgppeer"
       - alert: FairleadConnectionsUnanswered
         # Older speakers name no Service, and confirm nothing by a probe.
@@ -38,8 +38,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Service {{ $labels.service_namespace }}/{{ $labels.service_name }} has a port at which no backend answers"
-          description: "Clients keep trying, and fail. kubectl fairlead test {{ $labels.service_namespace }}/{{ $labels.service_name }} looks for the cause."
+          summary: "No backend is responding on a port of Service {{ $labels.service_namespace }}/{{ $labels.service_name }}"
+          description: "All client connections to that port fail. To find the cause, run: kubectl fairlead test {{ $labels.service_namespace }}/{{ $labels.service_name }}"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadconnectionsunanswered"
       - alert: FairleadSomeConnectionsUnanswered
         expr: |-
@@ -50,31 +50,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some connections to {{ if $labels.service_name }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} get no answer"
-          description: "Some clients wait or are refused. kubectl fairlead why {{ if $labels.service_name }}{{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }} names the pods or the node."
+          description: "Some client connections time out or are refused. To see which pods or nodes are affected, run: kubectl fairlead why {{ if $labels.service_name }}{{ $labels.service_namespace }}/{{ $labels.service_name }}{{ else }}{{ $labels.vip }}{{ end }}"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsomeconnectionsunanswered"
       - alert: FairleadBackendEjected
         expr: max by (service_namespace, service_name) (fairlead_speaker_backends_ejected) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} accepts no connection"
-          description: "The other backends serve the clients of the Service. kubectl fairlead why {{ $labels.service_namespace }}/{{ $labels.service_name }} names it."
+          summary: "A backend of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} was ejected because it does not accept connections"
+          description: "The remaining backends handle all clients. To see which backend was ejected, run: kubectl fairlead why {{ $labels.service_namespace }}/{{ $labels.service_name }}"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadbackendejected"
       - alert: FairleadNoLeader
         expr: (max(fairlead_controller_leader) or vector(0)) < 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: No controller works
-          description: "Services that have addresses go on answering, and new Services get none. See the controllers' logs."
+          summary: "No Fairlead controller is the leader"
+          description: "New Services do not get an address, but existing Services keep working. Check the pods and logs of Deployment fairlead-controller."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnoleader"
       - alert: FairleadServicesWait
         expr: max(fairlead_controller_waiting_services) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} Services or reservations wait for an address"
-          description: "Clients cannot reach these Services yet. The condition fairlead.dev/Allocated of each Service says why."
+          summary: "{{ $value }} Services or reservations are waiting for an IP address"
+          description: "Clients cannot reach these Services yet. For the reason, check the condition fairlead.dev/Allocated in the status of each pending Service."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadserviceswait"
       - alert: FairleadPoolNearlyFull
         expr: |-
@@ -83,16 +83,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Less than a tenth of the {{ $labels.family }} addresses of VIPPool {{ $labels.pool }} is free"
-          description: "Clients notice nothing, but a full pool gives new Services no address. Add a range to the pool, or delete Services that do not need their addresses any more."
+          summary: "VIPPool {{ $labels.pool }} has less than 10% of its {{ $labels.family }} addresses left"
+          description: "Clients are not affected, but new Services will not get an address once the pool is full. Add a range to spec.addresses of the pool, or delete LoadBalancer Services that are no longer needed."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadpoolnearlyfull"
       - alert: FairleadAddressConflict
         expr: fairlead_speaker_address_conflicts > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A host outside the cluster uses {{ $value }} VIPs"
-          description: "Some clients reach that host instead of their Service. The condition AddressConflict of the VIPs names its MAC address."
+          summary: "{{ $value }} VIPs have an IP address conflict with a host outside the cluster"
+          description: "Some clients reach the other host instead of the Service. Remove the address from that host. Its MAC address is in the condition AddressConflict of the VIP."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadaddressconflict"
       - alert: FairleadNoBackends
         # Failed checks may be wrong, and unanswered pods only busy, but both together are an outage.
@@ -109,7 +109,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ if $labels.instance }}A port on {{ or $labels.node $labels.instance }} has too few healthy backends{{ else }}Service {{ $labels.service_namespace }}/{{ $labels.service_name }} has too few healthy backends{{ end }}"
-          description: "Clients fail, or Fairlead cannot see whether they do. The events of its VIP name the ports and the failed checks."
+          description: "Client connections are failing, or may be failing where Fairlead cannot observe them. Check the events of the VIP for the affected ports and the failed health checks."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobackends"
       - alert: FairleadHealthChecksFail
         expr: |-
@@ -121,7 +121,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Too few backends of Service {{ $labels.service_namespace }}/{{ $labels.service_name }} pass their health check"
-          description: "Connections go to all backends, or to the last resort. The events of its VIP name the failed checks."
+          description: "Connections are sent to all backends, including unhealthy ones, or to the last-resort backend if one is configured. Check the events of the VIP for the failed health checks."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadhealthchecksfail"
       - alert: FairleadServiceHasNoBackends
         # Only a warning, because the owner of a Service may have scaled it to zero.
@@ -132,7 +132,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Service {{ $labels.service_namespace }}/{{ $labels.service_name }} has a port without a ready backend"
-          description: "Clients get no answer. kubectl fairlead test names the reason."
+          description: "Clients cannot connect to that port. Check the pods of the Service. To find the cause, run: kubectl fairlead test {{ $labels.service_namespace }}/{{ $labels.service_name }}"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadservicehasnobackends"
       - alert: FairleadNoBGPSession
         expr: |-
@@ -141,24 +141,24 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ or $labels.node $labels.instance }} has no BGP session"
-          description: "The node gets no connections for VIPs by BGP. See kubectl get bgppeers.fairlead.dev for the reason."
+          summary: "{{ or $labels.node $labels.instance }} has no established BGP session"
+          description: "The node does not receive traffic for VIPs in BGP mode. To see the reason, run: kubectl get bgppeers.fairlead.dev"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnobgpsession"
       - alert: FairleadNoRelay
         expr: fairlead_relay_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ or $labels.node $labels.instance }} has no relay for the PROXY protocol"
-          description: "Ports with a header take no connections through this node. See kubectl fairlead status."
+          summary: "The PROXY protocol relay is not running on {{ or $labels.node $labels.instance }}"
+          description: "Ports that use the PROXY protocol do not accept connections through this node. Check the pod of DaemonSet fairlead-relay on the node, or run: kubectl fairlead status"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnorelay"
       - alert: FairleadRelayIsFull
         expr: sum by (instance, node, pod) (increase(fairlead_relay_failed_connections_total{reason!="backend"}[10m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The relay of {{ or $labels.node $labels.instance }} resets connections for lack of room"
-          description: "Some clients of ports with the PROXY protocol get a reset. The metric names the Service. Raise --max-connections of the relay, and its memory."
+          summary: "The PROXY protocol relay on {{ or $labels.node $labels.instance }} is at its limit and is resetting connections"
+          description: "Some connections to ports that use the PROXY protocol are reset. Raise the relay's --max-connections and its memory limit. The metric fairlead_relay_failed_connections_total shows which Service is affected."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadrelayisfull"
       - alert: FairleadDatapathFails
         # One Service can cause refusals on every node, so they have the next alert. Older speakers do not count them.
@@ -168,16 +168,16 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The speaker of {{ or $labels.node $labels.instance }} cannot program its node"
-          description: "Clients of the VIPs on this node may get no answer. The speaker's log and the events of VIPs say what the kernel refuses."
+          summary: "The speaker on {{ or $labels.node $labels.instance }} cannot apply its network configuration"
+          description: "VIPs on this node may be unreachable. Check the speaker's log and the events of the VIPs for the kernel's error."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleaddatapathfails"
       - alert: FairleadKernelRefusesVIPs
         expr: count(increase(fairlead_speaker_reconcile_refusals_total[10m]) > 0)
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The kernels of {{ $value }} nodes refuse some VIPs"
-          description: "Clients of these VIPs fail if no other node can take them. The nodes may lack the module of a scheduler. The events of the VIPs say what is refused."
+          summary: "The kernel rejects the configuration of some VIPs on {{ $value }} nodes"
+          description: "These VIPs are unreachable if no other node can take them over. Check the events of the VIPs for the kernel's error. A common cause is a missing kernel module for the IPVS scheduler."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadkernelrefusesvips"
       - alert: FairleadSignsOfLifeBlocked
         # One closed node makes all others miss it, so there is one alert for the cluster.
@@ -185,8 +185,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} speakers get no peer keepalives from some living speakers"
-          description: "A failover takes seconds longer. Open UDP port 7475 between the nodes that kubectl fairlead status names."
+          summary: "{{ $value }} speakers are not receiving keepalives from other running speakers"
+          description: "A failover takes several seconds longer. Open UDP port 7475 between the nodes. To see which nodes are affected, run: kubectl fairlead status"
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsignsoflifeblocked"
       - alert: FairleadNodeDoesNotAnswer
         # Kubernetes gives a node without power up within a minute, and then the series ends.
@@ -194,16 +194,16 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.dead_node }} does not answer the pings of {{ $value }} speakers, and Kubernetes has not given it up"
-          description: "The backends on this node get no new connections. Look at the network between the nodes, and at their firewalls."
+          summary: "Node {{ $labels.dead_node }} does not respond to pings from {{ $value }} speakers, but Kubernetes has not marked it as down"
+          description: "Backends on this node do not receive new connections. Check the network and the firewalls between the nodes."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnodedoesnotanswer"
       - alert: FairleadNodeIsChanged
         expr: sum by (instance, node, pod, layer) (increase(fairlead_speaker_repairs_total[10m])) > 5
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Another program undoes the {{ $labels.layer }} settings of {{ or $labels.node $labels.instance }} again and again"
-          description: "Connections may fail until the speaker has repaired each change. The events Repaired of the Node say who may do so."
+          summary: "Another program keeps overwriting Fairlead's {{ $labels.layer }} settings on {{ or $labels.node $labels.instance }}"
+          description: "Connections may fail until the speaker repairs each change. Check the Repaired events of the Node for the likely program."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadnodeischanged"
       - alert: FairleadConntrackNearlyFull
         expr: fairlead_speaker_conntrack_entries / fairlead_speaker_conntrack_limit > 0.8
@@ -211,15 +211,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The conntrack table of {{ or $labels.node $labels.instance }} is {{ $value | humanizePercentage }} full"
-          description: "A full table drops new connections. Raise net.netfilter.nf_conntrack_max (kube-proxy: --conntrack-max-per-core)."
+          description: "When the table is full, the node drops new connections. Raise the sysctl net.netfilter.nf_conntrack_max. If kube-proxy manages it, raise --conntrack-max-per-core instead."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadconntracknearlyfull"
       - alert: FairleadIPVSTableIsLarge
         expr: fairlead_speaker_ipvs_memory_ratio > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "IPVS connections take {{ $value | humanizePercentage }} of the memory of {{ or $labels.node $labels.instance }}"
-          description: "Clients notice nothing until the node runs out of memory. The table has no limit. If most connections are active, many may be abandoned: lower --tcp-idle-timeout."
+          summary: "The IPVS connection table uses {{ $value | humanizePercentage }} of the memory on {{ or $labels.node $labels.instance }}"
+          description: "Clients are not affected unless the node runs out of memory. The table has no size limit. If most entries are active, many may be abandoned connections, so lower the speaker's --tcp-idle-timeout."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadipvstableislarge"
       - alert: FairleadSNATFails
         # Two packets that race for one entry count, too, so a few failures are normal.
@@ -227,6 +227,6 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ or $labels.node $labels.instance }} drops new connections, probably because SNAT finds no free source port"
-          description: "Some new connections wait a second or longer, or fail. Add backends to the busiest Service (kubectl fairlead top), or use forwarding Transparent."
+          summary: "{{ or $labels.node $labels.instance }} is dropping new connections, probably because SNAT has run out of source ports"
+          description: "Some new connections are delayed by a second or more, or fail. Add backends to the busiest Service (see kubectl fairlead top), or set spec.forwarding of its VIPPool to Transparent."
           runbook_url: "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md#fairleadsnatfails"

@@ -90,7 +90,7 @@
 {{- range $kind, $rules := .values.affinity -}}{{- $_ := set $pod "affinity" (set ($pod.affinity | default dict) $kind $rules) -}}{{- end -}}
 {{- range $key, $text := .values.podLabels -}}
   {{- if ne (dig $key $text $metadata.labels) $text -}}
-    {{- fail (printf "%s.podLabels sets %s to %q, but Fairlead finds its pods by that label: remove it" $container.name $key $text) -}}
+    {{- fail (printf "%s.podLabels sets %s to %q, but Fairlead uses that label to select its pods. Remove it from podLabels" $container.name $key $text) -}}
   {{- end -}}
   {{- $_ := set $metadata.labels $key $text -}}
 {{- end -}}

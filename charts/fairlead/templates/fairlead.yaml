@@ -1,6 +1,6 @@
 {{- /* The objects are those of the manifests, with what the values change. */ -}}
 {{- if hasPrefix "registry.invalid/" (include "fairlead.image" .) }}
-{{- fail "image is a placeholder. Build one (make image), push it where your nodes can pull it, and pass --set image=REGISTRY/fairlead:TAG" }}
+{{- fail "image is a placeholder. Build the image with make image, push it to a registry that your nodes can pull from, and pass --set image=REGISTRY/fairlead:TAG" }}
 {{- end }}
 {{- $directories := list "base" }}
 {{- if .Values.tenantPolicy }}{{ $directories = append $directories "tenants" }}{{ end }}

@@ -22,7 +22,7 @@ spec:
 {{- /* A rule is its first line, and the lines that are indented further. */}}
 {{- $rule := printf "(?m)^ {6}- alert: %s\\r?\\n( {8}.*\\n)*" (regexQuoteMeta .) }}
 {{- if not (regexMatch $rule $alerts) }}
-{{- fail (printf "monitoring.disabledAlerts: there is no alert %q; use a name from monitoring/alerts.yaml of the chart, such as FairleadNoBGPPeer" .) }}
+{{- fail (printf "monitoring.disabledAlerts: there is no alert %q. Use a name from the chart's monitoring/alerts.yaml, such as FairleadNoBGPPeer" .) }}
 {{- end }}
 {{- $alerts = regexReplaceAll $rule $alerts "" }}
 {{- end }}

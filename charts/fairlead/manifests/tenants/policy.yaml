@@ -20,8 +20,8 @@ spec:
   validations:
     - expression: "!has(object.spec.externalIPs) || object.spec.externalIPs.all(ip, ip in variables.before)"
       message: >-
-        spec.externalIPs may take connections to any address, so this cluster refuses them; for an address of a VIPPool use
-        type LoadBalancer and the annotation fairlead.dev/addresses
+        spec.externalIPs is not allowed in this cluster, because it can intercept traffic to any address. To request an
+        address from a VIPPool, use type LoadBalancer and the annotation fairlead.dev/addresses
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -57,8 +57,8 @@ spec:
   validations:
     - expression: authorizer.group(request.resource.group).resource(request.resource.resource).check('update').allowed()
       messageExpression: >-
-        'a Service with ' + request.resource.resource + ' of your own could reach foreign pods; select your pods by spec.selector
-        of the Service, or ask an administrator for the right to update ' + request.resource.resource + ' in all namespaces'
+        'you may not write ' + request.resource.resource + ' manually, because they could point to the pods of other tenants. Set
+        spec.selector of the Service instead, or ask an administrator for permission to update ' + request.resource.resource + ' in all namespaces'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
