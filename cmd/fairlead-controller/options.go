@@ -48,36 +48,34 @@ func (o *options) flags() *pflag.FlagSet {
 	flags.SortFlags = false
 	o.client.AddFlags(flags)
 	flags.StringVar(&o.rules.Class, "load-balancer-class", viprequest.DefaultClass,
-		"spec.loadBalancerClass of the Services to serve")
+		"handle Services that have this spec.loadBalancerClass")
 	flags.BoolVar(&o.rules.Classless, "classless", true,
-		"also serve Services of type LoadBalancer without a spec.loadBalancerClass")
+		"also handle Services of type LoadBalancer that have no spec.loadBalancerClass")
 	flags.BoolVar(&o.rules.Foreign, "foreign-annotations", true,
-		"understand the Service annotations of MetalLB (metallb.io/address-pool, "+
-			"loadBalancerIPs, allow-shared-ip), kube-vip (kube-vip.io/loadbalancerIPs) and Cilium "+
-			"(lbipam.cilium.io/ips, sharing-key, sharing-cross-namespace)")
+		"accept the Service annotations of MetalLB (metallb.io/address-pool, loadBalancerIPs, allow-shared-ip), kube-vip "+
+			"(kube-vip.io/loadbalancerIPs) and Cilium (lbipam.cilium.io/ips, sharing-key, sharing-cross-namespace)")
 	flags.BoolVar(&o.rules.ForeignSharing, "metallb-sharing-across-namespaces", false,
-		"let Services of different namespaces share an address if metallb.io/allow-shared-ip "+
-			"is equal, like MetalLB; by default, only Services of one namespace can share")
+		"allow Services in different namespaces to share an address if they have the same metallb.io/allow-shared-ip value, as "+
+			"MetalLB does. By default, only Services in the same namespace can share an address")
 	flags.StringSliceVar(&o.configMapNames, "vip-configmap", nil,
-		"ConfigMap (namespace/name) that maps addresses to Services: each key is an address, "+
-			"each value names a Service (namespace/service); may be repeated")
+		"ConfigMap (namespace/name) that maps addresses to Services. Each key is an IP address, and each value is a Service "+
+			"(namespace/service). Can be repeated")
 	flags.StringSliceVar(&o.configMapNames, "services-configmap", nil,
-		"the same as --vip-configmap, by the name of the flag in kube-keepalived-vip")
+		"alias of --vip-configmap, for compatibility with kube-keepalived-vip")
 	flags.StringVar(&o.configMapSelector, "vip-configmap-selector", "",
-		"label selector for ConfigMaps in --namespace that map addresses like --vip-configmap")
+		"label selector for ConfigMaps in --namespace that map addresses to Services, in the same format as --vip-configmap")
 	flags.IntVar(&o.workers, "workers", controller.DefaultWorkers,
-		"number of Services that the controller reconciles at once")
+		"number of Services that the controller reconciles concurrently")
 	flags.StringVar(&o.metricsAddress, "metrics-address", ":7474",
-		"host:port of /metrics, /healthz and /readyz")
+		"host:port on which to serve /metrics, /healthz and /readyz")
 	kube.AddPprofFlag(flags, &o.pprofAddress)
 	flags.StringVar(&o.namespace, "namespace", "fairlead-system",
-		"namespace of this program, of its Lease, and of the objects that "+
-			"--vip-configmap-selector selects")
+		"namespace of the controller, its leader election Lease, and the ConfigMaps selected by --vip-configmap-selector")
 	kube.AddRetiredFlags(flags)
 	flags.BoolVar(&o.leaderElect, "leader-elect", true,
-		"elect one replica that works; the other replicas stand by")
+		"enable leader election, so that only one replica is active at a time")
 	flags.StringVar(&o.identity, "leader-election-identity", "",
-		"name of this replica in the Lease; by default the host's name with a random suffix")
+		"identity of this replica in the leader election Lease; if empty, the hostname with a random suffix")
 	kube.AddLogFlags(flags)
 	return flags
 }
@@ -94,7 +92,7 @@ func parse(args []string) (*options, error) {
 		return nil, errVersion
 	}
 	if flags.NArg() > 0 {
-		return nil, fmt.Errorf("unexpected argument %q: everything is set by flags, see --help",
+		return nil, fmt.Errorf("unexpected argument %q: the controller only accepts flags, see --help",
 			flags.Arg(0))
 	}
 	if err := o.defaults(); err != nil {
@@ -122,14 +120,14 @@ func (o *options) validate() error {
 	problems := validation.IsQualifiedName(o.rules.Class)
 	switch {
 	case len(problems) > 0:
-		return fmt.Errorf("--load-balancer-class=%q: %s; write for example %s", o.rules.Class,
+		return fmt.Errorf("invalid --load-balancer-class=%q: %s. A valid example is %s", o.rules.Class,
 			strings.Join(problems, "; "), viprequest.DefaultClass)
 	case o.workers < 1:
-		return fmt.Errorf("--workers=%d: must be at least 1, for example %d", o.workers,
+		return fmt.Errorf("invalid --workers=%d: must be at least 1, for example %d", o.workers,
 			controller.DefaultWorkers)
 	case o.leaderElect && o.namespace == "":
-		return errors.New("--namespace is empty: name the namespace of this pod, or pass " +
-			"--leader-elect=false for a single replica")
+		return errors.New("--namespace is empty. Set it to the namespace of this pod, or pass --leader-elect=false if you run a " +
+			"single replica")
 	}
 	return o.client.Validate()
 }
@@ -140,8 +138,7 @@ func (o *options) readConfigMaps() error {
 		namespace, name, ok := strings.Cut(text, "/")
 		if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
 			len(validation.IsDNS1123Subdomain(name)) > 0 {
-			return fmt.Errorf("--vip-configmap=%q: write namespace/name, for example "+
-				"fairlead-system/fairlead-vips", text)
+			return fmt.Errorf("invalid --vip-configmap=%q: must be namespace/name, for example fairlead-system/fairlead-vips", text)
 		}
 		o.configMaps = append(o.configMaps, controller.ConfigMapSource{Namespace: namespace,
 			Name: name})
@@ -151,12 +148,11 @@ func (o *options) readConfigMaps() error {
 	}
 	selector, err := labels.Parse(o.configMapSelector)
 	if err != nil {
-		return fmt.Errorf("--vip-configmap-selector=%q: %w; write for example %s=true",
+		return fmt.Errorf("invalid --vip-configmap-selector=%q: %w. A valid example is %s=true",
 			o.configMapSelector, err, labelMaps)
 	}
 	if o.namespace == "" {
-		return errors.New("--vip-configmap-selector looks in --namespace, which is empty: name " +
-			"the namespace of the ConfigMaps")
+		return errors.New("--vip-configmap-selector requires --namespace. Set --namespace to the namespace of the ConfigMaps")
 	}
 	o.configMaps = append(o.configMaps, controller.ConfigMapSource{Namespace: o.namespace,
 		Selector: selector})

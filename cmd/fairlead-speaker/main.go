@@ -20,7 +20,7 @@ func command() *cobra.Command {
 	var config agent.Flags
 	root := &cobra.Command{
 		Use:           "fairlead-speaker",
-		Short:         "Holds, announces and balances virtual IPs on this node",
+		Short:         "Announces virtual IPs from this node, and balances their connections across the backends",
 		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -42,8 +42,8 @@ func prepareCommand() *cobra.Command {
 	var config setup.Node
 	command := &cobra.Command{
 		Use: "prepare",
-		Short: "Prepares this node with privileges that the speaker lacks: loads kernel modules, " +
-			"creates the isolated namespace",
+		Short: "Loads kernel modules and creates the network namespace for --placement=isolated. Needs more privileges than the " +
+			"speaker",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := config.Validate(); err != nil {
@@ -62,8 +62,8 @@ func checkCommand() *cobra.Command {
 	client := kube.ClientConfig{UserAgent: "fairlead-speaker"}
 	command := &cobra.Command{
 		Use: "check",
-		Short: "Prints a table of this node's requirements; changes nothing, and exits with status 1 if " +
-			"one of them needs your action",
+		Short: "Checks whether this node meets Fairlead's requirements, without changing anything. Exits with status 1 if an item " +
+			"needs your action",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := config.Validate(); err != nil {
@@ -84,8 +84,8 @@ func cleanupCommand() *cobra.Command {
 	var config setup.Node
 	command := &cobra.Command{
 		Use: "cleanup",
-		Short: "Removes all state of speakers from this node, in both placements: VIPs, IPVS services, " +
-			"nftables tables and the datapath's namespace; restores sysctls. Refuses while a speaker runs on the node",
+		Short: "Removes everything that speakers have set up on this node (VIPs, IPVS services, nftables tables and the isolated " +
+			"network namespace), and restores sysctls. Fails if a speaker is running on the node",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := config.Validate(); err != nil {

@@ -58,7 +58,7 @@ func exactArgs(count int) cobra.PositionalArgs {
 			return nil
 		}
 		example, _, _ := strings.Cut(strings.TrimSpace(cmd.Example), "\n")
-		return fmt.Errorf("write %s, for example: %s", cmd.Use, example)
+		return fmt.Errorf("wrong number of arguments. The usage is \"%s\", for example: %s", cmd.Use, example)
 	}
 }
 
@@ -71,7 +71,7 @@ func addAllNamespacesFlag(cmd *cobra.Command, all *bool, usage string) {
 			return otherwise(cmd, args)
 		}
 		if len(args) > 0 {
-			return fmt.Errorf("--all-namespaces takes no name: leave out either the flag or %q", args[0])
+			return fmt.Errorf("--all-namespaces cannot be used with a name. Remove either the flag or %q", args[0])
 		}
 		return nil
 	}

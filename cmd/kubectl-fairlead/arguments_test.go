@@ -18,7 +18,7 @@ func TestHabitsOfKubectl(t *testing.T) {
 		"plugin why vip.fairlead.dev/192.0.2.10": "192.0.2.10 is announced",
 		"plugin why services/web":                "Service services/web has no VIP",
 		"plugin why -A":                          "2001:db8::10 is announced",
-		"plugin top -A web":                      "takes no name",
+		"plugin top -A web":                      "cannot be used with a name",
 		"plugin status -A":                       "shop/poor",
 		"plugin version":                         "Speakers:    unknown (3)",
 		"plugin version --client -o json":        `"plugin":`,

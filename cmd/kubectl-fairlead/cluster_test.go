@@ -196,7 +196,7 @@ func TestWhy(t *testing.T) {
 		{name: "Leases are forbidden", args: []string{"192.0.2.10"}, change: forbidden("leases"),
 			parts: []string{
 				"192.0.2.10 is announced", "Not read:   leases",
-				"the holder is taken from the VIP's status",
+				"The holder is taken from the VIP's status",
 			}},
 		{
 			name: "Nodes are forbidden", args: []string{"192.0.2.10"}, change: forbidden("nodes"),
@@ -215,11 +215,11 @@ func TestWhy(t *testing.T) {
 			parts: []string{"set --system-namespace"}},
 		{
 			name: "missing VIP", args: []string{"192.0.2.99"}, status: statusError,
-			failed: "there is no VIP 192.0.2.99",
+			failed: "VIP 192.0.2.99 was not found",
 		},
 		{
 			name: "missing Service", args: []string{"shop/wep"}, status: statusError,
-			failed: "no Service shop/wep",
+			failed: "Service shop/wep was found",
 		},
 		{
 			name: "Service without a VIP", args: []string{"shop/poor"}, status: statusUnhealthy,
@@ -386,7 +386,7 @@ func TestRebalance(t *testing.T) {
 	}
 	out, _, err = f.run(t, "rebalance")
 	if !strings.Contains(out,
-		"Node n2 gets no VIPs: node ") || !strings.Contains(out, " revoked its speaker") {
+		"No VIPs will be moved to node n2: ") || !strings.Contains(out, " revoked its speaker") {
 		t.Errorf("with a revoked speaker: %q, %v", out, err)
 	}
 	_, status, err = f.run(t, "rebalance", "--pool", "none")

@@ -18,36 +18,35 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-const convertLong = `Reads resources of other load balancers and writes Fairlead resources for
-kubectl apply.
+const convertLong = `Converts the resources of another load balancer to Fairlead resources, and prints
+them for kubectl apply. The command does not change the cluster.
 
-The command reads the given files, or standard input if there are none or for "-".
-Files contain YAML documents or JSON values, each an object or a list, as written by
-kubectl get -o yaml, and have 16 MiB at most. The command changes nothing.
-It converts
+It reads the given files, or standard input if there are no files or the file is "-".
+Each file can be up to 16 MiB of YAML or JSON, with objects or lists as printed by
+kubectl get -o yaml.
 
+Supported resources:
   MetalLB                  IPAddressPool, L2Advertisement, BGPAdvertisement, BGPPeer, Community,
-                           AddressPool, the ConfigMap before v0.13
-  kube-vip                 the ConfigMap kubevip of the cloud provider, the DaemonSet or Pod
+                           AddressPool, and the ConfigMap used before v0.13
+  kube-vip                 the cloud provider's ConfigMap kubevip, and the DaemonSet or Pod
   Cilium                   CiliumLoadBalancerIPPool, CiliumL2AnnouncementPolicy, CiliumBGP…
   PureLB                   ServiceGroup, LBNodeAgent
   inwinSTACK ipam          Pool, IP
-  kube-keepalived-vip      the ConfigMap of addresses and Services
+  kube-keepalived-vip      the ConfigMap that maps addresses to Services
 
 Pools become VIPPools, routers become BGPPeers, reserved addresses become VIPs, and
-addresses with Services become the ConfigMap fairlead-system/fairlead-vips. Convert all
-resources of a load balancer together, because an L2Advertisement contains settings of
-pools.
+address-to-Service mappings become the ConfigMap fairlead-system/fairlead-vips. Convert all
+resources of a load balancer in one run, because resources such as L2Advertisement contain
+settings for the pools.
 
-If the kubeconfig names a cluster, the command warns of what would keep the pools from
-working there. For each present Service it says whether the Service keeps its address and
-its answers, and what to set. Beside kube-proxy in ipvs mode the
-pools get forwarding ServiceProxy. With --kubeconfig=/dev/null it reads no cluster.
+If your kubeconfig points to a cluster, the command warns about anything that would stop the
+pools from working there. For each existing Service, it reports whether the Service will keep
+its address and stay reachable, and what you need to set. If kube-proxy runs in ipvs mode, the
+pools get spec.forwarding: ServiceProxy. Use --kubeconfig=/dev/null to skip the cluster checks.
 
-Every field that is not converted, and every setting that needs your attention, is
-listed on standard error with object, field, value and remedy. Passwords are not shown.
-The exit status is 1, and nothing is written, if an input is invalid or contains nothing
-to convert.`
+Fields that are not converted and settings that need your attention are listed on standard
+error, with the object, field, value and fix. Passwords are not shown.
+If an input is invalid or has nothing to convert, nothing is printed and the exit status is 1.`
 
 const convertExample = `  # Show the result and the settings that need your attention
   kubectl get ipaddresspools.metallb.io,l2advertisements.metallb.io -A -o yaml | kubectl fairlead convert
@@ -103,11 +102,11 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	}
 	if result.Empty() {
 		names := model.Map(inputs, func(input convert.Input) string { return input.Name })
-		return fmt.Errorf("nothing to convert in %s: kubectl fairlead convert --help lists the "+
-			"supported resources", strings.Join(names, ", "))
+		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
+			"--help", strings.Join(names, ", "))
 	}
 	if err := fitToCluster(cmd, conn, result.Pools); err != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "The pools are not checked against the cluster:", printable.Line(err.Error()))
+		fmt.Fprintln(cmd.ErrOrStderr(), "The pools were not checked against the cluster:", printable.Line(err.Error()))
 	}
 	text, err := result.YAML()
 	if err != nil {
@@ -135,11 +134,12 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 		// Such a pool comes from a load balancer that left all balancing to kube-proxy.
 		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.SharesIPVS() {
 			pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
-			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: spec.forwarding is ServiceProxy, because kube-proxy runs in ipvs mode\n", pool.Name)
+			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: spec.forwarding was set to ServiceProxy, because kube-proxy runs in ipvs "+
+				"mode\n", pool.Name)
 		}
 		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.CiliumReplacesKubeProxy() {
-			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: with spec.internalTraffic ServiceProxy, Cilium goes on balancing outside "+
-				"clients, too: remove the field if you want Fairlead's health checks and schedulers\n", pool.Name)
+			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: with spec.internalTraffic set to ServiceProxy, Cilium also keeps balancing "+
+				"external clients. Remove the field if you want to use Fairlead's health checks and schedulers\n", pool.Name)
 		}
 		pools = append(pools, pool)
 	}
@@ -150,8 +150,8 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 	}
 	printForecast(cmd, reader, pools)
 	if len(cluster.Speakers()) == 0 {
-		return fmt.Errorf("no speaker runs in namespace %s, so the nodes' networks and kube-proxy's mode are unknown: "+
-			"install Fairlead without a pool, and convert again", conn.systemNamespace)
+		return fmt.Errorf("no speaker is running in namespace %s, so the node subnets and kube-proxy's mode are unknown. Install "+
+			"Fairlead without a pool, then run convert again", conn.systemNamespace)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func printForecast(cmd *cobra.Command, reader *collect.Reader, pools []*v1alpha1
 	}
 	lines, err := reader.ForecastMigration(cmd.Context(), pools)
 	if err != nil {
-		lines = []string{"The present Services are not checked: " + err.Error()}
+		lines = []string{"The existing Services were not checked: " + err.Error()}
 	}
 	for _, line := range lines {
 		fmt.Fprintln(cmd.ErrOrStderr(), printable.Line(line))
@@ -186,7 +186,7 @@ func readInput(in io.Reader, file string) (convert.Input, error) {
 	}
 	if len(text) == 0 && file == "-" {
 		return convert.Input{},
-			errors.New("standard input is empty: pipe kubectl get -o yaml into it, or name files")
+			errors.New("standard input is empty. Pipe the output of kubectl get -o yaml into this command, or specify files")
 	}
 	return convert.Input{Name: name, YAML: text}, nil
 }

@@ -48,11 +48,11 @@ func TestConvertLooksAtTheCluster(t *testing.T) {
 		proxied bool
 	}{
 		"no cluster":      {&connection{}, "not checked against the cluster: read the kubeconfig", false},
-		"no speaker":      {oneNode(nil, ""), "install Fairlead without a pool", false},
+		"no speaker":      {oneNode(nil, ""), "Install Fairlead without a pool", false},
 		"Talos":           {oneNode(map[string]string{corev1.LabelNodeExcludeBalancers: ""}, ""), "machine.nodeLabels", false},
 		"another network": {oneNode(nil, `{"interfaces":{"eth0":["10.0.0.0/24"]}}`), "lan: no node can serve", false},
 		"ipvs mode":       {oneNode(nil, `{"proxyUsesIPVS":true,`+onLAN+`}`), "because kube-proxy runs in ipvs mode", true},
-		"Cilium":          {oneNode(nil, `{"cilium":{"replacesKubeProxy":true},`+onLAN+`}`), "Cilium goes on balancing", false},
+		"Cilium":          {oneNode(nil, `{"cilium":{"replacesKubeProxy":true},`+onLAN+`}`), "Cilium also keeps balancing", false},
 		"isolated":        {oneNode(nil, `{"proxyUsesIPVS":true,"isolated":true,`+onLAN+`}`), "", false},
 	} {
 		cmd := command(test.conn)

@@ -68,7 +68,7 @@ func run() int {
 func command(conn *connection) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "kubectl-fairlead",
-		Short:         "Explains and moves VIPs of Fairlead, the load balancer of this cluster",
+		Short:         "Inspects, tests and moves the virtual IPs (VIPs) of the Fairlead load balancer",
 		Version:       version.String(),
 		Annotations:   map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl fairlead"},
 		SilenceUsage:  true,

@@ -14,19 +14,20 @@ import (
 )
 
 // connectionsInAMove is a paragraph of the help of move and rebalance.
-const connectionsInAMove = `New connections work throughout. Open connections to pods break with forwarding Masquerade,
-the default, and with ServiceProxy or externalTrafficPolicy Local. They go on with Transparent,
-Direct and Tunnel, if the scheduler is the default, mh, and the backends have not changed since
-they began. For all cases, see docs/operate/planned-moves.md.`
+const connectionsInAMove = `New connections keep working during a move. Open connections to pods break with forwarding
+Masquerade (the default) or ServiceProxy, and with externalTrafficPolicy Local. They survive with
+forwarding Transparent, Direct or Tunnel, provided that the scheduler is mh (the default) and the
+backends have not changed since they were opened. For details, see docs/operate/planned-moves.md.`
 
-const moveLong = `Asks the holder of a VIP to hand it over to another node, and waits
-until that node announces the VIP. For a Service, all VIPs are moved one after the other.
+const moveLong = `Moves a VIP to another node, and waits until that node announces it. If you specify a
+Service, its VIPs are moved one at a time.
 
 ` + connectionsInAMove + `
 
-If the node may not hold the VIP, the command prints the reason and changes nothing.
-The request is the annotation fairlead.dev/move-to of the VIP. The command always removes
-it at the end. The VIP then stays on its node until something else moves it.
+If the node is not eligible to hold the VIP, the command prints the reason and changes nothing.
+
+The command requests the move by setting the annotation fairlead.dev/move-to on the VIP, and
+always removes the annotation afterwards. The VIP is not pinned, so it can move again later.
 
 The exit status is 0 if all VIPs moved, 1 if a VIP did not move, and 2 if the state is
 unknown.`

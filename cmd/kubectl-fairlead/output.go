@@ -16,7 +16,7 @@ func addOutputFlag(cmd *cobra.Command, output *string, usage string) {
 	_ = cmd.RegisterFlagCompletionFunc("output", formats) // it fails only for an unknown flag
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *output != "" && *output != "json" && *output != "yaml" {
-			return fmt.Errorf("--output=%s: must be json or yaml", *output)
+			return fmt.Errorf("invalid --output=%s: must be json or yaml", *output)
 		}
 		return nil
 	}

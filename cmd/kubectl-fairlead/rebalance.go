@@ -10,14 +10,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/move"
 )
 
-const rebalanceLong = `Spreads VIPs evenly over the nodes that may hold them. VIPs do not return on
-their own to a node that was away. The command puts each VIP on one of the nodes that its
-pool prefers most (preferredNodes). Nodes that may hold the same VIPs then differ by at most
-one VIP.
+const rebalanceLong = `Spreads VIPs evenly over the eligible nodes. Use it after a node comes back, because VIPs
+do not move back automatically. Each VIP goes to one of the most preferred nodes of its pool
+(preferredNodes). Afterwards, the VIP counts of nodes that are eligible for the same VIPs differ
+by at most one.
 
-The command prints the moves and then makes them one after the other, like kubectl
-fairlead move. It stops at the first failure. VIPs without a holder and VIPs with the
-annotation fairlead.dev/move-to are not moved.
+The command prints the planned moves and then performs them one at a time, like kubectl
+fairlead move. It stops at the first failure. It skips VIPs that no node holds, and VIPs that
+have the annotation fairlead.dev/move-to.
 
 ` + connectionsInAMove + `
 
@@ -32,8 +32,9 @@ func rebalanceCommand(conn *connection) *cobra.Command {
 		Example: "  kubectl fairlead rebalance --dry-run\n  kubectl fairlead rebalance --pool lan",
 		Args:    cobra.NoArgs,
 	}
-	pool := cmd.Flags().String("pool", "", "move only VIPs of this VIPPool; VIPs of other pools still count")
-	dryRun := cmd.Flags().Bool("dry-run", false, "only print the moves")
+	pool := cmd.Flags().String("pool", "", "move only the VIPs of this VIPPool. VIPs of other pools still count toward each node's "+
+		"total")
+	dryRun := cmd.Flags().Bool("dry-run", false, "print the planned moves without performing them")
 	runWithMover(cmd, conn, func(ctx context.Context, mover *move.Mover, _ []string) error {
 		return runRebalance(ctx, cmd.OutOrStdout(), mover, *pool, *dryRun)
 	})
@@ -46,7 +47,7 @@ func runRebalance(ctx context.Context, out io.Writer, mover *move.Mover, pool st
 		return &exitError{statusUnhealthy, err}
 	}
 	for _, speaker := range mover.Cluster.FailingSpeakers() {
-		fmt.Fprintf(out, "Node %s gets no VIPs: %s.\n", speaker.Node, speaker.Reason)
+		fmt.Fprintf(out, "No VIPs will be moved to node %s: %s.\n", speaker.Node, speaker.Reason)
 	}
 	if len(moves) == 0 {
 		fmt.Fprintln(out, "The VIPs are already spread evenly.")

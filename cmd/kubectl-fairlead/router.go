@@ -15,14 +15,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-const routerLong = `Prints the configuration that a router needs for the sessions with the nodes: a
-neighbour for each node, the addresses that the nodes may announce, and multipath. The
-format is that of FRR, or of BIRD 2. Other routers need the same settings, and graceful
-restart, which many of them have off.
+const routerLong = `Prints the configuration that a router needs for BGP sessions with the nodes: one neighbor
+per node, a filter for the addresses that the nodes may announce, and multipath (ECMP). The
+output is for FRR or BIRD 2. Other routers need the same settings, including graceful restart,
+which is often disabled by default.
 
-The router sends no routes to the nodes, and accepts only addresses of the pools that it
-shall learn. So run the command again after you changed these pools or the nodes, and give
-the result to the router again. Sessions and routes that stay are not interrupted.`
+With this configuration, the router sends no routes to the nodes, and only accepts addresses
+from the pools that are announced to it. After you change those pools or the nodes, run the
+command again and apply the new output. Unchanged sessions and routes are not interrupted.`
 
 const routerExample = `  kubectl fairlead router-config --asn 64513
   kubectl fairlead router-config rack-a --format bird
@@ -39,7 +39,7 @@ func routerCommand(conn *connection) *cobra.Command {
 	var o routerOptions
 	cmd := &cobra.Command{
 		Use:     "router-config [BGPPEER]",
-		Short:   "Prints the configuration that a router needs for VIPs by BGP",
+		Short:   "Prints the BGP configuration that a router needs to accept VIPs from the nodes",
 		Long:    routerLong,
 		Example: routerExample,
 		Args:    cobra.MaximumNArgs(1),
@@ -47,22 +47,22 @@ func routerCommand(conn *connection) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.Uint32Var(&o.ASN, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
-	flags.StringVar((*string)(&o.Format), "format", string(routerconfig.FRR), "frr, or bird for BIRD 2")
-	flags.StringVar(&o.router, "router", "", "address of the router, if the nodes reach their routers in "+
-		"different ways; if empty, the result is for all routers")
-	flags.StringVar(&o.Interface, "interface", "", "interface of the router that leads to the nodes, for "+
-		"sessions between link-local addresses")
-	flags.StringVar(&o.runningFile, "running", "", "file with the router's present configuration, or - for "+
-		"standard input; the result then removes the nodes and prefix lists that are gone")
+	flags.StringVar((*string)(&o.Format), "format", string(routerconfig.FRR), "configuration format: frr, or bird for BIRD 2")
+	flags.StringVar(&o.router, "router", "", "print the configuration for the router with this IP address. Use it if the nodes "+
+		"connect to different routers in different ways; if empty, the output is for all routers")
+	flags.StringVar(&o.Interface, "interface", "", "the router's interface toward the nodes, for sessions between link-local addresses")
+	flags.StringVar(&o.runningFile, "running", "", "file with the router's running configuration, or - for standard input. The "+
+		"output then also removes neighbors and prefix lists that are no longer needed")
 	return cmd
 }
 
 func (o *routerOptions) run(cmd *cobra.Command, reader *collect.Reader, args []string) (err error) {
 	switch {
 	case o.Format != routerconfig.FRR && o.Format != routerconfig.BIRD:
-		return fmt.Errorf("--format %q is not known: write %s or %s", o.Format, routerconfig.FRR, routerconfig.BIRD)
+		return fmt.Errorf("invalid --format %q: must be %s or %s", o.Format, routerconfig.FRR, routerconfig.BIRD)
 	case o.Format == routerconfig.BIRD && o.runningFile != "":
-		return errors.New("--running is only for FRR: leave it out, and replace BIRD's whole file by the result")
+		return errors.New("--running only works with FRR. For BIRD, remove the flag and replace the whole configuration file with " +
+			"the output")
 	}
 	o.Peer = strings.Join(args, "")
 	o.Running, err = readRunning(o.runningFile, cmd.InOrStdin())
@@ -71,7 +71,7 @@ func (o *routerOptions) run(cmd *cobra.Command, reader *collect.Reader, args []s
 	}
 	o.Router, err = netip.ParseAddr(o.router)
 	if err != nil && o.router != "" {
-		return fmt.Errorf("--router %q is not an IP address: write the address of the router", o.router)
+		return fmt.Errorf("invalid --router %q: must be the IP address of the router", o.router)
 	}
 	cluster, err := reader.BGPCluster(cmd.Context())
 	if err != nil {
@@ -106,7 +106,7 @@ func readRunning(name string, in io.Reader) (string, error) {
 	}
 	text, err := io.ReadAll(io.LimitReader(in, maxRunningSize))
 	if err == nil && !strings.Contains("\n"+string(text), "\nrouter bgp ") {
-		err = errors.New("no line begins with router bgp: give the output of show running-config")
+		err = errors.New("the input has no \"router bgp\" line. Pass the output of \"show running-config\"")
 	}
 	if err != nil {
 		return "", fmt.Errorf("--running %s: %w", name, err)

@@ -120,10 +120,10 @@ ip prefix-list fairlead-tor-2-0123abcd seq 5 deny any
 func TestMistakesInRouterConfigHaveRemedies(t *testing.T) {
 	for arg, want := range map[string]string{
 		"other":                   "BGPPeer other was not found",
-		"--router=tor":            `--router "tor" is not an IP address`,
-		"--format=ios":            `--format "ios" is not known: write frr or bird`,
+		"--router=tor":            `invalid --router "tor"`,
+		"--format=ios":            `must be frr or bird`,
 		"--router=10.9.0.2":       "no node peers with router 10.9.0.2",
-		"--running=" + os.DevNull: "give the output of show running-config",
+		"--running=" + os.DevNull: "show running-config",
 	} {
 		if _, _, err := routedCluster(t, "", "").run(t, "router-config", arg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", arg, err, want)

@@ -13,22 +13,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-const statusLong = `Shows on one screen what Fairlead knows about itself: controllers, speakers, versions, pools,
-BGP sessions, peer keepalives, tunnels, and each Service with a problem. Lines with "!" are
-problems, and come first. Notes are no problems: for example, a full pool while no Service waits,
-or a firewall that may admit the VIPs. The command sends no packet to a VIP, so it knows only the
-failures of clients that speakers have seen: kubectl fairlead test tries the path.
+const statusLong = `Shows the health of Fairlead on one screen: controllers, speakers, versions, pools, BGP sessions,
+keepalives between speakers, tunnels, and every Service that has a problem. Problems are marked
+with "!" and listed first. Notes are only for information, for example a full pool that no Service
+is waiting for. The command does not send traffic to VIPs, so it only knows about client failures
+that the speakers have seen. To test connectivity, use kubectl fairlead test.
 
-End an installation or an upgrade with --wait --ignore-services. Problems of Services, such as one
-without pods, are then notes, and only Fairlead's own parts decide the exit status.
+To wait for an installation or upgrade to finish, use --wait --ignore-services. Problems of
+Services, such as missing pods, then count as notes and do not affect the exit status.
 
 The command reads Fairlead's objects, Nodes, Services, Events and EndpointSlices, and the Leases,
-ConfigMaps and workloads of Fairlead's namespace. The roles fairlead-on-call have the permissions.
-If all heartbeats are late, it tries to create a Lease that exists, to learn whether the API server
-refuses writes. That changes nothing.
+ConfigMaps and workloads in Fairlead's namespace. The fairlead-on-call roles grant these permissions.
+If all speaker heartbeats are late, it checks whether the API server rejects writes by trying to
+create a Lease that already exists. This does not change anything.
 
-The exit status is 0 if all is well, 1 after a problem, also if Fairlead is not installed, and 2 if
-the state is unknown.`
+The exit status is 0 if there is no problem, 1 if there is a problem or Fairlead is not installed,
+and 2 if the state is unknown.`
 
 const statusExample = `  kubectl fairlead status
   kubectl fairlead status --wait --ignore-services --timeout 2m
@@ -50,25 +50,25 @@ func statusCommand(conn *connection) *cobra.Command {
 	var o statusOptions
 	cmd := &cobra.Command{
 		Use:     "status",
-		Short:   "Shows whether all parts of Fairlead work, and each Service with a problem",
+		Short:   "Shows the health of Fairlead's components, and every Service that has a problem",
 		Long:    statusLong,
 		Example: statusExample,
 		Args:    cobra.NoArgs,
 		RunE:    conn.withReader(o.run),
 	}
-	addOutputFlag(cmd, &o.output, "json or yaml; empty for text")
-	cmd.Flags().BoolVar(&o.all, "all", false, "shorten no list and no message")
-	cmd.Flags().BoolVar(&o.wait, "wait", false, "look again until all is well, and print the last result")
+	addOutputFlag(cmd, &o.output, "output format: json or yaml; if empty, text")
+	cmd.Flags().BoolVar(&o.all, "all", false, "show complete lists and messages instead of shortening them")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until there is no problem or --timeout expires, then print the result")
 	cmd.Flags().BoolVar(&o.ignoreServices, "ignore-services", false,
-		"judge only Fairlead itself: problems of Services are notes")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long --wait looks again")
-	addAllNamespacesFlag(cmd, new(bool), "judge the Services of all namespaces, as without the flag")
+		"check only Fairlead's own components, and show problems of Services as notes")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long to wait with --wait")
+	addAllNamespacesFlag(cmd, new(bool), "check Services in all namespaces, which is also the default")
 	return cmd
 }
 
 func (o *statusOptions) run(cmd *cobra.Command, reader *collect.Reader, _ []string) error {
 	if o.timeout <= 0 {
-		return fmt.Errorf("--timeout=%s: give a positive time, such as 2m", o.timeout)
+		return fmt.Errorf("invalid --timeout=%s: must be a positive duration, such as 2m", o.timeout)
 	}
 	status, err := o.await(cmd, reader)
 	if err != nil {
@@ -98,7 +98,7 @@ func (o *statusOptions) await(cmd *cobra.Command, reader *collect.Reader) (expla
 		if err != nil {
 			summary = err.Error()
 		} else if i := slices.IndexFunc(status.Parts, func(p explain.Part) bool { return len(p.Problems) > 0 }); i >= 0 {
-			summary += " The first problem: " + status.Parts[i].Problems[0].String()
+			summary += " First problem: " + status.Parts[i].Problems[0].String()
 		}
 		if summary != printed {
 			printed = summary

@@ -32,7 +32,7 @@ func TestStatusWaitsAndTellsByItsExitStatus(t *testing.T) {
 	}{
 		"all is well":         {args: []string{"-o", "json"}, text: `"healthy": true`},
 		"nothing is there":    {"vips", undefined, 1, nil, statusUnhealthy, 0, "Fairlead is not installed"},
-		"a right is missing":  {"pods", forbidden, 9, []string{"--wait"}, statusError, 0, "pods is forbidden: no: the roles"},
+		"a right is missing":  {"pods", forbidden, 9, []string{"--wait"}, statusError, 0, "pods is forbidden: no. The fairlead-on-call roles"},
 		"Fairlead comes late": {"vips", undefined, 2, []string{"--wait"}, 0, 2 * pollInterval, "reports no problem"},
 		"the server is late":  {"services", errors.New("refused"), 1, []string{"--wait"}, 0, pollInterval, "reports no problem"},
 		"Fairlead never comes": {"vips", undefined, 99, []string{"--wait", "--timeout=3s"}, statusUnhealthy,

@@ -9,28 +9,34 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 )
 
-const testLong = `Tests the path to a Service now, for each port and address: 20 connections from this
-machine, and 20 from a node; who answers ARP or NDP, or which routers were sent the
-route; conntrack, the firewall and the tables of the nodes that serve; the tunnels; and
-each backend from these nodes, from the next holder and from its own node.
+const testLong = `Tests connectivity to each address and port of a Service, in less than 10 seconds. It
+opens 20 connections from this machine and 20 from a node, and checks:
+  - which host answers ARP or NDP, or which routers were sent the BGP route
+  - conntrack, the firewall, nftables and IPVS on the nodes that serve the VIP
+  - the tunnels
+  - each backend, from those nodes, from the next holder, and from the backend's own node
 
-A port for HTTP gets whole requests with a large packet, a UDP port gets datagrams, and
-any other TCP port only handshakes. If anything fails, the test tries again while the
-kernels trace the packets.
+HTTP ports are tested with complete requests, some of them large. UDP ports are tested with
+datagrams, and other TCP ports with a handshake only. If anything fails, the test runs again
+with packet tracing enabled on the nodes.
 
-The verdict comes first, with cause and remedy. A step is ok, broken, or untried. It has
-"failed" if another step is the cause, and "warning" if clients get answers in spite of
-it. The last line says how far the proof goes. The command takes less than 10 s.
+The output starts with the result, the cause and the remedy, and ends with what was and was not
+tested. Each step has one of these states:
+  ok        the step works
+  broken    the step causes a problem
+  failed    the step does not work, because another step is broken
+  warning   something is wrong, but clients still get responses
+  untried   the step was not tested
 
-If the VIP is silent, this machine also tries port 7473 of a node that serves. A machine
-that reaches neither, or has no route, proves nothing: its step is untried.
+If the VIP does not respond, this machine also tries port 7473 on a node that serves the VIP.
+If it cannot reach that either, or has no route, the step "this machine" is untried.
 
-The speakers make the tries, and connect only to the Service and its backends. To ask
-them you need the right to create NodeQueries, which ClusterRole fairlead-on-call has. Of many
-nodes that announce an address by BGP, some are asked.
+The speakers run the tests on the nodes, and only connect to the Service and its backends. You
+need permission to create NodeQueries, which ClusterRole fairlead-on-call grants. If many nodes
+announce the address with BGP, only some of them are tested.
 
-The exit status is 0 if no step is broken, 1 if a step is, and 2 if the state is unknown
-or the speakers cannot be asked.`
+The exit status is 0 if no step is broken, 1 if a step is broken, and 2 if the state is unknown
+or the speakers cannot be queried.`
 
 const testExample = `  kubectl fairlead test shop/web
   kubectl fairlead test shop/web --http https://shop.example/healthz
@@ -42,7 +48,7 @@ func testCommand(conn *connection) *cobra.Command {
 	var options collect.TestOptions
 	cmd := &cobra.Command{
 		Use:     "test NAMESPACE/SERVICE|VIP",
-		Short:   "Tests the path to a Service step by step, and names the broken step",
+		Short:   "Tests connectivity to a Service step by step, and shows which step is broken",
 		Long:    testLong,
 		Example: testExample,
 		Args:    exactArgs(1),
@@ -56,11 +62,12 @@ func testCommand(conn *connection) *cobra.Command {
 			return runTest(cmd, conn, args[0], options, output)
 		},
 	}
-	addOutputFlag(cmd, &output, "json or yaml; empty for text")
-	cmd.Flags().BoolVar(&options.NoConnect, "no-connect", false, "do not connect from this machine, because it is no client")
+	addOutputFlag(cmd, &output, "output format: json or yaml; if empty, text")
+	cmd.Flags().BoolVar(&options.NoConnect, "no-connect", false, "do not connect from this machine. Use it if this machine is not "+
+		"supposed to reach the VIP")
 	cmd.Flags().StringVar(&httpPath, "http", "", connectivity.RequestUsage)
 	cmd.Flags().StringSliceVar(&options.Nodes, "nodes", nil,
-		"comma-separated nodes to ask, of those that announce the address by BGP; if empty, some at random")
+		"comma-separated nodes to test, out of those that announce the address with BGP; if empty, a random sample")
 	return cmd
 }
 

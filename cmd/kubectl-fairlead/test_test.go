@@ -172,7 +172,7 @@ func TestTestEndsInTimeAfterASlowStartIfTheAPIServerHangs(t *testing.T) {
 		started := time.Now()
 		_, status, err := f.run(t, "test", "shop/web", "--no-connect")
 		took := f.startup + time.Since(started)
-		if took >= 10*time.Second || status != statusError || !strings.Contains(fmt.Sprint(err), "too busy for a test") {
+		if took >= 10*time.Second || status != statusError || !strings.Contains(fmt.Sprint(err), "too busy") {
 			t.Errorf("status %d after %v, error %v", status, took, err)
 		}
 	})
@@ -218,7 +218,7 @@ func TestTestAsksTheNodesOfPodsWithAnIncompleteEgressPolicy(t *testing.T) {
 		})}.Answer(t.Context(), &kube.Clients{Fairlead: f.fairlead}, "n9")
 		f.startSpeakers(t, connectivity.Answered, "n1", "n2", "n3")
 		out, status, err := f.run(t, "test", "shop/web", "--no-connect")
-		if status != statusUnhealthy || !strings.Contains(out, "node n9 drops the connections of pod app-9") {
+		if status != statusUnhealthy || !strings.Contains(out, "pod app-9") {
 			t.Errorf("status %d, error %v\n%s", status, err, out)
 		}
 	})

@@ -9,15 +9,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 )
 
-const topLong = `Measures the traffic of each port of each Service for 4 seconds, and prints the rates,
-summed over the nodes that serve. The busiest port comes first. IN is from clients, and OUT is to
-clients. With forwarding Direct or Tunnel no node sees the answers, and OUT is "-". NODES got
-the packets of the clients. Ports with forwarding ServiceProxy are not counted.
+const topLong = `Measures the traffic of each Service port for 4 seconds, and prints the rates, summed over
+all nodes. The busiest port is listed first. IN is traffic from clients, OUT is traffic to clients,
+and NODES shows which nodes received the traffic. With forwarding Direct or Tunnel, replies bypass
+the load balancer, so OUT is "-". Ports with forwarding ServiceProxy are not measured.
 
-Without an argument or --namespace, the command shows all Services. It asks the speakers by
-NodeQueries: ClusterRole fairlead-on-call has the right.
+Without an argument or --namespace, the command shows all Services. You need permission to create
+NodeQueries, which ClusterRole fairlead-on-call grants.
 
-The exit status is 0 if all speakers answered, 1 if the sums lack a node, and 2 after an error.`
+The exit status is 0 if all speakers responded, 1 if a node is missing from the totals, and 2 if
+an error occurred.`
 
 const topExample = `  kubectl fairlead top
   kubectl fairlead top shop/web
@@ -37,7 +38,7 @@ func topCommand(conn *connection) *cobra.Command {
 		ValidArgsFunction: conn.complete((*collect.Reader).Subjects),
 		RunE: conn.withReader(func(cmd *cobra.Command, reader *collect.Reader, args []string) error {
 			if timeout < 5*time.Second {
-				return fmt.Errorf("--timeout=%s: give at least 5s, because speakers measure for 4 s", timeout)
+				return fmt.Errorf("invalid --timeout=%s: must be at least 5s, because the speakers measure for 4s", timeout)
 			}
 			namespace := conn.overrides.Context.Namespace
 			if all {
@@ -54,8 +55,8 @@ func topCommand(conn *connection) *cobra.Command {
 			return err
 		}),
 	}
-	addOutputFlag(cmd, &output, "json or yaml; empty for text")
+	addOutputFlag(cmd, &output, "output format: json or yaml; if empty, text")
 	cmd.Flags().DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait for the speakers")
-	addAllNamespacesFlag(cmd, &all, "show all Services, even with --namespace")
+	addAllNamespacesFlag(cmd, &all, "show Services in all namespaces, even if --namespace is set")
 	return cmd
 }

@@ -26,14 +26,14 @@ func versionCommand(conn *connection) *cobra.Command {
 			versions := collect.Versions{Plugin: version.String()}
 			if !onlyClient {
 				if err := readVersions(cmd.Context(), conn, &versions); err != nil {
-					fmt.Fprintln(cmd.ErrOrStderr(), "The versions in the cluster are unknown:", printable.Line(err.Error()))
+					fmt.Fprintln(cmd.ErrOrStderr(), "Cannot read the versions in the cluster:", printable.Line(err.Error()))
 				}
 			}
 			return printResult(cmd.OutOrStdout(), output, versions, func(w io.Writer) error { return writeVersions(w, versions) })
 		},
 	}
-	addOutputFlag(cmd, &output, "json or yaml; empty for text")
-	cmd.Flags().BoolVar(&onlyClient, "client", false, "print only the version of the plugin, and read no cluster")
+	addOutputFlag(cmd, &output, "output format: json or yaml; if empty, text")
+	cmd.Flags().BoolVar(&onlyClient, "client", false, "print only the plugin's version, without contacting the cluster")
 	return cmd
 }
 

@@ -12,23 +12,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
-const whyLong = `Shows whether a VIP is announced, which node holds it and since when, why the VIP
-moved there, which nodes come next if the holder fails, and why other nodes are excluded. The output
-also contains the ports with their forwarding and source ranges, what is known against the holder's
-node and the pool, address conflicts, requested moves, failed or restarting speakers, and recent
-events. The command sends no packet: kubectl fairlead test finds out whether the VIP answers.
-For a Service without an address the command names the reason.
+const whyLong = `Shows whether a VIP is announced, which node holds it, when and why it moved there, which nodes
+would take over, and why other nodes are not eligible. It also shows the ports with their forwarding
+mode and source ranges, known problems of the node and the pool, address conflicts, requested moves,
+failed or restarting speakers, and recent events. If a Service has no address, it shows the reason.
+The command does not send traffic to the VIP. To test connectivity, use kubectl fairlead test.
 
-Give the VIP as an address in any notation, as the name of the VIP or of a reservation,
-or as a Service with all its VIPs. On a shared address, only the given Service counts. The
-command reads VIPs, VIPPools, Nodes, Events, the Service, the speakers' Leases and, for Services
-with externalTrafficPolicy Local, EndpointSlices. For a Service without an address it reads the
-controllers' Deployment and Lease. It uses your own permissions, and fails if you may not list VIPs.
-Other objects that you may not read are listed under "Not read".
+Specify an IP address, the name of a VIP or reservation, or a Service. For a Service, all of its
+VIPs are shown, and other Services that share the address are ignored.
 
-The exit status is 0 if all VIPs are held and healthy, 1 if a VIP is not (for example: no holder
-or route, no ready backend, unanswered connections, an address conflict, a Service without a VIP),
-and 2 if the state is unknown.`
+The command uses your own permissions, and fails if you are not allowed to list VIPs. It also reads
+VIPPools, Nodes, Events, the Service, the speakers' Leases and, for externalTrafficPolicy Local,
+EndpointSlices. For a Service without an address, it reads the controller's Deployment and Lease.
+Objects that you are not allowed to read are listed under "Not read".
+
+The exit status is 0 if all VIPs are announced and healthy, 1 if there is a problem, and 2 if the
+state is unknown. Problems include a VIP that no node announces, no ready backend, unanswered
+connections, an address conflict, and a Service without a VIP.`
 
 const whyExample = `  kubectl fairlead why 192.0.2.10
   kubectl fairlead why 2001:db8::10
@@ -41,7 +41,7 @@ func whyCommand(conn *connection) *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:     "why VIP|NAMESPACE/SERVICE",
-		Short:   "Explains where a VIP is, why, and where it could be",
+		Short:   "Explains which node holds a VIP and why, or why the VIP does not work",
 		Long:    whyLong,
 		Example: whyExample,
 		Args:    exactArgs(1),
@@ -60,7 +60,7 @@ func whyCommand(conn *connection) *cobra.Command {
 			return err
 		}),
 	}
-	addOutputFlag(cmd, &output, "json or yaml; empty for text")
+	addOutputFlag(cmd, &output, "output format: json or yaml; if empty, text")
 	addAllNamespacesFlag(cmd, &all, "explain the VIPs of all Services, without their events")
 	return cmd
 }

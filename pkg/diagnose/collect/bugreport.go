@@ -109,8 +109,8 @@ func (w *reportWriter) addInstallation(ctx context.Context) (pods []corev1.Pod) 
 			}
 		}
 		if len(w.speakers) == 0 {
-			w.archive.AddUnread("speakers", fmt.Errorf("namespace %s has no Lease of a speaker: if Fairlead runs in "+
-				"another namespace, set --system-namespace", system))
+			w.archive.AddUnread("speakers", fmt.Errorf("no speaker Lease was found in namespace %s. If Fairlead runs in a different "+
+				"namespace, set --system-namespace", system))
 		}
 	})
 	return pods
@@ -226,11 +226,11 @@ func (w *reportWriter) addNodes(ctx context.Context) {
 		replies, err := kube.Ask[bugreport.Node](ctx, w.Clients, batch, bugreport.Topic, nil)
 		cancel()
 		if err != nil {
-			w.archive.AddUnread(fmt.Sprintf("the tables and checks of %d nodes", len(batch)), err)
+			w.archive.AddUnread(fmt.Sprintf("the VIP tables and checks of %d nodes", len(batch)), err)
 		}
 		for node, reply := range replies {
 			if reply.Err != nil {
-				w.archive.AddUnread("the table and check of node "+node, reply.Err)
+				w.archive.AddUnread("the VIP table and check of node "+node, reply.Err)
 			}
 			for name, text := range reply.Answer.Files {
 				w.archive.AddText("nodes/"+node+path.Clean("/"+name), text)

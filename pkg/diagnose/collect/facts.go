@@ -44,17 +44,17 @@ func (r *Reader) Facts(ctx context.Context) (explain.Facts, error) {
 	if err != nil {
 		return facts, fmt.Errorf("read VIPs: %w", err)
 	}
-	recordUnread(&facts, r.readNodes(ctx, &facts), "candidates and excluded nodes are not shown")
+	recordUnread(&facts, r.readNodes(ctx, &facts), "Eligible and excluded nodes are not shown")
 	facts.Now = r.Now() // heartbeats must not age while later requests take their time
 	recordUnread(&facts, r.readLeases(ctx, &facts),
-		"the holder is taken from the VIP's status; moves, speakers and other nodes are not shown")
+		"The holder is taken from the VIP's status. Moves, speakers and other nodes are not shown")
 	if facts.Heartbeats != nil && len(facts.Heartbeats) == 0 {
-		facts.Unread = append(facts.Unread, fmt.Sprintf("namespace %s has no Lease of a speaker: "+
-			"if Fairlead runs in another namespace, set --system-namespace", r.SystemNamespace))
+		facts.Unread = append(facts.Unread, fmt.Sprintf("no speaker Lease was found in namespace %s. If Fairlead runs in a different "+
+			"namespace, set --system-namespace", r.SystemNamespace))
 	}
 	if needsSlices {
 		recordUnread(&facts, r.readSlices(ctx, &facts),
-			"other nodes are not shown for Services with externalTrafficPolicy Local")
+			"Other nodes are not shown for Services with externalTrafficPolicy Local")
 	}
 	return facts, nil
 }
@@ -78,7 +78,7 @@ func (r *Reader) Nodes(ctx context.Context) (*explain.Cluster, error) {
 // recordUnread records a failed request, and what the output lacks because of it. It does nothing without an error.
 func recordUnread(facts *explain.Facts, err error, consequence string) {
 	if err != nil {
-		facts.Unread = append(facts.Unread, fmt.Sprintf("%v: %s", err, consequence))
+		facts.Unread = append(facts.Unread, fmt.Sprintf("%v. %s", err, consequence))
 	}
 }
 
@@ -229,10 +229,10 @@ func (r *Reader) readEvents(ctx context.Context, facts *explain.Facts, vips []st
 		list, err := r.Clients.Core.CoreV1().Events(metav1.NamespaceDefault).List(ctx,
 			metav1.ListOptions{FieldSelector: selector})
 		if err != nil {
-			recordUnread(facts, err, "recent events are not shown")
+			recordUnread(facts, err, "Recent events are not shown")
 			return
 		}
 		facts.Events[vip] = list.Items
 	}
-	recordUnread(facts, r.readNodeEvents(ctx, facts), "repairs on the nodes are not shown")
+	recordUnread(facts, r.readNodeEvents(ctx, facts), "Repairs on the nodes are not shown")
 }

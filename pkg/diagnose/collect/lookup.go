@@ -27,7 +27,7 @@ func (r *Reader) FindVIPs(
 	exists := func(name string) ([]string, types.NamespacedName, error) {
 		if !slices.ContainsFunc(facts.VIPs,
 			func(vip *v1alpha1.VIP) bool { return vip.Name == name }) {
-			return nil, service, fmt.Errorf("there is no VIP %s: kubectl get vips.fairlead.dev lists all VIPs", arg)
+			return nil, service, fmt.Errorf("VIP %s was not found. To list all VIPs, run: kubectl get vips.fairlead.dev", arg)
 		}
 		return []string{name}, service, nil
 	}
@@ -89,11 +89,11 @@ func (r *Reader) withoutResource(ctx context.Context, arg string) string {
 func (r *Reader) explainMissingVIP(ctx context.Context, namespace, name string) error {
 	service, err := r.Clients.Core.CoreV1().Services(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("there is no VIP, no reservation and no Service %s/%s: "+
-			"give an address, or a Service as namespace/name", namespace, name)
+		return fmt.Errorf("no VIP, reservation or Service %s/%s was found. Specify an IP address, or a Service as "+
+			"namespace/name", namespace, name)
 	}
 	if err != nil {
-		return fmt.Errorf("look why Service %s/%s has no VIP: %w", namespace, name, err)
+		return fmt.Errorf("cannot determine why Service %s/%s has no VIP: %w", namespace, name, err)
 	}
 	s := statusReader{Reader: r, installation: explain.Installation{Namespace: r.SystemNamespace}}
 	s.recordRead("vippools", s.readPools(ctx, &s.facts))

@@ -18,12 +18,12 @@ func (r *Reader) BGPCluster(ctx context.Context) (routerconfig.Cluster, error) {
 	if err := r.readNodes(ctx, &facts); err != nil {
 		return routerconfig.Cluster{}, fmt.Errorf("read Nodes: %w", err)
 	}
-	recordUnread(&facts, r.readLeases(ctx, &facts), "the neighbours are the addresses of the Node objects")
+	recordUnread(&facts, r.readLeases(ctx, &facts), "The neighbor addresses are taken from the Node objects instead")
 	api := r.Clients.Fairlead.FairleadV1alpha1()
 	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {
-		return routerconfig.Cluster{}, fmt.Errorf("this cluster has no resource BGPPeer: install this version of Fairlead, "+
-			"with its definitions: %w", err)
+		return routerconfig.Cluster{}, fmt.Errorf("the BGPPeer CRD is not installed in this cluster. Install this version of "+
+			"Fairlead, including its CRDs: %w", err)
 	}
 	if err != nil {
 		return routerconfig.Cluster{}, fmt.Errorf("read BGPPeers: %w", err)

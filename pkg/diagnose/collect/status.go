@@ -36,7 +36,7 @@ func (r *Reader) Status(ctx context.Context, ignoreServices bool) (status explai
 	// later list lacks would look like a problem.
 	services, err := s.Clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if answer := apierrors.APIStatus(nil); err != nil && (!errors.As(err, &answer) || apierrors.IsUnauthorized(err)) {
-		return explain.Status{}, apierrors.IsUnauthorized(err), fmt.Errorf("ask the API server: %w", err)
+		return explain.Status{}, apierrors.IsUnauthorized(err), fmt.Errorf("cannot query the API server: %w", err)
 	}
 	if s.recordRead("services", err) {
 		s.installation.Services = nonNil(services.Items)
@@ -121,9 +121,9 @@ func (s *statusReader) recordRead(resource string, err error) bool {
 		s.installation.Undefined = append(s.installation.Undefined, resource)
 	case apierrors.IsForbidden(err):
 		s.refused = true
-		recordUnread(&s.facts, err, "the roles fairlead-on-call have the permission")
+		recordUnread(&s.facts, err, "The fairlead-on-call roles grant this permission")
 	default:
-		recordUnread(&s.facts, fmt.Errorf("read %s: %w", resource, err), "try again")
+		recordUnread(&s.facts, fmt.Errorf("read %s: %w", resource, err), "Try again")
 	}
 	return false
 }

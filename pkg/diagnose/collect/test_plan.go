@@ -138,8 +138,8 @@ func (t *tester) readServices(ctx context.Context, cluster *explain.Cluster, nam
 			}
 			t.facts.Services[connectivity.ServiceOf(f)] = service
 			if err != nil {
-				t.facts.Unread = append(t.facts.Unread, err.Error()+": backends lack the names of their pods, or the "+
-					"reason why there are none")
+				t.facts.Unread = append(t.facts.Unread, err.Error()+". Pod names are not shown, and missing backends cannot be "+
+					"explained")
 			}
 		}
 	}

@@ -48,7 +48,8 @@ func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (con
 	select {
 	case err = <-prepared:
 	case <-ctx.Done():
-		err = fmt.Errorf("read the cluster: %w: this machine or the API server is too busy for a test within 10 s", ctx.Err())
+		err = fmt.Errorf("cannot read the cluster in time: %w. This machine or the API server is too busy to finish the test within "+
+			"10s", ctx.Err())
 	}
 	if _, pending := errors.AsType[*PendingError](err); pending {
 		return connectivity.Result{Subject: arg, Broken: true, Summary: "Broken: " + err.Error(), Paths: []connectivity.Path{}}, nil
@@ -82,8 +83,8 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	t.facts.CutOff = cluster.CutOff()
 	for _, node := range t.options.Nodes {
 		if _, lives := t.facts.Speakers[node]; !lives && read.Heartbeats != nil {
-			return fmt.Errorf("--nodes has %q, where no speaker runs: kubectl fairlead why %s lists "+
-				"the nodes", node, arg)
+			return fmt.Errorf("invalid --nodes: no speaker is running on %q. To list the nodes, run: kubectl fairlead why "+
+				"%s", node, arg)
 		}
 	}
 	*test = t.planTest(ctx, cluster, read, names)
@@ -127,7 +128,7 @@ func (t *tester) askNodes(ctx context.Context, nodes []string, question connecti
 	for _, node := range nodes {
 		switch reply := replies[node]; {
 		case err != nil:
-			found.Failures[node] = errors.New("it was not asked")
+			found.Failures[node] = errors.New("the node was not queried")
 		case reply.Err != nil:
 			found.Failures[node] = reply.Err
 		default:

@@ -35,7 +35,7 @@ func (r *Reader) Top(ctx context.Context, args []string, namespace string, timeo
 		return slices.ContainsFunc(vip.Spec.Frontends,
 			func(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardTransparent })
 	}) {
-		recordUnread(&facts, r.readSlices(ctx, &facts), "all nodes are asked")
+		recordUnread(&facts, r.readSlices(ctx, &facts), "All nodes are queried instead")
 	}
 	top := explain.NewTop(facts, chosen)
 	ctx, cancel := context.WithTimeout(ctx, timeout)

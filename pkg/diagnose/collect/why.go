@@ -21,7 +21,7 @@ func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) 
 		return nil, err
 	}
 	service := r.readService(ctx, &facts, serviceName)
-	recordUnread(&facts, r.readPools(ctx, &facts), "the conditions of the pool are not shown")
+	recordUnread(&facts, r.readPools(ctx, &facts), "The conditions of the pool are not shown")
 	r.readEvents(ctx, &facts, names)
 	cluster := explain.New(facts)
 	var answers []explain.Answer
@@ -37,7 +37,7 @@ func (r *Reader) WhyAll(ctx context.Context) ([]explain.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	recordUnread(&facts, r.readPools(ctx, &facts), "the conditions of the pool are not shown")
+	recordUnread(&facts, r.readPools(ctx, &facts), "The conditions of the pool are not shown")
 	cluster := explain.New(facts)
 	answers := []explain.Answer{}
 	for _, vip := range facts.VIPs {
@@ -55,7 +55,7 @@ func (r *Reader) readService(ctx context.Context, facts *explain.Facts, name typ
 	}
 	service, err := r.Clients.Core.CoreV1().Services(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	if err != nil {
-		recordUnread(facts, err, "target ports are not shown")
+		recordUnread(facts, err, "Target ports are not shown")
 		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
 	}
 	return service

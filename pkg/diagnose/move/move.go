@@ -102,8 +102,7 @@ func (m *Mover) Move(ctx context.Context, name, node string) (err error) {
 		return fmt.Errorf("request the move of VIP %s: %w", name, err)
 	}
 	if err := m.waitForMove(ctx, name, node); err != nil {
-		return &FailedError{fmt.Errorf("%s did not move from %s to %s: %w; "+
-			"kubectl fairlead why %s shows its state",
+		return &FailedError{fmt.Errorf("%s did not move from %s to %s: %w. To see its state, run: kubectl fairlead why %s",
 			addr, from, node, err, addr)}
 	}
 	fmt.Fprintf(m.out, "%s moved from %s to %s in %s%s\n",
@@ -176,7 +175,7 @@ func (m *Mover) cancelRequest(ctx context.Context, name, node string) error {
 		vip.Annotations[v1alpha1.AnnotationMoveTo] != node {
 		return nil
 	}
-	return fmt.Errorf("VIP %s still has annotation %s=%s and moves to this node whenever "+
-		"possible: remove the annotation with kubectl annotate vips.fairlead.dev %s %s-: %w",
-		name, v1alpha1.AnnotationMoveTo, node, name, v1alpha1.AnnotationMoveTo, err)
+	return fmt.Errorf("cannot remove the annotation %[2]s=%[3]s from VIP %[1]s (%[4]w). The VIP will keep moving to that node until "+
+		"you run: kubectl annotate vips.fairlead.dev %[1]s %[2]s-",
+		name, v1alpha1.AnnotationMoveTo, node, err)
 }

@@ -64,32 +64,32 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 		&f.OnAPIOutage,
 		"on-api-outage",
 		string(election.Hold),
-		"VIPs of this node during an outage of the API server: "+
-			"Hold (keep them until another node answers for them, and take over from dead nodes) or Release",
+		"what to do with this node's VIPs while the API server is unreachable: Hold (keep them until another node answers for them, "+
+			"and take over VIPs from failed nodes) or Release (stop announcing them)",
 	)
 	flags.StringVar(
 		&f.OnStop,
 		"on-stop",
 		onStopAuto,
-		"VIPs of this node when the speaker stops: Auto (keep them half a minute for the "+
-			"node's next speaker, or hand them over if the node shuts down or is cordoned, not Ready or in maintenance; "+
-			"the only living candidate keeps them two minutes unless it shuts down) "+
-			"or HandOver (always hand them over)",
+		"what to do with this node's VIPs when the speaker stops: HandOver (always move them to other nodes) or Auto. Auto keeps "+
+			"them for 30 seconds so that the speaker can restart, but moves them if the node is shutting down, cordoned, not Ready "+
+			"or in maintenance. If no other node can take them, Auto keeps them for 2 minutes unless the node is shutting down",
 	)
 	flags.IntVar(
 		&f.GossipPort,
 		"gossip-port",
 		7475,
-		"UDP port on which speakers exchange peer keepalives and tunnel probes, the same on all "+
-			"nodes; 0 turns both off: speakers detect failures only through Leases, and use tunnels untried",
+		"UDP port for keepalives and tunnel probes between speakers. Must be the same on all nodes. 0 disables both, so speakers "+
+			"detect failures only through Leases and use tunnels without testing them",
 	)
 	flags.IntVar(&f.Candidates, "candidates", 16,
-		"number of nodes that take part in the election for a pool, the same on all nodes; the other speakers rest. "+
-			"0 lets all speakers take part")
+		"number of nodes per pool that take part in the election of VIP holders; the other speakers are inactive. Must be the same "+
+			"on all nodes. 0 means all nodes")
 	flags.BoolVar(&f.NoTunnelProbes, "no-tunnel-trial", false,
-		"take packets in tunnels without trying them: if something drops them, connections hang")
+		"use tunnels without testing them first. If the network drops tunneled packets, connections hang")
 	flags.BoolVar(&f.NoNodePing, "no-node-ping", false,
-		"do not ping the nodes of backends and BGP announcers: a dead node's backends get connections until Kubernetes or a health check notices")
+		"do not ping the nodes that run backends or announce BGP routes. Backends on a failed node then keep receiving connections "+
+			"until Kubernetes or a health check detects the failure")
 	f.addLinkFlags(flags)
 	kube.AddRetiredFlags(flags)
 	f.Host.AddFlags(flags)
@@ -102,8 +102,8 @@ func (f *Flags) addMetricsFlags(flags *pflag.FlagSet) {
 		&f.MetricsAddress,
 		"metrics-address",
 		fmt.Sprintf(":%d", setup.SpeakerMetricsPort),
-		"host:port of /metrics, /healthz and /readyz; "+
-			"without a host the speaker listens on --node-ips and loopback",
+		"host:port on which to serve /metrics, /healthz and /readyz. If the host is empty, the speaker listens on --node-ips and "+
+			"loopback",
 	)
 	flags.StringSliceVar(
 		&f.NodeIPs,
@@ -119,39 +119,41 @@ func (f *Flags) addMetricsFlags(flags *pflag.FlagSet) {
 // addLinkFlags adds the flags that suit the speaker to its switches and its hypervisor.
 func (f *Flags) addLinkFlags(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.FailoverTimeout, "failover-timeout", election.DefaultFailoverTimeout,
-		"how long a holder may be silent before other nodes take its VIPs, the same on all nodes; "+
-			"raise it above the longest pause of a virtual machine or a bond")
+		"how long the node that holds a VIP can be unresponsive before another node takes over. Must be the same on all nodes. Set "+
+			"it higher than the longest expected VM pause or bond failover")
 	flags.BoolVar(&f.NoConflictDetection, "no-conflict-detection", false,
 		"ignore hosts outside the cluster that answer ARP or NDP for a VIP, such as a router with proxy ARP")
-	flags.BoolVar(&f.NoOutlierDetection, "no-outlier-detection", false, "neither probe nor eject the backends at which connections of clients fail")
+	flags.BoolVar(&f.NoOutlierDetection, "no-outlier-detection", false, "disable outlier detection, which probes backends whose "+
+		"connections fail and stops sending traffic to the broken ones")
 }
 
 // Validate names the first value that cannot work.
 func (f *Flags) Validate() error {
 	if f.Node == "" {
-		return errors.New("--node-name is empty: pass the name of this node's Node object " +
-			"(in a pod: fieldRef spec.nodeName)")
+		return errors.New("--node-name is required. Set it to the name of this node's Node object (in a pod, use fieldRef " +
+			"spec.nodeName)")
 	}
 	if f.OnAPIOutage != string(election.Hold) && f.OnAPIOutage != string(election.Release) {
-		return fmt.Errorf("--on-api-outage is %q: set it to %s or %s", f.OnAPIOutage, election.Hold,
+		return fmt.Errorf("invalid --on-api-outage %q: must be %s or %s", f.OnAPIOutage, election.Hold,
 			election.Release)
 	}
 	if f.OnStop != onStopAuto && f.OnStop != onStopHandOver {
-		return fmt.Errorf("--on-stop is %q: set it to %s or %s", f.OnStop, onStopAuto,
+		return fmt.Errorf("invalid --on-stop %q: must be %s or %s", f.OnStop, onStopAuto,
 			onStopHandOver)
 	}
 	if f.GossipPort < 0 || f.GossipPort > 65535 {
 		return fmt.Errorf(
-			"--gossip-port=%d: set it to 1 to 65535, for example 7475, or to 0 for none",
+			"invalid --gossip-port=%d: must be between 1 and 65535, for example 7475, or 0 to disable it",
 			f.GossipPort,
 		)
 	}
 	if f.FailoverTimeout < election.MinFailoverTimeout || f.FailoverTimeout > election.MaxFailoverTimeout {
-		return fmt.Errorf("--failover-timeout=%v: set it to between %v and %v, for example 3s",
+		return fmt.Errorf("invalid --failover-timeout=%v: must be between %v and %v, for example 3s",
 			f.FailoverTimeout, election.MinFailoverTimeout, election.MaxFailoverTimeout)
 	}
 	if f.Candidates != 0 && f.Candidates < plan.MinRosterSize {
-		return fmt.Errorf("--candidates=%d: set it to %d or more, for example 16, or to 0 for all nodes", f.Candidates, plan.MinRosterSize)
+		return fmt.Errorf("invalid --candidates=%d: must be at least %d, for example 16, or 0 for all "+
+			"nodes", f.Candidates, plan.MinRosterSize)
 	}
 	if err := f.Host.Validate(); err != nil {
 		return err
