@@ -68,7 +68,7 @@ func TestTestEndsInTimeWithTheStatusOfWhatItSaw(t *testing.T) {
 		"a reservation":             {"shop", connectivity.Answered, all, 0, "10.1.0.1:8080: from n1: accepts connections"},
 		"a wrong port":              {"shop/web", connectivity.Refused, all, 1, "10.1.0.1:8080 refuses connections"},
 		"dead nodes on the LAN":     {"192.0.2.10", connectivity.Answered, all[:1], 0, "untried  ARP"},
-		"a dead holder":             {"web", "", all[1:], 2, "node n1: its speaker did not answer"},
+		"a dead holder":             {"web", "", all[1:], 2, "node n1: its speaker did not respond"},
 		"a Service without address": {"poor", "", all, 1, "VIPPool lan is exhausted"},
 		"a missing right":           {"web", "", nil, 2, "nodequeries.fairlead.dev is forbidden"},
 	} {

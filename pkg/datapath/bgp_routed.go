@@ -141,5 +141,5 @@ func (d *Datapath) refreshRoutedVIPs() (Repairs, error) {
 		return nil, err
 	}
 	d.stale.Bound = append(d.stale.Bound, d.placed...)
-	return Repairs{LayerAddresses: {Count: restored, Example: "VIPs that routers send here"}}, nil
+	return Repairs{LayerAddresses: {Count: restored, Example: "VIPs announced with BGP"}}, nil
 }

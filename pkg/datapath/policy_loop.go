@@ -149,7 +149,7 @@ func (s *step) queueLoopFlush() {
 func CheckPolicyLoop(ctx context.Context, table Table) error {
 	sample := model.NodeState{Shared: model.Shared{Pods: []netip.Addr{netip.IPv4Unspecified()}}}
 	if err := table.Check(ctx, sample); err != nil {
-		return fmt.Errorf("the kernel refuses %w: run a kernel with CONFIG_NF_CONNTRACK_ZONES", err)
+		return fmt.Errorf("the kernel rejected %w. Use a kernel with CONFIG_NF_CONNTRACK_ZONES", err)
 	}
 	return nil
 }

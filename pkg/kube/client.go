@@ -40,7 +40,7 @@ func (c *ClientConfig) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.Kubeconfig, "kubeconfig", c.Kubeconfig,
 		"path of a kubeconfig file; if empty, the ServiceAccount of the pod is used")
 	flags.Float32Var(&c.QPS, "kube-api-qps", c.QPS,
-		"average number of requests a second to the API server")
+		"maximum sustained number of requests per second to the API server")
 	flags.IntVar(&c.Burst, "kube-api-burst", c.Burst,
 		"maximum number of requests in a burst to the API server")
 }
@@ -58,10 +58,10 @@ func (c *ClientConfig) Defaults() {
 // Validate returns an error for the first invalid value.
 func (c *ClientConfig) Validate() error {
 	if c.QPS <= 0 {
-		return fmt.Errorf("--kube-api-qps=%v: must be above 0, for example %d", c.QPS, DefaultQPS)
+		return fmt.Errorf("invalid --kube-api-qps=%v: must be greater than 0, for example %d", c.QPS, DefaultQPS)
 	}
 	if c.Burst < 1 {
-		return fmt.Errorf("--kube-api-burst=%d: must be at least 1, for example %d",
+		return fmt.Errorf("invalid --kube-api-burst=%d: must be at least 1, for example %d",
 			c.Burst, DefaultBurst)
 	}
 	return nil
@@ -77,8 +77,7 @@ func (c *ClientConfig) RESTConfig() (*rest.Config, error) {
 	if c.Kubeconfig == "" {
 		config, err = rest.InClusterConfig()
 		if err != nil {
-			return nil, fmt.Errorf("read the pod's ServiceAccount: %w; outside a pod pass "+
-				"--kubeconfig=FILE", err)
+			return nil, fmt.Errorf("cannot read the pod's ServiceAccount: %w. Outside a pod, pass --kubeconfig=FILE", err)
 		}
 	} else {
 		rules := &clientcmd.ClientConfigLoadingRules{ExplicitPath: c.Kubeconfig}

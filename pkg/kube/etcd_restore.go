@@ -21,7 +21,8 @@ import (
 // server accepts such a watch, and sends nothing until etcd has caught up.
 
 // errRestored ends a watch, so that its informer lists all objects again.
-var errRestored = errors.New("the API server's resource versions went back, as after a restore of etcd; listing again")
+var errRestored = errors.New("the API server's resource versions went backwards, probably because etcd was restored. Listing all " +
+	"objects again")
 
 const (
 	// versionTimeout limits a request for the current resource version.

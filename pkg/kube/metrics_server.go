@@ -66,7 +66,8 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		}
 		if err != nil {
 			ops.close()
-			return nil, fmt.Errorf("listen for metrics and probes on %q: %w; choose another with --metrics-address", address, err)
+			return nil, fmt.Errorf("cannot listen for metrics and probes on %q: %w. Use --metrics-address to choose a different "+
+				"address", address, err)
 		}
 		ops.endpoints = append(ops.endpoints, endpoint{Bounded(listener), NewServer(mux)})
 	}
@@ -87,7 +88,7 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 func (c OpsConfig) addresses() ([]string, error) {
 	host, port, err := net.SplitHostPort(c.Address)
 	if err != nil {
-		return nil, fmt.Errorf("--metrics-address is %q, want host:port or :port: %w", c.Address, err)
+		return nil, fmt.Errorf("invalid --metrics-address %q (must be host:port or :port): %w", c.Address, err)
 	}
 	if host != "" || len(c.NodeIPs) == 0 {
 		return []string{c.Address}, nil
@@ -96,7 +97,8 @@ func (c OpsConfig) addresses() ([]string, error) {
 	for _, text := range c.NodeIPs {
 		addr, err := netip.ParseAddr(text)
 		if err != nil {
-			return nil, fmt.Errorf("--node-ips has %q: list addresses of this node, with commas between: %w", text, err)
+			return nil, fmt.Errorf("invalid address %q in --node-ips (must be comma-separated IP addresses of this node): "+
+				"%w", text, err)
 		}
 		loopback := "127.0.0.1"
 		if addr.Is6() {

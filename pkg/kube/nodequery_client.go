@@ -40,8 +40,8 @@ const (
 )
 
 // ErrNoAnswer is the error of a node whose speaker did not answer in time.
-var ErrNoAnswer = errors.New("its speaker did not answer: it is down, too busy or of an older release, " +
-	"or it may not read NodeQueries")
+var ErrNoAnswer = errors.New("its speaker did not respond. The speaker may be down, overloaded, too old, or not allowed to read " +
+	"NodeQueries")
 
 // Reply is the answer of one node, or the reason why there is none.
 type Reply[T any] struct {
@@ -78,11 +78,11 @@ func Ask[T any](
 	})
 	switch {
 	case apierrors.IsForbidden(err):
-		return nil, fmt.Errorf("ask the speakers: %w: you need create, watch and deletecollection, as in "+
-			"ClusterRole fairlead-on-call", err)
+		return nil, fmt.Errorf("cannot query the speakers: %w. You need the verbs create, watch and deletecollection on NodeQueries, "+
+			"which ClusterRole fairlead-on-call grants", err)
 	case apierrors.IsNotFound(err):
-		return nil, errors.New("ask the speakers: the cluster has no resource nodequeries." + v1alpha1.GroupName +
-			": upgrade Fairlead, with its CustomResourceDefinitions")
+		return nil, errors.New("cannot query the speakers, because the CRD nodequeries." + v1alpha1.GroupName +
+			" is not installed. Upgrade Fairlead, including its CRDs")
 	case err != nil:
 		return nil, fmt.Errorf("ask the speakers: %w", err)
 	}
@@ -132,7 +132,7 @@ func (r *queryRound) run(ctx context.Context, nodes []string, take func(*v1alpha
 		case event, open := <-events.ResultChan():
 			if (!open || event.Type == watch.Error) && ctx.Err() == nil {
 				if watchedAgain {
-					return errors.New("the API server ended the watch of the answers: try again")
+					return errors.New("the API server closed the watch before all speakers had responded. Try again")
 				}
 				next, err := queries.Watch(ctx, answers) // the first API server may have died
 				if err != nil {
@@ -184,7 +184,7 @@ func packAnswer(answer any) ([]byte, error) {
 		return nil, fmt.Errorf("encode the answer: %w", err)
 	}
 	if packed.Len() > maxPacked {
-		return nil, fmt.Errorf("the compressed answer has %d KiB, and a NodeQuery takes %d KiB",
+		return nil, fmt.Errorf("the compressed response is %d KiB, but a NodeQuery can only hold %d KiB",
 			packed.Len()>>10, maxPacked>>10)
 	}
 	return packed.Bytes(), nil
@@ -192,7 +192,7 @@ func packAnswer(answer any) ([]byte, error) {
 
 func unpackAnswer(status v1alpha1.NodeQueryStatus, answer any) error {
 	if status.Refusal != "" {
-		return errors.New("its speaker refused: " + printable.Line(status.Refusal))
+		return errors.New("its speaker rejected the query: " + printable.Line(status.Refusal))
 	}
 	unzipper, err := gzip.NewReader(bytes.NewReader(status.Answer))
 	if err == nil {
@@ -212,7 +212,7 @@ func SweepQueries(ctx context.Context, clients *Clients) {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
 		list, err := queries.List(ctx, metav1.ListOptions{ResourceVersion: "0"})
 		if err != nil {
-			klog.FromContext(ctx).V(2).Info("Cannot look for old NodeQueries", "err", err)
+			klog.FromContext(ctx).V(2).Info("Cannot list old NodeQueries", "err", err)
 			return
 		}
 		before := seen

@@ -65,8 +65,8 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 	if err := informer.SetWatchErrorHandler(func(_ *cache.Reflector, err error) {
 		if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 			logged.Do(func() {
-				klog.FromContext(ctx).Info("Cannot watch NodeQueries, so kubectl fairlead gets no answers of this "+
-					"node: apply the manifests of this release", "err", err)
+				klog.FromContext(ctx).Info("Cannot watch NodeQueries, so kubectl fairlead cannot query this node. Apply the "+
+					"manifests of this release", "err", err)
 			})
 		}
 	}); err != nil {
@@ -100,11 +100,11 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 func (t Topics) status(ctx context.Context, question v1alpha1.NodeQuerySpec) (status v1alpha1.NodeQueryStatus) {
 	handler, known := t[question.Topic]
 	if !known {
-		status.Refusal = fmt.Sprintf("this release knows no topic %q: upgrade the speakers", question.Topic)
+		status.Refusal = fmt.Sprintf("this speaker version does not support the query %q. Upgrade the speakers", question.Topic)
 		return status
 	}
 	if !handler.limit.Allow() {
-		status.Refusal = fmt.Sprintf("it answers %d such questions a second: try again", queriesPerSecond)
+		status.Refusal = fmt.Sprintf("the limit is %d such queries per second. Try again", queriesPerSecond)
 		return status
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)

@@ -54,7 +54,7 @@ func TestEachSpeakerAnswersForItsNode(t *testing.T) {
 		client = fake.NewSimpleClientset() // a fake deletes no collection, and its watches select nothing
 		answering(t, client, "n1")
 		if replies, err := ask(t, client, "Newer", "n1"); err != nil || replies["n1"].Err == nil ||
-			!strings.Contains(replies["n1"].Err.Error(), `knows no topic "Newer"`) {
+			!strings.Contains(replies["n1"].Err.Error(), `"Newer"`) {
 			t.Errorf("an unknown topic: replies %v, error %v", replies, err)
 		}
 	})
@@ -76,7 +76,7 @@ func TestAskWatchesAgainWhenItsAPIServerDies(t *testing.T) {
 func TestBothSidesWorkWithoutTheCRDOrThePermission(t *testing.T) {
 	resource := v1alpha1.Resource("nodequeries")
 	for want, refusal := range map[string]error{
-		"upgrade Fairlead": apierrors.NewNotFound(resource, ""),
+		"Upgrade Fairlead": apierrors.NewNotFound(resource, ""),
 		"fairlead-on-call": apierrors.NewForbidden(resource, "", errors.New("no")),
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestASpeakerRefusesFloodsAndWhatItCannotCarry(t *testing.T) {
 			rand.Read(noise)
 			return noise, nil
 		})}
-		for parameters, want := range map[string]string{"1000000": "a NodeQuery takes 700 KiB", "{": "cannot be read"} {
+		for parameters, want := range map[string]string{"1000000": "700 KiB", "{": "cannot be read"} {
 			status := topics.status(t.Context(), v1alpha1.NodeQuerySpec{Topic: "Fill", Parameters: parameters})
 			if !strings.Contains(status.Refusal, want) || status.Answer != nil {
 				t.Errorf("parameters %s: refusal %q, want %q", parameters, status.Refusal, want)

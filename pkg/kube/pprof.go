@@ -13,7 +13,8 @@ import (
 // AddPprofFlag adds the flag for OpsConfig.PprofAddress.
 func AddPprofFlag(flags *pflag.FlagSet, address *string) {
 	flags.StringVar(address, "pprof-address", "",
-		"host:port of Go's profiles at /debug/pprof/, which need no authentication; without a host 127.0.0.1; off if empty")
+		"host:port on which to serve Go profiles at /debug/pprof/, without authentication. The host defaults to 127.0.0.1. Disabled "+
+			"if empty")
 }
 
 // listenPprof binds the address of the profiles. Speakers have the node's network, so an address without a host must not
@@ -21,11 +22,12 @@ func AddPprofFlag(flags *pflag.FlagSet, address *string) {
 func listenPprof(address string) (endpoint, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {
-		return endpoint{}, fmt.Errorf("--pprof-address is %q: set it to host:port, for example 127.0.0.1:6060", address)
+		return endpoint{}, fmt.Errorf("invalid --pprof-address %q: must be host:port, for example 127.0.0.1:6060", address)
 	}
 	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
 	if err != nil {
-		return endpoint{}, fmt.Errorf("listen for profiles on %q: %w; choose another with --pprof-address", address, err)
+		return endpoint{}, fmt.Errorf("cannot listen for profiles on %q: %w. Use --pprof-address to choose a different "+
+			"address", address, err)
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)

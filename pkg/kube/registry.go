@@ -14,7 +14,7 @@ import (
 func NewRegistry() *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "fairlead_build_info", Help: "Always 1; its labels are the version of this program and of Go.",
+		Name: "fairlead_build_info", Help: "Always 1. The labels show the version of this program and of Go.",
 		ConstLabels: prometheus.Labels{"version": version.String(), "goversion": runtime.Version()},
 	}, func() float64 { return 1 })
 	registry.MustRegister(build, collectors.NewGoCollector(),

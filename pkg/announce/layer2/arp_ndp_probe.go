@@ -30,7 +30,7 @@ const (
 )
 
 // errStopped is what Probe returns when Run has ended.
-var errStopped = errors.New("the announcer ended")
+var errStopped = errors.New("the announcer has stopped")
 
 // Probe sends ARP or NDP probes for the bindings' addresses, and returns the other hosts that use them. It takes about
 // 140 ms. A switch may answer a broadcast from its table, so an answer counts only if the host repeats it for a unicast

@@ -111,7 +111,7 @@ func checkEthernet(ifi *net.Interface) error {
 	switch {
 	case len(ifi.HardwareAddr) != len(broadcast):
 		return fmt.Errorf(
-			"the interface has no Ethernet address; VIPs can be announced on Ethernet only",
+			"the interface has no MAC address. Layer 2 mode only works on Ethernet interfaces",
 		)
 	case ifi.Flags&net.FlagUp == 0 || ifi.Flags&net.FlagRunning == 0:
 		return fmt.Errorf("the interface is down")

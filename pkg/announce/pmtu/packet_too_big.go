@@ -73,7 +73,7 @@ func (f *Forwarder) Run(ctx context.Context) {
 	for _, network := range []string{"ip4:1", "ip6:58"} {
 		conn, err := f.listen(ctx, network)
 		if err != nil { // a node may lack IPv6
-			klog.FromContext(ctx).Info("Cannot pass ICMP errors on to other nodes", "network", network,
+			klog.FromContext(ctx).Info("Cannot forward ICMP errors to other nodes", "network", network,
 				"problem", err.Error())
 			continue
 		}

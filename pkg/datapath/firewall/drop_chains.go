@@ -36,17 +36,17 @@ func (d DropChain) AcceptVIPs() string {
 func (d DropChain) AcceptVIP(vip netip.Addr) string { return d.accept(vip.String(), vip.Is6(), "") }
 
 func (d DropChain) accept(destination string, is6 bool, otherFamily string) string {
-	const what = "let the chain accept packets to the VIPs (Fairlead closes all other ports): "
+	const what = "allow packets to the VIPs in that chain (Fairlead itself closes the unused ports). Run "
 	header, family := "ip", "ipv4"
 	if is6 {
 		header, family = "ip6", "ipv6"
 	}
 	if d.Table == "firewalld" {
-		return fmt.Sprintf(what+"firewall-cmd --permanent --add-rich-rule='rule family=%s destination address=%s "+
-			"accept'%s, and firewall-cmd --reload", family, destination, otherFamily)
+		return fmt.Sprintf(what+"firewall-cmd --permanent --add-rich-rule='rule family=%s destination address=%s accept'%s, and then "+
+			"firewall-cmd --reload", family, destination, otherFamily)
 	}
-	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr %s accept, and add the same rule to the "+
-		"configuration of the firewall (ufw allow to %[5]s)", d.Family, d.Table, d.Chain, header, destination)
+	return fmt.Sprintf(what+"nft insert rule %s %s %s %s daddr %s accept, and add the same rule to the firewall's permanent "+
+		"configuration (with ufw, run ufw allow to %[5]s)", d.Family, d.Table, d.Chain, header, destination)
 }
 
 // AcceptAnswers returns the remedy for a chain of the forward hook that drops answers of backends.
@@ -56,8 +56,8 @@ func (d DropChain) AcceptAnswers() string {
 	if program != "" && d.Chain == "FORWARD" {
 		command = program + " -I FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
 	}
-	return "let the chain accept established connections: " + command + ", and add the same rule to the " +
-		"configuration of the firewall"
+	return "allow established connections in that chain. Run " + command + ", and add the same rule to the firewall's permanent " +
+		"configuration"
 }
 
 // iptablesPrograms has the program that manages the tables of each family.

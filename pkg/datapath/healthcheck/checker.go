@@ -257,7 +257,7 @@ func (c *Checker) logNotMade(ctx context.Context, err error) {
 	if now := time.Now(); now.Sub(c.lastLogged) >= logInterval {
 		c.lastLogged = now
 		klog.FromContext(ctx).Error(err,
-			"Cannot run health checks, verdicts on backends stay unchanged")
+			"Cannot run health checks. Backends keep their last known state")
 	}
 }
 

@@ -190,8 +190,7 @@ func (a *caCache) pool(bundle string) (*x509.CertPool, error) {
 		a.pools[bundle] = pool
 	}
 	if pool == nil {
-		return nil, failure("healthCheck.caBundle contains no valid certificate: set it in the " +
-			"pool to the PEM certificate of the authority")
+		return nil, failure("healthCheck.caBundle does not contain a valid certificate. Set it to the CA certificate in PEM format")
 	}
 	return pool, nil
 }

@@ -58,7 +58,7 @@ func TestHTTPSCheckVerifiesCertificatesWithTheCABundle(t *testing.T) {
 		"HTTPS GET /: tls: failed to verify certificate: x509: certificate is not valid for "+
 			"other.test")
 	check.CAs = "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n"
-	wantError(t, probeOf(t, addr, check), "healthCheck.caBundle contains no valid certificate")
+	wantError(t, probeOf(t, addr, check), "healthCheck.caBundle")
 }
 
 // echo starts a UDP server that answers "pong" or stays silent, until the test ends.

@@ -98,7 +98,7 @@ var ErrNotMade = errors.New("this node could not run the check")
 var ErrNoAnswer = errors.New("no answer")
 
 // ErrHangs marks the error of a check with model.Check.AwaitClose whose connection was accepted.
-var ErrHangs = errors.New("the backend neither answers nor closes")
+var ErrHangs = errors.New("the backend does not respond or close the connection")
 
 // localErrnos are the errors of a node without free file descriptors, memory or local ports
 // (connect(2), socket(2)).
@@ -131,7 +131,7 @@ func describeFailure(ctx context.Context, target model.Target, operation string,
 		return fmt.Errorf("%s: %w", operation, answer)
 	}
 	return fmt.Errorf("%s: %s", operation,
-		cmp.Or(describeTLSFailure(err), "the answer is invalid or too long"))
+		cmp.Or(describeTLSFailure(err), "the response is invalid or too long"))
 }
 
 // describeTLSFailure returns the reason why TLS failed, without the names in the backend's certificate. It

@@ -21,8 +21,8 @@ import (
 
 // Errors of a server that has accepted the connection.
 var (
-	ErrClosed  = errors.New("closes the connection without an answer")
-	ErrStalled = errors.New("accepts the connection, and then is silent")
+	ErrClosed  = errors.New("closes the connection without a response")
+	ErrStalled = errors.New("accepts the connection but does not respond")
 )
 
 // Reply is what a server has sent. It contains none of the server's bytes.

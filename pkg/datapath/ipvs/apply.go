@@ -122,18 +122,18 @@ func explain(c Change, err error) error {
 	onService := c.Op == AddService || c.Op == EditService
 	switch {
 	case errno == unix.ENOENT && onService:
-		return fmt.Errorf("this kernel has no IPVS scheduler %q: run modprobe ip_vs_%s on the "+
-			"node, or choose another scheduler: %w",
+		return fmt.Errorf("the kernel does not have the IPVS scheduler %q. Run modprobe ip_vs_%s on the node, or use a different "+
+			"scheduler (%w)",
 			c.Scheduler.Name, c.Scheduler.Name, err)
 	case errno == unix.ENOENT:
 		return fmt.Errorf("the server has no such backend: %w", err)
 	case errno == unix.ESRCH:
 		return fmt.Errorf("there is no such virtual service: %w", err)
 	case errno == unix.EAFNOSUPPORT:
-		return fmt.Errorf("this kernel's IPVS has no %s (CONFIG_IP_VS_IPV6): %w",
+		return fmt.Errorf("the kernel's IPVS does not support %s (CONFIG_IP_VS_IPV6): %w",
 			family(c.Frontend.Addr), err)
 	case errno == unix.EPROTONOSUPPORT || errno == unix.EFAULT && onService:
-		return fmt.Errorf("this kernel's IPVS does not balance %s (CONFIG_IP_VS_PROTO_%s): %w",
+		return fmt.Errorf("the kernel's IPVS does not support %s (CONFIG_IP_VS_PROTO_%s): %w",
 			c.Frontend.Proto, c.Frontend.Proto, err)
 	default:
 		return err

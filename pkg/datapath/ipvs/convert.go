@@ -47,7 +47,7 @@ func toService(vs model.VirtualService) (*ipvs.Service, error) {
 	f, s := vs.Frontend, vs.Scheduler
 	proto, ok := protocols[f.Proto]
 	if !ok && f.Mark == 0 {
-		return nil, fmt.Errorf("frontend %s has protocol %q: IPVS balances TCP, UDP and SCTP",
+		return nil, fmt.Errorf("frontend %s has protocol %q, but IPVS only supports TCP, UDP and SCTP",
 			frontend(f), f.Proto)
 	}
 	if !f.Addr.IsValid() || f.Addr.Is4In6() || f.Addr.Zone() != "" {

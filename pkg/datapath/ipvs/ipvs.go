@@ -25,11 +25,10 @@ import (
 // Errors that callers can distinguish.
 var (
 	// ErrNoIPVS means that the kernel has no IPVS.
-	ErrNoIPVS = errors.New("this kernel has no IPVS: load module ip_vs (modprobe ip_vs) or boot " +
-		"a kernel that has it (CONFIG_IP_VS)")
+	ErrNoIPVS = errors.New("the kernel does not have IPVS. Run modprobe ip_vs, or boot a kernel with CONFIG_IP_VS")
 	// ErrNotPermitted means that this process may not change IPVS.
-	ErrNotPermitted = errors.New("the kernel refuses access to IPVS: CAP_NET_ADMIN is missing " +
-		"(add NET_ADMIN to the container's capabilities)")
+	ErrNotPermitted = errors.New("access to IPVS was denied, because CAP_NET_ADMIN is missing. Add NET_ADMIN to the container's " +
+		"capabilities")
 	// ErrDeadline means that the kernel did not answer in time. Further calls fail at once until
 	// the kernel has ended that call.
 	ErrDeadline = errors.New("the kernel did not answer in time")
@@ -45,8 +44,8 @@ type FamilyError struct {
 }
 
 func (e *FamilyError) Error() string {
-	return fmt.Sprintf("backend %s is %s but its frontend %s is %s: only a tunnel bridges "+
-		"families; give the VIP backends of its own family",
+	return fmt.Sprintf("backend %s is %s, but its frontend %s is %s. Use backends of the same IP family as the VIP, or use "+
+		"forwarding Tunnel",
 		e.Backend, family(e.Backend.Addr()), frontend(e.Frontend), family(e.Frontend.Addr))
 }
 

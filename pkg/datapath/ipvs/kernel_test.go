@@ -125,7 +125,7 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 			"CAP_NET_ADMIN", []string{"new service"}},
 		"a backend of another family is refused": {Change{Op: AddBackend, Frontend: f,
 			Backend: backend("[fd00::1]:80", 1)}, nil,
-			"backend [fd00::1]:80 is IPv6 but its frontend 10.0.0.1:80/TCP is IPv4", nil},
+			"backend [fd00::1]:80 is IPv6, but its frontend 10.0.0.1:80/TCP is IPv4", nil},
 		"a protocol without ports is refused": {Change{Op: AddService,
 			Frontend: model.Frontend{Addr: f.Addr, Proto: "ICMP"}}, nil, `protocol "ICMP"`, nil},
 	}

@@ -26,7 +26,7 @@ func (k *Kernel) preloadScheduler(scheduler string) error {
 		return nil
 	}
 	if err := k.load(scheduler); err != nil {
-		return fmt.Errorf("load the IPVS scheduler %q: %w: run modprobe ip_vs_%s on the node", scheduler, err, scheduler)
+		return fmt.Errorf("cannot load the IPVS scheduler %q: %w. Run modprobe ip_vs_%s on the node", scheduler, err, scheduler)
 	}
 	return nil
 }

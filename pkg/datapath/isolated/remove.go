@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 
-
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/model"
 )
@@ -29,8 +28,7 @@ func Present(path string) (bool, error) {
 
 // ErrStays means that only the network namespace could not be removed. Nothing leads to the
 // namespace any more.
-var ErrStays = errors.New("the network namespace of the isolated datapath could not be removed; " +
-	"nothing uses it any more")
+var ErrStays = errors.New("the network namespace of --placement=isolated could not be removed, but it is no longer in use")
 
 // Remove deletes everything that an isolated datapath left on the host, except its nftables table:
 // proxy neighbour entries of the given VIPs, the link with its routes, the routing rules, and the

@@ -203,7 +203,7 @@ func (o operation) failure(b model.Binding, err error) error {
 		return fmt.Errorf("%w: CAP_NET_ADMIN is missing (add NET_ADMIN to the container's "+
 			"capabilities)", err)
 	case b.Addr.Is6() && (errors.Is(err, unix.EACCES) || errors.Is(err, unix.EOPNOTSUPP)):
-		return fmt.Errorf("%w: IPv6 is disabled there: sysctl net.ipv6.conf.%s.disable_ipv6=0", err,
+		return fmt.Errorf("%w, because IPv6 is disabled on the interface. Run sysctl -w net.ipv6.conf.%s.disable_ipv6=0", err,
 			b.Interface)
 	default:
 		return err

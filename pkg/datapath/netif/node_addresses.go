@@ -93,8 +93,8 @@ func (k *Kernel) rebind(vips []indexedBinding, lifetime time.Duration, failed ma
 type OwnAddressError struct{ model.Binding }
 
 func (e *OwnAddressError) Error() string {
-	return fmt.Sprintf("bind %s on %s: the address is the node's own; use another address for "+
-		"the VIP, or remove the address from the interface", e.Addr, e.Interface)
+	return fmt.Sprintf("cannot add VIP %s to %s, because the node already uses that address. Use a different address for the VIP, or "+
+		"remove the address from the interface", e.Addr, e.Interface)
 }
 
 // Unannounced returns the node's own addresses on devices without ARP and NDP, by device. A backend for DSR has its

@@ -87,7 +87,7 @@ func (k *Kernel) findPodSourceIPs(pods []netip.Addr) model.PolicyLoop {
 }
 
 func noVeth(err error) error {
-	return fmt.Errorf("add the devices %s and %s: %w: run modprobe veth on the node", model.LoopOut,
+	return fmt.Errorf("cannot create the devices %s and %s: %w. Run modprobe veth on the node", model.LoopOut,
 		model.LoopIn, err)
 }
 
@@ -136,8 +136,8 @@ func (k *Kernel) addLoopRoutes(family int) (changed int, err error) {
 			changed += made
 		}
 		if err != nil {
-			return changed, fmt.Errorf("route %s to device %s by table %d: %w: the kernel needs policy "+
-				"routing, and new devices need the pods' address families", all, r.device, r.table, err)
+			return changed, fmt.Errorf("cannot route %s to device %s in table %d: %w. Check that the kernel supports policy routing, "+
+				"and that the pods' IP families are enabled on new devices", all, r.device, r.table, err)
 		}
 	}
 	return changed, nil
@@ -151,8 +151,8 @@ func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 	link, noLink := k.link(model.LoopOut)
 	routes, noRoute := k.handle.RouteGetWithOptions(pod.AsSlice(), &netlink.RouteGetOptions{Mark: uint32(model.LoopLeaves)})
 	if noLink == nil && noRoute == nil && len(routes) > 0 && routes[0].LinkIndex != link.Attrs().Index {
-		return fmt.Errorf("a routing rule with priority 0 or 1 takes the packets for device %s: find it with "+
-			"ip rule or ip -6 rule, and give it a priority above %d", model.LoopOut, loopPriority)
+		return fmt.Errorf("another routing rule with priority 0 or 1 matches the packets for device %s. Find it with ip rule or ip "+
+			"-6 rule, and change its priority to a number above %d", model.LoopOut, loopPriority)
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 	}
 	i := slices.IndexFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(addr.AsSlice()) })
 	if i < 0 || len(all[i].HardwareAddr) == 0 {
-		return nil, fmt.Errorf("%s is no neighbour on %s", addr, name)
+		return nil, fmt.Errorf("%s is not a neighbor on %s", addr, name)
 	}
 	hop := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index}
 	hop.Halen = uint8(copy(hop.Addr[:], all[i].HardwareAddr))

@@ -83,7 +83,7 @@ func (k *Kernel) tunnelLink(name string) (netlink.Link, error) {
 	refused := k.handle.LinkAdd(add) // also if another program has added the device
 	link, err = k.link(name)
 	if err != nil {
-		return nil, fmt.Errorf("%w: run modprobe %s on the node", cmp.Or(refused, err), module)
+		return nil, fmt.Errorf("%w. Run modprobe %s on the node", cmp.Or(refused, err), module)
 	}
 	return link, nil
 }

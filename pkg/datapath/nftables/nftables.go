@@ -52,12 +52,12 @@ type Table struct{ *table }
 // New checks that nftables works, and asks the kernel to validate the basic rules without applying
 // them. Programs on the same host need tables with different names. The default is DefaultTable.
 func New(name string) (*Table, error) {
-	return newTable(name, withBaseParts(nil), "NAT, conntrack and fib: modules nft_masq, nft_ct, nft_fib_inet")
+	return newTable(name, withBaseParts(nil), "NAT, conntrack and fib, from the modules nft_masq, nft_ct and nft_fib_inet")
 }
 
 // NewPlain is New without the rules for which the kernel would load conntrack and NAT.
 func NewPlain(name string) (*Table, error) {
-	return newTable(name, []string{plainPart}, "fib: module nft_fib_inet")
+	return newTable(name, []string{plainPart}, "fib, from the module nft_fib_inet")
 }
 
 func newTable(name string, parts []string, features string) (*Table, error) {
@@ -67,7 +67,8 @@ func newTable(name string, parts []string, features string) (*Table, error) {
 	}
 	t := &Table{opened}
 	if err := t.validateOrAdapt(parts); err != nil {
-		return nil, fmt.Errorf("the kernel refuses a rule that Fairlead needs: %w (needed: CAP_NET_ADMIN, and nf_tables with %s)", err, features)
+		return nil, fmt.Errorf("the kernel rejected an nftables rule that Fairlead needs: %w (requires CAP_NET_ADMIN, and nf_tables "+
+			"with %s)", err, features)
 	}
 	return t, nil
 }

@@ -37,8 +37,8 @@ func NewOutside(inside ...netip.Addr) (*Outside, error) {
 // Check asks the kernel to validate all rules without applying them.
 func (o *Outside) Check(context.Context) error {
 	if err := o.validateOrAdapt(outsideParts); err != nil {
-		return fmt.Errorf("the kernel refuses a rule that isolated placement needs: %w (needed: "+
-			"CAP_NET_ADMIN, and nf_tables with NAT)", err)
+		return fmt.Errorf("the kernel rejected an nftables rule that --placement=isolated needs: %w (requires CAP_NET_ADMIN, and "+
+			"nf_tables with NAT)", err)
 	}
 	return nil
 }

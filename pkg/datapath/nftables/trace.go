@@ -68,7 +68,7 @@ func StartTrace(own string, servers, clients []netip.Addr) (*Trace, error) {
 }
 
 // ErrNoTrace is the error of a kernel that would keep the table of a killed speaker.
-var ErrNoTrace = errors.New("trace packets: that needs Linux 5.12")
+var ErrNoTrace = errors.New("trace packets, which requires Linux 5.12 or newer")
 
 // lacksTableOwners reports whether the kernel refuses a table with an owner.
 func lacksTableOwners() bool {

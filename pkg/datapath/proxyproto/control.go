@@ -58,7 +58,8 @@ func (p controlSockets) listen() (listener *net.UnixListener, err error) {
 			return listener, nil
 		}
 	}
-	return nil, fmt.Errorf("listen for the speaker: %w: wait until older relays have ended (ss -lxp | grep %s)",
+	return nil, fmt.Errorf("cannot open the control socket for the speaker: %w. Wait until the older relays have exited (ss -lxp | "+
+		"grep %s)",
 		err, p.prefix)
 }
 

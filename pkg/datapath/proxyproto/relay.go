@@ -68,8 +68,8 @@ type Relay struct {
 // Listen opens the ports of the relay. It fails if another program has one of them.
 func Listen(config Config) (*Relay, error) {
 	if user := os.Geteuid(); user != model.RelayUser {
-		return nil, fmt.Errorf("the relay runs as user %d, and nftables knows it as user %d: start it as that user, "+
-			"or as root", user, model.RelayUser)
+		return nil, fmt.Errorf("the relay is running as user %d, but Fairlead's nftables rules expect user %d. Start it as that "+
+			"user, or as root", user, model.RelayUser)
 	}
 	return listen(config, nodeControlSockets, map[model.ProxyProtocol]uint16{1: model.RelayPortV1, 2: model.RelayPortV2})
 }
@@ -87,7 +87,8 @@ func listen(config Config, control controlSockets, ports map[model.ProxyProtocol
 	for version, port := range ports {
 		fd, err := listenOn(port)
 		if errors.Is(err, unix.EADDRINUSE) {
-			err = fmt.Errorf("%w: another program has the port (ss -ltnp sport %d), give it another one", err, port)
+			err = fmt.Errorf("%w. Another program is using the port. Find it with ss -ltnp sport %d, and move it to a different "+
+				"port", err, port)
 		}
 		if err != nil {
 			r.closePorts()
@@ -119,7 +120,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	logger.Info("Starting the relay", "maxConnections", r.maxOpen)
 	select {
 	case <-ctx.Done():
-		logger.Info("Stopping after the last connection", "connections", r.shares.openConnections(), "within", r.config.DrainTimeout)
+		logger.Info("Stopping after the open connections have "+
+			"closed", "connections", r.shares.openConnections(), "within", r.config.DrainTimeout)
 		r.drain(working)
 		logger.Info("Stopped", "connectionsCut", r.shares.openConnections())
 	case <-working.Done():

@@ -304,7 +304,7 @@ func TestAPortOfAnotherProgramIsNamed(t *testing.T) {
 	h := newHost(t)
 	port := h.frontend(0).Port()
 	_, err := listen(Config{MaxConnections: 2}, h.place, map[model.ProxyProtocol]uint16{1: port})
-	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("another program has the port (ss -ltnp sport %d)", port)) {
+	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("ss -ltnp sport %d", port)) {
 		t.Errorf("got %v", err)
 	}
 }

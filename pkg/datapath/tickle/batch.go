@@ -74,9 +74,10 @@ func (b *batch) start(ctx context.Context, tell func()) {
 		b.remembered.Add(-int64(b.reserved))
 		outcome := []any{"cause", b.cause, "connections", b.told, "leftOut", b.found - b.told}
 		if b.err != nil {
-			klog.FromContext(ctx).Error(b.err, "Cannot tickle all TCP clients, so some may hang", outcome...)
+			klog.FromContext(ctx).Error(b.err, "Cannot send tickle ACKs to all idle TCP clients, so some may hang instead of "+
+				"reconnecting", outcome...)
 		} else if b.found > 0 {
-			klog.FromContext(ctx).Info("Tickled TCP clients", outcome...)
+			klog.FromContext(ctx).Info("Sent tickle ACKs to idle TCP clients", outcome...)
 		}
 	})
 }
@@ -139,7 +140,8 @@ func (b *batch) destroySockets(ctx context.Context, spared func(model.Socket) bo
 	case err == nil:
 		b.found -= len(own) - destroyed
 	case errors.Is(err, errors.ErrUnsupported):
-		klog.FromContext(ctx).Info("The kernel lacks CONFIG_INET_DIAG_DESTROY, so this host's own connections to the VIP may hang")
+		klog.FromContext(ctx).Info("The kernel does not have CONFIG_INET_DIAG_DESTROY, so this host's own connections to the VIP may " +
+			"hang")
 	default:
 		b.err = cmp.Or(b.err, err)
 	}

@@ -29,7 +29,7 @@ func (t *Tickler) Released(vips ...*model.VIP) {
 }
 
 func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
-	b := &batch{Tickler: t, cause: "a VIP has left their node"}
+	b := &batch{Tickler: t, cause: "a VIP moved away from the clients' own node"}
 	isLocal := t.localClients(ctx)
 	used := map[netip.Addr]bool{}
 	t.eachAffected(ctx, vips, func(c model.Connection) {
@@ -90,7 +90,7 @@ func (t *Tickler) Arrived(vips []netip.Addr, connections []model.Connection) {
 
 func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
 	sleep(ctx, afterArrival-time.Since(arrivals[0].at))
-	b := &batch{Tickler: t, cause: "a VIP has come to their node"}
+	b := &batch{Tickler: t, cause: "a VIP moved to the clients' own node"}
 	isLocal := t.localClients(ctx)
 	withSNAT := map[netip.Addr]bool{}
 	for _, a := range append(arrivals, t.arrivals.take()...) {
@@ -141,7 +141,8 @@ func (t *Tickler) keepIdleConnections(ctx context.Context, vips map[netip.Addr]b
 	}
 	isIdle := func(c model.Connection) bool { return vips[c.To.Addr()] && hasSNATToVIP(c) && !c.Replied }
 	if err := t.Kernel.Prolong(isIdle, establishedTimeout); err != nil {
-		klog.FromContext(ctx).Error(err, "Idle connections from the last holder may hang after five minutes")
+		klog.FromContext(ctx).Error(err, "Cannot extend the timeout of connections taken over from another node. Idle ones may hang "+
+			"after five minutes")
 	}
 }
 

@@ -42,9 +42,9 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	until := slices.MinFunc(moves, func(a, b Move) int { return a.Until.Compare(b.Until) }).Until
 	since := slices.MaxFunc(moves, func(a, b Move) int { return a.Since.Compare(b.Since) }).Since
 	vips := model.VIPs(model.Sorted(model.Map(moves, func(m Move) *model.VIP { return m.VIP }), (*model.VIP).Compare))
-	continuing := &batch{Tickler: t, cause: "a VIP has moved, and their connections go on only if the next holder picks the same backend"}
-	breaking := &batch{Tickler: t, cause: "a VIP has moved, and their connections end"}
-	proxied := &batch{Tickler: t, cause: "a VIP has moved, and their connections through the service proxy end"}
+	continuing := &batch{Tickler: t, cause: "a VIP moved, and the connections only survive if the new node picks the same backend"}
+	breaking := &batch{Tickler: t, cause: "a VIP moved, which breaks the connections"}
+	proxied := &batch{Tickler: t, cause: "a VIP moved, which breaks the connections through the service proxy"}
 	isLocal := t.localClients(ctx)
 	t.eachAffected(ctx, vips, func(c model.Connection) {
 		switch {
@@ -83,9 +83,10 @@ func (t *Tickler) eachAffected(ctx context.Context, vips model.VIPs, visit func(
 		}
 	})
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot find the TCP clients to tickle, so some may hang")
+		klog.FromContext(ctx).Error(err, "Cannot list the TCP clients that need a tickle ACK, so some may hang instead of reconnecting")
 	} else if !all {
-		klog.FromContext(ctx).Info("Read only a part of conntrack, so further TCP clients are left out", "within", trackedWithin)
+		klog.FromContext(ctx).Info("Could not read the whole conntrack table in time, so some TCP clients get no tickle "+
+			"ACK", "within", trackedWithin)
 	}
 }
 

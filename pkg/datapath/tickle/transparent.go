@@ -32,7 +32,7 @@ func (t *Tickler) handleDiversions(ctx context.Context, vips []*model.VIP) {
 			masqueraded[client{c.Client, c.To}] = true
 		}
 	})
-	b := &batch{Tickler: t, cause: "a VIP has moved, and their connections go on only if the next holder picks the same pod"}
+	b := &batch{Tickler: t, cause: "a VIP moved, and the connections only survive if the new node picks the same pod"}
 	isLocal := t.localClients(ctx)
 	lost := t.LongTerminating()
 	var all bool
@@ -47,7 +47,8 @@ func (t *Tickler) handleDiversions(ctx context.Context, vips []*model.VIP) {
 		}
 	})
 	if !all && b.err == nil {
-		klog.FromContext(ctx).Info("Read only a part of IPVS, so further TCP clients of Transparent are left out", "within", balancedWithin)
+		klog.FromContext(ctx).Info("Could not read the whole IPVS connection table in time, so some TCP clients of ports with "+
+			"forwarding Transparent get no tickle ACK", "within", balancedWithin)
 	}
 	b.start(ctx, func() { b.send(ctx, t.IsLeaving) })
 }

@@ -24,20 +24,20 @@ func NewCollector(meter *Meter, logger klog.Logger) prometheus.Collector {
 			"New connections to a port of a VIP through this node.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
 		prometheus.NewDesc("fairlead_service_packets_total",
-			"Packets of a port of a VIP, by direction: in (from clients) or out (answers).",
+			"Packets for a port of a VIP, by direction: in (from clients) or out (to clients).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "direction"}, nil),
 		prometheus.NewDesc("fairlead_service_bytes_total",
-			"Bytes of a port of a VIP with IP headers, by direction: in (from clients) or out (answers).",
+			"Bytes for a port of a VIP, including IP headers, by direction: in (from clients) or out (to clients).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "direction"}, nil),
 	}, backend: descriptions{
 		prometheus.NewDesc("fairlead_backend_connections_total",
 			"New connections to a backend through this node. Only with --traffic-metrics=backends.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend"}, nil),
 		prometheus.NewDesc("fairlead_backend_packets_total",
-			"Packets of a backend, by direction. Only with --traffic-metrics=backends.",
+			"Packets to and from a backend, by direction. Only with --traffic-metrics=backends.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend", "direction"}, nil),
 		prometheus.NewDesc("fairlead_backend_bytes_total",
-			"Bytes of a backend with IP headers, by direction. Only with --traffic-metrics=backends.",
+			"Bytes to and from a backend, including IP headers, by direction. Only with --traffic-metrics=backends.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend", "direction"}, nil),
 	}}
 }
@@ -55,7 +55,7 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	reading, err := c.meter.Read()
 	if err != nil {
-		c.logger.Error(err, "Cannot read the traffic, the metrics lack it")
+		c.logger.Error(err, "Cannot read the traffic counters, so their metrics are missing")
 	}
 	send := func(desc *prometheus.Desc, value uint64, labels ...string) {
 		// The only error is a name that is no UTF-8, and JSON has none.

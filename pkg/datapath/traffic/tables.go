@@ -31,13 +31,15 @@ func NewTablesCollector(kernel Kernel, logger klog.Logger) prometheus.Collector 
 		kernel: kernel, logger: logger,
 		entries: prometheus.NewDesc("fairlead_speaker_conntrack_entries", "Entries in this node's conntrack table.", nil, nil),
 		limit: prometheus.NewDesc("fairlead_speaker_conntrack_limit",
-			"Entries at which this node's conntrack table drops new connections (nf_conntrack_max).", nil, nil),
+			"Maximum size of this node's conntrack table (nf_conntrack_max). When it is reached, new connections are "+
+				"dropped.", nil, nil),
 		insertFailures: prometheus.NewDesc("fairlead_speaker_conntrack_insert_failures_total",
-			"First packets that conntrack dropped on this node, mostly because SNAT found no free source port.", nil, nil),
+			"New connections that conntrack dropped on this node, usually because SNAT found no free source port.", nil, nil),
 		connections: prometheus.NewDesc("fairlead_speaker_ipvs_connections",
-			"Connections that this node's IPVS remembers, by state: active (open) or inactive (closed, or UDP).", []string{"state"}, nil),
+			"Entries in this node's IPVS connection table, by state: active (open) or inactive (closed, or "+
+				"UDP).", []string{"state"}, nil),
 		memory: prometheus.NewDesc("fairlead_speaker_ipvs_memory_ratio",
-			"Estimated share of this node's memory that IPVS connections take. Their table has no other limit.", nil, nil),
+			"Estimated fraction of this node's memory that the IPVS connection table uses. The table has no size limit.", nil, nil),
 	}
 }
 
@@ -55,7 +57,7 @@ func (t *tables) Collect(out chan<- prometheus.Metric) {
 	if time.Since(t.readAt) >= freshFor {
 		t.last = nil
 		if err := errors.Join(t.readConntrack(), t.readIPVS()); err != nil {
-			t.logger.Error(err, "Cannot read the connection tables, the metrics lack them")
+			t.logger.Error(err, "Cannot read the conntrack or IPVS connection table, so its metrics are missing")
 		}
 		t.readAt = time.Now()
 	}

@@ -33,45 +33,45 @@ func (f failure) concernsAllFrontends() bool {
 
 // explanations has the cause and the remedy for each step, for the owner of a Service.
 var explanations = map[model.ProbeStep]struct{ cause, remedy string }{
-	stepSent: {"node PARTNER cannot send them (DETAIL)",
-		"let its firewall pass IP protocol PROTOCOL to the nodes"},
-	model.StepArrived: {"those from node PARTNER do not arrive",
-		"let firewalls, switches and routers between the nodes pass IP protocol PROTOCOL"},
-	stepFullSize: {"small ones from node PARTNER arrive, and those for an MTU of DETAIL do not",
-		"give the nodes' interfaces the MTU of the network between them"},
-	stepIPv6MTU: {"node PARTNER has a route with MTU DETAIL to there, and IPv6 in a tunnel needs " +
+	stepSent: {"node PARTNER cannot send tunneled packets (DETAIL)",
+		"allow outgoing IP protocol PROTOCOL to the other nodes in the firewall of PARTNER"},
+	model.StepArrived: {"tunneled packets from node PARTNER do not arrive",
+		"allow IP protocol PROTOCOL in the firewalls, switches and routers between the nodes"},
+	stepFullSize: {"small tunneled packets from node PARTNER arrive, but full-size packets for MTU DETAIL do not",
+		"set the MTU of the nodes' interfaces to the MTU of the network between them"},
+	stepIPv6MTU: {"the route from node PARTNER has MTU DETAIL, but tunneled IPv6 needs at least " +
 		strconv.Itoa(minMTU6),
 		"raise the MTU, or use forwarding Masquerade"},
-	model.StepDecapsulated: {"they arrive from node PARTNER, and a firewall drops them before DEVICE decapsulates them",
-		"accept IP protocol PROTOCOL from the nodes (ufw allow from NODES, or firewall-cmd --permanent " +
-			"--add-protocol=PROTOCOL and firewall-cmd --reload)"},
-	model.StepRouted: {"a reverse path filter or a rule of the prerouting hook drops the packets from DEVICE",
-		"FILTER. If the backend is a hostPort, choose forwarding Direct or backends of kind Pods instead"},
+	model.StepDecapsulated: {"tunneled packets arrive from node PARTNER, but a firewall drops them before DEVICE decapsulates them",
+		"allow IP protocol PROTOCOL from the other nodes. With ufw, run ufw allow from NODES. With firewalld, run firewall-cmd " +
+			"--permanent --add-protocol=PROTOCOL and firewall-cmd --reload"},
+	model.StepRouted: {"a reverse path filter or a prerouting rule drops the packets from DEVICE",
+		"FILTER. If the backend is a hostPort, use forwarding Direct or backends of kind Pods instead"},
 	model.StepAdmitted: {"a firewall drops the packets from DEVICE",
-		"accept them before other rules (ufw: put " +
-			"'-I CHAIN -i DEVICE -d NETWORK -j ACCEPT' before COMMIT in /etc/ufw/RULES, and run ufw reload; " +
-			"firewalld: firewall-cmd --permanent --zone=trusted --add-interface=DEVICE and firewall-cmd --reload)"},
-	model.StepAnswered: {"a firewall, a switch or a router drops packets with the VIP as source on their way to node " +
-		"PARTNER, so clients would get no answers",
-		"let them pass"},
-	stepSYNACK: {"a stateful firewall, such as a hypervisor's, drops a SYN-ACK on its way to node PARTNER, because it " +
-		"has not seen the SYN",
-		"exempt the VIP from its connection tracking, or use forwarding Masquerade"},
-	model.StepClientACK: {"a stateful firewall of node PARTNER admits a client's SYN and drops its ACK, because it sees " +
-		"no SYN-ACK",
-		"accept the VIP's port in the states new and untracked, or use forwarding Masquerade"},
+		"allow packets from DEVICE before all other rules. With ufw, add '-I CHAIN -i DEVICE -d NETWORK -j ACCEPT' before COMMIT in " +
+			"/etc/ufw/RULES, and run ufw reload. With firewalld, run firewall-cmd --permanent --zone=trusted --add-interface=DEVICE " +
+			"and firewall-cmd --reload"},
+	model.StepAnswered: {"a firewall, switch or router on the way to node PARTNER drops packets that have the VIP as source address, " +
+		"so clients would not get replies",
+		"allow packets that have the VIP as source address on that path"},
+	stepSYNACK: {"a stateful firewall (for example in the hypervisor) on the way to node PARTNER drops the SYN-ACK, because it did " +
+		"not see the SYN",
+		"exempt the VIP from that firewall's connection tracking, or use forwarding Masquerade"},
+	model.StepClientACK: {"a stateful firewall on node PARTNER allows a client's SYN but drops its ACK, because it does not see the " +
+		"SYN-ACK",
+		"allow the VIP's port for the conntrack states new and untracked, or use forwarding Masquerade"},
 }
 
 // The values of the placeholders that differ between IPv4 and IPv6.
 var (
 	placeholders4 = []string{
 		"PROTOCOL", "4", "DEVICE", "tunl0", "CHAIN", "ufw-before-input", "RULES", "before.rules",
-		"FILTER", "exempt tunl0 from the firewall's rules with rpfilter or fib",
+		"FILTER", "exempt tunl0 from firewall rules that use rpfilter or fib",
 	}
 	placeholders6 = []string{
 		"PROTOCOL", "41", "DEVICE", "ip6tnl0", "CHAIN", "ufw6-before-input", "RULES", "before6.rules",
-		"FILTER", "exempt ip6tnl0 from the firewall's rules with rpfilter or fib (firewalld: set " +
-			"IPv6_rpfilter=no in /etc/firewalld/firewalld.conf, and run firewall-cmd --reload)",
+		"FILTER", "exempt ip6tnl0 from firewall rules that use rpfilter or fib (with firewalld, set IPv6_rpfilter=no in " +
+			"/etc/firewalld/firewalld.conf, and run firewall-cmd --reload)",
 	}
 )
 

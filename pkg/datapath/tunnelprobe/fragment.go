@@ -64,7 +64,7 @@ func (s *fragmenter) sync(ctx context.Context) {
 	err = s.start(device, from)
 	if err != nil && err.Error() != s.lastError {
 		s.lastError = err.Error()
-		klog.FromContext(ctx).Error(err, "Cannot split large IPv6 datagrams from tunnels, will retry")
+		klog.FromContext(ctx).Error(err, "Cannot fragment large IPv6 datagrams from tunnels, will retry")
 	}
 }
 

@@ -226,7 +226,7 @@ func sleep(ctx context.Context, signal <-chan struct{}, timeout time.Duration) {
 
 // silentPartnerFailure returns the tunnel failure for a partner that is alive and never replies.
 func (pr *Prober) silentPartnerFailure(node string, is6 bool) model.TunnelFailure {
-	cause := fmt.Sprintf("the tunnels cannot be tried, because the speaker of node %s lives and does not answer", node)
+	cause := fmt.Sprintf("the tunnels cannot be tested, because the speaker on node %s is running but does not respond to probes", node)
 	return model.NewTunnelFailure(is6, cause, fmt.Sprintf("open UDP port %d between the nodes. If the port is open, check that "+
 		"each Node has its own, current address as InternalIP (kubelet's --node-ip)", pr.config.Port))
 }

@@ -28,15 +28,15 @@ func dropping(at model.ProbeStep) faults {
 
 func TestANodeReportsATunnelFailureWithinTenSecondsAndReturns(t *testing.T) {
 	for want, fault := range map[string]faults{
-		"node n001 cannot send them (operation not permitted)": dropping(stepSent),
-		"those from node n001 do not arrive":                   dropping(model.StepArrived),
-		"a firewall drops them before":                         dropping(model.StepDecapsulated),
-		"a reverse path filter":                                dropping(model.StepRouted),
-		"a firewall drops the packets from":                    dropping(model.StepAdmitted),
-		"drops packets with the VIP as source":                 dropping(model.StepAnswered),
-		"drops a SYN-ACK on its way to node n001":              dropping(stepSYNACK),
-		"node n001 admits a client's SYN and drops its ACK":    dropping(model.StepClientACK),
-		"those for an MTU of 1500 do not": {drops: func(_, to string, step model.ProbeStep, _ uint16, size int) bool {
+		"node n001 cannot send tunneled packets (operation not permitted)": dropping(stepSent),
+		"packets from node n001 do not arrive":                             dropping(model.StepArrived),
+		"a firewall drops them before":                                     dropping(model.StepDecapsulated),
+		"a reverse path filter":                                            dropping(model.StepRouted),
+		"a firewall drops the packets from":                                dropping(model.StepAdmitted),
+		"drops packets that have the VIP as source":                        dropping(model.StepAnswered),
+		"node n001 drops the SYN-ACK":                                      dropping(stepSYNACK),
+		"node n001 allows a client's SYN but drops its ACK":                dropping(model.StepClientACK),
+		"MTU 1500 do not": {drops: func(_, to string, step model.ProbeStep, _ uint16, size int) bool {
 			return to == "n003" && step == model.StepArrived && size > 1400
 		}},
 		"open UDP port 7475": {delay: func(from, _ string) time.Duration {
@@ -179,7 +179,7 @@ func TestOnlyTheEntryThatDroppedAnACKOpensThePortAgain(t *testing.T) {
 		}})
 		advance(30 * time.Second)
 		for range 60 {
-			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "node n004 admits a client's SYN") {
+			if v4, _ := n.closed("n001", 80); !strings.Contains(v4, "node n004 allows a client's SYN") {
 				t.Fatalf("n001 is closed for %q", v4)
 			}
 			advance(time.Second)
@@ -203,7 +203,7 @@ func TestTunnelMTUFollowsThePartnersRouteToThePods(t *testing.T) {
 		wantSizes(retryInterval, 1450)
 		n.set(faults{podMTU: 1280})
 		wantSizes(10*time.Second, 1280)
-		if v4, v6 := n.closed("n002", 80); v4 != "" || !strings.Contains(v6, "IPv6 in a tunnel needs 1320") {
+		if v4, v6 := n.closed("n002", 80); v4 != "" || !strings.Contains(v6, "at least 1320") {
 			t.Errorf("with MTU 1280, IPv4 is closed for %q, and IPv6 for %q", v4, v6)
 		}
 		n.set(faults{podMTU: 1450})
