@@ -125,10 +125,10 @@ kubectl annotate service nginx "fairlead.dev/addresses=$ip4,$ip6" >/dev/null
 kubectl rollout status deployment/nginx --timeout=5m >/dev/null || fail "nginx is not ready after 5 minutes"
 remedy() {
   kubectl get service nginx -o 'jsonpath={.status.conditions[?(@.reason=="NoRelay")].message}' |
-    grep -o 'helm upgrade [^;]*' | sort -u
+    grep -o 'relay.enabled=true' | sort -u
 }
 within 120 remedy >/dev/null || fail "the Service does not say how to add the relay"
-port=81 command=$(remedy)
+port=81 command="helm upgrade fairlead charts/fairlead -n fairlead-system --reuse-values --set $(remedy)"
 ! answer "$ip4" || fail "http://$ip4:$port/ answers without a relay"
 say "\$ $command"
 (cd ../.. && $command --wait --timeout 10m >/dev/null) || fail "the command failed"

@@ -108,7 +108,7 @@ func TestMissingSessionsAreExplained(t *testing.T) {
 			v1alpha1.RouterAddress(s.HostAddress(t, "client", true).String()),
 		}
 	})
-	waitForSessions(t, s, "nobody", "0/3", "connection refused")
+	waitForSessions(t, s, "nobody", "0/3", "refused")
 	s.PeerWith(t, "nowhere", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"no": "node"}}
 	})

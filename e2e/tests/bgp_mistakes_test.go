@@ -58,7 +58,7 @@ func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 	})
 	waitForSessions(t, s, "core", "0/3", "fabric")
 	s.PeerWith(t, "twin", func(spec *v1alpha1.BGPPeerSpec) { spec.Addresses = []v1alpha1.RouterAddress{"10.88.0.1"} })
-	waitForSessions(t, s, "twin", "0/3", "another address")
+	waitForSessions(t, s, "twin", "0/3", "address of router")
 
 	machine := []netip.Addr{netip.MustParseAddr("10.87.255.253"), netip.MustParseAddr("fd87::255:253")}
 	for _, addr := range machine {

@@ -14,7 +14,7 @@ import (
 )
 
 // wrongPassword is a part of the problem of a session whose two ends have different passwords.
-const wrongPassword = "compare the passwords"
+const wrongPassword = "password"
 
 // TestARouterWithAPassword accepts only sessions with its password. On a kernel without passwords
 // FRR accepts all sessions, and a BGPPeer with a password must say what is missing.

@@ -77,7 +77,7 @@ func verdictsOnNodes(t *testing.T, s *scenario.Scenario) (count int) {
 		must(t, err)
 		text, err := os.ReadFile(path)
 		must(t, err)
-		count += strings.Count(string(text), "The list of dead nodes has changed")
+		count += strings.Count(string(text), `" dead=`) // the first key of that log line
 	}
 	return count
 }

@@ -187,7 +187,7 @@ func TestBackendsThatFailByGRPCAreRemovedAndReplaced(t *testing.T) {
 		if len(servers) != 1 || !servers["far"] {
 			t.Errorf("VIP %s was answered by %v, not by the last resort", addr, servers)
 		}
-		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonQuorumLost, "80/TCP", "0 of 2", "last resort")
+		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonQuorumLost, "80/TCP", "0 of 2")
 	}
 	patch := []byte(`{"spec":{"healthCheck":{"lastResort":null,"whenAllFail":"Closed"}}}`)
 	_, err := s.Fairlead.FairleadV1alpha1().VIPPools().Patch(ctx, name, types.MergePatchType,

@@ -135,7 +135,7 @@ func TestKeepalivedIsReplacedHostByHost(t *testing.T) {
 		k.stopKeepalived[host]()
 		s.RunDuring(t, host, "", "exec fairlead-lb --config /run/lb.yaml")
 		if host != "n1" {
-			waitForOutput(t, s, host, "fairlead-lb status", "answers for it")
+			waitForOutput(t, s, host, "fairlead-lb status", "uses the address")
 		}
 		k.expect("n1", apiHosts...)
 	}

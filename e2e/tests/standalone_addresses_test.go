@@ -107,7 +107,7 @@ func TestAKilledProgramThatStartsAgainKeepsItsVIP(t *testing.T) {
 		must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGKILL))
 		balancers[holder] = s.BalanceDuring(t, holder, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 		status := waitForBalancedVIP(t, s, holder, vip.String(), "a holder", func(vip standalone.VIPStatus) bool { return vip.Holder != "" })
-		if now := findHolder(t, s, vip, hosts...); now != holder || !strings.Contains(status.Why, "an earlier process") {
+		if now := findHolder(t, s, vip, hosts...); now != holder || !strings.Contains(status.Why, "before fairlead-lb restarted") {
 			return fmt.Errorf("the new process on %s did not keep the VIP, which is on %s: %s", holder, now, status.Why)
 		}
 		return nil

@@ -214,7 +214,7 @@ func TestAVIPOfKeepalivedMovesWhenKeepalivedEnds(t *testing.T) {
 		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		if out := balancerStatus(t, s, "n2"); !strings.Contains(out, "answers for it") {
+		if out := balancerStatus(t, s, "n2"); !strings.Contains(out, "uses the address") {
 			return errors.New("the status does not name the host of the other program:\n" + out)
 		}
 		return nil

@@ -71,11 +71,11 @@ func TestKernelTunnelProbesHaveThePacketsOfAHandshake(t *testing.T) {
 		},
 		"the holder admits only new connections": {
 			holder: input + "meta l4proto tcp ct state != { new, established } drop",
-			want:   "node holder admits a client's SYN and drops its ACK",
+			want:   "node holder allows a client's SYN but drops its ACK",
 		},
 		"no SYN-ACK leaves the node with the pods": {
 			pods: `type filter hook postrouting priority 200; oifname "eth0" tcp flags & (syn | ack) == syn | ack drop`,
-			want: "drops a SYN-ACK on its way to node holder",
+			want: "node holder drops the SYN-ACK",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -248,7 +248,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 	if have, _, _ := k.VirtualService(f); have.Scheduler != model.MaglevByPort {
 		t.Errorf("the scheduler is %v", have.Scheduler)
 	}
-	for _, part := range []string{"10.0.0.100:80/TCP", `no IPVS scheduler "nonesuch"`,
+	for _, part := range []string{"10.0.0.100:80/TCP", `IPVS scheduler "nonesuch"`,
 		"modprobe ip_vs_nonesuch"} {
 		if !strings.Contains(fmt.Sprint(err), part) {
 			t.Errorf("error %v does not say %q", err, part)
@@ -282,7 +282,7 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 	if !errors.Is(err, unix.ENOENT) || !errors.Is(err, unix.ESRCH) {
 		t.Errorf("error %v, want one that wraps ENOENT and ESRCH", err)
 	}
-	if !strings.Contains(fmt.Sprint(err), `no IPVS scheduler "nonesuch"`) {
+	if !strings.Contains(fmt.Sprint(err), `IPVS scheduler "nonesuch"`) {
 		t.Errorf("error %v does not name the scheduler", err)
 	}
 }

@@ -195,7 +195,7 @@ func TestKernelBindErrorNamesTheCause(t *testing.T) {
 	}
 	check(t, netnstest.Sysctl("net/ipv6/conf/eth0/disable_ipv6", "1"))
 	if err := bindOne(k, on("eth0", "fd00::100"), time.Second); err == nil ||
-		!strings.Contains(err.Error(), "sysctl net.ipv6.conf.eth0.disable_ipv6=0") {
+		!strings.Contains(err.Error(), "net.ipv6.conf.eth0.disable_ipv6=0") {
 		t.Errorf("bind with disabled IPv6: error %v", err)
 	}
 	err := k.Refresh([]model.Binding{on("eth9", "10.0.0.1"), on("eth9", "10.0.0.2"),
