@@ -58,7 +58,7 @@ func TestOnCallFindsTheBrokenStep(t *testing.T) {
 	_, err = s.Output(ctx, holder, "nft",
 		"flush table ip oncall; table ip oncall { chain on { type filter hook forward priority 0; policy drop; }; }")
 	must(t, err)
-	waitForTest(t, "tried"+asOnCall, fails, brokenStep("firewall", reason.AnswersDropped.Code, holder, "table ip oncall, chain on"))
+	waitForTest(t, "tried"+asOnCall, fails, brokenStep("firewall", "", holder, "table ip oncall, chain on", "ct state established"))
 	_, err = s.Output(ctx, holder, "nft", "delete table ip oncall")
 	must(t, err)
 
