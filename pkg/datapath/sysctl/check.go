@@ -69,35 +69,32 @@ func Check(cfg Config) []Finding {
 	}
 	findings := []Finding{
 		checkCapability(proc, "CAP_NET_ADMIN", capNetAdmin,
-			"to program IPVS and nftables and to bind VIPs"),
+			"to configure IPVS and nftables, and to add VIPs to interfaces"),
 		checkCapability(proc, "CAP_NET_RAW", capNetRaw,
-			"to announce VIPs by ARP and neighbour advertisements"),
+			"to announce VIPs with ARP and NDP"),
 	}
 	if cfg.Isolated {
 		findings = append(findings, checkCapability(proc, "CAP_SYS_ADMIN", capSysAdmin,
 			"to enter the datapath's network namespace"),
 			runFix(cfg.Namespace, Finding{
 				What: "network namespace", Why: "to separate the datapath from the host",
-				Remedy: "mount the host's /run/fairlead, and create the namespace in a " +
-					"privileged init container with mountPropagation " +
-					"Bidirectional that runs fairlead-speaker prepare --placement=isolated (see " +
-					"manifests/isolated)",
+				Remedy: "mount the host's /run/fairlead, and add a privileged init container with mountPropagation Bidirectional " +
+					"that runs fairlead-speaker prepare --placement=isolated. See manifests/isolated",
 			}))
 	}
 	balancer := runCheck(cfg.IPVS, Finding{
 		What: "IPVS", Why: "to balance connections",
-		Remedy: "load module ip_vs on the host (modprobe ip_vs; a line ip_vs in " +
-			"/etc/modules-load.d makes it permanent), then restart",
+		Remedy: "run modprobe ip_vs on the host, then restart Fairlead. To load the module at every boot, add ip_vs to a file in " +
+			"/etc/modules-load.d",
 	})
 	if inUserNamespace(proc) {
 		balancer = withoutIPVS(balancer)
 	}
 	findings = append(findings, balancer,
 		runCheck(cfg.NFTables, Finding{
-			What: "nftables",
-			Why: "to close unused ports of VIPs and to translate the source of " +
-				"forwarded packets",
-			Remedy: "run a kernel with nf_tables (CONFIG_NF_TABLES_INET)",
+			What:   "nftables",
+			Why:    "to close unused ports on VIPs, and for SNAT of forwarded packets",
+			Remedy: "use a kernel with nf_tables (CONFIG_NF_TABLES_INET)",
 		}))
 	return append(findings, checkIPv6(proc))
 }
@@ -163,14 +160,14 @@ func parseCapabilities(status string) (uint64, error) {
 func checkIPv6(proc string) Finding {
 	finding := Finding{
 		What: "IPv6", State: OK, Why: "for IPv6 VIPs",
-		Remedy: "boot without ipv6.disable=1, with net.ipv6.conf.all.disable_ipv6=0",
+		Remedy: "remove ipv6.disable=1 from the kernel command line, and set net.ipv6.conf.all.disable_ipv6=0",
 	}
 	name := filepath.Join(proc, "sys", "net", "ipv6", "conf", "all", "disable_ipv6")
 	value, err := os.ReadFile(name)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		finding.State = Note
-		finding.Detail = "the kernel has no IPv6"
+		finding.Detail = "the kernel does not support IPv6"
 	case err != nil:
 		finding.State = Note
 		finding.Detail = err.Error()

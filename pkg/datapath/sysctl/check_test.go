@@ -49,7 +49,7 @@ func TestCheckFindsMissingRequirements(t *testing.T) {
 		"host datapath with all requirements": {
 			cfg: Config{Proc: proc(t, allCaps, noIPv6, "0\n"), IPVS: works, NFTables: works},
 			says: []string{
-				"CAP_NET_ADMIN  ok     to program IPVS", "IPv6           ok     for IPv6 VIPs",
+				"CAP_NET_ADMIN  ok     to configure IPVS", "IPv6           ok     for IPv6 VIPs",
 			},
 		},
 		"isolated datapath with all requirements": {
@@ -90,7 +90,7 @@ func TestCheckFindsMissingRequirements(t *testing.T) {
 		},
 		"kernel without IPv6": {
 			cfg:  Config{Proc: proc(t, allCaps)},
-			says: []string{"IPv6           note", "the kernel has no IPv6"},
+			says: []string{"IPv6           note", "does not support IPv6"},
 		},
 		"IPv6 disabled by sysctl": {
 			cfg:  Config{Proc: proc(t, allCaps, noIPv6, "1\n")},

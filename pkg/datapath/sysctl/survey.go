@@ -41,7 +41,7 @@ func (s *Sysctls) survey(want setting) Finding {
 		finding.Detail = fmt.Sprintf("the value is %s, and this process cannot write it", current)
 	default:
 		finding.State = AtStart
-		finding.Detail = fmt.Sprintf("the value is %s, and becomes %s", current, want.value)
+		finding.Detail = fmt.Sprintf("the value is %s, and Fairlead will set it to %s", current, want.value)
 	}
 	return finding
 }

@@ -105,7 +105,7 @@ func (s *Sysctls) Proxy(name string) error {
 func (s *Sysctls) EnableProxyNDP(name string) error {
 	conf := "ipv6/conf/" + name + "/"
 	if disabled, err := s.read(conf + "disable_ipv6"); err != nil || disabled != "0" {
-		return fmt.Errorf("IPv6 is disabled there: sysctl %s=0", sysctlName(conf+"disable_ipv6"))
+		return fmt.Errorf("IPv6 is disabled on the interface. Run sysctl -w %s=0", sysctlName(conf+"disable_ipv6"))
 	}
 	if forwards, err := s.read(conf + "forwarding"); err == nil && forwards != "1" {
 		if err := s.keepAdvertisementsOn(name); err != nil {
@@ -190,7 +190,7 @@ func (s *Sysctls) read(path string) (string, error) {
 // set writes a sysctl if it has a different value, and reads the value back.
 func (s *Sysctls) set(want setting) (changed bool, err error) {
 	fail := func(err error, remedy string) error {
-		return fmt.Errorf("sysctl %s must be %s (%s): %w: %s",
+		return fmt.Errorf("sysctl %s must be %s (%s): %w; %s",
 			sysctlName(want.path), want.value, want.why, err, remedy)
 	}
 	remedy := fmt.Sprintf("run sysctl -w %s=%s on the host, or mount the host's /proc/sys/net so that %s is writable",

@@ -127,11 +127,11 @@ func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) 
 	case err != nil:
 		return "", fmt.Errorf("restore sysctl %s: %w", name, err)
 	case current != c.Set:
-		return fmt.Sprintf("left sysctl %s=%s: another program changed it (original value %s, "+
+		return fmt.Sprintf("did not restore sysctl %s=%s, because another program changed it (the original value was %s, and "+
 			"Fairlead set %s)", name, current, c.Was, c.Set), nil
 	case isShared(path):
-		return fmt.Sprintf("left sysctl %s=%s: pods and containers may need it (restore with "+
-			"sysctl -w %s=%s)", name, current, name, c.Was), nil
+		return fmt.Sprintf("did not restore sysctl %s=%s, because pods and containers may need it. To restore it, run: sysctl -w "+
+			"%s=%s", name, current, name, c.Was), nil
 	}
 	if err := os.WriteFile(s.file(path), []byte(c.Was+"\n"), 0); err != nil {
 		return "", fmt.Errorf("restore sysctl %s to %s: %w", name, c.Was, err)

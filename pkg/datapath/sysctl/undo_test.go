@@ -55,10 +55,8 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 	text := strings.Join(lines, "\n")
 	for _, says := range []string{
 		"restored sysctl net.ipv4.vs.conntrack=0",
-		"left sysctl net.ipv4.vs.sloppy_tcp=5: another program changed it (original value 0, " +
-			"Fairlead set 1)",
-		"left sysctl net.ipv4.ip_forward=1: pods and containers may need it (restore with sysctl " +
-			"-w net.ipv4.ip_forward=0)",
+		"not restore sysctl net.ipv4.vs.sloppy_tcp=5", "value was 0", "Fairlead set 1",
+		"not restore sysctl net.ipv4.ip_forward=1", "sysctl -w net.ipv4.ip_forward=0",
 	} {
 		if !strings.Contains(text, says) {
 			t.Errorf("Undo does not report %q:\n%s", says, text)

@@ -24,6 +24,6 @@ const UserNamespaceRemedy = "use a virtual machine or a privileged container"
 func withoutIPVS(finding Finding) Finding {
 	finding.State = NeedsYou
 	finding.Remedy = UserNamespaceRemedy
-	finding.Detail = "the kernel refuses IPVS in a user namespace, such as an unprivileged container"
+	finding.Detail = "the kernel does not allow IPVS in a user namespace, such as in an unprivileged container"
 	return finding
 }
