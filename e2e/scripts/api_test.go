@@ -194,8 +194,11 @@ func excluding(query url.Values) func(*object) bool {
 	byLabel, byField := must(labels.Parse(query.Get("labelSelector"))), must(fields.ParseSelector(query.Get("fieldSelector")))
 	return func(o *object) bool {
 		node, _, _ := unstructured.NestedString(o.Object, "spec", "nodeName")
-		return !byLabel.Matches(labels.Set(o.GetLabels())) ||
-			!byField.Matches(fields.Set{"metadata.name": o.GetName(), "spec.nodeName": node})
+		kind, _, _ := unstructured.NestedString(o.Object, "involvedObject", "kind")
+		name, _, _ := unstructured.NestedString(o.Object, "involvedObject", "name")
+		return !byLabel.Matches(labels.Set(o.GetLabels())) || !byField.Matches(fields.Set{
+			"metadata.name": o.GetName(), "spec.nodeName": node, "involvedObject.kind": kind, "involvedObject.name": name,
+		})
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -53,7 +54,7 @@ func keyOf(resource, name string) key {
 
 var knownTypes = sync.OnceValue(func() *runtime.Scheme {
 	types := runtime.NewScheme()
-	check(errors.Join(corev1.AddToScheme(types), discoveryv1.AddToScheme(types), v1alpha1.AddToScheme(types)))
+	check(errors.Join(appsv1.AddToScheme(types), corev1.AddToScheme(types), discoveryv1.AddToScheme(types), v1alpha1.AddToScheme(types)))
 	return types
 })
 

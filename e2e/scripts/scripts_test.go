@@ -40,9 +40,18 @@ func (logWriter) Write(data []byte) (int, error) {
 	return logs.Write(data)
 }
 
+func readLogs() string {
+	logs.Lock()
+	defer logs.Unlock()
+	return logs.String()
+}
+
+func newLogger(verbosity int) klog.Logger {
+	return textlogger.NewLogger(textlogger.NewConfig(textlogger.Output(logWriter{}), textlogger.Verbosity(verbosity)))
+}
+
 func TestMain(m *testing.M) {
-	klog.SetLoggerWithOptions(textlogger.NewLogger(textlogger.NewConfig(textlogger.Output(logWriter{}))),
-		klog.ContextualLogger(true))
+	klog.SetLoggerWithOptions(newLogger(0), klog.ContextualLogger(true))
 	// The second handler sleeps until a time of the real clock.
 	utilruntime.ErrorHandlers = utilruntime.ErrorHandlers[:1]
 	debug.SetGCPercent(800) // the heap is small, and most of it is garbage
@@ -78,10 +87,10 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-func run(t *testing.T, file string) {
-	p := &play{world: newWorld(t.Context()), archive: must(txtar.ParseFile(file)), shown: map[string]int{}}
+// execute runs a script, and returns the log of its steps.
+func execute(t *testing.T, commands map[string]command, name string, text []byte) (string, error) {
 	engine := &script.Engine{Cmds: map[string]script.Cmd{"stdout": script.Stdout()}, Quiet: !testing.Verbose()}
-	for name, c := range p.commands() {
+	for name, c := range commands {
 		engine.Cmds[name] = script.Command(script.CmdUsage{Args: c.usage},
 			func(_ *script.State, args ...string) (script.WaitFunc, error) {
 				if len(args) < c.least() {
@@ -97,18 +106,22 @@ func run(t *testing.T, file string) {
 	}
 	var steps strings.Builder
 	state := must(script.NewState(t.Context(), ".", []string{}))
-	err := engine.Execute(state, file, bufio.NewReader(bytes.NewReader(p.archive.Comment)), &steps)
+	err := engine.Execute(state, name, bufio.NewReader(bytes.NewReader(text)), &steps)
+	return steps.String(), err
+}
+
+func run(t *testing.T, file string) {
+	p := &play{world: newWorld(t.Context()), archive: must(txtar.ParseFile(file)), shown: map[string]int{}}
+	steps, err := execute(t, p.commands(), file, p.archive.Comment)
 	if err == nil {
 		err = p.unexplained()
 	}
-	logs.Lock()
-	text := logs.String()
-	logs.Unlock()
+	text := readLogs()
 	p.end()
 	if err != nil {
-		t.Errorf("%v\n\n%s\nThe logs:\n%s", err, &steps, text)
+		t.Errorf("%v\n\n%s\nThe logs:\n%s", err, steps, text)
 	} else if testing.Verbose() {
-		t.Log("\n" + steps.String())
+		t.Log("\n" + steps)
 	}
 	if *update {
 		check(os.WriteFile(file, txtar.Format(p.archive), 0o644))

@@ -38,6 +38,7 @@ type world struct {
 	failures    []error  // of processes
 	candidates  int      // the flag of speakers that start
 	flags       []string // their other flags
+	verbosity   int      // of their logs
 	twoNetworks bool     // set before the first node
 	apiDown     bool
 	servers     []*node   // have the API servers and the members of etcd; none: these run elsewhere
@@ -105,7 +106,11 @@ var errDead = errors.New("the process has ended")
 
 // spawn returns a new process and its context.
 func (w *world) spawn(name string, n *node) (*process, context.Context) {
-	ctx, stop := context.WithCancel(klog.NewContext(w.ctx, klog.Background().WithName(name)))
+	logger := klog.Background()
+	if n != nil {
+		logger = newLogger(w.verbosity)
+	}
+	ctx, stop := context.WithCancel(klog.NewContext(w.ctx, logger.WithName(name)))
 	return &process{world: w, node: n, name: name, stop: stop}, tick.Share(ctx)
 }
 

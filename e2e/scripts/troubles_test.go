@@ -1,0 +1,130 @@
+package scripts
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	"golang.org/x/tools/txtar"
+	corev1 "k8s.io/api/core/v1"
+)
+
+const troublesFile = "common-troubles.md"
+
+const troublesIntroduction = `# Common troubles, as a user sees them
+
+Each section is the output of one simulated cluster with the nodes n1, n2 and n3. Of the logs it has the new lines, each once.
+To change the file, run ` + "`go test ./e2e/scripts -run CommonTroubles -update`" + `, and then read it without the code.
+`
+
+// shippedVerbosity is the speaker's --v in the manifests.
+const shippedVerbosity = 2
+
+// reportTime lets all components report a trouble, or its end.
+const reportTime = 25 * time.Second
+
+func TestCommonTroubles(t *testing.T) {
+	useOneThread(t)
+	archive := must(txtar.ParseFile("testdata/troubles.txt"))
+	page, number, played := troublesIntroduction, 0, 0
+	for _, section := range archive.Files {
+		if strings.HasSuffix(section.Name, ".yaml") {
+			continue
+		}
+		number++
+		t.Run(fmt.Sprint(number), func(t *testing.T) {
+			played++
+			logs.Reset()
+			synctest.Test(t, func(t *testing.T) {
+				page += fmt.Sprintf("\n## %d. %s\n\n```\n%s```\n", number, section.Name, playTrouble(t, archive, section))
+			})
+		})
+	}
+	switch {
+	case played < number: // -run has chosen some
+		t.Log(page)
+	case *update:
+		check(os.WriteFile(troublesFile, []byte(page), 0o644))
+	default:
+		if diff := gocmp.Diff(strings.Split(string(must(os.ReadFile(troublesFile))), "\n"), strings.Split(page, "\n")); diff != "" {
+			t.Errorf("%s is out of date: run the test with -update, and read the result (-want +got):\n%s", troublesFile, diff)
+		}
+	}
+}
+
+// trouble is one run of a script of troubles.txt.
+type trouble struct {
+	*play
+	service string
+	text    string
+	logRead int // the logs before the trouble
+}
+
+// playTrouble returns what a user sees of a trouble, and checks that the rest of its script cures it.
+func playTrouble(t *testing.T, archive *txtar.Archive, section txtar.File) string {
+	tr := &trouble{play: &play{world: newWorld(t.Context()), archive: archive, shown: map[string]int{}}}
+	defer tr.end()
+	tr.verbosity = shippedVerbosity
+	check(tr.addNodes([]string{"n1", "n2", "n3"}))
+	check(tr.put([]byte(speakerDaemonSet)))
+	tr.logRead = len(readLogs())
+	commands := tr.commands()
+	commands["look"] = silently("SERVICE", tr.look)
+	_, err := execute(t, commands, section.Name, section.Data)
+	if err = errors.Join(err, tr.checkCure()); err != nil {
+		t.Errorf("%s: %v", section.Name, err)
+	}
+	return tr.text
+}
+
+const speakerDaemonSet = `{apiVersion: apps/v1, kind: DaemonSet,
+  metadata: {name: fairlead-speaker, namespace: fairlead-system, labels: {app.kubernetes.io/name: fairlead}}}`
+
+// wait lets time pass in longer steps than pass, because no client watches for gaps.
+func (tr *trouble) wait() {
+	for end := time.Now().Add(reportTime); time.Now().Before(end); {
+		tr.passStep(100 * time.Millisecond)
+	}
+}
+
+func (tr *trouble) look(args []string) error {
+	tr.service = args[0]
+	tr.wait()
+	for _, s := range tr.screens() {
+		tr.text += s.String()
+	}
+	tr.text = strings.TrimPrefix(tr.text, "\n")
+	return nil
+}
+
+// complaints returns the problems and notes of status.
+func (tr *trouble) complaints() (err error) {
+	for _, part := range tr.status().Parts {
+		for _, note := range append(part.Problems, part.Notes...) {
+			err = errors.Join(err, fmt.Errorf("status reports %s", note))
+		}
+	}
+	return err
+}
+
+// checkCure returns an error unless status has nothing to report, and a client gets an answer.
+func (tr *trouble) checkCure() error {
+	if tr.service == "" {
+		return errors.New("the script has not reached the command look")
+	}
+	tr.wait()
+	service := convert[corev1.Service](must(tr.store.get(keyOf("service", tr.service))))
+	err := errors.New("the Service has no address")
+	if ingress := service.Status.LoadBalancer.Ingress; len(ingress) > 0 {
+		err = tr.answers([]string{ingress[0].IP + ":80"})
+	}
+	if err = errors.Join(err, tr.complaints()); err != nil {
+		return fmt.Errorf("after the first advice: %w", err)
+	}
+	return nil
+}
