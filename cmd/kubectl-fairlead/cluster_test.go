@@ -275,7 +275,7 @@ func TestRefusedMoveWritesNothing(t *testing.T) {
 	f := newFakeCluster()
 	_, status, err := f.run(t, "move", "shop/web", "n3")
 	if status != statusUnhealthy || !strings.Contains(err.Error(),
-		"node n3 may not hold 192.0.2.10: label fairlead.dev/maintenance") {
+		"node n3 cannot announce 192.0.2.10, because the node has the label fairlead.dev/maintenance") {
 		t.Errorf("%d, %v", status, err)
 	}
 	for _, action := range f.fairlead.Actions() {
@@ -386,7 +386,7 @@ func TestRebalance(t *testing.T) {
 	}
 	out, _, err = f.run(t, "rebalance")
 	if !strings.Contains(out,
-		"No VIPs will be moved to node n2: ") || !strings.Contains(out, " revoked its speaker") {
+		"No VIPs will be moved to node n2: ") || !strings.Contains(out, "the speaker is down") {
 		t.Errorf("with a revoked speaker: %q, %v", out, err)
 	}
 	_, status, err = f.run(t, "rebalance", "--pool", "none")

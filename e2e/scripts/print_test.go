@@ -13,6 +13,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -173,7 +174,12 @@ func (w *world) printConditions(out *strings.Builder) {
 	for _, peer := range all[v1alpha1.BGPPeer](w, "bgppeers") {
 		fmt.Fprintf(out, "BGPPeer %s sessions %s routes %s", peer.Name, peer.Status.Sessions, peer.Status.Routes)
 		note(out, ": %s", peer.Status.Problem)
-		fmt.Fprintln(out)
+		conditions(peer.Status.Conditions)
+	}
+	for _, pool := range all[v1alpha1.VIPPool](w, "vippools") {
+		if failed := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolAnnounceable); failed != nil {
+			fmt.Fprintf(out, "VIPPool %s %s=%s %s\n", pool.Name, failed.Type, failed.Status, failed.Reason)
+		}
 	}
 }
 

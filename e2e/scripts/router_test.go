@@ -74,7 +74,7 @@ func (s *session) Sessions() (all []bgp.Session) {
 		case p.up:
 			one.Sent, one.BFDUp = len(s.wanted), s.peer.BFD
 		case s.router.down:
-			one.Problem = "connection refused"
+			one.Problem = bgp.Refused
 		default:
 			one.Problem = bgp.Connecting
 		}

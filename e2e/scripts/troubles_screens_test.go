@@ -191,11 +191,11 @@ var (
 	byChance = regexp.MustCompile(` (took|writes|held|epoch)=\S+`)
 )
 
-// logScreen leaves out the steps of the election, whose order differs between runs.
+// logScreen leaves out the steps of the election, whose order differs between runs, client-go, and the last words of a killed process.
 func (tr *trouble) logScreen() screen {
 	var lines []string
 	for _, match := range logLine.FindAllStringSubmatch(readLogs()[tr.logRead:], -1) {
-		if match[1] != "transition_log.go" {
+		if match[1] != "transition_log.go" && match[1] != "reflector.go" && !strings.Contains(match[0], errDead.Error()) {
 			lines = append(lines, match[3]+": "+match[2]+byChance.ReplaceAllString(match[4], ""))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,9 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
 const troublesFile = "common-troubles.md"
@@ -74,7 +78,7 @@ func playTrouble(t *testing.T, archive *txtar.Archive, section txtar.File) strin
 	check(tr.put([]byte(speakerDaemonSet)))
 	tr.logRead = len(readLogs())
 	commands := tr.commands()
-	commands["look"] = silently("SERVICE", tr.look)
+	commands["look"] = silently("SERVICE CODE", tr.look)
 	_, err := execute(t, commands, section.Name, section.Data)
 	if err = errors.Join(err, tr.checkCure()); err != nil {
 		t.Errorf("%s: %v", section.Name, err)
@@ -95,11 +99,30 @@ func (tr *trouble) wait() {
 func (tr *trouble) look(args []string) error {
 	tr.service = args[0]
 	tr.wait()
-	for _, s := range tr.screens() {
+	written := len(tr.store.since(0))
+	tr.wait()
+	var errs []error
+	for _, c := range tr.store.since(written) {
+		if c.resource != "leases" {
+			errs = append(errs, fmt.Errorf("%s %s is written although nothing changes", c.resource, c.name))
+		}
+	}
+	screens := tr.screens()
+	for _, s := range screens {
 		tr.text += s.String()
+		errs = append(errs, s.checkWording())
 	}
 	tr.text = strings.TrimPrefix(tr.text, "\n")
-	return nil
+	showsReason := func(s screen) bool {
+		return strings.HasPrefix(s.command, "kubectl get") && strings.Contains(s.String(), args[1])
+	}
+	if !slices.ContainsFunc(screens, showsReason) {
+		errs = append(errs, fmt.Errorf("kubectl get does not show the reason %s", args[1]))
+	}
+	if tr.complaints() == nil {
+		errs = append(errs, errors.New("status reports no trouble"))
+	}
+	return errors.Join(errs...)
 }
 
 // complaints returns the problems and notes of status.
@@ -122,6 +145,11 @@ func (tr *trouble) checkCure() error {
 	err := errors.New("the Service has no address")
 	if ingress := service.Status.LoadBalancer.Ingress; len(ingress) > 0 {
 		err = tr.answers([]string{ingress[0].IP + ":80"})
+	}
+	for _, pool := range all[v1alpha1.VIPPool](tr.world, "vippools") {
+		if meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolAnnounceable) != nil {
+			err = errors.Join(err, fmt.Errorf("pool %s still has the condition Announceable", pool.Name))
+		}
 	}
 	if err = errors.Join(err, tr.complaints()); err != nil {
 		return fmt.Errorf("after the first advice: %w", err)

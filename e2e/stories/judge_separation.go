@@ -16,7 +16,9 @@ type separation struct{ earliest, latest time.Duration }
 
 // followSeparation counts the announced move as an edit, and wants it in time. Until then the Service must be served.
 func (j *judge) followSeparation(name string) {
-	announcesMove := func(c metav1.Condition) bool { return strings.Contains(c.Message, "unless the Services agree") }
+	announcesMove := func(c metav1.Condition) bool {
+		return strings.Contains(c.Message, "this Service gets a separate address")
+	}
 	if stored := j.stored[name]; stored == nil || !slices.ContainsFunc(stored.Status.Conditions, announcesMove) {
 		delete(j.separations, name)
 		return

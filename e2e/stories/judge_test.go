@@ -53,7 +53,7 @@ func (f *flawed) Services() []*corev1.Service {
 		service.Status.Conditions = []metav1.Condition{{Type: "fairlead.dev/Reachable", Reason: "Unanswered"}}
 	}
 	if f.separates.has(f.now) {
-		service.Status.Conditions = []metav1.Condition{{Message: "unless the Services agree within 30s, this one gets another address"}}
+		service.Status.Conditions = []metav1.Condition{{Message: "this Service gets a separate address"}}
 	}
 	return []*corev1.Service{service}
 }

@@ -8,6 +8,8 @@ metadata:
 spec:
   group: fairlead.dev
   names:
+    categories:
+    - fairlead
     kind: BGPPeer
     listKind: BGPPeerList
     plural: bgppeers
@@ -19,7 +21,7 @@ spec:
       jsonPath: .spec.localASN
       name: ASN
       type: integer
-    - description: Sessions that work / all sessions
+    - description: Established sessions / all sessions
       jsonPath: .status.sessions
       name: Sessions
       type: string
@@ -38,13 +40,22 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: Addresses of the routers. Empty means the default gateways of the
+        nodes
+      jsonPath: .spec.addresses
+      name: Routers
+      type: string
+    - description: SessionEstablished if all sessions are up
+      jsonPath: .status.conditions[?(@.type=="Established")].reason
+      name: Status
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
         description: >-
-          BGPPeer tells the nodes to which routers they announce VIPs by BGP. The VIPs come from the pools
-          with BGP in spec.announce. A password (TCP MD5) is in the Secret fairlead-bgp, in the namespace of
-          Fairlead: the key is the name of the BGPPeer.
+          BGPPeer configures BGP sessions between the nodes and routers. The nodes announce the VIPs of all pools
+          with BGP in spec.announce. To use a password (TCP MD5), store it in the Secret fairlead-bgp in Fairlead's
+          namespace, with the name of the BGPPeer as the key.
         properties:
           apiVersion:
             description: >-
@@ -70,9 +81,9 @@ spec:
             properties:
               addresses:
                 description: >-
-                  addresses of the routers. If empty, the default gateways of each node are its routers: those
-                  for IPv4, or those for IPv6 if the node has no default gateway for IPv4. A link-local
-                  address names the interface of the nodes that leads to the router: fe80::1%eth0.
+                  addresses of the routers. If empty, each node peers with its IPv4 default gateways, or with its IPv6
+                  default gateways if it has none for IPv4. A link-local address must include the node's interface, for
+                  example fe80::1%eth0.
                 items:
                   description: RouterAddress is the address of a router. A link-local
                     address may name an interface.
@@ -102,20 +113,20 @@ spec:
                   rule: self != 23456 && self != 65535
               bfd:
                 description: >-
-                  bfd detects a dead node or router within a second (3 packets, one every 300 ms). The routers
+                  bfd detects a failed node or router within a second (3 packets, one every 300 ms). The routers
                   need BFD, too.
                 type: boolean
               gracefulRestart:
                 description: >-
                   gracefulRestart asks the routers to keep the routes of a node for 30 seconds while its speaker
-                  restarts (RFC 4724). Switch it off for routers that also keep the routes after BFD has lost
-                  the node. If empty, it is on.
+                  restarts (RFC 4724). Disable it for routers that keep the routes even after BFD has lost
+                  the node. Defaults to true.
                 type: boolean
               holdSeconds:
                 default: 9
                 description: >-
-                  holdSeconds is the time after which a silent node or router counts as dead, without BFD. A
-                  router may ask for a shorter time.
+                  holdSeconds is the BGP hold time, after which a session without messages is closed. A router may
+                  negotiate a shorter time.
                 format: int32
                 maximum: 3600
                 minimum: 3
@@ -181,7 +192,7 @@ spec:
                 x-kubernetes-map-type: atomic
               sourceAddress:
                 description: >-
-                  sourceAddress is the address from which the sessions come. Only one node has this address, so
+                  sourceAddress is the local address of the sessions. Only one node has this address, so
                   select this node with nodeSelector. If empty, the node's route to the router decides.
                 maxLength: 45
                 type: string
@@ -192,8 +203,8 @@ spec:
                     || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')
               sourceInterface:
                 description: >-
-                  sourceInterface is the interface of each node from whose address the sessions come, for
-                  example lo with an address that the routers reach by several links.
+                  sourceInterface is the interface whose address each node uses as the local address of its sessions, for
+                  example lo if the routers reach a loopback address over several links.
                 pattern: ^[^\s/]{1,15}$
                 type: string
             required:
@@ -214,9 +225,71 @@ spec:
                 description: bfd counts the sessions whose BFD is up, as "up/all".
                   It is empty without spec.bfd.
                 type: string
+              conditions:
+                description: >-
+                  conditions of the BGPPeer. Established is True if the sessions of all selected nodes are established.
+                  Older speakers do not update it.
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: >-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: >-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: >-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: >-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
               problem:
-                description: problem names the first sessions that are not established,
-                  with the reason.
+                description: problem lists the first sessions that do not work, with
+                  the cause.
                 type: string
               routes:
                 description: routes counts the routes that the nodes have sent to

@@ -8,6 +8,8 @@ metadata:
 spec:
   group: fairlead.dev
   names:
+    categories:
+    - fairlead
     kind: VIP
     listKind: VIPList
     plural: vips
@@ -49,6 +51,32 @@ spec:
       jsonPath: .status.forwardingProblems[0].reason
       name: Problem
       type: string
+    - description: Announced, or why no node announces the VIP
+      jsonPath: .status.conditions[?(@.type=="Held")].reason
+      name: Status
+      type: string
+    - description: NoReadyBackend while a port has no ready backend
+      jsonPath: .status.conditions[?(@.type=="Served")].reason
+      name: Endpoints
+      type: string
+    - description: True while another host uses the address
+      jsonPath: .status.conditions[?(@.type=="AddressConflict")].status
+      name: Conflict
+      type: string
+    - description: False if the address is no longer in any VIPPool
+      jsonPath: .status.conditions[?(@.type=="Covered")].status
+      name: In-Pool
+      type: string
+    - description: Whether the ConfigMap entries for the address are served
+      jsonPath: .status.conditions[?(@.type=="Mapped")].reason
+      name: Mapping
+      priority: 1
+      type: string
+    - description: Whether a reservation has its address
+      jsonPath: .status.conditions[?(@.type=="Bound")].reason
+      name: Reservation
+      priority: 1
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -60,7 +88,7 @@ spec:
 
           A VIP that a person creates is a reservation. Only Services that request a reserved address can
           get the address, and the controller never deletes a reservation. A reservation can be named
-          after its address, or have any other name. If the name is no address and spec.address is empty,
+          after its address, or have any other name. If the name is not an address and spec.address is empty,
           the controller chooses an address (from spec.pool if set) and writes the address to
           spec.address. The controller keeps the address for as long as the reservation exists.
         properties:
@@ -87,7 +115,7 @@ spec:
             properties:
               address:
                 description: >-
-                  address of the VIP in canonical form. In a reservation whose name is no address, the address
+                  address of the VIP in canonical form. In a reservation whose name is not an address, the address
                   may be empty: the controller then chooses the address.
                 maxLength: 45
                 type: string
@@ -98,8 +126,8 @@ spec:
                 - message: 'an address cannot be changed: create another VIP'
                   rule: self == oldSelf || oldSelf == ''
               aggregate:
-                description: aggregate announces the network around the VIP instead
-                  of the single address, as in the pool.
+                description: aggregate announces the prefix that contains the VIP
+                  instead of a host route, as in the pool.
                 properties:
                   ipv4Length:
                     description: >-
@@ -117,8 +145,8 @@ spec:
                     type: integer
                 type: object
               announce:
-                description: announce lists the ways in which clients find the VIP,
-                  as in the pool.
+                description: announce lists how the VIP is announced (LAN, BGP, or
+                  both), as in the pool.
                 items:
                   description: Announcement is a way in which clients find a VIP.
                   enum:
@@ -139,8 +167,8 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               clusterNetworks:
-                description: clusterNetworks get no egress and take no gateway, as
-                  in the pool.
+                description: clusterNetworks are destinations for which egress and
+                  the gateway are not used, as in the pool.
                 items:
                   description: 'Network is a CIDR with a prefix length above 0: "10.244.0.0/16"
                     or "fd00:244::/56".'
@@ -181,13 +209,13 @@ spec:
                 type: string
               freedAt:
                 description: >-
-                  freedAt is the time at which the last Service gave the address back. The controller keeps the
+                  freedAt is the time at which the last Service released the address. The controller keeps the
                   VIP for the reuseDelaySeconds of its pool, so that Services of the same namespace can get the
                   address again. Then the controller deletes the VIP. No node holds the VIP in the meantime.
                 format: date-time
                 type: string
               frontends:
-                description: frontends are the ports on which the VIP takes connections.
+                description: frontends are the ports on which the VIP accepts connections.
                 items:
                   description: Frontend is one port of a VIP. Packets to the port
                     go to the backends of one port of a Service.
@@ -200,9 +228,8 @@ spec:
                       format: int32
                       type: integer
                     backends:
-                      description: >-
-                        backends that take the connections, as in the pool. If empty, the pods of the Service take
-                        the connections.
+                      description: backends that receive the connections, as in the
+                        pool. Defaults to the pods of the Service.
                       properties:
                         addresses:
                           description: addresses of the backends of kind Static. A
@@ -231,9 +258,9 @@ spec:
                           type: string
                         maxConnections:
                           description: >-
-                            maxConnections limits the connections that IPVS remembers for each backend: the open ones, TCP
-                            connections that closed within two minutes, and UDP flows of the last five. So allow 120 for each
-                            new TCP connection a second. A backend at the limit gets no new connections until a quarter
+                            maxConnections limits the connections that IPVS remembers for each backend. It counts open connections, TCP
+                            connections that closed in the last two minutes, and UDP flows of the last five minutes. Allow 120 for each
+                            new TCP connection per second. A backend at the limit gets no new connections until a quarter
                             have expired. If all backends are at the limit, clients are refused. If empty, there is no limit.
                           format: int32
                           minimum: 1
@@ -344,12 +371,12 @@ spec:
                       minimum: 0
                       type: integer
                     egress:
-                      description: egress is set if the pods of the Service leave
-                        the cluster with the VIP as source IP.
+                      description: egress is set if the Service's pods use the VIP
+                        as the source IP of connections that leave the cluster.
                       properties:
                         destinations:
-                          description: destinations are the networks to which connections
-                            get the VIP as source, as CIDRs of the VIP's family.
+                          description: destinations lists the CIDRs, in the VIP's
+                            IP family, for which the VIP is used as the source IP.
                           items:
                             maxLength: 43
                             type: string
@@ -446,8 +473,8 @@ spec:
                         host:
                           description: >-
                             host is the Host header of the GET request, and for HTTPS also the server name in the TLS
-                            handshake. If empty, the header contains the address of the backend, and the handshake names
-                            no server.
+                            handshake. If empty, the header contains the address of the backend, and the handshake has
+                            no server name.
                           maxLength: 253
                           pattern: ^[0-9A-Za-z._:\[\]-]+$
                           type: string
@@ -490,7 +517,7 @@ spec:
                           type: string
                         port:
                           description: >-
-                            port of the backend to check. If empty, the check uses the port that takes the connections.
+                            port of the backend to check. If empty, the check uses the port that receives the connections.
                             Then type UDP checks only UDP frontends, and the other types check only TCP frontends,
                             because a server need not listen on the same port with both protocols.
                           format: int32
@@ -609,8 +636,8 @@ spec:
                       format: int32
                       type: integer
                     internalTraffic:
-                      description: internalTraffic is ServiceProxy if the pool asks
-                        for it, and it applies to the Service.
+                      description: internalTraffic is ServiceProxy if the pool sets
+                        it and the Service supports it.
                       enum:
                       - LoadBalancer
                       - ServiceProxy
@@ -640,8 +667,8 @@ spec:
                       - SCTP
                       type: string
                     proxyProtocol:
-                      description: proxyProtocol is the version of the header that
-                        tells backends the client, as in the pool.
+                      description: proxyProtocol is the version of the PROXY protocol
+                        header that backends receive, as in the pool.
                       enum:
                       - v1
                       - v2
@@ -708,9 +735,9 @@ spec:
                       type: object
                     sourceRanges:
                       description: >-
-                        sourceRanges are the networks whose clients may connect, as CIDRs of the VIP's family. If
+                        sourceRanges are the ranges from which clients may connect, as CIDRs of the VIP's family. If
                         empty, all clients may connect. With proxyProtocol the controller adds the entry
-                        "only-with-proxy-protocol", for which older speakers keep the port closed.
+                        "only-with-proxy-protocol", which makes older speakers keep the port closed.
                       items:
                         type: string
                       type: array
@@ -830,8 +857,8 @@ spec:
                       type: string
                     openPorts:
                       description: >-
-                        openPorts opens every port without a frontend, so that servers and port translations of the
-                        holder answer there. Only a ConfigMap that maps the address to no Service opens the ports.
+                        openPorts opens all ports that have no frontend, so that servers and host ports on the node that holds
+                        the VIP can use them. It is set only if a ConfigMap lists the address without a Service.
                       type: boolean
                     uid:
                       description: >-
@@ -935,12 +962,11 @@ spec:
                 type: string
               conditions:
                 description: >-
-                  conditions of the VIP. Held: a node holds and announces the VIP. AddressConflict: a host
-                  outside the cluster uses the address (set after the first conflict). Served: every Service
-                  has a ready backend (set once a Service had none). Covered: a pool contains the address (set
-                  once no pool does). Mapped: the VIP serves everything that ConfigMaps map to the VIP. Bound:
-                  a reservation has its address. Forwarded: exists only while a port is not forwarded as its
-                  settings say.
+                  conditions of the VIP. Held is True while a node announces the VIP. AddressConflict is True while a host
+                  outside the cluster uses the address. Served is False while a Service has no ready backend. Covered is
+                  False if the address is no longer in any pool. These three appear only after the first such problem.
+                  Mapped is True if all ConfigMap entries for the address are served. Bound is True if a reservation has
+                  its address. Forwarded exists only while a port is not forwarded as configured.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1000,23 +1026,24 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               forwardingProblems:
-                description: forwardingProblems has the message of the condition Forwarded
-                  as values. Older speakers do not update the list.
+                description: forwardingProblems lists the problems in the Forwarded
+                  condition in structured form. Older speakers do not update it.
                 items:
                   description: ForwardingProblem says that a Service is not forwarded
-                    as its settings say.
+                    as configured.
                   properties:
                     message:
-                      description: message has the effect, the cause and the remedy.
+                      description: message describes the problem, its cause and how
+                        to fix it.
                       type: string
                     port:
                       description: port is the first port of the Service with this
-                        problem, as in "80/TCP". It is empty if the problem concerns
-                        no port.
+                        problem, as in "80/TCP". It is empty if the problem affects
+                        the whole Service.
                       type: string
                     reason:
-                      description: reason names the effect, such as Masqueraded or
-                        NoRelay.
+                      description: reason is a short code for the problem, such as
+                        Masqueraded or NoRelay.
                       type: string
                     service:
                       description: service as "namespace/name".

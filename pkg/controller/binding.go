@@ -151,16 +151,15 @@ func (b binding) mergeFrontends(
 			others = append(others, f)
 		case replacesMapped(&others[at], &f): // the Service itself serves the port
 		case f.IsRange():
-			problem = fmt.Sprintf("port range %s of %s stays closed, because Service %s has port %s; use other ports, or "+
-				"another address", f.Ports(), addr, keyOfReference(others[at].Service), others[at].Ports())
+			problem = fmt.Sprintf("port range %s of %s is not served, because Service %s uses port %s. Use other ports, or another address",
+				f.Ports(), addr, keyOfReference(others[at].Service), others[at].Ports())
 			if kept := keptRanges(f, old, others); len(kept) > 0 {
 				others = append(others, kept...)
-				problem += "; until then the Service keeps " + kept[0].Ports()
+				problem += ". Until then, the Service keeps " + kept[0].Ports()
 			}
 		case keyOfReference(others[at].Service) != keyOfReference(f.Service):
 			portConflict = true
-			problem = fmt.Sprintf("port %s of %s is that of Service %s; "+
-				"use another port, or another address",
+			problem = fmt.Sprintf("port %s of %s is already used by Service %s. Use another port, or another address",
 				viprequest.PortString(f), addr, keyOfReference(others[at].Service))
 		}
 		if problem != "" && !slices.Contains(conflicts, problem) {

@@ -85,7 +85,7 @@ func TestServiceKeepsItsAddressUntilTheRequestedAddressIsFree(t *testing.T) {
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.edit("web", annotated(viprequest.AnnotationAddresses, "192.0.2.3"))
-		w.wantEvent("NotAsWished", "taken by Service default/other", "keeps 192.0.2.0")
+		w.wantEvent("NotAsWished", "in use by Service default/other", "keeps 192.0.2.0")
 		w.wantIngress("web", "192.0.2.0")
 		w.deleteService("other")
 		w.wantIngress("web", "192.0.2.3")

@@ -44,10 +44,10 @@ func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, 
 	if obstacle == "" {
 		return nil
 	}
-	cause := "with " + obstacle + ", the answers of pods miss Fairlead's NAT"
+	cause := "with " + obstacle + ", the replies of pods bypass Fairlead's NAT"
 	if refusal := c.ciliumRefusal(b, frontends, pool); refusal != "" {
-		return []string{cause + ", and the Service is not left to Cilium (" + refusal + "): " +
-			"change that setting, or set forwarding ServiceProxy in the pool"}
+		return []string{cause + ". Cilium cannot forward the Service instead, because " + refusal + ". Change that Cilium setting, or set " +
+			"spec.forwarding of the VIPPool to ServiceProxy"}
 	}
 	var dropped []string
 	for i := range frontends {
@@ -57,9 +57,10 @@ func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, 
 		}
 	}
 	b.admitServiceProxy(frontends)
-	text := cause + ", so Cilium balances the Service (ipMode VIP): to confirm that, set forwarding ServiceProxy in the pool"
+	text := cause + ", so Cilium forwards the Service instead (ipMode VIP). To accept this and clear the warning, set spec.forwarding of " +
+		"the VIPPool to ServiceProxy"
 	if len(dropped) > 0 {
-		text += "; these settings have no effect: " + strings.Join(dropped, ", ")
+		text += ". These settings have no effect: " + strings.Join(dropped, ", ")
 	}
 	return []string{text}
 }
@@ -69,15 +70,15 @@ func (c *Controller) ciliumRefusal(b binding, frontends []v1alpha1.Frontend, poo
 	hasRanges := func(f v1alpha1.Frontend) bool { return b.owns(f) && len(f.ClientRanges()) > 0 }
 	switch {
 	case b.owner != nil:
-		return "it knows no addresses of ConfigMaps"
+		return "Cilium does not handle addresses that a ConfigMap maps"
 	case pool == nil:
-		return "the address is in no pool"
+		return "the address is not in any VIPPool"
 	case pool.Spec.UntrustedTenants:
-		return "the pool has untrustedTenants"
+		return "the pool has spec.untrustedTenants"
 	case c.nodes.kubeProxy.Load().ciliumMayIgnoreRanges && slices.ContainsFunc(frontends, hasRanges):
-		return "it might admit all clients, because its svcSourceRangeCheck is off, or a speaker is too old to tell"
+		return "it might ignore the source ranges (its svcSourceRangeCheck is off, or a speaker is too old to report that setting)"
 	case b.hasPaddedRanges:
-		return "it ignores an entry of spec.loadBalancerSourceRanges with blanks around it, and might admit all clients"
+		return "it ignores entries of spec.loadBalancerSourceRanges with surrounding spaces, and might then allow all clients"
 	}
 	withoutRanges := func(f v1alpha1.Frontend) v1alpha1.Frontend { // Cilium applies them itself
 		f.SourceRanges = f.SourceRanges[len(f.ClientRanges()):]
@@ -100,7 +101,7 @@ func (c *Controller) ciliumNote(b binding, vips []*v1alpha1.VIP) string {
 	wouldFail := func(f v1alpha1.Frontend) bool { return b.owns(f) && assumed.ciliumObstacle(f) != "" }
 	for _, vip := range vips {
 		if slices.ContainsFunc(vip.Spec.Frontends, wouldFail) {
-			return "; " + reason.CiliumUnread.For().String()
+			return reason.CiliumUnread.For().String()
 		}
 	}
 	return ""

@@ -18,8 +18,8 @@ func (c *Controller) syncClusterRanges(ctx context.Context) {
 	defer cancel()
 	c.nodes.waitForBGPPeers(ctx)
 	if addresses, err := kube.ReadClusterAddresses(ctx, c.config.Core); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot find out which addresses the cluster itself uses, "+
-			"will retry: does ClusterRole fairlead-controller belong to this release?")
+		klog.FromContext(ctx).Error(err, "Cannot read the cluster's Service CIDRs and API server addresses, will retry. "+
+			"Check that ClusterRole fairlead-controller is from this release")
 	} else {
 		c.ranges.SetAddresses(addresses)
 	}

@@ -196,14 +196,14 @@ func (c *Controller) ensureMappedVIP(
 		names = append(names, target.Service.String())
 	}
 	klog.FromContext(ctx).Info("Mapped address", "address", m.Addr, "services", names)
-	what := "no Service: the address is bound, and answers no port"
+	what := "no Service, so all its ports are closed"
 	switch {
 	case m.OpensPorts():
-		what = "no Service: all ports are open to other programs of the node that holds it"
+		what = "no Service, so all its ports are open to other programs on the node that holds it"
 	case len(names) > 0:
 		what = "Service " + strings.Join(names, ", ")
 	}
-	c.config.Recorder.Eventf(cm, corev1.EventTypeNormal, ReasonMapped, "%s is up for %s", m.Addr,
+	c.config.Recorder.Eventf(cm, corev1.EventTypeNormal, ReasonMapped, "mapped %s to %s", m.Addr,
 		what)
 	return vip, "", nil
 }
@@ -239,36 +239,36 @@ func (c *Controller) mappedFrontends(
 		}
 		svc, exists := c.service(target.Service.String())
 		if !exists {
-			addProblem("does not exist: create it, or correct the line; %s stays up", m.Addr)
+			addProblem("does not exist. Create it, or correct the line. %s is still announced", m.Addr)
 			continue
 		}
 		if svc.Spec.Type == corev1.ServiceTypeExternalName {
-			addProblem("is of type ExternalName and has no endpoints: map a Service with pods; %s stays up "+
-				"and answers no port for it", m.Addr)
+			addProblem("is of type ExternalName and has no endpoints. Map a Service with pods instead. "+
+				"%s is still announced, but does not serve this Service", m.Addr)
 			continue
 		}
 		ofTarget, err := target.Frontends(svc, family, key.String())
 		switch {
 		case err != nil:
-			addProblem("cannot be used: %v", err)
+			addProblem("cannot be used. %v", err)
 			if vip, exists := c.vip(viprequest.VIPName(m.Addr)); exists { // like a Service of type LoadBalancer
 				ofTarget = mappedBefore(vip, key, target.Service)
 			}
 		case excess(svc) != "":
-			addProblem("cannot be used: %s", excess(svc))
+			addProblem("cannot be used, because %s", excess(svc))
 			continue
 		case len(ofTarget) == 0:
-			addProblem("has no port: add the ports that are to answer on %s", m.Addr)
+			addProblem("has no ports. Add the ports that %s should serve", m.Addr)
 		case len(svc.Spec.IPFamilies) > 0 && !slices.Contains(svc.Spec.IPFamilies, family) && slices.ContainsFunc(ofTarget, needsEndpoints):
-			addProblem("has no %s endpoints, and %s is %s: %s", family, m.Addr, family, reason.NoFamily.Remedy)
+			addProblem("has no %s endpoints, but %s is an %s address. %s", family, m.Addr, family, reason.NoFamily.Remedy)
 		case viprequest.DescribeClosed(ofTarget, family) != "":
-			addProblem("is closed: %s", viprequest.DescribeClosed(ofTarget, family))
+			addProblem("is unreachable. %s", viprequest.DescribeClosed(ofTarget, family))
 		}
 		for _, f := range ofTarget {
 			if other := slices.IndexFunc(frontends, func(o v1alpha1.Frontend) bool {
 				return hasPortConflict([]v1alpha1.Frontend{o}, f)
 			}); other >= 0 {
-				addProblem("has port %s, and so has Service %s of the same address: use two addresses",
+				addProblem("uses port %s, which Service %s already uses on the same address. Use separate addresses",
 					viprequest.PortString(f),
 					keyOfReference(frontends[other].Service))
 				continue

@@ -96,8 +96,7 @@ func newConfigMaps(
 			ctx context.Context, r *cache.Reflector, err error,
 		) {
 			if apierrors.IsForbidden(err) {
-				err = fmt.Errorf("%w: bind ClusterRole fairlead-configmaps to this program in "+
-					"namespace %s", err, s.Namespace)
+				err = fmt.Errorf("%w. Bind ClusterRole fairlead-configmaps to the controller's ServiceAccount in namespace %s", err, s.Namespace)
 			}
 			cache.DefaultWatchErrorHandler(ctx, r, err)
 		})

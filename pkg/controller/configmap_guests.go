@@ -69,7 +69,7 @@ func lineRefusal(vip *v1alpha1.VIP, configMap ipam.Requester, line *viprequest.M
 	outlastsGuests := len(line.Targets) > 0 && slices.Contains(ipam.RequestersOf(vip), configMap)
 	for _, service := range unnamedServices(vip, line) {
 		if !outlastsGuests || !isGuest(vip, service) {
-			return "it is that of " + service.String()
+			return "it is allocated to " + service.String()
 		}
 	}
 	return ""

@@ -40,7 +40,7 @@ func TestALineKeepsItsAddressForAMissingService(t *testing.T) {
 		w.configMap(m.key, "default/bank")
 		w.quiet()
 		w.create(m.askedBy("shop"))
-		w.wantCondition("shop", "False", "is taken by ConfigMap kube-system/vips")
+		w.wantCondition("shop", "False", "is already in use by ConfigMap kube-system/vips")
 		w.create(m.bank(443))
 		w.wantMapped(m.addr + "=bank:443")
 	})
@@ -55,7 +55,7 @@ func TestAGuestLeavesWithItsNameAndReturnsWithIt(t *testing.T) {
 		w.wantIngress("shop", m.addr)
 
 		w.configMap(m.key, "default/bank")
-		w.wantCondition("shop", "False", "is taken by ConfigMap kube-system/vips")
+		w.wantCondition("shop", "False", "is already in use by ConfigMap kube-system/vips")
 		w.wantIngress("shop", "")
 		w.wantMapped(m.addr + "=bank:443")
 		w.wantVIPCondition(m.key, v1alpha1.VIPMapped, "True")

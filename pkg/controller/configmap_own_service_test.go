@@ -75,7 +75,7 @@ func TestAMappedServiceTakesNothingFromOtherServices(t *testing.T) {
 				w.configMap(entries...)
 				w.wantMapped("192.0.2.1=other:80 192.0.2.2=")
 				w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
-				w.wantCondition("web", "False", "192.0.2.1 is taken by ConfigMap kube-system/vips")
+				w.wantCondition("web", "False", "192.0.2.1 is already in use by ConfigMap kube-system/vips")
 				w.wantMapped("192.0.2.1=other:80 192.0.2.2=web:80")
 			})
 		})

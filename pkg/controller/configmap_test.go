@@ -76,8 +76,8 @@ func TestPoolLimitsApplyToMappedServices(t *testing.T) {
 		w.configMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
 		w.wantMapped("192.0.2.1=web:80+web:443 192.0.2.2= 203.0.113.5=")
 		w.wantEvents(
-			[]string{"Service default/ports cannot be used: the Service has 3 ports", `VIPPool "a" allows 2`},
-			[]string{"Service default/many cannot be used: the Service has 101 ports", "an address in no VIPPool allows 100"},
+			[]string{"Service default/ports cannot be used, because the Service has 3 ports", `VIPPool "a" allows only 2`},
+			[]string{"Service default/many cannot be used, because the Service has 101 ports", "allows only 100"},
 		)
 	})
 }
@@ -94,7 +94,7 @@ func TestConfigMapMapsAddressesToServices(t *testing.T) {
 		all := "192.0.2.1=dns:53 2001:db8::7=nginx:80+nginx:443 203.0.113.5=nginx:80+nginx:443 203.0.113.6="
 		w.wantMapped(all)
 		w.wantPool("a", "4/1/3", "True")
-		w.wantEvent("Normal Mapped 203.0.113.6 is up for no Service")
+		w.wantEvent("Normal Mapped mapped 203.0.113.6 to no Service")
 		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "True Mapped")
 		w.quiet()
 		stop()
@@ -121,7 +121,7 @@ func TestMappedAddressStaysUpWithoutItsService(t *testing.T) {
 		w.start(mapped)
 		w.configMap("203.0.113.5", "default/nginx")
 		w.wantMapped("203.0.113.5=")
-		w.wantEvent("Warning BadEntry", `key "203.0.113.5": Service default/nginx does not exist: create it`, "203.0.113.5 stays up")
+		w.wantEvent("Warning BadEntry", `key "203.0.113.5": Service default/nginx does not exist`, "203.0.113.5 is still announced")
 		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "False NotAsMapped: ConfigMap kube-system/vips: ")
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
 		w.wantMapped("203.0.113.5=nginx:80")
@@ -156,15 +156,15 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
 		w.create(service("other", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 81)))
 		w.configMap("203.0.113.5", "default/nginx\ndefault/other")
-		w.wantEvent("Warning BadEntry", "Service default/other has port 80/TCP, and so has Service default/nginx")
+		w.wantEvent("Warning BadEntry", "Service default/other uses port 80/TCP, which Service default/nginx")
 		w.wantMapped("203.0.113.5=nginx:80+other:81")
 		w.configMap("203.0.113.5", "default/nginx\nnonsense", "203.0.113.500", "default/nginx", "127.0.0.1", "default/nginx", "203.0.113.6", "default/other:PROXY",
 			"203.0.113.7", "default/other:DR", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx")
 		w.wantEvents(
-			[]string{`"nonsense" names no Service: write namespace/service`},
+			[]string{`"nonsense" is not a valid Service name`},
 			[]string{`key "203.0.113.500"`},
 			[]string{`key "127.0.0.1"`, "loopback"},
-			[]string{"has no IPv6 endpoints", "set its spec.ipFamilyPolicy to PreferDualStack"},
+			[]string{"has no IPv6 endpoints", "spec.ipFamilyPolicy to PreferDualStack"},
 		)
 		// The frontends of an invalid line stay until the line is valid again.
 		w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
@@ -192,12 +192,12 @@ func TestConfigMapCannotTakeTheAddressOfAService(t *testing.T) {
 		w.wantIngress("web", "192.0.2.0")
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 8080)))
 		w.configMap("192.0.2.0", "default/nginx", "192.0.2.1", "default/nginx")
-		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
+		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is already in use by Service default/web`)
 		w.wantMapped("192.0.2.0=web:80 192.0.2.1=nginx:8080")
 		w.create(service("auto", "IPv4"))
 		w.wantIngress("auto", "192.0.2.2")
 		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
-		w.wantCondition("asks", "False", "192.0.2.1 is taken by ConfigMap kube-system/vips")
+		w.wantCondition("asks", "False", "192.0.2.1 is already in use by ConfigMap kube-system/vips")
 		w.deleteService("web")
 		w.wantMapped("192.0.2.0=nginx:8080 192.0.2.1=nginx:8080 192.0.2.2=auto:80")
 	})
@@ -229,7 +229,7 @@ func TestStaleControllerCannotMapTheAddressOfAService(t *testing.T) {
 		}
 		w.start(mapped)
 		w.configMap("192.0.2.0", "default/nginx")
-		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is taken by Service default/web`)
+		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is already in use by Service default/web`)
 		w.quiet()
 		if together {
 			t.Error("the ConfigMap and the Service were on the address together")

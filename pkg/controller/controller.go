@@ -41,6 +41,7 @@ type Controller struct {
 	writes              *ownWrites
 	statusConflicts     statusConflicts
 	annotationConflicts statusConflicts
+	releasedMessages    releasedMessages
 	externalIPWarnings  sync.Map                               // the last warning about externalIPs, by Service
 	failingServices     sync.Map                               // when to report the error of a Service next
 	separations         sync.Map                               // when a Service leaves a shared address
@@ -156,8 +157,8 @@ func (c *Controller) shutDown() {
 // Ready returns an error until the caches are filled. Then this replica can take over.
 func (c *Controller) Ready() error {
 	if !c.ready.Load() {
-		return errors.New("the caches of Services, Namespaces, Nodes, Leases, VIPPools and VIPs " +
-			"are not filled yet: is the API server reachable, are CRDs and RBAC applied?")
+		return errors.New("the caches of Services, Namespaces, Nodes, Leases, VIPPools and VIPs have not synced yet. " +
+			"Check that the API server is reachable, and that the CRDs and RBAC rules are installed")
 	}
 	return nil
 }
@@ -186,7 +187,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 	waitForConfigMaps = c.configMaps.start(informersCtx, c.enqueueConfigMaps)
 	c.ready.Store(true)
-	klog.FromContext(ctx).Info("Caches are filled")
+	klog.FromContext(ctx).Info("Caches are synced")
 	if c.config.Election == nil {
 		c.runWorkers(ctx)
 		return nil

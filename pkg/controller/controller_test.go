@@ -65,18 +65,18 @@ func TestAllocationFailedEventNamesTheReason(t *testing.T) {
 		says []string
 	}{
 		{"requested address is in no pool", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "203.0.113.9")),
-			[]string{viprequest.AnnotationAddresses, "203.0.113.9 is in no VIPPool", `"full" 192.0.2.0/31`}},
+			[]string{viprequest.AnnotationAddresses, "203.0.113.9 is not in any VIPPool", `"full" (192.0.2.0/31)`}},
 		{"requested address is taken", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")),
-			[]string{"192.0.2.1 is taken by Service default/", "ask for another"}},
+			[]string{"192.0.2.1 is already in use by Service default/", "Request another"}},
 		{"requested address is outside the requested pool", service("web", "IPv6", annotated(viprequest.AnnotationAddresses, "2001:db8::1"), annotated(viprequest.AnnotationPool, "full")),
-			[]string{`2001:db8::1 is in VIPPool "six"`, `asks for "full"`}},
+			[]string{`2001:db8::1 is in VIPPool "six"`, `requests "full"`}},
 		{"requested address is in an overlapping pool", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3")),
-			[]string{"192.0.2.3", `VIPPool "younger" alone`, "Overlap"}},
+			[]string{"192.0.2.3", `VIPPool "younger"`, "Overlap"}},
 		{"requested pool does not exist", service("web", "IPv4", annotated(viprequest.AnnotationPool, "edge")), []string{`VIPPool "edge", which does not exist`, "pools: "}},
-		{"requested pool overlaps an older pool", service("web", "IPv4", annotated(viprequest.AnnotationPool, "younger")), []string{`"younger", which gives no address`, `older VIPPool "full"`}},
-		{"requested pool has an invalid range", service("web", "IPv4", annotated(viprequest.AnnotationPool, "reversed")), []string{"Invalid", "write 203.0.113.1-203.0.113.5"}},
-		{"all pools are full", service("web", "IPv4"), []string{"no IPv4 address is free", `VIPPool "full": 2 of 2 allocated`}},
-		{"RequireDualStack with full IPv4 pools", service("web", "IPv4 IPv6", required), []string{"RequireDualStack", "no IPv4 address is free"}},
+		{"requested pool overlaps an older pool", service("web", "IPv4", annotated(viprequest.AnnotationPool, "younger")), []string{`"younger", which cannot allocate`, `older VIPPool "full"`}},
+		{"requested pool has an invalid range", service("web", "IPv4", annotated(viprequest.AnnotationPool, "reversed")), []string{"Invalid", "use 203.0.113.1-203.0.113.5"}},
+		{"all pools are full", service("web", "IPv4"), []string{"IPv4 address is free", `VIPPool "full" has 2 of 2 allocated`}},
+		{"RequireDualStack with full IPv4 pools", service("web", "IPv4 IPv6", required), []string{"RequireDualStack", "IPv4 address is free"}},
 		{"requested address is invalid", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.x")), []string{`contains "192.0.2.x"`}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestServiceWaitsForTheFirstPool(t *testing.T) {
 		w := newWorld(t)
 		w.start()
 		w.create(service("web", "IPv4"))
-		w.wantEvent("AllocationFailed", "no VIPPool exists", "create one")
+		w.wantEvent("AllocationFailed", "No VIPPool exists")
 		w.pool("a", 0, "192.0.2.0/30")
 		w.wantIngress("web", "192.0.2.0")
 	})

@@ -76,8 +76,8 @@ func describeReplacements(svc *corev1.Service, entries []corev1.LoadBalancerIngr
 	known := slices.Concat(publishedAddresses(svc), allocatedBefore(svc))
 	for _, addr := range addressesOf(entries) {
 		if old := firstOfFamily(known, iprange.FamilyOf(addr)); old.IsValid() && !slices.Contains(known, addr) {
-			texts = append(texts, fmt.Sprintf("%s replaces the earlier address %s: update DNS records and firewalls, "+
-				"or ask for the earlier address with annotation %s", addr, old, viprequest.AnnotationAddresses))
+			texts = append(texts, fmt.Sprintf("the Service's address changed to %s from %s. Update DNS records and firewalls, or request "+
+				"the previous address with the annotation %s", addr, old, viprequest.AnnotationAddresses))
 		}
 	}
 	return texts

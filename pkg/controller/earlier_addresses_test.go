@@ -45,7 +45,7 @@ func TestServicesWaitForThePoolsOfTheirEarlierAddresses(t *testing.T) {
 		endWait("migrated") // the Services are old
 		w.pool("dmz", 0, "192.0.2.0/29")
 		for _, name := range []string{"migrated", "restored", "both"} {
-			w.wantCondition(name, "False", "waits for a VIPPool that gives it its earlier address", "dmz")
+			w.wantCondition(name, "False", "previous address", "dmz")
 		}
 		w.wantIngress("migrated", "198.51.100.2")
 		if got := w.ingress("both"); !strings.Contains(got, "192.0.2.5") {
@@ -88,11 +88,11 @@ func TestAReplacedAddressIsAWarning(t *testing.T) {
 		w.pool("dmz", time.Hour, "192.0.2.0/29")
 		endWait := w.startWithClock()
 		w.create(service("patient", "IPv4", showing("198.51.100.2")))
-		w.wantCondition("patient", "waits for a VIPPool")
+		w.wantCondition("patient", "Waiting for a VIPPool")
 		w.create(service("decided", "IPv4", showing("198.51.100.3"), annotated(viprequest.AnnotationPool, "dmz")))
-		w.wantEvent("Warning AddressChanged", "192.0.2.0 replaces the earlier address 198.51.100.3")
+		w.wantEvent("Warning AddressChanged", "to 192.0.2.0 from 198.51.100.3")
 		endWait("patient")
-		w.wantEvent("Warning AddressChanged", "192.0.2.1 replaces the earlier address 198.51.100.2")
+		w.wantEvent("Warning AddressChanged", "to 192.0.2.1 from 198.51.100.2")
 	})
 }
 
@@ -102,7 +102,7 @@ func TestTheSecondFamilyIsRememberedUntilItsPoolComes(t *testing.T) {
 		w.pool("four", 0, "192.0.2.0/29")
 		endWait := w.startWithClock()
 		w.create(service("web", "IPv4 IPv6", showing("192.0.2.5", "2001:db8::5")))
-		w.wantCondition("web", ReasonNotAsWished, "earlier address 2001:db8::5")
+		w.wantCondition("web", ReasonNotAsWished, "previous address 2001:db8::5")
 		w.wantIngress("web", "192.0.2.5,2001:db8::5")
 		endWait("web")
 		w.wantIngress("web", "192.0.2.5")

@@ -13,15 +13,15 @@ import (
 // egressRefusal says why the pods of a frontend may not use the VIP as source IP, or returns "". If the pool was deleted, a
 // Service keeps what it had.
 func egressRefusal(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
-	const effect = "pods leave the cluster with the address of their node, because "
+	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
 	conflict := compat.Of(&f).Refusal(compat.Egress)
 	switch {
 	case f.Egress == nil:
 		return ""
 	case pool == nil && !slices.ContainsFunc(previous, func(old v1alpha1.Frontend) bool { return old.Egress != nil }):
-		return effect + "egress is for addresses of a pool that allows it: make a VIPPool of the address with spec.allowEgress"
+		return effect + "the address is not in any VIPPool. Add it to a VIPPool with spec.allowEgress"
 	case pool != nil && !pool.Spec.AllowEgress:
-		return fmt.Sprintf(effect+"VIPPool %s allows no egress: ask the administrator of the pool to set spec.allowEgress", pool.Name)
+		return fmt.Sprintf(effect+"VIPPool %q does not allow egress. Ask the pool's administrator to set spec.allowEgress", pool.Name)
 	case conflict.Found():
 		return effect + conflict.String()
 	}

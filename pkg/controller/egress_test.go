@@ -15,13 +15,13 @@ func TestEgressToTheOtherFamilyIsNamedAndEndsNothing(t *testing.T) {
 		w.start()
 		slip := annotated(viprequest.AnnotationEgress, "2001:db8::/64")
 		w.create(service("web", "IPv4", slip))
-		w.wantCondition("web", "True NotAsWished", "egress to 2001:db8::/64 has no effect")
+		w.wantCondition("web", "True NotAsWished", "to 2001:db8::/64 has no effect")
 		w.edit("web", annotated(viprequest.AnnotationEgress, "true"))
 		w.wantCondition("web", "True Allocated")
 		w.edit("web", slip)
 		w.wantCondition("web", "False", "has no effect")
 		if w.vips()[0].Spec.Frontends[0].Egress == nil {
-			t.Error("the Service has lost its egress")
+			t.Error("Service has lost its egress")
 		}
 	})
 }

@@ -36,12 +36,12 @@ func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP)
 		if pool == "" || has || open {
 			continue
 		}
-		remedy := fmt.Sprintf("set annotation %s: %s", viprequest.AnnotationAddresses, addr)
+		remedy := fmt.Sprintf("set the annotation %s=%s", viprequest.AnnotationAddresses, addr)
 		if !c.config.Rules.Ours(svc) {
 			remedy += " on a Service of type LoadBalancer that Fairlead serves"
 		}
-		return []string{fmt.Sprintf("Fairlead does not announce spec.externalIPs: to get %s from VIPPool %q, %s, and "+
-			"remove the address from spec.externalIPs%s", addr, pool, remedy, reason.ExternalIPsDeprecated)}
+		return []string{fmt.Sprintf("Fairlead does not announce spec.externalIPs. To get %s from VIPPool %q, %s, and remove the address "+
+			"from spec.externalIPs%s", addr, pool, remedy, reason.ExternalIPsDeprecated)}
 	}
 	return nil
 }

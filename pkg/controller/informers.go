@@ -65,7 +65,7 @@ func (c *Controller) setUpInformers() error {
 	c.service = fromIndex[*corev1.Service](c.serviceIndex)
 	c.vip = fromIndex[*v1alpha1.VIP](c.vipIndex)
 	if err := vips.Informer().AddIndexers(cache.Indexers{indexRequester: requestersOfVIP,
-		indexServed: servedByVIP}); err != nil {
+		indexServed: servedByVIP, indexPool: poolOfVIP}); err != nil {
 		return err
 	}
 	if err := c.watchNodes(); err != nil {
@@ -225,6 +225,12 @@ func (c *Controller) vipChanged(old, vip *v1alpha1.VIP) {
 	c.allocator.Observe(vip)
 	c.recordHolderEvents(old, vip)
 	c.writes.observeEvent(resourceVIPs, vip.ResourceVersion)
+	if vip.Spec.Pool != "" && !sameEvidence(old, vip) {
+		c.enqueuePoolStatus(vip.Spec.Pool)
+	}
+	if old != nil && old.Spec.Pool != vip.Spec.Pool {
+		c.enqueuePoolStatusesOf(old)
+	}
 	if old == nil || !sameFaults(old, vip) || len(old.Spec.Frontends) != len(vip.Spec.Frontends) {
 		c.enqueueServedBy(old)
 		c.enqueueServedBy(vip)

@@ -42,7 +42,7 @@ func (p *kubeProxyFacts) refusal() string {
 	case p == nil || !p.known:
 		return "no speaker has started yet"
 	case p.ipvsMode:
-		return "kube-proxy runs in ipvs mode, and would take the clients outside the cluster, too"
+		return "kube-proxy runs in ipvs mode, and would also intercept clients from outside the cluster"
 	case p.isolated:
 		return compat.Port{}.With(compat.InternalTraffic|compat.Isolated, true).Refusal(compat.InternalTraffic).String()
 	}
@@ -106,8 +106,8 @@ func (c *Controller) internalTrafficNote(b binding, vips []*v1alpha1.VIP) string
 			continue
 		}
 		if refusal := c.internalTrafficRefusal(b, vip.Spec.Frontends); refusal != "" {
-			return fmt.Sprintf("; pods and nodes connect through Fairlead although VIPPool %q has internalTraffic "+
-				"ServiceProxy, because %s", pool.Name, refusal)
+			return fmt.Sprintf("spec.internalTraffic ServiceProxy of VIPPool %q does not apply, because %s. "+
+				"Pods and nodes connect through Fairlead instead", pool.Name, refusal)
 		}
 	}
 	return ""

@@ -46,7 +46,8 @@ func (c *Controller) reconcileAndReport(ctx context.Context, key types.Namespace
 func (c *Controller) reportLastingError(ctx context.Context, cached *corev1.Service, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), itemTimeout) // the cause may be a timeout
 	defer cancel()
-	condition := c.serviceCondition(metav1.ConditionFalse, ReasonReconcileFailed, "the controller keeps failing: "+cause.Error())
+	condition := c.serviceCondition(metav1.ConditionFalse, ReasonReconcileFailed, "the controller keeps failing to reconcile the "+
+		"Service. "+cause.Error())
 	condition.Type = viprequest.ConditionReconciled
 	svc := cached.DeepCopy()
 	if changed := meta.SetStatusCondition(&svc.Status.Conditions, *condition); !changed {

@@ -13,7 +13,7 @@ import (
 
 // errLeaseLost ends a replica that lost the Lease. The last writes of the replica were safe, because
 // each write names the version that it replaces.
-var errLeaseLost = errors.New("lost the leader election's Lease")
+var errLeaseLost = errors.New("lost the leader election")
 
 // runLeaderElection waits until this replica is elected, and works while it leads. When ctx ends, it stops the
 // workers before it releases the Lease. So the next leader starts after the last write of this

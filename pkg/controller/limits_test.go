@@ -31,7 +31,7 @@ func TestExcludedAndAvoidedAddressesAreNeverAllocated(t *testing.T) {
 		w.wantIngress("one", "192.0.2.5")
 		for _, addr := range []string{"192.0.2.0", "192.0.2.3"} {
 			w.create(service("asks-"+addr[8:], "IPv4", annotated(viprequest.AnnotationAddresses, addr)))
-			w.wantCondition("asks-"+addr[8:], "False AllocationFailed", addr+` is left out of VIPPool "a"`, "ask for another")
+			w.wantCondition("asks-"+addr[8:], "False AllocationFailed", addr+` is excluded from VIPPool "a"`, "Request another")
 		}
 		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = nil })
 		w.wantIngress("asks-3", "192.0.2.3")
@@ -81,10 +81,10 @@ func TestPoolsServeOnlySelectedNamespacesAndServices(t *testing.T) {
 			w.create(svc)
 		}
 		w.wantVIPs("192.0.2.0=a 192.0.2.1=b 198.51.100.0=c")
-		w.wantEvent("no VIPPool gives IPv4 addresses to it unasked",
-			`(pools: "by-both" 198.51.100.0/30, for Services with "app=dns"; 1 for other namespaces)`) // to Service none
-		w.wantCondition("asks", `annotation fairlead.dev/pool asks for VIPPool "by-name", which is for other Services (other namespaces)`)
-		w.wantCondition("asks-address", `is in VIPPool "by-both", which is for other Services`)
+		w.wantEvent("spec.autoAssign has IPv4 addresses",
+			`pools: "by-both" (198.51.100.0/30, only for Services with "app=dns"), 1 for other namespaces`) // to Service none
+		w.wantCondition("asks", `fairlead.dev/pool requests VIPPool "by-name", which is restricted to other namespaces`)
+		w.wantCondition("asks-address", `is in VIPPool "by-both", which is restricted to`)
 		w.editPool("by-name", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = append(s.Namespaces, "default") })
 		w.wantIngress("asks", "192.0.2.2")
 	})
@@ -97,7 +97,7 @@ func TestServiceGetsAnAddressAfterItsNamespaceIsLabelled(t *testing.T) {
 		w.namespace("default", nil)
 		w.start()
 		w.create(service("web", "IPv4"))
-		w.wantEvent("AllocationFailed", "unasked")
+		w.wantEvent("AllocationFailed", "spec.autoAssign")
 		ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", Labels: map[string]string{"tier": "edge"}}}
 		if _, err := w.core.CoreV1().Namespaces().Update(w.ctx, ns, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
@@ -155,7 +155,7 @@ func TestServicesKeepAddressesAfterTheirPoolIsDeleted(t *testing.T) {
 		w.quiet()
 		w.deletePool("a")
 		w.wantPoolGone("a")
-		w.wantCondition("web", "True NotAsWished", "192.0.2.0 is in no VIPPool any more", "keeps 192.0.2.0")
+		w.wantCondition("web", "True NotAsWished", "192.0.2.0 is no longer in any VIPPool", "keeps 192.0.2.0")
 		w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "False NotInPool")
 		w.create(service("next", "IPv4"))
 		w.wantCondition("next", "False AllocationFailed")
@@ -184,8 +184,8 @@ func TestReclaimPolicyAppliesToAddressesRemovedFromAPool(t *testing.T) {
 					w.wantCondition("web", "True Allocated: has 192.0.2.4")
 					return
 				}
-				w.wantCondition("web", "True NotAsWished", `192.0.2.0 is no longer in VIPPool "a" 192.0.2.4/30`, "keeps 192.0.2.0")
-				w.wantEvent("Warning NotAsWished", "no longer in VIPPool", "spec.reclaim: Reassign")
+				w.wantCondition("web", "True NotAsWished", `192.0.2.0 is no longer in VIPPool "a" (192.0.2.4/30)`, "keeps 192.0.2.0")
+				w.wantEvent("Warning NotAsWished", "no longer in VIPPool", "spec.reclaim of the VIPPool to Reassign")
 				w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "False NotInPool")
 				w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Addresses = []v1alpha1.AddressRange{"192.0.2.0/29"} })
 				w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "True InPool")
@@ -203,7 +203,7 @@ func TestReassignKeepsTheAddressUntilAReplacementExists(t *testing.T) {
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} })
-		w.wantCondition("web", "True NotAsWished", "which is for other Services now (other namespaces)", "keeps 192.0.2.0")
+		w.wantCondition("web", "True NotAsWished", "which is now restricted to other namespaces", "keeps 192.0.2.0")
 		w.pool("b", 0, "198.51.100.0/30")
 		w.wantIngress("web", "198.51.100.0")
 	})

@@ -25,14 +25,12 @@ func newMetrics(
 	m := &metrics{
 		allocations: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_controller_allocations_total",
-			Help: "Attempts to allocate an address, by family and result: allocated, exhausted, " +
-				"limited (maxAddressesPerNamespace), no_pool, not_in_pool, taken, owned (by a node or " +
-				"network) or invalid.",
+			Help: "Address allocation attempts by IP family and result: allocated, exhausted, limited (by maxAddressesPerNamespace), " +
+				"no_pool, not_in_pool, taken, owned (the address belongs to a node or subnet) or invalid.",
 		}, []string{"result", "family"}),
 		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "fairlead_controller_reconcile_duration_seconds",
-			Help: "Duration of the reconcile of one object in seconds, including requests to " +
-				"the API server.",
+			Name:    "fairlead_controller_reconcile_duration_seconds",
+			Help:    "Time in seconds to reconcile one object, including requests to the API server.",
 			Buckets: prometheus.ExponentialBuckets(1e-4, 2, 18),
 		}, []string{"queue"}),
 		leader: prometheus.NewGauge(prometheus.GaugeOpts{
@@ -42,11 +40,11 @@ func newMetrics(
 	}
 	waiting := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_controller_waiting_services",
-		Help: "Services and reservations that wait for an address.",
+		Help: "Number of Services and reservations that are waiting for an address.",
 	}, func() float64 { return float64(a.WaitingCount()) })
 	configMapProblems := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_controller_configmap_problems",
-		Help: "Entries of ConfigMaps that the controller cannot serve as written.",
+		Help: "Number of entries in VIP ConfigMaps that the controller cannot apply.",
 	}, problems)
 	var errs []error
 	for _, c := range []prometheus.Collector{
@@ -68,7 +66,7 @@ type poolCollector struct {
 
 func newPoolCollector(a *ipam.Allocator) *poolCollector {
 	return &poolCollector{allocator: a, addresses: prometheus.NewDesc("fairlead_pool_addresses",
-		"Addresses of a VIPPool: capacity, allocated, available.",
+		"Number of addresses in a VIPPool, by state: capacity, allocated or available.",
 		[]string{"pool", "family", "state"}, nil)}
 }
 

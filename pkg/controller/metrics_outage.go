@@ -31,14 +31,14 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 	return &outageCollector{
 		vips: vips, isUnconfirmed: isUnconfirmed,
 		noHolder: prometheus.NewDesc("fairlead_vip_without_holder",
-			"1 for each VIP in use that no node announces, with the reason of its condition Held. "+
-				"The reason Unconfirmed says that the status names a holder, and no living speaker has the address.",
+			"1 for each VIP that is in use but not announced by any node. The reason comes from its condition Held. Unconfirmed "+
+				"means that the status shows a holder, but no running speaker has the address.",
 			[]string{"vip", "reason"}, nil),
 		unannounced: prometheus.NewDesc("fairlead_vip_without_holder_service",
-			"1 for each Service of a VIP that no node announces.",
+			"1 for each Service whose VIP is not announced by any node.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
 		noBackends: prometheus.NewDesc("fairlead_vip_without_backends",
-			"1 for each Service of a VIP that has a port without a ready backend.",
+			"1 for each Service and VIP with a port that has no ready backend.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
 	}
 }

@@ -54,16 +54,16 @@ func TestNodeAndNetworkAddressesAreNeverAllocated(t *testing.T) {
 		w.wantIngress("next", "192.0.2.5")
 		for addr, what := range map[string]string{
 			"192.0.2.2": "an address of node n2", "192.0.2.4": "an address of node n1",
-			"192.0.2.0": "the network address of network 192.0.2.0/28", "192.0.2.15": "the broadcast address of network 192.0.2.0/28",
+			"192.0.2.0": "the network address of subnet 192.0.2.0/28", "192.0.2.15": "the broadcast address of subnet 192.0.2.0/28",
 		} {
 			name := "asks-" + strings.ReplaceAll(addr, ".", "-")
 			w.create(service(name, "IPv4", annotated(viprequest.AnnotationAddresses, addr)))
-			w.wantCondition(name, "False AllocationFailed", addr+" is "+what, "ask for another address")
+			w.wantCondition(name, "False AllocationFailed", addr+" is "+what, "Request another address")
 		}
 		w.vip("mine", v1alpha1.VIPSpec{Address: "192.0.2.1"})
-		w.wantEvent("192.0.2.1 is an address of node n1", "spec.address")
+		w.wantEvent("is an address of node n1", "spec.address")
 		w.configMap("192.0.2.1", "default/web")
-		w.wantEvent(ReasonBadEntry, "192.0.2.1 is an address of node n1")
+		w.wantEvent(ReasonBadEntry, "is an address of node n1")
 		w.eventually("status of the pool", func() string {
 			object, err := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "lan", metav1.GetOptions{})
 			if err != nil {
@@ -89,7 +89,7 @@ func TestServiceKeepsAndReportsAnAddressTakenByANode(t *testing.T) {
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.1")
 		w.node("n1", "192.0.2.1")
-		w.wantCondition("web", "True NotAsWished", "192.0.2.1 is an address of node n1", "remove the address from the node")
+		w.wantCondition("web", "True NotAsWished", "is an address of node n1", "remove the address from the node")
 		w.wantIngress("web", "192.0.2.1")
 	})
 }
@@ -137,22 +137,22 @@ func TestAddressesOfTheClusterAreNeverAllocated(t *testing.T) {
 				}
 				w.start(withSpeakers, mapped)
 				for addr, what := range map[string]string{
-					"10.96.0.1": "is for ClusterIPs of Services (10.96.0.0/16); ask for another address", "10.96.77.7": "is for ClusterIPs of Services (10.96.0.0/16)",
-					"10.244.1.9": "is for pods (10.244.1.0/24)", "10.1.2.3": "is for the API server (10.1.2.3/32)",
+					"10.96.0.1": "is used for ClusterIPs of Services (10.96.0.0/16). Request another address", "10.96.77.7": "is used for ClusterIPs of Services (10.96.0.0/16)",
+					"10.244.1.9": "is used for pods (10.244.1.0/24)", "10.1.2.3": "is used for the API server (10.1.2.3/32)",
 				} {
 					name := "asks-" + strings.ReplaceAll(addr, ".", "-")
 					w.create(service(name, "IPv4", wantsAddress(addr)))
 					w.wantCondition(name, "False AllocationFailed", addr+" "+what)
 				}
 				w.configMap("10.96.0.1", "default/web")
-				w.wantEvent(ReasonBadEntry, "10.96.0.1 is for ClusterIPs of Services")
+				w.wantEvent(ReasonBadEntry, "10.96.0.1 is used for ClusterIPs of Services")
 				w.eventually("status of the pool", func() string {
 					object, err := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "wide", metav1.GetOptions{})
 					if err != nil {
 						return err.Error()
 					}
 					ready := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
-					if ready == nil || !strings.Contains(ready.Message, "no Service gets 10.96.0.0/16 (ClusterIPs of Services), 10.1.2.3/32 (the API server), 10.244.1.0/24 (pods)") {
+					if ready == nil || !strings.Contains(ready.Message, "will not be allocated: 10.96.0.0/16 (ClusterIPs of Services), 10.1.2.3/32 (the API server), 10.244.1.0/24 (pods)") {
 						return fmt.Sprintf("condition %v", ready)
 					}
 					return ""

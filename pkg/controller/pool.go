@@ -1,13 +1,13 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -30,6 +30,9 @@ type poolItem struct {
 	nodes  bool   // check whether addresses of nodes changed
 	name   string // write the status of a pool
 }
+
+// String names the item in logs.
+func (i poolItem) String() string { return cmp.Or(i.name, "all pools") }
 
 func (c *Controller) reconcilePool(ctx context.Context, item poolItem) error {
 	switch {
@@ -60,7 +63,7 @@ func (c *Controller) reloadPools(ctx context.Context) {
 func (c *Controller) readPools(ctx context.Context) {
 	objects, err := c.poolLister.List(labels.Everything())
 	if err != nil { // a list from memory: nothing can fail
-		klog.FromContext(ctx).Error(err, "List VIPPools from the cache failed")
+		klog.FromContext(ctx).Error(err, "Cannot list VIPPools from the cache")
 		return
 	}
 	c.allocator.SetPools(objects)
@@ -84,6 +87,7 @@ func (c *Controller) writePoolStatus(ctx context.Context, name string) error {
 	}
 	changed := object.DeepCopy()
 	c.setPoolStatus(p, changed)
+	c.setAnnounceable(changed)
 	if equality.Semantic.DeepEqual(object.Status, changed.Status) {
 		return nil
 	}
@@ -92,7 +96,7 @@ func (c *Controller) writePoolStatus(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("write the status of VIPPool %s: %w", name, staleIfNotFound(err))
 	}
-	c.recordPoolEvent(object, updated)
+	c.reportPoolChanges(ctx, object, updated)
 	return nil
 }
 
@@ -108,11 +112,11 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 	}
 	if object.DeletionTimestamp != nil {
 		setCondition(v1alpha1.PoolReady, metav1.ConditionFalse, v1alpha1.PoolReasonDeleting,
-			"the pool is being deleted, and gives no address; Services keep their addresses")
+			"the pool is being deleted and no longer allocates addresses. Services keep the addresses that they have")
 		return
 	}
 	status, reason, message := readyCondition(p)
-	remarks := slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec), preferenceProblems(&object.Spec))
+	remarks := c.ineffectiveSettings(object)
 	if p.Excluded != "" {
 		remarks = slices.Insert(remarks, 0, p.Excluded)
 	}
@@ -125,7 +129,7 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 		setCondition(v1alpha1.PoolOverlap, metav1.ConditionTrue, p.Reason, truncateMessage(p.Problem))
 	} else {
 		setCondition(v1alpha1.PoolOverlap, metav1.ConditionFalse, v1alpha1.PoolReasonDisjoint,
-			"no older pool has any of its addresses")
+			"the pool does not overlap an older pool")
 	}
 	switch {
 	case len(full) > 0:
@@ -139,9 +143,10 @@ func (c *Controller) setPoolStatus(p ipam.PoolStatus, object *v1alpha1.VIPPool) 
 			strings.Join(free, " and ")+" addresses are available")
 	}
 	if len(remarks)+len(full) > 0 {
-		setCondition(v1alpha1.PoolRemarks, metav1.ConditionTrue, v1alpha1.PoolReasonRemarks, "see the message of condition Ready")
+		setCondition(v1alpha1.PoolRemarks, metav1.ConditionTrue, v1alpha1.PoolReasonRemarks, "the pool has warnings. See the message of "+
+			"the Ready condition")
 	} else {
-		setCondition(v1alpha1.PoolRemarks, metav1.ConditionFalse, v1alpha1.PoolReasonNoRemarks, "there are no remarks on the pool")
+		setCondition(v1alpha1.PoolRemarks, metav1.ConditionFalse, v1alpha1.PoolReasonNoRemarks, "the pool has no warnings")
 	}
 }
 
@@ -164,13 +169,14 @@ func readyCondition(p ipam.PoolStatus) (status metav1.ConditionStatus, reason, m
 	full, free := fullFamilies(p)
 	switch {
 	case len(p.Usage) == 0:
-		return metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") + "; add a range of unused addresses"
+		return metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") + "; add a range of unused addresses to " +
+			"spec.addresses"
 	case len(free) == 0:
 		return metav1.ConditionTrue, v1alpha1.PoolReasonExhausted, strings.Join(full, "; ") +
-			"; add a range, or delete Services that no longer need their addresses"
+			"; add a range to spec.addresses, or delete Services that no longer need their addresses"
 	case len(full) > 0:
 		return metav1.ConditionTrue, v1alpha1.PoolReasonReady, strings.Join(free, ", ") +
-			" addresses are available; none of " + strings.Join(full, "; ")
+			" addresses are available; " + strings.Join(full, "; ")
 	default:
 		return metav1.ConditionTrue, v1alpha1.PoolReasonReady, strings.Join(free, " and ") +
 			" addresses are available"
@@ -181,32 +187,15 @@ func readyCondition(p ipam.PoolStatus) (status metav1.ConditionStatus, reason, m
 // families with a free address.
 func fullFamilies(p ipam.PoolStatus) (full, free []string) {
 	if len(p.Usage) == 0 && p.Excluded != "" {
-		return []string{"all addresses belong to nodes, networks or routers"}, nil
+		return []string{"all addresses belong to nodes or routers, or are network or broadcast addresses"}, nil
 	}
 	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
 		if u, ok := p.Usage[family]; ok && u.Available.Sign() == 0 {
-			full = append(full, fmt.Sprintf("%s: %s of %s addresses allocated", family, u.Allocated,
+			full = append(full, fmt.Sprintf("all %s addresses are allocated (%s of %s)", family, u.Allocated,
 				u.Capacity))
 		} else if ok {
 			free = append(free, string(family))
 		}
 	}
 	return full, free
-}
-
-// recordPoolEvent records an event if the condition Ready of a pool changed.
-func (c *Controller) recordPoolEvent(old, object *v1alpha1.VIPPool) {
-	before := meta.FindStatusCondition(old.Status.Conditions, v1alpha1.PoolReady)
-	after := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.PoolReady)
-	if after == nil {
-		return
-	}
-	if before != nil && before.Reason == after.Reason && before.Message == after.Message {
-		return
-	}
-	kind := corev1.EventTypeNormal
-	if after.Reason != v1alpha1.PoolReasonReady {
-		kind = corev1.EventTypeWarning
-	}
-	c.config.Recorder.Event(object, kind, after.Reason, truncateMessage(after.Message))
 }

@@ -17,7 +17,7 @@ func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
 	spec, networks := &object.Spec, c.nodes.knownNetworks()
 	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
 		if unused := settingsForBGP(spec); unused != "" {
-			problems = append(problems, fmt.Sprintf("without BGP the pool does not use %s: add BGP to "+
+			problems = append(problems, fmt.Sprintf("the pool does not use BGP, so it ignores %s. Remove the setting, or add BGP to "+
 				"spec.announce", unused))
 		}
 		return problems
@@ -27,8 +27,8 @@ func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
 		return err == nil
 	})
 	if len(missing) > 0 {
-		problems = append(problems, fmt.Sprintf("spec.bgpPeers: there is no BGPPeer %s: create it, or "+
-			"correct the name (kubectl get bgppeers.fairlead.dev)", strings.Join(missing, ", ")))
+		problems = append(problems, fmt.Sprintf("BGPPeer %s in spec.bgpPeers does not exist. Correct the name, or create the BGPPeer",
+			strings.Join(missing, ", ")))
 	}
 	problems = append(problems, describeOnLinkAddresses(object, networks), describeUnaggregated(spec, networks))
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
@@ -80,7 +80,7 @@ func describeUnaggregated(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) s
 	}
 	for _, addr := range edges {
 		if problem := whyNotAnnounce(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
-			return "spec.aggregate: " + problem + "; until then its VIPs have single routes"
+			return "spec.aggregate is not used, because " + problem + ". Until then, each VIP is announced as a host route"
 		}
 	}
 	return ""
@@ -103,13 +103,12 @@ func whyNotAnnounce(route netip.Prefix, addresses iprange.Set, networks []netip.
 		return ""
 	}
 	if i := slices.IndexFunc(networks, route.Overlaps); i >= 0 {
-		return fmt.Sprintf("%s has addresses of the nodes' network %s: take addresses of another network",
+		return fmt.Sprintf("%s overlaps the nodes' subnet %s. Use addresses from another subnet",
 			route, networks[i])
 	}
 	covered, err := iprange.Parse([]string{route.String()})
 	if err != nil || len(covered.Without(addresses).Ranges()) > 0 {
-		return fmt.Sprintf("%s is wider than the pool: raise the length, or add the whole network to "+
-			"spec.addresses", route)
+		return fmt.Sprintf("%s is larger than the pool. Increase the prefix length, or add the whole prefix to spec.addresses", route)
 	}
 	return ""
 }

@@ -36,21 +36,21 @@ func TestVIPsGetTheRoutesOfTheirPool(t *testing.T) {
 			spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24}
 		}, "192.0.2.0/24")
 		w.start(withSpeakers)
-		w.wantPoolMessage("edge", "does not use spec.aggregate, spec.bgpPeers, spec.withdrawWithoutBackends: add BGP")
+		w.wantPoolMessage("edge", "ignores spec.aggregate, spec.bgpPeers, spec.withdrawWithoutBackends.")
 		w.editPool("edge", func(spec *v1alpha1.VIPPoolSpec) { spec.Announce = []v1alpha1.Announcement{"BGP"} })
-		w.wantPoolMessage("edge", "there is no BGPPeer core, isp:")
+		w.wantPoolMessage("edge", "BGPPeer core, isp in spec.bgpPeers")
 		w.bgpPeer("core")
-		w.wantPoolMessage("edge", "there is no BGPPeer isp:")
+		w.wantPoolMessage("edge", "BGPPeer isp in spec.bgpPeers")
 		if err := w.fairlead.FairleadV1alpha1().BGPPeers().Delete(w.ctx, "core", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		w.wantPoolMessage("edge", "there is no BGPPeer core, isp:")
+		w.wantPoolMessage("edge", "BGPPeer core, isp in spec.bgpPeers")
 
 		w.create(service("web", "IPv4", wantsAddress("192.0.2.100")))
 		w.wantRoute("192.0.2.100", "192.0.2.0/24 [core isp] true")
 		w.node("n1", "192.0.2.9")
 		w.wantRoute("192.0.2.100", "192.0.2.100/32 [core isp] true")
-		w.wantPoolMessage("edge", "192.0.2.0/24 has addresses of the nodes' network 192.0.2.0/28")
+		w.wantPoolMessage("edge", "192.0.2.0/24 overlaps the nodes' subnet 192.0.2.0/28")
 	})
 }
 
@@ -63,10 +63,10 @@ func TestAnAggregateHasOnlyAddressesOfItsPool(t *testing.T) {
 		{[]v1alpha1.AddressRange{"198.51.100.0/24"}, "198.51.100.7", "198.51.100.0/24", ""},
 		{[]v1alpha1.AddressRange{"198.51.100.0/25", "198.51.100.128/25"}, "198.51.100.7", "198.51.100.0/24", ""},
 		{[]v1alpha1.AddressRange{"fd51::/48"}, "fd51:0:0:5::1", "fd51:0:0:5::/64", ""},
-		{[]v1alpha1.AddressRange{"198.51.100.0/26"}, "198.51.100.7", "198.51.100.7/32", "198.51.100.0/24 is wider"},
-		{[]v1alpha1.AddressRange{"198.51.100.0-198.51.101.9"}, "198.51.100.7", "198.51.100.0/24", "198.51.101.0/24 is wider"},
-		{[]v1alpha1.AddressRange{"10.87.2.0/24"}, "10.87.2.7", "10.87.2.7/32", "network 10.87.0.0/16"},
-		{[]v1alpha1.AddressRange{"fd00::/8"}, "fd87::7", "fd87::7/128", "network fd87::/64"},
+		{[]v1alpha1.AddressRange{"198.51.100.0/26"}, "198.51.100.7", "198.51.100.7/32", "198.51.100.0/24 is larger"},
+		{[]v1alpha1.AddressRange{"198.51.100.0-198.51.101.9"}, "198.51.100.7", "198.51.100.0/24", "198.51.101.0/24 is larger"},
+		{[]v1alpha1.AddressRange{"10.87.2.0/24"}, "10.87.2.7", "10.87.2.7/32", "subnet 10.87.0.0/16"},
+		{[]v1alpha1.AddressRange{"fd00::/8"}, "fd87::7", "fd87::7/128", "subnet fd87::/64"},
 	} {
 		spec := &v1alpha1.VIPPoolSpec{
 			Addresses: test.addresses, Aggregate: &v1alpha1.Aggregate{IPv4Length: 24, IPv6Length: 64},

@@ -45,9 +45,8 @@ func describeOnLinkAddresses(object *v1alpha1.VIPPool, networks []netip.Prefix) 
 		}
 		for _, network := range networks {
 			if network.Contains(r.First) || r.Contains(network.Addr()) {
-				return fmt.Sprintf("hosts in the nodes' network %s cannot reach %s, because they ask for "+
-					"it by ARP, not the router: add LAN to spec.announce, or take addresses of another "+
-					"network", network, entry)
+				return fmt.Sprintf("hosts in the nodes' subnet %s cannot reach %s, because they use ARP or NDP for it instead of the "+
+					"router. Add LAN to spec.announce, or use addresses from another subnet", network, entry)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ func portRangeRefusal(f v1alpha1.Frontend) string {
 	if !cause.Found() {
 		return ""
 	}
-	return fmt.Sprintf("port range %s stays closed, because %s", f.Ports(), cause)
+	return fmt.Sprintf("port range %s is not served, because %s", f.Ports(), cause)
 }
 
 // keptRanges returns the parts of a refused range that the Service had before, so that a range that grows into the ports of

@@ -36,8 +36,8 @@ func withProxyProtocol(
 	b := f.Backends
 	poolDecides := b != nil && (b.Kind == v1alpha1.BackendNodes || b.Kind == v1alpha1.BackendStatic)
 	if poolDecides && f.ProxyProtocol != ofPool {
-		problem = fmt.Sprintf("port %s asks for PROXY protocol %s, and for backends of kind %s only spec.proxyProtocol of "+
-			"the VIPPool decides (%s): make both the same", viprequest.PortString(f), requested, b.Kind, ofPool)
+		problem = fmt.Sprintf("port %s requests PROXY protocol %s, but for backends of kind %s only the VIPPool's spec.proxyProtocol (%s) "+
+			"applies. Set both to the same value", viprequest.PortString(f), requested, b.Kind, ofPool)
 		f.ProxyProtocol = ofPool
 		needsRelay = true
 	}
@@ -64,8 +64,8 @@ func relayPortConflict(f v1alpha1.Frontend, others []v1alpha1.Frontend) string {
 		} else if !nodeplan.TakesRelayPort(taken, &f) {
 			continue
 		}
-		return fmt.Sprintf("port %s stays closed: an address with the PROXY protocol can have no port %s, which the "+
-			"relay needs; use another port, or another address", viprequest.PortString(f), viprequest.PortString(*taken))
+		return fmt.Sprintf("port %s is not served, because the PROXY protocol relay needs port %s of this address. "+
+			"Use another port, or another address", viprequest.PortString(f), viprequest.PortString(*taken))
 	}
 	return ""
 }

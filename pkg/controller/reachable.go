@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
@@ -60,14 +60,15 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 			return err
 		}
 		if len(vips) > 0 {
+			klog.FromContext(ctx).Info("Service is reachable again", "service", klog.KObj(svc), "vip", listAddresses(vips))
 			c.config.Recorder.Event(svc, corev1.EventTypeNormal, ReasonReachable,
-				"clients reach the Service again")
+				"the Service is reachable again")
 		}
 		return nil
 	}
 	condition := metav1.Condition{
 		Type: ServiceReachable, Status: metav1.ConditionFalse, Reason: code,
-		Message:            messageForTeam(strings.Join(faults, "; ")),
+		Message:            messageForTeam(reason.Sentences(faults...)),
 		LastTransitionTime: metav1.NewTime(c.config.Now()),
 	}
 	conditions := slices.Clone(svc.Status.Conditions)
@@ -77,6 +78,7 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	if err := c.patchStatus(ctx, svc, nil, map[string]any{"conditions": conditions}); err != nil {
 		return err
 	}
+	klog.FromContext(ctx).Info("Service is not reachable", "service", klog.KObj(svc), "vip", listAddresses(vips), "reason", code)
 	c.config.Recorder.Event(svc, corev1.EventTypeWarning, condition.Reason, condition.Message)
 	return nil
 }
@@ -112,6 +114,9 @@ func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reas
 // sameFaults reports whether two versions of a VIP give the same reasons why clients cannot reach it.
 func sameFaults(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameRemarks(old, vip) {
+		return false
+	}
+	if vip.Status.Unserved != "" && old.Status.Backends != vip.Status.Backends { // the remedy depends on the number of endpoints
 		return false
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {

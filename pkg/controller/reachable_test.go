@@ -71,7 +71,7 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 		says       []string
 	}{
 		{"no selector and no endpoints", service("web", "IPv4"), "default/web", []metav1.Condition{held, unserved},
-			[]string{"no spec.selector", "kubernetes.io/service-name=web"}},
+			[]string{"spec.selector", "kubernetes.io/service-name=web"}},
 		{"no pod has the port", service("web", "IPv4"), "default/web 9000/UDP", []metav1.Condition{held, unserved},
 			[]string{"for port 9000/UDP", "targetPort"}},
 	} {

@@ -50,7 +50,7 @@ func (c *Controller) endReuseDelay(
 	_, err := c.writeVIPStatus(ctx, r, vip, v1alpha1.VIPStatus{Conditions: []metav1.Condition{{
 		Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonFreed,
 		LastTransitionTime: *vip.Spec.FreedAt,
-		Message: fmt.Sprintf("no Service uses the address; namespace %s may have it again until %s",
+		Message: fmt.Sprintf("the address is unused, and stays reserved for namespace %s until %s",
 			vip.Spec.Namespace, until.UTC().Format("15:04:05 UTC")),
 	}}})
 	return err

@@ -43,10 +43,10 @@ func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {
 		w.create(service("pay", "IPv4", inNamespace("bank"), wantsAddress("192.0.2.5")))
 		w.wantVIPs("192.0.2.5=pay")
 		w.create(service("ambush", "IPv4", wantsAddress("192.0.2.5")))
-		w.wantCondition("ambush", "False", "192.0.2.5 is taken by a Service of another namespace")
+		w.wantCondition("ambush", "False", "192.0.2.5 is already in use by a Service of another namespace")
 		w.deleteIn("bank", "pay")
-		w.wantCondition("ambush", "False", "was given back by a Service of another namespace, and is kept for that namespace until ", " UTC; wait,")
-		w.wantVIPCondition("192.0.2.5", v1alpha1.VIPHeld, "False Freed: no Service uses the address; namespace bank may have it again until ")
+		w.wantCondition("ambush", "False", "stays reserved for that namespace until ", " UTC. Wait")
+		w.wantVIPCondition("192.0.2.5", v1alpha1.VIPHeld, "False Freed: the address is unused, and stays reserved for namespace bank until ")
 
 		stop() // another leader keeps the address too
 		w.start()
@@ -90,11 +90,11 @@ func TestFullPoolKeepsFreedAddressesForTheirNamespace(t *testing.T) {
 		}
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
 		w.create(service("hungry", "IPv4"))
-		w.wantCondition("hungry", "False", `no IPv4 address is free (VIPPool "a": 2 of 2 allocated)`)
+		w.wantCondition("hungry", "False", `IPv4 address is free (VIPPool "a" has 2 of 2 allocated)`)
 		w.deleteIn("bank", "one")
 		w.wantVIPs("192.0.2.0= 192.0.2.1=two")
 		w.create(service("late", "IPv4"))
-		w.wantCondition("late", "False", "2 of 2 allocated, 1 of them freed and kept for their namespaces for 3600 s")
+		w.wantCondition("late", "False", "2 of 2 allocated, of which 1 were released and stay reserved for their namespaces for 3600 s")
 		w.create(service("one", "IPv4", inNamespace("bank"))) // as kubectl replace --force does
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
 		w.deleteIn("bank", "two")
@@ -113,9 +113,9 @@ func TestPoolLimitsTheAddressesOfANamespace(t *testing.T) {
 			w.wantIngress(name, fmt.Sprint("192.0.2.", i))
 		}
 		w.create(service("three", "IPv4"))
-		w.wantCondition("three", "False", `namespace default has 2 IPv4 addresses of VIPPool "a"`, "spec.maxAddressesPerNamespace")
+		w.wantCondition("three", "False", `default has reached its limit of 2 IPv4 addresses in VIPPool "a"`, "spec.maxAddressesPerNamespace")
 		w.create(service("asks", "IPv4", wantsAddress("192.0.2.5")))
-		w.wantCondition("asks", "False", "annotation fairlead.dev/addresses: 192.0.2.5 cannot be had: namespace default has 2 IPv4 addresses")
+		w.wantCondition("asks", "False", "fairlead.dev/addresses: 192.0.2.5 cannot be allocated, because namespace default has reached its limit of 2 IPv4 addresses")
 		w.create(service("other", "IPv4", inNamespace("bank")))
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two 192.0.2.2=other")
 		w.edit("two", func(svc *corev1.Service) { wantsAddress("192.0.2.4")(svc) }) // an exchange is no further address
@@ -159,7 +159,7 @@ func TestReservationServesOnlyItsNamespace(t *testing.T) {
 		for _, addr := range []string{"192.0.2.1", "192.0.2.2"} {
 			name := "asks-" + addr[8:]
 			w.create(service(name, "IPv4", wantsAddress(addr)))
-			w.wantCondition(name, "False", addr+" is reserved for another namespace; ask for another address", "spec.namespace of VIP "+addr)
+			w.wantCondition(name, "False", addr+" is reserved for another namespace. Request another address", "spec.namespace of VIP "+addr)
 			w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(addr)))
 		}
 		w.eventually("Services of the namespace", func() string {

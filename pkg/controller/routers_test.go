@@ -65,7 +65,7 @@ func TestAddressesOfRoutersAreNeverAllocated(t *testing.T) {
 		w.wantIngress("web", "192.0.2.3")
 		w.wantCondition("gateway", "False AllocationFailed", "192.0.2.1 is the default gateway of node n1")
 		w.wantCondition("router", "False AllocationFailed", "192.0.2.2 is a router of BGPPeer fabric")
-		w.wantPoolMessage("edge", "no Service gets 192.0.2.1 (the default gateway of node n1), 192.0.2.2 (a router of BGPPeer fabric)")
+		w.wantPoolMessage("edge", "will not be allocated: 192.0.2.1 (the default gateway of node n1), 192.0.2.2 (a router of BGPPeer fabric)")
 	})
 }
 

@@ -43,7 +43,7 @@ func (c *Controller) separationTime(service types.NamespacedName) time.Time {
 // awaitSeparation tells the Service that it is about to move, once for both families.
 func (p *allocationPlan) awaitSeparation(why string) {
 	if !p.awaitsSeparation {
-		p.notes = append(p.notes, fmt.Sprintf("%s; unless the Services agree within %v, this one gets another address", why, separationDelay))
+		p.notes = append(p.notes, fmt.Sprintf("%s. Unless this is corrected within %v, this Service gets a separate address", why, separationDelay))
 	}
 	p.awaitsSeparation = true
 }

@@ -24,7 +24,7 @@ func TestServicesThatGetTheSameChangeKeepTheirAddresses(t *testing.T) {
 				}
 				for _, change := range []func(*corev1.Service){local("x"), local("y"), cluster, shares("l")} {
 					w.edit(first, change)
-					w.wantCondition("guest", "True NotAsWished", "default/host", "unless the Services agree within 30s")
+					w.wantCondition("guest", "True NotAsWished", "default/host", "within 30s")
 					time.Sleep(separationDelay - time.Second)
 					w.edit(second, change)
 					time.Sleep(2 * separationDelay)

@@ -46,6 +46,7 @@ func (c *Controller) reconcileService(ctx context.Context, key types.NamespacedN
 			c.statusConflicts.forget(key)
 			c.annotationConflicts.forget(key)
 			c.separations.Delete(key)
+			c.releasedMessages.forget(key)
 			c.statusConflicts.published.Delete(key)
 			c.warnOfExternalIPs(key, svc)
 			if svc == nil {
@@ -73,12 +74,12 @@ func (c *Controller) serveService(ctx context.Context, svc *corev1.Service, own 
 			return err
 		}
 		// The API server validates the backends that annotations name.
-		err = fmt.Errorf("its VIP cannot be written as its annotations want it, correct them: %w",
+		err = fmt.Errorf("the API server rejected the Service's VIP object. Correct the Service's annotations. %w",
 			err)
 	}
 	c.metrics.allocations.WithLabelValues(ipam.ResultInvalid, "").Inc()
 	for _, notice := range c.config.Rules.Notices(svc) { // a misspelt key may be the cause
-		err = fmt.Errorf("%w; %s", err, notice)
+		err = fmt.Errorf("%w. %s", err, notice)
 	}
 	if len(own) == 0 {
 		c.allocator.Withdraw(ipam.Service(keyOf(svc)))
@@ -173,7 +174,8 @@ func (c *Controller) applyPlan(
 	noteOpenRelay(condition, keyOf(svc), vips)
 	noteMissingPeer(condition, vips)
 	noteLosses(condition, b, vips)
-	condition.Message += c.internalTrafficNote(b, vips) + c.ciliumNote(b, vips)
+	addNote(condition, c.internalTrafficNote(b, vips))
+	addNote(condition, c.ciliumNote(b, vips))
 	if err := c.publishServiceStatus(ctx, svc, entries, condition, p.surplus); err != nil {
 		return err
 	}

@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"context"
 	"fmt"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,10 +11,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/compat"
 	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -60,24 +64,28 @@ func (c *Controller) invalidCondition(err error) *metav1.Condition {
 
 // truncateMessage returns a message as a printable line of limited length.
 func truncateMessage(text string) string {
-	return printable.Cut(printable.Line(text), maxMessage)
+	return printable.Cut(printable.Line(reason.Continued(text)), maxMessage)
 }
 
 // adminRemedy matches the remedies that need more than the rights to a namespace.
-var adminRemedy = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP`)
+var adminRemedy = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
 
 // messageForTeam is truncateMessage for the condition of a Service, which may be all that its team can read.
 func messageForTeam(text string) string {
-	const whoMay = "; ask a cluster administrator if you lack the rights"
+	const whoMay = " If you do not have permission for this, ask a cluster administrator."
 	if !adminRemedy.MatchString(text) {
 		return truncateMessage(text)
 	}
-	return printable.Cut(printable.Line(text), maxMessage-len(whoMay)) + whoMay
+	text = strings.TrimSuffix(printable.Line(text), ".") + "."
+	return printable.Cut(text, maxMessage-len(whoMay)) + whoMay
 }
 
 func (c *Controller) serviceCondition(
 	status metav1.ConditionStatus, code, message string,
 ) *metav1.Condition {
+	if code != ReasonAllocated { // the message of a sound Service keeps the words of earlier releases
+		message = reason.Sentences(message)
+	}
 	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: code,
 		Message: messageForTeam(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
@@ -93,26 +101,31 @@ func (c *Controller) allocatedCondition(
 	}
 	asked := slices.ContainsFunc(failures, func(f ipam.Failure) bool { return deniesRequest(f, request, vips) })
 	text := ipam.Messages(failures)
-	failed := strings.Join(append([]string{text}, request.Notices...), "; ")
+	failed := reason.Sentences(append([]string{text}, request.Notices...)...)
 	problems = slices.Concat(problems, request.Notices)
 	allocated := describeAllocations(vips)
 	switch {
 	case request.RequireAll && len(vips) < len(request.Families):
 		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed,
-			"RequireDualStack asks for all families or none: "+failed)
+			"the Service has ipFamilyPolicy RequireDualStack, so it needs an address of each IP family. "+failed)
 	case len(vips) == 0:
 		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, failed)
 	case asked, poolWait(failures) > 0:
-		problems = append([]string{text}, problems...)
-		fallthrough
+		problems = slices.Concat([]string{text}, problems, []string{"the Service keeps " + listAddresses(vips)})
+		return c.serviceCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
 	case len(problems) > 0:
-		return c.serviceCondition(metav1.ConditionTrue, ReasonNotAsWished,
-			fmt.Sprintf("%s; the Service keeps %s", strings.Join(problems, "; "),
-				listAddresses(vips)))
-	case text != "":
-		return c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, allocated+"; "+text)
-	default:
-		return c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, allocated)
+		problems = slices.Insert(problems, 0, "the Service keeps "+listAddresses(vips)+" despite a problem")
+		return c.serviceCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
+	}
+	condition := c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, allocated)
+	addNote(condition, text)
+	return condition
+}
+
+// addNote adds sentences to the message of a condition. The note may be empty.
+func addNote(condition *metav1.Condition, note string) {
+	if note != "" {
+		condition.Message = truncateMessage(strings.TrimSuffix(condition.Message, ".") + ". " + reason.Sentences(note))
 	}
 }
 
@@ -134,7 +147,7 @@ func deniesRequest(failure ipam.Failure, request viprequest.Request, vips []*v1a
 func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
-			condition.Message = truncateMessage(condition.Message + "; " + found.String())
+			addNote(condition, found.String())
 			return
 		}
 	}
@@ -143,7 +156,7 @@ func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vi
 // noteMissingPeer adds to the condition of a sound Service that its route is left to other programs.
 func noteMissingPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
-		condition.Message = truncateMessage(condition.Message + "; " + reason.NoPeer.For().String())
+		addNote(condition, reason.NoPeer.For().String())
 	}
 }
 
@@ -157,7 +170,7 @@ func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
 				note := port.Explain(rule)
 				if b.owns(f) && condition.Reason == ReasonAllocated && !noted[note] {
 					noted[note] = true
-					condition.Message = truncateMessage(condition.Message + "; " + note.String())
+					addNote(condition, note.String())
 				}
 			}
 		}
@@ -176,6 +189,16 @@ func sameRemarks(old, vip *v1alpha1.VIP) bool {
 	return slices.Equal(reason.RemarksOf(old), reason.RemarksOf(vip))
 }
 
+// logVerdict logs a condition of a Service that has just changed.
+func logVerdict(ctx context.Context, verdict string, svc *corev1.Service, condition *metav1.Condition) {
+	klog.FromContext(ctx).Info(verdict, "service", klog.KObj(svc), "vip", publishedText(svc), "reason", condition.Reason, "message",
+		condition.Message)
+}
+
+func publishedText(svc *corev1.Service) string {
+	return strings.Join(model.Map(publishedAddresses(svc), netip.Addr.String), ",")
+}
+
 func describeAllocations(vips []*v1alpha1.VIP) string {
 	parts := make([]string, len(vips))
 	for i, vip := range vips {
@@ -184,15 +207,20 @@ func describeAllocations(vips []*v1alpha1.VIP) string {
 	return "has " + strings.Join(parts, " and ")
 }
 
-// recordServiceEvents records events about the changes of a Service's status.
+// recordServiceEvents records events about the changes of a Service's status, and logs the warnings.
 func (c *Controller) recordServiceEvents(
-	svc *corev1.Service, condition *metav1.Condition, unchanged, moved bool,
+	ctx context.Context, svc *corev1.Service, condition *metav1.Condition, unchanged, moved bool,
 	released []*v1alpha1.VIP,
 ) {
 	if condition != nil && !unchanged {
 		kind := corev1.EventTypeNormal
 		if condition.Reason != ReasonAllocated {
 			kind = corev1.EventTypeWarning
+			verdict := "Service has a warning"
+			if condition.Status != metav1.ConditionTrue {
+				verdict = "Cannot allocate an address"
+			}
+			logVerdict(ctx, verdict, svc, condition)
 		}
 		c.config.Recorder.Event(svc, kind, condition.Reason, condition.Message)
 	}
@@ -200,7 +228,7 @@ func (c *Controller) recordServiceEvents(
 	case !moved || len(released) == 0:
 	case condition == nil:
 		c.config.Recorder.Eventf(svc, corev1.EventTypeNormal, ReasonReleased,
-			"released %s: the Service is no longer one of type LoadBalancer that Fairlead serves",
+			"released %s, because the Service is no longer a LoadBalancer Service that Fairlead handles",
 			listAddresses(released))
 	default:
 		c.config.Recorder.Event(svc, corev1.EventTypeNormal, ReasonReleased,

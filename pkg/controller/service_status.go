@@ -83,6 +83,7 @@ func (c *Controller) publishServiceStatus(
 	annotationWaits := condition != nil && c.backOffFromRemoval(svc, entries, condition)
 	conditions := slices.Clone(svc.Status.Conditions)
 	before := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)
+	c.releasedMessages.keep(keyOf(svc), before, condition)
 	unchanged := true
 	if condition == nil {
 		meta.RemoveStatusCondition(&conditions, ServiceAllocated)
@@ -107,7 +108,7 @@ func (c *Controller) publishServiceStatus(
 		// and the real status may still show an address that is about to be released. Any
 		// successful write proves that the cached version is the newest, and makes a delayed
 		// earlier write fail.
-		condition.Message = truncateMessage("releases " + listAddresses(released) + "; " + condition.Message)
+		condition.Message = truncateMessage("releasing " + listAddresses(released) + ". " + condition.Message)
 		unchanged = !meta.SetStatusCondition(&conditions, *condition)
 	}
 	var annotations map[string]any
@@ -125,7 +126,7 @@ func (c *Controller) publishServiceStatus(
 	if err != nil {
 		return err
 	}
-	c.recordServiceEvents(svc, condition, unchanged, moved, released)
+	c.recordServiceEvents(ctx, svc, condition, unchanged, moved, released)
 	for _, text := range replacements {
 		klog.FromContext(ctx).Info("Replaced an address", "change", text)
 		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonAddressChanged, text)

@@ -27,13 +27,12 @@ func serviceProxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) s
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
 	case pool == nil && !slices.ContainsFunc(previous, wantsServiceProxy):
-		return annotation + " is for addresses of a pool that allows it: make a VIPPool of the address with " +
-			"spec.allowServiceProxy"
+		return annotation + " is ignored, because the address is not in any VIPPool. Add it to a VIPPool with spec.allowServiceProxy"
 	case pool == nil || pool.Spec.AllowServiceProxy || pool.Spec.Forwarding == v1alpha1.ForwardServiceProxy:
 		return ""
 	}
-	return fmt.Sprintf("%s is not for Services of VIPPool %s: ask the administrator of the pool to set "+
-		"spec.allowServiceProxy; until then the forwarding of the pool applies", annotation, pool.Name)
+	return fmt.Sprintf("%s is not allowed by VIPPool %q, so the pool's forwarding mode applies. "+
+		"Ask the pool's administrator to set spec.allowServiceProxy", annotation, pool.Name)
 }
 
 // applyServiceProxy decides about the frontends of a requester that ask for ServiceProxy, and changes them in
@@ -58,15 +57,14 @@ func applyServiceProxy(b binding, frontends []v1alpha1.Frontend, portConflict bo
 		case found.Found():
 			problem = found.String()
 		case portConflict:
-			problem = "the service proxy would also take the port that another Service has: remove that port"
+			problem = "the service proxy would also intercept a port that another Service uses. Remove that port"
 		}
 		if problem != "" {
 			f.Forwarding = v1alpha1.ForwardMasquerade
-			problem = "forwarding ServiceProxy has no effect, and connections " +
-				"are masqueraded, because " + problem
+			problem = "forwarding mode Masquerade is used instead of ServiceProxy, because " + problem
 		} else if names := dropIPVSSettings(f); len(names) > 0 {
-			problem = fmt.Sprintf("with forwarding ServiceProxy these settings of the pool or the annotations have no "+
-				"effect: %s; remove them, or choose another forwarding mode", strings.Join(names, ", "))
+			problem = fmt.Sprintf("forwarding mode ServiceProxy ignores %s from the VIPPool or the annotations. "+
+				"Remove these settings, or use another forwarding mode", strings.Join(names, ", "))
 		}
 		if problem != "" && !slices.Contains(problems, problem) {
 			problems = append(problems, problem)

@@ -87,9 +87,8 @@ func withPoolSettings(
 		frontend.Backends = nil // use the backends of the pool
 	}
 	if frontend.Backends == nil && exposesNodePort(pool, frontend.Port) {
-		problem = cmp.Or(problem, fmt.Sprintf("port %s reaches no port of the nodes, only the "+
-			"Service's pods: VIPPool %s serves the ports 80 and 443 of its nodes; ask the "+
-			"administrator of the pool to set spec.backends.port, or to add Nodes to "+
+		problem = cmp.Or(problem, fmt.Sprintf("port %s is forwarded to the Service's pods instead of the nodes, because VIPPool %q allows "+
+			"only ports 80 and 443 of the nodes. Ask the pool's administrator to set spec.backends.port, or to add Nodes to "+
 			"spec.serviceBackends",
 			viprequest.PortString(frontend), pool.Name))
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
@@ -196,17 +195,15 @@ func exposesNodePort(pool *v1alpha1.VIPPool, port int32) bool {
 func backendsRefusal(pool *v1alpha1.VIPPool, chosen *v1alpha1.Backends) string {
 	switch {
 	case pool == nil:
-		return fmt.Sprintf("annotation %s %q is for addresses of a pool that allows it: make a "+
-			"VIPPool of the address with %s in spec.serviceBackends",
+		return fmt.Sprintf("annotation %s %q is ignored, because the address is not in any VIPPool. "+
+			"Add it to a VIPPool with %s in spec.serviceBackends",
 			viprequest.AnnotationBackend, chosen.Kind, chosen.Kind)
 	case pool.Spec.Backends != nil && pool.Spec.Backends.Kind == chosen.Kind:
-		return fmt.Sprintf("annotations %s and %s differ from the backends of VIPPool %s: "+
-			"remove them, or ask the administrator of the pool to add %s to its "+
-			"spec.serviceBackends; "+
-			"until then the backends of the pool serve",
+		return fmt.Sprintf("annotations %s and %s are ignored, because they differ from the backends of VIPPool %q. "+
+			"Remove them, or ask the pool's administrator to add %s to spec.serviceBackends",
 			viprequest.AnnotationBackendPort, viprequest.AnnotationBackendNodes, pool.Name, chosen.Kind)
 	}
-	return fmt.Sprintf("annotation %s %q is not for Services of VIPPool %s: add %s to its "+
-		"spec.serviceBackends, or choose another kind; until then its own backends serve",
+	return fmt.Sprintf("annotation %s %q is not allowed by VIPPool %q, so the pool's backends are used. "+
+		"Add %s to the pool's spec.serviceBackends, or use another kind",
 		viprequest.AnnotationBackend, chosen.Kind, pool.Name, chosen.Kind)
 }

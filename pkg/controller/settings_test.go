@@ -96,9 +96,9 @@ func TestServiceChoosesOnlyBackendKindsAllowedByItsPool(t *testing.T) {
 		"Nodes in serviceBackends": {v1alpha1.BackendNodes, open, v1alpha1.BackendNodes, ""},
 		"Static, kind of the pool": {v1alpha1.BackendStatic, open, v1alpha1.BackendStatic, ""},
 		"Nodes not in serviceBackends": {v1alpha1.BackendNodes, plain, v1alpha1.BackendStatic,
-			`annotation fairlead.dev/backend "Nodes" is not for Services of VIPPool a: add Nodes to its spec.serviceBackends`},
-		"Pods not in serviceBackends": {v1alpha1.BackendPods, open, v1alpha1.BackendStatic, "add Pods to its spec.serviceBackends"},
-		"Nodes, without a pool":       {v1alpha1.BackendNodes, nil, "", "make a VIPPool of the address with Nodes in spec.serviceBackends"},
+			`fairlead.dev/backend "Nodes" is not allowed by VIPPool "a"`},
+		"Pods not in serviceBackends": {v1alpha1.BackendPods, open, v1alpha1.BackendStatic, "Pods to the pool's spec.serviceBackends"},
+		"Nodes, without a pool":       {v1alpha1.BackendNodes, nil, "", "a VIPPool with Nodes in spec.serviceBackends"},
 	} {
 		got, problem := withPoolSettings(of(test.kind), test.pool, nil)
 		kind := v1alpha1.BackendKind("")
@@ -132,12 +132,12 @@ func TestPoolRestrictsThePortsOfNodeBackends(t *testing.T) {
 	}{
 		"no port chosen":                  {own: nodes(8080, "edge"), chosen: nodes(0, ""), port: 80, want: nodes(8080, "edge")},
 		"port of the pool chosen":         {own: nodes(8080, "edge"), chosen: nodes(8080, "edge"), port: 80, want: nodes(8080, "edge")},
-		"kubelet port chosen":             {own: nodes(8080, ""), chosen: nodes(10250, ""), port: 80, want: nodes(8080, ""), problem: "differ from the backends of VIPPool a: remove them"},
-		"other nodes chosen":              {own: nodes(8080, "edge"), chosen: nodes(0, "db"), port: 80, want: nodes(8080, "edge"), problem: "add Nodes to its spec.serviceBackends"},
+		"kubelet port chosen":             {own: nodes(8080, ""), chosen: nodes(10250, ""), port: 80, want: nodes(8080, ""), problem: "differ from the backends of VIPPool \"a\""},
+		"other nodes chosen":              {own: nodes(8080, "edge"), chosen: nodes(0, "db"), port: 80, want: nodes(8080, "edge"), problem: "Nodes to"},
 		"kubelet port chosen and allowed": {own: nodes(8080, ""), chosen: nodes(10250, ""), listed: true, port: 80, want: nodes(10250, "")},
 		"port 443 of nodes":               {own: nodes(0, ""), port: 443, want: nodes(0, "")},
-		"port 10250 of nodes":             {own: nodes(0, ""), port: 10250, want: pods, problem: "VIPPool a serves the ports 80 and 443 of its nodes; ask the administrator"},
-		"port 10250 of nodes, chosen":     {own: nodes(0, ""), chosen: nodes(0, ""), port: 10250, want: pods, problem: "port 10250/TCP reaches no port of the nodes"},
+		"port 10250 of nodes":             {own: nodes(0, ""), port: 10250, want: pods, problem: "allows only ports 80 and 443"},
+		"port 10250 of nodes, chosen":     {own: nodes(0, ""), chosen: nodes(0, ""), port: 10250, want: pods, problem: "10250/TCP is forwarded to the Service's pods"},
 		"port 10250 of nodes, allowed":    {own: nodes(0, ""), listed: true, port: 10250, want: nodes(0, "")},
 	} {
 		pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v1alpha1.VIPPoolSpec{Backends: test.own}}
@@ -184,7 +184,7 @@ func TestLimitsOfThePoolApplyToServicesWithMistakes(t *testing.T) {
 			return kinds
 		}
 		if had := backends(); !strings.Contains(had, "10250") {
-			t.Fatalf("the Service has the backends %s", had)
+			t.Fatalf("Service has the backends %s", had)
 		}
 		w.edit("svc", annotated(viprequest.AnnotationScheduler, "mistaken"))
 		w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
@@ -229,11 +229,11 @@ func TestAnnotationRefusedByTheAPIServerIsReported(t *testing.T) {
 			svc.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: GUESS}"}
 		}
 		w.create(service("svc", "IPv4", check))
-		w.wantCondition("svc", "False", "its VIP cannot be written as its annotations want it", `healthCheck.type: Unsupported value: "GUESS"`)
+		w.wantCondition("svc", "False", "rejected the Service's VIP object", `healthCheck.type: Unsupported value: "GUESS"`)
 		w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
 		w.wantIngress("svc", "192.0.2.0")
 		w.edit("svc", check)
-		w.wantCondition("svc", "False", "correct them")
+		w.wantCondition("svc", "False", "Correct the Service's annotations")
 		w.wantIngress("svc", "192.0.2.0")
 		w.create(service("mapped", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80), check))
 		w.configMap("203.0.113.5", "default/mapped")

@@ -87,9 +87,9 @@ func TestRequestedAddressIsSharedOrRefused(t *testing.T) {
 		w.create(service("joins", "IPv4", shares("k"), port(443), asks))
 		w.wantIngress("joins", "192.0.2.0")
 		w.create(service("clashes", "IPv4", shares("k"), asks))
-		w.wantCondition("clashes", "False", "192.0.2.0 cannot be shared: Service default/web already uses port 80/TCP")
+		w.wantCondition("clashes", "False", "192.0.2.0 cannot be shared. Service default/web already uses port 80/TCP")
 		w.create(service("no-key", "IPv4", port(8080), asks))
-		w.wantCondition("no-key", "False", "192.0.2.0 is taken by Service default/web, Service default/joins")
+		w.wantCondition("no-key", "False", "192.0.2.0 is already in use by Service default/web, Service default/joins")
 		w.deleteService("web")
 		w.wantIngress("clashes", "192.0.2.0") // the port is free now
 	})
@@ -138,7 +138,7 @@ func TestPortConflictOnASharedAddressIsReported(t *testing.T) {
 		w.edit("tls", func(s *corev1.Service) {
 			s.Spec.Ports = append(s.Spec.Ports, corev1.ServicePort{Name: "clash", Port: 80, Protocol: corev1.ProtocolTCP})
 		})
-		w.wantCondition("tls", "True NotAsWished", "port 80/TCP of 192.0.2.0 is that of Service default/web", "keeps 192.0.2.0")
+		w.wantCondition("tls", "True NotAsWished", "80/TCP of 192.0.2.0 is already used by Service default/web", "keeps 192.0.2.0")
 		w.wantVIPs("192.0.2.0=web+tls")
 		w.deleteService("web")
 		w.wantVIPs("192.0.2.0=tls+tls")

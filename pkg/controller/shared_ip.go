@@ -122,8 +122,8 @@ func (c *Controller) suspendLocalPolicy(b binding, vip *v1alpha1.VIP, r *ipam.Re
 		}
 		return frontends
 	}
-	return b, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect at %s, where another Service was first: "+
-		"ask for another address", vip.Spec.Address)}
+	return b, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect, because %s is shared with a Service that had it first. "+
+		"Request another address", vip.Spec.Address)}
 }
 
 // warnOfRefusedSharing tells a Service with a share key why it got an address of its own.
@@ -132,7 +132,7 @@ func (c *Controller) warnOfRefusedSharing(r *ipam.Request, allocation ipam.Alloc
 		return
 	}
 	if svc, exists := c.service(r.Requester.NamespacedName.String()); exists {
-		text := fmt.Sprintf("got %s, because %s", allocation.Address, allocation.NotShared)
+		text := fmt.Sprintf("allocated the separate address %s, because %s", allocation.Address, allocation.NotShared)
 		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonNotShared, truncateMessage(text))
 	}
 }

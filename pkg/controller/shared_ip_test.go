@@ -78,7 +78,7 @@ func TestLaterSharerThatCannotMoveHarmsNobody(t *testing.T) {
 		w.create(service("third", "IPv4", shares("k"), port(82)))
 		w.wantIngress("third", "192.0.2.0")
 		w.edit("guest", local("x"))
-		w.wantCondition("guest", "True NotAsWished", "externalTrafficPolicy Local has no effect at 192.0.2.0")
+		w.wantCondition("guest", "True NotAsWished", "externalTrafficPolicy Local has no effect, because 192.0.2.0")
 		w.quiet()
 		w.wantVIPs("192.0.2.0=host+guest+third")
 		for _, f := range w.vips()[0].Spec.Frontends {
@@ -131,8 +131,8 @@ func TestARefusedSharingIsNamed(t *testing.T) {
 		w.create(service("mail", "IPv4", key, port(25), func(svc *corev1.Service) {
 			svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 		}))
-		w.wantCondition("mail", "cannot be shared", "default/web has another policy", "Transparent")
+		w.wantCondition("mail", "cannot be shared", "default/web has a different policy", "Transparent")
 		w.pool("b", 0, "192.0.2.2/32")
-		w.wantEvent("Warning NotShared", "got 192.0.2.2", "has another policy")
+		w.wantEvent("Warning NotShared", "address 192.0.2.2", "has a different policy")
 	})
 }

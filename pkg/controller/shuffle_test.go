@@ -33,7 +33,7 @@ var shuffled = []struct {
 	}, want: "192.0.2.2", says: "True Allocated"},
 	{name: "requested address is in no pool", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "203.0.113.3"))
-	}, says: "is in no VIPPool"},
+	}, says: "is not in any VIPPool"},
 	{name: "requested pool without autoAssign", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationPool, "asked"))
 	}, want: "198.51.100.0", says: `from VIPPool "asked"`},
@@ -42,7 +42,7 @@ var shuffled = []struct {
 	}, says: "has no IPv6 address"},
 	{name: "requested pool of another namespace", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationPool, "others"))
-	}, says: "is for other Services (other namespaces)"},
+	}, says: "is restricted to other namespaces"},
 	{name: "invalid address", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "web.example"))
 	}, says: "which is not an IP address"},

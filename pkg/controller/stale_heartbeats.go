@@ -35,7 +35,7 @@ func (c *Controller) sweepHeartbeats(ctx context.Context) {
 		}
 		before = versions
 		if err := c.deleteHeartbeats(ctx, stale); err != nil && ctx.Err() == nil {
-			klog.FromContext(ctx).Error(err, "Cannot delete the heartbeats of removed nodes, will retry")
+			klog.FromContext(ctx).Error(err, "Cannot delete the speaker Leases of removed nodes, will retry")
 		}
 	}, heartbeatSweepEvery)
 }
@@ -68,7 +68,7 @@ func (c *Controller) deleteHeartbeats(ctx context.Context, stale []*coordination
 		}
 		err := leases.Delete(ctx, lease.Name, *metav1.NewRVDeletionPrecondition(lease.ResourceVersion))
 		if err == nil {
-			klog.FromContext(ctx).Info("Deleted the heartbeat of a removed node", "node", node)
+			klog.FromContext(ctx).Info("Deleted the speaker Lease of a removed node", "node", node)
 		} else if !apierrors.IsConflict(err) && !apierrors.IsNotFound(err) {
 			failures = append(failures, fmt.Errorf("delete Lease %s: %w", lease.Name, err))
 		}

@@ -133,15 +133,13 @@ func (c *Controller) backOffFromRemoval(
 		}
 		if conflict.overwrites > reportedOverwrites { // the retry of a failed write counts, too
 			conflict.report = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
-				", so the Service may get another address after a restore: let that program ignore the annotation"
+				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
 		report = conflict.report
 	} else {
 		report = c.expireConflict(&c.annotationConflicts, key)
 	}
-	if report != "" {
-		condition.Message = truncateMessage(condition.Message + "; " + report)
-	}
+	addNote(condition, report)
 	return waits
 }
 
@@ -191,14 +189,13 @@ func (c *Controller) describeStatusWriter(ctx context.Context, svc *corev1.Servi
 	live, err := c.config.Core.CoreV1().Services(svc.Namespace).Get(ctx, svc.Name,
 		metav1.GetOptions{})
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot find out who overwrites the status of the Service")
+		klog.FromContext(ctx).Error(err, "Cannot determine which program overwrites the Service's status")
 	} else {
 		manager = writerOfAddresses(live.ManagedFields)
 	}
-	return fmt.Sprintf("another load balancer (field manager %q) overwrites status.loadBalancer; "+
-		"switch it off for this Service (K3s: start the servers with --disable=servicelb), or "+
-		"create the Service again with spec.loadBalancerClass %q, which other load balancers "+
-		"leave alone", cmp.Or(manager, "unknown"), c.config.Rules.Class)
+	return fmt.Sprintf("another load balancer (field manager %q) keeps overwriting status.loadBalancer. "+
+		"Disable it (for K3s, start the servers with --disable=servicelb), or recreate the Service with spec.loadBalancerClass %q, which "+
+		"other load balancers ignore", cmp.Or(manager, "unknown"), c.config.Rules.Class)
 }
 
 // writerOfAddresses returns the last field manager that wrote status.loadBalancer.ingress.

@@ -106,7 +106,7 @@ func (c *Controller) confirmAnnouncements(ctx context.Context) {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
 		now := time.Now()
 		if err := c.recordHeartbeats(ctx, &confirmed, now); err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot confirm that the VIPs are bound, will retry")
+			klog.FromContext(ctx).Error(err, "Cannot verify that the nodes have their VIPs, will retry")
 			confirmed = confirmations{} // without the API server no speaker can renew its heartbeat
 		}
 		unconfirmed := confirmed.expired(now)

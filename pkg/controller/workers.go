@@ -30,7 +30,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	defer c.leads.Store(false)
 	c.syncClusterRanges(ctx)
 	if err := c.syncNodeAddresses(ctx); err != nil {
-		klog.FromContext(ctx).Error(err, "Read addresses of nodes failed, will retry")
+		klog.FromContext(ctx).Error(err, "Cannot read the addresses of nodes, will retry")
 	}
 	c.reloadPools(ctx) // before any allocation
 	c.enqueueAll()

@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
@@ -151,11 +153,16 @@ func (p *BGPPeers) WriteStatus(
 	ctx context.Context, peer *v1alpha1.BGPPeer, status v1alpha1.BGPPeerStatus,
 ) error {
 	status.Problem = printable.Line(status.Problem)
-	if peer.Status == status {
+	conditions, changed := slices.Clone(peer.Status.Conditions), false
+	for _, condition := range status.Conditions {
+		changed = meta.SetStatusCondition(&conditions, condition) || changed
+	}
+	if status.Conditions = conditions; !changed && reflect.DeepEqual(peer.Status, status) {
 		return nil
 	}
 	patch, err := json.Marshal(map[string]any{"status": map[string]any{
 		"sessions": status.Sessions, "problem": status.Problem, "routes": status.Routes, "bfd": status.BFD,
+		"conditions": conditions,
 	}})
 	if err != nil {
 		return fmt.Errorf("encode the status of BGPPeer %s: %w", peer.Name, err)

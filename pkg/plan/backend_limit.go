@@ -30,11 +30,11 @@ func maxBackendsWithDrains(ports int, scheduler model.Scheduler) int {
 // ports of its Service. The error says that members are missing that could serve.
 func limitMembers(members []member, ports int, scheduler model.Scheduler) ([]member, error) {
 	most, slots := maxBackendsOf(ports), scheduler.Slots()
-	limit, remedy := fmt.Sprintf("%d ports, and %d backends are the most", ports, maxBackends),
+	limit, remedy := fmt.Sprintf("%d ports, which exceeds the limit of %d backends (endpoints times ports)", ports, maxBackends),
 		"use fewer ports or endpoints"
 	if slots > 0 && slots < most {
 		most = slots
-		limit = fmt.Sprintf("scheduler %s, which has place for %d", scheduler.Name, slots)
+		limit = fmt.Sprintf("uses the scheduler %s, which supports at most %d", scheduler.Name, slots)
 		remedy = "use fewer endpoints, or a scheduler without this limit, such as wlc"
 	}
 	if len(members) <= most {
@@ -53,7 +53,7 @@ func limitMembers(members []member, ports int, scheduler model.Scheduler) ([]mem
 	if serving <= most {
 		return first, nil
 	}
-	return first, fmt.Errorf("the Service has %d endpoints and %s: the first %d endpoints serve; %s",
+	return first, fmt.Errorf("the Service has %d endpoints and %s. Only the first %d endpoints get traffic. To fix this, %s",
 		serving, limit, most, remedy)
 }
 

@@ -59,8 +59,8 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 		return members, nil
 	case v1alpha1.BackendNodePort:
 		if frontend.NodePort == 0 {
-			return nil, errors.New("the Service has no nodePort for it: set its " +
-				"spec.allocateLoadBalancerNodePorts to true, or use backends of kind Pods")
+			return nil, errors.New("the Service has no nodePort for this port. Set spec.allocateLoadBalancerNodePorts to true, or use " +
+				"backends of kind Pods")
 		}
 		return s.nodeMembers(vip, frontend, uint16(frontend.NodePort), s.answersNodePort(frontend))
 	case v1alpha1.BackendNodes:
@@ -68,8 +68,7 @@ func (s *Snapshot) members(vip netip.Addr, frontend *v1alpha1.Frontend) ([]membe
 	case v1alpha1.BackendStatic:
 		return staticMembers(vip, frontend, port)
 	}
-	return nil, fmt.Errorf("backends.kind %q is not one of Pods, NodePort, Nodes, Static: "+
-		"set it to one of them in the pool", backends.Kind)
+	return nil, fmt.Errorf("backends.kind %q is not one of Pods, NodePort, Nodes, Static. Correct it in the VIPPool", backends.Kind)
 }
 
 // answersNodePort returns a filter for the nodes whose NodePort can be a backend. The filter
@@ -103,7 +102,7 @@ func (s *Snapshot) nodeMembers(
 		var err error
 		matches, err = metav1.LabelSelectorAsSelector(selector)
 		if err != nil {
-			return nil, fmt.Errorf("backends.nodeSelector cannot be read: %w", err)
+			return nil, fmt.Errorf("backends.nodeSelector is invalid: %w", err)
 		}
 	}
 	var out []member
@@ -149,8 +148,7 @@ func staticMembers(vip netip.Addr, frontend *v1alpha1.Frontend, port uint16) ([]
 	for _, text := range addresses {
 		addr, err := netip.ParseAddr(text)
 		if err != nil || addr.Zone() != "" || addr.Is4In6() {
-			return nil, fmt.Errorf("backends.addresses has %q, which is not a plain IPv4 or IPv6 "+
-				"address: change it in the pool", text)
+			return nil, fmt.Errorf("%q in backends.addresses is not a plain IPv4 or IPv6 address. Correct it in the VIPPool", text)
 		}
 		listed = append(listed, addr)
 	}
@@ -159,8 +157,8 @@ func staticMembers(vip netip.Addr, frontend *v1alpha1.Frontend, port uint16) ([]
 		out = append(out, member{addr: netip.AddrPortFrom(addr, port)})
 	}
 	if len(out) == 0 {
-		return nil, fmt.Errorf("backends.addresses has none of the VIP's address family (%s): "+
-			"add one to the pool, or give the Service addresses of the other family only",
+		return nil, fmt.Errorf("backends.addresses has no address of the VIP's IP family (%s). "+
+			"Add one in the VIPPool, or limit the Service to the other family",
 			strings.Join(addresses, ", "))
 	}
 	return deduplicate(out), nil

@@ -186,7 +186,7 @@ func TestKindsOfBackends(t *testing.T) {
 		},
 		"NodePort without a nodePort in the Service is a problem": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort}, nodes: three,
-			problem: "VIP 10.87.2.10: port 80/TCP stays closed: the Service has no nodePort for it",
+			problem: "VIP 10.87.2.10: port 80/TCP stays closed: the Service has no nodePort",
 		},
 		"Nodes uses all nodes at the frontend's port": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes}, nodes: three,
@@ -217,7 +217,7 @@ func TestKindsOfBackends(t *testing.T) {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, NodeSelector: &metav1.LabelSelector{
 				MatchExpressions: []metav1.LabelSelectorRequirement{{Key: "edge", Operator: "Near"}},
 			}},
-			problem: "backends.nodeSelector cannot be read",
+			problem: "backends.nodeSelector is invalid",
 		},
 		"Static uses each listed address once": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Port: 443, Addresses: []string{
@@ -231,11 +231,11 @@ func TestKindsOfBackends(t *testing.T) {
 		},
 		"Static without an address of the VIP's family is a problem": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"2001:db8::21"}},
-			problem:  "backends.addresses has none of the VIP's address family (2001:db8::21): add one",
+			problem:  "backends.addresses has no address of the VIP's IP family (2001:db8::21)",
 		},
 		"Static with an invalid address is a problem": {
 			backends: &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"192.0.2.300"}},
-			problem:  `backends.addresses has "192.0.2.300", which is not a plain IPv4 or IPv6 address`,
+			problem:  `"192.0.2.300" in backends.addresses`,
 		},
 		"an unknown kind of backends is a problem": {
 			backends: &v1alpha1.Backends{Kind: "Virtual"}, problem: `backends.kind "Virtual" is not one of Pods, NodePort, Nodes, Static`,

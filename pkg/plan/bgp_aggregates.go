@@ -72,7 +72,7 @@ func aggregateProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.
 			networks = append(networks, item.Prefixes...)
 		}
 		if i := slices.IndexFunc(networks, network.Overlaps); i >= 0 {
-			return problem("overlaps network %s of node %s", networks[i], node.Name)
+			return problem("overlaps subnet %s of node %s", networks[i], node.Name)
 		}
 		addresses := slices.Concat(node.Addresses, node.Own, node.Gateways)
 		if i := slices.IndexFunc(addresses, network.Contains); i >= 0 {

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -73,13 +74,13 @@ func TestStatusOfABGPPeerNamesMissingSessions(t *testing.T) {
 		"n1": {{Peer: "fabric", Router: router, Since: time.Now()}, {Peer: "other", Router: router, Problem: "x"}},
 		"n2": {{Peer: "fabric", Router: router, Problem: "connection refused"}},
 	}
-	want := v1alpha1.BGPPeerStatus{Sessions: "1/4", Routes: "0/0", Problem: "n2: no session with 10.87.0.1: connection refused; " +
-		"n3, n5: the speaker has not opened a session"}
-	if got := PeerStatus(peer, nodes, sessions); got != want {
+	want := v1alpha1.BGPPeerStatus{Sessions: "1/4", Routes: "0/0", Problem: "n2: the session with 10.87.0.1 is down. Connection refused. " +
+		"n3, n5: the speaker is not running, or has not tried to connect yet"}
+	if got := PeerStatus(peer, nodes, sessions); !hasStatus(got, want, metav1.ConditionFalse) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	peer.Spec.NodeSelector.MatchLabels["rack"] = "b"
-	if got := PeerStatus(peer, nodes, sessions); got.Sessions != "0/0" || !strings.Contains(got.Problem, "matches no node") {
+	if got := PeerStatus(peer, nodes, sessions); got.Sessions != "0/0" || !strings.Contains(got.Problem, "does not match any node") {
 		t.Errorf("status of a peer without nodes: %+v", got)
 	}
 }
@@ -152,7 +153,7 @@ func TestAnAggregateTakesNoPacketsOfNodes(t *testing.T) {
 	}
 	nodes[0].FailedVIPs = []string{outside.Name}
 	if !RouteShapes(vips, nodes, nil)[1].Single {
-		t.Error("a VIP that a node could not program has only the aggregate, which leads to this node too")
+		t.Error("a VIP that a node could not set up has only the aggregate, which leads to this node too")
 	}
 }
 
@@ -163,8 +164,14 @@ func TestStatusOfABGPPeerCountsRoutesAndBFD(t *testing.T) {
 		"n1": {{Peer: "fabric", Router: router, Sent: 2, Wanted: 2, BFDUp: true}},
 		"n2": {{Peer: "fabric", Router: router, Sent: 1, Wanted: 2, BFDProblem: "no answer"}},
 	})
-	want := v1alpha1.BGPPeerStatus{Sessions: "2/2", Routes: "3/4", BFD: "1/2", Problem: "n2: no BFD with 10.87.0.1: no answer"}
-	if got != want {
+	want := v1alpha1.BGPPeerStatus{Sessions: "2/2", Routes: "3/4", BFD: "1/2", Problem: "n2: BFD with 10.87.0.1 is down. No answer"}
+	if !hasStatus(got, want, metav1.ConditionTrue) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
+}
+
+// hasStatus compares the fields of a BGPPeer's status, and the status of its only condition.
+func hasStatus(got, want v1alpha1.BGPPeerStatus, established metav1.ConditionStatus) bool {
+	want.Conditions = got.Conditions
+	return reflect.DeepEqual(got, want) && len(got.Conditions) == 1 && got.Conditions[0].Status == established
 }

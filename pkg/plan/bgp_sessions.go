@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
@@ -20,7 +21,7 @@ func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, erro
 	}
 	selector, err := metav1.LabelSelectorAsSelector(peer.Spec.NodeSelector)
 	if err != nil {
-		return false, fmt.Errorf("spec.nodeSelector cannot be read: %w", err)
+		return false, fmt.Errorf("spec.nodeSelector is invalid: %w", err)
 	}
 	return selector.Matches(labels.Set(nodeLabels)), nil
 }
@@ -29,8 +30,7 @@ func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, erro
 func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 	router, err := netip.ParseAddr(string(text))
 	if err != nil {
-		return netip.Addr{}, fmt.Errorf("spec.addresses: %q is not an IP address: write the address of a "+
-			"router", text)
+		return netip.Addr{}, fmt.Errorf("%q in spec.addresses is not an IP address. Use the address of a router", text)
 	}
 	return router.Unmap(), nil
 }
@@ -45,7 +45,7 @@ func PeerStatus(
 	for _, node := range nodes {
 		applies, err := PeersWith(peer, node.Labels)
 		if err != nil {
-			return v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}
+			return withEstablished(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
 		}
 		if !applies {
 			continue
@@ -73,7 +73,7 @@ func PeerStatus(
 		}
 		if !known {
 			all++
-			problems.add(node.Name, "the speaker has not opened a session")
+			problems.add(node.Name, "the speaker is not running, or has not tried to connect yet")
 		}
 	}
 	status := v1alpha1.BGPPeerStatus{
@@ -86,6 +86,24 @@ func PeerStatus(
 	if all == 0 {
 		status.Problem = reason.PeerSelectsNoNode.For().String()
 	}
+	return withEstablished(status, peer, up, all)
+}
+
+// withEstablished adds the condition Established, without a time. Its message has no more than the counts, so that it costs no
+// write of its own.
+func withEstablished(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, up, all int) v1alpha1.BGPPeerStatus {
+	condition := metav1.Condition{
+		Type: v1alpha1.BGPEstablished, Status: metav1.ConditionFalse, Reason: v1alpha1.BGPReasonDown, ObservedGeneration: peer.Generation,
+		Message: fmt.Sprintf("%d of %d sessions are established. See status.problem for the cause.", up, all),
+	}
+	switch all {
+	case 0:
+		condition.Reason, condition.Message = reason.PeerSelectsNoNode.Code, printable.Line(reason.Sentences(status.Problem))
+	case up:
+		condition.Status, condition.Reason = metav1.ConditionTrue, v1alpha1.BGPReasonEstablished
+		condition.Message = "All sessions are established."
+	}
+	status.Conditions = []metav1.Condition{condition}
 	return status
 }
 
@@ -102,13 +120,13 @@ func (g *nodesByProblem) add(node, problem string) {
 	g.nodes[problem] = append(g.nodes[problem], node)
 }
 
-// String returns "n1, n2: PROBLEM; n3: PROBLEM".
+// String returns "n1, n2: PROBLEM. n3: PROBLEM".
 func (g *nodesByProblem) String() string {
 	texts := make([]string, len(g.problems))
 	for i, problem := range g.problems {
 		texts[i] = shorten(g.nodes[problem], ", ") + ": " + problem
 	}
-	return shorten(texts, "; ")
+	return shorten(texts, ". ")
 }
 
 // SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
@@ -149,7 +167,7 @@ func RoutersFor(
 			reasons = append(reasons, reason.FamilyInactive.For(session.Router))
 		}
 	}
-	return routers, reason.Join(slices.Compact(reasons), "; ", maxListed)
+	return routers, reason.Join(slices.Compact(reasons), ". ", maxListed)
 }
 
 // leavesOtherFamily reports whether a session takes only routes of its own family, because the router has a second
@@ -186,9 +204,9 @@ func DescribeUnused(router netip.Addr, vip string) string {
 func Describe(session model.BGPSession) string {
 	switch {
 	case session.Problem == "" && session.BFDProblem != "":
-		return fmt.Sprintf("no BFD with %s: %s", session.Router, session.BFDProblem)
+		return reason.Continued(fmt.Sprintf("BFD with %s is down. %s", session.Router, session.BFDProblem))
 	case session.Problem == "" || !session.Router.IsValid():
 		return session.Problem
 	}
-	return fmt.Sprintf("no session with %s: %s", session.Router, session.Problem)
+	return reason.Continued(fmt.Sprintf("the session with %s is down. %s", session.Router, session.Problem))
 }

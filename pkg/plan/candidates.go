@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -98,16 +97,6 @@ func (c Candidacy) Beats(other *Candidacy, vip *v1alpha1.VIP) bool {
 		return weight
 	}
 	return c.Exists(vip) && (!other.Exists(vip) || best(&c) > best(other))
-}
-
-// String lists the reasons why nodes are not candidates, with their remedies. Nodes with the same reason
-// share an entry.
-func (c Candidacy) String() string {
-	reasons := nodesByProblem{nodes: map[string][]string{}}
-	for _, name := range slices.Sorted(maps.Keys(c.Excluded)) {
-		reasons.add(name, c.Excluded[name].String())
-	}
-	return reasons.String()
 }
 
 // SpareWeight is the weight of a spare node.
@@ -271,7 +260,7 @@ func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, networks nodeNetworks) re
 		_, err = Interface(node.Interfaces, addr, vip.Spec.Interfaces)
 	}
 	if missing, is := errors.AsType[*NoInterfaceError](err); is {
-		missing.Network = networks.smallestContaining(addr)
+		return missing.finding(vip.Spec.Pool, networks)
 	}
 	if err != nil {
 		return reason.Misplaced.For(err)
@@ -322,11 +311,11 @@ func labelProblem(vip *v1alpha1.VIP, set map[string]string) reason.Finding {
 func addressOf(vip *v1alpha1.VIP) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(vip.Spec.Address)
 	if err != nil {
-		return netip.Addr{}, fmt.Errorf("spec.address %q is not an address", vip.Spec.Address)
+		return netip.Addr{}, fmt.Errorf("spec.address %q is not an IP address", vip.Spec.Address)
 	}
 	named, err := netip.ParseAddr(strings.ReplaceAll(vip.Name, "-", ":"))
 	if err == nil && named != addr {
-		return netip.Addr{}, fmt.Errorf("spec.address %s differs from %s, which the VIP is named after",
+		return netip.Addr{}, fmt.Errorf("spec.address %s does not match the VIP's name, which stands for %s",
 			addr, named)
 	}
 	return addr, nil

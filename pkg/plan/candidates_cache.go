@@ -1,13 +1,17 @@
 package plan
 
 import (
+	"cmp"
 	"encoding/json"
+	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
+	"sync"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // candidatesCache shares one Candidacy among the VIPs with the same settings in the same network. So a changed
@@ -34,8 +38,8 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 func (a *candidatesCache) keyOf(vip *v1alpha1.VIP) string {
 	addr, err := addressOf(vip)
 	spec, network := &vip.Spec, a.networks.smallestContaining(addr)
-	namesAddress := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN() // see NoInterfaceError
-	if err != nil || a.failedVIPs[vip.Name] || namesAddress || spec.WithdrawWithoutBackends {
+	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN() // the reason depends on the family
+	if err != nil || a.failedVIPs[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
 	}
 	return a.settingsKey(vip, addr)
@@ -73,6 +77,8 @@ func reuseIfEqual[T any](last, now *T) *T {
 type nodeNetworks struct {
 	all     map[netip.Prefix]bool
 	lengths []int // sorted
+	// describe lists the networks in the family of an address.
+	describe func(netip.Addr) string
 }
 
 func networksOf(nodes []NodeInfo) nodeNetworks {
@@ -88,7 +94,34 @@ func networksOf(nodes []NodeInfo) nodeNetworks {
 		}
 	}
 	slices.Sort(n.lengths)
+	ipv4 := sync.OnceValue(func() string { return listNetworks(nodes, iprange.IPv4) })
+	ipv6 := sync.OnceValue(func() string { return listNetworks(nodes, iprange.IPv6) })
+	n.describe = func(addr netip.Addr) string {
+		if addr.Is4() {
+			return ipv4()
+		}
+		return ipv6()
+	}
 	return n
+}
+
+// namedNetworks limits the networks in a message.
+const namedNetworks = 3
+
+// listNetworks names the networks of a family that most nodes have. Those of pods differ between nodes, so they come last.
+func listNetworks(nodes []NodeInfo, family iprange.Family) string {
+	counts := map[netip.Prefix]int{}
+	for i := range nodes {
+		for _, item := range nodes[i].Interfaces {
+			for _, network := range item.Prefixes {
+				if iprange.FamilyOf(network.Addr()) == family {
+					counts[network.Masked()]++
+				}
+			}
+		}
+	}
+	sorted := slices.SortedFunc(maps.Keys(counts), func(a, b netip.Prefix) int { return cmp.Or(counts[b]-counts[a], a.Compare(b)) })
+	return cmp.Or(model.ListFew(model.Map(sorted, netip.Prefix.String), namedNetworks), "they have no "+string(family)+" subnet")
 }
 
 // smallestContaining returns the longest prefix that contains an address, or an invalid prefix.

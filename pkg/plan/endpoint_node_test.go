@@ -61,7 +61,7 @@ func describePlaces(result Result) string {
 	}
 	for i, name := range []string{"bank", "old"} {
 		vipPlan := result.VIPPlans[i]
-		if vipPlan.Problem != nil && strings.Contains(vipPlan.Problem.Error(), "EndpointSlice "+name+" puts it on node") {
+		if vipPlan.Problem != nil && strings.Contains(vipPlan.Problem.Error(), "EndpointSlice "+name+" places it on node") {
 			words = append(words, name+" is told")
 		}
 		for _, virtualService := range vipPlan.State.VirtualServices {

@@ -63,7 +63,7 @@ func TestForwardingModes(t *testing.T) {
 		},
 		"Direct to ordinary pods is masqueraded": {
 			frontend: forwarded(v1alpha1.ForwardDirect, nil), pod: pod, want: []string{"10.244.2.2:80 1 masquerade"},
-			problem: "port 80/TCP is masqueraded: forwarding Direct needs backends that have the VIP themselves, and 10.244.2.2:80 is a pod",
+			problem: "port 80/TCP is masqueraded: forwarding mode Direct needs backends that have the VIP configured, but 10.244.2.2:80 is a pod",
 		},
 		"an unknown forwarding is masqueraded": {
 			frontend: forwarded("Teleport", nil), pod: pod, want: []string{"10.244.2.2:80 1 masquerade"},
@@ -115,7 +115,7 @@ func TestIsolatedVIPsAreMasqueraded(t *testing.T) {
 		VIPs: []*v1alpha1.VIP{v}, Node: "n1", Nodes: []NodeInfo{nodeInfo("n2")}, Isolated: true, Slices: noEndpoints,
 	})
 	if got := forwards(result); !slices.Equal(got, []string{"10.87.0.2:80 1 masquerade"}) ||
-		!strings.Contains(fmt.Sprint(vipPlan(result, v.Name).Problem), "run the speakers with --placement=host") {
+		!strings.Contains(fmt.Sprint(vipPlan(result, v.Name).Problem), "--placement=host") {
 		t.Errorf("backends %v, problem %v", got, vipPlan(result, v.Name).Problem)
 	}
 }

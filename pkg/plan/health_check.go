@@ -130,8 +130,7 @@ func CheckOf(frontend *v1alpha1.Frontend) (model.Check, bool, error) {
 		check.Service = spec.GRPCService
 		return check, true, nil
 	}
-	return model.Check{}, false, fmt.Errorf("healthCheck.type %q is not one of "+
-		"TCP, HTTP, HTTPS, UDP, GRPC: set it to one of them in the pool", spec.Type)
+	return model.Check{}, false, fmt.Errorf("healthCheck.type %q is not one of TCP, HTTP, HTTPS, UDP, GRPC. Correct it in the VIPPool", spec.Type)
 }
 
 // setRequest sets the GET request of an HTTP check and the expected response.
@@ -164,8 +163,8 @@ func statusCodes(texts []v1alpha1.StatusCodes) (codes model.StatusCodes, err err
 		from, errFrom := strconv.Atoi(first)
 		to, errTo := strconv.Atoi(last)
 		if errFrom != nil || errTo != nil || !codes.Add(from, to) {
-			return codes, fmt.Errorf("healthCheck.expectedCodes has %q, which is neither a status "+
-				"code (204) nor a range of them (200-399): change it in the pool", text)
+			return codes, fmt.Errorf("%q in healthCheck.expectedCodes is not a status code (204) or a range (200-399). Correct it in "+
+				"the VIPPool", text)
 		}
 	}
 	return codes, nil

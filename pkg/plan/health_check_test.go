@@ -162,7 +162,7 @@ func TestHealthCheckTargets(t *testing.T) {
 				t.Errorf("checked (-want +got):\n%s", diff)
 			}
 			problem := fmt.Sprint(vipPlan(result, "10.87.2.10").Problem)
-			if test.problem != "" && (!strings.Contains(problem, test.problem) || !strings.Contains(problem, "are not checked")) {
+			if test.problem != "" && (!strings.Contains(problem, test.problem) || !strings.Contains(problem, "are not health-checked")) {
 				t.Errorf("problem %q, want %q", problem, test.problem)
 			}
 			backends := 3

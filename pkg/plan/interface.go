@@ -14,23 +14,31 @@ import (
 // NoInterfaceError means that a node has no interface for a VIP.
 type NoInterfaceError struct {
 	VIP        netip.Addr
-	Network    netip.Prefix      // of the VIP on other nodes, if any
 	Allowed    []string          // by the pool; empty: every interface
 	Interfaces []model.Interface // of the node
 }
 
+// Error serves clusters and fairlead-lb alike.
 func (e *NoInterfaceError) Error() string {
 	if len(e.Allowed) > 0 {
-		return fmt.Sprintf("none of the interfaces %s is up, and the setting interfaces allows no "+
-			"others (interfaces with a network: %s)",
-			strings.Join(e.Allowed, ", "), listInterfaces(e.Interfaces))
+		return fmt.Sprintf("interface %s does not exist or is down (found %s). Correct the setting interfaces, or bring the interface up",
+			strings.Join(e.Allowed, " or "), listInterfaces(e.Interfaces))
 	}
-	place := "of " + e.VIP.String()
-	if e.Network.IsValid() {
-		place = e.Network.String()
+	return fmt.Sprintf("%s is outside the subnets of all interfaces (found %s). Use an address from one of these subnets. "+
+		"If a router forwards the address to this machine, set interfaces instead", e.VIP, listInterfaces(e.Interfaces))
+}
+
+// finding compares the node with the networks of all nodes.
+func (e *NoInterfaceError) finding(pool string, networks nodeNetworks) reason.Finding {
+	switch subnet := networks.smallestContaining(e.VIP); {
+	case len(e.Allowed) > 0:
+		return reason.NoSuchInterface.For(strings.Join(e.Allowed, " or "), listInterfaces(e.Interfaces))
+	case subnet.IsValid():
+		return reason.NotInSubnet.For(subnet, listInterfaces(e.Interfaces))
+	case pool == "":
+		return reason.MappedOutsideSubnets.For(networks.describe(e.VIP))
 	}
-	return fmt.Sprintf("no interface is in the network %s (interfaces with a network: %s): %s",
-		place, listInterfaces(e.Interfaces), reason.NameAnInterface)
+	return reason.OutsideSubnets.For(networks.describe(e.VIP), pool)
 }
 
 // maxListed limits the items of a list in a message. A cluster may have hundreds of nodes, and a node
@@ -45,7 +53,7 @@ func listInterfaces(interfaces []model.Interface) string {
 			names = append(names, fmt.Sprintf("%s %v", item.Name, item.Prefixes))
 		}
 	}
-	return cmp.Or(shorten(names, ", "), "none")
+	return cmp.Or(shorten(names, ", "), "no interface with an address")
 }
 
 // shorten joins a list, and counts the items after the first few.

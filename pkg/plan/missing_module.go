@@ -41,7 +41,7 @@ func DescribeMissingModule(missing model.MissingModule) reason.Finding {
 	case missing.Module != model.ModuleMaglev:
 		return reason.NoIPVS.For()
 	case missing.Instead == "":
-		return reason.NoMaglev.For("forwarding ServiceProxy")
+		return reason.NoMaglev.For("the forwarding mode ServiceProxy")
 	}
 	return reason.NoMaglev.For("scheduler " + missing.Instead)
 }

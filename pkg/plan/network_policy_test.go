@@ -26,12 +26,12 @@ func TestPodsOfThisNodeTakeTheLoopOrTheirServiceIsTold(t *testing.T) {
 		"written by hand": {func(*Snapshot, *v1alpha1.Frontend) { slice.Labels = nil },
 			append([]netip.Addr{netip.IPv4Unspecified()}, here...), ""},
 		"this node has no loop": {func(s *Snapshot, _ *v1alpha1.Frontend) { s.PolicyBypass = "run modprobe veth" }, here,
-			"NetworkPolicies may not apply to port 80/TCP, nor to other ports of the same pods: node n1 sends"},
+			"NetworkPolicies may not apply to port 80/TCP, nor to other ports of the same pods: traffic from node n1"},
 		"another node has none, and forwards masqueraded packets": {
 			func(s *Snapshot, _ *v1alpha1.Frontend) { s.Nodes[1].PolicyBypass = "run modprobe veth" }, here, ""},
 		"another node has none, and unwraps packets": {func(s *Snapshot, f *v1alpha1.Frontend) {
 			s.Nodes[1].PolicyBypass, f.Forwarding = "run modprobe veth", v1alpha1.ForwardTransparent
-		}, here, "NetworkPolicies may not apply to port 80/TCP, nor to other ports of the same pods: node n2 sends"},
+		}, here, "NetworkPolicies may not apply to port 80/TCP, nor to other ports of the same pods: traffic from node n2"},
 	} {
 		frontend := web()
 		slice.Labels = map[string]string{discoveryv1.LabelManagedBy: endpointSliceController}

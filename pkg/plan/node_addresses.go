@@ -62,15 +62,15 @@ func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	case o.Gateway:
 		return wording.Sprintf("the default gateway of {node} %s", o.Node)
 	case o.Standalone:
-		return "a VIP of fairlead-lb on node " + o.Node + " (if retired, run fairlead-lb cleanup there)"
+		return "a VIP of fairlead-lb on node " + o.Node + " (if it is no longer used, run fairlead-lb cleanup on that node)"
 	case o.IsNode():
 		return wording.Sprintf("an address of {node} %s", o.Node)
 	case addr.Is6():
-		return fmt.Sprintf("the subnet-router anycast address of network %s", o.Network)
+		return fmt.Sprintf("the subnet-router anycast address of subnet %s", o.Network)
 	case addr == o.Network.Addr():
-		return fmt.Sprintf("the network address of network %s", o.Network)
+		return fmt.Sprintf("the network address of subnet %s", o.Network)
 	default:
-		return fmt.Sprintf("the broadcast address of network %s", o.Network)
+		return fmt.Sprintf("the broadcast address of subnet %s", o.Network)
 	}
 }
 

@@ -33,7 +33,7 @@ func TestNetworkAndBroadcastAddressesAreNotFree(t *testing.T) {
 		for text, what := range want {
 			addr := netip.MustParseAddr(text)
 			found, owned := own.Owner(addr)
-			if owned != (what != "") || owned && found.Describe(addr) != what+" of network "+network {
+			if owned != (what != "") || owned && found.Describe(addr) != what+" of subnet "+network {
 				t.Errorf("%s of %s: owned %v, %s; want %q", text, network, owned, found.Describe(addr), what)
 			}
 		}

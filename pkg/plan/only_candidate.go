@@ -18,8 +18,8 @@ func (c *Candidacy) IsOnly(node string) bool {
 // barsInAnyCase reports whether a reason excludes a node even if there is no better one.
 func barsInAnyCase(found reason.Finding) bool {
 	switch found.Reason {
-	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.Misplaced, reason.Unfit:
+	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.Unfit:
 		return true
 	}
-	return found == reason.Excluded.For(labelExclude)
+	return found.Code() == reason.Misplaced.Code || found == reason.Excluded.For(labelExclude)
 }

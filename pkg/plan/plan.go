@@ -145,7 +145,7 @@ func (s *Snapshot) previousBackends(frontend model.Frontend) ([]model.Backend, b
 func (p *VIPPlan) plan(snapshot *Snapshot, vip *v1alpha1.VIP) error {
 	addr, err := addressOf(vip)
 	if err != nil {
-		return fmt.Errorf("VIP %s: %w: delete the object", vip.Name, err)
+		return fmt.Errorf("VIP %s: %w. Delete this VIP object", vip.Name, err)
 	}
 	p.State = &model.VIP{
 		Addr: addr, Exposed: IsExposed(vip),

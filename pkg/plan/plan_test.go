@@ -108,7 +108,7 @@ func TestInvalidVIPDoesNotAffectOtherVIPs(t *testing.T) {
 		VIPs:   []*v1alpha1.VIP{vip("not-an-address"), vip("10.87.2.10", bad), vip("10.87.2.11", web())},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
 	})
-	for name, text := range map[string]string{"not-an-address": `"not-an-address" is not an address`, "10.87.2.10": `"everybody" is not a CIDR`} {
+	for name, text := range map[string]string{"not-an-address": `"not-an-address" is not an IP address`, "10.87.2.10": `"everybody" is not a CIDR`} {
 		if err := vipPlan(result, name).Problem; err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("problem of %s: %v", name, err)
 		}
@@ -122,7 +122,7 @@ func TestInvalidVIPDoesNotAffectOtherVIPs(t *testing.T) {
 func TestVIPWithAnotherAddressThanItsNameIsNotServed(t *testing.T) {
 	thief := vip("fd87::10", web())
 	thief.Name = "fd87-0000-0000-0000-0000-0000-0000-0011"
-	const want = "spec.address fd87::10 differs from fd87::11"
+	const want = "fd87::10 does not match the VIP's name, which stands for fd87::11"
 	result := Node(Snapshot{
 		VIPs:   []*v1alpha1.VIP{thief},
 		Slices: func(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil },
@@ -167,8 +167,8 @@ func TestInterfaceIsChosenForTheVIP(t *testing.T) {
 		"the interface with the longest matching prefix wins":          {vip: "10.87.2.10", want: "eth1"},
 		"the only interface in the VIP's network wins":                 {vip: "fd87::9", want: "eth0"},
 		"the first existing interface of the pool's list wins":         {vip: "192.0.2.1", allowed: []string{"bond0", "eth0"}, want: "eth0"},
-		"a node without an interface in the VIP's network is an error": {vip: "192.0.2.1", err: "no interface is in the network of 192.0.2.1 (interfaces with a network: eth0"},
-		"a node without an interface of the pool's list is an error":   {vip: "10.87.2.10", allowed: []string{"bond0"}, err: "none of the interfaces bond0"},
+		"a node without an interface in the VIP's network is an error": {vip: "192.0.2.1", err: "192.0.2.1 is outside the subnets of all interfaces (found eth0"},
+		"a node without an interface of the pool's list is an error":   {vip: "10.87.2.10", allowed: []string{"bond0"}, err: "interface bond0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := Interface(both, netip.MustParseAddr(test.vip), test.allowed)
@@ -205,8 +205,8 @@ func TestUnsuitableNodesAreNoCandidates(t *testing.T) {
 		t.Errorf("candidates (-want +got):\n%s", diff)
 	}
 	for name, reason := range map[string]string{
-		"silent": "no speaker runs there", "excluded": labelExclude, "elsewhere": "spec.nodeSelector of VIPPool lab",
-		"unfit": "could not program", "remote": "no interface is in the network", "unready": "not Ready",
+		"silent": "no speaker is running", "excluded": labelExclude, "elsewhere": "spec.nodeSelector of VIPPool \"lab\"",
+		"unfit": "could not set up", "remote": "no interface is in subnet", "unready": "not Ready",
 	} {
 		if !strings.Contains(got.Excluded[name].Sentence(), reason) {
 			t.Errorf("%s is excluded because %q, want %q", name, got.Excluded[name], reason)

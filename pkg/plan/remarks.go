@@ -20,7 +20,7 @@ func (s *Snapshot) settingsOf(frontend *v1alpha1.Frontend) compat.Port {
 
 // reportProblems notes the problems of a frontend for the VIP's events, and those that its Service's owner can mend.
 func (f *frontendPlan) reportProblems(frontend *v1alpha1.Frontend, problems *portProblems, p *VIPPlan) {
-	problems.add("the backends of %s are not checked", frontend, f.checkProblem)
+	problems.add("the backends of %s are not health-checked", frontend, f.checkProblem)
 	problems.add(reason.Masqueraded.Format, frontend, f.forwardingProblem)
 	p.addRemark(reason.Masqueraded, frontend, f.forwardingProblem)
 	problems.add(reason.PolicyBypass.Format, frontend, f.bypassProblem)

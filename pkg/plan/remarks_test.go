@@ -18,8 +18,8 @@ func TestEachServiceOfAVIPLearnsOnlyAboutItsOwnForwarding(t *testing.T) {
 		frontend("fine", 83, v1alpha1.ForwardMasquerade))
 	all := vipPlan(planForNode("n1", true, v, endpoint{address: "10.244.2.2", node: "n2"}), v.Name).Remarks
 	for name, want := range map[string]string{
-		"web":   "port 80/TCP is masqueraded: forwarding Direct needs backends that have the VIP",
-		"web-2": "port 82/TCP is masqueraded: forwarding Transparent needs scheduler mh",
+		"web":   "port 80/TCP is masqueraded: forwarding mode Direct needs backends that have the VIP",
+		"web-2": "port 82/TCP is masqueraded: forwarding mode Transparent needs the scheduler mh",
 		"fine":  "",
 	} {
 		got := strings.Join(all.Of("default/"+name).Messages(), "; ")

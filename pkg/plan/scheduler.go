@@ -34,6 +34,5 @@ func schedulerOf(frontend *v1alpha1.Frontend) (model.Scheduler, error) {
 	for _, scheduler := range schedulers {
 		known = append(known, string(scheduler))
 	}
-	return model.Scheduler{}, fmt.Errorf("scheduler %q is not one of %s: "+
-		"set spec.scheduler of the pool to one of them", name, strings.Join(known, ", "))
+	return model.Scheduler{}, fmt.Errorf("scheduler %q is not one of %s. Correct spec.scheduler of the VIPPool", name, strings.Join(known, ", "))
 }

@@ -29,7 +29,7 @@ func (s *Snapshot) sourceRanges(
 		}
 	}
 	if len(ranges) == 0 {
-		return nil, false, fmt.Errorf("no source range is of its address family: %s",
+		return nil, false, fmt.Errorf("none of the source ranges (%s) is in the VIP's IP family",
 			strings.Join(cidrs, ", "))
 	}
 	more, admitsNode := s.extendToWholeNodes(ranges)

@@ -48,9 +48,9 @@ func (in *inputs) untrustedSliceProblem() error {
 		}
 		for _, slice := range service.slices {
 			if !isTrusted(slice) {
-				return fmt.Errorf("VIP %s: EndpointSlice %s/%s of Service %s gets no connections: "+
-					"VIPPool %s has untrustedTenants, so only EndpointSlices count that Kubernetes "+
-					"makes from spec.selector of the Service; set the selector",
+				return fmt.Errorf("VIP %s: EndpointSlice %s/%s of Service %s is ignored. "+
+					"VIPPool %s has spec.untrustedTenants, so it only uses EndpointSlices that Kubernetes creates. "+
+					"Set spec.selector of the Service",
 					in.vip.Name, slice.Namespace, slice.Name, service.name, in.vip.Spec.Pool)
 			}
 		}

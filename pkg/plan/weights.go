@@ -58,9 +58,9 @@ type Fallback string
 
 // The fallbacks. A frontend uses the first fallback that its health check allows.
 const (
-	FallbackLastResort Fallback = "to the last resort"
-	FallbackRefuse     Fallback = "to nobody: clients are refused"
-	FallbackAll        Fallback = "to all backends, as if there were no check"
+	FallbackLastResort Fallback = "go to healthCheck.lastResort"
+	FallbackRefuse     Fallback = "are refused"
+	FallbackAll        Fallback = "go to all backends, including the unhealthy ones"
 )
 
 // Shortfall is a frontend with fewer healthy backends than its quorum, if a fallback applies.
@@ -99,14 +99,13 @@ func policyOf(frontend *v1alpha1.Frontend, vip netip.Addr) (policy, error) {
 	case v1alpha1.FailClosed:
 		out.failClosed = true
 	default:
-		return out, fmt.Errorf("healthCheck.whenAllFail %q is not one of Open, Closed: "+
-			"set it to one of them in the pool", spec.WhenAllFail)
+		return out, fmt.Errorf("healthCheck.whenAllFail %q is not one of Open, Closed. Correct it in the VIPPool", spec.WhenAllFail)
 	}
 	for _, text := range spec.LastResort {
 		addr, err := netip.ParseAddrPort(text)
 		if err != nil || addr.Port() == 0 || addr.Addr().Zone() != "" || addr.Addr().Is4In6() {
-			return out, fmt.Errorf("healthCheck.lastResort has %q, which is not an address with a "+
-				"port (192.0.2.80:8080, [2001:db8::80]:8080): change it in the pool", text)
+			return out, fmt.Errorf("%q in healthCheck.lastResort is not an address with a port (192.0.2.80:8080, [2001:db8::80]:8080). "+
+				"Correct it in the VIPPool", text)
 		}
 		if addr.Addr().Is4() == vip.Is4() {
 			out.lastResort = append(out.lastResort, model.Backend{Addr: addr, Weight: 1})

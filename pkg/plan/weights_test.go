@@ -27,19 +27,19 @@ func TestQuorumOfHealthyBackends(t *testing.T) {
 		},
 		"with all backends down and policy Open all get connections": {
 			nodes: both, down: []string{"10.87.0.1:80", "10.87.0.2:80"}, want: []string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, count: "0/2",
-			short: "0/2 of 1 to all backends, as if there were no check",
+			short: "0/2 of 1 go to all backends, including the unhealthy ones",
 		},
 		"with all backends down and policy Closed clients are refused": {
 			check: v1alpha1.HealthCheck{WhenAllFail: v1alpha1.FailClosed}, nodes: both, down: []string{"10.87.0.1:80", "10.87.0.2:80"},
-			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 0"}, count: "0/2", short: "0/2 of 1 to nobody: clients are refused",
+			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 0"}, count: "0/2", short: "0/2 of 1 are refused",
 		},
 		"with a missed quorum of two and policy Open all get connections": {
 			check: v1alpha1.HealthCheck{Quorum: 2}, nodes: both, down: []string{"10.87.0.1:80"},
-			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, count: "1/2", short: "1/2 of 2 to all backends, as if there were no check",
+			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 1"}, count: "1/2", short: "1/2 of 2 go to all backends, including the unhealthy ones",
 		},
 		"with a missed quorum of two and policy Closed clients are refused": {
 			check: v1alpha1.HealthCheck{Quorum: 2, WhenAllFail: v1alpha1.FailClosed}, nodes: both, down: []string{"10.87.0.1:80"},
-			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 0"}, count: "1/2", short: "1/2 of 2 to nobody: clients are refused",
+			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 0"}, count: "1/2", short: "1/2 of 2 are refused",
 		},
 		"a quorum of two that is met changes nothing": {
 			check: v1alpha1.HealthCheck{Quorum: 2, WhenAllFail: v1alpha1.FailClosed}, nodes: both,
@@ -48,26 +48,26 @@ func TestQuorumOfHealthyBackends(t *testing.T) {
 		"the last resort takes precedence over policy Closed": {
 			check: v1alpha1.HealthCheck{LastResort: sorry, WhenAllFail: v1alpha1.FailClosed}, nodes: both,
 			down: []string{"10.87.0.1:80", "10.87.0.2:80"},
-			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 0", "192.0.2.80:8081 1"}, count: "0/2", short: "0/2 of 1 to the last resort",
+			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 0", "192.0.2.80:8081 1"}, count: "0/2", short: "0/2 of 1 go to healthCheck.lastResort",
 		},
 		"an IPv6 VIP uses the IPv6 last resort": {
 			vip: "fd87::2:10", check: v1alpha1.HealthCheck{LastResort: sorry}, nodes: both[:1], down: []string{"[fd87::1]:80"},
-			want: []string{"[2001:db8::80]:8081 1", "[fd87::1]:80 0"}, count: "0/1", short: "0/1 of 1 to the last resort",
+			want: []string{"[2001:db8::80]:8081 1", "[fd87::1]:80 0"}, count: "0/1", short: "0/1 of 1 go to healthCheck.lastResort",
 		},
 		"without a last resort of the VIP's family the policy applies": {
 			check: v1alpha1.HealthCheck{LastResort: sorry[1:]}, nodes: both[:1], down: []string{"10.87.0.1:80"},
-			want: []string{"10.87.0.1:80 1"}, count: "0/1", short: "0/1 of 1 to all backends, as if there were no check",
+			want: []string{"10.87.0.1:80 1"}, count: "0/1", short: "0/1 of 1 go to all backends, including the unhealthy ones",
 		},
 		"the last resort gets no connections while the quorum is met": {
 			check: v1alpha1.HealthCheck{LastResort: sorry}, nodes: both, down: []string{"10.87.0.1:80"},
 			want: []string{"10.87.0.1:80 0", "10.87.0.2:80 1"}, count: "1/2",
 		},
 		"a frontend without backends uses the last resort": {
-			check: v1alpha1.HealthCheck{LastResort: sorry}, want: []string{"192.0.2.80:8081 1"}, count: "0/0", short: "0/0 of 1 to the last resort",
+			check: v1alpha1.HealthCheck{LastResort: sorry}, want: []string{"192.0.2.80:8081 1"}, count: "0/0", short: "0/0 of 1 go to healthCheck.lastResort",
 		},
 		"a failed backend can be the last resort": {
 			check: v1alpha1.HealthCheck{LastResort: []string{"10.87.0.1:80"}}, nodes: both, down: []string{"10.87.0.1:80", "10.87.0.2:80"},
-			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 0"}, count: "0/2", short: "0/2 of 1 to the last resort",
+			want: []string{"10.87.0.1:80 1", "10.87.0.2:80 0"}, count: "0/2", short: "0/2 of 1 go to healthCheck.lastResort",
 		},
 		"a frontend without backends and last resort has no shortfall": {count: "0/0"},
 	} {
@@ -101,9 +101,9 @@ func TestQuorumOfHealthyBackends(t *testing.T) {
 
 func TestInvalidHealthCheckPolicyClosesThePort(t *testing.T) {
 	for text, check := range map[string]v1alpha1.HealthCheck{
-		`healthCheck.whenAllFail "Ajar" is not one of Open, Closed`:                    {WhenAllFail: "Ajar"},
-		`healthCheck.lastResort has "192.0.2.80", which is not an address with a port`: {LastResort: []string{"192.0.2.80"}},
-		`healthCheck.lastResort has "192.0.2.80:0"`:                                    {LastResort: []string{"192.0.2.80:0"}},
+		`healthCheck.whenAllFail "Ajar" is not one of Open, Closed`: {WhenAllFail: "Ajar"},
+		`"192.0.2.80" in healthCheck.lastResort`:                    {LastResort: []string{"192.0.2.80"}},
+		`"192.0.2.80:0" in healthCheck.lastResort`:                  {LastResort: []string{"192.0.2.80:0"}},
 	} {
 		frontend := web()
 		frontend.HealthCheck = &check

@@ -101,10 +101,10 @@ func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, 
 	}
 }
 
-// reportRouting reports the sessions of all nodes. The result says why no router knows any VIP by BGP.
-func (s *Speaker) reportRouting() reason.Finding {
+// reportRouting reports the sessions of all nodes.
+func (s *Speaker) reportRouting() routing.Summary {
 	if s.config.Isolated {
-		return reason.Isolated.For()
+		return routing.Summary{NoRoute: reason.Isolated.For()}
 	}
 	return s.routing.ReportSessions(s.nodes.all, s.peers)
 }

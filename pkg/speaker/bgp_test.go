@@ -11,7 +11,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/announce/bgp"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath"
-	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -83,14 +82,38 @@ func TestARouteLeavesBeforeTheKernelForgetsItsVIP(t *testing.T) {
 }
 
 func TestTheVerdictSaysWhyAllNodesWithholdARoute(t *testing.T) {
-	speakers := tableOf(election.PeerStatus{Node: "n1", Alive: true, Heartbeat: &election.Info{
-		Sessions:       []model.BGPSession{{Router: netip.MustParseAddr("10.87.254.1")}},
-		WithheldRoutes: []model.VIPProblem{{VIP: netip.IPv6Unspecified(), Reason: "IPv6 is disabled"}},
-	}})
-	for addr, want := range map[netip.Addr]string{vip4: reason.Routed.For().String(), vip6: "no node announces it: n1: IPv6 is disabled"} {
+	routesOf := func(string) ([]model.BGPSession, []model.VIPProblem) {
+		return []model.BGPSession{{Router: netip.MustParseAddr("10.87.254.1")}},
+			[]model.VIPProblem{{VIP: netip.IPv6Unspecified(), Reason: "IPv6 is disabled"}}
+	}
+	for addr, want := range map[netip.Addr]*reason.Reason{vip4: reason.Routed, vip6: reason.AllWithhold} {
 		r := &row{vip: routedVIP(addr), addr: addr, candidacy: &plan.Candidacy{Ranks: map[string]int{"n1": 0}}}
-		if got := bgpVerdict(r, reason.Finding{}, speakers).String(); got != want {
-			t.Errorf("%s: the verdict is %q, want %q", addr, got, want)
+		got := bgpVerdict(r, reason.Finding{}, routesOf)
+		if got.Reason != want || strings.Contains(got.String(), "IPv6 is disabled") != addr.Is6() {
+			t.Errorf("%s: the verdict is %q", addr, got)
+		}
+	}
+}
+
+func TestOnlyASentRouteMakesAVIPAnnounced(t *testing.T) {
+	router := netip.MustParseAddr("10.87.254.1")
+	for name, test := range map[string]struct {
+		session model.BGPSession
+		noRoute reason.Finding
+		want    *reason.Reason
+	}{
+		"all sessions are new":              {model.BGPSession{Router: router, Problem: "connecting"}, reason.AwaitsSession.For(router), reason.AwaitsSession},
+		"only other nodes have a session":   {model.BGPSession{Router: router, Problem: "connecting"}, reason.Finding{}, reason.NoOwnSession},
+		"the routes have not been sent yet": {model.BGPSession{Router: router, Pending: true}, reason.Finding{}, nil},
+	} {
+		routesOf := func(string) ([]model.BGPSession, []model.VIPProblem) { return []model.BGPSession{test.session}, nil }
+		r := &row{vip: routedVIP(vip4), addr: vip4, candidacy: &plan.Candidacy{Ranks: map[string]int{"n1": 0}}}
+		if got := bgpVerdict(r, test.noRoute, routesOf); got.Reason != test.want {
+			t.Errorf("%s: a new VIP has the verdict %q", name, got)
+		}
+		r.vip.Status.Node = v1alpha1.BGPNode
+		if got := bgpVerdict(r, test.noRoute, routesOf); got.Reason != reason.Routed {
+			t.Errorf("%s: an announced VIP has the verdict %q", name, got)
 		}
 	}
 }
@@ -111,9 +134,9 @@ func TestAddressesOfRoutersAndNetworksAreRefused(t *testing.T) {
 		{"10.87.254.2", lan, 80, false, "the default gateway of node n1", ""},
 		{"10.87.254.2", both, 0, true, "the default gateway of node n1", ""},
 		{"10.87.254.2", lan, 0, true, "", "its holder may be the gateway"},
-		{"10.87.255.255", lan, 80, true, "the broadcast address of network 10.87.0.0/16", ""},
-		{"10.87.0.0", both, 80, true, "the network address of network 10.87.0.0/16", ""},
-		{"fd87::", lan, 0, true, "the subnet-router anycast address of network fd87::/64", ""},
+		{"10.87.255.255", lan, 80, true, "the broadcast address of subnet 10.87.0.0/16", ""},
+		{"10.87.0.0", both, 80, true, "the network address of subnet 10.87.0.0/16", ""},
+		{"fd87::", lan, 0, true, "the subnet-router anycast address of subnet fd87::/64", ""},
 		{"10.87.0.1", lan, 80, true, "", "keepalived will stop"},
 		{"192.0.2.1", both, 80, false, "the address of the API server", ""},
 		{"192.0.2.1", both, 6443, false, "", "the VIP is for the API server"},

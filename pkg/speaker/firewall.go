@@ -45,8 +45,8 @@ func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Reco
 		names = append(names, name)
 		if !slices.Contains(f.reported, name) {
 			recorder.Event(node, corev1.EventTypeWarning, reason.Firewall.Code, "node "+node.Name+
-				": the firewall in "+name+" drops packets that no rule accepts. VIPs on this node answer only "+
-				"if a rule accepts their packets: "+chain.AcceptVIPs())
+				": the firewall in "+name+" drops packets by default. VIPs on this node work only if a rule allows their traffic. "+
+				reason.Sentences(chain.AcceptVIPs()))
 		}
 	}
 	f.reported = names

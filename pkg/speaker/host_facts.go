@@ -40,7 +40,7 @@ func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
 	defer cancel()
 	settings, err := h.config.Cilium(ctx)
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot find out whether pods can see their clients")
+		klog.FromContext(ctx).Error(err, "Cannot determine whether the network plugin supports preserving client IPs")
 		return
 	}
 	h.ciliumSettings.Store(&settings)

@@ -28,9 +28,9 @@ func (r *reporter) warnOfHostPorts(outcome datapath.Outcome) {
 		blocked[d.Frontend] = true
 		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.hostPortBlocked[d.Frontend] {
 			r.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
-				"on node %s a host port sends port %d/%s of all addresses to %s, and the node drops the connections "+
-					"of this VIP that it takes: set spec.allocateLoadBalancerNodePorts of the Service to true, or "+
-					"choose another forwarding mode and internalTraffic than ServiceProxy", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
+				"on node %s, a hostPort redirects port %d/%s of all addresses to %s, so the node drops connections to this VIP. "+
+					"Set spec.allocateLoadBalancerNodePorts of the Service to true, or do not use ServiceProxy for forwarding and "+
+					"internalTraffic", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
 	r.hostPortBlocked = blocked

@@ -93,7 +93,7 @@ func (k *kernelKeeper) fence(ctx context.Context) {
 		wake(k.flushNow)
 		k.repairs.report(ctx, repairs)
 		if err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot prolong the lifetime of VIPs")
+			klog.FromContext(ctx).Error(err, "Cannot extend the address lifetime of VIPs")
 		}
 		if err != nil || !complete {
 			k.notify()

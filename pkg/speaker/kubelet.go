@@ -25,13 +25,12 @@ func (r *reporter) warnOfKubelet(bound []model.Binding, interfaces []model.Inter
 		return // VIPs of an isolated datapath are on no interface
 	}
 	mistaken := mistakenVIP(bound, utilnet.ResolveBindAddress)
-	message := fmt.Sprintf("kubelet and kubeadm on node %s would take this VIP for the node's address: "+
-		"start kubelet with --node-ip, and kubeadm with an advertiseAddress", r.config.Node)
+	message := fmt.Sprintf("kubelet and kubeadm on node %s may mistake this VIP for the node's own address. "+
+		"Start kubelet with --node-ip, and set advertiseAddress for kubeadm", r.config.Node)
 	if alone := aloneBesideCalico(bound, interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
 		mistaken = alone.Addr
-		message = fmt.Sprintf("Calico on node %s may take this VIP for the node's address, "+
-			"because interface %s has no IPv4 network: give the interface an address, or set Calico's "+
-			"IP_AUTODETECTION_METHOD=kubernetes-internal-ip", r.config.Node, alone.Interface)
+		message = fmt.Sprintf("Calico on node %s may mistake this VIP for the node's own address, because interface %s has no IPv4 subnet. "+
+			"Add an address to the interface, or set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip", r.config.Node, alone.Interface)
 	}
 	if mistaken == r.mistakenVIP {
 		return

@@ -91,7 +91,7 @@ func (s *Speaker) Route(vip *v1alpha1.VIP) (routers []string, problems string) {
 			texts = append(texts, reason.RouterIgnoresRoute.For(session.Router, r.addr).In(s.config.Wording).String())
 		}
 	}
-	return routers, strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), "; ")
+	return routers, reason.Continued(strings.Join(slices.DeleteFunc(texts, func(t string) bool { return t == "" }), ". "))
 }
 
 // WriteTable prints what this node does with each VIP.

@@ -79,10 +79,11 @@ func NewProxyRelay(program string, notify func(), registry prometheus.Registerer
 	m := &relayMetrics{
 		watcher: proxyproto.NewWatcher(program, notify), byService: byService,
 		up: prometheus.NewDesc("fairlead_relay_up",
-			"1 if this node has a relay for the PROXY protocol, 0 if it lacks one. Exists while a VIP needs it.", nil, nil),
-		open: prometheus.NewDesc("fairlead_relay_open_connections", "Connections in the relays of this node.", service, nil),
+			"1 if the PROXY protocol relay is running on this node, otherwise 0. Only exported while a VIP needs the relay.", nil, nil),
+		open: prometheus.NewDesc("fairlead_relay_open_connections", "Open connections in this node's PROXY protocol "+
+			"relay.", service, nil),
 		accepted: prometheus.NewDesc("fairlead_relay_connections_total",
-			"Clients that reached the relays of this node.", service, nil),
+			"Client connections that this node's PROXY protocol relay has accepted.", service, nil),
 		failure: prometheus.NewDesc("fairlead_relay_failed_connections_total",
 			"Connections that a relay has reset, by reason: limit, stalled, backend or resources.",
 			[]string{"service_namespace", "service_name", "reason"}, nil),

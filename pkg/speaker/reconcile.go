@@ -42,7 +42,7 @@ func (s *Speaker) reconcile(ctx context.Context) error {
 	s.report(ctx, outcome, status)
 
 	if outcome.Writes > 0 {
-		klog.FromContext(ctx).V(2).Info("Changed kernel state", "writes", outcome.Writes, "held",
+		klog.FromContext(ctx).V(4).Info("Changed kernel state", "writes", outcome.Writes, "held",
 			len(outcome.Bound), "took", time.Since(started))
 	}
 	s.reannounceAfterIsolation(outcome.Bound, started)
@@ -213,7 +213,7 @@ func (s *Speaker) report(ctx context.Context, outcome datapath.Outcome, status e
 	if s.nodes.keptUntil.IsZero() {
 		s.roster.setInputs(s.nodes.all, s.table.published(), status)
 	}
-	s.reporter.report(changed)
+	s.reporter.report(ctx, changed)
 	s.health.MakeEvents(healthChanges)
 	s.config.Metrics.updateGauges(changed)
 }
@@ -248,7 +248,7 @@ func (h *holdings) fill(t *table, status election.Status) {
 // loop, so that no takeover has to wait.
 func (s *Speaker) resync(ctx context.Context) {
 	if err := s.datapath.UpdateNotrack(); err != nil {
-		klog.FromContext(ctx).Error(err, "All connections to VIPs pass conntrack")
+		klog.FromContext(ctx).Error(err, "Cannot exempt VIP traffic from conntrack, so all connections to VIPs are tracked")
 	}
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)

@@ -4,8 +4,11 @@ import (
 	"context"
 	"net/netip"
 	"reflect"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/kube"
@@ -38,7 +41,7 @@ func newReporter(config Config, find func(string) *row) *reporter {
 func (r *reporter) run(ctx context.Context) { r.statuses.Run(ctx) }
 
 // report makes the events of the changed rows, and queues their statuses.
-func (r *reporter) report(changed changes) {
+func (r *reporter) report(ctx context.Context, changed changes) {
 	node := r.config.Node
 	for _, c := range changed {
 		was, now := c.was, c.now
@@ -51,11 +54,47 @@ func (r *reporter) report(changed changes) {
 		}
 		status := now.status(node)
 		if !now.admitted() && (!was.reports || was.verdict != now.verdict) {
-			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, status.Reason, now.verdict.In(r.config.Wording).String())
+			r.config.Recorder.Event(now.vip, corev1.EventTypeWarning, status.Reason, reason.Sentences(now.verdict.In(r.config.Wording).String()))
 		}
+		before := was.status(node)
+		r.logVerdict(klog.FromContext(ctx), now, before, status)
 		restored := was.vip != nil && kube.WentBack(was.vip, now.vip)
-		if restored || !reflect.DeepEqual(status, was.status(node)) || !statusMatches(now.vip, status) {
+		if restored || !reflect.DeepEqual(status, before) || !statusMatches(now.vip, status) {
 			r.statuses.Queue(now.vip.Name)
+		}
+	}
+}
+
+// logVerdict logs what has changed between two reports of this node about a VIP. A VIP without a problem gets a line only if it
+// had one, because the election logs its moves.
+func (r *reporter) logVerdict(logger klog.Logger, now *row, before, status kube.VIPReport) {
+	log := func(message string, values ...any) {
+		logger.Info(message, append([]any{"vip", now.vip.Spec.Address, "service", status.Services}, values...)...)
+	}
+	describe := func(found reason.Finding) string { return reason.Sentences(found.In(r.config.Wording).String()) }
+	wasDown := before.Reason != "" && before.Node == "" ||
+		before.Reason == "" && meta.IsStatusConditionFalse(now.vip.Status.Conditions, v1alpha1.VIPHeld)
+	switch {
+	case status.Node == "" && (status.Reason != before.Reason || status.Message != before.Message && now.verdict.IsFault()):
+		log("Cannot announce VIP", "reason", status.Reason, "message", describe(now.verdict))
+	case status.Node == "":
+	case status.Conflict != "" && status.Conflict != before.Conflict:
+		log("Another host uses the VIP", "reason", v1alpha1.VIPReasonConflict, "message", describe(now.conflict))
+	case wasDown:
+		log("VIP is announced now")
+	case status.Conflict != before.Conflict:
+		log("The address conflict is resolved")
+	}
+	switch {
+	case status.Unserved == before.Unserved:
+	case status.Unserved != "":
+		log("VIP has no ready backend", "reason", v1alpha1.VIPReasonNoBackend, "unserved", status.Unserved)
+	default:
+		log("VIP has ready backends now")
+	}
+	for _, remark := range status.Remarks {
+		if !slices.Contains(before.Remarks, remark) {
+			log("VIP has a forwarding problem", "reason", remark.Reason, "message", remark.Message)
 		}
 	}
 }

@@ -114,7 +114,8 @@ func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, n
 	}
 	if key := (rosterKey{inputs, status.Roster, len(absent)}); key != r.last {
 		if len(absent) > r.last.absent {
-			klog.FromContext(ctx).Info("Called nodes do not take part, calling others", "nodes", slices.Sorted(maps.Keys(absent)))
+			klog.FromContext(ctx).Info("Some inactive speakers did not become active when requested, activating others", "nodes",
+				slices.Sorted(maps.Keys(absent)))
 		}
 		r.last = key
 		r.config.Roster.Set(true, r.buildRoster(inputs, status, absent), status)

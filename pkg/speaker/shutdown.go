@@ -31,7 +31,7 @@ func (s *Speaker) findStopReason(ctx context.Context) {
 		s.stopReason = s.config.WhyStopped(ctx)
 	}
 	if s.stopReason == model.StopShutdown {
-		klog.FromContext(ctx).Info("Handing all VIPs over and withdrawing all BGP routes, because the pod is not replaced: the node shuts down")
+		klog.FromContext(ctx).Info("The node is shutting down, handing over all VIPs and withdrawing all BGP routes")
 		s.routing.BeginShutdown(ctx)
 	}
 }
@@ -82,18 +82,18 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 	held := plan.Node(s.snapshot(s.table.admitted())).State.Bindings
 	// The write to the API server may take longer than the current lifetimes.
 	if err := s.datapath.ExtendLifetimes(held, withdrawTimeout); err != nil {
-		logger.Error(err, "Cannot prolong the lifetime of VIPs")
+		logger.Error(err, "Cannot extend the address lifetime of VIPs")
 	}
 	until, err := s.elector.AnnounceRestart(ctx)
 	if err != nil {
-		logger.Error(err, "Cannot announce the restart to other speakers, withdrawing all VIPs")
+		logger.Error(err, "Cannot notify the other speakers of the restart, withdrawing all VIPs")
 		s.withdraw(ctx)
 		return
 	}
 	left := until.Sub(s.config.Clock())
 	if err := s.datapath.ExtendLifetimes(held, left+extraLifetime); err != nil {
 		logger.Error(err,
-			"Cannot prolong the lifetime of VIPs, which may end before the next speaker starts")
+			"Cannot extend the address lifetime of VIPs, so they may expire before the next speaker starts")
 	}
 	// The API server may have returned since the first question. Peers must not wait for a node that shuts down.
 	if s.stopReason == model.StopUnknown {
@@ -102,7 +102,7 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 			return
 		}
 	}
-	logger.Info("Left the VIPs to the next speaker of this node", "reservedFor",
+	logger.Info("Leaving the VIPs in place for the next speaker on this node", "reservedFor",
 		left.Round(time.Second))
 }
 
@@ -120,7 +120,7 @@ func (s *Speaker) withdraw(ctx context.Context) {
 	result := plan.Node(s.snapshot(s.table.admitted()))
 	if _, err := s.datapath.Apply(ctx, result.State, true); err != nil {
 		logger.Error(err,
-			"Cannot withdraw all VIPs, the kernel removes the rest when their lifetimes end")
+			"Cannot withdraw all VIPs, the kernel will remove the rest when they expire")
 		return
 	}
 	if err := s.elector.Resign(ctx); err != nil {

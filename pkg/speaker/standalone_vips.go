@@ -58,7 +58,7 @@ func (w *standaloneWatch) read(ctx context.Context) {
 		return vip == nil || !vip.Spec.InUse()
 	})
 	if err := w.standalone.Yield(ctx, conflicts); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot tell fairlead-lb which of its VIPs the cluster has, too", "vips", conflicts)
+		klog.FromContext(ctx).Error(err, "Cannot tell fairlead-lb which of its VIPs the cluster also serves", "vips", conflicts)
 	}
 }
 

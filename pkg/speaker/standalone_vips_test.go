@@ -56,7 +56,7 @@ func TestAStandbyOfFairleadLBTakesItsVIPsFromServices(t *testing.T) {
 			t.Fatalf("before fairlead-lb starts, the speaker has bound %v", bound)
 		}
 		c.standalone.set(vip4, vip6)
-		const owner = "a VIP of fairlead-lb on node n1 (if retired, run fairlead-lb cleanup there)"
+		const owner = "a VIP of fairlead-lb on node n1 (if it is no longer used, run fairlead-lb cleanup on that node)"
 		for range 2 {
 			c.eventually(nil, map[netip.Addr]string{vip4: owner, vip6: owner})
 			time.Sleep(time.Minute)

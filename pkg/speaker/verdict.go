@@ -4,19 +4,23 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync"
+
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 	"github.com/fairlead/fairlead/pkg/plan"
-	"github.com/fairlead/fairlead/pkg/speaker/peers"
+	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
 // clusterDuties are what a speaker does for all nodes. Of the live speakers that can write, the first by name reports the
 // VIPs by BGP, and those that no node can hold.
 type clusterDuties struct {
-	first   bool
-	noRoute reason.Finding // why no router knows any VIP
+	first    bool
+	sessions routing.Summary
 	// inherits says that the routers still have the routes of the previous speaker, and this one has no session yet.
 	inherits bool
 }
@@ -26,8 +30,9 @@ type clusterDuties struct {
 func (s *Speaker) verdictFiller() func(*row) {
 	now := clusterDuties{first: s.role.first}
 	if now.first {
-		now.noRoute = s.reportRouting()
-		if left := s.routing.InheritsFor(); left > 0 && now.noRoute.Found() && !s.config.Isolated {
+		now.sessions = s.reportRouting()
+		isDown := now.sessions.NoRoute.Found() && now.sessions.NoRoute.Reason != reason.AwaitsSession
+		if left := s.routing.InheritsFor(); left > 0 && isDown && !s.config.Isolated {
 			now.inherits = true
 			s.replanIn(left)
 		}
@@ -35,6 +40,7 @@ func (s *Speaker) verdictFiller() func(*row) {
 	judgesChangedNodes := now.first && s.nodes.changed
 	s.table.redo = s.table.redo || s.duties != now || judgesChangedNodes
 	s.duties = now
+	routesOf := s.routesOf(sync.OnceValue(s.routing.Sessions))
 	return func(r *row) {
 		r.verdict, r.reports = reason.Finding{}, now.first
 		switch {
@@ -45,7 +51,7 @@ func (s *Speaker) verdictFiller() func(*row) {
 		case r.awaits.isNew && r.bound == "", r.candidacy == noCandidates:
 		case !r.vip.Spec.OnLAN():
 			if now.first && (!now.inherits || r.vip.Status.Node != v1alpha1.BGPNode) {
-				r.verdict = bgpVerdict(r, now.noRoute, s.peers)
+				r.verdict = bgpVerdict(r, now.sessions.NoRoute, routesOf)
 			}
 		case len(r.candidacy.Nodes) == 0: // a holder is about to give the VIP up, and its report might come last
 			r.verdict = noNodeVerdict(reason.NoCandidate, r.candidacy)
@@ -63,36 +69,72 @@ func (s *Speaker) verdictFiller() func(*row) {
 
 // noNodeVerdict is the verdict on a VIP for which all nodes are excluded.
 func noNodeVerdict(kind *reason.Reason, candidacy *plan.Candidacy) reason.Finding {
-	found := kind.For(cmp.Or(candidacy.String(), "the cluster has no nodes"))
+	found := kind.For(candidacy.Causes())
 	if candidacy.LacksPods {
 		return reason.NoLocalPod.As(found.String())
 	}
 	return found
 }
 
-// bgpVerdict returns the verdict on a VIP by BGP alone. noRoute concerns all such VIPs.
-func bgpVerdict(r *row, noRoute reason.Finding, speakers *peers.Table) reason.Finding {
+// routesOf returns a function that finds the sessions and the withheld routes of a node. This node's sessions are newer than its
+// heartbeat.
+func (s *Speaker) routesOf(own func() []model.BGPSession) func(node string) ([]model.BGPSession, []model.VIPProblem) {
+	return func(node string) ([]model.BGPSession, []model.VIPProblem) {
+		info := s.peers.Find(node).LiveInfo()
+		if node == s.config.Node {
+			return own(), info.WithheldRoutes
+		}
+		return info.Sessions, info.WithheldRoutes
+	}
+}
+
+// bgpVerdict returns the verdict on a VIP by BGP alone. noRoute concerns all such VIPs. Only a route that a router has got makes
+// a VIP announced. A session that is about to open or to send its routes merely keeps that verdict.
+func bgpVerdict(r *row, noRoute reason.Finding, routesOf func(node string) ([]model.BGPSession, []model.VIPProblem)) reason.Finding {
+	wasRouted := r.vip.Status.Node == v1alpha1.BGPNode
 	switch {
 	case len(r.candidacy.Ranks) == 0:
 		return noNodeVerdict(reason.NoAnnouncer, r.candidacy)
-	case noRoute.Found():
+	case noRoute.Found() && (noRoute.Reason != reason.AwaitsSession || !wasRouted):
 		return noRoute
 	}
 	withheld := plan.Candidacy{Excluded: map[string]reason.Finding{}}
+	pending := false
 	for node := range r.candidacy.Ranks {
-		info := speakers.Find(node).LiveInfo()
-		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, info.Sessions, info.WithheldRoutes)
-		if len(routers) > 0 || why.Reason == reason.RoutesPending { // the first routes of a session follow within seconds
+		sessions, withheldRoutes := routesOf(node)
+		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, sessions, withheldRoutes)
+		switch {
+		case len(routers) > 0:
 			return reason.Routed.For()
-		}
-		if why.Found() {
+		case why.Reason == reason.RoutesPending: // the first routes of a session follow within seconds
+			pending = true
+		case why.Found():
 			withheld.Excluded[node] = why
 		}
 	}
-	if len(withheld.Excluded) == 0 {
+	switch {
+	case len(withheld.Excluded) > 0 && !pending:
+		return reason.AllWithhold.For(withheld.Causes())
+	case wasRouted:
 		return reason.Routed.For()
+	case pending:
+		return reason.Finding{}
 	}
-	return reason.AllWithhold.For(withheld.String())
+	return reason.NoOwnSession.For()
+}
+
+// message returns the message of the condition Held. That of a working VIP keeps the words of earlier releases, so that an
+// upgrade writes no status.
+func (r *row) message() string {
+	switch r.verdict.Reason {
+	case reason.Announced, reason.Routed:
+		return r.verdict.String()
+	case reason.NoPeer:
+		if held := meta.FindStatusCondition(r.vip.Status.Conditions, v1alpha1.VIPHeld); held != nil && held.Reason == reason.NoPeer.Code {
+			return held.Message
+		}
+	}
+	return reason.Sentences(r.verdict.String())
 }
 
 // status returns the status of a VIP for which a node reports.
@@ -101,7 +143,7 @@ func (r *row) status(node string) kube.VIPReport {
 		return kube.VIPReport{}
 	}
 	report := kube.VIPReport{
-		Services: services(r.vip), Reason: r.verdict.Reason.Code, Message: r.verdict.String(), Conflict: r.conflict.String(),
+		Services: services(r.vip), Reason: r.verdict.Reason.Code, Message: r.message(), Conflict: reason.Sentences(r.conflict.String()),
 	}
 	if r.vipPlan != nil {
 		report.Backends = r.vipPlan.Backends.String()

@@ -36,8 +36,8 @@ var settingNames = map[compat.Settings]string{
 
 // withoutValues rewrites the places where a message names a value of the Service.
 var withoutValues = strings.NewReplacer(
-	"backends of kind %s", "such backends", "the backends are of kind %s, and ", "", ", and the scheduler is %s", "",
-	"forwarding %s", "this forwarding mode", "Service %s", "the Service",
+	"backends of kind %s", "such backends", "the backends are of kind %s, but ", "", ", but the scheduler is %s", "",
+	"forwarding mode %s", "this forwarding mode", "Service %s", "the Service",
 )
 
 func namesOf(settings compat.Settings) (names []string) {

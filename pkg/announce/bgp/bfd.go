@@ -26,10 +26,9 @@ const (
 
 // Reasons why BFD is not up.
 const (
-	bfdTaken = "another local program has the ports of BFD (UDP 3784, 4784), and keeps its packets: " +
-		"stop it, or set bfd to false"
-	bfdSilent = "the router does not answer: switch BFD on for this neighbour there (docs/tasks/routers.md), " +
-		"open the local UDP ports 3784 and 4784, or set bfd to false"
+	bfdTaken  = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set bfd to false"
+	bfdSilent = "the router does not answer BFD packets. Enable BFD for this neighbor on the router (docs/tasks/routers.md) and allow UDP " +
+		"ports 3784 and 4784 on the node, or set bfd to false"
 )
 
 // bfdPorts tracks whether another program of the node speaks BFD. gobgp and FRR both let others share their ports, and

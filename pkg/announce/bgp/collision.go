@@ -13,8 +13,8 @@ import (
 // session has no identifier.
 
 // collision is the Problem of a session that the router gave up for another connection of the node.
-const collision = "the router has another connection from this node: list only one address of each " +
-	"router; if another program such as Calico peers with it, remove the router here, and let that program announce the VIPs"
+const collision = "the router already has another BGP connection from this node. List only one address for each router. " +
+	"If Calico or another program peers with the router, announce the VIPs there instead, and remove the router from Fairlead"
 
 // collisionWindow is the longest time between a collision and the end of a session that it caused.
 const collisionWindow = time.Second
@@ -57,6 +57,5 @@ func (s *session) displaced(other *session) bool {
 }
 
 func duplicateProblem(first Peer) string {
-	return fmt.Sprintf("it is another address of router %s, which takes one session from a node: remove "+
-		"this address", first.Router)
+	return fmt.Sprintf("this is a second address of router %s, which accepts only one session from each node. Remove this address", first.Router)
 }

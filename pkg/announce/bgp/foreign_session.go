@@ -17,8 +17,9 @@ import (
 // A router with graceful restart takes a new connection for a restart of its neighbour, and ends the old session
 // (RFC 4724, section 4.2). If that session is the network plugin's, each attempt costs the routes to the node's pods.
 
-const foreignSessionProblem = "another program has a session with this router from the same address, and Fairlead waits for its " +
-	"end: if that program must stay, as Calico or Cilium must, remove the router here, and let the program announce the VIPs"
+const foreignSessionProblem = "another program on the node, such as Calico or Cilium, already has a BGP session with this router. " +
+	"Fairlead waits until that session closes. If the session must stay, announce the VIPs with that program, and remove the router from " +
+	"Fairlead"
 
 // foreignCheckInterval is as long as the pause between two attempts to connect.
 const foreignCheckInterval = 2 * time.Second

@@ -49,7 +49,7 @@ func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 		l.notify() // the first routes are sent, or BFD is up
 	case !l.router.IsValid():
 		if record.Level >= slog.LevelWarn {
-			l.klog.Info("Message of the BGP library", "message", record.Message,
+			l.klog.Info("Message from the BGP library", "message", record.Message,
 				"error", cmp.Or(attribute("Error").String(), attribute("Err").String()))
 		}
 	case record.Message == "outgoing connection established":

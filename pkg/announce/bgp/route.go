@@ -106,8 +106,8 @@ func (s *Speaker) Withheld() map[netip.Addr]error {
 }
 
 // errNoNextHop is the reason for a route of a family in which the node has no address.
-var errNoNextHop = errors.New("the node has no address of the VIP's family, to which routers could " +
-	"send packets: add one to the interface that leads to the routers")
+var errNoNextHop = errors.New("the node has no address of the VIP's IP family to use as the next hop. " +
+	"Add one to the interface that leads to the routers")
 
 // path returns the route as the export policy expects it.
 func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {

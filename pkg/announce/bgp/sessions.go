@@ -142,13 +142,13 @@ func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
 		known.NoRestart = !known.capabilities.gracefulRestart && !known.peer.NoRestart
 		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
-		known.Problem = fmt.Sprintf("the router sends more than %d routes: let it send none to "+
-			"the nodes; the next attempt follows in a minute", maxPrefixes)
+		known.Problem = fmt.Sprintf("the router sent more than %d routes. Configure it to export no routes to the nodes. "+
+			"Fairlead retries in a minute", maxPrefixes)
 	case wasUp:
 		known.Since = at
 		known.endedAt = at
 		known.Problem = known.explainEnd(state)
-		s.klog.Info("The BGP session ended", "router", known.Router, "reason", known.Problem)
+		s.klog.Info("The BGP session went down", "router", known.Router, "reason", known.Problem)
 	default:
 		return
 	}
@@ -197,7 +197,7 @@ func (s *sessions) recordFailure(router netip.Addr, explain func(*session) strin
 	known.failedAt = time.Now()
 	if problem != known.Problem {
 		known.Problem = problem
-		s.klog.Info("There is no BGP session", "router", router, "reason", problem)
+		s.klog.Info("Cannot establish the BGP session", "router", router, "reason", problem)
 		s.notify()
 	}
 }

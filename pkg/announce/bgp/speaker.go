@@ -172,7 +172,7 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 		if err := s.server.AddPeer(context.Background(),
 			&api.AddPeerRequest{Peer: s.peerConfig(peer)}); err != nil {
 			s.sessions.recordFailure(router, func(*session) string {
-				return fmt.Sprintf("the session cannot be opened: %v: correct the BGPPeer", err)
+				return fmt.Sprintf("cannot open the session (%v). Correct the BGPPeer", err)
 			})
 			continue
 		}

@@ -254,25 +254,25 @@ func TestMissingSessionsHaveAReason(t *testing.T) {
 	}{
 		"nobody listens": {func() Peer { return (&router{port: portOf(free)}).peer() }, "connection refused"},
 		"no such neighbour": {func() Peer { return (&router{port: portOf(closing)}).peer() },
-			"the router closed the connection: configure a neighbour 127.0.0.1 there, with AS number 64512"},
+			"configure neighbor 127.0.0.1 with remote-as 64512"},
 		"the router expects another AS number": {func() Peer { return newRouter(t, 64513, expects(64999)).peer() },
-			"the router refuses the session: its neighbour 127.0.0.1 must have AS number 64512"},
+			"neighbor 127.0.0.1 needs remote-as 64512"},
 		"the router has another AS number": {func() Peer {
 			peer := newRouter(t, 64513, nil).peer()
 			peer.ASN = 64999
 			return peer
-		}, "the router has another AS number than 64999"},
+		}, "ASN is not 64999"},
 		"wrong password": {func() Peer {
 			peer := newRouter(t, 64513, password).peer()
 			peer.Password = "wrong"
 			return peer
-		}, "compare the passwords"},
-		"no password": {func() Peer { return newRouter(t, 64513, password).peer() }, "compare the passwords"},
+		}, "wrong BGP password"},
+		"no password": {func() Peer { return newRouter(t, 64513, password).peer() }, "wrong BGP password"},
 		"a password that the router does not have": {func() Peer {
 			peer := newRouter(t, 64513, nil).peer()
 			peer.Password = "right"
 			return peer
-		}, "compare the passwords"},
+		}, "wrong BGP password"},
 		"a password that is too long": {func() Peer {
 			peer := newRouter(t, 64513, nil).peer()
 			peer.Password = strings.Repeat("long", 21)
@@ -313,7 +313,7 @@ func TestALinkLocalGatewayNeedsAnotherAddress(t *testing.T) {
 // TestARouterWithoutAnIdentifierHasAReason because FRR has none in a network without IPv4.
 func TestARouterWithoutAnIdentifierHasAReason(t *testing.T) {
 	got := new(session).explainSentNotification(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER)
-	if !strings.Contains(got, "the router has no BGP identifier") {
+	if !strings.Contains(got, "BGP router ID is missing") {
 		t.Errorf("problem %q", got)
 	}
 }

@@ -2,7 +2,7 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// Backends selects the servers that take the connections of a frontend.
+// Backends selects the servers that receive the connections of a frontend.
 //
 // +kubebuilder:validation:XValidation:rule="self.kind != 'Static' || has(self.addresses) && size(self.addresses) > 0",message="kind Static needs addresses: list the backends there"
 // +kubebuilder:validation:XValidation:rule="self.kind == 'Static' || !has(self.addresses) || size(self.addresses) == 0",message="addresses are for kind Static: set kind to Static, or remove addresses"
@@ -49,9 +49,9 @@ type Backends struct {
 	// +optional
 	Weights map[string]Weight `json:"weights,omitempty"`
 
-	// maxConnections limits the connections that IPVS remembers for each backend: the open ones, TCP
-	// connections that closed within two minutes, and UDP flows of the last five. So allow 120 for each
-	// new TCP connection a second. A backend at the limit gets no new connections until a quarter
+	// maxConnections limits the connections that IPVS remembers for each backend. It counts open connections, TCP
+	// connections that closed in the last two minutes, and UDP flows of the last five minutes. Allow 120 for each
+	// new TCP connection per second. A backend at the limit gets no new connections until a quarter
 	// have expired. If all backends are at the limit, clients are refused. If empty, there is no limit.
 	// +kubebuilder:validation:Minimum=1
 	// +optional

@@ -7,22 +7,24 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// BGPPeer tells the nodes to which routers they announce VIPs by BGP. The VIPs come from the pools
-// with BGP in spec.announce. A password (TCP MD5) is in the Secret fairlead-bgp, in the namespace of
-// Fairlead: the key is the name of the BGPPeer.
+// BGPPeer configures BGP sessions between the nodes and routers. The nodes announce the VIPs of all pools
+// with BGP in spec.announce. To use a password (TCP MD5), store it in the Secret fairlead-bgp in Fairlead's
+// namespace, with the name of the BGPPeer as the key.
 //
 // +genclient
 // +genclient:nonNamespaced
 // +k8s:deepcopy-gen:interfaces=k8s.io/apimachinery/pkg/runtime.Object
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:scope=Cluster
+// +kubebuilder:resource:scope=Cluster,categories=fairlead
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name="ASN",type=integer,JSONPath=`.spec.localASN`,description="AS number of the nodes"
-// +kubebuilder:printcolumn:name="Sessions",type=string,JSONPath=`.status.sessions`,description="Sessions that work / all sessions"
+// +kubebuilder:printcolumn:name="Sessions",type=string,JSONPath=`.status.sessions`,description="Established sessions / all sessions"
 // +kubebuilder:printcolumn:name="Routes",type=string,JSONPath=`.status.routes`,description="Routes that the nodes have sent"
 // +kubebuilder:printcolumn:name="BFD",type=string,JSONPath=`.status.bfd`,description="Sessions whose BFD is up / all sessions"
 // +kubebuilder:printcolumn:name="Problem",type=string,JSONPath=`.status.problem`,description="The first sessions that do not work, with the reason"
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:printcolumn:name="Routers",type=string,JSONPath=`.spec.addresses`,description="Addresses of the routers. Empty means the default gateways of the nodes"
+// +kubebuilder:printcolumn:name="Status",type=string,JSONPath=`.status.conditions[?(@.type=="Established")].reason`,description="SessionEstablished if all sessions are up"
 type BGPPeer struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -41,9 +43,9 @@ type BGPPeerSpec struct {
 	// localASN is the AS number of the nodes.
 	LocalASN ASN `json:"localASN"`
 
-	// addresses of the routers. If empty, the default gateways of each node are its routers: those
-	// for IPv4, or those for IPv6 if the node has no default gateway for IPv4. A link-local
-	// address names the interface of the nodes that leads to the router: fe80::1%eth0.
+	// addresses of the routers. If empty, each node peers with its IPv4 default gateways, or with its IPv6
+	// default gateways if it has none for IPv4. A link-local address must include the node's interface, for
+	// example fe80::1%eth0.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=set
 	// +optional
@@ -58,32 +60,32 @@ type BGPPeerSpec struct {
 	// +optional
 	NodeSelector *metav1.LabelSelector `json:"nodeSelector,omitempty"`
 
-	// sourceAddress is the address from which the sessions come. Only one node has this address, so
+	// sourceAddress is the local address of the sessions. Only one node has this address, so
 	// select this node with nodeSelector. If empty, the node's route to the router decides.
 	// +kubebuilder:validation:MaxLength=45
 	// +kubebuilder:validation:XValidation:rule="self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$') || self.matches('^[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}$')",messageExpression="self + ' must be an IP address of a node (192.0.2.11, 2001:db8::11); for the addresses of several nodes use sourceInterface'"
 	// +optional
 	SourceAddress string `json:"sourceAddress,omitempty"`
 
-	// sourceInterface is the interface of each node from whose address the sessions come, for
-	// example lo with an address that the routers reach by several links.
+	// sourceInterface is the interface whose address each node uses as the local address of its sessions, for
+	// example lo if the routers reach a loopback address over several links.
 	// +kubebuilder:validation:Pattern=`^[^\s/]{1,15}$`
 	// +optional
 	SourceInterface string `json:"sourceInterface,omitempty"`
 
 	// gracefulRestart asks the routers to keep the routes of a node for 30 seconds while its speaker
-	// restarts (RFC 4724). Switch it off for routers that also keep the routes after BFD has lost
-	// the node. If empty, it is on.
+	// restarts (RFC 4724). Disable it for routers that keep the routes even after BFD has lost
+	// the node. Defaults to true.
 	// +optional
 	GracefulRestart *bool `json:"gracefulRestart,omitempty"`
 
-	// bfd detects a dead node or router within a second (3 packets, one every 300 ms). The routers
+	// bfd detects a failed node or router within a second (3 packets, one every 300 ms). The routers
 	// need BFD, too.
 	// +optional
 	BFD bool `json:"bfd,omitempty"`
 
-	// holdSeconds is the time after which a silent node or router counts as dead, without BFD. A
-	// router may ask for a shorter time.
+	// holdSeconds is the BGP hold time, after which a session without messages is closed. A router may
+	// negotiate a shorter time.
 	// +kubebuilder:default=9
 	// +kubebuilder:validation:Minimum=3
 	// +kubebuilder:validation:Maximum=3600
@@ -129,8 +131,8 @@ const (
 // +kubebuilder:validation:XValidation:rule="self.matches('^[0-9]{1,5}:[0-9]{1,5}$') ? self.split(':').all(n, int(n) < 65536) : self.matches('^[0-9]{1,10}:[0-9]{1,10}:[0-9]{1,10}$') && self.split(':').all(n, int(n) < 4294967296)",messageExpression="self + ' must be two numbers up to 65535 (64512:100), or three numbers up to 4294967295 (64512:1:100)'"
 type Community string
 
-// Aggregate lets nodes announce the network around a VIP instead of its single address. All VIPs of
-// a network share one route.
+// Aggregate makes nodes announce the prefix that contains a VIP instead of a host route. All VIPs in
+// a prefix share one route.
 type Aggregate struct {
 	// ipv4Length is the prefix length of the routes for IPv4, such as 24. If 0, each address has a
 	// route of its own.
@@ -179,12 +181,21 @@ type BGPPeerStatus struct {
 	// bfd counts the sessions whose BFD is up, as "up/all". It is empty without spec.bfd.
 	// +optional
 	BFD string `json:"bfd,omitempty"`
-	// problem names the first sessions that are not established, with the reason.
+	// problem lists the first sessions that do not work, with the cause.
 	// +optional
 	Problem string `json:"problem,omitempty"`
+	// conditions of the BGPPeer. Established is True if the sessions of all selected nodes are established.
+	// Older speakers do not update it.
+	// +listType=map
+	// +listMapKey=type
+	// +optional
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// Reasons of the events of a BGPPeer.
+// BGPEstablished is the condition type of a BGPPeer.
+const BGPEstablished = "Established"
+
+// Reasons of the events of a BGPPeer, and of its condition.
 const (
 	BGPReasonEstablished = "SessionEstablished"
 	BGPReasonDown        = "SessionDown"

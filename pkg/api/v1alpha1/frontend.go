@@ -34,26 +34,25 @@ type Frontend struct {
 	// empty, the Service does not share the VIP.
 	// +optional
 	Share *Share `json:"share,omitempty"`
-	// sourceRanges are the networks whose clients may connect, as CIDRs of the VIP's family. If
+	// sourceRanges are the ranges from which clients may connect, as CIDRs of the VIP's family. If
 	// empty, all clients may connect. With proxyProtocol the controller adds the entry
-	// "only-with-proxy-protocol", for which older speakers keep the port closed.
+	// "only-with-proxy-protocol", which makes older speakers keep the port closed.
 	// +listType=atomic
 	// +optional
 	SourceRanges []string `json:"sourceRanges,omitempty"`
 	// scheduler that chooses the backend of a new connection, as in the pool.
 	// +optional
 	Scheduler Scheduler `json:"scheduler,omitempty"`
-	// backends that take the connections, as in the pool. If empty, the pods of the Service take
-	// the connections.
+	// backends that receive the connections, as in the pool. Defaults to the pods of the Service.
 	// +optional
 	Backends *Backends `json:"backends,omitempty"`
 	// forwarding of packets to the backends, as in the pool.
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
-	// internalTraffic is ServiceProxy if the pool asks for it, and it applies to the Service.
+	// internalTraffic is ServiceProxy if the pool sets it and the Service supports it.
 	// +optional
 	InternalTraffic InternalTraffic `json:"internalTraffic,omitempty"`
-	// proxyProtocol is the version of the header that tells backends the client, as in the pool.
+	// proxyProtocol is the version of the PROXY protocol header that backends receive, as in the pool.
 	// +optional
 	ProxyProtocol ProxyProtocol `json:"proxyProtocol,omitempty"`
 	// externalTrafficPolicy of the Service. With Local, only nodes with a ready pod of the Service
@@ -79,7 +78,7 @@ type Frontend struct {
 	// +kubebuilder:validation:Maximum=3600
 	// +optional
 	DrainSeconds *int32 `json:"drainSeconds,omitempty"`
-	// egress is set if the pods of the Service leave the cluster with the VIP as source IP.
+	// egress is set if the Service's pods use the VIP as the source IP of connections that leave the cluster.
 	// +optional
 	Egress *Egress `json:"egress,omitempty"`
 }
@@ -104,7 +103,7 @@ type Share struct {
 
 // Egress makes a VIP the source IP of connections from pods to hosts outside the cluster.
 type Egress struct {
-	// destinations are the networks to which connections get the VIP as source, as CIDRs of the VIP's family.
+	// destinations lists the CIDRs, in the VIP's IP family, for which the VIP is used as the source IP.
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=43
 	// +listType=atomic

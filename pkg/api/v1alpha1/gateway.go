@@ -6,7 +6,7 @@ import (
 )
 
 // GatewayAddress is the address of a router on a link of the nodes: "192.0.2.1", "2001:db8::1" or "fe80::1%eth1". With
-// a prefix length ("192.0.2.1/24") it also names the network of the link, for nodes that have no address there.
+// a prefix length ("192.0.2.1/24") it also specifies the subnet of the link, for nodes that have no address there.
 //
 // +kubebuilder:validation:MinLength=2
 // +kubebuilder:validation:MaxLength=61
@@ -23,8 +23,8 @@ func (g GatewayAddress) Parse() (addr netip.Addr, network netip.Prefix, err erro
 	}
 	linkLocal := addr.IsLinkLocalUnicast()
 	if addr.Is4In6() || !linkLocal && (!addr.IsGlobalUnicast() || addr.Zone() != "") {
-		return netip.Addr{}, netip.Prefix{}, fmt.Errorf("%q is not the address of a router: write it as 192.0.2.1, "+
-			"192.0.2.1/24, 2001:db8::1 or fe80::1%%eth1", string(g))
+		return netip.Addr{}, netip.Prefix{}, fmt.Errorf("%q is not a valid router address. Use a form such as 192.0.2.1, 192.0.2.1/24, "+
+			"2001:db8::1 or fe80::1%%eth1", string(g))
 	}
 	return addr, network, nil
 }
@@ -39,7 +39,7 @@ type Network string
 func (n Network) Parse() (netip.Prefix, error) {
 	prefix, err := netip.ParsePrefix(string(n))
 	if err != nil || prefix.Bits() == 0 || prefix.Addr().Is4In6() {
-		return netip.Prefix{}, fmt.Errorf("%q is not a network: write it as 10.244.0.0/16 or fd00:244::/56", string(n))
+		return netip.Prefix{}, fmt.Errorf("%q is not a valid CIDR. Use a form such as 10.244.0.0/16 or fd00:244::/56", string(n))
 	}
 	return prefix.Masked(), nil
 }

@@ -20,7 +20,7 @@ type HealthCheck struct {
 	// +optional
 	Type HealthCheckType `json:"type,omitempty"`
 
-	// port of the backend to check. If empty, the check uses the port that takes the connections.
+	// port of the backend to check. If empty, the check uses the port that receives the connections.
 	// Then type UDP checks only UDP frontends, and the other types check only TCP frontends,
 	// because a server need not listen on the same port with both protocols.
 	// +kubebuilder:validation:Minimum=1
@@ -35,8 +35,8 @@ type HealthCheck struct {
 	Path string `json:"path,omitempty"`
 
 	// host is the Host header of the GET request, and for HTTPS also the server name in the TLS
-	// handshake. If empty, the header contains the address of the backend, and the handshake names
-	// no server.
+	// handshake. If empty, the header contains the address of the backend, and the handshake has
+	// no server name.
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[0-9A-Za-z._:\[\]-]+$`
 	// +optional

@@ -2,8 +2,8 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// NodeQuery is a question of kubectl fairlead to the speaker of one node, and the answer. The API server
-// checks who may ask. A NodeQuery lives for seconds: the plugin deletes it, or else the controller.
+// NodeQuery is a request from kubectl fairlead to the speaker on one node, together with the response. RBAC
+// controls who may send one. The plugin deletes it after a few seconds, or the controller does so later.
 //
 // +genclient
 // +genclient:nonNamespaced
@@ -26,11 +26,11 @@ type NodeQuery struct {
 
 // NodeQuerySpec is the question.
 type NodeQuerySpec struct {
-	// node whose speaker shall answer.
+	// node whose speaker should respond.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Node string `json:"node"`
-	// topic of the question, such as Test.
+	// topic of the request, such as Test.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Topic string `json:"topic"`
@@ -42,7 +42,7 @@ type NodeQuerySpec struct {
 
 // NodeQueryStatus is written once, by the speaker of the node.
 type NodeQueryStatus struct {
-	// answer is JSON, compressed by gzip. Its form belongs to the topic, and is no API.
+	// answer is JSON, compressed by gzip. Its format depends on the topic, and is not a stable API.
 	// +optional
 	Answer []byte `json:"answer,omitempty"`
 	// refusal says why there is no answer.

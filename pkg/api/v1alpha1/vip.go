@@ -12,7 +12,7 @@ import (
 //
 // A VIP that a person creates is a reservation. Only Services that request a reserved address can
 // get the address, and the controller never deletes a reservation. A reservation can be named
-// after its address, or have any other name. If the name is no address and spec.address is empty,
+// after its address, or have any other name. If the name is not an address and spec.address is empty,
 // the controller chooses an address (from spec.pool if set) and writes the address to
 // spec.address. The controller keeps the address for as long as the reservation exists.
 //
@@ -20,7 +20,7 @@ import (
 // +genclient:nonNamespaced
 // +k8s:deepcopy-gen:interfaces=k8s.io/apimachinery/pkg/runtime.Object
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:scope=Cluster,shortName=vip
+// +kubebuilder:resource:scope=Cluster,shortName=vip,categories=fairlead
 // +kubebuilder:subresource:status
 // +kubebuilder:validation:XValidation:rule="!self.metadata.name.matches('^([0-9]+[.]){3}[0-9]+$|^([0-9a-f]{4}-){7}[0-9a-f]{4}$') || has(self.spec.address) && (self.spec.address == self.metadata.name || self.spec.address.contains(':') && self.metadata.name.contains('-'))",message="a VIP that is named after an address must have the same address in spec.address; to reserve any free address, choose a name that is not an address"
 // +kubebuilder:printcolumn:name="Address",type=string,JSONPath=`.spec.address`
@@ -32,6 +32,12 @@ import (
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Held")].message`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Problem",type=string,JSONPath=`.status.forwardingProblems[0].reason`,description="The first problem of a port, such as Unanswered"
+// +kubebuilder:printcolumn:name="Status",type=string,JSONPath=`.status.conditions[?(@.type=="Held")].reason`,description="Announced, or why no node announces the VIP"
+// +kubebuilder:printcolumn:name="Endpoints",type=string,JSONPath=`.status.conditions[?(@.type=="Served")].reason`,description="NoReadyBackend while a port has no ready backend"
+// +kubebuilder:printcolumn:name="Conflict",type=string,JSONPath=`.status.conditions[?(@.type=="AddressConflict")].status`,description="True while another host uses the address"
+// +kubebuilder:printcolumn:name="In-Pool",type=string,JSONPath=`.status.conditions[?(@.type=="Covered")].status`,description="False if the address is no longer in any VIPPool"
+// +kubebuilder:printcolumn:name="Mapping",type=string,JSONPath=`.status.conditions[?(@.type=="Mapped")].reason`,description="Whether the ConfigMap entries for the address are served",priority=1
+// +kubebuilder:printcolumn:name="Reservation",type=string,JSONPath=`.status.conditions[?(@.type=="Bound")].reason`,description="Whether a reservation has its address",priority=1
 type VIP struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -43,7 +49,7 @@ type VIP struct {
 
 // VIPSpec describes the VIP completely: speakers need only VIPs, EndpointSlices and Nodes.
 type VIPSpec struct {
-	// address of the VIP in canonical form. In a reservation whose name is no address, the address
+	// address of the VIP in canonical form. In a reservation whose name is not an address, the address
 	// may be empty: the controller then chooses the address.
 	// +kubebuilder:validation:MaxLength=45
 	// +kubebuilder:validation:XValidation:rule="self == '' || self.matches('^((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])$') || self.matches('^((0|[1-9a-f][0-9a-f]{0,3})?:){2,7}(0|[1-9a-f][0-9a-f]{0,3})?$')",message="must be an IP address in canonical form (192.0.2.10, 2001:db8::10)"
@@ -69,7 +75,7 @@ type VIPSpec struct {
 	// +optional
 	Namespace string `json:"namespace,omitempty"`
 
-	// freedAt is the time at which the last Service gave the address back. The controller keeps the
+	// freedAt is the time at which the last Service released the address. The controller keeps the
 	// VIP for the reuseDelaySeconds of its pool, so that Services of the same namespace can get the
 	// address again. Then the controller deletes the VIP. No node holds the VIP in the meantime.
 	// +optional
@@ -82,7 +88,7 @@ type VIPSpec struct {
 	// +optional
 	Owners []Owner `json:"owners,omitempty"`
 
-	// announce lists the ways in which clients find the VIP, as in the pool.
+	// announce lists how the VIP is announced (LAN, BGP, or both), as in the pool.
 	// +kubebuilder:validation:MaxItems=2
 	// +listType=set
 	// +optional
@@ -102,7 +108,7 @@ type VIPSpec struct {
 	// +optional
 	BGPPeers []string `json:"bgpPeers,omitempty"`
 
-	// aggregate announces the network around the VIP instead of the single address, as in the pool.
+	// aggregate announces the prefix that contains the VIP instead of a host route, as in the pool.
 	// +optional
 	Aggregate *Aggregate `json:"aggregate,omitempty"`
 
@@ -124,7 +130,7 @@ type VIPSpec struct {
 	// +optional
 	Gateway GatewayAddress `json:"gateway,omitempty"`
 
-	// clusterNetworks get no egress and take no gateway, as in the pool.
+	// clusterNetworks are destinations for which egress and the gateway are not used, as in the pool.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	// +optional
@@ -145,7 +151,7 @@ type VIPSpec struct {
 	// +optional
 	UntrustedTenants bool `json:"untrustedTenants,omitempty"`
 
-	// frontends are the ports on which the VIP takes connections.
+	// frontends are the ports on which the VIP accepts connections.
 	// +listType=map
 	// +listMapKey=port
 	// +listMapKey=protocol
@@ -167,8 +173,8 @@ type Owner struct {
 	// ConfigMap, because the name identifies a ConfigMap.
 	// +optional
 	UID string `json:"uid,omitempty"`
-	// openPorts opens every port without a frontend, so that servers and port translations of the
-	// holder answer there. Only a ConfigMap that maps the address to no Service opens the ports.
+	// openPorts opens all ports that have no frontend, so that servers and host ports on the node that holds
+	// the VIP can use them. It is set only if a ConfigMap lists the address without a Service.
 	// +optional
 	OpenPorts bool `json:"openPorts,omitempty"`
 }
@@ -213,32 +219,31 @@ type VIPStatus struct {
 	// 9000/UDP").
 	// +optional
 	Unserved string `json:"unserved,omitempty"`
-	// forwardingProblems has the message of the condition Forwarded as values. Older speakers do not update the list.
+	// forwardingProblems lists the problems in the Forwarded condition in structured form. Older speakers do not update it.
 	// +listType=atomic
 	// +optional
 	ForwardingProblems []ForwardingProblem `json:"forwardingProblems,omitempty"`
-	// conditions of the VIP. Held: a node holds and announces the VIP. AddressConflict: a host
-	// outside the cluster uses the address (set after the first conflict). Served: every Service
-	// has a ready backend (set once a Service had none). Covered: a pool contains the address (set
-	// once no pool does). Mapped: the VIP serves everything that ConfigMaps map to the VIP. Bound:
-	// a reservation has its address. Forwarded: exists only while a port is not forwarded as its
-	// settings say.
+	// conditions of the VIP. Held is True while a node announces the VIP. AddressConflict is True while a host
+	// outside the cluster uses the address. Served is False while a Service has no ready backend. Covered is
+	// False if the address is no longer in any pool. These three appear only after the first such problem.
+	// Mapped is True if all ConfigMap entries for the address are served. Bound is True if a reservation has
+	// its address. Forwarded exists only while a port is not forwarded as configured.
 	// +listType=map
 	// +listMapKey=type
 	// +optional
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// ForwardingProblem says that a Service is not forwarded as its settings say.
+// ForwardingProblem says that a Service is not forwarded as configured.
 type ForwardingProblem struct {
 	// service as "namespace/name".
 	Service string `json:"service"`
-	// port is the first port of the Service with this problem, as in "80/TCP". It is empty if the problem concerns no port.
+	// port is the first port of the Service with this problem, as in "80/TCP". It is empty if the problem affects the whole Service.
 	// +optional
 	Port string `json:"port,omitempty"`
-	// reason names the effect, such as Masqueraded or NoRelay.
+	// reason is a short code for the problem, such as Masqueraded or NoRelay.
 	Reason string `json:"reason"`
-	// message has the effect, the cause and the remedy.
+	// message describes the problem, its cause and how to fix it.
 	Message string `json:"message"`
 }
 

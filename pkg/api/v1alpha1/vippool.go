@@ -9,7 +9,7 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +genclient:nonNamespaced
 // +k8s:deepcopy-gen:interfaces=k8s.io/apimachinery/pkg/runtime.Object
 // +kubebuilder:object:root=true
-// +kubebuilder:resource:scope=Cluster
+// +kubebuilder:resource:scope=Cluster,categories=fairlead
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name="IPv4",type=string,JSONPath=`.status.ipv4.capacity`,description="IPv4 addresses in the pool"
 // +kubebuilder:printcolumn:name="Used4",type=string,JSONPath=`.status.ipv4.allocated`,description="IPv4 addresses in use"
@@ -21,6 +21,9 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Addresses",type=string,JSONPath=`.spec.addresses`
+// +kubebuilder:printcolumn:name="Status",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`,description="AddressesAvailable, or why the pool cannot allocate addresses"
+// +kubebuilder:printcolumn:name="Warnings",type=string,JSONPath=`.status.conditions[?(@.type=="Remarks")].status`,description="True if the message of the Ready condition has warnings"
+// +kubebuilder:printcolumn:name="Problem",type=string,JSONPath=`.status.conditions[?(@.type=="Announceable")].reason`,description="Why no node can announce the VIPs of the pool"
 type VIPPool struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
@@ -35,9 +38,9 @@ type VIPPool struct {
 type VIPPoolSpec struct {
 	// addresses of the pool, of one family or both. An entry is a CIDR ("192.0.2.0/28",
 	// "2001:db8::/120"), an inclusive range ("192.0.2.10-192.0.2.20"), or a single address
-	// ("192.0.2.10"). Services can get every address of a CIDR, including the first and the last,
-	// but no address that belongs to a node, to a node's network (the network, broadcast and
-	// subnet-router anycast addresses), or to the networks of ClusterIPs and pods.
+	// ("192.0.2.10"). Every address of a CIDR can be allocated, including the first and the last. Fairlead
+	// skips the addresses of nodes, the network, broadcast and subnet-router anycast addresses of the nodes'
+	// subnets, and the ranges of ClusterIPs and pods. Without BGP, use free addresses from the nodes' subnet.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=256
 	// +listType=set
@@ -109,10 +112,10 @@ type VIPPoolSpec struct {
 	// +optional
 	Reclaim ReclaimPolicy `json:"reclaim,omitempty"`
 
-	// announce lists the ways in which clients find the VIPs of this pool. LAN: one node holds a VIP,
-	// and answers ARP and neighbour discovery. BGP: all nodes announce a route to the routers of the
-	// BGPPeers, and the routers spread the connections over the nodes. With both, a VIP answers in
-	// both ways, for a change from one to the other without an outage. If empty, LAN is used.
+	// announce lists how the VIPs of this pool are announced. With LAN (Layer 2), one node holds each VIP and
+	// answers ARP and NDP requests. With BGP, all nodes announce a route to the routers of the BGPPeers, and
+	// the routers spread connections over the nodes. List both to switch from one to the other without an
+	// outage. Defaults to LAN.
 	// +kubebuilder:validation:MaxItems=2
 	// +listType=set
 	// +optional
@@ -133,8 +136,8 @@ type VIPPoolSpec struct {
 	// +optional
 	BGPPeers []string `json:"bgpPeers,omitempty"`
 
-	// aggregate announces networks instead of single addresses. A VIP keeps a route of its own if
-	// its network has addresses outside spec.addresses, or addresses of a network of the nodes.
+	// aggregate announces larger prefixes instead of host routes. A VIP is still announced as a host route if
+	// its prefix includes addresses outside spec.addresses, or overlaps a subnet of the nodes.
 	// +optional
 	Aggregate *Aggregate `json:"aggregate,omitempty"`
 
@@ -152,7 +155,7 @@ type VIPPoolSpec struct {
 
 	// interfaces of a node on which VIPs of this pool can be bound. The speaker uses the first
 	// interface in the list that the node has. If empty, the speaker uses the interface with an
-	// address in the same network as the VIP.
+	// address in the same subnet as the VIP.
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MinLength=1
 	// +kubebuilder:validation:items:MaxLength=15
@@ -160,9 +163,9 @@ type VIPPoolSpec struct {
 	// +optional
 	Interfaces []string `json:"interfaces,omitempty"`
 
-	// gateways has the router of this pool's network, one for each address family. Packets with a VIP as source
-	// leave through this router instead of the node's routes, unless their destination is on the router's link
-	// or in the cluster. A node without an address in the router's network needs interfaces, too.
+	// gateways lists the router of this pool's subnet, at most one for each IP family. Packets from a VIP are sent
+	// through this router instead of the node's own routes, unless their destination is on the router's link or in
+	// the cluster. If the nodes have no address in the router's subnet, also set interfaces.
 	// +kubebuilder:validation:MaxItems=2
 	// +kubebuilder:validation:XValidation:rule="size(self) < 2 || self[0].contains(':') != self[1].contains(':')",message="must have at most one IPv4 and one IPv6 gateway: use a second pool for another gateway"
 	// +listType=atomic
@@ -170,12 +173,12 @@ type VIPPoolSpec struct {
 	Gateways []GatewayAddress `json:"gateways,omitempty"`
 
 	// allowEgress lets a Service use its VIP as the source IP of its pods' connections to hosts outside the
-	// cluster, with the annotation fairlead.dev/egress. Firewalls that admit the VIP then admit these pods.
+	// cluster, with the annotation fairlead.dev/egress. Firewalls that allow the VIP then also allow these pods.
 	// +optional
 	AllowEgress bool `json:"allowEgress,omitempty"`
 
-	// clusterNetworks are networks of the cluster that no Node lists, such as pod networks that a router carries.
-	// Connections to them get no egress, and packets to them take no gateway. A node uses those of all its VIPs.
+	// clusterNetworks lists CIDRs inside the cluster that no Node object lists, such as routed pod networks.
+	// Egress and gateways are not used for these destinations. A node applies the lists of all its VIPs.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	// +optional
@@ -185,9 +188,9 @@ type VIPPoolSpec struct {
 	// +optional
 	NodeSelector *metav1.LabelSelector `json:"nodeSelector,omitempty"`
 
-	// preferredNodes make some candidates preferred holders of the VIPs of this pool. A VIP goes to
-	// a candidate with the highest sum of matching weights. A VIP stays with its present holder
-	// while the holder can keep the VIP, unless an administrator rebalances the VIPs.
+	// preferredNodes lists the nodes that should hold the VIPs of this pool. A VIP goes to the eligible node
+	// with the highest sum of matching weights. It does not move back to a preferred node by itself. To move
+	// it, use kubectl fairlead rebalance.
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
 	// +optional
@@ -200,34 +203,34 @@ type VIPPoolSpec struct {
 	// +optional
 	Scheduler Scheduler `json:"scheduler,omitempty"`
 
-	// backends that take the connections to VIPs of this pool. If empty, the pods of the Services
-	// take the connections.
+	// backends selects the servers that receive the connections to VIPs of this pool. Defaults to the pods of
+	// each Service.
 	// +kubebuilder:validation:XValidation:rule="!has(self.addresses) || self.addresses.all(a, a.matches('^(((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])|[0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8})$'))",message="each entry of addresses must be an IP address (192.0.2.20, 2001:db8::20)"
 	// +optional
 	Backends *Backends `json:"backends,omitempty"`
 
-	// forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
+	// forwarding selects how packets are sent to the backends. If empty, Masquerade is used,
 	// and Transparent for pods of a pool with BGP in announce and the scheduler mh.
 	// With Transparent, Direct and Tunnel the backends see the client's address, the client gets the answer
 	// directly, not through the holder of the VIP, and most connections continue when the VIP moves.
 	// Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
 	// Static, and pods on the host network) and that listen on the port of the Service. For other
 	// backends the speaker uses Masquerade, and an event of the VIP states the reason.
-	// With ServiceProxy, Fairlead only announces the VIP, and kube-proxy or its replacement balances.
+	// With ServiceProxy, Fairlead only announces the VIP, and kube-proxy or its replacement forwards the traffic.
 	// +optional
 	Forwarding Forwarding `json:"forwarding,omitempty"`
 
 	// allowServiceProxy lets a Service choose ServiceProxy with the annotation
-	// fairlead.dev/forwarding. The service proxy then takes the connections of all pods to the
+	// fairlead.dev/forwarding. The service proxy then intercepts the connections of all pods to the
 	// Service's address, even if another host has that address. A pool whose own forwarding is
 	// ServiceProxy needs no such permission.
 	// +optional
 	AllowServiceProxy bool `json:"allowServiceProxy,omitempty"`
 
-	// internalTraffic says who balances the connections from pods and nodes to VIPs of this pool. With
-	// ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so egress policies
-	// see the backend pods. Fairlead still balances the clients outside the cluster. The Service's
-	// condition says if that cannot apply. If empty, LoadBalancer is used: Fairlead balances all clients.
+	// internalTraffic selects what forwards connections from pods and nodes to VIPs of this pool. With
+	// ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so egress policies see
+	// the backend pods, and Fairlead still forwards external clients. The Service's condition reports when this
+	// is not possible. Defaults to LoadBalancer, with which Fairlead forwards all clients.
 	// +optional
 	InternalTraffic InternalTraffic `json:"internalTraffic,omitempty"`
 
@@ -249,8 +252,8 @@ type VIPPoolSpec struct {
 	// +optional
 	ServiceBackends []BackendKind `json:"serviceBackends,omitempty"`
 
-	// healthCheck of the backends. If empty, a backend leaves when it is not ready, when its node is
-	// dead, or when outlier detection ejects it.
+	// healthCheck of the backends. If empty, a backend is taken out only when it is not ready, when its node
+	// is down, or when outlier detection ejects it.
 	// +kubebuilder:validation:XValidation:rule="!has(self.expectedCodes) || self.expectedCodes.all(c, size(c) == 3 || c.substring(0, 3) <= c.substring(4, 7))",message="a range of expectedCodes must not end before it begins: write it as 200-399"
 	// +kubebuilder:validation:XValidation:rule="!has(self.lastResort) || self.lastResort.all(a, a.matches('^(((25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])[.]){3}(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])|[[][0-9A-Fa-f.]*(:[0-9A-Fa-f.]*){2,8}[]]):') && int(a.substring(a.lastIndexOf(':') + 1)) < 65536)",message="each entry of lastResort must be an IP address with a port (192.0.2.80:8080, [2001:db8::80]:8080)"
 	// +kubebuilder:validation:XValidation:rule="!has(self.lastResort) || self.lastResort.all(a, !a.matches('^((0|127|169[.]254|22[4-9]|23[0-9])[.]|255[.]255[.]255[.]255:|[[]([0:]*1?[]]|[0:]*:[Ff]{4}:|[Ff][Ff]..:|[Ff][Ee][89ABab].:))'))",message="lastResort must not name loopback, link-local, multicast or unspecified addresses: use the address of a server"
@@ -294,7 +297,7 @@ type VIPPoolSpec struct {
 	// +optional
 	MaxAddressesPerNamespace int32 `json:"maxAddressesPerNamespace,omitempty"`
 
-	// untrustedTenants is the switch for a pool whose Services belong to tenants who do not trust
+	// untrustedTenants hardens a pool whose Services belong to tenants who do not trust
 	// each other. The backends of a VIP then come only from EndpointSlices that Kubernetes wrote
 	// for the selector of the Service.
 	// +optional

@@ -4,14 +4,16 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 // VIPPoolStatus reports how many addresses of the pool are in use.
 type VIPPoolStatus struct {
+	// ipv4 counts the IPv4 addresses of the pool.
 	// +optional
 	IPv4 *FamilyUsage `json:"ipv4,omitempty"`
 	// ipv6 has the same counts as ipv4, for IPv6.
 	// +optional
 	IPv6 *FamilyUsage `json:"ipv6,omitempty"`
-	// conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains
-	// some of the same addresses. Exhausted: all addresses of a family are in use.
-	// Remarks: the message of Ready names a full family, excluded addresses or a setting without effect.
+	// conditions of the pool. Ready is True if the pool is valid, even when it is full. Overlap is True if an
+	// older pool contains some of the same addresses. Exhausted is True if all addresses of an IP family are in
+	// use. Remarks is True if the message of Ready has warnings, such as a setting without effect. Announceable
+	// exists only while no node can announce any VIP of the pool, and is then False.
 	// +listType=map
 	// +listMapKey=type
 	// +optional
@@ -35,6 +37,8 @@ const (
 	PoolOverlap   = "Overlap"
 	PoolExhausted = "Exhausted"
 	PoolRemarks   = "Remarks"
+	// PoolAnnounceable has the reason of a VIP's condition Held.
+	PoolAnnounceable = "Announceable"
 )
 
 // Reasons of the conditions of a VIPPool.

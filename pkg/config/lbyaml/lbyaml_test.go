@@ -110,10 +110,11 @@ vips:
 			path + "proxyProtocol: PROXY protocol v1 requires TCP, but this frontend uses UDP. Remove the field",
 		}},
 		{"a header with direct return", frontend("forwarding: Direct, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
-			path + "proxyProtocol: the relay's connections are masqueraded, and the header names the client. To fix this, remove proxyProtocol or forwarding",
+			path + "proxyProtocol: connections with the PROXY protocol are always masqueraded, and the header carries the client IP. To fix this, remove proxyProtocol or forwarding",
 		}},
 		{"a header with affinity", frontend("scheduler: sh, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
-			path + "proxyProtocol: behind the relay for the PROXY protocol IPVS sees only one client. To fix this, remove affinitySeconds, and use another scheduler than sh",
+			path + "proxyProtocol: with the PROXY protocol, IPVS sees the relay as the only client. To fix this, remove affinitySeconds, " +
+				"and use a scheduler other than sh",
 		}},
 		{"backends of a cluster", frontend("backends: {kind: Pods}"), []string{
 			path + `backends.kind: "Pods" is not supported. Use one of Static, Nodes`,
@@ -222,11 +223,11 @@ func TestHostFileChecksGatewaysAndPortRanges(t *testing.T) {
 		"gateway: 192.0.2.254/24, " + frontends("endPort: 200, "+servers): "",
 		"gateway: '2001:db8::1'":                                              "gateway: 2001:db8::1 cannot be the gateway for 192.0.2.100",
 		"gateway: 192.0.2.100":                                                "gateway: 192.0.2.100 cannot be the gateway",
-		"gateway: router":                                                     `gateway: "router" is not the address of a router`,
+		"gateway: router":                                                     `gateway: "router" is not a valid router address`,
 		frontends("endPort: 99, " + servers):                                  "endPort: 99 is lower than port 100",
-		frontends("endPort: 200, backends: {kind: Nodes}"):                    "Nodes would open the servers of the hosts",
+		frontends("endPort: 200, backends: {kind: Nodes}"):                    "Nodes would expose every server that runs on the hosts",
 		frontends("endPort: 200, healthCheck: {}, " + servers):                "a port range needs its own port",
-		frontends("endPort: 200, proxyProtocol: v2, " + servers):              "takes no port ranges. To fix this, remove proxyProtocol or endPort",
+		frontends("endPort: 200, proxyProtocol: v2, " + servers):              "does not work with port ranges. To fix this, remove proxyProtocol or endPort",
 		frontends("endPort: 200, " + servers + "}, {port: 150, " + servers):   "150/TCP overlaps 100-200/TCP",
 		frontends("endPort: 200, backends: {addresses: [10.0.0.1], port: 1}"): "backend port 1 cannot be used with a port range",
 	} {

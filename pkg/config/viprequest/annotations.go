@@ -124,7 +124,7 @@ func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
 			case found.value == "":
 				found = v
 			case !hasAll(found.value, v.value):
-				f.addNotice(v, "has no effect", found.field+" takes precedence; remove one of the two")
+				f.addNotice(v, "has no effect", found.field+" takes precedence. Remove one of the two")
 			}
 		}
 		return found
@@ -167,7 +167,7 @@ func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha
 		if f.shareNamespaces.value != "" {
 			return nil, &Error{f.shareNamespaces.field, f.shareNamespaces.value, "has no effect",
 				"add annotation " + AnnotationShareKey +
-					" with a key that the Services have in common"}
+					", with the same key on all Services that share the address"}
 		}
 		return nil, nil
 	}
@@ -221,10 +221,9 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 	case a.Overlaps(&b):
 		return other + " already uses port " + PortString(a)
 	case b.Share == nil:
-		return other + " does not share the address: it has no annotation " + AnnotationShareKey
+		return other + " does not share the address, because it has no annotation " + AnnotationShareKey
 	case hidden:
-		return other + " uses the address and does not share it with this namespace: both " +
-			"Services need annotation " + AnnotationShareNamespaces
+		return other + " uses the address and does not share it with this namespace. Both Services need the annotation " + AnnotationShareNamespaces
 	case a.Share == nil:
 		return "sharing the address with " + other + " requires annotation " + AnnotationShareKey +
 			" \"" + b.Share.Key + "\""
@@ -232,7 +231,7 @@ func Disagreement(a, b v1alpha1.Frontend) string {
 		return other + " shares the address with the key \"" + b.Share.Key + "\", not \"" +
 			a.Share.Key + "\""
 	case a.Service.Namespace != b.Service.Namespace && !allows(a.Share, b.Service.Namespace):
-		return other + " is in another namespace: both Services need annotation " +
+		return other + " is in another namespace. Both Services need the annotation " +
 			AnnotationShareNamespaces
 	case a.Share.Backends != b.Share.Backends:
 		return describeLocalSharing(a.Share, b.Share, other)
@@ -247,6 +246,6 @@ func describeLocalSharing(a, b *v1alpha1.Share, other string) string {
 		difference = "policy"
 	}
 	return "with externalTrafficPolicy Local, only Services with the same selector and policy can share an address, and " +
-		other + " has another " + difference + ": give both the policy Cluster, and keep the clients' addresses " +
-		"with annotation " + AnnotationForwarding + "=Transparent"
+		other + " has a different " + difference + ". Set externalTrafficPolicy to Cluster on both. To preserve client IPs, set the " +
+		"annotation " + AnnotationForwarding + "=Transparent"
 }

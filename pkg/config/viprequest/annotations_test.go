@@ -108,7 +108,7 @@ func TestDisagreementExplainsWhyServicesCannotShare(t *testing.T) {
 		{"only the second Service shares", frontend("a", 80, nil), frontend("a", 81, key("k")),
 			`requires annotation fairlead.dev/share-key "k"`},
 		{"two namespaces, one Service allows sharing", frontend("a", 80, key("k", "*")),
-			frontend("b", 81, key("k")), "both Services need annotation"},
+			frontend("b", 81, key("k")), "Both Services need the annotation"},
 		{"two namespaces, both Services allow sharing", frontend("a", 80, key("k", "*")),
 			frontend("b", 81, key("k", "c", "a")), ""},
 		{"traffic policies Local and Cluster",

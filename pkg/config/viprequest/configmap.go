@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Mapping is the set of Services that a ConfigMap maps to one address.
@@ -69,12 +70,11 @@ type LineError struct {
 }
 
 func (e *LineError) Error() string {
-	return fmt.Sprintf("key %q: %q %s: %s", e.Key, e.Line, e.Problem, e.Remedy)
+	return fmt.Sprintf("key %q: %q %s", e.Key, e.Line, reason.Continued(e.Problem+". "+e.Remedy))
 }
 
 // lineForm is the remedy for an invalid line.
-const lineForm = "write namespace/service, optionally followed by :NAT, :DR, :TUN or :PROXY, " +
-	"and one Service per line"
+const lineForm = "use namespace/service, optionally followed by :NAT, :DR, :TUN or :PROXY, with one Service per line"
 
 // FromConfigMap reads the data of a ConfigMap in the format of kube-keepalived-vip. The keys are
 // addresses. The values list Services, separated by newlines or commas. An empty value binds the
@@ -104,7 +104,7 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 			errs = append(errs, readLine(found, key, keyAddr, keyErr, line))
 		}
 		if keyErr != nil && strings.TrimSpace(data[key]) == "" {
-			errs = append(errs, &LineError{key, "", "names no address", keyErr.Error(), unplaced(key, "")})
+			errs = append(errs, &LineError{key, "", "has no IP address as its key", keyErr.Error(), unplaced(key, "")})
 		}
 	}
 	out := make([]Mapping, 0, len(found))
@@ -149,7 +149,7 @@ func readLine(
 	if keyErr != nil {
 		return &LineError{key, line, "has no address, and its key is not an address",
 			keyErr.Error() +
-				"; or write the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, rest)}
+				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, rest)}
 	}
 	m := mappingOf(found, addr, key)
 	if rest == "" {
@@ -184,8 +184,8 @@ func unplaced(key, rest string) *Mapping {
 func parseAddress(text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(strings.ReplaceAll(text, "-", ":"))
 	if err != nil || addr.Zone() != "" || addr.Is4In6() {
-		return netip.Addr{}, errors.New("write an IPv4 address (192.0.2.10), or an IPv6 address " +
-			"with - instead of : (2001-0db8-0000-0000-0000-0000-0000-0010)")
+		return netip.Addr{}, errors.New("use an IPv4 address (192.0.2.10), or an IPv6 address with dashes instead of colons " +
+			"(2001-0db8-0000-0000-0000-0000-0000-0010)")
 	}
 	return addr, nil
 }
@@ -195,7 +195,7 @@ func parseTarget(key, line, text string) (Target, error) {
 	namespace, name, ok := strings.Cut(strings.TrimSpace(text), "/")
 	if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
 		len(validation.IsDNS1123Label(name)) > 0 {
-		return Target{}, &LineError{key, line, "names no Service", lineForm, nil}
+		return Target{}, &LineError{key, line, "is not a valid Service name", lineForm, nil}
 	}
 	t := Target{Key: key, Service: types.NamespacedName{Namespace: namespace, Name: name},
 		Method: Method(strings.ToUpper(strings.TrimSpace(method)))}
@@ -203,7 +203,7 @@ func parseTarget(key, line, text string) (Target, error) {
 	case MethodDefault, MethodNAT, MethodDR, MethodTUN, MethodPROXY:
 		return t, nil
 	}
-	return Target{}, &LineError{key, line, fmt.Sprintf("has the forwarding method %q", method),
+	return Target{}, &LineError{key, line, fmt.Sprintf("has the unknown forwarding method %q", method),
 		lineForm, nil}
 }
 

@@ -85,9 +85,9 @@ func TestInvalidLineDoesNotAffectOtherLines(t *testing.T) {
 			t.Errorf("%v names no key or remedy", e)
 		}
 	}
-	for _, part := range []string{`key "10.4.0.50": "nonsense" names no Service: write namespace/service`, `forwarding method "GRE"`,
+	for _, part := range []string{`key "10.4.0.50": "nonsense" is not a valid Service name`, `forwarding method "GRE"`,
 		`key "10.4.0.500": "a/b" has no address`, `key "web"`, `key "empty"`,
-		"write an IPv4 address"} {
+		"an IPv4 address"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%v does not say %q", err, part)
 		}

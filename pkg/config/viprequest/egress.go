@@ -25,7 +25,7 @@ func (r Rules) parseEgress(svc *corev1.Service) (destinations []netip.Prefix, no
 	if text == "" && r.Foreign {
 		destinations, refusal := parseKubeVIPEgress(svc)
 		if refusal != nil {
-			notices = []string{"the Service has no egress, because " + refusal.Error()}
+			notices = []string{"egress is not enabled for the Service, because " + refusal.Error()}
 		}
 		return destinations, notices, nil
 	}
@@ -43,7 +43,7 @@ func parseKubeVIPEgress(svc *corev1.Service) ([]netip.Prefix, error) {
 		return nil, nil
 	}
 	if ports := annotation(svc, kubeVIPEgressPorts); ports != "" {
-		return nil, &Error{"annotation " + kubeVIPEgressPorts, ports, "has no equivalent",
+		return nil, &Error{"annotation " + kubeVIPEgressPorts, ports, "has no equivalent in Fairlead",
 			"list the destinations in annotation " + AnnotationEgress + ", or set it to true"}
 	}
 	allowed, err := parseNetworks(svc, kubeVIPEgressAllowed)
@@ -63,7 +63,7 @@ func parseKubeVIPEgress(svc *corev1.Service) ([]netip.Prefix, error) {
 	}
 	if len(rest) > maxDestinations {
 		return nil, &Error{"annotation " + kubeVIPEgressDenied, annotation(svc, kubeVIPEgressDenied),
-			fmt.Sprintf("leaves more than %d networks", maxDestinations), "list the destinations in annotation " + AnnotationEgress}
+			fmt.Sprintf("results in more than %d CIDRs", maxDestinations), "list the destinations in annotation " + AnnotationEgress}
 	}
 	return rest, nil
 }
@@ -77,14 +77,14 @@ func parseNetworks(svc *corev1.Service, name string) (networks []netip.Prefix, e
 			network, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil || network.Addr().Is4In6() {
-			return nil, &Error{"annotation " + name, text, fmt.Sprintf("contains %.50q, which is no network", item),
-				"write networks such as 198.51.100.0/24,2001:db8:1::/48, or " + AnnotationEgress + `: "true" for all destinations`}
+			return nil, &Error{"annotation " + name, text, fmt.Sprintf("contains %.50q, which is not a CIDR", item),
+				"use CIDRs such as 198.51.100.0/24,2001:db8:1::/48, or " + AnnotationEgress + `: "true" for all destinations`}
 		}
 		networks = append(networks, network.Masked())
 	}
 	if len(networks) > maxDestinations {
-		return nil, &Error{"annotation " + name, text, fmt.Sprintf("has %d networks", len(networks)),
-			fmt.Sprintf("write at most %d", maxDestinations)}
+		return nil, &Error{"annotation " + name, text, fmt.Sprintf("has %d CIDRs", len(networks)),
+			fmt.Sprintf("use at most %d", maxDestinations)}
 	}
 	return networks, nil
 }
@@ -124,6 +124,6 @@ func (r *Request) CheckEgressFamily() error {
 	if len(r.egress) == 0 || slices.ContainsFunc(r.Families, applies) {
 		return nil
 	}
-	return fmt.Errorf("egress to %s has no effect, because the Service has only %s: correct annotation %s, "+
-		"or add the other family to spec.ipFamilies", r.egress[0], r.Families[0], AnnotationEgress)
+	return fmt.Errorf("egress to %s has no effect, because the Service has only %s addresses. "+
+		"Correct the annotation %s, or add the other IP family to spec.ipFamilies", r.egress[0], r.Families[0], AnnotationEgress)
 }

@@ -22,7 +22,7 @@ func TestEgressAnnotationsGiveDestinations(t *testing.T) {
 			want:        "10.0.0.0/10 10.128.0.0/9",
 		},
 		{annotations: map[string]string{kubeVIPEgress: "true", kubeVIPEgressPorts: "udp:5060"}, notice: "has no equivalent"},
-		{annotations: map[string]string{kubeVIPEgress: "true", kubeVIPEgressDenied: "lan"}, notice: `"lan", which is no network`},
+		{annotations: map[string]string{kubeVIPEgress: "true", kubeVIPEgressDenied: "lan"}, notice: `"lan", which is not a CIDR`},
 	} {
 		svc := service(dual(corev1.IPFamilyPolicyRequireDualStack))
 		svc.Annotations = tc.annotations
@@ -43,7 +43,7 @@ func TestEgressAnnotationsGiveDestinations(t *testing.T) {
 func TestInvalidEgressIsRefusedWithARemedy(t *testing.T) {
 	for _, text := range []string{"always", "10.0.0.0/33", "::ffff:10.0.0.1", strings.Repeat("10.0.0.1,", 257)} {
 		_, err := Rules{}.Request(service(annotate(AnnotationEgress, text)))
-		if err == nil || !strings.Contains(err.Error(), AnnotationEgress) || !strings.Contains(err.Error(), "write ") {
+		if err == nil || !strings.Contains(err.Error(), AnnotationEgress) || !strings.Contains(err.Error(), ". Use ") {
 			t.Errorf("%.30q gives error %v, want the annotation's name and a remedy", text, err)
 		}
 	}

@@ -50,7 +50,7 @@ func sourceRanges(svc *corev1.Service) (ranges []netip.Prefix, err error) {
 		prefix, err := netip.ParsePrefix(strings.TrimSpace(value))
 		if err != nil || prefix.Addr().Is4In6() {
 			errs = append(errs, &Error{"spec.loadBalancerSourceRanges", value, "is not a CIDR",
-				"write networks such as 198.51.100.0/24 or 2001:db8:1::/48"})
+				"use CIDRs such as 198.51.100.0/24 or 2001:db8:1::/48"})
 			continue
 		}
 		ranges = append(ranges, prefix.Masked())
@@ -84,8 +84,8 @@ func DescribeClosed(frontends []v1alpha1.Frontend, family corev1.IPFamily) strin
 		frontends[0].SourceRanges[0] != unmatchableRange(family) {
 		return ""
 	}
-	return fmt.Sprintf("no %s client may connect, because spec.loadBalancerSourceRanges has no %s "+
-		"network: add the networks of these clients, or %s for everybody", family, family,
+	return fmt.Sprintf("all %s clients are blocked, because spec.loadBalancerSourceRanges has no %s range. "+
+		"Add the clients' ranges, or %s to allow all", family, family,
 		everyClient(family))
 }
 

@@ -57,17 +57,17 @@ func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
 		return nil, &Error{"annotation " + AnnotationHealthCheck, text, problem, remedy}
 	}
 	if yamlReference.MatchString(text) {
-		return fail("has a YAML anchor (&) or alias (*)", "replace each alias by its value")
+		return fail("has a YAML anchor (&) or alias (*)", "replace each alias with its value")
 	}
 	fields := map[string]json.RawMessage{}
 	if err := yaml.UnmarshalStrict([]byte(text), &fields); err != nil {
-		return fail("is not a health check ("+err.Error()+")",
+		return fail("is not a valid health check ("+err.Error()+")",
 			"use the form {type: HTTP, path: /healthz}")
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		switch {
 		case slices.Contains(poolCheckFields, name):
-			return fail("has the field "+name+", which only a pool may set",
+			return fail("has the field "+name+", which can only be set in a VIPPool",
 				"remove the field, or ask the administrator of the VIPPool to set "+
 					"spec.healthCheck."+name)
 		case !slices.Contains(serviceCheckFields, name):
@@ -77,13 +77,12 @@ func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
 	}
 	var check serviceCheck
 	if err := yaml.UnmarshalStrict([]byte(text), &check); err != nil {
-		return fail("is not a health check ("+err.Error()+")",
+		return fail("is not a valid health check ("+err.Error()+")",
 			"use the form {type: HTTP, path: /healthz, intervalSeconds: 10}")
 	}
 	if _, isSet := fields["intervalSeconds"]; isSet && check.IntervalSeconds < minCheckInterval {
-		return fail(fmt.Sprintf("has intervalSeconds %d", check.IntervalSeconds),
-			fmt.Sprintf("write %d or more, or ask the administrator of the VIPPool to set "+
-				"spec.healthCheck.intervalSeconds", minCheckInterval))
+		return fail(fmt.Sprintf("has intervalSeconds %d, which is too short", check.IntervalSeconds),
+			fmt.Sprintf("use %d or more, or ask the administrator of the VIPPool to set spec.healthCheck.intervalSeconds", minCheckInterval))
 	}
 	return &v1alpha1.HealthCheck{
 		Type: check.Type, Path: check.Path, Host: check.Host, ExpectedCodes: check.ExpectedCodes,

@@ -98,28 +98,27 @@ func checkSize(svc *corev1.Service) error {
 			continue
 		}
 		if len(value) > maxAnnotation {
-			return &Error{"annotation " + name, value, fmt.Sprintf("has %d bytes", len(value)),
-				fmt.Sprintf("write at most %d", maxAnnotation)}
+			return &Error{"annotation " + name, value, fmt.Sprintf("is too long (%d bytes)", len(value)),
+				fmt.Sprintf("shorten it to at most %d bytes", maxAnnotation)}
 		}
 		text += len(value)
 		repeated += len(value)
 	}
 	if text > maxText {
-		return fmt.Errorf("metadata.labels, spec.selector and the annotations for Fairlead have %d "+
-			"bytes together: write at most %d", text, maxText)
+		return fmt.Errorf("metadata.labels, spec.selector and the Fairlead annotations total %d bytes. Shorten them to at most %d bytes",
+			text, maxText)
 	}
 	ports := len(svc.Spec.Ports)
 	ranges := len(svc.Spec.LoadBalancerSourceRanges)
 	if ports*ranges > maxRangesOfPorts {
 		return &Error{"spec.loadBalancerSourceRanges", strconv.Itoa(ranges) + " ranges",
 			fmt.Sprintf("are too many for %d ports", ports),
-			fmt.Sprintf("use fewer ranges or fewer ports, or divide the ports among several "+
-				"Services (at most %d ports times ranges)", maxRangesOfPorts)}
+			fmt.Sprintf("use fewer ranges or ports, or split the ports across several Services. "+
+				"The number of ports times the number of ranges must not exceed %d", maxRangesOfPorts)}
 	}
 	if size := ports * repeated; size > maxVIPSize {
-		return fmt.Errorf("spec.ports: %d ports with the annotations for Fairlead take %d bytes, and "+
-			"a VIP has room for %d: write shorter annotations, or divide the ports among several "+
-			"Services", ports, size, maxVIPSize)
+		return fmt.Errorf("the %d ports in spec.ports need %d bytes together with the Fairlead annotations, but a VIP object can hold only "+
+			"%d. Shorten the annotations, or split the ports across several Services", ports, size, maxVIPSize)
 	}
 	return nil
 }

@@ -33,25 +33,25 @@ func TestHostileServicesTakeLittleMemory(t *testing.T) {
 		want string // empty if the Service is valid
 	}{
 		"35 kB of YAML that expand to 100 MB": {service(annotate(AnnotationHealthCheck, bomb)),
-			"has 35024 bytes: write at most 4096"},
+			"(35024 bytes). Shorten it to at most 4096"},
 		"4 kB of YAML that expand to 1 MB": {service(annotate(AnnotationHealthCheck,
 			"host: &a "+strings.Repeat("x", 2_000)+"\nx: ["+strings.Repeat("*a,", 600)+"]")),
 			"has a YAML anchor"},
 		"namespaces for thousands of ports": {service(ports(20_000),
 			annotate(AnnotationShareKey, "k"),
 			annotate(AnnotationShareNamespaces, strings.Repeat("a,", 100_000))),
-			"write at most 4096"},
+			"at most 4096"},
 		"ranges for thousands of ports": {service(ports(5_000), ranges),
-			`"20000 ranges" are too many for 5000 ports: use fewer`},
+			`"20000 ranges" are too many for 5000 ports`},
 		"a check for thousands of ports": {service(ports(20_000), annotate(AnnotationHealthCheck,
 			"{type: HTTP, host: "+strings.Repeat("x", 4_000)+"}")),
-			"20000 ports with the annotations for Fairlead take 86"},
+			"20000 ports in spec.ports need 86"},
 		"a selector of 8,000 labels": {service(ports(100), annotate(AnnotationShareKey, "k"), func(svc *corev1.Service) {
 			svc.Spec.ExternalTrafficPolicy, svc.Spec.Selector = corev1.ServiceExternalTrafficPolicyLocal, map[string]string{}
 			for i := range 8_000 {
 				svc.Spec.Selector[fmt.Sprintf("label-%d", i)] = strings.Repeat("x", 63)
 			}
-		}), "have 582891 bytes together: write at most 32768"},
+		}), "total 582891 bytes. Shorten them to at most 32768"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var before, after runtime.MemStats

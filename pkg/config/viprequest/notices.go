@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // maxNotices limits the annotations without effect that a condition names, so that it has room for
@@ -57,7 +58,8 @@ func (r Rules) MappedNotices(svc *corev1.Service) []string {
 	notices := r.notices(svc, true)
 	for _, name := range []string{AnnotationPortRanges, AnnotationEgress, kubeVIPEgress} {
 		if annotation(svc, name) != "" && (r.Foreign || name != kubeVIPEgress) {
-			notices = append(notices, "annotation "+name+" has no effect at an address of a ConfigMap: give the Service type LoadBalancer")
+			notices = append(notices, "annotation "+name+" has no effect on an address that a ConfigMap maps. "+
+				"Change the Service's type to LoadBalancer")
 		}
 	}
 	return notices
@@ -67,19 +69,19 @@ func (r Rules) notices(svc *corev1.Service, foreign bool) (out []string) {
 	for _, name := range slices.Sorted(maps.Keys(svc.Annotations)) {
 		remedy := remedyFor(name)
 		if !r.Foreign && slices.Contains(foreignKeys, name) {
-			remedy = "the controller runs with --foreign-annotations=false; use " + ownKeyFor(name)
+			remedy = "the controller runs with --foreign-annotations=false. Use " + ownKeyFor(name)
 		}
 		if remedy != "" && (foreign || isOwn(name)) {
-			out = append(out, fmt.Sprintf("annotation %s has no effect: %s", name, remedy))
+			out = append(out, reason.Continued(fmt.Sprintf("annotation %s has no effect. %s", name, remedy)))
 		}
 	}
 	for _, name := range ownKeys {
 		if _, isLabel := svc.Labels[name]; isLabel && annotation(svc, name) == "" {
-			out = append(out, fmt.Sprintf("label %s has no effect: make it an annotation", name))
+			out = append(out, fmt.Sprintf("label %s has no effect. Set it as an annotation instead", name))
 		}
 	}
 	if len(out) > maxNotices {
-		out = append(out[:maxNotices], "more annotations have no effect")
+		out = append(out[:maxNotices], "further annotations also have no effect")
 	}
 	return out
 }
@@ -112,7 +114,7 @@ func remedyFor(name string) string {
 	case counterpart != "":
 		return "use " + counterpart
 	}
-	return "it is for another load balancer; remove it, unless another program needs it"
+	return "it belongs to another load balancer. Remove it, unless another program needs it"
 }
 
 // isOwn reports whether an annotation is meant for Fairlead: its domain is nearly Fairlead's, or it

@@ -28,28 +28,28 @@ func says(text, part string) bool {
 }
 
 func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
-	const foreign = "it is for another load balancer"
+	const foreign = "It belongs to another load balancer"
 	for name, remedy := range map[string]string{
-		"fairlead.dev/fowarding":             "did you mean fairlead.dev/forwarding?",
-		"fairlead.dev/Pool":                  "did you mean fairlead.dev/pool?",
-		"fairlead.dev/loadBalancerIPs":       "did you mean fairlead.dev/addresses?",
-		"fairlead.dev/colour":                "use one of fairlead.dev/addresses, fairlead.dev/pool",
-		"fairlaed.dev/pool":                  "did you mean fairlead.dev/pool?",
-		"fairlead.io/address":                "did you mean fairlead.dev/addresses?",
-		"fairlead/scheduler":                 "did you mean fairlead.dev/scheduler?",
-		"fairlead.dev.pool":                  "did you mean fairlead.dev/pool?",
-		"metallb.io/loadbalancerIPs":         "did you mean metallb.io/loadBalancerIPs?",
-		"metalb.io/address-pool":             "did you mean metallb.io/address-pool?",
-		"purelb.io/service-group":            "use fairlead.dev/pool",
-		"projectcalico.org/loadBalancerIPs":  "use fairlead.dev/addresses",
+		"fairlead.dev/fowarding":             "Did you mean fairlead.dev/forwarding?",
+		"fairlead.dev/Pool":                  "Did you mean fairlead.dev/pool?",
+		"fairlead.dev/loadBalancerIPs":       "Did you mean fairlead.dev/addresses?",
+		"fairlead.dev/colour":                "Use one of fairlead.dev/addresses, fairlead.dev/pool",
+		"fairlaed.dev/pool":                  "Did you mean fairlead.dev/pool?",
+		"fairlead.io/address":                "Did you mean fairlead.dev/addresses?",
+		"fairlead/scheduler":                 "Did you mean fairlead.dev/scheduler?",
+		"fairlead.dev.pool":                  "Did you mean fairlead.dev/pool?",
+		"metallb.io/loadbalancerIPs":         "Did you mean metallb.io/loadBalancerIPs?",
+		"metalb.io/address-pool":             "Did you mean metallb.io/address-pool?",
+		"purelb.io/service-group":            "Use fairlead.dev/pool",
+		"projectcalico.org/loadBalancerIPs":  "Use fairlead.dev/addresses",
 		"metallb.io/of-a-later-release":      foreign,
 		"service.cilium.io/node":             foreign,
 		"io.cilium/global-service":           foreign,
 		"kube-vip.io/forwardUPNP":            foreign,
-		"eip.openelb.kubesphere.io/v1alpha2": "use fairlead.dev/pool",
+		"eip.openelb.kubesphere.io/v1alpha2": "Use fairlead.dev/pool",
 		"loxilb.io/lbmode":                   foreign,
 
-		corev1.AnnotationLoadBalancerSourceRangesKey: "use spec.loadBalancerSourceRanges",
+		corev1.AnnotationLoadBalancerSourceRangesKey: "Use spec.loadBalancerSourceRanges",
 
 		AnnotationAllocated:                 "",
 		"metallb.io/ip-allocated-from-pool": "",
@@ -62,7 +62,7 @@ func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
 	} {
 		value, want := "192.0.2.1", ""
 		if remedy != "" { // the limits of annotations that Fairlead reads do not apply
-			value, want = strings.Repeat("x", maxText), "annotation "+name+" has no effect: "+remedy
+			value, want = strings.Repeat("x", maxText), "annotation "+name+" has no effect. "+remedy
 		}
 		request, got := trimmedRequest(t, Rules{Foreign: true},
 			service(annotate(name, value), annotate(AnnotationScheduler, "rr")))
@@ -80,9 +80,9 @@ func TestValuesThatDoNotApplyAreNamed(t *testing.T) {
 		want    string
 	}{
 		"overridden": {true, service(annotate(metalLBPool, "a"), annotate(AnnotationPool, "b")),
-			`metallb.io/address-pool "a" has no effect: annotation fairlead.dev/pool takes precedence`},
+			`metallb.io/address-pool "a" has no effect. Annotation fairlead.dev/pool takes precedence`},
 		"repeated":     {true, service(annotate(metalLBPool, "a"), annotate(AnnotationPool, "a")), ""},
-		"switched off": {false, service(annotate(ciliumShareKey, "a")), "=false; use fairlead.dev/share-key"},
+		"switched off": {false, service(annotate(ciliumShareKey, "a")), "=false. Use fairlead.dev/share-key"},
 		"a label":      {true, service(label), "label fairlead.dev/pool has no effect"},
 	} {
 		if _, got := trimmedRequest(t, Rules{Foreign: tc.foreign}, tc.svc); !says(got, tc.want) {
@@ -97,7 +97,7 @@ func TestThousandsOfAnnotationsWithoutEffectTakeLittleRoom(t *testing.T) {
 		svc.Annotations[fmt.Sprint("loxilb.io/", i)] = "x"
 	}
 	_, got := trimmedRequest(t, Rules{}, svc)
-	if len(svc.Annotations) > maxNotices+1 || !strings.HasSuffix(got, "more annotations have no effect") {
+	if len(svc.Annotations) > maxNotices+1 || !strings.HasSuffix(got, "further annotations also have no effect") {
 		t.Errorf("%d annotations are kept, and the notices are %q", len(svc.Annotations), got)
 	}
 }
@@ -140,9 +140,9 @@ func TestCiliumsKeysShareOnlyWithTheNamedNamespaces(t *testing.T) {
 		"a key": {service(annotate(ciliumShareKey, "k")), &v1alpha1.Share{Key: "k"}, ""},
 		"the older names": {service(annotate(ciliumOldShareKey, "k"), annotate(ciliumOldNamespaces, "b,a")),
 			&v1alpha1.Share{Key: "k", Namespaces: []string{"a", "b"}}, ""},
-		"no key": {service(annotate(ciliumNamespaces, "*")), nil, "it is for the key of"},
+		"no key": {service(annotate(ciliumNamespaces, "*")), nil, "applies only to the sharing key in"},
 		"Fairlead's key": {service(annotate(AnnotationShareKey, "k"), annotate(ciliumNamespaces, "*")),
-			&v1alpha1.Share{Key: "k"}, "it is for the key of"},
+			&v1alpha1.Share{Key: "k"}, "applies only to the sharing key in"},
 	} {
 		request, notices := trimmedRequest(t, Rules{Foreign: true, ForeignSharing: true}, tc.svc)
 		if diff := cmp.Diff(tc.want, request.Share); diff != "" || !says(notices, tc.notice) {

@@ -28,16 +28,16 @@ func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error
 	}
 	items := splitList(strings.ReplaceAll(text, "\n", ","))
 	if len(items) > maxPortRanges {
-		return fail(fmt.Sprintf("has %d ranges", len(items)), fmt.Sprintf("write at most %d", maxPortRanges))
+		return fail(fmt.Sprintf("has %d ranges", len(items)), fmt.Sprintf("use at most %d", maxPortRanges))
 	}
 	for _, item := range items {
 		r, problem := parsePortRange(item)
 		if problem != "" {
 			return fail(fmt.Sprintf("contains %.40q, which %s", item, problem),
-				"write ranges of the ports 1 to 65535 with TCP, UDP or SCTP, as in 10000-20000/UDP,30000-30100/TCP")
+				"use ranges of ports from 1 to 65535 with TCP, UDP or SCTP, for example 10000-20000/UDP,30000-30100/TCP")
 		}
 		if at := slices.IndexFunc(ranges, func(other v1alpha1.Frontend) bool { return r.Overlaps(&other) }); at >= 0 {
-			return fail(fmt.Sprintf("contains %s and %s, which overlap", ranges[at].Ports(), r.Ports()), "join them to one range")
+			return fail(fmt.Sprintf("contains %s and %s, which overlap", ranges[at].Ports(), r.Ports()), "merge them into one range")
 		}
 		ranges = append(ranges, r)
 	}
@@ -50,7 +50,7 @@ func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error
 func parsePortRange(text string) (r v1alpha1.Frontend, problem string) {
 	match := portRangePattern.FindStringSubmatch(strings.ToUpper(text))
 	if match == nil || match[1] != "" && match[4] != "" {
-		return r, "is no port range"
+		return r, "is not a port range"
 	}
 	first, errFirst := strconv.ParseUint(match[2], 10, 16)
 	last, errLast := strconv.ParseUint(cmp.Or(match[3], match[2]), 10, 16)

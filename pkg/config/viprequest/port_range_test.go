@@ -36,10 +36,10 @@ func TestInvalidPortRangesAreRefusedWithARemedy(t *testing.T) {
 		"0-10":                         "has an invalid port",
 		"60000-70000":                  "has an invalid port",
 		"10-20/ICMP":                   "has an unknown protocol",
-		"tcp:10-20/udp":                "is no port range",
-		"10..20":                       "is no port range",
-		"10-20,20-30/tcp":              "contains 10-20/TCP and 20-30/TCP, which overlap: join them",
-		strings.Repeat("1,", 33) + "1": "has 34 ranges: write at most 32",
+		"tcp:10-20/udp":                "is not a port range",
+		"10..20":                       "is not a port range",
+		"10-20,20-30/tcp":              "contains 10-20/TCP and 20-30/TCP, which overlap",
+		strings.Repeat("1,", 33) + "1": "has 34 ranges. Use at most 32",
 	} {
 		_, err := Rules{}.Request(service(annotate(AnnotationPortRanges, text)))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), AnnotationPortRanges) {

@@ -31,14 +31,14 @@ func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {
 	switch {
 	case text == "", request.version == NoProxyProtocol && !hasPorts:
 	case request.version != v1alpha1.ProxyV1 && request.version != v1alpha1.ProxyV2, hasPorts && len(splitList(list)) == 0:
-		return fail("is not a valid value", "use v1, v2 or none, or a version with ports, as in v2:80,443")
+		return fail("is not a valid value", "use v1, v2 or none, or a version with a list of ports, for example v2:80,443")
 	}
 	for _, item := range splitList(list) {
 		port, err := strconv.ParseUint(item, 10, 16)
 		if err != nil || !slices.ContainsFunc(svc.Spec.Ports, func(p corev1.ServicePort) bool {
 			return p.Port == int32(port) && (p.Protocol == "" || p.Protocol == corev1.ProtocolTCP)
 		}) {
-			return fail(fmt.Sprintf("names %.20q, which is no TCP port of the Service", item), "use numbers of spec.ports[].port")
+			return fail(fmt.Sprintf("contains %.20q, which is not a TCP port of the Service", item), "use port numbers from spec.ports[].port")
 		}
 		request.ports = append(request.ports, int32(port))
 	}

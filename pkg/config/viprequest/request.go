@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Request contains everything that a Service requests.
@@ -63,7 +64,7 @@ func (e *Error) Error() string {
 	if len(value) > maxShownValue {
 		value = strings.ToValidUTF8(value[:maxShownValue], "") + "…"
 	}
-	return fmt.Sprintf("%s %q %s: %s", e.Field, value, e.Problem, e.Remedy)
+	return fmt.Sprintf("%s %q %s", e.Field, value, reason.Continued(e.Problem+". "+e.Remedy))
 }
 
 // Request reads a Service that Fairlead serves. The error joins one *Error per invalid value.
@@ -87,7 +88,7 @@ func (r Rules) Request(svc *corev1.Service) (Request, error) {
 		request.RequireAll = true
 	}
 	if len(request.ports) == 0 {
-		return Request{}, &Error{"spec.ports", "", "has no port",
+		return Request{}, &Error{"spec.ports", "", "is empty",
 			"add the ports that clients connect to"}
 	}
 	errAddresses := request.readAddresses(fields.addresses)
@@ -157,12 +158,11 @@ func (r *Request) readAddresses(requested fieldValue) error {
 		addr, err := netip.ParseAddr(part)
 		if err != nil || addr.Zone() != "" {
 			return fail(fmt.Sprintf("contains %q, which is not an IP address", part),
-				"write at most one address of each family, separated by a comma "+
-					"(192.0.2.10,2001:db8::10)")
+				"specify at most one address for each IP family, separated by a comma (192.0.2.10,2001:db8::10)")
 		}
 		if addr.Is4In6() {
 			return fail(fmt.Sprintf("contains %s, an IPv4-mapped IPv6 address", part),
-				fmt.Sprintf("write %s", addr.Unmap()))
+				fmt.Sprintf("use %s", addr.Unmap()))
 		}
 		if addr.IsUnspecified() {
 			return fail(fmt.Sprintf("contains %s (DHCP in kube-vip), but Fairlead does not use "+
@@ -176,7 +176,7 @@ func (r *Request) readAddresses(requested fieldValue) error {
 				"keep one of them")
 		}
 		if !slices.Contains(r.Families, family) {
-			return fail(fmt.Sprintf("contains %s, but the Service has no %s", addr, family),
+			return fail(fmt.Sprintf("contains %s, but the Service does not use %s", addr, family),
 				fmt.Sprintf("add %s to spec.ipFamilies (with spec.ipFamilyPolicy "+
 					"PreferDualStack) or remove the address", family))
 		}

@@ -136,21 +136,21 @@ func TestRequestRefusesInvalidAddressesAndRanges(t *testing.T) {
 		says []string
 	}{
 		{"host name instead of an address", service(annotate(AnnotationAddresses, "web.example")),
-			[]string{AnnotationAddresses, `"web.example"`, "write at most one"}},
+			[]string{AnnotationAddresses, `"web.example"`, "at most one"}},
 		{"two IPv4 addresses", service(annotate(AnnotationAddresses, "192.0.2.1,192.0.2.2")),
-			[]string{"two IPv4 addresses, 192.0.2.1 and 192.0.2.2", "keep one"}},
+			[]string{"two IPv4 addresses, 192.0.2.1 and 192.0.2.2", "Keep one"}},
 		{"IPv6 address for an IPv4 Service",
 			service(annotate(AnnotationAddresses, "2001:db8::1")),
-			[]string{"2001:db8::1, but the Service has no IPv6", "spec.ipFamilies"}},
+			[]string{"2001:db8::1, but the Service does not use IPv6", "spec.ipFamilies"}},
 		{"IPv4-mapped IPv6 address", service(annotate(AnnotationAddresses, "::ffff:192.0.2.1")),
-			[]string{"IPv4-mapped", "write 192.0.2.1"}},
+			[]string{"IPv4-mapped", "Use 192.0.2.1"}},
 		{"address with a zone", service(annotate(AnnotationAddresses, "fe80::1%eth0")),
 			[]string{"not an IP address"}},
 		{"invalid loadBalancerIP", service(func(s *corev1.Service) {
 			s.Spec.LoadBalancerIP = "10.0.0"
 		}), []string{"spec.loadBalancerIP", `"10.0.0"`}},
 		{"several invalid source ranges", service(ranges("10.0.0.0", "192.0.2.0/24", "x/8")),
-			[]string{"spec.loadBalancerSourceRanges", `"10.0.0.0"`, `"x/8"`, "write networks"}},
+			[]string{"spec.loadBalancerSourceRanges", `"10.0.0.0"`, `"x/8"`, "CIDRs such as"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			_, err := Rules{}.Request(tc.svc)
@@ -198,7 +198,7 @@ func TestFrontendsHavePortsAndSourceRanges(t *testing.T) {
 			t.Errorf("with only IPv4 source ranges, IPv6 is open to %v", f.SourceRanges)
 		}
 	}
-	if text := DescribeClosed(request.Frontends(corev1.IPv6Protocol), corev1.IPv6Protocol); !strings.Contains(text, "no IPv6 client may connect") {
+	if text := DescribeClosed(request.Frontends(corev1.IPv6Protocol), corev1.IPv6Protocol); !strings.Contains(text, "all IPv6 clients are blocked") {
 		t.Errorf("the Service does not say that IPv6 is closed: %q", text)
 	}
 	for _, everybody := range []string{"0.0.0.0/0", "::/0"} {

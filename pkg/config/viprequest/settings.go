@@ -103,12 +103,12 @@ func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 	switch {
 	case port != "" && kind != v1alpha1.BackendNodes:
 		return nil, &Error{"annotation " + AnnotationBackendPort, port,
-			"is for backends of kind Nodes",
-			"add annotation " + AnnotationBackend + ": Nodes, or remove it"}
+			"applies only to backends of kind Nodes",
+			"add annotation " + AnnotationBackend + "=Nodes, or remove this annotation"}
 	case nodes != "" && kind != v1alpha1.BackendNodes && kind != v1alpha1.BackendNodePort:
 		return nil, &Error{"annotation " + AnnotationBackendNodes, nodes,
-			"is for backends of the kinds Nodes and NodePort",
-			"add annotation " + AnnotationBackend + ": Nodes or NodePort, or remove it"}
+			"applies only to backends of kind Nodes or NodePort",
+			"add annotation " + AnnotationBackend + " with the value Nodes or NodePort, or remove this annotation"}
 	case kind == "":
 		return nil, nil
 	}

@@ -99,27 +99,27 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		want        string
 	}{
 		"unknown scheduler": {map[string]string{AnnotationScheduler: "fastest"},
-			`"fastest" is not a valid value: use one of rr, wrr,`},
+			`"fastest" is not a valid value. Use one of rr, wrr,`},
 		"unknown forwarding": {map[string]string{AnnotationForwarding: "GRE"},
-			"use one of Masquerade, Direct, Tunnel"},
+			"one of Masquerade, Direct, Tunnel"},
 		"static backends": {map[string]string{AnnotationBackend: "Static"},
-			"use one of Pods, NodePort, Nodes"},
+			"one of Pods, NodePort, Nodes"},
 		"port without backends of kind Nodes": {map[string]string{AnnotationBackendPort: "80"},
-			"is for backends of kind Nodes"},
+			"applies only to backends of kind Nodes"},
 		"invalid port": {map[string]string{AnnotationBackend: "Nodes",
-			AnnotationBackendPort: "http"}, "use a number from 1 to 65535"},
+			AnnotationBackendPort: "http"}, "a number from 1 to 65535"},
 		"node selector for pods": {map[string]string{AnnotationBackend: "Pods",
-			AnnotationBackendNodes: "a=b"}, "is for backends of the kinds Nodes and NodePort"},
+			AnnotationBackendNodes: "a=b"}, "applies only to backends of kind Nodes or NodePort"},
 		"unknown field of a health check": {
 			map[string]string{AnnotationHealthCheck: "{type: HTTP, url: /}"},
-			`unknown field "url": use the fields type, path,`},
+			`unknown field "url". Use the fields type, path,`},
 		"lastResort": {
 			map[string]string{
 				AnnotationHealthCheck: `{type: TCP, lastResort: ["169.254.169.254:80"]}`},
-			"lastResort, which only a pool may set: remove the field, or ask the administrator"},
+			"lastResort, which can only be set in a VIPPool"},
 		"port of a health check": {
 			map[string]string{AnnotationHealthCheck: "{type: HTTP, port: 10255}"},
-			"has the field port, which only a pool may set"},
+			"has the field port, which can only be set in a VIPPool"},
 		"bodyContains": {
 			map[string]string{AnnotationHealthCheck: "{type: HTTP, bodyContains: token}"},
 			"set spec.healthCheck.bodyContains"},
@@ -131,13 +131,13 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 			"set spec.healthCheck.quorum"},
 		"too short interval": {
 			map[string]string{AnnotationHealthCheck: "{intervalSeconds: 1}"},
-			"has intervalSeconds 1: write 5 or more"},
+			"Use 5 or more"},
 		"YAML alias": {map[string]string{AnnotationHealthCheck: "{path: &a /, host: *a}"},
 			"has a YAML anchor (&) or alias (*)"},
 		"duplicate field": {map[string]string{AnnotationHealthCheck: "{type: TCP, type: HTTP}"},
 			"already set in map"},
 		"health check without fields": {map[string]string{AnnotationHealthCheck: "http"},
-			"use the form {type: HTTP, path: /healthz}"},
+			"the form {type: HTTP, path: /healthz}"},
 		"invalid label selector": {map[string]string{AnnotationBackend: "Nodes",
 			AnnotationBackendNodes: "a b"}, "is not a label selector"},
 	} {

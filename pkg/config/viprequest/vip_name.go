@@ -21,9 +21,8 @@ func VIPName(addr netip.Addr) string {
 func ParseVIPName(name string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(strings.ReplaceAll(name, "-", ":"))
 	if err != nil || addr.Is4In6() || VIPName(addr) != name {
-		return netip.Addr{}, fmt.Errorf("%q is not the name of a VIP: use an IPv4 address "+
-			"(192.0.2.10), or a fully expanded IPv6 address with - instead of : "+
-			"(2001-0db8-0000-0000-0000-0000-0000-0010)", name)
+		return netip.Addr{}, fmt.Errorf("%q is not a valid VIP name. Use an IPv4 address (192.0.2.10), or a fully expanded IPv6 address "+
+			"with dashes instead of colons (2001-0db8-0000-0000-0000-0000-0000-0010)", name)
 	}
 	return addr, nil
 }

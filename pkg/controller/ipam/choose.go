@@ -58,7 +58,7 @@ func (a *Allocator) findAddress(r *Request, want *AddressRequest) (Allocation, *
 	allocation, fail := a.findUnused(r, want, pools)
 	allocation.NotShared = refusal
 	if fail != nil && refusal != "" {
-		fail.Message = refusal + "; besides, " + fail.Message
+		fail.Message = refusal + ". In addition, " + fail.Message
 	}
 	return allocation, fail
 }
@@ -95,11 +95,11 @@ func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation,
 		return Allocation{}, want.fail(result, format, args...)
 	}
 	if owner, owned := a.owners[want.Address]; owned {
-		return fail(ResultOwned, "is %s; ask for another address, or for none",
+		return fail(ResultOwned, "is %s. Request another address, or remove the request",
 			owner.Describe(want.Address))
 	}
 	if use := a.describeClusterRange(want.Address); use != "" {
-		return fail(ResultOwned, "is %s; ask for another address, or for none", use)
+		return fail(ResultOwned, "is %s. Request another address, or remove the request", use)
 	}
 	name, failure := a.poolOfRequested(r, want)
 	if failure != nil {
@@ -113,15 +113,15 @@ func (a *Allocator) findRequested(r *Request, want *AddressRequest) (Allocation,
 	if a.vips[want.Address] != nil || len(a.pending[want.Address]) > 0 {
 		if why := a.joinRefusal(want.Address, r); why != "" {
 			if r.shareKey() == "" {
-				why = "is taken by " + a.describeUser(want.Address, r)
+				why = "is already in use by " + a.describeUser(want.Address, r)
 			} else {
-				why = "cannot be shared: " + why
+				why = "cannot be shared. " + why
 			}
-			return fail(ResultTaken, "%s; ask for another address, or for none", why)
+			return fail(ResultTaken, "%s. Request another address, or remove the request", why)
 		}
 	}
 	if other, published := a.publishedByOther(want.Address, r); published {
-		return fail(ResultTaken, "is taken by %s; ask for another address, or for none",
+		return fail(ResultTaken, "is already in use by %s. Request another address, or remove the request",
 			a.describeRequester(other, r))
 	}
 	if why := a.describeExternalIP(want.Address, r); why != "" {
@@ -160,26 +160,25 @@ func (a *Allocator) poolOfRequested(r *Request, want *AddressRequest) (string, *
 	case pool == nil && r.Requester.isReservation() && want.Pool == "":
 		return "", nil // an administrator may reserve any address
 	case pool == nil && unusable != nil:
-		return "", want.fail(ResultNotInPool, "is in VIPPool %q alone, which gives no address: %s",
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q, which cannot allocate addresses. %s",
 			unusable.name(), unusable.describeProblem())
 	case pool == nil && excluding != nil:
-		return "", want.fail(ResultNotInPool, "is left out of VIPPool %q by spec.exclude, avoidBuggyIPs or "+
-			"avoidGatewayIPs; ask for another address (%s)",
+		return "", want.fail(ResultNotInPool, "is excluded from VIPPool %q by spec.exclude, avoidBuggyIPs or avoidGatewayIPs. "+
+			"Request another address from %s",
 			excluding.name(), a.describePool(excluding, r))
 	case pool == nil:
-		return "", want.fail(ResultNotInPool, "is in no VIPPool; ask for an address of one, or add it to "+
-			"one (%s)",
+		return "", want.fail(ResultNotInPool, "is not in any VIPPool. Request an address from a pool, or add it to a pool's spec.addresses. %s",
 			a.describePools(r))
 	case want.Pool != "" && want.Pool != pool.name():
-		return "", want.fail(ResultNotInPool, "is in VIPPool %q, but %s asks for %q; change one of the two",
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q, but %s requests %q. Change one of the two",
 			pool.name(), want.PoolField, want.Pool)
 	case !a.serves(pool, r):
-		return "", want.fail(ResultNotInPool, "is in VIPPool %q, which is for other Services (%s)",
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q, which is restricted to %s. Request another address",
 			pool.name(), a.describeRestrictions(pool, r))
 	case r.Size.Excess(pool.object) != "":
-		return "", want.fail(ResultNotInPool, "cannot be had: %s", r.Size.Excess(pool.object))
+		return "", want.fail(ResultNotInPool, "cannot be allocated, because %s", r.Size.Excess(pool.object))
 	case a.atNamespaceLimit(pool, r, want, want.Address):
-		return "", want.fail(ResultLimited, "cannot be had: %s",
+		return "", want.fail(ResultLimited, "cannot be allocated, because %s",
 			describeNamespaceLimit(pool, r, want.Family))
 	}
 	return pool.name(), nil
@@ -192,20 +191,20 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 		return nil, &Failure{Family: want.Family, Result: ResultNoPool, Message: fmt.Sprintf(format, args...)}
 	}
 	if want.Pool != "" {
-		asks := fmt.Sprintf("%s asks for VIPPool %q", want.PoolField, want.Pool)
+		asks := fmt.Sprintf("%s requests VIPPool %q", want.PoolField, want.Pool)
 		at := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.name() == want.Pool })
 		switch {
 		case at < 0:
-			return fail("%s, which does not exist (%s)", asks, a.describePools(r))
+			return fail("%s, which does not exist. Correct the name, or create the pool. %s", asks, a.describePools(r))
 		case !a.pools[at].usable():
-			return fail("%s, which gives no address: %s", asks, a.pools[at].describeProblem())
+			return fail("%s, which cannot allocate addresses. %s", asks, a.pools[at].describeProblem())
 		case !a.serves(a.pools[at], r):
-			return fail("%s, which is for other Services (%s); ask for another pool",
+			return fail("%s, which is restricted to %s. Request another pool",
 				asks, a.describeRestrictions(a.pools[at], r))
 		case r.Size.Excess(a.pools[at].object) != "":
-			return fail("%s: %s", asks, r.Size.Excess(a.pools[at].object))
+			return fail("%s, which is too restrictive. %s", asks, r.Size.Excess(a.pools[at].object))
 		case !a.pools[at].hasFamily(want.Family):
-			return fail("%s, which has no %s address (%s); add a range, or ask for another pool",
+			return fail("%s, which has no %s addresses. Add such a range to %s, or request another pool",
 				asks, want.Family, a.describePool(a.pools[at], r))
 		}
 		return a.pools[at : at+1], nil
@@ -225,9 +224,7 @@ func (a *Allocator) candidatePools(r *Request, want *AddressRequest) ([]*vipPool
 		return fail("%s", excess)
 	}
 	if len(pools) == 0 {
-		return fail("no VIPPool gives %s addresses to it unasked (%s); create one, or "+
-			"name one with annotation %s",
-			want.Family, a.describePools(r), viprequest.AnnotationPool)
+		return fail("%s", a.describeNoAutoAssign(r, want.Family))
 	}
 	if len(r.Families) > 1 {
 		slices.SortStableFunc(pools, func(a, b *vipPool) int {
@@ -253,7 +250,7 @@ func (a *Allocator) findShared(r *Request, want *AddressRequest, pools []*vipPoo
 			return Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(), MayJoin: true}, ""
 		}
 		if why != "" && refusal == "" {
-			refusal = fmt.Sprintf("the %s address with the share key %q cannot be shared: %s", want.Family, r.shareKey(), why)
+			refusal = fmt.Sprintf("the %s address with the share key %q cannot be shared. %s", want.Family, r.shareKey(), why)
 		}
 	}
 	return Allocation{}, refusal
@@ -304,7 +301,7 @@ func (a *Allocator) joinRefusal(addr netip.Addr, r *Request) string {
 			continue
 		}
 		if other.Requester.isReservation() && r.Requester.isReservation() {
-			return other.Requester.String() + " is about to get the address"
+			return other.Requester.String() + " is being allocated the address"
 		}
 		if why := Disagreement(r.Frontends, other.Frontends); why != "" {
 			return why
@@ -318,19 +315,19 @@ func JoinRefusal(vip *v1alpha1.VIP, r *Request) string {
 	if r.Requester.isReservation() {
 		for _, other := range RequestersOf(vip) {
 			if other.isReservation() && other != r.Requester {
-				return other.String() + " has the address"
+				return other.String() + " already has the address"
 			}
 		}
 		return ""
 	}
 	if !allowsNamespace(vip, r) {
-		return "the address is kept for another namespace"
+		return "the address is reserved for another namespace"
 	}
 	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
-		return "a ConfigMap of the administrators maps the address to other programs of the nodes"
+		return "a ConfigMap maps the address to other programs on the nodes"
 	}
 	if isKeptForLine(vip, r) {
-		return "a ConfigMap of the administrators keeps the address for other Services"
+		return "a ConfigMap maps the address to other Services"
 	}
 	return disagreement(r.Frontends, competitors(vip, r), r.Requester)
 }

@@ -104,7 +104,7 @@ func (a *Allocator) SetClusterRanges(ranges []ClusterRange) (changed bool) {
 func (a *Allocator) describeClusterRange(addr netip.Addr) string {
 	for _, r := range a.ranges {
 		if r.Network.Contains(addr) {
-			return fmt.Sprintf("for %s (%s)", r.Use, r.Network)
+			return fmt.Sprintf("used for %s (%s)", r.Use, r.Network)
 		}
 	}
 	return ""
@@ -135,7 +135,7 @@ func (p *vipPool) excludeRanges(ranges []ClusterRange) {
 // exclude removes addresses from a pool, and names them in the status of the pool.
 func (p *vipPool) exclude(set iprange.Set, names string) {
 	if p.excluded == "" {
-		p.excluded = "no Service gets " + names
+		p.excluded = "these addresses are in use and will not be allocated: " + names
 	} else {
 		p.excluded += ", " + names
 	}

@@ -33,8 +33,8 @@ func (a *Allocator) coverageOf(addr netip.Addr, named string, r *Request) Covera
 	owned = owned && a.confirmed[addr]
 	ofNode := owned && owner.IsNode()
 	if owned && owner.IsRouter() { // unlike a node, a router never gives the address up
-		return Coverage{Reassign: true, Message: fmt.Sprintf("%s is %s, and no node announces it: ask for "+
-			"another address", addr, owner.Describe(addr))}
+		return Coverage{Reassign: true, Message: fmt.Sprintf("%s cannot be announced, because it is %s. Request another address",
+			addr, owner.Describe(addr))}
 	}
 	var from, forOthers *vipPool
 	for _, p := range a.pools {
@@ -52,24 +52,24 @@ func (a *Allocator) coverageOf(addr netip.Addr, named string, r *Request) Covera
 	out := Coverage{Reassign: from != nil && from.object.Spec.Reclaim == v1alpha1.ReclaimReassign}
 	switch {
 	case ofNode:
-		out.Message = fmt.Sprintf("%s is %s, and no node announces it: remove the address from the node, "+
-			"or ask for another address", addr, owner.Describe(addr))
+		out.Message = fmt.Sprintf("%s cannot be announced, because it is %s. Request another address, or remove the address from the node",
+			addr, owner.Describe(addr))
 	case a.describeClusterRange(addr) != "":
-		out.Message = fmt.Sprintf("%s is %s: ask for another address", addr, a.describeClusterRange(addr))
+		out.Message = fmt.Sprintf("%s is %s. Request another address", addr, a.describeClusterRange(addr))
 	case from != nil && from.mistyped && !from.deleting():
 		return Coverage{Message: fmt.Sprintf("%s is from VIPPool %q, which is invalid. Correct %s", addr, named, from.problem)}
 	case forOthers != nil:
-		out.Message = fmt.Sprintf("%s is in VIPPool %q, which is for other Services now (%s)",
+		out.Message = fmt.Sprintf("%s is in VIPPool %q, which is now restricted to %s",
 			addr, forOthers.name(), a.describeRestrictions(forOthers, r))
 	case from == nil:
-		out.Message = fmt.Sprintf("%s is in no VIPPool any more (%s)", addr, a.describePools(r))
+		out.Message = fmt.Sprintf("%s is no longer in any VIPPool. %s", addr, a.describePools(r))
 	case from.deleting():
 		out.Message = fmt.Sprintf("%s is only in VIPPool %q, which is being deleted",
 			addr, named)
 	default:
 		out.Message = fmt.Sprintf("%s is no longer in VIPPool %s", addr, a.describePool(from, r))
 		if !out.Reassign {
-			out.Message += ": " + reason.LeftPool.Remedy
+			out.Message += ". " + reason.LeftPool.Remedy
 		}
 	}
 	return out
@@ -78,7 +78,7 @@ func (a *Allocator) coverageOf(addr netip.Addr, named string, r *Request) Covera
 // DescribeConflict says that a ConfigMap cannot map an address, because of an obstacle to sharing
 // the VIP with its users.
 func DescribeConflict(vip *v1alpha1.VIP, obstacle string) string {
-	return fmt.Sprintf("%s is taken by %s (%s): map another address, or release this address",
+	return fmt.Sprintf("%s is already in use by %s (%s). Map another address, or release this one",
 		vip.Spec.Address, describeUsers(vip), obstacle)
 }
 

@@ -67,15 +67,16 @@ func (a *Allocator) isLostForGood(r *Request, want *AddressRequest) bool {
 
 // awaitingFailure says that a Service waits for its earlier address. other says why it can get no other one, or is nil.
 func (a *Allocator) awaitingFailure(r *Request, want *AddressRequest, other *Failure) *Failure {
-	text := fmt.Sprintf("waits for a VIPPool that gives it its earlier address %s", want.Earlier)
+	text := fmt.Sprintf("waiting for a VIPPool that can allocate the Service's previous address %s", want.Earlier)
 	if owner, owned := a.owners[want.Earlier]; owned {
 		text += ", which is " + owner.Describe(want.Earlier)
 	}
 	if other != nil {
-		text += "; " + other.Message
+		text += ". " + other.Message
 	} else {
-		text += fmt.Sprintf(" (%s); create that pool, or name another one with annotation %s; the Service gets another "+
-			"address once no pool has changed for %.0f minutes", a.describePools(r), viprequest.AnnotationPool, PoolWait.Minutes())
+		text += fmt.Sprintf(". Create that pool, or select another one with the annotation %[2]s. "+
+			"If no pool changes for %.0[3]f minutes, the Service gets a new address. %[1]s",
+			a.describePools(r), viprequest.AnnotationPool, PoolWait.Minutes())
 	}
 	return &Failure{Family: want.Family, Result: ResultNoPool, Message: text}
 }

@@ -155,7 +155,7 @@ func (a *Allocator) describeExternalIP(addr netip.Addr, r *Request) string {
 	if !kept || r.Requester.isReservation() {
 		return ""
 	}
-	return fmt.Sprintf("is in spec.externalIPs of %s; remove it there, or ask for another address",
+	return fmt.Sprintf("is in spec.externalIPs of %s. Remove it from that Service, or request another address",
 		a.describeRequester(service, r))
 }
 

@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // maxNamed is the number of pools that a message names. The message of an event has 1024 characters
@@ -26,9 +28,9 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 	var counts []string
 	for _, p := range pools[:min(len(pools), maxNamed)] {
 		u := p.free.Usage(want.Family)
-		text := fmt.Sprintf("VIPPool %q: %s of %s allocated", p.name(), u.Allocated, u.Capacity)
+		text := fmt.Sprintf("VIPPool %q has %s of %s allocated", p.name(), u.Allocated, u.Capacity)
 		if kept := a.countKept(p, want.Family); kept > 0 {
-			text += fmt.Sprintf(", %d of them freed and kept for their namespaces for %d s", kept,
+			text += fmt.Sprintf(", of which %d were released and stay reserved for their namespaces for %d seconds", kept,
 				p.reuseDelay())
 		}
 		if listed := a.countExternalIPs(p, want.Family); listed > 0 {
@@ -36,15 +38,29 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 		}
 		counts = append(counts, text)
 	}
-	return &Failure{Family: want.Family, Result: ResultExhausted, Message: fmt.Sprintf("no %s address is free (%s); "+
-		"add a range to a pool, or delete a Service that no longer needs its address", want.Family,
+	return &Failure{Family: want.Family, Result: ResultExhausted, Message: fmt.Sprintf("no %s address is free (%s). "+
+		"Add a range to the pool's spec.addresses, or delete a Service that no longer needs its address", want.Family,
 		model.JoinFew(counts, ", ", maxNamed, len(pools)))}
+}
+
+// describeNoAutoAssign says why no pool serves a request that names neither a pool nor an address.
+func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) string {
+	if len(a.pools) == 0 {
+		return "no VIPPool exists. Create one"
+	}
+	cause := fmt.Sprintf("no VIPPool with spec.autoAssign has %s addresses for this Service", family)
+	remedy := "Correct a pool, or create another one"
+	if i := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.usable() && p.hasFamily(family) && a.serves(p, r) }); i >= 0 {
+		remedy = fmt.Sprintf("Set the annotation %s=%s on the Service, or set the pool's spec.autoAssign to true",
+			viprequest.AnnotationPool, a.pools[i].name())
+	}
+	return cause + ". " + remedy + ". " + a.describePools(r)
 }
 
 // describeProblem says why the pool gives no address.
 func (p *vipPool) describeProblem() string {
 	if p.reason != "" {
-		return p.reason + ": " + p.problem
+		return "the pool has the status " + p.reason + ". " + p.problem
 	}
 	return "the pool is being deleted"
 }
@@ -53,7 +69,7 @@ func (p *vipPool) describeProblem() string {
 // nil, the text describes all pools.
 func (a *Allocator) describePools(r *Request) string {
 	if len(a.pools) == 0 {
-		return "no VIPPool exists"
+		return "No VIPPool exists"
 	}
 	var names []string
 	others := 0
@@ -67,12 +83,12 @@ func (a *Allocator) describePools(r *Request) string {
 		}
 	}
 	if len(names) > 0 {
-		names = []string{model.JoinFew(names, "; ", maxNamed, len(a.pools)-others)}
+		names = []string{model.JoinFew(names, ", ", maxNamed, len(a.pools)-others)}
 	}
 	if others > 0 {
 		names = append(names, fmt.Sprintf("%d for other namespaces", others))
 	}
-	return "pools: " + strings.Join(names, "; ")
+	return "Existing pools: " + strings.Join(names, ", ")
 }
 
 // describePool names a pool, the first ranges of the pool, and the limits that keep Services out.
@@ -86,18 +102,18 @@ func (a *Allocator) describePool(p *vipPool, r *Request) string {
 		facts = append(facts, r.String())
 	}
 	if len(facts) == 0 && p.usable() {
-		facts = append(facts, "has only excluded addresses: see its condition Ready")
+		facts = append(facts, "all addresses are excluded, see its Ready condition")
 	}
 	if !p.autoAssign() {
-		facts = append(facts, "autoAssign false")
+		facts = append(facts, "autoAssign is false")
 	}
 	if limits := a.describeRestrictions(p, r); limits != "" {
-		facts = append(facts, "for "+limits)
+		facts = append(facts, "only for "+limits)
 	}
 	if !p.usable() {
-		facts = append(facts, "not usable: "+cmp.Or(p.reason, "being deleted"))
+		facts = append(facts, "not usable, reason "+cmp.Or(p.reason, "being deleted"))
 	}
-	return fmt.Sprintf("%q %s", p.name(), strings.Join(facts, ", "))
+	return fmt.Sprintf("%q (%s)", p.name(), strings.Join(facts, ", "))
 }
 
 // describeRestrictions says which Services a pool is for; "" if the pool is for all. A Service does not

@@ -79,9 +79,9 @@ func (a *Allocator) isOnlyUser(requester Requester, addr netip.Addr) bool {
 
 // describeNamespaceLimit says that a namespace has as many addresses of a pool as the pool allows.
 func describeNamespaceLimit(p *vipPool, r *Request, family iprange.Family) string {
-	return fmt.Sprintf("namespace %s has %d %s addresses of VIPPool %q, the most that its "+
-		"spec.maxAddressesPerNamespace allows (freed addresses count for %d s): delete a Service "+
-		"that no longer needs its address, or ask the administrator of the pool to raise the limit",
+	return fmt.Sprintf("namespace %s has reached its limit of %d %s addresses in VIPPool %q (spec.maxAddressesPerNamespace). "+
+		"Released addresses count for %d seconds. Delete a Service that no longer needs its address, or ask the pool's administrator to "+
+		"raise the limit",
 		r.Requester.Namespace, p.object.Spec.MaxAddressesPerNamespace, family, p.name(),
 		p.reuseDelay())
 }

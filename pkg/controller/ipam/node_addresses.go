@@ -51,10 +51,10 @@ func (a *Allocator) DescribeOwner(addr netip.Addr) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if owner, owned := a.owners[addr]; owned && !owner.Gateway {
-		return fmt.Sprintf("%s is %s: use another address", addr, owner.Describe(addr))
+		return fmt.Sprintf("%s is %s. Use another address", addr, owner.Describe(addr))
 	}
 	if use := a.describeClusterRange(addr); use != "" {
-		return fmt.Sprintf("%s is %s: use another address", addr, use)
+		return fmt.Sprintf("%s is %s. Use another address", addr, use)
 	}
 	return ""
 }

@@ -105,8 +105,8 @@ func resolvePools(objects []*v1alpha1.VIPPool) []*vipPool {
 			}
 			if shared, overlap := iprange.Overlap(p.set, older.set); overlap {
 				p.reason = v1alpha1.PoolReasonOverlap
-				p.problem = fmt.Sprintf("%s shares %s with %s of the older VIPPool %q; "+
-					"remove it from one of them",
+				p.problem = fmt.Sprintf("range %[1]s overlaps %[3]s of the older VIPPool %[4]q, so this pool allocates no addresses. "+
+					"Remove %[2]s from one of the two pools",
 					shared.A, shared.Common, shared.B, older.name())
 				break
 			}
@@ -185,7 +185,7 @@ func readPool(object *v1alpha1.VIPPool) *vipPool {
 		checkSettings(&object.Spec))
 	p.mistyped = problem != nil
 	if problem == nil && !p.hasFamily(iprange.IPv4) && !p.hasFamily(iprange.IPv6) {
-		problem = errors.New("spec.exclude: spec.addresses has no address left: exclude less, or add a range")
+		problem = errors.New("spec.exclude excludes all of spec.addresses. Exclude fewer addresses, or add a range")
 	}
 	if problem != nil {
 		p.reason, p.problem = v1alpha1.PoolReasonInvalid, problem.Error()
@@ -199,7 +199,7 @@ func parseSelectors(selectors []metav1.LabelSelector) (parsed []labels.Selector,
 	for i := range selectors {
 		s, err := metav1.LabelSelectorAsSelector(&selectors[i])
 		if err != nil {
-			return nil, fmt.Errorf("entry %d: %w; correct or remove it", i, err)
+			return nil, fmt.Errorf("entry %d is invalid (%w). Correct or remove it", i, err)
 		}
 		parsed = append(parsed, s)
 	}

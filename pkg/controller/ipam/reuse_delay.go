@@ -86,13 +86,12 @@ func (a *Allocator) describeNamespace(vip *v1alpha1.VIP, r *Request) string {
 	case allowsNamespace(vip, r):
 		return ""
 	case vip.Spec.FreedAt == nil:
-		return "is reserved for another namespace; ask for another address, or ask an " +
-			"administrator to change spec.namespace of VIP " + vip.Name
+		return "is reserved for another namespace. Request another address, or ask an administrator to change spec.namespace of VIP " + vip.Name
 	case a.keptUntilLocked(vip).IsZero():
-		return "was just given back by a Service of another namespace; wait"
+		return "was just released by a Service in another namespace. Wait a moment"
 	default:
-		return fmt.Sprintf("was given back by a Service of another namespace, and is kept for "+
-			"that namespace until %s; wait, or ask for another address",
+		return fmt.Sprintf("was released by a Service in another namespace, and stays reserved for that namespace until %s. "+
+			"Wait, or request another address",
 			formatTime(a.keptUntilLocked(vip)))
 	}
 }

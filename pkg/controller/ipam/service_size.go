@@ -19,12 +19,12 @@ func SizeOf(ports, sourceRanges int) Size { return Size{ports, sourceRanges} }
 func (s Size) Excess(p *v1alpha1.VIPPool) string {
 	describe := func(count int, what string, limit int32, field string) string {
 		if p.Name == "" {
-			return fmt.Sprintf("the Service has %d %s, and an address in no VIPPool allows %d: "+
-				"use fewer, or put the address into a VIPPool with a larger %s", count, what, limit,
+			return fmt.Sprintf("the Service has %d %s, but an address outside any VIPPool allows only %d. "+
+				"Use fewer, or add the address to a VIPPool with a larger %s", count, what, limit,
 				field)
 		}
-		return fmt.Sprintf("the Service has %d %s, and VIPPool %q allows %d: use fewer, or ask "+
-			"the administrator of the pool to raise %s", count, what, p.Name, limit, field)
+		return fmt.Sprintf("the Service has %d %s, but VIPPool %q allows only %d. Use fewer, or ask the pool's administrator to raise %s",
+			count, what, p.Name, limit, field)
 	}
 	if p == nil {
 		p = &v1alpha1.VIPPool{}

@@ -46,14 +46,14 @@ func (s *fixture) probedBy(holder, next [2]Outcome) {
 
 func TestAdviceCannotHurt(t *testing.T) {
 	judgeAll(t, map[string]judgeCase{
-		"another program announces the pool": {(*fixture).withoutPeer, "warning routers", "reaches the address without it"},
+		"another program announces the pool": {(*fixture).withoutPeer, "warning routers", "reach the address anyway"},
 		"no BGPPeer, and no caller": {func(s *fixture) { s.withoutPeer(); *s.call = Call{} },
-			"untried this machine, warning routers", "such as Calico"},
+			"untried this machine, warning routers", reason.NoPeer.Code + " & Calico"},
 		"nobody announces the pool": {func(s *fixture) { s.withoutPeer(); s.silent(); s.tracedOn("n1", "n2") },
-			"failed this machine, broken routers", "add a BGPPeer"},
+			"failed this machine, broken routers", reason.NoPeer.Code},
 		"the requests may end on a node that was not asked": {func(s *fixture) { s.withoutPeer(); s.silent(); s.tracedOn("n1") },
 			"broken this machine, warning routers", ""},
-		"a fault that no request has met": {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "This machine is answered, but"},
+		"a fault that no request has met": {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "AnsweredByOther & This machine gets responses"},
 
 		"a router sees one direction": {func(s *fixture) { s.routed(); s.losesACK(ReturnRoute{Link: "eth0"}) },
 			"broken this machine", "ip daddr 192.0.2.10 accept"},
@@ -66,15 +66,15 @@ func TestAdviceCannotHurt(t *testing.T) {
 			s.routed()
 			s.losesACK(ReturnRoute{Link: "eth0"})
 			s.port.Traces, s.call.Passed = nil, 15
-		}, "broken this machine", "break off after"},
-		"no router is on the path": {func(s *fixture) { s.losesACK(ReturnRoute{Link: "eth0"}) }, "broken this machine", "break off after"},
+		}, "broken this machine", "BreaksOff"},
+		"no router is on the path": {func(s *fixture) { s.losesACK(ReturnRoute{Link: "eth0"}) }, "broken this machine", "BreaksOff"},
 		"the router sees both directions": {func(s *fixture) {
 			s.routed()
 			s.losesACK(ReturnRoute{Link: "eth0", Gateway: netip.MustParseAddr("10.9.0.1")})
-		}, "broken this machine", "break off after"},
+		}, "broken this machine", "BreaksOff"},
 
 		"only the holder reaches no pod": {func(s *fixture) { s.probedBy([2]Outcome{Unreached, Unreached}, [2]Outcome{Answered, Answered}) },
-			"failed this machine, broken backend, broken backend", "Remedy: run kubectl fairlead move 192.0.2.10 n2, because n2 reaches 2 of 2"},
+			"failed this machine, broken backend, broken backend", "kubectl fairlead move 192.0.2.10 n2 & 2 of 2"},
 		"the holder has taken out the pod that it does not reach": {func(s *fixture) {
 			s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Answered, Answered})
 			s.call.Outcome, s.port.Backends[1].Excluded = Answered, true
@@ -82,13 +82,13 @@ func TestAdviceCannotHurt(t *testing.T) {
 		"no move helps a backend whose replies miss the VIP": {func(s *fixture) {
 			s.probedBy([2]Outcome{Unreached, Unreached}, [2]Outcome{Answered, Answered})
 			s.port.Backends[0].OnlyAnswersNode, s.port.Backends[1].OnlyAnswersNode = true, true
-		}, "failed this machine, broken backend, broken backend", "Remedy: let the backend's route"},
+		}, "failed this machine, broken backend, broken backend", "RepliesMissVIP & Remedy: On the backend"},
 		"a move would lose another pod": {func(s *fixture) { s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Unreached, Answered}) },
-			"failed this machine, broken backend, warning next holder", "Remedy: look at the pod network"},
+			"failed this machine, broken backend, warning next holder", "BetweenNodes & Remedy: Check the pod network"},
 		"a node that runs is not dead": {func(s *fixture) {
 			s.port.Backends[1].Excluded, s.port.Backends[1].DeadNode = true, "n2"
 			s.CutOff = map[string]reason.Finding{"n2": reason.PodNetworkCut.For("n1", "n2, n3")}
-		}, "warning backend", "node n1 does not reach the pods of n2, n3"},
+		}, "warning backend", reason.PodNetworkCut.Code + " & n2, n3"},
 	})
 }
 
@@ -100,8 +100,8 @@ func TestStepsSpeakOfHostsAndKeepTheirNames(t *testing.T) {
 	s.Findings = map[string]Findings{"edge-node": s.Findings["n1"]}
 	s.port.Missing = "IPVS has no service"
 	text := textOf(t, Judge(s.Facts))
-	ofCluster := regexp.MustCompile(` node|speaker|kubectl|shop/web|edge-host`)
-	if !strings.Contains(text, "the kernel of host edge-node lacks what fairlead-lb has planned") || ofCluster.MatchString(text) {
+	ofCluster := regexp.MustCompile(` [Nn]ode|speaker|kubectl|shop/web|edge-host`)
+	if !strings.Contains(text, "host edge-node") || !strings.Contains(text, "fairlead-lb check") || ofCluster.MatchString(text) {
 		t.Errorf("the text is\n%s", text)
 	}
 }
@@ -110,7 +110,7 @@ func TestARemedyWithAColonStaysWhole(t *testing.T) {
 	written := reason.Contested.For(testVIP, "02:66")
 	s := newFixture()
 	s.way.Verdict = reason.Contested.As(written.String())
-	if step := Judge(s.Facts).Paths[0].firstBroken(); step.Cause != written.Sentence() || step.Remedy != written.Remedy() {
+	if step := Judge(s.Facts).Paths[0].firstBroken(); step.Cause != written.Sentence() || !strings.EqualFold(step.Remedy, written.Remedy()) {
 		t.Errorf("the cause is %q, and the remedy %q", step.Cause, step.Remedy)
 	}
 }

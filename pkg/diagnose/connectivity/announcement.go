@@ -19,10 +19,10 @@ func (j *judge) offLinkSteps() []Step {
 	if len(j.Announcers) > 0 || j.call.reached() || j.call.Outcome == Refused {
 		return nil
 	}
-	s := j.newStep(stepRouters, Warning, "the address is in no network of {node} %s", j.Holder)
+	s := j.newStep(stepRouters, Warning, "the address is outside all subnets of {node} %s", j.Holder)
 	if holder.GatewayWithoutRoute != "" {
 		s.State = Broken
-		s.Seen += ", and gateway " + holder.GatewayWithoutRoute + " says that it has no route"
+		s.Seen += ", and gateway " + holder.GatewayWithoutRoute + " reports that it has no route to it"
 	} else if j.call.Outcome == Unreached && !j.call.NoPathToNodes {
 		s.State = Broken
 	}
@@ -36,14 +36,14 @@ func (j *judge) arpStep() Step {
 		name = "ARP"
 	}
 	if j.Holder == "" {
-		return j.newStep(name, Broken, "no {node} answers for the address").because(j.verdict())
+		return j.newStep(name, Broken, "no {node} announces the address").because(j.verdict())
 	}
 	var heard, unheard []string
 	mac := ""
 	for _, node := range slices.Sorted(maps.Keys(j.vipByNode)) {
 		switch saw := j.vipByNode[node]; {
 		case saw.MAC != "" && j.ownerOf(saw.MAC) == "" && (node == j.Holder || j.knowsHolderMAC()):
-			return j.newStep(name, Broken, "%s answers %s, and {node} %s holds the address", saw.MAC, node, j.Holder).
+			return j.newStep(name, Broken, "%s answers requests from %s, but {node} %s holds the address", saw.MAC, node, j.Holder).
 				because(reason.AnsweredByOther.For(saw.MAC))
 		case saw.MAC != "":
 			heard = append(heard, node)
@@ -55,26 +55,28 @@ func (j *judge) arpStep() Step {
 	switch {
 	case slices.Contains(heard, j.Holder):
 		other := j.ownerOf(j.vipByNode[j.Holder].MAC)
-		return j.newStep(name, Warning, "{node} %s holds the address, and {node} %s answers, too", j.Holder, other).
+		return j.newStep(name, Warning, "{node} %s holds the address, but {node} %s also answers for it", j.Holder, other).
 			because(reason.AnsweredByNode.For(other))
 	case len(heard) > 0:
-		return j.newStep(name, OK, "{node} %s holds the address, and %s answers %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
+		return j.newStep(name, OK, "{node} %s holds the address, and MAC %s answers requests from "+
+			"%s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
 	case len(unheard) > 0:
 		return j.unansweredARPStep(name, unheard)
 	}
-	return j.newStep(name, Untried, "{node} %s holds the address, and no other {node} of its network has asked", j.Holder)
+	return j.newStep(name, Untried, "{node} %s holds the address, but no other {node} on its subnet has sent a request for "+
+		"it", j.Holder)
 }
 
 // unansweredARPStep is for a holder that other nodes do not hear. A router may send a VIP outside the nodes' networks to any
 // node. Such a VIP needs no ARP or NDP if the service proxy of each node takes the connections.
 func (j *judge) unansweredARPStep(name string, unheard []string) Step {
-	s := j.newStep(name, j.brokenUnlessCallerPasses(), "nobody answers %s", listNames(unheard))
+	s := j.newStep(name, j.brokenUnlessCallerPasses(), "requests from %s get no answer", listNames(unheard))
 	holder := j.vipByNode[j.Holder]
 	switch {
 	case holder == nil, holder.Network.IsValid(), j.VIP.Spec.Gateway != "":
 		return s.because(reason.Unanswered.For(j.Holder))
 	case j.frontend != nil && j.frontend.IsDelegated() && !j.callerFails():
-		return j.newStep(name, Untried, "%s, which an address that is routed to a {node} does not need", s.Seen)
+		return j.newStep(name, Untried, "%s, which is harmless if the address is routed to a {node}", s.Seen)
 	}
 	return s.because(reason.NoCommonLink.For(j.Holder))
 }
@@ -96,7 +98,7 @@ func (j *judge) ownerOf(mac string) string {
 // routersStep judges which routers were sent the route, and whether they use it.
 func (j *judge) routersStep() Step {
 	if j.RoutesUnread {
-		return j.newStep(stepRouters, Untried, "the {node}s that announce the address could not be read")
+		return j.newStep(stepRouters, Untried, "cannot read which {node}s announce the address")
 	}
 	if j.LacksPeer {
 		return j.missingPeerStep()
@@ -108,7 +110,7 @@ func (j *judge) routersStep() Step {
 		} else if !j.Verdict.Found() {
 			found = reason.NoRoute.Quoting(reason.NoRoute.For().Sentence(), found.Remedy())
 		}
-		return j.newStep(stepRouters, Broken, "no router was sent the route").because(found)
+		return j.newStep(stepRouters, Broken, "the route was not sent to any router").because(found)
 	}
 	routers, withoutRoute := j.routersWithRoute()
 	sent := j.newStep(stepRouters, OK, "%s sent the route to %s", listNames(j.Announcers), listNames(routers))
@@ -120,7 +122,7 @@ func (j *judge) routersStep() Step {
 	}
 	if len(withoutRoute) > 0 {
 		sent.State = Warning
-		sent.Seen += "; " + listNames(withoutRoute) + " says that it has no route"
+		sent.Seen += "; " + listNames(withoutRoute) + " reports that it has no route to the VIP"
 		if len(withoutRoute) == len(routers) {
 			sent.State = j.brokenUnlessCallerPasses()
 		}
@@ -135,10 +137,10 @@ func (j *judge) routersStep() Step {
 
 // missingPeerStep is broken only if the packets of this machine show that no other program provides the route.
 func (j *judge) missingPeerStep() Step {
-	s := j.newStep(stepRouters, Warning, "Fairlead has sent the route to no router").because(reason.NoPeer.For())
+	s := j.newStep(stepRouters, Warning, "Fairlead has not sent the route to any router").because(reason.NoPeer.For())
 	switch {
 	case j.call.reached() || j.hasArrived(j.call.From):
-		s.Seen += "; this machine reaches the address without it"
+		s.Seen += ", but this machine can reach the address anyway"
 	case j.callerFails() && j.call.Outcome == Unreached && !j.VIP.Spec.OnLAN() && j.allSpeakersTrace():
 		s.State = Broken
 	}

@@ -93,9 +93,9 @@ func (c *connector) probeBackends(ctx context.Context, backends []Backend, m pro
 		_, checked := m.checks[b.Addr]
 		switch {
 		case m.proto == model.SCTP && !checked:
-			b.Detail = string(m.proto) + " without a health check"
+			b.Detail = string(m.proto) + " cannot be tested without a health check"
 		case c.limit.Wait(startCtx) != nil:
-			b.Detail = fmt.Sprintf("the test tries %d backends a second", backendsPerSecond)
+			b.Detail = fmt.Sprintf("skipped, because the test is limited to %d backends per second", backendsPerSecond)
 		default:
 			work.Go(func() {
 				found := c.probeBackend(ctx, b.Addr, m).excuseRefusal(m.isRange)
@@ -168,7 +168,7 @@ func (c *connector) probeBackend(ctx context.Context, addr netip.AddrPort, m pro
 		found = c.repeatFromVIP(ctx, addr, m, found)
 	}
 	if found.outcome == Unreached && m.proto != model.TCP && !checked.Down && checked.Target.Check.Timeout > connectTimeout {
-		return attemptResult{detail: "its health check takes longer than the test waits"}
+		return attemptResult{detail: "the timeout of its health check is longer than the test can wait"}
 	}
 	return found.excuseMissingSNI(target.Check)
 }
@@ -189,10 +189,10 @@ func (c *connector) repeatFromVIP(ctx context.Context, addr netip.AddrPort, m pr
 
 // retryTogglingProxyProtocol repeats a failed request with a header of the PROXY protocol, or without it.
 func (c *connector) retryTogglingProxyProtocol(ctx context.Context, target model.Target, first attemptResult) attemptResult {
-	found := attemptResult{outcome: Unhealthy, symptom: RefusesProxyProtocol, detail: "answers only without a header of the PROXY protocol"}
+	found := attemptResult{outcome: Unhealthy, symptom: RefusesProxyProtocol, detail: "responds only without a PROXY protocol header"}
 	if target.Check.ProxyProtocol == 0 {
 		found.symptom = NeedsProxyProtocol
-		found.detail = "answers only after a header of the PROXY protocol"
+		found.detail = "responds only after a PROXY protocol header"
 		target.Check.ProxyProtocol = 1
 	} else {
 		target.Check.ProxyProtocol = 0

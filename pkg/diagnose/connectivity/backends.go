@@ -154,9 +154,9 @@ func (j *judge) backendSteps() (steps []Step) {
 	}
 	if len(all) == 0 {
 		if found, certain := j.whyNoBackend(); certain || len(j.serving) > 0 && j.ports[j.serving[0]].Unplanned == "" {
-			return []Step{j.newStep(stepBackend, Broken, "there is none").because(found)}
+			return []Step{j.newStep(stepBackend, Broken, "no backend is available").because(found)}
 		}
-		return []Step{j.newStep(stepBackend, Untried, "no {node} has tried any")}
+		return []Step{j.newStep(stepBackend, Untried, "no {node} has tested the backends")}
 	}
 	byHolder, byNext := j.reachAfterMove()
 	for _, t := range all {
@@ -231,7 +231,7 @@ func (j *judge) backendStep(t *probedBackend) Step {
 		return seen(OK, "from %s: %s", listNames(t.answers), cmp.Or(t.worst.Detail, acceptsConnections))
 	case t.worst.Excluded && j.anyAnswers():
 		failed.State = Warning
-		failed.Seen += "; it gets no connections"
+		failed.Seen += "; it is excluded from new connections"
 		return failed.because(j.whyExcluded(t))
 	case t.worst.Symptom != "" && j.Request.Path != "" && j.passes(j.call):
 		return seen(OK, "from %s: %s", listNames(t.fails), acceptsConnections) // clients ask for another path than nodes
@@ -240,9 +240,10 @@ func (j *judge) backendStep(t *probedBackend) Step {
 	case t.worst.OnlyAnswersNode && clientsPass: // in the seconds after a move, clients of the last holder have another source IP
 		failed.State = Warning
 	case t.byTunnel() && own.Outcome == Answered && !j.policies.admitNobody:
-		return seen(OK, "from its own node: %s; clients come by tunnel", cmp.Or(own.Detail, acceptsConnections))
+		return seen(OK, "from its own node: %s; client traffic arrives through a tunnel", cmp.Or(own.Detail, acceptsConnections))
 	case t.byTunnel() && own.Outcome == NotTried && t.worst.Symptom == "" && j.policiesMayExcludeNodes():
-		return seen(Untried, "from %s: %s; clients come by tunnel, and %s", listNames(t.fails), t.worst.Detail, j.policies.describe("the pod"))
+		return seen(Untried, "from %s: %s; client traffic arrives through a tunnel, and "+
+			"%s", listNames(t.fails), t.worst.Detail, j.policies.describe("the pod"))
 	case j.frontend.HealthCheck == nil && (t.worst.DSR || t.byTunnel() && own.Outcome == NotTried) &&
 		(clientsPass || j.frontend.Protocol != corev1.ProtocolTCP && t.worst.DSR && !j.callerFails()):
 		failed.State = Warning
@@ -256,10 +257,10 @@ func (j *judge) backendStep(t *probedBackend) Step {
 
 // deadNodeStep only warns if clients notice nothing: the backend is left out, or answers after all.
 func (j *judge) deadNodeStep(t *probedBackend) Step {
-	s := j.newStep(stepBackend, Warning, "node %s does not answer pings", t.dead.DeadNode)
+	s := j.newStep(stepBackend, Warning, "node %s does not respond to pings", t.dead.DeadNode)
 	switch {
 	case t.dead.Excluded:
-		s.Seen += "; it gets no connections"
+		s.Seen += "; it is excluded from new connections"
 	case t.dead.Outcome != Answered:
 		s.State = Broken
 	}

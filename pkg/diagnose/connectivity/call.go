@@ -56,11 +56,11 @@ func (c Call) String() string {
 	case c.Outcome == NotTried || c.Tried == 0:
 		return cmp.Or(c.Detail, acceptsConnections)
 	case c.Outcome == Answered:
-		return fmt.Sprintf("%d of %d: %s", c.Passed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
+		return fmt.Sprintf("%d of %d succeeded: %s", c.Passed, c.Tried, cmp.Or(c.Detail, acceptsConnections))
 	case c.Passed > 0:
-		return fmt.Sprintf("only %d of %d pass; the others: %s", c.Passed, c.Tried, c.Detail)
+		return fmt.Sprintf("only %d of %d succeeded; the rest failed: %s", c.Passed, c.Tried, c.Detail)
 	}
-	return fmt.Sprintf("0 of %d pass: %s", c.Tried, c.Detail)
+	return fmt.Sprintf("0 of %d succeeded: %s", c.Tried, c.Detail)
 }
 
 // Source returns the address from which this machine sends to another, or an invalid address. It sends nothing.
@@ -108,9 +108,9 @@ func (c *connector) callFrontend(ctx context.Context, p callPlan) Call {
 	from := c.source(p.target.Addr.Addr())
 	switch {
 	case !from.IsValid():
-		return Call{Detail: "it has no route to " + p.target.Addr.Addr().String()}
+		return Call{Detail: "there is no route to " + p.target.Addr.Addr().String()}
 	case p.target.Check.Type == "":
-		return Call{From: from, Detail: "the test sends no SCTP"}
+		return Call{From: from, Detail: "SCTP cannot be tested"}
 	}
 	startCtx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
@@ -118,7 +118,7 @@ func (c *connector) callFrontend(ctx context.Context, p callPlan) Call {
 	started := time.Now()
 	var work sync.WaitGroup
 	for i := range results {
-		results[i].detail = "there are too many ports to try"
+		results[i].detail = "skipped, because there are too many ports to test"
 		pause(startCtx, p.span*time.Duration(i+1)/time.Duration(p.count)-time.Since(started))
 		if c.limit.Wait(startCtx) != nil {
 			break

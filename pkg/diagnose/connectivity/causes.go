@@ -20,7 +20,7 @@ func (j *judge) whyExcluded(t *probedBackend) reason.Finding {
 	}
 	if t.worst.Outcome != Unhealthy && t.byNode[t.node].Outcome == Answered {
 		found := j.whyFails(t, t.fails[0], t.worst)
-		return found.Reason.Quoting("health checks come from the nodes: "+found.Sentence(), found.Remedy())
+		return found.Reason.Quoting("health checks are sent from the nodes, and "+found.Sentence(), found.Remedy())
 	}
 	return reason.FailsCheck.For(t.name())
 }
@@ -138,17 +138,17 @@ func (j *judge) whyUnreachable(t *probedBackend, from string) reason.Finding {
 	where := ""
 	switch {
 	case traced && len(sent) == 0:
-		where = "; the packets do not leave " + from
+		where = ". The packets do not leave " + from
 	case traced && seenOnPodNode(model.StageLeft, true):
-		where = "; its answers leave " + t.node + ", and get lost"
+		where = ". Its replies leave " + t.node + " but do not arrive"
 	case len(j.policies.names) > 0 && (!traced || seenOnPodNode(model.StageArrived, false)):
 		return reason.PolicyMayDrop.For(t.name(), from, j.policies.describe("the pod"), j.ingressRemedy("node "+from))
 	case traced && seenOnPodNode(model.StageLeft, false) && !seenOnPodNode(model.StageArrived, true):
 		return reason.PodIgnores.For(t.name(), from)
 	case traced && seenOnPodNode(model.StageArrived, false):
-		where = "; the packets arrive at " + t.node + ", and no answer leaves it"
+		where = ". The packets arrive at " + t.node + ", but no reply leaves that node"
 	case traced:
-		where = "; the packets leave " + from + j.describeRoute(from, t.addr.Addr()) + ", and do not arrive at " + t.node
+		where = ". The packets leave " + from + j.describeRoute(from, t.addr.Addr()) + " but do not arrive at " + t.node
 	}
 	return reason.BetweenNodes.For(t.name(), from, where+j.describeOtherNodes(t, from)+j.describeDropCounters(t.node, from), t.node, j.policies.asPossibleCause())
 }
@@ -161,7 +161,7 @@ func (j *judge) describeOtherNodes(t *probedBackend, from string) string {
 	if len(nodes) == 0 {
 		return ""
 	}
-	return "; it answers " + listNames(nodes)
+	return ". It does respond to " + listNames(nodes)
 }
 
 // nextHolderSteps judges the path that clients would take after a failover, as far as it is worse than today's.
@@ -202,5 +202,5 @@ func (j *judge) nextHolderSteps() []Step {
 	if reached == 0 {
 		return nil
 	}
-	return []Step{j.newStep(stepNextHolder, OK, "%s reaches %d of %d backends", j.Client, reached, len(j.backends))}
+	return []Step{j.newStep(stepNextHolder, OK, "%s can reach %d of %d backends", j.Client, reached, len(j.backends))}
 }

@@ -89,50 +89,50 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 	drop := TracedFlow{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}
 	judgeAll(t, map[string]judgeCase{
 		"it refuses its own node": {func(s *fixture) { s.cutOff(Refused); s.n2().Backends[0].Outcome = Refused },
-			cutOff, "pod web-2 is ready and does not listen"},
+			cutOff, "PodNotListening & web-2"},
 		"it is silent for its own node": {func(s *fixture) { s.cutOff(Unreached); s.n2().Backends[0].Outcome = Unreached },
-			cutOff, "does not even answer its own node"},
+			cutOff, "SilentPod"},
 		"a policy, and no trace": {func(s *fixture) { s.cutOff(Refused); s.policy("deny", networkingv1.NetworkPolicySpec{}) },
-			cutOff, "answers its own node, and not node n1: NetworkPolicy deny selects the pod, and admits nobody"},
+			cutOff, "PolicyMayDrop & NetworkPolicy deny & denies all"},
 		"a policy, and its drop": {func(s *fixture) {
 			s.cutOff(Refused)
 			s.policy("deny", networkingv1.NetworkPolicySpec{PodSelector: *selecting("tier", "front")})
 			s.trace(sent, []TracedFlow{arrived, drop})
-		}, cutOff, "node n2 drops packets of 192.0.2.1 to pod web-2: NetworkPolicy deny may select the pod"},
+		}, cutOff, "PolicyDrops & 192.0.2.1 to pod web-2 & deny may select"},
 		"the same, and a drop of another client": {func(s *fixture) {
 			s.cutOff(Refused)
 			s.policy("deny", networkingv1.NetworkPolicySpec{})
 			other := drop
 			other.Client = farIP
 			s.trace(sent, []TracedFlow{other, arrived, drop})
-		}, cutOff, "Cause:  node n2 drops packets of 192.0.2.1 to pod web-2"},
+		}, cutOff, "PolicyDrops & 192.0.2.1 to pod web-2"},
 		"a policy for other pods, and a drop": {func(s *fixture) {
 			s.cutOff(Refused)
 			s.policy("db", networkingv1.NetworkPolicySpec{PodSelector: *selecting("app", "db")})
 			s.trace(sent, []TracedFlow{arrived, drop})
-		}, cutOff, "by the rule with handle 7 in table ip filter, chain cali-deny"},
+		}, cutOff, "RuleDrops & handle 7 & chain cali-deny"},
 		"an innocent policy, and a broken overlay": {func(s *fixture) {
 			s.cutOff(Unreached)
 			s.policy("deny", networkingv1.NetworkPolicySpec{})
 			s.trace(sent, nil)
-		}, cutOff, "the packets leave n1, and do not arrive at n2"},
+		}, cutOff, "BetweenNodes & leave n1 & not arrive at n2"},
 		"a node that does not forward": {func(s *fixture) {
 			s.cutOff(Unreached)
 			s.trace(sent, []TracedFlow{arrived})
 			s.onNode("n2", func(f *Findings) { f.Drops = []string{dropCounters["IpInAddrErrors"]} })
-		}, cutOff, "no answer leaves it; counters of n2 show that packets for others are dropped"},
-		"a pod without a route": {func(s *fixture) { s.cutOff(Unreached); s.trace(sent, append(sent, arrived)) }, cutOff, "look inside the pod"},
+		}, cutOff, "BetweenNodes & packets arrive at n2 & net.ipv4.ip_forward"},
+		"a pod without a route": {func(s *fixture) { s.cutOff(Unreached); s.trace(sent, append(sent, arrived)) }, cutOff, "PodIgnores"},
 		"a pod that loses packets": {func(s *fixture) {
 			s.someConnectionsFail()
 			s.trace([]TracedFlow{{Stage: model.StageLeft, Server: web2, Client: holderIP, Retransmitted: true}}, nil)
-		}, "broken this machine", "packets to or from pod web-2"},
+		}, "broken this machine", "LossyBackend & pod web-2 ("},
 		"a drop of the next holder's try, while clients fail elsewhere": {func(s *fixture) {
 			s.silent()
 			s.way.Client = "n2"
 			web1 := s.port.Backends[0].Addr
 			s.trace([]TracedFlow{{Stage: model.StageDropped, Server: web1, Client: farIP, Rule: denying}},
 				[]TracedFlow{{Stage: model.StageLeft, Server: web1, Client: farIP}})
-		}, "broken this machine", "no packet of 172.16.0.9 arrives"},
+		}, "broken this machine", "NeverArrives & 172.16.0.9"},
 		"it listens in one family": {func(s *fixture) {
 			s.port.Backends[0].Outcome = Refused
 			other := vipWith(*s.frontend)
@@ -145,47 +145,47 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			s.Findings["n1"].VIPs["six"] = &VIPFindings{Serves: true, Ports: map[string]*PortFindings{
 				"80/TCP": {Backends: []Backend{{Addr: netip.MustParseAddrPort("[fd00::1]:8080"), Outcome: Answered}}},
 			}}
-		}, "broken backend", "for IPv6, and not for IPv4"},
+		}, "broken backend", "OneFamily & for IPv6 & not for IPv4"},
 
-		"a policy that admits only clients": {(*fixture).onlyClients, "untried from a node, untried tunnel", "clients come by tunnel"},
+		"a policy that admits only clients": {(*fixture).onlyClients, "untried from a node, untried tunnel", "through a tunnel"},
 		"the same without the caller": {func(s *fixture) { s.onlyClients(); *s.call = Call{} },
-			"untried this machine, untried from a node, untried tunnel", "No client has tried the VIP"},
+			"untried this machine, untried from a node, untried tunnel", "not tested from a client"},
 		"the same with an older speaker": {func(s *fixture) { s.onlyClients(); s.other.Ports = nil },
 			"untried tunnel, untried backend", "NetworkPolicy clients selects the pod"},
 		"the same with a health check": {func(s *fixture) {
 			s.onlyClients()
 			s.excludeByCheck(1)
 		},
-			"untried from a node, untried tunnel, warning backend", "health checks come from the nodes: node n2 drops"},
+			"untried from a node, untried tunnel, warning backend", "PolicyDrops & checks are sent from the nodes"},
 		"a policy that admits nobody by tunnel": {func(s *fixture) {
 			s.onlyClients()
 			*s.call, s.Services["shop/web"].Policies[0].Spec.Ingress = Call{}, nil
-		}, "untried this machine, failed from a node, untried tunnel, broken backend", "admits nobody"},
+		}, "untried this machine, failed from a node, untried tunnel, broken backend", "denies all"},
 
 		"only the next holder is cut off": {func(s *fixture) {
 			s.way.Client, s.way.ClientIsNextHolder = "n2", true
 			s.n2().Backends = append(s.n2().Backends, Backend{Addr: s.port.Backends[0].Addr, Outcome: Unreached})
-		}, "warning next holder", "answers its own node, and not node n2"},
+		}, "warning next holder", "BetweenNodes & node n2"},
 		"large packets do not reach the holder": {func(s *fixture) {
 			s.way.Client, s.way.ClientIsNextHolder = "n2", true
 			s.n2().Backends = append(s.n2().Backends, Backend{Addr: s.port.Backends[0].Addr, Outcome: Unhealthy, Symptom: LargeFails})
-		}, "broken next holder", "Cause:  large packets get lost between node n2"},
+		}, "broken next holder", "LargePacketsLost & between node n2"},
 	})
 }
 
 func TestRequestsTellMoreThanHandshakes(t *testing.T) {
 	const all = "failed this machine, broken backend, broken backend"
 	judgeAll(t, map[string]judgeCase{
-		"a missing header":    {func(s *fixture) { s.symptom(NeedsProxyProtocol, 0, 1) }, all, "expects the PROXY protocol"},
-		"an unwanted header":  {func(s *fixture) { s.symptom(RefusesProxyProtocol, 0, 1) }, all, "does not expect it"},
-		"all servers hang":    {func(s *fixture) { s.symptom(Stalled, 0, 1) }, all, "possible are servers that hang"},
-		"one server hangs":    {func(s *fixture) { s.symptom(Stalled, 0) }, "failed this machine, broken backend", "unlike the other"},
-		"an MTU behind nodes": {func(s *fixture) { s.symptom(LargeFails, 1) }, "failed this machine, broken backend", "between node n1 and pod web-2"},
-		"an MTU before nodes": {func(s *fixture) { s.symptom(LargeFails) }, "broken this machine", "large packets get lost between this machine"},
-		"no page at /":        {func(s *fixture) { s.symptom(ServerError, 0, 1) }, "warning backend, warning backend", "name one with --http"},
+		"a missing header":    {func(s *fixture) { s.symptom(NeedsProxyProtocol, 0, 1) }, all, "NeedsHeader"},
+		"an unwanted header":  {func(s *fixture) { s.symptom(RefusesProxyProtocol, 0, 1) }, all, "RefusesHeader"},
+		"all servers hang":    {func(s *fixture) { s.symptom(Stalled, 0, 1) }, all, "NoReply"},
+		"one server hangs":    {func(s *fixture) { s.symptom(Stalled, 0) }, "failed this machine, broken backend", "HangingBackend"},
+		"an MTU behind nodes": {func(s *fixture) { s.symptom(LargeFails, 1) }, "failed this machine, broken backend", "LargePacketsLost & node n1 and pod web-2"},
+		"an MTU before nodes": {func(s *fixture) { s.symptom(LargeFails) }, "broken this machine", "LargePacketsLost & between this machine"},
+		"no page at /":        {func(s *fixture) { s.symptom(ServerError, 0, 1) }, "warning backend, warning backend", "ServerErrors & with --http"},
 		"one server has errors": {func(s *fixture) { s.symptom(ServerError, 1); s.call.Passed = 10 },
-			"failed this machine, broken backend", "pod web-2 gets the requests"},
-		"errors at the user's path": {func(s *fixture) { s.symptom(ServerError); s.Request.Path = "/up" }, "broken this machine", "with an error"},
+			"failed this machine, broken backend", "ServerErrors & Pod web-2"},
+		"errors at the user's path": {func(s *fixture) { s.symptom(ServerError); s.Request.Path = "/up" }, "broken this machine", "ServerErrors"},
 		"errors only at another path": {func(s *fixture) {
 			s.symptom(ServerError, 0, 1)
 			s.Request.Path, s.call.Outcome, s.call.Symptom = "/up", Answered, ""
@@ -201,23 +201,23 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 		return []TracedFlow{{Stage: model.StageDropped, Server: vipPort, Client: client, Rule: denying}}
 	}
 	judgeAll(t, map[string]judgeCase{
-		"a share fails":   {(*fixture).someConnectionsFail, "broken this machine", "only 14 of 20 pass"},
-		"nothing arrives": {func(s *fixture) { s.silent(); s.trace(nil, nil) }, "broken this machine", "no packet of 172.16.0.9 arrives at n1"},
+		"a share fails":   {(*fixture).someConnectionsFail, "broken this machine", "14 of 20"},
+		"nothing arrives": {func(s *fixture) { s.silent(); s.trace(nil, nil) }, "broken this machine", "NeverArrives & 172.16.0.9 & at n1"},
 		"no answer":       {func(s *fixture) { s.silent(); s.trace(caller(model.StageArrived, false), nil) }, "broken this machine", "iptables-legacy"},
 		"answers of the pod's node get lost": {func(s *fixture) {
 			s.someConnectionsFail()
 			s.trace(caller(model.StageArrived, false), caller(model.StageLeft, true))
-		}, "broken this machine", "answers from the VIP leave n2"},
+		}, "broken this machine", "AnswersLost & leave n2"},
 		"no route back, so the caller seems far away": {func(s *fixture) {
 			s.silent()
 			s.trace(caller(model.StageArrived, false), nil)
 			s.call.NoPathToNodes, s.holder.ReturnRoutes = true, map[netip.Addr]ReturnRoute{s.call.From: {Problem: "network is unreachable"}}
-		}, "broken this machine", "n1 has no route back to the client 172.16.0.9"},
+		}, "broken this machine", "NoReturnRoute & client 172.16.0.9"},
 		"a rule that no reading finds": {func(s *fixture) { s.silent(); s.trace(dropOf(s.call.From), nil) },
-			"failed this machine, broken firewall", "chain cali-deny drops packets of 172.16.0.9 to the VIP"},
+			"failed this machine, broken firewall", "RuleDrops & cali-deny & 172.16.0.9 to the VIP"},
 		"the caller is behind NAT":      {func(s *fixture) { s.silent(); s.trace(dropOf(farIP), nil) }, "failed this machine, broken firewall", "203.0.113.9"},
 		"only real clients are dropped": {func(s *fixture) { s.firewall(false); s.trace(dropOf(farIP), nil) }, "warning firewall", "203.0.113.9"},
-		"unwanted clients are dropped":  {func(s *fixture) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "", "chosen clients"},
+		"unwanted clients are dropped":  {func(s *fixture) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "", "certain clients"},
 		"a node is the only client": {func(s *fixture) {
 			*s.call, s.way.Client, s.n2().Client = Call{}, "n2", &Call{From: farIP, Outcome: Refused, Tried: 20}
 			s.trace(dropOf(farIP), nil)
@@ -233,27 +233,27 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 			s.symptom(Closed)
 			s.frontend.ProxyProtocol, s.port.RelayResets = v1alpha1.ProxyV1, 6
 		},
-			"failed this machine, broken relay", "at its limit"},
-		"another program takes the port": {func(s *fixture) { s.port.UnknownBackends = []netip.Addr{farIP} }, "broken tables", "translates connections"},
+			"failed this machine, broken relay", "RelayFull"},
+		"another program takes the port": {func(s *fixture) { s.port.UnknownBackends = []netip.Addr{farIP} }, "broken tables", "Diverted"},
 		"kube-proxy has an old pod": {func(s *fixture) {
 			s.someConnectionsFail()
 			s.byServiceProxy(*s.call)
 			s.port.UnknownBackends = []netip.Addr{web2.Addr(), farIP}
-		}, "failed this machine, untried firewall, broken service proxy", "to 203.0.113.9, which is no endpoint"},
+		}, "failed this machine, untried firewall, broken service proxy", "StaleServiceProxy & 203.0.113.9"},
 		"kube-proxy loses a share": {func(s *fixture) { s.someConnectionsFail(); s.byServiceProxy(*s.call) }, "failed this machine, untried firewall, broken service proxy", "kube-proxy"},
 
 		"real clients get no answer by another gateway": {func(s *fixture) {
 			s.routed()
 			s.port.HalfOpen, s.holder.ReturnRoutes = map[netip.Addr]int{farIP: 8}, map[netip.Addr]ReturnRoute{farIP: {Link: "eth0", Gateway: holderIP}}
-		}, "broken return route", "requests come from router 10.9.0.1"},
+		}, "broken return route", "OtherGateway & router 10.9.0.1"},
 		"real clients get answers of one node only": {func(s *fixture) {
 			s.n2().HalfOpen, s.port.Served, s.port.Completed = map[netip.Addr]int{farIP: 8}, []netip.Addr{farIP}, 16
-		}, "broken return route", "leave n2, and do not reach the client 203.0.113.9, unlike those of n1"},
+		}, "broken return route", "AnswersLost & leave n2 & 203.0.113.9 & replies from n1"},
 		"kube-proxy fails the clients in the cluster": {func(s *fixture) {
 			s.frontend.InternalTraffic, s.way.Client = v1alpha1.InternalServiceProxy, "n2"
 			s.n2().Client = &Call{From: farIP, Outcome: Refused, Tried: 20}
-		}, "warning from a node", "kube-proxy or its replacement runs on n2"},
-		"one client does not go on": {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "forged"},
+		}, "warning from a node", "PartialServiceProxy & on n2"},
+		"one client does not go on": {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "HalfOpen"},
 		"a scanner":                 {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 2} }, "", ""},
 	})
 }

@@ -54,7 +54,7 @@ func (j *judge) judgeUDPSilence(call Call) Call {
 // describeNodeClient names that node, and says if its connections go past Fairlead.
 func (j *judge) describeNodeClient() string {
 	if j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy {
-		return j.Client + " by its service proxy"
+		return j.Client + " through its service proxy"
 	}
 	return j.Client
 }
@@ -94,7 +94,7 @@ func (j *judge) clientSteps(later []Step) []Step {
 		s.Seen = j.describeNodeClient() + ": " + acceptsConnections // clients ask for another path than nodes
 	case j.nodeMayBeExcluded() && call.Symptom == "":
 		s.State = Untried
-		s.Seen += "; a NetworkPolicy or a firewall chooses the clients, and nodes need not be among them"
+		s.Seen += "; a NetworkPolicy or firewall allows only certain clients, and may exclude the nodes"
 	case j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy:
 		s.State = j.brokenUnlessCallerPasses()
 		s = s.because(reason.PartialServiceProxy.For(j.Client))
@@ -112,10 +112,10 @@ func (j *judge) callerStep(explained bool) Step {
 	seen := func(state State) Step { return j.newStep(stepCaller, state, "from %s: %s", call.From, call) }
 	untried := j.newStep(stepCaller, Untried, "%s", call.Detail)
 	if call.NoPathToNodes {
-		untried.Seen = seen(Untried).Seen + ", and it does not reach the nodes either"
+		untried.Seen = seen(Untried).Seen + ", and this machine cannot reach the nodes either"
 	}
 	if len(ranges) > 0 {
-		untried.Seen += "; the port admits only " + listNames(j.frontend.ClientRanges())
+		untried.Seen += "; the port only allows clients from " + listNames(j.frontend.ClientRanges())
 	}
 	switch {
 	case call.reached() && !j.isAnnounced():
@@ -129,7 +129,7 @@ func (j *judge) callerStep(explained bool) Step {
 	case !j.callerFails():
 		return untried
 	case call.From == j.addr && !isMasqueraded(j.frontend):
-		return j.newStep(stepCaller, Untried, "it has the VIP itself, so the backends cannot answer it")
+		return j.newStep(stepCaller, Untried, "it has the VIP itself, so replies from the backends cannot reach it")
 	case !call.reached() && !rangesAdmit(ranges, call.From):
 		return seen(Broken).because(reason.OutsideRanges.For(call.From, listNames(j.frontend.ClientRanges())))
 	case len(j.serving) == 0:
@@ -210,7 +210,7 @@ func (j *judge) allTrace() bool {
 func (j *judge) describeDropCounters(nodes ...string) (text string) {
 	for _, node := range nodes {
 		if drops := j.Findings[node].Drops; len(drops) > 0 {
-			return fmt.Sprintf("; counters of %s show that %s", node, listNames(drops))
+			return fmt.Sprintf(". Kernel counters on %s show that %s", node, listNames(drops))
 		}
 	}
 	return ""

@@ -129,7 +129,8 @@ func (j *judge) returnRouteSteps() []Step {
 	}
 	nodes = slices.Compact(nodes)
 	clients = model.Distinct(clients)
-	s := j.newStep(stepReturnRoute, Warning, "%s: %d connections of %s have got an answer, and do not acknowledge it", listNames(nodes), stuck, listNames(clients))
+	s := j.newStep(stepReturnRoute, Warning, "%s: %d connections from %s were sent a SYN-ACK, but never completed the "+
+		"handshake", listNames(nodes), stuck, listNames(clients))
 	found, sure := j.whyHalfOpen(nodes, example)
 	if sure && brokenShare*stuck > stuck+completed {
 		s.State = Broken
@@ -154,7 +155,8 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 	case len(saw.Routers) > 0 && back.Gateway.IsValid() && !slices.Contains(saw.Routers, back.Gateway.WithZone("").String()):
 		return reason.OtherGateway.For(listNames(saw.Routers), client, route), true
 	case len(served) > 0 && !slices.ContainsFunc(served, func(node string) bool { return slices.Contains(nodes, node) }):
-		return reason.AnswersLost.For(listNames(nodes), "the client "+client.String()+", unlike those of "+listNames(served), route), true
+		return reason.AnswersLost.For(listNames(nodes), "client "+client.String()+", unlike replies "+
+			"from "+listNames(served), route), true
 	case pastRouter.Found():
 		return pastRouter, false
 	}

@@ -28,14 +28,15 @@ func (j *judge) egressSteps() []Step {
 	steps := j.stepsPerNode(stepEgress, func(node string, _ *PortFindings) Step {
 		switch saw := j.vipByNode[node]; {
 		case len(saw.EgressMissing) > 0:
-			return j.newStep("", Broken, "nftables lacks the SNAT for %s", listAddrs(saw.EgressMissing)).because(reason.KernelLacks.For(node))
+			return j.newStep("", Broken, "the nftables SNAT rule for %s is "+
+				"missing", listAddrs(saw.EgressMissing)).because(reason.KernelLacks.For(node))
 		case len(saw.EgressPods) > 0:
-			return j.newStep("", OK, "nftables does SNAT to the VIP for %s; no pod has tried it", listAddrs(saw.EgressPods))
+			return j.newStep("", OK, "nftables uses the VIP as source IP for %s (not tested from a pod)", listAddrs(saw.EgressPods))
 		}
-		return j.newStep("", Untried, "no pod there gets the VIP as source IP")
+		return j.newStep("", Untried, "no pod on this node uses the VIP as source IP")
 	})
 	if remark := reason.RemarksOf(j.VIP).Of(ServiceOf(j.frontend)).Find(reason.NoEgress); remark != nil {
-		s := j.newStep(stepEgress, Warning, "not all pods get the VIP as source IP")
+		s := j.newStep(stepEgress, Warning, "some pods do not use the VIP as source IP")
 		steps = append(steps, s.because(reason.EgressIncomplete.For(remark.Message)))
 	}
 	return steps

@@ -25,8 +25,8 @@ type egressGap string
 
 const (
 	noGap     egressGap = ""
-	lacksVIP  egressGap = "the pods of the Service, and not to the VIP"
-	lacksPods egressGap = "the VIP, and not to the pods behind it"
+	lacksVIP  egressGap = "the pods of the Service but not to the VIP"
+	lacksPods egressGap = "the VIP but not to the pods behind it"
 )
 
 // ClientPod is a running pod that an egress policy selects.
@@ -139,13 +139,13 @@ func (s Service) admitsPodPort(ports []networkingv1.NetworkPolicyPort) bool {
 func (j *judge) egressPolicySteps() []Step {
 	service := j.Services[ServiceOf(j.frontend)]
 	var forVIP, others []string
-	unproven := "no drop of its pods was seen during the test"
+	unproven := "no packets from its pods were dropped during the test"
 	for _, policy := range service.IncompleteEgressPolicies(j.VIP, j.frontend) {
 		name := PolicyName(policy)
 		pods, podsRead := service.ClientPods[name]
 		gaps := map[egressGap]bool{}
 		if !podsRead {
-			unproven = "its pods could not be listed, so step firewall names their drops only by address"
+			unproven = "its pods could not be listed, so the firewall step shows their dropped packets by IP address only"
 			gaps[service.gapFor(keyOf(j.addr, j.frontend), policy, policy.Spec.PodSelector.MatchLabels)] = true
 		}
 		for _, pod := range pods {
@@ -165,11 +165,11 @@ func (j *judge) egressPolicySteps() []Step {
 	}
 	switch {
 	case len(forVIP) > 0:
-		s := j.newStep(stepPods, Warning, "NetworkPolicy %s admits egress to %s; %s", listNames(forVIP), lacksPods, unproven)
+		s := j.newStep(stepPods, Warning, "NetworkPolicy %s allows egress to %s; %s", listNames(forVIP), lacksPods, unproven)
 		return []Step{s.because(reason.EgressPolicyMayDrop.For(listNames(forVIP)))}
 	case len(others) > 0:
-		return []Step{j.newStep(stepPods, Untried, "NetworkPolicy %s admits egress to only one of the VIP and the pods behind it; %s. "+
-			"If its pods use the VIP, %s", listNames(others), unproven, reason.EgressPolicyDrops.Remedy)}
+		return []Step{j.newStep(stepPods, Untried, "NetworkPolicy %s allows egress to either the VIP or the pods behind it, but not "+
+			"both; %s. If its pods use the VIP, %s", listNames(others), unproven, reason.EgressPolicyDrops.Remedy)}
 	}
 	return nil
 }

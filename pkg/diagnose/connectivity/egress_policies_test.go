@@ -43,19 +43,19 @@ func (s *fixture) dropClient(client netip.Addr, server netip.AddrPort) {
 func TestAnEgressPolicyIsBrokenOnlyWithADrop(t *testing.T) {
 	judgeAll(t, map[string]judgeCase{
 		"for the pods, which may be reached by the cluster IP": {func(s *fixture) { s.egress("app", to(toPods)) },
-			"untried from pods", "NetworkPolicy shop/app admits egress to only one"},
+			"untried from pods", "NetworkPolicy shop/app"},
 		"for the pods, and a drop": {func(s *fixture) { s.egress("app", to(toPods)); s.dropClient(appIP, vipPort) },
-			"broken from pods", "and not to the VIP, and node n1 drops the connections of pod app-1"},
+			"broken from pods", "EgressPolicyDrops & not to the VIP & pod app-1"},
 		"for the pods, and a drop of another client": {func(s *fixture) { s.egress("app", to(toPods)); s.dropClient(farIP, vipPort) },
 			"warning firewall, untried from pods", "203.0.113.9"},
-		"for the VIP": {func(s *fixture) { s.egress("app", to(toVIP)) }, "warning from pods", "get no answers there"},
+		"for the VIP": {func(s *fixture) { s.egress("app", to(toVIP)) }, "warning from pods", "EgressPolicyMayDrop"},
 		"for the VIP, and a drop after DNAT": {func(s *fixture) { s.egress("app", to(toVIP)); s.dropClient(appIP, web2) },
-			"broken from pods", "and not to the pods behind it, and node n1 drops"},
+			"broken from pods", "EgressPolicyDrops & not to the pods"},
 		"for the VIP, without the right to list pods": {func(s *fixture) {
 			s.egress("app", to(toVIP))
 			clear(s.Services["shop/web"].ClientPods)
 			s.dropClient(appIP, web2)
-		}, "warning firewall, warning from pods", "drops packets of 10.2.0.7 to pod web-2"},
+		}, "warning firewall, warning from pods", "10.2.0.7 to pod web-2"},
 		"for the VIP, and no pod runs": {func(s *fixture) {
 			s.egress("app", to(toVIP))
 			s.Services["shop/web"].ClientPods["shop/app"] = nil

@@ -164,7 +164,7 @@ type ReturnRoute struct {
 func (r ReturnRoute) String() string {
 	switch {
 	case r.Gateway.IsValid():
-		return fmt.Sprintf(" (by gateway %s on %s)", r.Gateway, r.Link)
+		return fmt.Sprintf(" (via gateway %s on %s)", r.Gateway, r.Link)
 	case r.Link != "":
 		return fmt.Sprintf(" (on %s)", r.Link)
 	}

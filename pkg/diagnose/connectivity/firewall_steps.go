@@ -74,7 +74,7 @@ func (j *judge) dropStep(p nodeFlow, state State) Step {
 	if len(others) > 0 {
 		s.Seen += j.Wording.Sprintf("; the {node} also drops %s", listNames(others))
 	}
-	s.Remedy = "unless that client is kept out on purpose, " + s.Remedy
+	s.Remedy = "unless that client is blocked on purpose, " + s.Remedy
 	return s
 }
 
@@ -139,9 +139,9 @@ func (j *judge) describePackets(p nodeFlow) string {
 		server = backend.shortName()
 	}
 	if p.Reply {
-		return fmt.Sprintf("answers of %s to %s", server, p.Client)
+		return fmt.Sprintf("replies from %s to %s", server, p.Client)
 	}
-	return fmt.Sprintf("packets of %s to %s", p.Client, server)
+	return fmt.Sprintf("packets from %s to %s", p.Client, server)
 }
 
 // whyDropped returns the cause and the remedy of a drop.
@@ -151,7 +151,7 @@ func (j *judge) whyDropped(p nodeFlow) reason.Finding {
 	if backend != nil && backend.node == p.node && !p.Reply && len(j.policies.names) > 0 {
 		return reason.PolicyDrops.For(p.node, j.describePackets(p), j.policies.describe("the pod"), j.ingressRemedy(p.Client.String()))
 	}
-	rule := "the policy of " + p.chain()
+	rule := "the default policy of " + p.chain()
 	if p.Rule.Handle != 0 {
 		rule = fmt.Sprintf("the rule with handle %d in %s", p.Rule.Handle, p.chain())
 	}
@@ -162,7 +162,8 @@ func (j *judge) whyDropped(p nodeFlow) reason.Finding {
 		remedy = port.Firewall.Remedy
 	}
 	return reason.RuleDrops.For(p.node, j.describePackets(p), rule, cmp.Or(remedy, j.Wording.Sprintf(
-		"let the firewall {or the network plugin |}that wrote the chain accept them; on %s, nft -a list chain %s %s %s shows it",
+		"allow these packets in the firewall {or network plugin |}that manages the chain. To see its rules on %s, run: nft -a list "+
+			"chain %s %s %s",
 		p.node, p.Rule.Family, p.Rule.Table, p.Rule.Chain)))
 }
 
@@ -174,28 +175,29 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	clients := sampleClients(j.addr, j.frontend)
 	all := !slices.ContainsFunc(clients, func(client netip.Addr) bool { return !drops(client) })
 	found := func(state State, whose string) Step {
-		return j.newStep("", state, "%s drops packets of %s", firewall.Chain, whose).
+		return j.newStep("", state, "%s drops packets from %s", firewall.Chain, whose).
 			because(reason.FirewallDrops.For(node, whose, firewall.Chain, firewall.Remedy))
 	}
 	switch {
 	case port.ServiceProxy != nil:
-		return j.newStep("", Untried, "the service proxy decides which rules its packets pass")
+		return j.newStep("", Untried, "not checked, because the service proxy handles these packets")
 	case firewall.Unread != "":
 		return j.newStep("", Untried, "%s", firewall.Unread)
 	case (!all || firewall.Selective) && port.ReplyFirewall.Chain != "":
 		return j.droppedRepliesStep(node, port.ReplyFirewall)
 	case firewall.Chain == "":
-		return j.newStep("", OK, "no rule of nftables drops the packets")
+		return j.newStep("", OK, "no nftables rule drops the packets")
 	case len(firewall.Dropped) == 0:
-		return j.newStep("", Untried, "%s may drop other clients, by rules that the test cannot follow", firewall.Chain)
+		return j.newStep("", Untried, "%s may drop other clients, because it has rules that the test cannot evaluate", firewall.Chain)
 	case all && !firewall.Selective && (!j.call.reached() || len(j.frontend.ClientRanges()) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():
 		return found(Broken, j.call.From.String())
 	case firewall.Selective && len(port.DroppedClients) > 0:
-		return j.newStep("", OK, "%s admits chosen clients; the {node} drops %s", firewall.Chain, listNames(port.droppedAddresses()))
+		return j.newStep("", OK, "%s allows only certain clients; the {node} drops "+
+			"%s", firewall.Chain, listNames(port.droppedAddresses()))
 	case firewall.Selective || !slices.ContainsFunc(clients, drops):
-		return j.newStep("", OK, "%s admits chosen clients", firewall.Chain)
+		return j.newStep("", OK, "%s allows only certain clients", firewall.Chain)
 	}
 	return found(Warning, "some clients")
 }
@@ -207,6 +209,6 @@ func (j *judge) droppedRepliesStep(node string, firewall Firewall) Step {
 	if j.call.reached() && j.call.From != j.addr {
 		state = Warning
 	}
-	return j.newStep("", state, "%s drops answers of the backends", firewall.Chain).
+	return j.newStep("", state, "%s drops replies from the backends", firewall.Chain).
 		because(reason.AnswersDropped.For(node, firewall.Chain, firewall.Remedy))
 }

@@ -9,14 +9,15 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 func TestDropsOfRealClientsAreNamed(t *testing.T) {
 	judgeAll(t, map[string]judgeCase{
 		"two banned clients": {func(s *fixture) { s.dropClient(farIP, vipPort); s.dropClient(appIP, vipPort) },
-			"warning firewall", "drops packets of 203.0.113.9 to the VIP; the node also drops 10.2.0.7"},
+			"warning firewall", "RuleDrops & 203.0.113.9 to the VIP & also drops 10.2.0.7"},
 		"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, farIP); s.dropClient(farIP, vipPort) },
-			"", "admits chosen clients; the node drops 203.0.113.9"},
+			"", "certain clients & drops 203.0.113.9"},
 		"the NetworkPolicy of the backend": {func(s *fixture) {
 			s.policy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
 			s.dropClient(farIP, s.port.Backends[0].Addr)
@@ -25,8 +26,8 @@ func TestDropsOfRealClientsAreNamed(t *testing.T) {
 			s.silent()
 			s.port.Backends, s.slice.Endpoints = nil, nil
 			s.dropClient(s.call.From, vipPort)
-		}, "failed this machine, broken backend", "Cause:  no backend is ready"},
-		"an older speaker": {func(*fixture) {}, "", "A firewall that drops only other clients is not seen."},
+		}, "failed this machine, broken backend", reason.NoPod.Code},
+		"an older speaker": {func(*fixture) {}, "", "cannot detect a firewall"},
 	})
 }
 
@@ -36,15 +37,15 @@ func TestRunSeesABannedClientWhileItsOwnConnectionsPass(t *testing.T) {
 		rule.Own = own
 		return []model.TraceEvent{{Stage: model.StageDropped, Proto: model.TCP, From: netip.AddrPortFrom(from, 1), To: to, Rule: rule}}
 	}
-	const green = "No step is broken. Untried: ARP.\n"
+	const green = "No step is broken. Not tested: ARP.\n"
 	for name, test := range map[string]struct {
 		traced []model.TraceEvent
 		want   string
 	}{
-		"a ban":                                {drop(farIP, vipPort, ""), "warning  firewall      n1: table ip filter, chain cali-deny drops packets of 203.0.113.9"},
+		"a ban":                                {drop(farIP, vipPort, ""), "warning  firewall      n1: table ip filter, chain cali-deny drops packets from 203.0.113.9"},
 		"the source ranges":                    {drop(farIP, vipPort, "source ranges"), green},
 		"a sender that goes straight to a pod": {drop(farIP, web2, ""), green},
-		"no drop":                              {nil, "The trace saw only clients that were active during the test"},
+		"no drop":                              {nil, "active during the test"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := &fakeNode{vip: vipWith(frontend("web", 80, "TCP")), pods: 2, traced: test.traced}

@@ -28,7 +28,8 @@ func (j *judge) gatewaySteps() []Step {
 			s := j.newStep(stepGateway, Warning, "%s: there is no route to remote clients", node)
 			return []Step{s.because(reason.NoDefaultRoute.For(node, saw.RemoteRoute.Problem))}
 		case j.leavesByAnotherLink(node, saw.RemoteRoute):
-			s := j.newStep(stepGateway, Warning, "%s: the VIP is on %s, and answers to remote clients leave on %s", node, saw.Interface,
+			s := j.newStep(stepGateway, Warning, "%s: the VIP is on %s, but replies to remote clients leave through "+
+				"%s", node, saw.Interface,
 				saw.RemoteRoute.Link)
 			return []Step{s.because(reason.AsymmetricRoute.For(node, "remote clients", saw.Interface, saw.RemoteRoute))}
 		}
@@ -44,13 +45,14 @@ func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
 	switch {
 	case slices.Contains(j.Speakers[node].UnreachableGateways, string(gateway)):
 		found := reason.GatewayUnreachable.For(gateway)
-		return j.newStep("", Broken, "gateway %s answers neither ARP nor NDP", gateway).becauseOn(node, found)
+		return j.newStep("", Broken, "gateway %s does not answer ARP or NDP", gateway).becauseOn(node, found)
 	case j.Speakers[node].Isolated || route == ReturnRoute{}:
-		return j.newStep("", Untried, "the route of answers is unknown")
+		return j.newStep("", Untried, "the route that replies take is unknown")
 	case route.Gateway != want.WithZone(""):
-		return j.newStep("", Broken, "answers to remote clients take another route%s", route).because(reason.GatewayNotUsed.For(node, gateway))
+		return j.newStep("", Broken, "replies to remote clients take a different "+
+			"route%s", route).because(reason.GatewayNotUsed.For(node, gateway))
 	}
-	return j.newStep("", OK, "answers to remote clients leave through %s on %s", route.Gateway, route.Link)
+	return j.newStep("", OK, "replies to remote clients leave through %s on %s", route.Gateway, route.Link)
 }
 
 // leavesByAnotherLink reports whether a route to a router leads away from the link on which a node has the VIP.

@@ -29,7 +29,7 @@ type judge struct {
 
 func newJudge(facts *Facts, way *Target, frontend *v1alpha1.Frontend) *judge {
 	j := &judge{
-		Facts: facts, Target: way, frontend: frontend, addr: addressOf(way.VIP), call: Call{Detail: "left out by --no-connect"},
+		Facts: facts, Target: way, frontend: frontend, addr: addressOf(way.VIP), call: Call{Detail: "skipped because of --no-connect"},
 		vipByNode: map[string]*VIPFindings{}, ports: map[string]*PortFindings{},
 	}
 	for _, node := range slices.Sorted(maps.Keys(facts.Findings)) {
@@ -100,7 +100,7 @@ func (j *judge) whyUnseen() string {
 	if !j.isAnnounced() {
 		return j.Wording.Choose("no {node} serves the address")
 	}
-	return j.Wording.Choose("no {node} that was asked serves the address now")
+	return j.Wording.Choose("none of the queried {node}s currently serves the address")
 }
 
 func isMasqueraded(f *v1alpha1.Frontend) bool {
@@ -149,7 +149,7 @@ func (j *judge) stepsPerNode(name string, of func(node string, port *PortFinding
 		unseen = append(unseen, j.Holder)
 	}
 	if len(unseen) > 0 && name == stepTables {
-		why := "not asked; choose nodes with --nodes"
+		why := "not queried; use --nodes to include them"
 		if slices.ContainsFunc(unseen, func(node string) bool { return j.Failures[node] != nil }) {
 			why = j.whyUnseen()
 		}
@@ -170,10 +170,10 @@ func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	case port.ServiceProxy != nil:
 		return j.newStep("", OK, "the port is open for the service proxy")
 	case len(j.unknownBackendsOf(port)) > 0:
-		return j.newStep("", Broken, "connections go to %s, which is no backend", listNames(j.unknownBackendsOf(port))).
+		return j.newStep("", Broken, "connections go to %s, which is not a backend", listNames(j.unknownBackendsOf(port))).
 			because(reason.Diverted.For(node))
 	case j.frontend.IsRange():
-		return j.newStep("", OK, "the first and the last port are open, and IPVS has the range with %d of its backends", port.Active)
+		return j.newStep("", OK, "the first and last ports of the range are open, and IPVS has %d backends for it", port.Active)
 	case port.Active == 1:
 		return j.newStep("", OK, "the port is open, and IPVS has 1 backend")
 	}
@@ -187,7 +187,8 @@ func (j *judge) livenessSteps() []Step {
 		info := j.Speakers[node]
 		if info.UnheardCount > 0 && (j.vipByNode[node] != nil || slices.Contains(info.Unheard, j.Holder)) {
 			found := reason.Unheard.For(listNames(info.Unheard), info.LivenessPort)
-			return []Step{j.newStep(stepLiveness, Warning, "%s misses %d of the running speakers on UDP port %d", node,
+			return []Step{j.newStep(stepLiveness, Warning, "%s is not receiving keepalives from %d of the running speakers on UDP "+
+				"port %d", node,
 				info.UnheardCount, info.LivenessPort).becauseOn(node, found)}
 		}
 	}

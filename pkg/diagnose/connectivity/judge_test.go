@@ -78,10 +78,18 @@ func (s *fixture) firewall(selective bool, dropped ...netip.Addr) {
 
 func (s *fixture) clients() []netip.Addr { return sampleClients(addressOf(s.way.VIP), s.frontend) }
 
-// judgeCase is a change of the scene, the steps that are then not ok, and a part of the text.
+// judgeCase is a change of the scene, the steps that are then not ok, and what the result must have: reason codes and
+// values in the text, with " & " between them.
 type judgeCase struct {
-	change      func(*fixture)
-	steps, text string
+	change     func(*fixture)
+	steps, has string
+}
+
+// missingFrom returns the items of has that are neither the code of a step nor a part of the text.
+func (c judgeCase) missingFrom(steps []Step, text string) []string {
+	return slices.DeleteFunc(strings.Split(c.has, " & "), func(item string) bool {
+		return strings.Contains(text, item) || slices.ContainsFunc(steps, func(s Step) bool { return s.Code == item })
+	})
 }
 
 var cases = map[string]judgeCase{
@@ -94,40 +102,40 @@ var cases = map[string]judgeCase{
 	"a backend whose replies miss the VIP": {func(s *fixture) {
 		s.silent()
 		s.port.Backends[0].Outcome, s.port.Backends[0].OnlyAnswersNode = Unreached, true
-	}, "failed this machine, broken backend", "the source IP of its clients, do not return"},
+	}, "failed this machine, broken backend", "RepliesMissVIP"},
 	"the same while all clients pass, as right after a move": {func(s *fixture) {
 		s.port.Backends[0].Outcome, s.port.Backends[0].OnlyAnswersNode = Unreached, true
-	}, "warning backend", "the source IP of its clients, do not return"},
+	}, "warning backend", "RepliesMissVIP"},
 
 	"a VIP with its own gateway": {func(s *fixture) { s.withGateway("192.0.2.254", "192.0.2.254", "eth0") },
-		"", "n1: answers to remote clients leave through 192.0.2.254 on eth0"},
+		"", "192.0.2.254 on eth0"},
 	"a gateway that the kernel does not use": {func(s *fixture) { s.withGateway("192.0.2.254", "10.9.0.1", "eth1") },
 		"broken gateway", "ip rule"},
 	"a gateway that does not answer": {func(s *fixture) {
 		s.withGateway("192.0.2.254", "192.0.2.254", "eth0")
 		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, NodeFacts: model.NodeFacts{UnreachableGateways: []string{"192.0.2.254"}}}
-	}, "broken gateway", "does not reach gateway 192.0.2.254"},
+	}, "broken gateway", reason.GatewayUnreachable.Code + " & 192.0.2.254"},
 	"a second VLAN without a gateway": {func(s *fixture) { s.withGateway("", "10.9.0.1", "eth1") }, "warning gateway", "spec.gateways"},
 	"a remote caller of a second VLAN": {func(s *fixture) {
 		s.silent()
 		s.withGateway("", "10.9.0.1", "eth1")
 		s.holder.ReturnRoutes = map[netip.Addr]ReturnRoute{s.call.From: s.holder.RemoteRoute}
-	}, "broken this machine, warning gateway", "answers 172.16.0.9 by another link (by gateway 10.9.0.1 on eth1)"},
+	}, "broken this machine, warning gateway", "AsymmetricRoute & to 172.16.0.9 & gateway 10.9.0.1 on eth1"},
 	"a pod with egress": {func(s *fixture) {
 		s.frontend.Egress, s.holder.EgressPods = &v1alpha1.Egress{}, []netip.Addr{s.port.Backends[0].Addr.Addr()}
-	}, "", "SNAT to the VIP for 10.1.0.1"},
+	}, "", "source IP for 10.1.0.1"},
 	"egress that the kernel lacks": {func(s *fixture) {
 		s.frontend.Egress, s.holder.EgressMissing = &v1alpha1.Egress{}, []netip.Addr{s.port.Backends[0].Addr.Addr()}
-	}, "broken egress", "lacks the SNAT for 10.1.0.1"},
+	}, "broken egress", "KernelLacks & rule for 10.1.0.1"},
 	"backends at maxConnections": {func(s *fixture) {
 		s.silent()
 		s.port.Limit = ConnectionLimit{Count: 80, Max: 100}
-	}, "failed this machine, broken " + stepTables, "maxConnections: 100"},
+	}, "failed this machine, broken " + stepTables, "BackendsFull & of 100"},
 	"backends near maxConnections": {func(s *fixture) { s.port.Limit = ConnectionLimit{Count: 80, Max: 100} },
 		"warning " + stepTables, "at least 80 connections"},
 	"unanswered connections of other clients": {func(s *fixture) { s.way.Verdict = reason.ClientsUnanswered.As("none is answered") },
-		"warning " + stepStatus, "run the test on such a client"},
-	"a port range": {func(s *fixture) { s.frontend.EndPort = 90 }, "", "80-90/TCP: only the first port"},
+		"warning " + stepStatus, reason.OthersUnanswered.Code},
+	"a port range": {func(s *fixture) { s.frontend.EndPort = 90 }, "", "80-90/TCP with the first port"},
 
 	"a port with a header": {func(s *fixture) { s.frontend.ProxyProtocol = v1alpha1.ProxyV1 }, "", "listens on port 7477"},
 	"a holder without a relay": {func(s *fixture) {
@@ -138,93 +146,93 @@ var cases = map[string]judgeCase{
 		s.silent()
 		s.frontend.ProxyProtocol = v1alpha1.ProxyV1
 		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, NodeFacts: model.NodeFacts{NoRelay: model.RelayUnknown}}
-	}, "failed this machine, broken relay", "finish the upgrade"},
+	}, "failed this machine, broken relay", reason.ForRelayProblem(model.RelayUnknown).Code() + " & upgrade"},
 
 	"a caller without a route": {func(s *fixture) { *s.call = Call{Detail: "it has no route"} },
-		"untried this machine", "No step is broken. Untried: this machine."},
+		"untried this machine", "No step is broken. Not tested: this machine."},
 	"a caller far from the nodes": {func(s *fixture) { s.silent(); s.call.NoPathToNodes = true },
-		"untried this machine", "does not reach the nodes either"},
+		"untried this machine", "cannot reach the nodes"},
 	"a caller outside the source ranges": {func(s *fixture) { s.silent(); s.frontend.SourceRanges = []string{"10.78.0.0/16"} },
-		"broken this machine", "172.16.0.9 is outside the source ranges of the port (10.78.0.0/16)"},
-	"a caller that gets no answer": {(*fixture).silent, "broken this machine", "between this machine and the nodes"},
+		"broken this machine", "OutsideRanges & 172.16.0.9 & 10.78.0.0/16"},
+	"a caller that gets no answer": {(*fixture).silent, "broken this machine", "LostOnPath"},
 	"an address in another network": {func(s *fixture) { s.silent(); s.holder.Network = netip.Prefix{} },
-		"failed this machine, broken routers", "in no network of eth0"},
+		"failed this machine, broken routers", "OffLink & eth0"},
 	"an address that the gateway does not know": {func(s *fixture) {
 		*s.call, s.holder.Network, s.holder.GatewayWithoutRoute = Call{}, netip.Prefix{}, "10.9.0.1"
-	}, "untried this machine, broken routers", "gateway 10.9.0.1 says that it has no route"},
+	}, "untried this machine, broken routers", "OffLink & gateway 10.9.0.1"},
 	"an address in another network, and a caller far away": {func(s *fixture) {
 		s.silent()
 		s.call.NoPathToNodes, s.holder.Network = true, netip.Prefix{}
-	}, "untried this machine, warning routers", "only clients with a route"},
+	}, "untried this machine, warning routers", "OffLink"},
 	"an address in another network that is routed": {func(s *fixture) { s.holder.Network = netip.Prefix{} }, "", ""},
 
 	"a pod on a dead node": {func(s *fixture) {
 		s.port.Backends[1].Outcome, s.port.Backends[1].Excluded, s.port.Backends[1].DeadNode = Unreached, true, "n3"
-	}, "warning backend", "node n3 is dead"},
+	}, "warning backend", reason.DeadNode.Code + " & n3"},
 	"the only pod on a dead node": {func(s *fixture) {
 		s.silent()
 		s.port.Backends = []Backend{{Addr: s.port.Backends[0].Addr, Outcome: Unreached, DeadNode: "n3"}}
-	}, "failed this machine, broken backend", "node n3 is dead"},
+	}, "failed this machine, broken backend", reason.DeadNode.Code + " & n3"},
 	"a silent pod on a node that nobody pings": {func(s *fixture) {
 		s.port.Backends[1].Outcome, s.slice.Endpoints[1].NodeName = Unreached, new("n3")
-	}, "broken backend", "does not reach pod web-2 (10.1.0.2:8080) on n3"},
+	}, "broken backend", "BackendUnreached & pod web-2 (10.1.0.2:8080) on n3"},
 
 	"no holder": {func(s *fixture) {
 		s.silent()
 		s.way.Holder, s.way.Verdict, s.Findings = "", reason.NoLocalPod.For(), nil
-	}, "failed this machine, broken ARP, untried firewall, untried tables, untried backend", "set the policy to Cluster"},
-	"another host answers":               {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
-	"only the holder hears another host": {func(s *fixture) { s.holder.MAC = "02:66" }, "broken ARP", "another host (02:66)"},
+	}, "failed this machine, broken ARP, untried firewall, untried tables, untried backend", reason.NoLocalPod.Code},
+	"another host answers":               {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "AnsweredByOther & 02:66"},
+	"only the holder hears another host": {func(s *fixture) { s.holder.MAC = "02:66" }, "broken ARP", "AnsweredByOther & 02:66"},
 	"the former holder still answers": {func(s *fixture) {
 		s.holder.MAC = "02:02"
 		s.Speakers["n2"] = election.Info{Interfaces: []model.Interface{{MAC: "02:02"}}}
-	}, "warning ARP", "node n2 still has the address"},
+	}, "warning ARP", "AnsweredByNode & Node n2"},
 	"a holder without a default route": {func(s *fixture) { s.holder.RemoteRoute.Problem = "network is unreachable" },
-		"warning gateway", "node n1 has no default route"},
+		"warning gateway", "NoDefaultRoute"},
 	"a switch drops ARP": {func(s *fixture) { s.silent(); s.other.MAC = "" },
 		"failed this machine, broken ARP", "port security"},
 	"a holder without neighbours": {func(s *fixture) { delete(s.Findings, "n2") }, "untried ARP", ""},
 
 	"a router refuses the route": {func(s *fixture) { s.routed(); s.silent(); s.holder.RoutersWithoutRoute = s.holder.Routers },
-		"failed this machine, broken routers", "filter admit the pool"},
+		"failed this machine, broken routers", "FilteredRoute"},
 	"an address by BGP in the nodes' network": {func(s *fixture) { s.routed(); s.holder.Network = netip.MustParsePrefix("192.0.2.0/24") },
-		"broken routers", "add LAN to spec.announce"},
+		"broken routers", "RoutedInLAN & spec.announce"},
 	"another node has no session": {func(s *fixture) {
 		s.routed()
 		s.Speakers["n3"] = election.Info{Sessions: []model.BGPSession{{Problem: "the router refuses"}}}
-	}, "warning routers", "node n3: the router refuses"},
+	}, "warning routers", "RouteProblem & n3: the router refuses"},
 	"no right to read the announcers": {func(s *fixture) {
 		s.routed()
 		s.way.Announcers, s.way.RoutesUnread, s.Findings = nil, true, nil
-	}, "untried routers, untried firewall, untried tables, untried backend", "could not be read"},
+	}, "untried routers, untried firewall, untried tables, untried backend", "cannot read"},
 	"hundreds of announcers": {func(s *fixture) {
 		s.routed()
 		for i := range 300 {
 			s.way.Announcers = append(s.way.Announcers, fmt.Sprint("m", i))
 		}
-	}, "untried other nodes", "m0, m1, m2, m3 and 296 more: not asked"},
+	}, "untried other nodes", "m0, m1, m2, m3 and 296 more & --nodes"},
 
 	"a firewall that admits only the caller's network": {func(s *fixture) { s.firewall(false, s.clients()...) },
-		"broken firewall", "open it"},
+		"broken firewall", "FirewallDrops & Open it"},
 	"a firewall that drops answers": {func(s *fixture) { s.silent(); s.port.ReplyFirewall = Firewall{Chain: "chain on", Remedy: "open it"} },
-		"failed this machine, broken firewall", "drops answers of the backends in chain on"},
+		"failed this machine, broken firewall", "AnswersDropped & chain on"},
 	"an answer that passes in spite of the rules": {func(s *fixture) {
 		s.port.ReplyFirewall = Firewall{Chain: "chain on", Remedy: "open it"}
-	}, "warning firewall", "drops answers"},
+	}, "warning firewall", "AnswersDropped"},
 	"an answer to the holder itself": {func(s *fixture) {
 		s.call.From, s.port.ReplyFirewall = addressOf(s.way.VIP), Firewall{Chain: "chain on", Remedy: "open it"}
-	}, "broken firewall", "drops answers"},
-	"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, s.clients()...) }, "", "chosen clients"},
+	}, "broken firewall", "AnswersDropped"},
+	"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, s.clients()...) }, "", "certain clients"},
 	"a firewall that has not chosen the caller": {func(s *fixture) { s.silent(); s.firewall(true, s.call.From) },
-		"failed this machine, broken firewall", "drops packets of 172.16.0.9"},
+		"failed this machine, broken firewall", "FirewallDrops & from 172.16.0.9"},
 	"a firewall that admits the LAN": {func(s *fixture) { s.firewall(false, s.clients()[0]) }, "warning firewall", "some clients"},
-	"a firewall with unknown rules":  {func(s *fixture) { s.firewall(false) }, "untried firewall", "cannot follow"},
+	"a firewall with unknown rules":  {func(s *fixture) { s.firewall(false) }, "untried firewall", "cannot evaluate"},
 	"an empty IPVS":                  {func(s *fixture) { s.port.Missing = "IPVS has no service" }, "broken tables", "IPVS has no service"},
 
 	"tunnels pass their probes": {func(s *fixture) {
 		s.frontend.Forwarding, s.port.Backends[1].Tunnel = v1alpha1.ForwardTransparent, true
 		s.Speakers["n2"] = election.Info{ProbesTunnels: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
-	}, "", "to n2: the last tunnel probes have passed"},
+	}, "", "to n2: the last tunnel probes"},
 	"tunnels without probes": {func(s *fixture) {
 		s.port.Backends[1].Tunnel = true
 		s.Speakers["n2"] = election.Info{ProbesTunnels: true, SkipsTunnelProbes: true, TunnelEndpoints: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}
@@ -235,21 +243,21 @@ var cases = map[string]judgeCase{
 	}, "warning forwarding", "is masqueraded"},
 	"a firewall drops tunnels": {func(s *fixture) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent
-		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{model.NewTunnelFailure(false, "sendto: denied", "admit protocol 4")}}
-	}, "broken tunnel", "Remedy: admit protocol 4"},
+		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{model.NewTunnelFailure(false, "sendto: denied", "allow protocol 4")}}
+	}, "broken tunnel", "TunnelClosed & Remedy: Allow protocol 4"},
 	"a released speaker says so": {func(s *fixture) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent
-		s.Speakers["n2"] = election.Info{OmitsProblems: true, TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them: admit protocol 4"}}}
-	}, "broken tunnel", "Remedy: admit protocol 4"},
+		s.Speakers["n2"] = election.Info{OmitsProblems: true, TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them: allow protocol 4"}}}
+	}, "broken tunnel", "TunnelClosed & Remedy: Allow protocol 4"},
 	"another Service has closed tunnels": {func(s *fixture) {
 		s.Speakers["n2"] = election.Info{TunnelFailures: model.TunnelFailures{{Why: "a firewall drops them"}}}
 	}, "", ""},
 
 	"a wrong targetPort": {func(s *fixture) {
 		s.call.Outcome, s.port.Backends[0].Outcome, s.port.Backends[1].Outcome = Refused, Refused, Refused
-	}, "failed this machine, broken backend, broken backend", "no pod listens on port 8080, to which targetPort"},
-	"a misspelt targetPort": {func(s *fixture) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `named "htpp"`},
-	"no pod":                {func(s *fixture) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", `"app=web"`},
+	}, "failed this machine, broken backend, broken backend", "WrongTargetPort & port 8080"},
+	"a misspelt targetPort": {func(s *fixture) { s.port.Backends, s.slice.Ports = nil, nil }, "broken backend", `"htpp"`},
+	"no pod":                {func(s *fixture) { s.port.Backends, s.slice.Endpoints = nil, nil }, "broken backend", "app=web"},
 	"an address of another family": {func(s *fixture) {
 		s.port.Backends, s.slice.Endpoints = nil, nil
 		s.Services["shop/web"].Object.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol}
@@ -257,25 +265,25 @@ var cases = map[string]judgeCase{
 	"no ready pod": {func(s *fixture) {
 		s.port.Backends, s.slice.Endpoints = nil, s.slice.Endpoints[:1]
 		s.slice.Endpoints[0].Conditions.Ready = new(false)
-	}, "broken backend", "no pod is ready: web-1"},
-	"one pod does not listen": {func(s *fixture) { s.port.Backends[1].Outcome = Refused }, "broken backend", "refuses node n1, and the cause is unknown"},
-	"one pod is cut off":      {func(s *fixture) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "n1 does not reach pod web-2"},
+	}, "broken backend", "PodsNotReady & web-1"},
+	"one pod does not listen": {func(s *fixture) { s.port.Backends[1].Outcome = Refused }, "broken backend", "PodRefuses & node n1"},
+	"one pod is cut off":      {func(s *fixture) { s.port.Backends[1].Outcome = Unreached }, "broken backend", "BackendUnreached & pod web-2"},
 	"a check keeps one pod out": {func(s *fixture) {
 		s.port.Backends[1].Outcome = Refused
 		s.excludeByCheck(1)
 	},
-		"warning backend", "it gets no connections"},
+		"warning backend", "FailsCheck & excluded"},
 	"a server that listens only on the VIP": {func(s *fixture) { s.port.Backends[1].Outcome, s.port.Backends[1].DSR = Refused, true },
-		"warning backend", "listens only on the VIP"},
+		"warning backend", "OtherPath"},
 	"a problem that only the status has": {func(s *fixture) { s.way.Verdict = reason.Contested.For(testVIP, "02:66") },
 		"broken status", "02:66"},
 
 	"an older speaker": {(*fixture).holderDoesNotAnswer, "untried firewall, untried tables, untried backend", "No step is broken"},
 	"an older speaker, and a caller without a route": {func(s *fixture) { s.holderDoesNotAnswer(); *s.call = Call{} },
-		"untried this machine, untried firewall, untried tables, untried backend", "Unknown: nothing was seen"},
+		"untried this machine, untried firewall, untried tables, untried backend", "Unknown:"},
 	"port 7475 is closed": {func(s *fixture) {
 		s.Speakers["n2"] = election.Info{LivenessPort: 7475, Unheard: []string{"n1"}, UnheardCount: 1}
-	}, "warning signs of life", "open UDP port 7475"},
+	}, "warning signs of life", reason.Unheard.Code + " & 7475"},
 	"port 7475 is closed between other nodes": {func(s *fixture) {
 		s.Speakers["n3"] = election.Info{LivenessPort: 7475, Unheard: []string{"n4"}, UnheardCount: 1}
 	}, "", ""},
@@ -311,10 +319,11 @@ func judgeAll(t *testing.T, cases map[string]judgeCase) {
 		if strings.Contains(text, stepLiveness) {
 			t.Errorf("%s: the text has JSON's name for peer keepalives:\n%s", name, text)
 		}
-		if got := strings.Join(steps, ", "); got != test.steps || !strings.Contains(text, test.text) ||
+		missing := test.missingFrom(result.Paths[0].Steps, text)
+		if got := strings.Join(steps, ", "); got != test.steps || len(missing) > 0 ||
 			strings.Contains(text, "%!") || strings.Contains(text, "{") || result.Broken != broken ||
-			result.Healthy != (!broken && !strings.HasPrefix(test.text, "Unknown")) {
-			t.Errorf("%s: healthy %v, want steps %q and %q in\n%s", name, result.Healthy, test.steps, test.text, text)
+			result.Healthy != (!broken && !strings.HasPrefix(test.has, "Unknown")) {
+			t.Errorf("%s: healthy %v, want steps %q and %q in\n%s", name, result.Healthy, test.steps, missing, text)
 		}
 	}
 }
@@ -346,8 +355,8 @@ func TestEqualPortsShareTheirLinesBelowTheVerdict(t *testing.T) {
 	s.holder.Ports["179/TCP"].Backends[0].Outcome = Refused
 	text := textOf(t, Judge(s.Facts))
 	lines := strings.Split(strings.TrimSpace(text), "\n")
-	if len(lines) > 22 || !strings.HasPrefix(text, "Broken: 192.0.2.10:179/TCP at step \"backend\".\nCause:  pod web-1") ||
-		!strings.Contains(text, "ports 80-178/TCP\n") || !strings.HasPrefix(lines[len(lines)-1], "Tried 80-179/TCP: only handshakes") {
+	if len(lines) > 22 || !strings.HasPrefix(text, "Broken: 192.0.2.10:179/TCP at step \"backend\".\nCause:  Pod web-1") ||
+		!strings.Contains(text, "ports 80-178/TCP\n") || !strings.HasPrefix(lines[len(lines)-1], "Tested 80-179/TCP with TCP handshakes") {
 		t.Errorf("the text is\n%s", text)
 	}
 }

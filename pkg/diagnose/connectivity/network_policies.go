@@ -62,11 +62,11 @@ func (s Service) isSelected(by *metav1.LabelSelector) (may, sure bool) {
 func (p policies) describe(what string) string {
 	switch {
 	case len(p.names) == 0:
-		return "you may not list the NetworkPolicies that select " + what
+		return "you are not allowed to list the NetworkPolicies that may select " + what
 	case p.unsure:
 		return "NetworkPolicy " + listNames(p.names) + " may select " + what
 	case p.admitNobody:
-		return "NetworkPolicy " + listNames(p.names) + " selects " + what + ", and admits nobody"
+		return "NetworkPolicy " + listNames(p.names) + " selects " + what + " and denies all ingress"
 	}
 	return "NetworkPolicy " + listNames(p.names) + " selects " + what
 }
@@ -76,14 +76,16 @@ func (p policies) asPossibleCause() string {
 	if len(p.names) == 0 && !p.unread {
 		return ""
 	}
-	return "; also, " + p.describe("the pods")
+	return ". Also note that " + p.describe("the pods")
 }
 
 // ingressRemedy says whom a NetworkPolicy must admit.
 func (j *judge) ingressRemedy(source string) string {
 	if j.keepsSourceIP() {
-		return "if " + source + " should reach the pods, admit it by an ipBlock; if this machine is no client, test with --no-connect"
+		return "if " + source + " should reach the pods, allow it with an ipBlock in the NetworkPolicy. If this machine is not meant " +
+			"to be a client, test with --no-connect"
 	}
-	return "admit the clients, and the addresses from which nodes reach pods (here " + source + "), by an ipBlock. " +
-		"With an overlay network these are in the networks of pods"
+	return "add an ipBlock to the NetworkPolicy for the clients, and for the source addresses that nodes use to reach pods " +
+		"(here " + source + "). With an overlay network, those " +
+		"addresses are in the pod subnets"
 }

@@ -84,7 +84,7 @@ func NewNode(name string, speaker Speaker, kernel Kernel) *Node {
 // Answer probes the node's part of the path, within five seconds.
 func (n *Node) Answer(ctx context.Context, q Question) (Findings, error) {
 	if q.Service == "" && q.VIP == "" {
-		return Findings{}, errors.New("the question names neither a Service nor a VIP")
+		return Findings{}, errors.New("the query does not specify a Service or a VIP")
 	}
 	return n.answer(ctx, q, maxVIPs)
 }
@@ -194,7 +194,7 @@ func (v *vipProbe) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alp
 	case slices.Contains(v.vipPlan.State.DeniedLocally, key):
 		port.Client = &Call{Detail: "the source ranges exclude the node"}
 	case !isMasqueraded(f) && (v.found.Serves || v.vipPlan.State.IsDSRBackend(key)):
-		port.Client = &Call{Detail: "it has the VIP itself, so the backends cannot answer it"}
+		port.Client = &Call{Detail: "it has the VIP itself, so replies from the backends cannot reach it"}
 	default:
 		work.Go(func() { port.Client = new(v.connector.callFrontend(ctx, call)) })
 	}
@@ -323,7 +323,7 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 		port.Unplanned = vipPlan.Problem.Error()
 		return
 	case !found:
-		port.Unplanned = "the port is not planned yet"
+		port.Unplanned = "the port has not been configured yet"
 		return
 	}
 	port.Limit = v.connectionLimit(vipPlan.State, key)
@@ -339,6 +339,6 @@ func (v *vipProbe) compareWithPlan(key model.Frontend, port *PortFindings) {
 	if err != nil {
 		port.Missing = err.Error()
 	} else if planned.TakesConnections() && port.Active == 0 {
-		port.Missing = "IPVS has none of the backends"
+		port.Missing = "the backends are missing from IPVS"
 	}
 }

@@ -10,8 +10,8 @@ import (
 // get there and back. Silence does not, as with a NetworkPolicy that admits only spec.ports.
 
 const (
-	depthRange         = "only the first port, where a refusal counts as an answer"
-	refusesRangeDetail = "refuses the first port of the range, which a server may open later"
+	depthRange         = "with the first port of the range only (a refused connection counts as a response)"
+	refusesRangeDetail = "refuses the first port of the range, which is normal if the server opens ports on demand"
 )
 
 // excuseRefusal takes a refusal at a port range for an answer.

@@ -12,10 +12,10 @@ import (
 
 // How far the probes of a port went.
 const (
-	depthRequest   = "whole HTTP requests with a large packet"
-	depthHandshake = "only handshakes (--http PATH sends requests)"
-	depthDatagram  = "only datagrams, which show a closed port"
-	depthCheck     = "only health checks"
+	depthRequest   = "with complete HTTP requests, including large ones"
+	depthHandshake = "with TCP handshakes only (use --http PATH to send requests)"
+	depthDatagram  = "with datagrams only, which can detect a closed port"
+	depthCheck     = "with health checks only"
 )
 
 // probeDepth says how far the probes of the frontend went, or returns "" if there were none.
@@ -62,7 +62,8 @@ func (f Facts) traceProof() string {
 		serves := slices.ContainsFunc(slices.Collect(maps.Values(found.VIPs)), func(v *VIPFindings) bool { return v != nil && v.Serves })
 		switch {
 		case found.TraceError != "":
-			return f.Wording.Sprintf(" {Node|Host} %s could not %s. So a firewall that drops only other clients is not seen.", node, found.TraceError)
+			return f.Wording.Sprintf(" {Node|Host} %s could not %s. The test therefore cannot detect a firewall that only blocks "+
+				"other clients.", node, found.TraceError)
 		case serves && (found.DropsTraced || found.Traced):
 			traced = true
 		case serves:
@@ -70,9 +71,9 @@ func (f Facts) traceProof() string {
 		}
 	}
 	if !traced || untraced {
-		return " A firewall that drops only other clients is not seen."
+		return " The test cannot detect a firewall that only blocks other clients."
 	}
-	return " The trace saw only clients that were active during the test."
+	return " The packet trace only covers clients that were active during the test."
 }
 
 // proofOf says what was tried, and what was not.
@@ -81,15 +82,15 @@ func proofOf(paths []Path) string {
 	var depths []string
 	for _, depth := range []string{depthRequest, depthHandshake, depthDatagram, depthCheck, depthRange} {
 		if len(ports[depth]) > 0 {
-			depths = append(depths, portsOf(ports[depth])+": "+depth)
+			depths = append(depths, portsOf(ports[depth])+" "+depth)
 		}
 	}
-	text := "Tried " + strings.Join(depths, "; ") + "."
+	text := "Tested " + strings.Join(depths, "; ") + "."
 	if len(depths) == 0 {
-		text = "No request has reached a backend."
+		text = "No request reached a backend."
 	}
 	if !slices.ContainsFunc(paths, func(path Path) bool { return path.hadClient }) {
-		return text + " No client has tried the VIP."
+		return text + " The VIP was not tested from a client."
 	}
 	return text
 }

@@ -22,14 +22,14 @@ func (j *judge) relaySteps() []Step {
 		case problem == model.RelayStopping:
 			return j.newStep("", Warning, "%s", found.Sentence()).because(found)
 		case problem != "":
-			return j.newStep("", Broken, "nothing writes the header").because(found)
+			return j.newStep("", Broken, "no relay is available to add the PROXY protocol header").because(found)
 		case port.RelayResets > 0:
-			return j.newStep("", Broken, "the relay has reset %d connections for want of room", port.RelayResets).
+			return j.newStep("", Broken, "the relay reset %d connections because it is at its limit", port.RelayResets).
 				because(reason.RelayFull.For(node))
 		case port.Unplanned != "":
 			return j.newStep("", Untried, "the port is closed")
 		}
-		return j.newStep("", OK, "the relay listens on port %d, and writes headers of the PROXY protocol %s",
+		return j.newStep("", OK, "the relay listens on port %d and adds PROXY protocol %s headers",
 			plan.ProxyProtocolOf(j.frontend).RelayPort(), j.frontend.ProxyProtocol)
 	})
 }

@@ -29,13 +29,14 @@ const (
 	answersRequest = "answers GET"
 	repliesDetail  = "replies to a datagram"
 	quietDetail    = "no datagram is refused, and silence proves nothing"
-	noTimeDetail   = "no time was left"
+	noTimeDetail   = "the test ran out of time"
 	schemeHTTP     = "http"
 	schemeHTTPS    = "https"
 )
 
 // RequestUsage describes the flag --http.
-const RequestUsage = "send GET requests for this `PATH` to each TCP port; a URL such as https://NAME/PATH also sets TLS and the host name"
+const RequestUsage = "send HTTP GET requests for this `PATH` to each TCP port. Use a URL such as https://NAME/PATH to also enable " +
+	"TLS and set the host name"
 
 // Request is the value of the flag --http. Only the caller requests the path, because the right to query speakers
 // must not open every page of every pod.
@@ -50,7 +51,8 @@ func ParseRequest(text string) (Request, error) {
 	isPath := err == nil && parsed.Scheme == "" && parsed.Host == "" && strings.HasPrefix(text, "/")
 	isURL := err == nil && (parsed.Scheme == schemeHTTP || parsed.Scheme == schemeHTTPS) && isHost(parsed.Host)
 	if !isPath && !isURL || strings.Contains(text, " ") {
-		return Request{}, fmt.Errorf("--http is %q: write a path such as /healthz, or a URL such as https://shop.example/healthz", text)
+		return Request{}, fmt.Errorf("invalid --http %q: must be a path such as /healthz, or a URL such as "+
+			"https://shop.example/healthz", text)
 	}
 	return Request{Scheme: parsed.Scheme, Host: parsed.Host, Path: parsed.RequestURI()}, nil
 }
@@ -150,7 +152,7 @@ type attemptResult struct {
 	onlyAnswersNode bool
 }
 
-var largeFails = attemptResult{outcome: Unhealthy, symptom: LargeFails, detail: "small requests get an answer, and large ones none"}
+var largeFails = attemptResult{outcome: Unhealthy, symptom: LargeFails, detail: "small requests get a response, but large ones do not"}
 
 // attempt makes one connection.
 func (c *connector) attempt(ctx context.Context, target model.Target, padding int) attemptResult {
@@ -179,7 +181,7 @@ func (c *connector) exchange(ctx context.Context, target model.Target, padding i
 		found.reply = HTTPResponse
 		found.detail = fmt.Sprintf("%s %s with status %d", answersRequest, target.Check.Path, reply.Status)
 	case reply.Any:
-		found.detail = acceptsConnections + ", and replies, but not by " + string(target.Check.Type)
+		found.detail = acceptsConnections + " and responds, but not with " + string(target.Check.Type)
 	}
 	return found
 }
@@ -188,7 +190,8 @@ func (c *connector) exchange(ctx context.Context, target model.Target, padding i
 // close such connections.
 func (r attemptResult) excuseMissingSNI(check model.Check) attemptResult {
 	if r.symptom == Closed && check.Type == model.CheckHTTPS && check.Host == "" {
-		return attemptResult{outcome: Answered, detail: acceptsConnections + ", and closes them without a name for TLS"}
+		return attemptResult{outcome: Answered, detail: acceptsConnections + ", but closes them because the test sent no TLS server " +
+			"name (SNI)"}
 	}
 	return r
 }

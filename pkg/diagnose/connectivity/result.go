@@ -231,9 +231,9 @@ func Judge(facts Facts) Result {
 // statusStep reports a Verdict that no other step explains. Unanswered connections may be older than a repair.
 func (j *judge) statusStep() Step {
 	if j.Verdict.IsUnanswered() {
-		return j.newStep(stepStatus, Warning, "the status of the VIP reports unanswered connections").because(reason.OthersUnanswered.For())
+		return j.newStep(stepStatus, Warning, "the VIP's status reports unanswered connections").because(reason.OthersUnanswered.For())
 	}
-	return j.newStep(stepStatus, Broken, "the status of the VIP has a problem").because(j.verdict())
+	return j.newStep(stepStatus, Broken, "the VIP's status reports a problem").because(j.verdict())
 }
 
 // verdict returns the Verdict with a remedy.
@@ -242,7 +242,7 @@ func (j *judge) verdict() reason.Finding {
 	if found.Remedy() != "" {
 		return found
 	}
-	return found.Reason.Quoting(found.Sentence(), j.Wording.Choose("{kubectl fairlead why|fairlead-lb status} has the details"))
+	return found.Reason.Quoting(found.Sentence(), j.Wording.Choose("for details, run: {kubectl fairlead why|fairlead-lb status}"))
 }
 
 // summarize sets Healthy, Broken and Summary from the steps.
@@ -264,13 +264,13 @@ func (r *Result) summarize() {
 	requestFailed := slices.ContainsFunc(r.Paths, func(p Path) bool { return p.firstBroken() != nil && !p.allAnswered })
 	switch {
 	case r.Broken && !requestFailed:
-		r.Summary = "This machine is answered, but there is a fault: " + listNames(broken) + "."
+		r.Summary = "This machine gets responses, but there is a problem: " + listNames(broken) + "."
 		return
 	case r.Broken:
 		r.Summary = "Broken: " + listNames(broken) + "."
 		return
 	case len(unknown) > 0:
-		r.Summary = "Unknown: nothing was seen of " + listNames(unknown) + "."
+		r.Summary = "Unknown: no test results for " + listNames(unknown) + "."
 		return
 	}
 	r.Summary = "No step is broken."
@@ -278,7 +278,7 @@ func (r *Result) summarize() {
 		r.Summary += " Warnings: " + strings.Join(model.Distinct(names), ", ") + "."
 	}
 	if names := others[Untried]; len(names) > 0 {
-		r.Summary += " Untried: " + strings.Join(model.Distinct(names), ", ") + "."
+		r.Summary += " Not tested: " + strings.Join(model.Distinct(names), ", ") + "."
 	}
 }
 

@@ -131,7 +131,7 @@ func (t *Test) runRound(ctx context.Context, probesEnd time.Time, nodes []string
 	return round{Replies: receive(ctx, replies, Replies{Err: errNoTime}), calls: receive(ctx, calls, t.lateCalls())}
 }
 
-var errNoTime = errors.New("the speakers' answers did not come in time: this machine or the API server is too busy")
+var errNoTime = errors.New("the speakers did not respond in time. This machine or the API server is too busy")
 
 // receive returns the value from a channel, or late if there is none when the context ends.
 func receive[T any](ctx context.Context, from <-chan T, late T) T {
@@ -207,7 +207,7 @@ func (t *Test) judge(r round) Result {
 	}
 	if r.Err != nil && !result.Broken {
 		result.Healthy = false
-		result.Summary = "Unknown: the speakers could not be asked."
+		result.Summary = "Unknown: the speakers could not be queried."
 	}
 	return result
 }

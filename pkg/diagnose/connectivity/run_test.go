@@ -74,10 +74,10 @@ func TestRunFindsWhatOneHandshakeMisses(t *testing.T) {
 		"a busy machine": {"TCP", failIf(healthcheck.ErrNoAnswer, func(model.Target, int) bool { return time.Since(started) < 2*time.Second }),
 			2, []string{"No step is broken", "20 of 20"}},
 		"a missing header": {"TCP", failIf(healthcheck.ErrClosed, func(target model.Target, _ int) bool { return target.Check.ProxyProtocol == 0 }),
-			2, []string{"Broken", "expects the PROXY protocol"}},
+			2, []string{"Broken", "expects a PROXY protocol header"}},
 		"a small MTU": {"TCP", failIf(healthcheck.ErrStalled, func(_ model.Target, padding int) bool { return padding > 1500 }),
-			2, []string{"only 10 of 20 pass; the others: small requests get an answer", "large packets get lost between node n1 and"}},
-		"servers that hang": {"TCP", failIf(healthcheck.ErrStalled, always), 2, []string{"Broken", "answer no HTTP request"}},
+			2, []string{"10 of 20", largeFails.detail, "between node n1 and"}},
+		"servers that hang": {"TCP", failIf(healthcheck.ErrStalled, always), 2, []string{"Broken", "do not respond to HTTP"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			started = time.Now()

@@ -34,12 +34,13 @@ func (j *judge) serviceProxySteps(backends []Step) []Step {
 		unknown := j.unknownBackendsOf(port)
 		switch {
 		case port.ServiceProxy == nil:
-			return j.newStep("", Untried, "its speaker has not left the port to the service proxy")
+			return j.newStep("", Untried, "the speaker has not handed the port to the service proxy")
 		case len(unknown) > 0:
-			return j.newStep("", Broken, "it sends connections to %s, which is no endpoint of the Service", listNames(unknown)).
+			return j.newStep("", Broken, "the service proxy sends connections to %s, which is not an endpoint of the "+
+				"Service", listNames(unknown)).
 				because(reason.StaleServiceProxy.For(node))
 		case j.passes(call):
-			return j.newStep("", OK, "it takes the node's connections to the port")
+			return j.newStep("", OK, "the service proxy accepts the node's connections to the port")
 		case call.Outcome == NotTried:
 			return j.newStep("", Untried, "%s", call.Detail)
 		case backendFails:
@@ -62,7 +63,7 @@ func (j *judge) hasOnlyDummyEndpoint() bool {
 // dummyEndpointSteps judges a Service whose only endpoint is Cilium's dummy, so that only Cilium knows its backends.
 func (j *judge) dummyEndpointSteps() []Step {
 	if j.frontend.IsDelegated() {
-		return []Step{j.newStep(stepBackend, Untried, "the endpoint is a dummy, and Cilium knows the backends")}
+		return []Step{j.newStep(stepBackend, Untried, "the only endpoint is Cilium's placeholder, so only Cilium knows the backends")}
 	}
-	return []Step{j.newStep(stepBackend, Broken, "there is none").because(reason.OnlyDummy.For())}
+	return []Step{j.newStep(stepBackend, Broken, "no backend is available").because(reason.OnlyDummy.For())}
 }

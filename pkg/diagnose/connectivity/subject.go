@@ -39,7 +39,7 @@ func (p PortFilter) Apply(target *Target) error {
 		return otherProtocol || p.port < f.Port || p.port > max(f.Port, f.EndPort)
 	})
 	if len(target.Frontends) == 0 {
-		return fmt.Errorf("VIP %s has no port %s: name one of its ports (%s), or only the address", target.VIP.Spec.Address,
+		return fmt.Errorf("VIP %s does not have port %s. Specify one of its ports (%s), or only the address", target.VIP.Spec.Address,
 			path.Join(fmt.Sprint(p.port), p.protocol), cmp.Or(listNames(all), "it has none"))
 	}
 	return nil

@@ -17,7 +17,7 @@ func TestASubjectMayNameAPort(t *testing.T) {
 		"192.0.2.10:53":        "192.0.2.10 [53/TCP 53/UDP] <nil>",
 		"[2001:db8::1]:53/udp": "2001:db8::1 [53/UDP] <nil>",
 		"192.0.2.10:150":       "192.0.2.10 [100/UDP] <nil>",
-		"192.0.2.10:150/TCP":   "192.0.2.10 [] VIP 192.0.2.10 has no port 150/TCP: name one of its ports (53/TCP, 53/UDP, 100-200/UDP)",
+		"192.0.2.10:150/TCP":   "192.0.2.10 [] VIP 192.0.2.10 does not have port 150/TCP. Specify one of its ports (53/TCP, 53/UDP, 100-200/UDP)",
 	} {
 		target := &Target{VIP: vip}
 		target.Frontends, _ = Question{}.Frontends(vip)

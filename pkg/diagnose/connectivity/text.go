@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // shownBackends is how many lines the backends of one state get.
@@ -22,8 +23,8 @@ func (r Result) Write(w io.Writer) error {
 	p.printLine(r.Summary)
 	if i := slices.IndexFunc(r.Paths, func(path Path) bool { return path.firstBroken() != nil }); i >= 0 {
 		first := r.Paths[i].firstBroken()
-		p.printLine("Cause:  " + first.Cause)
-		p.printLine("Remedy: " + first.Remedy)
+		p.printLine("Cause:  " + reason.Sentences(first.Cause))
+		p.printLine("Remedy: " + reason.Sentences(first.Remedy))
 		p.explained[first.Cause] = true
 	}
 	for _, paths := range groupEqualPaths(r.Paths) {
@@ -85,14 +86,14 @@ func (p *printer) printPaths(paths []Path) {
 		p.printStep(s.State, titleOf(s.Name), seenOf(steps, len(paths) > 1))
 		if !p.explained[s.Cause] && (s.State == Broken && first || s.State == Warning && !p.explained[s.Remedy]) {
 			p.explained[s.Cause], p.explained[s.Remedy] = true, true
-			p.printStep("", "  cause:", s.Cause)
-			p.printStep("", "  remedy:", s.Remedy)
+			p.printStep("", "  cause:", reason.Sentences(s.Cause))
+			p.printStep("", "  remedy:", reason.Sentences(s.Remedy))
 		}
 		first = first && s.State != Broken
 	}
 	for _, state := range []State{Broken, Warning, Failed, Untried, OK} {
 		if hidden[state] > 0 {
-			p.printStep(state, stepBackend, fmt.Sprintf("%d more: -o json lists them", hidden[state]))
+			p.printStep(state, stepBackend, fmt.Sprintf("%d more; use -o json to list them", hidden[state]))
 		}
 	}
 }

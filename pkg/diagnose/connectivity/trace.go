@@ -41,13 +41,13 @@ type Gauges struct {
 
 // dropCounters explains the counters of nstat that count lost packets.
 var dropCounters = map[string]string{
-	"TcpExtIPReversePathFilter": "the reverse path filter (rp_filter) drops packets",
-	"IpInAddrErrors":            "packets for others are dropped, as without net.ipv4.ip_forward",
-	"Ip6InAddrErrors":           "packets for others are dropped, as without net.ipv6.conf.all.forwarding",
-	"IpExtInNoRoutes":           "IPv4 packets find no route",
-	"Ip6InNoRoutes":             "IPv6 packets find no route",
-	"IpFragFails":               "IPv4 packets exceed an MTU",
-	"Ip6InTooBigErrors":         "IPv6 packets exceed an MTU",
+	"TcpExtIPReversePathFilter": "the reverse path filter (rp_filter) is dropping packets",
+	"IpInAddrErrors":            "packets for other hosts are being dropped, possibly because net.ipv4.ip_forward is 0",
+	"Ip6InAddrErrors":           "packets for other hosts are being dropped, possibly because net.ipv6.conf.all.forwarding is 0",
+	"IpExtInNoRoutes":           "IPv4 packets have no route",
+	"Ip6InNoRoutes":             "IPv6 packets have no route",
+	"IpFragFails":               "IPv4 packets exceed the MTU",
+	"Ip6InTooBigErrors":         "IPv6 packets exceed the MTU",
 	"TcpExtListenDrops":         "a local server has a full listen queue",
 }
 

@@ -37,19 +37,20 @@ func (j *judge) tunnelSteps() (steps []Step) {
 	distinct := func(nodes []string) string { return listNames(model.Distinct(nodes)) }
 	if len(closed) > 0 {
 		return []Step{j.newStep(stepTunnel, Broken, "to %s: %s", distinct(closed), seen).
-			because(reason.TunnelClosed.For(distinct(closed), cmp.Or(remedy, "see fairlead-speaker check")))}
+			because(reason.TunnelClosed.For(distinct(closed), cmp.Or(remedy, "on the affected node, run: fairlead-speaker check")))}
 	}
 	if len(open) > 0 {
-		steps = append(steps, j.newStep(stepTunnel, OK, "to %s: the last tunnel probes have passed", distinct(open)))
+		steps = append(steps, j.newStep(stepTunnel, OK, "to %s: the last tunnel probes succeeded", distinct(open)))
 	}
 	if len(untried) > 0 {
-		steps = append(steps, j.newStep(stepTunnel, Untried, "to %s: {no speaker|nobody} makes tunnel probes there", distinct(untried)))
+		steps = append(steps, j.newStep(stepTunnel, Untried, "to %s: {no speaker|nothing} runs tunnel probes there", distinct(untried)))
 	}
 	for _, node := range j.serving {
 		remark = cmp.Or(remark, strings.Join(j.ports[node].Remarks, "; "))
 	}
 	if remark != "" {
-		steps = append(steps, j.newStep(stepForwarding, Warning, "differs from the settings").because(reason.NotAsWished.For(remark)))
+		steps = append(steps, j.newStep(stepForwarding, Warning, "the forwarding mode in use differs from the configured "+
+			"one").because(reason.NotAsWished.For(remark)))
 	}
 	return steps
 }

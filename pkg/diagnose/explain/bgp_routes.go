@@ -32,7 +32,7 @@ func (a Announcer) String() string { return a.Node + a.describeRoutes() }
 func (a Announcer) describeRoutes() string {
 	text := " to " + strings.Join(a.Routers, ", ")
 	if a.Reserve != "" {
-		text += fmt.Sprintf(" (only if no other node is left: %s)", a.Reserve)
+		text += fmt.Sprintf(" (used only as a fallback, because %s)", a.Reserve)
 	}
 	return strings.Join(append([]string{text}, a.Problems...), "; ")
 }
@@ -64,8 +64,8 @@ func (c *Cluster) addAnnouncers(a *Answer, vip *v1alpha1.VIP, candidacy plan.Can
 			}
 			// A second BGPPeer for the router costs the VIP nothing.
 			if session.Problem != "" && !slices.Contains(routers, session.Router.String()) {
-				missing = append(missing, fmt.Sprintf("%s, for %s", plan.Describe(session),
-					duration.HumanDuration(max(0, c.facts.Now.Sub(session.Since)))))
+				missing = append(missing, fmt.Sprintf("for %s, %s",
+					duration.HumanDuration(max(0, c.facts.Now.Sub(session.Since))), plan.Describe(session)))
 			}
 		}
 		if candidacy.Ranks[node] > 0 {
@@ -78,10 +78,10 @@ func (c *Cluster) addAnnouncers(a *Answer, vip *v1alpha1.VIP, candidacy plan.Can
 			a.Withheld = append(a.Withheld, Exclusion{node, withheld.String()})
 		}
 		if len(info.Sessions) == 0 {
-			missing = []string{"no BGPPeer applies to the node"}
+			missing = []string{"no BGPPeer selects the node"}
 		}
 		if len(missing) > 0 {
-			a.Unrouted = append(a.Unrouted, Exclusion{node, strings.Join(missing, "; ")})
+			a.Unrouted = append(a.Unrouted, Exclusion{node, reason.Continued(strings.Join(missing, ". "))})
 		}
 	}
 	c.addUnusedRoutes(a, addr)

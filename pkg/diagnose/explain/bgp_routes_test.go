@@ -35,21 +35,21 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 			n2.WithheldRoutes = []model.VIPProblem{{VIP: netip.IPv6Unspecified(), Reason: "no next hop"}}
 		}, "n2 n3 n4", "is announced: 3 nodes"},
 		"the router lacks the family": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].NoIPv4 = true },
-			"n3 n4", "n2: router 192.0.2.1 takes no routes of the VIP's family"},
+			"n3 n4", "n2: router 192.0.2.1 does not accept routes"},
 		"the router takes no IPv6 next hop": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Sessions[0].NoIPv4, n2.Sessions[0].NoHop, n2.Sessions[0].NoExtendedHop = true, true, true
-		}, "n3 n4", "FRR: capability extended-nexthop"},
+		}, "n3 n4", "FRR, capability extended-nexthop"},
 		"the routes are not sent yet": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].Pending = true },
 			"n3 n4", "n2: the node has not sent its routes yet"},
 		"the pool is for another router": {func(vip *v1alpha1.VIP, n2 *election.Info) {
 			vip.Spec.BGPPeers, n2.Sessions[0].Peer = []string{"isp"}, "isp"
-		}, "n2", "n3, n4: no BGPPeer in spec.bgpPeers of the pool (isp) applies to the node"},
+		}, "n2", "n3, n4: none of the BGPPeers in the pool's spec.bgpPeers (isp)"},
 		"BFD is down": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].BFDProblem = "no answer" },
-			"n2 n3 n4", "n2 to 192.0.2.1; no BFD with 192.0.2.1: no answer"},
+			"n2 n3 n4", "n2 to 192.0.2.1; BFD with 192.0.2.1 is down. No answer"},
 		"the router does not use the route": {func(_ *v1alpha1.VIP, n2 *election.Info) {
 			n2.Sessions[0].Unused = []netip.Addr{addr}
-		}, "n2 n3 n4", "does not answer here: 3 nodes announce it by BGP, but no router uses the route"},
-		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "does not answer: the message"},
+		}, "n2 n3 n4", "is unreachable at this site. 3 nodes announce it by BGP, but no router uses the route"},
+		"a router has the address":  {refused(v1alpha1.VIPReasonNodeAddress), "", "is unreachable. The message"},
 		"a machine has the address": {refused(v1alpha1.VIPReasonConflict), "", "reaches another host"},
 	} {
 		facts := testFacts()

@@ -152,9 +152,8 @@ func (c *Cluster) Speakers() map[string]election.Info {
 func (c *Cluster) Holder(vip string) string { return c.holders[vip] }
 
 // errMissingFacts says that the candidates of a VIP cannot be determined.
-var errMissingFacts = errors.New("cannot determine the candidates: this needs all Nodes, the " +
-	"speakers' Leases and, " +
-	"for Services with externalTrafficPolicy Local, EndpointSlices")
+var errMissingFacts = errors.New("cannot determine the eligible nodes. This needs permission to list Nodes and the speakers' Leases, and " +
+	"also EndpointSlices for Services with externalTrafficPolicy Local")
 
 // KnowsNodes reports whether the facts tell which nodes may serve a VIP.
 func (c *Cluster) KnowsNodes(vip *v1alpha1.VIP) bool {
@@ -176,17 +175,16 @@ func (c *Cluster) speakerProblem(node string) string {
 	case heartbeat.Info.Resting && (c.live[node] || c.facts.Nodes == nil):
 		return ""
 	case heartbeat.Info.Resting:
-		return "its speaker rested, and the node is not Ready or does not exist"
+		return "the speaker is inactive, and the node is not Ready or does not exist"
 	case heartbeat.Info.ShuttingDown:
-		return "its speaker exited because the node shut down"
+		return "the speaker exited because the node shut down"
 	case heartbeat.Identity.Epoch == "":
-		return fmt.Sprintf("node %s revoked its speaker, which has not recovered yet: %s",
-			heartbeat.RevokedBy, heartbeat.RevokedReason)
+		return fmt.Sprintf("the speaker is down (%s)", heartbeat.RevokedReason)
 	case silent:
-		return fmt.Sprintf("its speaker has not renewed its heartbeat for %s",
+		return fmt.Sprintf("the speaker has not renewed its Lease for %s",
 			duration.HumanDuration(c.facts.Now.Sub(since)))
 	case heartbeat.Restarting:
-		return "its speaker is being replaced, and the other speakers wait for it"
+		return "the speaker is restarting, and the other speakers are waiting for it"
 	}
 	return ""
 }
@@ -229,20 +227,19 @@ func (c *Cluster) CheckMove(vip *v1alpha1.VIP, node string) error {
 	pending := vip.Annotations[v1alpha1.AnnotationMoveTo]
 	switch {
 	case !vip.Spec.OnLAN():
-		return fmt.Errorf("%s has no holder that could change: all nodes announce it by BGP. To keep "+
-			"connections away from a node, cordon the node", vip.Spec.Address)
+		return fmt.Errorf("%s cannot be moved, because all nodes announce it by BGP. To keep connections away from a node, cordon the node",
+			vip.Spec.Address)
 	case c.exclusionReason(vip, node) != "":
-		return fmt.Errorf("node %s may not hold %s: %s",
+		return fmt.Errorf("node %s cannot announce %s, because %s",
 			node, vip.Spec.Address, c.exclusionReason(vip, node))
 	case c.facts.Heartbeats[node].Restarting:
-		return fmt.Errorf("node %s cannot take %s now: %s; try again when it is back",
+		return fmt.Errorf("node %s cannot take over %s now, because %s. Try again when the speaker is ready",
 			node, vip.Spec.Address, c.speakerProblem(node))
 	case holder == "":
-		return fmt.Errorf("no node holds %s, so it cannot be handed over: see kubectl fairlead "+
-			"why %s", vip.Spec.Address, vip.Spec.Address)
+		return fmt.Errorf("cannot move %s, because no node holds it. To see why, run: kubectl fairlead why %s", vip.Spec.Address, vip.Spec.Address)
 	case pending != "" && pending != node:
-		return fmt.Errorf("annotation %s of VIP %s already requests a move to %s: wait for this "+
-			"move, or remove the annotation with kubectl annotate vips.fairlead.dev %s %s-",
+		return fmt.Errorf("annotation %s of VIP %s already requests a move to %s. Wait for that move. "+
+			"To cancel it, run: kubectl annotate vips.fairlead.dev %s %s-",
 			v1alpha1.AnnotationMoveTo, vip.Name, pending, vip.Name, v1alpha1.AnnotationMoveTo)
 	}
 	return nil
@@ -255,8 +252,7 @@ func (c *Cluster) Rebalance(pool string) ([]election.Move, error) {
 	found := false
 	for node, heartbeat := range c.facts.Heartbeats {
 		if c.live[node] && heartbeat.Restarting {
-			return nil, fmt.Errorf("the speaker of node %s is being replaced and will get its "+
-				"VIPs back; try again when it is ready", node)
+			return nil, fmt.Errorf("the speaker on node %s is restarting and will get its VIPs back. Try again when it is ready", node)
 		}
 	}
 	for i, vip := range c.facts.VIPs {
@@ -271,8 +267,7 @@ func (c *Cluster) Rebalance(pool string) ([]election.Move, error) {
 		}
 	}
 	if pool != "" && !found {
-		return nil, fmt.Errorf("VIPPool %q has no VIPs: kubectl get vips.fairlead.dev shows the pool of every "+
-			"VIP", pool)
+		return nil, fmt.Errorf("VIPPool %q has no VIPs. To see the pool of each VIP, run: kubectl get vips.fairlead.dev", pool)
 	}
 	return election.Rebalance(vips, c.holders, c.live), nil
 }

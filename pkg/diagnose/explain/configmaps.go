@@ -38,7 +38,8 @@ func (c *Cluster) checkConfigMaps(p *Part, in *Installation) {
 		for _, m := range mappings {
 			inConditions = append(inConditions, m.BadLines...)
 			if !c.isMappedBy(m.Addr, cm) {
-				p.Problems.add(name, v1alpha1.VIPReasonNotMapped, fmt.Sprintf("key %q: %s is not mapped: kubectl -n %s describe configmap %s says why",
+				p.Problems.add(name, v1alpha1.VIPReasonNotMapped, fmt.Sprintf("in key %q, %s is not mapped. To see why, run: kubectl -n %s "+
+					"describe configmap %s",
 					m.Keys[0], m.Addr, cm.Namespace, cm.Name))
 			}
 		}

@@ -24,7 +24,7 @@ func (c *Cluster) doubtAbout(vip *v1alpha1.VIP, byStatus reason.Finding) reason.
 	case !known || !vip.Spec.OnLAN() || heartbeat.Info.ShuttingDown:
 		return reason.Finding{}
 	case !c.live[node] && byStatus.Reason == reason.NoCandidate:
-		return reason.Unconfirmed.As(reason.Unconfirmed.For(node, c.speakerProblem(node)).Sentence() + "; " + byStatus.String())
+		return reason.Unconfirmed.As(reason.Unconfirmed.For(node, c.speakerProblem(node)).Sentence() + ". " + byStatus.String())
 	case !c.live[node], heartbeat.Restarting && c.facts.Now.Sub(heartbeat.Renewed) > evidenceLasts:
 		return reason.Unconfirmed.For(node, c.speakerProblem(node))
 	case heartbeat.Info.LastingError != "" && c.holderLacks(vip) && byStatus.Reason != reason.Taken:
@@ -64,7 +64,8 @@ func (c *Cluster) doubtAboutVacancy(byStatus reason.Finding) reason.Finding {
 		mayServe := len(heartbeat.Info.Interfaces) > 0 && !heartbeat.Info.Resting && !heartbeat.Info.ShuttingDown && !c.dead[node.Name]
 		isSilent := !c.live[node.Name] || missed[node.Name]
 		if mayServe && isSilent && c.facts.Now.Sub(heartbeat.Renewed) < staleUntil {
-			return reason.Unconfirmed.As("the silent speaker of node " + node.Name + " may serve it without a Lease; " + byStatus.String())
+			return reason.Unconfirmed.As("the speaker on node " + node.Name + " is not responding, but may still be announcing the " +
+				"address. " + byStatus.String())
 		}
 	}
 	return reason.Finding{}
@@ -80,7 +81,8 @@ func (c *Cluster) doubtAboutRoutes(found reason.Finding) reason.Finding {
 		heartbeat := c.facts.Heartbeats[node.Name]
 		age := c.facts.Now.Sub(heartbeat.Renewed)
 		if len(heartbeat.Info.Sessions) > 0 && !heartbeat.Info.Resting && !c.dead[node.Name] && age > staleRoutesFrom && age < staleUntil {
-			return reason.Unconfirmed.As("routers may still have a route from the silent speaker of node " + node.Name + "; " + found.String())
+			return reason.Unconfirmed.As("the speaker on node " + node.Name + " is not responding, but routers may still have its " +
+				"route. " + found.String())
 		}
 	}
 	return found

@@ -32,23 +32,23 @@ var evidenceCases = map[string]struct {
 	change         func(*Facts, *Installation)
 	troubled, text string
 }{
-	"the Lease and the status name a node without the address": {holderSays(nothingBound), "Services", "n2 is the holder but lacks"},
+	"the Lease and the status name a node without the address": {holderSays(nothingBound), "Services", "n2 was elected to hold it, but does not have"},
 	"a new holder has time to bind": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(nothingBound, "n2")
 		f.HolderLeases[f.VIPs[0].Name] = election.Holding{Holder: f.Heartbeats["n2"].Identity, Since: now}
 	}, "", "1 of 1 are announced"},
-	"a speaker keeps failing": {holderSays(func(i *election.Info) { i.LastingError = "denied" }), "Speakers", "keeps failing: denied"},
+	"a speaker keeps failing": {holderSays(func(i *election.Info) { i.LastingError = "denied" }), "Speakers", "keeps failing. Denied"},
 	"the holder cannot bind": {holderSays(func(i *election.Info) {
 		nothingBound(i)
 		i.LastingError = "denied"
-	}), "Speakers Services", "holder n2 cannot bind it: denied"},
+	}), "Speakers Services", "n2 cannot add it to an interface. Denied"},
 	"the controller keeps failing": {func(_ *Facts, in *Installation) {
 		in.Services[0].Status.Conditions = []metav1.Condition{{Type: viprequest.ConditionReconciled, Message: "denied"}}
-	}, "Services", "shop/web: denied"},
+	}, "Services", "shop/web: Denied"},
 	"a Node has the VIP as its address": {func(f *Facts, _ *Installation) {
 		talosAt(f.VIPs[0].Spec.Address)(f)
 		f.changeHeartbeats(func(i *election.Info) { i.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.130")} }, "n1")
-	}, "Speakers", "n1: the Node has VIP"},
+	}, "Speakers", "n1: The Node uses VIP"},
 	"a key is no address":      {withConfigMap("vips", "192.0.2"), "Services", "its key is not an address"},
 	"an address is not mapped": {withConfigMap("vips", "192.0.2.1"), "Services", "192.0.2.1 is not mapped"},
 	"a ConfigMap maps nothing": {withConfigMap("kube-root-ca.crt", "ca.crt"), "", "no problem"},
@@ -56,7 +56,7 @@ var evidenceCases = map[string]struct {
 		old := waitingService(nil, metav1.Condition{Type: viprequest.ConditionAllocated, Message: "no pool"})
 		old.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
 		in.Services = append(in.Services, old)
-	}, "Services", "Fairlead does not serve its address 192.0.2.1: no pool"},
+	}, "Services", "Fairlead does not serve its address 192.0.2.1. No pool"},
 	"a pool of one address is full": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
 		f.Pools["lan"].Status.IPv4.Capacity = "1"
@@ -87,7 +87,7 @@ func TestWhyRepeatsBadLinesAndSettings(t *testing.T) {
 	}
 	vip.Spec.Frontends = nil
 	vip.Status.Conditions = []metav1.Condition{{Type: v1alpha1.VIPMapped, Status: metav1.ConditionFalse, Message: "a bad line"}}
-	if answer := New(facts).ExplainFor(vip, nil); !strings.Contains(answer.Summary, "does not answer: a bad line") {
+	if answer := New(facts).ExplainFor(vip, nil); !strings.Contains(answer.Summary, "is unreachable. A bad line") {
 		t.Errorf("with a bad line the summary is %q", answer.Summary)
 	}
 }

@@ -60,7 +60,7 @@ func (c *Cluster) ForecastMigration(
 	byAge := func(a, b corev1.Service) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) }
 	for _, service := range slices.SortedStableFunc(slices.Values(in.Services), byAge) {
 		for _, text := range m.forecast(&in, &service) {
-			lines = append(lines, fmt.Sprintf("Service %s/%s %s", service.Namespace, service.Name, text))
+			lines = append(lines, fmt.Sprintf("Service %s/%s %s", service.Namespace, service.Name, reason.Continued(text)))
 		}
 	}
 	return lines
@@ -72,12 +72,12 @@ func (m *migration) forecast(in *Installation, service *corev1.Service) (texts [
 		return nil
 	}
 	if !m.rules.Ours(service) {
-		return []string{fmt.Sprintf("is not taken over: %s: to move it, create it anew with the class %s",
+		return []string{fmt.Sprintf("will not be taken over, because %s. To move it, recreate it with spec.loadBalancerClass %s",
 			in.whyOtherClass(service), m.rules.Class)}
 	}
 	request, err := m.rules.Request(service)
 	if err != nil {
-		return []string{"loses its address: " + err.Error()}
+		return []string{"will lose its address: " + err.Error()}
 	}
 	asked := &ipam.Request{
 		Requester: ipam.Service(types.NamespacedName{Namespace: service.Namespace, Name: service.Name}),
@@ -89,11 +89,11 @@ func (m *migration) forecast(in *Installation, service *corev1.Service) (texts [
 			continue // a host name
 		}
 		if why := m.whyLost(request, asked, addr); why != "" {
-			texts = append(texts, fmt.Sprintf("loses %s: %s", addr, why))
+			texts = append(texts, fmt.Sprintf("will lose %s, because %s", addr, why))
 			continue
 		}
 		asked.Addresses = append(asked.Addresses, ipam.AddressRequest{
-			Family: iprange.FamilyOf(addr), Address: addr, AddressField: "loses its address", Pool: request.Pool, PoolField: request.PoolField,
+			Family: iprange.FamilyOf(addr), Address: addr, AddressField: "will lose its address", Pool: request.Pool, PoolField: request.PoolField,
 		})
 	}
 	allocations, failures := m.allocator.Allocate(asked)
@@ -101,10 +101,10 @@ func (m *migration) forecast(in *Installation, service *corev1.Service) (texts [
 		texts = append(texts, failure.Message)
 	}
 	for _, allocation := range allocations {
-		texts = append(texts, fmt.Sprintf("keeps %s%s", allocation.Address, m.forecastAnswers(request, allocation)))
+		texts = append(texts, fmt.Sprintf("will keep %s%s", allocation.Address, m.forecastAnswers(request, allocation)))
 	}
 	for _, notice := range request.Notices {
-		texts = append(texts, "has a setting without effect: "+notice)
+		texts = append(texts, "has a setting that Fairlead ignores: "+notice)
 	}
 	return texts
 }
@@ -117,23 +117,24 @@ func (m *migration) whyLost(request viprequest.Request, asked *ipam.Request, add
 	switch owner, owned := m.owners.Owner(addr); {
 	case m.ofNodes.Contains(addr):
 		return "it is " + owner.Describe(addr) +
-			": put it into spec.externalIPs of the Service, or give its pods a hostPort" +
+			". Add it to spec.externalIPs of the Service, or use a hostPort in its pods" +
 			reason.ExternalIPsDeprecated
 	case owned && !owner.IsNode():
-		return "it is " + owner.Describe(addr) + ": give the Service another address"
+		return "it is " + owner.Describe(addr) + ". Use another address for the Service"
 	case named.IsValid() && named != addr:
-		return fmt.Sprintf("%s asks for %s: correct that", request.AddressField, named)
+		return fmt.Sprintf("%s requests %s. Correct it to the current address", request.AddressField, named)
 	case !slices.Contains(request.Families, family):
-		return fmt.Sprintf("its spec.ipFamilies lacks %s: set spec.ipFamilyPolicy: PreferDualStack, which needs a dual-stack cluster", family)
+		return fmt.Sprintf("its spec.ipFamilies does not include %s. Set spec.ipFamilyPolicy to PreferDualStack (this needs a "+
+			"dual-stack cluster)", family)
 	case isSecond:
-		return "a Service gets one address for each of its spec.ipFamilies: create another Service for it"
+		return "a Service gets only one address for each IP family. Create another Service for this address"
 	}
 	return ""
 }
 
 // forecastAnswers ends the sentence about an address that a Service keeps.
 func (m *migration) forecastAnswers(request viprequest.Request, allocation ipam.Allocation) string {
-	const doubtful, silent = ", but may not answer: ", ", but will not answer: "
+	const doubtful, silent = ", but may be unreachable. ", ", but will be unreachable. "
 	addr := allocation.Address
 	pool := m.allocator.PoolOf(addr, allocation.Pool)
 	vip := sampleVIP(pool, addr)
@@ -149,7 +150,7 @@ func (m *migration) forecastAnswers(request viprequest.Request, allocation ipam.
 	owner, owned := m.owners.Owner(addr)
 	switch candidacy := plan.Candidates(vip, m.speakers, m.endpoints); {
 	case len(m.speakers) == 0:
-		return "; without speakers it is unknown whether it will answer"
+		return ". No speaker is running yet, so it is unknown whether the address will be reachable"
 	case m.isOffLink(vip, addr) && !isFloatingIP:
 		return doubtful + reason.OutsideNetworks.For("it").String()
 	case m.awaitsInterfaces(vip):
@@ -159,7 +160,8 @@ func (m *migration) forecastAnswers(request viprequest.Request, allocation ipam.
 	case !candidacy.Exists(vip):
 		return silent + reason.NoCandidate.For(candidacy).String()
 	case owned:
-		return " only if node " + owner.Node + " gives it up: remove it there, unless the old load balancer does so when it stops"
+		return " only if node " + owner.Node + " releases it. Remove the address from that node, unless the old load balancer does so when " +
+			"it stops"
 	}
-	return ", and a node can serve it"
+	return ", and a node can announce it"
 }

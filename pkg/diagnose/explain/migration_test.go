@@ -19,15 +19,15 @@ func TestForecastOfAMigration(t *testing.T) {
 	converted := &v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{"192.0.2.0/28", "198.51.100.7"}}}
 	converted.Name = "lan"
 	cases := []struct{ address, spec, want string }{
-		{"192.0.2.5", "", "keeps 192.0.2.5, and a node can serve it"},
-		{"192.0.2.5", "", "loses its address: 192.0.2.5 is taken by Service shop/s0"},
-		{"192.0.2.99", "", "loses its address: 192.0.2.99 is in no VIPPool"},
-		{"192.0.2.1", "", "an address of node n1: put it into spec.externalIPs"},
-		{"198.51.100.7", "", "set forwarding: ServiceProxy"},
-		{"192.0.2.6", "loadBalancerIP: 192.0.2.7", "loses 192.0.2.6: spec.loadBalancerIP asks for 192.0.2.7"},
-		{"192.0.2.8", "loadBalancerClass: metallb", "is not taken over"},
-		{"192.0.2.9", "externalTrafficPolicy: Local", "keeps 192.0.2.9, but will not answer"},
-		{"2001:db8::5", "ipFamilies: [IPv4]", "lacks IPv6: set spec.ipFamilyPolicy: PreferDualStack"},
+		{"192.0.2.5", "", "keep 192.0.2.5, and a node can announce it"},
+		{"192.0.2.5", "", "lose its address: 192.0.2.5 is already in use by Service shop/s0"},
+		{"192.0.2.99", "", "lose its address: 192.0.2.99 is not in any VIPPool"},
+		{"192.0.2.1", "", "an address of node n1. Add it to spec.externalIPs"},
+		{"198.51.100.7", "", "set spec.forwarding to ServiceProxy"},
+		{"192.0.2.6", "loadBalancerIP: 192.0.2.7", "lose 192.0.2.6, because spec.loadBalancerIP requests 192.0.2.7"},
+		{"192.0.2.8", "loadBalancerClass: metallb", "will not be taken over"},
+		{"192.0.2.9", "externalTrafficPolicy: Local", "keep 192.0.2.9, but will be unreachable"},
+		{"2001:db8::5", "ipFamilies: [IPv4]", "IPv6. Set spec.ipFamilyPolicy to PreferDualStack"},
 	}
 	in.Services = make([]corev1.Service, len(cases))
 	for i, test := range cases {
@@ -71,7 +71,7 @@ func TestTheForecastExcludesWhatTheControllerExcludes(t *testing.T) {
 			t.Fatal(err)
 		}
 		lines := New(facts).ForecastMigration(in, []*v1alpha1.VIPPool{pool}, nil, test.used)
-		if len(lines) != 1 || strings.Contains(lines[0], "keeps 192.0.2.130") != test.keeps {
+		if len(lines) != 1 || strings.Contains(lines[0], "keep 192.0.2.130") != test.keeps {
 			t.Errorf("%s: got %q, want that the Service keeps its address: %v", name, lines, test.keeps)
 		}
 	}

@@ -20,21 +20,21 @@ func TestCheckMove(t *testing.T) {
 		{name: "move to the current holder", to: "n2"},
 		{
 			name: "move to a cordoned node", to: "n4",
-			refusal: "node n4 may not hold 192.0.2.10: the node is cordoned",
+			refusal: "node n4 cannot announce 192.0.2.10, because the node is cordoned",
 		},
 		{
 			name: "move to a node with a failed speaker", to: "n1",
-			refusal: "node n2 revoked its speaker",
+			refusal: "the speaker is down",
 		},
-		{name: "move to a node without a speaker", to: "n5", refusal: "no speaker runs there"},
+		{name: "move to a node without a speaker", to: "n5", refusal: "no speaker is running on the node"},
 		{name: "move to a missing node", to: "n6", refusal: "the node does not exist"},
 		{name: "move to a node whose speaker restarts", to: "n3",
-			refusal: "try again when it is back", change: func(f *Facts) {
+			refusal: "Try again", change: func(f *Facts) {
 				heartbeat := f.Heartbeats["n3"]
 				heartbeat.Restarting = true
 				f.Heartbeats["n3"] = heartbeat
 			}},
-		{name: "VIP without a holder", to: "n3", refusal: "no node holds 192.0.2.10",
+		{name: "VIP without a holder", to: "n3", refusal: "192.0.2.10, because no node holds it",
 			change: func(f *Facts) {
 				delete(f.HolderLeases, "192.0.2.10")
 			}},
@@ -44,7 +44,7 @@ func TestCheckMove(t *testing.T) {
 				f.VIPs[0].Annotations = map[string]string{v1alpha1.AnnotationMoveTo: "n4"}
 			}},
 		{name: "Nodes could not be read", to: "n3",
-			refusal: "cannot determine the candidates: this needs all Nodes",
+			refusal: "cannot determine the eligible nodes",
 			change: func(f *Facts) {
 				f.Nodes = nil
 			}},
@@ -113,7 +113,7 @@ func TestRebalanceRespectsPoolsAndPendingMoves(t *testing.T) {
 	heartbeat.Restarting = true
 	facts.Heartbeats["n3"] = heartbeat
 	if _, err := New(facts).Rebalance(""); err == nil ||
-		!strings.Contains(err.Error(), "node n3 is being replaced") {
+		!strings.Contains(err.Error(), "node n3 is restarting") {
 		t.Errorf("rebalance while a speaker restarts: %v", err)
 	}
 }

@@ -26,11 +26,11 @@ func TestAProblemOfASpeakerAppearsWhereItBelongs(t *testing.T) {
 		troubled, line string
 		inWhy          int
 	}{
-		"a fault of nodes":     {reason.Problem{Finding: fault}, "Speakers", "! n2, n3: link", 1},
-		"a note on a VIP":      {reason.Problem{Finding: note, VIP: vip}, "", "note: n2, n3: link", 1},
-		"another VIP":          {reason.Problem{Finding: note, VIP: other}, "", "note: n2, n3: link", 0},
-		"a note on a Service":  {reason.Problem{Finding: note, VIP: vip, Service: "shop/web"}, "", "note: shop/web: link", 1},
-		"a fault of a Service": {reason.Problem{Finding: fault, Service: "shop/web"}, "Services", "1 of 1\n  ! shop/web: link", 1},
+		"a fault of nodes":     {reason.Problem{Finding: fault}, "Speakers", "! n2, n3: Link", 1},
+		"a note on a VIP":      {reason.Problem{Finding: note, VIP: vip}, "", "note: n2, n3: Link", 1},
+		"another VIP":          {reason.Problem{Finding: note, VIP: other}, "", "note: n2, n3: Link", 0},
+		"a note on a Service":  {reason.Problem{Finding: note, VIP: vip, Service: "shop/web"}, "", "note: shop/web: Link", 1},
+		"a fault of a Service": {reason.Problem{Finding: fault, Service: "shop/web"}, "Services", "1 of 1 have problems\n  ! shop/web: Link", 1},
 	} {
 		facts, in := healthyCluster(4)
 		facts.changeHeartbeats(func(i *election.Info) { i.Problems = []reason.Problem{test.problem} }, "n2", "n3")

@@ -12,6 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Pending says why a Service has no VIP, with the remedy. It uses Now and Pools of the facts, and Namespace,
@@ -22,12 +23,12 @@ func Pending(facts Facts, in Installation, service *corev1.Service) string {
 	case service.Spec.Type != corev1.ServiceTypeLoadBalancer:
 		return fmt.Sprintf("its type is %s, not %s", service.Spec.Type, corev1.ServiceTypeLoadBalancer)
 	case service.DeletionTimestamp != nil:
-		return fmt.Sprintf("it is being deleted, and waits for its metadata.finalizers %q: Fairlead sets none, so remove "+
-			"those of a former load balancer by kubectl edit", service.Finalizers)
+		return fmt.Sprintf("it is being deleted, but still has the finalizers %q. Fairlead does not set finalizers. "+
+			"Remove those of a previous load balancer with kubectl edit", service.Finalizers)
 	case reconcileError(service) != "":
 		return reconcileError(service)
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:
-		return allocated.Reason + ": " + in.whyRefused(&facts, allocated)
+		return allocated.Reason + ". " + in.whyRefused(&facts, allocated)
 	case allocated == nil && !in.serviceRules().Ours(service):
 		return in.whyOtherClass(service)
 	}
@@ -46,15 +47,15 @@ func (in *Installation) whyOtherClass(service *corev1.Service) string {
 	class := in.serviceRules().Class
 	cause := "it has no spec.loadBalancerClass, and the controllers run with --classless=false"
 	if own := service.Spec.LoadBalancerClass; own != nil {
-		cause = fmt.Sprintf("its spec.loadBalancerClass is %q, and Fairlead serves %q", *own, class)
+		cause = fmt.Sprintf("its spec.loadBalancerClass is %q, but Fairlead handles %q", *own, class)
 		if len(in.Deployments) == 0 {
 			cause += " by default"
 		}
 	}
 	if len(service.Status.LoadBalancer.Ingress) > 0 {
-		return cause + "; another load balancer has given it an address"
+		return cause + ". Another load balancer has allocated its address"
 	}
-	return fmt.Sprintf("%s: if Fairlead shall serve it, create it anew with the class %s (the field cannot be changed)",
+	return fmt.Sprintf("%s. To use Fairlead, recreate the Service with spec.loadBalancerClass %s (the field is immutable)",
 		cause, class)
 }
 
@@ -67,7 +68,7 @@ func meansFairlead(service *corev1.Service) bool {
 // whyRefused returns why the controller gave a Service no address. Without a controller the cause may be long gone.
 func (in *Installation) whyRefused(facts *Facts, allocated *metav1.Condition) string {
 	if absent := in.whyNoController(facts); absent != "" {
-		return allocated.Message + "; that may be out of date, because " + absent
+		return reason.Sentences(allocated.Message, "this may be out of date", absent)
 	}
 	return allocated.Message
 }
@@ -76,10 +77,10 @@ func (in *Installation) whyRefused(facts *Facts, allocated *metav1.Condition) st
 func (in *Installation) whyUnattended(facts *Facts) string {
 	cause := in.whyNoController(facts)
 	if cause == "" {
-		cause = "no controller has given it one yet: if that lasts, see " + in.controllerLogs()
+		cause = "the controller has not processed it yet. If this persists, run: " + in.controllerLogs()
 	}
 	if facts.Pools != nil && len(facts.Pools) == 0 {
-		cause += "; also, no VIPPool exists: create one"
+		cause = reason.Continued("no VIPPool exists. Create one. " + cause)
 	}
 	return cause
 }
@@ -90,13 +91,13 @@ func (in *Installation) whyNoController(facts *Facts) string {
 	case in.Leader == nil || in.Deployments == nil || election.LivingHolder(in.Leader, facts.Now) != "":
 		return ""
 	case len(in.Deployments) == 0:
-		return "no controller runs: " + in.describeMissing("Deployment fairlead-controller")
+		return "no controller is running, because " + in.describeMissing("Deployment fairlead-controller")
 	case in.Deployments[0].Spec.Replicas != nil && *in.Deployments[0].Spec.Replicas == 0:
-		return fmt.Sprintf("no controller runs: Deployment %s/%s has 0 replicas: scale it up", in.Namespace, in.Deployments[0].Name)
+		return fmt.Sprintf("no controller is running, because Deployment %s/%s has 0 replicas. Scale it up", in.Namespace, in.Deployments[0].Name)
 	case in.controllerFlag("--leader-elect", "true") == "false":
 		return ""
 	}
-	return "no controller works: see kubectl fairlead status, and " + in.controllerLogs()
+	return "no controller is active. Check kubectl fairlead status, or run: " + in.controllerLogs()
 }
 
 func (in *Installation) controllerLogs() string {
@@ -130,9 +131,9 @@ func describeUnallocated(service *corev1.Service, vips []*v1alpha1.VIP) string {
 	ingress := service.Status.LoadBalancer.Ingress
 	switch {
 	case len(vips) > 0:
-		return "it keeps " + vips[0].Spec.Address + ", but its request is refused: "
+		return "the Service keeps " + vips[0].Spec.Address + ", but its request was rejected. "
 	case len(ingress) > 0:
-		return "Fairlead does not serve its address " + cmp.Or(ingress[0].IP, ingress[0].Hostname) + ": "
+		return "Fairlead does not serve its address " + cmp.Or(ingress[0].IP, ingress[0].Hostname) + ". "
 	}
 	return noAddress
 }

@@ -23,30 +23,30 @@ func TestAPendingServiceGetsItsReason(t *testing.T) {
 		change func(world)
 		want   string
 	}{
-		"it is new":     {func(world) {}, "no controller has given it one yet"},
+		"it is new":     {func(world) {}, "controller has not processed it yet"},
 		"another type":  {func(w world) { w.service.Spec.Type = corev1.ServiceTypeNodePort }, "its type is NodePort"},
 		"it is deleted": {func(w world) { w.service.DeletionTimestamp = at(0) }, "it is being deleted"},
 		"a finalizer keeps it": {func(w world) {
 			w.service.DeletionTimestamp = at(0)
 			w.service.Finalizers = []string{"example.org/cleanup"}
-		}, `metadata.finalizers ["example.org/cleanup"]`},
+		}, `finalizers ["example.org/cleanup"]`},
 		"another class": {func(w world) { w.service.Spec.LoadBalancerClass = new("metallb") },
-			`its spec.loadBalancerClass is "metallb", and Fairlead serves "fairlead.dev/lb": if Fairlead shall`},
+			`its spec.loadBalancerClass is "metallb", but Fairlead handles "fairlead.dev/lb". To use Fairlead`},
 		"the controllers have another class": {func(w world) {
 			w.service.Spec.LoadBalancerClass = new("fairlead.dev/lb")
 			w.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--load-balancer-class", "inner"}
-		}, `Fairlead serves "inner"`},
+		}, `Fairlead handles "inner"`},
 		"the class of the controllers is unknown": {func(w world) {
 			w.service.Spec.LoadBalancerClass, w.Deployments = new("inner"), nil
-		}, `serves "fairlead.dev/lb" by default`},
+		}, `handles "fairlead.dev/lb" by default`},
 		"another load balancer serves it": {func(w world) {
 			w.service.Spec.LoadBalancerClass = new("metallb")
 			w.service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.99"}}
-		}, "another load balancer has given it an address"},
+		}, "Another load balancer has allocated"},
 		"a class is needed": {func(w world) {
 			w.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--classless=false"}
 		}, "it has no spec.loadBalancerClass"},
-		"no controller leads": {leaderless, "no controller works"},
+		"no controller leads": {leaderless, "no controller is active"},
 		"no controller is installed": {func(w world) {
 			leaderless(w)
 			w.Deployments = w.Deployments[:0]
@@ -55,12 +55,12 @@ func TestAPendingServiceGetsItsReason(t *testing.T) {
 			leaderless(w)
 			w.Deployments[0].Spec.Replicas = new(int32(0))
 		}, "has 0 replicas"},
-		"the Lease cannot be read": {func(w world) { w.Leader = nil }, "no controller has given it one yet"},
+		"the Lease cannot be read": {func(w world) { w.Leader = nil }, "controller has not processed it yet"},
 		"no pool":                  {func(w world) { w.Pools = map[string]*v1alpha1.VIPPool{} }, "no VIPPool exists"},
 		"an old refusal": {func(w world) {
 			leaderless(w)
 			w.service.Status.Conditions = []metav1.Condition{{Type: viprequest.ConditionAllocated, Message: "exhausted"}}
-		}, "exhausted; that may be out of date, because no controller works"},
+		}, "This may be out of date. No controller is active"},
 	} {
 		facts, in := healthyCluster(1)
 		service := webService()

@@ -99,10 +99,13 @@ func (c *Cluster) checkRanges(p *Part, pool *v1alpha1.VIPPool, nodes []plan.Node
 			faults = append(faults, reason.OnlyNodeAddresses.For(r))
 		case candidacy.Exists(vip):
 			notes = &p.Notes
+			if len(pool.Spec.Interfaces) > 0 && c.isOffLink(vip, r.First) {
+				p.Notes.addFinding(pool.Name, reason.RangeOffLink.For(r, strings.Join(pool.Spec.Interfaces, ", ")))
+			}
 		case c.awaitsInterfaces(vip):
 			p.Notes.addFinding(pool.Name, reason.UnreportedInterfaces.For(strings.Join(pool.Spec.Interfaces, ", ")))
 		case len(pool.Spec.Interfaces) == 0 && c.isOffLink(vip, r.First):
-			faults = append(faults, reason.UnusableRange.For(r, candidacy), reason.OutsideNetworks.For(r))
+			faults = append(faults, reason.UnusableRange.For(r, candidacy), reason.MaybeFloating.For(r))
 		default:
 			faults = append(faults, reason.UnusableRange.For(r, candidacy))
 		}

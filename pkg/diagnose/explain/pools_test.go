@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -45,26 +46,26 @@ func TestStatusWarnsBeforeTheFirstService(t *testing.T) {
 	}{
 		"all nodes are excluded":  {"", excludeNodes(4), "Pools", "machine.nodeLabels"},
 		"one node is left":        {near, excludeNodes(3), "", quiet},
-		"another network":         {far, nil, "Pools", "! lan: no node can serve 198.51.100.10"},
-		"another IPv6 network":    {"addresses: ['2001:db8::1']", nil, "Pools", "no interface is in the network"},
-		"an unused family":        {"addresses: [192.0.2.10, '2001:db8::1']", nil, "", "note: lan: no node can serve 2001:db8::1"},
+		"another network":         {far, nil, "Pools", "! lan: No node can announce 198.51.100.10"},
+		"another IPv6 network":    {"addresses: ['2001:db8::1']", nil, "Pools", "outside the subnets of all nodes"},
+		"an unused family":        {"addresses: [192.0.2.10, '2001:db8::1']", nil, "", "note: lan: No node can announce 2001:db8::1"},
 		"an excluded range":       {"addresses: [192.0.0.0/22], exclude: [192.0.0.0/23]", nil, "", quiet},
-		"a named interface":       {far + ", interfaces: [eth0]", nil, "", quiet},
-		"an unnumbered interface": {far + ", interfaces: [public]", nil, "", "note: lan: no node reports a network on public"},
-		"a floating IP":           {far, nil, "Pools", "set forwarding: ServiceProxy"},
+		"a named interface":       {far + ", interfaces: [eth0]", nil, "", "note: lan: 198.51.100.10 is outside the subnets"},
+		"an unnumbered interface": {far + ", interfaces: [public]", nil, "", "note: lan: No node reports a subnet on interface public"},
+		"a floating IP":           {far, nil, "Pools", "set spec.forwarding to ServiceProxy"},
 		"the address of a node":   {near, talosAt("192.0.2.10"), "Pools", "spec.externalIPs"},
-		"a pool below Talos":      {near, talosAt("192.0.2.130"), "", "note: lan: Talos gives kubelet"},
+		"a pool below Talos":      {near, talosAt("192.0.2.130"), "", "note: lan: Talos uses"},
 		"a pool above Talos":      {near, talosAt("192.0.2.2"), "", quiet},
-		"mh is no topic then":     {near + ", scheduler: wrr", noMaglev, "", "4 of 4 work\nVersions"},
+		"mh is no topic then":     {near + ", scheduler: wrr", noMaglev, "", "4 of 4 are healthy\nVersions"},
 		"BGP":                     {far + ", announce: [BGP]", nil, "", quiet},
 		"BGP from no node":        {far + ", announce: [BGP], nodeSelector: {matchLabels: {a: b}}", nil, "Pools", "spec.nodeSelector"},
 		"resting speakers":        {near, onAllNodes(func(i *election.Info) { i.Resting = true }), "", quiet},
-		"no kernel has mh":        {near, noMaglev, "Pools", "lacks the IPVS scheduler mh"},
+		"no kernel has mh":        {near, noMaglev, "Pools", "does not have the IPVS scheduler mh"},
 		"the pool needs no mh":    {near + ", scheduler: wrr", noMaglev, "", quiet},
 		"ipvs mode before a pool": {"", ipvs, "", "note: kube-proxy runs in ipvs mode"},
 		"ipvs mode, ServiceProxy": {near + ", forwarding: ServiceProxy", ipvs, "", quiet},
 		"kube-proxy does damage":  {near, damagedByKubeProxy(time.Minute), "Speakers", "ipvs.excludeCIDRs"},
-		"kube-proxy has stopped":  {near, damagedByKubeProxy(20 * time.Minute), "", "within the last hour"},
+		"kube-proxy has stopped":  {near, damagedByKubeProxy(20 * time.Minute), "", "Within the last hour"},
 	} {
 		facts, in := healthyCluster(4)
 		facts.VIPs, in.Services = facts.VIPs[:0], in.Services[:0]
@@ -99,7 +100,7 @@ func TestPoolsWithTheSameProblemShareANote(t *testing.T) {
 	}
 	var p Part
 	New(testFacts()).Preflight(&p, pools)
-	if len(p.Problems) == 0 || len(p.Problems[0].Objects) != 2 {
+	if !slices.ContainsFunc(p.Problems, func(n Note) bool { return len(n.Objects) == 2 }) {
 		t.Errorf("the problems are %v, want one of both pools", p.Problems)
 	}
 }

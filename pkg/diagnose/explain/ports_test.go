@@ -71,21 +71,21 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 		"another Service of the address has no backend": {change: share("shop/mail"),
 			want: "443/TCP to shop/mail, by Masquerade; no backend is ready\n"},
 		"this Service has no backend": {change: share("shop/web"), unhealthy: true,
-			want: "192.0.2.10 refuses connections: no backend is ready"},
+			want: "192.0.2.10 refuses connections. No backend is ready"},
 		"a firewall": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.Problems = []reason.Problem{{Finding: reason.Firewall.For("chain in")}} }, "n2", "n3")
-		}, want: "Node:       n2: its firewall (chain in) drops"},
+		}, want: "Node:       n2: the node's firewall (chain in) drops"},
 		"a dead node": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.DeadNodes = []string{"n3"} }, "n2")
-		}, want: "Dead:       node n3 is dead: it has stopped answering pings"},
+		}, want: "Down:       Node n3 is down"},
 		"the holder lacks the address": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.Unbound = []string{f.VIPs[0].Name} }, "n2")
-		}, unhealthy: true, want: "may not answer: node n2 is the holder but lacks the address"},
+		}, unhealthy: true, want: "may be unreachable. Node n2 was elected to hold it, but does not have the address"},
 		"writes are refused": {change: func(f *Facts) { f.WriteError = "database space exceeded" },
-			unhealthy: true, want: "is in an unknown state: the API server refuses writes (database space exceeded)"},
+			unhealthy: true, want: "is in an unknown state. The API server rejects writes (database space exceeded)"},
 		"a closed port": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.LivenessPort, i.UnheardCount, i.Unheard = 7475, 1, []string{"n3"} }, "n2")
-		}, want: "n2: its peer keepalives get no answer from n3, so a failover takes seconds longer: open UDP port 7475"},
+		}, want: "n2: the speaker's keepalives get no answer from n3, so a failover takes several seconds longer. Allow UDP port 7475"},
 		"a hundred ports share a line": {change: func(f *Facts) {
 			for i := range int32(98) {
 				frontend := f.VIPs[0].Spec.Frontends[0]
@@ -94,18 +94,18 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			}
 		}, want: "1002/TCP and 95 more to shop/web, targetPort 8080, by Masquerade\nPool:"},
 		"nodes with one reason share a line": {change: func(f *Facts) { f.Nodes = append(f.Nodes, node("n6")) },
-			want: " n5, n6: no speaker runs there\n"},
+			want: " n5, n6: no speaker is running on the node\n"},
 		"pods see the addresses of an overlay": {change: func(f *Facts) {
 			for node, addr := range map[string]string{"n2": "10.244.2.0", "n3": "fd00:244:3::", "n4": "10.244.4.0"} {
 				f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr(addr)} }, node)
 			}
-		}, want: "Source IPs: the pods see, and must admit: 10.244.2.0\n            not known for n3\n            a NetworkPolicy must also admit the clients"},
+		}, want: "Source IPs: pods see connections coming from 10.244.2.0\n            not known for n3\n            NetworkPolicies must allow"},
 		"pods see their clients": {change: func(f *Facts) {
 			f.forward(v1alpha1.ForwardTransparent, "")
 			f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
 		}, want: "each port)\nHeld by:"},
 		"the relay passes by policies": {change: func(f *Facts) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
-			want: "Policies:   no NetworkPolicy keeps clients from ports with the PROXY protocol"},
+			want: "Policies:   NetworkPolicies, even a default deny, do not block"},
 		"source ranges guard the relay": {change: func(f *Facts) {
 			f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
 			f.VIPs[0].Spec.Frontends[0].SourceRanges = []string{"10.78.0.0/16"}
@@ -116,15 +116,15 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 					i.Problems = append(i.Problems, reason.Problem{Finding: reason.Blocked.For(vip, "chain in"), VIP: netip.MustParseAddr(vip)})
 				}
 			}, "n2", "n3")
-		}, want: "Node:       n2, n3: its firewall has a rule that drops or rejects packets to 192.0.2.10, in chain in"},
+		}, want: "Node:       n2, n3: the node's firewall has a rule that drops or rejects packets to 192.0.2.10, in chain in"},
 		"a repair":      {change: repaired(time.Minute), want: "Node:       n2: within the last hour, damage\n"},
 		"an old repair": {change: repaired(2 * time.Hour), want: "for 8m\nMoved:"},
 		"the address is of another network": {change: func(f *Facts) {
 			f.changeHeartbeats(func(i *election.Info) { i.Interfaces[0].Prefixes[0] = netip.MustParsePrefix("10.0.0.0/8") }, "n2")
-		}, want: "n2: the address is in no network of eth0"},
+		}, want: "n2: the address is outside the subnets of interface eth0"},
 		"the pool has a remark": {change: func(f *Facts) {
 			f.Pools = map[string]*v1alpha1.VIPPool{"lan": pool(metav1.ConditionTrue, "", "addresses are available; a remark")}
-		}, want: "Pool:       lan\n            addresses are available; a remark\n"},
+		}, want: "Pool:       lan\n            Addresses are available; a remark.\n"},
 	} {
 		facts := testFacts()
 		test.change(&facts)

@@ -54,18 +54,18 @@ func (a Answer) sourceIPLines() []string {
 		return nil
 	}
 	list := strings.Join(shorten(model.Map(a.SourceIPs.Addresses, netip.Addr.String), sectionLines, "-o json"), ", ")
-	lines := []string{"the pods see, and must admit: " + list}
+	lines := []string{"pods see connections coming from " + list}
 	if slices.ContainsFunc(a.Ports, func(p Port) bool { return p.ProxyProtocol != "" }) {
-		lines[0] = "the pods see, and must admit and trust for the PROXY header: " + list
+		lines[0] += ", and must trust the PROXY header from these addresses"
 	}
 	if unknown := a.SourceIPs.Unknown; len(unknown) > 0 {
 		lines = append(lines, "not known for "+listNames(unknown, len(unknown)))
 	}
 	if slices.ContainsFunc(a.Ports, func(p Port) bool { return p.seesNodes() && p.ProxyProtocol == "" }) {
-		lines = append(lines, "a NetworkPolicy must also admit the clients, which it may see for pods on the node that serves")
+		lines = append(lines, "NetworkPolicies must allow these addresses, and also the client IPs")
 	}
 	if a.Resting > 0 {
-		lines = append(lines, "a resting node uses addresses of the same kind when it joins the roster")
+		lines = append(lines, "inactive nodes use similar addresses once they become active")
 	}
 	return lines
 }

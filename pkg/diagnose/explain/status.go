@@ -135,14 +135,15 @@ func (s *Status) PartsWithProblems() (names []string) {
 func (s *Status) summarize(in *Installation) {
 	switch troubled := s.PartsWithProblems(); {
 	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
-		s.Summary = "Fairlead is not installed in this cluster: see docs/start/install.md."
+		s.Summary = "Fairlead is not installed in this cluster. See docs/start/install.md."
 	case len(troubled) > 0:
 		s.Summary = "Fairlead has problems: " + strings.Join(model.Map(troubled, titleOf), ", ") + "."
 	case len(s.Unread) > 0:
-		s.Summary = "Fairlead's state is unknown: some objects could not be read."
+		s.Summary = "Fairlead's state is unknown, because some objects could not be read."
 	case slices.ContainsFunc(s.Parts, notesMissingPeer):
 		s.Healthy = true
-		s.Summary = reason.NoPeer.Sentence + ". Pools with BGP need another program or a static route."
+		s.Summary = "No BGPPeer exists. BGP pools are unreachable unless another program announces them, or the router has a " +
+			"static route."
 	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
 		s.Healthy = true
 		s.Summary = "Fairlead reports no problem of its own. Some Services have problems, which are ignored."

@@ -25,30 +25,31 @@ func (c *Cluster) checkBGPSessions(p *Part, in *Installation) {
 			}
 			problem := plan.Describe(session)
 			if problem == "" && session.Pending {
-				problem = fmt.Sprintf("not all routes are sent to %s yet", session.Router)
+				problem = fmt.Sprintf("some routes have not been sent to %s yet", session.Router)
 			}
 			if problem != "" {
-				p.Problems.add(node, "SessionProblem", fmt.Sprintf("BGPPeer %s: %s", session.Peer, problem))
+				p.Problems.add(node, "SessionProblem", fmt.Sprintf("for BGPPeer %s, %s", session.Peer, problem))
 			}
 			if session.Problem == "" && session.NoRestart {
-				p.Notes.add(node, "NoGracefulRestart", fmt.Sprintf("BGPPeer %s: router %s has graceful restart off, so each restart of the speaker "+
-					"takes the node's routes away: switch it on there, or set spec.gracefulRestart to false", session.Peer, session.Router))
+				p.Notes.add(node, "NoGracefulRestart", fmt.Sprintf("graceful restart is off on router %[2]s (BGPPeer %[1]s), so each "+
+					"speaker restart withdraws the node's routes. Enable it on the router, or set spec.gracefulRestart to false",
+					session.Peer, session.Router))
 			}
 			if unused := session.Unused; len(unused) > 0 {
 				p.Problems.addFinding("", reason.RouterIgnoresRoute.For(session.Router, unused[0]))
 			}
 		}
 		for _, withheld := range info.WithheldRoutes {
-			p.Notes.add(node, "RoutesWithheld", "it withholds routes: "+withheld.Reason)
+			p.Notes.add(node, "RoutesWithheld", "some routes are not announced. "+withheld.Reason)
 		}
 	}
 	for i := range in.Peers {
 		switch peer := &in.Peers[i]; {
 		case used[peer.Name]:
 		case peer.Status.Problem != "" || c.appliesToAny(peer):
-			p.Problems.add("BGPPeer "+peer.Name, "SessionProblem", cmp.Or(peer.Status.Problem, "no speaker has tried a session yet"))
+			p.Problems.add("BGPPeer "+peer.Name, "SessionProblem", cmp.Or(peer.Status.Problem, "no speaker has tried to connect yet"))
 		default:
-			p.Notes.add("BGPPeer "+peer.Name, reason.PeerSelectsNoNode.Code, "it applies to no node with a speaker")
+			p.Notes.add("BGPPeer "+peer.Name, reason.PeerSelectsNoNode.Code, "spec.nodeSelector does not match any node with a running speaker")
 		}
 	}
 	p.Summary = fmt.Sprintf("%d of %d are established", established, all)
@@ -82,9 +83,10 @@ func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 		switch info := c.facts.Heartbeats[node].Info; {
 		case info.Resting:
 		case info.Version == "":
-			p.Notes.add(node, "KeepalivesUnknown", "its speaker does not tell whether its peer keepalives are answered")
+			p.Notes.add(node, "KeepalivesUnknown", "the speaker is too old to report whether its keepalives are answered")
 		case info.LivenessPort == 0:
-			p.Notes.add(node, "KeepalivesOff", "its speaker has --gossip-port=0, so a failover takes seconds longer")
+			p.Notes.add(node, "KeepalivesOff", "the speaker runs with --gossip-port=0, which disables keepalives, so a failover takes "+
+				"several seconds longer")
 		default:
 			probing++
 			if info.UnheardCount+len(info.Silent) > 0 {
@@ -94,7 +96,7 @@ func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 			p.Problems.addFinding(node, c.livenessProblem(node))
 			if len(info.Silent) > info.UnheardCount {
 				p.Problems = append(p.Problems, Note{
-					Objects: info.Silent, Code: "SpeakerSilent", Message: "its speaker has stopped answering node " + node,
+					Objects: info.Silent, Code: "SpeakerSilent", Message: "the speaker has stopped answering keepalives from node " + node,
 				})
 			}
 		}
@@ -103,9 +105,9 @@ func (c *Cluster) checkLiveness(p *Part, _ *Installation) {
 	case probing == 0:
 		p.Summary = "no speaker reports on them"
 	case unanswered == 0:
-		p.Summary = fmt.Sprintf("all are answered, between %s on UDP port %d", countNoun(probing, "speaker"), port)
+		p.Summary = fmt.Sprintf("working between %s on UDP port %d", countNoun(probing, "speaker"), port)
 	default:
-		p.Summary = fmt.Sprintf("some get no answer, at %d of %s on UDP port %d", unanswered, countNoun(probing, "speaker"), port)
+		p.Summary = fmt.Sprintf("%d of %s get no answer on UDP port %d", unanswered, countNoun(probing, "speaker"), port)
 	}
 }
 
@@ -119,7 +121,7 @@ func (c *Cluster) checkTunnels(p *Part, _ *Installation) {
 	}
 	transparent := uses(v1alpha1.ForwardTransparent)
 	open := 0
-	const effect = "connections to its backends are masqueraded: "
+	const effect = "backends on this node do not see client IPs, because tunnels to it fail. "
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
 		if transparent && info.TunnelError != "" {
@@ -135,10 +137,10 @@ func (c *Cluster) checkTunnels(p *Part, _ *Installation) {
 	case open > 0 && transparent:
 		p.Summary = "open to " + countNoun(open, "node")
 	case len(p.Problems) > 0:
-		p.Summary = "some are closed"
+		p.Summary = "some tunnels fail"
 	case transparent || uses(v1alpha1.ForwardTunnel): // heartbeats list only the tunnels to pods
 		p.Summary = "no node reports a failed tunnel probe"
 	default:
-		p.Summary = "no Service needs any"
+		p.Summary = "not used by any Service"
 	}
 }

@@ -28,7 +28,7 @@ const codePodNotReady = "PodNotReady"
 
 // describeMissing says that a workload is not in the namespace.
 func (in *Installation) describeMissing(workload string) string {
-	return fmt.Sprintf("namespace %s has no %s: apply the manifests, or name another namespace by --system-namespace",
+	return fmt.Sprintf("namespace %s has no %s. Install Fairlead. If it runs in another namespace, set --system-namespace",
 		in.Namespace, workload)
 }
 
@@ -72,20 +72,22 @@ func (c *Cluster) checkControllers(p *Part, in *Installation) {
 		if resource != "bgppeers" || slices.ContainsFunc(c.liveNodes(), func(node string) bool {
 			return !c.facts.Heartbeats[node].Info.Gossips
 		}) {
-			p.Problems.add(resource+".fairlead.dev", "CRDMissing", "the cluster lacks the CustomResourceDefinition: apply manifests/crds")
+			p.Problems.add(resource+".fairlead.dev", "CRDMissing", "the CustomResourceDefinition is not installed. "+
+				"To install it, run: kubectl apply -k manifests/crds")
 		}
 	}
 	switch leader := election.LivingHolder(in.Leader, c.facts.Now); {
 	case leader != "":
 		p.Summary = "the leader is " + leader
 	case len(in.Deployments) == 0:
-		p.Summary = "none runs"
+		p.Summary = "not running"
 		p.Problems.add("", "NotInstalled", in.describeMissing("Deployment fairlead-controller"))
 	case in.controllerFlag("--leader-elect", "true") == "false":
 		p.Summary = "leader election is off"
 	default:
 		p.Summary = "no leader"
-		p.Problems.add("", "NoLeader", "no controller renews the Lease fairlead-controller, so Services get no addresses: see "+
+		p.Problems.add("", "NoLeader", "no controller is renewing the Lease fairlead-controller, so new Services get no address. "+
+			"To see why, run: "+
 			in.controllerLogs())
 	}
 	for _, d := range in.Deployments {
@@ -121,7 +123,7 @@ func podProblem(pod *corev1.Pod) string {
 			return ""
 		}
 		if condition.Type == corev1.PodScheduled && condition.Status == corev1.ConditionFalse {
-			return "the pod is not scheduled: " + condition.Message
+			return "the pod is not scheduled. " + condition.Message
 		}
 	}
 	for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
@@ -132,11 +134,11 @@ func podProblem(pod *corev1.Pod) string {
 			return fmt.Sprintf("container %s of the pod has failed: %s", status.Name,
 				cmp.Or(strings.Join(strings.Fields(ended.Message), " "), ended.Reason))
 		case waiting != nil:
-			return strings.TrimSuffix(fmt.Sprintf("container %s of the pod waits: %s: %s", status.Name,
+			return strings.TrimSuffix(fmt.Sprintf("container %s of the pod is waiting (%s): %s", status.Name,
 				waiting.Reason, waiting.Message), ": ")
 		}
 	}
-	return "the pod is not ready: see its log"
+	return "the pod is not ready. Check its log"
 }
 
 func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
@@ -170,7 +172,8 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 		}
 		working++
 		if info := c.facts.Heartbeats[node.Name].Info; len(info.FailedVIPs) > 0 {
-			p.Problems.add(node.Name, v1alpha1.VIPReasonFailed, fmt.Sprintf("its speaker cannot serve %s: see kubectl fairlead why %s",
+			p.Problems.add(node.Name, v1alpha1.VIPReasonFailed, fmt.Sprintf("the speaker cannot serve %s. To see why, run: kubectl "+
+				"fairlead why %s",
 				countNoun(len(info.FailedVIPs), "VIP"), info.FailedVIPs[0]))
 		}
 		c.reportNode(p, node.Name)
@@ -185,15 +188,16 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	for _, d := range daemons {
 		desired += int(d.Status.DesiredNumberScheduled)
 	}
-	p.Summary = fmt.Sprintf("%d of %d work", working, max(wanted, desired))
+	p.Summary = fmt.Sprintf("%d of %d are healthy", working, max(wanted, desired))
 	if resting := c.countResting(); resting > 0 {
-		p.Summary += fmt.Sprintf("; %d of them rest, and are judged by their pods and Nodes", resting)
+		p.Summary += fmt.Sprintf(" (%d are inactive until needed, so only their pods and Nodes were checked)", resting)
 	}
 	switch {
 	case wanted == 0 && len(daemons) == 0:
 		p.Problems.add("", "NotInstalled", in.describeMissing("DaemonSet fairlead-speaker"))
 	case wanted == 0 || wanted < desired:
-		p.Problems.add("", "PodsMissing", "pods of speakers are missing: see kubectl -n "+in.Namespace+" describe daemonset fairlead-speaker")
+		p.Problems.add("", "PodsMissing", "some speaker pods are missing. To see why, run: kubectl -n "+in.Namespace+" describe "+
+			"daemonset fairlead-speaker")
 	}
 }
 
@@ -257,12 +261,12 @@ func (c *Cluster) speakerFault(node string, pod *corev1.Pod) (code, message stri
 	case !found:
 		return reason.NoSpeaker.Code, reason.NoSpeaker.For().String()
 	case !c.live[node] && heartbeat.Identity.Epoch != "": // without the time, which differs between nodes
-		return "SpeakerDown", "its speaker does not renew its heartbeat, and if the whole node hangs, its pods still get connections: " +
+		return "SpeakerDown", "the speaker is not renewing its Lease. If the whole node hangs, its pods still receive connections. " +
 			reason.NoSpeaker.Remedy
 	case c.speakerProblem(node) != "":
-		return "SpeakerDown", c.speakerProblem(node)
+		return "SpeakerDown", reason.Sentences(c.speakerProblem(node), "check its pod in DaemonSet fairlead-speaker")
 	case heartbeat.Info.Version == "" && len(heartbeat.Info.Interfaces) == 0:
-		return "SpeakerStarts", "its speaker has not programmed the node yet"
+		return "SpeakerStarts", "the speaker is starting, and has not configured the node yet"
 	}
 	return "", ""
 }
@@ -281,7 +285,8 @@ func (c *Cluster) checkVersions(p *Part, in *Installation) {
 		texts = append(texts, countNoun(len(nodes[version]), "speaker")+" "+version)
 		if len(versions) > 1 {
 			p.Problems = append(p.Problems, Note{
-				Objects: nodes[version], Code: "MixedVersions", Message: "speaker " + version + ", unlike others: finish the upgrade",
+				Objects: nodes[version], Code: "MixedVersions", Message: "speaker version " + version + " differs from the version on other nodes. " +
+					"Finish the upgrade",
 			})
 		}
 	}

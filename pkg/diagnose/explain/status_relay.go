@@ -55,5 +55,5 @@ func (c *Cluster) checkRelays(p *Part, in *Installation) {
 			p.Problems.addFinding(node, problem)
 		}
 	}
-	p.Summary = fmt.Sprintf("%d of %d speakers have a relay for the PROXY protocol", working, len(nodes))
+	p.Summary = fmt.Sprintf("%d of %d nodes run the PROXY protocol relay", working, len(nodes))
 }

@@ -16,7 +16,7 @@ func TestPortsThatAnOlderHolderClosesAskForTheUpgrade(t *testing.T) {
 	vip.Spec.Frontends[0].SourceRanges = []string{v1alpha1.OnlyWithHeader}
 	facts.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayUnknown }, "n2")
 	answer := New(facts).ExplainFor(vip, webService())
-	if answer.Healthy || !strings.Contains(answer.Summary, "node n2: its speaker is too old for the PROXY protocol: finish the upgrade") {
+	if answer.Healthy || !strings.Contains(answer.Summary, "node n2, the speaker is too old to support the PROXY protocol") {
 		t.Errorf("the summary is %q", answer.Summary)
 	}
 	if port := portLines(answer.Ports)[0]; !strings.Contains(port, "with the PROXY protocol v1") || strings.Contains(port, "only for") {

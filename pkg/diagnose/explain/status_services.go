@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	notReconciled = "no controller has looked at it yet"
-	noAddress     = "it has no address: "
+	notReconciled = "the controller has not processed it yet"
+	noAddress     = "the Service has no external IP. "
 )
 
 func (c *Cluster) checkPools(p *Part, _ *Installation) {
@@ -46,7 +46,7 @@ func (c *Cluster) checkPools(p *Part, _ *Installation) {
 		case ready.Reason == v1alpha1.PoolReasonExhausted && len(usage) == 0:
 			p.Notes.add(name, ready.Reason, ready.Message)
 		case ready.Reason == v1alpha1.PoolReasonExhausted: // a problem only of a Service that waits
-			p.Notes.add(name, ready.Reason, "the pool is full: "+ready.Message)
+			p.Notes.add(name, ready.Reason, "the pool is full. "+ready.Message)
 		case ready.Status != metav1.ConditionTrue:
 			p.Problems.add(name, ready.Reason, ready.Message)
 		case len(poolConditions(pool)) > 0:
@@ -57,7 +57,7 @@ func (c *Cluster) checkPools(p *Part, _ *Installation) {
 	p.Summary = listNames(texts[:min(len(texts), partLines)], len(texts))
 	if len(texts) == 0 {
 		p.Summary = "none"
-		p.Notes.add("", "NoPool", "create a VIPPool, from which Services get their addresses")
+		p.Notes.add("", "NoPool", "no VIPPool exists. Create one, so that Services can get addresses")
 	}
 }
 
@@ -105,7 +105,8 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 			p.Notes.addFinding(name, reason.OpenRelay(vip, name))
 		}
 		if usesServiceProxy(service, vips[name]) {
-			p.Notes.add(name, "ServiceProxy", "the service proxy balances it, which kubectl fairlead test tries")
+			p.Notes.add(name, "ServiceProxy", "kube-proxy or its replacement forwards this Service, so Fairlead cannot see whether it "+
+				"works. Check it with kubectl fairlead test")
 		}
 	}
 	switch {
@@ -116,7 +117,7 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 	case troubled == 0:
 		p.Summary = fmt.Sprintf("%d of %d are announced", all, all)
 	default:
-		p.Summary = fmt.Sprintf("problems with %d of %d", troubled, all)
+		p.Summary = fmt.Sprintf("%d of %d have problems", troubled, all)
 	}
 }
 

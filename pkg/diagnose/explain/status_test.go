@@ -57,15 +57,15 @@ func statusText(t *testing.T, status Status, all bool) string {
 }
 
 const wantSound = `Fairlead reports no problem.
-Whether clients get answers was not tried: kubectl fairlead test NAMESPACE/SERVICE does that.
+Connectivity was not tested. To test it, run: kubectl fairlead test NAMESPACE/SERVICE
 
 Controllers      ok       the leader is c1, 2 of 2 replicas are ready
-Speakers         ok       4 of 4 work
+Speakers         ok       4 of 4 are healthy
 Versions         ok       4 speakers v2, controllers fairlead:v2, plugin v2
 Pools            ok       lan (1 of 20 IPv4 in use)
 BGP sessions     ok       no BGPPeer
-Peer keepalives  ok       all are answered, between 4 speakers on UDP port 7475
-Tunnels          ok       no Service needs any
+Keepalives       ok       working between 4 speakers on UDP port 7475
+Tunnels          ok       not used by any Service
 Services         ok       1 of 1 are announced
 `
 
@@ -90,7 +90,7 @@ var statusCases = map[string]struct {
 	"all is well": {func(*Facts, *Installation) {}, "", wantSound},
 	"a fresh installation": {func(f *Facts, in *Installation) {
 		f.VIPs, f.Pools, in.Services = f.VIPs[:0], map[string]*v1alpha1.VIPPool{}, in.Services[:0]
-	}, "", "note: create a VIPPool"},
+	}, "", "note: No VIPPool exists"},
 	"nothing is installed": {func(f *Facts, in *Installation) {
 		f.VIPs, f.Heartbeats, in.Services = f.VIPs[:0], map[string]election.Heartbeat{}, in.Services[:0]
 		in.Undefined, in.Leader = []string{"vips"}, &coordinationv1.Lease{}
@@ -105,7 +105,7 @@ var statusCases = map[string]struct {
 	"a node lacks its relay": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Frontends[0].Protocol, f.VIPs[0].Spec.Frontends[0].ProxyProtocol = corev1.ProtocolTCP, v1alpha1.ProxyV2
 		f.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
-	}, "Relays", "3 of 4 speakers have a relay for the PROXY protocol\n  ! n1: no relay"},
+	}, "Relays", "3 of 4 nodes run the PROXY protocol relay\n  ! n1: The PROXY protocol relay is not running"},
 	"Services are ignored, and so is the relay that one asks for": {func(f *Facts, in *Installation) {
 		in.IgnoreServices, f.VIPs[0].Status.Unserved = true, "shop/web"
 		f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
@@ -117,88 +117,88 @@ var statusCases = map[string]struct {
 			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{labelComponent: "relay"}},
 		})
 		f.changeHeartbeats(func(i *election.Info) { i.NoRelay = model.RelayMissing }, "n1")
-	}, "Relays", "! n1: no relay"},
+	}, "Relays", "! n1: The PROXY protocol relay is not running"},
 	"Services are ignored, and speakers are not": {func(f *Facts, in *Installation) {
 		in.IgnoreServices = true
 		delete(f.Heartbeats, "n1")
-	}, "Speakers", "! n1: no speaker runs there"},
+	}, "Speakers", "! n1: No speaker is running"},
 	"the relay passes by policies": {func(f *Facts, _ *Installation) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
-		"", "note: shop/web: no NetworkPolicy keeps clients"},
+		"", "note: shop/web: NetworkPolicies, even a default deny"},
 	"a CRD is missing": {func(_ *Facts, in *Installation) { in.Undefined = []string{"vippools"} },
-		"Controllers", "vippools.fairlead.dev: the cluster lacks"},
+		"Controllers", "vippools.fairlead.dev: The CustomResourceDefinition"},
 	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = before(time.Minute) },
-		"Controllers", "no controller renews"},
+		"Controllers", "Lease fairlead-controller"},
 	"a replica is missing": {func(_ *Facts, in *Installation) { in.Deployments[0].Status.ReadyReplicas = 1 },
 		"Controllers", "1 of 2 replicas"},
 	"a node lacks its speaker": {func(f *Facts, _ *Installation) { delete(f.Heartbeats, "n1") },
-		"Speakers", "3 of 4 work\n  ! n1: no speaker runs there"},
+		"Speakers", "3 of 4 are healthy\n  ! n1: No speaker is running"},
 	"a node needs no speaker": {func(f *Facts, _ *Installation) {
 		f.Heartbeats["n1"], f.Nodes[0].Spec.Taints = election.Heartbeat{}, []corev1.Taint{{Key: "gpu"}}
-	}, "", "3 of 3 work"},
+	}, "", "3 of 3 are healthy"},
 	"a speaker has just started": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { *i = election.Info{} }, "n1")
-	}, "Speakers", "n1: its speaker has not programmed the node yet"},
+	}, "Speakers", "n1: The speaker is starting"},
 	"an image is missing": {func(_ *Facts, in *Installation) {
 		in.Pods = speakerPod("n1", corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ErrImagePull"}})
-	}, "Speakers", "n1: container speaker of the pod waits: ErrImagePull\n"},
+	}, "Speakers", "n1: Container speaker of the pod is waiting (ErrImagePull)"},
 	"a node lacks a module": {func(_ *Facts, in *Installation) {
 		in.Pods = speakerPod("n1", corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: "no\nIPVS"}})
-	}, "Speakers", "has failed: no IPVS\n"},
+	}, "Speakers", "has failed: no IPVS.\n"},
 	"Calico has taken a VIP": {func(f *Facts, _ *Installation) {
 		f.Nodes[0].Annotations = map[string]string{"projectcalico.org/IPv4Address": "192.0.2.1/24"}
 		f.Nodes[1].Annotations = map[string]string{"projectcalico.org/IPv4Address": "192.0.2.10/32"}
-	}, "Speakers", "work\n  ! n2: Calico has taken VIP 192.0.2.10"},
+	}, "Speakers", "healthy\n  ! n2: Calico uses VIP 192.0.2.10"},
 	"a firewall may be right": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.Problems = ufw }, "n1", "n2")
-	}, "", "note: n1, n2: its firewall (ufw)"},
+	}, "", "note: n1, n2: The node's firewall (ufw)"},
 	"an upgrade is under way": {func(f *Facts, _ *Installation) { f.changeHeartbeats(func(i *election.Info) { i.Version = "" }, "n1") },
-		"Versions", "n1: speaker of an earlier release, unlike others"},
+		"Versions", "n1: Speaker version"},
 	"all speakers are older than the plugin": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.Version, i.LivenessPort = "", 0 }, "n1", "n2", "n3", "n4")
-	}, "", "does not tell whether its peer keepalives are answered"},
+	}, "", "too old to report"},
 	"a pool is full": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonExhausted, "add a range")
-	}, "", "note: lan: the pool is full: add a range"},
+	}, "", "note: lan: The pool is full. Add a range"},
 	"a pool is invalid": {func(f *Facts, _ *Installation) {
 		f.Pools["lan"] = pool(metav1.ConditionFalse, v1alpha1.PoolReasonInvalid, "bad range")
-	}, "Pools", "! lan: bad range"},
+	}, "Pools", "! lan: Bad range"},
 	"a corrected pool": {func(f *Facts, _ *Installation) {
 		clear(f.HolderLeases)
 		f.VIPs[0].Status = v1alpha1.VIPStatus{Conditions: []metav1.Condition{
 			{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoCandidate},
 			{Type: v1alpha1.VIPCovered, Status: metav1.ConditionFalse},
 		}}
-	}, "Services", "spec.reclaim: Reassign"},
+	}, "Services", "spec.reclaim"},
 	"the VIP lacks a port": {func(_ *Facts, in *Installation) { in.Services[0].Spec.Ports[0].Port = 81 },
-		"Services", "no controller has added port 81/TCP"},
+		"Services", "has not added port 81/TCP"},
 	"a session is down": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) {
 			i.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), Problem: "refused"}}
 		}, "n1", "n3")
-	}, "BGP sessions", "n1, n3: BGPPeer fabric: no session with 192.0.2.1: refused"},
+	}, "BGP sessions", "n1, n3: For BGPPeer fabric, the session with 192.0.2.1 is down. Refused"},
 	"a router has no graceful restart": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) {
 			i.Sessions = []model.BGPSession{{Peer: "fabric", Router: netip.MustParseAddr("192.0.2.1"), NoRestart: true}}
 		}, "n1", "n3")
-	}, "", "n1, n3: BGPPeer fabric: router 192.0.2.1 has graceful restart off"},
+	}, "", "n1, n3: Graceful restart is off on router 192.0.2.1 (BGPPeer fabric)"},
 	"a BGPPeer is new": {func(_ *Facts, in *Installation) { in.Peers = []v1alpha1.BGPPeer{{}} },
-		"BGP sessions", "no speaker has tried a session yet"},
+		"BGP sessions", "has tried to connect"},
 	"a node is dead, and its heartbeat not late yet": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.DeadNodes = []string{"n4"} }, "n1", "n2")
-	}, "Speakers", "3 of 4 work\n  ! node n4 is dead"},
+	}, "Speakers", "3 of 4 are healthy\n  ! Node n4 is down"},
 	"a port is closed": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.UnheardCount, i.Unheard = 1, []string{"n4"} }, "n1", "n2", "n3")
 		f.changeHeartbeats(func(i *election.Info) { i.UnheardCount = 3 }, "n4")
-	}, "Signs of life", "7475\n  ! n4: its peer keepalives get no answer from any other node"},
+	}, "Signs of life", "7475\n  ! n4: The speaker's keepalives get no answer from any other node"},
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
-	}, "", "no Service needs any"},
+	}, "", "not used by any Service"},
 	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.forward(v1alpha1.ForwardTunnel, "") },
 		"", "no node reports a failed tunnel probe"},
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
 		f.forward(v1alpha1.ForwardTransparent, "")
 		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
-	}, "Tunnels", "n1: connections to its backends are masqueraded: no ipip"},
+	}, "Tunnels", "tunnels to it fail. No ipip"},
 	"a Service has no backend": {func(f *Facts, _ *Installation) { f.VIPs[0].Status.Unserved = "shop/web" },
 		"Services", "shop/web: 192.0.2.10 refuses connections"},
 	"problems come first, and equal ones share a line": {func(f *Facts, _ *Installation) {
@@ -206,30 +206,30 @@ var statusCases = map[string]struct {
 		second := f.VIPs[0].DeepCopy()
 		second.Name, second.Spec.Address = "192.0.2.11", "192.0.2.11"
 		f.VIPs, f.HolderLeases[second.Name] = append(f.VIPs, second), f.HolderLeases["192.0.2.10"]
-	}, "Services", "Services.\n\nServices         problem  problems with 1 of 1\n" +
-		"  ! shop/web at 192.0.2.10, shop/web at 192.0.2.11: each refuses connections"},
+	}, "Services", "Services.\n\nServices         problem  1 of 1 have problems\n" +
+		"  ! shop/web at 192.0.2.10, shop/web at 192.0.2.11: Each address refuses connections"},
 	"a VIP by BGP has no route": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
-	}, "Services", "no router knows it"},
+	}, "Services", "No node is announcing a BGP route"},
 	"a router does not use a route": {func(f *Facts, _ *Installation) {
 		f.VIPs[0].Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		f.changeHeartbeats(func(i *election.Info) {
 			i.Sessions = []model.BGPSession{{Router: netip.MustParseAddr("192.0.2.1"), Unused: []netip.Addr{netip.MustParseAddr("192.0.2.10")}}}
 		}, "n1")
-	}, "BGP sessions Services", "shop/web: 192.0.2.10 does not answer here"},
+	}, "BGP sessions Services", "shop/web: 192.0.2.10 is unreachable at this site"},
 	"a Service waits": {func(_ *Facts, in *Installation) {
 		in.Services = append(in.Services, waitingService(nil,
 			metav1.Condition{Type: viprequest.ConditionAllocated, Status: metav1.ConditionFalse, Message: "exhausted"}))
-	}, "Services", "shop/new: it has no address: exhausted"},
+	}, "Services", "shop/new: The Service has no external IP. Exhausted"},
 	"a Service is new": {func(_ *Facts, in *Installation) { in.Services = append(in.Services, waitingService(nil)) },
-		"Services", "shop/new: it has no address: no controller"},
+		"Services", "shop/new: The Service has no external IP. The controller"},
 	"Services are of other load balancers": {func(_ *Facts, in *Installation) {
 		in.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--classless=false"}
 		in.Services = append(in.Services, waitingService(nil), waitingService(new("other")))
-	}, "", `note: shop/new: it has no address: its spec.loadBalancerClass is "other"`},
+	}, "", `note: shop/new: The Service has no external IP. Its spec.loadBalancerClass is "other"`},
 	"a Service misspells Fairlead's class": {func(_ *Facts, in *Installation) {
 		in.Services = append(in.Services, waitingService(new("fairlead.dev/loadbalancer")))
-	}, "Services", "problems with 1 of 2\n  ! shop/new: it has no address: its spec.loadBalancerClass is"},
+	}, "Services", "1 of 2 have problems\n  ! shop/new: The Service has no external IP. Its spec.loadBalancerClass is"},
 }
 
 func TestStatusNamesEachProblem(t *testing.T) {
@@ -260,10 +260,10 @@ func TestStatusOfAThousandNodesFitsOnAScreen(t *testing.T) {
 	if len(lines) > 30 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > 800 }) {
 		t.Errorf("%d lines:\n%s", len(lines), strings.Join(lines, "\n"))
 	}
-	if !slices.ContainsFunc(lines, func(line string) bool { return strings.HasSuffix(line, "long: the remedy") }) {
+	if !slices.ContainsFunc(lines, func(line string) bool { return strings.HasSuffix(line, "long: the remedy.") }) {
 		t.Error("a long message has lost its remedy")
 	}
-	if all := statusText(t, status, true); !strings.Contains(all, "fault 999\n") || !strings.Contains(all, "n999, n1000: ") {
+	if all := statusText(t, status, true); !strings.Contains(all, "fault 999.\n") || !strings.Contains(all, "n999, n1000: ") {
 		t.Error("the whole text lacks the last node")
 	}
 }

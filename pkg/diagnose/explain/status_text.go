@@ -9,6 +9,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/printable"
+	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
 // Limits of the text, so that it fits on a screen.
@@ -18,7 +19,7 @@ const (
 )
 
 // notTestedHint follows a verdict without a problem, because no object shows a firewall rule that drops one VIP.
-const notTestedHint = "Whether clients get answers was not tried: kubectl fairlead test %s does that."
+const notTestedHint = "Connectivity was not tested. To test it, run: kubectl fairlead test %s"
 
 // worstFirst is the order of the parts in the text.
 var worstFirst = []State{StateProblem, StateUnknown, StateIgnored, StateOK}
@@ -26,16 +27,17 @@ var worstFirst = []State{StateProblem, StateUnknown, StateIgnored, StateOK}
 // titleOf returns what the text calls a part.
 func titleOf(name string) string {
 	if name == partLiveness {
-		return "Peer keepalives"
+		return "Keepalives"
 	}
 	return name
 }
 
 // Write writes the status as text: the verdict, and then the parts, those with problems first. Without all, it
-// shortens long lists, but no message, whose end is the remedy.
+// shortens long lists, and prints each cause once.
 func (s *Status) Write(w io.Writer, all bool) error {
 	var b strings.Builder
-	b.WriteString(s.Summary + "\n")
+	var printed screen
+	b.WriteString(printed.remember(s.Summary) + "\n")
 	if s.Healthy {
 		fmt.Fprintf(&b, notTestedHint+"\n", "NAMESPACE/SERVICE")
 	}
@@ -53,6 +55,9 @@ func (s *Status) Write(w io.Writer, all bool) error {
 			lines = shorten(lines, partLines, "--all")
 		}
 		for _, line := range lines {
+			if !all {
+				line = printed.once(line)
+			}
 			fmt.Fprintf(&b, "  %s\n", printable.Line(line))
 		}
 	}
@@ -65,6 +70,7 @@ func (s *Status) Write(w io.Writer, all bool) error {
 
 func (ns Notes) lines(prefix string, all bool) []string {
 	return model.Map(ns.mergeAddresses(), func(n Note) string {
+		n.Message = reason.Sentences(n.Message)
 		if all && len(n.Objects) > 0 {
 			return prefix + strings.Join(n.Objects, ", ") + ": " + n.Message
 		}
@@ -78,7 +84,7 @@ func (ns Notes) mergeAddresses() Notes {
 		if n.address == "" {
 			return n.Message
 		}
-		return n.verdict.About("each")
+		return n.verdict.About("each address")
 	}
 	var out Notes
 	for _, notes := range model.GroupBy(ns, verdictOf) {

@@ -45,7 +45,7 @@ func TestTopMissesANodeThatDecapsulatesWithoutItsSpeaker(t *testing.T) {
 	facts.forward(v1alpha1.ForwardTransparent, "")
 	facts.Slices = nil // any node may have pods
 	facts.changeHeartbeats(func(i *election.Info) { i.TunnelEndpoints = []netip.Addr{netip.MustParseAddr("192.0.2.1")} }, "n1")
-	if missing := NewTop(facts, everyPort).Missing; len(missing) != 1 || missing[0].String() != "n1: no speaker runs there" {
+	if missing := NewTop(facts, everyPort).Missing; len(missing) != 1 || missing[0].String() != "n1: no speaker is running on the node" {
 		t.Errorf("missing: %v", missing)
 	}
 }
@@ -64,7 +64,7 @@ func TestTopSumsTheNodes(t *testing.T) {
 	const want = `SERVICE    PORT                 CONNS/S   PKTS/S IN   PKTS/S OUT   BYTES/S IN   BYTES/S OUT   NODES
 shop/web   192.0.2.10:443/TCP   10        60          50           4.57k        1M            n2
 shop/web   192.0.2.10:80/TCP    0.25      1           -            60           -             n2
-Not counted: n4: no answer
+Not counted: n4: No answer.
 `
 	var got strings.Builder
 	if err := top.Write(&got); err != nil || got.String() != want {

@@ -14,18 +14,18 @@ func unwatchedPorts(ports []Port) (notes Notes) {
 }
 
 func (p Port) whyUnwatched() string {
-	const unseen = "no speaker sees whether clients are answered, because "
+	const unseen = "speakers cannot monitor whether clients get replies, because "
 	isDSR := p.Forwarding == v1alpha1.ForwardDirect || p.Forwarding == v1alpha1.ForwardTunnel
 	tunnelsToHosts := p.Forwarding == v1alpha1.ForwardTransparent && p.Backends != v1alpha1.BackendPods
 	switch {
 	case p.Forwarding == v1alpha1.ForwardServiceProxy:
 		return unseen + "the service proxy forwards the connections"
 	case isDSR || tunnelsToHosts:
-		return unseen + "the backends answer them directly"
+		return unseen + "the backends reply to clients directly"
 	case p.Protocol == string(model.SCTP):
-		return unseen + "only TCP and UDP are watched"
+		return unseen + "only TCP and UDP are monitored"
 	case p.Protocol == string(model.UDP):
-		return "speakers report no silent backend, because UDP needs no answer"
+		return "speakers do not report backends that never reply, because UDP does not require replies"
 	}
 	return ""
 }

@@ -14,7 +14,7 @@ func TestWhySaysWhereNoSpeakerSeesAnswers(t *testing.T) {
 	} {
 		ports := []Port{{Port: 80, Protocol: "TCP", Backends: v1alpha1.BackendPods, Forwarding: forwarding}}
 		text := answerText(t, Answer{Unwatched: unwatchedPorts(ports)})
-		if strings.Contains(text, "Answers:    80/TCP: no speaker sees") != unseen {
+		if strings.Contains(text, "Monitoring: 80/TCP: speakers cannot monitor") != unseen {
 			t.Errorf("%s: want the note: %v, in\n%s", forwarding, unseen, text)
 		}
 	}

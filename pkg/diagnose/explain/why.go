@@ -187,7 +187,7 @@ func (c *Cluster) ExplainFor(vip *v1alpha1.VIP, service *corev1.Service) Answer 
 	a.LacksPeer = c.lacksPeer(vip)
 	a.Summary = a.healthySummary(vip)
 	if found.Found() {
-		a.Summary = found.About(a.Address) + "."
+		a.Summary = found.About(a.Address)
 	}
 	return a
 }
@@ -209,9 +209,9 @@ func (c *Cluster) nodesWithFailedTunnels(vip *v1alpha1.VIP) (out []Exclusion) {
 		text := ""
 		for _, f := range vip.Spec.Frontends {
 			if why := c.tunnelFailure(node, vip, &f); why != "" && f.Forwarding == v1alpha1.ForwardTransparent {
-				text = "its pods do not see clients: " + why
+				text = reason.Continued("pods on this node do not see client IPs. " + why)
 			} else if why != "" {
-				text = "it does not see clients: " + why
+				text = reason.Continued("this node does not see client IPs. " + why)
 			}
 		}
 		if text != "" {
@@ -296,10 +296,10 @@ func (a *Answer) healthySummary(vip *v1alpha1.VIP) string {
 	}
 	backends += " are ready"
 	if reason.OnlyOpensPorts(vip) {
-		backends = "it leads to no Service, but to the ports of the node itself"
+		backends = "it exposes the node's own ports instead of a Service"
 	}
 	if a.LacksPeer && a.Node == "" {
-		return fmt.Sprintf("%s %s, and %s. %s.", a.Address, reason.NoPeer.Effect, backends, reason.NoPeer.For())
+		return reason.Sentences(fmt.Sprintf("%s %s, and %s", a.Address, reason.NoPeer.Effect, backends), reason.NoPeer.For().String())
 	}
 	if a.bgpOnly {
 		nodes = a.describeAnnouncers()

@@ -16,7 +16,7 @@ func TestAnAddressWithOpenPortsNeedsNoBackend(t *testing.T) {
 	vip.Spec.Frontends = nil
 	vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerConfigMap, Name: "vips", OpenPorts: true}}
 	vip.Status.Backends = "0/0"
-	if got := New(facts).ExplainFor(vip, nil); !got.Healthy || !strings.Contains(got.Summary, "the ports of the node itself") {
+	if got := New(facts).ExplainFor(vip, nil); !got.Healthy || !strings.Contains(got.Summary, "the node's own ports") {
 		t.Errorf("healthy=%t: %s", got.Healthy, got.Summary)
 	}
 }
@@ -36,11 +36,11 @@ func TestAServiceWithoutUsableEndpointsLearnsTheCause(t *testing.T) {
 		family   corev1.IPFamily
 		want     string
 	}{
-		{unserved, web, corev1.IPv6Protocol, "its spec.ipFamilies lacks IPv4: set its spec.ipFamilyPolicy"},
-		{unserved, web, corev1.IPv4Protocol, "start pods"},
+		{unserved, web, corev1.IPv6Protocol, "spec.ipFamilies does not include IPv4"},
+		{unserved, web, corev1.IPv4Protocol, "app=web"},
 		{unserved, nil, corev1.IPv6Protocol, "create an EndpointSlice"},
 		{vacant, nil, corev1.IPv4Protocol, "no ready endpoint has the nodeName"},
-		{vacant, web, corev1.IPv4Protocol, "start a pod"},
+		{vacant, web, corev1.IPv4Protocol, "no ready pod on a node"},
 	} {
 		facts := testFacts()
 		test.change(&facts)

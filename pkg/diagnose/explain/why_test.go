@@ -108,7 +108,7 @@ func answerText(t *testing.T, answer Answer) string {
 }
 
 const wantHeld = `192.0.2.10 is announced: node n2 holds it, and 3 of 3 backends are ready.
-Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
+Connectivity was not tested. To test it, run: kubectl fairlead test shop/web
 
 Services:   shop/web
 Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
@@ -118,16 +118,16 @@ Held by:    n2 on eth0, for 8m
 Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Next:       n3
 Preferred:  n3 (weight 10)
-Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n1 answers nobody
+Excluded:   n1: the speaker is down (node n1 answers nobody)
             n4: the node is cordoned
-            n5: no speaker runs there
+            n5: no speaker is running on the node
 Events:     8m ago  Announced: node n2 announces it on eth0
 `
 
-const wantConflict = `192.0.2.10 reaches another host for some clients: 02:00:00:00:00:99 has it.
-Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
+const wantConflict = `192.0.2.10 reaches another host for some clients. 02:00:00:00:00:99 has it.
+Connectivity was not tested. To test it, run: kubectl fairlead test shop/web
 
-Problems:   AddressConflict, for 5s: 02:00:00:00:00:99 has it
+Problems:   AddressConflict, for 5s (see above)
 Services:   shop/web
 Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
@@ -135,17 +135,17 @@ Backends:   3 of 3 are ready (a backend counts once for each port)
 Held by:    n2 on eth0, for 8m
 Moved:      from n1 to n2, 8m ago: node n1 answers nobody
 Move to:    n3 (waiting for the holder to hand over)
-Next:       n3 (its speaker is being replaced, and the other speakers wait for it)
+Next:       n3 (the speaker is restarting, and the other speakers are waiting for it)
 Preferred:  n3 (weight 10)
-Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n1 answers nobody
+Excluded:   n1: the speaker is down (node n1 answers nobody)
             n4: the node is cordoned
-            n5: no speaker runs there
-Speakers:   n3: its speaker is being replaced, and the other speakers wait for it
+            n5: no speaker is running on the node
+Speakers:   n3: the speaker is restarting, and the other speakers are waiting for it
 Events:     8m ago  Announced: node n2 announces it on eth0
 `
 
-const wantAlone = `192.0.2.10 is in an unknown state: node n2 held it last and may still serve it, but its speaker has not renewed its heartbeat for 20s: try the address from a client.
-Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
+const wantAlone = `192.0.2.10 is in an unknown state. It was last on node n2 and may still work there, but the speaker has not renewed its Lease for 20s. Test the address from a client.
+Connectivity was not tested. To test it, run: kubectl fairlead test shop/web
 
 Services:   shop/web
 Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
@@ -157,22 +157,22 @@ Candidates: n4 (the node is cordoned)
 `
 
 const wantRouted = `192.0.2.10 is announced: 2 nodes announce it by BGP, and 3 of 3 backends are ready.
-Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
+Connectivity was not tested. To test it, run: kubectl fairlead test shop/web
 
 Services:   shop/web
 Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
 Pool:       lan
 Backends:   3 of 3 are ready (a backend counts once for each port)
 Announced:  n3 to 192.0.2.254
-            n4 to 192.0.2.254 (only if no other node is left: the node is cordoned)
-No session: n2: no session with 192.0.2.254: connection refused, for 5m
-Excluded:   n1: node n2 revoked its speaker, which has not recovered yet: node n1 answers nobody
-            n5: no speaker runs there
+            n4 to 192.0.2.254 (used only as a fallback, because the node is cordoned)
+No session: n2: for 5m, the session with 192.0.2.254 is down. Connection refused
+Excluded:   n1: the speaker is down (node n1 answers nobody)
+            n5: no speaker is running on the node
 Events:     8m ago  Announced: node n2 announces it on eth0
 `
 
 const wantUnread = `192.0.2.10 is announced: node n2 holds it, and 3 of 3 backends are ready.
-Whether clients get answers was not tried: kubectl fairlead test shop/web does that.
+Connectivity was not tested. To test it, run: kubectl fairlead test shop/web
 
 Services:   shop/web
 Ports:      80/TCP, 443/TCP to shop/web, by Masquerade
@@ -225,7 +225,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 				}
 			}},
 		{name: "pods of a node do not see clients", healthy: true, whole: true,
-			want: strings.NewReplacer("Events:", "Speakers:   n3: its pods do not see clients: run modprobe ipip\nEvents:",
+			want: strings.NewReplacer("Events:", "Speakers:   n3: pods on this node do not see client IPs. Run modprobe ipip\nEvents:",
 				", 443/TCP to shop/web, by Masquerade",
 				" to shop/web, by Masquerade\n            443/TCP to shop/web, by Transparent (by Masquerade to n3)",
 			).Replace(wantHeld),
@@ -240,19 +240,19 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 				f.Heartbeats, f.HolderLeases, f.Unread = nil, nil, []string{"leases is forbidden"}
 			}},
 		{name: "holder Lease of an old epoch",
-			want: "192.0.2.10 does not answer: no node holds it: kubectl fairlead status shows whether the speakers work.\n",
+			want: "192.0.2.10 is unreachable. No node is announcing it. To check the speakers, run: kubectl fairlead status\n",
 			change: func(f *Facts) {
 				f.HolderLeases["192.0.2.10"] = election.Holding{Holder: election.Identity{
 					Node: "n2", Epoch: "before",
 				}}
 			}},
-		{name: "no backend is ready", want: "192.0.2.10 refuses connections: no backend is ready",
+		{name: "no backend is ready", want: "192.0.2.10 refuses connections. No backend is ready",
 			change: func(f *Facts) { f.VIPs[0].Status.Backends = "0/2" }},
 		{name: "VIP without backends",
-			want:   "192.0.2.10 refuses connections: no backend is ready",
+			want:   "192.0.2.10 refuses connections. No backend is ready",
 			change: func(f *Facts) { f.VIPs[0].Status.Backends = "" }},
 		{name: "another host used the address first",
-			want: "192.0.2.10 reaches another host: a host has it.", change: func(f *Facts) {
+			want: "192.0.2.10 reaches another host. A host has it.", change: func(f *Facts) {
 				f.VIPs[0].Status = v1alpha1.VIPStatus{Conditions: []metav1.Condition{
 					{
 						Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse,

@@ -21,7 +21,8 @@ import (
 // topics are left out.
 func (a Answer) Write(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(a.Summary + "\n")
+	var s screen
+	b.WriteString(s.remember(a.Summary) + "\n")
 	if !a.Verdict.IsUnanswered() {
 		b.WriteString(printable.Line(fmt.Sprintf(notTestedHint, cmp.Or(a.subject, a.Address))) + "\n")
 	}
@@ -33,14 +34,14 @@ func (a Answer) Write(w io.Writer) error {
 		{"Problems", a.problemLines()},
 		{"Services", singleLine(strings.Join(shorten(a.Services, sectionLines, "-o json"), ", "))},
 		{"Ports", portLines(a.Ports)},
-		{"Pool", append(singleLine(a.Pool), model.Map(a.PoolConditions, func(p Problem) string { return p.Message })...)},
+		{"Pool", append(singleLine(a.Pool), model.Map(a.PoolConditions, Problem.sentences)...)},
 		{"Gateway", singleLine(string(a.Gateway))},
 		{"Egress", a.Egress},
 		{"Backends", singleLine(a.backends())},
-		{"Answers", model.Map(a.Unwatched, Note.String)},
+		{"Monitoring", model.Map(a.Unwatched, Note.String)},
 		{"Source IPs", a.sourceIPLines()},
 		{"Policies", singleLine(a.Policies)},
-		{"Dead", model.Map(a.DeadNodes, func(node string) string { return reason.DeadNode.For(node).String() })},
+		{"Down", model.Map(a.DeadNodes, func(node string) string { return reason.Sentences(reason.DeadNode.For(node).String()) })},
 		{"Held by", singleLine(a.heldBy())},
 		{"Announced", announcerLines(a.Announced)},
 		{"Node", model.Map(a.NodeNotes, Note.String)},
@@ -49,7 +50,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Moved", singleLine(a.moved())},
 		{"Move to", singleLine(a.moveTo())},
 		{a.nextTitle(), singleLine(a.next())},
-		{"Resting", singleLine(a.resting())},
+		{"Inactive", singleLine(a.resting())},
 		{"Preferred", singleLine(a.preferred())},
 		{"Excluded", exclusionLines(a.Excluded)},
 		{"Speakers", exclusionLines(a.failingSpeakers())},
@@ -57,7 +58,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Not read", a.Unread},
 	} {
 		title := section.title + ":"
-		for _, line := range shorten(section.lines, sectionLines, "-o json") {
+		for _, line := range slices.Compact(model.Map(shorten(section.lines, sectionLines, "-o json"), s.once)) {
 			fmt.Fprintf(&b, "%-12s%s\n", title, printable.Line(line))
 			title = ""
 		}
@@ -65,6 +66,8 @@ func (a Answer) Write(w io.Writer) error {
 	_, err := io.WriteString(w, b.String())
 	return err
 }
+
+func (p Problem) sentences() string { return reason.Sentences(p.Message) }
 
 // problemLines has a line for each condition. Unanswered connections are no matter of settings, so they get their own
 // lines, unless the summary has them.
@@ -74,7 +77,9 @@ func (a Answer) problemLines() (lines []string) {
 		if p.Condition == v1alpha1.VIPForwarded && len(a.remarks) > 0 {
 			p.Message = onSettings.String()
 		}
-		if p.Message != "" {
+		if p.Condition == v1alpha1.VIPServed && p.Reason == a.Code && len(a.Services) == 1 { // the summary says more
+			lines = append(lines, fmt.Sprintf("%s, for %s%s", p.Reason, a.ago(p.Since), seeAbove))
+		} else if p.Message != "" {
 			lines = append(lines, fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message))
 		}
 	}
@@ -109,7 +114,7 @@ func shorten(lines []string, limit int, flag string) []string {
 	if len(lines) <= limit+1 {
 		return lines
 	}
-	return append(lines[:limit:limit], fmt.Sprintf("%d more: see %s", len(lines)-limit, flag))
+	return append(lines[:limit:limit], fmt.Sprintf("and %d more (use %s to see all)", len(lines)-limit, flag))
 }
 
 // exclusionLines has one line for the nodes with the same reason.
@@ -147,7 +152,7 @@ func (a Answer) backends() string {
 	}
 	text := strings.Replace(a.Backends, "/", " of ", 1) + " are ready"
 	if a.Verdict.IsUnanswered() {
-		text += ", and connections fail all the same"
+		text += ", but connections still fail"
 	}
 	if len(a.Ports) > 1 {
 		text += " (a backend counts once for each port)"
@@ -162,7 +167,7 @@ func (a Answer) heldBy() string {
 	case a.Node == "" && (a.Verdict.Reason == reason.Unconfirmed || a.Verdict.Reason == reason.WritesRefused):
 		return "unknown"
 	case a.Node == "":
-		return "nobody"
+		return "no node"
 	case a.Since == nil:
 		return a.Node
 	}
@@ -205,14 +210,14 @@ func (a Answer) nextTitle() string {
 	return "Next"
 }
 
-// next lists the candidates in the order of succession. Without candidates the result is "nobody",
+// next lists the candidates in the order of succession. Without candidates the result is "no node",
 // or empty if no node is excluded.
 func (a Answer) next() string {
 	if len(a.Next) == 0 {
 		if len(a.Excluded) == 0 || a.bgpOnly {
 			return ""
 		}
-		return "nobody"
+		return "no node"
 	}
 	return strings.Join(shorten(model.Map(a.Next, func(c Candidate) string {
 		if c.Drawback != "" {
@@ -226,7 +231,7 @@ func (a Answer) resting() string {
 	if a.Resting == 0 {
 		return ""
 	}
-	return countNoun(a.Resting, "more node") + ", which join the roster if candidates fail, or by kubectl fairlead move"
+	return countNoun(a.Resting, "more node") + " with an inactive speaker, activated when other nodes fail or by kubectl fairlead move"
 }
 
 func (a Answer) preferred() string {

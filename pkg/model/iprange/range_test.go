@@ -38,34 +38,34 @@ func TestParseRange(t *testing.T) {
 
 func TestParseRangeRefusesInvalidRanges(t *testing.T) {
 	for _, tc := range []struct{ name, spec, problem, remedy string }{
-		{"text without an address", "pool-a", `holds "pool"`, "write a CIDR"},
-		{"empty specification", "", "not an IP address", "write a CIDR"},
-		{"host name", "example", "not an IP address", "one address (192.0.2.10)"},
+		{"text without an address", "pool-a", `"pool"`, "use a CIDR"},
+		{"empty specification", "", "not an IP address", "use a CIDR"},
+		{"host name", "example", "not an IP address", "a single address (192.0.2.10)"},
 		{
 			"reversed range", "192.0.2.20-192.0.2.10", "ends before it begins",
-			"write 192.0.2.10-192.0.2.20",
+			"use 192.0.2.10-192.0.2.20",
 		},
 		{
 			"range from IPv4 to IPv6", "192.0.2.1-2001:db8::1", "from IPv4 to IPv6",
-			"one range for each family",
+			"a separate range for each IP family",
 		},
 		{
 			"range with three ends", "192.0.2.1-192.0.2.2-192.0.2.3", "not an IP address",
-			"write a CIDR",
+			"use a CIDR",
 		},
-		{"IPv4-mapped address", "::ffff:192.0.2.1", "IPv4-mapped", "write it as IPv4 (192.0.2.1)"},
-		{"IPv4-mapped network", "::ffff:192.0.2.0/120", "IPv4-mapped", "(192.0.2.0)"},
-		{"address with a zone", "2001:db8::1%eth0", "has a zone", "write 2001:db8::1;"},
+		{"IPv4-mapped address", "::ffff:192.0.2.1", "IPv4-mapped", "IPv4 form 192.0.2.1"},
+		{"IPv4-mapped network", "::ffff:192.0.2.0/120", "IPv4-mapped", "form 192.0.2.0"},
+		{"address with a zone", "2001:db8::1%eth0", "has a zone", "use 2001:db8::1,"},
 		{
-			"network with host bits", "192.0.2.5/28", "bits set after its prefix",
-			"write 192.0.2.0/28 for the network or 192.0.2.5",
+			"network with host bits", "192.0.2.5/28", "host bits set",
+			"192.0.2.0/28 for the subnet, or 192.0.2.5",
 		},
-		{"prefix that is too long", "192.0.2.0/33", "is not a CIDR", "write a CIDR"},
-		{"all IPv4 addresses", "0.0.0.0/0", "this network", "leave them out"},
-		{"all IPv6 addresses", "::/0", "unspecified", "leave them out"},
-		{"loopback address", "127.0.0.1", "loopback", "leave them out"},
-		{"range up to multicast addresses", "2001:db8::-ff02::1", "link-local", "leave them out"},
-		{"broadcast address", "255.255.255.255", "broadcast", "leave them out"},
+		{"prefix that is too long", "192.0.2.0/33", "is not a CIDR", "use a CIDR"},
+		{"all IPv4 addresses", "0.0.0.0/0", "this network", "remove these addresses"},
+		{"all IPv6 addresses", "::/0", "unspecified", "remove these addresses"},
+		{"loopback address", "127.0.0.1", "loopback", "remove these addresses"},
+		{"range up to multicast addresses", "2001:db8::-ff02::1", "link-local", "remove these addresses"},
+		{"broadcast address", "255.255.255.255", "broadcast", "remove these addresses"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			_, err := ParseRange(tc.spec)
@@ -140,7 +140,7 @@ func TestSetIsSortedAndDisjoint(t *testing.T) {
 func TestParseKeepsValidAndReportsInvalidEntries(t *testing.T) {
 	set, err := Parse([]string{"192.0.2.1", "nonsense", "192.0.2.9-192.0.2.3"})
 	if err == nil || !strings.Contains(err.Error(), `"nonsense"`) ||
-		!strings.Contains(err.Error(), "write 192.0.2.3-192.0.2.9") {
+		!strings.Contains(err.Error(), "use 192.0.2.3-192.0.2.9") {
 		t.Errorf("error %v does not name both invalid entries", err)
 	}
 	if set.Capacity(IPv4).String() != "1" {

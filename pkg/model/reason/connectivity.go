@@ -5,210 +5,241 @@ package reason
 // From the caller to the VIP.
 var (
 	OutsideRanges = &Reason{Code: "OutsideRanges",
-		Sentence: "%[1]s is outside the source ranges of the port (%[2]s), so its packets are dropped",
-		Remedy: "if this machine should be a client, correct the ranges ({spec.loadBalancerSourceRanges|sourceRanges}); " +
-			"otherwise test from a client, or with --no-connect"}
-	LostOnTheWay = &Reason{Code: "LostOnPath", Sentence: "no step behind the address is broken, and the cause is unknown%[2]s",
-		Remedy: "possible are routes and firewalls between %[1]s and the {node}s, in both directions%[3]s. " +
-			"Test with --no-connect if this machine is no client"}
+		Sentence: "packets from %[1]s are dropped, because that address is outside the port's source ranges (%[2]s)",
+		Remedy: "if this machine should have access, add its address to {spec.loadBalancerSourceRanges of the Service|sourceRanges}. " +
+			"Otherwise run the test from an allowed client, or use --no-connect"}
+	LostOnTheWay = &Reason{Code: "LostOnPath", Sentence: "connections fail, but the test found no problem on the {node}s or the " +
+		"backends%[2]s",
+		Remedy: "check the routes and firewalls between %[1]s and the {node}s, in both directions%[3]s. If this machine is not meant " +
+			"to be a client, test with --no-connect"}
 	NeverArrives = &Reason{Code: "NeverArrives",
-		Sentence: "no packet of %[1]s arrives at %[2]s, so they end before the {node}s, unless NAT changes their source",
-		Remedy: "look at the client's route to the VIP, at firewalls on the path, and at the ARP entry of the last router; " +
-			"test with --no-connect if this machine is no client"}
+		Sentence: "no packets from %[1]s arrive at %[2]s. They are lost before they reach the {node}s, unless NAT changes their " +
+			"source address",
+		Remedy: "check the client's route to the VIP, the firewalls on the path, and the last router's ARP entry for the VIP. If " +
+			"this machine is not meant to be a client, test with --no-connect"}
 	LostInNode = &Reason{Code: "LostInNode",
-		Sentence: "packets of %[1]s arrive at %[2]s and get no answer, and no rule of nftables drops them%[3]s",
-		Remedy: "possible are iptables-legacy, eBPF programs, rp_filter, and the path from there to the backends%[4]s. " +
-			"{fairlead-speaker|fairlead-lb} check knows the {node}'s settings"}
+		Sentence: "packets from %[1]s arrive at %[2]s but get no reply, although no nftables rule drops them%[3]s",
+		Remedy: "run {fairlead-speaker|fairlead-lb} check on %[2]s. Then check its iptables-legacy rules, eBPF programs and " +
+			"rp_filter, and the path from there to the backends%[4]s"}
 	BreaksOff = &Reason{Code: "BreaksOff",
-		Sentence: "connections of %[1]s break off after the handshake, and the backends answer the {node}s%[2]s",
-		Remedy: "possible are packet loss, a firewall or proxy that sees only one direction, an MTU that is too small for the answers, " +
-			"and a server that treats this client or this path differently"}
+		Sentence: "connections from %[1]s fail after the TCP handshake, although the backends respond to the {node}s%[2]s",
+		Remedy: "check the path for packet loss, for a firewall or proxy that sees only one direction, and for an MTU that is too " +
+			"small. Also check whether the server treats this client or URL path differently"}
 	LargePacketsLost = &Reason{Code: "LargePacketsLost",
-		Sentence: "large packets get lost between %[1]s and %[2]s, and small ones pass%[3]s",
-		Remedy:   "compare the MTU of all links and tunnels on the path, and let firewalls pass ICMP errors for path MTU discovery"}
-	Unexplained = &Reason{Code: "Unexplained", Sentence: "the cause is unknown: %s", Remedy: "see {kubectl fairlead|fairlead-lb} status"}
-	Impostor    = &Reason{Code: "AnsweredElsewhere",
-		Sentence: "Fairlead does not announce the address, so another host or a proxy has answered",
-		Remedy:   "mend the steps below"}
+		Sentence: "large packets are lost between %[1]s and %[2]s, but small packets get through%[3]s",
+		Remedy: "check that all links and tunnels on the path have a consistent MTU, and that firewalls allow the ICMP errors " +
+			"needed for path MTU discovery"}
+	Unexplained = &Reason{Code: "Unexplained", Sentence: "the test could not find the cause " +
+		"(%s)", Remedy: "to check Fairlead's health, run: " +
+		"{kubectl fairlead|fairlead-lb} status"}
+	Impostor = &Reason{Code: "AnsweredElsewhere",
+		Sentence: "Fairlead does not announce the address, so the response came from another host or a proxy",
+		Remedy:   "fix the broken steps below"}
 )
 
 // From the nodes back to the clients.
 var (
-	NoWayBack = &Reason{Code: "NoReturnRoute", Sentence: "{node} %[1]s has no route back to the client %[2]s (%[3]s)",
-		Remedy: "give the {node}s a route to the clients: ip route get %[2]s on %[1]s must name a gateway or a link"}
+	NoWayBack = &Reason{Code: "NoReturnRoute", Sentence: "{node} %[1]s has no route back to client %[2]s (%[3]s)",
+		Remedy: "add a route to the clients on the {node}s. To verify it on %[1]s, run: ip route get %[2]s"}
 	NoDefaultRoute = &Reason{Code: "NoDefaultRoute",
-		Sentence: "{node} %[1]s has no default route (%[2]s), so it answers only clients in networks that it has a route to",
-		Remedy:   "if there are other clients, give %[1]s a default route"}
-	AnswersLost = &Reason{Code: "AnswersLost", Sentence: "answers from the VIP leave %[1]s%[3]s, and do not reach %[2]s",
-		Remedy: "look behind %[1]s: at the gateway's route to the client, at reverse path filters and anti-spoofing, and at " +
-			"stateful firewalls of the network or hypervisor. If answers leave by another {node} than requests arrive, " +
-			"forwarding Masquerade avoids that"}
-	HalfOpen = &Reason{Code: "HalfOpen", Sentence: "answers of %[1]s%[3]s do not reach the client %[2]s, or its address is forged",
-		Remedy: "if it is a real client, look at the route back to it, and at stateful firewalls and reverse path filters on the path"}
+		Sentence: "{node} %[1]s has no default route (%[2]s), so it can only reply to clients in subnets for which it has a route",
+		Remedy:   "if you have clients in other subnets, add a default route on %[1]s"}
+	AnswersLost = &Reason{Code: "AnswersLost", Sentence: "replies from the VIP leave %[1]s%[3]s but do not reach %[2]s",
+		Remedy: "check the return path from %[1]s, including the gateway's route to the client, reverse path filters, anti-spoofing, " +
+			"and stateful firewalls in the network or hypervisor. If requests and replies pass through different {node}s, use " +
+			"forwarding Masquerade to avoid that"}
+	HalfOpen = &Reason{Code: "HalfOpen", Sentence: "replies from %[1]s%[3]s do not reach client %[2]s, or that client address is " +
+		"spoofed",
+		Remedy: "if %[2]s is a real client, check the route back to it, and any stateful firewalls and reverse path filters on the " +
+			"path"}
 	OtherGateway = &Reason{Code: "OtherGateway",
-		Sentence: "requests come from router %[1]s, and answers to the client %[2]s take another path%[3]s and get lost",
-		Remedy:   "name the router in spec.gateways of the pool (lb.yaml: gateway), or give that gateway a route to the clients"}
+		Sentence: "requests arrive from router %[1]s, but replies to client %[2]s take a different path%[3]s and are lost",
+		Remedy: "{add the router to spec.gateways of the VIPPool|set the VIP's gateway to that router}, or add a route to the " +
+			"clients on the gateway that the replies use now"}
 	AsymmetricRoute = &Reason{Code: "AsymmetricRoute",
-		Sentence: "{node} %[1]s has the VIP on %[3]s, and answers %[2]s by another link%[4]s; stateful firewalls and " +
-			"reverse path filters drop such traffic",
-		Remedy: "if clients are behind the router on %[3]s, name it in spec.gateways of the pool (lb.yaml: gateway)"}
+		Sentence: "{node} %[1]s has the VIP on %[3]s, but replies to %[2]s through a different interface%[4]s. Stateful firewalls " +
+			"and reverse path filters drop such asymmetric traffic",
+		Remedy: "if the clients are behind the router on %[3]s, {add that router to spec.gateways of the VIPPool|set the VIP's " +
+			"gateway to that router}"}
 	RouterSeesOneDirection = &Reason{Code: "RouterSeesOneDirection",
-		Sentence: "{node} %[2]s answers %[1]s directly on %[3]s. If the requests come through a router, that sees only one " +
-			"direction, and a stateful firewall there drops all packets after the SYN",
-		Remedy: "let the router accept packets to the VIPs in any state, before it drops invalid ones (nftables: insert %[4]s daddr " +
-			"%[5]s accept into its forward chain; pf: sloppy state), or use Layer 2 mode with an address of this network"}
+		Sentence: "{node} %[2]s replies to %[1]s directly on %[3]s. If the requests come through a router, the router sees only one " +
+			"direction, and a stateful firewall on it drops every packet after the SYN",
+		Remedy: "on the router, allow packets to the VIPs in any connection state, before the rule that drops invalid packets. With " +
+			"nftables, insert \"%[4]s daddr %[5]s accept\" into the forward chain. With pf, use sloppy state. Alternatively, use " +
+			"Layer 2 mode with an address in the client's subnet"}
 	GatewayNotUsed = &Reason{Code: "GatewayNotUsed",
-		Sentence: "the routing of {node} %[1]s does not lead from the VIP to gateway %[2]s",
-		Remedy:   "look at ip rule on %[1]s: a rule of another program may come before priority 32000"}
+		Sentence: "{node} %[1]s does not route replies from the VIP through gateway %[2]s",
+		Remedy:   "run ip rule on %[1]s, and check for another program's rule that comes before priority 32000"}
 )
 
 // ARP, NDP and routes.
 var (
 	Unanswered = &Reason{Code: "ARPUnanswered",
-		Sentence: "{node} %[1]s holds the address, and its answers do not reach its neighbours",
-		Remedy: "let the switch or the hypervisor admit the address at the port of %[1]s (port security, ARP inspection), " +
-			"and let the {node}'s firewall admit ARP and neighbour discovery"}
-	AnsweredByOther = &Reason{Code: "AnsweredByOther", Sentence: "another host (%s) answers for the address", Remedy: Taken.Remedy}
-	AnsweredByNode  = &Reason{Code: "AnsweredByNode",
-		Sentence: "{node} %[1]s still has the address, which is normal for some seconds after a move",
-		Remedy:   "if it lasts, look on %[1]s for another load balancer that announces the address"}
+		Sentence: "{node} %[1]s holds the address, but other hosts on the LAN get no ARP or NDP replies from it",
+		Remedy: "check that the switch or hypervisor allows the address on the port of %[1]s (port security, ARP inspection), and " +
+			"that the {node}'s firewall allows ARP and NDP"}
+	AnsweredByOther = &Reason{Code: "AnsweredByOther", Sentence: "another host (%s) answers ARP or NDP for the address, which is an " +
+		"IP address conflict", Remedy: Taken.Remedy}
+	AnsweredByNode = &Reason{Code: "AnsweredByNode",
+		Sentence: "{node} %[1]s still has the address, which is normal for a few seconds after the VIP has moved",
+		Remedy:   "if this persists, check whether another load balancer on %[1]s announces the address"}
 	FilteredRoute = &Reason{Code: "FilteredRoute",
-		Sentence: "router %s has got the route, and sends packets for the address to no {node}",
-		Remedy:   RouteUnused.Remedy + ", unless it should prefer another site"}
+		Sentence: "router %s received the route, but does not forward packets for the address to any {node}",
+		Remedy:   RouteUnused.Remedy}
 	RoutedInLAN = &Reason{Code: "RoutedInLAN",
-		Sentence: "the address is announced by BGP alone, and lies in the {node}s' network %s, whose hosts " +
-			"ask for it by ARP or NDP and get no answer",
-		Remedy: "add LAN to {spec.|}announce, or take addresses of another network"}
+		Sentence: "the address is only announced with BGP, but it is inside the {node} subnet %s. Hosts in that subnet use ARP or " +
+			"NDP to find it, and get no answer",
+		Remedy: "add LAN to {spec.announce of the VIPPool|announce}, or use addresses from a different subnet"}
 	RouteProblem = &Reason{Code: "RouteProblem", Sentence: "%s",
-		Remedy: "{kubectl get bgppeers.fairlead.dev has the sessions of all nodes|see fairlead-lb status}"}
+		Remedy: "to see the BGP sessions, run: {kubectl get bgppeers.fairlead.dev|fairlead-lb status}"}
 )
 
 // The node that serves.
 var (
-	FirewallDrops = &Reason{Code: "FirewallDrops", Sentence: "the firewall of {node} %s drops packets of %s to the VIP in %s",
+	FirewallDrops = &Reason{Code: "FirewallDrops", Sentence: "the firewall on {node} %s drops packets from %s to the VIP (%s)",
 		Remedy: "%s"}
-	AnswersDropped = &Reason{Code: "AnswersDropped", Sentence: "the firewall of {node} %s drops answers of the backends in %s",
+	AnswersDropped = &Reason{Code: "AnswersDropped", Sentence: "the firewall on {node} %s drops replies from the backends (%s)",
 		Remedy: "%s"}
-	RuleDrops    = &Reason{Code: "RuleDrops", Sentence: "the firewall of {node} %s drops %s, by %s", Remedy: "%s"}
-	OwnRuleDrops = &Reason{Code: "OwnRuleDrops", Sentence: "on {node} %[1]s, Fairlead's rule %[3]q drops the packets of %[2]s",
-		Remedy: "look at the source ranges and the forwarding of the Service, and at the {speaker's |}log"}
+	RuleDrops    = &Reason{Code: "RuleDrops", Sentence: "the firewall on {node} %s drops %s. They are dropped by %s", Remedy: "%s"}
+	OwnRuleDrops = &Reason{Code: "OwnRuleDrops", Sentence: "on {node} %[1]s, Fairlead's own rule %[3]q drops packets from %[2]s",
+		Remedy: "check the source ranges and the forwarding mode of the {Service|frontend}, and the {speaker's |}log on %[1]s"}
 	ConntrackFull = &Reason{Code: "ConntrackFull",
-		Sentence: "the conntrack table of {node} %[1]s is full, or nearly so, and a full table drops new connections",
-		Remedy:   "raise net.netfilter.nf_conntrack_max{ (kube-proxy sets it by --conntrack-max-per-core)|}; conntrack -L on %[1]s shows what fills it"}
+		Sentence: "the conntrack table on {node} %[1]s is full or almost full. New connections are dropped while it is full",
+		Remedy: "raise the sysctl net.netfilter.nf_conntrack_max{ (or kube-proxy's --conntrack-max-per-core, if kube-proxy manages " +
+			"it)|}. To see what fills the table on %[1]s, run: conntrack -L"}
 	Flowtable = &Reason{Code: "Flowtable",
-		Sentence: "flowtable %[1]s of another program may offload connections past IPVS, which then hang after their first packets",
-		Remedy: "if connections hang, switch the offload off: NftablesFlowtable=off in firewalld.conf, --fastpath-threshold=0 for " +
-			"kindnet, nftablesFlowTableOffload: Disabled for Calico, or remove the rule with \"flow add\""}
+		Sentence: "another program's nftables flowtable (%[1]s) may make connections bypass IPVS. Such connections hang after their " +
+			"first packets",
+		Remedy: "if connections hang, disable the offload. For firewalld, set NftablesFlowtable=off in firewalld.conf. For kindnet, " +
+			"use --fastpath-threshold=0. For Calico, set nftablesFlowTableOffload to Disabled. Otherwise remove the \"flow add\" rule"}
 	BackendsFull = &Reason{Code: "BackendsFull",
-		Sentence: "all backends are at or near maxConnections: %d, which also counts the connections that closed within two minutes",
-		Remedy:   "raise backends.maxConnections by 120 for each new connection a second, or remove it"}
-	RelayFull = &Reason{Code: "RelayFull", Sentence: "the relay of {node} %[1]s is at its limit, or the Service at its share of it",
-		Remedy: "raise the relay's memory or --max-connections; fairlead_relay_open_connections shows which Service fills it"}
-	Diverted = &Reason{Code: "Diverted", Sentence: "another program on {node} %[1]s translates connections to the VIP (DNAT)",
-		Remedy: "look on %[1]s for a host port, or a rule with the VIP or its port: nft list ruleset, iptables-save -t nat"}
+		Sentence: "all backends are at or near their maxConnections limit of %d. The limit also counts connections that closed in " +
+			"the last two minutes",
+		Remedy: "raise or remove backends.maxConnections. Add 120 for each new connection per second that a backend receives"}
+	RelayFull = &Reason{Code: "RelayFull", Sentence: "the PROXY protocol relay on {node} %[1]s has reached its connection limit, or " +
+		"the Service has used up its share of that limit",
+		Remedy: "raise the relay's --max-connections or its memory. The metric fairlead_relay_open_connections shows which Service " +
+			"uses the connections"}
+	Diverted = &Reason{Code: "Diverted", Sentence: "another program on {node} %[1]s redirects connections to the VIP with DNAT",
+		Remedy: "check %[1]s for a hostPort, or for a NAT rule that matches the VIP or its port. To list the rules, run nft list " +
+			"ruleset and iptables-save -t nat"}
 	StaleServiceProxy = &Reason{Code: "StaleServiceProxy",
-		Sentence: "the rules of kube-proxy on node %[1]s are out of date, or another program translates the port",
-		Remedy:   "look whether kube-proxy or its replacement runs on %[1]s and reaches the API server, and for a host port"}
+		Sentence: "the kube-proxy rules on node %[1]s are out of date, or another program redirects the port",
+		Remedy: "check that kube-proxy (or its replacement) is running on %[1]s and can reach the API server. Also check for a pod " +
+			"that uses the port as a hostPort"}
 	PartialServiceProxy = &Reason{Code: "PartialServiceProxy",
-		Sentence: "the backends answer node %[1]s, and connections through its service proxy fail",
-		Remedy:   "look whether kube-proxy or its replacement runs on %[1]s and has the present endpoints"}
-	Unplanned        = &Reason{Code: "Unplanned", Sentence: "%s", Remedy: "correct the settings of the port"}
+		Sentence: "node %[1]s can reach the backends directly, but connections through its service proxy fail",
+		Remedy:   "check that kube-proxy (or its replacement) is running on %[1]s and has the current endpoints"}
+	Unplanned        = &Reason{Code: "Unplanned", Sentence: "%s", Remedy: "check the configuration of the port"}
 	EgressIncomplete = &Reason{Code: "EgressIncomplete", Sentence: "%s",
-		Remedy: "follow that advice, or accept the {node}s' addresses for these pods"}
-	NotAsWished = &Reason{Code: "NotAsWished", Sentence: "%s", Remedy: "follow that advice, or set the forwarding that is in force"}
-	KernelLacks = &Reason{Code: "KernelLacks", Sentence: "the kernel of {node} %s lacks what {its speaker|fairlead-lb} has planned",
-		Remedy: "read the {speaker's |}log, and look for a program that removes IPVS services or nftables rules " +
-			"({fairlead-speaker|fairlead-lb} check)"}
+		Remedy: "fix the cause above, or accept that these pods use the {node}'s address as source IP"}
+	NotAsWished = &Reason{Code: "NotAsWished", Sentence: "%s", Remedy: "fix the cause above, or configure the forwarding mode that " +
+		"is actually in use"}
+	KernelLacks = &Reason{Code: "KernelLacks", Sentence: "part of the configuration that {the speaker|fairlead-lb} should have " +
+		"applied is missing from the kernel on {node} %s",
+		Remedy: "check the {speaker's |}log, and run {fairlead-speaker|fairlead-lb} check to find programs that delete IPVS services " +
+			"or nftables rules"}
 	NoServiceProxy = &Reason{Code: "NoServiceProxy",
-		Sentence: "the forwarding is ServiceProxy, and no service proxy of node %[1]s takes the connections",
-		Remedy:   "look at kube-proxy or its replacement on %[1]s, or choose another forwarding mode"}
+		Sentence: "the forwarding mode is ServiceProxy, but no service proxy on node %[1]s accepts the connections",
+		Remedy:   "check that kube-proxy (or its replacement) is running on %[1]s, or use a different forwarding mode"}
 	TunnelClosed = &Reason{Code: "TunnelClosed",
-		Sentence: "tunnels to %s fail, so connections to the backends there are masqueraded: " +
-			"clients get answers, but the backends do not see them",
+		Sentence: "the tunnels to %s do not work, so connections to the backends there are masqueraded. Clients get responses, but " +
+			"the backends do not see the client's source IP",
 		Remedy: "%s"}
 )
 
 // Backends.
 var (
 	WrongTargetPort = &Reason{Code: "WrongTargetPort",
-		Sentence: "no pod listens on port %[1]d, to which targetPort of the Service leads%[2]s",
-		Remedy: "set spec.ports[].targetPort to the port on which the pods listen, or let them listen on port %[1]d of " +
-			"all their addresses"}
+		Sentence: "no pod listens on port %[1]d, which is the Service's targetPort%[2]s",
+		Remedy: "set spec.ports[].targetPort of the Service to the port that the pods listen on. If %[1]d is correct, make sure that " +
+			"the server listens on all addresses, not only on localhost"}
 	UnknownTargetPort = &Reason{Code: "UnknownTargetPort",
-		Sentence: "the Service selects pods, and none has a port named %q, its targetPort%s",
-		Remedy:   "set spec.ports[].targetPort to the name or the number of a port of the pods"}
+		Sentence: "the Service's targetPort is %q, but none of its pods has a port with that name%s",
+		Remedy:   "set spec.ports[].targetPort of the Service to the name or number of a container port"}
 	UnknownSlicePort = &Reason{Code: "UnknownSlicePort",
-		Sentence: "the EndpointSlices of the Service have no port named %q with protocol %s",
-		Remedy:   "give the ports of the Service and of its EndpointSlices the same names and protocols"}
-	PodsNotReady = &Reason{Code: "PodsNotReady", Sentence: "no pod is ready: %s", Remedy: "see kubectl describe pod"}
-	MutePod      = &Reason{Code: "PodNotListening",
-		Sentence: "%[1]s is ready and does not listen on port %[2]d, so its share of the connections is refused",
-		Remedy:   "read the pod's log; a readinessProbe for port %[2]d keeps such pods out"}
+		Sentence: "the Service's EndpointSlices do not have a port named %q with protocol %s",
+		Remedy:   "use the same port names and protocols in the Service and its EndpointSlices"}
+	PodsNotReady = &Reason{Code: "PodsNotReady", Sentence: "none of the Service's pods is ready " +
+		"(%s)", Remedy: "to see why the pods are not ready, run: " +
+		"kubectl describe pod"}
+	MutePod = &Reason{Code: "PodNotListening",
+		Sentence: "%[1]s is ready but does not listen on port %[2]d, so connections that are sent to it are refused",
+		Remedy:   "check the pod's log. Add a readinessProbe for port %[2]d so that such pods do not receive traffic"}
 	MuteServer = &Reason{Code: "ServerRefuses", Sentence: "%[1]s refuses connections to port %[2]d",
-		Remedy: "possible are a stopped server, a wrong port in the settings of the backends, and a firewall that rejects"}
-	MuteNodePort = &Reason{Code: "NodePortRefuses", Sentence: "%s refuses at the NodePort",
-		Remedy: "look at the pods and the targetPort of the Service, and at kube-proxy on that node"}
-	OneFamily = &Reason{Code: "OneFamily", Sentence: "%[1]s listens on port %[2]d for %[3]s, and not for %[4]s",
-		Remedy: "let the server listen in both families, or set spec.ipFamilies of the Service to %[3]s"}
+		Remedy: "check that the server is running, that the backend's port is configured correctly, and that no firewall rejects the " +
+			"connections"}
+	MuteNodePort = &Reason{Code: "NodePortRefuses", Sentence: "%s refuses connections to the NodePort",
+		Remedy: "check the Service's pods and targetPort, and kube-proxy on that node"}
+	OneFamily = &Reason{Code: "OneFamily", Sentence: "%[1]s listens on port %[2]d for %[3]s but not for %[4]s",
+		Remedy: "configure the server to listen on both IPv4 and IPv6, or set spec.ipFamilies of the Service to %[3]s"}
 	PodRefuses = &Reason{Code: "PodRefuses",
-		Sentence: "%[1]s refuses node %[2]s, and the cause is unknown, because its own node has not tried it",
-		Remedy:   "possible are a wrong targetPort or a server that does not listen on port %[3]d%[4]s, and a firewall that rejects%[5]s"}
-	SilentPod = &Reason{Code: "SilentPod", Sentence: "%[1]s does not even answer its own node%[2]s",
-		Remedy: "possible are a pod that is gone or has lost its network, a server that hangs with a full listen queue, " +
-			"and a firewall in the pod"}
-	CutOff = &Reason{Code: "BackendUnreached", Sentence: "{node} %[1]s does not reach %[2]s%[3]s",
-		Remedy: "possible are a backend or {node} that is down, a missing route, and a firewall on the path%[4]s"}
+		Sentence: "%[1]s refuses connections from node %[2]s. The cause is unknown, because the pod was not tested from its own node",
+		Remedy: "check that the Service's targetPort is correct and that the server listens on port %[3]d%[4]s. Also check for a " +
+			"firewall that rejects the connections%[5]s"}
+	SilentPod = &Reason{Code: "SilentPod", Sentence: "%[1]s does not respond, not even to its own node%[2]s",
+		Remedy: "check that the pod is running and has network connectivity. Also check for a hung server with a full listen queue, " +
+			"and for a firewall inside the pod"}
+	CutOff = &Reason{Code: "BackendUnreached", Sentence: "{node} %[1]s cannot reach %[2]s%[3]s",
+		Remedy: "check that the backend and its {node} are up, that %[1]s has a route to it, and that no firewall blocks the path%[4]s"}
 	RepliesMissVIP = &Reason{Code: "RepliesMissVIP",
-		Sentence: "%[1]s answers {node} %[2]s, and its replies to %[3]s, the source IP of its clients, do not return",
-		Remedy: "let the backend's route to %[3]s lead to the {node}s, and admit that address in firewalls and reverse path filters " +
-			"on the way"}
-	BetweenNodes = &Reason{Code: "BetweenNodes", Sentence: "%[1]s answers its own node, and not node %[2]s%[3]s",
-		Remedy: "look at the pod network between %[2]s and %[4]s: the network plugin, routes, IP forwarding, and firewalls, " +
-			"also for the port of an overlay such as VXLAN%[5]s"}
+		Sentence: "%[1]s responds to {node} %[2]s, but its replies to the VIP %[3]s do not arrive. Client connections use that " +
+			"address as source IP",
+		Remedy: "on the backend, route %[3]s to the {node}s. Also allow that address in any firewalls and reverse path filters on " +
+			"the path"}
+	BetweenNodes = &Reason{Code: "BetweenNodes", Sentence: "%[1]s responds to its own node, but not to node %[2]s%[3]s",
+		Remedy: "check the pod network between %[2]s and %[4]s, including the network plugin, routes, IP forwarding and firewalls. " +
+			"With an overlay such as VXLAN, its port must be open%[5]s"}
 	// MoveHelps is the first aid for another reason, whose remedy is the last argument.
 	MoveHelps = &Reason{Code: "MoveHelps",
-		Remedy: "run kubectl fairlead move %[1]s %[2]s, because %[2]s reaches %[3]d of %[4]d backends, and the holder %[5]d. For the cause: %[6]s"}
+		Remedy: "as a workaround, run kubectl fairlead move %[1]s %[2]s. Node %[2]s can reach %[3]d of %[4]d backends, and the " +
+			"current holder can reach %[5]d. To fix the cause, %[6]s"}
 	PodIgnores = &Reason{Code: "PodIgnores",
-		Sentence: "%[1]s answers its own node, which also hands it the packets of node %[2]s, and these get no answer",
-		Remedy:   "look inside the pod: at its default route, and at rules of a firewall or sidecar. An eBPF program may drop them, too"}
+		Sentence: "%[1]s responds to its own node. Packets from node %[2]s are also delivered to the pod, but it does not reply to " +
+			"them",
+		Remedy: "check the pod's default route, and any firewall or sidecar rules inside the pod. An eBPF program could also be " +
+			"dropping the packets"}
 	LossyBackend = &Reason{Code: "LossyBackend",
-		Sentence: "packets to or from %s get lost: connections there repeat their SYN, and those to other backends do not",
-		Remedy:   "look for packet loss on the links of that backend and its {node} (ip -s link), and for a full listen queue"}
-	PolicyDrops   = &Reason{Code: "PolicyDrops", Sentence: "node %s drops %s: %s", Remedy: "%s"}
-	PolicyMayDrop = &Reason{Code: "PolicyMayDrop", Sentence: "%s answers its own node, and not node %s: %s", Remedy: "%s"}
-	NeedsHeader   = &Reason{Code: "NeedsHeader", Sentence: "%[1]s expects the PROXY protocol, and Fairlead sends no header",
-		Remedy: "set {the annotation fairlead.dev/proxy-protocol|proxyProtocol}, or switch the PROXY protocol off in the server"}
+		Sentence: "packets to or from %s are being lost. Connections to it need SYN retransmissions, but connections to other " +
+			"backends do not",
+		Remedy: "check for packet loss on the interfaces of that backend and its {node} (ip -s link), and for a full listen queue"}
+	PolicyDrops   = &Reason{Code: "PolicyDrops", Sentence: "node %s drops %s. %s", Remedy: "%s"}
+	PolicyMayDrop = &Reason{Code: "PolicyMayDrop", Sentence: "%s responds to its own node, but not to node %s. %s", Remedy: "%s"}
+	NeedsHeader   = &Reason{Code: "NeedsHeader", Sentence: "%[1]s expects a PROXY protocol header, but Fairlead does not send one",
+		Remedy: "set {the annotation fairlead.dev/proxy-protocol on the Service|proxyProtocol}, or disable the PROXY protocol in the " +
+			"server"}
 	RefusesHeader = &Reason{Code: "RefusesHeader",
-		Sentence: "Fairlead sends a header of the PROXY protocol, and %[1]s does not expect it",
-		Remedy:   "switch the PROXY protocol on in the server, or remove {the annotation fairlead.dev/proxy-protocol|proxyProtocol}"}
-	ServerErrors = &Reason{Code: "ServerErrors", Sentence: "%[1]s gets the requests, and answers with an error",
-		Remedy: "read the server's log. If it has no such page, name one with --http"}
+		Sentence: "Fairlead sends a PROXY protocol header, but %[1]s does not expect one",
+		Remedy: "enable the PROXY protocol in the server, or remove {the annotation fairlead.dev/proxy-protocol from the " +
+			"Service|proxyProtocol}"}
+	ServerErrors = &Reason{Code: "ServerErrors", Sentence: "%[1]s receives the requests, but responds with an HTTP server error",
+		Remedy: "check the server's log. If the server does not serve the tested path, specify another one with --http"}
 	HangingBackend = &Reason{Code: "HangingBackend",
-		Sentence: "%[1]s accepts connections and answers no request, unlike the other backends",
-		Remedy:   "read its log; a {readinessProbe or |}health check by HTTP keeps such backends out"}
+		Sentence: "%[1]s accepts connections but does not respond to requests, while the other backends do",
+		Remedy:   "check its log. Add an HTTP {readinessProbe or |}health check so that such backends do not receive traffic"}
 	BreaksOffOnTheWay = &Reason{Code: "BreaksOffOnPath",
-		Sentence: "%[1]s answers requests of its own node, and those of node %[2]s break off%[3]s",
-		Remedy:   "possible are an MTU that is too small between the nodes, a firewall that sees only one direction, and a service mesh"}
-	NoReply = &Reason{Code: "NoReply", Sentence: "the backends accept connections, and answer no HTTP request",
-		Remedy: "possible are servers that hang or are slow, that expect TLS, or that want their name (--http http://NAME/PATH)" +
-			"{. If the port is not for HTTP, say so in its appProtocol or name (tcp-…)|}"}
-	FailsCheck = &Reason{Code: "FailsCheck", Sentence: "%s fails its health check",
-		Remedy: "repair the backend, or correct the check"}
+		Sentence: "%[1]s responds to requests from its own node, but requests from node %[2]s fail after the handshake%[3]s",
+		Remedy:   "check the MTU between the nodes. Also check for a firewall that sees only one direction, and for a service mesh"}
+	NoReply = &Reason{Code: "NoReply", Sentence: "the backends accept connections, but do not respond to HTTP requests",
+		Remedy: "check whether the servers are hung or slow. If they expect TLS or a host name, test with --http https://NAME/PATH " +
+			"or --http http://NAME/PATH{. If the port is not HTTP, set its appProtocol or start its name with tcp-|}"}
+	FailsCheck = &Reason{Code: "FailsCheck", Sentence: "%s is failing its health check",
+		Remedy: "fix the backend, or correct the health check's settings"}
 	OtherWay = &Reason{Code: "OtherPath",
-		Sentence: "the {node} has tried the own address of %s, and packets of clients take another path",
-		Remedy:   "nothing is wrong if the backend listens only on the VIP, or admits only clients; otherwise repair it"}
+		Sentence: "the {node} could not connect directly to %s, but client traffic takes a different path and may still work",
+		Remedy:   "if the backend only listens on the VIP or only allows client addresses, ignore this. Otherwise fix the backend"}
 )
 
-const egressRemedy = "admit both in the policy, the VIP by an ipBlock and the pods by a podSelector; or admit the pods, " +
-	"and set internalTraffic: ServiceProxy in the VIPPool"
+const egressRemedy = "allow both in the NetworkPolicy, with an ipBlock for the VIP and a podSelector for the pods. Alternatively, " +
+	"allow only the pods and set spec.internalTraffic of the VIPPool to ServiceProxy"
 
 // The reasons for an egress policy that admits only one of a VIP and its pods.
 var (
 	EgressPolicyDrops = &Reason{Code: "EgressPolicyDrops",
-		Sentence: "NetworkPolicy %s admits egress to %s, and node %s drops the connections of pod %s",
+		Sentence: "NetworkPolicy %s allows egress to %s, so node %s drops connections from pod %s",
 		Remedy:   egressRemedy}
 	EgressPolicyMayDrop = &Reason{Code: "EgressPolicyMayDrop",
-		Sentence: "on a node that serves the VIP, most network plugins also check the connection to the pod behind it, " +
-			"so the pods of NetworkPolicy %s get no answers there",
+		Sentence: "pods selected by NetworkPolicy %s probably cannot connect when they run on a node that serves the VIP. On such a " +
+			"node, most network plugins also apply the policy to the backend pod's address",
 		Remedy: egressRemedy}
 )

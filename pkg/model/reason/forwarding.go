@@ -4,82 +4,83 @@ package reason
 var (
 	UnknownForwarding = &Reason{Code: "UnknownForwarding",
 		Sentence: "forwarding %q is not one of Masquerade, Direct, Tunnel, Transparent, ServiceProxy",
-		Remedy:   "set it to one of them in the pool or by annotation fairlead.dev/forwarding"}
+		Remedy:   "correct spec.forwarding of the VIPPool, or the annotation fairlead.dev/forwarding"}
 	DSRChangesNoPort = &Reason{Code: "DSRChangesNoPort",
-		Sentence: "forwarding %s leaves the port as it is, and backend %s listens on another one",
-		Remedy:   "use one port for both, or forwarding Masquerade"}
-	DSRToPod = &Reason{Code: "DSRToPod", Sentence: "forwarding %s needs backends that have the VIP themselves, and %s is a pod",
-		Remedy: "use backends of kind Nodes or pods on the host's network, or forwarding Masquerade"}
+		Sentence: "forwarding mode %s cannot change the port, but backend %s listens on a different port",
+		Remedy:   "use the same port on the VIP and the backend, or set forwarding to Masquerade"}
+	DSRToPod = &Reason{Code: "DSRToPod", Sentence: "forwarding mode %s needs backends that have the VIP configured, but %s is a pod",
+		Remedy: "set forwarding to Masquerade, or use backends of kind Nodes or pods with hostNetwork"}
 	SkipsNetfilter = &Reason{Code: "SkipsNetfilter",
-		Sentence: "network plugin Cilium sends answers of pods past netfilter (eBPF host routing), so clients would not get them",
-		Remedy:   "set bpf.hostLegacyRouting=true in the values of Cilium (not with netkit), or forwarding Masquerade"}
+		Sentence: "Cilium's eBPF host routing bypasses netfilter, so clients would not receive the replies of pods",
+		Remedy:   "set forwarding to Masquerade, or set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit)"}
 	NoTunnelEndpoint = &Reason{Code: "NoTunnelEndpoint",
-		Sentence: "forwarding Transparent needs an address of node %s in the VIP's family",
-		Remedy:   "add one, or use forwarding Masquerade"}
+		Sentence: "forwarding mode Transparent needs node %s to have an address of the VIP's IP family",
+		Remedy:   "add such an address to the node, or set forwarding to Masquerade"}
 	WrongEndpointNode = &Reason{Code: "WrongEndpointNode",
-		Sentence: "backend %s does not see its clients, because EndpointSlice %s puts it on node %s, " +
-			"and other objects of the cluster put this address elsewhere",
-		Remedy: "correct nodeName of the endpoint, or remove the endpoint"}
+		Sentence: "backend %s does not see client IPs. EndpointSlice %s places it on node %s, but its address belongs to another node or host",
+		Remedy:   "correct the endpoint's nodeName, or remove the endpoint"}
 	// The last detail of these three is the tunnel failure, which has its remedy.
 	NoTunnelToNode = &Reason{Code: "NoTunnelToNode",
-		Sentence: "node %s sees this node as its client, because it takes no packets in tunnels: %s"}
+		Sentence: "node %s does not see client IPs, because tunnels to it fail. %s"}
 	NoTunnelToPods = &Reason{Code: "NoTunnelToPods",
-		Sentence: "pods of node %s see this node as their client, because their node takes no packets in tunnels: %s"}
+		Sentence: "pods on node %s do not see client IPs, because tunnels to that node fail. %s"}
 	NoTunnelToThisNode = &Reason{Code: "NoTunnelToThisNode",
-		Sentence: "pods of node %s see other nodes as their client, because their node takes no packets in tunnels: %s"}
+		Sentence: "pods on node %s do not see the IPs of clients that connect through other nodes, because tunnels to that node fail. %s"}
 )
 
 // Why a port does not work as its other settings say.
 var (
 	UntrustedSlice = &Reason{Code: "UntrustedSlice",
-		Sentence: "the pool has untrustedTenants, and the service proxy would use EndpointSlice %s, " +
-			"which Kubernetes has not made from spec.selector",
-		Remedy: "delete it, or choose another forwarding mode"}
+		Sentence: "the pool has spec.untrustedTenants, but the service proxy would use EndpointSlice %s, which Kubernetes did not create " +
+			"from spec.selector",
+		Remedy: "delete that EndpointSlice, or use another forwarding mode"}
 	BesideKubeProxyIPVS = &Reason{Code: "BesideKubeProxyIPVS",
-		Sentence: "another Service of the address has forwarding ServiceProxy, and kube-proxy in " +
-			"ipvs mode rejects the other ports of its addresses",
-		Remedy: "give both Services the same forwarding, or two addresses"}
+		Sentence: "another Service on this address uses forwarding mode ServiceProxy, so kube-proxy in ipvs mode rejects the address's " +
+			"other ports",
+		Remedy: "use the same forwarding mode for both Services, or separate addresses"}
 	// The last detail says why the policy loop is missing, with a remedy.
 	NoPolicyLoop = &Reason{Code: "NoPolicyLoop",
-		Sentence: "node %s sends to its pods past the forward hook, where plugins such as Calico enforce them: %s"}
+		Sentence: "traffic from node %s to its own pods bypasses the forward hook, where plugins such as Calico enforce NetworkPolicies. %s"}
 )
 
 // Why a port range does not work.
 var (
-	RangeToNodes = &Reason{Code: "RangeToNodes", Sentence: "a port range to backends of kind %s would open the servers of the {node}s",
+	RangeToNodes = &Reason{Code: "RangeToNodes", Sentence: "a port range with backends of kind %s would expose every server that runs on " +
+		"the {node}s",
 		Remedy: "use backends of kind Pods, or list the ports in spec.ports"}
 	RangeToHostNetwork = &Reason{Code: "RangeToHostNetwork",
-		Sentence: "backend %s is a node, and a port range would open all its servers",
-		Remedy:   "run the pod without hostNetwork, or list its ports one by one"}
+		Sentence: "backend %s is a node, and a port range would expose every server that runs on it",
+		Remedy:   "run the pod without hostNetwork, or list its ports individually"}
 	AffinityNeedsSamePort = &Reason{Code: "AffinityNeedsSamePort",
-		Sentence: "the ports of a Service share their affinity only if the backends get each port unchanged",
+		Sentence: "session affinity spans the ports of a Service only if each targetPort equals its port",
 		Remedy:   "set targetPort to %d"}
 )
 
 // Why a node cannot answer through the gateway of a VIP.
 var (
-	GatewayUnreachable = &Reason{Code: "GatewayUnreachable", Sentence: "it does not reach gateway %s",
-		Remedy: "look at the node's link to that network; a node without an address there needs spec.interfaces of the pool"}
-	NoGatewayAnywhere = &Reason{Code: "NoGatewayAnywhere", Sentence: "no node that may serve the VIP reaches gateway %s",
-		Remedy: "look at that router, and at spec.gateways; nodes without an address in its network need spec.interfaces of the pool"}
-	NoGatewayThere = &Reason{Code: "NoGatewayThere", Sentence: "backends on node %s do not see their clients, because %s"}
+	GatewayUnreachable = &Reason{Code: "GatewayUnreachable", Sentence: "the node cannot reach gateway %s",
+		Remedy: "check the node's link to the gateway. If the node has no address in the gateway's subnet, set spec.interfaces of the VIPPool"}
+	NoGatewayAnywhere = &Reason{Code: "NoGatewayAnywhere", Sentence: "none of the VIP's eligible nodes can reach gateway %s",
+		Remedy: "check that router and spec.gateways of the VIPPool. If the nodes have no address in the gateway's subnet, set spec.interfaces"}
+	NoGatewayThere = &Reason{Code: "NoGatewayThere", Sentence: "backends on node %s do not see client IPs, because %s"}
 )
 
 // Why pods do not get the VIP as source IP.
 var (
 	NoEgressPod = &Reason{Code: "NoEgressPod",
-		Sentence: "no ready pod of Service %s runs there, and the VIP follows the pods (egress)"}
-	OtherEgressNode = &Reason{Code: "OtherEgressNode", Sentence: "node %s has the VIP for the egress of Service %s"}
-	EgressElsewhere = &Reason{Code: "EgressElsewhere", Sentence: "only pods of node %s get %s as source IP, and not %s",
-		Remedy: "run the pods on one node that may hold the VIP (podAffinity), or run one pod"}
+		Sentence: "Service %s has no ready pod on the node, which a VIP with egress requires"}
+	OtherEgressNode = &Reason{Code: "OtherEgressNode", Sentence: "node %s holds the VIP for the egress traffic of Service %s"}
+	EgressElsewhere = &Reason{Code: "EgressElsewhere", Sentence: "only pods on node %s use %s as their source IP, which excludes %s",
+		Remedy: "use podAffinity to run all pods on one node that can announce the VIP, or run a single pod"}
 	EgressAwaitsPod = &Reason{Code: "EgressAwaitsPod", Sentence: EgressElsewhere.Sentence,
-		Remedy: "if a new pod needs the VIP to become ready, set strategy.type Recreate in its Deployment, or " +
-			"run the pods on one node that may hold the VIP (podAffinity)"}
+		Remedy: "use podAffinity to run all pods on one node that can announce the VIP. " +
+			"If a new pod needs the VIP to become ready, set strategy.type of its Deployment to Recreate"}
 	EgressStaleAddress = &Reason{Code: "EgressStaleAddress",
-		Sentence: "address %s on node %s may belong to another pod by now, as after a reboot",
-		Remedy:   "wait until the pod becomes ready, or delete it"}
-	EgressOfOtherVIP = &Reason{Code: "EgressOfOtherVIP", Sentence: "a pod has one egress, and pod %s has that of the Service at %s",
-		Remedy: "give only one Service of a pod annotation fairlead.dev/egress, with all destinations"}
-	EgressOnHostNetwork = &Reason{Code: "EgressOnHostNetwork", Sentence: "pods with hostNetwork have the address of their node (%s)",
-		Remedy: "remove hostNetwork"}
+		Sentence: "address %s on node %s may now belong to another pod, for example after a reboot",
+		Remedy:   "wait until the pod becomes ready, or delete the pod"}
+	EgressOfOtherVIP = &Reason{Code: "EgressOfOtherVIP", Sentence: "a pod can have only one egress IP, and pod %s already uses that of the " +
+		"Service at %s",
+		Remedy: "set the annotation fairlead.dev/egress on only one of the pod's Services, and list all destinations in it"}
+	EgressOnHostNetwork = &Reason{Code: "EgressOnHostNetwork", Sentence: "pods with hostNetwork always use their node's address (%s)",
+		Remedy: "remove hostNetwork from the pods"}
 )

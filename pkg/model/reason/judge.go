@@ -3,6 +3,7 @@ package reason
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -87,7 +88,7 @@ func unserved(vip *v1alpha1.VIP, service *corev1.Service) Finding {
 		case some:
 			return NoTargetPort.For(ports)
 		case len(service.Spec.Selector) > 0:
-			return noPod(service)
+			return noPod(vip, service, len(frontends))
 		case lacksSelector(service):
 			return NoSelector.For(ports, service.Name)
 		}
@@ -133,10 +134,17 @@ func OnlyOpensPorts(vip *v1alpha1.VIP) bool {
 	return len(vip.Spec.Frontends) == 0 && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 }
 
-// noPod is for a Service with a selector and without any backend. Pods that lack a named port are no
-// endpoints of that port, so the name may be wrong, too.
-func noPod(service *corev1.Service) Finding {
+// noPod is for a Service with a selector and some frontends, none of which has a ready backend. The status counts the backends
+// of all frontends together. Pods that lack a named port are no endpoints of that port, so the name may be wrong, too.
+func noPod(vip *v1alpha1.VIP, service *corev1.Service, frontends int) Finding {
 	selector, ports := labels.FormatLabels(service.Spec.Selector), service.Spec.Ports
+	_, all, _ := strings.Cut(vip.Status.Backends, "/")
+	if backends, err := strconv.Atoi(all); err == nil && backends > 0 {
+		if frontends > 0 && frontends == len(vip.Spec.Frontends) && backends%frontends == 0 {
+			return NoneReady.For(backends/frontends, selector)
+		}
+		return NoReadyPod.For("", selector)
+	}
 	if len(ports) > 0 && !slices.ContainsFunc(ports, func(p corev1.ServicePort) bool { return p.TargetPort.StrVal == "" }) {
 		return NoPodOrPort.For("", selector, ports[0].TargetPort.StrVal)
 	}

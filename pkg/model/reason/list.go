@@ -5,14 +5,14 @@ import "github.com/fairlead/fairlead/pkg/api/v1alpha1"
 // The effects on clients.
 const (
 	announced = "is announced"
-	silent    = "does not answer"
+	silent    = "is unreachable"
 	refusing  = "refuses connections"
 )
 
 // Codes that only Services have.
 const codeNotAnnounced = "NotAnnounced"
 
-const excludeFromPool = "{exclude it from the pool (VIPPool spec.exclude, with spec.reclaim: Reassign)|use another address for the VIP}"
+const excludeFromPool = "{add it to spec.exclude of the VIPPool and recreate the Service|use another address for the VIP}"
 
 // A VIP without a problem.
 var (
@@ -24,63 +24,69 @@ var (
 // Why no node announces a VIP.
 var (
 	NotAnnounced = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no speaker has announced it",
-		Remedy: "look whether the pods of DaemonSet fairlead-speaker run"}
-	NoHolder = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no {node} holds it",
-		Remedy: "kubectl fairlead status shows whether the speakers work"}
-	HolderLost = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no node holds it. Last holder %s: %s"}
-	NotYet     = &Reason{Code: codeNotAnnounced, Effect: silent + " yet",
-		Sentence: "node %s is the holder but has not announced the address yet"}
-	NotBound    = &Reason{Code: v1alpha1.VIPReasonFailed, Effect: silent, Sentence: "holder %s cannot bind it: %s"}
+		Remedy: "check that the pods of DaemonSet fairlead-speaker are running"}
+	NoHolder = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no {node} is announcing it",
+		Remedy: "to check the speakers, run: kubectl fairlead status"}
+	HolderLost = &Reason{Code: codeNotAnnounced, Effect: silent, Sentence: "no node is announcing it. It was last on node %s, but %s"}
+	NotYet     = &Reason{Code: codeNotAnnounced, Effect: "is not reachable yet",
+		Sentence: "node %s was elected to hold it, but has not announced it yet"}
+	NotBound    = &Reason{Code: v1alpha1.VIPReasonFailed, Effect: silent, Sentence: "{node} %s cannot add it to an interface. %s"}
 	NotMapped   = &Reason{Code: v1alpha1.VIPReasonNotMapped, Effect: silent, Sentence: "%s"}
-	PortMissing = &Reason{Code: codeNotAnnounced, Effect: silent + " at every port",
-		Sentence: "no controller has added port %s of the Service to the VIP",
-		Remedy:   "kubectl fairlead status shows whether a controller works, and whether it refuses the port"}
+	PortMissing = &Reason{Code: codeNotAnnounced, Effect: "is unreachable on some ports",
+		Sentence: "the controller has not added port %s of the Service to the VIP",
+		Remedy:   "to check whether the controller is running or has rejected the port, run: kubectl fairlead status"}
 	// The detail of NoCandidate and NoAnnouncer lists the nodes, each with its reason and remedy.
-	NoCandidate = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent, Sentence: "no {node} can hold it: %s"}
-	NoAnnouncer = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} can announce it: %s"}
+	NoCandidate = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent, Sentence: "no {node} can announce it. %s"}
+	NoAnnouncer = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} can announce it by BGP. %s"}
 	NoLocalPod  = &Reason{Code: v1alpha1.VIPReasonNoLocalPod, Effect: silent,
-		Sentence: "spec.externalTrafficPolicy is Local, and no node that could hold the address has a ready pod of the Service",
-		Remedy:   "start a pod on such a node, or set the policy to Cluster"}
+		Sentence: "spec.externalTrafficPolicy is Local, but the Service has no ready pod on a node that can announce the address",
+		Remedy:   "check that the pods are ready and run on nodes that the VIPPool selects, or set spec.externalTrafficPolicy to Cluster"}
 	// NoLocalEndpoint is for a Service without a selector, whose endpoints may lack the optional nodeName.
 	NoLocalEndpoint = &Reason{Code: v1alpha1.VIPReasonNoLocalPod, Effect: silent,
-		Sentence: "spec.externalTrafficPolicy is Local, and no ready endpoint has the nodeName of a node that could hold the address",
-		Remedy:   "the Service has no spec.selector, so write its endpoints with such a nodeName, or set the policy to Cluster"}
+		Sentence: "spec.externalTrafficPolicy is Local, but no ready endpoint has the nodeName of a node that can announce the address",
+		Remedy:   "set nodeName in the Service's EndpointSlices, or set spec.externalTrafficPolicy to Cluster"}
 	LeftPool = &Reason{Code: v1alpha1.VIPReasonNoCandidate, Effect: silent,
-		Sentence: "no node can hold it, and VIPPool %s no longer covers it",
-		Remedy:   "name another address in the Service's annotation fairlead.dev/addresses, or name none and set spec.reclaim: Reassign in the pool"}
-	NodeAddress = &Reason{Code: v1alpha1.VIPReasonNodeAddress, Effect: silent, Sentence: "no {node} announces %s, which is %s",
+		Sentence: "no node can announce it, and it is no longer in VIPPool %q",
+		Remedy: "recreate the Service, or request another address with the annotation fairlead.dev/addresses. " +
+			"To move all such Services, set spec.reclaim of the VIPPool to Reassign"}
+	NodeAddress = &Reason{Code: v1alpha1.VIPReasonNodeAddress, Effect: silent, Sentence: "%s cannot be announced, because it is %s",
 		Remedy: "use another address for the VIP"}
 )
 
 // What keeps a pool from working, before any Service has one of its addresses.
 var (
-	AllExcluded = &Reason{Code: "AllExcluded", Sentence: "no node can serve a VIP, because all have the label %[1]s",
-		Remedy: "run kubectl label nodes --all %[1]s- (on Talos, remove it from machine.nodeLabels or KubeNodeConfig, or it returns)"}
-	UnusableRange = &Reason{Code: "UnusableRange", Sentence: "no node can serve %s: %s"}
-	SharedIPVS    = &Reason{Code: "SharedIPVS", Severity: Note,
-		Sentence: "kube-proxy runs in ipvs mode, where it deletes the IPVS services of other programs",
-		Remedy: "set spec.forwarding: ServiceProxy in the pools, unless kube-proxy has all pools in ipvs.excludeCIDRs, " +
-			"and nodePortAddresses: [primary]"}
+	AllExcluded = &Reason{Code: "AllExcluded", Sentence: "no node can announce VIPs, because all nodes have the label %[1]s",
+		Remedy: "remove the label with \"kubectl label nodes --all %[1]s-\". On Talos, also remove it from machine.nodeLabels or KubeNodeConfig"}
+	UnusableRange = &Reason{Code: "UnusableRange", Sentence: "no node can announce %s. %s"}
+	RangeOffLink  = &Reason{Code: OffLink.Code, Severity: Note, Remedy: OffLink.Remedy,
+		Sentence: "%s is outside the subnets of all nodes, so clients reach it only if a router forwards it to the link of %s"}
+	SharedIPVS = &Reason{Code: "SharedIPVS", Severity: Note,
+		Sentence: "kube-proxy runs in ipvs mode, in which it deletes Fairlead's IPVS services",
+		Remedy: "set spec.forwarding of the VIPPools to ServiceProxy. Alternatively, add all pools to kube-proxy's ipvs.excludeCIDRs and " +
+			"set its nodePortAddresses to [primary]"}
 )
 
 // The Leases do not show whether a VIP answers. A holder serves on without the API server.
 var (
 	Unconfirmed = &Reason{Code: codeNotAnnounced, Effect: "is in an unknown state",
-		Sentence: "node %s held it last and may still serve it, but %s",
-		Remedy:   "try the address from a client"}
+		Sentence: "it was last on node %s and may still work there, but %s",
+		Remedy:   "test the address from a client"}
 	WritesRefused = &Reason{Code: codeNotAnnounced, Effect: Unconfirmed.Effect,
-		Sentence: "the API server refuses writes (%s), so speakers cannot report, and nodes keep their VIPs",
-		Remedy:   "look at etcd and at the admission webhooks"}
-	BoundNowhere = &Reason{Code: codeNotAnnounced, Effect: "may not answer",
-		Sentence: "its last holder is node %s, and no living speaker reports that it has the address",
-		Remedy:   "kubectl fairlead status shows whether the speakers work"}
-	Unbound = &Reason{Code: codeNotAnnounced, Effect: "may not answer", Sentence: "node %s is the holder but lacks the address",
-		Remedy: "see the log of its speaker"}
-	HolderUnheard = &Reason{Code: codeNotAnnounced, Effect: "may not answer",
-		Sentence: "node %[1]s gets no ARP or NDP answer from holder %[2]s on %[3]s",
-		Remedy:   "check the cable, the switch port and the VLAN of %[2]s, and turn port isolation off: with it two nodes may announce the VIP"}
-	LinkSilent = &Reason{Code: "LinkSilent", Sentence: "no host answers its ARP or NDP probes on %s, so it takes no VIP over there",
-		Remedy: "check its cable, its switch port and the VLAN"}
+		Sentence: "the API server rejects writes (%s). Speakers cannot report their state, and VIPs stay on their current nodes",
+		Remedy:   "check etcd and the admission webhooks"}
+	BoundNowhere = &Reason{Code: codeNotAnnounced, Effect: "may be unreachable",
+		Sentence: "it was last on node %s, but no running speaker reports that it has the address",
+		Remedy:   "to check the speakers, run: kubectl fairlead status"}
+	Unbound = &Reason{Code: codeNotAnnounced, Effect: "may be unreachable", Sentence: "node %s was elected to hold it, but does not have the " +
+		"address on an interface",
+		Remedy: "check the log of the speaker on that node"}
+	HolderUnheard = &Reason{Code: codeNotAnnounced, Effect: "may be unreachable",
+		Sentence: "node %[2]s holds it, but does not answer ARP or NDP requests from node %[1]s on %[3]s",
+		Remedy: "check the cable, switch port and VLAN of %[2]s. If the switch has port isolation, disable it, because it can make two " +
+			"nodes announce the VIP"}
+	LinkSilent = &Reason{Code: "LinkSilent", Sentence: "no host answers the node's ARP or NDP probes on %s, so the node does not take over " +
+		"VIPs on that interface",
+		Remedy: "check the node's cable, switch port and VLAN"}
 )
 
 // Why no router knows a VIP by BGP.
@@ -88,136 +94,170 @@ var (
 	// NoPeer is no fault, because a network plugin or a static route may lead to the VIP. A BGPPeer would take the
 	// plugin's session, and with it the routes to the pods.
 	NoPeer = &Reason{Code: v1alpha1.VIPReasonNoBGPPeer, Severity: Note, Effect: "is set up on the nodes",
-		Sentence: "Fairlead announces no route, because no node has a BGPPeer",
-		Remedy: "if another program of the nodes, such as Calico or Cilium, peers with the router, let it announce the pool; " +
-			"only without such a program or a static route, add a BGPPeer (docs/tasks/bgp.md)"}
-	NoSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
-		Sentence: "no router knows it, because no node has a BGP session",
-		Remedy:   "see kubectl get bgppeers.fairlead.dev"}
-	NoRoute     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no router knows it, because no {node} announces it"}
-	AllWithhold = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} announces it: %s"}
-	Isolated    = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "isolated datapaths serve no VIP by BGP",
+		Sentence: "Fairlead does not announce a route, because no BGPPeer exists",
+		Remedy: "create a BGPPeer (docs/tasks/bgp.md), unless the nodes already run BGP. " +
+			"If Calico or Cilium peers with the router, announce the pool there instead. With a static route, no action is needed"}
+	AwaitsSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: NotYet.Effect, Sentence: "waiting for a BGP session with %s"}
+	NoSession     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
+		Sentence: "no node has an established BGP session",
+		Remedy:   "to see why the sessions are down, run: kubectl get bgppeers.fairlead.dev"}
+	NoOwnSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
+		Sentence: "none of the nodes that can announce it has a BGP session with the pool's routers", Remedy: NoSession.Remedy}
+	NoRoute     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} is announcing a BGP route for it"}
+	AllWithhold = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} is announcing a BGP route for it. %s"}
+	Isolated    = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "speakers with --placement=isolated do not support BGP",
 		Remedy: "run the speakers with --placement=host"}
-	RouteUnused = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent + " here", Sentence: "%s, but no router uses the route",
-		Remedy: "let the router's filter admit the pool{ (kubectl fairlead router-config)|}"}
+	RouteUnused = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent + " at this site", Sentence: "%s, but no router uses the route",
+		Remedy: RouterIgnoresRoute.Remedy}
 )
 
 // Another host has the address. The details are the address, and the hosts.
 var (
 	Taken = &Reason{Code: v1alpha1.VIPReasonConflict, Effect: "reaches another host",
-		Sentence: "another host uses address %s: %s; the VIP is not announced until the address is free",
+		Sentence: "IP address conflict: %s is in use by %s. The VIP is not announced until the address is free",
 		Remedy:   "remove the address from that host, or " + excludeFromPool + ifProxyARP}
 	Contested = &Reason{Code: v1alpha1.VIPReasonConflict, Effect: "reaches another host for some clients",
-		Sentence: "another host uses address %s: %s; the VIP is announced and defended, but some clients may reach the other host",
+		Sentence: "IP address conflict: %s is also in use by %s. The VIP is still announced",
 		Remedy:   Taken.Remedy}
 	Occupied = &Reason{Code: v1alpha1.VIPReasonConflict, Effect: Taken.Effect, Sentence: Taken.Sentence,
-		Remedy: "remove the address from that host, or use an address outside the networks of the {node}s" + ifProxyARP}
+		Remedy: "remove the address from that host, or use an address outside the {node}s' subnets" + ifProxyARP}
 	Shadowed = &Reason{Code: v1alpha1.VIPReasonConflict, Effect: Contested.Effect,
-		Sentence: "another host uses address %s: %s; the VIP stays announced by BGP, and the {node}s do not reach the other host",
+		Sentence: "IP address conflict: %s is also in use by %s. The VIP is still announced by BGP, and the {node}s cannot reach that host",
 		Remedy:   Occupied.Remedy}
 )
 
 // UsesAddress names one of these hosts.
-var UsesAddress = &Reason{Sentence: "host %s uses it (heard on %s of {node} %s)"}
+var UsesAddress = &Reason{Sentence: "%[1]s (seen on {node} %[3]s, interface %[2]s)"}
 
 // A VIP is announced, and has no ready backend. The first detail names the ports, unless all are meant.
 var (
 	NoBackend = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "no backend is ready%s",
-		Remedy: "look at the pods of the Service, and at the health check"}
-	NoPod = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
-		Remedy: "start pods with spec.selector %q, or correct the selector"}
-	NoPodOrPort = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
-		Remedy: "start pods with spec.selector %q and a port named %q, or correct the selector or spec.ports[].targetPort"}
+		Remedy: "check that the Service's pods are ready and pass their health check"}
+	// NoneReady has the number of endpoints in the place of the ports. NoReadyPod is for a Service whose number is unknown.
+	NoneReady = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "0 of %d endpoints are ready",
+		Remedy: "check why the pods with label %s are not ready"}
+	NoReadyPod = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "no endpoint is ready%s",
+		Remedy: "check the pods with label %s. If there are none, correct spec.selector"}
+	NoPod = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "the Service has no endpoints%s",
+		Remedy: "check that spec.selector (%s) matches the labels of running pods"}
+	NoPodOrPort = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoPod.Sentence,
+		Remedy: "check that spec.selector (%s) matches running pods, and that they have a port named %q (spec.ports[].targetPort)"}
 	NoSelector = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
-		Remedy: "the Service has no spec.selector: add one, or create an EndpointSlice with label kubernetes.io/service-name=%s"}
+		Remedy: "add a spec.selector to the Service, or create an EndpointSlice with the label kubernetes.io/service-name=%s"}
 	NoFamily = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
-		Sentence: "the Service has no %[1]s endpoints, because its spec.ipFamilies lacks %[1]s",
-		Remedy: "set its spec.ipFamilyPolicy to PreferDualStack, which needs a dual-stack cluster, or map an address of its family. " +
-			"A VIPPool with backends of kind Static needs no endpoints"}
+		Sentence: "the Service has no %[1]s endpoints, because its spec.ipFamilies does not include %[1]s",
+		Remedy: "set the Service's spec.ipFamilyPolicy to PreferDualStack (this needs a dual-stack cluster), or map an address of the " +
+			"Service's IP family. Backends of kind Static do not need endpoints"}
 	NoNodeAddress = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
-		Sentence: "the {Nodes list|file's hosts have} no %[1]s address, so {no node and no pod on a node's network|no host} can be a backend",
-		Remedy:   "{start each kubelet with both of its addresses, as in --node-ip=192.0.2.1,2001:db8::1|list the servers' %[1]s addresses as backends}"}
+		Sentence: "the {Nodes|hosts in the file} have no %[1]s address, so {nodes and pods with hostNetwork|they} cannot be backends",
+		Remedy: "{start each kubelet with an address of both IP families, for example --node-ip=192.0.2.1,2001:db8::1|list the servers' " +
+			"%[1]s addresses as backends}"}
 	OnlyDummy = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
-		Sentence: "the only endpoint is the dummy of Cilium's Gateway or Ingress, whose connections only Cilium can take",
-		Remedy:   "set forwarding ServiceProxy in the pool, or allowServiceProxy there and annotation fairlead.dev/forwarding: ServiceProxy"}
+		Sentence: "the only endpoint is the placeholder of a Cilium Gateway or Ingress, which only Cilium can forward to",
+		Remedy: "set spec.forwarding of the VIPPool to ServiceProxy. For this Service alone, set the pool's spec.allowServiceProxy and " +
+			"the annotation fairlead.dev/forwarding=ServiceProxy"}
 	NoTargetPort = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
-		Remedy: "correct spec.ports[].targetPort, which the ready pods do not have"}
+		Remedy: "set spec.ports[].targetPort to a port that the pods have"}
 	// With whenAllFail Open, connections go to backends that fail their checks.
-	AllDown = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: "may not answer",
-		Sentence: "no backend is ready and passes its health check%s",
-		Remedy:   "look at the backends, and at the events of the VIP, which name each failed check"}
+	AllDown = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: "may be unreachable",
+		Sentence: "no ready backend passes its health check%s",
+		Remedy:   "check the backends. The events of the VIP show why each health check failed"}
 	AllClosed = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: AllDown.Sentence, Remedy: AllDown.Remedy}
 	NoServer  = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
-		Remedy: "look at the health check and at the backends of kind %s {that the VIPPool or the annotations of the Service name|in the file}"}
+		Remedy: "check the backends of kind %s and their health check, which are set in {the VIPPool or the Service's annotations|lb.yaml}"}
 )
 
 // Why a node does not hold a VIP, or announces it only if no other node is left. These reasons are
 // details of others.
 var (
-	NoSpeaker = &Reason{Code: "NoSpeaker", Sentence: "no speaker runs there",
-		Remedy: "see the node's pod of DaemonSet fairlead-speaker, or without one kubectl describe daemonset fairlead-speaker " +
-			"in Fairlead's namespace"}
-	Excluded   = &Reason{Code: "Excluded", Sentence: "label %s", Remedy: "remove the label"}
-	Unselected = &Reason{Code: "Unselected", Sentence: "spec.nodeSelector of VIPPool %s does not match its labels",
-		Remedy: "label the node"}
-	BadSelector = &Reason{Code: "BadSelector", Sentence: "spec.nodeSelector of VIPPool %s cannot be read: %v",
+	NoSpeaker = &Reason{Code: "NoSpeaker", Sentence: "no speaker is running on the node",
+		Remedy: "check the node's pod in DaemonSet fairlead-speaker. If it has none, check the DaemonSet's events, node selector and tolerations"}
+	Excluded   = &Reason{Code: "Excluded", Sentence: "the node has the label %s", Remedy: "remove the label"}
+	Unselected = &Reason{Code: "Unselected", Sentence: "spec.nodeSelector of VIPPool %q does not match the node's labels",
+		Remedy: "correct the selector, or label the nodes that should announce the VIPs"}
+	BadSelector = &Reason{Code: "BadSelector", Sentence: "spec.nodeSelector of VIPPool %q is invalid (%v)",
 		Remedy: "correct the selector"}
-	NotReady   = &Reason{Code: "NotReady", Sentence: "the node is not Ready", Remedy: "see kubectl describe node"}
-	Cordoned   = &Reason{Code: "Cordoned", Sentence: "the node is cordoned", Remedy: "end that by kubectl uncordon"}
+	NotReady   = &Reason{Code: "NotReady", Sentence: "the node is not Ready", Remedy: "check the node with kubectl describe node"}
+	Cordoned   = &Reason{Code: "Cordoned", Sentence: "the node is cordoned", Remedy: "uncordon the node"}
 	NoPodThere = &Reason{Code: "NoPodThere", Sentence: "no ready pod of Service %s runs there (externalTrafficPolicy Local)",
-		Remedy: "start one"}
-	Idle = &Reason{Code: "Withdrawn", Sentence: "no backend is ready (withdrawWithoutBackends)",
-		Remedy: "look at the pods and their health checks"}
-	Rests   = &Reason{Code: "Rests", Sentence: "its speaker rests, and joins the roster when the node is needed"}
-	Spare   = &Reason{Code: "Spare", Sentence: "it is not on the roster, and rests when it holds nothing"}
-	Surplus = &Reason{Code: "MaxAnnouncers", Sentence: "spec.maxAnnouncers of VIPPool %s is reached"}
-	NoIPVS  = &Reason{Code: "NoIPVS", Sentence: "its kernel has no IPVS",
-		Remedy: "set forwarding ServiceProxy in the pool, or load module ip_vs and restart the speaker"}
-	NoMaglev = &Reason{Code: "NoMaglev", Sentence: "its kernel lacks the IPVS scheduler mh",
-		Remedy: "set %s in the pool, or load module ip_vs_mh"}
+		Remedy: "run a pod on the node, or set the policy to Cluster"}
+	Idle = &Reason{Code: "Withdrawn", Sentence: "the route is withdrawn, because no backend is ready and the pool has " +
+		"spec.withdrawWithoutBackends",
+		Remedy: "check the pods and their health checks"}
+	Rests   = &Reason{Code: "Rests", Sentence: "the speaker is inactive, and becomes active when the node is needed"}
+	Spare   = &Reason{Code: "Spare", Sentence: "the speaker becomes inactive once it holds no VIPs"}
+	Surplus = &Reason{Code: "MaxAnnouncers", Sentence: "enough other nodes announce it (spec.maxAnnouncers of VIPPool %q)"}
+	NoIPVS  = &Reason{Code: "NoIPVS", Sentence: "the node's kernel does not have IPVS",
+		Remedy: "load the kernel module ip_vs and restart the speaker, or set spec.forwarding of the VIPPool to ServiceProxy"}
+	NoMaglev = &Reason{Code: "NoMaglev", Sentence: "the node's kernel does not have the IPVS scheduler mh",
+		Remedy: "load the kernel module ip_vs_mh, or use %s in the VIPPool"}
+)
+
+// Why a node has no interface for a VIP.
+var (
 	// The detail of Misplaced is an error that has its remedy.
 	Misplaced = &Reason{Code: "NoInterface", Sentence: "%v"}
+	// OutsideSubnets has the subnets and the pool. Naming an interface comes last, because it hides a wrong range.
+	OutsideSubnets = &Reason{Code: Misplaced.Code, Sentence: "it is outside the subnets of all {node}s (%[1]s)",
+		Remedy: "correct spec.addresses of VIPPool %[2]q, then recreate the Service. " +
+			"If a router forwards this range to the nodes, set spec.interfaces instead"}
+	MappedOutsideSubnets = &Reason{Code: Misplaced.Code, Sentence: OutsideSubnets.Sentence,
+		Remedy: "use an address from one of these subnets. If a router forwards the address to the {node}s, " +
+			"{add it to a VIPPool with spec.interfaces|set interfaces} instead"}
+	NotInSubnet = &Reason{Code: Misplaced.Code, Sentence: "no interface is in subnet %s (found %s)",
+		Remedy: "check the {node}'s link and address in that subnet. If it needs no address there, set {the VIPPool's spec.|}interfaces"}
+	NoSuchInterface = &Reason{Code: Misplaced.Code, Sentence: "interface %s does not exist or is down (found %s)",
+		Remedy: "correct {spec.interfaces of the VIPPool|interfaces in lb.yaml}, or bring the interface up"}
+)
+
+// The frames for the reasons of nodes.
+var (
+	OnNode  = &Reason{Sentence: "on {node} %s, %s"}
+	OnNodes = &Reason{Sentence: "on {node}s %s, %s"}
+	NoNodes = &Reason{Sentence: "the cluster has no nodes"}
 )
 
 // What only the node knows. Its heartbeat tells the others, in the words of the finding.
 var (
 	// The detail of Refused is the kernel's error, which has its remedy.
-	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "{its speaker|fairlead-lb} could not program the VIP: %v"}
+	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "{the speaker|fairlead-lb} could not set up the VIP in the kernel. %v"}
 	// Unfit stands for any of these reasons if the heartbeat has no room for it, or is of an older speaker.
-	Unfit = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "its speaker could not program the VIP",
-		Remedy: "see the events of the VIP"}
+	Unfit = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "the speaker could not set up the VIP in the kernel",
+		Remedy: "check the events of the VIP"}
 )
 
 // What may harm the VIPs of a node, although the node serves them.
 var (
 	Unheard = &Reason{Code: "KeepalivesUnanswered",
-		Sentence: "its peer keepalives get no answer from %[1]s, so a failover takes seconds longer",
-		Remedy:   "open UDP port %[2]d between the nodes, and give all speakers the same --gossip-port"}
+		Sentence: "the speaker's keepalives get no answer from %[1]s, so a failover takes several seconds longer",
+		Remedy: "allow UDP port %[2]d between the nodes. Also check that each Node's InternalIP is correct and unique (kubelet's " +
+			"--node-ip), and that all speakers use the same --gossip-port"}
 	DeadNode = &Reason{Code: "NodeDead",
-		Sentence: "node %[1]s is dead: it has stopped answering pings, shuts down or boots, so new connections go to other backends if there are any",
-		Remedy:   "check the power and the network of %[1]s; if it runs, let its firewall admit ICMP echo from the nodes"}
-	PodNetworkCut = &Reason{Code: "PodNetworkCut", Sentence: "node %[1]s does not reach the pods of %[2]s, although the nodes run",
-		Remedy: "look at the network plugin and the routes of %[1]s, and let firewalls admit ICMP echo and the port of an " +
-			"overlay such as VXLAN between these nodes"}
-	Firewall = note("InputFirewall", "its firewall (%s) drops packets that no rule accepts",
-		"a rule must accept packets to the VIPs, which {kubectl fairlead|fairlead-lb} test finds out")
-	Blocked = note("BlockedVIP", "its firewall has a rule that drops or rejects packets to %[1]s, in %[2]s",
-		"{kubectl fairlead|fairlead-lb} test %[1]s finds out whether clients meet it")
-	KeepsFailing = &Reason{Code: "KeepsFailing", Sentence: "its speaker keeps failing: %s"}
+		Sentence: "node %[1]s is down or restarting. New connections go to backends on other nodes, if there are any",
+		Remedy:   "check the power and network of %[1]s. If it is running, allow ping (ICMP echo) from the other nodes in its firewall"}
+	PodNetworkCut = &Reason{Code: "PodNetworkCut", Sentence: "node %[1]s cannot reach the pods on %[2]s, although the nodes are running",
+		Remedy: "check the network plugin and the routes on %[1]s. Firewalls between these nodes must allow ping (ICMP echo) and the " +
+			"overlay's port, such as VXLAN"}
+	Firewall = note("InputFirewall", "the {node}'s firewall (%s) drops packets by default",
+		"make sure that a rule allows traffic to the VIPs. You can check this with {kubectl fairlead|fairlead-lb} test")
+	Blocked = note("BlockedVIP", "the {node}'s firewall has a rule that drops or rejects packets to %[1]s, in %[2]s",
+		"to check whether the rule affects clients, run: {kubectl fairlead|fairlead-lb} test %[1]s")
+	KeepsFailing = &Reason{Code: "KeepsFailing", Sentence: "the speaker keeps failing. %s"}
 	Bypassed     = &Reason{Code: "PolicyBypass", Severity: Note,
-		Sentence: "the network plugin may enforce no NetworkPolicy for its pods: %s"}
+		Sentence: "NetworkPolicies may not be enforced for the pods on this node. %s"}
 	CalicoMayTake = &Reason{Code: "CalicoMayTake", Severity: Note,
-		Sentence: "node %s has this VIP on a dummy device, and Calico takes it for the node's address " +
-			"at its next start if IP_AUTODETECTION_METHOD is cidr=…",
-		Remedy: "with that method, change to kubernetes-internal-ip, or leave the VIPs out of the cidr"}
+		Sentence: "node %s has this VIP on a dummy interface. If Calico's IP_AUTODETECTION_METHOD is cidr=…, Calico will use the VIP as " +
+			"the node's address after its next restart",
+		Remedy: "in that case, change the method to kubernetes-internal-ip, or exclude the VIPs from the CIDR"}
 	CalicoTook = &Reason{Code: "CalicoTook",
-		Sentence: "Calico has taken VIP %s for the node's address, so pods of other nodes may not reach its pods",
+		Sentence: "Calico uses VIP %s as the node's address, so pods on other nodes may not reach the pods on this node",
 		Remedy:   "set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip, and restart calico-node"}
 	OffLink = &Reason{Code: "OffLink", Severity: Note,
-		Sentence: "the address is in no network of %s, so only clients with a route to this link reach it",
-		Remedy:   "give the router such a route, or take addresses of the {node}s' network"}
+		Sentence: "the address is outside the subnets of interface %s, so clients reach it only if a router forwards it to that link",
+		Remedy: "use addresses from the {node}s' subnet{ in spec.addresses of the VIPPool, then recreate the Service|}. " +
+			"If the range is routed to the {node}s or is a floating IP, ignore this"}
 )
 
 // ifProxyARP ends the remedy for an address conflict, because no probe tells such a router from a user of the address.
-const ifProxyARP = "; if that host is a router with proxy ARP, set conflictDetection: false in the chart or in lb.yaml " +
-	"(the speaker's --no-conflict-detection)"
+const ifProxyARP = ". If that host is a router with proxy ARP, set conflictDetection to false in {the Helm values (speaker flag " +
+	"--no-conflict-detection)|lb.yaml}"

@@ -3,7 +3,7 @@ package reason
 const (
 	excludeOnTalos = `exclude the pool, as in "!192.0.2.16/28", in kubelet's nodeIP.validSubnets and in ` +
 		"cluster.etcd.advertisedSubnets (docs/start/recipes.md#talos)"
-	forFloatingIP = "if a provider routes it to one node (floating IP), set forwarding: ServiceProxy in the pool"
+	forFloatingIP = "if it is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
 )
 
 // ExternalIPsDeprecated ends any advice that names spec.externalIPs.
@@ -12,24 +12,29 @@ const ExternalIPsDeprecated = " (Kubernetes 1.36 deprecates externalIPs)"
 // What platforms do to pools and VIPs.
 var (
 	TalosMayTake = &Reason{Code: "TalosMayTake", Severity: Note,
-		Sentence: "Talos gives kubelet and etcd the lowest address of a node, and %s is below that of node %s",
-		Remedy:   "unless you have done so, " + excludeOnTalos}
+		Sentence: "Talos uses a node's lowest IP address for kubelet and etcd, and %s is lower than the address of node %s",
+		Remedy:   "if you have not done so yet, " + excludeOnTalos}
 	KubeletTook = &Reason{Code: "KubeletTook",
-		Sentence: "the Node has VIP %s as its address, where the ports of kubelet and etcd are closed",
-		Remedy:   "start kubelet with --node-ip, or on Talos " + excludeOnTalos}
-	OnlyNodeAddresses = &Reason{Code: "OnlyNodeAddresses", Sentence: "no Service gets %s, which belongs to nodes",
-		Remedy: "take unused addresses, or serve it by a hostPort of the pods or by spec.externalIPs" + ExternalIPsDeprecated}
-	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is in no network of a node",
-		Remedy: "check spec.addresses; " + forFloatingIP + ", and name the interface in spec.interfaces"}
+		Sentence: "the Node uses VIP %s as its InternalIP, where the ports of kubelet and etcd are blocked",
+		Remedy:   "start kubelet with --node-ip. On Talos, " + excludeOnTalos}
+	OnlyNodeAddresses = &Reason{Code: "OnlyNodeAddresses", Sentence: "%s cannot be allocated, because the nodes use these addresses",
+		Remedy: "use free addresses in spec.addresses. To serve on a node's own address, use a hostPort or the Service's " +
+			"spec.externalIPs" + ExternalIPsDeprecated}
+	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is outside the subnets of all nodes",
+		Remedy: "correct spec.addresses. If it is a floating IP, set spec.forwarding to ServiceProxy and set spec.interfaces"}
+	// MaybeFloating follows UnusableRange, which has the cause.
+	MaybeFloating = &Reason{Code: OutsideNetworks.Code,
+		Sentence: "if %s is a floating IP that a provider routes to one node, set spec.forwarding to ServiceProxy and set spec.interfaces"}
 	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Severity: Note,
-		Sentence: "no node reports a network on %s",
-		Remedy:   "check spec.interfaces; speakers report an interface without a network only once a VIP needs it"}
+		Sentence: "no node reports a subnet on interface %s",
+		Remedy: "check spec.interfaces of the VIPPool. If the interface has no IP address, ignore this, because speakers report such an " +
+			"interface only when a VIP uses it"}
 	NoCommonLink = &Reason{Code: "NoCommonLink",
-		Sentence: "the address is in no network of holder %s, and other {node}s do not reach it by ARP or NDP",
-		Remedy:   forFloatingIP + "; otherwise check the VLAN and the switch"}
+		Sentence: "the address is outside the subnets of its holder %s, and other {node}s cannot reach it by ARP or NDP",
+		Remedy:   forFloatingIP + ". Otherwise check the VLAN and the switch"}
 )
 
 // CiliumUnread is also why Transparent uses SNAT on such a node.
 var CiliumUnread = note("CiliumUnread",
-	"the settings of Cilium are unreadable (kube-system/cilium-config is missing or forbidden), so answers of pods may miss Fairlead's NAT",
-	"if Cilium runs in another namespace, copy that ConfigMap to kube-system; otherwise restore the Role fairlead-speaker-cilium")
+	"ConfigMap kube-system/cilium-config is missing or cannot be read, so Fairlead cannot tell whether the replies of pods bypass its NAT",
+	"if Cilium runs in another namespace, copy that ConfigMap to kube-system. Otherwise restore the Role fairlead-speaker-cilium")

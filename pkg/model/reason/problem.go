@@ -61,7 +61,7 @@ func note(code, sentence, remedy string) *Reason {
 }
 
 // Unlisted stands for the problems for which a heartbeat has no room.
-var Unlisted = note("Unlisted", "its speaker has more reports with code %s, and lists only the first %d", "")
+var Unlisted = note("Unlisted", "the speaker has more problems with code %s, and lists only the first %d", "")
 
 // wireProblem is a Problem in a heartbeat.
 type wireProblem struct {
@@ -90,8 +90,8 @@ func (p *Problem) UnmarshalJSON(text []byte) error {
 	r := declared[wire.Code]
 	if r == nil {
 		r = &Reason{
-			Code: wire.Code, Severity: wire.Severity, Remedy: "a newer kubectl fairlead explains it",
-			Sentence: "its speaker reports " + strings.ReplaceAll(wire.Code, "%", "") + strings.Repeat(" %q", len(wire.Arguments)),
+			Code: wire.Code, Severity: wire.Severity, Remedy: "upgrade kubectl fairlead to see an explanation",
+			Sentence: "the speaker reports " + strings.ReplaceAll(wire.Code, "%", "") + strings.Repeat(" %q", len(wire.Arguments)),
 		}
 	}
 	args := model.Map(wire.Arguments, func(arg string) any { return arg })

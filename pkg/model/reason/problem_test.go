@@ -27,7 +27,7 @@ func TestAProblemOfALaterReleaseKeepsItsValues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if read.Code() != "Later" || read.Reason.Severity != severity || read.Sentence() != `its speaker reports Later "eth0"` {
+		if read.Code() != "Later" || read.Reason.Severity != severity || read.Sentence() != `the speaker reports Later "eth0"` {
 			t.Errorf("%s: read %q with severity %d", text, read, read.Reason.Severity)
 		}
 	}
@@ -38,8 +38,8 @@ func TestAWordingChangesNoArgument(t *testing.T) {
 	outer := &Reason{Sentence: "%s at {type: TCP}", Remedy: "run {kubectl fairlead|fairlead-lb} test %q"}
 	found := outer.For(inner.For("edge-node"), "{node}")
 	for wording, want := range map[Wording]string{
-		InCluster: `node edge-node fails at {type: TCP}: run kubectl fairlead test "{node}"`,
-		OnHosts:   `host edge-node fails at {type: TCP}: run fairlead-lb test "{node}"`,
+		InCluster: `node edge-node fails at {type: TCP}. Run kubectl fairlead test "{node}"`,
+		OnHosts:   `host edge-node fails at {type: TCP}. Run fairlead-lb test "{node}"`,
 	} {
 		if got := found.In(wording).String(); got != want {
 			t.Errorf("got %s, want %s", got, want)

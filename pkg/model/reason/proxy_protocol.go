@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	addRelay = "add it by kubectl apply -k manifests/relay, or in a release of Helm by helm upgrade fairlead " +
-		"charts/fairlead -n fairlead-system --reuse-values --set relay.enabled=true; if it is installed, see kubectl " +
-		"fairlead status"
-	addRelayOnHosts = "add it by fairlead-lb unit --relay > /etc/systemd/system/fairlead-relay.service && systemctl " +
-		"enable --now fairlead-relay; if it is installed, see its log"
-	lookAtRelay = "{look at the node's pod of DaemonSet fairlead-relay|see systemctl status fairlead-relay}"
+	addRelay = "install the relay with the Helm value relay.enabled=true, or with kubectl apply -k manifests/relay. " +
+		"If it is already installed, check the pods of DaemonSet fairlead-relay"
+	addRelayOnHosts = "install the relay with \"fairlead-lb unit --relay > /etc/systemd/system/fairlead-relay.service && systemctl enable " +
+		"--now fairlead-relay\". If it is already installed, check its log"
+	lookAtRelay = "{check the node's pod in DaemonSet fairlead-relay|check systemctl status fairlead-relay}"
 )
 
 // Why a node writes no headers of the PROXY protocol. It gets a VIP that needs them only if no other node is left.
 var (
-	NoRelay       = &Reason{Code: "NoRelay", Sentence: "no relay for the PROXY protocol runs there", Remedy: "{" + addRelay + "|" + addRelayOnHosts + "}"}
-	RelayStopping = &Reason{Code: "RelayStopping", Sentence: "its relay for the PROXY protocol is stopping, and has no successor",
+	NoRelay = &Reason{Code: "NoRelay", Sentence: "the PROXY protocol relay is not running",
+		Remedy: "{" + addRelay + "|" + addRelayOnHosts + "}"}
+	RelayStopping = &Reason{Code: "RelayStopping", Sentence: "the PROXY protocol relay is stopping, and no new one has started",
 		Remedy: lookAtRelay}
-	RelaySilent   = &Reason{Code: "RelaySilent", Sentence: "its relay for the PROXY protocol does not answer", Remedy: lookAtRelay}
-	RelayIsolated = &Reason{Code: "RelayIsolated", Sentence: "isolated datapaths have no relay for the PROXY protocol",
+	RelaySilent   = &Reason{Code: "RelaySilent", Sentence: "the PROXY protocol relay is not responding", Remedy: lookAtRelay}
+	RelayIsolated = &Reason{Code: "RelayIsolated", Sentence: "speakers with --placement=isolated do not support the PROXY protocol",
 		Remedy: "run the speakers with --placement=host"}
-	RelayUnknown = &Reason{Code: "RelayUnknown", Sentence: "its speaker is too old for the PROXY protocol",
-		Remedy: "finish the upgrade"}
+	RelayUnknown = &Reason{Code: "RelayUnknown", Sentence: "the speaker is too old to support the PROXY protocol",
+		Remedy: "finish upgrading the speakers"}
 )
 
 // Why no node writes the headers for a port.
@@ -31,20 +31,21 @@ var (
 	// The detail of NoHeader is a remark of a speaker, which has its remedy.
 	NoHeader = &Reason{Code: v1alpha1.VIPReasonNoRelay, Effect: refusing, Sentence: "%s"}
 	// The detail of NoRelayAnywhere is a node with its reason.
-	NoRelayAnywhere = &Reason{Code: "NoRelayAnywhere", Sentence: "node %s: %s"}
+	NoRelayAnywhere = &Reason{Code: "NoRelayAnywhere", Sentence: "on node %s, %s"}
 	RelayPortTaken  = &Reason{Code: "RelayPortTaken",
-		Sentence: "the relay for the PROXY protocol needs port %d/TCP of the address, which is a frontend",
+		Sentence: "the PROXY protocol relay needs port %d/TCP of this address, but that port is already in use",
 		Remedy:   "use another port, or another address"}
-	NoVersion = &Reason{Code: "NoVersion", Sentence: "it needs a header of the PROXY protocol, and the VIP names no version",
-		Remedy: "for backends of the kinds Nodes and Static set spec.proxyProtocol of the VIPPool; otherwise apply manifests/crds"}
+	NoVersion = &Reason{Code: "NoVersion", Sentence: "the port needs a PROXY protocol header, but the VIP does not specify the version",
+		Remedy: "upgrade the CRDs with kubectl apply -k manifests/crds. For backends of kind Nodes or Static, set spec.proxyProtocol of " +
+			"the VIPPool instead"}
 )
 
 // PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
 // to its own pods.
 var PastPolicies = &Reason{Code: "RelayBypassesPolicies", Severity: Note,
-	Sentence: "no NetworkPolicy keeps clients from ports with the PROXY protocol, not even a default " +
-		"deny, because the relay always reaches the pods of its own node",
-	Remedy: "limit them by spec.loadBalancerSourceRanges"}
+	Sentence: "NetworkPolicies, even a default deny, do not block clients on ports with the PROXY protocol, because the relay can always " +
+		"reach the pods on its own node",
+	Remedy: "to restrict clients, set spec.loadBalancerSourceRanges"}
 
 // OpenRelay finds a port of a VIP at which the relay takes all clients to pods. service is "namespace/name", or "" for any.
 func OpenRelay(vip *v1alpha1.VIP, service string) Finding {

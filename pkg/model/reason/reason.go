@@ -6,7 +6,6 @@ package reason
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 )
 
@@ -15,9 +14,10 @@ type Reason struct {
 	// Code names the reason in JSON, conditions and events. Entries for one reason of a condition share their code.
 	Code     string
 	Severity Severity
-	// Effect follows the address in a verdict, as in "192.0.2.1 does not answer".
+	// Effect follows the address in a verdict, as in "192.0.2.1 is unreachable".
 	Effect string
-	// Sentence and Remedy are formats for Wording.Sprintf, and share the arguments of For.
+	// Sentence and Remedy are formats for Wording.Sprintf, and share the arguments of For. They say the cause and the fix,
+	// the likeliest fix first. Both begin in lower case and have no final period, and may have several sentences.
 	Sentence, Remedy string
 }
 
@@ -75,13 +75,13 @@ func (f Finding) Remedy() string {
 	return remedy
 }
 
-// String returns the sentence and the remedy.
+// String returns the sentence and the remedy. Like an error, it may follow other words: Sentences makes a whole message of it.
 func (f Finding) String() string {
 	sentence, remedy := f.print()
 	if remedy == "" {
 		return sentence
 	}
-	return sentence + ": " + remedy
+	return sentence + ". " + capitalize(remedy)
 }
 
 func (f Finding) print() (sentence, remedy string) {
@@ -92,12 +92,12 @@ func (f Finding) print() (sentence, remedy string) {
 	case nil:
 		return f.wording.Choose(f.Reason.Sentence), f.wording.Choose(f.Reason.Remedy)
 	case quotation:
-		return details.sentence, details.remedy
+		return strings.TrimSuffix(details.sentence, "."), strings.TrimSuffix(details.remedy, ".")
 	}
 	const between = "\x00\x00" // one format, because the remedy takes the arguments that the sentence leaves
 	text := f.wording.Sprintf(f.Reason.Sentence+between+f.Reason.Remedy, unpack(f.details)...)
 	at := strings.LastIndex(text, between)
-	return text[:at], text[at+len(between):]
+	return Continued(text[:at]), Continued(text[at+len(between):])
 }
 
 // Err returns the finding as an error, or nil if nothing was found.
@@ -121,5 +121,5 @@ func (r *Reason) Is(err error) bool {
 
 // About returns the verdict on an address: the effect, the sentence and the remedy.
 func (f Finding) About(address string) string {
-	return fmt.Sprintf("%s %s: %s", address, f.Reason.Effect, f)
+	return Sentences(address+" "+f.Reason.Effect, f.String())
 }

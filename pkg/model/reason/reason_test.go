@@ -14,7 +14,7 @@ import (
 
 func TestDetailsStayInTheirPart(t *testing.T) {
 	found := NoPod.For(" 100%s\x00\x00", "app=web")
-	if found.Sentence() != "no backend is ready 100%s\x00\x00" || !strings.HasPrefix(found.Remedy(), `start pods with spec.selector "app=web"`) {
+	if found.Sentence() != "the Service has no endpoints 100%s\x00\x00" || !strings.Contains(found.Remedy(), "app=web") {
 		t.Errorf("the sentence is %q, and the remedy %q", found.Sentence(), found.Remedy())
 	}
 }
@@ -24,7 +24,7 @@ func TestAReasonOfANewerSpeakerKeepsItsCodeAndMessage(t *testing.T) {
 		{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: "Unheard", Message: "the cause: the remedy"},
 	}}}
 	found := Judge(vip, nil)
-	if text := found.About("192.0.2.1"); found.Reason.Code != "Unheard" || text != "192.0.2.1 does not answer: the cause: the remedy" {
+	if text := found.About("192.0.2.1"); found.Reason.Code != "Unheard" || text != "192.0.2.1 is unreachable. The cause: the remedy." {
 		t.Errorf("the verdict is %s: %s", found.Reason.Code, text)
 	}
 }
@@ -39,5 +39,53 @@ func TestEachServiceOfAnAddressHasItsOwnVerdict(t *testing.T) {
 	}
 	if found := Judge(vip, nil); found.Found() {
 		t.Errorf("the address has a ready backend, and the verdict %q", found)
+	}
+}
+
+func TestTheRemedyDependsOnTheNumberOfEndpoints(t *testing.T) {
+	service := &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}},
+	}
+	other := v1alpha1.Frontend{Service: v1alpha1.ServiceReference{Namespace: "shop", Name: "dns"}}
+	for _, test := range []struct {
+		backends  string
+		frontends []v1alpha1.Frontend
+		want      Finding
+	}{
+		{"0/0", []v1alpha1.Frontend{*web}, NoPod.For("", "app=web")},
+		{"0/6", []v1alpha1.Frontend{*web, *web}, NoneReady.For(3, "app=web")},
+		{"2/5", []v1alpha1.Frontend{*web, other}, NoReadyPod.For("", "app=web")},
+	} {
+		vip := &v1alpha1.VIP{Status: v1alpha1.VIPStatus{Node: "n1", Backends: test.backends, Unserved: "shop/web"}}
+		vip.Spec.Frontends = test.frontends
+		if got := Judge(vip, service); got != test.want {
+			t.Errorf("%s: got %q, want %q", test.backends, got, test.want)
+		}
+	}
+}
+
+func TestSentencesChangeNoIdentifierAndNoCommand(t *testing.T) {
+	for want, parts := range map[string][]string{
+		"":                                      {"", ""},
+		"It fails. spec.addresses is wrong.":    {"it fails", "", "spec.addresses is wrong."},
+		"kubelet fails. n1 is down. Repair it.": {"kubelet fails", "n1 is down. repair it"},
+		"Did you mean lan? It waits.":           {"did you mean lan?", "it waits"},
+		"To see why, run: kubectl get vips":     {"to see why, run: kubectl get vips"},
+	} {
+		if got := Sentences(parts...); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestTheRemedyOfAConditionCanBeSetApart(t *testing.T) {
+	for _, written := range []Finding{
+		OutsideSubnets.For("192.0.2.0/24", "lan"), Taken.For("192.0.2.1", "a host"), NoSession.For(), NoSpeaker.For(), Unselected.For("lan"),
+		Excluded.For("a label"), NoIPVS.For(), NoRelay.For(), NodeAddress.For("192.0.2.1", "a gateway"), NoPodThere.For("shop/web"),
+	} {
+		read := written.Reason.As(Sentences(written.String())).WithRemedyApart()
+		if read.Sentence() != capitalize(written.Sentence()) || read.Remedy() != capitalize(written.Remedy()) {
+			t.Errorf("%s: the cause is %q, and the remedy %q", written.Code(), read.Sentence(), read.Remedy())
+		}
 	}
 }

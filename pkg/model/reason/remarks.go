@@ -33,13 +33,13 @@ var (
 	NoAffinity   = Effect{"NoAffinity", "%s keeps no client at one backend"}
 	NoRelayRuns  = Effect{"NoRelay", "%s takes no connections"}
 
-	LacksBackends   = Effect{"LacksBackends", "%s lacks backends"}
-	NoNodeInFamily  = Effect{"NoNodeInFamily", "%s reaches no node"}
+	LacksBackends   = Effect{"LacksBackends", "%s does not use all backends"}
+	NoNodeInFamily  = Effect{"NoNodeInFamily", "%s cannot reach any node"}
 	OwnAffinity     = Effect{"OwnAffinity", "%s may send a client to another pod than the port ranges do"}
 	SeveralSources  = Effect{"SeveralSources", "backends of %s may see one client with several source IPs"}
 	OtherSourcePort = Effect{"OtherSourcePort", "datagrams from %s may leave with another source port"}
-	NoGateway       = Effect{"NoGateway", "clients behind the gateway get no answers"}
-	NoEgress        = Effect{"NoEgress", "pods leave the cluster with the address of their node"}
+	NoGateway       = Effect{"NoGateway", "clients behind the gateway get no replies"}
+	NoEgress        = Effect{"NoEgress", "outgoing connections of the pods use the node's address instead of the VIP"}
 )
 
 // On returns the effect on a port, such as "80/TCP".

@@ -10,19 +10,20 @@ const codeRepaired = "Repaired"
 
 // What a speaker has repaired after another program changed the kernel. Each sentence has the known causes.
 var (
-	RepairedSysctls = &Reason{Code: codeRepaired, Sentence: "another program changed sysctls that Fairlead needs. Fairlead " +
-		"restored them. Look in /etc/sysctl.d and at programs that tune this node. The log names the sysctls"}
-	RepairedNFTables = &Reason{Code: codeRepaired, Sentence: "another program deleted or changed the nftables table inet fairlead. " +
-		"Fairlead restored the table. Without it, closed ports of VIPs are open, and answers of backends bypass this node. " +
-		"Look for a program that runs nft flush ruleset, such as nftables.service when it starts or reloads"}
-	RepairedIPVS = &Reason{Code: codeRepaired, Sentence: "another program removed or changed IPVS services of VIPs. Fairlead " +
-		"restored them. kube-proxy does this when it starts in nftables mode; so do other programs that use IPVS, and ipvsadm -C"}
+	RepairedSysctls = &Reason{Code: codeRepaired, Sentence: "another program changed sysctls that Fairlead needs, and Fairlead restored " +
+		"them. Check /etc/sysctl.d and any tuning tools on this node. The log lists the sysctls"}
+	RepairedNFTables = &Reason{Code: codeRepaired, Sentence: "another program deleted or changed the nftables table inet fairlead, and " +
+		"Fairlead restored it. Without the table, unused ports of VIPs are open and replies of backends bypass this node. " +
+		"Check for a program that runs nft flush ruleset, such as nftables.service when it starts or reloads"}
+	RepairedIPVS = &Reason{Code: codeRepaired, Sentence: "another program removed or changed the IPVS services of VIPs, and Fairlead " +
+		"restored them. This is expected when kube-proxy starts in nftables mode. " +
+		"Otherwise check for other programs that use IPVS or run ipvsadm -C"}
 	RepairedBesideKubeProxy = &Reason{Code: codeRepaired, Sentence: "kube-proxy in ipvs mode (interface " + model.KubeProxyDevice +
 		") removes the IPVS services of VIPs at every sync. Fairlead restored them, but connections fail meanwhile. " +
-		"Pass the networks of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
-		"--nodeport-addresses=primary (KubeProxyConfiguration: ipvs.excludeCIDRs, nodePortAddresses)"}
-	RepairedAddresses = &Reason{Code: codeRepaired, Sentence: "another program removed VIPs from their interface. The VIPs were " +
-		"bound again. Look for the program that manages the addresses of this node"}
+		"Pass the ranges of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
+		"--nodeport-addresses=primary (ipvs.excludeCIDRs and nodePortAddresses in its configuration)"}
+	RepairedAddresses = &Reason{Code: codeRepaired, Sentence: "another program removed VIPs from their interface, and Fairlead added them " +
+		"again. Check the program that manages this node's addresses, such as NetworkManager or systemd-networkd"}
 )
 
 // DamagedByKubeProxy is a fault, because kube-proxy repeats its damage.

@@ -16,11 +16,11 @@ var (
 	NoneAnswered   = Effect{"Unanswered", "connections to %s arrive, and none is answered"}
 	SomeUnanswered = Effect{"PartlyUnanswered", "connections to %s get no answer"}
 
-	ClientsUnanswered     = &Reason{Code: NoneAnswered.Code, Effect: silent, Sentence: "port %s: %s"}
-	SomeClientsUnanswered = &Reason{Code: SomeUnanswered.Code, Effect: "fails for some clients", Sentence: "port %s: %s"}
+	ClientsUnanswered     = &Reason{Code: NoneAnswered.Code, Effect: silent, Sentence: "on port %s, %s"}
+	SomeClientsUnanswered = &Reason{Code: SomeUnanswered.Code, Effect: "fails for some clients", Sentence: "on port %s, %s"}
 	// OthersUnanswered is for a test whose own connections are answered.
-	OthersUnanswered = &Reason{Code: "OthersUnanswered", Sentence: "connections of other clients got no answer a moment ago",
-		Remedy: "if {kubectl fairlead why|fairlead-lb status} keeps saying so, run the test on such a client, or near it"}
+	OthersUnanswered = &Reason{Code: "OthersUnanswered", Sentence: "connections from other clients recently got no answer",
+		Remedy: "if {kubectl fairlead why|fairlead-lb status} keeps reporting this, run the test from an affected client or its network"}
 )
 
 // IsUnanswered reports whether a finding says only that clients get no answer, and names no cause.
@@ -30,26 +30,25 @@ func (f Finding) IsUnanswered() bool {
 
 // The causes of ClientsUnanswered and SomeClientsUnanswered. Their arguments are the number of backends, their names and the VIP.
 var (
-	acceptNothing = &Reason{Code: "BackendsAcceptNothing", Sentence: "%s accept no connection (%s)", Remedy: runTestOfVIP}
+	acceptNothing = &Reason{Code: "BackendsAcceptNothing", Sentence: "%s do not accept connections (%s)", Remedy: runTestOfVIP}
 	acceptAndHang = &Reason{Code: "BackendsHang", Sentence: "%[1]s are busy or hung (%[2]s)",
-		Remedy: "an HTTP health check takes hung backends out; " +
-			`{annotate the Service with fairlead.dev/health-check|give the frontend a healthCheck}: {"|}{type: HTTP}{"|}`}
+		Remedy: "check these backends. To take hung backends out automatically, " +
+			`set {the annotation fairlead.dev/health-check|healthCheck} to {"|}{type: HTTP}{"|}`}
 	loseReplies = &Reason{Code: "BackendRepliesLost", Sentence: "the replies of %s do not reach their clients (%s)", Remedy: runTestOfVIP}
 )
 
-const runTestOfVIP = "{kubectl fairlead|fairlead-lb} test %s looks for the cause"
+const runTestOfVIP = "to find the cause, run: {kubectl fairlead|fairlead-lb} test %s"
 
 // What nodes report about a port that serves its clients.
 var (
-	BackendEjected = fault("BackendEjected", "port %s: clients and probes fail at %s, so new connections go to the other backends",
-		"{kubectl fairlead|fairlead-lb} test looks for the cause, and a backend returns when its probe passes")
-	BackendFailsCheck = note("BackendFailsCheck", "port %s: the health check has taken out %s",
-		"{the events of the VIP say|the list of backends says} why")
-	PortUnused = note("PortUnused", "port %s: clients try it, and the {node} that serves it has seen answers only at another port",
-		"if the port is in use, check its servers, and compare {its targetPort|the port of its backends} with the port on which they listen; "+
-			"otherwise remove the port")
-	ClientRefused = note("ClientRefused", "port %s: connections of client %s fail, and no backend was found broken",
-		"a {NetworkPolicy|firewall} may refuse this client; admit it there if it is meant to be served")
+	BackendEjected = fault("BackendEjected", "on port %s, connections to %s fail, so new connections go to the other backends",
+		"find the cause with {kubectl fairlead|fairlead-lb} test. A backend is used again as soon as it passes a probe")
+	BackendFailsCheck = note("BackendFailsCheck", "on port %s, the health check fails for %s",
+		"check {the events of the VIP|the list of backends} for the error")
+	PortUnused = note("PortUnused", "clients connect to port %s, but the {node} has seen replies only on other ports",
+		"check that the backends are running and listen on {the targetPort|the configured port}. If the port is not needed, remove it")
+	ClientRefused = note("ClientRefused", "on port %s, connections from client %s fail, although the backends seem healthy",
+		"check whether a {NetworkPolicy|firewall} blocks this client")
 )
 
 // ForSymptom returns the cause that has a symptom.

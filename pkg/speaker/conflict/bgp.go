@@ -318,7 +318,7 @@ func (d *BGPDetector) probeDue(ctx context.Context, now time.Time) (ended bool) 
 		return false
 	}
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot probe addresses, announcing VIPs by BGP without a probe")
+		klog.FromContext(ctx).Error(err, "Cannot check for IP address conflicts, announcing VIPs by BGP anyway")
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -108,7 +108,7 @@ func TestNoNodeTakesTheAddressOfAHostByBGP(t *testing.T) {
 	}
 	for _, o := range r.nodes {
 		if found := o.findings[vip4]; !r.denied[o] ||
-			!strings.Contains(found.Sentence(), "host "+hostMAC+" uses it (heard on eth0 of node n1)") {
+			!strings.Contains(found.Sentence(), hostMAC+" (seen on node n1, interface eth0)") {
 			t.Errorf("%s found %q, and programs the VIP: %t", o.config.Node, found, !r.denied[o])
 		}
 	}
@@ -162,7 +162,7 @@ func TestAServedVIPStaysAndReportsALaterHost(t *testing.T) {
 	if _, last := r.play(watchEvery + 2*time.Second); last != "n1 n2 n3" {
 		t.Errorf("only %q still serve the VIP", last)
 	}
-	if text := r.nodes[2].findings[vip4].String(); !strings.Contains(text, hostMAC) || !strings.Contains(text, "stays announced") {
+	if text := r.nodes[2].findings[vip4].String(); !strings.Contains(text, hostMAC) || !strings.Contains(text, "still announced by BGP") {
 		t.Errorf("the report is %q", text)
 	}
 }

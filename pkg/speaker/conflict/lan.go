@@ -288,7 +288,7 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 		return
 	}
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot probe addresses, binding VIPs without a probe")
+		klog.FromContext(ctx).Error(err, "Cannot check for IP address conflicts, announcing VIPs anyway")
 	}
 	if len(found) > 0 {
 		c.UpdateNodes(c.config.Status()) // a node may have joined during the probe

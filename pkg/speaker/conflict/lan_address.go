@@ -118,7 +118,7 @@ func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (chan
 	}
 	c.config.Found.Inc()
 	c.recordEvent(state, corev1.EventTypeWarning, v1alpha1.VIPReasonConflict,
-		state.finding(c.config.Node).In(c.config.Wording).String())
+		reason.Sentences(state.finding(c.config.Node).In(c.config.Wording).String()))
 	return true
 }
 
@@ -126,7 +126,7 @@ func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (chan
 func (c *LANDetector) removeHost(state *lanAddress, mac string) {
 	delete(state.hosts, mac)
 	c.recordEvent(state, corev1.EventTypeNormal, v1alpha1.VIPReasonNoConflict,
-		fmt.Sprintf("node %s: host %s does not use the address any more", c.config.Node, mac))
+		fmt.Sprintf("node %s: the address conflict is resolved, because host %s no longer uses the address", c.config.Node, mac))
 }
 
 func (c *LANDetector) recordEvent(state *lanAddress, kind, code, message string) {

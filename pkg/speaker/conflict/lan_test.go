@@ -235,7 +235,7 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 			t.Errorf("defended %d times", n)
 		}
 		text, refused := l.message(vip4)
-		if refused || !strings.Contains(text, foreignMAC) || !strings.Contains(text, "defended") {
+		if refused || !strings.Contains(text, foreignMAC) || !strings.Contains(text, "still announced") {
 			t.Errorf("refused: %v; the message is: %s", refused, text)
 		}
 		if want := []string{"10.87.2.10 Warning AddressConflict: " + text}; !slices.Equal(
@@ -293,7 +293,7 @@ func TestProbeFromAForeignHostIsNoConflict(t *testing.T) {
 		}
 		l.HandleAddressClaim(addressClaim(vip6, foreignMAC))
 		l.HandleAddressClaim(probe)
-		if text, _ := l.message(vip6); !strings.Contains(text, "uses it") ||
+		if text, _ := l.message(vip6); !strings.Contains(text, "is also in use") ||
 			len(l.kernel.Announcer.Defended()) != 1 {
 			t.Errorf("after the host used the address the message is: %s", text)
 		}

@@ -113,7 +113,7 @@ func (w *Watcher) Follow(ctx context.Context, now *peers.Table, nodeInfos []plan
 	if slices.Equal(before.FoundDead(), now.FoundDead()) && slices.Equal(before.Dead(), dead) {
 		return
 	}
-	klog.FromContext(ctx).Info("The list of dead nodes has changed", "dead", dead)
+	klog.FromContext(ctx).Info("The list of nodes that are down has changed", "dead", dead)
 	w.byHost = map[string]string{}
 	w.changedAt = time.Now()
 	for _, node := range dead {
@@ -185,7 +185,7 @@ func (w *Watcher) Report(backends iter.Seq[model.DeadBackend], changed bool) {
 				"node "+w.config.Node+": "+reason.DeadNode.For(node.Name).String())
 		case reported && !dead[node.Name] && w.answersPings(node.Name):
 			w.config.Recorder.Event(node, corev1.EventTypeNormal, reasonNodeAlive,
-				"node "+w.config.Node+": node "+node.Name+" answers again, and its backends get connections")
+				"node "+w.config.Node+": node "+node.Name+" is responding again, and its backends receive new connections")
 		}
 	}
 	w.reported = slices.Sorted(maps.Keys(dead))

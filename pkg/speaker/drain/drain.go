@@ -215,7 +215,7 @@ func (d *Tracker) reportDeadline(vips []*v1alpha1.VIP, item plan.Drain, connecti
 		corev1.EventTypeWarning,
 		v1alpha1.VIPReasonDrainEnded,
 		fmt.Sprintf(
-			"%s was removed from port %d/%s with %d connections left: drainSeconds (%.0f) were over",
+			"backend %s was removed from port %d/%s with %d connections still open, because drainSeconds (%.0f) expired",
 			item.Backend,
 			item.Frontend.Port,
 			item.Frontend.Proto,
@@ -239,7 +239,7 @@ func (d *Tracker) Run(ctx context.Context) {
 		}
 		if err := errors.Join(d.countConnections(), d.countSYNServices()); err != nil {
 			klog.FromContext(ctx).Error(err,
-				"Cannot count connections, backends drain until their deadline")
+				"Cannot count open connections, so backends drain until drainSeconds expires")
 		}
 		notBefore = time.Now().Add(countShare * time.Since(started))
 	}

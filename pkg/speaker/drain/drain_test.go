@@ -68,7 +68,7 @@ func TestShorterDrainSecondsApplyToARunningDrain(t *testing.T) {
 		if len(n.events.Events) != 1 ||
 			!strings.HasSuffix(
 				n.events.Events[0],
-				"with 2 connections left: drainSeconds (10) were over",
+				"with 2 connections still open, because drainSeconds (10) expired",
 			) {
 			t.Errorf("events %q", n.events.Events)
 		}

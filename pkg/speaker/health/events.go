@@ -34,13 +34,13 @@ func (m *Monitor) MakeEvents(changed []Change) {
 func (m *Monitor) reportEjections(vip VIP, before []plan.TakenOut) {
 	for _, out := range vip.Plan.TakenOut {
 		if out.Ejected && !slices.Contains(before, out) {
-			message := fmt.Sprintf("%s accepts no connection of clients or probes, and gets no new ones", out.Backend)
+			message := fmt.Sprintf("backend %s does not accept connections, so it gets no new ones until it passes a probe", out.Backend)
 			m.config.Recorder.Event(vip.Object, corev1.EventTypeWarning, v1alpha1.VIPReasonBackendDown, message)
 		}
 	}
 	for _, out := range before {
 		if out.Ejected && vip.sendsTo(out.Frontend, out.Backend.Addr()) {
-			message := fmt.Sprintf("%s gets new connections again", out.Backend)
+			message := fmt.Sprintf("backend %s has recovered and gets new connections again", out.Backend)
 			m.config.Recorder.Event(vip.Object, corev1.EventTypeNormal, v1alpha1.VIPReasonBackendUp, message)
 		}
 	}
@@ -56,7 +56,7 @@ func (m *Monitor) reportChecks(vip *v1alpha1.VIP, before, now []plan.CheckedBack
 			message := DescribeBackend(item) + ": " + cmp.Or(m.Failure(item.Target), "its health check failed")
 			m.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonBackendDown, message)
 		default:
-			message := DescribeBackend(item) + " answers its health check again"
+			message := DescribeBackend(item) + " passes its health check again"
 			m.config.Recorder.Event(vip, corev1.EventTypeNormal, v1alpha1.VIPReasonBackendUp, message)
 		}
 		was[key] = is[key]
@@ -78,14 +78,14 @@ func (m *Monitor) reportQuorums(vip VIP, before []plan.Shortfall) {
 	had, has := fallbacks(before), fallbacks(vip.Plan.Shortfalls)
 	for _, item := range vip.Plan.Shortfalls {
 		if had[item.Frontend] != item.Fallback {
-			message := fmt.Sprintf("port %d/%s: %d of %d backends are up, and %d must be: connections go %s",
+			message := fmt.Sprintf("on port %d/%s, only %d of %d backends are healthy, and the quorum is %d. New connections %s",
 				item.Frontend.Port, item.Frontend.Proto, item.Count.Ready, item.Count.All, item.Quorum, item.Fallback)
 			m.config.Recorder.Event(vip.Object, corev1.EventTypeWarning, v1alpha1.VIPReasonQuorumLost, message)
 		}
 	}
 	for key := range vip.frontends() {
 		if had[key] != "" && has[key] == "" {
-			message := fmt.Sprintf("port %d/%s: enough backends are up again", key.Port, key.Proto)
+			message := fmt.Sprintf("port %d/%s has enough healthy backends again", key.Port, key.Proto)
 			m.config.Recorder.Event(vip.Object, corev1.EventTypeNormal, v1alpha1.VIPReasonQuorumBack, message)
 		}
 	}

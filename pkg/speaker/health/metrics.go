@@ -23,14 +23,17 @@ type Metrics struct {
 func NewMetrics() *Metrics {
 	return &Metrics{
 		unanswered: prometheus.NewDesc("fairlead_speaker_unanswered",
-			"1 for each port whose connections get no answer for a confirmed reason: all, or some, such as those of one backend.",
+			"1 for each port whose connections are confirmed to get no response. The label connections is all, or some (for example, "+
+				"only those to one backend).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections"}, nil),
 		ejected: prometheus.NewDesc("fairlead_speaker_backends_ejected",
-			"Backends of a port that get no new connections from this node, because both clients and a probe have failed there.",
+			"Number of a port's backends that get no new connections from this node, because both client connections and a probe "+
+				"failed.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
 		quorumLost: prometheus.NewDesc("fairlead_speaker_quorum_lost",
-			"1 for each port that this node serves with fewer healthy backends than its quorum. Its connections are refused, or forwarded anyway. "+
-				"Their answers are watched by outlier detection, or unwatched.",
+			"1 for each port on this node that has fewer healthy backends than its quorum. The label connections shows whether they "+
+				"are refused or forwarded anyway. The label answers shows whether outlier detection monitors the responses (watched "+
+				"or unwatched).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections", "answers"}, nil),
 	}
 }

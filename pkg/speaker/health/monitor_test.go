@@ -70,14 +70,14 @@ func TestTheFindingsOfAllNodesBecomeOneRemark(t *testing.T) {
 		findings          []model.Unanswered // of n2 and n3
 		connections, want string
 	}{
-		{[]model.Unanswered{own(2)}, "some", "port 80: 1 of 2 pods accept no connection (pod web-2 on n2): kubectl fairlead test 192.0.2.1"},
-		{[]model.Unanswered{own(2), own(3)}, "all", "2 of 2 pods accept no connection (pod web-2 on n2, pod web-3 on n3)"},
-		{[]model.Unanswered{hung, hung}, "some", "1 of 2 pods are busy or hung (pod web-2 on n2): an HTTP health check"},
+		{[]model.Unanswered{own(2)}, "some", "port 80, 1 of 2 pods do not accept connections (pod web-2 on n2). To find the cause, run: kubectl fairlead test 192.0.2.1"},
+		{[]model.Unanswered{own(2), own(3)}, "all", "2 of 2 pods do not accept connections (pod web-2 on n2, pod web-3 on n3)"},
+		{[]model.Unanswered{hung, hung}, "some", "1 of 2 pods are busy or hung (pod web-2 on n2). Check these backends"},
 		{[]model.Unanswered{{Failed: 2, All: 2, Symptom: model.Hangs}}, "some", "2 of 2 pods are busy or hung"},
-		{[]model.Unanswered{{Failed: 2, All: 2}}, "all", "2 of 2 pods accept no connection (tried from n2)"},
-		{[]model.Unanswered{{Backends: hung.Backends}}, "some", "port 80: pods accept no connection (pod web-2 on n2)"},
-		{[]model.Unanswered{{}}, "some", "port 80: pods accept no connection (tried from n2)"},
-		{[]model.Unanswered{own(2), {ConntrackFull: true}}, "some", "the conntrack table of node n3 is full"},
+		{[]model.Unanswered{{Failed: 2, All: 2}}, "all", "2 of 2 pods do not accept connections (tried from n2)"},
+		{[]model.Unanswered{{Backends: hung.Backends}}, "some", "port 80, pods do not accept connections (pod web-2 on n2)"},
+		{[]model.Unanswered{{}}, "some", "port 80, pods do not accept connections (tried from n2)"},
+		{[]model.Unanswered{own(2), {ConntrackFull: true}}, "some", "the conntrack table on node n3 is full"},
 	} {
 		speakers := make(election.PeerStatuses, len(test.findings))
 		for i, found := range test.findings {

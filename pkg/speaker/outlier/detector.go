@@ -115,7 +115,7 @@ func (d *Detector) record(ctx context.Context, r result) {
 		}
 	}
 	if isNews {
-		klog.FromContext(ctx).Info("Probed a backend because clients have failed", "backend", r.target.Addr, "failure", r.err)
+		klog.FromContext(ctx).Info("Probed a backend because client connections to it failed", "backend", r.target.Addr, "failure", r.err)
 		d.decide(time.Now())
 	}
 }
@@ -145,7 +145,7 @@ func (d *Detector) look(ctx context.Context) {
 	d.findSiblings()
 	err := errors.Join(errLook, d.nameClients(now))
 	if err != nil && !d.failing {
-		klog.FromContext(ctx).Error(err, "Cannot see whether connections are answered, will retry")
+		klog.FromContext(ctx).Error(err, "Cannot read connection statistics for outlier detection, will retry")
 	}
 	d.failing = err != nil
 	d.decide(now)

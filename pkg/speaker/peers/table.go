@@ -156,7 +156,7 @@ func (p Peer) NodeInfo() plan.NodeInfo {
 		info.TunnelEndpoints = nil
 	} else if !p.TakesTunnels() {
 		info.TunnelEndpoints = nil
-		info.TunnelError = "its first address does not answer: check its link"
+		info.TunnelError = "its primary IP address is not responding. Check the node's network link"
 	}
 	return info
 }

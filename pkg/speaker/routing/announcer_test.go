@@ -182,7 +182,7 @@ func TestRoutersComeFromBGPPeersOrGateways(t *testing.T) {
 		t.Errorf("the node has the addresses %+v, want those near the router", router.node)
 	}
 	sessions := r.Sessions()
-	if len(sessions) != 1 || sessions[0].Peer != "c" || !strings.Contains(sessions[0].Problem, "BGPPeer a already asks") {
+	if len(sessions) != 1 || sessions[0].Peer != "c" || !strings.Contains(sessions[0].Problem, "BGPPeer a already configures") {
 		t.Errorf("the second BGPPeer for one router has the sessions %v", sessions)
 	}
 }

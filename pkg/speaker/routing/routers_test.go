@@ -25,7 +25,7 @@ func mistyped(name string, addresses ...v1alpha1.RouterAddress) *v1alpha1.BGPPee
 func wantSession(t *testing.T, r *Announcer, winner, loser string) {
 	t.Helper()
 	if len(r.peers) != 1 || r.peers[0].LocalASN != 64512 || len(r.failedSessions) != 1 || r.failedSessions[0].Peer != loser ||
-		!strings.Contains(r.failedSessions[0].Problem, "BGPPeer "+winner+" already asks") {
+		!strings.Contains(r.failedSessions[0].Problem, "BGPPeer "+winner+" already configures") {
 		t.Errorf("sessions %+v and faults %+v, want the session of %s", r.peers, r.failedSessions, winner)
 	}
 }
@@ -67,7 +67,7 @@ func TestAYoungerBGPPeerInAnotherNetworkChangesNoAddress(t *testing.T) {
 
 func TestAnInvalidRouterFailsAlone(t *testing.T) {
 	r, _, _ := testRouting(bgpPeer("fabric", ":::", "10.87.254.1"))
-	if len(r.peers) != 1 || len(r.failedSessions) != 1 || !strings.Contains(r.failedSessions[0].Problem, `":::" is not an IP address`) {
+	if len(r.peers) != 1 || len(r.failedSessions) != 1 || !strings.Contains(r.failedSessions[0].Problem, `":::" in spec.addresses is not an IP address`) {
 		t.Errorf("sessions %+v, faults %+v", r.peers, r.failedSessions)
 	}
 }

@@ -102,8 +102,8 @@ func (r *Announcer) discardUnusedAddresses(networks []netip.Prefix) {
 	err := r.config.Network.Discard(networks, r.links)
 	r.discarded = discarded{networks, r.links, time.Now(), err}
 	if vip := r.anyRoute(func(v Row) bool { return v.Route.Aggregate.IsValid() }); vip != nil && err != nil && last.err == nil {
-		r.warn(vip, fmt.Errorf("packets for unused addresses of the aggregate go back to the "+
-			"router: %w: remove spec.aggregate from the pool", err))
+		r.warn(vip, fmt.Errorf("cannot drop traffic to unused addresses of the aggregate, so it loops back to the router (%w). "+
+			"Remove spec.aggregate from the VIPPool", err))
 	}
 }
 

@@ -143,10 +143,10 @@ func TestASessionComesFromTheSourceOfItsBGPPeer(t *testing.T) {
 		{"10.87.254.1", "", "lo", "172.16.0.1 far"},
 		{"fd87::fe", "", "eth0", "fd87::1 near"},
 		{"fe80::1%eth0", "", "eth0", "invalid IP near"},
-		{"fe80::1", "", "", "write fe80::1%eth0"},
-		{"10.87.254.1", "10.87.0.2", "", "the node does not have 10.87.0.2"},
-		{"10.87.254.1", "fd87::1", "", "no address of the router's family"},
-		{"fd87::fe", "", "lo", "no interface lo with an address of the router's family"},
+		{"fe80::1", "", "", "fe80::1%eth0"},
+		{"10.87.254.1", "10.87.0.2", "", "does not have the address 10.87.0.2"},
+		{"10.87.254.1", "fd87::1", "", "not in the router's IP family"},
+		{"fd87::fe", "", "lo", "interface lo (spec.sourceInterface)"},
 	} {
 		peer := bgpPeer("fabric", v1alpha1.RouterAddress(test.router))
 		peer.Spec.SourceAddress, peer.Spec.SourceInterface = test.address, test.link

@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/announce/bgp"
@@ -90,11 +93,10 @@ func (r *Announcer) ReportSessionChanges() {
 		}
 		if session.Problem == "" {
 			r.config.Recorder.Event(bgpPeers[i], corev1.EventTypeNormal, v1alpha1.BGPReasonEstablished,
-				fmt.Sprintf("node %s has a session with %s", r.config.Node, session.Router))
+				fmt.Sprintf("node %s established a BGP session with %s", r.config.Node, session.Router))
 		} else {
 			r.config.Recorder.Event(bgpPeers[i], corev1.EventTypeWarning, v1alpha1.BGPReasonDown,
-				fmt.Sprintf("node %s has no session with %s: %s", r.config.Node, session.Router,
-					session.Problem))
+				reason.Sentences(fmt.Sprintf("the BGP session of node %s with %s is down", r.config.Node, session.Router), session.Problem))
 		}
 	}
 	r.reportedSessions = now
@@ -147,16 +149,29 @@ func (r *Announcer) reportPeers(nodes []plan.NodeInfo, sessions map[string][]mod
 	}
 	wanted := map[*v1alpha1.BGPPeer]v1alpha1.BGPPeerStatus{}
 	for _, peer := range r.config.Peers.List() {
-		if status := plan.PeerStatus(peer, nodes, sessions); status != peer.Status {
+		if status := plan.PeerStatus(peer, nodes, sessions); !sameStatus(status, peer.Status) {
 			wanted[peer] = status
 		}
 	}
 	r.statusQueue.mu.Lock()
+	// An older CustomResourceDefinition drops the conditions, so the same write to the same object would never end.
+	isNew := !maps.EqualFunc(r.statusQueue.wanted, wanted, sameStatus)
 	r.statusQueue.wanted = wanted
 	r.statusQueue.mu.Unlock()
-	if len(wanted) > 0 {
+	if len(wanted) > 0 && isNew {
 		model.Wake(r.statusQueue.wakeUp)
 	}
+}
+
+// sameStatus compares the counts and the condition Established, without its time.
+func sameStatus(a, b v1alpha1.BGPPeerStatus) bool {
+	established := func(status v1alpha1.BGPPeerStatus) metav1.Condition {
+		condition := *cmp.Or(meta.FindStatusCondition(status.Conditions, v1alpha1.BGPEstablished), &metav1.Condition{})
+		condition.LastTransitionTime = metav1.Time{}
+		return condition
+	}
+	sameCounts := a.Sessions == b.Sessions && a.Routes == b.Routes && a.BFD == b.BFD
+	return sameCounts && a.Problem == b.Problem && established(a) == established(b)
 }
 
 // Run watches the gateways and the BGPPeers, writes statuses and checks the routes of the routers, until the context ends.
@@ -170,7 +185,7 @@ func (r *Announcer) Run(ctx context.Context, notify func()) {
 	work.Go(func() { r.routeChecker.run(ctx, r.config.Network, notify) })
 	work.Go(func() {
 		if err := r.config.Peers.Run(ctx); err != nil && ctx.Err() == nil {
-			klog.FromContext(ctx).Error(err, "No VIP is announced by BGP")
+			klog.FromContext(ctx).Error(err, "Cannot watch BGPPeers, so no VIP is announced by BGP")
 		}
 	})
 	for {
@@ -184,7 +199,7 @@ func (r *Announcer) Run(ctx context.Context, notify func()) {
 		r.statusQueue.mu.Unlock()
 		for peer, status := range wanted {
 			if err := r.config.Peers.WriteStatus(ctx, peer, status); err != nil && ctx.Err() == nil {
-				klog.FromContext(ctx).Error(err, "Will retry")
+				klog.FromContext(ctx).Error(err, "Cannot write the status of a BGPPeer, will retry")
 				time.AfterFunc(retryAfter, func() { model.Wake(r.statusQueue.wakeUp) })
 			}
 		}
@@ -199,22 +214,70 @@ func (r *Announcer) Run(ctx context.Context, notify func()) {
 // restarted speaker needs a moment.
 const noSessionAfter = 10 * time.Second
 
-// ReportSessions reports the sessions of all nodes. The result says why no router knows any VIP by BGP.
-func (r *Announcer) ReportSessions(nodes []plan.NodeInfo, speakers *peers.Table) reason.Finding {
+// Summary describes the sessions of all nodes.
+type Summary struct {
+	// NoRoute says why no router knows any VIP by BGP. With reason.AwaitsSession, routers may still have older routes.
+	NoRoute reason.Finding
+	// Carrying counts the sessions that have sent their routes.
+	Carrying int
+}
+
+// namedRouters limits the routers in a message.
+const namedRouters = 3
+
+// ReportSessions reports the sessions of all nodes.
+func (r *Announcer) ReportSessions(nodes []plan.NodeInfo, speakers *peers.Table) (summary Summary) {
 	switch {
 	case !r.Enabled():
-		return reason.Finding{}
+		return Summary{}
 	case len(r.config.Peers.List()) == 0:
-		return reason.NoPeer.For()
+		return Summary{NoRoute: reason.NoPeer.For()}
 	}
 	sessions := r.sessionsOf(speakers)
 	r.reportPeers(nodes, sessions)
+	established := false
+	var awaited []string
 	for _, of := range sessions {
 		for _, session := range of {
-			if session.Problem == "" || time.Since(session.Since) < noSessionAfter {
-				return reason.Finding{}
+			switch {
+			case session.Problem == "" && !session.Pending:
+				summary.Carrying++
+				established = true
+			case session.Problem == "":
+				established = true
+			case time.Since(session.Since) >= noSessionAfter:
+			case session.Router.IsValid():
+				awaited = append(awaited, session.Router.String())
+			default:
+				awaited = append(awaited, "the routers of "+session.Peer)
 			}
 		}
 	}
-	return reason.NoSession.For()
+	if !established && len(awaited) == 0 {
+		awaited = r.routersOfNewPeers()
+	}
+	switch {
+	case established:
+	case len(awaited) > 0:
+		summary.NoRoute = reason.AwaitsSession.For(model.ListFew(model.Distinct(awaited), namedRouters))
+	default:
+		summary.NoRoute = reason.NoSession.For()
+	}
+	return summary
+}
+
+// routersOfNewPeers names the routers with which speakers have had no time to try a session.
+func (r *Announcer) routersOfNewPeers() (routers []string) {
+	for _, peer := range r.config.Peers.List() {
+		if time.Since(peer.CreationTimestamp.Time).Abs() >= noSessionAfter {
+			continue
+		}
+		if len(peer.Spec.Addresses) == 0 {
+			routers = append(routers, "the routers of "+peer.Name)
+		}
+		for _, address := range peer.Spec.Addresses {
+			routers = append(routers, string(address))
+		}
+	}
+	return routers
 }

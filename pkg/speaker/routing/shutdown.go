@@ -32,10 +32,11 @@ func (r *Announcer) PrepareStop(ctx context.Context, cause model.StopReason) {
 	case model.StopReplaced:
 		r.withdrawWithoutGracefulRestart(ctx)
 	default:
-		logger.Info("Preparing the BGP routes for a new speaker and for a reboot")
+		logger.Info("Preparing BGP routes for a speaker restart or a reboot")
 		r.withdrawWithoutGracefulRestart(ctx)
 		if err := r.prepareUnknownStop(ctx); err != nil {
-			logger.Error(err, "Routers may send packets to this node after a reboot", "for", bgp.RestartTime)
+			logger.Error(err, "Cannot shorten the graceful restart time, so routers may keep sending traffic to this node during a reboot",
+				"for", bgp.RestartTime)
 		}
 	}
 }

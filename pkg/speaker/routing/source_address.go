@@ -47,8 +47,8 @@ func (b *addressBook) of(name string) []netip.Addr {
 // sourceOf returns the address from which a session must come. It is invalid if the kernel may choose.
 func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (netip.Addr, error) {
 	if router.Is6() && router.IsLinkLocalUnicast() && router.Zone() == "" {
-		return netip.Addr{}, fmt.Errorf("a link-local address needs the interface of the node: write "+
-			"%s%%eth0 or the like in spec.addresses", router)
+		return netip.Addr{}, fmt.Errorf("a link-local router address needs the node's interface, for example %s%%eth0. Add it in "+
+			"spec.addresses", router)
 	}
 	if name := spec.SourceInterface; name != "" && name != router.Zone() {
 		for _, addr := range b.of(name) {
@@ -56,8 +56,8 @@ func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (ne
 				return addr, nil
 			}
 		}
-		return netip.Addr{}, fmt.Errorf("spec.sourceInterface: there is no interface %s with an address "+
-			"of the router's family: add one, or name another interface", name)
+		return netip.Addr{}, fmt.Errorf("interface %s (spec.sourceInterface) is missing, or has no address of the router's IP family. "+
+			"Add an address, or specify another interface", name)
 	}
 	if spec.SourceAddress == "" {
 		return netip.Addr{}, nil
@@ -66,13 +66,13 @@ func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (ne
 	source = source.Unmap()
 	switch {
 	case err != nil || source.Is4() != router.Is4():
-		return netip.Addr{}, fmt.Errorf("spec.sourceAddress: %q is no address of the router's family: write "+
-			"one, or list routers of its family in spec.addresses", spec.SourceAddress)
+		return netip.Addr{}, fmt.Errorf("spec.sourceAddress %q is not in the router's IP family. "+
+			"Use the same family in spec.sourceAddress and spec.addresses", spec.SourceAddress)
 	case source.IsLinkLocalUnicast() && router.Zone() != "":
 		return source.WithZone(router.Zone()), nil
 	case !slices.Contains(b.own, source):
-		return netip.Addr{}, fmt.Errorf("spec.sourceAddress: the node does not have %s: select its node by "+
-			"spec.nodeSelector, or use spec.sourceInterface", source)
+		return netip.Addr{}, fmt.Errorf("the node does not have the address %s (spec.sourceAddress). "+
+			"Set spec.nodeSelector to the node that has it, or use spec.sourceInterface", source)
 	}
 	return source, nil
 }

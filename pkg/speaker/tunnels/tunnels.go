@@ -85,7 +85,7 @@ func (m *Monitor) Describe(info *election.Info, outcome datapath.Outcome, cilium
 	case cilium.MaySkipNetfilter():
 		info.TunnelError = plan.CiliumError(cilium).Error()
 	case info.MissingModule.Module != "":
-		info.TunnelError = "its kernel has no module " + info.MissingModule.Module + ": load the module"
+		info.TunnelError = "the node's kernel does not have the module " + info.MissingModule.Module + ". Load the module"
 	}
 	info.TunnelEndpoints, info.TunnelFailures = outcome.TunnelEndpoints, outcome.TunnelFailures
 	if m.config.Prober == nil {

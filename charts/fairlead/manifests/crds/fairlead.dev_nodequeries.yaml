@@ -28,8 +28,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          NodeQuery is a question of kubectl fairlead to the speaker of one node, and the answer. The API server
-          checks who may ask. A NodeQuery lives for seconds: the plugin deletes it, or else the controller.
+          NodeQuery is a request from kubectl fairlead to the speaker on one node, together with the response. RBAC
+          controls who may send one. The plugin deletes it after a few seconds, or the controller does so later.
         properties:
           apiVersion:
             description: >-
@@ -52,7 +52,7 @@ spec:
             description: NodeQuerySpec is the question.
             properties:
               node:
-                description: node whose speaker shall answer.
+                description: node whose speaker should respond.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -61,7 +61,7 @@ spec:
                 maxLength: 4096
                 type: string
               topic:
-                description: topic of the question, such as Test.
+                description: topic of the request, such as Test.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -76,8 +76,8 @@ spec:
             description: NodeQueryStatus is written once, by the speaker of the node.
             properties:
               answer:
-                description: answer is JSON, compressed by gzip. Its form belongs
-                  to the topic, and is no API.
+                description: answer is JSON, compressed by gzip. Its format depends
+                  on the topic, and is not a stable API.
                 format: byte
                 type: string
               refusal:

@@ -8,6 +8,8 @@ metadata:
 spec:
   group: fairlead.dev
   names:
+    categories:
+    - fairlead
     kind: VIPPool
     listKind: VIPPoolList
     plural: vippools
@@ -52,6 +54,18 @@ spec:
     - jsonPath: .spec.addresses
       name: Addresses
       type: string
+    - description: AddressesAvailable, or why the pool cannot allocate addresses
+      jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Status
+      type: string
+    - description: True if the message of the Ready condition has warnings
+      jsonPath: .status.conditions[?(@.type=="Remarks")].status
+      name: Warnings
+      type: string
+    - description: Why no node can announce the VIPs of the pool
+      jsonPath: .status.conditions[?(@.type=="Announceable")].reason
+      name: Problem
+      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -85,9 +99,9 @@ spec:
                 description: >-
                   addresses of the pool, of one family or both. An entry is a CIDR ("192.0.2.0/28",
                   "2001:db8::/120"), an inclusive range ("192.0.2.10-192.0.2.20"), or a single address
-                  ("192.0.2.10"). Services can get every address of a CIDR, including the first and the last,
-                  but no address that belongs to a node, to a node's network (the network, broadcast and
-                  subnet-router anycast addresses), or to the networks of ClusterIPs and pods.
+                  ("192.0.2.10"). Every address of a CIDR can be allocated, including the first and the last. Fairlead
+                  skips the addresses of nodes, the network, broadcast and subnet-router anycast addresses of the nodes'
+                  subnets, and the ranges of ClusterIPs and pods. Without BGP, use free addresses from the nodes' subnet.
                 items:
                   description: AddressRange is a CIDR, an inclusive range "first-last",
                     or a single address.
@@ -106,8 +120,8 @@ spec:
                 x-kubernetes-list-type: set
               aggregate:
                 description: >-
-                  aggregate announces networks instead of single addresses. A VIP keeps a route of its own if
-                  its network has addresses outside spec.addresses, or addresses of a network of the nodes.
+                  aggregate announces larger prefixes instead of host routes. A VIP is still announced as a host route if
+                  its prefix includes addresses outside spec.addresses, or overlaps a subnet of the nodes.
                 properties:
                   ipv4Length:
                     description: >-
@@ -127,21 +141,21 @@ spec:
               allowEgress:
                 description: >-
                   allowEgress lets a Service use its VIP as the source IP of its pods' connections to hosts outside the
-                  cluster, with the annotation fairlead.dev/egress. Firewalls that admit the VIP then admit these pods.
+                  cluster, with the annotation fairlead.dev/egress. Firewalls that allow the VIP then also allow these pods.
                 type: boolean
               allowServiceProxy:
                 description: >-
                   allowServiceProxy lets a Service choose ServiceProxy with the annotation
-                  fairlead.dev/forwarding. The service proxy then takes the connections of all pods to the
+                  fairlead.dev/forwarding. The service proxy then intercepts the connections of all pods to the
                   Service's address, even if another host has that address. A pool whose own forwarding is
                   ServiceProxy needs no such permission.
                 type: boolean
               announce:
                 description: >-
-                  announce lists the ways in which clients find the VIPs of this pool. LAN: one node holds a VIP,
-                  and answers ARP and neighbour discovery. BGP: all nodes announce a route to the routers of the
-                  BGPPeers, and the routers spread the connections over the nodes. With both, a VIP answers in
-                  both ways, for a change from one to the other without an outage. If empty, LAN is used.
+                  announce lists how the VIPs of this pool are announced. With LAN (Layer 2), one node holds each VIP and
+                  answers ARP and NDP requests. With BGP, all nodes announce a route to the routers of the BGPPeers, and
+                  the routers spread connections over the nodes. List both to switch from one to the other without an
+                  outage. Defaults to LAN.
                 items:
                   description: Announcement is a way in which clients find a VIP.
                   enum:
@@ -170,8 +184,8 @@ spec:
                 type: boolean
               backends:
                 description: >-
-                  backends that take the connections to VIPs of this pool. If empty, the pods of the Services
-                  take the connections.
+                  backends selects the servers that receive the connections to VIPs of this pool. Defaults to the pods of
+                  each Service.
                 properties:
                   addresses:
                     description: addresses of the backends of kind Static. A frontend
@@ -200,9 +214,9 @@ spec:
                     type: string
                   maxConnections:
                     description: >-
-                      maxConnections limits the connections that IPVS remembers for each backend: the open ones, TCP
-                      connections that closed within two minutes, and UDP flows of the last five. So allow 120 for each
-                      new TCP connection a second. A backend at the limit gets no new connections until a quarter
+                      maxConnections limits the connections that IPVS remembers for each backend. It counts open connections, TCP
+                      connections that closed in the last two minutes, and UDP flows of the last five minutes. Allow 120 for each
+                      new TCP connection per second. A backend at the limit gets no new connections until a quarter
                       have expired. If all backends are at the limit, clients are refused. If empty, there is no limit.
                     format: int32
                     minimum: 1
@@ -316,8 +330,8 @@ spec:
                 x-kubernetes-list-type: set
               clusterNetworks:
                 description: >-
-                  clusterNetworks are networks of the cluster that no Node lists, such as pod networks that a router carries.
-                  Connections to them get no egress, and packets to them take no gateway. A node uses those of all its VIPs.
+                  clusterNetworks lists CIDRs inside the cluster that no Node object lists, such as routed pod networks.
+                  Egress and gateways are not used for these destinations. A node applies the lists of all its VIPs.
                 items:
                   description: 'Network is a CIDR with a prefix length above 0: "10.244.0.0/16"
                     or "fd00:244::/56".'
@@ -382,14 +396,14 @@ spec:
                 x-kubernetes-list-type: set
               forwarding:
                 description: >-
-                  forwarding is the way in which packets travel to the backends. If empty, Masquerade is used,
+                  forwarding selects how packets are sent to the backends. If empty, Masquerade is used,
                   and Transparent for pods of a pool with BGP in announce and the scheduler mh.
                   With Transparent, Direct and Tunnel the backends see the client's address, the client gets the answer
                   directly, not through the holder of the VIP, and most connections continue when the VIP moves.
                   Transparent is for pods. Direct and Tunnel need backends that are nodes (the kinds Nodes and
                   Static, and pods on the host network) and that listen on the port of the Service. For other
                   backends the speaker uses Masquerade, and an event of the VIP states the reason.
-                  With ServiceProxy, Fairlead only announces the VIP, and kube-proxy or its replacement balances.
+                  With ServiceProxy, Fairlead only announces the VIP, and kube-proxy or its replacement forwards the traffic.
                 enum:
                 - Masquerade
                 - Transparent
@@ -399,13 +413,13 @@ spec:
                 type: string
               gateways:
                 description: >-
-                  gateways has the router of this pool's network, one for each address family. Packets with a VIP as source
-                  leave through this router instead of the node's routes, unless their destination is on the router's link
-                  or in the cluster. A node without an address in the router's network needs interfaces, too.
+                  gateways lists the router of this pool's subnet, at most one for each IP family. Packets from a VIP are sent
+                  through this router instead of the node's own routes, unless their destination is on the router's link or in
+                  the cluster. If the nodes have no address in the router's subnet, also set interfaces.
                 items:
                   description: >-
                     GatewayAddress is the address of a router on a link of the nodes: "192.0.2.1", "2001:db8::1" or "fe80::1%eth1". With
-                    a prefix length ("192.0.2.1/24") it also names the network of the link, for nodes that have no address there.
+                    a prefix length ("192.0.2.1/24") it also specifies the subnet of the link, for nodes that have no address there.
                   maxLength: 61
                   minLength: 2
                   type: string
@@ -428,8 +442,8 @@ spec:
                   rule: size(self) < 2 || self[0].contains(':') != self[1].contains(':')
               healthCheck:
                 description: >-
-                  healthCheck of the backends. If empty, a backend leaves when it is not ready, when its node is
-                  dead, or when outlier detection ejects it.
+                  healthCheck of the backends. If empty, a backend is taken out only when it is not ready, when its node
+                  is down, or when outlier detection ejects it.
                 properties:
                   bodyContains:
                     description: >-
@@ -488,8 +502,8 @@ spec:
                   host:
                     description: >-
                       host is the Host header of the GET request, and for HTTPS also the server name in the TLS
-                      handshake. If empty, the header contains the address of the backend, and the handshake names
-                      no server.
+                      handshake. If empty, the header contains the address of the backend, and the handshake has
+                      no server name.
                     maxLength: 253
                     pattern: ^[0-9A-Za-z._:\[\]-]+$
                     type: string
@@ -532,7 +546,7 @@ spec:
                     type: string
                   port:
                     description: >-
-                      port of the backend to check. If empty, the check uses the port that takes the connections.
+                      port of the backend to check. If empty, the check uses the port that receives the connections.
                       Then type UDP checks only UDP frontends, and the other types check only TCP frontends,
                       because a server need not listen on the same port with both protocols.
                     format: int32
@@ -658,7 +672,7 @@ spec:
                 description: >-
                   interfaces of a node on which VIPs of this pool can be bound. The speaker uses the first
                   interface in the list that the node has. If empty, the speaker uses the interface with an
-                  address in the same network as the VIP.
+                  address in the same subnet as the VIP.
                 items:
                   maxLength: 15
                   minLength: 1
@@ -668,10 +682,10 @@ spec:
                 x-kubernetes-list-type: atomic
               internalTraffic:
                 description: >-
-                  internalTraffic says who balances the connections from pods and nodes to VIPs of this pool. With
-                  ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so egress policies
-                  see the backend pods. Fairlead still balances the clients outside the cluster. The Service's
-                  condition says if that cannot apply. If empty, LoadBalancer is used: Fairlead balances all clients.
+                  internalTraffic selects what forwards connections from pods and nodes to VIPs of this pool. With
+                  ServiceProxy, kube-proxy on the client's node does (ipMode VIP, as with MetalLB), so egress policies see
+                  the backend pods, and Fairlead still forwards external clients. The Service's condition reports when this
+                  is not possible. Defaults to LoadBalancer, with which Fairlead forwards all clients.
                 enum:
                 - LoadBalancer
                 - ServiceProxy
@@ -829,9 +843,9 @@ spec:
                 x-kubernetes-map-type: atomic
               preferredNodes:
                 description: >-
-                  preferredNodes make some candidates preferred holders of the VIPs of this pool. A VIP goes to
-                  a candidate with the highest sum of matching weights. A VIP stays with its present holder
-                  while the holder can keep the VIP, unless an administrator rebalances the VIPs.
+                  preferredNodes lists the nodes that should hold the VIPs of this pool. A VIP goes to the eligible node
+                  with the highest sum of matching weights. It does not move back to a preferred node by itself. To move
+                  it, use kubectl fairlead rebalance.
                 items:
                   description: PreferredNodes gives a weight to some nodes.
                   properties:
@@ -1035,7 +1049,7 @@ spec:
                 x-kubernetes-list-type: atomic
               untrustedTenants:
                 description: >-
-                  untrustedTenants is the switch for a pool whose Services belong to tenants who do not trust
+                  untrustedTenants hardens a pool whose Services belong to tenants who do not trust
                   each other. The backends of a VIP then come only from EndpointSlices that Kubernetes wrote
                   for the selector of the Service.
                 type: boolean
@@ -1053,9 +1067,10 @@ spec:
             properties:
               conditions:
                 description: >-
-                  conditions of the pool. Ready: Services can get addresses. Overlap: an older pool contains
-                  some of the same addresses. Exhausted: all addresses of a family are in use.
-                  Remarks: the message of Ready names a full family, excluded addresses or a setting without effect.
+                  conditions of the pool. Ready is True if the pool is valid, even when it is full. Overlap is True if an
+                  older pool contains some of the same addresses. Exhausted is True if all addresses of an IP family are in
+                  use. Remarks is True if the message of Ready has warnings, such as a setting without effect. Announceable
+                  exists only while no node can announce any VIP of the pool, and is then False.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1115,9 +1130,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               ipv4:
-                description: >-
-                  FamilyUsage counts the addresses of one family. The counts are decimal strings, because an IPv6
-                  pool can contain more than 2^63 addresses.
+                description: ipv4 counts the IPv4 addresses of the pool.
                 properties:
                   allocated:
                     description: allocated is the number of addresses in use.

@@ -145,10 +145,10 @@
       - 192.0.2.0/28
       internalTraffic: ServiceProxy
   notes:
-  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.300/24" is not a CIDR. Write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10).'
-  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.9-192.0.2.1" ends before it begins. Write 192.0.2.1-192.0.2.9.'
-  - 'IPAddressPool/metallb-system/lan: spec.addresses "224.0.0.0/24" holds addresses of 224.0.0.0/4, which is multicast (RFC 5771). Leave them out: nobody could connect to them.'
-  - 'IPAddressPool/metallb-system/none: spec.addresses "lan" holds "lan", which is not an IP address. Write a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or one address (192.0.2.10).'
+  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.300/24" is not a CIDR. Use a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or a single address (192.0.2.10).'
+  - 'IPAddressPool/metallb-system/lan: spec.addresses "192.0.2.9-192.0.2.1" ends before it begins. Use 192.0.2.1-192.0.2.9.'
+  - 'IPAddressPool/metallb-system/lan: spec.addresses "224.0.0.0/24" includes addresses of 224.0.0.0/4, which is multicast (RFC 5771). Remove these addresses, because clients cannot connect to them.'
+  - 'IPAddressPool/metallb-system/none: spec.addresses "lan" contains "lan", which is not an IP address. Use a CIDR (192.0.2.0/28, 2001:db8::/120), a range (192.0.2.10-192.0.2.20), or a single address (192.0.2.10).'
   - 'IPAddressPool/metallb-system/none: spec.addresses has no valid address. The pool is not converted.'
   - 'IPAddressPool/metallb-system/lan: spec.brandNew "{x: 1}" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: pool with an invalid restriction is left out

@@ -1,0 +1,49 @@
+package controller
+
+import (
+	"context"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// ineffectiveSettings says which settings of a pool do not work as they are written.
+func (c *Controller) ineffectiveSettings(object *v1alpha1.VIPPool) []string {
+	return slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec), preferenceProblems(&object.Spec))
+}
+
+// reportPoolChanges makes an event for each changed verdict on a pool, and logs the warnings.
+func (c *Controller) reportPoolChanges(ctx context.Context, old, object *v1alpha1.VIPPool) {
+	warn := func(code, message string) {
+		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", object.Name, "reason", code, "message", message)
+		c.config.Recorder.Event(object, corev1.EventTypeWarning, code, truncateMessage(message))
+	}
+	switch ready, ineffective := changedCondition(old, object, v1alpha1.PoolReady), c.ineffectiveSettings(object); {
+	case ready == nil:
+	case ready.Reason != v1alpha1.PoolReasonReady:
+		warn(ready.Reason, reason.Sentences(ready.Message))
+	case len(ineffective) > 0:
+		warn(v1alpha1.PoolReasonRemarks, reason.Sentences(ineffective...))
+	default:
+		c.config.Recorder.Event(object, corev1.EventTypeNormal, ready.Reason, truncateMessage(ready.Message))
+	}
+	if failed := changedCondition(old, object, v1alpha1.PoolAnnounceable); failed != nil {
+		warn(failed.Reason, failed.Message)
+	}
+}
+
+// changedCondition returns a condition of a pool if it is new, or has another reason or message.
+func changedCondition(old, object *v1alpha1.VIPPool, kind string) *metav1.Condition {
+	before := meta.FindStatusCondition(old.Status.Conditions, kind)
+	after := meta.FindStatusCondition(object.Status.Conditions, kind)
+	if before != nil && after != nil && before.Reason == after.Reason && before.Message == after.Message {
+		return nil
+	}
+	return after
+}
