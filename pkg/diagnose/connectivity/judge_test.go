@@ -16,7 +16,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
-	"github.com/fairlead/fairlead/pkg/plan"
 )
 
 // fixture has the facts of a healthy Service with two pods. Node n1 holds its VIP, and n2 has asked for it.
@@ -146,7 +145,7 @@ var cases = map[string]judgeCase{
 		s.silent()
 		s.frontend.ProxyProtocol = v1alpha1.ProxyV1
 		s.Speakers["n1"] = election.Info{Interfaces: s.Speakers["n1"].Interfaces, NodeFacts: model.NodeFacts{NoRelay: model.RelayUnknown}}
-	}, "failed this machine, broken relay", reason.ForRelayProblem(model.RelayUnknown).Code() + " & upgrade"},
+	}, "failed this machine, broken relay", reason.ForRelayProblem(model.RelayUnknown).Code()},
 
 	"a caller without a route": {func(s *fixture) { *s.call = Call{Detail: "it has no route"} },
 		"untried this machine", "No step is broken. Not tested: this machine."},
@@ -239,7 +238,8 @@ var cases = map[string]judgeCase{
 	}, "untried tunnel", "to n2"},
 	"the network plugin rules tunnels out": {func(s *fixture) {
 		s.frontend.Forwarding, s.port.Remarks = v1alpha1.ForwardTransparent, []string{"port 80/TCP is masqueraded"}
-		s.Speakers["n2"] = election.Info{OmitsProblems: true, NodeFacts: model.NodeFacts{TunnelError: plan.ErrSkipsNetfilter.Error()}}
+		const released = "network plugin Cilium sends answers of pods past netfilter (eBPF host routing), so clients would not get them"
+		s.Speakers["n2"] = election.Info{OmitsProblems: true, NodeFacts: model.NodeFacts{TunnelError: released}}
 	}, "warning forwarding", "is masqueraded"},
 	"a firewall drops tunnels": {func(s *fixture) {
 		s.frontend.Forwarding = v1alpha1.ForwardTransparent

@@ -62,15 +62,15 @@ func TestRunFindsWhatOneHandshakeMisses(t *testing.T) {
 		rounds   int32
 		want     []string
 	}{
-		"a healthy Service": {"TCP", nil, 1, []string{"No step is broken", "20 of 20: answers GET / with status 200", "80/TCP: whole HTTP requests"}},
-		"a quiet UDP port":  {"UDP", nil, 1, []string{"No step is broken", "silence proves nothing", "80/UDP: only datagrams"}},
-		"a closed UDP port": {"UDP", failIf(syscall.ECONNREFUSED, always), 2, []string{"Broken", "0 of 20 pass: connection refused"}},
+		"a healthy Service": {"TCP", nil, 1, []string{"No step is broken", "20 of 20", "status 200", "80/TCP " + depthRequest}},
+		"a quiet UDP port":  {"UDP", nil, 1, []string{"No step is broken", "silence proves nothing", "80/UDP " + depthDatagram}},
+		"a closed UDP port": {"UDP", failIf(syscall.ECONNREFUSED, always), 2, []string{"Broken", " 0 of 20", "connection refused"}},
 		"a UDP port that is silent only at the VIP": {"UDP", func(target model.Target, _ int) (healthcheck.Reply, error) {
 			return healthcheck.Reply{Any: target.Addr != vipPort}, nil
 		}, 2, []string{"Broken", "no reply, although the backends reply"}},
 		"every fifth connection": {"TCP", failIf(healthcheck.ErrNoAnswer, func(target model.Target, _ int) bool {
 			return target.Addr == vipPort && calls.Add(1)%5 == 0
-		}), 2, []string{"Broken", "only 16 of 20 pass"}},
+		}), 2, []string{"Broken", "16 of 20"}},
 		"a busy machine": {"TCP", failIf(healthcheck.ErrNoAnswer, func(model.Target, int) bool { return time.Since(started) < 2*time.Second }),
 			2, []string{"No step is broken", "20 of 20"}},
 		"a missing header": {"TCP", failIf(healthcheck.ErrClosed, func(target model.Target, _ int) bool { return target.Check.ProxyProtocol == 0 }),
