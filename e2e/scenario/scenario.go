@@ -67,12 +67,13 @@ const pollInterval = 10 * time.Millisecond
 func Until(ctx context.Context, check func() error) (err error) {
 	ctx, cancel := withDefaultTimeout(ctx, Timeout)
 	defer cancel()
+	deadline, _ := ctx.Deadline() // a dial notices it before the context does
 	for {
 		missing := check()
 		if missing == nil || errors.Is(missing, cluster.ErrUnsupported) {
 			return missing
 		}
-		if err == nil || ctx.Err() == nil { // a check that was cut short says nothing
+		if err == nil || ctx.Err() == nil && time.Now().Before(deadline) { // a check that was cut short says nothing
 			err = missing
 		}
 		select {
