@@ -156,7 +156,7 @@ func TestWhy(t *testing.T) {
 	}{
 		{name: "VIP by address", args: []string{"192.0.2.10"},
 			parts: []string{"192.0.2.10 is announced", "Next:       n2\n",
-				"n3: label fairlead.dev/maintenance",
+				"n3: the node has the label fairlead.dev/maintenance",
 				"Announced: node n1"}},
 		{
 			name: "VIP by address in another notation", args: []string{"2001:DB8:0::10"},
@@ -188,7 +188,7 @@ func TestWhy(t *testing.T) {
 			parts: []string{"- address: 192.0.2.10\n"},
 		},
 		{name: "one of two VIPs is unhealthy", args: []string{"shop/web"}, status: statusUnhealthy,
-			parts: []string{"2001:db8::10 does not answer", "\n\n192.0.2.10 is announced"},
+			parts: []string{"2001:db8::10 is unreachable", "\n\n192.0.2.10 is announced"},
 			change: func(f *fakeCluster) {
 				_ = f.core.CoordinationV1().Leases("fairlead-system").Delete(context.Background(),
 					"vip-"+other6, metav1.DeleteOptions{})
@@ -223,7 +223,7 @@ func TestWhy(t *testing.T) {
 		},
 		{
 			name: "Service without a VIP", args: []string{"shop/poor"}, status: statusUnhealthy,
-			failed: "AllocationFailed: VIPPool lan is exhausted",
+			failed: "AllocationFailed. VIPPool lan is exhausted",
 		},
 		{
 			name: "unknown output format", args: []string{"192.0.2.10", "-o", "wide"},

@@ -50,7 +50,7 @@ func TestConvertLooksAtTheCluster(t *testing.T) {
 		"no cluster":      {&connection{}, "not checked against the cluster: read the kubeconfig", false},
 		"no speaker":      {oneNode(nil, ""), "Install Fairlead without a pool", false},
 		"Talos":           {oneNode(map[string]string{corev1.LabelNodeExcludeBalancers: ""}, ""), "machine.nodeLabels", false},
-		"another network": {oneNode(nil, `{"interfaces":{"eth0":["10.0.0.0/24"]}}`), "lan: No node can announce", false},
+		"another network": {oneNode(nil, `{"interfaces":{"eth0":["10.0.0.0/24"]}}`), "lan: no node can announce", false},
 		"ipvs mode":       {oneNode(nil, `{"proxyUsesIPVS":true,`+onLAN+`}`), "because kube-proxy runs in ipvs mode", true},
 		"Cilium":          {oneNode(nil, `{"cilium":{"replacesKubeProxy":true},`+onLAN+`}`), "Cilium also keeps balancing", false},
 		"isolated":        {oneNode(nil, `{"proxyUsesIPVS":true,"isolated":true,`+onLAN+`}`), "", false},

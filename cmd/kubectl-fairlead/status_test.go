@@ -69,7 +69,7 @@ func TestAllCommandsNameTheClassOfAPendingService(t *testing.T) {
 			t.Fatal(err)
 		}
 		out, _, err := f.run(t, args...)
-		if !strings.Contains(fmt.Sprint(out, err), `its spec.loadBalancerClass is "metallb"`) {
+		if !strings.Contains(fmt.Sprint(out, err), `spec.loadBalancerClass is "metallb"`) {
 			t.Errorf("%s: error %v, output\n%s", args[0], err, out)
 		}
 	}
@@ -83,7 +83,7 @@ func TestOnlyIgnoreServicesPassesAServiceWithoutAnAddress(t *testing.T) {
 				t.Fatal(err)
 			}
 			out, status, err := f.run(t, "status", "--wait", "--timeout=2s", flag)
-			if status != want || !strings.Contains(out, "shop/poor: it has no address") {
+			if status != want || !strings.Contains(out, "shop/poor: The Service has no external IP") {
 				t.Errorf("%s: status %d, error %v, output\n%s", flag, status, err, out)
 			}
 		})
