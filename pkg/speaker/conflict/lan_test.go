@@ -238,7 +238,7 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 		if refused || !strings.Contains(text, foreignMAC) || !strings.Contains(text, "still announced") {
 			t.Errorf("refused: %v; the message is: %s", refused, text)
 		}
-		if want := []string{"10.87.2.10 Warning AddressConflict: " + text}; !slices.Equal(
+		if want := []string{"10.87.2.10 Warning AddressConflict: " + text + "."}; !slices.Equal(
 			l.recordedEvents(),
 			want,
 		) {
