@@ -220,7 +220,7 @@ var (
 // What only the node knows. Its heartbeat tells the others, in the words of the finding.
 var (
 	// The detail of Refused is the kernel's error, which has its remedy.
-	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "{the speaker|fairlead-lb} could not set up the VIP in the kernel. %v"}
+	Refused = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "{the speaker|fairlead-lb} could not set up the VIP in the kernel. Error: %v"}
 	// Unfit stands for any of these reasons if the heartbeat has no room for it, or is of an older speaker.
 	Unfit = &Reason{Code: v1alpha1.VIPReasonFailed, Sentence: "the speaker could not set up the VIP in the kernel",
 		Remedy: "check the events of the VIP"}
