@@ -90,7 +90,7 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	for _, a := range slices.Concat(lan.all, bgp.all) {
 		if !a.services.covers(d.services) && (len(lan.all) > 0 && !lan.services.covers(d.services) ||
 			len(bgp.all) > 0 && !bgp.services.covers(d.services)) {
-			a.serviceField.note("selects only some Services, but Fairlead announces every address that a pool allocates",
+			a.serviceField.note("applies to only some Services, but Fairlead always announces all allocated addresses of a pool",
 				"pool "+d.name+" therefore allocates addresses only to the selected Services. Create another pool for the other Services")
 		}
 	}
@@ -155,10 +155,10 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 		}
 	}
 	if differences > 1 {
-		o.noteObject(fmt.Sprintf("has %ss that cannot be merged, because they differ in at least two of nodes, interfaces "+
-			"and Services (%s)",
+		o.noteObject(fmt.Sprintf("has %ss that cannot be merged into one pool, because they use different combinations of nodes, "+
+			"interfaces and Services (%s)",
 			first.object().Kind, s.names()),
-			fmt.Sprintf("the converted pool uses the settings of %s. Create a separate pool for each of the others",
+			fmt.Sprintf("the converted pool uses the settings of %s. Create a separate pool for each of the other advertisements",
 				first.object().Name))
 		s.all = s.all[:1]
 		if services, ok := d.services.intersect(first.services); ok {
@@ -171,7 +171,7 @@ func (d *poolDraft) applyLAN(s advertisementSet) {
 	if len(d.spec.Interfaces) > 1 {
 		first.interfaceField.noteValue(strings.Join(d.spec.Interfaces, ","),
 			"lists several interfaces, but Fairlead announces a VIP on only one",
-			"it uses the first interface that exists on the node, so put the preferred one first in spec.interfaces")
+			"Fairlead uses the first interface that exists on the node, so put the preferred one first in spec.interfaces")
 	}
 	d.selectNodes(first.nodeField, s.nodes())
 }
@@ -196,7 +196,7 @@ func (d *poolDraft) selectNodes(field *node, selectors []metav1.LabelSelector) {
 	d.spec.NodeSelector, exact = anyOf(selectors)
 	if !exact {
 		field.noteValue("", "cannot be combined into a single node selector for pool "+d.name,
-			"only the first selector is converted. Add a common label to all these nodes, and select it in spec.nodeSelector")
+			"only the first selector is converted. Add a common label to all the intended nodes, and select that label in spec.nodeSelector")
 	}
 }
 
@@ -206,7 +206,7 @@ func noteUnusedAdvertisements(all ...*advertisement) {
 		if !a.used {
 			o := a.object()
 			o.collector.add(Note{o.String(), a.serviceField.parent.path(), "", "does not match any pool in the input",
-				"add its pools to the input, and convert again"})
+				"add the referenced pools to the input, and convert again"})
 		}
 	}
 }
@@ -236,7 +236,7 @@ func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Com
 			return err != nil
 		}) {
 			field.note("is not a valid BGP community or the name of a Community in the input",
-				"it is not converted. Use a value such as 64512:100, or add the Community to the input")
+				"the community is not converted. Use a value such as 64512:100, or add the Community to the input")
 			continue
 		}
 		out = append(out, v1alpha1.Community(value))

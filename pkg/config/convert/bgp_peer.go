@@ -63,7 +63,7 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	spec.NodeSelector, exact = anyOf(d.nodes)
 	if !exact {
 		d.limits[0].noteValue("", "cannot be combined into a single node selector",
-			"only the first selector is converted. Create a separate BGPPeer for each of the others")
+			"only the first selector is converted. Create a separate BGPPeer for each of the other selectors")
 	}
 	name, problem := c.uniqueName(c.peerNames, d.name)
 	if problem != "" {
@@ -90,7 +90,8 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 
 // setSource converts the source of the sessions.
 func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
-	const leftOut = "the converted BGPPeer uses the source address of the route to the router. Correct the value, and convert again"
+	const leftOut = "the source address is not converted, so each node chooses one from its routing table. " +
+		"Correct the value, and convert again"
 	if d.source != nil && d.source.isSet() {
 		source, err := netip.ParseAddr(d.source.text())
 		source = source.Unmap()

@@ -57,7 +57,7 @@ func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 		other := d.lengthsOf(a)
 		if other != d.lengthsOf(all[0]) {
 			d.from.object().noteObject("has advertisements with different aggregation lengths",
-				"pool "+d.name+" announces only the most specific routes. Aggregate them on the routers if you need the shorter prefixes")
+				"pool "+d.name+" announces only the most specific routes. Aggregate them on the routers if you need summary routes")
 		}
 		lengths.IPv4Length = narrower(lengths.IPv4Length, other.IPv4Length)
 		lengths.IPv6Length = narrower(lengths.IPv6Length, other.IPv6Length)
@@ -84,7 +84,7 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 			d.spec.BGPPeers = append(d.spec.BGPPeers, r.name)
 			if len(advertisementSet{all: own}.communities()) < len(d.spec.Communities) {
 				o.noteObject("sends different communities to BGP peer "+r.name+" than to other peers",
-					"every peer of the converted pool "+d.name+" receives all of the pool's communities")
+					"every BGP peer of the converted pool "+d.name+" receives all of the pool's communities")
 			}
 		default:
 			o.noteObject("is advertised to BGP peer "+r.name+" for only some Services, nodes or aggregation lengths",
@@ -111,8 +111,8 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 func (d *poolDraft) setWithdrawWithoutBackends() {
 	if d.spec.Aggregate != nil {
 		d.from.object().noteObject("withdraws the aggregate route of pool "+d.name+" when no Service has endpoints",
-			"Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends. "+
-				"The routers then also receive a route for each address")
+			"Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends of the VIPPool. "+
+				"With that setting, Fairlead also announces a host route for each address")
 		return
 	}
 	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)

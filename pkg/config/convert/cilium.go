@@ -164,7 +164,7 @@ func (d *poolDraft) splitNamespaces() bool {
 	}
 	if services.varies() && namespaces.varies() {
 		d.from.object().noteObject("selects Services by different labels in different namespaces",
-			"only the first selector is converted. Create a separate pool for each of the others")
+			"only the first selector is converted. Create a separate pool for each of the other selectors")
 		services, namespaces = services[:1], namespaces[:1]
 	}
 	d.services = services.merged()

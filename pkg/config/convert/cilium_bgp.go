@@ -66,8 +66,8 @@ func (c *cilium) reachesNoRouter(a *advertisement) bool {
 // sessions.
 func notePodRoutes(field *node) {
 	field.note("advertises routes other than Service addresses, such as pod CIDRs, which Fairlead does not support",
-		"a router accepts only one session from each node. Keep using Cilium for this router and its pools, or peer Fairlead with a "+
-			"different router")
+		"Cilium and Fairlead cannot both peer with this router, because it accepts only one BGP session from each node. "+
+			"Keep using Cilium for this router and its pools, or peer Fairlead with a different router")
 }
 
 // announcesLoadBalancers reads a list of kinds of addresses.
@@ -145,7 +145,7 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 		d.gateways = true
 		discovery.get("mode").ignore("DefaultGateway")
 		discovery.get("defaultGateway.addressFamily").noEquivalent(
-			"a node peers with its IPv6 default gateways only if it has no IPv4 gateway. "+
+			"by default, Fairlead peers with a node's IPv6 default gateway only if the node has no IPv4 gateway. "+
 				"List the routers in spec.addresses of the BGPPeer", "ipv4")
 	}
 	config.get("ebgpMultihop").ignore() // sessions of Fairlead are always multihop
@@ -245,7 +245,7 @@ func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 			}) {
 			c.add(Note{Object: "VIPPool/" + p.Name, Field: "spec.nodeSelector",
 				Problem: "was copied from a CiliumL2AnnouncementPolicy, but in Fairlead it also limits which nodes announce over BGP",
-				Remedy:  "remove it if every node with a BGP session should announce the pool"})
+				Remedy:  "remove the selector if every node with a BGP session should announce the pool"})
 		}
 	}
 }

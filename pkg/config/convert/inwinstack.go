@@ -69,7 +69,7 @@ func inwinPool(spec *node, name string) poolDraft {
 func (c *collector) inwinIP(o *object, renamed map[string]string) {
 	for _, field := range []*node{o.get("spec.updateNamespace"), o.get("spec.markNamespaceRefresh")} {
 		if field.flag() {
-			field.note("requests a namespace annotation with the address, which Fairlead does not support",
+			field.note("asks for the allocated address to be written to a namespace annotation, which Fairlead does not support",
 				"read the address from spec.address of the VIP object instead")
 		}
 	}

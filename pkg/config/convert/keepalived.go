@@ -97,7 +97,7 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 	}
 	if iface != "" {
 		field.noteValue(iface, "specifies an interface, but Fairlead configures interfaces per pool",
-			"add it to spec.interfaces of the VIPPool that contains the address")
+			"add the interface to spec.interfaces of the VIPPool that contains the address")
 	}
 	name := viprequest.VIPName(addr)
 	entries := strings.FieldsFunc(field.text(), func(r rune) bool { return r == '\n' || r == ',' })
@@ -106,7 +106,7 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 	})
 	if len(entries) == 0 {
 		field.note("does not list a Service, so clients can reach every port of the node through this address",
-			"remove the entry unless programs on the nodes use the address")
+			"remove the entry unless clients use this address to reach servers that run directly on the nodes")
 		if _, ok := lines[name]; !ok {
 			lines[name] = nil // an address without a Service
 		}

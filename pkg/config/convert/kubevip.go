@@ -92,8 +92,8 @@ func (k *kubeVIP) convert() {
 	}
 	if namespaces[kubeVIPGlobal] && k.convertPool(kubeVIPGlobal) && len(converted) > 0 {
 		k.data[k.addressKey(kubeVIPGlobal)].noteValue("",
-			fmt.Sprintf("is not used by kube-vip for namespaces that have their own range (%s), but Fairlead falls back to it when "+
-				"their range is full", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
+			fmt.Sprintf("will also be used by namespaces that have their own range (%s) when that range is full. "+
+				"kube-vip does not fall back in this way", strings.Join(slices.Sorted(maps.Keys(converted)), ", ")),
 			"to prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool")
 	}
 	k.noteInterfaces(converted)

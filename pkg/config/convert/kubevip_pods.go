@@ -82,7 +82,7 @@ func (k *kubeVIPPods) readVariables(variables []*node) {
 		from.ignore()
 		if from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
 			last[name].noteValue("", "uses valueFrom, so its value is not in the input",
-				"unless it is a password, put the value in the input and convert again")
+				"replace valueFrom with the literal value, and convert again. Do not do this for passwords")
 		}
 	}
 }
@@ -159,8 +159,8 @@ func (k *kubeVIPPods) convert() bool {
 		k.noteControlPlane(controlPlane)
 	}
 	if balances := k.setting("lb_enable", "enableLoadBalancer"); isOn(balances) {
-		balances.note("enables load balancing for the API servers, which is not converted", "it does not affect Services. "+
-			"To replace it, use controlPlane in fairlead-lb (docs/tasks/control-plane.md)")
+		balances.note("enables load balancing for the API servers, which is not converted", "this does not affect Services. "+
+			"To load balance the API servers, run fairlead-lb with the field \"controlPlane\" (docs/tasks/control-plane.md)")
 	}
 	if !isOn(services) && (services.isSet() || isOn(controlPlane)) {
 		k.setting("vip_arp", "arp").ignore()
@@ -185,8 +185,8 @@ func (k *kubeVIPPods) noteControlPlane(enabled *node) {
 			field = address
 		}
 	}
-	remedy := "it is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb " +
-		"first (docs/tasks/control-plane.md)"
+	remedy := "the control plane VIP is not converted. Keep kube-vip running for this VIP with svc_enable set to false, " +
+		"or move the VIP to fairlead-lb first (docs/tasks/control-plane.md)"
 	if k.byBGP() {
 		remedy += ". A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node"
 	}

@@ -53,8 +53,8 @@ func convertMetalLB(c *collector, objects []*object) {
 		a.interfaceField = o.get("spec.interfaces")
 		a.interfaces = interfaceNames(a.interfaceField.items()...)
 		a.limits = append(a.limits, a.interfaceField)
-		o.get("spec.preferredNodeSelectors").noteUnconverted("copy the entries to spec.preferredNodes of the VIPPools, and rename " +
-			"preference to nodeSelector. The weights have the same meaning")
+		o.get("spec.preferredNodeSelectors").noteUnconverted("copy the entries to spec.preferredNodes of the VIPPools, " +
+			"and rename the field \"preference\" to \"nodeSelector\". The weights have the same meaning")
 		m.l2 = append(m.l2, a)
 	}
 	for _, o := range ofKind(sorted, "BGPAdvertisement") {

@@ -7,8 +7,8 @@ import (
 func (m *metallb) readBGP(spec *node) {
 	a := readAdvertisement(spec)
 	m.readRouteAttributes(spec, &a.advertisement)
-	spec.get("asPathPrepend").noEquivalent("the routes lose the longer AS path, so routers may now prefer them. Set spec.communities "+
-		"of the VIPPool, and configure the routers to lower the preference of routes with that community", "0")
+	spec.get("asPathPrepend").noEquivalent("Fairlead does not prepend the AS path, so routers may start to prefer these routes. "+
+		"Set spec.communities of the VIPPool, and configure the routers to lower the preference of routes with that community", "0")
 	a.peers = spec.get("peers")
 	a.peers.texts()
 	a.limits = append(a.limits, a.peers)

@@ -135,7 +135,7 @@ func interfaceNames(fields ...*node) (out []string) {
 	for _, field := range fields {
 		if name := field.text(); name == "" || len(name) > maxInterfaceName {
 			field.note("is not a valid interface name",
-				fmt.Sprintf("the interface is not converted. A name must have 1 to %d characters", maxInterfaceName))
+				fmt.Sprintf("the interface is not converted. An interface name must have 1 to %d characters", maxInterfaceName))
 		} else {
 			out = append(out, name)
 		}

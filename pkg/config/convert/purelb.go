@@ -55,7 +55,7 @@ func (c *collector) purelbGroup(o *object, pools *node, agents []*object) {
 	}
 	o.get("spec.namespaceDefault").ignore("false")
 	if !o.get("spec.enforceNamespaces").flag() && namespaces.isSet() {
-		namespaces.note("does not prevent other namespaces from using the pool in PureLB, but it does in Fairlead",
+		namespaces.note("restricts the pool to these namespaces in Fairlead, whereas PureLB also allows other namespaces to use the pool",
 			"if other namespaces use the pool, add them to spec.namespaces of the VIPPool")
 	}
 	onRequest := o.Name != purelbDefault && !namespaces.isSet()

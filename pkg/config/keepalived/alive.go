@@ -117,12 +117,11 @@ var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])
 
 // describeNotAlive says what Alive reads, and what to do with the file of another program.
 func describeNotAlive(data []byte) string {
-	text := "the file is not an alive.yaml, because it has no instances field. " +
-		"fairlead-lb convert reads only alive.yaml and keepalived.conf. " +
-		"For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)"
+	text := "the file is not an alive.yaml, because it has no \"instances\" field. fairlead-lb convert reads only alive.yaml and " +
+		"keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)"
 	if bind := haproxyBind.FindSubmatch(data); bind != nil {
-		text += fmt.Sprintf(". fairlead-lb only accepts connections on VIPs. "+
-			"Add \"VIP:%s\" to controlPlane, and change clients that use localhost:%[1]s or port %[1]s of a node to VIP:%[1]s", bind[1])
+		text += fmt.Sprintf(". fairlead-lb only accepts connections on VIPs. Add \"VIP:%s\" to the field \"controlPlane\", "+
+			"and change clients that use localhost:%[1]s or port %[1]s of a node to VIP:%[1]s", bind[1])
 	}
 	return text
 }
@@ -206,7 +205,8 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 	}
 	if in.IPVS != nil {
 		if len(in.IPVS.IPs) == 0 || len(in.IPVS.Ports) == 0 {
-			a.Add(path+".ipvs", "ipvs needs both ips and ports. Add them, or remove ipvs if the VIP is for servers on the host itself")
+			a.Add(path+".ipvs", "both ipvs.ips and ipvs.ports are required. Add them, or remove the \"ipvs\" section if the servers run on the "+
+				"host that holds the VIP")
 		}
 		for i, text := range in.IPVS.IPs {
 			a.parseAddress(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)

@@ -62,9 +62,9 @@ func (f *config) skipForAllServers(blocks scope) {
 			case s.keyword == "weight" && s.takeValue(0) == "0":
 				f.reject(s, "with weight 0, no server would receive connections. Use a number from 1 to 65535")
 			case s.keyword == "weight":
-				f.skip(s, "ignored because all servers of a port have the same weight")
+				f.skip(s, "ignored because this weight applies equally to all servers of the port")
 			case s.keyword == "ops":
-				f.skip(s, "ignored because fairlead-lb sends all packets from one client port to the same backend")
+				f.skip(s, "one-packet scheduling is ignored, because fairlead-lb sends all packets from one client port to the same backend")
 			}
 		}
 	}

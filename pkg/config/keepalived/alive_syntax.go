@@ -88,7 +88,7 @@ func suggestKeyword(word string) string {
 	known := slices.Sorted(maps.Keys(valueCounts))
 	isSimilar := func(keyword string) bool { return viprequest.Similar(word, keyword) }
 	if slices.Contains(known, word) || !slices.ContainsFunc(known, isSimilar) {
-		return "check its spelling and the braces before it, or remove it"
+		return "check the spelling of the keyword and the braces before it, or remove the line"
 	}
 	return viprequest.Suggest(word, known)
 }

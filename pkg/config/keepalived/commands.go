@@ -17,7 +17,7 @@ type tracker struct {
 	check func() action
 }
 
-const onlyTheFirst = "omitted because it is a duplicate, and keepalived uses only the first one"
+const onlyTheFirst = "this duplicate is not converted, because keepalived uses only the first occurrence"
 
 var weightBounds = bounds{-254, 254, 0}
 
@@ -46,7 +46,7 @@ func (f *config) skipUntracked() {
 func (f *config) readScript(s *statement) action {
 	script := s.take("script")
 	if script == nil {
-		f.skip(s, "omitted because keepalived ignores a block without a script")
+		f.skip(s, "this vrrp_script block is not converted, because it has no \"script\" line. keepalived also ignores it")
 		return action{}
 	}
 	timeout := f.number(s.take("timeout"), bounds{0, 3600, 0})
@@ -68,7 +68,7 @@ func (f *config) readScript(s *statement) action {
 func (f *config) readProcess(s *statement) action {
 	process := s.take("process")
 	if process.takeValue(0) == "" {
-		f.skip(s, "omitted because keepalived ignores a block without a process")
+		f.skip(s, "this vrrp_track_process block is not converted, because it has no \"process\" line. keepalived also ignores it")
 		return action{}
 	}
 	if process.takeValue(0) == "keepalived" {
@@ -84,8 +84,8 @@ func (f *config) readProcess(s *statement) action {
 	}
 	quorum := s.take("quorum")
 	if f.number(quorum, bounds{1, 65535, 1}) > 1 {
-		f.problems.add(quorum, "a quorum is not supported, so the converted check passes as long as one process runs. "+
-			"Replace it with a command that counts the processes")
+		f.problems.add(quorum, "a minimum number of processes (quorum) is not supported, so the converted check passes as long as one process "+
+			"runs. Replace the check with a command that counts the processes")
 	}
 	f.advice.add(process, "the converted check runs pgrep once per second. Make sure that pgrep is installed on all hosts")
 	return action{Command: command, Weight: f.number(s.take("weight"), weightBounds), from: process}
@@ -95,7 +95,7 @@ func (f *config) readProcess(s *statement) action {
 func (f *config) readTracked(s *statement) (checks []action) {
 	for _, entry := range f.takeTracked(s, "track_interface") {
 		if s.keyword == "vrrp_instance" && entry.keyword == s.take("interface").takeValue(0) {
-			f.skip(entry, "omitted because keepalived ignores the instance's own interface in this list")
+			f.skip(entry, "this track_interface entry is not converted, because it is the vrrp_instance's own interface. keepalived also ignores it")
 			continue
 		}
 		checks = f.appendCheck(checks, entry, action{Interface: entry.keyword, from: entry}, false)
@@ -118,7 +118,7 @@ func (f *config) takeTracked(s *statement, keyword string) (entries []*statement
 		case seen[entry.keyword]:
 			f.skip(entry, onlyTheFirst)
 		case len(entry.values) > 0 && !hasWeight:
-			f.skip(entry, "omitted because keepalived ignores lines that are not in the format \"NAME\" or \"NAME weight NUMBER\"")
+			f.skip(entry, "this entry is not converted, because keepalived only accepts the format \"NAME\" or \"NAME weight NUMBER\"")
 		default:
 			seen[entry.keyword] = true
 			entries = append(entries, entry)
@@ -129,7 +129,8 @@ func (f *config) takeTracked(s *statement, keyword string) (entries []*statement
 
 func (f *config) appendTracker(checks []action, entry *statement, t *tracker) []action {
 	if t == nil || t.from.order > entry.order {
-		f.skip(entry, "omitted because keepalived ignores a check that is not defined earlier in the file")
+		f.skip(entry, "this entry is not converted, because the check that it refers to is not defined earlier in the file. "+
+			"keepalived also ignores it")
 		return checks
 	}
 	t.from.read = true
@@ -151,7 +152,8 @@ func (f *config) appendCheck(checks []action, entry *statement, check action, re
 		}
 	}
 	if reversed {
-		f.problems.add(entry, "reverse is not supported. Add an entry to hostChecks with a command that returns the opposite exit status")
+		f.problems.add(entry, "the option \"reverse\" is not supported. In lb.yaml, add an entry to \"hostChecks\" with a command that returns "+
+			"the opposite exit status")
 		return checks
 	}
 	return append(checks, check)
@@ -223,8 +225,8 @@ func (f *config) readCommand(s *statement) []string {
 	if s.keyword == "script" && watchPattern.MatchString(text) {
 		f.problems.add(s, watchesKeepalived)
 	} else if StopPattern.MatchString(text) {
-		f.problems.add(s, "stopping keepalived does not move a VIP of fairlead-lb. "+
-			"Use a host check without a weight that exits with status 1 instead")
+		f.problems.add(s, "this script stops keepalived to trigger a failover, which has no effect on fairlead-lb. "+
+			"Make the script exit with status 1 instead, and use it as a host check without a weight")
 	}
 	for i, word := range words {
 		words[i] = unescape(word)
@@ -245,8 +247,7 @@ func (f *config) userOrDefault(command *statement, user string) string {
 	user = cmp.Or(user, f.scriptUser)
 	if user == "" && f.global("enable_script_security") != nil {
 		f.advice.addAt(command.place, "the command will run as user keepalived_script, because enable_script_security is set. "+
-			"If that user does not exist on the hosts, keepalived never ran the command. "+
-			"In that case, remove the command or set a different user")
+			"If that user does not exist on the hosts, remove the command (keepalived did not run it either) or set a different user")
 		return "keepalived_script"
 	}
 	if user == "" {

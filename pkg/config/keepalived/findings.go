@@ -86,7 +86,8 @@ func (c *converter) reportUnread(parent *statement) {
 			c.notes.add(s, "ignored because a later line overrides it")
 		case s.read:
 			if s.valuesRead < len(s.values) {
-				c.notes.add(s, "word %d and the rest of the line are ignored, as in keepalived", s.valuesRead+2)
+				c.notes.add(s, "the line has extra values, starting at word %d. They are not converted, "+
+					"and keepalived also ignores them", s.valuesRead+2)
 			}
 			c.reportUnread(s)
 		case s.misplaced && s.keyword == "nb_get_retry" && !c.fragments: // most tutorials have it in a TCP_CHECK
@@ -122,5 +123,5 @@ func (c *converter) reportUnknown(parent, s *statement) {
 			"Check the spelling of the keyword and the braces before it")
 		return
 	}
-	c.notes.add(s, "omitted because keepalived ignores unknown or misplaced keywords")
+	c.notes.add(s, "this keyword is unknown or in the wrong block, so it is not converted. keepalived also ignores it")
 }

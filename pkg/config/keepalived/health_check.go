@@ -69,11 +69,11 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 	urls := s.takeAll("url")
 	f.output.values += len(urls)
 	if len(urls) == 0 {
-		f.problems.add(s, "the check has no url. Add url { path / }")
+		f.problems.add(s, "the HTTP check has no \"url\" block. Add one, such as \"url { path / }\"")
 		return
 	}
 	for _, url := range urls[1:] {
-		f.reject(url, "only one url per health check is supported. Remove the extra url blocks")
+		f.reject(url, "only one \"url\" block per health check is supported. Remove the others")
 	}
 	url := urls[0]
 	check.Path = url.take("path").takeValue(0)
@@ -99,12 +99,14 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 	switch {
 	case quorum <= lightest:
 	case !virtual.has("sorry_server"):
-		f.notes.add(s, "omitted because keepalived keeps using the remaining servers when there is no sorry_server")
+		f.notes.add(s, "the quorum is not converted, because there is no sorry_server. Without one, "+
+			"keepalived also keeps using the remaining servers when the quorum is lost")
 	case lightest == slices.Max(weights):
 		out.HealthCheck.Quorum = (quorum + lightest - 1) / lightest
 	default:
-		f.problems.add(s, "keepalived adds up the weights of the servers, but lb.yaml counts backends, and these weights differ. "+
-			"Set healthCheck.quorum to the minimum number of healthy backends")
+		f.problems.add(s, "the quorum cannot be converted, because the servers have different weights. "+
+			"keepalived's quorum is a sum of weights, but fairlead-lb's is a number of backends. "+
+			"In lb.yaml, set healthCheck.quorum to the minimum number of healthy backends")
 	}
 	sorry := virtual.take("sorry_server")
 	if sorry == nil {

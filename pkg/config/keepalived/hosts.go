@@ -60,7 +60,7 @@ func (f *config) readHostAddress(s *statement, text string) string {
 		return ""
 	}
 	if !prefix.Addr().IsGlobalUnicast() {
-		f.notes.add(s, "omitted because lb.yaml cannot identify a host by a link-local or loopback address")
+		f.notes.add(s, "this address is not converted, because hosts in lb.yaml cannot have a link-local or loopback address")
 		return ""
 	}
 	return prefix.Addr().String()
@@ -130,8 +130,8 @@ func (f *config) chooseLink(known []string) (hosts []string) {
 			hosts = append(hosts, l.peers...)
 			continue
 		}
-		f.notes.add(l.from, "the unicast addresses of this instance are omitted because lb.yaml identifies the hosts by the addresses of "+
-			"another instance")
+		f.notes.add(l.from, "the unicast addresses of this vrrp_instance are not converted. lb.yaml has a single list of hosts, "+
+			"which was taken from another vrrp_instance")
 		l.peers = nil
 	}
 	return hosts

@@ -162,8 +162,8 @@ func (f *config) skipOtherFamily(instance *statement) {
 			}
 			first = cmp.Or(first, prefix.Addr())
 			if prefix.Addr().Is4() != first.Is4() {
-				f.skip(entry, "omitted because keepalived ignores addresses of a second IP family unless they are in "+
-					"virtual_ipaddress_excluded")
+				f.skip(entry, "this address is not converted, because its IP family differs from the first address of the instance. "+
+					"keepalived also ignores it unless it is in virtual_ipaddress_excluded")
 			}
 		}
 	}
@@ -173,7 +173,7 @@ func (f *config) readPriority(s *statement) int {
 	possible := bounds{1, ownerPriority, 100}
 	priority, err := strconv.Atoi(s.takeValue(0))
 	if err == nil && (priority < possible.least || priority > possible.most) {
-		f.skip(s, "omitted because the value is not between 1 and 255. keepalived uses priority 100 in that case")
+		f.skip(s, "the priority is not between 1 and 255, so the default of 100 is used, as in keepalived")
 		return possible.fallback
 	}
 	return f.number(s, possible)
@@ -184,7 +184,7 @@ func (f *config) readMasterDown(instance *statement, priority int) int {
 	advert := instance.take("advert_int")
 	interval, err := strconv.ParseFloat(cmp.Or(advert.takeValue(0), "1"), 64)
 	if inRange := interval > 0 && interval <= 255; err != nil || !inRange {
-		f.skip(advert, "omitted because the value must be a number of seconds above 0 and up to 255")
+		f.skip(advert, "advert_int is not converted, because it must be more than 0 and at most 255 seconds")
 		interval = 1
 	}
 	global := scope(f.root.takeAll("global_defs")).take("vrrp_down_timer_adverts")
@@ -221,7 +221,7 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 		case "no_track", "use_vmac", "home", "nodad", "-nodad", "mngtmpaddr", "noprefixroute":
 			f.differs("options of an address")
 		case "peer", "autojoin":
-			f.problems.add(entry, "option %q and the rest of the line are not converted. Remove all options except dev", option)
+			f.problems.add(entry, "option %q and the rest of the line are not converted. Remove all options of the address except \"dev\"", option)
 			return device
 		default:
 			f.notes.add(entry, "%q is omitted because keepalived ignores it. "+
@@ -235,7 +235,7 @@ func (f *config) readAddressOptions(entry *statement) (device string) {
 func (f *config) withoutWeighted(checks []action, where string) (kept []action) {
 	for _, check := range checks {
 		if check.Weight != 0 {
-			f.notes.add(check.from, "omitted because keepalived ignores a check with a weight %s", where)
+			f.notes.add(check.from, "this check is not converted, because keepalived ignores weighted checks %s", where)
 			continue
 		}
 		kept = append(kept, check)

@@ -134,7 +134,7 @@ func TestAnUnknownKeywordIsNamedWhereverItStands(t *testing.T) {
 func TestSettingsMeanWhatTheyMeanToKeepalived(t *testing.T) {
 	for _, c := range []struct{ name, settings, want string }{
 		{"a master without a priority is the owner", "state MASTER", "{192.0.2.1: 255, 192.0.2.2: 254}"},
-		{"the owner ignores weights", "priority 255\ntrack_interface { eth1 weight 2 }", "ignores a check with a weight"},
+		{"the owner ignores weights", "priority 255\ntrack_interface { eth1 weight 2 }", "ignores weighted checks"},
 		{"a lone backup has a master", "state BACKUP", "  hosts: [192.0.2.2, 192.0.2.1]"},
 		{"weights need preemption", "nopreempt\ntrack_interface { eth1 weight -50 }", "will not move the VIP"},
 		{"quotes protect comments and braces", `notify_stop "/bin/x #{ !}"`, `[/bin/x, '#{', '!}']`},
@@ -172,7 +172,7 @@ func TestUnreadableFilesAreRefused(t *testing.T) {
 		{"include *.conf", "a.conf includes itself"},
 		{"include pipe", "not a regular file"},
 		{"include " + strings.Repeat("{a,b}", 30), "too many patterns"},
-		{"$A=x $A\n$A", "a parameter refers to itself"},
+		{"$A=x $A\n$A", "a $NAME parameter is defined in terms of itself"},
 		{strings.Repeat("a {", 100), "nested more than"},
 		{strings.Repeat(" ", lbyaml.FileLimit.MiB<<20+1), "the input is too large"},
 		{"$A=" + long + "\n" + strings.Repeat("${A}", 1000), "the input is too large"},

@@ -23,14 +23,17 @@ const (
 
 // different has the keywords whose loss users may notice, and why they are left out. The manual has a row for each.
 var different = byKeyword([]explanation{
-	{"the messages between fairlead-lb hosts are not authenticated. Allow UDP port 7476 only from the hosts", "authentication auth_hmac"},
-	{"fairlead-lb does not use VRRP. Packets to the VIP that keepalived's strict mode may have dropped now reach the servers on the host",
+	{"fairlead-lb does not authenticate the heartbeats between its hosts. " +
+		"In the firewall, allow UDP port 7476 only from those hosts", "authentication auth_hmac"},
+	{"fairlead-lb has no strict VRRP mode. If keepalived's strict mode dropped packets to the VIP, " +
+		"those packets will now reach the servers on the host",
 		"vrrp_strict strict_mode"},
 	{"fairlead-lb uses the MAC address of the host, and does not create an " +
 		"interface for the VIP", "use_vmac use_vmac_addr vmac_xmit_base use_ipvlan"},
 	{"a host always releases a VIP when the VIP's interface loses carrier", "dont_track_primary"},
 	{"fairlead-lb provides Prometheus metrics instead of SNMP", "snmp_name enable_traps enable_snmp_vrrp enable_snmp_checker enable_snmp_rfc"},
-	{"a host waits for the first result of each check, and applies it regardless of rise", "init_fail"},
+	{"at startup, fairlead-lb always waits for the first result of each check, " +
+		"and uses that result without waiting for \"rise\" successes", "init_fail"},
 	{"hosts do not synchronize connection tables. With the mh scheduler, a connection resumes after a failover when the client sends " +
 		"its next packet", "lvs_sync_daemon lvs_sync_daemon_interface"},
 	{noMail, "smtp_alert smtp_alert_vrrp smtp_alert_checker notification_email"},
@@ -48,23 +51,25 @@ var unneeded = byKeyword([]explanation{
 		garp_master_repeat garp_master_refresh_repeat garp_lower_prio_delay garp_lower_prio_repeat garp_extra_if vmac_garp_intvl`},
 	{noMail, "notification_email_from smtp_server smtp_connect_timeout smtp_helo_name"},
 	{"fairlead-lb never runs programs that other users can modify", "enable_script_security"},
-	{"whenAllFail decides this. If it is Closed, a new backend receives no traffic until its first check passes", "alpha"},
+	{"in lb.yaml, healthCheck.whenAllFail controls this behavior. If it is set to Closed, " +
+		"a new backend receives no traffic until its first health check passes", "alpha"},
 	{"no converted health check uses it", `delay_loop connect_timeout retry nb_get_retry delay_before_retry virtualhost
 		inhibit_on_failure sorry_server`},
 	{noCheckSetting, `omega ha_suspend log_all_failures fast_recovery
 		tls_compliant sorry_server_inhibit delay fork_delay terminate_delay`},
-	{"the scheduler always behaves this way in fairlead-lb", "mh-port mh-fallback sh-fallback"},
+	{"fairlead-lb always enables this scheduler option, so it does not need to be set", "mh-port mh-fallback sh-fallback"},
 	{"IPVS does not need it", "nat_mask ip_family hashed"},
 })
 
 // unsupported has the problem and the remedy of keywords that have no equivalent.
 var unsupported = byKeyword([]explanation{
-	{"fairlead-lb does not move routes or rules with a VIP. Set gateway on the VIP in lb.yaml (docs/tasks/gateway.md). " +
-		"For other routes, use a notify command, but note that fairlead-lb does not restore such a route if it is lost",
+	{"fairlead-lb does not move routes or routing rules together with a VIP. For a default route, " +
+		"set the VIP's \"gateway\" field in lb.yaml (docs/tasks/gateway.md). Add other routes with a notify command. " +
+		"fairlead-lb does not restore those routes if they are deleted",
 		"virtual_routes virtual_rules"},
 	{"fairlead-lb only manages VIPs. Move this setting to the host's network configuration",
 		"static_ipaddress static_routes static_rules track_group"},
-	{"fairlead-lb does not support this kind of check. Add an entry with a command to hostChecks instead",
+	{"fairlead-lb does not support this kind of check. In lb.yaml, add an entry to \"hostChecks\" that runs an equivalent command",
 		"track_file vrrp_track_file track_bfd bfd_instance quorum quorum_max param_match interface_up_down_delays"},
 	{"fairlead-lb does not support VRFs. Keep using keepalived for this instance", "vrf"},
 	{"fairlead-lb does not switch network namespaces. " +
@@ -72,11 +77,12 @@ var unsupported = byKeyword([]explanation{
 	{"fairlead-lb does not support this setting. Use ExecStartPre or ExecStopPost in its systemd unit instead",
 		"startup_script shutdown_script vrrp_startup_delay vrrp_delay_after_boot"},
 	{"fairlead-lb does not support this setting. Run ipvsadm --set at boot instead", "lvs_timeouts"},
-	{"fairlead-lb does not support this notification. Use notify, which reports the states MASTER, BACKUP, FAULT and STOP", `notify_deleted
+	{"fairlead-lb does not support this notification. Use a \"notify\" command, which is called for the states MASTER, BACKUP, " +
+		"FAULT and STOP", `notify_deleted
 		notify_master_rx_lower_pri notify_priority_changes notify_fifo notify_fifo_script vrrp_notify_fifo
 		vrrp_notify_fifo_script lvs_notify_fifo lvs_notify_fifo_script`},
-	{"fairlead-lb does not run commands when a backend changes state. " +
-		"If the command is meant to move the VIP, add an entry to hostChecks instead",
+	{"fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, " +
+		"add an entry to \"hostChecks\" in lb.yaml instead",
 		"notify_up notify_down quorum_up quorum_down"},
 	{"fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead",
 		"MISC_CHECK SMTP_CHECK DNS_CHECK BFD_CHECK PING_CHECK FILE_CHECK"},
@@ -84,8 +90,8 @@ var unsupported = byKeyword([]explanation{
 		"digest regex regex_no_match regex_options regex_stack regex_min_offset regex_max_offset"},
 	{"the payload settings of UDP checks are not converted. Set healthCheck.payload and healthCheck.expectedReply by hand",
 		"payload require_reply min_reply_length max_reply_length"},
-	{"the source of health checks cannot be configured. " +
-		"Allow connections from the hosts' addresses on the backends", "bindto bind_if bind_port fwmark"},
+	{"the source address of health checks cannot be configured. Configure the backends to accept health checks from the hosts' " +
+		"own addresses", "bindto bind_if bind_port fwmark"},
 	{"health checks do not support client certificates or a separate SNI name. " +
 		"Use healthCheck.host, verifyCertificate and caBundle for the other TLS settings", "SSL sni_name"},
 	{"fairlead-lb does not support this IPVS option. Remove it if you do not need it",

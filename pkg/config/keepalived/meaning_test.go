@@ -29,7 +29,7 @@ func convert(t *testing.T, text string) *Result {
 func TestWhatKeepalivedSkipsIsANoteWithoutEffect(t *testing.T) {
 	instance, server := instanceWith(""), serverWith("", "")
 	plain := convert(t, instance+server)
-	omitted := regexp.MustCompile("omitted because .*keepalived")
+	omitted := regexp.MustCompile("(omitted|not converted|default of 100).*keepalived")
 	for name, text := range map[string]string{
 		"an unknown keyword":             instanceWith("prority 90") + server,
 		"an unknown block at the top":    "global_def {\nscript_user nobody\n}\n" + instance + server,
@@ -94,11 +94,11 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 		instance + serverWith("protocol UDP\nops", ""):           "go to the same backend",
 		instanceWith("virtual_ipaddress { 192.0.2.9 dev lo }"):   "cannot announce a VIP on lo",
 		instanceWith("track_scripts {\nweb\n}"):                  "misreads the lines that follow",
-		instanceWith(`notify_fault "systemctl stop keepalived"`): "does not move a VIP",
+		instanceWith(`notify_fault "systemctl stop keepalived"`): "has no effect on fairlead-lb",
 
 		"vrrp_track_process c {\nprocess nginx\nweight 5\n}\n" + syncGroupWith("", "track_process { c }", ""): "one priority for the whole group",
 
-		definedScript + syncGroupWith("sync_group_tracking_weight", "track_script { web weight 5 }", "track_script { web weight 9 }"): "differ from",
+		definedScript + syncGroupWith("sync_group_tracking_weight", "track_script { web weight 5 }", "track_script { web weight 9 }"): "different weighted checks",
 
 		"vrrp_script c {\nscript \"pidof keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"):      "whether keepalived is running",
 		"vrrp_script c {\nscript \"killall -0 keepalived\"\n}\n" + instanceWith("track_script {\nc\n}"): "whether keepalived is running",
@@ -110,7 +110,7 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 	}
 	in := oneFile(instance + serverWith("", ""))
 	in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instance)})
-	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: the block is missing") {
+	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: this virtual_server is missing") {
 		t.Errorf("a virtual server of one host becomes\n%s", got)
 	}
 }
@@ -134,7 +134,7 @@ func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
 		{raised("100\npreempt_delay 30"), raised("98\npreempt_delay 30"), ""},
 		{raised("100\npreempt_delay 30"), raised("90"), ""},
 		{instanceWith("priority 101\npreempt_delay 30"), instanceWith(""), ""},
-		{raised("100\nstate MASTER\nnopreempt"), raised("98\nnopreempt"), "ignores nopreempt here because of state MASTER"},
+		{raised("100\nstate MASTER\nnopreempt"), raised("98\nnopreempt"), "ignores nopreempt here (because of state MASTER"},
 		{raised("100\nstate BACKUP\nnopreempt"), raised("98\nnopreempt"), ""},
 		{raised("100\nstate MASTER"), raised("98"), ""},
 		{raised("252"), raised("249"), tooHigh},

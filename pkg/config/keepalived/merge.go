@@ -63,8 +63,8 @@ func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
 func (c *converter) compareRouterIDs(first, other address) {
 	bothHaveOne := first.routerID != "" && other.routerID != ""
 	if bothHaveOne && first.routerID != other.routerID {
-		c.problems.add(other.from, "virtual_router_id differs from %s. keepalived therefore assigns this address to both hosts, but "+
-			"fairlead-lb assigns it to only one. If one is enough, use the same virtual_router_id in all files", first.from.place)
+		c.problems.add(other.from, "virtual_router_id differs from %s. With keepalived, both hosts therefore hold this address at the same "+
+			"time, but with fairlead-lb only one host does. If that is acceptable, use the same virtual_router_id in all files", first.from.place)
 	}
 }
 
@@ -76,11 +76,10 @@ func (c *converter) checkHighestPriority(members []member) {
 		switch {
 		case m.priority == ownerPriority, m.bestPriority() == limit:
 		case len(highest) > 1:
-			c.problems.add(m.from, "the weights can raise the priority above 254. "+
-				"keepalived caps it at 254 but fairlead-lb does not, so a different host may win. "+
-				"Lower the priorities so that priority plus weights is at most 254")
+			c.problems.add(m.from, "the weights of the checks can raise the priority above 254. keepalived caps the priority at 254 but "+
+				"fairlead-lb does not, so a different host may become MASTER. Lower the priorities so that priority plus weights is at most 254")
 		default:
-			c.notes.add(m.from, "the weights can raise the priority to 255 in fairlead-lb, whereas keepalived caps it at 254")
+			c.notes.add(m.from, "the weights of the checks can raise the priority to 255 in fairlead-lb, whereas keepalived caps it at 254")
 		}
 	}
 }
@@ -116,7 +115,7 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 			vip.MovesWith = vips[0].source.Addr().String()
 		}
 		if vip.files < len(members) {
-			c.problems.add(vip.source.from, "this address is missing from the same instance on another host. "+
+			c.problems.add(vip.source.from, "another host's file does not list this address in the same vrrp_instance. "+
 				"List the same addresses in all files")
 		}
 		if vip.source.Addr().Is6() {
@@ -124,8 +123,8 @@ func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 				"host's outgoing connections. Update any scripts or firewall rules that rely on keepalived's behavior")
 		}
 		if len(vip.Interfaces) > 1 {
-			c.advice.add(vip.source.from, "the files use different interfaces (%s), and each host will use the first one that it has. "+
-				"If that is wrong for a host, edit interfaces in its copy of lb.yaml", strings.Join(vip.Interfaces, ", "))
+			c.advice.add(vip.source.from, "the files use different interfaces (%s), so each host will use the first of these interfaces that "+
+				"exists on it. If that is wrong for a host, edit the field \"interfaces\" in its copy of lb.yaml", strings.Join(vip.Interfaces, ", "))
 		}
 	}
 	return vips
@@ -161,7 +160,7 @@ func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed
 		}
 	}
 	if len(hosts) > 0 {
-		c.advice.add(model.from, "no file was given for %s, so the same settings and priority %d are assumed. "+
+		c.advice.add(model.from, "no file was given for %s, so the conversion assumes that it has the same settings, with priority %d. "+
 			"To use the real settings, pass the files of all hosts", strings.Join(hosts, ", "), model.priority)
 	}
 	return assumed
@@ -188,16 +187,18 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 		canOutrank := weighted && m.bestPriority() >= first.worstPriority()
 		switch {
 		case weighted && m.preempt && !first.preempt:
-			c.problems.add(first.from, "only some hosts have nopreempt. lb.yaml has one preempt setting for all hosts, and without "+
-				"preemption a weighted check never moves the VIP. Remove the weights from hostChecks, or set preempt to true")
+			c.problems.add(first.from, "nopreempt is set on only some hosts, but lb.yaml has one \"preempt\" setting for all hosts. "+
+				"With preemption off, a failing weighted check never moves the VIP. In lb.yaml, set \"preempt\" to true, "+
+				"or remove the weights from \"hostChecks\"")
 		case canOutrank && first.ignoresNopreempt && !m.preempt:
-			c.problems.add(first.from, "keepalived ignores nopreempt here because of state MASTER or priority 255, but applies it at %s. "+
-				"lb.yaml has one preempt setting for all hosts, which also decides whether a weighted check moves the VIP. "+
-				"Use state BACKUP and a priority below 255, remove nopreempt from all files, or remove the weights", m.from.place)
+			c.problems.add(first.from, "the hosts differ in preemption, but lb.yaml has one \"preempt\" setting for all hosts. "+
+				"keepalived ignores nopreempt here (because of state MASTER or priority 255), but applies it at %s. "+
+				"This affects whether a failing weighted check moves the VIP. Use state BACKUP and a priority below 255 here, "+
+				"or remove nopreempt from all files, or remove the weights of the checks", m.from.place)
 		case canOutrank && differs:
-			c.problems.add(m.from, "nopreempt or preempt_delay differs from %s. "+
-				"lb.yaml has one setting for all hosts, which also decides when a weighted check moves the VIP. "+
-				"Use the same settings and state BACKUP in all files, or remove the weights", first.from.place)
+			c.problems.add(m.from, "nopreempt or preempt_delay differs from %s, but lb.yaml has one preemption setting for all hosts. "+
+				"This affects when a failing weighted check moves the VIP. Use the same settings and state BACKUP in all files, "+
+				"or remove the weights of the checks", first.from.place)
 		case differs:
 			c.differs("preemption that differs between hosts")
 		}

@@ -39,7 +39,7 @@ func (p *parser) substitute(line string) string {
 // readSubstituted reads the lines that a substitution has made of one line.
 func (p *parser) readSubstituted(at place, text string, depth int) error {
 	if depth > maxDepth {
-		return errors.New("a parameter refers to itself. Correct its definition")
+		return errors.New("a $NAME parameter is defined in terms of itself, so it cannot be expanded. Correct its definition")
 	}
 	for line := range strings.Lines(text) {
 		if err := p.readLine(at, strings.TrimSpace(line), depth); err != nil {

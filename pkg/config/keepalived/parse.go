@@ -147,7 +147,7 @@ func (p *parser) applyCondition(line string) (string, error) {
 		return line, nil
 	}
 	if p.main.ConfigID == "" {
-		return "", errors.New("the line starts with @, so it depends on the hostname. " +
+		return "", errors.New("the line starts with @, so it applies only to certain hostnames. " +
 			"Pass the file once for each host, and add --config-ids NAME,NAME")
 	}
 	negated := match[1] != ""

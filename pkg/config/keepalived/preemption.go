@@ -8,7 +8,7 @@ import (
 // readPreemption reads nopreempt and preempt_delay. keepalived ignores both in an instance that starts as the master.
 // Strict mode and the authentication AH let only the owner start so.
 func (f *config) readPreemption(instance *statement, g *group) {
-	const ignored = "omitted because keepalived ignores it with state MASTER or priority 255"
+	const ignored = "this setting is not converted, because keepalived ignores it in an instance with state MASTER or priority 255"
 	strict := f.isStrict(instance)
 	startsAsMaster := g.master && !strict && !f.usesAH(instance, g)
 	alwaysPreempts := startsAsMaster || g.priority == ownerPriority
@@ -25,10 +25,10 @@ func (f *config) readPreemption(instance *statement, g *group) {
 		f.notes.add(instance.take("preempt_delay"), ignored)
 		g.preemptDelay = 0
 	case strict:
-		f.notes.add(instance.take("preempt_delay"), "omitted because keepalived ignores it in strict mode")
+		f.notes.add(instance.take("preempt_delay"), "preempt_delay is not converted, because keepalived ignores it in strict mode (vrrp_strict)")
 		g.preemptDelay = 0
 	case !g.preempt:
-		f.notes.add(instance.take("preempt_delay"), "omitted because keepalived ignores it with nopreempt")
+		f.notes.add(instance.take("preempt_delay"), "this setting is not converted, because keepalived ignores it with nopreempt")
 		g.preemptDelay = 0
 	}
 }

@@ -37,7 +37,8 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 	hasOwner := slices.ContainsFunc(members, func(g *group) bool { return g.priority == ownerPriority })
 	for _, check := range f.readTracked(s) {
 		if hasOwner && check.Weight != 0 {
-			f.notes.add(check.from, "the weight is omitted because keepalived ignores it in a sync group with priority 255")
+			f.notes.add(check.from, "the weight of this check is not converted, because keepalived ignores weights in a sync group with "+
+				"priority 255")
 			check.Weight = 0
 		}
 		first.checks = append(first.checks, check)
@@ -49,7 +50,8 @@ func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 func (f *config) takeMembers(s *statement, free map[string]*group) (members []*group) {
 	for _, list := range s.takeAll("group") {
 		if len(members) > 0 {
-			f.skip(list, "omitted because keepalived ignores a second list of instances")
+			f.skip(list, "this vrrp_sync_group has more than one \"group\" block. Only the first is converted, "+
+				"because keepalived ignores the others")
 			continue
 		}
 		for _, entry := range list.block {
@@ -73,8 +75,8 @@ func (f *config) refuseUnequalWeights(members []*group) {
 	first := members[0].weightedChecks()
 	for _, other := range members[1:] {
 		if !slices.Equal(other.weightedChecks(), first) {
-			f.problems.add(other.from, "the weighted checks of this instance differ from those of the first instance in its sync group, "+
-				"but lb.yaml has one priority for the whole group. Move these checks to the vrrp_sync_group")
+			f.problems.add(other.from, "this instance has different weighted checks than the first instance in its sync group. "+
+				"That cannot be converted, because the whole group has one priority in lb.yaml. Move these checks to the vrrp_sync_group")
 		}
 	}
 }
@@ -93,7 +95,8 @@ func (g *group) weightedChecks() (keys []string) {
 func (f *config) clearInterfaceWeights(checks []action) {
 	for i, check := range checks {
 		if check.Interface != "" && check.Weight != 0 {
-			f.notes.add(check.from, "the weight is omitted because keepalived ignores it in an instance of a sync group")
+			f.notes.add(check.from, "the weight of this tracked interface is not converted, because keepalived ignores it when the instance is in "+
+				"a sync group")
 			checks[i].Weight = 0
 		}
 	}

@@ -41,16 +41,17 @@ func (c *converter) addFrontends(out *lbFile, configs []*config) {
 				vip.Frontends = append(vip.Frontends, next)
 				vip.OpenPorts = !vip.source.closed
 			} else if !first.equal(next) {
-				c.problems.add(next.from, "the block differs from %s, but all hosts share one lb.yaml. "+
-					"Use the same settings in all files. If each host only forwards to itself, use hostChecks instead", first.from.place)
+				c.problems.add(next.from, "this virtual_server differs from the one at %s. All hosts share one lb.yaml, "+
+					"so make the block identical in all files. If the blocks differ because each host forwards only to itself, "+
+					"use \"hostChecks\" in lb.yaml instead of a virtual server", first.from.place)
 			}
 		}
 	}
 	for _, vip := range out.VIPs {
 		for _, f := range vip.Frontends {
 			if files[service{f.vip, f.Protocol, f.Port}] < vip.files {
-				c.problems.add(f.from, "the block is missing from the file of another host of this VIP, but all hosts share one lb.yaml. "+
-					"Add it to all files")
+				c.problems.add(f.from, "this virtual_server is missing from the file of another host that has the same VIP. "+
+					"All hosts share one lb.yaml, so add the block to all files")
 			}
 		}
 	}
@@ -77,7 +78,7 @@ func (f *config) readVirtualServers(vips map[netip.Addr]*lbVIP) (frontends []fro
 	}
 	for _, s := range f.root.takeAll("virtual_server") {
 		if !s.has("real_server") {
-			f.skip(s, "omitted because keepalived ignores a virtual server without a real_server")
+			f.skip(s, "this virtual_server is not converted, because it has no real_server. keepalived also ignores it")
 			continue
 		}
 		for _, target := range f.readTargets(s, groups) {
@@ -110,7 +111,7 @@ func (f *config) readTargets(s *statement, groups map[string][]*statement) (targ
 		target, ok := parseEndpoint(address, port)
 		if !ok || target.Port() == 0 {
 			f.reject(at, "only a single address with a port can be converted, not a fwmark or a range. "+
-				"Add frontends to lb.yaml by hand, and use endPort for a port range")
+				"Add the ports to \"frontends\" in lb.yaml by hand, and use \"endPort\" for a port range")
 			return
 		}
 		targets = append(targets, target)
@@ -159,13 +160,13 @@ func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend
 	}
 	weights := f.readRealServers(s, &out)
 	if len(weights) == 0 {
-		f.reject(s, "there is no usable real_server. Add one, or remove the virtual server")
+		f.reject(s, "this virtual_server has no real_server that can be converted. Add one, or remove the virtual_server")
 		return out
 	}
 	if out.HealthCheck != nil {
 		f.readQuorum(s, &out, weights)
 	} else if quorum := s.take("quorum"); quorum != nil {
-		f.skip(quorum, "omitted because no converted health check uses it")
+		f.skip(quorum, "the quorum is not converted, because this virtual_server has no health check that could be converted")
 	}
 	return out
 }
@@ -188,7 +189,7 @@ func (f *config) readChoice(s *statement, choices ...string) string {
 	if f.fragments {
 		f.reject(s, "%q is not supported. Use one of %s", yamlfile.Shorten(value), strings.Join(choices, ", "))
 	} else {
-		f.skip(s, "omitted because keepalived ignores a value other than "+strings.Join(choices, ", "))
+		f.skip(s, "this setting is not converted, because keepalived ignores any value other than "+strings.Join(choices, ", "))
 	}
 	return ""
 }
@@ -213,15 +214,16 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 		f.reject(ops, "one-packet scheduling is not supported, so all packets from one client port go to the same backend. "+
 			"Remove the line if that is acceptable")
 	} else if ops != nil {
-		f.skip(ops, "omitted because keepalived only applies it to UDP")
+		f.skip(ops, "one-packet scheduling (ops) is not converted, because keepalived only applies it to UDP")
 	}
 	if out.Forwarding == string(v1alpha1.ForwardMasquerade) {
 		f.problems.add(s, "NAT is converted to Masquerade (SNAT), so the backends no longer see the client's IP address. "+
-			"If they do not need it, keep the result. Otherwise, set forwarding to Direct and add the VIP to lo on the backends, or "+
-			"set proxyProtocol")
+			"If they need it, either set \"forwarding\" to Direct and add the VIP to lo on the backends, or set \"proxyProtocol\". "+
+			"Otherwise no change is needed")
 	} else if out.HealthCheck != nil && len(out.HealthCheck.LastResort) > 0 {
-		f.problems.add(s.take("sorry_server"), "this server is converted to lastResort, which uses Masquerade (SNAT) to the server's own "+
-			"address, so it no longer sees the client's IP address. If that is not acceptable, remove lastResort")
+		f.problems.add(s.take("sorry_server"), "this sorry_server is converted to healthCheck.lastResort. "+
+			"Connections to it use SNAT, so it no longer sees the client's IP address. "+
+			"If that is not acceptable, remove healthCheck.lastResort from lb.yaml")
 	}
 }
 
@@ -254,8 +256,8 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 			first = settings
 		}
 		if !reflect.DeepEqual(settings, first) {
-			f.problems.add(s, "the port, forwarding method, connection limit or health check differs from the first real_server, but all "+
-				"backends of a frontend share these settings. Use the same settings for every real_server")
+			f.problems.add(s, "the port, forwarding method, connection limit or health check differs from the first real_server, "+
+				"but in lb.yaml all backends of a port share these settings. Use the same settings for every real_server")
 		}
 		weight := f.number(scope{virtual, s}.take("weight"), bounds{0, math.MaxUint16, 1})
 		weights = append(weights, weight)
@@ -284,7 +286,7 @@ func (f *config) readServerSettings(blocks scope, server netip.AddrPort, fronten
 	}
 	settings.check = f.readHealthCheck(blocks, server.Addr(), settings.port)
 	if settings.forwarding != v1alpha1.ForwardMasquerade && settings.port != frontendPort {
-		f.notes.add(s, "the port is only used for the health check, because DR and TUN cannot change the destination port")
+		f.notes.add(s, "the port of this real_server is only used for the health check, because DR and TUN cannot change the destination port")
 		settings.port = frontendPort
 	}
 	return settings

@@ -49,7 +49,7 @@ func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGP
 		p.checkSource(path, entry, hosts)
 		name := cmp.Or(entry.Name, path)
 		if _, taken := passwords[name]; taken {
-			p.Add(path+".name", "the name %s is already used by another entry of bgp. Choose a different name", excerpt(name))
+			p.Add(path+".name", "the name %s is already used by another entry in the \"bgp\" list. Choose a different name", excerpt(name))
 		}
 		peers = append(peers,
 			&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: entry.BGPPeerSpec})
@@ -86,9 +86,10 @@ func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	case slices.ContainsFunc(entry.Addresses, func(router v1alpha1.RouterAddress) bool {
 		return strings.Contains(string(router), ":") != source.Is6()
 	}):
-		p.Add(path, "%s is not in the same IP family as the routers in addresses. Use a separate entry of bgp for each family", source)
+		p.Add(path, "%s is not in the same IP family as the routers in the field \"addresses\". "+
+			"Create one entry in the \"bgp\" list for IPv4 and another for IPv6", source)
 	case hosts > 1:
-		p.addNote(path, "%s can be the source address of only one host. "+
+		p.addNote(path, "the source address %s can belong to only one host, but the file lists several hosts. "+
 			"Use sourceInterface instead, or set a different sourceAddress in each host's file", source)
 	}
 }
@@ -127,7 +128,7 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 		}
 	}
 	if !object.Spec.OnLAN() && len(vip.Hosts) > 0 {
-		p.Add(vip.path+".hosts", "hosts cannot be set for a BGP VIP, because every host announces it. Remove the field")
+		p.Add(vip.path+".hosts", "the field \"hosts\" cannot be set for a BGP VIP, because every host announces such a VIP. Remove the field")
 	}
 	f.checkPeersOf(p, vip)
 	f.checkAggregate(p, vip)
@@ -153,8 +154,8 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 func (f *HostFile) checkPeersOf(p *Problems, vip fileVIP) {
 	for i, name := range vip.BGPPeers {
 		if _, exists := f.Passwords[name]; !exists {
-			p.Add(indexPath(vip.path+".bgpPeers", i), "no entry of bgp is named %s. Correct the name, or set it in the name field of "+
-				"an entry of bgp", excerpt(name))
+			p.Add(indexPath(vip.path+".bgpPeers", i), "the \"bgp\" list has no entry named %s. Correct the name, "+
+				"or set the field \"name\" of the intended entry", excerpt(name))
 		}
 	}
 }

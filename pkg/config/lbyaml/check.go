@@ -121,8 +121,8 @@ func (f *HostFile) checkFrontend(
 	}
 	transport := model.CheckType(frontend.HealthCheck.Type).Transport()
 	if frontend.HealthCheck.Port == 0 && frontend.IsRange() {
-		p.Add(path, "the health check of a port range needs its own port. "+
-			"Set healthCheck.port to a port on which the backends always listen")
+		p.Add(path, "a health check for a port range must specify which port to check. Set healthCheck.port to a port on which the backends "+
+			"always listen")
 	} else if frontend.HealthCheck.Port == 0 && model.Protocol(frontend.Protocol) != transport {
 		p.Add(path, "a health check of type %s cannot test a %s port. "+
 			"Set healthCheck.port to a port that supports this check", frontend.HealthCheck.Type, frontend.Protocol)
@@ -147,11 +147,11 @@ func (f *HostFile) checkBackends(
 				return a.Is4() == vip.Is4()
 			})
 		}) {
-			p.Add(path, "kind Nodes uses the hosts as backends, but no host has an %s address. "+
-				"Add their addresses of this family to the top-level hosts list", viprequest.FamilyOf(vip))
+			p.Add(path, "with backends.kind set to Nodes, the hosts are the backends, but no host has an %s address. "+
+				"Add the hosts' addresses of this IP family to the top-level \"hosts\" list", viprequest.FamilyOf(vip))
 		}
 		if len(backends.Addresses) > 0 {
-			p.Add(path, "addresses can only be used with kind Static. Set kind to Static, or remove addresses")
+			p.Add(path, "backends.addresses can only be used if backends.kind is Static. Set backends.kind to Static, or remove backends.addresses")
 		}
 		backends.Weights = f.weightsOfHosts(p, path+".weights", backends.Weights)
 		return
@@ -170,14 +170,14 @@ func (f *HostFile) checkBackends(
 		switch {
 		case !addr.IsValid():
 		case addr.Is4() != want4:
-			p.Add(path, "%s is not an %s address like the VIP. Remove this backend, or move it to a VIP of its own IP family",
+			p.Add(path, "%s has the wrong IP family, because the VIP is an %s address. Remove this backend, or move it to a VIP of its own IP family",
 				addr, viprequest.FamilyOf(vip))
 		}
 		known = append(known, addr)
 	}
 	for text := range backends.Weights {
 		if addr, err := netip.ParseAddr(text); err != nil || !slices.Contains(known, addr) {
-			p.Add(path+".weights", "%s has a weight but is not in backends.addresses. Add the address to that list, or remove its weight",
+			p.Add(path+".weights", "%s has a weight but is not listed in backends.addresses. Add the address to that list, or remove its weight",
 				excerpt(text))
 		}
 	}
@@ -225,7 +225,7 @@ func checkConflicts(c *v1alpha1.HealthCheck) (messages []string) {
 func (p *Problems) checkPortRange(path string, frontend *v1alpha1.Frontend, earlier []v1alpha1.Frontend) {
 	for i := range earlier {
 		if other := &earlier[i]; other.Ports() != frontend.Ports() && other.Overlaps(frontend) {
-			p.Add(path, "%s overlaps %s. Change the ports so that each belongs to only one frontend", frontend.Ports(), other.Ports())
+			p.Add(path, "%s overlaps %s. Change the ports so that each belongs to only one entry in \"frontends\"", frontend.Ports(), other.Ports())
 		}
 	}
 	if !frontend.IsRange() || frontend.Backends == nil {
@@ -259,8 +259,8 @@ func (p *Problems) checkProxyProtocol(path string, f *v1alpha1.Frontend, all []v
 	case slices.ContainsFunc(all, func(o v1alpha1.Frontend) bool {
 		return o.Overlaps(&v1alpha1.Frontend{Port: port, Protocol: f.Protocol})
 	}):
-		p.Add(path, "port %d of the VIP is reserved for the PROXY protocol %s relay, but a frontend uses it. "+
-			"Move that frontend to a different port", port, f.ProxyProtocol)
+		p.Add(path, "port %d of the VIP cannot be used in \"frontends\", because the relay for PROXY protocol %s needs that port. "+
+			"Use a different port", port, f.ProxyProtocol)
 	}
 }
 

@@ -114,8 +114,8 @@ func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
 		switch {
 		case len(fields) == 0 || !vip.addr.IsValid():
 		case slices.Contains(vip.Announce, v1alpha1.AnnounceBGP):
-			p.Add(vip.path+"."+fields[0], "this field only applies to a VIP with a single holder, but every host announces %s over BGP. "+
-				"Remove the field. To avoid hosts whose server is down, use backends of kind Nodes with a healthCheck", vip.addr)
+			p.Add(vip.path+"."+fields[0], "this field only applies to Layer 2 VIPs, but %s is announced over BGP by every host. Remove the field. "+
+				"To keep traffic away from hosts whose server is down, set backends.kind to Nodes and add a healthCheck", vip.addr)
 		case vip.MovesWith != "":
 			f.addFollower(p, vip, byAddr)
 		default:
@@ -136,15 +136,17 @@ func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*
 		fields = append(fields, "hosts")
 	}
 	for _, field := range fields {
-		p.Add(vip.path+"."+field, "this field cannot be set on %s, which uses movesWith. Set it on VIP %s instead", vip.addr, addr)
+		p.Add(vip.path+"."+field, "this field cannot be set on %s, because that VIP follows another VIP (movesWith). "+
+			"Set the field on VIP %s instead", vip.addr, addr)
 	}
 	switch leader := byAddr[addr]; {
 	case leader == nil || addr == vip.addr:
 		p.Add(path, "%s is not another VIP in this file. Set movesWith to the address of the VIP that this one should follow", addr)
 	case leader.MovesWith != "":
-		p.Add(path, "%s uses movesWith itself. Set movesWith to a VIP that does not follow another VIP", addr)
+		p.Add(path, "%s already follows another VIP, and movesWith cannot be chained. "+
+			"Set movesWith to a VIP that does not follow another VIP", addr)
 	case slices.Contains(leader.Announce, v1alpha1.AnnounceBGP):
-		p.Add(path, "%s cannot be followed, because every host announces it over BGP. Set movesWith to a Layer 2 VIP", addr)
+		p.Add(path, "movesWith cannot refer to %s, because every host announces that VIP over BGP. Set movesWith to a Layer 2 VIP", addr)
 	default:
 		name := viprequest.VIPName(vip.addr)
 		f.MovesWith[name] = viprequest.VIPName(addr)
@@ -158,19 +160,19 @@ func (f *HostFile) parseFailover(p *Problems, vip fileVIP) Failover {
 		RequireChecks: vip.RequireHostChecks,
 	}
 	if vip.RequireHostChecks && !slices.ContainsFunc(vip.HostChecks, func(c fileHostCheck) bool { return c.Weight == 0 }) {
-		p.addNote(vip.path+".requireHostChecks", "this field has no effect, because %s has no host check without a weight. "+
-			"Add such a check to hostChecks", vip.addr)
+		p.addNote(vip.path+".requireHostChecks", "this field has no effect, because it only applies to unweighted host checks, "+
+			"and %s has none. Add an entry without a weight to \"hostChecks\"", vip.addr)
 	}
 	if vip.PreemptDelaySeconds > 0 && !vip.Preempt {
-		p.addNote(vip.path+".preemptDelaySeconds", "this field has no effect unless preempt is true. "+
-			"Set preempt to true, or remove the field")
+		p.addNote(vip.path+".preemptDelaySeconds", "this field has no effect unless \"preempt\" is true. "+
+			"Set \"preempt\" to true, or remove this field")
 	}
 	for i, entry := range vip.HostChecks {
 		path := indexPath(vip.path+".hostChecks", i)
 		out.Checks = append(out.Checks, f.parseHostCheck(p, path, entry))
 		if entry.Weight != 0 && !vip.Preempt {
-			p.addNote(path+".weight", "%s will not move when this check fails, because weights only take effect with preempt. "+
-				"Remove the weight, or set preempt to true", vip.addr)
+			p.addNote(path+".weight", "%s will not move when this check fails, because a weighted check only moves a VIP if preemption is "+
+				"enabled. Remove the check's weight, or set \"preempt\" to true", vip.addr)
 		}
 	}
 	for i, entry := range vip.Notify {
@@ -204,7 +206,7 @@ func (f *HostFile) parseHostAddress(p *Problems, path, text string) Host {
 		}
 	}
 	if addr.IsValid() {
-		p.Add(path, "%s is not in the top-level hosts list. Correct the address, or add it to that list", addr)
+		p.Add(path, "%s is not in the top-level \"hosts\" list. Correct the address, or add it to that list", addr)
 	}
 	return Host{}
 }

@@ -50,8 +50,8 @@ vips:
 
 func TestFaultyFailoverFieldsAreRefused(t *testing.T) {
 	for fields, want := range map[string]string{
-		"hostChecks: [{}]":                            "exactly one of command",
-		"hostChecks: [{command: [a], port: 80}]":      "exactly one of command",
+		"hostChecks: [{}]":                            "exactly one of the fields",
+		"hostChecks: [{command: [a], port: 80}]":      "exactly one of the fields",
 		"hostChecks: [{type: HTTP}]":                  "port: required field is missing",
 		"hostChecks: [{port: 80, path: /}]":           "are for the types HTTP and HTTPS",
 		"hostChecks: [{port: 80, user: nobody}]":      "the check has no command",
@@ -61,12 +61,12 @@ func TestFaultyFailoverFieldsAreRefused(t *testing.T) {
 		"notify: [{command: [./notify.sh]}]":          "not an absolute path",
 		"notify: [{command: }]":                       "the command is empty",
 		"notify: [{command: [a], states: [UP]}]":      "Use one of MASTER",
-		"priorities: {192.0.2.9: 1}":                  "not in the top-level hosts list",
+		"priorities: {192.0.2.9: 1}":                  "not in the top-level \"hosts\" list",
 		"priorities: {192.0.2.1: 256}":                "from 1 to 255",
 		"movesWith: 192.0.2.10":                       "not another VIP",
-		"movesWith: 192.0.2.12":                       "uses movesWith itself",
-		"movesWith: 192.0.2.11, preempt: true":        "Set it on VIP 192.0.2.11",
-		"announce: [BGP], preempt: true":              "a single holder",
+		"movesWith: 192.0.2.12":                       "already follows another VIP, and movesWith cannot be chained",
+		"movesWith: 192.0.2.11, preempt: true":        "Set the field on VIP 192.0.2.11",
+		"announce: [BGP], preempt: true":              "only applies to Layer 2 VIPs",
 		"name: a}\n- {address: 192.0.2.13/33":         "from 1 to 32",
 		"name: a}\nfailoverTimeout: 3 #":              "including the unit",
 		"name: a}\nfailoverTimeout: 149ms #":          "from 150ms to 60s",

@@ -176,7 +176,8 @@ func (f *HostFile) parseHostCheck(p *Problems, path string, entry fileHostCheck)
 		subjects = append(subjects, fmt.Sprintf("port-%d", entry.Port))
 	}
 	if len(subjects) != 1 {
-		p.Add(path, "a host check needs exactly one of command, interface or port. Fields such as type and path can only be used with port")
+		p.Add(path, "a host check must have exactly one of the fields \"command\", \"interface\" and \"port\". "+
+			"Fields such as \"type\" and \"path\" can only be used together with \"port\"")
 		return HostCheck{}
 	}
 	if entry.asksServer() {

@@ -221,15 +221,15 @@ func parseHostFile(p *Problems, data []byte) (*HostFile, error) {
 		vips = append(vips, vip)
 	}
 	if len(vips) == 0 {
-		p.Add("", "the file defines no VIPs. Add an entry to vips or controlPlane")
+		p.Add("", "the file defines no VIPs. Add an entry to the field \"vips\" or \"controlPlane\"")
 	}
 	if len(vips) > MostVIPs {
 		p.Add("", "the file has %d VIPs, but the limit is %d. "+
 			"Move some VIPs to a separate group of hosts with its own file", len(vips), MostVIPs)
 	}
 	if addresses := countAddresses(file.Hosts); addresses*len(vips) > maxOrder {
-		p.Add("", "the file has too many host addresses (%d) and VIPs (%d). The two numbers multiplied must not exceed %d. "+
-			"Split the hosts and VIPs into groups with separate files", addresses, len(vips), maxOrder)
+		p.Add("", "the file has too many host addresses (%d) and VIPs (%d). The number of host addresses times the number of VIPs must not "+
+			"exceed %d. Split the hosts and VIPs into groups with separate files", addresses, len(vips), maxOrder)
 		return nil, p.Err()
 	}
 	file.checkVIPs(p, vips)
@@ -263,7 +263,7 @@ func (f *HostFile) addVIP(p *Problems, index int, vip fileVIP) {
 	case object.Spec.OnLAN():
 		f.Networks[object.Name] = vip.network
 	default:
-		p.addNote(vip.addressPath, "the prefix length has no effect on a BGP VIP. To announce a whole subnet, set aggregate")
+		p.addNote(vip.addressPath, "the prefix length has no effect on a BGP VIP. To announce a whole subnet, set the field \"aggregate\"")
 	}
 }
 
@@ -351,8 +351,8 @@ func (p *Problems) parseHosts(entries []string) (hosts []Host) {
 			if len(entries) == 1 {
 				report = p.Add
 			}
-			report(indexPath("hosts", i), "%s are in the same subnet, but one entry describes one host. "+
-				"If they are different hosts, use a separate entry for each. Otherwise, keep only one address", entry)
+			report(indexPath("hosts", i), "%s are in the same subnet, but are listed as addresses of a single host. "+
+				"If they belong to different hosts, use a separate entry for each. Otherwise, keep only one address", entry)
 		}
 		hosts = append(hosts, host)
 	}

@@ -68,7 +68,7 @@ func TestInvalidHostFileIsRefusedWithRemedies(t *testing.T) {
 		{"a file of another program", "global_defs {\n}\n", []string{
 			"lb.yaml: the file is not a YAML mapping of keys and values. See docs/tasks/standalone.md for an example",
 		}},
-		{"no VIP", hosts, []string{"lb.yaml: the file defines no VIPs. Add an entry to vips or controlPlane"}},
+		{"no VIP", hosts, []string{"lb.yaml: the file defines no VIPs. Add an entry to the field \"vips\" or \"controlPlane\""}},
 		{"a repeated field", hosts + hosts, []string{
 			"lb.yaml, line 2: hosts: the field is already set on line 1. Remove the duplicate",
 		}},
@@ -93,7 +93,7 @@ vips:
 			"lb.yaml, line 3: controlPlane[0]: 192.0.2.1 is the address of a host. Choose an unused address for the VIP",
 			"lb.yaml, line 7: vips[1].address: 192.0.2.101 is already the address of controlPlane[1]. Put all ports of a VIP in one entry",
 			"lb.yaml, line 3: controlPlane[2]: port 4300/TCP is listed twice. Remove the duplicate",
-			"lb.yaml, line 7: vips[1].hosts[0]: 192.0.2.9 is not in the top-level hosts list. Correct the address, or add it to that list",
+			"lb.yaml, line 7: vips[1].hosts[0]: 192.0.2.9 is not in the top-level \"hosts\" list. Correct the address, or add it to that list",
 			"lb.yaml, line 7: vips[1].hosts[2]: the host with address 192.0.2.1 is listed twice. Remove the duplicate",
 		}},
 		{"values that the schema does not allow", frontend(`protocol: IP, service: {}, healthCheck: {path: healthz, ` +
@@ -113,7 +113,7 @@ vips:
 			path + "proxyProtocol: connections with the PROXY protocol are always masqueraded, and the header carries the client IP. To fix this, remove proxyProtocol or forwarding",
 		}},
 		{"a header with affinity", frontend("scheduler: sh, proxyProtocol: v2, backends: {kind: Nodes}"), []string{
-			path + "proxyProtocol: with the PROXY protocol, IPVS sees the relay as the only client. To fix this, remove affinitySeconds, " +
+			path + "proxyProtocol: with the PROXY protocol, all connections reach IPVS from Fairlead's relay, so IPVS cannot tell clients apart by source IP. To fix this, remove affinitySeconds, " +
 				"and use a scheduler other than sh",
 		}},
 		{"backends of a cluster", frontend("backends: {kind: Pods}"), []string{
@@ -131,16 +131,18 @@ vips:
 		}},
 		{"backends that cannot serve the VIP",
 			frontend(`backends: {addresses: [192.0.2.100, "2001:db8::20"], weights: {192.0.2.21: 2}}`), []string{
-				path + "backends.addresses[1]: 2001:db8::20 is not an IPv4 address like the VIP. Remove this backend, or move it to a VIP of its own IP family",
-				path + `backends.weights: "192.0.2.21" has a weight but is not in backends.addresses. Add the address to that list, or remove its weight`,
+				path + "backends.addresses[1]: 2001:db8::20 has the wrong IP family, because the VIP is an IPv4 address. " +
+					"Remove this backend, or move it to a VIP of its own IP family",
+				path + `backends.weights: "192.0.2.21" has a weight but is not listed in backends.addresses. Add the address to that list, or remove its weight`,
 				path + "backends.addresses[0]: 192.0.2.100 is a VIP and cannot be a backend. Use the server's own address",
 			}},
 		{"hosts without the VIP's family", "hosts: [192.0.2.1]\ncontrolPlane: [\"2001:db8::100\"]", []string{
-			"lb.yaml, line 2: controlPlane[0].backends: kind Nodes uses the hosts as backends, but no host has an IPv6 address. Add their addresses of this family to the top-level hosts list",
+			"lb.yaml, line 2: controlPlane[0].backends: with backends.kind set to Nodes, the hosts are the backends, " +
+				`but no host has an IPv6 address. Add the hosts' addresses of this IP family to the top-level "hosts" list`,
 		}},
 		{"the weight of an unknown host",
 			frontend("backends: {kind: Nodes, weights: {192.0.2.9: 2}}"), []string{
-				path + "backends.weights: 192.0.2.9 is not in the top-level hosts list. Correct the address, or add it to that list",
+				path + "backends.weights: 192.0.2.9 is not in the top-level \"hosts\" list. Correct the address, or add it to that list",
 			}},
 		{"direct server return with another backend port",
 			frontend("forwarding: Direct, backends: {addresses: [192.0.2.20], port: 8080}"), []string{
@@ -226,7 +228,7 @@ func TestHostFileChecksGatewaysAndPortRanges(t *testing.T) {
 		"gateway: router":                                                     `gateway: "router" is not a valid router address`,
 		frontends("endPort: 99, " + servers):                                  "endPort: 99 is lower than port 100",
 		frontends("endPort: 200, backends: {kind: Nodes}"):                    "Nodes would expose every server that runs on the hosts",
-		frontends("endPort: 200, healthCheck: {}, " + servers):                "a port range needs its own port",
+		frontends("endPort: 200, healthCheck: {}, " + servers):                "a port range must specify which port",
 		frontends("endPort: 200, proxyProtocol: v2, " + servers):              "does not work with port ranges. To fix this, remove proxyProtocol or endPort",
 		frontends("endPort: 200, " + servers + "}, {port: 150, " + servers):   "150/TCP overlaps 100-200/TCP",
 		frontends("endPort: 200, backends: {addresses: [10.0.0.1], port: 1}"): "backend port 1 cannot be used with a port range",

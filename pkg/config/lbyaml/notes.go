@@ -28,16 +28,16 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 	} {
 		if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return field.isSet(v) && !byBGP(v) }); vip != nil {
 			p.addNote(vip.path+"."+field.name, "this field has no effect on %s, because it only applies to BGP. "+
-				"Set announce to [BGP], or remove the field", which)
+				"Set the VIP's \"announce\" field to [BGP], or remove the field", which)
 		}
 	}
 	if vip, which := firstMatchingVIP(vips, func(v fileVIP) bool { return v.Withdraw && len(v.Frontends) == 0 }); vip != nil {
 		p.addNote(vip.path+".withdrawWithoutBackends", "this field has no effect on %s, because there are no backends. "+
-			"Add frontends with backends and a healthCheck", which)
+			"Add an entry to \"frontends\" with the fields \"backends\" and \"healthCheck\"", which)
 	}
 	if hasRouters && !slices.ContainsFunc(vips, byBGP) {
-		p.addNote("bgp", "BGP routers are configured, but no VIP is announced to them. "+
-			"Set announce to [BGP] on the VIPs that they should learn")
+		p.addNote("bgp", "BGP routers are configured, but no VIP is announced to them. Set the field \"announce\" to [BGP] on each VIP that "+
+			"the routers should receive")
 	}
 }
 

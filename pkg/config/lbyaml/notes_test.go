@@ -17,7 +17,7 @@ func TestAFileNamesIgnoredFieldsAndLosses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"maxAnnouncers", "untrustedTenants", "internalTraffic", "together with its UDP flows"} {
+	for _, want := range []string{"maxAnnouncers", "untrustedTenants", "internalTraffic", "as well as its UDP flows"} {
 		if !strings.Contains(strings.Join(file.Notes, "\n"), want) {
 			t.Errorf("no note has %q: %q", want, file.Notes)
 		}

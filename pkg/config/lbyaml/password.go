@@ -45,7 +45,7 @@ func (p *Problems) withoutPasswordTail(path string, object *goyaml.Node) *goyaml
 	for i := 0; i+1 < len(object.Content); i += 2 {
 		key, value := object.Content[i], object.Content[i+1]
 		if isPassword(previous) && yamlfile.IsNull(value) && !p.hasColonAfter(key) {
-			p.AddAt(key.Line, joinPath(path, previous), "the value contains a comma. Put it in quotes")
+			p.AddAt(key.Line, joinPath(path, previous), "the password contains a comma. Put it in quotes")
 			continue
 		}
 		previous = key.Value
@@ -70,9 +70,9 @@ func (p *Problems) checkPassword(path string, field yamlfile.Field) {
 	hasOwnTag := value.Style&goyaml.TaggedStyle != 0 && !strings.HasPrefix(value.Tag, "!!")
 	isLost := yamlfile.IsNull(value) && (value.Anchor != "" || commentAsPassword.MatchString(p.text[field.Line-1]))
 	if hasOwnTag || isLost {
-		p.Add(path, "the value starts with !, & or #, which have a special meaning in YAML. Put it in quotes")
+		p.Add(path, "the password starts with !, & or #, which have a special meaning in YAML. Put it in quotes")
 	}
 	if len(yamlfile.Resolve(value).Value) > maxPassword {
-		p.Add(path, "the value is too long. TCP MD5 allows at most %d bytes", maxPassword)
+		p.Add(path, "the BGP password is too long. TCP MD5 allows at most %d bytes", maxPassword)
 	}
 }

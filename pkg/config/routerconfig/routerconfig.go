@@ -74,8 +74,8 @@ func Generate(cluster Cluster, options Options) (text string, warnings []string,
 	}
 	if options.Running != "" && len(warnings) > 0 { // a neighbor that works might be among the removed ones
 		options.Running = ""
-		warnings = append(warnings, "--running is ignored until the warnings above are resolved, so the output does not remove old "+
-			"neighbors or prefix lists")
+		warnings = append(warnings, "the output does not remove obsolete neighbors or prefix lists, "+
+			"because --running is ignored while there are warnings. Resolve the warnings above, and run the command again")
 	}
 	header, render := frrHeader, peerConfig.frr
 	if options.Format == BIRD {

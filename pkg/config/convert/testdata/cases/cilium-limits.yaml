@@ -85,7 +85,7 @@
   - 'CiliumBGPPeerConfig/core: spec.transport.peerPort "1179" has no equivalent in Fairlead. Fairlead always connects to port 179. Configure the router to listen on that port.'
   - 'CiliumBGPPeerConfig/core: spec.bfd.detectionMultiplier "5" has no equivalent in Fairlead. When spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. The router can negotiate a longer interval.'
   - 'CiliumBGPAdvertisement/unused: spec.advertisements[0] "{advertisementType: Service, service: {addresses: [LoadBalancerIP]}}" is not sent to any of the converted BGP peers. The advertisement is not converted.'
-  - 'CiliumBGPAdvertisement/core: spec.advertisements[0].selector "{matchExpressions: [{key: private, operator: NotIn, values: [true]}]}" selects only some Services, but Fairlead announces every address that a pool allocates. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
+  - 'CiliumBGPAdvertisement/core: spec.advertisements[0].selector "{matchExpressions: [{key: private, operator: NotIn, values: [true]}]}" applies to only some Services, but Fairlead always announces all allocated addresses of a pool. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
 - name: a router that gets a part of the Services or families does not get the pool
   input: |
     apiVersion: cilium.io/v2

@@ -119,8 +119,8 @@
       asn: 64513
       localASN: 64512
   notes:
-  - 'CiliumBGPAdvertisement/all: spec.advertisements[0].selector "{matchExpressions: [{key: io.kubernetes.service.namespace, operator: NotIn, valu…" selects only some Services, but Fairlead announces every address that a pool allocates. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
-  - 'VIPPool/edge: spec.nodeSelector was copied from a CiliumL2AnnouncementPolicy, but in Fairlead it also limits which nodes announce over BGP. Remove it if every node with a BGP session should announce the pool.'
+  - 'CiliumBGPAdvertisement/all: spec.advertisements[0].selector "{matchExpressions: [{key: io.kubernetes.service.namespace, operator: NotIn, valu…" applies to only some Services, but Fairlead always announces all allocated addresses of a pool. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
+  - 'VIPPool/edge: spec.nodeSelector was copied from a CiliumL2AnnouncementPolicy, but in Fairlead it also limits which nodes announce over BGP. Remove the selector if every node with a BGP session should announce the pool.'
 - name: other Services by BGP than on the LAN
   input: |
     apiVersion: cilium.io/v2

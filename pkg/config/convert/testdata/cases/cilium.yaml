@@ -86,10 +86,10 @@
         matchLabels:
           rack: a
   notes:
-  - 'CiliumBGPAdvertisement/services: spec.advertisements[0].advertisementType "PodCIDR" advertises routes other than Service addresses, such as pod CIDRs, which Fairlead does not support. A router accepts only one session from each node. Keep using Cilium for this router and its pools, or peer Fairlead with a different router.'
+  - 'CiliumBGPAdvertisement/services: spec.advertisements[0].advertisementType "PodCIDR" advertises routes other than Service addresses, such as pod CIDRs, which Fairlead does not support. Cilium and Fairlead cannot both peer with this router, because it accepts only one BGP session from each node. Keep using Cilium for this router and its pools, or peer Fairlead with a different router.'
   - 'CiliumBGPClusterConfig/fabric: every BGP peer will receive the routes of all pools, because the input does not show which advertisements each peer gets. Add the CiliumBGPAdvertisements and the CiliumBGPPeerConfigs that select them to the input, and convert again.'
   - 'CiliumBGPPeerConfig/tor: spec.authSecretRef is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=tor1=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
-  - 'CiliumBGPClusterConfig/fabric: spec.bgpInstances[0].peers[1].autoDiscovery.defaultGateway.addressFamily "ipv6" has no equivalent in Fairlead. A node peers with its IPv6 default gateways only if it has no IPv4 gateway. List the routers in spec.addresses of the BGPPeer.'
+  - 'CiliumBGPClusterConfig/fabric: spec.bgpInstances[0].peers[1].autoDiscovery.defaultGateway.addressFamily "ipv6" has no equivalent in Fairlead. By default, Fairlead peers with a node''s IPv6 default gateway only if the node has no IPv4 gateway. List the routers in spec.addresses of the BGPPeer.'
 - name: Cilium on the LAN
   input: |
     apiVersion: cilium.io/v2alpha1

@@ -132,7 +132,7 @@
       address: 192.0.2.7
       pool: test
   notes:
-  - 'IP/shop/has: spec.markNamespaceRefresh "true" requests a namespace annotation with the address, which Fairlead does not support. Read the address from spec.address of the VIP object instead.'
+  - 'IP/shop/has: spec.markNamespaceRefresh "true" asks for the allocated address to be written to a namespace annotation, which Fairlead does not support. Read the address from spec.address of the VIP object instead.'
   - 'IP/shop/has: spec.mac "00:00:5e:00:53:01" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: reservations get unique names
   input: |

@@ -22,7 +22,7 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.52 does not list a Service, so clients can reach every port of the node through this address. Remove the entry unless programs on the nodes use the address.'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.52 does not list a Service, so clients can reach every port of the node through this address. Remove the entry unless clients use this address to reach servers that run directly on the nodes.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'
@@ -77,7 +77,7 @@
       name: fairlead-vips
       namespace: fairlead-system
   notes:
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.51@eth1 "eth1" specifies an interface, but Fairlead configures interfaces per pool. Add it to spec.interfaces of the VIPPool that contains the address.'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.51@eth1 "eth1" specifies an interface, but Fairlead configures interfaces per pool. Add the interface to spec.interfaces of the VIPPool that contains the address.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'

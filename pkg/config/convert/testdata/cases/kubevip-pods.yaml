@@ -90,7 +90,7 @@
           operator: Exists
       sourceInterface: lo
   notes:
-  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" configures the API server''s VIP (cp_enable), which stops working when you remove kube-vip. It is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb first (docs/tasks/control-plane.md). A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node.'
+  - 'DaemonSet/kube-vip-ds: env.address "192.0.2.100" configures the API server''s VIP (cp_enable), which stops working when you remove kube-vip. The control plane VIP is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb first (docs/tasks/control-plane.md). A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node.'
   - 'DaemonSet/kube-vip-ds: this object runs on control plane nodes, so the converted objects select nodes with the label node-role.kubernetes.io/control-plane. On kubeadm clusters, these nodes do not announce VIPs because they have the label node.kubernetes.io/exclude-from-external-load-balancers. Remove that label, or remove the node selectors.'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].port "1179" has no equivalent in Fairlead. Fairlead always connects to port 179. Configure the router to listen on that port.'
   - 'DaemonSet/kube-vip-ds: env.bgp_peers[0].BFD "100;100;3" has no equivalent in Fairlead. When spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. The router can negotiate a longer interval.'
@@ -169,7 +169,7 @@
       allowEgress: true
       internalTraffic: ServiceProxy
   notes:
-  - 'DaemonSet/control: env.vip_address "192.0.2.100" configures the API server''s VIP (cp_enable), which stops working when you remove kube-vip. It is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb first (docs/tasks/control-plane.md). A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node.'
+  - 'DaemonSet/control: env.vip_address "192.0.2.100" configures the API server''s VIP (cp_enable), which stops working when you remove kube-vip. The control plane VIP is not converted. Keep kube-vip running for this VIP with svc_enable set to false, or move the VIP to fairlead-lb first (docs/tasks/control-plane.md). A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node.'
   - 'DaemonSet/control: this object does not announce Services, because svc_enable is not true. Its settings are not converted.'
   - 'DaemonSet/control: env.bgp_peers "(hidden)" is not converted. To look for an equivalent setting, run "kubectl explain --api-version=fairlead.dev/v1alpha1 vippools.spec" (or bgppeers.spec).'
 - name: the pod networks of egress go into the pool
@@ -233,7 +233,7 @@
       asn: 64513
       localASN: 64512
   notes:
-  - 'DaemonSet/odd: env.bgp_hold_time uses valueFrom, so its value is not in the input. Unless it is a password, put the value in the input and convert again.'
+  - 'DaemonSet/odd: env.bgp_hold_time uses valueFrom, so its value is not in the input. Replace valueFrom with the literal value, and convert again. Do not do this for passwords.'
   - 'DaemonSet/odd: env.bgp_peers[0].password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=kube-vip-1=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
   - 'DaemonSet/odd: env.bgp_peers[1] does not start with an IP address. The BGP peer is not converted. Use the format 192.0.2.1:ASN or [2001:db8::1]:ASN.'
   - 'DaemonSet/odd: env.bgp_peers[2] does not start with an IP address. The BGP peer is not converted. Use the format 192.0.2.1:ASN or [2001:db8::1]:ASN.'

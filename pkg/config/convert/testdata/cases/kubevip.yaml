@@ -37,7 +37,7 @@
       - eth3
       internalTraffic: ServiceProxy
   notes:
-  - 'ConfigMap/kube-system/kubevip: data.cidr-global is not used by kube-vip for namespaces that have their own range (dev), but Fairlead falls back to it when their range is full. To prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool.'
+  - 'ConfigMap/kube-system/kubevip: data.cidr-global will also be used by namespaces that have their own range (dev) when that range is full. kube-vip does not fall back in this way. To prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool.'
 - name: kube-vip ranges without CIDRs
   input: |
     apiVersion: v1
@@ -70,7 +70,7 @@
       allowEgress: true
       internalTraffic: ServiceProxy
   notes:
-  - 'ConfigMap/kube-system/kubevip: data.range-global is not used by kube-vip for namespaces that have their own range (dev), but Fairlead falls back to it when their range is full. To prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool.'
+  - 'ConfigMap/kube-system/kubevip: data.range-global will also be used by namespaces that have their own range (dev) when that range is full. kube-vip does not fall back in this way. To prevent this, exclude those namespaces in spec.namespaceSelectors of the global pool.'
 - name: skip-end-ips-in-cidr excludes the ends of IPv4 networks
   input: |
     apiVersion: v1

@@ -180,8 +180,8 @@
         matchLabels:
           role: edge
   notes:
-  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into a single node selector for pool lan. Only the first selector is converted. Add a common label to all these nodes, and select it in spec.nodeSelector.'
-  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into a single node selector for pool wan. Only the first selector is converted. Add a common label to all these nodes, and select it in spec.nodeSelector.'
+  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into a single node selector for pool lan. Only the first selector is converted. Add a common label to all the intended nodes, and select that label in spec.nodeSelector.'
+  - 'L2Advertisement/metallb-system/l2-1: spec.nodeSelectors cannot be combined into a single node selector for pool wan. Only the first selector is converted. Add a common label to all the intended nodes, and select that label in spec.nodeSelector.'
 - name: an advertisement cannot restrict another one
   input: |
     apiVersion: metallb.io/v1beta1
@@ -286,8 +286,8 @@
         matchLabels:
           role: edge
   notes:
-  - 'L2Advertisement/metallb-system/l2-4: spec.interfaces[1] "an-interface-name-that-is-long" is not a valid interface name. The interface is not converted. A name must have 1 to 15 characters.'
-  - 'L2Advertisement/metallb-system/l2-3: spec.interfaces "eth1,eth2" lists several interfaces, but Fairlead announces a VIP on only one. It uses the first interface that exists on the node, so put the preferred one first in spec.interfaces.'
+  - 'L2Advertisement/metallb-system/l2-4: spec.interfaces[1] "an-interface-name-that-is-long" is not a valid interface name. The interface is not converted. An interface name must have 1 to 15 characters.'
+  - 'L2Advertisement/metallb-system/l2-3: spec.interfaces "eth1,eth2" lists several interfaces, but Fairlead announces a VIP on only one. Fairlead uses the first interface that exists on the node, so put the preferred one first in spec.interfaces.'
   - 'L2Advertisement/metallb-system/l2-3: spec.ipAddressPools[1] "old" is not in the input. Add that IPAddressPool to the input, and convert again.'
 - name: advertisements with different nodes and interfaces use the first one
   input: |
@@ -339,4 +339,4 @@
         matchLabels:
           role: edge
   notes:
-  - 'IPAddressPool/metallb-system/lan: this object has L2Advertisements that cannot be merged, because they differ in at least two of nodes, interfaces and Services (l2-1, l2-2). The converted pool uses the settings of l2-1. Create a separate pool for each of the others.'
+  - 'IPAddressPool/metallb-system/lan: this object has L2Advertisements that cannot be merged into one pool, because they use different combinations of nodes, interfaces and Services (l2-1, l2-2). The converted pool uses the settings of l2-1. Create a separate pool for each of the other advertisements.'

@@ -92,7 +92,7 @@
       asn: 64513
       localASN: 65010
   notes:
-  - 'BGPAdvertisement/public: spec.serviceSelectors "[{matchLabels: {public: true}}]" selects only some Services, but Fairlead announces every address that a pool allocates. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
+  - 'BGPAdvertisement/public: spec.serviceSelectors "[{matchLabels: {public: true}}]" applies to only some Services, but Fairlead always announces all allocated addresses of a pool. Pool edge therefore allocates addresses only to the selected Services. Create another pool for the other Services.'
 - name: routers that must not learn everything
   input: |
     apiVersion: metallb.io/v1beta1
@@ -177,7 +177,7 @@
       - 192.0.2.2
       localASN: 64512
   notes:
-  - 'BGPAdvertisement/b: spec.communities[0] "70000:1" is not a valid BGP community or the name of a Community in the input. It is not converted. Use a value such as 64512:100, or add the Community to the input.'
+  - 'BGPAdvertisement/b: spec.communities[0] "70000:1" is not a valid BGP community or the name of a Community in the input. The community is not converted. Use a value such as 64512:100, or add the Community to the input.'
   - 'BGPPeer/a: spec.password is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=a=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
   - 'BGPPeer/none: this object is not in spec.peers of any BGPAdvertisement, so it does not receive any routes. The BGP peer is not converted.'
   - 'BGPPeer/reserved: spec.myASN "65535" is a reserved ASN (RFC 6793, RFC 7300). The BGP peer is not converted. Correct the value, and convert again.'

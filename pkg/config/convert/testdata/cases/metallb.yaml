@@ -291,7 +291,7 @@
       sourceAddress: 10.0.0.2
   notes:
   - 'BGPAdvertisement/metallb-system/all: spec.localPref "200" has no equivalent in Fairlead. Set spec.communities of the VIPPool, and configure the routers to set the local preference by community.'
-  - 'BGPAdvertisement/metallb-system/all: spec.communities[2] "far" is not a valid BGP community or the name of a Community in the input. It is not converted. Use a value such as 64512:100, or add the Community to the input.'
+  - 'BGPAdvertisement/metallb-system/all: spec.communities[2] "far" is not a valid BGP community or the name of a Community in the input. The community is not converted. Use a value such as 64512:100, or add the Community to the input.'
   - 'BFDProfile/metallb-system/fast: spec is not converted. When spec.bfd of a BGPPeer is true, Fairlead uses an interval of 300 ms and a multiplier of 3. The router can negotiate a longer interval.'
   - 'BGPPeer/metallb-system/router: spec.passwordSecret is not converted, because Fairlead reads BGP passwords from the Secret fairlead-bgp. Run "kubectl -n fairlead-system create secret generic fairlead-bgp --from-literal=router=PASSWORD", with one --from-literal for each BGPPeer that has a password.'
   - 'BGPPeer/metallb-system/wrong: spec.peerAddress "router.example" is not an IP address. The BGP peer is not converted. Correct the value, and convert again.'

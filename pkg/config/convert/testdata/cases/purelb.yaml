@@ -106,7 +106,7 @@
       - 192.0.2.0/28
       internalTraffic: ServiceProxy
   notes:
-  - 'ServiceGroup/purelb-system/routed: spec.namespaces "[shop]" does not prevent other namespaces from using the pool in PureLB, but it does in Fairlead. If other namespaces use the pool, add them to spec.namespaces of the VIPPool.'
+  - 'ServiceGroup/purelb-system/routed: spec.namespaces "[shop]" restricts the pool to these namespaces in Fairlead, whereas PureLB also allows other namespaces to use the pool. If other namespaces use the pool, add them to spec.namespaces of the VIPPool.'
   - 'ServiceGroup/purelb-system/routed: spec.remote is announced by a separate routing daemon, whose BGP peers are not in the input. The converted pool uses BGP. Create a BGPPeer for your routers.'
   - 'ServiceGroup/purelb/box: spec.netbox "{url: https://netbox.example, tenant: t}" has no equivalent in Fairlead. Fairlead cannot get addresses from NetBox. Create a VIPPool with the addresses for this cluster.'
   - 'LBNodeAgent/purelb/default: spec.local.localint "eth1" is configured per pool in Fairlead. By default, Fairlead uses the interface in the VIP''s subnet. To use other interfaces, list them in spec.interfaces of the VIPPools.'
@@ -145,7 +145,7 @@
       namespaces:
       - blog
   notes:
-  - 'ServiceGroup/purelb/blog: spec.namespaces "[blog]" does not prevent other namespaces from using the pool in PureLB, but it does in Fairlead. If other namespaces use the pool, add them to spec.namespaces of the VIPPool.'
+  - 'ServiceGroup/purelb/blog: spec.namespaces "[blog]" restricts the pool to these namespaces in Fairlead, whereas PureLB also allows other namespaces to use the pool. If other namespaces use the pool, add them to spec.namespaces of the VIPPool.'
 - name: the nodes of the agents limit the pools
   input: |
     apiVersion: purelb.io/v2

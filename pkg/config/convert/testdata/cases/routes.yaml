@@ -62,7 +62,7 @@
       bfd: true
       localASN: 64512
   notes:
-  - 'IPAddressPool/public: this object withdraws the aggregate route of pool public when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends. The routers then also receive a route for each address.'
+  - 'IPAddressPool/public: this object withdraws the aggregate route of pool public when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends of the VIPPool. With that setting, Fairlead also announces a host route for each address.'
 - name: a router that got only the aggregate does not get single addresses
   input: |
     {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
@@ -112,13 +112,13 @@
       localASN: 64512
   notes:
   - 'BGPAdvertisement/zoned: spec.aggregationLength "33" is not a prefix length from 1 to 32. The converted pool announces a separate route for each address.'
-  - 'BGPPeer/core: spec.sourceAddress "2001:db8::11" is not an IP address in the same IP family as router core. The converted BGPPeer uses the source address of the route to the router. Correct the value, and convert again.'
+  - 'BGPPeer/core: spec.sourceAddress "2001:db8::11" is not an IP address in the same IP family as router core. The source address is not converted, so each node chooses one from its routing table. Correct the value, and convert again.'
   - 'BGPPeer/zoned: spec.peerAddress "2001:db8::1%eth0" has an interface suffix, but is not a link-local IPv6 address with a valid interface name. The BGP peer is not converted. Correct the value, and convert again.'
   - 'BGPAdvertisement/zoned: spec.peers[0] "zoned" is not one of the converted BGP peers. The converted pools still list zoned in spec.bgpPeers. Create that BGPPeer, or remove the name from the pools.'
-  - 'IPAddressPool/edge: this object has advertisements with different aggregation lengths. Pool edge announces only the most specific routes. Aggregate them on the routers if you need the shorter prefixes.'
+  - 'IPAddressPool/edge: this object has advertisements with different aggregation lengths. Pool edge announces only the most specific routes. Aggregate them on the routers if you need summary routes.'
   - 'IPAddressPool/edge: this object is advertised to BGP peer isp for only some Services, nodes or aggregation lengths. That peer will not receive any routes of pool edge. Create another pool that lists the peer in spec.bgpPeers.'
   - 'BGPAdvertisement/zoned: spec.ipAddressPools[0] "other" is not in the input. Add that IPAddressPool to the input, and convert again.'
-  - 'BGPAdvertisement/zoned: spec does not match any pool in the input. Add its pools to the input, and convert again.'
+  - 'BGPAdvertisement/zoned: spec does not match any pool in the input. Add the referenced pools to the input, and convert again.'
 - name: a router does not get the routes of nodes that kept them from it
   input: |
     {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
@@ -282,7 +282,7 @@
       localASN: 64512
       sourceAddress: 192.0.2.12
   notes:
-  - 'ConfigMap/config: this object withdraws the aggregate route of pool old when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends. The routers then also receive a route for each address.'
+  - 'ConfigMap/config: this object withdraws the aggregate route of pool old when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends of the VIPPool. With that setting, Fairlead also announces a host route for each address.'
 - name: a node of Cilium with its own source address gets a BGPPeer
   input: |
     {apiVersion: cilium.io/v2, kind: CiliumBGPClusterConfig, metadata: {name: all}, spec: {nodeSelector: {matchLabels: {rack: a}}, bgpInstances: [{name: one, localASN: 64512, peers: [{name: tor, peerAddress: 192.0.2.1}]}]}}

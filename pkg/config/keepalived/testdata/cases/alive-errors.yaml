@@ -16,7 +16,7 @@
     alive.yaml, line 2: instances[0].vip.interfaces: unknown field, did you mean interface?
     alive.yaml, line 2: instances[0].vip.vip: "192.0.2.300" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10
     alive.yaml, line 2: instances[0].vip.peer[0]: "x" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10
-    alive.yaml, line 4: instances[1].ipvs: ipvs needs both ips and ports. Add them, or remove ipvs if the VIP is for servers on the host itself
+    alive.yaml, line 4: instances[1].ipvs: both ipvs.ips and ipvs.ports are required. Add them, or remove the "ipvs" section if the servers run on the host that holds the VIP
     alive.yaml, line 4: instances[1].ipvs.ips[0]: "z" is not an IP address. Use an address such as 192.0.2.10 or 2001:db8::10
 - name: wrong values of a virtual server
   alive: |
@@ -47,7 +47,7 @@
     alive.yaml, line 13: instances[0].ipvs.ports[0].virtual_server_config: sorry_server: the address is invalid or loopback. Use an address that all hosts can reach, such as 192.0.2.80 8080
     alive.yaml, line 14: instances[0].ipvs.ports[0].virtual_server_config: lb_alg: unknown or misplaced keyword, did you mean lb_algo?
     alive.yaml, line 15: instances[0].ipvs.ports[0].virtual_server_config: real_server: this block is not supported in alive.yaml. List the server in ipvs.ips instead
-    alive.yaml, line 17: instances[0].ipvs.ports[0].virtual_server_config: quorum_down: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, add an entry to hostChecks instead
+    alive.yaml, line 17: instances[0].ipvs.ports[0].virtual_server_config: quorum_down: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, add an entry to "hostChecks" in lb.yaml instead
     alive.yaml, line 18: instances[0].ipvs.ports[0].raw_check: connect_ip: fairlead-lb always sends health checks to the backend's own address. Make the backend answer them on that address
 - name: checks without an equivalent
   alive: |
@@ -85,7 +85,7 @@
     alive.yaml, line 13: instances[0].ipvs.ports[0].raw_check: SMTP_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
     alive.yaml, line 15: instances[0].ipvs.ports[0].raw_check: DNS_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
     alive.yaml, line 17: instances[0].ipvs.ports[0].raw_check: BFD_CHECK: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not support this check for backends. Use a healthCheck of type TCP, UDP, HTTP, HTTPS or GRPC instead
-    alive.yaml, line 19: instances[0].ipvs.ports[0].raw_check: notify_up: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, add an entry to hostChecks instead
+    alive.yaml, line 19: instances[0].ipvs.ports[0].raw_check: notify_up: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that fairlead-lb does not run commands when a backend changes state. If the command is meant to move the VIP, add an entry to "hostChecks" in lb.yaml instead
     alive.yaml, line 20: instances[0].ipvs.ports[0].raw_check: TCP_CHECK: only one health check per backend is supported. Remove the extra checks
     alive.yaml, line 26: instances[0].ipvs.ports[0].raw_check: url: the url block has no path. Add one, such as "path /"
     alive.yaml, line 27: instances[0].ipvs.ports[0].raw_check: digest: this setting is not supported in alive.yaml. Remove it. If you switch to lb.yaml, note that health checks can only match the status code and a fixed string. Set healthCheck.bodyContains instead
@@ -121,7 +121,7 @@
           virtual_server_config: |
           raw_check: |
             TCP_CHECK { connect_port 1936 fast }
-  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: fast: unknown or misplaced keyword, check its spelling and the braces before it, or remove it'
+  error: 'alive.yaml, line 9: instances[0].ipvs.ports[0].raw_check: fast: unknown or misplaced keyword, check the spelling of the keyword and the braces before it, or remove the line'
 - name: a misspelt word in a line
   alive: |
     instances:
@@ -187,7 +187,7 @@
     - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
       ipvs:
       #  ips: []
-  error: 'alive.yaml, line 3: instances[0].ipvs: ipvs needs both ips and ports. Add them, or remove ipvs if the VIP is for servers on the host itself'
+  error: 'alive.yaml, line 3: instances[0].ipvs: both ipvs.ips and ipvs.ports are required. Add them, or remove the "ipvs" section if the servers run on the host that holds the VIP'
 - name: a VIP twice
   alive: |
     instances:
@@ -204,7 +204,7 @@
         - port: 80
           virtual_server_config: |
           raw_check: |
-  error: 'alive.yaml, line 4: instances[0].ipvs.ips[0]: 2001:db8::20 is not an IPv4 address like the VIP. Remove this backend, or move it to a VIP of its own IP family'
+  error: 'alive.yaml, line 4: instances[0].ipvs.ips[0]: 2001:db8::20 has the wrong IP family, because the VIP is an IPv4 address. Remove this backend, or move it to a VIP of its own IP family'
 - name: a misspelt field at the top
   alive: |
     Instance:
@@ -215,10 +215,10 @@
     vrrp_instance VI_1 {
       interface eth0
     }
-  error: 'alive.yaml: the file is not an alive.yaml, because it has no instances field. fairlead-lb convert reads only alive.yaml and keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)'
+  error: 'alive.yaml: the file is not an alive.yaml, because it has no "instances" field. fairlead-lb convert reads only alive.yaml and keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)'
 - name: a file of haproxy
   alive: |
     frontend k8s
         bind *:4300
         default_backend masters
-  error: 'alive.yaml: the file is not an alive.yaml, because it has no instances field. fairlead-lb convert reads only alive.yaml and keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md). fairlead-lb only accepts connections on VIPs. Add "VIP:4300" to controlPlane, and change clients that use localhost:4300 or port 4300 of a node to VIP:4300'
+  error: 'alive.yaml: the file is not an alive.yaml, because it has no "instances" field. fairlead-lb convert reads only alive.yaml and keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md). fairlead-lb only accepts connections on VIPs. Add "VIP:4300" to the field "controlPlane", and change clients that use localhost:4300 or port 4300 of a node to VIP:4300'

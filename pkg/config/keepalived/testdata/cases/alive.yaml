@@ -121,9 +121,9 @@
         backends: {kind: Static, addresses: [192.0.2.20]}
         healthCheck: {type: HTTP, path: /, expectedCodes: [200-299], intervalSeconds: 60, timeoutSeconds: 5, retrySeconds: 3, rise: 1, fall: 2, removeAfterSeconds: 0}
   notes:
-  - 'alive.yaml: quorum: omitted because keepalived keeps using the remaining servers when there is no sorry_server'
-  - 'alive.yaml: ops: ignored because fairlead-lb sends all packets from one client port to the same backend'
-  - 'alive.yaml: alpha: ignored because whenAllFail decides this. If it is Closed, a new backend receives no traffic until its first check passes'
+  - 'alive.yaml: quorum: the quorum is not converted, because there is no sorry_server. Without one, keepalived also keeps using the remaining servers when the quorum is lost'
+  - 'alive.yaml: ops: one-packet scheduling is ignored, because fairlead-lb sends all packets from one client port to the same backend'
+  - 'alive.yaml: alpha: ignored because in lb.yaml, healthCheck.whenAllFail controls this behavior. If it is set to Closed, a new backend receives no traffic until its first health check passes'
   - 'alive.yaml: omega: ignored because fairlead-lb has no such setting for health checks'
   - 'alive.yaml: hysteresis: ignored because fairlead-lb has no such setting for health checks'
   - 'alive.yaml: warmup: ignored because fairlead-lb has no such setting for health checks'
@@ -220,5 +220,5 @@
         backends: {kind: Static, addresses: [192.0.2.20]}
   notes:
   - 'alive.yaml: virtualhost: ignored because no converted health check uses it'
-  - 'alive.yaml: quorum: omitted because no converted health check uses it'
+  - 'alive.yaml: quorum: the quorum is not converted, because this virtual_server has no health check that could be converted'
   - 'alive.yaml: delay_loop: ignored because no converted health check uses it'
