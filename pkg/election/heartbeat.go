@@ -261,7 +261,7 @@ func (s *State) revoke(revocation Revocation) *Request {
 		if err != nil {
 			return nil, err
 		}
-		s.logger.Info("Marked another speaker as failed. Its VIPs move to other nodes",
+		s.logger.Info("Marked another speaker as failed. Its VIPs will move to other nodes",
 			"peer", revocation.Node, "epoch", revocation.Epoch, "reason", revocation.Reason,
 			"vips", len(revocation.Successors))
 		return &Request{Verb: Await, Lease: written, answered: noFollowUp}, nil

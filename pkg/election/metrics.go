@@ -48,12 +48,12 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		}),
 		resting: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_resting",
-			Help: "1 if this speaker is inactive in the election because enough other nodes can hold the VIPs, otherwise 0.",
+			Help: "1 if this speaker is inactive (on standby, holding no Layer 2 VIPs) because enough other nodes can hold the VIPs, otherwise 0.",
 		}),
 		provisional: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_speaker_provisional_vips",
-			Help: "Number of VIPs that this node took over because no other node answered for them, and that are not yet confirmed " +
-				"by a Lease.",
+			Help: "Number of VIPs that this node has taken over but not yet recorded in a Lease. " +
+				"It took them over because no other node answered ARP or NDP for them.",
 		}),
 	}
 	for _, state := range []PeerState{Alive, Refused, Silent} {

@@ -84,7 +84,7 @@ func (s *State) endEpoch(now Instant) {
 	if own := s.ownHeartbeat(); own != nil {
 		cause = own.Annotations
 	}
-	s.logger.Info("This speaker was marked as failed. Leaving its VIPs to other nodes and rejoining the election",
+	s.logger.Info("Another speaker marked this speaker as failed. Releasing this node's VIPs to other nodes, and rejoining the VIP election",
 		"node", s.view.Self.Node, "epoch", s.view.Self.Epoch, "vips", len(s.status.Hold),
 		"by", cause[annotationRevokedBy], "reason", cause[AnnotationReason])
 	s.view.Registered = false

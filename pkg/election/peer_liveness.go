@@ -167,7 +167,7 @@ func (s *State) recordPeerStates(now Instant, states map[string]PeerState) {
 			s.logger.Info("Another speaker is responding again", "peer", node)
 		case !last.isSilent() && state == Refused:
 			s.logger.Info("Another speaker stopped responding", "peer", node, "reason",
-				"its node refuses keepalives, so the speaker has exited")
+				"its node rejects keepalive packets (port unreachable), which means that the speaker has exited")
 		case !last.isSilent() && state == Silent:
 			s.logger.Info("Another speaker stopped responding", "peer", node, "reason", "its node does not respond to keepalives")
 		}

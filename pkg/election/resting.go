@@ -118,7 +118,8 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 		return
 	}
 	if own != nil && !hasSuccessions(own) {
-		s.logger.Info("Becoming inactive in the election, because enough other nodes can hold the VIPs")
+		s.logger.Info("This speaker is going on standby, because enough other nodes can hold the VIPs. " +
+			"It will not take over Layer 2 VIPs until it is needed again. No action is required")
 		s.resetElection(true, own)
 		*step = Step{Wake: now}
 	}

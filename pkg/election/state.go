@@ -156,7 +156,7 @@ func (s *State) recordPeers(now Instant, decision Decision) {
 		s.view.ResumedAt = now // for the peers this is an outage of the API server
 	}
 	if !slices.Equal(s.view.LinkFaults, decision.LinkFaults) {
-		s.logger.Info("The list of VIP holders that do not answer ARP or NDP has changed", "faults", decision.LinkFaults)
+		s.logger.Info("The list of nodes that hold a VIP but do not answer ARP or NDP requests for it has changed", "faults", decision.LinkFaults)
 		s.view.LinkFaults = decision.LinkFaults
 		s.renewAtOnce()
 	}

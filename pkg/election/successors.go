@@ -177,7 +177,7 @@ func (s *State) readSuccessions(now Instant, node string, heartbeat *coordinatio
 	}
 	successions, err := decodeSuccessions(node, heartbeat)
 	if err != nil {
-		s.logger.Error(err, "Cannot read which nodes take over from a failed speaker. Any eligible node can take its VIPs",
+		s.logger.Error(err, "Cannot read the planned failover nodes from a failed speaker's Lease, so any eligible node may take over its VIPs",
 			"lease", heartbeat.Name)
 	}
 	s.replaceSuccessions(now, node, successions)

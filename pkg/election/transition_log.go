@@ -23,7 +23,7 @@ const (
 	reasonAnswered    = "another host answers ARP or NDP for the VIP"
 	reasonBetterClaim = "another node also has the VIP and takes precedence"
 	reasonNoCarrier   = "the VIP's interface has no carrier"
-	reasonNoContact   = "no other speaker or host on the link is responding"
+	reasonNoContact   = "no other speaker or host on the local network is responding"
 )
 
 // vipsPerLine keeps a line of the log below the 16 KiB at which container runtimes split it.

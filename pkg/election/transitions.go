@@ -141,7 +141,7 @@ func (t *transition) whyCannotServe() string {
 	}
 	if !t.hasFreshRenewal() {
 		if t.view.Policy != Hold && t.Phase.serves() {
-			return "the heartbeat was not renewed, and --on-api-outage is Release"
+			return "this speaker could not renew its heartbeat Lease, and --on-api-outage is Release"
 		}
 		return ""
 	}
@@ -188,7 +188,7 @@ func (t *transition) whyPassedOn() string {
 		return ""
 	case t.stillRenews(holder.Node):
 		// This node took over because it heard nobody, but the holder lives. So this node is the isolated one.
-		return "the node in the Lease is still renewing its heartbeat"
+		return "the node that the VIP's Lease names as holder is still renewing its heartbeat"
 	case t.mustLeave(*t.vip):
 		return t.leaveReason()
 	}
@@ -232,7 +232,7 @@ func (t *transition) mayClaimLease() bool {
 func (t *transition) claimLease() {
 	reason := "node " + t.lease.Holder.Node + " did not answer ARP or NDP for it"
 	if t.lease.Outdated {
-		reason = "it had moved after the etcd backup that was restored"
+		reason = "etcd was restored from a backup that was taken before the VIP moved"
 	}
 	t.out.Acquire = append(t.out.Acquire, Move{VIP: t.vip.Name, To: t.view.Self, Reason: reason})
 }

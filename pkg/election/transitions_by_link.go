@@ -128,7 +128,7 @@ func (t *transition) fromElsewhere() {
 	case isLeaseHolder && !t.view.writesFail():
 		// While writes work, the Lease tells when that holder lets go. In an outage only probes do
 		// (TestAStandbyFollowsAProvisionalHolder).
-		t.enter(Standby, "", "the node in the Lease is serving the VIP")
+		t.enter(Standby, "", "the node that the VIP's Lease names as holder is announcing the VIP")
 	case t.isGone(t.Other):
 		t.vacate(t.Other, reasonGone)
 	case probe == probeUnanswered && !t.isSuspect(t.Other): // a search decides about a suspect
@@ -207,7 +207,7 @@ func (t *transition) fromDefending() {
 	case t.isWeakerThan(t.Other):
 		t.enter(Yielding, t.Other, reasonBetterClaim)
 	case probe == probeAnswered:
-		t.enter(Yielding, t.Other, "the other node is not releasing the VIP")
+		t.enter(Yielding, t.Other, "another node also has the VIP and is not releasing it")
 	case probe == probeUnanswered:
 		t.enter(Announcing, "", reasonFree)
 	}
@@ -240,7 +240,7 @@ func (t *transition) fromYielding() {
 	}
 	switch probe := t.probeOfPhase(); {
 	case probe == probeUnanswered:
-		t.enter(Doubting, "", "the other node stopped answering for the VIP")
+		t.enter(Doubting, "", "the other node stopped answering ARP or NDP for the VIP")
 	case probe == probeAnswered && t.Probe.StartedAt >= ends:
 		t.enter(Elsewhere, t.Probe.By, reasonAnswered)
 	default:
@@ -256,7 +256,7 @@ func (t *transition) fromLeaving() {
 		// The API server has failed in the middle of the handover. The write may or may not have arrived, so the node asks the
 		// link. Otherwise nobody would announce the VIP until the outage ends (TestHowAHandoverEnds).
 		if t.view.writesFail() && t.isPast(due) {
-			t.enter(Doubting, "", "the handover could not be written to the API server")
+			t.enter(Doubting, "", "the move of the VIP to another node could not be recorded in the API server")
 		}
 		return
 	}

@@ -160,7 +160,7 @@ func (s *state) continueMove(now election.Instant, name string, v *vip, out *ste
 		out.wakeAt(end)
 		return
 	}
-	s.logger.Info("Keeping VIP, because the other host did not take it over", "vip", addressOf(name),
+	s.logger.Info("Keeping the VIP on this host, because the host that it was moving to did not take it over", "vip", addressOf(name),
 		"successor", m.To)
 	v.move = move{failed: m.To}
 	s.changed = true

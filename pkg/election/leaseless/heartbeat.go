@@ -168,11 +168,11 @@ func parseHeartbeat(data []byte) (heartbeat, error) {
 		return heartbeat{}, fmt.Errorf("read a message: %w", err)
 	}
 	if b.Version != heartbeatVersion {
-		return heartbeat{}, fmt.Errorf("the message has version %d, but this host only supports version %d", b.Version,
+		return heartbeat{}, fmt.Errorf("the received heartbeat has protocol version %d, but this host only supports version %d", b.Version,
 			heartbeatVersion)
 	}
 	if b.Host == "" || len(b.Host) > maxHostName {
-		return heartbeat{}, fmt.Errorf("the host name in the message has %d bytes, but must have 1 to %d",
+		return heartbeat{}, fmt.Errorf("the host name in the received heartbeat is %d bytes long, but must be 1 to %d bytes",
 			len(b.Host), maxHostName)
 	}
 	return b, nil

@@ -94,7 +94,8 @@ func (s *state) recordPeerProbeResult(now election.Instant, addr netip.Addr, ans
 			r.nextAt = now.Add(peerProbeInterval)
 		}
 		if r.unanswered == maxUnanswered {
-			s.logger.Info("Ignoring the VIPs of a host that can send but not receive. Check its network link", "peer", host)
+			s.logger.Info("Another host sends heartbeats but does not receive any traffic, so its claims to VIPs are ignored. "+
+				"Check that host's network link", "peer", host)
 		}
 	}
 }

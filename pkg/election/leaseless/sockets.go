@@ -85,7 +85,7 @@ func (l *link) handleDatagram(ctx context.Context, d liveness.Datagram) {
 func (l *link) send(ctx context.Context, hosts []netip.Addr, message heartbeat) {
 	data, err := l.codec.encode(message)
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot encode a message to the other hosts")
+		klog.FromContext(ctx).Error(err, "Cannot encode a heartbeat message for the other hosts")
 		return
 	}
 	for own, s := range l.sockets {

@@ -160,9 +160,9 @@ func (s *state) reasonToWait(now election.Instant, mac string) string {
 	case mac == "":
 		return "this host cannot send ARP or NDP probes to check whether the address is in use. Check its log"
 	case p == nil && s.mayBeUnheardHost(now, mac):
-		return fmt.Sprintf("machine %s already uses the address, and one of the configured hosts has never sent a heartbeat. If "+
-			"fairlead-lb runs on that machine, open UDP port %d between the hosts. Otherwise remove the address from that machine, "+
-			"or correct the VIP in the configuration file", mac, s.port)
+		return fmt.Sprintf("machine %s already uses the address. It may be one of the configured hosts, "+
+			"because no heartbeat has ever arrived from one of them. If fairlead-lb runs on that machine, open UDP port %d between the hosts. "+
+			"Otherwise remove the address from that machine, or correct the VIP in the configuration file", mac, s.port)
 	case p == nil:
 		return "machine " + mac + " already uses the address. Remove the address from that machine, or correct the VIP in the " +
 			"configuration file. If the machine is a router with proxy ARP, set conflictDetection: false"

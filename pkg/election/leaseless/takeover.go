@@ -98,9 +98,10 @@ func (s *state) whyIneligible(name string, v *vip) string {
 	case ineligible:
 		return cmp.Or(reason, "it is not eligible")
 	case position(v.order, s.own) == len(v.order):
-		return "none of its addresses is listed as a host for this VIP in the configuration file"
+		return "it is not listed as a host for this VIP in the configuration file"
 	case s.isOwn(name):
-		return "another program on this host uses the address, or the address was left on lo. For details, run fairlead-lb check"
+		return "another program on this host uses the address, or the address was left behind on the loopback interface. " +
+			"For details, run fairlead-lb check"
 	case report.forbidsKeeping():
 		return "its " + report.Failure
 	case report.forbidsTaking() && !v.held:
