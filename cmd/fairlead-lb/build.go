@@ -78,7 +78,7 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 	}, func() float64 { return float64(b.host.Checks.Failing()) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_vips_without_holder",
-		Help: "Number of VIPs that no host holds, or that this host does not announce to any BGP router.",
+		Help: "Number of VIPs that are not announced, because no host holds them or because this host does not advertise them to any BGP router.",
 	}, func() float64 { return float64(len(withoutHolder(b.host.Status()))) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_lb_file_valid",

@@ -42,7 +42,8 @@ On a listed host, the programs, users and permissions of the file's commands are
 			}
 			this := content.CheckHostListed()
 			if len(args) > 0 && this.State == sysctl.NeedsYou {
-				fmt.Fprintln(w, "The file does not list this host, so only the file was checked.")
+				fmt.Fprintln(w, "This host is not listed in the configuration file, so the file was validated but the host's requirements were "+
+					"not checked.")
 				return nil
 			}
 			fmt.Fprintln(w)

@@ -27,7 +27,7 @@ func TestConvertTellsItsInputsApart(t *testing.T) {
 		{"lb1 --config-ids a,b", "", "--config-ids has 2 names"},
 		{"lb1 alive", "", "alive does not look like a keepalived.conf"},
 		{"alive", "", "instances: the list is empty"},
-		{"haproxy.cfg", "", "to controlPlane"},
+		{"haproxy.cfg", "", `to the field "controlPlane"`},
 		{"", "", "no file to convert"},
 	} {
 		out, err := run(t, strings.Fields("convert "+c.args)...)

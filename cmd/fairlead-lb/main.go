@@ -69,7 +69,7 @@ func moveCommand(config *Config) *cobra.Command {
 func prepareCommand(config *Config) *cobra.Command {
 	return &cobra.Command{
 		Use:   "prepare",
-		Short: "Load the required kernel modules on behalf of a container that is not allowed to load them",
+		Short: "Load the required kernel modules on this host. Use this when fairlead-lb runs in a container that is not allowed to load modules",
 		Args:  cobra.NoArgs,
 		Run:   func(cmd *cobra.Command, _ []string) { setup.Prepare(cmd.Context(), config.host()) },
 	}
@@ -89,6 +89,7 @@ func cleanupCommand(config *Config) *cobra.Command {
 		},
 	}
 	cleanup.Flags().BoolVar(&config.Node.Cautious, "cautious", false,
-		"do not restore sysctls or the IPVS timeout, and stop if another program may now be using the IPVS services of a VIP")
+		"clean up conservatively: do not restore sysctls or the IPVS timeout, and do not remove IPVS services that another program, "+
+			"such as keepalived, may now be using")
 	return cleanup
 }

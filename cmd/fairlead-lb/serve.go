@@ -42,7 +42,7 @@ func (c *Config) addFlags(flags *pflag.FlagSet) {
 			"addresses in the configuration file")
 	c.Traffic.AddFlag(flags)
 	kube.AddPprofFlag(flags, &c.PprofAddress)
-	flags.IntVar(&c.Port, "port", 7476, "UDP port that the hosts use to elect the holder of each VIP. Must be the same on all hosts")
+	flags.IntVar(&c.Port, "port", 7476, "UDP port that the hosts use to elect which host holds each VIP. Must be the same on all hosts")
 }
 
 // host returns the part of the configuration about the kernel.
@@ -102,7 +102,7 @@ func serve(ctx context.Context, config Config) error {
 		logger.Info(note, "file", content.Path)
 	}
 	if err := content.CheckCommands(); err != nil {
-		logger.Error(err, "Some commands in the configuration file cannot run on this host")
+		logger.Error(err, "Some check or notify commands in the configuration file cannot run on this host")
 	}
 	tick.RelaxTimers()
 	layers, err := setup.Open(config.host())
@@ -116,7 +116,8 @@ func serve(ctx context.Context, config Config) error {
 		return err
 	}
 	if !content.ListsHost(b.own) {
-		return fmt.Errorf("%s: hosts does not list this host. Add one of its addresses %v", content.Path, b.own)
+		return fmt.Errorf("%s: this host is not listed in the field \"hosts\". "+
+			"Add one of this host's addresses %v to that list", content.Path, b.own)
 	}
 	if err := layers.Provide(ctx, content.Needs()); err != nil {
 		return err
@@ -181,8 +182,8 @@ func (b *balancer) chooseControlPlaneScheduler(content *standalone.Content) {
 		return
 	}
 	if scheduler := v1alpha1.Scheduler(b.layers.MissingModule().Instead); scheduler != "" {
-		b.logger.Info("Kernel module ip_vs_mh is missing, so connections to the control plane will break "+
-			"when its VIP moves", "scheduler", scheduler)
+		b.logger.Info("Kernel module ip_vs_mh is missing, so connections to the control plane will break when the control plane VIP moves to "+
+			"another host", "scheduler", scheduler)
 		content.SetControlPlaneScheduler(scheduler)
 	}
 }

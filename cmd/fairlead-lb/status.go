@@ -113,7 +113,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 			file = "different (copy " + status.File + " to all hosts)"
 		}
 		if host.Deaf {
-			heard += ", but it does not receive this host's messages"
+			heard += ", but it does not receive this host's heartbeats"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", host.Name, host.Address, heard, file)
 	}
@@ -149,9 +149,9 @@ func writeUnheard(w io.Writer, status standalone.Status) {
 		return unheard && !host.SameName
 	}
 	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) { // an older program tells no port
-		fmt.Fprintf(w, "\nSome hosts are not receiving each other's messages, so a VIP may stay on a host that fails its checks. "+
+		fmt.Fprintf(w, "\nSome hosts are not receiving each other's heartbeats, so a VIP may stay on a host whose health checks fail. "+
 			"Check that fairlead-lb is running on all hosts, and that UDP port %d is open between them. "+
-			"If a router separates the hosts, each one becomes MASTER. To detect such a router, run fairlead-lb check.\n", status.Port)
+			"The hosts must also be on the same LAN, or each one becomes MASTER. To verify that, run fairlead-lb check.\n", status.Port)
 	}
 }
 

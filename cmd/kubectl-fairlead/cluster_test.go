@@ -196,7 +196,7 @@ func TestWhy(t *testing.T) {
 		{name: "Leases are forbidden", args: []string{"192.0.2.10"}, change: forbidden("leases"),
 			parts: []string{
 				"192.0.2.10 is announced", "Not read:   leases",
-				"The holder is taken from the VIP's status",
+				"holds the VIP is taken from the VIP's status",
 			}},
 		{
 			name: "Nodes are forbidden", args: []string{"192.0.2.10"}, change: forbidden("nodes"),

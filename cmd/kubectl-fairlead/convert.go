@@ -138,8 +138,9 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 				"mode\n", pool.Name)
 		}
 		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.CiliumReplacesKubeProxy() {
-			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: with spec.internalTraffic set to ServiceProxy, Cilium also keeps balancing "+
-				"external clients. Remove the field if you want to use Fairlead's health checks and schedulers\n", pool.Name)
+			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: because spec.internalTraffic is ServiceProxy, "+
+				"Cilium will keep load balancing external traffic as well as internal traffic. "+
+				"Remove that field if you want to use Fairlead's health checks and schedulers\n", pool.Name)
 		}
 		pools = append(pools, pool)
 	}

@@ -52,7 +52,7 @@ func TestConvertLooksAtTheCluster(t *testing.T) {
 		"Talos":           {oneNode(map[string]string{corev1.LabelNodeExcludeBalancers: ""}, ""), "machine.nodeLabels", false},
 		"another network": {oneNode(nil, `{"interfaces":{"eth0":["10.0.0.0/24"]}}`), "lan: no node can announce", false},
 		"ipvs mode":       {oneNode(nil, `{"proxyUsesIPVS":true,`+onLAN+`}`), "because kube-proxy runs in ipvs mode", true},
-		"Cilium":          {oneNode(nil, `{"cilium":{"replacesKubeProxy":true},`+onLAN+`}`), "Cilium also keeps balancing", false},
+		"Cilium":          {oneNode(nil, `{"cilium":{"replacesKubeProxy":true},`+onLAN+`}`), "Cilium will keep load balancing", false},
 		"isolated":        {oneNode(nil, `{"proxyUsesIPVS":true,"isolated":true,`+onLAN+`}`), "", false},
 	} {
 		cmd := command(test.conn)

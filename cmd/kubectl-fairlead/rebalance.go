@@ -32,8 +32,8 @@ func rebalanceCommand(conn *connection) *cobra.Command {
 		Example: "  kubectl fairlead rebalance --dry-run\n  kubectl fairlead rebalance --pool lan",
 		Args:    cobra.NoArgs,
 	}
-	pool := cmd.Flags().String("pool", "", "move only the VIPs of this VIPPool. VIPs of other pools still count toward each node's "+
-		"total")
+	pool := cmd.Flags().String("pool", "", "move only the VIPs of this VIPPool. VIPs of other pools are not moved, "+
+		"but still count toward the number of VIPs on each node")
 	dryRun := cmd.Flags().Bool("dry-run", false, "print the planned moves without performing them")
 	runWithMover(cmd, conn, func(ctx context.Context, mover *move.Mover, _ []string) error {
 		return runRebalance(ctx, cmd.OutOrStdout(), mover, *pool, *dryRun)

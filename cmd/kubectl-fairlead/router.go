@@ -48,9 +48,10 @@ func routerCommand(conn *connection) *cobra.Command {
 	flags := cmd.Flags()
 	flags.Uint32Var(&o.ASN, "asn", 0, "AS number of the router; if 0, spec.asn of the BGPPeer is used")
 	flags.StringVar((*string)(&o.Format), "format", string(routerconfig.FRR), "configuration format: frr, or bird for BIRD 2")
-	flags.StringVar(&o.router, "router", "", "print the configuration for the router with this IP address. Use it if the nodes "+
-		"connect to different routers in different ways; if empty, the output is for all routers")
-	flags.StringVar(&o.Interface, "interface", "", "the router's interface toward the nodes, for sessions between link-local addresses")
+	flags.StringVar(&o.router, "router", "", "IP address of the router to print the configuration for. "+
+		"Needed if the routers require different settings; if empty, one configuration is printed for all routers")
+	flags.StringVar(&o.Interface, "interface", "", "name of the router's interface that connects to the nodes. "+
+		"Only needed for BGP sessions between link-local addresses")
 	flags.StringVar(&o.runningFile, "running", "", "file with the router's running configuration, or - for standard input. The "+
 		"output then also removes neighbors and prefix lists that are no longer needed")
 	return cmd

@@ -60,7 +60,7 @@ func statusCommand(conn *connection) *cobra.Command {
 	cmd.Flags().BoolVar(&o.all, "all", false, "show complete lists and messages instead of shortening them")
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until there is no problem or --timeout expires, then print the result")
 	cmd.Flags().BoolVar(&o.ignoreServices, "ignore-services", false,
-		"check only Fairlead's own components, and show problems of Services as notes")
+		"check only Fairlead's own components, so that problems of Services are listed but do not cause a failure")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long to wait with --wait")
 	addAllNamespacesFlag(cmd, new(bool), "check Services in all namespaces, which is also the default")
 	return cmd

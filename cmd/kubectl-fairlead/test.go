@@ -67,7 +67,7 @@ func testCommand(conn *connection) *cobra.Command {
 		"supposed to reach the VIP")
 	cmd.Flags().StringVar(&httpPath, "http", "", connectivity.RequestUsage)
 	cmd.Flags().StringSliceVar(&options.Nodes, "nodes", nil,
-		"comma-separated nodes to test, out of those that announce the address with BGP; if empty, a random sample")
+		"comma-separated list of nodes to test when the VIP is announced by BGP; if empty, a random sample of the announcing nodes is tested")
 	return cmd
 }
 

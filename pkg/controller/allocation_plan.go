@@ -289,7 +289,7 @@ func (c *Controller) checkLimits(request viprequest.Request, own []*v1alpha1.VIP
 		addr, ok := ipam.AddressOf(vip)
 		if p := c.allocator.PoolOf(addr, vip.Spec.Pool); ok && p != nil {
 			if text := ipam.SizeOf(request.Size()).Excess(p); text != "" {
-				return fmt.Errorf("%s. Until then, the Service keeps %s with its previous settings", text, addr)
+				return fmt.Errorf("%s. Until this is fixed, the Service keeps %s with its previous settings", text, addr)
 			}
 		}
 	}

@@ -44,7 +44,7 @@ func (c *Controller) fallBackToCilium(b binding, frontends []v1alpha1.Frontend, 
 	if obstacle == "" {
 		return nil
 	}
-	cause := "with " + obstacle + ", the replies of pods bypass Fairlead's NAT"
+	cause := "with " + obstacle + ", replies from pods would bypass Fairlead's NAT"
 	if refusal := c.ciliumRefusal(b, frontends, pool); refusal != "" {
 		return []string{cause + ". Cilium cannot forward the Service instead, because " + refusal + ". Change that Cilium setting, or set " +
 			"spec.forwarding of the VIPPool to ServiceProxy"}
@@ -70,13 +70,14 @@ func (c *Controller) ciliumRefusal(b binding, frontends []v1alpha1.Frontend, poo
 	hasRanges := func(f v1alpha1.Frontend) bool { return b.owns(f) && len(f.ClientRanges()) > 0 }
 	switch {
 	case b.owner != nil:
-		return "Cilium does not handle addresses that a ConfigMap maps"
+		return "Cilium does not handle addresses that are assigned through a ConfigMap"
 	case pool == nil:
 		return "the address is not in any VIPPool"
 	case pool.Spec.UntrustedTenants:
 		return "the pool has spec.untrustedTenants"
 	case c.nodes.kubeProxy.Load().ciliumMayIgnoreRanges && slices.ContainsFunc(frontends, hasRanges):
-		return "it might ignore the source ranges (its svcSourceRangeCheck is off, or a speaker is too old to report that setting)"
+		return "it might ignore spec.loadBalancerSourceRanges (Cilium's svcSourceRangeCheck is off, " +
+			"or a speaker is too old to report that setting)"
 	case b.hasPaddedRanges:
 		return "it ignores entries of spec.loadBalancerSourceRanges with surrounding spaces, and might then allow all clients"
 	}

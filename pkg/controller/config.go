@@ -88,7 +88,7 @@ func (c *Config) Validate() error {
 	case c.Core == nil, c.Fairlead == nil, c.Recorder == nil, c.Registry == nil:
 		return errors.New("controller: clients, recorder and registry are required")
 	case c.Rules.Class == "" && !c.Rules.Classless:
-		return errors.New("no Service would be served. Set --load-balancer-class, or enable --classless")
+		return errors.New("the controller would not handle any Service with these flags. Set --load-balancer-class, or enable --classless")
 	case c.Workers < 1:
 		return fmt.Errorf("workers %d: must be at least 1", c.Workers)
 	case c.Resync < time.Second:

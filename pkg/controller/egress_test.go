@@ -15,11 +15,11 @@ func TestEgressToTheOtherFamilyIsNamedAndEndsNothing(t *testing.T) {
 		w.start()
 		slip := annotated(viprequest.AnnotationEgress, "2001:db8::/64")
 		w.create(service("web", "IPv4", slip))
-		w.wantCondition("web", "True NotAsWished", "to 2001:db8::/64 has no effect")
+		w.wantCondition("web", "True NotAsWished", "destination 2001:db8::/64 is ignored")
 		w.edit("web", annotated(viprequest.AnnotationEgress, "true"))
 		w.wantCondition("web", "True Allocated")
 		w.edit("web", slip)
-		w.wantCondition("web", "False", "has no effect")
+		w.wantCondition("web", "False", "2001:db8::/64 is ignored")
 		if w.vips()[0].Spec.Frontends[0].Egress == nil {
 			t.Error("Service has lost its egress")
 		}

@@ -37,8 +37,8 @@ func gatewayProblems(spec *v1alpha1.VIPPoolSpec) (problems []string) {
 	addresses, _ := iprange.Parse(spec.Addresses) // the condition Ready has the error
 	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
 		if len(served) > 0 && !served[family] && addresses.Capacity(family).Sign() > 0 {
-			problems = append(problems, fmt.Sprintf("spec.gateways has no %s gateway, so replies from these VIPs follow the nodes' own "+
-				"routes. Add a gateway if remote clients need it", family))
+			problems = append(problems, fmt.Sprintf("spec.gateways has no %s gateway, so replies from these VIPs use the nodes' normal routing "+
+				"table. If clients in other subnets get no replies, add a gateway of that IP family", family))
 		}
 	}
 	for _, network := range spec.ClusterNetworks {

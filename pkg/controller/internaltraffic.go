@@ -42,7 +42,7 @@ func (p *kubeProxyFacts) refusal() string {
 	case p == nil || !p.known:
 		return "no speaker has started yet"
 	case p.ipvsMode:
-		return "kube-proxy runs in ipvs mode, and would also intercept clients from outside the cluster"
+		return "kube-proxy runs in ipvs mode, and would also intercept traffic from outside the cluster"
 	case p.isolated:
 		return compat.Port{}.With(compat.InternalTraffic|compat.Isolated, true).Refusal(compat.InternalTraffic).String()
 	}

@@ -81,7 +81,7 @@ func TestPoolsServeOnlySelectedNamespacesAndServices(t *testing.T) {
 			w.create(svc)
 		}
 		w.wantVIPs("192.0.2.0=a 192.0.2.1=b 198.51.100.0=c")
-		w.wantEvent("spec.autoAssign has IPv4 addresses",
+		w.wantEvent("spec.autoAssign set to true has IPv4 addresses",
 			`pools: "by-both" (198.51.100.0/30, only for Services with "app=dns"), 1 for other namespaces`) // to Service none
 		w.wantCondition("asks", `fairlead.dev/pool requests VIPPool "by-name", which is restricted to other namespaces`)
 		w.wantCondition("asks-address", `is in VIPPool "by-both", which is restricted to`)

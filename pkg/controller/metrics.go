@@ -40,7 +40,7 @@ func newMetrics(
 	}
 	waiting := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_controller_waiting_services",
-		Help: "Number of Services and reservations that are waiting for an address.",
+		Help: "Number of Services and address reservations (VIP objects) that are waiting for an IP address.",
 	}, func() float64 { return float64(a.WaitingCount()) })
 	configMapProblems := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_controller_configmap_problems",

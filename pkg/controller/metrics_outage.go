@@ -31,8 +31,8 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 	return &outageCollector{
 		vips: vips, isUnconfirmed: isUnconfirmed,
 		noHolder: prometheus.NewDesc("fairlead_vip_without_holder",
-			"1 for each VIP that is in use but not announced by any node. The reason comes from its condition Held. Unconfirmed "+
-				"means that the status shows a holder, but no running speaker has the address.",
+			"1 for each VIP that is in use but not announced by any node. The reason label is taken from the VIP's Held condition. "+
+				"The reason Unconfirmed means that the VIP's status names a node, but no running speaker has the address.",
 			[]string{"vip", "reason"}, nil),
 		unannounced: prometheus.NewDesc("fairlead_vip_without_holder_service",
 			"1 for each Service whose VIP is not announced by any node.",

@@ -80,7 +80,7 @@ func describeUnaggregated(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) s
 	}
 	for _, addr := range edges {
 		if problem := whyNotAnnounce(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
-			return "spec.aggregate is not used, because " + problem + ". Until then, each VIP is announced as a host route"
+			return "spec.aggregate is not used, because " + problem + ". Until this is fixed, each VIP is announced as a host route"
 		}
 	}
 	return ""
@@ -108,7 +108,8 @@ func whyNotAnnounce(route netip.Prefix, addresses iprange.Set, networks []netip.
 	}
 	covered, err := iprange.Parse([]string{route.String()})
 	if err != nil || len(covered.Without(addresses).Ranges()) > 0 {
-		return fmt.Sprintf("%s is larger than the pool. Increase the prefix length, or add the whole prefix to spec.addresses", route)
+		return fmt.Sprintf("the aggregate prefix %s is larger than the pool. Increase the prefix length, "+
+			"or add the whole prefix to spec.addresses", route)
 	}
 	return ""
 }

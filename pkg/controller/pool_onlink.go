@@ -45,8 +45,8 @@ func describeOnLinkAddresses(object *v1alpha1.VIPPool, networks []netip.Prefix) 
 		}
 		for _, network := range networks {
 			if network.Contains(r.First) || r.Contains(network.Addr()) {
-				return fmt.Sprintf("hosts in the nodes' subnet %s cannot reach %s, because they use ARP or NDP for it instead of the "+
-					"router. Add LAN to spec.announce, or use addresses from another subnet", network, entry)
+				return fmt.Sprintf("hosts in the nodes' subnet %s cannot reach %s, because they look for it with ARP or NDP, "+
+					"and the pool is only announced by BGP. Add LAN to spec.announce, or use addresses from another subnet", network, entry)
 			}
 		}
 	}

@@ -36,8 +36,8 @@ func withProxyProtocol(
 	b := f.Backends
 	poolDecides := b != nil && (b.Kind == v1alpha1.BackendNodes || b.Kind == v1alpha1.BackendStatic)
 	if poolDecides && f.ProxyProtocol != ofPool {
-		problem = fmt.Sprintf("port %s requests PROXY protocol %s, but for backends of kind %s only the VIPPool's spec.proxyProtocol (%s) "+
-			"applies. Set both to the same value", viprequest.PortString(f), requested, b.Kind, ofPool)
+		problem = fmt.Sprintf("port %s requests PROXY protocol %s, but backends of kind %s always use the VIPPool's spec.proxyProtocol (%s). "+
+			"Set the Service's annotation and the pool's field to the same value", viprequest.PortString(f), requested, b.Kind, ofPool)
 		f.ProxyProtocol = ofPool
 		needsRelay = true
 	}

@@ -74,8 +74,8 @@ func (c *Controller) serveReservation(
 	err = c.releaseVIPs(ctx, b.requester, surplus)
 	message := "has " + bound.Spec.Address
 	if len(reservation.Spec.Frontends) > 0 {
-		message += ". The frontends of a reservation are ignored. To use the address, request it in a Service with the " +
-			"annotation " + viprequest.AnnotationAddresses
+		message += ". This VIP only reserves the address, so its spec.frontends is ignored. " +
+			"To use the address, request it in a Service with the annotation " + viprequest.AnnotationAddresses
 	}
 	return errors.Join(err, c.reportReservation(ctx, reservation, metav1.ConditionTrue,
 		v1alpha1.VIPReasonBound, message))

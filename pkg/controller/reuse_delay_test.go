@@ -94,7 +94,7 @@ func TestFullPoolKeepsFreedAddressesForTheirNamespace(t *testing.T) {
 		w.deleteIn("bank", "one")
 		w.wantVIPs("192.0.2.0= 192.0.2.1=two")
 		w.create(service("late", "IPv4"))
-		w.wantCondition("late", "False", "2 of 2 allocated, of which 1 were released and stay reserved for their namespaces for 3600 s")
+		w.wantCondition("late", "False", "2 of 2 allocated, of which 1 were recently released and stay reserved for their previous namespaces for 3600 s")
 		w.create(service("one", "IPv4", inNamespace("bank"))) // as kubectl replace --force does
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
 		w.deleteIn("bank", "two")

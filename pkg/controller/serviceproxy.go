@@ -57,7 +57,8 @@ func applyServiceProxy(b binding, frontends []v1alpha1.Frontend, portConflict bo
 		case found.Found():
 			problem = found.String()
 		case portConflict:
-			problem = "the service proxy would also intercept a port that another Service uses. Remove that port"
+			problem = "kube-proxy (or its replacement) would also intercept a port that another Service uses on this address. " +
+				"Remove that port from this Service"
 		}
 		if problem != "" {
 			f.Forwarding = v1alpha1.ForwardMasquerade

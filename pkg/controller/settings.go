@@ -87,9 +87,9 @@ func withPoolSettings(
 		frontend.Backends = nil // use the backends of the pool
 	}
 	if frontend.Backends == nil && exposesNodePort(pool, frontend.Port) {
-		problem = cmp.Or(problem, fmt.Sprintf("port %s is forwarded to the Service's pods instead of the nodes, because VIPPool %q allows "+
-			"only ports 80 and 443 of the nodes. Ask the pool's administrator to set spec.backends.port, or to add Nodes to "+
-			"spec.serviceBackends",
+		problem = cmp.Or(problem, fmt.Sprintf("port %s is forwarded to the Service's pods instead of the nodes, "+
+			"because VIPPool %q allows forwarding to the nodes only on ports 80 and 443. "+
+			"Ask the pool's administrator to set spec.backends.port, or to add Nodes to spec.serviceBackends",
 			viprequest.PortString(frontend), pool.Name))
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
 	}

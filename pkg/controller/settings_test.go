@@ -136,7 +136,7 @@ func TestPoolRestrictsThePortsOfNodeBackends(t *testing.T) {
 		"other nodes chosen":              {own: nodes(8080, "edge"), chosen: nodes(0, "db"), port: 80, want: nodes(8080, "edge"), problem: "Nodes to"},
 		"kubelet port chosen and allowed": {own: nodes(8080, ""), chosen: nodes(10250, ""), listed: true, port: 80, want: nodes(10250, "")},
 		"port 443 of nodes":               {own: nodes(0, ""), port: 443, want: nodes(0, "")},
-		"port 10250 of nodes":             {own: nodes(0, ""), port: 10250, want: pods, problem: "allows only ports 80 and 443"},
+		"port 10250 of nodes":             {own: nodes(0, ""), port: 10250, want: pods, problem: "allows forwarding to the nodes only on ports 80 and 443"},
 		"port 10250 of nodes, chosen":     {own: nodes(0, ""), chosen: nodes(0, ""), port: 10250, want: pods, problem: "10250/TCP is forwarded to the Service's pods"},
 		"port 10250 of nodes, allowed":    {own: nodes(0, ""), listed: true, port: 10250, want: nodes(0, "")},
 	} {

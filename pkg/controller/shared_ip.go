@@ -122,8 +122,8 @@ func (c *Controller) suspendLocalPolicy(b binding, vip *v1alpha1.VIP, r *ipam.Re
 		}
 		return frontends
 	}
-	return b, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect, because %s is shared with a Service that had it first. "+
-		"Request another address", vip.Spec.Address)}
+	return b, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect, because %s is shared with another Service, "+
+		"which had the address first. Request a separate address for this Service", vip.Spec.Address)}
 }
 
 // warnOfRefusedSharing tells a Service with a share key why it got an address of its own.

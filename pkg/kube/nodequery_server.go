@@ -104,7 +104,7 @@ func (t Topics) status(ctx context.Context, question v1alpha1.NodeQuerySpec) (st
 		return status
 	}
 	if !handler.limit.Allow() {
-		status.Refusal = fmt.Sprintf("the limit is %d such queries per second. Try again", queriesPerSecond)
+		status.Refusal = fmt.Sprintf("the speaker accepts at most %d queries of this kind per second. Try again in a moment", queriesPerSecond)
 		return status
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)

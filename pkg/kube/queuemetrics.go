@@ -29,11 +29,11 @@ func NewQueueMetrics(registry prometheus.Registerer) (*QueueMetrics, error) {
 		}, label),
 		unfinished: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_controller_queue_unfinished_work_seconds",
-			Help: "Total seconds spent so far on items in progress.",
+			Help: "Total seconds spent so far on work queue items that are still being processed.",
 		}, label),
 		longest: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "fairlead_controller_queue_longest_running_processor_seconds",
-			Help: "Seconds spent so far on the longest-running item in progress.",
+			Help: "Seconds spent so far on the longest-running work queue item that is still being processed.",
 		}, label),
 		adds: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_controller_queue_adds_total",
@@ -45,7 +45,7 @@ func NewQueueMetrics(registry prometheus.Registerer) (*QueueMetrics, error) {
 		}, label),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "fairlead_controller_queue_wait_duration_seconds",
-			Help:    "Seconds that an item waited in the queue.",
+			Help:    "Seconds that an item waited in the work queue before it was processed.",
 			Buckets: queueBuckets(),
 		}, label),
 		work: prometheus.NewHistogramVec(prometheus.HistogramOpts{

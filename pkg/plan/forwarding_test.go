@@ -191,7 +191,7 @@ func TestLocalTrafficPolicyUsesOnlyPodsOfTheNode(t *testing.T) {
 		})
 	}
 	got := candidates(pods...)
-	if !slices.Equal(got.Nodes, []string{"n1", "n2"}) || !strings.Contains(got.Excluded["n3"].Sentence(), "no ready pod of Service default/web runs there") {
+	if !slices.Equal(got.Nodes, []string{"n1", "n2"}) || !strings.Contains(got.Excluded["n3"].Sentence(), "no ready pod of Service default/web runs on the node") {
 		t.Errorf("candidates %v, excluded %v", got.Nodes, got.Excluded)
 	}
 	leaving := endpoint{address: "10.244.3.2", node: "n3", ready: ptr(false), serving: ptr(true), terminating: ptr(true)}

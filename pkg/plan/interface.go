@@ -21,11 +21,12 @@ type NoInterfaceError struct {
 // Error serves clusters and fairlead-lb alike.
 func (e *NoInterfaceError) Error() string {
 	if len(e.Allowed) > 0 {
-		return fmt.Sprintf("interface %s does not exist or is down (found %s). Correct the setting interfaces, or bring the interface up",
+		return fmt.Sprintf("interface %s does not exist or is down (found %s). Correct the \"interfaces\" setting, or bring the interface up",
 			strings.Join(e.Allowed, " or "), listInterfaces(e.Interfaces))
 	}
 	return fmt.Sprintf("%s is outside the subnets of all interfaces (found %s). Use an address from one of these subnets. "+
-		"If a router forwards the address to this machine, set interfaces instead", e.VIP, listInterfaces(e.Interfaces))
+		"If a router forwards the address to this machine, specify the interface in the \"interfaces\" "+
+		"setting instead", e.VIP, listInterfaces(e.Interfaces))
 }
 
 // finding compares the node with the networks of all nodes.

@@ -80,7 +80,7 @@ func TestPodsOfANodeWithoutTunnelsAreMasqueraded(t *testing.T) {
 	problem := func(m *NodeInfo) { m.TunnelError = "run modprobe ipip on the node" }
 	result = planPods("n1", forwarded(v1alpha1.ForwardTransparent, nil), nodeInfo("n1"), nodeInfo("n2"), nodeInfo("n3", problem))
 	want := "VIP 10.87.2.10: port 80/TCP is masqueraded: pods on node n3 do not see client IPs, " +
-		"because tunnels to that node fail. Run modprobe ipip on the node"
+		"because the IP-in-IP tunnels to that node do not work. Run modprobe ipip on the node"
 	if all := problems(result); len(all) != 1 || all[0].Error() != want {
 		t.Errorf("problems %v, want %s", all, want)
 	}
@@ -93,7 +93,7 @@ func TestTransparentMayBeImpossibleOrNeedless(t *testing.T) {
 	}{
 		"another scheduler": {func(f *v1alpha1.Frontend) { f.Scheduler = "wlc" },
 			"VIP 10.87.2.10: port 80/TCP is masqueraded: forwarding mode Transparent needs the scheduler mh, so that all nodes choose the same pod, " +
-				"but the scheduler is wlc. Set the scheduler to mh, or forwarding to Masquerade"},
+				"but the scheduler is wlc. Set the scheduler to mh, or set the forwarding mode to Masquerade"},
 		"pods of the holder only": {func(f *v1alpha1.Frontend) {
 			f.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 		}, ""},

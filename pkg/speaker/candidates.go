@@ -145,7 +145,7 @@ func (s *Speaker) electionVIP(r *row, livenessLink, leaveReason string) election
 	if node := s.moveTargets[vip.Name]; node != "" && vip.MoveTo == "" {
 		vip.MoveTo = node
 		vip.MoveToUnreached = s.peers.Find(node).Dead()
-		vip.MoveReason = "the node could not reach any backend through the pod network"
+		vip.MoveReason = "the node that held the VIP could not reach any backend through the pod network"
 	}
 	return vip
 }

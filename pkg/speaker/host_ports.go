@@ -28,9 +28,9 @@ func (r *reporter) warnOfHostPorts(outcome datapath.Outcome) {
 		blocked[d.Frontend] = true
 		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.hostPortBlocked[d.Frontend] {
 			r.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
-				"on node %s, a hostPort redirects port %d/%s of all addresses to %s, so the node drops connections to this VIP. "+
-					"Set spec.allocateLoadBalancerNodePorts of the Service to true, or do not use ServiceProxy for forwarding and "+
-					"internalTraffic", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
+				"on node %s, a pod's hostPort redirects port %d/%s on all of the node's addresses to %s, so connections to this VIP are dropped. "+
+					"Set spec.allocateLoadBalancerNodePorts of the Service to true, or set the pool's spec.forwarding and spec.internalTraffic to a "+
+					"value other than ServiceProxy", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
 	r.hostPortBlocked = blocked

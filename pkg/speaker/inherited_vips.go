@@ -58,7 +58,8 @@ func (s *Speaker) keepInheritedVIPs(ctx context.Context, kept []model.Binding) {
 		taken := slices.DeleteFunc(slices.Clone(kept), func(b model.Binding) bool { return !isTaken(b) })
 		kept = slices.DeleteFunc(kept, isTaken)
 		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, extraLifetime)); err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot extend the address lifetime of the previous speaker's VIPs")
+			klog.FromContext(ctx).Error(err, "Cannot extend the lifetime of the VIP addresses that the previous speaker left on this node, "+
+				"so they may expire")
 		}
 		s.config.Inherit(election.Inheritance{VIPs: model.Map(kept, vipNameOf), Probed: true})
 	}

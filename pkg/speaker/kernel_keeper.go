@@ -111,7 +111,7 @@ func (k *kernelKeeper) flushLocalConnections(ctx context.Context) {
 		}
 		if err := k.datapath.FlushLocalConnections(); err != nil {
 			klog.FromContext(ctx).Error(err,
-				"Cannot redirect this node's own connections to newly bound VIPs")
+				"Cannot delete outdated conntrack entries, so this node's own connections to newly added VIPs may fail")
 		}
 	}
 }

@@ -85,7 +85,7 @@ func NewProxyRelay(program string, notify func(), registry prometheus.Registerer
 		accepted: prometheus.NewDesc("fairlead_relay_connections_total",
 			"Client connections that this node's PROXY protocol relay has accepted.", service, nil),
 		failure: prometheus.NewDesc("fairlead_relay_failed_connections_total",
-			"Connections that a relay has reset, by reason: limit, stalled, backend or resources.",
+			"Connections that the PROXY protocol relay has reset, by reason: limit, stalled, backend or resources.",
 			[]string{"service_namespace", "service_name", "reason"}, nil),
 	}
 	registry.MustRegister(m)

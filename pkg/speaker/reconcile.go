@@ -248,7 +248,8 @@ func (h *holdings) fill(t *table, status election.Status) {
 // loop, so that no takeover has to wait.
 func (s *Speaker) resync(ctx context.Context) {
 	if err := s.datapath.UpdateNotrack(); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot exempt VIP traffic from conntrack, so all connections to VIPs are tracked")
+		klog.FromContext(ctx).Error(err, "Cannot exempt VIP traffic from conntrack, so all connections to VIPs use entries in the "+
+			"conntrack table")
 	}
 	s.datapath.Invalidate(datapath.LayerAddresses)
 	s.interfacesChanged.Store(true)

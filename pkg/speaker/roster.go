@@ -114,7 +114,8 @@ func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, n
 	}
 	if key := (rosterKey{inputs, status.Roster, len(absent)}); key != r.last {
 		if len(absent) > r.last.absent {
-			klog.FromContext(ctx).Info("Some inactive speakers did not become active when requested, activating others", "nodes",
+			klog.FromContext(ctx).Info("Some standby speakers did not respond to the request to become active, "+
+				"so other speakers are activated instead", "nodes",
 				slices.Sorted(maps.Keys(absent)))
 		}
 		r.last = key

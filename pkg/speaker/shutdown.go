@@ -69,7 +69,7 @@ func (s *Speaker) shutDown(ctx context.Context, stays bool) {
 	defer cancel()
 	logger, status := klog.FromContext(ctx), s.elector.Status()
 	if (stays && !hasJoined(status)) || !status.Settled {
-		logger.Info("Stopped before joining the election, leaving the node unchanged")
+		logger.Info("The speaker was stopped before it joined the VIP election, so it leaves the node's configuration unchanged")
 		return
 	}
 	if !stays {
@@ -125,6 +125,6 @@ func (s *Speaker) withdraw(ctx context.Context) {
 	}
 	if err := s.elector.Resign(ctx); err != nil {
 		logger.Error(err,
-			"Cannot release all holder Leases, other nodes take over when the heartbeat expires")
+			"Cannot release the Leases of all VIPs. Other nodes will take over the VIPs when this speaker's heartbeat Lease expires")
 	}
 }

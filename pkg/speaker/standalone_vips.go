@@ -58,7 +58,8 @@ func (w *standaloneWatch) read(ctx context.Context) {
 		return vip == nil || !vip.Spec.InUse()
 	})
 	if err := w.standalone.Yield(ctx, conflicts); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot tell fairlead-lb which of its VIPs the cluster also serves", "vips", conflicts)
+		klog.FromContext(ctx).Error(err, "Cannot notify fairlead-lb on this node that some of its VIPs are also in use "+
+			"in the cluster", "vips", conflicts)
 	}
 }
 

@@ -50,7 +50,7 @@ func (c *Content) CheckHostListed() sysctl.Finding {
 	} else if !c.ListsHost(own) {
 		finding.State = sysctl.NeedsYou
 		finding.Detail = fmt.Sprintf("%s does not list any address of this host", c.Path)
-		finding.Remedy = fmt.Sprintf("add one of this host's addresses %v to hosts", own)
+		finding.Remedy = fmt.Sprintf("add one of this host's addresses %v to the field \"hosts\"", own)
 	}
 	return finding
 }

@@ -48,7 +48,7 @@ func (c *Content) findLeftoverVIPs(own []netip.Addr, unannounced map[string][]ne
 		What: "leftover VIPs", State: sysctl.NeedsYou, Why: "a host cannot hold a VIP that is already configured as one of " +
 			"its own addresses",
 		Detail: strings.Join(found, "; "),
-		Remedy: "remove these addresses from the host's network configuration, because fairlead-lb adds them itself for Direct and " +
-			"Tunnel forwarding. After fairlead-lb has started, run " + strings.Join(commands, "; "),
+		Remedy: "remove these addresses from the host's network configuration, because fairlead-lb adds them itself in the forwarding modes " +
+			"Direct and Tunnel. After fairlead-lb has started, run " + strings.Join(commands, "; "),
 	}}
 }

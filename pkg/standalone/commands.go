@@ -43,13 +43,13 @@ func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 // CheckScripts finds the scripts of this host that run, but cannot have their intended effect. Each gets a note, and a
 // certain failure also gets a finding.
 func (c *Content) CheckScripts() (notes []string, failures []sysctl.Finding) {
-	const remedy = "run the script as a host check without a weight, and make it exit with status 1 instead of stopping keepalived"
+	const remedy = "make the script exit with status 1 instead of stopping keepalived, and list it in \"hostChecks\" without a weight"
 	own, _ := localAddresses() // CheckCommands reports the error
 	for _, stop := range track.FindStops(c.HostFile, own) {
 		notes = append(notes, stop.Script+" appears to stop keepalived, which does not move a VIP of fairlead-lb. To move the VIP, "+remedy)
 		if stop.Certain {
 			failures = append(failures, sysctl.Finding{
-				What: "host checks", State: sysctl.NeedsYou, Why: "a check script can only move a VIP through its exit status",
+				What: "host checks", State: sysctl.NeedsYou, Why: "a check script must exit with a non-zero status to trigger a failover",
 				Detail: stop.Script + " stops keepalived, so the VIP would stay on this host when the server fails", Remedy: remedy,
 			})
 		}

@@ -214,7 +214,7 @@ func (c *Content) checkReplaces(last *Content) error {
 		known = append(known, host.Addresses...)
 	}
 	if !c.ListsHost(known) {
-		return fmt.Errorf("%s: hosts lists neither this host nor any host of the running configuration. Correct the addresses",
+		return fmt.Errorf("%s: the field \"hosts\" contains neither this host nor any host of the running configuration. Correct the addresses",
 			filepath.Base(c.Path))
 	}
 	return c.checkCommandsBeyond(last.HostFile)

@@ -104,8 +104,9 @@ func describeFailingHolder(holder string, reports map[string]leaseless.Report) s
 	}
 	for _, host := range slices.Sorted(maps.Keys(reports)) {
 		if reports[host].Failure == "" && !reports[host].Pending {
-			return fmt.Sprintf("on %s, which holds the VIP, %s. Host %s passes its checks. "+
-				"If the VIP does not move to it, check priorities, weight and preempt",
+			return fmt.Sprintf("the VIP is on host %s, although a check fails there (%s). Host %s passes its checks. "+
+				"If the VIP does not move to that host, review the hosts' priorities, the check's \"weight\" and the VIP's \"preempt\" setting in "+
+				"the configuration file",
 				holder, failure, host)
 		}
 	}

@@ -26,9 +26,9 @@ const (
 
 // Reasons why BFD is not up.
 const (
-	bfdTaken  = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set bfd to false"
+	bfdTaken  = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set the field \"bfd\" to false"
 	bfdSilent = "the router does not answer BFD packets. Enable BFD for this neighbor on the router (docs/tasks/routers.md) and allow UDP " +
-		"ports 3784 and 4784 on the node, or set bfd to false"
+		"ports 3784 and 4784 on the node, or set the field \"bfd\" to false"
 )
 
 // bfdPorts tracks whether another program of the node speaks BFD. gobgp and FRR both let others share their ports, and

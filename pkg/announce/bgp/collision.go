@@ -14,7 +14,8 @@ import (
 
 // collision is the Problem of a session that the router gave up for another connection of the node.
 const collision = "the router already has another BGP connection from this node. List only one address for each router. " +
-	"If Calico or another program peers with the router, announce the VIPs there instead, and remove the router from Fairlead"
+	"If Calico or another program peers with the router, use that program to announce the VIPs, " +
+	"and remove the router from Fairlead's configuration"
 
 // collisionWindow is the longest time between a collision and the end of a session that it caused.
 const collisionWindow = time.Second

@@ -18,8 +18,8 @@ import (
 // (RFC 4724, section 4.2). If that session is the network plugin's, each attempt costs the routes to the node's pods.
 
 const foreignSessionProblem = "another program on the node, such as Calico or Cilium, already has a BGP session with this router. " +
-	"Fairlead waits until that session closes. If the session must stay, announce the VIPs with that program, and remove the router from " +
-	"Fairlead"
+	"Fairlead waits until that session closes. If the session must stay, announce the VIPs with that program, " +
+	"and remove the router from Fairlead's configuration"
 
 // foreignCheckInterval is as long as the pause between two attempts to connect.
 const foreignCheckInterval = 2 * time.Second

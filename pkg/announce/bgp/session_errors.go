@@ -53,7 +53,7 @@ func (s *session) explainConnectError(text string) string {
 // explainClose explains a connection that the router closed without a message.
 func (s *session) explainClose() string {
 	if s.peer.Router.IsLinkLocalUnicast() {
-		return "the router closed the connection, which comes from a link-local address. " +
+		return "the router closed the connection, which this node opened from a link-local address. " +
 			fmt.Sprintf("On the router, configure neighbor %s with its interface, or use ", s.Local) +
 			"another address of the router in spec.addresses"
 	}

@@ -130,11 +130,11 @@ func (s *session) silentFor(now time.Time) time.Duration {
 // explainSilence explains a connection in which no message of the router arrives. The kernel of a router answers
 // the first packet with the usual TTL, and its BGP program then lowers the TTL to 1.
 func (s *session) explainSilence() string {
-	const text = "the router accepts the TCP connection but sends nothing. "
+	const text = "the router accepts the TCP connection but sends no BGP messages. "
 	if s.peer.Near {
 		return text + "Check that its BGP daemon is working"
 	}
-	return text + "It is not directly connected to the node, so allow more hops on the router (in FRR, ebgp-multihop)"
+	return text + "The router is not directly connected to the node, so allow more hops on the router (in FRR, ebgp-multihop)"
 }
 
 // hangs reports whether a session should be opened anew, because an attempt or the pause after it takes too long.

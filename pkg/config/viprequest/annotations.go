@@ -245,7 +245,7 @@ func describeLocalSharing(a, b *v1alpha1.Share, other string) string {
 	if a.Backends == "" || b.Backends == "" {
 		difference = "policy"
 	}
-	return "with externalTrafficPolicy Local, only Services with the same selector and policy can share an address, and " +
-		other + " has a different " + difference + ". Set externalTrafficPolicy to Cluster on both. To preserve client IPs, set the " +
-		"annotation " + AnnotationForwarding + "=Transparent"
+	return "Services with externalTrafficPolicy Local can share an address only if they have the same selector and traffic policy, but " +
+		other + " has a different " + difference + ". Set externalTrafficPolicy to Cluster on both. To preserve client IPs, set the annotation " +
+		AnnotationForwarding + "=Transparent"
 }

@@ -17,7 +17,7 @@ func (f *requestFields) adaptCilium(svc *corev1.Service) {
 	hasKey := annotation(svc, ciliumShareKey) == f.shareKey.value ||
 		annotation(svc, ciliumOldShareKey) == f.shareKey.value
 	if f.shareNamespaces.from(ciliumNamespaces, ciliumOldNamespaces) && (f.shareKey.value == "" || !hasKey) {
-		f.addNotice(f.shareNamespaces, "has no effect", "it applies only to the sharing key in annotation "+ciliumShareKey+
+		f.addNotice(f.shareNamespaces, "has no effect", "it only works together with the annotation "+ciliumShareKey+
 			". Add that annotation, or use the annotation "+AnnotationShareNamespaces)
 		f.shareNamespaces = fieldValue{}
 	}

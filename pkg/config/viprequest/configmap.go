@@ -147,7 +147,7 @@ func readLine(
 		rest = strings.TrimSpace(after)
 	}
 	if keyErr != nil {
-		return &LineError{key, line, "has no address, and its key is not an address",
+		return &LineError{key, line, "does not specify an IP address, and its ConfigMap key is not an IP address either",
 			keyErr.Error() +
 				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, rest)}
 	}

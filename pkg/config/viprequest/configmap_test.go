@@ -86,7 +86,7 @@ func TestInvalidLineDoesNotAffectOtherLines(t *testing.T) {
 		}
 	}
 	for _, part := range []string{`key "10.4.0.50": "nonsense" is not a valid Service name`, `forwarding method "GRE"`,
-		`key "10.4.0.500": "a/b" has no address`, `key "web"`, `key "empty"`,
+		`key "10.4.0.500": "a/b" does not specify an IP address`, `key "web"`, `key "empty"`,
 		"an IPv4 address"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%v does not say %q", err, part)

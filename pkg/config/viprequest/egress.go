@@ -124,6 +124,7 @@ func (r *Request) CheckEgressFamily() error {
 	if len(r.egress) == 0 || slices.ContainsFunc(r.Families, applies) {
 		return nil
 	}
-	return fmt.Errorf("egress to %s has no effect, because the Service has only %s addresses. "+
-		"Correct the annotation %s, or add the other IP family to spec.ipFamilies", r.egress[0], r.Families[0], AnnotationEgress)
+	return fmt.Errorf("the egress destination %s is ignored, because the Service has only %s addresses. "+
+		"Correct the destination in the annotation %s, "+
+		"or add the other IP family to spec.ipFamilies", r.egress[0], r.Families[0], AnnotationEgress)
 }

@@ -113,7 +113,7 @@ func checkSize(svc *corev1.Service) error {
 	if ports*ranges > maxRangesOfPorts {
 		return &Error{"spec.loadBalancerSourceRanges", strconv.Itoa(ranges) + " ranges",
 			fmt.Sprintf("are too many for %d ports", ports),
-			fmt.Sprintf("use fewer ranges or ports, or split the ports across several Services. "+
+			fmt.Sprintf("use fewer source ranges or ports, or split the ports across several Services. "+
 				"The number of ports times the number of ranges must not exceed %d", maxRangesOfPorts)}
 	}
 	if size := ports * repeated; size > maxVIPSize {

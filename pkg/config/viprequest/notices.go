@@ -58,7 +58,7 @@ func (r Rules) MappedNotices(svc *corev1.Service) []string {
 	notices := r.notices(svc, true)
 	for _, name := range []string{AnnotationPortRanges, AnnotationEgress, kubeVIPEgress} {
 		if annotation(svc, name) != "" && (r.Foreign || name != kubeVIPEgress) {
-			notices = append(notices, "annotation "+name+" has no effect on an address that a ConfigMap maps. "+
+			notices = append(notices, "annotation "+name+" has no effect on an address that is assigned through a ConfigMap. "+
 				"Change the Service's type to LoadBalancer")
 		}
 	}

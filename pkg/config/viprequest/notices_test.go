@@ -140,9 +140,9 @@ func TestCiliumsKeysShareOnlyWithTheNamedNamespaces(t *testing.T) {
 		"a key": {service(annotate(ciliumShareKey, "k")), &v1alpha1.Share{Key: "k"}, ""},
 		"the older names": {service(annotate(ciliumOldShareKey, "k"), annotate(ciliumOldNamespaces, "b,a")),
 			&v1alpha1.Share{Key: "k", Namespaces: []string{"a", "b"}}, ""},
-		"no key": {service(annotate(ciliumNamespaces, "*")), nil, "applies only to the sharing key in"},
+		"no key": {service(annotate(ciliumNamespaces, "*")), nil, " only works together with the"},
 		"Fairlead's key": {service(annotate(AnnotationShareKey, "k"), annotate(ciliumNamespaces, "*")),
-			&v1alpha1.Share{Key: "k"}, "applies only to the sharing key in"},
+			&v1alpha1.Share{Key: "k"}, " only works together with the"},
 	} {
 		request, notices := trimmedRequest(t, Rules{Foreign: true, ForeignSharing: true}, tc.svc)
 		if diff := cmp.Diff(tc.want, request.Share); diff != "" || !says(notices, tc.notice) {

@@ -170,7 +170,8 @@ func (a *Allocator) poolOfRequested(r *Request, want *AddressRequest) (string, *
 		return "", want.fail(ResultNotInPool, "is not in any VIPPool. Request an address from a pool, or add it to a pool's spec.addresses. %s",
 			a.describePools(r))
 	case want.Pool != "" && want.Pool != pool.name():
-		return "", want.fail(ResultNotInPool, "is in VIPPool %q, but %s requests %q. Change one of the two",
+		return "", want.fail(ResultNotInPool, "is in VIPPool %q, but %s requests %q. Request an address from that pool, "+
+			"or change the requested pool",
 			pool.name(), want.PoolField, want.Pool)
 	case !a.serves(pool, r):
 		return "", want.fail(ResultNotInPool, "is in VIPPool %q, which is restricted to %s. Request another address",
@@ -250,7 +251,7 @@ func (a *Allocator) findShared(r *Request, want *AddressRequest, pools []*vipPoo
 			return Allocation{Family: want.Family, Address: addr, Pool: pools[at].name(), MayJoin: true}, ""
 		}
 		if why != "" && refusal == "" {
-			refusal = fmt.Sprintf("the %s address with the share key %q cannot be shared. %s", want.Family, r.shareKey(), why)
+			refusal = fmt.Sprintf("the %s address of the Services with the sharing key %q cannot be shared. %s", want.Family, r.shareKey(), why)
 		}
 	}
 	return Allocation{}, refusal
@@ -324,7 +325,7 @@ func JoinRefusal(vip *v1alpha1.VIP, r *Request) string {
 		return "the address is reserved for another namespace"
 	}
 	if slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts }) {
-		return "a ConfigMap maps the address to other programs on the nodes"
+		return "a ConfigMap assigns the address to programs that run directly on the nodes"
 	}
 	if isKeptForLine(vip, r) {
 		return "a ConfigMap maps the address to other Services"

@@ -78,7 +78,7 @@ func (a *Allocator) coverageOf(addr netip.Addr, named string, r *Request) Covera
 // DescribeConflict says that a ConfigMap cannot map an address, because of an obstacle to sharing
 // the VIP with its users.
 func DescribeConflict(vip *v1alpha1.VIP, obstacle string) string {
-	return fmt.Sprintf("%s is already in use by %s (%s). Map another address, or release this one",
+	return fmt.Sprintf("%s is already in use by %s (%s). Use another address in the ConfigMap, or release this one",
 		vip.Spec.Address, describeUsers(vip), obstacle)
 }
 

@@ -75,7 +75,7 @@ func (a *Allocator) awaitingFailure(r *Request, want *AddressRequest, other *Fai
 		text += ". " + other.Message
 	} else {
 		text += fmt.Sprintf(". Create that pool, or select another one with the annotation %[2]s. "+
-			"If no pool changes for %.0[3]f minutes, the Service gets a new address. %[1]s",
+			"If no VIPPool is created or changed within %.0[3]f minutes, the Service gets a new address. %[1]s",
 			a.describePools(r), viprequest.AnnotationPool, PoolWait.Minutes())
 	}
 	return &Failure{Family: want.Family, Result: ResultNoPool, Message: text}

@@ -30,7 +30,7 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 		u := p.free.Usage(want.Family)
 		text := fmt.Sprintf("VIPPool %q has %s of %s allocated", p.name(), u.Allocated, u.Capacity)
 		if kept := a.countKept(p, want.Family); kept > 0 {
-			text += fmt.Sprintf(", of which %d were released and stay reserved for their namespaces for %d seconds", kept,
+			text += fmt.Sprintf(", of which %d were recently released and stay reserved for their previous namespaces for %d seconds", kept,
 				p.reuseDelay())
 		}
 		if listed := a.countExternalIPs(p, want.Family); listed > 0 {
@@ -48,7 +48,7 @@ func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) stri
 	if len(a.pools) == 0 {
 		return "no VIPPool exists. Create one"
 	}
-	cause := fmt.Sprintf("no VIPPool with spec.autoAssign has %s addresses for this Service", family)
+	cause := fmt.Sprintf("no VIPPool with spec.autoAssign set to true has %s addresses for this Service", family)
 	remedy := "Correct a pool, or create another one"
 	if i := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.usable() && p.hasFamily(family) && a.serves(p, r) }); i >= 0 {
 		remedy = fmt.Sprintf("Set the annotation %s=%s on the Service, or set the pool's spec.autoAssign to true",

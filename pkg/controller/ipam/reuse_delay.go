@@ -88,7 +88,8 @@ func (a *Allocator) describeNamespace(vip *v1alpha1.VIP, r *Request) string {
 	case vip.Spec.FreedAt == nil:
 		return "is reserved for another namespace. Request another address, or ask an administrator to change spec.namespace of VIP " + vip.Name
 	case a.keptUntilLocked(vip).IsZero():
-		return "was just released by a Service in another namespace. Wait a moment"
+		return "was just released by a Service in another namespace. It stays reserved for that namespace for a short time, " +
+			"so wait and check again"
 	default:
 		return fmt.Sprintf("was released by a Service in another namespace, and stays reserved for that namespace until %s. "+
 			"Wait, or request another address",

@@ -20,10 +20,11 @@ func (s Size) Excess(p *v1alpha1.VIPPool) string {
 	describe := func(count int, what string, limit int32, field string) string {
 		if p.Name == "" {
 			return fmt.Sprintf("the Service has %d %s, but an address outside any VIPPool allows only %d. "+
-				"Use fewer, or add the address to a VIPPool with a larger %s", count, what, limit,
+				"Reduce that number, or add the address to a VIPPool with a larger %s", count, what, limit,
 				field)
 		}
-		return fmt.Sprintf("the Service has %d %s, but VIPPool %q allows only %d. Use fewer, or ask the pool's administrator to raise %s",
+		return fmt.Sprintf("the Service has %d %s, but VIPPool %q allows only %d. Reduce that number, "+
+			"or ask the pool's administrator to raise %s",
 			count, what, p.Name, limit, field)
 	}
 	if p == nil {

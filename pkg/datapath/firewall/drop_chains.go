@@ -29,7 +29,7 @@ func (d DropChain) Names(link string) bool { return strings.Contains(d.rules, li
 // AcceptVIPs returns the remedy for a chain of the input hook that drops packets to VIPs.
 func (d DropChain) AcceptVIPs() string {
 	return d.accept("NETWORK", d.Family == "ip6", " (or family=ipv6)") +
-		". Replace NETWORK with the range of a pool. It must not contain the address of a node, or the node's own ports open too"
+		". Replace NETWORK with the CIDR of a pool. The CIDR must not contain a node's address, or the rule would also open that node's own ports"
 }
 
 // AcceptVIP is AcceptVIPs for one address.

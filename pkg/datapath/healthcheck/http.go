@@ -85,7 +85,7 @@ func searchBody(body io.Reader, text string) error {
 	case err != nil:
 		return err
 	}
-	return failure("the body does not contain the expected text")
+	return failure("the response body does not contain the expected text")
 }
 
 // targetURL returns the URL of a path on the target.

@@ -27,11 +27,11 @@ func TestHTTPCheckSearchesTheResponseBody(t *testing.T) {
 	for name, test := range map[string]struct{ path, body, err string }{
 		"the body has the text": {path: "/", body: "state: UP"},
 		"the body has another text": {path: "/", body: "state: DOWN",
-			err: "HTTP GET /: the body does not contain the expected text"},
+			err: "HTTP GET /: the response body does not contain the expected text"},
 		"the text has another case": {path: "/", body: "STATE: UP",
-			err: "the body does not contain the expected text"},
+			err: "the response body does not contain the expected text"},
 		"the text comes after 64 KiB": {path: "/late", body: "state: UP",
-			err: "the body does not contain the expected text"},
+			err: "the response body does not contain the expected text"},
 		"no text is expected": {path: "/late"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestUDPCheck(t *testing.T) {
 			"a closed port and an empty datagram": {addr: refuses, err: "UDP: connection refused"},
 			"the expected reply":                  {addr: talks, payload: "ping", reply: "to ping"},
 			"another reply": {addr: talks, payload: "ping",
-				reply: "SERVING", err: "UDP: the reply does not contain the expected text"},
+				reply: "SERVING", err: "UDP: the backend's reply does not contain the expected text"},
 			"silence instead of the expected reply": {addr: silent, reply: "pong", timeout: short,
 				err: "UDP: no answer within 50ms"},
 			"refusal instead of the expected reply": {addr: refuses, reply: "pong",

@@ -98,7 +98,7 @@ var ErrNotMade = errors.New("this node could not run the check")
 var ErrNoAnswer = errors.New("no answer")
 
 // ErrHangs marks the error of a check with model.Check.AwaitClose whose connection was accepted.
-var ErrHangs = errors.New("the backend does not respond or close the connection")
+var ErrHangs = errors.New("the backend accepted the connection, but neither responded nor closed it")
 
 // localErrnos are the errors of a node without free file descriptors, memory or local ports
 // (connect(2), socket(2)).

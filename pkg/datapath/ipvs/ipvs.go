@@ -44,8 +44,8 @@ type FamilyError struct {
 }
 
 func (e *FamilyError) Error() string {
-	return fmt.Sprintf("backend %s is %s, but its frontend %s is %s. Use backends of the same IP family as the VIP, or use "+
-		"forwarding Tunnel",
+	return fmt.Sprintf("backend %s is %s, but its frontend %s is %s. Use backends of the same IP family as the VIP, "+
+		"or set the forwarding mode to Tunnel",
 		e.Backend, family(e.Backend.Addr()), frontend(e.Frontend), family(e.Frontend.Addr))
 }
 

@@ -101,7 +101,7 @@ func (k *kernel) contains(set string, key []byte) (bool, error) {
 }
 
 // errForeign reports an element that this package would not have written.
-var errForeign = errors.New("the set has an element that was not written by Fairlead")
+var errForeign = errors.New("the nftables set has an element that was not written by Fairlead")
 
 // parse parses the attributes of an element (linux/netfilter/nf_tables.h, nft_set_elem_attributes).
 // The kernel pads each field of a concatenation to four bytes. ok is false if the key has not the

@@ -111,7 +111,7 @@ func accept(listener int) (int, netip.AddrPort, error) {
 	return int(fd), client.parse(), errorOf(errno)
 }
 
-var errNoFrontend = errors.New("the connection was not addressed to a frontend")
+var errNoFrontend = errors.New("the connection was not addressed to a VIP port that uses the PROXY protocol")
 
 // originalDestination asks conntrack for the frontend of a client. Fairlead's rule changes only the port. Any other
 // connection was meant for the relay's own port, or is a Service's with this port as its endpoint. The relay

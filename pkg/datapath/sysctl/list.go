@@ -59,10 +59,10 @@ const (
 const (
 	always       = "always"
 	withIPVS     = "with IPVS"
-	withProxyNDP = "with an IPv6 VIP in Layer 2 mode, or with the isolated datapath, on the VIP's interface"
+	withProxyNDP = "on the interface of an IPv6 VIP, in Layer 2 mode or with `--placement=isolated`"
 	withLoop     = "while a local pod is a backend"
-	withTunnels  = "together with `arp_ignore`, or when the node receives `Transparent` traffic"
-	insideLinks  = "inside the isolated datapath, on `all` and `fl-d`"
+	withTunnels  = "whenever Fairlead sets `arp_ignore`, or when the node receives traffic in forwarding mode `Transparent`"
+	insideLinks  = "in the network namespace of `--placement=isolated`, on the interfaces `all` and `fl-d`"
 	noEffect     = "none"
 	allOfIPVS    = "applies to all IPVS services"
 )
@@ -76,29 +76,29 @@ var (
 	})
 	liberalConntrack = declare(setting{
 		path: "netfilter/nf_conntrack_tcp_be_liberal", value: "1", when: always, ifMissing: noConntrack,
-		why:    "connections that move from another node stay valid",
+		why:    "conntrack must accept connections that move here from another node after a failover",
 		effect: "conntrack no longer marks TCP packets outside the window as `INVALID`, except resets, so firewalls do not drop them as invalid",
 	})
 	// kube-proxy sets the same value (--conntrack-tcp-timeout-close-wait).
 	halfClosed = declare(setting{
 		path: "netfilter/nf_conntrack_tcp_timeout_close_wait", value: "3600", ifMissing: noConntrack,
-		when:   "if it has the kernel's default of " + halfClosedDefault,
+		when:   "only if the sysctl still has the kernel's default of " + halfClosedDefault,
 		why:    "half-closed connections stay open",
 		effect: "conntrack keeps every half-closed connection for an hour, as with kube-proxy",
 	})
 	ipvsConntrack = declare(setting{
 		path: "ipv4/vs/conntrack", value: "1", when: withIPVS, ifMissing: noIPVS,
 		why:    "SNAT needs conntrack entries",
-		effect: "connections to other IPVS services also keep conntrack entries",
+		effect: "connections to the IPVS services of other programs also get conntrack entries",
 	})
 	sloppyTCP = declare(setting{
 		path: "ipv4/vs/sloppy_tcp", value: "1", when: withIPVS, ifMissing: noIPVS,
 		why:    "connections continue when a VIP moves",
-		effect: "other IPVS services also accept a TCP connection without its SYN",
+		effect: "the IPVS services of other programs also accept TCP connections whose SYN they have not seen",
 	})
 	reuseMode = declare(setting{
 		path: "ipv4/vs/conn_reuse_mode", value: "1", when: withIPVS, ifMissing: noIPVS,
-		why: "a reused client port gets a new backend", effect: allOfIPVS,
+		why: "a new connection that reuses a client's source port must be load balanced again", effect: allOfIPVS,
 	})
 	expireAffinity = declare(setting{
 		path: "ipv4/vs/expire_quiescent_template", value: "1", when: withIPVS, ifMissing: noIPVS,
@@ -115,14 +115,14 @@ var (
 	})
 	strictSCTP = declare(setting{
 		path: "ipv4/vs/sloppy_sctp", value: "0", when: withIPVS, ifMissing: noIPVS,
-		why: "SCTP associations with a stopped pod are aborted", effect: allOfIPVS,
+		why: "SCTP associations must be aborted when their pod stops", effect: allOfIPVS,
 	})
 )
 
 // The sysctls of IPv6.
 var (
 	forwarding6 = declare(setting{
-		path: "ipv6/conf/all/forwarding", value: "1", when: "with the first IPv6 VIP, or with the isolated datapath",
+		path: "ipv6/conf/all/forwarding", value: "1", when: "when the node gets its first IPv6 VIP, or with `--placement=isolated`",
 		why:    "packets are forwarded to the backends of IPv6 VIPs",
 		effect: "the node routes all IPv6 packets that its firewall allows, and [new interfaces ignore router advertisements](#router-advertisements)",
 	})
@@ -130,21 +130,21 @@ var (
 		path: "ipv6/conf/IFACE/accept_ra", value: "2",
 		when:   "before IPv6 forwarding is turned on, on interfaces that accept router advertisements",
 		why:    "router advertisements are accepted while forwarding",
-		effect: "the node keeps its advertised addresses and routes",
+		effect: "the node keeps the addresses and routes that it learned from router advertisements",
 	})
 	interfaceForwarding6 = declare(setting{
 		path: "ipv6/conf/IFACE/forwarding", value: "1", when: withProxyNDP,
 		why:    "proxy NDP works only on an interface that forwards",
-		effect: "the node's neighbor advertisements have the router flag, but this sysctl alone routes no packets",
+		effect: "the node sets the router flag in its IPv6 neighbor advertisements. This sysctl alone does not make the node forward packets",
 	})
 	proxyNDP = declare(setting{
 		path: "ipv6/conf/IFACE/proxy_ndp", value: "1", when: withProxyNDP,
 		why:    "neighbor solicitations for VIPs are answered",
-		effect: "proxy entries of other programs become active, too",
+		effect: "proxy NDP entries that other programs added to the interface also become active",
 	})
 	proxyDelay6 = declare(setting{
 		path: "ipv6/neigh/IFACE/proxy_delay", value: "0", when: withProxyNDP,
-		why: "proxy NDP answers without delay", effect: "applies to all proxy entries of the interface",
+		why: "proxy NDP answers without delay", effect: "applies to all proxy NDP entries of the interface",
 	})
 )
 
@@ -152,45 +152,47 @@ var (
 var (
 	loopFilter = declare(setting{
 		path: "ipv4/conf/" + model.LoopIn + "/rp_filter", value: "2", when: withLoop,
-		why: "packets in the policy loop have a client's source IP", effect: noEffect,
+		why: "packets that pass through this device for NetworkPolicy enforcement have a client's source IP", effect: noEffect,
 	})
 	loopAcceptLocal = declare(setting{
 		path: "ipv4/conf/" + model.LoopIn + "/accept_local", value: "1", when: withLoop,
-		why: "packets in the policy loop may have the node's source IP", effect: noEffect,
+		why: "packets that pass through this device for NetworkPolicy enforcement may have the node's source IP", effect: noEffect,
 	})
 	arpIgnore = declare(setting{
 		path: "ipv4/conf/all/arp_ignore", value: "1",
-		when:   "on a backend of `Direct` or `Tunnel`, with a BGP VIP, or if kube-proxy in ipvs mode has bound a VIP",
-		why:    "only the holder may answer ARP requests for a VIP",
+		when: "if the node is a backend in forwarding mode `Direct` or `Tunnel`, if it announces a VIP by BGP, " +
+			"or if kube-proxy in ipvs mode has added a VIP to the node",
+		why:    "only the node that holds a VIP may answer ARP requests for it",
 		effect: "each interface answers ARP requests only for its own addresses",
 	})
 	arpAnnounce = declare(setting{
 		path: "ipv4/conf/all/arp_announce", value: "2", when: "together with `arp_ignore`",
-		why:    "only the holder may send ARP requests with a VIP as sender",
-		effect: "all ARP requests prefer an address of the outgoing interface as sender",
+		why:    "only the node that holds a VIP may use it as the sender address of ARP requests",
+		effect: "the node prefers an address of the outgoing interface as the sender address of all its ARP requests",
 	})
 	tunnelFilter4 = declare(setting{
 		path: "ipv4/conf/tunl0/rp_filter", value: "2", when: withTunnels,
-		why:    "replies to tunneled packets do not use the tunnel",
-		effect: "the reverse path filter is loose for all packets on this device, also for those of a CNI plugin",
+		why:    "strict reverse path filtering would drop tunneled packets, because replies do not use the tunnel",
+		effect: "reverse path filtering is in loose mode for all packets on this device, including those of a CNI plugin",
 	})
 	tunnelFilter6 = declare(setting{
 		path: "ipv4/conf/ip6tnl0/rp_filter", value: "2", when: withTunnels,
-		why: "replies to tunneled packets do not use the tunnel", effect: "as for `tunl0`",
+		why: "strict reverse path filtering would drop tunneled packets, because replies do not use the tunnel", effect: "as for `tunl0`",
 	})
 	sloppySCTP = declare(setting{
 		path: "ipv4/vs/sloppy_sctp", value: "1", when: "while a `Transparent` Service has an SCTP port", ifMissing: noIPVS,
 		why:    "SCTP associations continue when a VIP moves",
-		effect: "a masqueraded association gets no answer instead of an abort when its pod stops",
+		effect: "when a pod stops, its masqueraded SCTP associations time out instead of being aborted",
 	})
 	validMark = declare(setting{
 		path: "ipv4/conf/IFACE/src_valid_mark", value: "1", when: "on the interface of a pool's IPv4 gateway",
-		why:    "requests arrive through the gateway of a VIP",
-		effect: "the reverse path filter of the interface also uses the packet marks of other programs",
+		why: "reverse path filtering must accept requests that arrive through the gateway of a VIP",
+		effect: "reverse path filtering (rp_filter) on the interface also takes into account the firewall marks of other programs, " +
+			"so it may accept or drop their packets differently",
 	})
 	reuseTimeWait = declare(setting{
 		path: "ipv4/tcp_tw_reuse", value: "1", when: "with the PROXY protocol",
-		why:    "the relay reuses the ports of closed connections",
+		why:    "the PROXY protocol relay must reuse the source ports of closed connections",
 		effect: "all outgoing connections of the host network may reuse ports in TIME-WAIT",
 	})
 )
@@ -198,12 +200,12 @@ var (
 // The sysctls of the isolated datapath.
 var (
 	proxyDelay4 = declare(setting{
-		path: "ipv4/neigh/IFACE/proxy_delay", value: "0", when: "with the isolated datapath, on the VIP's interface",
+		path: "ipv4/neigh/IFACE/proxy_delay", value: "0", when: "on the VIP's interface, with `--placement=isolated`",
 		why: "proxy ARP answers without delay", effect: "applies to all proxy ARP on the interface",
 	})
 	outsideFilter = declare(setting{
 		path: "ipv4/conf/IFACE/rp_filter", value: "2", when: "with the isolated datapath, on `fl-h`",
-		why: "packets from the datapath may have a client's source IP", effect: noEffect,
+		why: "packets from the isolated network namespace may have a client's source IP", effect: noEffect,
 	})
 	insideFilter = declare(setting{
 		path: "ipv4/conf/IFACE/rp_filter", value: "0", when: insideLinks,
@@ -211,6 +213,6 @@ var (
 	})
 	insideRedirects = declare(setting{
 		path: "ipv4/conf/IFACE/send_redirects", value: "0", when: insideLinks,
-		why: "packets leave through the link on which they arrived", effect: noEffect,
+		why: "packets leave through the interface on which they arrived, which must not trigger ICMP redirects", effect: noEffect,
 	})
 )

@@ -46,17 +46,18 @@ func (s *Sysctls) SurveyRouting() (findings []Finding) {
 		isOn := value == want.value
 		_, wasOff := changes[want.path]
 		name := sysctlName(want.path)
-		finding := Finding{What: "routing", State: Note, Why: "neighbors should not reach other networks through this host"}
+		finding := Finding{What: "routing", State: Note, Why: "other machines on the LAN should not be able to use this host as a router"}
 		switch {
 		case err != nil, isOn && !wasOff:
 			continue
 		case s.isNeeded(want):
-			finding.Detail = fmt.Sprintf("masqueraded backends need %s=1, so this host also routes all other packets", name)
+			finding.Detail = fmt.Sprintf("forwarding mode Masquerade needs %s=1, which also makes this host route packets that are "+
+				"not for a VIP", name)
 			finding.Remedy = "if this host has several networks, allow only established connections in its firewall's forward chain " +
 				"(docs/tasks/standalone.md#what-changes-on-a-host)"
 		case isOn:
 			finding.Detail = fmt.Sprintf("Fairlead has set %s=1, but no VIP needs it any longer", name)
-			finding.Remedy = fmt.Sprintf("run sysctl -w %s=0, unless pods, containers or neighbors need this host as a router", name)
+			finding.Remedy = fmt.Sprintf("run sysctl -w %s=0, unless pods, containers or other machines need this host as a router", name)
 		default:
 			continue
 		}

@@ -36,8 +36,8 @@ func (s *Sysctls) SurveyTimeouts() []Finding {
 	}
 	return []Finding{{
 		What: "conntrack timeouts", State: Note, Why: "to recognize closed connections",
-		Detail: "the timeouts are too short, so a client that reuses a source port within two minutes is sent to the same backend " +
-			"again",
+		Detail: "the conntrack timeouts for closed connections are too short, so a client that reuses a source port within two minutes is sent " +
+			"to the same backend again",
 		Remedy: "set " + strings.Join(short, ", and "),
 	}}
 }

@@ -198,7 +198,7 @@ func (s *Sysctls) set(want setting) (changed bool, err error) {
 	current, err := s.read(want.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false,
-			fail(err, cmp.Or(want.ifMissing, "this kernel is too old or was built without it"))
+			fail(err, cmp.Or(want.ifMissing, "this kernel is too old or was built without this sysctl"))
 	}
 	if err != nil {
 		return false, fail(err, remedy)
@@ -215,7 +215,7 @@ func (s *Sysctls) set(want setting) (changed bool, err error) {
 	}
 	after, err := s.read(want.path)
 	if err == nil && after != want.value {
-		err = fmt.Errorf("the value was %s, and is %q after writing", current, after)
+		err = fmt.Errorf("the write did not take effect (the value was %s before, and is %q now)", current, after)
 	}
 	if err != nil {
 		return true, fail(err, remedy)

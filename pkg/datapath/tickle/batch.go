@@ -74,8 +74,8 @@ func (b *batch) start(ctx context.Context, tell func()) {
 		b.remembered.Add(-int64(b.reserved))
 		outcome := []any{"cause", b.cause, "connections", b.told, "leftOut", b.found - b.told}
 		if b.err != nil {
-			klog.FromContext(ctx).Error(b.err, "Cannot send tickle ACKs to all idle TCP clients, so some may hang instead of "+
-				"reconnecting", outcome...)
+			klog.FromContext(ctx).Error(b.err, "Cannot prompt all idle TCP clients to reconnect (with a tickle ACK), "+
+				"so some of their connections may hang", outcome...)
 		} else if b.found > 0 {
 			klog.FromContext(ctx).Info("Sent tickle ACKs to idle TCP clients", outcome...)
 		}

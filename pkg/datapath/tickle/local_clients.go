@@ -29,7 +29,7 @@ func (t *Tickler) Released(vips ...*model.VIP) {
 }
 
 func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
-	b := &batch{Tickler: t, cause: "a VIP moved away from the clients' own node"}
+	b := &batch{Tickler: t, cause: "a VIP moved away from this node, and clients on this node were connected to it"}
 	isLocal := t.localClients(ctx)
 	used := map[netip.Addr]bool{}
 	t.eachAffected(ctx, vips, func(c model.Connection) {
@@ -90,7 +90,7 @@ func (t *Tickler) Arrived(vips []netip.Addr, connections []model.Connection) {
 
 func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
 	sleep(ctx, afterArrival-time.Since(arrivals[0].at))
-	b := &batch{Tickler: t, cause: "a VIP moved to the clients' own node"}
+	b := &batch{Tickler: t, cause: "a VIP moved to this node, and clients on this node were connected to it"}
 	isLocal := t.localClients(ctx)
 	withSNAT := map[netip.Addr]bool{}
 	for _, a := range append(arrivals, t.arrivals.take()...) {
@@ -151,7 +151,7 @@ func (t *Tickler) localClients(ctx context.Context) func(model.Connection) bool 
 	networks := sync.OnceValue(func() []netip.Prefix {
 		networks, err := t.Kernel.LocalClients()
 		if err != nil {
-			klog.FromContext(ctx).Error(err, "Cannot find this node's own TCP clients, so some may hang")
+			klog.FromContext(ctx).Error(err, "Cannot list the TCP connections from this node to VIPs, so some may hang after a VIP moves")
 		}
 		return networks
 	})

@@ -44,7 +44,8 @@ func (t *Tickler) handleMoves(ctx context.Context, moves []Move) {
 	vips := model.VIPs(model.Sorted(model.Map(moves, func(m Move) *model.VIP { return m.VIP }), (*model.VIP).Compare))
 	continuing := &batch{Tickler: t, cause: "a VIP moved, and the connections only survive if the new node picks the same backend"}
 	breaking := &batch{Tickler: t, cause: "a VIP moved, which breaks the connections"}
-	proxied := &batch{Tickler: t, cause: "a VIP moved, which breaks the connections through the service proxy"}
+	proxied := &batch{Tickler: t, cause: "a VIP moved to another node, which breaks the connections that kube-proxy or its replacement " +
+		"was forwarding"}
 	isLocal := t.localClients(ctx)
 	t.eachAffected(ctx, vips, func(c model.Connection) {
 		switch {
@@ -83,10 +84,11 @@ func (t *Tickler) eachAffected(ctx context.Context, vips model.VIPs, visit func(
 		}
 	})
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot list the TCP clients that need a tickle ACK, so some may hang instead of reconnecting")
+		klog.FromContext(ctx).Error(err, "Cannot list the idle TCP clients that must be prompted to reconnect (with a tickle ACK), "+
+			"so some of their connections may hang")
 	} else if !all {
-		klog.FromContext(ctx).Info("Could not read the whole conntrack table in time, so some TCP clients get no tickle "+
-			"ACK", "within", trackedWithin)
+		klog.FromContext(ctx).Info("Could not read the whole conntrack table in time, so some idle TCP clients are not prompted to reconnect "+
+			"and may hang", "within", trackedWithin)
 	}
 }
 

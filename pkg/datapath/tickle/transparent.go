@@ -47,8 +47,8 @@ func (t *Tickler) handleDiversions(ctx context.Context, vips []*model.VIP) {
 		}
 	})
 	if !all && b.err == nil {
-		klog.FromContext(ctx).Info("Could not read the whole IPVS connection table in time, so some TCP clients of ports with "+
-			"forwarding Transparent get no tickle ACK", "within", balancedWithin)
+		klog.FromContext(ctx).Info("Could not read the whole IPVS connection table in time, so some idle TCP clients of ports in forwarding "+
+			"mode Transparent are not prompted to reconnect and may hang", "within", balancedWithin)
 	}
 	b.start(ctx, func() { b.send(ctx, t.IsLeaving) })
 }

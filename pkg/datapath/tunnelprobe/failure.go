@@ -43,10 +43,11 @@ var explanations = map[model.ProbeStep]struct{ cause, remedy string }{
 		strconv.Itoa(minMTU6),
 		"raise the MTU, or use forwarding Masquerade"},
 	model.StepDecapsulated: {"tunneled packets arrive from node PARTNER, but a firewall drops them before DEVICE decapsulates them",
-		"allow IP protocol PROTOCOL from the other nodes. With ufw, run ufw allow from NODES. With firewalld, run firewall-cmd " +
-			"--permanent --add-protocol=PROTOCOL and firewall-cmd --reload"},
+		"in the node's firewall, allow IP protocol PROTOCOL (IP-in-IP tunnels) from the other nodes. " +
+			"With ufw, run \"ufw allow from\" with the nodes' subnet. With firewalld, run \"firewall-cmd --permanent --add-protocol=PROTOCOL\", " +
+			"then \"firewall-cmd --reload\""},
 	model.StepRouted: {"a reverse path filter or a prerouting rule drops the packets from DEVICE",
-		"FILTER. If the backend is a hostPort, use forwarding Direct or backends of kind Pods instead"},
+		"FILTER. If the backend is a hostPort, use forwarding mode Direct or backends of kind Pods instead"},
 	model.StepAdmitted: {"a firewall drops the packets from DEVICE",
 		"allow packets from DEVICE before all other rules. With ufw, add '-I CHAIN -i DEVICE -d NETWORK -j ACCEPT' before COMMIT in " +
 			"/etc/ufw/RULES, and run ufw reload. With firewalld, run firewall-cmd --permanent --zone=trusted --add-interface=DEVICE " +
@@ -56,10 +57,10 @@ var explanations = map[model.ProbeStep]struct{ cause, remedy string }{
 		"allow packets that have the VIP as source address on that path"},
 	stepSYNACK: {"a stateful firewall (for example in the hypervisor) on the way to node PARTNER drops the SYN-ACK, because it did " +
 		"not see the SYN",
-		"exempt the VIP from that firewall's connection tracking, or use forwarding Masquerade"},
+		"exempt the VIP from that firewall's connection tracking, or set the forwarding mode to Masquerade"},
 	model.StepClientACK: {"a stateful firewall on node PARTNER allows a client's SYN but drops its ACK, because it does not see the " +
 		"SYN-ACK",
-		"allow the VIP's port for the conntrack states new and untracked, or use forwarding Masquerade"},
+		"in that firewall, allow packets to the VIP's port in the conntrack states NEW and UNTRACKED, or set the forwarding mode to Masquerade"},
 }
 
 // The values of the placeholders that differ between IPv4 and IPv6.

@@ -47,7 +47,7 @@ func (r *Reader) Facts(ctx context.Context) (explain.Facts, error) {
 	recordUnread(&facts, r.readNodes(ctx, &facts), "Eligible and excluded nodes are not shown")
 	facts.Now = r.Now() // heartbeats must not age while later requests take their time
 	recordUnread(&facts, r.readLeases(ctx, &facts),
-		"The holder is taken from the VIP's status. Moves, speakers and other nodes are not shown")
+		"The node that holds the VIP is taken from the VIP's status instead. Failover history, speakers and other nodes are not shown")
 	if facts.Heartbeats != nil && len(facts.Heartbeats) == 0 {
 		facts.Unread = append(facts.Unread, fmt.Sprintf("no speaker Lease was found in namespace %s. If Fairlead runs in a different "+
 			"namespace, set --system-namespace", r.SystemNamespace))

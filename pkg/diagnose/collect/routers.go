@@ -18,7 +18,7 @@ func (r *Reader) BGPCluster(ctx context.Context) (routerconfig.Cluster, error) {
 	if err := r.readNodes(ctx, &facts); err != nil {
 		return routerconfig.Cluster{}, fmt.Errorf("read Nodes: %w", err)
 	}
-	recordUnread(&facts, r.readLeases(ctx, &facts), "The neighbor addresses are taken from the Node objects instead")
+	recordUnread(&facts, r.readLeases(ctx, &facts), "The BGP neighbor addresses are taken from the Node objects instead")
 	api := r.Clients.Fairlead.FairleadV1alpha1()
 	peers, err := api.BGPPeers().List(ctx, metav1.ListOptions{})
 	if apierrors.IsNotFound(err) {

@@ -43,7 +43,7 @@ func (j *judge) arpStep() Step {
 	for _, node := range slices.Sorted(maps.Keys(j.vipByNode)) {
 		switch saw := j.vipByNode[node]; {
 		case saw.MAC != "" && j.ownerOf(saw.MAC) == "" && (node == j.Holder || j.knowsHolderMAC()):
-			return j.newStep(name, Broken, "%s answers requests from %s, but {node} %s holds the address", saw.MAC, node, j.Holder).
+			return j.newStep(name, Broken, "%s answers ARP or NDP requests from %s, but {node} %s holds the address", saw.MAC, node, j.Holder).
 				because(reason.AnsweredByOther.For(saw.MAC))
 		case saw.MAC != "":
 			heard = append(heard, node)
@@ -55,16 +55,16 @@ func (j *judge) arpStep() Step {
 	switch {
 	case slices.Contains(heard, j.Holder):
 		other := j.ownerOf(j.vipByNode[j.Holder].MAC)
-		return j.newStep(name, Warning, "{node} %s holds the address, but {node} %s also answers for it", j.Holder, other).
+		return j.newStep(name, Warning, "{node} %s holds the address, but {node} %s also answers ARP or NDP requests for it", j.Holder, other).
 			because(reason.AnsweredByNode.For(other))
 	case len(heard) > 0:
-		return j.newStep(name, OK, "{node} %s holds the address, and MAC %s answers requests from "+
-			"%s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
+		return j.newStep(name, OK, "{node} %s holds the address, and MAC %s answers ARP or NDP "+
+			"requests from %s", cmp.Or(j.ownerOf(mac), j.Holder), mac, listNames(heard))
 	case len(unheard) > 0:
 		return j.unansweredARPStep(name, unheard)
 	}
-	return j.newStep(name, Untried, "{node} %s holds the address, but no other {node} on its subnet has sent a request for "+
-		"it", j.Holder)
+	return j.newStep(name, Untried, "{node} %s holds the address, but no other {node} on its subnet has sent an ARP or NDP request "+
+		"to verify that", j.Holder)
 }
 
 // unansweredARPStep is for a holder that other nodes do not hear. A router may send a VIP outside the nodes' networks to any

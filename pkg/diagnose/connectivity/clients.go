@@ -94,7 +94,7 @@ func (j *judge) clientSteps(later []Step) []Step {
 		s.Seen = j.describeNodeClient() + ": " + acceptsConnections // clients ask for another path than nodes
 	case j.nodeMayBeExcluded() && call.Symptom == "":
 		s.State = Untried
-		s.Seen += "; a NetworkPolicy or firewall allows only certain clients, and may exclude the nodes"
+		s.Seen += "; a NetworkPolicy or firewall allows only certain clients, and may block test connections from the nodes"
 	case j.frontend.InternalTraffic == v1alpha1.InternalServiceProxy:
 		s.State = j.brokenUnlessCallerPasses()
 		s = s.because(reason.PartialServiceProxy.For(j.Client))
@@ -129,7 +129,7 @@ func (j *judge) callerStep(explained bool) Step {
 	case !j.callerFails():
 		return untried
 	case call.From == j.addr && !isMasqueraded(j.frontend):
-		return j.newStep(stepCaller, Untried, "it has the VIP itself, so replies from the backends cannot reach it")
+		return j.newStep(stepCaller, Untried, "the VIP is configured on this machine, so replies from the backends cannot reach it")
 	case !call.reached() && !rangesAdmit(ranges, call.From):
 		return seen(Broken).because(reason.OutsideRanges.For(call.From, listNames(j.frontend.ClientRanges())))
 	case len(j.serving) == 0:

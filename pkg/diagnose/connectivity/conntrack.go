@@ -43,7 +43,7 @@ func (j *judge) conntrackSteps() (steps []Step) {
 			onPath = onPath || t.node == node
 			fails = fails || len(t.fails) > 0
 		}
-		s := j.newStep(stepConntrack, Warning, "%s: the table has %d of %d entries", node, found.Conntrack, found.ConntrackMax)
+		s := j.newStep(stepConntrack, Warning, "%s: the conntrack table has %d of %d entries", node, found.Conntrack, found.ConntrackMax)
 		if onPath && fails && found.conntrackAbove(fullConntrack) {
 			s.State = Broken
 		}

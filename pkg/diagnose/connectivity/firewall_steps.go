@@ -180,7 +180,7 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	}
 	switch {
 	case port.ServiceProxy != nil:
-		return j.newStep("", Untried, "not checked, because the service proxy handles these packets")
+		return j.newStep("", Untried, "not checked, because kube-proxy or its replacement handles these packets")
 	case firewall.Unread != "":
 		return j.newStep("", Untried, "%s", firewall.Unread)
 	case (!all || firewall.Selective) && port.ReplyFirewall.Chain != "":
@@ -188,7 +188,8 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	case firewall.Chain == "":
 		return j.newStep("", OK, "no nftables rule drops the packets")
 	case len(firewall.Dropped) == 0:
-		return j.newStep("", Untried, "%s may drop other clients, because it has rules that the test cannot evaluate", firewall.Chain)
+		return j.newStep("", Untried, "%s may drop packets from other clients, because it has rules that the test "+
+			"cannot evaluate", firewall.Chain)
 	case all && !firewall.Selective && (!j.call.reached() || len(j.frontend.ClientRanges()) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():

@@ -100,7 +100,7 @@ func (j *judge) whyUnseen() string {
 	if !j.isAnnounced() {
 		return j.Wording.Choose("no {node} serves the address")
 	}
-	return j.Wording.Choose("none of the queried {node}s currently serves the address")
+	return j.Wording.Choose("none of the queried {node}s currently announces the address")
 }
 
 func isMasqueraded(f *v1alpha1.Frontend) bool {
@@ -168,7 +168,7 @@ func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	case port.Limit.Max > 0:
 		return j.connectionLimitStep(port.Limit)
 	case port.ServiceProxy != nil:
-		return j.newStep("", OK, "the port is open for the service proxy")
+		return j.newStep("", OK, "the port is open, and kube-proxy or its replacement forwards its traffic")
 	case len(j.unknownBackendsOf(port)) > 0:
 		return j.newStep("", Broken, "connections go to %s, which is not a backend", listNames(j.unknownBackendsOf(port))).
 			because(reason.Diverted.For(node))

@@ -84,7 +84,7 @@ func NewNode(name string, speaker Speaker, kernel Kernel) *Node {
 // Answer probes the node's part of the path, within five seconds.
 func (n *Node) Answer(ctx context.Context, q Question) (Findings, error) {
 	if q.Service == "" && q.VIP == "" {
-		return Findings{}, errors.New("the query does not specify a Service or a VIP")
+		return Findings{}, errors.New("the test request does not specify a Service or a VIP")
 	}
 	return n.answer(ctx, q, maxVIPs)
 }
@@ -194,7 +194,7 @@ func (v *vipProbe) startPort(ctx context.Context, work *sync.WaitGroup, f *v1alp
 	case slices.Contains(v.vipPlan.State.DeniedLocally, key):
 		port.Client = &Call{Detail: "the source ranges exclude the node"}
 	case !isMasqueraded(f) && (v.found.Serves || v.vipPlan.State.IsDSRBackend(key)):
-		port.Client = &Call{Detail: "it has the VIP itself, so replies from the backends cannot reach it"}
+		port.Client = &Call{Detail: "the VIP is configured on the node itself, so replies from the backends cannot reach it"}
 	default:
 		work.Go(func() { port.Client = new(v.connector.callFrontend(ctx, call)) })
 	}

@@ -14,7 +14,7 @@ import (
 const (
 	depthRequest   = "with complete HTTP requests, including large ones"
 	depthHandshake = "with TCP handshakes only (use --http PATH to send requests)"
-	depthDatagram  = "with datagrams only, which can detect a closed port"
+	depthDatagram  = "with UDP datagrams only, which can only show whether the port is closed"
 	depthCheck     = "with health checks only"
 )
 
@@ -62,8 +62,8 @@ func (f Facts) traceProof() string {
 		serves := slices.ContainsFunc(slices.Collect(maps.Values(found.VIPs)), func(v *VIPFindings) bool { return v != nil && v.Serves })
 		switch {
 		case found.TraceError != "":
-			return f.Wording.Sprintf(" {Node|Host} %s could not %s. The test therefore cannot detect a firewall that only blocks "+
-				"other clients.", node, found.TraceError)
+			return f.Wording.Sprintf(" {Node|Host} %s could not %s. The test therefore cannot detect firewall rules that allow the test's "+
+				"connections but block other clients.", node, found.TraceError)
 		case serves && (found.DropsTraced || found.Traced):
 			traced = true
 		case serves:
@@ -71,7 +71,7 @@ func (f Facts) traceProof() string {
 		}
 	}
 	if !traced || untraced {
-		return " The test cannot detect a firewall that only blocks other clients."
+		return " The test cannot detect firewall rules that allow its own connections but block other clients."
 	}
 	return " The packet trace only covers clients that were active during the test."
 }

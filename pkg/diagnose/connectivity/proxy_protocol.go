@@ -24,7 +24,8 @@ func (j *judge) relaySteps() []Step {
 		case problem != "":
 			return j.newStep("", Broken, "no relay is available to add the PROXY protocol header").because(found)
 		case port.RelayResets > 0:
-			return j.newStep("", Broken, "the relay reset %d connections because it is at its limit", port.RelayResets).
+			return j.newStep("", Broken, "the PROXY protocol relay reset %d connections, "+
+				"because it has reached its connection limit", port.RelayResets).
 				because(reason.RelayFull.For(node))
 		case port.Unplanned != "":
 			return j.newStep("", Untried, "the port is closed")

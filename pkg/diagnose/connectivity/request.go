@@ -190,8 +190,8 @@ func (c *connector) exchange(ctx context.Context, target model.Target, padding i
 // close such connections.
 func (r attemptResult) excuseMissingSNI(check model.Check) attemptResult {
 	if r.symptom == Closed && check.Type == model.CheckHTTPS && check.Host == "" {
-		return attemptResult{outcome: Answered, detail: acceptsConnections + ", but closes them because the test sent no TLS server " +
-			"name (SNI)"}
+		return attemptResult{outcome: Answered, detail: acceptsConnections + ", but closes the connections because the test sent no TLS " +
+			"server name (SNI)"}
 	}
 	return r
 }

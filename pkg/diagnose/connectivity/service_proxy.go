@@ -34,19 +34,19 @@ func (j *judge) serviceProxySteps(backends []Step) []Step {
 		unknown := j.unknownBackendsOf(port)
 		switch {
 		case port.ServiceProxy == nil:
-			return j.newStep("", Untried, "the speaker has not handed the port to the service proxy")
+			return j.newStep("", Untried, "the speaker has not yet set up this port for forwarding by kube-proxy or its replacement")
 		case len(unknown) > 0:
 			return j.newStep("", Broken, "the service proxy sends connections to %s, which is not an endpoint of the "+
 				"Service", listNames(unknown)).
 				because(reason.StaleServiceProxy.For(node))
 		case j.passes(call):
-			return j.newStep("", OK, "the service proxy accepts the node's connections to the port")
+			return j.newStep("", OK, "kube-proxy or its replacement accepts test connections from the node to this port")
 		case call.Outcome == NotTried:
 			return j.newStep("", Untried, "%s", call.Detail)
 		case backendFails:
 			return j.newStep("", Failed, "%s", call)
 		case len(j.frontend.SourceRanges) > 0:
-			return j.newStep("", Untried, "%s, and the source ranges may exclude the node", call)
+			return j.newStep("", Untried, "%s, but spec.loadBalancerSourceRanges may not allow the node as a client", call)
 		case j.policiesMayExcludeNodes():
 			return j.newStep("", Untried, "%s, and %s", call, j.policies.describe("the pods"))
 		case call.reached():
@@ -63,7 +63,8 @@ func (j *judge) hasOnlyDummyEndpoint() bool {
 // dummyEndpointSteps judges a Service whose only endpoint is Cilium's dummy, so that only Cilium knows its backends.
 func (j *judge) dummyEndpointSteps() []Step {
 	if j.frontend.IsDelegated() {
-		return []Step{j.newStep(stepBackend, Untried, "the only endpoint is Cilium's placeholder, so only Cilium knows the backends")}
+		return []Step{j.newStep(stepBackend, Untried, "the backends cannot be tested, because the Service has only a placeholder endpoint and "+
+			"Cilium selects the real backends")}
 	}
 	return []Step{j.newStep(stepBackend, Broken, "no backend is available").because(reason.OnlyDummy.For())}
 }

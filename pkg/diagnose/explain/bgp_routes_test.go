@@ -40,7 +40,7 @@ func TestOnlyAnnouncedRoutesAreListed(t *testing.T) {
 			n2.Sessions[0].NoIPv4, n2.Sessions[0].NoHop, n2.Sessions[0].NoExtendedHop = true, true, true
 		}, "n3 n4", "FRR, capability extended-nexthop"},
 		"the routes are not sent yet": {func(_ *v1alpha1.VIP, n2 *election.Info) { n2.Sessions[0].Pending = true },
-			"n3 n4", "n2: the node has not sent its routes yet"},
+			"n3 n4", "n2: the node has not sent its BGP routes yet"},
 		"the pool is for another router": {func(vip *v1alpha1.VIP, n2 *election.Info) {
 			vip.Spec.BGPPeers, n2.Sessions[0].Peer = []string{"isp"}, "isp"
 		}, "n2", "n3, n4: none of the BGPPeers in the pool's spec.bgpPeers (isp)"},

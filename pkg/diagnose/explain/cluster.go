@@ -233,7 +233,7 @@ func (c *Cluster) CheckMove(vip *v1alpha1.VIP, node string) error {
 		return fmt.Errorf("node %s cannot announce %s, because %s",
 			node, vip.Spec.Address, c.exclusionReason(vip, node))
 	case c.facts.Heartbeats[node].Restarting:
-		return fmt.Errorf("node %s cannot take over %s now, because %s. Try again when the speaker is ready",
+		return fmt.Errorf("node %s cannot take over %s right now, because %s. Try again when the speaker is ready",
 			node, vip.Spec.Address, c.speakerProblem(node))
 	case holder == "":
 		return fmt.Errorf("cannot move %s, because no node holds it. To see why, run: kubectl fairlead why %s", vip.Spec.Address, vip.Spec.Address)

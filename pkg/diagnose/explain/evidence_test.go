@@ -49,7 +49,7 @@ var evidenceCases = map[string]struct {
 		talosAt(f.VIPs[0].Spec.Address)(f)
 		f.changeHeartbeats(func(i *election.Info) { i.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.130")} }, "n1")
 	}, "Speakers", "n1: The Node uses VIP"},
-	"a key is no address":      {withConfigMap("vips", "192.0.2"), "Services", "its key is not an address"},
+	"a key is no address":      {withConfigMap("vips", "192.0.2"), "Services", "key is not an IP address"},
 	"an address is not mapped": {withConfigMap("vips", "192.0.2.1"), "Services", "192.0.2.1 is not mapped"},
 	"a ConfigMap maps nothing": {withConfigMap("kube-root-ca.crt", "ca.crt"), "", "no problem"},
 	"a refused Service shows its old address": {func(_ *Facts, in *Installation) {

@@ -122,7 +122,7 @@ func (m *migration) whyLost(request viprequest.Request, asked *ipam.Request, add
 	case owned && !owner.IsNode():
 		return "it is " + owner.Describe(addr) + ". Use another address for the Service"
 	case named.IsValid() && named != addr:
-		return fmt.Sprintf("%s requests %s. Correct it to the current address", request.AddressField, named)
+		return fmt.Sprintf("%s requests %s. Change that value to the Service's current address", request.AddressField, named)
 	case !slices.Contains(request.Families, family):
 		return fmt.Sprintf("its spec.ipFamilies does not include %s. Set spec.ipFamilyPolicy to PreferDualStack (this needs a "+
 			"dual-stack cluster)", family)
@@ -160,8 +160,8 @@ func (m *migration) forecastAnswers(request viprequest.Request, allocation ipam.
 	case !candidacy.Exists(vip):
 		return silent + reason.NoCandidate.For(candidacy).String()
 	case owned:
-		return " only if node " + owner.Node + " releases it. Remove the address from that node, unless the old load balancer does so when " +
-			"it stops"
+		return " only if node " + owner.Node + " releases it. If the old load balancer does not remove the address from that node when it " +
+			"stops, remove it by hand"
 	}
 	return ", and a node can announce it"
 }

@@ -54,7 +54,7 @@ func TestCheckMove(t *testing.T) {
 					corev1.ServiceExternalTrafficPolicyLocal
 			}},
 		{name: "no local pod for externalTrafficPolicy Local", to: "n3",
-			refusal: "no ready pod of Service shop/web runs there",
+			refusal: "no ready pod of Service shop/web runs on the node",
 			change: func(f *Facts) {
 				f.VIPs[0].Spec.Frontends[0].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 			}},

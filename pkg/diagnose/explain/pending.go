@@ -24,7 +24,7 @@ func Pending(facts Facts, in Installation, service *corev1.Service) string {
 		return fmt.Sprintf("its type is %s, not %s", service.Spec.Type, corev1.ServiceTypeLoadBalancer)
 	case service.DeletionTimestamp != nil:
 		return fmt.Sprintf("it is being deleted, but still has the finalizers %q. Fairlead does not set finalizers. "+
-			"Remove those of a previous load balancer with kubectl edit", service.Finalizers)
+			"If a previous load balancer left them behind, remove them with kubectl edit", service.Finalizers)
 	case reconcileError(service) != "":
 		return reconcileError(service)
 	case allocated != nil && allocated.Status != metav1.ConditionTrue:

@@ -136,7 +136,7 @@ func egressLines(vip *v1alpha1.VIP) (lines []string) {
 		if f.Egress == nil {
 			continue
 		}
-		line := fmt.Sprintf("pods of %s/%s have the VIP as source IP toward %s", f.Service.Namespace, f.Service.Name,
+		line := fmt.Sprintf("pods of %s/%s use the VIP as source IP for connections to %s", f.Service.Namespace, f.Service.Name,
 			listNames(f.Egress.Destinations, len(f.Egress.Destinations)))
 		if !slices.Contains(lines, line) {
 			lines = append(lines, line)

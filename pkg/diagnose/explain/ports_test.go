@@ -105,7 +105,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
 		}, want: "each port)\nHeld by:"},
 		"the relay passes by policies": {change: func(f *Facts) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
-			want: "Policies:   NetworkPolicies, even a default deny, do not block"},
+			want: "Policies:   NetworkPolicies, including default deny policies, do not block"},
 		"source ranges guard the relay": {change: func(f *Facts) {
 			f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2
 			f.VIPs[0].Spec.Frontends[0].SourceRanges = []string{"10.78.0.0/16"}

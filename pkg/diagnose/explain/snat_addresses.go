@@ -65,7 +65,8 @@ func (a Answer) sourceIPLines() []string {
 		lines = append(lines, "NetworkPolicies must allow these addresses, and also the client IPs")
 	}
 	if a.Resting > 0 {
-		lines = append(lines, "inactive nodes use similar addresses once they become active")
+		lines = append(lines, "nodes whose speaker is on standby are not listed, and will use their own corresponding addresses when they "+
+			"become active")
 	}
 	return lines
 }

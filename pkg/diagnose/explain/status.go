@@ -146,7 +146,7 @@ func (s *Status) summarize(in *Installation) {
 			"static route."
 	case slices.ContainsFunc(s.Parts, func(p Part) bool { return p.State == StateIgnored }):
 		s.Healthy = true
-		s.Summary = "Fairlead reports no problem of its own. Some Services have problems, which are ignored."
+		s.Summary = "Fairlead's own components report no problem. Some Services have problems, which are ignored because of --ignore-services."
 	default:
 		s.Healthy = true
 		s.Summary = "Fairlead reports no problem."

@@ -49,7 +49,7 @@ func (c *Cluster) checkBGPSessions(p *Part, in *Installation) {
 		case peer.Status.Problem != "" || c.appliesToAny(peer):
 			p.Problems.add("BGPPeer "+peer.Name, "SessionProblem", cmp.Or(peer.Status.Problem, "no speaker has tried to connect yet"))
 		default:
-			p.Notes.add("BGPPeer "+peer.Name, reason.PeerSelectsNoNode.Code, "spec.nodeSelector does not match any node with a running speaker")
+			p.Notes.add("BGPPeer "+peer.Name, reason.PeerSelectsNoNode.Code, "spec.nodeSelector does not match any node that runs a speaker")
 		}
 	}
 	p.Summary = fmt.Sprintf("%d of %d are established", established, all)
@@ -121,7 +121,7 @@ func (c *Cluster) checkTunnels(p *Part, _ *Installation) {
 	}
 	transparent := uses(v1alpha1.ForwardTransparent)
 	open := 0
-	const effect = "backends on this node do not see client IPs, because tunnels to it fail. "
+	const effect = "backends on this node do not see the real client IP, because the IP-in-IP tunnels to this node do not work. "
 	for _, node := range c.liveNodes() {
 		info := c.facts.Heartbeats[node].Info
 		if transparent && info.TunnelError != "" {

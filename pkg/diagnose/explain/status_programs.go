@@ -190,7 +190,7 @@ func (c *Cluster) checkSpeakers(p *Part, in *Installation) {
 	}
 	p.Summary = fmt.Sprintf("%d of %d are healthy", working, max(wanted, desired))
 	if resting := c.countResting(); resting > 0 {
-		p.Summary += fmt.Sprintf(" (%d are inactive until needed, so only their pods and Nodes were checked)", resting)
+		p.Summary += fmt.Sprintf(" (%d are on standby and send no heartbeats, so only their pods and Nodes were checked)", resting)
 	}
 	switch {
 	case wanted == 0 && len(daemons) == 0:
@@ -261,7 +261,7 @@ func (c *Cluster) speakerFault(node string, pod *corev1.Pod) (code, message stri
 	case !found:
 		return reason.NoSpeaker.Code, reason.NoSpeaker.For().String()
 	case !c.live[node] && heartbeat.Identity.Epoch != "": // without the time, which differs between nodes
-		return "SpeakerDown", "the speaker is not renewing its Lease. If the whole node hangs, its pods still receive connections. " +
+		return "SpeakerDown", "the speaker is not renewing its Lease. If the whole node is hung, connections may still be sent to its pods. " +
 			reason.NoSpeaker.Remedy
 	case c.speakerProblem(node) != "":
 		return "SpeakerDown", reason.Sentences(c.speakerProblem(node), "check its pod in DaemonSet fairlead-speaker")

@@ -113,7 +113,7 @@ func (c *Cluster) checkServices(p *Part, in *Installation) {
 	case all == 0:
 		p.Summary = "none"
 	case troubled == 0 && slices.ContainsFunc(c.facts.VIPs, reason.LacksPeer):
-		p.Summary = fmt.Sprintf("%d of %d are set up, but Fairlead announces none by BGP", all, all)
+		p.Summary = fmt.Sprintf("%d of %d are set up, but Fairlead does not announce any BGP routes", all, all)
 	case troubled == 0:
 		p.Summary = fmt.Sprintf("%d of %d are announced", all, all)
 	default:

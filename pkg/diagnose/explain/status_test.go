@@ -123,7 +123,7 @@ var statusCases = map[string]struct {
 		delete(f.Heartbeats, "n1")
 	}, "Speakers", "! n1: No speaker is running"},
 	"the relay passes by policies": {func(f *Facts, _ *Installation) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },
-		"", "note: shop/web: NetworkPolicies, even a default deny"},
+		"", "note: shop/web: NetworkPolicies, including default deny policies"},
 	"a CRD is missing": {func(_ *Facts, in *Installation) { in.Undefined = []string{"vippools"} },
 		"Controllers", "vippools.fairlead.dev: The CustomResourceDefinition"},
 	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = before(time.Minute) },
@@ -198,7 +198,7 @@ var statusCases = map[string]struct {
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
 		f.forward(v1alpha1.ForwardTransparent, "")
 		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
-	}, "Tunnels", "tunnels to it fail. No ipip"},
+	}, "Tunnels", "tunnels to this node do not work. No ipip"},
 	"a Service has no backend": {func(f *Facts, _ *Installation) { f.VIPs[0].Status.Unserved = "shop/web" },
 		"Services", "shop/web: 192.0.2.10 refuses connections"},
 	"problems come first, and equal ones share a line": {func(f *Facts, _ *Installation) {

@@ -25,7 +25,7 @@ func (p Port) whyUnwatched() string {
 	case p.Protocol == string(model.SCTP):
 		return unseen + "only TCP and UDP are monitored"
 	case p.Protocol == string(model.UDP):
-		return "speakers do not report backends that never reply, because UDP does not require replies"
+		return "backends that never reply are not reported as failing, because a UDP server does not have to reply"
 	}
 	return ""
 }

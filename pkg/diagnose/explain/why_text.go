@@ -231,7 +231,8 @@ func (a Answer) resting() string {
 	if a.Resting == 0 {
 		return ""
 	}
-	return countNoun(a.Resting, "more node") + " with an inactive speaker, activated when other nodes fail or by kubectl fairlead move"
+	return countNoun(a.Resting, "more node") + " with an inactive speaker (it becomes active when other nodes fail, " +
+		"or when you move a VIP to it with kubectl fairlead move)"
 }
 
 func (a Answer) preferred() string {

@@ -15,12 +15,12 @@ var (
 	NeverArrives = &Reason{Code: "NeverArrives",
 		Sentence: "no packets from %[1]s arrive at %[2]s. They are lost before they reach the {node}s, unless NAT changes their " +
 			"source address",
-		Remedy: "check the client's route to the VIP, the firewalls on the path, and the last router's ARP entry for the VIP. If " +
-			"this machine is not meant to be a client, test with --no-connect"}
+		Remedy: "check the client's route to the VIP, the firewalls on the path, and the ARP entry for the VIP on the router next to the " +
+			"{node}s. If this machine is not meant to be a client, test with --no-connect"}
 	LostInNode = &Reason{Code: "LostInNode",
 		Sentence: "packets from %[1]s arrive at %[2]s but get no reply, although no nftables rule drops them%[3]s",
-		Remedy: "run {fairlead-speaker|fairlead-lb} check on %[2]s. Then check its iptables-legacy rules, eBPF programs and " +
-			"rp_filter, and the path from there to the backends%[4]s"}
+		Remedy: "run {fairlead-speaker|fairlead-lb} check on %[2]s. Then check its iptables-legacy rules, eBPF programs and rp_filter, " +
+			"and the network path from that {node} to the backends%[4]s"}
 	BreaksOff = &Reason{Code: "BreaksOff",
 		Sentence: "connections from %[1]s fail after the TCP handshake, although the backends respond to the {node}s%[2]s",
 		Remedy: "check the path for packet loss, for a firewall or proxy that sees only one direction, and for an MTU that is too " +
@@ -46,30 +46,32 @@ var (
 		Remedy:   "if you have clients in other subnets, add a default route on %[1]s"}
 	AnswersLost = &Reason{Code: "AnswersLost", Sentence: "replies from the VIP leave %[1]s%[3]s but do not reach %[2]s",
 		Remedy: "check the return path from %[1]s, including the gateway's route to the client, reverse path filters, anti-spoofing, " +
-			"and stateful firewalls in the network or hypervisor. If requests and replies pass through different {node}s, use " +
-			"forwarding Masquerade to avoid that"}
+			"and stateful firewalls in the network or hypervisor. If requests and replies pass through different {node}s, " +
+			"set the forwarding mode to Masquerade, so that both use the same {node}"}
 	HalfOpen = &Reason{Code: "HalfOpen", Sentence: "replies from %[1]s%[3]s do not reach client %[2]s, or that client address is " +
 		"spoofed",
 		Remedy: "if %[2]s is a real client, check the route back to it, and any stateful firewalls and reverse path filters on the " +
 			"path"}
 	OtherGateway = &Reason{Code: "OtherGateway",
 		Sentence: "requests arrive from router %[1]s, but replies to client %[2]s take a different path%[3]s and are lost",
-		Remedy: "{add the router to spec.gateways of the VIPPool|set the VIP's gateway to that router}, or add a route to the " +
-			"clients on the gateway that the replies use now"}
+		Remedy: "{add that router to spec.gateways of the VIPPool|set the VIP's gateway to that router}, " +
+			"or add a route to the clients on the gateway that the replies use now"}
 	AsymmetricRoute = &Reason{Code: "AsymmetricRoute",
 		Sentence: "{node} %[1]s has the VIP on %[3]s, but replies to %[2]s through a different interface%[4]s. Stateful firewalls " +
 			"and reverse path filters drop such asymmetric traffic",
 		Remedy: "if the clients are behind the router on %[3]s, {add that router to spec.gateways of the VIPPool|set the VIP's " +
 			"gateway to that router}"}
 	RouterSeesOneDirection = &Reason{Code: "RouterSeesOneDirection",
-		Sentence: "{node} %[2]s replies to %[1]s directly on %[3]s. If the requests come through a router, the router sees only one " +
-			"direction, and a stateful firewall on it drops every packet after the SYN",
+		Sentence: "{node} %[2]s replies to %[1]s directly on %[3]s, bypassing the router. " +
+			"If the requests come through a router with a stateful firewall, that firewall never sees the replies, " +
+			"and drops every packet after the SYN",
 		Remedy: "on the router, allow packets to the VIPs in any connection state, before the rule that drops invalid packets. With " +
 			"nftables, insert \"%[4]s daddr %[5]s accept\" into the forward chain. With pf, use sloppy state. Alternatively, use " +
 			"Layer 2 mode with an address in the client's subnet"}
 	GatewayNotUsed = &Reason{Code: "GatewayNotUsed",
 		Sentence: "{node} %[1]s does not route replies from the VIP through gateway %[2]s",
-		Remedy:   "run ip rule on %[1]s, and check for another program's rule that comes before priority 32000"}
+		Remedy: "run ip rule on %[1]s, and check whether another program has added a routing rule with a priority below 32000, " +
+			"which overrides Fairlead's rule"}
 )
 
 // ARP, NDP and routes.
@@ -89,7 +91,7 @@ var (
 	RoutedInLAN = &Reason{Code: "RoutedInLAN",
 		Sentence: "the address is only announced with BGP, but it is inside the {node} subnet %s. Hosts in that subnet use ARP or " +
 			"NDP to find it, and get no answer",
-		Remedy: "add LAN to {spec.announce of the VIPPool|announce}, or use addresses from a different subnet"}
+		Remedy: "add LAN to {spec.announce of the VIPPool|the VIP's \"announce\" field}, or use addresses from a different subnet"}
 	RouteProblem = &Reason{Code: "RouteProblem", Sentence: "%s",
 		Remedy: "to see the BGP sessions, run: {kubectl get bgppeers.fairlead.dev|fairlead-lb status}"}
 )
@@ -115,7 +117,8 @@ var (
 	BackendsFull = &Reason{Code: "BackendsFull",
 		Sentence: "all backends are at or near their maxConnections limit of %d. The limit also counts connections that closed in " +
 			"the last two minutes",
-		Remedy: "raise or remove backends.maxConnections. Add 120 for each new connection per second that a backend receives"}
+		Remedy: "raise or remove backends.maxConnections. To allow for closed connections, " +
+			"set it to the expected open connections plus 120 times the new connections per second of one backend"}
 	RelayFull = &Reason{Code: "RelayFull", Sentence: "the PROXY protocol relay on {node} %[1]s has reached its connection limit, or " +
 		"the Service has used up its share of that limit",
 		Remedy: "raise the relay's --max-connections or its memory. The metric fairlead_relay_open_connections shows which Service " +
@@ -133,14 +136,14 @@ var (
 	Unplanned        = &Reason{Code: "Unplanned", Sentence: "%s", Remedy: "check the configuration of the port"}
 	EgressIncomplete = &Reason{Code: "EgressIncomplete", Sentence: "%s",
 		Remedy: "fix the cause above, or accept that these pods use the {node}'s address as source IP"}
-	NotAsWished = &Reason{Code: "NotAsWished", Sentence: "%s", Remedy: "fix the cause above, or configure the forwarding mode that " +
-		"is actually in use"}
+	NotAsWished = &Reason{Code: "NotAsWished", Sentence: "%s", Remedy: "fix the cause above, or change the configured forwarding mode to " +
+		"the one that is actually in use"}
 	KernelLacks = &Reason{Code: "KernelLacks", Sentence: "part of the configuration that {the speaker|fairlead-lb} should have " +
 		"applied is missing from the kernel on {node} %s",
 		Remedy: "check the {speaker's |}log, and run {fairlead-speaker|fairlead-lb} check to find programs that delete IPVS services " +
 			"or nftables rules"}
 	NoServiceProxy = &Reason{Code: "NoServiceProxy",
-		Sentence: "the forwarding mode is ServiceProxy, but no service proxy on node %[1]s accepts the connections",
+		Sentence: "the forwarding mode is ServiceProxy, but neither kube-proxy nor a replacement on node %[1]s accepts the connections",
 		Remedy:   "check that kube-proxy (or its replacement) is running on %[1]s, or use a different forwarding mode"}
 	TunnelClosed = &Reason{Code: "TunnelClosed",
 		Sentence: "the tunnels to %s do not work, so connections to the backends there are masqueraded. Clients get responses, but " +
@@ -183,10 +186,10 @@ var (
 	CutOff = &Reason{Code: "BackendUnreached", Sentence: "{node} %[1]s cannot reach %[2]s%[3]s",
 		Remedy: "check that the backend and its {node} are up, that %[1]s has a route to it, and that no firewall blocks the path%[4]s"}
 	RepliesMissVIP = &Reason{Code: "RepliesMissVIP",
-		Sentence: "%[1]s responds to {node} %[2]s, but its replies to the VIP %[3]s do not arrive. Client connections use that " +
-			"address as source IP",
-		Remedy: "on the backend, route %[3]s to the {node}s. Also allow that address in any firewalls and reverse path filters on " +
-			"the path"}
+		Sentence: "%[1]s responds to {node} %[2]s, but its replies to the VIP %[3]s do not arrive. " +
+			"Forwarded client connections have the VIP as source IP, so they fail",
+		Remedy: "on the backend, add a route for %[3]s through the {node}s. Also allow that address in any firewalls and reverse path " +
+			"filters on the path"}
 	BetweenNodes = &Reason{Code: "BetweenNodes", Sentence: "%[1]s responds to its own node, but not to node %[2]s%[3]s",
 		Remedy: "check the pod network between %[2]s and %[4]s, including the network plugin, routes, IP forwarding and firewalls. " +
 			"With an overlay such as VXLAN, its port must be open%[5]s"}
@@ -206,12 +209,12 @@ var (
 	PolicyDrops   = &Reason{Code: "PolicyDrops", Sentence: "node %s drops %s. %s", Remedy: "%s"}
 	PolicyMayDrop = &Reason{Code: "PolicyMayDrop", Sentence: "%s responds to its own node, but not to node %s. %s", Remedy: "%s"}
 	NeedsHeader   = &Reason{Code: "NeedsHeader", Sentence: "%[1]s expects a PROXY protocol header, but Fairlead does not send one",
-		Remedy: "set {the annotation fairlead.dev/proxy-protocol on the Service|proxyProtocol}, or disable the PROXY protocol in the " +
-			"server"}
+		Remedy: "set {the annotation fairlead.dev/proxy-protocol on the Service|the field \"proxyProtocol\"}, " +
+			"or disable the PROXY protocol in the server"}
 	RefusesHeader = &Reason{Code: "RefusesHeader",
 		Sentence: "Fairlead sends a PROXY protocol header, but %[1]s does not expect one",
-		Remedy: "enable the PROXY protocol in the server, or remove {the annotation fairlead.dev/proxy-protocol from the " +
-			"Service|proxyProtocol}"}
+		Remedy: "enable the PROXY protocol in the server, or remove {the annotation fairlead.dev/proxy-protocol from the Service|the field " +
+			"\"proxyProtocol\"}"}
 	ServerErrors = &Reason{Code: "ServerErrors", Sentence: "%[1]s receives the requests, but responds with an HTTP server error",
 		Remedy: "check the server's log. If the server does not serve the tested path, specify another one with --http"}
 	HangingBackend = &Reason{Code: "HangingBackend",
@@ -230,8 +233,8 @@ var (
 		Remedy:   "if the backend only listens on the VIP or only allows client addresses, ignore this. Otherwise fix the backend"}
 )
 
-const egressRemedy = "allow both in the NetworkPolicy, with an ipBlock for the VIP and a podSelector for the pods. Alternatively, " +
-	"allow only the pods and set spec.internalTraffic of the VIPPool to ServiceProxy"
+const egressRemedy = "in the NetworkPolicy, allow egress to both the VIP (with an ipBlock) and the backend pods (with a podSelector). " +
+	"Alternatively, allow only the pods and set spec.internalTraffic of the VIPPool to ServiceProxy"
 
 // The reasons for an egress policy that admits only one of a VIP and its pods.
 var (
@@ -239,7 +242,7 @@ var (
 		Sentence: "NetworkPolicy %s allows egress to %s, so node %s drops connections from pod %s",
 		Remedy:   egressRemedy}
 	EgressPolicyMayDrop = &Reason{Code: "EgressPolicyMayDrop",
-		Sentence: "pods selected by NetworkPolicy %s probably cannot connect when they run on a node that serves the VIP. On such a " +
-			"node, most network plugins also apply the policy to the backend pod's address",
+		Sentence: "pods selected by NetworkPolicy %s probably cannot connect to the VIP from a node that announces it. " +
+			"On such a node, most network plugins check the egress rules against the backend pod's address as well as the VIP",
 		Remedy: egressRemedy}
 )

@@ -7,32 +7,33 @@ var (
 		Remedy:   "correct spec.forwarding of the VIPPool, or the annotation fairlead.dev/forwarding"}
 	DSRChangesNoPort = &Reason{Code: "DSRChangesNoPort",
 		Sentence: "forwarding mode %s cannot change the port, but backend %s listens on a different port",
-		Remedy:   "use the same port on the VIP and the backend, or set forwarding to Masquerade"}
+		Remedy:   "use the same port on the VIP and the backend, or set the forwarding mode to Masquerade"}
 	DSRToPod = &Reason{Code: "DSRToPod", Sentence: "forwarding mode %s needs backends that have the VIP configured, but %s is a pod",
-		Remedy: "set forwarding to Masquerade, or use backends of kind Nodes or pods with hostNetwork"}
+		Remedy: "set the forwarding mode to Masquerade, or use backends of kind Nodes or pods with hostNetwork"}
 	SkipsNetfilter = &Reason{Code: "SkipsNetfilter",
 		Sentence: "Cilium's eBPF host routing bypasses netfilter, so clients would not receive the replies of pods",
-		Remedy:   "set forwarding to Masquerade, or set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit)"}
+		Remedy:   "set the forwarding mode to Masquerade, or set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit)"}
 	NoTunnelEndpoint = &Reason{Code: "NoTunnelEndpoint",
 		Sentence: "forwarding mode Transparent needs node %s to have an address of the VIP's IP family",
-		Remedy:   "add such an address to the node, or set forwarding to Masquerade"}
+		Remedy:   "add such an address to the node, or set the forwarding mode to Masquerade"}
 	WrongEndpointNode = &Reason{Code: "WrongEndpointNode",
 		Sentence: "backend %s does not see client IPs. EndpointSlice %s places it on node %s, but its address belongs to another node or host",
 		Remedy:   "correct the endpoint's nodeName, or remove the endpoint"}
 	// The last detail of these three is the tunnel failure, which has its remedy.
 	NoTunnelToNode = &Reason{Code: "NoTunnelToNode",
-		Sentence: "node %s does not see client IPs, because tunnels to it fail. %s"}
+		Sentence: "node %s does not see client IPs, because the IP-in-IP tunnels to it do not work. %s"}
 	NoTunnelToPods = &Reason{Code: "NoTunnelToPods",
-		Sentence: "pods on node %s do not see client IPs, because tunnels to that node fail. %s"}
+		Sentence: "pods on node %s do not see client IPs, because the IP-in-IP tunnels to that node do not work. %s"}
 	NoTunnelToThisNode = &Reason{Code: "NoTunnelToThisNode",
-		Sentence: "pods on node %s do not see the IPs of clients that connect through other nodes, because tunnels to that node fail. %s"}
+		Sentence: "pods on node %s do not see the IPs of clients that connect through other nodes, " +
+			"because the IP-in-IP tunnels to that node do not work. %s"}
 )
 
 // Why a port does not work as its other settings say.
 var (
 	UntrustedSlice = &Reason{Code: "UntrustedSlice",
-		Sentence: "the pool has spec.untrustedTenants, but the service proxy would use EndpointSlice %s, which Kubernetes did not create " +
-			"from spec.selector",
+		Sentence: "kube-proxy or its replacement would use the custom EndpointSlice %s, but the pool's spec.untrustedTenants only allows " +
+			"EndpointSlices that Kubernetes creates from spec.selector",
 		Remedy: "delete that EndpointSlice, or use another forwarding mode"}
 	BesideKubeProxyIPVS = &Reason{Code: "BesideKubeProxyIPVS",
 		Sentence: "another Service on this address uses forwarding mode ServiceProxy, so kube-proxy in ipvs mode rejects the address's " +
@@ -40,7 +41,8 @@ var (
 		Remedy: "use the same forwarding mode for both Services, or separate addresses"}
 	// The last detail says why the policy loop is missing, with a remedy.
 	NoPolicyLoop = &Reason{Code: "NoPolicyLoop",
-		Sentence: "traffic from node %s to its own pods bypasses the forward hook, where plugins such as Calico enforce NetworkPolicies. %s"}
+		Sentence: "traffic from node %s to its own pods bypasses netfilter's forward hook, " +
+			"where plugins such as Calico enforce NetworkPolicies. %s"}
 )
 
 // Why a port range does not work.
@@ -52,7 +54,7 @@ var (
 		Sentence: "backend %s is a node, and a port range would expose every server that runs on it",
 		Remedy:   "run the pod without hostNetwork, or list its ports individually"}
 	AffinityNeedsSamePort = &Reason{Code: "AffinityNeedsSamePort",
-		Sentence: "session affinity spans the ports of a Service only if each targetPort equals its port",
+		Sentence: "a client is sent to the same pod on all ports of a Service only if each targetPort is the same as its port",
 		Remedy:   "set targetPort to %d"}
 )
 
@@ -68,9 +70,10 @@ var (
 // Why pods do not get the VIP as source IP.
 var (
 	NoEgressPod = &Reason{Code: "NoEgressPod",
-		Sentence: "Service %s has no ready pod on the node, which a VIP with egress requires"}
-	OtherEgressNode = &Reason{Code: "OtherEgressNode", Sentence: "node %s holds the VIP for the egress traffic of Service %s"}
-	EgressElsewhere = &Reason{Code: "EgressElsewhere", Sentence: "only pods on node %s use %s as their source IP, which excludes %s",
+		Sentence: "Service %s has no ready pod on the node, and a VIP that is used as an egress IP must be on the same node as a pod"}
+	OtherEgressNode = &Reason{Code: "OtherEgressNode", Sentence: "node %s must hold the VIP, because the pods of Service %s on that node " +
+		"use it as their egress IP"}
+	EgressElsewhere = &Reason{Code: "EgressElsewhere", Sentence: "only pods on node %s use %s as their source IP. It is not used by %s",
 		Remedy: "use podAffinity to run all pods on one node that can announce the VIP, or run a single pod"}
 	EgressAwaitsPod = &Reason{Code: "EgressAwaitsPod", Sentence: EgressElsewhere.Sentence,
 		Remedy: "use podAffinity to run all pods on one node that can announce the VIP. " +
@@ -78,8 +81,8 @@ var (
 	EgressStaleAddress = &Reason{Code: "EgressStaleAddress",
 		Sentence: "address %s on node %s may now belong to another pod, for example after a reboot",
 		Remedy:   "wait until the pod becomes ready, or delete the pod"}
-	EgressOfOtherVIP = &Reason{Code: "EgressOfOtherVIP", Sentence: "a pod can have only one egress IP, and pod %s already uses that of the " +
-		"Service at %s",
+	EgressOfOtherVIP = &Reason{Code: "EgressOfOtherVIP", Sentence: "a pod can have only one egress IP, and pod %s already uses the address " +
+		"of another Service (%s)",
 		Remedy: "set the annotation fairlead.dev/egress on only one of the pod's Services, and list all destinations in it"}
 	EgressOnHostNetwork = &Reason{Code: "EgressOnHostNetwork", Sentence: "pods with hostNetwork always use their node's address (%s)",
 		Remedy: "remove hostNetwork from the pods"}

@@ -84,8 +84,8 @@ var (
 		Sentence: "node %[2]s holds it, but does not answer ARP or NDP requests from node %[1]s on %[3]s",
 		Remedy: "check the cable, switch port and VLAN of %[2]s. If the switch has port isolation, disable it, because it can make two " +
 			"nodes announce the VIP"}
-	LinkSilent = &Reason{Code: "LinkSilent", Sentence: "no host answers the node's ARP or NDP probes on %s, so the node does not take over " +
-		"VIPs on that interface",
+	LinkSilent = &Reason{Code: "LinkSilent", Sentence: "no host answers the node's ARP or NDP probes on %s, so its link is probably broken, " +
+		"and it will not take over VIPs on that interface",
 		Remedy: "check the node's cable, switch port and VLAN"}
 )
 
@@ -95,8 +95,8 @@ var (
 	// plugin's session, and with it the routes to the pods.
 	NoPeer = &Reason{Code: v1alpha1.VIPReasonNoBGPPeer, Severity: Note, Effect: "is set up on the nodes",
 		Sentence: "Fairlead does not announce a route, because no BGPPeer exists",
-		Remedy: "create a BGPPeer (docs/tasks/bgp.md), unless the nodes already run BGP. " +
-			"If Calico or Cilium peers with the router, announce the pool there instead. With a static route, no action is needed"}
+		Remedy: "create a BGPPeer (docs/tasks/bgp.md). If Calico or Cilium already peers with the router, " +
+			"configure it to announce the pool instead. If the router has a static route to the pool, no action is needed"}
 	AwaitsSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: NotYet.Effect, Sentence: "waiting for a BGP session with %s"}
 	NoSession     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
 		Sentence: "no node has an established BGP session",
@@ -146,16 +146,18 @@ var (
 		Remedy: "add a spec.selector to the Service, or create an EndpointSlice with the label kubernetes.io/service-name=%s"}
 	NoFamily = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
 		Sentence: "the Service has no %[1]s endpoints, because its spec.ipFamilies does not include %[1]s",
-		Remedy: "set the Service's spec.ipFamilyPolicy to PreferDualStack (this needs a dual-stack cluster), or map an address of the " +
-			"Service's IP family. Backends of kind Static do not need endpoints"}
+		Remedy: "set the Service's spec.ipFamilyPolicy to PreferDualStack (this needs a dual-stack cluster), " +
+			"or use an address of the Service's IP family in the ConfigMap. Backends of kind Static do not need endpoints"}
 	NoNodeAddress = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
-		Sentence: "the {Nodes|hosts in the file} have no %[1]s address, so {nodes and pods with hostNetwork|they} cannot be backends",
+		Sentence: "the {Nodes|hosts in the configuration file} have no %[1]s address, " +
+			"so {nodes and pods with hostNetwork|they} cannot be backends",
 		Remedy: "{start each kubelet with an address of both IP families, for example --node-ip=192.0.2.1,2001:db8::1|list the servers' " +
 			"%[1]s addresses as backends}"}
 	OnlyDummy = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing,
-		Sentence: "the only endpoint is the placeholder of a Cilium Gateway or Ingress, which only Cilium can forward to",
-		Remedy: "set spec.forwarding of the VIPPool to ServiceProxy. For this Service alone, set the pool's spec.allowServiceProxy and " +
-			"the annotation fairlead.dev/forwarding=ServiceProxy"}
+		Sentence: "the Service belongs to a Cilium Gateway or Ingress and has only a placeholder endpoint, " +
+			"so only Cilium can forward its traffic",
+		Remedy: "set spec.forwarding of the VIPPool to ServiceProxy. To change only this Service, " +
+			"set the pool's spec.allowServiceProxy to true, and annotate the Service with fairlead.dev/forwarding=ServiceProxy"}
 	NoTargetPort = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: NoBackend.Sentence,
 		Remedy: "set spec.ports[].targetPort to a port that the pods have"}
 	// With whenAllFail Open, connections go to backends that fail their checks.
@@ -179,15 +181,18 @@ var (
 		Remedy: "correct the selector"}
 	NotReady   = &Reason{Code: "NotReady", Sentence: "the node is not Ready", Remedy: "check the node with kubectl describe node"}
 	Cordoned   = &Reason{Code: "Cordoned", Sentence: "the node is cordoned", Remedy: "uncordon the node"}
-	NoPodThere = &Reason{Code: "NoPodThere", Sentence: "no ready pod of Service %s runs there (externalTrafficPolicy Local)",
-		Remedy: "run a pod on the node, or set the policy to Cluster"}
+	NoPodThere = &Reason{Code: "NoPodThere", Sentence: "no ready pod of Service %s runs on the node, " +
+		"which externalTrafficPolicy Local requires",
+		Remedy: "run a pod on the node, or set externalTrafficPolicy to Cluster"}
 	Idle = &Reason{Code: "Withdrawn", Sentence: "the route is withdrawn, because no backend is ready and the pool has " +
 		"spec.withdrawWithoutBackends",
 		Remedy: "check the pods and their health checks"}
-	Rests   = &Reason{Code: "Rests", Sentence: "the speaker is inactive, and becomes active when the node is needed"}
-	Spare   = &Reason{Code: "Spare", Sentence: "the speaker becomes inactive once it holds no VIPs"}
-	Surplus = &Reason{Code: "MaxAnnouncers", Sentence: "enough other nodes announce it (spec.maxAnnouncers of VIPPool %q)"}
-	NoIPVS  = &Reason{Code: "NoIPVS", Sentence: "the node's kernel does not have IPVS",
+	Rests = &Reason{Code: "Rests", Sentence: "the speaker is inactive (on standby), because enough other nodes can hold the VIPs. " +
+		"It becomes active when needed"}
+	Spare   = &Reason{Code: "Spare", Sentence: "the speaker is not needed, and becomes inactive (on standby) once it holds no VIPs"}
+	Surplus = &Reason{Code: "MaxAnnouncers", Sentence: "the VIP is already announced by as many nodes as spec.maxAnnouncers of " +
+		"VIPPool %q allows"}
+	NoIPVS = &Reason{Code: "NoIPVS", Sentence: "the node's kernel does not have IPVS",
 		Remedy: "load the kernel module ip_vs and restart the speaker, or set spec.forwarding of the VIPPool to ServiceProxy"}
 	NoMaglev = &Reason{Code: "NoMaglev", Sentence: "the node's kernel does not have the IPVS scheduler mh",
 		Remedy: "load the kernel module ip_vs_mh, or use %s in the VIPPool"}
@@ -203,11 +208,12 @@ var (
 			"If a router forwards this range to the nodes, set spec.interfaces instead"}
 	MappedOutsideSubnets = &Reason{Code: Misplaced.Code, Sentence: OutsideSubnets.Sentence,
 		Remedy: "use an address from one of these subnets. If a router forwards the address to the {node}s, " +
-			"{add it to a VIPPool with spec.interfaces|set interfaces} instead"}
+			"{add it to a VIPPool with spec.interfaces|set the field \"interfaces\"} instead"}
 	NotInSubnet = &Reason{Code: Misplaced.Code, Sentence: "no interface is in subnet %s (found %s)",
-		Remedy: "check the {node}'s link and address in that subnet. If it needs no address there, set {the VIPPool's spec.|}interfaces"}
+		Remedy: "check the {node}'s link and address in that subnet. If the interface is not meant to have an address, " +
+			"specify it in {the VIPPool's spec.interfaces|the field \"interfaces\"}"}
 	NoSuchInterface = &Reason{Code: Misplaced.Code, Sentence: "interface %s does not exist or is down (found %s)",
-		Remedy: "correct {spec.interfaces of the VIPPool|interfaces in lb.yaml}, or bring the interface up"}
+		Remedy: "correct {spec.interfaces of the VIPPool|the field \"interfaces\" in lb.yaml}, or bring the interface up"}
 )
 
 // The frames for the reasons of nodes.
@@ -246,9 +252,9 @@ var (
 	Bypassed     = &Reason{Code: "PolicyBypass", Severity: Note,
 		Sentence: "NetworkPolicies may not be enforced for the pods on this node. %s"}
 	CalicoMayTake = &Reason{Code: "CalicoMayTake", Severity: Note,
-		Sentence: "node %s has this VIP on a dummy interface. If Calico's IP_AUTODETECTION_METHOD is cidr=…, Calico will use the VIP as " +
-			"the node's address after its next restart",
-		Remedy: "in that case, change the method to kubernetes-internal-ip, or exclude the VIPs from the CIDR"}
+		Sentence: "node %s has this VIP on a dummy interface. If Calico detects node addresses by CIDR (IP_AUTODETECTION_METHOD), " +
+			"it will use the VIP as the node's address after its next restart",
+		Remedy: "in that case, set IP_AUTODETECTION_METHOD to kubernetes-internal-ip, or exclude the VIPs from the CIDR"}
 	CalicoTook = &Reason{Code: "CalicoTook",
 		Sentence: "Calico uses VIP %s as the node's address, so pods on other nodes may not reach the pods on this node",
 		Remedy:   "set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip, and restart calico-node"}

@@ -3,7 +3,7 @@ package reason
 const (
 	excludeOnTalos = `exclude the pool, as in "!192.0.2.16/28", in kubelet's nodeIP.validSubnets and in ` +
 		"cluster.etcd.advertisedSubnets (docs/start/recipes.md#talos)"
-	forFloatingIP = "if it is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
+	forFloatingIP = "if the address is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
 )
 
 // ExternalIPsDeprecated ends any advice that names spec.externalIPs.
@@ -15,7 +15,7 @@ var (
 		Sentence: "Talos uses a node's lowest IP address for kubelet and etcd, and %s is lower than the address of node %s",
 		Remedy:   "if you have not done so yet, " + excludeOnTalos}
 	KubeletTook = &Reason{Code: "KubeletTook",
-		Sentence: "the Node uses VIP %s as its InternalIP, where the ports of kubelet and etcd are blocked",
+		Sentence: "the Node uses VIP %s as its InternalIP, but Fairlead blocks the ports of kubelet and etcd on a VIP",
 		Remedy:   "start kubelet with --node-ip. On Talos, " + excludeOnTalos}
 	OnlyNodeAddresses = &Reason{Code: "OnlyNodeAddresses", Sentence: "%s cannot be allocated, because the nodes use these addresses",
 		Remedy: "use free addresses in spec.addresses. To serve on a node's own address, use a hostPort or the Service's " +
@@ -27,14 +27,15 @@ var (
 		Sentence: "if %s is a floating IP that a provider routes to one node, set spec.forwarding to ServiceProxy and set spec.interfaces"}
 	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Severity: Note,
 		Sentence: "no node reports a subnet on interface %s",
-		Remedy: "check spec.interfaces of the VIPPool. If the interface has no IP address, ignore this, because speakers report such an " +
-			"interface only when a VIP uses it"}
+		Remedy: "check spec.interfaces of the VIPPool. If the interface has no IP address, you can ignore this message. " +
+			"Speakers only report such an interface once a VIP uses it"}
 	NoCommonLink = &Reason{Code: "NoCommonLink",
-		Sentence: "the address is outside the subnets of its holder %s, and other {node}s cannot reach it by ARP or NDP",
+		Sentence: "the address is outside the subnets of {node} %s, which holds it, and other {node}s cannot reach it by ARP or NDP",
 		Remedy:   forFloatingIP + ". Otherwise check the VLAN and the switch"}
 )
 
 // CiliumUnread is also why Transparent uses SNAT on such a node.
 var CiliumUnread = note("CiliumUnread",
-	"ConfigMap kube-system/cilium-config is missing or cannot be read, so Fairlead cannot tell whether the replies of pods bypass its NAT",
+	"ConfigMap kube-system/cilium-config is missing or cannot be read, so Fairlead cannot tell whether Cilium's settings make replies from "+
+		"pods bypass Fairlead's NAT",
 	"if Cilium runs in another namespace, copy that ConfigMap to kube-system. Otherwise restore the Role fairlead-speaker-cilium")

@@ -61,7 +61,7 @@ func note(code, sentence, remedy string) *Reason {
 }
 
 // Unlisted stands for the problems for which a heartbeat has no room.
-var Unlisted = note("Unlisted", "the speaker has more problems with code %s, and lists only the first %d", "")
+var Unlisted = note("Unlisted", "the speaker has too many problems with the reason %s to list them all, so only the first %d are shown", "")
 
 // wireProblem is a Problem in a heartbeat.
 type wireProblem struct {

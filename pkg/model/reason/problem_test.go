@@ -15,7 +15,7 @@ func TestAProblemTravelsAsValues(t *testing.T) {
 		t.Errorf("wrote %s, want %s", text, want)
 	}
 	var read Problem
-	if err := json.Unmarshal(text, &read); err != nil || read != sent || !strings.HasSuffix(read.String(), "the first 16") {
+	if err := json.Unmarshal(text, &read); err != nil || read != sent || !strings.HasSuffix(read.String(), "the first 16 are shown") {
 		t.Errorf("read %q (%v), want %q", read, err, sent)
 	}
 }

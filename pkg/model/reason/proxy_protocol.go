@@ -35,7 +35,8 @@ var (
 	RelayPortTaken  = &Reason{Code: "RelayPortTaken",
 		Sentence: "the PROXY protocol relay needs port %d/TCP of this address, but that port is already in use",
 		Remedy:   "use another port, or another address"}
-	NoVersion = &Reason{Code: "NoVersion", Sentence: "the port needs a PROXY protocol header, but the VIP does not specify the version",
+	NoVersion = &Reason{Code: "NoVersion", Sentence: "the port needs a PROXY protocol header, but the VIP object does not specify the " +
+		"protocol version (v1 or v2)",
 		Remedy: "upgrade the CRDs with kubectl apply -k manifests/crds. For backends of kind Nodes or Static, set spec.proxyProtocol of " +
 			"the VIPPool instead"}
 )
@@ -43,8 +44,8 @@ var (
 // PastPolicies is no fault, but an owner who relies on a default deny must hear of it. Kubernetes always admits a node
 // to its own pods.
 var PastPolicies = &Reason{Code: "RelayBypassesPolicies", Severity: Note,
-	Sentence: "NetworkPolicies, even a default deny, do not block clients on ports with the PROXY protocol, because the relay can always " +
-		"reach the pods on its own node",
+	Sentence: "NetworkPolicies, including default deny policies, do not block clients on ports that use the PROXY protocol. " +
+		"These connections come from Fairlead's relay, and a node can always reach its own pods",
 	Remedy: "to restrict clients, set spec.loadBalancerSourceRanges"}
 
 // OpenRelay finds a port of a VIP at which the relay takes all clients to pods. service is "namespace/name", or "" for any.

@@ -35,9 +35,9 @@ var (
 
 	LacksBackends   = Effect{"LacksBackends", "%s does not use all backends"}
 	NoNodeInFamily  = Effect{"NoNodeInFamily", "%s cannot reach any node"}
-	OwnAffinity     = Effect{"OwnAffinity", "%s may send a client to another pod than the port ranges do"}
+	OwnAffinity     = Effect{"OwnAffinity", "%s and the Service's port ranges may send the same client to different pods"}
 	SeveralSources  = Effect{"SeveralSources", "backends of %s may see one client with several source IPs"}
-	OtherSourcePort = Effect{"OtherSourcePort", "datagrams from %s may leave with another source port"}
+	OtherSourcePort = Effect{"OtherSourcePort", "UDP datagrams from %s may have their source port changed by NAT"}
 	NoGateway       = Effect{"NoGateway", "clients behind the gateway get no replies"}
 	NoEgress        = Effect{"NoEgress", "outgoing connections of the pods use the node's address instead of the VIP"}
 )

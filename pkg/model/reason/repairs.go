@@ -20,8 +20,8 @@ var (
 		"Otherwise check for other programs that use IPVS or run ipvsadm -C"}
 	RepairedBesideKubeProxy = &Reason{Code: codeRepaired, Sentence: "kube-proxy in ipvs mode (interface " + model.KubeProxyDevice +
 		") removes the IPVS services of VIPs at every sync. Fairlead restored them, but connections fail meanwhile. " +
-		"Pass the ranges of the VIPs to kube-proxy as --ipvs-exclude-cidrs, and set " +
-		"--nodeport-addresses=primary (ipvs.excludeCIDRs and nodePortAddresses in its configuration)"}
+		"Pass the VIP ranges to kube-proxy with --ipvs-exclude-cidrs, and set --nodeport-addresses=primary (ipvs.excludeCIDRs and " +
+		"nodePortAddresses in its configuration)"}
 	RepairedAddresses = &Reason{Code: codeRepaired, Sentence: "another program removed VIPs from their interface, and Fairlead added them " +
 		"again. Check the program that manages this node's addresses, such as NetworkManager or systemd-networkd"}
 )

@@ -32,7 +32,7 @@ func (f Finding) IsUnanswered() bool {
 var (
 	acceptNothing = &Reason{Code: "BackendsAcceptNothing", Sentence: "%s do not accept connections (%s)", Remedy: runTestOfVIP}
 	acceptAndHang = &Reason{Code: "BackendsHang", Sentence: "%[1]s are busy or hung (%[2]s)",
-		Remedy: "check these backends. To take hung backends out automatically, " +
+		Remedy: "check these backends. To stop sending traffic to hung backends automatically, " +
 			`set {the annotation fairlead.dev/health-check|healthCheck} to {"|}{type: HTTP}{"|}`}
 	loseReplies = &Reason{Code: "BackendRepliesLost", Sentence: "the replies of %s do not reach their clients (%s)", Remedy: runTestOfVIP}
 )
@@ -45,7 +45,8 @@ var (
 		"find the cause with {kubectl fairlead|fairlead-lb} test. A backend is used again as soon as it passes a probe")
 	BackendFailsCheck = note("BackendFailsCheck", "on port %s, the health check fails for %s",
 		"check {the events of the VIP|the list of backends} for the error")
-	PortUnused = note("PortUnused", "clients connect to port %s, but the {node} has seen replies only on other ports",
+	PortUnused = note("PortUnused", "clients connect to port %s, but the {node} has not seen any replies from that port, "+
+		"although other ports do reply",
 		"check that the backends are running and listen on {the targetPort|the configured port}. If the port is not needed, remove it")
 	ClientRefused = note("ClientRefused", "on port %s, connections from client %s fail, although the backends seem healthy",
 		"check whether a {NetworkPolicy|firewall} blocks this client")

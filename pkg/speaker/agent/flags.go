@@ -64,8 +64,8 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 		&f.OnAPIOutage,
 		"on-api-outage",
 		string(election.Hold),
-		"what to do with this node's VIPs while the API server is unreachable: Hold (keep them until another node answers for them, "+
-			"and take over VIPs from failed nodes) or Release (stop announcing them)",
+		"what to do with this node's VIPs while the API server is unreachable: Hold (keep announcing them unless another node answers ARP or "+
+			"NDP for them, and take over VIPs from failed nodes) or Release (stop announcing them)",
 	)
 	flags.StringVar(
 		&f.OnStop,
@@ -83,8 +83,8 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 			"detect failures only through Leases and use tunnels without testing them",
 	)
 	flags.IntVar(&f.Candidates, "candidates", 16,
-		"number of nodes per pool that take part in the election of VIP holders; the other speakers are inactive. Must be the same "+
-			"on all nodes. 0 means all nodes")
+		"number of nodes per pool that can be elected to hold its VIPs. The speakers on the other nodes stay on standby until they are needed. "+
+			"Must be the same on all nodes. 0 means all nodes")
 	flags.BoolVar(&f.NoTunnelProbes, "no-tunnel-trial", false,
 		"use tunnels without testing them first. If the network drops tunneled packets, connections hang")
 	flags.BoolVar(&f.NoNodePing, "no-node-ping", false,

@@ -23,17 +23,17 @@ type Metrics struct {
 func NewMetrics() *Metrics {
 	return &Metrics{
 		unanswered: prometheus.NewDesc("fairlead_speaker_unanswered",
-			"1 for each port whose connections are confirmed to get no response. The label connections is all, or some (for example, "+
-				"only those to one backend).",
+			"1 for each VIP port on which client connections get no response. The label \"connections\" shows whether all connections are "+
+				"affected or only some (for example, those to one backend).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections"}, nil),
 		ejected: prometheus.NewDesc("fairlead_speaker_backends_ejected",
-			"Number of a port's backends that get no new connections from this node, because both client connections and a probe "+
-				"failed.",
+			"Number of a port's backends that get no new connections from this node, because client connections to them failed and a probe "+
+				"confirmed the failure.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
 		quorumLost: prometheus.NewDesc("fairlead_speaker_quorum_lost",
-			"1 for each port on this node that has fewer healthy backends than its quorum. The label connections shows whether they "+
-				"are refused or forwarded anyway. The label answers shows whether outlier detection monitors the responses (watched "+
-				"or unwatched).",
+			"1 for each port on this node that has fewer healthy backends than its quorum. "+
+				"The label \"connections\" shows whether new connections are refused or forwarded anyway. "+
+				"The label \"answers\" shows whether outlier detection monitors the responses (watched or unwatched).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "connections", "answers"}, nil),
 	}
 }

@@ -144,7 +144,7 @@ func (h *Server) serve(ctx context.Context, port int32) {
 	}
 	server := kube.NewServer(h.handler(port))
 	h.servers[port] = server
-	logger.Info("Serving the healthCheckNodePort, because no other program does")
+	logger.Info("Serving the Service's healthCheckNodePort, because neither kube-proxy nor another program is listening on it")
 	go func() {
 		if err := server.Serve(kube.Bounded(listener)); !errors.Is(err, http.ErrServerClosed) {
 			logger.Error(err, "Stopped serving the healthCheckNodePort")

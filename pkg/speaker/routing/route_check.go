@@ -133,7 +133,7 @@ func (c *routeChecker) probeNext(ctx context.Context, network Network, now time.
 	}
 	lacks, err := network.LacksRoute(q.link, q.router, q.from, q.vip)
 	if err != nil {
-		klog.FromContext(ctx).V(3).Info("Cannot find out whether a router uses a route", "err", err)
+		klog.FromContext(ctx).V(3).Info("Cannot find out whether a router has installed the BGP route for a VIP", "err", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -57,7 +57,7 @@ func (r *Announcer) findPeers(
 	for _, c := range losers {
 		if other := r.peerNames[c.Router]; other != c.name {
 			fail(c.name, c.Router, r.config.Wording.Sprintf("{BGPPeer |}%s already configures a session with this router. "+
-				"Remove the router from one of the two{, or separate them with spec.nodeSelector|}", other))
+				"Remove the duplicate router address{, or separate them with spec.nodeSelector|}", other))
 		}
 	}
 	id := r.node.ID
@@ -130,7 +130,8 @@ func (r *Announcer) routers(peer *v1alpha1.BGPPeer) (routers []netip.Addr, err e
 	if len(peer.Spec.Addresses) == 0 {
 		routers, err = r.gateways.routers()
 		if err == nil && len(routers) == 0 {
-			err = errors.New(r.config.Wording.Choose("the {node} has no default gateway to peer with. List the routers in {spec.|}addresses"))
+			err = errors.New(r.config.Wording.Choose("the {node} has no default gateway to peer with. List the routers in {spec.addresses|the " +
+				"field \"addresses\"}"))
 		}
 		return routers, err
 	}

@@ -102,8 +102,8 @@ func (r *Announcer) discardUnusedAddresses(networks []netip.Prefix) {
 	err := r.config.Network.Discard(networks, r.links)
 	r.discarded = discarded{networks, r.links, time.Now(), err}
 	if vip := r.anyRoute(func(v Row) bool { return v.Route.Aggregate.IsValid() }); vip != nil && err != nil && last.err == nil {
-		r.warn(vip, fmt.Errorf("cannot drop traffic to unused addresses of the aggregate, so it loops back to the router (%w). "+
-			"Remove spec.aggregate from the VIPPool", err))
+		r.warn(vip, fmt.Errorf("cannot drop traffic to unused addresses in the aggregate route, "+
+			"so that traffic loops between the node and the router (%w). Remove spec.aggregate from the VIPPool", err))
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // CheckAPIServer finds speakers that reach the API server by a VIP of their own. After all speakers
 // stop at once, no node has the VIP, and no speaker can learn that it should hold the VIP.
 func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) sysctl.Finding {
-	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must be able to reach it without using a VIP"}
+	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must be able to reach the API server without using a VIP"}
 	config, err := client.RESTConfig()
 	if err != nil {
 		if client.Kubeconfig != "" { // otherwise the node may not have joined a cluster yet

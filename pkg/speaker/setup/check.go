@@ -181,7 +181,8 @@ func returnPaths() sysctl.Finding {
 	for _, route := range routes {
 		finding.State = sysctl.Note
 		finding.Detail += fmt.Sprintf(
-			"VIPs in %s on %s send replies to remote clients through %s, and routers or hosts with rp_filter=1 drop such replies; ",
+			"VIPs in %s on %s send replies to remote clients through %s, which is a different interface, "+
+				"and routers or hosts with rp_filter=1 drop such replies; ",
 			route.Network,
 			route.Interface,
 			cmp.Or(route.Answers, "no route"),
@@ -245,8 +246,8 @@ func (s survey) tunnels() sysctl.Finding {
 	}
 	if HasCilium() {
 		finding.State = sysctl.Note
-		finding.Detail = "Cilium's eBPF host routing may make replies from pods bypass netfilter. In that case connections are " +
-			"masqueraded, even with forwarding Transparent"
+		finding.Detail = "Cilium's eBPF host routing may make replies from pods bypass netfilter. " +
+			"In that case connections are masqueraded, even in forwarding mode Transparent"
 		finding.Remedy = "set bpf.hostLegacyRouting=true in Cilium's Helm values (not possible with netkit), or set spec.forwarding " +
 			"of the VIPPool to Masquerade"
 	}
@@ -263,8 +264,9 @@ func (s survey) kubeProxy() sysctl.Finding {
 	}
 	if _, err := os.Stat("/sys/class/net/" + device); err == nil && !s.node.Isolated() {
 		finding.State, finding.Detail = sysctl.Note, "kube-proxy is running in ipvs mode, or has done so (interface "+device+" exists)"
-		finding.Remedy = "add the address ranges of the VIPPools to ipvs.excludeCIDRs in kube-proxy's configuration, or run the " +
-			"speakers with --placement=isolated. If you use forwarding ServiceProxy and some node has no speaker, set ipvs.strictARP"
+		finding.Remedy = "add the address ranges of the VIPPools to ipvs.excludeCIDRs in kube-proxy's configuration, " +
+			"or run the speakers with --placement=isolated. If you use forwarding mode ServiceProxy and some nodes do not run a speaker, " +
+			"also set kube-proxy's ipvs.strictARP to true"
 		if s.node.standalone() {
 			finding.Remedy = "add the VIPs to ipvs.excludeCIDRs in kube-proxy's configuration"
 		}

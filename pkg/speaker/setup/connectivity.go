@@ -197,7 +197,7 @@ func (p testKernel) CheckReplyFirewalls(link string, to model.Frontend, backends
 		if found, err := firewalls.Evaluate(packet, clients); err == nil && len(found.Dropped) == len(clients) {
 			remedy := found.Chain.AcceptAnswers()
 			if !p.node.standalone() {
-				remedy += ". The chain must also allow new connections to the pod subnets"
+				remedy += ". That firewall chain must also allow new connections to the pod subnets"
 			}
 			return connectivity.Firewall{Chain: found.Chain.String(), Remedy: remedy, Dropped: found.Dropped}
 		}

@@ -43,8 +43,7 @@ func (l *Layers) dsrFirewall(syns []firewall.Packet) (findings []sysctl.Finding)
 		}
 		finding := sysctl.Finding{
 			What: "frontend " + netip.AddrPortFrom(syn.To.Addr, syn.To.Port).String(), State: sysctl.NeedsYou,
-			Why: "with forwarding Direct or Tunnel, the firewall never sees the replies, so it does not treat connections as " +
-				"established",
+			Why: "in forwarding mode Direct or Tunnel, the firewall never sees the replies, so it does not treat connections as established",
 			Detail: fmt.Sprintf("%s allows a client's SYN but drops its later packets, which have the conntrack state "+
 				"%s", chain, later),
 			Remedy: "run " + chain.AcceptWithoutSYN(syn.To.Addr) + ". Then add the same rule to the firewall's permanent " +

@@ -68,11 +68,10 @@ func (l *Layers) runChecks(checks sysctl.Config, m *modules) []sysctl.Finding {
 		switch finding := &findings[i]; {
 		case finding.What == itemIPVS && l.noIPVS && sysctl.InUserNamespace():
 			finding.State = sysctl.Note
-			finding.Detail += ", so this node can only serve VIPs with forwarding ServiceProxy"
+			finding.Detail += ", so this node can only serve VIPs in forwarding mode ServiceProxy"
 		case finding.What == itemIPVS && l.noIPVS:
 			finding.State, finding.Remedy = sysctl.Note, plan.DescribeMissingModule(l.MissingModule()).Remedy()
-			finding.Detail = "the kernel does not have IPVS (module ip_vs), so this node can only serve VIPs with forwarding " +
-				"ServiceProxy"
+			finding.Detail = "the kernel does not have IPVS (module ip_vs), so this node can only serve VIPs in forwarding mode ServiceProxy"
 		case finding.What == itemNFTables:
 			blameModules(finding, refusal, m, l.nftModules())
 			if !l.needs().Conntrack {

@@ -12,7 +12,7 @@ import (
 func (s survey) networkPolicies(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "NetworkPolicies", State: sysctl.OK,
-		Why: "network plugins such as Calico only enforce them for packets that pass through netfilter's forward hook",
+		Why: "network plugins such as Calico only enforce NetworkPolicies for packets that pass through netfilter's forward hook",
 	}
 	if s.node.Isolated() || s.table == nil {
 		return finding // the host forwards all packets, or nftables is a finding of its own

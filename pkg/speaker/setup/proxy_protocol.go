@@ -41,9 +41,9 @@ func RelayCommand() *cobra.Command {
 			return r.Run(cmd.Context())
 		},
 	}
-	command.Flags().IntVar(&config.MaxConnections, "max-connections", 65536, "maximum number of connections for all Services "+
-		"together. One Service can use half of them, and one namespace two thirds. Each 16 KiB buffered for a slow client or backend "+
-		"counts as another connection")
+	command.Flags().IntVar(&config.MaxConnections, "max-connections", 65536, "maximum number of connections for all Services together. "+
+		"One Service can use half of them, and one namespace two thirds. Every 16 KiB of data that is buffered for a slow client or backend "+
+		"also counts as one connection")
 	command.Flags().DurationVar(&config.DrainTimeout, "drain-timeout", 25*time.Second,
 		"how long the relay keeps serving open connections after SIGTERM")
 	return command

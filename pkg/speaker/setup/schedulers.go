@@ -74,7 +74,7 @@ func (s survey) poolSchedulers() []sysctl.Finding {
 	others := slices.DeleteFunc(schedulerModules(v1alpha1.Schedulers), func(name string) bool { return name == model.ModuleMaglev })
 	return []sysctl.Finding{
 		s.schedulerFinding(sysctl.Finding{
-			What: "IPVS scheduler mh", Why: "the default scheduler, also needed for forwarding Transparent",
+			What: "IPVS scheduler mh", Why: "the default scheduler, also needed for forwarding mode Transparent",
 		}, []string{model.ModuleMaglev}, sysctl.Note),
 		s.schedulerFinding(sysctl.Finding{What: "IPVS schedulers", Why: "for VIPPools that use a scheduler other than " +
 			"mh"}, others, sysctl.Note),

@@ -81,7 +81,8 @@ func (s survey) requirements() []sysctl.Finding {
 		switch finding := &findings[i]; {
 		case finding.State != sysctl.OK:
 		case finding.What == itemNamespace && s.namespace == nil:
-			finding.State, finding.Detail = sysctl.AtStart, "the namespace does not exist yet. fairlead-speaker prepare creates it"
+			finding.State, finding.Detail = sysctl.AtStart, "the isolated network namespace does not exist yet. "+
+				"The command \"fairlead-speaker prepare\" creates it"
 		case finding.What == itemIPVS && s.ipvs == nil:
 			finding.State, finding.Detail = sysctl.AtStart, "the module ip_vs is not loaded yet"
 		case finding.What == itemNFTables:
@@ -179,8 +180,8 @@ func kernelVersion(release string) sysctl.Finding {
 	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
 	if err == nil && slices.Compare([]int{major, minor}, []int{oldestMajor, oldestMinor}) < 0 {
 		finding.State, finding.Detail = sysctl.Note, "the kernel version is "+release
-		finding.Remedy = "upgrade the kernel. If the item nftables is ok, your distribution has backported what Fairlead needs and " +
-			"you can ignore this note"
+		finding.Remedy = "upgrade the kernel. If the \"nftables\" row shows ok, your distribution has backported what Fairlead needs and you " +
+			"can ignore this note"
 	}
 	return finding
 }
@@ -189,12 +190,13 @@ func kernelVersion(release string) sysctl.Finding {
 func (s survey) deviceModules() sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "devices", State: sysctl.OK,
-		Why: "module dummy is needed for BGP, Direct and Tunnel; sit for IPv6-in-IPv4 tunnels; veth for NetworkPolicies and isolated " +
-			"placement",
+		Why: "the module dummy is needed for BGP and for the forwarding modes Direct and Tunnel, sit for IPv6-in-IPv4 tunnels, " +
+			"and veth for NetworkPolicies and --placement=isolated",
 	}
 	names := []string{"dummy", "sit", "veth"}
 	if s.node.standalone() {
-		names, finding.Why = names[:1], "module dummy is needed for BGP, and for forwarding Direct or Tunnel to the load balancer hosts"
+		names, finding.Why = names[:1], "module dummy is needed for BGP, and for the forwarding modes Direct and Tunnel if the load balancer "+
+			"hosts are also backends"
 	}
 	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
 	switch {

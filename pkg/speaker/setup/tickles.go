@@ -9,8 +9,8 @@ import (
 // AddTickleFlag adds --no-tickle.
 func (n *Node) AddTickleFlag(flags *pflag.FlagSet) {
 	flags.BoolVar(&n.NoTickle, "no-tickle", false,
-		"do not send a tickle ACK to idle TCP clients when their VIP moves or their backend is removed. Clients that are waiting for "+
-			"data then hang instead of reconnecting")
+		"do not prompt idle TCP clients to reconnect (with a tickle ACK) when their VIP moves or their backend is removed. "+
+			"Clients that are waiting for data then hang instead of reconnecting")
 }
 
 // tickles returns datapath.Kernel.Tickles.
