@@ -52,7 +52,8 @@ func (n *nodes) waitForTakeover(next *peers.Table, status election.Status, now t
 func (s *Speaker) describeSelf(status election.Status) plan.NodeInfo {
 	own, inherited := s.peers.Self().Info(), status.Predecessor.Info()
 	return plan.NodeInfo{
-		Interfaces: s.interfaces, Own: s.own, StandaloneVIPs: s.standalone.last(), Gateways: s.routing.Gateways(),
+		Interfaces: withoutPodLinks(s.interfaces, s.cluster.VIPs(), nil),
+		Own:        s.own, StandaloneVIPs: s.standalone.last(), Gateways: s.routing.Gateways(),
 		NodeFacts: model.NodeFacts{
 			FailedVIPs: s.info.FailedVIPs, FailureCauses: s.info.FailureCauses, NoRelay: s.relay.candidacyProblem,
 			MissingModule: s.host.lastMissingModule(), UnreachableGateways: s.gateways.Unreachable(),
@@ -144,10 +145,11 @@ func (s *Speaker) readInterfaces() (err error) {
 
 // snapshot returns the input of the plan.
 func (s *Speaker) snapshot(vips []*v1alpha1.VIP) plan.Snapshot {
-	verdicts := s.health.Verdicts()
+	verdicts, routers := s.health.Verdicts(), s.routing.RouterNetworks()
 	return plan.Snapshot{
 		VIPs: vips, Slices: s.cluster.EndpointSlices, Node: s.config.Node, Nodes: s.nodes.all,
-		Interfaces: s.links, Routers: s.routing.RouterNetworks(), Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routedVIPs,
+		Interfaces: withoutPodLinks(s.links, vips, routers), Routers: routers,
+		Held: s.holdings.held, Leaving: s.holdings.leaves, Routed: s.routedVIPs,
 		Down: verdicts.Down, Excused: verdicts.Excused, Previous: s.drains.Planned(), DrainProgress: s.drains.Progress,
 		DrainRound: s.drains.NextRound(), PolicyBypass: s.info.PolicyBypass, NoRelay: s.relay.problem,
 		Resting: s.role.resting, Reports: s.role.first, StalePods: s.egressPods.stale,
