@@ -41,8 +41,9 @@ func NodeReady(node *corev1.Node) bool {
 }
 
 // DropUnusedPodNetworks removes the podCIDRs that are really networks of nodes. Plugins such as Calico ignore the field, so
-// Kubernetes may assign the LAN to a node without any harm. Such a podCIDR contains the address of a node. In IPv6 that must be
-// another node, because providers route one prefix to a host for the host itself and its pods.
+// Kubernetes may assign the LAN to a node without any harm. Such a podCIDR contains the address of another node, or the node's
+// own first IPv4 address. Other addresses of the node prove nothing: a Node may also list its bridge to the pods, and in IPv6
+// providers route one prefix to a host for the host itself and its pods.
 func DropUnusedPodNetworks(nodes []plan.NodeInfo) {
 	var all []netip.Addr
 	for i := range nodes {
@@ -51,10 +52,11 @@ func DropUnusedPodNetworks(nodes []plan.NodeInfo) {
 	slices.SortFunc(all, netip.Addr.Compare)
 	for i := range nodes {
 		node := &nodes[i]
+		first := slices.IndexFunc(node.Addresses, netip.Addr.Is4)
 		node.PodNetworks = slices.DeleteFunc(node.PodNetworks, func(network netip.Prefix) bool {
 			at, _ := slices.BinarySearchFunc(all, network.Addr(), netip.Addr.Compare)
 			for ; at < len(all) && network.Contains(all[at]); at++ {
-				if all[at].Is4() || !slices.Contains(node.Addresses, all[at]) {
+				if own := slices.Index(node.Addresses, all[at]); own < 0 || own == first {
 					return true
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -60,7 +61,7 @@ func TestSpeakersPeerOverOneAddressFamily(t *testing.T) {
 
 func TestAPodCIDRWithTheAddressOfANodeIsNoPodNetwork(t *testing.T) {
 	for podCIDR, isUsed := range map[string]bool{
-		"10.244.1.0/24":    true,
+		"10.244.1.0/24":    true,  // the Node also lists its bridge
 		"192.168.1.0/24":   false, // the node's own LAN
 		"192.168.2.0/24":   false, // the LAN of the other node
 		"2001:db8:a::/64":  true,  // a prefix for the host and its pods
@@ -70,7 +71,7 @@ func TestAPodCIDRWithTheAddressOfANodeIsNoPodNetwork(t *testing.T) {
 	} {
 		nodes := []plan.NodeInfo{
 			{
-				Addresses:   []netip.Addr{netip.MustParseAddr("192.168.1.5"), netip.MustParseAddr("2001:db8:a::1")},
+				Addresses:   model.Map([]string{"2001:db8:a::1", "192.168.1.5", "10.244.1.1"}, netip.MustParseAddr),
 				PodNetworks: []netip.Prefix{netip.MustParsePrefix(podCIDR)},
 			},
 			{Addresses: []netip.Addr{netip.MustParseAddr("192.168.2.5"), netip.MustParseAddr("2001:db8:b::1")}},
