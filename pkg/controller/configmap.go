@@ -60,8 +60,8 @@ func (c *Controller) mapAddresses(
 	r := ipam.ConfigMap(types.NamespacedName{Namespace: cm.Namespace, Name: cm.Name})
 	mappings, err := viprequest.FromConfigMap(cm.Data)
 	invalid := splitErrors(err)
-	problems := model.Map(invalid, error.Error)
 	mappings = withUnplacedLines(mappings, invalid, r.NamespacedName, own)
+	problems := model.Map(invalid, error.Error)
 	c.configMaps.indexMappings(r.NamespacedName, mappings)
 	var errs []error
 	for i := range mappings {

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -12,7 +13,7 @@ import (
 )
 
 // withUnplacedLines adds the lines with an invalid address to the mappings of a ConfigMap. A typo in an address is no decision to
-// release it, so such a line stays on the VIPs that already serve what the line maps.
+// release it, so such a line stays on the VIPs that already serve what the line maps, and its error says so.
 func withUnplacedLines(
 	mappings []viprequest.Mapping, invalid []error, configMap types.NamespacedName, own []*v1alpha1.VIP,
 ) []viprequest.Mapping {
@@ -26,6 +27,7 @@ func withUnplacedLines(
 			if !valid || !servesLine(vip, configMap, line.Unplaced) {
 				continue
 			}
+			line.Remedy += fmt.Sprintf(". Until you correct or remove the line, it still applies to %s", addr)
 			i := slices.IndexFunc(mappings, func(m viprequest.Mapping) bool { return m.Addr == addr })
 			if i < 0 {
 				i = len(mappings)

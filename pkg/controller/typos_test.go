@@ -98,13 +98,14 @@ func TestATypoInAConfigMapChangesNoVIP(t *testing.T) {
 		w.wantMapped("203.0.113.5=mail:25+web:80 203.0.113.6= 203.0.113.7=web:80")
 		before := w.vips()
 		w.configMap("203.0.113.5", "default/web", "2-203.0.113", "default/mail", "203.0.113.6a", "", "x", "203.0.113.777=default/web")
-		w.wantEvents([]string{ReasonBadEntry, "2-203.0.113"}, []string{ReasonBadEntry, "203.0.113.6a"}, []string{ReasonBadEntry, "203.0.113.777"})
+		w.wantEvents([]string{ReasonBadEntry, "2-203.0.113"}, []string{ReasonBadEntry, "203.0.113.6a"},
+			[]string{ReasonBadEntry, "203.0.113.777", "applies to 203.0.113.7"})
 		w.wantUnchanged(before)
 		w.edit("web", annotated(viprequest.AnnotationScheduler, "round robin"))
 		w.wantEvent(ReasonBadEntry, "round robin")
 		w.wantUnchanged(before)
 		// An invalid line that is about something else keeps nothing.
-		w.configMap("203.0.113.5", "default/mail", "README", "ask the network team", "203.0.113", "default/other")
+		w.configMap("203.0.113.5", "default/mail", "README", "ask the network team", "placeholder", "", "203.0.113", "default/other")
 		w.wantMapped("203.0.113.5=mail:25")
 	})
 }

@@ -104,7 +104,7 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 			errs = append(errs, readLine(found, key, keyAddr, keyErr, line))
 		}
 		if keyErr != nil && strings.TrimSpace(data[key]) == "" {
-			errs = append(errs, &LineError{key, "", "has no IP address as its key", keyErr.Error(), unplaced(key, "")})
+			errs = append(errs, &LineError{key, "", "has no IP address as its key", keyErr.Error(), unplaced(key, key, "")})
 		}
 	}
 	out := make([]Mapping, 0, len(found))
@@ -140,7 +140,7 @@ func readLine(
 	if before, after, hasAddress := strings.Cut(line, "="); hasAddress {
 		parsed, err := parseAddress(strings.TrimSpace(before))
 		if err != nil {
-			return &LineError{key, line, "has no valid address before =", err.Error(), unplaced(key, strings.TrimSpace(after))}
+			return &LineError{key, line, "has no valid address before =", err.Error(), unplaced(key, before, strings.TrimSpace(after))}
 		}
 		addr = parsed
 		keyErr = nil
@@ -149,7 +149,7 @@ func readLine(
 	if keyErr != nil {
 		return &LineError{key, line, "does not specify an IP address, and its ConfigMap key is not an IP address either",
 			keyErr.Error() +
-				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, rest)}
+				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, key, rest)}
 	}
 	m := mappingOf(found, addr, key)
 	if rest == "" {
@@ -167,9 +167,13 @@ func readLine(
 	return nil
 }
 
-// unplaced reads the part of a line behind its invalid address. The result is nil if that part is invalid, too.
-func unplaced(key, rest string) *Mapping {
-	if rest == "" {
+// mistypedAddress matches a text that was probably meant as an address: it has a digit, and two separators behind it.
+var mistypedAddress = regexp.MustCompile(`\d.*[.:-].*[.:-]`)
+
+// unplaced reads the part of a line behind its invalid address. The result is nil if that part is invalid, too. An empty part
+// would keep all ports of a node open, so it counts only behind something that resembles an address.
+func unplaced(key, address, rest string) *Mapping {
+	if rest == "" && mistypedAddress.MatchString(address) {
 		return &Mapping{Keys: []string{key}, EmptyValue: true}
 	}
 	target, err := parseTarget(key, rest, rest)
