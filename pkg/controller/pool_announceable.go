@@ -36,6 +36,7 @@ func evidenceOf(vip *v1alpha1.VIP) (evidence poolEvidence, since time.Time) {
 	case held == nil, reason.LacksPeer(vip):
 	case held.Status == metav1.ConditionTrue:
 		evidence.announced = true
+	case vip.Spec.WithdrawWithoutBackends && meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPServed):
 	case held.Reason == v1alpha1.VIPReasonNoCandidate, held.Reason == v1alpha1.VIPReasonNoRoute:
 		return poolEvidence{code: held.Reason, message: held.Message}, held.LastTransitionTime.Time
 	}

@@ -235,17 +235,17 @@ func (r *Announcer) ReportSessions(nodes []plan.NodeInfo, speakers *peers.Table)
 	}
 	sessions := r.sessionsOf(speakers)
 	r.reportPeers(nodes, sessions)
-	established := false
-	var awaited []string
+	established, isNew := false, false
+	var awaited []string // also the routers of older attempts, because each new text is written to every VIP
 	for _, of := range sessions {
 		for _, session := range of {
+			isNew = isNew || time.Since(session.Since) < noSessionAfter
 			switch {
 			case session.Problem == "" && !session.Pending:
 				summary.Carrying++
 				established = true
 			case session.Problem == "":
 				established = true
-			case time.Since(session.Since) >= noSessionAfter:
 			case session.Router.IsValid():
 				awaited = append(awaited, session.Router.String())
 			default:
@@ -253,7 +253,7 @@ func (r *Announcer) ReportSessions(nodes []plan.NodeInfo, speakers *peers.Table)
 			}
 		}
 	}
-	if !established && len(awaited) == 0 {
+	if !established && !isNew {
 		awaited = r.routersOfNewPeers()
 	}
 	switch {
