@@ -274,10 +274,21 @@ func (c *Cluster) judge(a *Answer, vip *v1alpha1.VIP, service *corev1.Service) r
 		return reason.NotYet.For(a.Node)
 	case found.Found() && c.predatesProxyProtocol(a.Node, vip, service):
 		return reason.NoHeader.As(reason.NoRelayAnywhere.For(a.Node, reason.RelayUnknown.For()).String())
-	case found.Reason == reason.NoCandidate && vip.Spec.Pool != "" && meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPCovered):
+	case found.Reason == reason.NoCandidate && c.hasLeftPool(vip):
 		return reason.LeftPool.For(vip.Spec.Pool)
 	}
 	return cmp.Or(notMapped(vip), found, missingPort(vip, service))
+}
+
+// hasLeftPool reports whether the pool of a VIP no longer has its address. An invalid pool covers no address either, but a new
+// Service would get none from it.
+func (c *Cluster) hasLeftPool(vip *v1alpha1.VIP) bool {
+	if pool := c.facts.Pools[vip.Spec.Pool]; pool != nil {
+		if ready := meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolReady); ready != nil && ready.Reason == v1alpha1.PoolReasonInvalid {
+			return false
+		}
+	}
+	return vip.Spec.Pool != "" && meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPCovered)
 }
 
 // staysForLastPod reports whether the holder keeps a VIP only for a pod that drains. The status alone cannot tell that: it also

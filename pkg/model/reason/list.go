@@ -94,7 +94,7 @@ var (
 	// NoPeer is no fault, because a network plugin or a static route may lead to the VIP. A BGPPeer would take the
 	// plugin's session, and with it the routes to the pods.
 	NoPeer = &Reason{Code: v1alpha1.VIPReasonNoBGPPeer, Severity: Note, Effect: "is set up on the nodes",
-		Sentence: "Fairlead does not announce a route, because no BGPPeer exists",
+		Sentence: "Fairlead does not announce a route, because there is no BGPPeer for the nodes",
 		Remedy: "create a BGPPeer (docs/tasks/bgp.md). If Calico or Cilium already peers with the router, " +
 			"configure it to announce the pool instead. If the router has a static route to the pool, no action is needed"}
 	AwaitsSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: NotYet.Effect, Sentence: "waiting for a BGP session with %s"}
@@ -204,7 +204,8 @@ var (
 	Misplaced = &Reason{Code: "NoInterface", Sentence: "%v"}
 	// OutsideSubnets has the subnets and the pool. Naming an interface comes last, because it hides a wrong range.
 	OutsideSubnets = &Reason{Code: Misplaced.Code, Sentence: "it is outside the subnets of all {node}s (%[1]s)",
-		Remedy: "correct spec.addresses of VIPPool %[2]q, then recreate the Service. " +
+		Remedy: "if the address has never worked, correct spec.addresses of VIPPool %[2]q, then recreate the Service. " +
+			"If it worked before, check the nodes and links in its subnet. " +
 			"If a router forwards this range to the nodes, set spec.interfaces instead"}
 	MappedOutsideSubnets = &Reason{Code: Misplaced.Code, Sentence: OutsideSubnets.Sentence,
 		Remedy: "use an address from one of these subnets. If a router forwards the address to the {node}s, " +
