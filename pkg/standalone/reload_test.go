@@ -57,7 +57,7 @@ func TestAMistakeInTheFileRemovesNothing(t *testing.T) {
 		"no file":                      missing,
 		"an empty file":                "",
 		"only the hosts":               "hosts: [192.0.2.1]\n",
-		"an end within a list":         working[:strings.Index(working, "192.0.2.21")],
+		"an end within a list":         strings.Split(working, "192.0.2.21")[0],
 		"one bad VIP":                  replace("192.0.2.100", "192.0.2.1000"),
 		"a bad backend":                replace("192.0.2.21", "192.0.2,21"),
 		"a bad source range":           replace("10.0.0.0/8", "10.0.0/8"),
@@ -84,7 +84,7 @@ func TestAMistakeInTheFileRemovesNothing(t *testing.T) {
 }
 
 func TestAFileIsNotUsedWhileItIsBeingWritten(t *testing.T) {
-	half := working[:strings.Index(working, "    sourceRanges")]
+	half := strings.Split(working, "    sourceRanges")[0]
 	if content := reloaded(t, working, half, working); content == nil || content.Digest != read(t, working).Digest {
 		t.Errorf("the host uses %+v, want the whole file", content)
 	}

@@ -75,14 +75,14 @@ func OpenCounter(namespace string) (*Counter, error) {
 	}
 	timeout := unix.NsecToTimeval(int64(defaultDeadline))
 	if err := socket.Socket.SetReceiveTimeout(&timeout); err != nil {
-		socket.Close()
+		_ = socket.Close()
 		return nil, fmt.Errorf("limit the wait for the counters of IPVS: %w", err)
 	}
 	return &Counter{family: family.ID, socket: socket}, nil
 }
 
 // Close closes the socket.
-func (c *Counter) Close() { c.socket.Close() }
+func (c *Counter) Close() { _ = c.socket.Close() }
 
 // Key returns a frontend as the kernel knows it: a service with a mark has neither address nor port.
 func Key(f model.Frontend) model.Frontend {

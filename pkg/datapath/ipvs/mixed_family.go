@@ -54,7 +54,7 @@ func openSocket(namespace string) (_ *nl.SocketHandle, err error) {
 
 func (h *mixedFamilyHandle) Close() {
 	h.Handle.Close()
-	h.socket.Close()
+	_ = h.socket.Close()
 }
 
 func (h *mixedFamilyHandle) NewDestination(s *ipvs.Service, d *ipvs.Destination) error {

@@ -77,7 +77,7 @@ func New(prepare func(name string) error) (*Kernel, error) {
 // Close closes the sockets.
 func (k *Kernel) Close() {
 	_ = k.handle.Close() // nothing is buffered
-	k.writes.Close()
+	_ = k.writes.Close()
 }
 
 // dumpAttempts limits how often a list is read again after a change during the read.

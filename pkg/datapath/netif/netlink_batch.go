@@ -34,7 +34,7 @@ func openWriteSocket() (*nl.NetlinkSocket, error) {
 	}
 	timeout := unix.NsecToTimeval(callTimeout.Nanoseconds())
 	if err := socket.SetReceiveTimeout(&timeout); err != nil {
-		socket.Close()
+		_ = socket.Close()
 		return nil, fmt.Errorf("set the timeout of a netlink socket: %w", err)
 	}
 	return socket, nil

@@ -61,7 +61,7 @@ func changeFlows(match func(flow) bool, change int, bodyFor func(listed []byte) 
 	if err != nil {
 		return err
 	}
-	defer socket.Close()
+	defer func() { _ = socket.Close() }()
 	sockets := map[int]*nl.SocketHandle{unix.NETLINK_NETFILTER: {Socket: socket}}
 	request := func(operation, flags int, body []byte) *nl.NetlinkRequest {
 		req := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|operation, flags)

@@ -34,7 +34,7 @@ func eachFlow(goesOn func(read int) bool, visit func(flow)) (all bool, err error
 	if err != nil {
 		return false, fmt.Errorf("read conntrack: %w", err)
 	}
-	defer socket.Close()
+	defer func() { _ = socket.Close() }()
 	request := nl.NewNetlinkRequest(int(netlink.ConntrackTable)<<8|nl.IPCTNL_MSG_CT_GET, unix.NLM_F_DUMP)
 	request.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
 	if err := socket.Send(request); err != nil {

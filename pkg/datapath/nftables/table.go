@@ -30,7 +30,7 @@ type tableIO interface {
 
 func open(name string, l *layout) (*table, error) {
 	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
-		return nil, errors.New("Fairlead's nftables rules only work on little-endian architectures. Run Fairlead on a node such as " +
+		return nil, errors.New("the nftables rules only work on little-endian architectures. Run Fairlead on a node such as " +
 			"amd64 or arm64")
 	}
 	kernel, err := openKernel(name)
