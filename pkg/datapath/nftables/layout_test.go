@@ -45,17 +45,10 @@ func TestEachPartHasAChainOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestKernelTablesWithoutVIPsHaveNoChains(t *testing.T) {
+func TestKernelATableWithoutVIPsHasNoChains(t *testing.T) {
 	table, _ := realTable(t)
-	outside, err := NewOutside()
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, state := range []model.NodeState{{}, example, {}} {
 		synced(t, table, state)
-		if _, err := outside.Sync(t.Context(), state.VIPs); err != nil {
-			t.Fatal(err)
-		}
 		if chains := nft(t, "list chains"); strings.Contains(chains, "chain") != (len(state.VIPs) > 0) {
 			t.Errorf("with %d VIPs there are these chains:\n%s", len(state.VIPs), chains)
 		}

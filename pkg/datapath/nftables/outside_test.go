@@ -133,3 +133,27 @@ func TestTheHostMasqueradesOnlyServiceProxyPortsThatStillHaveAVirtualService(t *
 		t.Errorf("set handed4 has %+v, want port %d", handed, served.Port)
 	}
 }
+
+func TestKernelOutsideTableGuardsTheLinkAndKeepsItsRecord(t *testing.T) {
+	netnstest.Enter(t)
+	o, err := NewOutside(inside...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, vips := range [][]netip.Addr{nil, addrs("10.0.0.1")} { // those of the previous speaker
+		if len(vips) > 0 {
+			if _, err := o.Sync(t.Context(), model.Closed(vips...)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := o.Guard(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if rules := nft(t, "list", "chain", "inet", OutsideTable, "input-after-ipvs"); !strings.Contains(rules, "drop-link-address") {
+			t.Errorf("with the VIPs %v the link has no guard:\n%s", vips, rules)
+		}
+		if owned, err := o.Owned(t.Context()); err != nil || !slices.Equal(owned, vips) {
+			t.Errorf("owned %v, want %v (error %v)", owned, vips, err)
+		}
+	}
+}
