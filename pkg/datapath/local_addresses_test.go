@@ -3,6 +3,7 @@ package datapath_test
 import (
 	"net/netip"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -54,6 +55,8 @@ func expectClosed(t *testing.T, host, neighbour *netnstest.Space, own []string, 
 			t.Errorf("the host has the addresses %v, want %s among them", added, addr)
 		}
 	}
+	var attempts sync.WaitGroup // each waits a second for silence
+	defer attempts.Wait()
 	for _, addr := range added {
 		via := own[0]
 		if netip.MustParseAddr(addr).Is6() {
@@ -64,9 +67,11 @@ func expectClosed(t *testing.T, host, neighbour *netnstest.Space, own []string, 
 			proto string
 			port  int
 		}{{"tcp", 22}, {"udp", 22}, {"tcp", 30022}} {
-			if name, _, err := neighbour.AskBriefly(to.proto, "", addr, to.port); err == nil {
-				t.Errorf("%s answered at %s port %d of %s", name, to.proto, to.port, addr)
-			}
+			attempts.Go(func() {
+				if name, _, err := neighbour.AskBriefly(to.proto, "", addr, to.port); err == nil {
+					t.Errorf("%s answered at %s port %d of %s", name, to.proto, to.port, addr)
+				}
+			})
 		}
 	}
 }
