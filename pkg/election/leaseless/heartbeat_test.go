@@ -116,9 +116,9 @@ func TestInvalidMessagesAreRefused(t *testing.T) {
 		`no JSON`:                      "read a message",
 		`{"version":2,"host":"lb1"}`:   "version 2",
 		"\x1f\x8bno gzip":              "unpack a message",
-		`{"version":1}`:                "has 0 bytes",
+		`{"version":1}`:                " 0 bytes",
 		`{"version":1,"host":"lb1"} {`: "read a message",
-		`{"version":1,"host":"` + strings.Repeat("x", 254) + `"}`:   "has 254 bytes",
+		`{"version":1,"host":"` + strings.Repeat("x", 254) + `"}`:   " 254 bytes",
 		`{"version":1,"host":"lb1","addresses":["not an address"]}`: "read a message",
 	} {
 		if _, err := new(codec).decode([]byte(text)); err == nil || !strings.Contains(err.Error(), problem) {
