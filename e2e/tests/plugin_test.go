@@ -91,11 +91,17 @@ func waitForWhyText(t *testing.T, subject string, parts ...string) {
 	t.Helper()
 	must(t, scenario.Until(t.Context(), func() error {
 		out, _, err := runPlugin(t.Context(), t, "why", subject)
-		if err == nil && !containsAll(strings.Join(strings.Fields(out), " "), parts...) {
+		if err == nil && !saysAll(out, parts...) {
 			err = fmt.Errorf("kubectl fairlead why %s does not print all of %q", subject, parts)
 		}
 		return err
 	}))
+}
+
+// saysAll reports whether a text has all parts, wherever its lines and sentences begin.
+func saysAll(text string, parts ...string) bool {
+	text = strings.ToLower(strings.Join(strings.Fields(text), " "))
+	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, strings.ToLower(part)) })
 }
 
 // excludes reports whether a list has a node, with some values in its reason.

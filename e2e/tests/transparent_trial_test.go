@@ -118,7 +118,7 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 			of2, of3 = "a firewall drops them before ip6tnl0 decapsulates them", "a reverse path filter"
 		}
 		waitForWhyText(t, addr.String(), of2, of3)
-		if checked := strings.Join(strings.Fields(runSpeaker(t, s, "n3", "check")), " "); !containsAll(checked, failure, of3) {
+		if checked := runSpeaker(t, s, "n3", "check"); !saysAll(checked, failure, of3) {
 			t.Errorf("check on n3 does not say %q and %q: %s", failure, of3, checked)
 		}
 	}
