@@ -9,6 +9,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // tunnelRemedies turn what check says about a trial into a script, for each firewall.
@@ -44,7 +46,9 @@ func TestNeighbourTunnels(t *testing.T) {
 		dropped, passed = passed, dropped
 	}
 	waitUntilSeenAs(t, s, passed, map[string]string{"walled-1": "far"})
-	waitUntilMasqueraded(t, dropped, "n2")
+	waitForWhy(t, dropped.String(), "the failed tunnels to n2", func(a explain.Answer) bool {
+		return excludes(a.Speakers, "n2", model.TunnelDevice(dropped, dropped))
+	})
 	if _, _, err := askOften(ctx, s, "far", dropped, 12); err != nil {
 		t.Errorf("VIP %s is not masqueraded: %v", dropped, err)
 	}
