@@ -80,7 +80,8 @@ func playTrouble(t *testing.T, archive *txtar.Archive, section txtar.File) strin
 	commands := tr.commands()
 	commands["look"] = silently("SERVICE CODE", tr.look)
 	_, err := execute(t, commands, section.Name, section.Data)
-	if err = errors.Join(err, tr.checkCure()); err != nil {
+	err = errors.Join(err, tr.checkCure())
+	if err != nil {
 		t.Errorf("%s: %v", section.Name, err)
 	}
 	return tr.text
@@ -151,7 +152,8 @@ func (tr *trouble) checkCure() error {
 			err = errors.Join(err, fmt.Errorf("pool %s still has the condition Announceable", pool.Name))
 		}
 	}
-	if err = errors.Join(err, tr.complaints()); err != nil {
+	err = errors.Join(err, tr.complaints())
+	if err != nil {
 		return fmt.Errorf("after the first advice: %w", err)
 	}
 	return nil

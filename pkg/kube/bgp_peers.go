@@ -157,7 +157,8 @@ func (p *BGPPeers) WriteStatus(
 	for _, condition := range status.Conditions {
 		changed = meta.SetStatusCondition(&conditions, condition) || changed
 	}
-	if status.Conditions = conditions; !changed && reflect.DeepEqual(peer.Status, status) {
+	status.Conditions = conditions
+	if !changed && reflect.DeepEqual(peer.Status, status) {
 		return nil
 	}
 	patch, err := json.Marshal(map[string]any{"status": map[string]any{

@@ -11,7 +11,8 @@ import (
 func Sentences(parts ...string) string {
 	var all []string
 	for _, part := range parts {
-		if part = strings.TrimSuffix(part, "."); part != "" {
+		part = strings.TrimSuffix(part, ".")
+		if part != "" {
 			all = append(all, capitalize(part))
 		}
 	}
