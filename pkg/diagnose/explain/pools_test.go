@@ -7,6 +7,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
@@ -102,5 +103,27 @@ func TestPoolsWithTheSameProblemShareANote(t *testing.T) {
 	New(testFacts()).Preflight(&p, pools)
 	if !slices.ContainsFunc(p.Problems, func(n Note) bool { return len(n.Objects) == 2 }) {
 		t.Errorf("the problems are %v, want one of both pools", p.Problems)
+	}
+}
+
+// A recreated Service would lose its address, and get none from an invalid pool.
+func TestAnInvalidPoolIsNoReasonToRecreateAService(t *testing.T) {
+	for ready, want := range map[string]*reason.Reason{
+		v1alpha1.PoolReasonInvalid:   reason.NoCandidate,
+		v1alpha1.PoolReasonExhausted: reason.LeftPool,
+	} {
+		facts, pool := testFacts(), &v1alpha1.VIPPool{}
+		pool.Status.Conditions = []metav1.Condition{{Type: v1alpha1.PoolReady, Reason: ready}}
+		facts.Pools = map[string]*v1alpha1.VIPPool{"lan": pool}
+		clear(facts.HolderLeases)
+		excludeNodes(len(facts.Nodes))(&facts)
+		vip := facts.VIPs[0]
+		vip.Status = v1alpha1.VIPStatus{Conditions: []metav1.Condition{
+			{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoCandidate},
+			{Type: v1alpha1.VIPCovered, Status: metav1.ConditionFalse},
+		}}
+		if got := New(facts).ExplainFor(vip, nil).Verdict; got.Reason != want {
+			t.Errorf("the pool is %s, and the verdict is %q", ready, got)
+		}
 	}
 }
