@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -35,10 +36,10 @@ func addForeignState(t *testing.T, c *combination) foreignState {
 		script := "set -e; ip link add foreign0 type dummy; ip link set foreign0 up; nft '" +
 			foreignTable + "'; " + foreignServers
 		for _, addr := range c.addresses {
-			lan := netip.MustParseAddr(fmt.Sprintf("10.87.200.%d", i+1))
+			lan := netip.MustParseAddr(fmt.Sprintf("10.87.201.%d", i+1))
 			dummy := netip.MustParseAddr("198.51.100.1")
 			if addr.Is6() {
-				lan = netip.MustParseAddr(fmt.Sprintf("fd87::200:%d", i+1))
+				lan = netip.MustParseAddr(fmt.Sprintf("fd87::201:%d", i+1))
 				dummy = netip.MustParseAddr("2001:db8:1::1")
 			}
 			bits := addr.BitLen()
@@ -60,7 +61,7 @@ func addForeignState(t *testing.T, c *combination) foreignState {
 			must(t, err)
 		})
 		f.state[node] = f.read(t, node)
-		for _, part := range []string{"192.0.2.2:80", "200", "foreign0", "set kept"} {
+		for _, part := range []string{"192.0.2.2:80", "201", "foreign0", "set kept"} {
 			if !strings.Contains(f.state[node], part) {
 				t.Fatalf("node %s lacks the foreign %q:\n%s", node, part, f.state[node])
 			}
@@ -74,11 +75,26 @@ const foreignTable = "add table inet foreign; " +
 	"add chain inet foreign input { type filter hook input priority 0; }; " +
 	"add rule inet foreign input ip saddr @kept drop"
 
+// read lists the state until two listings agree, because a listing is not atomic while the speaker or kube-proxy writes.
 func (f foreignState) read(t *testing.T, node string) string {
 	t.Helper()
+	state := f.list(t, node)
+	must(t, scenario.Until(t.Context(), func() error {
+		previous := state
+		state = f.list(t, node)
+		if state != previous {
+			return fmt.Errorf("the kernel state of other programs on node %s keeps changing: %q, then %q", node, previous, state)
+		}
+		return nil
+	}))
+	return state
+}
+
+func (f foreignState) list(t *testing.T, node string) string {
+	t.Helper()
 	out, err := f.Output(t.Context(), node, "sh", "-c",
-		"ipvsadm -Sn | grep -e 192.0.2.1: -e 2001:db8::1; "+
-			"ip -o addr show dev eth0 | grep -e 10.87.200. -e fd87::200:; "+
+		"ipvsadm -Sn | grep -F -e 192.0.2.1: -e 2001:db8::1; "+
+			"ip -o addr show dev eth0 | grep -F -e 10.87.201. -e fd87::201:; "+
 			"ip -o addr show dev foreign0 scope global; nft list table inet foreign")
 	must(t, err)
 	return out
@@ -88,9 +104,10 @@ func (f foreignState) read(t *testing.T, node string) string {
 // from every node to a ClusterIP, which belongs to kube-proxy.
 func (f foreignState) check(t *testing.T) {
 	for _, node := range f.nodes {
-		if now := f.read(t, node); now != f.state[node] {
-			t.Errorf("kernel state of other programs on node %s was:\n%s\nand is now:\n%s", node,
-				f.state[node], now)
+		before, now := strings.Split(f.state[node], "\n"), strings.Split(f.read(t, node), "\n")
+		if !slices.Equal(before, now) {
+			t.Errorf("the kernel state of other programs on node %s has lost %q and gained %q. It is now %q",
+				node, linesOnlyIn(before, now), linesOnlyIn(now, before), now)
 		}
 	}
 	if f.proxy == "" {
@@ -104,4 +121,15 @@ func (f foreignState) check(t *testing.T) {
 			f.WaitForAnswer(t, node, netip.MustParseAddr(text), 80)
 		}
 	}
+}
+
+// linesOnlyIn returns the lines that a has more often than b.
+func linesOnlyIn(a, b []string) []string {
+	a = slices.Clone(a)
+	for _, line := range b {
+		if i := slices.Index(a, line); i >= 0 {
+			a = slices.Delete(a, i, i+1)
+		}
+	}
+	return a
 }
