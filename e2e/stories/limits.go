@@ -11,9 +11,9 @@ type limit struct {
 
 // limitsOfSeveralCauses excuse nothing in a story with one cause.
 var limitsOfSeveralCauses = []limit{
-	{"A speaker knows only what it has read", isUnread},
-	{"A node counts as dead only if it was heard before", isUnheard},
-	{"Routers wait for a speaker that restarts", func(s service, t *track) bool {
+	{"A node's configuration can be outdated", isUnread},
+	{"Failure detection needs an earlier response", isUnheard},
+	{"Routers wait for a restarting speaker", func(s service, t *track) bool {
 		return s.site.BGP() && s.anyNode(func(node string) bool {
 			h := s.nodes[node]
 			return t.mayUse(node) && h.informed < h.restarted && h.dead > h.restarted && s.now < h.restarted+30*second
@@ -22,14 +22,14 @@ var limitsOfSeveralCauses = []limit{
 }
 
 var limitsOfOneCause = []limit{
-	{"Some faults cannot be seen from another node", isUnseen},
-	{"An address conflict ends late", func(s service, t *track) bool {
+	{"Other nodes cannot detect every failure", isUnseen},
+	{"Address conflicts take time to clear", func(s service, t *track) bool {
 		at, ended := s.conflictEnded()
 		mayAcquire := func(node string) bool { return s.canServe(node) && s.nodes[node].informed > at+15*second }
 		return ended && t.answeredAt < at+second && !s.anyNode(mayAcquire)
 	}},
-	{"Some broken pods leave only by a health check", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},
-	{"kube-proxy knows no dead nodes", func(s service, _ *track) bool {
+	{"Some pod failures need a health check", func(s service, _ *track) bool { return !s.isChecked() && hidesHungPod(s) }},
+	{"kube-proxy does not detect failed nodes", func(s service, _ *track) bool {
 		return s.usesKubeProxy() && s.anyPod(func(p Pod) bool {
 			return s.anyNode(func(node string) bool { return s.faults.OnLAN(node) && !s.reaches(node, p.Node) }) || !s.faults.OnLAN(p.Node)
 		})
@@ -168,7 +168,7 @@ func isUnseen(s service, t *track) bool {
 const heartbeatLasts = 33 * second
 
 // unreported is the exception from the promise that the commands tell the truth.
-var unreported = limit{"The commands know only what speakers write", func(s service, _ *track) bool {
+var unreported = limit{"Diagnostics depend on the speakers' reports", func(s service, _ *track) bool {
 	writes := func(node string) bool {
 		return s.faults.Speaker(node) == "" && s.faults.HasKubelet(node) && !s.isNew(node)
 	}
