@@ -19,10 +19,12 @@ import (
 //     moment. The kernel then ends the connections of these backends
 //     (net.ipv4.vs.expire_nodest_conn: Documentation/networking/ipvs-sysctl.rst). The connections
 //     would break anyway, because the next holder has another address. Backends that see the VIP's
-//     own address stay, and their connections go on.
+//     own address stay, and their connections go on. The node waits for another holder because the VIP may return.
 //   - Until then, and while the old node has no speaker, the next holder avoids the ports of its
-//     earlier connections to the old node: see package nftables.
-//   - The next holder makes conntrack forget its own connections to the last holder: see FlushLocalConnections.
+//     earlier connections to the old node: see the set sentfrom in package nftables. Other source ports
+//     are not changed, because random ports would hit TIME-WAIT at the backend.
+//   - The next holder makes conntrack forget its own connections to the last holder, because NAT rules
+//     see only first packets: see FlushLocalConnections.
 
 const (
 	// FlushAfter is how long a node waits for late answers after the release of a VIP.
