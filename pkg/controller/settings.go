@@ -11,6 +11,8 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // copyPoolSettings copies the settings of a pool to a VIP. If a user created the VIP, copyPoolSettings keeps the
@@ -26,14 +28,16 @@ func copyPoolSettings(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bo
 	spec.Communities = settings.Communities
 	spec.BGPPeers = settings.BGPPeers
 	spec.WithdrawWithoutBackends = settings.WithdrawWithoutBackends
-	spec.Aggregate = aggregateOf(settings, spec.Address, networks)
+	if _, err := iprange.Parse(settings.Addresses); err == nil { // an aggregate must lie within the addresses
+		spec.Aggregate = aggregateOf(settings, spec.Address, networks)
+	}
 	spec.MaxAnnouncers = settings.MaxAnnouncers
 	spec.ClusterNetworks = unlessMistyped(settings.ClusterNetworks, spec.ClusterNetworks, isInvalidNetwork)
 	spec.Gateway = gatewayFor(spec, settings.Gateways)
 	if managed || spec.Interfaces == nil {
 		spec.Interfaces = settings.Interfaces
 	}
-	if managed || spec.NodeSelector == nil {
+	if _, err := metav1.LabelSelectorAsSelector(settings.NodeSelector); err == nil && (managed || spec.NodeSelector == nil) {
 		spec.NodeSelector = settings.NodeSelector
 	}
 	if managed || spec.PreferredNodes == nil {
@@ -93,22 +97,36 @@ func withPoolSettings(
 			viprequest.PortString(frontend), pool.Name))
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
 	}
-	if pool != nil {
-		frontend = withDefaultsFrom(frontend, v1alpha1.Frontend{
-			Scheduler: pool.Spec.Scheduler, Forwarding: pool.Spec.Forwarding,
-			Backends: pool.Spec.Backends, HealthCheck: pool.Spec.HealthCheck,
-			DrainSeconds: pool.Spec.DrainSeconds,
-		})
-		frontend.Forwarding = cmp.Or(frontend.Forwarding, defaultForwarding(frontend, pool))
-		return frontend, problem
+	old := samePort(previous, frontend)
+	if pool == nil {
+		return withDefaultsFrom(frontend, old), problem
 	}
-	old := slices.IndexFunc(previous, func(f v1alpha1.Frontend) bool {
-		return f.Port == frontend.Port && f.Protocol == frontend.Protocol
-	})
-	if old >= 0 {
-		frontend = withDefaultsFrom(frontend, previous[old])
-	}
+	frontend = withDefaultsFrom(frontend, poolDefaults(&pool.Spec, old))
+	frontend.Forwarding = cmp.Or(frontend.Forwarding, defaultForwarding(frontend, pool))
 	return frontend, problem
+}
+
+// samePort returns the entry of a list that has the port of a frontend, or an empty frontend.
+func samePort(list []v1alpha1.Frontend, frontend v1alpha1.Frontend) v1alpha1.Frontend {
+	for _, f := range list {
+		if f.Port == frontend.Port && f.Protocol == frontend.Protocol {
+			return f
+		}
+	}
+	return v1alpha1.Frontend{}
+}
+
+// poolDefaults returns the settings that a pool gives to a frontend. While the pool's backends or health check are
+// invalid, those of the old frontend stay.
+func poolDefaults(spec *v1alpha1.VIPPoolSpec, old v1alpha1.Frontend) v1alpha1.Frontend {
+	defaults := v1alpha1.Frontend{
+		Scheduler: spec.Scheduler, Forwarding: spec.Forwarding, DrainSeconds: spec.DrainSeconds,
+		Backends: spec.Backends, HealthCheck: spec.HealthCheck,
+	}
+	if ipam.CheckBackends(spec) != nil {
+		defaults.Backends, defaults.HealthCheck = old.Backends, old.HealthCheck
+	}
+	return defaults
 }
 
 // leadsToPods reports whether a frontend reaches the endpoints of its Service, directly or by its NodePort. The pool may be nil.

@@ -39,19 +39,22 @@ func reassigning(spec *v1alpha1.VIPPoolSpec) {
 	spec.ClusterNetworks = []v1alpha1.Network{"10.244.0.0/16"}
 }
 
+// poolTypos has a mistake for each field of a reassigning pool.
+var poolTypos = map[string]func(*v1alpha1.VIPPoolSpec){
+	"spec.addresses":          func(s *v1alpha1.VIPPoolSpec) { s.Addresses = append(s.Addresses, "192.0.2.200/28") },
+	"spec.exclude":            func(s *v1alpha1.VIPPoolSpec) { s.Exclude = []v1alpha1.AddressRange{"192.0.2.9-192.0.2.8"} },
+	"spec.serviceSelectors":   func(s *v1alpha1.VIPPoolSpec) { s.ServiceSelectors = []metav1.LabelSelector{*inRack("in")} },
+	"spec.nodeSelector":       func(s *v1alpha1.VIPPoolSpec) { s.NodeSelector = inRack("in") },
+	"spec.backends.addresses": func(s *v1alpha1.VIPPoolSpec) { s.Backends.Addresses = append(s.Backends.Addresses, "203.0.113") },
+	"spec.healthCheck.lastResort": func(s *v1alpha1.VIPPoolSpec) {
+		s.HealthCheck = &v1alpha1.HealthCheck{LastResort: []string{"203.0.113:80"}}
+	},
+	"spec.preferredNodes":  func(s *v1alpha1.VIPPoolSpec) { s.PreferredNodes[0].NodeSelector = *inRack("in") },
+	"spec.clusterNetworks": func(s *v1alpha1.VIPPoolSpec) { s.ClusterNetworks[0] = "10.244.0.0/160" },
+}
+
 func TestATypoInAPoolChangesNoVIP(t *testing.T) {
-	for field, typo := range map[string]func(*v1alpha1.VIPPoolSpec){
-		"spec.addresses":          func(s *v1alpha1.VIPPoolSpec) { s.Addresses = append(s.Addresses, "192.0.2.200/28") },
-		"spec.exclude":            func(s *v1alpha1.VIPPoolSpec) { s.Exclude = []v1alpha1.AddressRange{"192.0.2.9-192.0.2.8"} },
-		"spec.serviceSelectors":   func(s *v1alpha1.VIPPoolSpec) { s.ServiceSelectors = []metav1.LabelSelector{*inRack("in")} },
-		"spec.nodeSelector":       func(s *v1alpha1.VIPPoolSpec) { s.NodeSelector = inRack("in") },
-		"spec.backends.addresses": func(s *v1alpha1.VIPPoolSpec) { s.Backends.Addresses = append(s.Backends.Addresses, "203.0.113") },
-		"spec.healthCheck.lastResort": func(s *v1alpha1.VIPPoolSpec) {
-			s.HealthCheck = &v1alpha1.HealthCheck{LastResort: []string{"203.0.113:80"}}
-		},
-		"spec.preferredNodes":  func(s *v1alpha1.VIPPoolSpec) { s.PreferredNodes[0].NodeSelector = *inRack("in") },
-		"spec.clusterNetworks": func(s *v1alpha1.VIPPoolSpec) { s.ClusterNetworks[0] = "10.244.0.0/160" },
-	} {
+	for field, typo := range poolTypos {
 		t.Run(field, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
@@ -73,6 +76,84 @@ func TestATypoInAPoolChangesNoVIP(t *testing.T) {
 			})
 		})
 	}
+}
+
+// restartWithTypo breaks the pool lan, and replaces the controller by one that has never seen the valid pool.
+func (w *world) restartWithTypo(stop func(), typo func(*v1alpha1.VIPPoolSpec)) {
+	w.Helper()
+	w.editPool("lan", typo)
+	w.quiet()
+	stop()
+	w.start()
+	w.quiet()
+}
+
+// The limits of a pool are all that keeps its tenants from other backends and more ports.
+func TestAnInvalidPoolKeepsItsLimitsAfterARestart(t *testing.T) {
+	for field, typo := range poolTypos {
+		t.Run(field, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
+					reassigning(s)
+					s.ServiceBackends, s.MaxPorts = []v1alpha1.BackendKind{v1alpha1.BackendPods}, 1
+				}, "192.0.2.0/28")
+				_, stop := w.start()
+				w.create(service("nodeport", "IPv4", annotated(viprequest.AnnotationBackend, "NodePort"),
+					func(s *corev1.Service) { s.Spec.Ports[0].NodePort = 30080 }))
+				w.wantVIPs("192.0.2.0=nodeport")
+				w.create(service("large", "IPv4"))
+				w.wantVIPs("192.0.2.0=nodeport 192.0.2.1=large")
+				before := w.vips()
+				w.edit("large", addTLSPort)
+				w.restartWithTypo(stop, typo)
+				w.wantUnchanged(before)
+			})
+		})
+	}
+}
+
+func TestANewPortGetsTheValidSettingsOfAnInvalidPool(t *testing.T) {
+	for field, wantsStatic := range map[string]bool{"spec.addresses": true, "spec.backends.addresses": false} {
+		t.Run(field, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { reassigning(s); s.Scheduler = "rr" }, "192.0.2.0/28")
+				_, stop := w.start()
+				w.create(service("web", "IPv4"))
+				w.wantVIPs("192.0.2.0=web")
+				w.restartWithTypo(stop, poolTypos[field])
+				w.edit("web", addTLSPort)
+				w.quiet()
+				frontends := w.vips()[0].Spec.Frontends
+				if len(frontends) != 2 || frontends[1].Scheduler != "rr" || (frontends[1].Backends != nil) != wantsStatic {
+					t.Errorf("the frontends are %+v", frontends)
+				}
+			})
+		})
+	}
+}
+
+func TestATypoInTheRangeOfAnAggregateKeepsTheRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
+			s.Announce, s.Aggregate = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, &v1alpha1.Aggregate{IPv4Length: 24}
+		}, "198.51.100.0/24")
+		_, stop := w.start()
+		w.create(service("web", "IPv4"))
+		w.wantVIPs("198.51.100.0=web")
+		before := w.vips()
+		if before[0].Spec.Aggregate == nil {
+			t.Fatal("the VIP has no aggregate")
+		}
+		w.restartWithTypo(stop, func(s *v1alpha1.VIPPoolSpec) { s.Addresses[0] = "198.51.100.1/24" })
+		w.wantUnchanged(before)
+	})
+}
+
+func addTLSPort(s *corev1.Service) {
+	s.Spec.Ports = append(s.Spec.Ports, corev1.ServicePort{Name: "tls", Port: 443, Protocol: corev1.ProtocolTCP})
 }
 
 func TestExcludingAWholePoolMovesItsServices(t *testing.T) {

@@ -13,6 +13,12 @@ import (
 
 // checkSettings finds a setting that the API server accepts, and with which no speaker could serve a VIP of the pool.
 func checkSettings(spec *v1alpha1.VIPPoolSpec) error {
+	_, err := metav1.LabelSelectorAsSelector(spec.NodeSelector)
+	return cmp.Or(inField("spec.nodeSelector", err), CheckBackends(spec))
+}
+
+// CheckBackends finds a value in spec.backends or spec.healthCheck that cannot be parsed.
+func CheckBackends(spec *v1alpha1.VIPPoolSpec) error {
 	backends := cmp.Or(spec.Backends, &v1alpha1.Backends{})
 	check := cmp.Or(spec.HealthCheck, &v1alpha1.HealthCheck{})
 	for _, text := range backends.Addresses {
@@ -25,11 +31,9 @@ func checkSettings(spec *v1alpha1.VIPPoolSpec) error {
 			return fmt.Errorf("spec.healthCheck.lastResort: %q is not a valid IP address and port", text)
 		}
 	}
-	_, errNodes := metav1.LabelSelectorAsSelector(spec.NodeSelector)
 	_, errBackends := metav1.LabelSelectorAsSelector(backends.NodeSelector)
 	_, _, errCheck := nodeplan.CheckOf(&v1alpha1.Frontend{Protocol: "TCP", HealthCheck: spec.HealthCheck})
-	return cmp.Or(inField("spec.nodeSelector", errNodes), inField("spec.backends.nodeSelector", errBackends),
-		inField("spec.healthCheck", errCheck))
+	return cmp.Or(inField("spec.backends.nodeSelector", errBackends), inField("spec.healthCheck", errCheck))
 }
 
 // inField adds the name of a field to an error, which may be nil.
@@ -40,12 +44,13 @@ func inField(field string, err error) error {
 	return fmt.Errorf("%s: %w", field, err)
 }
 
-// keepSettings gives a mistyped pool the settings of its previous version.
+// keepSettings gives a mistyped pool the settings of its previous version. A controller that has just started knows
+// none. The pool's own version then applies, because its limits must still hold, and the VIPs keep their values for
+// the invalid fields.
 func (p *vipPool) keepSettings(previous []*vipPool) {
 	if !p.mistyped {
 		return
 	}
-	p.settings = nil
 	for _, old := range previous {
 		if old.name() == p.name() {
 			p.settings = old.settings

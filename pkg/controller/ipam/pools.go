@@ -29,7 +29,7 @@ type vipPool struct {
 	// valid.
 	reason, problem string
 	// mistyped says that a field cannot be parsed. That is no decision of the owner, so the VIPs of the pool keep their
-	// addresses and settings. settings is then the last version without such a mistake, or nil if none is known.
+	// addresses and settings. settings is then the last version without such a mistake, if one is known.
 	mistyped bool
 	settings *v1alpha1.VIPPool
 
@@ -252,7 +252,7 @@ func (a *Allocator) HasPools() bool {
 }
 
 // PoolOf returns the pool whose settings apply to an address: the pool that gives the address, or
-// else the named pool. The result is nil if neither exists, or if the named pool has no known valid version.
+// else the named pool. The result is nil if neither exists. A named pool may have invalid fields: see keepSettings.
 func (a *Allocator) PoolOf(addr netip.Addr, named string) *v1alpha1.VIPPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
