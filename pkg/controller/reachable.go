@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -111,12 +112,17 @@ func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reas
 	return reason.Judge(vip, svc), 0
 }
 
+// hasNoBackends reports whether a VIP has no backends at all, ready or not.
+func hasNoBackends(vip *v1alpha1.VIP) bool {
+	return vip.Status.Backends == "" || strings.HasSuffix(vip.Status.Backends, "/0")
+}
+
 // sameFaults reports whether two versions of a VIP give the same reasons why clients cannot reach it.
 func sameFaults(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameRemarks(old, vip) {
 		return false
 	}
-	if vip.Status.Unserved != "" && old.Status.Backends != vip.Status.Backends { // the remedy depends on the number of endpoints
+	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) { // the remedies differ
 		return false
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -108,6 +109,34 @@ func TestShortFaultsCauseNoServiceWrite(t *testing.T) {
 			w.speakerReports("192.0.2.0", "", time.Now(), held)
 		}
 		w.wantOnlyWrite(t, "update vips 192.0.2.0")
+	})
+}
+
+// Every service proxy watches Services, so a rollout of pods that do not become ready must not write the Service for each pod.
+func TestTheNumberOfUnreadyEndpointsCausesNoServiceWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("lan", 0, "192.0.2.8/30")
+		w.start()
+		w.create(service("web", "IPv4", func(s *corev1.Service) { s.Spec.Selector = map[string]string{"app": "web"} }))
+		w.wantIngress("web", "192.0.2.8")
+		w.speakerReports("192.0.2.8", "default/web", time.Now().Add(-time.Minute), held, unserved)
+		w.quiet()
+		for _, step := range []struct {
+			backends string
+			writes   bool
+		}{{"0/1", true}, {"0/2", false}, {"0/10", false}, {"0/0", true}} {
+			before := w.get("web").Status
+			vip := w.vips()[0]
+			vip.Status.Backends = step.backends
+			if _, err := w.fairlead.FairleadV1alpha1().VIPs().UpdateStatus(w.ctx, &vip, metav1.UpdateOptions{}); err != nil {
+				t.Fatal(err)
+			}
+			w.quiet()
+			if after := w.get("web").Status; equality.Semantic.DeepEqual(before, after) == step.writes {
+				t.Errorf("with %s backends, the status changed from %+v to %+v", step.backends, before, after)
+			}
+		}
 	})
 }
 

@@ -140,8 +140,8 @@ func noPod(vip *v1alpha1.VIP, service *corev1.Service, frontends int) Finding {
 	selector, ports := labels.FormatLabels(service.Spec.Selector), service.Spec.Ports
 	_, all, _ := strings.Cut(vip.Status.Backends, "/")
 	if backends, err := strconv.Atoi(all); err == nil && backends > 0 {
-		if frontends > 0 && frontends == len(vip.Spec.Frontends) && backends%frontends == 0 {
-			return NoneReady.For(backends/frontends, selector)
+		if frontends > 0 && frontends == len(vip.Spec.Frontends) {
+			return NoneReady.For("", selector)
 		}
 		return NoReadyPod.For("", selector)
 	}

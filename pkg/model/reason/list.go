@@ -102,7 +102,9 @@ var (
 		Sentence: "no node has an established BGP session",
 		Remedy:   "to see why the sessions are down, run: kubectl get bgppeers.fairlead.dev"}
 	NoOwnSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
-		Sentence: "none of the nodes that can announce it has a BGP session with the pool's routers", Remedy: NoSession.Remedy}
+		Sentence: "none of the nodes that can announce it has a BGP session with the pool's routers",
+		Remedy: "check that a BGPPeer's spec.nodeSelector selects these nodes. To see whether sessions are down, " +
+			"run: kubectl get bgppeers.fairlead.dev"}
 	NoRoute     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} is announcing a BGP route for it"}
 	AllWithhold = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} is announcing a BGP route for it. %s"}
 	Isolated    = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "speakers with --placement=isolated do not support BGP",
@@ -133,8 +135,9 @@ var UsesAddress = &Reason{Sentence: "%[1]s (seen on {node} %[3]s, interface %[2]
 var (
 	NoBackend = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "no backend is ready%s",
 		Remedy: "check that the Service's pods are ready and pass their health check"}
-	// NoneReady has the number of endpoints in the place of the ports. NoReadyPod is for a Service whose number is unknown.
-	NoneReady = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "0 of %d endpoints are ready",
+	// NoneReady is for a Service that has endpoints. It does not count them, because each new number would cost a write of the
+	// Service. NoReadyPod is for a Service on a shared VIP, whose endpoints may all belong to other Services.
+	NoneReady = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "none of the Service's endpoints are ready%s",
 		Remedy: "check why the pods with label %s are not ready"}
 	NoReadyPod = &Reason{Code: v1alpha1.VIPReasonNoBackend, Effect: refusing, Sentence: "no endpoint is ready%s",
 		Remedy: "check the pods with label %s. If there are none, correct spec.selector"}

@@ -53,7 +53,7 @@ func TestTheRemedyDependsOnTheNumberOfEndpoints(t *testing.T) {
 		want      Finding
 	}{
 		{"0/0", []v1alpha1.Frontend{*web}, NoPod.For("", "app=web")},
-		{"0/6", []v1alpha1.Frontend{*web, *web}, NoneReady.For(3, "app=web")},
+		{"0/6", []v1alpha1.Frontend{*web, *web}, NoneReady.For("", "app=web")},
 		{"2/5", []v1alpha1.Frontend{*web, other}, NoReadyPod.For("", "app=web")},
 	} {
 		vip := &v1alpha1.VIP{Status: v1alpha1.VIPStatus{Node: "n1", Backends: test.backends, Unserved: "shop/web"}}
