@@ -89,7 +89,7 @@ func cleanupCommand(config *Config) *cobra.Command {
 		},
 	}
 	cleanup.Flags().BoolVar(&config.Node.Cautious, "cautious", false,
-		"clean up conservatively: do not restore sysctls or the IPVS timeout, and do not remove IPVS services that another program, "+
-			"such as keepalived, may now be using")
+		"do not restore sysctls or the IPVS timeout, and exit with an error if another program, such as keepalived, "+
+			"may now be using the IPVS services")
 	return cleanup
 }

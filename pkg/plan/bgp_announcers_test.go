@@ -83,6 +83,10 @@ func TestStatusOfABGPPeerNamesMissingSessions(t *testing.T) {
 	if got := PeerStatus(peer, nodes, sessions); got.Sessions != "0/0" || !strings.Contains(got.Problem, "does not match any node") {
 		t.Errorf("status of a peer without nodes: %+v", got)
 	}
+	peer.Spec.NodeSelector.MatchExpressions = []metav1.LabelSelectorRequirement{{Key: "rack", Operator: "in"}}
+	if got := PeerStatus(peer, nodes, sessions).Conditions[0]; got.Status != metav1.ConditionUnknown || got.Reason != v1alpha1.BGPReasonInvalid {
+		t.Errorf("condition of a peer with an invalid selector: %+v", got)
+	}
 }
 
 // onN1 lists one pod on node n1.

@@ -45,7 +45,7 @@ func PeerStatus(
 	for _, node := range nodes {
 		applies, err := PeersWith(peer, node.Labels)
 		if err != nil {
-			return withEstablished(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
+			return invalidSelectorStatus(peer, err)
 		}
 		if !applies {
 			continue
@@ -87,6 +87,13 @@ func PeerStatus(
 		status.Problem = reason.PeerSelectsNoNode.For().String()
 	}
 	return withEstablished(status, peer, up, all)
+}
+
+// invalidSelectorStatus is the status of a BGPPeer whose nodes are unknown. Their open sessions continue, but cannot be counted.
+func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
+	status := withEstablished(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
+	status.Conditions[0].Status, status.Conditions[0].Reason = metav1.ConditionUnknown, v1alpha1.BGPReasonInvalid
+	return status
 }
 
 // withEstablished adds the condition Established, without a time. Its message has no more than the counts, so that it costs no

@@ -199,6 +199,7 @@ const BGPEstablished = "Established"
 const (
 	BGPReasonEstablished = "SessionEstablished"
 	BGPReasonDown        = "SessionDown"
+	BGPReasonInvalid     = "Invalid"
 )
 
 // BGPNode is the node in the status of a VIP that nodes announce by BGP alone. It is no valid name

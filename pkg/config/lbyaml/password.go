@@ -70,7 +70,8 @@ func (p *Problems) checkPassword(path string, field yamlfile.Field) {
 	hasOwnTag := value.Style&goyaml.TaggedStyle != 0 && !strings.HasPrefix(value.Tag, "!!")
 	isLost := yamlfile.IsNull(value) && (value.Anchor != "" || commentAsPassword.MatchString(p.text[field.Line-1]))
 	if hasOwnTag || isLost {
-		p.Add(path, "the password starts with !, & or #, which have a special meaning in YAML. Put it in quotes")
+		p.Add(path, "the password starts with !, & or #, which have a special meaning in YAML. Put it in quotes, "+
+			"or remove the field if the session has no password")
 	}
 	if len(yamlfile.Resolve(value).Value) > maxPassword {
 		p.Add(path, "the BGP password is too long. TCP MD5 allows at most %d bytes", maxPassword)

@@ -146,6 +146,7 @@ func TestASessionComesFromTheSourceOfItsBGPPeer(t *testing.T) {
 		{"fe80::1", "", "", "fe80::1%eth0"},
 		{"10.87.254.1", "10.87.0.2", "", "does not have the address 10.87.0.2"},
 		{"10.87.254.1", "fd87::1", "", "not in the router's IP family"},
+		{"fd87::fe", "fd87:::1", "", "not a valid IP address"},
 		{"fd87::fe", "", "lo", "interface lo (spec.sourceInterface)"},
 	} {
 		peer := bgpPeer("fabric", v1alpha1.RouterAddress(test.router))

@@ -65,7 +65,9 @@ func (b *addressBook) sourceOf(spec v1alpha1.BGPPeerSpec, router netip.Addr) (ne
 	source, err := netip.ParseAddr(spec.SourceAddress)
 	source = source.Unmap()
 	switch {
-	case err != nil || source.Is4() != router.Is4():
+	case err != nil:
+		return netip.Addr{}, fmt.Errorf("spec.sourceAddress %q is not a valid IP address. Use an address of the node", spec.SourceAddress)
+	case source.Is4() != router.Is4():
 		return netip.Addr{}, fmt.Errorf("spec.sourceAddress %q is not in the router's IP family. "+
 			"Use the same family in spec.sourceAddress and spec.addresses", spec.SourceAddress)
 	case source.IsLinkLocalUnicast() && router.Zone() != "":
