@@ -220,18 +220,29 @@ func mappingBinding(r ipam.Requester, m *viprequest.Mapping, frontends []v1alpha
 	}
 }
 
+// poolOfMapped returns the pool whose settings apply to a mapped address, or nil. An invalid pool contains no addresses,
+// so only the VIP knows that it belongs to one.
+func (c *Controller) poolOfMapped(addr netip.Addr) *v1alpha1.VIPPool {
+	name := ""
+	if vip, exists := c.vip(viprequest.VIPName(addr)); exists {
+		name = vip.Spec.Pool
+	}
+	return c.allocator.PoolOf(addr, name)
+}
+
 // mappedFrontends returns the frontends of the Services that a ConfigMap maps to an address. If a
 // Service is missing, the address still serves the other Services.
 func (c *Controller) mappedFrontends(
 	m *viprequest.Mapping, key types.NamespacedName,
 ) (frontends []v1alpha1.Frontend, problems []string) {
 	family := viprequest.FamilyOf(m.Addr)
+	pool := c.poolOfMapped(m.Addr)
 	// The owner of a mapped Service may be a tenant, who could add any number of ports.
 	excess := func(svc *corev1.Service) string {
 		size := ipam.SizeOf(len(svc.Spec.Ports), len(svc.Spec.LoadBalancerSourceRanges))
-		return size.Excess(c.allocator.PoolOf(m.Addr, ""))
+		return size.Excess(pool)
 	}
-	needsEndpoints := func(f v1alpha1.Frontend) bool { return leadsToPods(f, c.allocator.PoolOf(m.Addr, "")) }
+	needsEndpoints := func(f v1alpha1.Frontend) bool { return leadsToPods(f, pool) }
 	for _, target := range m.Targets {
 		addProblem := func(format string, args ...any) {
 			problems = append(problems, fmt.Sprintf("key %q: Service %s ", target.Key,

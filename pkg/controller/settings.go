@@ -116,15 +116,18 @@ func samePort(list []v1alpha1.Frontend, frontend v1alpha1.Frontend) v1alpha1.Fro
 	return v1alpha1.Frontend{}
 }
 
-// poolDefaults returns the settings that a pool gives to a frontend. While the pool's backends or health check are
-// invalid, those of the old frontend stay.
+// poolDefaults returns the settings that a pool gives to a frontend. In place of an invalid setting, it returns
+// that of the old frontend.
 func poolDefaults(spec *v1alpha1.VIPPoolSpec, old v1alpha1.Frontend) v1alpha1.Frontend {
 	defaults := v1alpha1.Frontend{
 		Scheduler: spec.Scheduler, Forwarding: spec.Forwarding, DrainSeconds: spec.DrainSeconds,
 		Backends: spec.Backends, HealthCheck: spec.HealthCheck,
 	}
-	if ipam.CheckBackends(spec) != nil {
-		defaults.Backends, defaults.HealthCheck = old.Backends, old.HealthCheck
+	if ipam.ValidateBackends(spec.Backends) != nil {
+		defaults.Backends = old.Backends
+	}
+	if ipam.ValidateHealthCheck(spec.HealthCheck) != nil {
+		defaults.HealthCheck = old.HealthCheck
 	}
 	return defaults
 }

@@ -114,11 +114,18 @@ func TestAnInvalidPoolKeepsItsLimitsAfterARestart(t *testing.T) {
 }
 
 func TestANewPortGetsTheValidSettingsOfAnInvalidPool(t *testing.T) {
-	for field, wantsStatic := range map[string]bool{"spec.addresses": true, "spec.backends.addresses": false} {
+	for field, want := range map[string]struct{ backends, check bool }{
+		"spec.addresses":              {true, true},
+		"spec.backends.addresses":     {false, true},
+		"spec.healthCheck.lastResort": {true, false},
+	} {
 		t.Run(field, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { reassigning(s); s.Scheduler = "rr" }, "192.0.2.0/28")
+				w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
+					reassigning(s)
+					s.Scheduler, s.HealthCheck = "rr", &v1alpha1.HealthCheck{Path: "/healthz"}
+				}, "192.0.2.0/28")
 				_, stop := w.start()
 				w.create(service("web", "IPv4"))
 				w.wantVIPs("192.0.2.0=web")
@@ -126,9 +133,41 @@ func TestANewPortGetsTheValidSettingsOfAnInvalidPool(t *testing.T) {
 				w.edit("web", addTLSPort)
 				w.quiet()
 				frontends := w.vips()[0].Spec.Frontends
-				if len(frontends) != 2 || frontends[1].Scheduler != "rr" || (frontends[1].Backends != nil) != wantsStatic {
-					t.Errorf("the frontends are %+v", frontends)
+				if len(frontends) != 2 {
+					t.Fatalf("the frontends are %+v", frontends)
 				}
+				if f := frontends[1]; f.Scheduler != "rr" || (f.Backends != nil) != want.backends || (f.HealthCheck != nil) != want.check {
+					t.Errorf("the new frontend is %+v", f)
+				}
+			})
+		})
+	}
+}
+
+func TestAnInvalidPoolKeepsItsLimitsForMappedServices(t *testing.T) {
+	const defaultMaxPorts = 100
+	for name, test := range map[string]struct{ maxPorts, ports, served int32 }{
+		"a raised limit":  {2 * defaultMaxPorts, defaultMaxPorts + 1, defaultMaxPorts + 1},
+		"a lowered limit": {1, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = test.maxPorts }, "192.0.2.0/28")
+				w.start(mapped)
+				var ports []int32
+				for port := range test.ports {
+					ports = append(ports, port+1)
+				}
+				w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, ports...)))
+				w.configMap("192.0.2.1", "default/web")
+				w.quiet()
+				before := w.vips()
+				if len(before) != 1 || len(before[0].Spec.Frontends) != int(test.served) {
+					t.Fatalf("the VIPs are %+v, want one with %d frontends", before, test.served)
+				}
+				w.editPool("lan", poolTypos["spec.nodeSelector"])
+				w.wantUnchanged(before)
 			})
 		})
 	}

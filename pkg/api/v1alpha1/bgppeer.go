@@ -199,7 +199,7 @@ const BGPEstablished = "Established"
 const (
 	BGPReasonEstablished = "SessionEstablished"
 	BGPReasonDown        = "SessionDown"
-	BGPReasonInvalid     = "Invalid"
+	BGPReasonInvalid     = "Invalid" // only of the condition
 )
 
 // BGPNode is the node in the status of a VIP that nodes announce by BGP alone. It is no valid name

@@ -14,26 +14,35 @@ import (
 // checkSettings finds a setting that the API server accepts, and with which no speaker could serve a VIP of the pool.
 func checkSettings(spec *v1alpha1.VIPPoolSpec) error {
 	_, err := metav1.LabelSelectorAsSelector(spec.NodeSelector)
-	return cmp.Or(inField("spec.nodeSelector", err), CheckBackends(spec))
+	return cmp.Or(inField("spec.nodeSelector", err), ValidateBackends(spec.Backends), ValidateHealthCheck(spec.HealthCheck))
 }
 
-// CheckBackends finds a value in spec.backends or spec.healthCheck that cannot be parsed.
-func CheckBackends(spec *v1alpha1.VIPPoolSpec) error {
-	backends := cmp.Or(spec.Backends, &v1alpha1.Backends{})
-	check := cmp.Or(spec.HealthCheck, &v1alpha1.HealthCheck{})
+// ValidateBackends finds a value in a pool's spec.backends that cannot be parsed.
+func ValidateBackends(backends *v1alpha1.Backends) error {
+	if backends == nil {
+		return nil
+	}
 	for _, text := range backends.Addresses {
 		if addr, err := netip.ParseAddr(text); err != nil || addr.Is4In6() {
 			return fmt.Errorf("spec.backends.addresses: %q is not a valid IP address", text)
 		}
+	}
+	_, err := metav1.LabelSelectorAsSelector(backends.NodeSelector)
+	return inField("spec.backends.nodeSelector", err)
+}
+
+// ValidateHealthCheck finds a value in a pool's spec.healthCheck that cannot be parsed.
+func ValidateHealthCheck(check *v1alpha1.HealthCheck) error {
+	if check == nil {
+		return nil
 	}
 	for _, text := range check.LastResort {
 		if server, err := netip.ParseAddrPort(text); err != nil || server.Addr().Is4In6() {
 			return fmt.Errorf("spec.healthCheck.lastResort: %q is not a valid IP address and port", text)
 		}
 	}
-	_, errBackends := metav1.LabelSelectorAsSelector(backends.NodeSelector)
-	_, _, errCheck := nodeplan.CheckOf(&v1alpha1.Frontend{Protocol: "TCP", HealthCheck: spec.HealthCheck})
-	return cmp.Or(inField("spec.backends.nodeSelector", errBackends), inField("spec.healthCheck", errCheck))
+	_, _, err := nodeplan.CheckOf(&v1alpha1.Frontend{Protocol: "TCP", HealthCheck: check})
+	return inField("spec.healthCheck", err)
 }
 
 // inField adds the name of a field to an error, which may be nil.
