@@ -127,10 +127,15 @@ func (c *Controller) specFor(
 // mergeFrontends adds the requester's frontends to those of other requesters, with the settings of a pool. old are
 // the requester's frontends so far, and previous are the same if their settings came from a pool.
 func (b binding) mergeFrontends(
-	others []v1alpha1.Frontend, addr netip.Addr, p *v1alpha1.VIPPool, previous, old []v1alpha1.Frontend,
+	others []v1alpha1.Frontend, addr netip.Addr, pool *v1alpha1.VIPPool, previous, old []v1alpha1.Frontend,
 ) (all []v1alpha1.Frontend, conflicts []string) {
 	portConflict := false
+	mistyped := pool != nil && ipam.IsMistyped(pool)
 	for _, f := range b.frontends(corev1.IPFamily(iprange.FamilyOf(addr))) {
+		p := pool
+		if mistyped {
+			p = standInFor(pool, f, previous)
+		}
 		f.InternalTraffic = "" // a Service with an invalid value brings its earlier frontends
 		f, problem := withPoolSettings(f, p, previous)
 		f, ofProxyProtocol := withProxyProtocol(f, p, previous)

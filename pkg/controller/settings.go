@@ -12,13 +12,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
-	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
 // copyPoolSettings copies the settings of a pool to a VIP. If a user created the VIP, copyPoolSettings keeps the
 // nodes and interfaces that the user chose. networks are those of the nodes.
 func copyPoolSettings(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bool, networks []netip.Prefix) {
-	if pool == nil {
+	if pool == nil || ipam.IsMistyped(pool) {
 		return
 	}
 	settings := pool.Spec.DeepCopy()
@@ -28,16 +27,14 @@ func copyPoolSettings(spec *v1alpha1.VIPSpec, pool *v1alpha1.VIPPool, managed bo
 	spec.Communities = settings.Communities
 	spec.BGPPeers = settings.BGPPeers
 	spec.WithdrawWithoutBackends = settings.WithdrawWithoutBackends
-	if _, err := iprange.Parse(settings.Addresses); err == nil { // an aggregate must lie within the addresses
-		spec.Aggregate = aggregateOf(settings, spec.Address, networks)
-	}
+	spec.Aggregate = aggregateOf(settings, spec.Address, networks)
 	spec.MaxAnnouncers = settings.MaxAnnouncers
 	spec.ClusterNetworks = unlessMistyped(settings.ClusterNetworks, spec.ClusterNetworks, isInvalidNetwork)
 	spec.Gateway = gatewayFor(spec, settings.Gateways)
 	if managed || spec.Interfaces == nil {
 		spec.Interfaces = settings.Interfaces
 	}
-	if _, err := metav1.LabelSelectorAsSelector(settings.NodeSelector); err == nil && (managed || spec.NodeSelector == nil) {
+	if managed || spec.NodeSelector == nil {
 		spec.NodeSelector = settings.NodeSelector
 	}
 	if managed || spec.PreferredNodes == nil {
@@ -97,39 +94,22 @@ func withPoolSettings(
 			viprequest.PortString(frontend), pool.Name))
 		frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
 	}
-	old := samePort(previous, frontend)
-	if pool == nil {
-		return withDefaultsFrom(frontend, old), problem
+	if pool != nil {
+		frontend = withDefaultsFrom(frontend, v1alpha1.Frontend{
+			Scheduler: pool.Spec.Scheduler, Forwarding: pool.Spec.Forwarding,
+			Backends: pool.Spec.Backends, HealthCheck: pool.Spec.HealthCheck,
+			DrainSeconds: pool.Spec.DrainSeconds,
+		})
+		frontend.Forwarding = cmp.Or(frontend.Forwarding, defaultForwarding(frontend, pool))
+		return frontend, problem
 	}
-	frontend = withDefaultsFrom(frontend, poolDefaults(&pool.Spec, old))
-	frontend.Forwarding = cmp.Or(frontend.Forwarding, defaultForwarding(frontend, pool))
+	old := slices.IndexFunc(previous, func(f v1alpha1.Frontend) bool {
+		return f.Port == frontend.Port && f.Protocol == frontend.Protocol
+	})
+	if old >= 0 {
+		frontend = withDefaultsFrom(frontend, previous[old])
+	}
 	return frontend, problem
-}
-
-// samePort returns the entry of a list that has the port of a frontend, or an empty frontend.
-func samePort(list []v1alpha1.Frontend, frontend v1alpha1.Frontend) v1alpha1.Frontend {
-	for _, f := range list {
-		if f.Port == frontend.Port && f.Protocol == frontend.Protocol {
-			return f
-		}
-	}
-	return v1alpha1.Frontend{}
-}
-
-// poolDefaults returns the settings that a pool gives to a frontend. In place of an invalid setting, it returns
-// that of the old frontend.
-func poolDefaults(spec *v1alpha1.VIPPoolSpec, old v1alpha1.Frontend) v1alpha1.Frontend {
-	defaults := v1alpha1.Frontend{
-		Scheduler: spec.Scheduler, Forwarding: spec.Forwarding, DrainSeconds: spec.DrainSeconds,
-		Backends: spec.Backends, HealthCheck: spec.HealthCheck,
-	}
-	if ipam.ValidateBackends(spec.Backends) != nil {
-		defaults.Backends = old.Backends
-	}
-	if ipam.ValidateHealthCheck(spec.HealthCheck) != nil {
-		defaults.HealthCheck = old.HealthCheck
-	}
-	return defaults
 }
 
 // leadsToPods reports whether a frontend reaches the endpoints of its Service, directly or by its NodePort. The pool may be nil.

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -107,6 +108,41 @@ func TestAnInvalidPoolKeepsItsLimitsAfterARestart(t *testing.T) {
 				before := w.vips()
 				w.edit("large", addTLSPort)
 				w.restartWithTypo(stop, typo)
+				w.wantUnchanged(before)
+			})
+		})
+	}
+}
+
+// A restart comes at an unrelated moment, and must not move the VIPs or break their connections.
+func TestARestartAppliesNoPartOfAnInvalidEdit(t *testing.T) {
+	for field, typo := range poolTypos {
+		if field == "spec.preferredNodes" || field == "spec.clusterNetworks" { // the pool stays valid
+			continue
+		}
+		t.Run(field, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
+					reassigning(s)
+					s.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendPods, v1alpha1.BackendNodes}
+				}, "192.0.2.0/28")
+				_, stop := w.start()
+				for _, kind := range []string{"Pods", "Nodes"} {
+					w.create(service(strings.ToLower(kind), "IPv4", annotated(viprequest.AnnotationBackend, kind)))
+				}
+				w.create(service("static", "IPv4"))
+				w.quiet()
+				before := w.vips()
+				if len(before) != 3 {
+					t.Fatalf("the VIPs are %s", w.allocated())
+				}
+				w.restartWithTypo(stop, func(s *v1alpha1.VIPPoolSpec) {
+					s.Announce, s.Scheduler = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}, "mh"
+					s.ProxyProtocol, s.InternalTraffic = "v2", v1alpha1.InternalServiceProxy
+					s.Backends.Addresses, s.HealthCheck = []string{"203.0.113.9"}, &v1alpha1.HealthCheck{}
+					typo(s)
+				})
 				w.wantUnchanged(before)
 			})
 		})

@@ -11,6 +11,9 @@ import (
 	nodeplan "github.com/fairlead/fairlead/pkg/plan"
 )
 
+// IsMistyped reports whether a pool has a field that cannot be parsed.
+func IsMistyped(pool *v1alpha1.VIPPool) bool { return readPool(pool).mistyped }
+
 // checkSettings finds a setting that the API server accepts, and with which no speaker could serve a VIP of the pool.
 func checkSettings(spec *v1alpha1.VIPPoolSpec) error {
 	_, err := metav1.LabelSelectorAsSelector(spec.NodeSelector)
@@ -54,8 +57,7 @@ func inField(field string, err error) error {
 }
 
 // keepSettings gives a mistyped pool the settings of its previous version. A controller that has just started knows
-// none. The pool's own version then applies, because its limits must still hold, and the VIPs keep their values for
-// the invalid fields.
+// none. PoolOf then returns the mistyped version, because its limits must still hold.
 func (p *vipPool) keepSettings(previous []*vipPool) {
 	if !p.mistyped {
 		return

@@ -252,7 +252,7 @@ func (a *Allocator) HasPools() bool {
 }
 
 // PoolOf returns the pool whose settings apply to an address: the pool that gives the address, or
-// else the named pool. The result is nil if neither exists. A named pool may have invalid fields: see keepSettings.
+// else the named pool. The result is nil if neither exists. A named pool may be mistyped: see keepSettings.
 func (a *Allocator) PoolOf(addr netip.Addr, named string) *v1alpha1.VIPPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
