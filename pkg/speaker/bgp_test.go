@@ -95,6 +95,15 @@ func TestTheVerdictSaysWhyAllNodesWithholdARoute(t *testing.T) {
 	}
 }
 
+// A BGPPeer shows no problem for the nodes that it does not select, so the remedy must not send the reader there.
+func TestAnnouncersWithoutABGPPeerHaveTheirOwnRemedy(t *testing.T) {
+	noSessions := func(string) ([]model.BGPSession, []model.VIPProblem) { return nil, nil }
+	r := &row{vip: routedVIP(vip4), addr: vip4, candidacy: &plan.Candidacy{Ranks: map[string]int{"n1": 0}}}
+	if got := bgpVerdict(r, reason.Finding{}, noSessions); got.Reason != reason.NoOwnPeer {
+		t.Errorf("the verdict is %q", got)
+	}
+}
+
 func TestOnlyASentRouteMakesAVIPAnnounced(t *testing.T) {
 	router := netip.MustParseAddr("10.87.254.1")
 	for name, test := range map[string]struct {

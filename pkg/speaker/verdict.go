@@ -99,9 +99,10 @@ func bgpVerdict(r *row, noRoute reason.Finding, routesOf func(node string) ([]mo
 		return noRoute
 	}
 	withheld := plan.Candidacy{Excluded: map[string]reason.Finding{}}
-	pending := false
+	pending, hasPeer := false, false
 	for node := range r.candidacy.Ranks {
 		sessions, withheldRoutes := routesOf(node)
+		hasPeer = hasPeer || len(sessions) > 0
 		routers, why := plan.RoutersFor(r.addr, r.vip.Spec.BGPPeers, sessions, withheldRoutes)
 		switch {
 		case len(routers) > 0:
@@ -119,6 +120,8 @@ func bgpVerdict(r *row, noRoute reason.Finding, routesOf func(node string) ([]mo
 		return reason.Routed.For()
 	case pending:
 		return reason.Finding{}
+	case !hasPeer:
+		return reason.NoOwnPeer.For()
 	}
 	return reason.NoOwnSession.For()
 }

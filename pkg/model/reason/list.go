@@ -102,9 +102,9 @@ var (
 		Sentence: "no node has an established BGP session",
 		Remedy:   "to see why the sessions are down, run: kubectl get bgppeers.fairlead.dev"}
 	NoOwnSession = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent,
-		Sentence: "none of the nodes that can announce it has a BGP session with the pool's routers",
-		Remedy: "check that a BGPPeer's spec.nodeSelector selects these nodes. To see whether sessions are down, " +
-			"run: kubectl get bgppeers.fairlead.dev"}
+		Sentence: "none of the nodes that can announce it has a BGP session with the pool's routers", Remedy: NoSession.Remedy}
+	NoOwnPeer = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: NoOwnSession.Sentence,
+		Remedy: "check that spec.nodeSelector of a BGPPeer matches these nodes"}
 	NoRoute     = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} is announcing a BGP route for it"}
 	AllWithhold = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "no {node} is announcing a BGP route for it. %s"}
 	Isolated    = &Reason{Code: v1alpha1.VIPReasonNoRoute, Effect: silent, Sentence: "speakers with --placement=isolated do not support BGP",
