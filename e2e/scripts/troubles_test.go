@@ -22,7 +22,7 @@ const troublesFile = "common-troubles.md"
 
 const troublesIntroduction = `# Common troubles, as a user sees them
 
-Each section is the output of one simulated cluster with the nodes n1, n2 and n3. Of the logs it has the new lines, each once.
+Each section is the output of one simulated cluster with the nodes n1, n2 and n3. It shows each new log line once.
 To change the file, run ` + "`go test ./e2e/scripts -run CommonTroubles -update`" + `, and then read it without the code.
 `
 

@@ -71,9 +71,9 @@ func (f *Flags) AddFlags(flags *pflag.FlagSet) {
 		&f.OnStop,
 		"on-stop",
 		onStopAuto,
-		"what to do with this node's VIPs when the speaker stops: HandOver (always move them to other nodes) or Auto. Auto keeps "+
-			"them for 30 seconds so that the speaker can restart, but moves them if the node is shutting down, cordoned, not Ready "+
-			"or in maintenance. If no other node can take them, Auto keeps them for 2 minutes unless the node is shutting down",
+		"what to do with this node's VIPs when the speaker stops: HandOver or Auto. HandOver always moves the VIPs. Auto keeps "+
+			"the VIPs for 30 seconds so that the speaker can restart, unless the node is shutting down, cordoned, not Ready "+
+			"or in maintenance. If no other node can take a VIP, Auto keeps it for 2 minutes unless the node is shutting down",
 	)
 	flags.IntVar(
 		&f.GossipPort,
