@@ -1,0 +1,79 @@
+package election
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// facts says which statements about a decision are true. It also lists the false ones, so a statement that it lacks is a
+// typo. Statements with free text, such as "because REASON", are listed only if they are true and cannot be denied.
+type facts map[string]bool
+
+// check returns an error unless a fact is true, or is false and has "no " in front.
+func (f facts) check(want string) error {
+	fact, denied := strings.CutPrefix(want, "no ")
+	isTrue, known := f[fact]
+	if denied && !known {
+		return fmt.Errorf("cannot deny %q, because factsOf does not know it", fact)
+	}
+	if isTrue == denied {
+		got := slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(fact string) bool { return !f[fact] })
+		return fmt.Errorf("want %s, got %q", want, got)
+	}
+	return nil
+}
+
+// factsOf makes a decision, and describes it.
+func factsOf(s *State) facts {
+	d := Decide(sec(100), s.timing, s.view)
+	s.view.States = d.States
+	state, server := d.States[theVIP], s.Server(sec(100), theVIP)
+	f := facts{
+		"probe": len(d.Probe) > 0, "search": len(d.Search) > 0, "watch": len(d.WatchProbes) > 0, "witness": len(d.Witness) > 0,
+		"keepalives": d.ProbePeers, "claim": len(d.Acquire) > 0, "handover": len(d.HandOver) > 0, "revocation": len(d.Revoke) > 0,
+		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLived) > 0,
+		"hurry": d.Wake <= sec(100.03), "busy loop": d.Wake < sec(100.02),
+		"new decision": s.signals.Decide, "two witnesses": len(d.Witness) > 1, "two claims": len(d.Acquire) > 1,
+		"broadcast": !server.Certain, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
+		"fast keepalives to a stranger": slices.Contains(d.WatchPeers, ""),
+	}
+	for _, phase := range []Phase{Standby, Vacant, Elsewhere, Announcing, Defending, Doubting, Yielding, Leaving} {
+		f[string(cmp.Or(phase, "standby"))] = state.Phase == phase
+	}
+	for _, node := range append(slices.Collect(maps.Keys(s.view.Peers)), "a") {
+		f["follows "+node] = state.Other == node
+		f["asks "+node] = server.Node == node
+		f["fast keepalives to "+node] = slices.Contains(d.WatchPeers, node)
+	}
+	for _, c := range d.Changes {
+		f["because "+c.Reason] = true
+	}
+	for _, move := range slices.Concat(d.Acquire, d.HandOver) {
+		f["to "+move.To.Node] = true
+		f["because "+move.Reason] = true
+	}
+	for _, vip := range d.WatchProbes {
+		f["watches "+vip] = true
+	}
+	for _, vips := range d.Search {
+		f["search for "+strings.Join(vips, " ")] = true
+	}
+	return f
+}
+
+func TestATypoInASituationFails(t *testing.T) {
+	sound := factsOf(soundState())
+	for want, passes := range map[string]bool{
+		"standby": true, "no standby": false, "stand by": false,
+		"no revocation": true, "revocation": false, "no revocations": false,
+		"no asks c": true, "no asks x": false, "no because of anything": false,
+	} {
+		if err := sound.check(want); (err == nil) != passes {
+			t.Errorf("%q: got error %v, want it to pass: %v", want, err, passes)
+		}
+	}
+}
