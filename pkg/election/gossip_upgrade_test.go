@@ -17,10 +17,10 @@ func TestAStartingSpeakerWaitsForTheVerdictOfGossip(t *testing.T) {
 		ended, wait time.Duration // ended: how long ago the previous process announced its restart
 	}{
 		"no peer gossips":                    {today, time.Second, 0},
-		"the previous process just ended":    {released, time.Second, gossipVerdict - time.Second},
+		"the previous process just ended":    {released, time.Second, 7 * time.Second},
 		"the replacement took long":          {released, 25 * time.Second, 0},
-		"the previous process held no VIP":   {released, 0, gossipVerdict},
-		"the clock was set back by one hour": {released, -time.Hour, gossipVerdict},
+		"the previous process held no VIP":   {released, 0, 8 * time.Second},
+		"the clock was set back by one hour": {released, -time.Hour, 8 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := NewState("a", DefaultTiming(), Hold, func() time.Time { return wall }, klog.Logger{})
