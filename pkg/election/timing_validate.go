@@ -1,0 +1,48 @@
+package election
+
+import (
+	"fmt"
+	"time"
+)
+
+// clockTolerancePercent is how much faster than a holder's clock the clock of a peer may run.
+const clockTolerancePercent = 10
+
+// timingRule is the lower bound that the other durations set for one field of Timing.
+type timingRule struct {
+	field           string
+	actual, minimum time.Duration
+	consequence     string // of a shorter duration
+}
+
+// Validate returns an error if the durations contradict each other, so that a VIP could get two holders, lose a
+// healthy holder, or fail over later than configured.
+func (t Timing) Validate() error {
+	for _, rule := range t.rules() {
+		if rule.actual <= 0 || rule.actual < rule.minimum {
+			return fmt.Errorf("%s is %v, but must be positive and at least %v. Otherwise %s",
+				rule.field, rule.actual, rule.minimum, rule.consequence)
+		}
+	}
+	return nil
+}
+
+func (t Timing) rules() []timingRule {
+	probeTime := t.SearchEvery
+	if NeedsFastProbes(t.Silence) {
+		probeTime /= 2
+	}
+	return []timingRule{
+		{"RenewEvery", t.RenewEvery, t.ProbeEvery, "a retry is slower than a regular renewal"},
+		{"TSelf", t.TSelf, 2*t.RenewEvery + t.ProbeEvery, "one lost renewal makes a holder release its VIPs"},
+		{"TTake", t.TTake, t.TSelf + t.TSelf*clockTolerancePercent/100, "a peer can take a VIP that its holder still announces"},
+		{"TTake", t.TTake, t.MaxSilence + t.RenewEvery, "a holder is marked as failed during a pause that the failover timeout allows"},
+		{"LateAfter", t.LateAfter, t.RenewEvery + t.ProbeEvery, "peers treat a heartbeat as late before its holder does"},
+		{"IdleExpiry", t.IdleExpiry, 3 * t.IdleRenewEvery, "two lost renewals remove a standby from the election"},
+		{"RestartGrace", t.RestartGrace, t.TTake, "a holder loses its VIPs sooner if it announces its restart"},
+		{"Silence", t.Silence, 2 * probeTime, "the ARP or NDP probe for a silent holder ends after the failover timeout"},
+		{"MaxSilence", t.MaxSilence, t.Silence, "a holder is marked as failed before the failover timeout"},
+		{"RankDelay", t.RankDelay, t.SearchEvery + t.RevokeDelay, "two successors can both find a VIP free and take it"},
+		{"HandOverMax", t.HandOverMax, t.HandOverMin + repeatedWithin, "a handover can end before the neighbours know the new holder"},
+	}
+}
