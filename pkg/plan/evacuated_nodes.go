@@ -10,7 +10,7 @@ import (
 
 // avoidsNodePort reports whether a node's NodePort should get no new connections, because the node is cordoned or in
 // maintenance, and may soon reboot. With externalTrafficPolicy Local that NodePort is the only way to the node's pods.
-func (s *Snapshot) avoidsNodePort(frontend *v1alpha1.Frontend, name string) bool {
+func (s *indexedSnapshot) avoidsNodePort(frontend *v1alpha1.Frontend, name string) bool {
 	if !onNodePorts(frontend) || isLocal(frontend) {
 		return false
 	}
@@ -28,7 +28,7 @@ func (s *Snapshot) avoidsNodePort(frontend *v1alpha1.Frontend, name string) bool
 
 // drainEvacuatedNodes gives weight 0 to the NodePorts of such nodes, unless no other backend takes connections. They keep
 // their connections, and still count as ready, so a cordon costs no quorum.
-func (f *frontendPlan) drainEvacuatedNodes(s *Snapshot, frontend *v1alpha1.Frontend, members []member) {
+func (f *frontendPlan) drainEvacuatedNodes(s *vipSnapshot, frontend *v1alpha1.Frontend, members []member) {
 	evacuated := map[netip.AddrPort]bool{}
 	for _, m := range members {
 		if s.avoidsNodePort(frontend, m.node) {
@@ -48,7 +48,7 @@ func (f *frontendPlan) drainEvacuatedNodes(s *Snapshot, frontend *v1alpha1.Front
 }
 
 // isBetterThanPods reports whether another node's NodePort is a better way than this node's own way to the pods.
-func (s *Snapshot) isBetterThanPods(frontend *v1alpha1.Frontend, m member) bool {
+func (s *indexedSnapshot) isBetterThanPods(frontend *v1alpha1.Frontend, m member) bool {
 	leavesFirst := s.avoidsNodePort(frontend, m.node) && !s.avoidsNodePort(frontend, s.Node)
 	return m.readiness == ready && s.DeadNodes[m.node] == "" && !leavesFirst
 }

@@ -13,7 +13,8 @@ import (
 func twoLegs(routes map[string]string, vips ...*v1alpha1.VIP) Snapshot {
 	back := model.Interface{Name: "back", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.97.0.0/24"), netip.MustParsePrefix("fd97::/64")}}
 	return Snapshot{
-		VIPs: vips, Node: "n1", Slices: noEndpoints, Interfaces: []model.Interface{back, eth0},
+		NodeSettings: NodeSettings{Node: "n1", Interfaces: []model.Interface{back, eth0}},
+		VIPs:         vips, Slices: noEndpoints,
 		LinkTo: func(to netip.Addr) string { return routes[to.String()] },
 	}
 }

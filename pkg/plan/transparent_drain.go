@@ -19,7 +19,7 @@ import (
 const ArrivalLasts = 5 * time.Second
 
 // planSYNService adds the virtual service of model.Frontend.ForSYNs to a frontend with Transparent, if it needs one.
-func (f *frontendPlan) planSYNService(s *Snapshot, vip string) {
+func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	t, port := f.transparent, f.virtualService.Frontend
 	if t == nil || !f.traffic.tcp || f.traffic.udp { // a new UDP flow has no SYN
 		return
@@ -39,7 +39,7 @@ func (f *frontendPlan) planSYNService(s *Snapshot, vip string) {
 
 // withTerminatingPods returns backends in which the pods that have just begun to terminate have their weight. Only pods
 // behind a tunnel need it: this node knows the connections of its own pods, and masqueraded ones break anyway.
-func (f *frontendPlan) withTerminatingPods(s *Snapshot, backends []model.Backend) []model.Backend {
+func (f *frontendPlan) withTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
 	backends = slices.Clone(backends)
 	for _, drain := range f.draining {
 		i, found := slices.BinarySearchFunc(backends, model.Backend{Addr: drain.Backend}, model.Backend.Compare)

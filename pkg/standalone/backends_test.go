@@ -36,7 +36,8 @@ vips:
 	draining := netip.MustParseAddrPort("192.0.2.22:80")
 	web := model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP}
 	speaker := &planningSpeaker{snapshot: plan.Snapshot{
-		VIPs: file.VIPs, Held: map[string]bool{"192.0.2.10": true}, Down: map[model.Target]bool{},
+		Health: plan.Health{Down: map[model.Target]bool{}},
+		VIPs:   file.VIPs, Held: map[string]bool{"192.0.2.10": true},
 		Previous: model.Serving(model.VirtualService{Frontend: web, Backends: []model.Backend{{Addr: draining, Weight: 1}}}),
 	}}
 	for _, checked := range speaker.VIPPlan("").Checked {

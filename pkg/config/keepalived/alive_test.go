@@ -44,7 +44,7 @@ func TestAliveExample(t *testing.T) {
 	if diff := cmp.Diff(read("objects.yaml"), string(objects)); diff != "" {
 		t.Error(diff)
 	}
-	result := plan.Node(plan.Snapshot{VIPs: file.VIPs, Node: "lb1"})
+	result := plan.Node(plan.Snapshot{NodeSettings: plan.NodeSettings{Node: "lb1"}, VIPs: file.VIPs})
 	for _, part := range result.VIPPlans {
 		if part.Problem != nil || part.Backends.String() != "3/3" || len(part.Checked) != 3 {
 			t.Errorf("VIP %s: %v, %s backends, %d with a check", part.VIP, part.Problem, part.Backends,

@@ -44,7 +44,8 @@ func TestALostQuorumSaysWhetherAnswersAreWatched(t *testing.T) {
 		vip.Object.Spec.Address = web.Addr.String()
 		vip.Object.Spec.Frontends[1].Protocol = corev1.Protocol(test.proto)
 		vip.Plan = plan.Node(plan.Snapshot{
-			Node: "n1", VIPs: []*v1alpha1.VIP{vip.Object}, Slices: m.config.Slices, Routed: map[string]bool{vip.Object.Name: true},
+			NodeSettings: plan.NodeSettings{Node: "n1"},
+			VIPs:         []*v1alpha1.VIP{vip.Object}, Slices: m.config.Slices, Routed: map[string]bool{vip.Object.Name: true},
 		}).VIPPlans[0]
 		port := model.Frontend{Addr: web.Addr, Port: web.Port, Proto: test.proto}
 		backend := model.Backend{Addr: netip.AddrPortFrom(podOn(1), 80), Weight: 1, Forwarding: test.forwarding}

@@ -26,7 +26,7 @@ func localSnapshot(port int32, pods int) plan.Snapshot {
 		ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal, HealthCheckNodePort: port,
 	}
 	return plan.Snapshot{
-		Node: "n1",
+		NodeSettings: plan.NodeSettings{Node: "n1"},
 		VIPs: []*v1alpha1.VIP{
 			{
 				Spec: v1alpha1.VIPSpec{
