@@ -16,7 +16,7 @@ func (s *step) readBoundVIPs() ([]model.Binding, error) {
 	s.mu.Lock()
 	bound := s.bound
 	s.mu.Unlock()
-	s.bindingsUnchanged = s.settled && s.cache[LayerAddresses] == cacheValid &&
+	s.bindingsUnchanged = s.synced && s.cache[LayerAddresses] == cacheValid &&
 		slices.Equal(s.want.Bindings, s.applied.Bindings) &&
 		len(bound) == len(s.want.Bindings)
 	if s.bindingsUnchanged {
@@ -38,7 +38,7 @@ func (s *step) unbindUnwantedVIPs(have []model.Binding) {
 	defer s.mu.Unlock()
 	staying := intersect(s.want.Bindings, have)
 	s.kernel.Announcer.Set(staying)
-	if !s.settled {
+	if !s.synced {
 		return
 	}
 	s.bound = staying

@@ -131,7 +131,7 @@ func (s *step) syncIPVS(have []model.Binding) {
 	var postponed model.VIPs
 	for _, vip := range queue {
 		until := untilOthers
-		if !s.settled { // nothing waits before the node has joined the election
+		if !s.synced { // nothing waits before the node has joined the election
 			until = time.Time{}
 		} else if vip.takeover {
 			until = untilTakeovers

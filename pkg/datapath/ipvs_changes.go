@@ -26,7 +26,7 @@ func (s *step) changedVirtualServices() ([]serviceChange, error) {
 	clear(s.marks) // forgets the marks of services that are gone
 	s.marks.add(have)
 	s.marks.add(wanted)
-	if !s.settled {
+	if !s.synced {
 		have = slices.DeleteFunc(have, func(service model.VirtualService) bool {
 			return slices.Contains(s.obsolete, service.Addr) ||
 				s.want.VIPs.Find(service.Addr).IsDSRBackend(service.Frontend)

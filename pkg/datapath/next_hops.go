@@ -4,7 +4,7 @@ import "slices"
 
 // syncNextHops sets the routes for this node's own connections to VIPs of other nodes. A failure concerns no VIP.
 func (s *step) syncNextHops() {
-	if !s.settled || s.cache[LayerAddresses] == cacheValid && slices.Equal(s.nextHops, s.want.NextHops) {
+	if !s.synced || s.cache[LayerAddresses] == cacheValid && slices.Equal(s.nextHops, s.want.NextHops) {
 		return
 	}
 	changed, err := s.kernel.Addresses.SyncNextHops(s.want.NextHops)

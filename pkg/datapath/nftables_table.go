@@ -23,7 +23,7 @@ func (s *step) findObsoleteVIPs() {
 // remainingObsoleteVIPs lists the obsolete VIPs that are not removed yet. These VIPs stay in the nftables table,
 // because the table records which VIPs Fairlead owns.
 func (s *step) remainingObsoleteVIPs() []netip.Addr {
-	if !s.settled {
+	if !s.synced {
 		return s.obsolete
 	}
 	var out []netip.Addr

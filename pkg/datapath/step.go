@@ -13,7 +13,7 @@ import (
 type step struct {
 	*Datapath
 	want     model.NodeState
-	settled  bool // the holders are known; until then no bound VIP is removed
+	synced   bool // the holders are known; until then no bound VIP is removed
 	outcome  Outcome
 	obsolete []netip.Addr            // recorded VIPs that are not wanted any more
 	cache    map[Layer]cacheValidity // validity of each layer before this Apply

@@ -17,7 +17,7 @@ func (s *step) syncGatewayRoutes() {
 	}
 	// The kernel removes the IPv4 routes of an interface together with its last address, which may be a VIP.
 	unchanged := s.cache[LayerAddresses] == cacheValid && reflect.DeepEqual(&want, s.gatewayRoutes)
-	if !s.settled || unchanged && (s.bindingsUnchanged || len(want.Gateways) == 0) {
+	if !s.synced || unchanged && (s.bindingsUnchanged || len(want.Gateways) == 0) {
 		return
 	}
 	var interfaces []string

@@ -84,14 +84,14 @@ func (s *Speaker) withdrawStaleRoutes(ctx context.Context) {
 }
 
 // announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
-func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, settled bool) {
+func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, synced bool) {
 	if !s.routing.Enabled() {
 		return
 	}
 	if changed := s.routing.FillBlocked(outcome.RoutedFailures); changed {
 		s.Notify()
 	}
-	if settled {
+	if synced {
 		s.routing.Announce(ctx, s.peers)
 		s.routing.ScheduleRouteChecks(s.peers)
 	}

@@ -73,9 +73,9 @@ func newRosterWriter(config Config) *rosterWriter {
 }
 
 // setInputs passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
-func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*row, status election.Status) {
+func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*row, status election.Status, synced bool) {
 	small := len(nodes) <= plan.MinRosterSize && status.Roster == nil
-	if status.Resting || !status.Settled || small {
+	if status.Resting || !synced || small {
 		r.inputs.Store(nil)
 		return
 	}
