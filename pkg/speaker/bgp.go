@@ -64,7 +64,7 @@ func (s *Speaker) planRoutes(now time.Time) {
 		}
 	}
 	changed := s.nodes.changed || t.differs(func(was, now *row) bool { return was.vip != now.vip || was.candidacy != now.candidacy })
-	s.replanIn(s.routing.Plan(routing.Input{Nodes: s.nodes.all, Interfaces: s.interfaces, Own: s.own, Changed: changed}, now))
+	s.replanIn(s.routing.Plan(routing.Input{Nodes: s.nodes.all, Interfaces: s.network.upInterfaces, Own: s.network.addresses, Changed: changed}, now))
 	if !t.differs(func(was, now *row) bool { return was.route.Served != now.route.Served }) {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 // s.
 func (s *Speaker) reannounce(now []model.Interface) {
 	for _, item := range now {
-		known := slices.ContainsFunc(s.interfaces, func(before model.Interface) bool {
+		known := slices.ContainsFunc(s.network.upInterfaces, func(before model.Interface) bool {
 			return before.Name == item.Name && before.MAC == item.MAC
 		})
 		if known {
@@ -35,7 +35,7 @@ const aloneRepeatEvery, aloneRepeatFor, aloneRepeatVIPs = 10 * time.Second, 2 * 
 func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
 	n := &s.nodes
 	due := !n.aloneSince.IsZero()
-	if !n.peers.Alone(s.info.Unheard) {
+	if !n.peers.Alone(s.heartbeat.lastReconciled.Unheard) {
 		n.aloneSince = time.Time{}
 	} else {
 		if n.aloneSince.IsZero() {

@@ -33,8 +33,8 @@ func TestVIPsAreAnnouncedAgainAfterAMACAddressChange(t *testing.T) {
 			announcer := layer2.NewFake(layer2.Config{})
 			announcer.Set(bound)
 			s := &Speaker{
-				config:     Config{Kernel: datapath.Kernel{Announcer: announcer}},
-				interfaces: test.before,
+				config:  Config{Kernel: datapath.Kernel{Announcer: announcer}},
+				network: localNetwork{upInterfaces: test.before},
 			}
 			s.table.begin([]*v1alpha1.VIP{routedVIP(vip4), routedVIP(vip6)})
 			s.table.rows[0].bound, s.table.rows[1].bound = "eth0", "eth1"

@@ -14,7 +14,7 @@ func hasKubeProxyDevice(interfaces []netif.Interface) bool {
 
 // kubeProxyIPVSFrontends returns model.Shared.KubeProxyIPVSFrontends. kube-proxy also binds the VIPs that this node does not plan.
 func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
-	if !s.proxyUsesIPVS {
+	if !s.network.proxyUsesIPVS {
 		return nil
 	}
 	for _, r := range s.table.all() {

@@ -38,17 +38,17 @@ func (l *lastingError) record(err error, now time.Time) {
 // reconcileAndReport reconciles, and passes a lasting error on to the heartbeat and to the next verdicts.
 func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 	err := s.reconcile(ctx)
-	if !s.heartbeatStarted {
+	if !s.heartbeat.started {
 		return err // the pod is not ready
 	}
-	before := s.failing.text
+	before := s.heartbeat.reconcileError.text
 	unexplained := err
-	if len(s.info.FailedVIPs) > 0 {
+	if len(s.heartbeat.lastReconciled.FailedVIPs) > 0 {
 		unexplained = nil // the heartbeat has their causes, which must not be blamed on other VIPs
 	}
-	s.failing.record(unexplained, time.Now())
-	if s.failing.text != before {
-		s.offerInfo(s.offered)
+	s.heartbeat.reconcileError.record(unexplained, time.Now())
+	if s.heartbeat.reconcileError.text != before {
+		s.offerInfo(s.heartbeat.lastOffered)
 		s.table.redo = true
 		s.Notify()
 	}

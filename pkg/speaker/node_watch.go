@@ -20,7 +20,7 @@ func (s *Speaker) watchNodes(ctx context.Context, status election.Status) (ready
 	needsNodes := func(vip *v1alpha1.VIP) bool {
 		return plan.NeedsNodesAtRest(vip, s.config.Node, s.cluster.EndpointSlices)
 	}
-	if status.Resting && (len(s.info.TunnelEndpoints) > 0 || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
+	if status.Resting && (len(s.heartbeat.lastReconciled.TunnelEndpoints) > 0 || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
 		s.nodes.neededAt = time.Now()
 	}
 	if status.Resting && time.Since(s.nodes.neededAt) >= keepNodesFor {
