@@ -53,7 +53,7 @@ func BenchmarkAPILoad(b *testing.B) {
 		sizes []size
 	}{
 		{"fairlead", startElectors, fairleadSizes},
-		{"client-go", startLeaders(timing.TTake, timing.TSelf, timing.RenewEvery), clientGoSizes},
+		{"client-go", startLeaders(timing.LeaseDuration, timing.RenewDeadline, timing.RenewEvery), clientGoSizes},
 		{
 			"client-go-default", startLeaders(15*time.Second, 10*time.Second, 2*time.Second),
 			clientGoSizes,

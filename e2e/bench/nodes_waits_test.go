@@ -32,7 +32,7 @@ var silentNode = failure{
 		return errors.Join(s.Fault(ctx, cluster.CutLAN, node), s.Fault(ctx, cluster.KillSpeaker, node))
 	},
 	repair: func(ctx context.Context, s *scenario.Scenario, node string) error {
-		time.Sleep(election.DefaultTiming().TTake) // until its VIPs have expired
+		time.Sleep(election.DefaultTiming().LeaseDuration) // until its VIPs have expired
 		return errors.Join(s.Fault(ctx, cluster.Heal, node), s.Fault(ctx, cluster.StartSpeaker, node))
 	},
 }

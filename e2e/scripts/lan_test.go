@@ -81,7 +81,7 @@ func (s *socket) Send(to netip.AddrPort, data []byte) error {
 			case p != nil && !p.dead && p.socket != nil:
 				p.socket.put(liveness.Datagram{From: from.own[0], Hops: liveness.OnLinkTTL, Data: data})
 			case n.sends() && from.receives():
-				s.carry(func() { s.put(liveness.Datagram{From: n.own[0], Refused: true}) })
+				s.carry(func() { s.put(liveness.Datagram{From: n.own[0], PortUnreachable: true}) })
 			}
 		})
 	})

@@ -32,7 +32,7 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	began := time.Now()
 	flawless(t, func() error {
 		w, before := startWatch(t, s, addresses), verdictsOnNodes(t, s)
-		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().TTake))
+		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().LeaseDuration))
 		defer stop()
 		var work sync.WaitGroup
 		for range max(30, 10*processors) {

@@ -46,7 +46,7 @@ func failHolder(
 	announcements, err := stop()
 	must(t, err)
 	overlap, hosts := scenario.Overlap(announcements, addr)
-	if hosts < 1 || overlap > election.DefaultTiming().TTake {
+	if hosts < 1 || overlap > election.DefaultTiming().LeaseDuration {
 		t.Errorf("VIP %s was announced by %d hosts, with an overlap of %v: %v", addr, hosts,
 			overlap, announcements)
 	}
@@ -86,7 +86,7 @@ func TestAKilledSpeakerThatComesBackLeavesOneHolder(t *testing.T) {
 	must(t, err)
 	must(t, s.Fault(ctx, cluster.KillSpeaker, node))
 	must(t, s.Fault(ctx, cluster.StartSpeaker, node))
-	time.Sleep(2 * election.DefaultTiming().TTake) // by now the kernel has removed what the first process bound
+	time.Sleep(2 * election.DefaultTiming().LeaseDuration) // by now the kernel has removed what the first process bound
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		return checkOneHolder(ctx, s, addr)
 	}))

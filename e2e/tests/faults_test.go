@@ -33,7 +33,7 @@ func TestAFailedHolderLosesItsAddress(t *testing.T) {
 			}
 			flawless(t, func() error {
 				// A node that returns counts as cut off for so long, and is the only standby.
-				time.Sleep(time.Until(repaired.Add(election.DefaultTiming().TTake)))
+				time.Sleep(time.Until(repaired.Add(election.DefaultTiming().LeaseDuration)))
 				seen := failAndRepair(t, s, addr, faults)
 				repaired = time.Now()
 				return checkGap(seen, takeover)

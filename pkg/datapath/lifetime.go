@@ -142,7 +142,7 @@ func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration)
 // lifetime returns how long the kernel may keep a VIP: the rest of the permit to announce in whole seconds,
 // because the kernel counts seconds. The value is rounded down, because the kernel may remove an address a
 // second late. Less than two seconds are rounded up: while a renewal is under way, a busy speaker must not have
-// to return within one second. Other nodes wait for the longer TTake.
+// to return within one second. Other nodes wait for the longer LeaseDuration.
 func (d *Datapath) lifetime() time.Duration {
 	switch left := d.permitLeft(); {
 	case left <= 0:

@@ -50,8 +50,8 @@ func HolderLeaseName(vip string) string { return holderPrefix + vip }
 
 func isHolderLease(name string) bool { return strings.HasPrefix(name, holderPrefix) }
 
-// text returns an identity as in holderIdentity, or nil without an epoch.
-func (i Identity) text() *string {
+// holderIdentity returns an identity as in holderIdentity, or nil without an epoch.
+func (i Identity) holderIdentity() *string {
 	if i.Epoch == "" {
 		return nil
 	}
@@ -74,7 +74,7 @@ func fillHeartbeat(
 	now metav1.MicroTime,
 ) {
 	lease.Name = HeartbeatName(self.Node)
-	setKind(lease, KindHeartbeat)
+	setKindLabel(lease, KindHeartbeat)
 	lease.Annotations[annotationSpeaker] = info.encode()
 	delete(lease.Annotations, annotationGrace)
 	lease.Spec.LeaseDurationSeconds = new(int32(lifetime / time.Second))
@@ -104,17 +104,17 @@ func fillHolderLease(
 	lease *coordinationv1.Lease, author Identity, previous string, move Move, now metav1.MicroTime,
 ) {
 	lease.Name = HolderLeaseName(move.VIP)
-	setKind(lease, KindHolder)
+	setKindLabel(lease, KindHolder)
 	if previous != move.To.Node {
 		lease.Annotations[AnnotationPrevious] = previous
 		lease.Annotations[AnnotationReason] = move.Reason
 	}
-	lease.Annotations[annotationAuthor] = *author.text()
+	lease.Annotations[annotationAuthor] = *author.holderIdentity()
 	setHolder(lease, move.To, now)
 }
 
-// clearHolder revokes the epoch of a heartbeat Lease.
-func clearHolder(lease *coordinationv1.Lease, by, reason string) {
+// markRevoked revokes the epoch of a heartbeat Lease.
+func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	if lease.Annotations == nil {
 		lease.Annotations = map[string]string{}
 	}
@@ -127,7 +127,7 @@ func clearHolder(lease *coordinationv1.Lease, by, reason string) {
 // readHolderLease reads a holder Lease without regard to successions.
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)
-	out := HolderLease{Holder: recorded, Recorded: recorded, Version: lease.ResourceVersion}
+	out := HolderLease{Holder: recorded, InLease: recorded, Version: lease.ResourceVersion}
 	if author, signed := lease.Annotations[annotationAuthor]; signed {
 		out.Author = parseIdentity(&author)
 	}
@@ -138,7 +138,7 @@ func setHolder(lease *coordinationv1.Lease, holder Identity, now metav1.MicroTim
 	if parseIdentity(lease.Spec.HolderIdentity) == holder {
 		return
 	}
-	lease.Spec.HolderIdentity = holder.text()
+	lease.Spec.HolderIdentity = holder.holderIdentity()
 	lease.Spec.AcquireTime = &now
 	transitions := int32(0)
 	if lease.Spec.LeaseTransitions != nil {
@@ -147,7 +147,7 @@ func setHolder(lease *coordinationv1.Lease, holder Identity, now metav1.MicroTim
 	lease.Spec.LeaseTransitions = &transitions
 }
 
-func setKind(lease *coordinationv1.Lease, kind string) {
+func setKindLabel(lease *coordinationv1.Lease, kind string) {
 	if lease.Labels == nil {
 		lease.Labels = map[string]string{}
 	}
@@ -157,10 +157,10 @@ func setKind(lease *coordinationv1.Lease, kind string) {
 	lease.Labels[LabelLease] = kind
 }
 
-// versionNumber returns a resourceVersion as a number. Kubernetes orders the versions of one
+// parseResourceVersion returns a resourceVersion as a number. Kubernetes orders the versions of one
 // resource since 1.35 (KEP-5504). Earlier releases used the versions of etcd, which are also
 // ordered.
-func versionNumber(resourceVersion string) uint64 {
+func parseResourceVersion(resourceVersion string) uint64 {
 	number, err := strconv.ParseUint(resourceVersion, 10, 64)
 	if err != nil {
 		return 0

@@ -14,23 +14,23 @@ import (
 // compute the same placement. See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with Bounded
 // Loads (2017).
 type placement struct {
-	vips        []VIP
-	alive       map[string]bool
-	unreachable map[string]bool
-	serving     func(vip string) string // the provisional holder, which comes first
-	load        map[string]int
-	share       func() int // VIPs per node, rounded down: the first nodes get the remainder
+	vips            []VIP
+	alive           map[string]bool
+	unreachable     map[string]bool
+	preferredNodeOf func(vip string) string // the provisional holder, which comes first
+	vipCountByNode  map[string]int
+	vipsPerNode     func() int // VIPs per node, rounded down: the first nodes get the remainder
 }
 
 func newPlacement(vips []VIP, alive, unreachable map[string]bool) *placement {
-	p := &placement{vips: vips, alive: alive, unreachable: unreachable, load: map[string]int{}}
-	p.serving = func(string) string { return "" }
-	p.share = sync.OnceValue(p.evenShare) // usually there is nothing to assign
+	p := &placement{vips: vips, alive: alive, unreachable: unreachable, vipCountByNode: map[string]int{}}
+	p.preferredNodeOf = func(string) string { return "" }
+	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode) // usually there is nothing to assign
 	return p
 }
 
-// evenShare returns how many VIPs each node would have if they were spread evenly over the reachable candidates.
-func (p *placement) evenShare() int {
+// computeVIPsPerNode returns how many VIPs each node would have if they were spread evenly over the reachable candidates.
+func (p *placement) computeVIPsPerNode() int {
 	nodes := map[string]bool{}
 	for _, vip := range p.vips {
 		for _, node := range vip.Candidates {
@@ -45,8 +45,8 @@ func (p *placement) evenShare() int {
 	return len(p.vips) / max(len(nodes), 1)
 }
 
-// add counts a VIP that a node already holds.
-func (p *placement) add(node string) { p.load[node]++ }
+// countHeldVIP counts a VIP that a node already holds.
+func (p *placement) countHeldVIP(node string) { p.vipCountByNode[node]++ }
 
 // assign places a VIP on a node, and returns the order in which candidates may acquire the VIP,
 // starting with the chosen node.
@@ -60,7 +60,7 @@ func (p *placement) assign(vip VIP) []string {
 	if len(living) == 0 {
 		return nil
 	}
-	order := rankedNodes(vip.Name, living)
+	order := sortByRendezvousHash(vip.Name, living)
 	best := order // the nodes with equal preference
 	if len(vip.Weights) > 0 || len(p.unreachable) > 0 {
 		prefer := func(a, b string) int {
@@ -79,23 +79,23 @@ func (p *placement) assign(vip VIP) []string {
 		}
 	}
 	below := func(limit int) int {
-		return slices.IndexFunc(best, func(node string) bool { return p.load[node] < limit })
+		return slices.IndexFunc(best, func(node string) bool { return p.vipCountByNode[node] < limit })
 	}
-	first := below(p.share())
+	first := below(p.vipsPerNode())
 	if first < 0 {
-		first = below(p.share() + 1)
+		first = below(p.vipsPerNode() + 1)
 	}
 	if first < 0 {
 		least := slices.MinFunc(best, func(a, b string) int {
-			return cmp.Compare(p.load[a], p.load[b])
+			return cmp.Compare(p.vipCountByNode[a], p.vipCountByNode[b])
 		})
 		first = slices.Index(order, least)
 	}
-	if i := slices.Index(order, p.serving(vip.Name)); i >= 0 {
+	if i := slices.Index(order, p.preferredNodeOf(vip.Name)); i >= 0 {
 		first = i
 	}
 	node := order[first]
-	p.load[node]++
+	p.vipCountByNode[node]++
 	return slices.Insert(slices.Delete(order, first, first+1), 0, node)
 }
 
@@ -110,7 +110,7 @@ func TakeoverOrder(
 	place := newPlacement(vips, others, nil)
 	for _, vip := range vips {
 		if owner := owners[vip.Name]; others[owner] {
-			place.add(owner)
+			place.countHeldVIP(owner)
 		}
 	}
 	for _, vip := range vips {
@@ -124,16 +124,16 @@ func TakeoverOrder(
 	return nil
 }
 
-// rankedNodes sorts nodes by their rendezvous score for a key, the highest first.
-func rankedNodes(key string, nodes []string) []string {
+// sortByRendezvousHash sorts nodes by their rendezvous score for a key, the highest first.
+func sortByRendezvousHash(key string, nodes []string) []string {
 	type scored struct {
 		node  string
 		score uint64
 	}
-	prefix := fnv(fnvOffset, key+"\x00")
+	prefix := fnv1a(fnvOffset, key+"\x00")
 	scores := make([]scored, 0, len(nodes))
 	for _, node := range nodes {
-		scores = append(scores, scored{node, mix(fnv(prefix, node))})
+		scores = append(scores, scored{node, splitMix64(fnv1a(prefix, node))})
 	}
 	slices.SortFunc(scores, func(a, b scored) int {
 		if a.score != b.score {
@@ -154,17 +154,17 @@ const (
 	fnvPrime  = 1099511628211
 )
 
-// fnv continues an FNV-1a hash with a text. The hash of a key is computed once for all nodes.
-func fnv(hash uint64, text string) uint64 {
+// fnv1a continues an FNV-1a hash with a text. The hash of a key is computed once for all nodes.
+func fnv1a(hash uint64, text string) uint64 {
 	for i := range len(text) {
 		hash = (hash ^ uint64(text[i])) * fnvPrime
 	}
 	return hash
 }
 
-// mix is the finalizer of SplitMix64 (Steele, Lea, Flood 2014). With FNV alone, the last byte
+// splitMix64 is the finalizer of SplitMix64 (Steele, Lea, Flood 2014). With FNV alone, the last byte
 // hardly changes the high bits.
-func mix(x uint64) uint64 {
+func splitMix64(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31

@@ -14,7 +14,7 @@ import (
 // operands would decide which packets are sent.
 func TestAQuestionOnlyAsks(t *testing.T) {
 	methods := decisionMethods(t)
-	if methods["isFreeSince"] == nil || methods["wakeAt"] == nil {
+	if methods["probeFoundVIPFreeSince"] == nil || methods["wakeAt"] == nil {
 		t.Fatal("the methods of the decision were not found")
 	}
 	for name, method := range methods {
@@ -38,7 +38,7 @@ func TestAQuestionOnlyAsks(t *testing.T) {
 	}
 }
 
-// decisionMethods returns the methods of decider and transition, by name.
+// decisionMethods returns the methods of decider and vipTransition, by name.
 func decisionMethods(t *testing.T) map[string]*ast.FuncDecl {
 	t.Helper()
 	methods := map[string]*ast.FuncDecl{}
@@ -53,7 +53,7 @@ func decisionMethods(t *testing.T) map[string]*ast.FuncDecl {
 			if !isFunction || method.Recv == nil {
 				continue
 			}
-			if receiver := types.ExprString(method.Recv.List[0].Type); receiver == "*decider" || receiver == "*transition" {
+			if receiver := types.ExprString(method.Recv.List[0].Type); receiver == "*decider" || receiver == "*vipTransition" {
 				methods[method.Name.Name] = method
 			}
 		}

@@ -39,7 +39,7 @@ func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) 
 	out := Heartbeat{
 		Identity:   Identity{Node: node, Epoch: parseIdentity(lease.Spec.HolderIdentity).Epoch},
 		Info:       info,
-		Restarting: RestartGraceOf(lease) > 0, Renewed: lastWrite(lease),
+		Restarting: RestartGraceOf(lease) > 0, Renewed: lastWriteTime(lease),
 		RevokedBy:     lease.Annotations[annotationRevokedBy],
 		RevokedReason: lease.Annotations[AnnotationReason],
 	}
@@ -52,15 +52,15 @@ func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) 
 // LivingHolder returns the holder of any Lease, or "" if the holder has missed its renewals.
 func LivingHolder(lease *coordinationv1.Lease, now time.Time) string {
 	holder, seconds := lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds
-	if holder == nil || seconds == nil || now.After(lastWrite(lease).Add(time.Duration(*seconds)*time.Second+readSlack)) {
+	if holder == nil || seconds == nil || now.After(lastWriteTime(lease).Add(time.Duration(*seconds)*time.Second+readSlack)) {
 		return ""
 	}
 	return *holder
 }
 
-// lastWrite returns when a Lease was last written. The API server records this time for each
+// lastWriteTime returns when a Lease was last written. The API server records this time for each
 // writer, by its own clock.
-func lastWrite(lease *coordinationv1.Lease) (last time.Time) {
+func lastWriteTime(lease *coordinationv1.Lease) (last time.Time) {
 	for _, entry := range lease.ManagedFields {
 		if entry.Time != nil && entry.Time.After(last) {
 			last = entry.Time.Time
@@ -98,7 +98,7 @@ func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
 	if at := lease.Spec.AcquireTime; at != nil {
 		out.Since = at.Time
 	}
-	for _, revoked := range successions.lineage(vip, recorded) {
+	for _, revoked := range successions.revokedHolderChain(vip, recorded) {
 		succession := successions[revoked]
 		out.Holder = succession.Successors[vip]
 		if out.Holder.Node != revoked.Node { // else the node keeps the VIP under its next epoch

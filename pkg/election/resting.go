@@ -16,38 +16,38 @@ import (
 // The heartbeat of a resting speaker still describes the node. The speaker writes the heartbeat when the
 // description changes.
 
-// restingCheck is how often a resting speaker reads its heartbeat, in case somebody deleted it.
-const restingCheck = 10 * time.Minute
+// restingHeartbeatCheckEvery is how often a resting speaker reads its heartbeat, in case somebody deleted it.
+const restingHeartbeatCheckEvery = 10 * time.Minute
 
 // restState tracks when the speaker begins and ends a rest.
 type restState struct {
-	allowed    bool
-	rests      bool
+	mayRest    bool
+	resting    bool
 	generation int // see Status.RestGeneration
-	// spareSince is 0 while the speaker is not spare. idleSince is 0 unless it also holds nothing.
-	spareSince, idleSince Instant
-	// The speaker takes part until stayUntil, because nobody renewed the roster. rosterAbandoned says that it has just
+	// offRosterSince is 0 while the speaker is not spare. idleSince is 0 unless it also holds nothing.
+	offRosterSince, idleSince Instant
+	// The speaker takes part until stayActiveUntil, because nobody renewed the roster. rosterExpired says that it has just
 	// found that out.
-	stayUntil       Instant
-	rosterAbandoned bool
-	// askedAt is when the speaker last tried to read the roster.
-	askedAt Instant
-	// written is the description in the resting heartbeat, as of writtenAt.
-	written   string
-	writtenAt Instant
+	stayActiveUntil Instant
+	rosterExpired   bool
+	// rosterReadAt is when the speaker last tried to read the roster.
+	rosterReadAt Instant
+	// lastWrittenInfo is the description in the resting heartbeat, as of infoWrittenAt.
+	lastWrittenInfo string
+	infoWrittenAt   Instant
 }
 
 // AllowRest lets the speaker follow the roster.
-func (s *State) AllowRest() { s.rest.allowed = true }
+func (s *State) AllowRest() { s.rest.mayRest = true }
 
 // Rests reports whether the speaker rests. It then needs no watch of the Leases. Only Next and StartAtRest
 // change that. When a rest has ended, pass all Leases to LeaseChanged before the next call of Next.
-func (s *State) Rests() bool { return s.rest.rests }
+func (s *State) Rests() bool { return s.rest.resting }
 
 // IsOnRoster reports whether the speaker shall take part.
 func (s *State) IsOnRoster() bool {
 	roster, self := s.roster.current, s.view.Self.Node
-	return !s.rest.allowed || roster.Includes(self) || roster.Members[self].Absent
+	return !s.rest.mayRest || roster.Includes(self) || roster.Members[self].Absent
 }
 
 // StartAtRest lets a new speaker rest unless it is on the roster, or its heartbeat shows that the node may have VIPs.
@@ -68,41 +68,41 @@ func hasSuccessions(heartbeat *coordinationv1.Lease) bool {
 // bound VIPs. The roster stays, too.
 func (s *State) resetElection(rests bool, own *coordinationv1.Lease) {
 	next := NewState(s.view.Self.Node, s.timing, s.view.Policy, s.wallClock, s.logger)
-	next.info = s.info
-	next.participates = s.participates
+	next.nodeInfo = s.nodeInfo
+	next.hasNodeInfo = s.hasNodeInfo
 	next.boundVIPs = s.boundVIPs
 	next.view.VIPs = s.view.VIPs
-	next.rest = restState{allowed: true, rests: rests, generation: s.rest.generation + 1, stayUntil: s.rest.stayUntil}
+	next.rest = restState{mayRest: true, resting: rests, generation: s.rest.generation + 1, stayActiveUntil: s.rest.stayActiveUntil}
 	next.roster = s.roster
-	next.roster.leads = false
-	next.signals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, PeerStates: map[string]PeerState{}}
+	next.roster.isWriter = false
+	next.pendingSignals = Signals{StatusChanged: true, Decide: true, RestingChanged: true, PeerStates: map[string]PeerState{}}
 	if own != nil {
 		next.leases[own.Name] = own
 	}
 	*s = *next
 }
 
-// findSpare records whether the speaker is spare, and renews the heartbeat to tell the peers of a change.
-func (s *State) findSpare(now Instant) {
-	if spare := !s.IsOnRoster() && now >= s.rest.stayUntil; spare != (s.rest.spareSince > 0) {
-		s.rest.spareSince = 0
+// updateOffRosterSince records whether the speaker is spare, and renews the heartbeat to tell the peers of a change.
+func (s *State) updateOffRosterSince(now Instant) {
+	if spare := !s.IsOnRoster() && now >= s.rest.stayActiveUntil; spare != (s.rest.offRosterSince > 0) {
+		s.rest.offRosterSince = 0
 		if spare {
-			s.rest.spareSince = now
+			s.rest.offRosterSince = now
 		}
-		s.signals.StatusChanged = true
-		s.renewAtOnce()
+		s.pendingSignals.StatusChanged = true
+		s.triggerRenewal()
 	}
 }
 
 // restIfIdle begins a rest if the speaker has been spare and idle for long enough that no peer chooses it.
-// A VIP that comes nevertheless is free TTake after the epoch has ended.
+// A VIP that comes nevertheless is free LeaseDuration after the epoch has ended.
 func (s *State) restIfIdle(now Instant, step *Step) {
-	if now < s.rest.stayUntil {
-		step.Wake = min(step.Wake, s.rest.stayUntil)
+	if now < s.rest.stayActiveUntil {
+		step.Wake = min(step.Wake, s.rest.stayActiveUntil)
 	}
 	own := s.ownHeartbeat()
 	takesPart := s.view.Registered && s.vipsKnown && !s.view.Stopping
-	if s.rest.spareSince == 0 || !takesPart || s.holdsAny() {
+	if s.rest.offRosterSince == 0 || !takesPart || s.mayHoldAnyVIP() {
 		s.rest.idleSince = 0
 		return
 	}
@@ -114,7 +114,7 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 		return
 	}
 	// In an outage the holders count on the speaker's answers.
-	if s.view.writesFail() || len(s.requests.underWay) > 0 {
+	if s.view.apiWritesFail() || len(s.requests.inFlight) > 0 {
 		return
 	}
 	if own != nil && !hasSuccessions(own) {
@@ -125,39 +125,39 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 	}
 }
 
-// holdsAny reports whether a Lease names the node, or the kernel may have a VIP.
-func (s *State) holdsAny() bool {
-	_, named := newestLeases(s.view.Leases)[s.view.Self.Node]
+// mayHoldAnyVIP reports whether a Lease names the node, or the kernel may have a VIP.
+func (s *State) mayHoldAnyVIP() bool {
+	_, named := newestLeaseTimeByHolder(s.view.Leases)[s.view.Self.Node]
 	serves := len(s.status.Hold) > 0 || len(s.view.HandedOver) > 0
 	mayBeBound := s.boundVIPs == nil || len(s.boundVIPs) > 0
 	return named || serves || mayBeBound
 }
 
-// nextAtRest is Next for a resting speaker.
-func (s *State) nextAtRest(now Instant) Step {
-	step := Step{Wake: now.Add(restingCheck)}
+// nextStepWhileResting is Next for a resting speaker.
+func (s *State) nextStepWhileResting(now Instant) Step {
+	step := Step{Wake: now.Add(restingHeartbeatCheckEvery)}
 	switch {
 	case s.view.Stopping:
 		return step
-	case s.IsOnRoster() || s.rest.rosterAbandoned:
-		if len(s.requests.underWay) == 0 {
+	case s.IsOnRoster() || s.rest.rosterExpired:
+		if len(s.requests.inFlight) == 0 {
 			s.logger.Info("Taking part in the election", "called", s.IsOnRoster())
 			s.resetElection(false, nil)
 			step.Wake = now
 		}
 		return step
 	}
-	if due := max(s.roster.seenAt, s.rest.askedAt).Add(s.rosterTimeout()); now >= due {
-		s.startRequest(now, &step, RosterName, func() *Request { return s.checkRoster(now) })
+	if due := max(s.roster.seenAt, s.rest.rosterReadAt).Add(s.rosterTimeout()); now >= due {
+		s.startRequest(now, &step, RosterName, func() *Request { return s.readRosterRequest(now) })
 	} else {
 		step.Wake = due
 	}
-	if !s.participates {
+	if !s.hasNodeInfo {
 		return step
 	}
-	due := s.rest.writtenAt.Add(restingCheck)
-	if s.rest.written != s.nextHeartbeatInfo(s.ownHeartbeat()).encode() || now >= due {
-		s.startRequest(now, &step, keyRenew, func() *Request { return getLease(HeartbeatName(s.view.Self.Node), s.writeResting) })
+	due := s.rest.infoWrittenAt.Add(restingHeartbeatCheckEvery)
+	if s.rest.lastWrittenInfo != s.nextHeartbeatInfo(s.ownHeartbeat()).encode() || now >= due {
+		s.startRequest(now, &step, keyRenew, func() *Request { return getLeaseRequest(HeartbeatName(s.view.Self.Node), s.writeRestingHeartbeat) })
 	} else {
 		step.Wake = min(step.Wake, due)
 	}
@@ -168,30 +168,30 @@ func (s *State) nextAtRest(now Instant) Step {
 // between nodes, so that few of them wake.
 func (s *State) rosterTimeout() time.Duration {
 	every := s.timing.RosterEvery
-	return 7*every/3 + time.Duration(mix(fnv(fnvOffset, s.view.Self.Node))%uint64(every))
+	return 7*every/3 + time.Duration(splitMix64(fnv1a(fnvOffset, s.view.Self.Node))%uint64(every))
 }
 
-// checkRoster returns the request that reads an unrenewed roster. If the read fails, the API server is away. If the
+// readRosterRequest returns the request that reads an unrenewed roster. If the read fails, the API server is away. If the
 // roster is still the same, all speakers that took part have ended.
-func (s *State) checkRoster(now Instant) *Request {
-	s.rest.askedAt = now
-	return getLease(RosterName, func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
+func (s *State) readRosterRequest(now Instant) *Request {
+	s.rest.rosterReadAt = now
+	return getLeaseRequest(RosterName, func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read the list of active speakers: %w", err)
 		}
 		s.RosterChanged(now, found)
-		if s.roster.seenAt < s.rest.askedAt {
+		if s.roster.seenAt < s.rest.rosterReadAt {
 			// Until then the dead speakers have expired, and a new roster has come.
-			s.rest.rosterAbandoned = true
-			s.rest.stayUntil = now.Add(2 * s.timing.IdleExpiry)
+			s.rest.rosterExpired = true
+			s.rest.stayActiveUntil = now.Add(2 * s.timing.IdleExpiry)
 		}
 		return nil, nil
 	})
 }
 
-// writeResting writes the description of the node into a heartbeat without an epoch. The record of the last
+// writeRestingHeartbeat writes the description of the node into a heartbeat without an epoch. The record of the last
 // revocation stays.
-func (s *State) writeResting(now Instant, last *coordinationv1.Lease, err error) (*Request, error) {
+func (s *State) writeRestingHeartbeat(now Instant, last *coordinationv1.Lease, err error) (*Request, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read heartbeat: %w", err)
 	}
@@ -202,30 +202,30 @@ func (s *State) writeResting(now Instant, last *coordinationv1.Lease, err error)
 			return nil, fmt.Errorf("write heartbeat: %w", err)
 		}
 		s.leases[written.Name] = written
-		s.rest.written = info.encode()
-		s.rest.writtenAt = now
+		s.rest.lastWrittenInfo = info.encode()
+		s.rest.infoWrittenAt = now
 		return nil, nil
 	}
 	if last != nil && last.Spec.HolderIdentity == nil && last.Annotations[annotationSpeaker] == info.encode() {
 		return answered(now, last, nil)
 	}
 	fillHeartbeat(lease, s.view.Self, info, s.timing.IdleExpiry, metav1.NewMicroTime(s.wallClock()))
-	return &Request{Verb: Write, Lease: lease, answered: answered}, nil
+	return &Request{Verb: Write, Lease: lease, onResponse: answered}, nil
 }
 
-// describeMembers fills in what a resting speaker knows about the other speakers.
-func (s *State) describeMembers(now Instant, status *Status) {
-	status.Settled = true
+// fillPeersFromRoster fills in what a resting speaker knows about the other speakers.
+func (s *State) fillPeersFromRoster(now Instant, status *Status) {
+	status.Joined = true
 	status.PeersListed = true
 	if s.roster.current == nil {
 		return
 	}
 	for node, member := range s.roster.current.Members {
 		if member.Lives && node != s.view.Self.Node {
-			peer := status.Peers.edit(node)
+			peer := status.Peers.findOrInsert(node)
 			peer.Heartbeat = &Info{ProbesTunnels: member.ProbesTunnels, Addresses: member.Addresses}
 			peer.Alive = true
-			peer.hear(now.Sub(s.roster.seenAt))
+			peer.recordLastHeard(now.Sub(s.roster.seenAt))
 		}
 	}
 }
@@ -233,7 +233,7 @@ func (s *State) describeMembers(now Instant, status *Status) {
 // Skipped returns a function that reports whether the speaker exchanges no liveness messages with a node. Any
 // goroutine may call that function.
 func (s *State) Skipped() func(node string) bool {
-	all := s.rest.rests
+	all := s.rest.resting
 	resting := map[string]bool{}
 	for node, info := range s.view.Infos {
 		if info.Resting {

@@ -15,12 +15,12 @@ import (
 const (
 	// RosterName is the name of the Lease with the Roster, and its value of LabelLease.
 	RosterName = "roster"
-	// A roster goes to every node, so above rosterBytes it leaves out the members that matter least. A cluster that
-	// needs more than rosterLimit even then has no roster: Kubernetes allows 256 KiB for all annotations.
-	rosterBytes = 64 << 10
-	rosterLimit = 255 << 10
-	// rosterRetry is the pause after a write of the roster has failed.
-	rosterRetry = 5 * time.Second
+	// A roster goes to every node, so above rosterSoftLimit it leaves out the members that matter least. A cluster that
+	// needs more than rosterHardLimit even then has no roster: Kubernetes allows 256 KiB for all annotations.
+	rosterSoftLimit = 64 << 10
+	rosterHardLimit = 255 << 10
+	// rosterRetryDelay is the pause after a write of the roster has failed.
+	rosterRetryDelay = 5 * time.Second
 )
 
 // Roster says which speakers shall take part in the election. The others rest: see resting.go. Without a roster all
@@ -69,9 +69,9 @@ func (r *Roster) encode() string {
 		omits func(Member) bool
 		limit int
 	}{
-		{func(Member) bool { return false }, rosterBytes},
-		{func(m Member) bool { return !m.OnRoster && !m.Absent && len(m.Addresses) == 0 }, rosterLimit},
-		{func(m Member) bool { return !m.OnRoster && !m.Absent }, rosterLimit},
+		{func(Member) bool { return false }, rosterSoftLimit},
+		{func(m Member) bool { return !m.OnRoster && !m.Absent && len(m.Addresses) == 0 }, rosterHardLimit},
+		{func(m Member) bool { return !m.OnRoster && !m.Absent }, rosterHardLimit},
 	} {
 		short := Roster{Members: maps.Clone(r.Members), Withheld: r.Withheld}
 		maps.DeleteFunc(short.Members, func(_ string, m Member) bool { return step.omits(m) })
@@ -91,13 +91,13 @@ type rosterState struct {
 
 	// wanted is the roster to write, and basis the roster that it was derived from. The speaker writes wanted while it
 	// leads, and basis is current.
-	leads     bool
-	wanted    string
-	basis     *Roster
-	notBefore Instant
+	isWriter       bool
+	desiredJSON    string
+	desiredBasedOn *Roster
+	retryNotBefore Instant
 }
 
-func (r *rosterState) text() string {
+func (r *rosterState) currentJSON() string {
 	if r.lease == nil {
 		return ""
 	}
@@ -108,32 +108,32 @@ func (r *rosterState) text() string {
 func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 	r := &s.roster
 	sameObject := lease != nil && r.lease != nil && lease.UID == r.lease.UID
-	if sameObject && versionNumber(lease.ResourceVersion) <= versionNumber(r.lease.ResourceVersion) {
+	if sameObject && parseResourceVersion(lease.ResourceVersion) <= parseResourceVersion(r.lease.ResourceVersion) {
 		return
 	}
-	before := r.text()
+	before := r.currentJSON()
 	r.lease = lease
 	r.seenAt = now
-	if r.text() == before {
+	if r.currentJSON() == before {
 		return
 	}
 	r.current = nil
 	if lease != nil {
 		r.current = ReadRoster(lease)
 	}
-	s.signals.Decide = true
-	s.signals.StatusChanged = true
+	s.pendingSignals.Decide = true
+	s.pendingSignals.StatusChanged = true
 }
 
 // SetRoster makes the speaker write a roster, or delete it (nil). from is the status from which the caller
 // derived it. If leads is false, another speaker does that.
 func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
 	r := &s.roster
-	if text := wanted.encode(); r.leads != leads || r.wanted != text || r.basis != from.Roster {
-		r.leads = leads
-		r.wanted = text
-		r.basis = from.Roster
-		s.signals.Decide = true
+	if text := wanted.encode(); r.isWriter != leads || r.desiredJSON != text || r.desiredBasedOn != from.Roster {
+		r.isWriter = leads
+		r.desiredJSON = text
+		r.desiredBasedOn = from.Roster
+		s.pendingSignals.Decide = true
 	}
 }
 
@@ -141,18 +141,18 @@ func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
 // that do not lead renew it later.
 func (s *State) syncRoster(now Instant, step *Step) {
 	r := &s.roster
-	mayWrite := s.view.Registered && !s.view.Stopping && !s.view.writesFail()
-	if !s.rest.allowed || !mayWrite {
+	mayWrite := s.view.Registered && !s.view.Stopping && !s.view.apiWritesFail()
+	if !s.rest.mayRest || !mayWrite {
 		return
 	}
-	text := r.text()
+	text := r.currentJSON()
 	due := r.seenAt.Add(s.timing.RosterEvery)
 	switch {
-	case r.leads && r.basis == r.current && r.wanted != text:
+	case r.isWriter && r.desiredBasedOn == r.current && r.desiredJSON != text:
 		// An outage makes idle peers look dead until they have renewed their heartbeats.
-		calm := s.view.ResumedAt.Add(s.timing.HoldFor)
-		if s.view.ResumedAt == 0 || now >= calm {
-			text, due = r.wanted, now
+		calm := s.view.OutageEndedAt.Add(s.timing.OutageGrace)
+		if s.view.OutageEndedAt == 0 || now >= calm {
+			text, due = r.desiredJSON, now
 			break
 		}
 		step.Wake = min(step.Wake, calm)
@@ -161,23 +161,23 @@ func (s *State) syncRoster(now Instant, step *Step) {
 		}
 	case r.current == nil:
 		return
-	case !r.leads:
+	case !r.isWriter:
 		due = due.Add(s.timing.RosterEvery / 3)
 	}
-	due = max(due, r.notBefore)
+	due = max(due, r.retryNotBefore)
 	if now < due {
 		step.Wake = min(step.Wake, due)
 		return
 	}
-	s.startRequest(now, step, RosterName, func() *Request { return s.writeRoster(text) })
+	s.startRequest(now, step, RosterName, func() *Request { return s.writeRosterRequest(text) })
 }
 
-// writeRoster returns the request that writes a roster, or deletes it ("").
-func (s *State) writeRoster(text string) *Request {
+// writeRosterRequest returns the request that writes a roster, or deletes it ("").
+func (s *State) writeRosterRequest(text string) *Request {
 	last := s.roster.lease
 	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {
 		if err != nil && !errors.Is(err, ErrConflict) {
-			s.roster.notBefore = now.Add(rosterRetry)
+			s.roster.retryNotBefore = now.Add(rosterRetryDelay)
 			return nil, fmt.Errorf("write the list of active speakers: %w", err)
 		}
 		if err == nil && s.roster.lease == last {
@@ -186,13 +186,13 @@ func (s *State) writeRoster(text string) *Request {
 		return nil, err
 	}
 	if text == "" {
-		return &Request{Verb: Delete, Lease: last, answered: answered}
+		return &Request{Verb: Delete, Lease: last, onResponse: answered}
 	}
 	lease := copyOrNewLease(last)
 	lease.Name = RosterName
-	setKind(lease, RosterName)
+	setKindLabel(lease, RosterName)
 	lease.Annotations[annotationRoster] = text
-	lease.Annotations[annotationAuthor] = *s.view.Self.text()
+	lease.Annotations[annotationAuthor] = *s.view.Self.holderIdentity()
 	lease.Spec.RenewTime = new(metav1.NewMicroTime(s.wallClock()))
-	return &Request{Verb: Write, Lease: lease, answered: answered}
+	return &Request{Verb: Write, Lease: lease, onResponse: answered}
 }

@@ -26,7 +26,7 @@ func TestALargeClusterHasARoster(t *testing.T) {
 			wanted.Members[fmt.Sprintf("%040d", i)] = member
 		}
 		lease := copyOrNewLease(nil)
-		setKind(lease, RosterName)
+		setKindLabel(lease, RosterName)
 		lease.Annotations[annotationRoster] = wanted.encode()
 		lease.Annotations[annotationAuthor] = fmt.Sprintf("%0253d/%064d", 0, 0)
 		if err := validation.ValidateAnnotationsSize(lease.Annotations); err != nil {

@@ -34,23 +34,23 @@ type Succession struct {
 // Successions are the successions of revoked epochs.
 type Successions map[Identity]Succession
 
-// holder returns the holder of a VIP.
-func (s Successions) holder(vip string, lease HolderLease) Identity {
-	if revoked := s.lineage(vip, lease); len(revoked) > 0 {
+// resolveHolder returns the holder of a VIP.
+func (s Successions) resolveHolder(vip string, lease HolderLease) Identity {
+	if revoked := s.revokedHolderChain(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
 	}
-	return lease.Recorded
+	return lease.InLease
 }
 
-// lineage returns the revoked epochs that passed a VIP on, in order: the epoch in the holder Lease,
+// revokedHolderChain returns the revoked epochs that passed a VIP on, in order: the epoch in the holder Lease,
 // then the successors that were revoked later. A holder Lease that a revoked epoch wrote after its
 // revocation is void, because the write was under way at the time.
-func (s Successions) lineage(vip string, lease HolderLease) (revoked []Identity) {
+func (s Successions) revokedHolderChain(vip string, lease HolderLease) (revoked []Identity) {
 	if len(s) == 0 {
 		return nil
 	}
-	holder := lease.Recorded
-	if succession, ok := s[lease.Author]; ok && versionNumber(lease.Version) > succession.Version {
+	holder := lease.InLease
+	if succession, ok := s[lease.Author]; ok && parseResourceVersion(lease.Version) > succession.Version {
 		holder = lease.Author
 	}
 	for range len(s) {
@@ -89,10 +89,10 @@ func decodeSuccessions(node string, heartbeat *coordinationv1.Lease) (Succession
 	for epoch, in := range wire {
 		out := Succession{
 			Successors: map[string]Identity{}, Reason: in.Reason, WrittenAt: in.WrittenAt,
-			Version: versionNumber(in.Version),
+			Version: parseResourceVersion(in.Version),
 		}
 		if in.Version == "" {
-			out.Version = versionNumber(heartbeat.ResourceVersion)
+			out.Version = parseResourceVersion(heartbeat.ResourceVersion)
 		}
 		for identity, vips := range in.Successors {
 			for _, vip := range vips {
@@ -109,15 +109,15 @@ func decodeSuccessions(node string, heartbeat *coordinationv1.Lease) (Succession
 // further VIPs one by one.
 const maxSuccessionSize = 80 << 10
 
-// entrySize returns the size of a VIP in a succession, in bytes.
-func entrySize(vip string) int { return len(vip) + len(`"",`) }
+// successionEntrySize returns the size of a VIP in a succession, in bytes.
+func successionEntrySize(vip string) int { return len(vip) + len(`"",`) }
 
-// fits reports whether there is room for all successions in one heartbeat.
-func (s Successions) fits() bool {
+// fitInHeartbeat reports whether there is room for all successions in one heartbeat.
+func (s Successions) fitInHeartbeat() bool {
 	size := 0
 	for _, succession := range s {
 		for vip := range succession.Successors {
-			size += entrySize(vip)
+			size += successionEntrySize(vip)
 		}
 	}
 	return size <= 2*maxSuccessionSize
@@ -135,7 +135,7 @@ func writeSuccessions(heartbeat *coordinationv1.Lease, successions Successions) 
 			out.Version = strconv.FormatUint(in.Version, 10)
 		}
 		for _, vip := range slices.Sorted(maps.Keys(in.Successors)) {
-			identity := *in.Successors[vip].text()
+			identity := *in.Successors[vip].holderIdentity()
 			out.Successors[identity] = append(out.Successors[identity], vip)
 		}
 		wire[revoked.Epoch] = out
@@ -148,11 +148,11 @@ func writeSuccessions(heartbeat *coordinationv1.Lease, successions Successions) 
 	}
 }
 
-// needed returns the successions of a node on which the holder of any VIP depends.
-func (s Successions) needed(node string, leases map[string]HolderLease) Successions {
+// stillNeeded returns the successions of a node on which the holder of any VIP depends.
+func (s Successions) stillNeeded(node string, leases map[string]HolderLease) Successions {
 	out := Successions{}
 	for vip, lease := range leases {
-		for _, revoked := range s.lineage(vip, lease) {
+		for _, revoked := range s.revokedHolderChain(vip, lease) {
 			if revoked.Node == node {
 				out[revoked] = s[revoked]
 			}

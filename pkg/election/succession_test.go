@@ -27,34 +27,34 @@ func TestSuccessionsDetermineTheHolder(t *testing.T) {
 		want  Identity
 		by    string
 	}{
-		"a VIP stays with its holder if nobody revoked the holder":           {"10.0.0.1", HolderLease{Recorded: c, Author: c, Version: "10"}, c, ""},
-		"a VIP of a revoked holder goes to the successor":                    {"10.0.0.2", HolderLease{Recorded: a, Author: a, Version: "10"}, c, "a"},
-		"a VIP of a revoked successor goes to the next successor":            {"10.0.0.1", HolderLease{Recorded: a, Author: a, Version: "10"}, c, "a b"},
-		"a VIP without a successor stays with the revoked holder":            {"10.0.0.3", HolderLease{Recorded: a, Author: a, Version: "10"}, a, ""},
-		"a handover before the revocation counts":                            {"10.0.0.2", HolderLease{Recorded: b, Author: a, Version: "49"}, b, ""},
-		"a handover after the revocation is void":                            {"10.0.0.2", HolderLease{Recorded: b, Author: a, Version: "51"}, c, "a"},
-		"a handover after the revocation counts if the VIP has no successor": {"10.0.0.3", HolderLease{Recorded: b, Author: a, Version: "51"}, b, ""},
+		"a VIP stays with its holder if nobody revoked the holder":           {"10.0.0.1", HolderLease{InLease: c, Author: c, Version: "10"}, c, ""},
+		"a VIP of a revoked holder goes to the successor":                    {"10.0.0.2", HolderLease{InLease: a, Author: a, Version: "10"}, c, "a"},
+		"a VIP of a revoked successor goes to the next successor":            {"10.0.0.1", HolderLease{InLease: a, Author: a, Version: "10"}, c, "a b"},
+		"a VIP without a successor stays with the revoked holder":            {"10.0.0.3", HolderLease{InLease: a, Author: a, Version: "10"}, a, ""},
+		"a handover before the revocation counts":                            {"10.0.0.2", HolderLease{InLease: b, Author: a, Version: "49"}, b, ""},
+		"a handover after the revocation is void":                            {"10.0.0.2", HolderLease{InLease: b, Author: a, Version: "51"}, c, "a"},
+		"a handover after the revocation counts if the VIP has no successor": {"10.0.0.3", HolderLease{InLease: b, Author: a, Version: "51"}, b, ""},
 		"a VIP that was given up before the revocation has no holder":        {"10.0.0.2", HolderLease{Author: a, Version: "49"}, Identity{}, ""},
 		"giving a VIP up after the revocation is void":                       {"10.0.0.2", HolderLease{Author: a, Version: "51"}, c, "a"},
-		"a successor may hand the VIP over":                                  {"10.0.0.2", HolderLease{Recorded: b, Author: c, Version: "70"}, b, ""},
-		"a VIP without an author in its Lease goes to the successor":         {"10.0.0.2", HolderLease{Recorded: a, Version: "10"}, c, "a"},
+		"a successor may hand the VIP over":                                  {"10.0.0.2", HolderLease{InLease: b, Author: c, Version: "70"}, b, ""},
+		"a VIP without an author in its Lease goes to the successor":         {"10.0.0.2", HolderLease{InLease: a, Version: "10"}, c, "a"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var by []string
-			for _, revoked := range successions.lineage(test.vip, test.lease) {
+			for _, revoked := range successions.revokedHolderChain(test.vip, test.lease) {
 				by = append(by, revoked.Node)
 			}
-			if got := successions.holder(test.vip, test.lease); got != test.want || strings.Join(by, " ") != test.by {
+			if got := successions.resolveHolder(test.vip, test.lease); got != test.want || strings.Join(by, " ") != test.by {
 				t.Errorf("held by %v after the revocation of %v, want %v after that of %s", got, by, test.want, test.by)
 			}
 		})
 	}
-	leases := map[string]HolderLease{"10.0.0.1": {Recorded: a, Author: a, Version: "10"}, "10.0.0.2": {Recorded: c, Author: c, Version: "70"}}
-	if got := successions.needed("b", leases); len(got) != 1 || got[b].Successors == nil {
+	leases := map[string]HolderLease{"10.0.0.1": {InLease: a, Author: a, Version: "10"}, "10.0.0.2": {InLease: c, Author: c, Version: "70"}}
+	if got := successions.stillNeeded("b", leases); len(got) != 1 || got[b].Successors == nil {
 		t.Errorf("needed successions of b: %v, although a VIP of b came from a", got)
 	}
 	delete(leases, "10.0.0.1")
-	if got := successions.needed("a", leases); len(got) != 0 {
+	if got := successions.stillNeeded("a", leases); len(got) != 0 {
 		t.Errorf("needed successions of a: %v, although every VIP has another holder", got)
 	}
 }
@@ -90,7 +90,7 @@ func TestRevocationNamesOnlyReachableCandidatesAsSuccessors(t *testing.T) {
 	for i, candidates := range [][]string{{"a", "c"}, {"c"}, {"a"}, nil} {
 		name := fmt.Sprint("10.0.1.", i)
 		view.VIPs = append(view.VIPs, VIP{Name: name, Candidates: candidates})
-		view.Leases[name] = HolderLease{Holder: Identity{"b", "1"}, Recorded: Identity{"b", "1"}, Version: "9"}
+		view.Leases[name] = HolderLease{Holder: Identity{"b", "1"}, InLease: Identity{"b", "1"}, Version: "9"}
 	}
 	d := Decide(100*second, DefaultTiming(), view)
 	if len(d.Revoke) != 1 || len(d.Acquire) > 0 {
@@ -142,7 +142,7 @@ func joinTwo(t *testing.T, client *fake.Clientset) (a, b *member) {
 		func() bool { return len(a.Status().Peers.Living()) == 2 && len(b.Status().Peers.Living()) == 2 })
 	for _, candidates := range [][]string{{"a"}, {"a", "b"}} {
 		for _, m := range []*member{a, b} {
-			m.SetVIPs(allVIPs(candidates...), Status{Settled: true})
+			m.SetVIPs(allVIPs(candidates...), Status{Joined: true})
 		}
 		eventually(t, "speaker a holds all VIPs", a.owns(many))
 	}
@@ -230,7 +230,7 @@ func TestOneWriteMovesAllVIPsOfADeadSpeaker(t *testing.T) {
 			t.Error("the succession was deleted before the node returned")
 		}
 		again := join(t, client, "a")
-		again.SetVIPs(allVIPs("a", "b"), Status{Settled: true})
+		again.SetVIPs(allVIPs("a", "b"), Status{Joined: true})
 		eventually(t, "the heartbeat of the node that came back has no succession", func() bool { _, _, successions := read(t, client); return successions == "" })
 		if !b.owns(many)() || !again.owns(0)() {
 			t.Errorf("the successor holds %d, the node that came back %d", len(b.Status().Hold), len(again.Status().Hold))

@@ -6,24 +6,24 @@ import "testing"
 // longer or shorter. The times are literal on purpose. The decision is made at 100 s.
 
 func TestTimeLimitsOfKeepalives(t *testing.T) {
-	keepalivesSentAt := func(at float64) change { return inView(func(v *View) { v.PeersProbedAt = sec(at) }) }
+	keepalivesSentAt := func(at float64) change { return inView(func(v *View) { v.KeepalivesSentAt = sec(at) }) }
 	reportedWritesAt := func(at float64) change {
-		return given(canWrite("b"), inLiveness("b", func(l *PeerLiveness) { l.ProbeSentAt = sec(at) }))
+		return given(canWrite("b"), inLiveness("b", func(l *PeerLiveness) { l.KeepaliveSentAt = sec(at) }))
 	}
 	unknownRival := given(holding, inOutage, announcedBy("stranger"))
 	awaitsReplyOfC := given(vanished("b"), inPhase(Announcing, "", 99), inLiveness("c", func(l *PeerLiveness) { l.HeardAt = sec(98) }))
 	checkSituations(t, []situation{
-		// Timing.ProbeEvery
+		// Timing.RetryEvery
 		{"a renewal that is 0.4 s late is not an outage", given(holding, renewedAt(98.6)), "no keepalives"},
 		{"at 0.6 s the holder asks whether its peers can write", given(holding, renewedAt(98.4)), "keepalives"},
 		{"it does not ask again after 0.4 s", given(holding, inOutage, keepalivesSentAt(99.6)), "no keepalives"},
 		{"it asks again after 0.6 s", given(holding, inOutage, keepalivesSentAt(99.4)), "keepalives"},
-		// apiReportLasts
+		// apiReportTTL
 		{"a peer could write 2.9 s ago, so an unknown host may be a successor", given(unknownRival, reportedWritesAt(97.1)), "yielding"},
 		{"a report from 3.1 s ago is too old to give up a VIP", given(unknownRival, reportedWritesAt(96.9)), "announcing"},
-		// replyTime
+		// replyPollInterval
 		{"the speaker looks for a missing reply after 20 to 30 ms", awaitsReplyOfC, "no revocation, hurry, no busy loop"},
-		// overdueAfter
+		// replyOverdueAfter
 		{"a holder whose reply is 40 ms late is still probed on its link", given(onSecondLink, silentSince("b", 99.96)), "watch"},
 		{"at 60 ms those probes pause to stay below the switch's ARP limit", given(onSecondLink, silentSince("b", 99.94)), "no watch"},
 	})
@@ -35,13 +35,13 @@ func TestTimeLimitsOfAnIsolatedNode(t *testing.T) {
 	revokedAt := func(at float64) change { return inView(func(v *View) { v.RevokedAt = sec(at) }) }
 	alone := given(holding, cutOff)
 	checkSituations(t, []situation{
-		// togetherWithin
+		// commonFailureWindow
 		{"two peers fall silent 1.5 s apart, so this node may be isolated", given(lostB, silentSince("c", 91.5)), "no revocation"},
 		{"1.7 s apart they have failed separately", given(lostB, silentSince("c", 91.7)), "revocation"},
-		// suspectSelfFor
+		// revokedHoldDown
 		{"a node that was revoked 4.4 s ago lets others acquire first", given(preferred, revokedAt(95.6)), "no claim"},
 		{"after 4.6 s it is the first choice again", given(preferred, revokedAt(95.4)), "claim"},
-		// witnessLasts
+		// witnessReplyTTL
 		{"a gateway that answered 1.5 s ago shows that the link works", given(alone, witnessAt(Uplink, 98.5, true)), "announcing"},
 		{"after 1.7 s the holder stops its gratuitous ARP", given(alone, witnessAt(Uplink, 98.3, true)), "doubting"},
 	})
@@ -62,10 +62,10 @@ func TestTimeLimitsOfATakeover(t *testing.T) {
 		{"after 60 ms it revokes the holder itself", secondToRevoke(99.54), "revocation"},
 		{"the first successor still waits for a revocation after 40 ms", successor(0, 99.96), "vacant, no probe"},
 		{"after 60 ms it probes for the VIP", successor(0, 99.94), "vacant, probe"},
-		// Timing.RankDelay
+		// Timing.SuccessorDelay
 		{"the second successor still waits for the first after 0.4 s", successor(1, 99.6), "vacant, no probe"},
 		{"after 0.5 s it probes for the VIP", successor(1, 99.5), "vacant, probe"},
-		// successorTurn
+		// successorProbeEvery
 		{"4.9 s after its last renewal a holder expects no successor yet", given(aloneLacksAPI, renewedAt(95.1)), "no probe"},
 		{"after 5.1 s it looks for one", given(aloneLacksAPI, renewedAt(94.9)), "probe, asks b"},
 		{"it does not ask the next candidate after 0.4 s", given(aloneLacksAPI, probed(99.6)), "no probe"},
@@ -77,28 +77,28 @@ func TestTimeLimitsOfProbesForAVIPThatAnswers(t *testing.T) {
 	followsSince := func(at float64) change { return given(inOutage, inPhase(Elsewhere, "c", at)) }
 	restarting := given(silentSince("b", 98), inRestart("b"))
 	checkSituations(t, []situation{
-		// minProbePause
+		// minProbeBackoff
 		{"a new provisional holder is not probed after 0.9 s", followsSince(99.1), "elsewhere, no probe"},
 		{"it is probed after 1.1 s", followsSince(98.9), "elsewhere, probe"},
 		{"a restarting holder is not probed again after 0.9 s", given(restarting, searched("b", 99.1, "b")), "no search"},
 		{"it is probed again after 1.1 s", given(restarting, searched("b", 98.9, "b")), "search"},
-		// maxProbePause
+		// maxProbeBackoff
 		{"an old provisional holder is not probed 9.9 s after its answer", given(followsSince(50), probed(89.96, "c")), "elsewhere, no probe"},
 		{"it is probed after 10.1 s", given(followsSince(50), probed(89.76, "c")), "elsewhere, probe"},
 	})
 }
 
 func TestTimeLimitsOnASecondLink(t *testing.T) {
-	joinedAt := func(at float64) change { return inView(func(v *View) { v.SettledAt = sec(at) }) }
+	joinedAt := func(at float64) change { return inView(func(v *View) { v.JoinedAt = sec(at) }) }
 	drained := given(onSecondLink, holding, candidates("b"))
 	offLinkAt := func(at float64) change {
 		return inView(func(v *View) { v.OffLinkAt[NodeLink{"b", theLink}] = sec(at) })
 	}
 	checkSituations(t, []situation{
-		// introductionTime
+		// macPropagationTime
 		{"0.9 s after joining, the holder may not know this node's MAC address", given(onSecondLink, joinedAt(99.1)), "no watch"},
 		{"after 1.1 s it does", given(onSecondLink, joinedAt(98.9)), "watch"},
-		// bindTime
+		// maxBindTime
 		{"a holder may not have bound its VIP after 1.9 s", given(onSecondLink, leaseSeenAt(98.1)), "no watch, broadcast"},
 		{"after 2.1 s it must answer", given(onSecondLink, leaseSeenAt(97.9)), "watch, no broadcast"},
 		// offLinkHoldDown
@@ -110,20 +110,20 @@ func TestTimeLimitsOnASecondLink(t *testing.T) {
 func TestTimeLimitsOfAMoveToAFallbackNode(t *testing.T) {
 	requestedAt := func(at float64) change {
 		return given(holding, func(s *State) {
-			s.info.DeadNodes = []string{"b"}
+			s.nodeInfo.DeadNodes = []string{"b"}
 			s.view.VIPs[0].MoveSeen = sec(at)
 			s.view.VIPs[0].Inputs = Inputs{Link: theLink, MoveTo: "b", MoveReason: "it reached no backend", MoveToUnreached: true}
 		}, onSecondLink)
 	}
 	heardLongAgo := probeFrom("b", 90)
 	checkSituations(t, []situation{
-		// pingsFailedFor
+		// minPingFailureTime
 		{"a probe 0.5 s before the request came while pings failed, so the link works", given(probeFrom("b", 96.5), requestedAt(97)), "handover"},
 		{"a probe 0.7 s before the request may be older than the fault", given(probeFrom("b", 96.3), requestedAt(97)), "no handover"},
-		// fallbackProbesWithin
+		// fallbackProbeWindow
 		{"a node that is heard 0.3 s after the request never left the link", given(heardLongAgo, requestedAt(99), probeFrom("b", 99.3)), "handover"},
 		{"after 0.5 s its link has just returned", given(heardLongAgo, requestedAt(99), probeFrom("b", 99.5)), "no handover"},
-		// pingsReturnWithin
+		// pingRecoveryTime
 		{"1.9 s after that return, pings may still recover", given(heardLongAgo, requestedAt(97), probeFrom("b", 98.1)), "no handover"},
 		{"after 2.1 s the VIP moves", given(heardLongAgo, requestedAt(97), probeFrom("b", 97.9)), "handover"},
 	})
@@ -133,11 +133,11 @@ func TestTimeLimitsOfAMoveToAFallbackNode(t *testing.T) {
 func TestTimeLimitOfAStartWithoutAHeartbeat(t *testing.T) {
 	failingFrom := func(at float64) change {
 		return given(leaseOf("a"), func(s *State) {
-			s.view.Registered, s.view.Settled = false, false
-			s.view.RenewedAt, s.view.FailedAt = 0, sec(100)
-			s.firstDecision = sec(at)
+			s.view.Registered, s.view.Joined = false, false
+			s.view.RenewedAt, s.view.WriteFailedAt = 0, sec(100)
+			s.firstDecisionAt = sec(at)
 			s.Inherit(Inheritance{VIPs: []string{theVIP}})
-			s.settle(sec(100))
+			s.joinIfReady(sec(100))
 		})
 	}
 	checkSituations(t, []situation{

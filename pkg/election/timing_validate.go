@@ -28,21 +28,21 @@ func (t Timing) Validate() error {
 }
 
 func (t Timing) rules() []timingRule {
-	probeTime := t.SearchEvery
-	if NeedsFastProbes(t.Silence) {
+	probeTime := t.HolderProbeEvery
+	if NeedsFastProbes(t.KeepaliveTimeout) {
 		probeTime /= 2
 	}
 	return []timingRule{
-		{"RenewEvery", t.RenewEvery, t.ProbeEvery, "a retry is slower than a regular renewal"},
-		{"TSelf", t.TSelf, 2*t.RenewEvery + t.ProbeEvery, "one lost renewal makes a holder release its VIPs"},
-		{"TTake", t.TTake, t.TSelf + t.TSelf*clockTolerancePercent/100, "a peer can take a VIP that its holder still announces"},
-		{"TTake", t.TTake, t.MaxSilence + t.RenewEvery, "a holder is marked as failed during a pause that the failover timeout allows"},
-		{"LateAfter", t.LateAfter, t.RenewEvery + t.ProbeEvery, "peers treat a heartbeat as late before its holder does"},
+		{"RenewEvery", t.RenewEvery, t.RetryEvery, "a retry is slower than a regular renewal"},
+		{"RenewDeadline", t.RenewDeadline, 2*t.RenewEvery + t.RetryEvery, "one lost renewal makes a holder release its VIPs"},
+		{"LeaseDuration", t.LeaseDuration, t.RenewDeadline + t.RenewDeadline*clockTolerancePercent/100, "a peer can take a VIP that its holder still announces"},
+		{"LeaseDuration", t.LeaseDuration, t.MaxKeepaliveTimeout + t.RenewEvery, "a holder is marked as failed during a pause that the failover timeout allows"},
+		{"HeartbeatLateAfter", t.HeartbeatLateAfter, t.RenewEvery + t.RetryEvery, "peers treat a heartbeat as late before its holder does"},
 		{"IdleExpiry", t.IdleExpiry, 3 * t.IdleRenewEvery, "two lost renewals remove a standby from the election"},
-		{"RestartGrace", t.RestartGrace, t.TTake, "a holder loses its VIPs sooner if it announces its restart"},
-		{"Silence", t.Silence, 2 * probeTime, "the ARP or NDP probe for a silent holder ends after the failover timeout"},
-		{"MaxSilence", t.MaxSilence, t.Silence, "a holder is marked as failed before the failover timeout"},
-		{"RankDelay", t.RankDelay, t.SearchEvery + t.RevokeDelay, "two successors can both find a VIP free and take it"},
-		{"HandOverMax", t.HandOverMax, t.HandOverMin + repeatedWithin, "a handover can end before the neighbours know the new holder"},
+		{"RestartGrace", t.RestartGrace, t.LeaseDuration, "a holder loses its VIPs sooner if it announces its restart"},
+		{"KeepaliveTimeout", t.KeepaliveTimeout, 2 * probeTime, "the ARP or NDP probe for a silent holder ends after the failover timeout"},
+		{"MaxKeepaliveTimeout", t.MaxKeepaliveTimeout, t.KeepaliveTimeout, "a holder is marked as failed before the failover timeout"},
+		{"SuccessorDelay", t.SuccessorDelay, t.HolderProbeEvery + t.RevokeDelay, "two successors can both find a VIP free and take it"},
+		{"HandOverMax", t.HandOverMax, t.HandOverMin + announcementRepeatTime, "a handover can end before the neighbours know the new holder"},
 	}
 }

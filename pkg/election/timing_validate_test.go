@@ -21,17 +21,17 @@ func TestValidateRejectsContradictoryDurations(t *testing.T) {
 		want   string
 	}{
 		{func(t *Timing) { *t = Timing{} }, "RenewEvery is 0s"},
-		{func(t *Timing) { t.ProbeEvery = 1100 * ms }, "RenewEvery is 1s"},
-		{func(t *Timing) { t.TSelf = 2400 * ms }, "TSelf is 2.4s"},
-		{func(t *Timing) { t.TTake = 3200 * ms }, "TTake is 3.2s, but must be positive and at least 3.3s"},
-		{func(t *Timing) { t.MaxSilence = 3600 * ms }, "TTake is 4.5s, but must be positive and at least 4.6s"},
-		{func(t *Timing) { t.LateAfter = 1400 * ms }, "LateAfter is 1.4s"},
+		{func(t *Timing) { t.RetryEvery = 1100 * ms }, "RenewEvery is 1s"},
+		{func(t *Timing) { t.RenewDeadline = 2400 * ms }, "RenewDeadline is 2.4s"},
+		{func(t *Timing) { t.LeaseDuration = 3200 * ms }, "LeaseDuration is 3.2s, but must be positive and at least 3.3s"},
+		{func(t *Timing) { t.MaxKeepaliveTimeout = 3600 * ms }, "LeaseDuration is 4.5s, but must be positive and at least 4.6s"},
+		{func(t *Timing) { t.HeartbeatLateAfter = 1400 * ms }, "HeartbeatLateAfter is 1.4s"},
 		{func(t *Timing) { t.IdleExpiry = 29 * time.Second }, "IdleExpiry is 29s"},
 		{func(t *Timing) { t.RestartGrace = 4 * time.Second }, "RestartGrace is 4s"},
-		{func(t *Timing) { *t = t.WithFailoverTimeout(140 * ms) }, "Silence is 140ms"},
-		{func(t *Timing) { *t = t.WithFailoverTimeout(13 * time.Second) }, "TTake is 17.1s"},
-		{func(t *Timing) { t.MaxSilence = 300 * ms }, "MaxSilence is 300ms"},
-		{func(t *Timing) { t.RankDelay = 190 * ms }, "RankDelay is 190ms"},
+		{func(t *Timing) { *t = t.WithFailoverTimeout(140 * ms) }, "KeepaliveTimeout is 140ms"},
+		{func(t *Timing) { *t = t.WithFailoverTimeout(13 * time.Second) }, "LeaseDuration is 17.1s"},
+		{func(t *Timing) { t.MaxKeepaliveTimeout = 300 * ms }, "MaxKeepaliveTimeout is 300ms"},
+		{func(t *Timing) { t.SuccessorDelay = 190 * ms }, "SuccessorDelay is 190ms"},
 		{func(t *Timing) { t.HandOverMax = 3 * time.Second }, "HandOverMax is 3s"},
 	} {
 		timing := DefaultTiming()

@@ -17,7 +17,9 @@ type electorWithServer struct {
 	node string
 }
 
-func (e electorWithServer) Server(string) election.Server { return election.Server{Node: e.node} }
+func (e electorWithServer) ActingHolder(string) election.ActingHolder {
+	return election.ActingHolder{Node: e.node}
+}
 
 func TestClientsAreTickledOnceAnotherNodeServes(t *testing.T) {
 	ranks := &plan.Candidacy{Ranks: map[string]int{"n2": 0}}

@@ -25,7 +25,7 @@ func (s *Speaker) MayAnnounce(addr netip.Addr) bool {
 
 // remainingPermit returns how much longer the node may announce VIPs.
 func (s *Speaker) remainingPermit() time.Duration {
-	return s.elector.PermitUntil().Sub(s.config.Clock())
+	return s.elector.AnnounceUntil().Sub(s.config.Clock())
 }
 
 // publishHeld allows the announcer to announce the held VIPs, except the leaving VIPs.

@@ -14,7 +14,7 @@ type permitOnly struct {
 	until election.Instant
 }
 
-func (p permitOnly) PermitUntil() election.Instant { return p.until }
+func (p permitOnly) AnnounceUntil() election.Instant { return p.until }
 
 // A speaker that wakes from a stall still has its VIPs in the announcer, while a successor may serve them.
 func TestNoAnnouncementAfterThePermitHasEnded(t *testing.T) {

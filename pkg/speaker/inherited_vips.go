@@ -50,7 +50,7 @@ func (s *Speaker) keepInheritedVIPs(ctx context.Context, kept []model.Binding) {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
-		if ctx.Err() != nil || s.elector.Status().Settled {
+		if ctx.Err() != nil || s.elector.Status().Joined {
 			return
 		}
 		err := s.datapath.ExtendLifetimes(kept, election.DefaultTiming().RestartGrace)

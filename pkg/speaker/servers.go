@@ -40,5 +40,5 @@ func (s servers) HeardWithin(node string, within time.Duration) bool {
 // isServedElsewhere reports whether clients of a VIP now come to another node.
 func (s servers) isServedElsewhere(vip netip.Addr) bool {
 	isOther := func(node string) bool { return node != s.self }
-	return slices.ContainsFunc(s.Announcers(vip), isOther) || s.elector.Server(viprequest.VIPName(vip)).Node != ""
+	return slices.ContainsFunc(s.Announcers(vip), isOther) || s.elector.ActingHolder(viprequest.VIPName(vip)).Node != ""
 }

@@ -74,7 +74,7 @@ func (l *link) open(ctx context.Context, own []netip.Addr) {
 // handleDatagram passes a message on, unless it comes from outside the LAN.
 func (l *link) handleDatagram(ctx context.Context, d liveness.Datagram) {
 	switch {
-	case d.Refused:
+	case d.PortUnreachable:
 		l.ended(d.From)
 	case d.Hops == liveness.OnLinkTTL:
 		l.receive(ctx, d.From, d.Data)

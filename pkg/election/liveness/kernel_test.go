@@ -46,12 +46,12 @@ func TestKernelReportsHopsAndRefusals(t *testing.T) {
 				t.Fatal("nothing happened within a minute")
 				return Datagram{}
 			}
-			if d := next(); d.From != at[0].Addr() || d.Hops != OnLinkTTL || d.Refused || string(d.Data) != "question" {
+			if d := next(); d.From != at[0].Addr() || d.Hops != OnLinkTTL || d.PortUnreachable || string(d.Data) != "question" {
 				t.Errorf("the second host got %+v", d)
 			}
 			_ = sockets[1].Close()
 			for d := next(); ; d = next() {
-				if d.Refused {
+				if d.PortUnreachable {
 					if d.From != at[1].Addr() {
 						t.Errorf("the refusal comes from %v", d.From)
 					}

@@ -23,10 +23,10 @@ func (n *Monitor) Answers(ctx context.Context, node string) (speaker, kernel boo
 		select {
 		case <-ctx.Done():
 			return false, false
-		case <-time.After(probeInterval):
+		case <-time.After(keepaliveInterval):
 		}
 		n.mu.Lock()
-		speaker, kernel = p.state.ProbeSentAt >= probedAt, p.state.RefusedAt >= probedAt
+		speaker, kernel = p.state.KeepaliveSentAt >= probedAt, p.state.PortUnreachableAt >= probedAt
 		n.mu.Unlock()
 		if speaker || kernel {
 			return speaker, kernel

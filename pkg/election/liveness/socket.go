@@ -34,8 +34,8 @@ const (
 type Datagram struct {
 	// From is the sender, or the host that refused a datagram.
 	From netip.Addr
-	// Refused says that no program listens on the port of the host. Then Hops and Data mean nothing.
-	Refused bool
+	// PortUnreachable says that no program listens on the port of the host. Then Hops and Data mean nothing.
+	PortUnreachable bool
 	// Hops is the TTL or hop limit on arrival: see OnLinkTTL.
 	Hops int
 	// Data is valid until the handler returns.
@@ -158,19 +158,19 @@ func parse(from syscall.Sockaddr, data, oob []byte, failed bool) (d Datagram, ok
 		ip, ip6 := m.Header.Level == unix.IPPROTO_IP, m.Header.Level == unix.IPPROTO_IPV6
 		switch kind := m.Header.Type; {
 		case ip && kind == unix.IP_RECVERR, ip6 && kind == unix.IPV6_RECVERR:
-			d.Refused = refusedBy(m.Data, d.From)
+			d.PortUnreachable = isPortUnreachableFrom(m.Data, d.From)
 		case ip && kind == unix.IP_TTL, ip6 && kind == unix.IPV6_HOPLIMIT:
 			d.Hops = int(binary.NativeEndian.Uint32(m.Data))
 		}
 	}
 	d.Data = data
-	return d, d.Refused == failed
+	return d, d.PortUnreachable == failed
 }
 
-// refusedBy reports whether an error says that a host itself refused a datagram. data is a struct
+// isPortUnreachableFrom reports whether an error says that a host itself refused a datagram. data is a struct
 // sock_extended_err (linux/errqueue.h), followed by the address of the host that sent the error.
 // Routers and firewalls on the way do not count.
-func refusedBy(data []byte, host netip.Addr) bool {
+func isPortUnreachableFrom(data []byte, host netip.Addr) bool {
 	const (
 		origin   = 4
 		address4 = 16 + 4 // struct sockaddr_in

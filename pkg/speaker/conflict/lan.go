@@ -98,7 +98,7 @@ func (c *LANDetector) UpdateNodes(status election.Status) {
 		}
 	}
 	maps.DeleteFunc(c.renewed, func(_ string, at time.Time) bool { return time.Since(at) >= recentlyHeld })
-	if status.Settled && len(c.nodeMACs) > len(status.Peers) { // the election has forgotten a removed node
+	if status.Joined && len(c.nodeMACs) > len(status.Peers) { // the election has forgotten a removed node
 		maps.DeleteFunc(c.nodeMACs, func(node string, _ []string) bool {
 			return node != c.config.Node && status.Peers.Find(node).Heartbeat == nil
 		})

@@ -34,7 +34,7 @@ func TestFailoverSkipsTheProbe(t *testing.T) {
 			t.Fatal(failed)
 		}
 		l.UpdateNodes(
-			election.Status{Peers: election.PeerStatuses{{Node: "n2", Heard: true, UnheardFor: election.DefaultTiming().TTake}}},
+			election.Status{Peers: election.PeerStatuses{{Node: "n2", Heard: true, UnheardFor: election.DefaultTiming().LeaseDuration}}},
 		)
 		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
 			t.Fatalf("admitted %v, error %v", admitted, err)

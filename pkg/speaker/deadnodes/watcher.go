@@ -215,7 +215,7 @@ func (w *Watcher) MoveTarget(hosts []plan.HostBackend, candidates []string, last
 			askAgain = askAgain || time.Since(w.changedAt) < peersAgreeWithin
 			continue
 		}
-		if b.Host == last || host.HeardWithin(election.DefaultTiming().Silence) {
+		if b.Host == last || host.HeardWithin(election.DefaultTiming().KeepaliveTimeout) {
 			return b.Host, true
 		}
 		askAgain = askAgain || host.Heard

@@ -43,7 +43,7 @@ func (t *Table) speakerIsGone(node string) bool {
 	}
 	speaker := t.speakers.Find(node)
 	shouldRespond := speaker.Heartbeat != nil && !speaker.Heartbeat.Resting
-	return t.in.Status.Settled && shouldRespond && !speaker.Responds()
+	return t.in.Status.Joined && shouldRespond && !speaker.Responds()
 }
 
 // TakesTunnels is false for a node that only the pod network reaches, as when its management link fails.

@@ -26,7 +26,7 @@ func (t *Table) isFirst(able func(election.PeerStatus) bool) bool {
 	return true
 }
 
-func (t *Table) takesPart() bool { return t.in.Status.Settled && !t.in.Status.Resting }
+func (t *Table) takesPart() bool { return t.in.Status.Joined && !t.in.Status.Resting }
 
 // WritesStatuses reports whether this speaker writes the status of BGPPeers, and of VIPs without a holder. A speaker that
 // lacks the API server itself stands in for nobody.

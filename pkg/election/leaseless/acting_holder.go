@@ -1,0 +1,27 @@
+package leaseless
+
+import "github.com/fairlead/fairlead/pkg/election"
+
+// ActingHolder returns the other host that holds a VIP, or that had it when it fell silent. It is never certain, because a
+// keepalived or an unheard host may have taken over.
+func (e *Elector) ActingHolder(vip string) election.ActingHolder {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.state.actingHolder(vip)
+}
+
+func (s *state) actingHolder(name string) election.ActingHolder {
+	for _, p := range s.living {
+		if _, holds := p.heartbeat.Holds[name]; holds {
+			return election.ActingHolder{Node: p.host, Interfaces: p.heartbeat.Links}
+		}
+	}
+	v := s.vips[name]
+	if v == nil {
+		return election.ActingHolder{}
+	}
+	if p := s.peers[v.lastHost]; p != nil && p.had(name) {
+		return election.ActingHolder{Node: v.lastHost, Interfaces: p.heartbeat.Links}
+	}
+	return election.ActingHolder{}
+}
