@@ -180,7 +180,7 @@ func (p *pairSite) checkInForce(ctx context.Context, s *scenario.Scenario) error
 		if err != nil {
 			return fmt.Errorf("%v: %w", p, err)
 		}
-		remarks := reason.RemarksOf(vip)
+		remarks := reason.ForwardingProblemsOf(vip)
 		fallsBack := remarks.Find(reason.Masqueraded) != nil
 		if vip.Status.Node == "" || fallsBack && !p.tunnelsToHostPort() {
 			return fmt.Errorf("%v: VIP %s has the holder %q and the remarks %q", p, addr, vip.Status.Node, remarks)

@@ -73,7 +73,7 @@ func waitForRemark(t *testing.T, s *scenario.Scenario, name string, addr netip.A
 		if err != nil {
 			return err
 		}
-		if remark := reason.RemarksOf(vip).Find(effect); remark == nil || !containsAll(remark.Message, values...) {
+		if remark := reason.ForwardingProblemsOf(vip).Find(effect); remark == nil || !containsAll(remark.Message, values...) {
 			return fmt.Errorf("VIP %s has the problems %+v, want %s with %q", addr, vip.Status.ForwardingProblems, effect.Code, values)
 		}
 		service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(ctx, name, metav1.GetOptions{})

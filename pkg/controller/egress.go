@@ -14,7 +14,7 @@ import (
 // Service keeps what it had.
 func egressRefusal(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
-	conflict := compat.Of(&f).Refusal(compat.Egress)
+	conflict := compat.Of(&f).Incompatibility(compat.Egress)
 	switch {
 	case f.Egress == nil:
 		return ""

@@ -36,7 +36,7 @@ type nodeAddresses struct {
 	bgpPeersSynced cache.InformerSynced
 	factory        informers.SharedInformerFactory
 	heartbeats     func(name string) (*coordinationv1.Lease, bool)
-	own            nodeplan.OwnAddresses
+	own            nodeplan.AddressOwners
 	networks       atomic.Pointer[[]netip.Prefix]
 	kubeProxy      atomic.Pointer[kubeProxyFacts]
 	// gateways counts the nodes that report each default gateway.
@@ -164,7 +164,7 @@ func (n *nodeAddresses) findOwners(
 	kube.DropUnusedPodNetworks(infos)
 	n.kubeProxy.Store(&proxy)
 	n.networks.Store(new(nodeNetworks(nodes, infos)))
-	_, recheck = n.own.See(infos, peers, now)
+	_, recheck = n.own.Update(infos, peers, now)
 	return infos, n.own.All(), recheck
 }
 

@@ -9,7 +9,7 @@ import (
 
 // portRangeRefusal says why a port range cannot work with its other settings, or returns "".
 func portRangeRefusal(f v1alpha1.Frontend) string {
-	cause := compat.Of(&f).Refusal(compat.PortRange)
+	cause := compat.Of(&f).Incompatibility(compat.PortRange)
 	if !cause.Found() {
 		return ""
 	}

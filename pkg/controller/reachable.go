@@ -119,7 +119,7 @@ func hasNoBackends(vip *v1alpha1.VIP) bool {
 
 // sameFaults reports whether two versions of a VIP give the same reasons why clients cannot reach it.
 func sameFaults(old, vip *v1alpha1.VIP) bool {
-	if old.Status.Unserved != vip.Status.Unserved || !sameRemarks(old, vip) {
+	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) {
 		return false
 	}
 	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) { // the remedies differ

@@ -180,13 +180,13 @@ func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
 // remarksOn returns what the speakers of some VIPs remark about the forwarding of a Service.
 func remarksOn(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
 	for _, vip := range vips {
-		out = append(out, reason.RemarksOf(vip).Of(service.String()).OnSettings().Messages()...)
+		out = append(out, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)
 	}
 	return slices.Compact(out) // both families may have the same remark
 }
 
-func sameRemarks(old, vip *v1alpha1.VIP) bool {
-	return slices.Equal(reason.RemarksOf(old), reason.RemarksOf(vip))
+func sameForwardingProblems(old, vip *v1alpha1.VIP) bool {
+	return slices.Equal(reason.ForwardingProblemsOf(old), reason.ForwardingProblemsOf(vip))
 }
 
 // logVerdict logs a condition of a Service that has just changed.

@@ -53,7 +53,7 @@ func applyServiceProxy(b binding, frontends []v1alpha1.Frontend, portConflict bo
 		}
 		f.Forwarding = v1alpha1.ForwardServiceProxy
 		var problem string
-		switch found := compat.Of(f).With(compat.ProxyProtocol, needsProxyProtocol).Refusal(compat.ServiceProxy); {
+		switch found := compat.Of(f).With(compat.ProxyProtocol, needsProxyProtocol).Incompatibility(compat.ServiceProxy); {
 		case found.Found():
 			problem = found.String()
 		case portConflict:

@@ -10,7 +10,7 @@ import (
 //
 //  1. A removed backend stays until its clients are listed. The speaker does that before Apply: see
 //     tickle.Tickler.KeepUntilListed.
-//  2. A refused VIP stays as the kernel has it: excludeRefusedVIPs.
+//  2. A rejected VIP stays as the kernel has it: excludeRejectedVIPs.
 //  3. IPVS keeps a frontend until the service proxy is ready: keepIPVSUntilServiceProxyReady.
 //  4. A released VIP loses backends, so that IPVS forgets their connections: removeBackendsToFlush.
 //  5. The node leaves out its own host ports: withoutOwnHostPorts.
@@ -24,7 +24,7 @@ type amendment func(model.NodeState) (model.NodeState, time.Time)
 
 // amendPlan makes the amendments that need no result of this Apply.
 func (s *step) amendPlan() {
-	s.amend(s.excludeRefusedVIPs)
+	s.amend(s.excludeRejectedVIPs)
 	s.amend(s.keepIPVSUntilServiceProxyReady)
 	s.amend(s.removeBackendsToFlush)
 }

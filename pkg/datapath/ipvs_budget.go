@@ -90,8 +90,8 @@ func (c vipChanges) rank() int {
 
 func anyAddress(netip.Addr) bool { return true }
 
-// takeovers returns the VIPs that this Apply is going to bind. The result omits a VIP that the kernel has refused to
-// bind. The kernel may refuse that VIP forever.
+// takeovers returns the VIPs that this Apply is going to bind. The result omits a VIP that the kernel has failed to
+// bind. The kernel may reject that VIP forever.
 func (s *step) takeovers(have []model.Binding) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	if s.bindingsUnchanged {
@@ -145,7 +145,7 @@ func (s *step) syncIPVS(have []model.Binding) {
 		s.reapplyAt(s.stopped)
 	}
 	s.want.VIPs = s.want.VIPs.With(postponed...)
-	s.amend(s.excludeRefusedVIPs) // IPVS may have refused further ones
+	s.amend(s.excludeRejectedVIPs) // IPVS may have rejected further ones
 }
 
 // budgetDeadlines returns when this Apply stops changing the virtual services of takeovers and of other VIPs. If
@@ -206,7 +206,7 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 		}
 	}
 	if err := errors.Join(failures...); err != nil {
-		s.recordIPVSRefusal(vip.addr, tried, err)
+		s.recordIPVSRejection(vip.addr, tried, err)
 	}
 	return unfinished
 }

@@ -11,10 +11,10 @@ import (
 
 // localPods is what the kernel last said about the pods of this node.
 type localPods struct {
-	wanted  []netip.Addr // the argument of the last EnsurePolicyLoop
-	loop    model.PolicyLoop
-	bypass  error // why the policy loop lacks some of the wanted pods
-	refused bool  // the kernel did not know the rules of the policy loop
+	wanted   []netip.Addr // the argument of the last EnsurePolicyLoop
+	loop     model.PolicyLoop
+	bypass   error // why the policy loop lacks some of the wanted pods
+	rejected bool  // the kernel did not know the rules of the policy loop
 
 	hasPlaceholder bool // AddLoopPlaceholder has followed the last EnsurePolicyLoop
 
@@ -95,16 +95,16 @@ func (s *step) podLinks(needed bool) []string {
 	return links
 }
 
-// configurePolicyLoop programs the devices, routes and sysctls of the policy loop. After the kernel has refused
+// configurePolicyLoop programs the devices, routes and sysctls of the policy loop. After the kernel has rejected
 // its nftables rules, it first checks them again.
 func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (model.PolicyLoop, error) {
-	var refused error
-	if len(pods) > 0 && s.localPods.refused {
-		refused = CheckPolicyLoop(ctx, s.kernel.Table)
-		if refused != nil {
+	var rejected error
+	if len(pods) > 0 && s.localPods.rejected {
+		rejected = CheckPolicyLoop(ctx, s.kernel.Table)
+		if rejected != nil {
 			pods = nil
 		}
-		s.localPods.refused = refused != nil
+		s.localPods.rejected = rejected != nil
 	}
 	loop, made, err := s.kernel.Addresses.EnsurePolicyLoop(pods)
 	s.outcome.Writes += made
@@ -115,22 +115,22 @@ func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (mode
 			return model.PolicyLoop{}, err
 		}
 	}
-	if refused != nil {
-		return loop, refused
+	if rejected != nil {
+		return loop, rejected
 	}
 	return loop, err
 }
 
-// disableRefusedPolicyLoop runs after a failed write of the nftables table. If the rules of the policy loop are
+// disableRejectedPolicyLoop runs after a failed write of the nftables table. If the rules of the policy loop are
 // the cause, it turns the policy loop off and returns true. A check before the first write would delay the first
 // pod of every node.
-func (s *step) disableRefusedPolicyLoop(ctx context.Context) bool {
+func (s *step) disableRejectedPolicyLoop(ctx context.Context) bool {
 	known := &s.localPods
-	if len(s.want.Pods) == 0 || known.refused || CheckPolicyLoop(ctx, s.kernel.Table) == nil ||
+	if len(s.want.Pods) == 0 || known.rejected || CheckPolicyLoop(ctx, s.kernel.Table) == nil ||
 		s.kernel.Table.Check(ctx, model.NodeState{}) != nil {
 		return false
 	}
-	known.refused = true
+	known.rejected = true
 	known.wanted = nil
 	return true
 }
@@ -145,7 +145,7 @@ func (s *step) queueLoopFlush() {
 	}
 }
 
-// CheckPolicyLoop reports an error if the kernel refuses the rules of the policy loop: see model.LoopOut.
+// CheckPolicyLoop reports an error if the kernel rejects the rules of the policy loop: see model.LoopOut.
 func CheckPolicyLoop(ctx context.Context, table Table) error {
 	sample := model.NodeState{Shared: model.Shared{Pods: []netip.Addr{netip.IPv4Unspecified()}}}
 	if err := table.Check(ctx, sample); err != nil {

@@ -12,18 +12,18 @@ import (
 // step is the state of one Apply. Its method run is the order of effects on the kernel.
 type step struct {
 	*Datapath
-	want     model.NodeState
-	synced   bool // the holders are known; until then no bound VIP is removed
-	outcome  Outcome
-	obsolete []netip.Addr            // recorded VIPs that are not wanted any more
-	cache    map[Layer]cacheValidity // validity of each layer before this Apply
-	errs     []error
-	refusals int     // how many of vipErrs are refusals
-	vipErrs  []error // errors that concern single VIPs
+	want       model.NodeState
+	synced     bool // the holders are known; until then no bound VIP is removed
+	outcome    Outcome
+	obsolete   []netip.Addr            // recorded VIPs that are not wanted any more
+	cache      map[Layer]cacheValidity // validity of each layer before this Apply
+	errs       []error
+	rejections int     // how many of vipErrs are rejections
+	vipErrs    []error // errors that concern single VIPs
 
 	before    model.VIPs                   // of the nftables table, before this Apply
 	requested model.NodeState              // the argument of Apply
-	lastWait  map[netip.Addr]time.Duration // last wait of each refused VIP that is tried again now
+	lastWait  map[netip.Addr]time.Duration // last wait of each rejected VIP that is tried again now
 
 	tableRead         bool         // this Apply has read the whole nftables table, and it is now as wanted
 	bindingsUnchanged bool         // exactly the wanted VIPs are bound and announced
@@ -32,7 +32,7 @@ type step struct {
 }
 
 // run changes the kernel in an order that keeps traffic flowing: a VIP leaves the node before its rules and
-// virtual services do, and arrives after them. If nftables refuses a VIP or the policy loop, run starts over
+// virtual services do, and arrives after them. If nftables rejects a VIP or the policy loop, run starts over
 // without it.
 func (s *step) run(ctx context.Context) error {
 	s.want = s.requested
@@ -62,7 +62,7 @@ func (s *step) run(ctx context.Context) error {
 	s.addNotrackFrontends()
 	s.addKnownHostPortRedirects()
 	if err := s.syncNFTables(ctx, s.transitionTable(bound)); err != nil {
-		if s.disableRefusedPolicyLoop(ctx) || s.findVIPsRefusedByNFTables(ctx) {
+		if s.disableRejectedPolicyLoop(ctx) || s.findVIPsRejectedByNFTables(ctx) {
 			return s.run(ctx)
 		}
 		s.reportAlreadyBound(bound)
@@ -78,7 +78,7 @@ func (s *step) run(ctx context.Context) error {
 	// 5. Write the final nftables rules: open the new ports.
 	s.setHostPortRedirects()
 	if err := s.syncNFTables(ctx, s.tableState(s.obsolete)); err != nil {
-		if s.findVIPsRefusedByNFTables(ctx) {
+		if s.findVIPsRejectedByNFTables(ctx) {
 			return s.run(ctx)
 		}
 		s.errs = append(s.errs, err)

@@ -74,8 +74,8 @@ func TestStatusUpdateKeepsNewerConditions(t *testing.T) {
 func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.1"}}
 	client := fake.NewSimpleClientset(vip)
-	for _, remarks := range []reason.Remarks{{{Service: "default/web", Reason: "New", Message: "a new effect"}}, nil} {
-		err := WriteVIPStatus(t.Context(), client, vip, VIPReport{Node: "n1", Remarks: remarks})
+	for _, remarks := range []reason.ForwardingProblems{{{Service: "default/web", Reason: "New", Message: "a new effect"}}, nil} {
+		err := WriteVIPStatus(t.Context(), client, vip, VIPReport{Node: "n1", ForwardingProblems: remarks})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +84,7 @@ func TestRemarksAreInTheStatusOnlyWhileTheyApply(t *testing.T) {
 			t.Fatal(err)
 		}
 		has := meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPForwarded)
-		if !slices.Equal(reason.RemarksOf(vip), remarks) || has != (remarks != nil) || len(vip.Status.ForwardingProblems) != len(remarks) {
+		if !slices.Equal(reason.ForwardingProblemsOf(vip), remarks) || has != (remarks != nil) || len(vip.Status.ForwardingProblems) != len(remarks) {
 			t.Errorf("conditions %+v, want the remarks %q", vip.Status.Conditions, remarks)
 		}
 	}

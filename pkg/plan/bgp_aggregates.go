@@ -74,7 +74,7 @@ func aggregateProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.
 		if i := slices.IndexFunc(networks, network.Overlaps); i >= 0 {
 			return problem("overlaps subnet %s of node %s", networks[i], node.Name)
 		}
-		addresses := slices.Concat(node.Addresses, node.Own, node.Gateways)
+		addresses := slices.Concat(node.Addresses, node.ReportedAddresses, node.Gateways)
 		if i := slices.IndexFunc(addresses, network.Contains); i >= 0 {
 			return problem("contains %s, an address or a gateway of node %s", addresses[i], node.Name)
 		}

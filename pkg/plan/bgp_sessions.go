@@ -64,11 +64,11 @@ func PeerStatus(
 				bfd++
 			}
 			sent, wanted = sent+session.Sent, wanted+wantedRoutes(session, sessions[node.Name])
-			if problem := Describe(session); problem != "" {
+			if problem := DescribeSessionProblem(session); problem != "" {
 				problems.add(node.Name, problem)
 			}
 			if len(session.Unused) > 0 {
-				problems.add(node.Name, DescribeUnused(session.Router, session.Unused[0].String()))
+				problems.add(node.Name, DescribeUnusedRoute(session.Router, session.Unused[0].String()))
 			}
 		}
 		if !known {
@@ -202,13 +202,13 @@ func wantedRoutes(session model.BGPSession, all []model.BGPSession) int {
 	return session.Wanted
 }
 
-// DescribeUnused says that a router does not use the route of a VIP.
-func DescribeUnused(router netip.Addr, vip string) string {
+// DescribeUnusedRoute says that a router does not use the route of a VIP.
+func DescribeUnusedRoute(router netip.Addr, vip string) string {
 	return reason.RouterIgnoresRoute.For(router, vip).String()
 }
 
-// Describe says why there is no session, or no BFD in the session. Without a problem it returns "".
-func Describe(session model.BGPSession) string {
+// DescribeSessionProblem says why there is no session, or no BFD in the session. Without a problem it returns "".
+func DescribeSessionProblem(session model.BGPSession) string {
 	switch {
 	case session.Problem == "" && session.BFDProblem != "":
 		return reason.Continued(fmt.Sprintf("BFD with %s is down. %s", session.Router, session.BFDProblem))

@@ -25,9 +25,9 @@ type NodeInfo struct {
 	Labels map[string]string
 	// Addresses of the node, of both families, preferred addresses first.
 	Addresses []netip.Addr
-	// Own lists the addresses that the node's speaker found on the node, without VIPs. Named lists
+	// ReportedAddresses lists the addresses that the node's speaker found on the node, without VIPs. Named lists
 	// the addresses that only the Node object lists.
-	Own, Named []netip.Addr
+	ReportedAddresses, ObjectOnlyAddresses []netip.Addr
 	// StandaloneVIPs are the VIPs of a fairlead-lb on the node, which another host may hold.
 	StandaloneVIPs []netip.Addr
 	// Gateways are the default gateways that the node's speaker found.
@@ -83,20 +83,20 @@ type Candidacy struct {
 	egressPods []egressPod
 }
 
-// Exists reports whether any node may hold a VIP on the LAN, or announces a VIP that is only routed.
-func (c Candidacy) Exists(vip *v1alpha1.VIP) bool {
+// HasNodes reports whether any node may hold a VIP on the LAN, or announces a VIP that is only routed.
+func (c Candidacy) HasNodes(vip *v1alpha1.VIP) bool {
 	return len(c.Nodes) > 0 || !vip.Spec.OnLAN() && len(c.Ranks) > 0
 }
 
-// Beats reports whether a VIP has candidates here, and none or only less preferred ones in another candidacy.
-func (c Candidacy) Beats(other *Candidacy, vip *v1alpha1.VIP) bool {
+// IsBetterThan reports whether a VIP has candidates here, and none or only less preferred ones in another candidacy.
+func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 	best := func(c *Candidacy) (weight int) {
 		for _, node := range c.Nodes {
 			weight = max(weight, c.Weights[node])
 		}
 		return weight
 	}
-	return c.Exists(vip) && (!other.Exists(vip) || best(&c) > best(other))
+	return c.HasNodes(vip) && (!other.HasNodes(vip) || best(&c) > best(other))
 }
 
 // SpareWeight is the weight of a spare node.

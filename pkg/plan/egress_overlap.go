@@ -37,7 +37,7 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 }
 
 // AddTo returns remarks with one about the overlap, if there is any.
-func (o EgressOverlap) AddTo(remarks reason.Remarks) reason.Remarks {
+func (o EgressOverlap) AddTo(remarks reason.ForwardingProblems) reason.ForwardingProblems {
 	if !o.pod.IsValid() {
 		return remarks
 	}

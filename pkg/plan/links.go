@@ -40,9 +40,9 @@ func LinksOf(nodes []NodeInfo, self string) Links {
 	return l
 }
 
-// Around returns the node's interface on the link of a VIP, and the first node by name on that link.
+// Lookup returns the node's interface on the link of a VIP, and the first node by name on that link.
 // Both may be empty.
-func (l Links) Around(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) {
+func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) {
 	for _, bits := range l.lengths {
 		network, _ := addr.Prefix(bits) // a length of the other family gives no known network
 		if node, known := l.first[network]; known && (first == "" || node < first) {

@@ -27,8 +27,8 @@ func TestAClosedPortWaitsForTheFirstCheck(t *testing.T) {
 	}
 	expect("at the start", "10.87.0.3:80 0", "10.87.0.4:80 0")
 	result := expect("before any result", "10.87.0.3:80 0", "10.87.0.4:80 0")
-	snapshot.Judged = map[model.Target]bool{result.VIPPlans[0].Checked[0].Target: true}
+	snapshot.HasResult = map[model.Target]bool{result.VIPPlans[0].Checked[0].Target: true}
 	expect("after the first has passed", "10.87.0.3:80 1", "10.87.0.4:80 0")
-	snapshot.Judged = nil
+	snapshot.HasResult = nil
 	expect("after a restart", "10.87.0.3:80 1", "10.87.0.4:80 0")
 }

@@ -40,14 +40,14 @@ func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
 // IsRouter reports whether a router of the nodes has the address.
 func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
 
-// Admits reports whether a VIP may have the owner's address nevertheless. The holder of a VIP with all
+// AllowsVIP reports whether a VIP may have the owner's address nevertheless. The holder of a VIP with all
 // ports open may be the gateway of other nodes. It finds any other gateway by its probe.
-func (o Owner) Admits(vip *v1alpha1.VIP) bool {
-	return o.Gateway && !vip.Spec.ByBGP() && IsExposed(vip)
+func (o Owner) AllowsVIP(vip *v1alpha1.VIP) bool {
+	return o.Gateway && !vip.Spec.ByBGP() && HasAllPortsOpen(vip)
 }
 
-// IsExposed reports whether the ports of a VIP are open to other programs of the node.
-func IsExposed(vip *v1alpha1.VIP) bool {
+// HasAllPortsOpen reports whether the ports of a VIP are open to other programs of the node.
+func HasAllPortsOpen(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 }
 
@@ -74,9 +74,9 @@ func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	}
 }
 
-// OwnAddresses lists the addresses that belong to nodes, to their networks and to their routers.
+// AddressOwners lists the addresses that belong to nodes, to their networks and to their routers.
 // The zero value is an empty list.
-type OwnAddresses struct {
+type AddressOwners struct {
 	nodes  []NodeInfo
 	peers  []*v1alpha1.BGPPeer
 	owners map[netip.Addr]Owner
@@ -84,9 +84,9 @@ type OwnAddresses struct {
 	again  time.Time                // when the first lost address leaves the list, or zero
 }
 
-// See updates the list, and reports whether the owner of any address changed. Unless again is 0,
+// Update updates the list, and reports whether the owner of any address changed. Unless again is 0,
 // the caller calls See again after that time even if no node changed.
-func (o *OwnAddresses) See(
+func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (changed bool, again time.Duration) {
 	expired := !o.again.IsZero() && !now.Before(o.again)
@@ -100,7 +100,7 @@ func (o *OwnAddresses) See(
 	return changed, o.again.Sub(now)
 }
 
-func (o *OwnAddresses) compare(found map[netip.Addr]Owner, now time.Time) (changed bool) {
+func (o *AddressOwners) compare(found map[netip.Addr]Owner, now time.Time) (changed bool) {
 	lost := map[netip.Addr]time.Time{}
 	o.again = time.Time{}
 	for addr, owner := range o.owners {
@@ -133,13 +133,13 @@ func (o *OwnAddresses) compare(found map[netip.Addr]Owner, now time.Time) (chang
 }
 
 // Owner returns the owner of an address, and false if the address has no owner.
-func (o *OwnAddresses) Owner(addr netip.Addr) (Owner, bool) {
+func (o *AddressOwners) Owner(addr netip.Addr) (Owner, bool) {
 	owner, owned := o.owners[addr]
 	return owner, owned
 }
 
 // All returns the addresses with their owners. The caller must not change the map.
-func (o *OwnAddresses) All() map[netip.Addr]Owner { return o.owners }
+func (o *AddressOwners) All() map[netip.Addr]Owner { return o.owners }
 
 // ownersOf lists the owner of each address. If several nodes have one address, the first node is
 // the owner.
@@ -156,12 +156,12 @@ func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner 
 		}
 	}
 	for _, node := range nodes {
-		for _, addr := range node.Own {
+		for _, addr := range node.ReportedAddresses {
 			record(addr, Owner{Node: node.Name})
 		}
 	}
 	for _, node := range nodes {
-		for _, addr := range node.Named {
+		for _, addr := range node.ObjectOnlyAddresses {
 			record(addr, Owner{Node: node.Name, named: true})
 		}
 	}

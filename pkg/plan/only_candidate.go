@@ -2,8 +2,8 @@ package plan
 
 import "github.com/fairlead/fairlead/pkg/model/reason"
 
-// IsOnly reports whether a node is the only candidate, and no other node would become one if it died.
-func (c *Candidacy) IsOnly(node string) bool {
+// IsOnlyCandidate reports whether a node is the only candidate, and no other node would become one if it died.
+func (c *Candidacy) IsOnlyCandidate(node string) bool {
 	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.reserves) > 0 {
 		return false
 	}

@@ -27,8 +27,8 @@ type RosterInput struct {
 	Nodes []NodeInfo
 	// Size is the number of nodes on the roster for each pool.
 	Size int
-	// Before are the nodes of the last roster.
-	Before map[string]bool
+	// Previous are the nodes of the last roster.
+	Previous map[string]bool
 }
 
 // rosterBuilder holds the roster while RosterInput.Choose builds it.
@@ -55,7 +55,7 @@ func (input RosterInput) Choose() map[string]bool {
 		RosterInput: input, links: LinksOf(input.Nodes, ""), groups: map[string]*eligibleNodes{},
 		nodeIndex: indexNodes(input.Nodes), chosen: map[string]bool{},
 	}
-	c.nodeChooser = nodeChooser{holders: map[string]bool{}, known: func(node string) bool { return c.chosen[node] || input.Before[node] }}
+	c.nodeChooser = nodeChooser{holders: map[string]bool{}, known: func(node string) bool { return c.chosen[node] || input.Previous[node] }}
 	c.candidatesCache.reset(input.Nodes)
 	for _, vip := range input.VIPs {
 		c.holders[vip.Status.Node] = true
@@ -96,7 +96,7 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.eligible[to] != nil {
 		c.chosen[to] = true
 	}
-	if _, first := c.links.Around(addr, vip); first != "" && vip.Spec.ByBGP() {
+	if _, first := c.links.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
 		c.chosen[first] = true // it probes for the address
 	}
 	able := g.eligible

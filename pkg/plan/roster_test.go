@@ -60,9 +60,9 @@ func TestTheRosterSpreadsOverZones(t *testing.T) {
 	if got := countBy(call, corev1.LabelTopologyZone); !maps.Equal(got, even) {
 		t.Errorf("called %v, want %v", got, even)
 	}
-	call.Before = map[string]bool{}
+	call.Previous = map[string]bool{}
 	for _, node := range call.Nodes[:16] {
-		call.Before[node.Name] = true
+		call.Previous[node.Name] = true
 	}
 	if got := countBy(call, corev1.LabelTopologyZone); !maps.Equal(got, even) {
 		t.Errorf("after a time with one zone: called %v, want %v", got, even)
@@ -77,18 +77,18 @@ func TestTheRosterChangesOnlyWhatItMust(t *testing.T) {
 	call := thousand()
 	all := call.Nodes
 	call.Nodes = slices.DeleteFunc(slices.Clone(all), func(m NodeInfo) bool { return m.Name[3] > '1' })
-	call.Before = call.Choose()
+	call.Previous = call.Choose()
 	call.Nodes = all
-	if !maps.Equal(call.Choose(), call.Before) {
-		t.Errorf("800 new nodes changed the call from %v to %v", call.Before, call.Choose())
+	if !maps.Equal(call.Choose(), call.Previous) {
+		t.Errorf("800 new nodes changed the call from %v to %v", call.Previous, call.Choose())
 	}
-	cordoned := slices.IndexFunc(all, func(m NodeInfo) bool { return call.Before[m.Name] })
+	cordoned := slices.IndexFunc(all, func(m NodeInfo) bool { return call.Previous[m.Name] })
 	all[cordoned].Cordoned = true
 	after := call.Choose()
-	kept := maps.Clone(call.Before)
+	kept := maps.Clone(call.Previous)
 	maps.DeleteFunc(kept, func(node string, _ bool) bool { return !after[node] })
 	if len(after) != 16 || len(kept) != 15 || after[all[cordoned].Name] {
-		t.Errorf("a cordon of %s changed the call from %v to %v", all[cordoned].Name, call.Before, after)
+		t.Errorf("a cordon of %s changed the call from %v to %v", all[cordoned].Name, call.Previous, after)
 	}
 }
 

@@ -15,7 +15,7 @@ func twoLegs(routes map[string]string, vips ...*v1alpha1.VIP) Snapshot {
 	return Snapshot{
 		NodeSettings: NodeSettings{Node: "n1", Interfaces: []model.Interface{back, eth0}},
 		VIPs:         vips, Slices: noEndpoints,
-		LinkTo: func(to netip.Addr) string { return routes[to.String()] },
+		InterfaceTo: func(to netip.Addr) string { return routes[to.String()] },
 	}
 }
 
@@ -80,7 +80,7 @@ func TestThePlannerFollowsRoutesAndGatewayVIPs(t *testing.T) {
 	}
 	expect("172.16.1.1")
 	routes["172.16.1.1"] = "back"
-	snapshot.RouteRound++
+	snapshot.RouteGeneration++
 	expect()
 	snapshot.VIPs = append(slices.Clone(snapshot.VIPs), plainVIP("10.97.0.254"))
 	expect("10.97.0.9")

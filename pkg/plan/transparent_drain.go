@@ -14,9 +14,9 @@ import (
 // IPVS ends the connections of a virtual service together with it. That is why the further service gets the few new
 // connections and not all the old ones, and why it stays until the last of them is closed.
 
-// ArrivalLasts outlasts the tickles of a move, after which the next node knows all connections. It is short, because a
+// ArrivalPeriod outlasts the tickles of a move, after which the next node knows all connections. It is short, because a
 // connection that began after a pod's termination may be in that pod's slots, and yet belong to another pod.
-const ArrivalLasts = 5 * time.Second
+const ArrivalPeriod = 5 * time.Second
 
 // planSYNService adds the virtual service of model.Frontend.ForSYNs to a frontend with Transparent, if it needs one.
 func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
@@ -47,7 +47,7 @@ func (f *frontendPlan) withTerminatingPods(s *vipSnapshot, backends []model.Back
 			continue
 		}
 		isDead := slices.ContainsFunc(f.dead, func(dead model.DeadBackend) bool { return dead.Backend == drain.Backend })
-		if left := ArrivalLasts - s.drainedFor(drain); left > 0 && !isDead {
+		if left := ArrivalPeriod - s.drainedFor(drain); left > 0 && !isDead {
 			backends[i].Weight = 1
 			f.replanAfter = earlier(f.replanAfter, left)
 		}

@@ -16,7 +16,7 @@ func (s *Speaker) fillArrivals(now time.Time) {
 		if was != noRow && (takesOver || getsOtherFlows) {
 			r.arrivedAt = now
 		}
-		if !r.arrivedAt.IsZero() && now.Sub(r.arrivedAt) < plan.ArrivalLasts {
+		if !r.arrivedAt.IsZero() && now.Sub(r.arrivedAt) < plan.ArrivalPeriod {
 			s.arriving[r.vip.Name] = true
 		}
 	}

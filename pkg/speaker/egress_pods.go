@@ -12,7 +12,7 @@ import (
 // is believed when it appears and when its pod becomes ready, and from then on while it stays behind the same interface.
 type egressPods struct {
 	known map[netip.Addr]egressPod // nil before the first update
-	stale []netip.Addr             // see plan.Snapshot.StalePods
+	stale []netip.Addr             // see plan.Snapshot.StaleEgressPods
 }
 
 type egressPod struct {

@@ -18,7 +18,7 @@ const keepNodesFor = 5 * time.Minute
 // recent enough for a plan. A held VIP does not wait for them.
 func (s *Speaker) watchNodes(ctx context.Context, status election.Status) (ready bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
-		return plan.NeedsNodesAtRest(vip, s.config.Node, s.cluster.EndpointSlices)
+		return plan.NeedsNodesWhileResting(vip, s.config.Node, s.cluster.EndpointSlices)
 	}
 	if status.Resting && (len(s.heartbeat.lastReconciled.TunnelEndpoints) > 0 || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
 		s.nodes.neededAt = time.Now()

@@ -166,12 +166,12 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 	roster := &election.Roster{Members: map[string]election.Member{}}
 	choice := plan.RosterInput{
 		VIPs: make([]*v1alpha1.VIP, 0, len(inputs.rows)), Slices: r.config.Cluster.EndpointSlices,
-		Size: r.config.Roster.Size, Before: make(map[string]bool, len(inputs.nodes)), Nodes: make([]plan.NodeInfo, 0, len(inputs.nodes)),
+		Size: r.config.Roster.Size, Previous: make(map[string]bool, len(inputs.nodes)), Nodes: make([]plan.NodeInfo, 0, len(inputs.nodes)),
 	}
 	for _, nodeInfo := range inputs.nodes {
 		if nodeInfo.Interfaces != nil && !absent[nodeInfo.Name] {
 			choice.Nodes = append(choice.Nodes, nodeInfo)
-			choice.Before[nodeInfo.Name] = tookPart(&nodeInfo, status.Roster)
+			choice.Previous[nodeInfo.Name] = tookPart(&nodeInfo, status.Roster)
 		}
 	}
 	for _, row := range inputs.rows {

@@ -35,7 +35,7 @@ func TestAFileRefusesWhatTheTableRefuses(t *testing.T) {
 					t.Fatal(err)
 				}
 				_, err := ParseHostFile("lb.yaml", []byte("{hosts: [192.0.2.1], vips: [{address: 192.0.2.10, frontends: ["+text+"]}]}"))
-				if refusal := compat.Of(&frontend).Refusal(compat.All); refusal.Found() != (err != nil) {
+				if refusal := compat.Of(&frontend).Incompatibility(compat.All); refusal.Found() != (err != nil) {
 					t.Errorf("%s: the table says %q, and the file %v", text, refusal, err)
 				}
 				for _, rule := range compat.Of(&frontend).Rules(compat.Refused) {

@@ -72,12 +72,12 @@ type Checker struct {
 	probe  func(context.Context, model.Target) error
 	wake   chan struct{}
 
-	mu     sync.Mutex
-	states map[model.Target]*state // all checked targets
-	down   targetSet               // the targets that are down
-	judged targetSet               // the targets with MustPass that have a result
-	queue  queue                   // targets that wait for their next check
-	slots  slots
+	mu        sync.Mutex
+	states    map[model.Target]*state // all checked targets
+	down      targetSet               // the targets that are down
+	hasResult targetSet               // the targets with MustPass that have a result
+	queue     queue                   // targets that wait for their next check
+	slots     slots
 
 	lastLogged time.Time // last log entry about checks that this node cannot run
 }
@@ -120,7 +120,7 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 			c.stopChecking(existing)
 			delete(c.states, target)
 			c.down.set(target, false)
-			c.judged.set(target, false)
+			c.hasResult.set(target, false)
 		}
 	}
 	if added {
@@ -147,11 +147,11 @@ func (c *Checker) Down() map[model.Target]bool {
 	return c.down.share()
 }
 
-// Judged returns the targets with model.Check.MustPass that have a result. Nobody may change the map.
-func (c *Checker) Judged() map[model.Target]bool {
+// HasResult returns the targets with model.Check.MustPass that have a result. Nobody may change the map.
+func (c *Checker) HasResult() map[model.Target]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.judged.share()
+	return c.hasResult.share()
 }
 
 // Verdict returns the verdict on a target.
@@ -229,7 +229,7 @@ func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 			isAwaited := state.target.Check.MustPass && !state.checked
 			changed = state.record(err)
 			if isAwaited {
-				c.judged.set(state.target, true)
+				c.hasResult.set(state.target, true)
 				changed = true
 			}
 			c.down.set(state.target, state.verdict.Down)

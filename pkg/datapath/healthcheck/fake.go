@@ -58,8 +58,8 @@ func (f *Fake) Down() map[model.Target]bool {
 	return down
 }
 
-// Judged behaves like Checker.Judged after the first checks.
-func (f *Fake) Judged() map[model.Target]bool {
+// HasResult behaves like Checker.HasResult after the first checks.
+func (f *Fake) HasResult() map[model.Target]bool {
 	targets := f.Targets()
 	maps.DeleteFunc(targets, func(target model.Target, _ bool) bool { return !target.Check.MustPass })
 	return targets

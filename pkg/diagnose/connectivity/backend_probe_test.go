@@ -41,8 +41,8 @@ func TestAnEjectedBackendIsListedUnlikeADrainingOne(t *testing.T) {
 	key := model.Frontend{Addr: netip.MustParseAddr("192.0.2.10"), Port: 80, Proto: model.TCP}
 	ejected, draining := netip.MustParseAddrPort("10.1.0.1:80"), netip.MustParseAddrPort("10.1.0.2:80")
 	vipPlan := &plan.VIPPlan{
-		State:    model.Serving(model.VirtualService{Frontend: key, Backends: []model.Backend{{Addr: ejected}, {Addr: draining}}})[0],
-		TakenOut: []plan.TakenOut{{PortBackend: model.PortBackend{Frontend: key, Backend: ejected}, Ejected: true}},
+		State:     model.Serving(model.VirtualService{Frontend: key, Backends: []model.Backend{{Addr: ejected}, {Addr: draining}}})[0],
+		Unhealthy: []plan.UnhealthyBackend{{PortBackend: model.PortBackend{Frontend: key, Backend: ejected}, Ejected: true}},
 	}
 	if got, want := backendsOf(vipPlan, key, nil), []Backend{{Addr: ejected, Excluded: true}}; !slices.Equal(got, want) {
 		t.Errorf("backends %+v, want %+v", got, want)

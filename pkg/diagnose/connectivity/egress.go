@@ -35,7 +35,7 @@ func (j *judge) egressSteps() []Step {
 		}
 		return j.newStep("", Untried, "no pod on this node uses the VIP as source IP")
 	})
-	if remark := reason.RemarksOf(j.VIP).Of(ServiceOf(j.frontend)).Find(reason.NoEgress); remark != nil {
+	if remark := reason.ForwardingProblemsOf(j.VIP).Of(ServiceOf(j.frontend)).Find(reason.NoEgress); remark != nil {
 		s := j.newStep(stepEgress, Warning, "some pods do not use the VIP as source IP")
 		steps = append(steps, s.because(reason.EgressIncomplete.For(remark.Message)))
 	}

@@ -121,7 +121,7 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 		p.Unserved = listed && (len(ports) == 0 || slices.Contains(ports, f.Ports()))
 		p.MasqueradedOn = slices.DeleteFunc(slices.Clone(nodes),
 			func(node string) bool { return p.Local || c.tunnelFailure(node, vip, &f) == "" })
-		remark := reason.RemarksOf(vip).Of(p.Service).Find(reason.Masqueraded)
+		remark := reason.ForwardingProblemsOf(vip).Of(p.Service).Find(reason.Masqueraded)
 		named := remark != nil && remark.Port == f.Ports()
 		p.resolveForwarding(named, remarked[p.Service], len(nodes))
 		remarked[p.Service] = remarked[p.Service] || named && p.Wanted != ""

@@ -84,7 +84,7 @@ func (a Answer) problemLines() (lines []string) {
 		}
 	}
 	for _, remark := range a.remarks {
-		alone := reason.Remarks{remark}
+		alone := reason.ForwardingProblems{remark}
 		if !slices.Contains(onSettings, remark) && alone.Unanswered() != a.Verdict {
 			lines = append(lines, remark.Reason+": "+alone.String())
 		}

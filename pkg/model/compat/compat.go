@@ -91,8 +91,8 @@ func (p Port) With(setting Settings, on bool) Port {
 	return p
 }
 
-// Refusal finds why one of some settings of the port cannot apply.
-func (p Port) Refusal(settings Settings) reason.Finding {
+// Incompatibility finds why one of some settings of the port cannot apply.
+func (p Port) Incompatibility(settings Settings) reason.Finding {
 	for i := range Table {
 		if rule := &Table[i]; rule.Verdict == Refused && rule.Setting&settings&p.settings != 0 && p.meets(rule) {
 			return p.Explain(rule)

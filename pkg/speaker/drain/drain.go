@@ -134,19 +134,19 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 		return 0, false
 	}
 	gone := item.Pod == plan.PodUnlisted && known.pod == plan.PodTerminating
-	if item.WhilePodLives && (known.held || item.Anywhere) {
+	if item.WhilePodLives && (known.held || item.EntersAnywhere) {
 		return 0, known.empty || gone
 	}
 	return time.Since(known.since), known.empty || gone
 }
 
-// LongTerminating returns the pods that have been terminating for too long to be found after a move: see plan.ArrivalLasts.
+// LongTerminating returns the pods that have been terminating for too long to be found after a move: see plan.ArrivalPeriod.
 func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	pods := map[netip.Addr]bool{}
 	for key, backend := range d.draining {
-		if backend.pod == plan.PodTerminating && time.Since(backend.since) >= plan.ArrivalLasts {
+		if backend.pod == plan.PodTerminating && time.Since(backend.since) >= plan.ArrivalPeriod {
 			pods[key.backend.Addr()] = true
 		}
 	}
@@ -186,7 +186,7 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 		if known == nil {
 			known = &backendState{since: time.Now()}
 		}
-		known.held = model.Binds(bound, item.Frontend.Addr) && !item.Down && !item.Anywhere
+		known.held = model.Binds(bound, item.Frontend.Addr) && !item.Down && !item.EntersAnywhere
 		known.pod = item.Pod
 		known.proxyProtocol = d.planned.Find(item.Frontend.Addr).ProxyProtocolOf(item.Frontend)
 		d.draining[key] = known

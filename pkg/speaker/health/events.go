@@ -23,7 +23,7 @@ func (m *Monitor) MakeEvents(changed []Change) {
 		if !c.Now.ReportsBackends || before == now {
 			continue
 		}
-		m.reportEjections(c.Now, before.TakenOut)
+		m.reportEjections(c.Now, before.Unhealthy)
 		if len(now.Checked)+len(now.Shortfalls) > 0 {
 			m.reportChecks(c.Now.Object, before.Checked, now.Checked)
 			m.reportQuorums(c.Now, before.Shortfalls)
@@ -31,8 +31,8 @@ func (m *Monitor) MakeEvents(changed []Change) {
 	}
 }
 
-func (m *Monitor) reportEjections(vip VIP, before []plan.TakenOut) {
-	for _, out := range vip.Plan.TakenOut {
+func (m *Monitor) reportEjections(vip VIP, before []plan.UnhealthyBackend) {
+	for _, out := range vip.Plan.Unhealthy {
 		if out.Ejected && !slices.Contains(before, out) {
 			message := fmt.Sprintf("backend %s does not accept connections, so it gets no new ones until it passes a probe", out.Backend)
 			m.config.Recorder.Event(vip.Object, corev1.EventTypeWarning, v1alpha1.VIPReasonBackendDown, message)
@@ -63,7 +63,8 @@ func (m *Monitor) reportChecks(vip *v1alpha1.VIP, before, now []plan.CheckedBack
 	}
 }
 
-// downBackends returns the backends that are down for any frontend. A failed check may be excused for some.
+// downBackends returns the backends that are down for any frontend. Frontends with tunnels may still use a pod
+// that is up on its own node.
 func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
 	down := map[plan.CheckedBackend]bool{}
 	for _, item := range checked {
@@ -74,7 +75,7 @@ func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
 	return down
 }
 
-func (m *Monitor) reportQuorums(vip VIP, before []plan.Shortfall) {
+func (m *Monitor) reportQuorums(vip VIP, before []plan.QuorumShortfall) {
 	had, has := fallbacks(before), fallbacks(vip.Plan.Shortfalls)
 	for _, item := range vip.Plan.Shortfalls {
 		if had[item.Frontend] != item.Fallback {
@@ -91,7 +92,7 @@ func (m *Monitor) reportQuorums(vip VIP, before []plan.Shortfall) {
 	}
 }
 
-func fallbacks(all []plan.Shortfall) map[model.Frontend]plan.Fallback {
+func fallbacks(all []plan.QuorumShortfall) map[model.Frontend]plan.Fallback {
 	out := make(map[model.Frontend]plan.Fallback, len(all))
 	for _, item := range all {
 		out[item.Frontend] = item.Fallback

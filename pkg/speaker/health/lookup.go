@@ -58,7 +58,7 @@ func (v VIP) sendsTo(port model.Frontend, backends ...netip.Addr) bool {
 
 // takenOut returns the backends of a port that are ejected, and those that fail their health check.
 func (v VIP) takenOut(port model.Frontend) (ejected, down []netip.Addr) {
-	for _, out := range v.Plan.TakenOut {
+	for _, out := range v.Plan.Unhealthy {
 		switch {
 		case out.Frontend != port:
 		case out.Ejected:

@@ -51,7 +51,7 @@ func TestALostQuorumSaysWhetherAnswersAreWatched(t *testing.T) {
 		backend := model.Backend{Addr: netip.AddrPortFrom(podOn(1), 80), Weight: 1, Forwarding: test.forwarding}
 		vip.Plan.State.VirtualServices = []model.VirtualService{{Frontend: port, Backends: []model.Backend{backend}}}
 		vip.Plan.Checked = []plan.CheckedBackend{{Backend: backend.Addr, Node: test.tunnelNode}}
-		vip.Plan.Shortfalls = []plan.Shortfall{{Frontend: port, Fallback: plan.FallbackAll}}
+		vip.Plan.Shortfalls = []plan.QuorumShortfall{{Frontend: port, Fallback: plan.FallbackAll}}
 		m.thinned[vip.Addr] = vip
 		m.updateMetrics()
 		if got := series(m); !strings.HasPrefix(got, test.want+" forwarded 80") {

@@ -46,7 +46,7 @@ type Server struct {
 	now    func() time.Time
 
 	mu   sync.Mutex
-	want map[int32]plan.Local
+	want map[int32]plan.HealthCheckNodePort
 
 	servers       map[int32]*http.Server // used only by Run, as is unservedSince
 	unservedSince map[int32]time.Time    // when a port was first found unserved
@@ -64,9 +64,9 @@ func New() *Server {
 
 // Update takes the ports and pod counts from the plan.
 func (h *Server) Update(plans iter.Seq[*plan.VIPPlan]) {
-	want := map[int32]plan.Local{}
+	want := map[int32]plan.HealthCheckNodePort{}
 	for vipPlan := range plans {
-		for _, local := range vipPlan.Local {
+		for _, local := range vipPlan.HealthCheckNodePorts {
 			if _, known := want[local.Port]; !known {
 				want[local.Port] = local
 			}
@@ -77,7 +77,7 @@ func (h *Server) Update(plans iter.Seq[*plan.VIPPlan]) {
 	h.want = want
 }
 
-func (h *Server) localPods(port int32) (plan.Local, bool) {
+func (h *Server) localPods(port int32) (plan.HealthCheckNodePort, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	pods, wanted := h.want[port]

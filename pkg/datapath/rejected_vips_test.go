@@ -31,9 +31,9 @@ func withMissingScheduler() model.NodeState {
 	return state
 }
 
-// TestVIPRefusedByIPVSIsRetriedWithBackoff also checks that the refusal costs other VIPs nothing:
+// TestVIPRejectedByIPVSIsRetriedWithBackoff also checks that the rejection costs other VIPs nothing:
 // all their changes go on, and the datapath does not read the whole kernel state again.
-func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
+func TestVIPRejectedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		f.IPVS.RemoveSchedulers("lc")
@@ -50,8 +50,8 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 			if err != nil {
 				waits, failed = append(waits, time.Since(failed)), time.Now()
 			}
-			if outcome.OnlyRefusals != (err != nil) {
-				t.Fatalf("the error is %v, and OnlyRefusals %t", err, outcome.OnlyRefusals)
+			if outcome.OnlyRejections != (err != nil) {
+				t.Fatalf("the error is %v, and OnlyRejections %t", err, outcome.OnlyRejections)
 			}
 			if outcome.Failed[vip4] == nil || !slices.Equal(outcome.Bound, want.Bindings[1:]) {
 				t.Fatalf(
@@ -85,9 +85,9 @@ func TestVIPRefusedByIPVSIsRetriedWithBackoff(t *testing.T) {
 	})
 }
 
-// TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange also adds a port without a virtual service. The port
+// TestBoundVIPKeepsItsServicesIfIPVSRejectsAChange also adds a port without a virtual service. The port
 // must stay closed, because the host itself may listen on the port.
-func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
+func TestBoundVIPKeepsItsServicesIfIPVSRejectsAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		f.IPVS.RemoveSchedulers("lc")
@@ -111,12 +111,12 @@ func TestBoundVIPKeepsItsServicesIfIPVSRefusesAChange(t *testing.T) {
 	})
 }
 
-// TestOnlyTheVIPRefusedByNftablesIsClosed also expects the release of the VIP, so that another
+// TestOnlyTheVIPRejectedByNftablesIsClosed also expects the release of the VIP, so that another
 // node may become the holder.
-func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
+func TestOnlyTheVIPRejectedByNftablesIsClosed(t *testing.T) {
 	for name, before := range map[string]*model.NodeState{
-		"refused by the first Apply": nil, "refused after an empty state": {},
-		"refused as a change of bound VIPs": new(holder()),
+		"rejected by the first Apply": nil, "rejected after an empty state": {},
+		"rejected as a change of bound VIPs": new(holder()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -138,8 +138,8 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 				}
 				want = with(want, virtualService(vip6, 80, "[fd00:244:1::3]:8080"))
 				outcome, err := d.Apply(context.Background(), want, true)
-				refused := errors.Is(err, impossible) && errors.Is(outcome.Failed[vip4], impossible)
-				if !refused || len(outcome.Failed) != 1 {
+				rejected := errors.Is(err, impossible) && errors.Is(outcome.Failed[vip4], impossible)
+				if !rejected || len(outcome.Failed) != 1 {
 					t.Errorf("error %v, failed %v", err, outcome.Failed)
 				}
 				bound := f.Bound()
@@ -152,7 +152,7 @@ func TestOnlyTheVIPRefusedByNftablesIsClosed(t *testing.T) {
 					t.Errorf("IPVS has %v, want %v", services, want.VIPs.VirtualServices()[1])
 				}
 				if table := f.Table.State(); len(table.VIPs) != 2 || len(f.Table.Open()) != 1 {
-					t.Errorf("the table has %+v, want the refused VIP closed and recorded", table)
+					t.Errorf("the table has %+v, want the rejected VIP closed and recorded", table)
 				}
 				f.Table.Refuse(nil)
 				time.Sleep(firstWait)

@@ -17,11 +17,11 @@ func TestAnAwaitedFirstSuccessIsReportedAtOnce(t *testing.T) {
 		checker.Change(map[model.Target]bool{awaited: true})
 		go checker.Run(t.Context())
 		synctest.Wait()
-		if !notified || !checker.Judged()[awaited] {
-			t.Errorf("notified: %v, judged: %v", notified, checker.Judged())
+		if !notified || !checker.HasResult()[awaited] {
+			t.Errorf("notified: %v, has a result: %v", notified, checker.HasResult())
 		}
 		checker.Change(map[model.Target]bool{awaited: false})
-		if len(checker.Judged()) > 0 {
+		if len(checker.HasResult()) > 0 {
 			t.Error("a removed target keeps its result")
 		}
 	})

@@ -16,7 +16,7 @@ func TestEachServiceOfAVIPLearnsOnlyAboutItsOwnForwarding(t *testing.T) {
 	v := vip("10.87.2.10", frontend("web", 80, v1alpha1.ForwardDirect),
 		frontend("web", 81, v1alpha1.ForwardDirect), frontend("web-2", 82, v1alpha1.ForwardTransparent),
 		frontend("fine", 83, v1alpha1.ForwardMasquerade))
-	all := vipPlan(planForNode("n1", true, v, endpoint{address: "10.244.2.2", node: "n2"}), v.Name).Remarks
+	all := vipPlan(planForNode("n1", true, v, endpoint{address: "10.244.2.2", node: "n2"}), v.Name).ForwardingProblems
 	for name, want := range map[string]string{
 		"web":   "port 80/TCP is masqueraded: forwarding mode Direct needs backends that have the VIP",
 		"web-2": "port 82/TCP is masqueraded: forwarding mode Transparent needs the scheduler mh",

@@ -9,11 +9,11 @@ import (
 // releasedNoPeer is the message of the condition Held by which released speakers report NoPeer.
 const releasedNoPeer = "no router knows it: create a BGPPeer (see docs/tasks/bgp.md)"
 
-// parseReleasedRemarks reads the condition Forwarded of a released speaker, which writes no values. No other code reads
+// parseReleasedForwardingProblems reads the condition Forwarded of a released speaker, which writes no values. No other code reads
 // the words of this message.
-func parseReleasedRemarks(message string) (remarks Remarks) {
-	for remark := range strings.SplitSeq("; "+message, "; Service ") {
-		service, text, found := strings.Cut(remark, ": ")
+func parseReleasedForwardingProblems(message string) (problems ForwardingProblems) {
+	for entry := range strings.SplitSeq("; "+message, "; Service ") {
+		service, text, found := strings.Cut(entry, ": ")
 		if !found {
 			continue
 		}
@@ -24,9 +24,9 @@ func parseReleasedRemarks(message string) (remarks Remarks) {
 		if start, _, older := strings.Cut(text, `forwarding "ServiceProxy" is not one of`); older {
 			problem.Message = start + "the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
 		}
-		remarks = append(remarks, problem)
+		problems = append(problems, problem)
 	}
-	return remarks
+	return problems
 }
 
 // parseReleasedEffect returns the code and the port of a text such as "port 80/TCP is masqueraded".
