@@ -52,13 +52,13 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 	}
 	for i, vip := range vips {
 		shapes[i].Single = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
-			vip.Spec.WithdrawWithoutBackends || followsPods(vip)
+			vip.Spec.WithdrawWithoutBackends || requiresLocalPods(vip)
 	}
 	return shapes
 }
 
-func followsPods(vip *v1alpha1.VIP) bool {
-	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return traitsOf(&f).followsPods })
+func requiresLocalPods(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return traitsOf(&f).requiresLocalPods })
 }
 
 // aggregateProblem says whose packets the route for a network would take away.

@@ -63,7 +63,7 @@ func PeerStatus(
 			if session.Problem == "" && session.BFDUp {
 				bfd++
 			}
-			sent, wanted = sent+session.Sent, wanted+wantedRoutes(session, sessions[node.Name])
+			sent, wanted = sent+session.Sent, wanted+wantedRouteCount(session, sessions[node.Name])
 			if problem := DescribeSessionProblem(session); problem != "" {
 				problems.add(node.Name, problem)
 			}
@@ -86,19 +86,19 @@ func PeerStatus(
 	if all == 0 {
 		status.Problem = reason.PeerSelectsNoNode.For().String()
 	}
-	return withEstablished(status, peer, up, all)
+	return withEstablishedCondition(status, peer, up, all)
 }
 
 // invalidSelectorStatus is the status of a BGPPeer whose nodes are unknown. Their open sessions continue, but cannot be counted.
 func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
-	status := withEstablished(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
+	status := withEstablishedCondition(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
 	status.Conditions[0].Status, status.Conditions[0].Reason = metav1.ConditionUnknown, v1alpha1.BGPReasonInvalid
 	return status
 }
 
-// withEstablished adds the condition Established, without a time. Its message has no more than the counts, so that it costs no
+// withEstablishedCondition adds the condition Established, without a time. Its message has no more than the counts, so that it costs no
 // write of its own.
-func withEstablished(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, up, all int) v1alpha1.BGPPeerStatus {
+func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, up, all int) v1alpha1.BGPPeerStatus {
 	condition := metav1.Condition{
 		Type: v1alpha1.BGPEstablished, Status: metav1.ConditionFalse, Reason: v1alpha1.BGPReasonDown, ObservedGeneration: peer.Generation,
 		Message: fmt.Sprintf("%d of %d sessions are established. See status.problem for the cause.", up, all),
@@ -131,9 +131,9 @@ func (g *nodesByProblem) add(node, problem string) {
 func (g *nodesByProblem) String() string {
 	texts := make([]string, len(g.problems))
 	for i, problem := range g.problems {
-		texts[i] = shorten(g.nodes[problem], ", ") + ": " + problem
+		texts[i] = joinTruncated(g.nodes[problem], ", ") + ": " + problem
 	}
-	return shorten(texts, ". ")
+	return joinTruncated(texts, ". ")
 }
 
 // SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
@@ -155,7 +155,7 @@ func RoutersFor(
 	}
 	wanted := SessionsOf(peers, sessions)
 	if len(wanted) == 0 && len(sessions) > 0 {
-		return nil, reason.NoPeerOfPool.For(shorten(peers, ", "))
+		return nil, reason.NoPeerOfPool.For(joinTruncated(peers, ", "))
 	}
 	var reasons []reason.Finding
 	for _, session := range wanted {
@@ -165,7 +165,7 @@ func RoutersFor(
 		case session.Problem != "":
 		case session.Takes(vip.Is4()):
 			reasons = append(reasons, reason.RoutesPending.For())
-		case leavesOtherFamily(session, wanted):
+		case otherFamilyHasOwnSession(session, wanted):
 		case vip.Is4() && session.NoExtendedHop:
 			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router))
 		case session.NoHop:
@@ -174,12 +174,12 @@ func RoutersFor(
 			reasons = append(reasons, reason.FamilyInactive.For(session.Router))
 		}
 	}
-	return routers, reason.Join(slices.Compact(reasons), ". ", maxListed)
+	return routers, reason.Join(slices.Compact(reasons), ". ", maxListedItems)
 }
 
-// leavesOtherFamily reports whether a session takes only routes of its own family, because the router has a second
+// otherFamilyHasOwnSession reports whether a session takes only routes of its own family, because the router has a second
 // session for the others. A node cannot tell which two addresses are one router, so it compares the numbers of sessions.
-func leavesOtherFamily(session model.BGPSession, all []model.BGPSession) bool {
+func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) bool {
 	is4 := session.Router.Is4()
 	takesOnlyOwn := func(s model.BGPSession) bool { return s.Takes(is4) && !s.Takes(!is4) }
 	unpaired := 0
@@ -194,9 +194,9 @@ func leavesOtherFamily(session model.BGPSession, all []model.BGPSession) bool {
 	return takesOnlyOwn(session) && unpaired <= 0
 }
 
-// wantedRoutes counts the routes that one of a node's sessions should carry.
-func wantedRoutes(session model.BGPSession, all []model.BGPSession) int {
-	if !session.Pending && leavesOtherFamily(session, all) {
+// wantedRouteCount counts the routes that one of a node's sessions should carry.
+func wantedRouteCount(session model.BGPSession, all []model.BGPSession) int {
+	if !session.Pending && otherFamilyHasOwnSession(session, all) {
 		return session.Sent
 	}
 	return session.Wanted

@@ -73,8 +73,8 @@ type Candidacy struct {
 	Ranks map[string]int
 	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod or the gateway, or enough other nodes announce the VIP.
 	NonAnnouncers []string
-	// reserves are cordoned or in maintenance, and become candidates when the only candidate dies.
-	reserves []string
+	// fallbackNodes are cordoned or in maintenance, and become candidates when the only candidate dies.
+	fallbackNodes []string
 	// NoRelay says why none of these nodes has the PROXY protocol relay that the VIP needs.
 	NoRelay reason.Finding
 	// NoGateway says that none of these nodes reaches the gateway of the VIP.
@@ -102,8 +102,8 @@ func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 // SpareWeight is the weight of a spare node.
 const SpareWeight = -1
 
-// labelExclude is the label that keeps a node out of every external load balancer (KEP-1143).
-const labelExclude = "node.kubernetes.io/exclude-from-external-load-balancers"
+// labelExcludeFromLoadBalancers is the label that keeps a node out of every external load balancer (KEP-1143).
+const labelExcludeFromLoadBalancers = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 // Candidates lists the nodes that may hold a VIP. Nodes that are cordoned or in maintenance are the
 // second choice. Nodes that are not Ready are the last choice: their speakers still work, and a VIP
@@ -111,25 +111,25 @@ const labelExclude = "node.kubernetes.io/exclude-from-external-load-balancers"
 // its pods.
 func Candidates(
 	vip *v1alpha1.VIP, nodes []NodeInfo,
-	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	return candidates(vip, nodes, networksOf(nodes), endpoints)
+	return computeCandidacy(vip, nodes, nodeSubnetsOf(nodes), slicesOf)
 }
 
-func candidates(
-	vip *v1alpha1.VIP, nodes []NodeInfo, networks nodeNetworks,
-	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+func computeCandidacy(
+	vip *v1alpha1.VIP, nodes []NodeInfo, subnets nodeSubnets,
+	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	eligible := func(some []NodeInfo) Candidacy { return candidatesAmong(vip, some, networks, endpoints) }
-	withRelay := func(some []NodeInfo) Candidacy { return preferringRelays(vip, some, eligible) }
-	withGateway := func(some []NodeInfo) Candidacy { return reachingGateway(vip, some, withRelay) }
+	eligible := func(some []NodeInfo) Candidacy { return baseCandidacy(vip, some, subnets, slicesOf) }
+	withRelay := func(some []NodeInfo) Candidacy { return preferNodesWithRelay(vip, some, eligible) }
+	withGateway := func(some []NodeInfo) Candidacy { return restrictToNodesReachingGateway(vip, some, withRelay) }
 	if !HasEgress(vip) {
 		return withGateway(nodes)
 	}
 	// Inbound connections come first: a node with a pod and without a relay or a gateway is no choice.
 	all := withGateway(nodes)
 	index := indexNodes(nodes)
-	return followingEgressPods(vip, nodes, egressPods(vip, &index, endpoints), func(some []NodeInfo) Candidacy {
+	return restrictToEgressNodes(vip, nodes, egressPods(vip, &index, slicesOf), func(some []NodeInfo) Candidacy {
 		out := withGateway(some)
 		if out.NoRelay.Found() != all.NoRelay.Found() || out.NoGateway.Found() != all.NoGateway.Found() {
 			return Candidacy{}
@@ -138,33 +138,33 @@ func candidates(
 	})
 }
 
-func candidatesAmong(
-	vip *v1alpha1.VIP, nodes []NodeInfo, networks nodeNetworks,
-	endpoints func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+func baseCandidacy(
+	vip *v1alpha1.VIP, nodes []NodeInfo, subnets nodeSubnets,
+	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
-	localNodes := localServices(vip, trustedOnly(vip, endpoints))
+	localNodes := podNodesOfLocalServices(vip, trustedSliceLookup(vip, slicesOf))
 	if vip.Spec.ByBGP() {
-		routed := announcers(vip, nodes, localNodes, isIdle(vip, trustedOnly(vip, endpoints)))
+		routed := bgpAnnouncers(vip, nodes, localNodes, isWithdrawnWithoutBackends(vip, trustedSliceLookup(vip, slicesOf)))
 		if !vip.Spec.OnLAN() {
 			return routed
 		}
 		out.Ranks, out.NonAnnouncers = routed.Ranks, routed.NonAnnouncers
 	}
-	var ready, evacuated, unready []string
+	var ready, cordoned, notReadyNodes []string
 	for _, node := range nodes {
-		if found := exclusionReason(vip, node, networks); found.Found() {
+		if found := exclusionReason(vip, node, subnets); found.Found() {
 			out.Excluded[node.Name] = found
-		} else if service := serviceWithoutPods(localNodes, node.Name); service != "" {
+		} else if service := firstServiceWithoutPodOn(localNodes, node.Name); service != "" {
 			out.Excluded[node.Name] = reason.NoPodThere.For(service)
 			out.LacksPods = true
 		} else if node.Resting {
-			out.Excluded[node.Name] = restReason(node)
+			out.Excluded[node.Name] = restingNodeReason(node)
 		} else if !node.Ready {
-			unready = append(unready, node.Name)
+			notReadyNodes = append(notReadyNodes, node.Name)
 			out.Excluded[node.Name] = reason.NotReady.For()
-		} else if found := evacuationReason(node); found.Found() {
-			evacuated = append(evacuated, node.Name)
+		} else if found := cordonOrMaintenanceReason(node); found.Found() {
+			cordoned = append(cordoned, node.Name)
 			out.Excluded[node.Name] = found
 		} else {
 			ready = append(ready, node.Name)
@@ -174,21 +174,21 @@ func candidatesAmong(
 	case len(ready) > 0:
 		out.Nodes = ready
 		if len(ready) == 1 {
-			out.reserves = evacuated
+			out.fallbackNodes = cordoned
 		}
-	case len(evacuated) > 0:
-		out.Nodes = evacuated
+	case len(cordoned) > 0:
+		out.Nodes = cordoned
 	default:
-		out.Nodes = unready
+		out.Nodes = notReadyNodes
 	}
 	slices.Sort(out.Nodes)
 	out.Weights = preferenceWeights(vip, nodes)
-	out.demoteSpares(nodes)
+	out.deprioritizeSpareNodes(nodes)
 	return out
 }
 
-// demoteSpares makes spare nodes the last choice, unless the pool prefers them to all others.
-func (c *Candidacy) demoteSpares(nodes []NodeInfo) {
+// deprioritizeSpareNodes makes spare nodes the last choice, unless the pool prefers them to all others.
+func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
 	var spares []string
 	best := 0
 	for i := range nodes {
@@ -208,16 +208,16 @@ func (c *Candidacy) demoteSpares(nodes []NodeInfo) {
 	}
 }
 
-// restReason says why a resting node is no candidate. Only reason.Rests ends when the node joins the roster.
-func restReason(node NodeInfo) reason.Finding {
+// restingNodeReason says why a resting node is no candidate. Only reason.Rests ends when the node joins the roster.
+func restingNodeReason(node NodeInfo) reason.Finding {
 	if !node.Ready {
 		return reason.NotReady.For()
 	}
-	return cmp.Or(evacuationReason(node), reason.Rests.For())
+	return cmp.Or(cordonOrMaintenanceReason(node), reason.Rests.For())
 }
 
-// evacuationReason finds why an operator wants a node to be empty.
-func evacuationReason(node NodeInfo) reason.Finding {
+// cordonOrMaintenanceReason finds why an operator wants a node to be empty.
+func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	if _, maintenance := node.Labels[v1alpha1.LabelMaintenance]; maintenance {
 		return reason.Excluded.For(v1alpha1.LabelMaintenance)
 	}
@@ -251,8 +251,8 @@ func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 }
 
 // exclusionReason finds why a node must not hold a VIP.
-func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, networks nodeNetworks) reason.Finding {
-	if found := servingProblem(vip, node); found.Found() {
+func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets) reason.Finding {
+	if found := cannotServeReason(vip, node); found.Found() {
 		return found
 	}
 	addr, err := addressOf(vip)
@@ -260,7 +260,7 @@ func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, networks nodeNetworks) re
 		_, err = Interface(node.Interfaces, addr, vip.Spec.Interfaces)
 	}
 	if missing, is := errors.AsType[*NoInterfaceError](err); is {
-		return missing.finding(vip.Spec.Pool, networks)
+		return missing.exclusionReason(vip.Spec.Pool, subnets)
 	}
 	if err != nil {
 		return reason.Misplaced.For(err)
@@ -268,15 +268,15 @@ func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, networks nodeNetworks) re
 	return reason.Finding{}
 }
 
-// servingProblem finds why a node cannot serve a VIP, whatever its networks are.
-func servingProblem(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
+// cannotServeReason finds why a node cannot serve a VIP, whatever its networks are.
+func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if node.Interfaces == nil {
 		return reason.NoSpeaker.For()
 	}
-	if found := labelProblem(vip, node.Labels); found.Found() {
+	if found := labelExclusionReason(vip, node.Labels); found.Found() {
 		return found
 	}
-	if found := missingModuleFor(vip, node.MissingModule); found.Found() {
+	if found := missingModuleReason(vip, node.MissingModule); found.Found() {
 		return found
 	}
 	if !slices.Contains(node.FailedVIPs, vip.Name) {
@@ -289,10 +289,10 @@ func servingProblem(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	return reason.Unfit.For()
 }
 
-// labelProblem finds why the labels of a node keep it from serving a VIP.
-func labelProblem(vip *v1alpha1.VIP, set map[string]string) reason.Finding {
-	if _, excluded := set[labelExclude]; excluded {
-		return reason.Excluded.For(labelExclude)
+// labelExclusionReason finds why the labels of a node keep it from serving a VIP.
+func labelExclusionReason(vip *v1alpha1.VIP, set map[string]string) reason.Finding {
+	if _, excluded := set[labelExcludeFromLoadBalancers]; excluded {
+		return reason.Excluded.For(labelExcludeFromLoadBalancers)
 	}
 	if selector := vip.Spec.NodeSelector; selector != nil {
 		parsed, err := metav1.LabelSelectorAsSelector(selector)

@@ -17,15 +17,15 @@ import (
 // candidatesCache shares one Candidacy among the VIPs with the same settings in the same network. So a changed
 // node costs one pass over the nodes for each pool, and not for each VIP.
 type candidatesCache struct {
-	networks   nodeNetworks
+	subnets    nodeSubnets
 	failedVIPs map[string]bool
-	// results are for the present nodes, and last for the nodes before. See keyOf for the key.
-	results, last map[string]*Candidacy
+	// results are for the present nodes, and previousResults for the nodes before. See keyOf for the key.
+	results, previousResults map[string]*Candidacy
 }
 
 // reset invalidates all results, because the nodes have changed.
 func (a *candidatesCache) reset(nodes []NodeInfo) {
-	*a = candidatesCache{networksOf(nodes), map[string]bool{}, map[string]*Candidacy{}, a.results}
+	*a = candidatesCache{nodeSubnetsOf(nodes), map[string]bool{}, map[string]*Candidacy{}, a.results}
 	for _, node := range nodes {
 		for _, vip := range node.FailedVIPs {
 			a.failedVIPs[vip] = true
@@ -33,11 +33,11 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 	}
 }
 
-// keyOf returns the cache key of a VIP, or "" if the VIP cannot share its candidates. The caller checks whether the
+// cacheKey returns the cache key of a VIP, or "" if the VIP cannot share its candidates. The caller checks whether the
 // candidates depend on pods.
-func (a *candidatesCache) keyOf(vip *v1alpha1.VIP) string {
+func (a *candidatesCache) cacheKey(vip *v1alpha1.VIP) string {
 	addr, err := addressOf(vip)
-	spec, network := &vip.Spec, a.networks.smallestContaining(addr)
+	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
 	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN() // the reason depends on the family
 	if err != nil || a.failedVIPs[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
@@ -48,7 +48,7 @@ func (a *candidatesCache) keyOf(vip *v1alpha1.VIP) string {
 // settingsKey returns all that decides which nodes may serve a VIP, apart from pods and NodeInfo.FailedVIPs.
 func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string {
 	spec := &vip.Spec
-	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, spec.Gateway, a.networks.smallestContaining(addr)}
+	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, spec.Gateway, a.subnets.smallestContaining(addr)}
 	all = append(all, NeedsModule(vip, model.ModuleIPVS), NeedsModule(vip, model.ModuleMaglev))
 	if spec.MaxAnnouncers > 0 {
 		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
@@ -60,7 +60,7 @@ func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string
 // getOrCompute returns the result for a key. A result that has not changed is the same pointer as before.
 func (a *candidatesCache) getOrCompute(key string, compute func() Candidacy) *Candidacy {
 	if a.results[key] == nil {
-		a.results[key] = reuseIfEqual(a.last[key], new(compute()))
+		a.results[key] = reuseIfEqual(a.previousResults[key], new(compute()))
 	}
 	return a.results[key]
 }
@@ -73,30 +73,30 @@ func reuseIfEqual[T any](last, now *T) *T {
 	return now
 }
 
-// nodeNetworks are the networks of all nodes' interfaces.
-type nodeNetworks struct {
-	all     map[netip.Prefix]bool
-	lengths []int // sorted
-	// describe lists the networks in the family of an address.
-	describe func(netip.Addr) string
+// nodeSubnets are the networks of all nodes' interfaces.
+type nodeSubnets struct {
+	all           map[netip.Prefix]bool
+	prefixLengths []int // sorted
+	// describeFamilyOf lists the networks in the family of an address.
+	describeFamilyOf func(netip.Addr) string
 }
 
-func networksOf(nodes []NodeInfo) nodeNetworks {
-	n := nodeNetworks{all: map[netip.Prefix]bool{}}
+func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
+	n := nodeSubnets{all: map[netip.Prefix]bool{}}
 	for i := range nodes {
 		for _, item := range nodes[i].Interfaces {
 			for _, network := range item.Prefixes {
 				n.all[network.Masked()] = true
-				if !slices.Contains(n.lengths, network.Bits()) {
-					n.lengths = append(n.lengths, network.Bits())
+				if !slices.Contains(n.prefixLengths, network.Bits()) {
+					n.prefixLengths = append(n.prefixLengths, network.Bits())
 				}
 			}
 		}
 	}
-	slices.Sort(n.lengths)
-	ipv4 := sync.OnceValue(func() string { return listNetworks(nodes, iprange.IPv4) })
-	ipv6 := sync.OnceValue(func() string { return listNetworks(nodes, iprange.IPv6) })
-	n.describe = func(addr netip.Addr) string {
+	slices.Sort(n.prefixLengths)
+	ipv4 := sync.OnceValue(func() string { return describeSubnets(nodes, iprange.IPv4) })
+	ipv6 := sync.OnceValue(func() string { return describeSubnets(nodes, iprange.IPv6) })
+	n.describeFamilyOf = func(addr netip.Addr) string {
 		if addr.Is4() {
 			return ipv4()
 		}
@@ -105,11 +105,11 @@ func networksOf(nodes []NodeInfo) nodeNetworks {
 	return n
 }
 
-// namedNetworks limits the networks in a message.
-const namedNetworks = 3
+// maxListedSubnets limits the networks in a message.
+const maxListedSubnets = 3
 
-// listNetworks names the networks of a family that most nodes have. Those of pods differ between nodes, so they come last.
-func listNetworks(nodes []NodeInfo, family iprange.Family) string {
+// describeSubnets names the networks of a family that most nodes have. Those of pods differ between nodes, so they come last.
+func describeSubnets(nodes []NodeInfo, family iprange.Family) string {
 	counts := map[netip.Prefix]int{}
 	for i := range nodes {
 		for _, item := range nodes[i].Interfaces {
@@ -121,12 +121,12 @@ func listNetworks(nodes []NodeInfo, family iprange.Family) string {
 		}
 	}
 	sorted := slices.SortedFunc(maps.Keys(counts), func(a, b netip.Prefix) int { return cmp.Or(counts[b]-counts[a], a.Compare(b)) })
-	return cmp.Or(model.ListFew(model.Map(sorted, netip.Prefix.String), namedNetworks), "they have no "+string(family)+" subnet")
+	return cmp.Or(model.ListFew(model.Map(sorted, netip.Prefix.String), maxListedSubnets), "they have no "+string(family)+" subnet")
 }
 
 // smallestContaining returns the longest prefix that contains an address, or an invalid prefix.
-func (n nodeNetworks) smallestContaining(addr netip.Addr) netip.Prefix {
-	for _, bits := range slices.Backward(n.lengths) {
+func (n nodeSubnets) smallestContaining(addr netip.Addr) netip.Prefix {
+	for _, bits := range slices.Backward(n.prefixLengths) {
 		if network, err := addr.Prefix(bits); err == nil && n.all[network] {
 			return network
 		}

@@ -23,7 +23,7 @@ func TestAServerThatHasTheVIPDoesNotSeeItAsSourceIP(t *testing.T) {
 	}
 	mixed := port(81, v1alpha1.ForwardMasquerade)
 	policy := result.VIPPlans[0].OutlierPolicy(&mixed)
-	if !policy.Source.IsValid() || len(policy.SeeNode) != 1 {
-		t.Errorf("probes come from %v, except to %v; want the VIP, except to 10.87.9.1", policy.Source, policy.SeeNode)
+	if !policy.Source.IsValid() || len(policy.BackendsSeeingNodeIP) != 1 {
+		t.Errorf("probes come from %v, except to %v; want the VIP, except to 10.87.9.1", policy.Source, policy.BackendsSeeingNodeIP)
 	}
 }

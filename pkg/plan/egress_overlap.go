@@ -15,7 +15,7 @@ type EgressOverlap struct {
 	pod, vip netip.Addr
 }
 
-// EgressSources has the VIP that each pod with egress gets as source IP: the lowest, as in egressOf.
+// EgressSources has the VIP that each pod with egress gets as source IP: the lowest, as in mergeEgress.
 type EgressSources map[netip.Addr]netip.Addr
 
 // Add records the pods of a VIP, and returns one that a lower VIP has. Add the VIPs in the order of their addresses.
@@ -36,11 +36,11 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 	return overlap
 }
 
-// AddTo returns remarks with one about the overlap, if there is any.
-func (o EgressOverlap) AddTo(remarks reason.ForwardingProblems) reason.ForwardingProblems {
+// AddTo returns forwarding problems with one about the overlap, if there is any.
+func (o EgressOverlap) AddTo(problems reason.ForwardingProblems) reason.ForwardingProblems {
 	if !o.pod.IsValid() {
-		return remarks
+		return problems
 	}
 	owner := &v1alpha1.Frontend{Service: v1alpha1.ServiceReference{Namespace: o.service.Namespace, Name: o.service.Name}}
-	return remarks.With(reason.NoEgress, owner, reason.EgressOfOtherVIP.For(o.pod, o.vip).Err())
+	return problems.With(reason.NoEgress, owner, reason.EgressOfOtherVIP.For(o.pod, o.vip).Err())
 }

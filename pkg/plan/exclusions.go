@@ -23,7 +23,7 @@ func (c Candidacy) Causes() reason.Finding {
 	if len(causes) == 0 {
 		return reason.NoNodes.For()
 	}
-	slices.SortStableFunc(causes, func(a, b reason.Finding) int { return unlikeliness(a) - unlikeliness(b) })
+	slices.SortStableFunc(causes, func(a, b reason.Finding) int { return reasonSortOrder(a) - reasonSortOrder(b) })
 	return reason.Join(model.Map(causes, func(found reason.Finding) reason.Finding {
 		switch names := nodes[found]; {
 		case found.Reason == reason.OutsideSubnets || found.Reason == reason.MappedOutsideSubnets: // it concerns all nodes
@@ -31,16 +31,16 @@ func (c Candidacy) Causes() reason.Finding {
 		case len(names) == 1:
 			return reason.OnNode.For(names[0], found)
 		default:
-			return reason.OnNodes.For(shorten(names, ", "), found)
+			return reason.OnNodes.For(joinTruncated(names, ", "), found)
 		}
-	}), ". ", maxListed)
+	}), ". ", maxListedItems)
 }
 
 // String returns the text of Causes.
 func (c Candidacy) String() string { return c.Causes().String() }
 
-// unlikeliness orders the reasons of nodes. Labels mostly exclude a node on purpose, and some nodes are meant to have no speaker.
-func unlikeliness(found reason.Finding) int {
+// reasonSortOrder orders the reasons of nodes. Labels mostly exclude a node on purpose, and some nodes are meant to have no speaker.
+func reasonSortOrder(found reason.Finding) int {
 	switch found.Reason {
 	case reason.Excluded, reason.Unselected:
 		return 2

@@ -11,10 +11,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ownershipGrace is how long an address still belongs to a node after its speaker reported that the
+// ownershipGracePeriod is how long an address still belongs to a node after its speaker reported that the
 // address is gone. keepalived and kube-vip move the control plane's address between nodes within 15
 // seconds. A node that is down keeps its addresses, because its last report stays.
-const ownershipGrace = 20 * time.Second
+const ownershipGracePeriod = 20 * time.Second
 
 // Owner is the node, the network or the router that an address belongs to. No Service may get an
 // owned address.
@@ -31,7 +31,7 @@ type Owner struct {
 	// Peer is the BGPPeer that names the address as a router.
 	Peer string
 
-	named bool // only a Node object or a BGPPeer lists the address, and no speaker reports it
+	notReportedBySpeaker bool // only a Node object or a BGPPeer lists the address, and no speaker reports it
 }
 
 // IsNode reports whether a node itself has the address.
@@ -77,11 +77,11 @@ func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 // AddressOwners lists the addresses that belong to nodes, to their networks and to their routers.
 // The zero value is an empty list.
 type AddressOwners struct {
-	nodes  []NodeInfo
-	peers  []*v1alpha1.BGPPeer
-	owners map[netip.Addr]Owner
-	lost   map[netip.Addr]time.Time // since when no speaker reports an address
-	again  time.Time                // when the first lost address leaves the list, or zero
+	nodes        []NodeInfo
+	bgpPeers     []*v1alpha1.BGPPeer
+	owners       map[netip.Addr]Owner
+	missingSince map[netip.Addr]time.Time // since when no speaker reports an address
+	nextExpiry   time.Time                // when the first lost address leaves the list, or zero
 }
 
 // Update updates the list, and reports whether the owner of any address changed. Unless again is 0,
@@ -89,46 +89,46 @@ type AddressOwners struct {
 func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (changed bool, again time.Duration) {
-	expired := !o.again.IsZero() && !now.Before(o.again)
-	if o.owners == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.peers, peers) {
-		o.nodes, o.peers = nodes, peers
-		changed = o.compare(ownersOf(nodes, peers), now)
+	expired := !o.nextExpiry.IsZero() && !now.Before(o.nextExpiry)
+	if o.owners == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.bgpPeers, peers) {
+		o.nodes, o.bgpPeers = nodes, peers
+		changed = o.replaceOwners(ownersOf(nodes, peers), now)
 	}
-	if o.again.IsZero() {
+	if o.nextExpiry.IsZero() {
 		return changed, 0
 	}
-	return changed, o.again.Sub(now)
+	return changed, o.nextExpiry.Sub(now)
 }
 
-func (o *AddressOwners) compare(found map[netip.Addr]Owner, now time.Time) (changed bool) {
+func (o *AddressOwners) replaceOwners(found map[netip.Addr]Owner, now time.Time) (changed bool) {
 	lost := map[netip.Addr]time.Time{}
-	o.again = time.Time{}
+	o.nextExpiry = time.Time{}
 	for addr, owner := range o.owners {
 		if _, there := found[addr]; there {
 			continue
 		}
-		if owner.named {
+		if owner.notReportedBySpeaker {
 			changed = true
 			continue
 		}
-		since, missed := o.lost[addr]
+		since, missed := o.missingSince[addr]
 		if !missed {
 			since = now
 		}
-		end := since.Add(ownershipGrace)
+		end := since.Add(ownershipGracePeriod)
 		if !now.Before(end) {
 			changed = true
 			continue
 		}
 		found[addr], lost[addr] = owner, since
-		if o.again.IsZero() || end.Before(o.again) {
-			o.again = end
+		if o.nextExpiry.IsZero() || end.Before(o.nextExpiry) {
+			o.nextExpiry = end
 		}
 	}
 	for addr, owner := range found {
 		changed = changed || o.owners[addr] != owner
 	}
-	o.owners, o.lost = found, lost
+	o.owners, o.missingSince = found, lost
 	return changed
 }
 
@@ -162,13 +162,13 @@ func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner 
 	}
 	for _, node := range nodes {
 		for _, addr := range node.ObjectOnlyAddresses {
-			record(addr, Owner{Node: node.Name, named: true})
+			record(addr, Owner{Node: node.Name, notReportedBySpeaker: true})
 		}
 	}
 	for _, peer := range peers {
 		for _, text := range peer.Spec.Addresses {
 			if router, err := RouterOf(text); err == nil {
-				record(router, Owner{Peer: peer.Name, named: true})
+				record(router, Owner{Peer: peer.Name, notReportedBySpeaker: true})
 			}
 		}
 	}
@@ -178,7 +178,7 @@ func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner 
 		}
 		for _, item := range node.Interfaces {
 			for _, network := range item.Prefixes {
-				for _, addr := range networkAddresses(network) {
+				for _, addr := range reservedSubnetAddresses(network) {
 					record(addr, Owner{Node: node.Name, Network: network})
 				}
 			}
@@ -187,10 +187,10 @@ func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner 
 	return owners
 }
 
-// networkAddresses lists a network's own addresses. An IPv4 network has a network and a broadcast
+// reservedSubnetAddresses lists a network's own addresses. An IPv4 network has a network and a broadcast
 // address (RFC 1122, section 3.2.1.3). An IPv6 network has a subnet-router anycast address (RFC
 // 4291, section 2.6.1). Point-to-point links have none (RFC 3021, RFC 6164).
-func networkAddresses(network netip.Prefix) []netip.Addr {
+func reservedSubnetAddresses(network netip.Prefix) []netip.Addr {
 	network = network.Masked()
 	first, hostBits := network.Addr(), network.Addr().BitLen()-network.Bits()
 	if hostBits <= 1 {

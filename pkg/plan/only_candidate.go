@@ -4,22 +4,22 @@ import "github.com/fairlead/fairlead/pkg/model/reason"
 
 // IsOnlyCandidate reports whether a node is the only candidate, and no other node would become one if it died.
 func (c *Candidacy) IsOnlyCandidate(node string) bool {
-	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.reserves) > 0 {
+	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.fallbackNodes) > 0 {
 		return false
 	}
 	for other, found := range c.Excluded {
-		if other != node && !barsInAnyCase(found) {
+		if other != node && !isHardExclusion(found) {
 			return false
 		}
 	}
 	return true
 }
 
-// barsInAnyCase reports whether a reason excludes a node even if there is no better one.
-func barsInAnyCase(found reason.Finding) bool {
+// isHardExclusion reports whether a reason excludes a node even if there is no better one.
+func isHardExclusion(found reason.Finding) bool {
 	switch found.Reason {
 	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.Unfit:
 		return true
 	}
-	return found.Code() == reason.Misplaced.Code || found == reason.Excluded.For(labelExclude)
+	return found.Code() == reason.Misplaced.Code || found == reason.Excluded.For(labelExcludeFromLoadBalancers)
 }

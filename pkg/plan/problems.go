@@ -12,10 +12,10 @@ import (
 type portProblems []portProblem
 
 type portProblem struct {
-	effect string // what happens to the port, with %s for the port
-	port   string // the first port with this problem
-	cause  error
-	others int // the number of other ports with this problem
+	effectFormat   string // what happens to the port, with %s for the port
+	firstPort      string // the first port with this problem
+	cause          error
+	otherPortCount int // the number of other ports with this problem
 }
 
 // add notes a problem, unless the cause is nil.
@@ -24,28 +24,28 @@ func (p *portProblems) add(effect string, frontend *v1alpha1.Frontend, cause err
 		return
 	}
 	same := func(known portProblem) bool {
-		return known.effect == effect && known.cause.Error() == cause.Error()
+		return known.effectFormat == effect && known.cause.Error() == cause.Error()
 	}
 	if i := slices.IndexFunc(*p, same); i >= 0 {
-		(*p)[i].others++
+		(*p)[i].otherPortCount++
 		return
 	}
 	port := "port " + frontend.Ports()
-	*p = append(*p, portProblem{effect: effect, port: port, cause: cause})
+	*p = append(*p, portProblem{effectFormat: effect, firstPort: port, cause: cause})
 }
 
 // errors returns an error for each entry.
 func (p portProblems) errors(vip string) (out []error) {
 	for _, problem := range p {
-		ports := problem.port
-		switch problem.others {
+		ports := problem.firstPort
+		switch problem.otherPortCount {
 		case 0:
 		case 1:
 			ports += " (and another port)"
 		default:
-			ports += fmt.Sprintf(" (and %d other ports)", problem.others)
+			ports += fmt.Sprintf(" (and %d other ports)", problem.otherPortCount)
 		}
-		out = append(out, fmt.Errorf("VIP %s: "+problem.effect+": %w", vip, ports, problem.cause))
+		out = append(out, fmt.Errorf("VIP %s: "+problem.effectFormat+": %w", vip, ports, problem.cause))
 	}
 	return out
 }

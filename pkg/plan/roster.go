@@ -38,12 +38,12 @@ type rosterBuilder struct {
 	candidatesCache candidatesCache
 	links           Links
 	nodeIndex
-	groups map[string]*eligibleNodes
-	chosen map[string]bool
+	groupsBySettings map[string]*nodeGroup
+	chosen           map[string]bool
 }
 
-// eligibleNodes has the nodes that may serve some VIPs with the same settings, whatever their pods and kernels are.
-type eligibleNodes struct {
+// nodeGroup has the nodes that may serve some VIPs with the same settings, whatever their pods and kernels are.
+type nodeGroup struct {
 	eligible map[string]*NodeInfo
 	weights  map[string]int
 }
@@ -52,13 +52,13 @@ type eligibleNodes struct {
 // of its VIPs by BGP. Pools share nodes where they can.
 func (input RosterInput) Choose() map[string]bool {
 	c := &rosterBuilder{
-		RosterInput: input, links: LinksOf(input.Nodes, ""), groups: map[string]*eligibleNodes{},
+		RosterInput: input, links: LinksOf(input.Nodes, ""), groupsBySettings: map[string]*nodeGroup{},
 		nodeIndex: indexNodes(input.Nodes), chosen: map[string]bool{},
 	}
-	c.nodeChooser = nodeChooser{holders: map[string]bool{}, known: func(node string) bool { return c.chosen[node] || input.Previous[node] }}
+	c.nodeChooser = nodeChooser{vipHolders: map[string]bool{}, isOnRoster: func(node string) bool { return c.chosen[node] || input.Previous[node] }}
 	c.candidatesCache.reset(input.Nodes)
 	for _, vip := range input.VIPs {
-		c.holders[vip.Status.Node] = true
+		c.vipHolders[vip.Status.Node] = true
 	}
 	for _, vip := range input.VIPs {
 		c.addNodesForVIP(vip)
@@ -89,10 +89,10 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		return
 	}
 	key := c.candidatesCache.settingsKey(vip, addr)
-	if c.groups[key] == nil {
-		c.groups[key] = c.addNodesForGroup(vip)
+	if c.groupsBySettings[key] == nil {
+		c.groupsBySettings[key] = c.addNodesForGroup(vip)
 	}
-	g := c.groups[key]
+	g := c.groupsBySettings[key]
 	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.eligible[to] != nil {
 		c.chosen[to] = true
 	}
@@ -100,15 +100,15 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		c.chosen[first] = true // it probes for the address
 	}
 	able := g.eligible
-	if localNodes := localServices(vip, trustedOnly(vip, c.Slices)); localNodes != nil {
-		able = g.withPods(localNodes)
+	if localNodes := podNodesOfLocalServices(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
+		able = g.nodesWithLocalPods(localNodes)
 		if vip.Spec.ByBGP() {
 			c.add(slices.Collect(maps.Keys(able)))
 		}
 		c.add(c.choose(able, g.weights, MinRosterSize))
 	}
 	if HasEgress(vip) {
-		for _, withPods := range egressNodes(egressPods(vip, &c.nodeIndex, c.Slices)) {
+		for _, withPods := range egressNodesByPreference(egressPods(vip, &c.nodeIndex, c.Slices)) {
 			onlyPods := maps.Clone(able)
 			maps.DeleteFunc(onlyPods, func(node string, _ *NodeInfo) bool { return !withPods[node] })
 			c.add(c.choose(onlyPods, g.weights, MinRosterSize))
@@ -126,16 +126,16 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 }
 
 // addNodesForGroup adds the nodes for all VIPs that have the same settings as vip.
-func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodes {
-	g, routing := &eligibleNodes{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
+func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
+	g, routing := &nodeGroup{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
 		fit := *node
 		fit.FailedVIPs = nil
-		if servingProblem(vip, fit).Found() {
+		if cannotServeReason(vip, fit).Found() {
 			continue
 		}
 		routing[name] = node
-		if !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.candidatesCache.networks).Found() {
+		if !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.candidatesCache.subnets).Found() {
 			g.eligible[name] = node
 		}
 	}
@@ -144,7 +144,7 @@ func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodes {
 		c.add(c.choose(g.eligible, g.weights, c.Size))
 	}
 	if NeedsRelay(vip) {
-		c.add(c.choose(withRelays(g.eligible), g.weights, MinRosterSize))
+		c.add(c.choose(nodesWithRelay(g.eligible), g.weights, MinRosterSize))
 	}
 	if vip.Spec.Gateway != "" {
 		reaching := maps.Clone(g.eligible)
@@ -152,17 +152,17 @@ func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodes {
 		c.add(c.choose(reaching, g.weights, min(MinRosterSize, c.Size)))
 	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
-		c.add(c.choose(routing, peeringWeights(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
+		c.add(c.choose(routing, weightsByBGPSession(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
 	}
 	return g
 }
 
-// withPods returns the nodes of the group that have pods of all Services.
-func (g *eligibleNodes) withPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
+// nodesWithLocalPods returns the nodes of the group that have pods of all Services.
+func (g *nodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
 	able := map[string]*NodeInfo{}
 	for _, nodes := range localNodes {
 		for name := range nodes {
-			if node := g.eligible[name]; node != nil && serviceWithoutPods(localNodes, name) == "" {
+			if node := g.eligible[name]; node != nil && firstServiceWithoutPodOn(localNodes, name) == "" {
 				able[name] = node
 			}
 		}
@@ -172,8 +172,8 @@ func (g *eligibleNodes) withPods(localNodes map[types.NamespacedName]map[string]
 
 // nodeChooser picks some of many nodes. The zero value gives the same result on all nodes.
 type nodeChooser struct {
-	holders map[string]bool
-	known   func(node string) bool // the node is on the roster already; may be nil
+	vipHolders map[string]bool
+	isOnRoster func(node string) bool // the node is on the roster already; may be nil
 }
 
 // choose returns the best nodes. What counts, in this order: the state of the node, a first node in each of
@@ -191,15 +191,15 @@ func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, 
 		hash := fnv.New32a()
 		hash.Write([]byte(name)) // never fails
 		entries = append(entries, entry{name, node.Labels[corev1.LabelTopologyZone], [7]int{
-			0: rankOf(node), 2: -weights[name], 3: trueFirst(c.holders[name]),
-			5: trueFirst(c.known != nil && c.known(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
+			0: bgpRankOf(node), 2: -weights[name], 3: sortKeyTrueFirst(c.vipHolders[name]),
+			5: sortKeyTrueFirst(c.isOnRoster != nil && c.isOnRoster(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
 		}})
 	}
 	for zones := map[string]int{}; len(chosen) < most; {
 		best := 0
 		for i := range entries {
 			e := &entries[i]
-			e.order[1] = trueFirst(zones[e.zone] == 0 && len(zones) < MinRosterSize)
+			e.order[1] = sortKeyTrueFirst(zones[e.zone] == 0 && len(zones) < MinRosterSize)
 			e.order[4] = zones[e.zone]
 			if cmp.Or(slices.Compare(e.order[:], entries[best].order[:]), cmp.Compare(e.name, entries[best].name)) < 0 {
 				best = i
@@ -212,8 +212,8 @@ func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, 
 	return chosen
 }
 
-// trueFirst returns a sort key that is smaller for true.
-func trueFirst(condition bool) int {
+// sortKeyTrueFirst returns a sort key that is smaller for true.
+func sortKeyTrueFirst(condition bool) int {
 	if condition {
 		return 0
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// schedulers lists the IPVS schedulers without flags (ipvsadm(8)).
-var schedulers = []v1alpha1.Scheduler{
+// schedulersWithoutFlags lists the IPVS schedulers without flags (ipvsadm(8)).
+var schedulersWithoutFlags = []v1alpha1.Scheduler{
 	"rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sed", "nq", "fo", "ovf",
 }
 
@@ -27,11 +27,11 @@ func schedulerOf(frontend *v1alpha1.Frontend) (model.Scheduler, error) {
 		return model.MaglevByPort, nil
 	case string(name) == model.SourceHash.Name:
 		return model.SourceHash, nil
-	case slices.Contains(schedulers, name):
+	case slices.Contains(schedulersWithoutFlags, name):
 		return model.Scheduler{Name: string(name)}, nil
 	}
 	known := []string{model.MaglevByPort.Name, model.SourceHash.Name}
-	for _, scheduler := range schedulers {
+	for _, scheduler := range schedulersWithoutFlags {
 		known = append(known, string(scheduler))
 	}
 	return model.Scheduler{}, fmt.Errorf("scheduler %q is not one of %s. Correct spec.scheduler of the VIPPool", name, strings.Join(known, ", "))

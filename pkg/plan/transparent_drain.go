@@ -21,10 +21,10 @@ const ArrivalPeriod = 5 * time.Second
 // planSYNService adds the virtual service of model.Frontend.ForSYNs to a frontend with Transparent, if it needs one.
 func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	t, port := f.transparent, f.virtualService.Frontend
-	if t == nil || !f.traffic.tcp || f.traffic.udp { // a new UDP flow has no SYN
+	if t == nil || !f.protocols.tcp || f.protocols.udp { // a new UDP flow has no SYN
 		return
 	}
-	outside := &t.services[0]
+	outside := &t.virtualServices[0]
 	syns := *outside
 	syns.Frontend = port.ForSYNs()
 	if s.Arriving[vip] && outside.TakesConnections() {
@@ -41,22 +41,22 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 // behind a tunnel need it: this node knows the connections of its own pods, and masqueraded ones break anyway.
 func (f *frontendPlan) withTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
 	backends = slices.Clone(backends)
-	for _, drain := range f.draining {
+	for _, drain := range f.activeDrains {
 		i, found := slices.BinarySearchFunc(backends, model.Backend{Addr: drain.Backend}, model.Backend.Compare)
 		if !found || drain.Pod != PodTerminating || backends[i].Forwarding != model.Tunnel {
 			continue
 		}
-		isDead := slices.ContainsFunc(f.dead, func(dead model.DeadBackend) bool { return dead.Backend == drain.Backend })
-		if left := ArrivalPeriod - s.drainedFor(drain); left > 0 && !isDead {
+		isDead := slices.ContainsFunc(f.deadBackends, func(dead model.DeadBackend) bool { return dead.Backend == drain.Backend })
+		if left := ArrivalPeriod - s.timeSinceDrainStart(drain); left > 0 && !isDead {
 			backends[i].Weight = 1
-			f.replanAfter = earlier(f.replanAfter, left)
+			f.replanAfter = minNonZero(f.replanAfter, left)
 		}
 	}
 	return backends
 }
 
-// drainedFor returns for how long a backend has got no new connections.
-func (s *Snapshot) drainedFor(drain Drain) (since time.Duration) {
+// timeSinceDrainStart returns for how long a backend has got no new connections.
+func (s *Snapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
 	drain.WhilePodLives = false // or its time would stand still
 	if s.DrainProgress != nil {
 		since, _ = s.DrainProgress(drain)

@@ -26,7 +26,7 @@ func TestUnservedNamesServicesAndPorts(t *testing.T) {
 			"shop/mail,shop/web"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			if got := unserved(frontends, tc.served); got != tc.want {
+			if got := describeUnservedPorts(frontends, tc.served); got != tc.want {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})

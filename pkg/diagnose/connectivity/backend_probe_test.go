@@ -63,7 +63,7 @@ func TestABackendThatSeesTheVIPMustAnswerTheVIP(t *testing.T) {
 	got := []Backend{{Addr: lost}, {Addr: seesNode}, {Addr: sound}}
 	tries.probeBackends(t.Context(), got, probeMethod{
 		proto: model.TCP, check: model.Check{Type: model.CheckTCP},
-		policy: model.OutlierPolicy{Source: vip, SeeNode: map[netip.Addr]bool{seesNode.Addr(): true}},
+		policy: model.OutlierPolicy{Source: vip, BackendsSeeingNodeIP: map[netip.Addr]bool{seesNode.Addr(): true}},
 	})
 	if got[0].Outcome != Unreached || !got[0].OnlyAnswersNode || got[1].Outcome != Answered || got[2].Outcome != Answered {
 		t.Errorf("backends %+v, want only the first to fail, from the VIP", got)

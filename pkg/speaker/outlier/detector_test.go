@@ -210,7 +210,7 @@ func TestANightOfRefusalsHidesNoDeadPort(t *testing.T) {
 
 func TestWithAffinityATimeoutNeitherEjectsNorRestores(t *testing.T) {
 	inSite(t, func(s *site) {
-		s.policy.KeepsBusyPods = true
+		s.policy.IgnoresProbeTimeouts = true
 		s.web.pods[1] = drops
 		s.expectAfter(reportedWithin, "failing 80 1/3")
 		s.web.pods[1] = refuses

@@ -158,7 +158,7 @@ func (p *port) eject(broken []*backend) {
 	}
 	slices.SortStableFunc(broken, func(a, b *backend) int { return a.refuses.failedAt.Compare(b.refuses.failedAt) })
 	room := len(p.backends) / 2
-	if p.Outliers.KeepsBusyPods {
+	if p.Outliers.IgnoresProbeTimeouts {
 		room = 0
 	}
 	for _, b := range broken {

@@ -10,7 +10,7 @@ func TestOnlyADSRServerIsProbedFromTheNode(t *testing.T) {
 	other := &backend{addr: netip.MustParseAddrPort("10.0.0.2:80"), ejected: true}
 	var p port
 	p.Outliers.Source = vip
-	p.Outliers.SeeNode = map[netip.Addr]bool{dsr.addr.Addr(): true}
+	p.Outliers.BackendsSeeingNodeIP = map[netip.Addr]bool{dsr.addr.Addr(): true}
 	if source := p.sourceFor(dsr); source.IsValid() {
 		t.Errorf("the DSR server is probed from %v, want the node's address", source)
 	}
