@@ -41,7 +41,7 @@ const (
 	ConditionReconciled = v1alpha1.GroupName + "/Reconciled"
 )
 
-// Annotations of other load balancers. They count unless `--foreign-annotations=false`. MetalLB and
+// Annotations of other load balancers. Fairlead reads them unless you set `--foreign-annotations=false`. MetalLB and
 // Cilium renamed their annotations, and both names work.
 const (
 	metalLBAddresses     = "metallb.io/loadBalancerIPs"                // like AnnotationAddresses
