@@ -138,6 +138,12 @@ bench-rest: setup
 	  e2e/bench/beside.sh bin/lab $$release 1 SpeakersAtRest $(if $(KERNEL),--kernel=$(KERNEL),--kernel=host --kube-proxy=nftables) && \
 	  e2e/bench/beside.sh bin/lab $$release 1 HostsAtRest --kernel=$(KERNEL)
 
+# The CPU time of idle speakers with ServiceProxy, Masquerade and Transparent, in four minutes. Compare the column µs/s.
+.PHONY: bench-idle-modes
+bench-idle-modes: setup
+	FAIRLEAD_E2E=1 FAIRLEAD_STRIKES=/dev/null $(GO) test -count=1 -timeout 30m -run '^$$' -benchtime 1x \
+	  -exec "$(CURDIR)/bin/lab run --nodes 3 --families ipv4 --servers none --" -bench ForwardingAtRest ./e2e/bench
+
 # An address that nodes announce by BGP: requests through one, two and three nodes, connections that break, a node without power,
 # and the speaker's memory.
 .PHONY: bench-bgp

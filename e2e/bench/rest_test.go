@@ -52,6 +52,32 @@ func BenchmarkSpeakersAtRest(b *testing.B) {
 	}
 }
 
+// BenchmarkForwardingAtRest measures three idle speakers in each of the main forwarding modes. Their ten Services have a pod
+// on each node (make bench-idle-modes).
+func BenchmarkForwardingAtRest(b *testing.B) {
+	const services = 10
+	s, ctx := connect(b)
+	s.NamedPool(b, "rest", func(pool *v1alpha1.VIPPool) { pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy },
+		"10.87.100.1-10.87.100.100")
+	must(b, s.AddWebPods(ctx, "rest", failoverNodes...))
+	empty := emptyGuest(b, s)
+	for _, node := range failoverNodes {
+		must(b, s.Fault(ctx, cluster.StartSpeaker, node))
+	}
+	forEach(b, 0, services, func(ctx context.Context, i int) error {
+		_, err := s.CreateService(ctx, scenario.Service("rest", scenario.IPv4Only,
+			func(service *corev1.Service) { service.Name = fmt.Sprint("rest-", i) }))
+		return err
+	})
+	// ServiceProxy comes first, because IPVS services remain for a while after a switch to that mode.
+	for _, mode := range []v1alpha1.Forwarding{v1alpha1.ForwardServiceProxy, v1alpha1.ForwardMasquerade, v1alpha1.ForwardTransparent} {
+		must(b, s.ChangePool(ctx, "rest", func(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = mode }))
+		s.WaitForAnswer(b, "client", netip.AddrFrom4([4]byte{10, 87, 100, services}), 80)
+		name := fmt.Sprintf("kernel=%s/forwarding=%s", kernelKind(), mode)
+		b.Run(name, func(b *testing.B) { measureRest(b, s, "fairlead-speake", empty, failoverNodes) })
+	}
+}
+
 // BenchmarkHostsAtRest measures two idle hosts of fairlead-lb, with few VIPs and with the most (make bench-rest).
 func BenchmarkHostsAtRest(b *testing.B) {
 	s, _ := connect(b)
@@ -92,7 +118,7 @@ func kernelKind() string {
 // emptyGuest kills the speakers, and returns the guestLoad without them. So it needs a lab of its own, as from beside.sh.
 func emptyGuest(b *testing.B, s *scenario.Scenario) float64 {
 	if os.Getenv("FAIRLEAD_STRIKES") == "" {
-		b.Skip("run make bench-rest")
+		b.Skip("run make bench-rest or make bench-idle-modes")
 	}
 	for _, node := range failoverNodes {
 		must(b, s.Fault(b.Context(), cluster.KillSpeaker, node))
