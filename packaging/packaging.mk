@@ -1,7 +1,7 @@
 # What users install. The Makefile includes this file, so run its targets in the root of the repository.
 
 # The image of controllers and speakers, by docker buildx or podman. For other architectures, and to push the image:
-# make image IMAGE=REGISTRY/fairlead:v0.1.0 IMAGE_ARGS="--platform linux/amd64,linux/arm64 --push"
+# make image IMAGE=REGISTRY/fairlead:TAG IMAGE_ARGS="--platform linux/amd64,linux/arm64 --push"
 IMAGE ?= registry.invalid/fairlead:$(VERSION)
 IMAGE_ARGS ?=
 # podman 4.3 does not set BUILDPLATFORM for FROM, and would run the build stages in emulation.
