@@ -50,9 +50,12 @@ On a listed host, the programs, users and permissions of the file's commands are
 			if len(content.ControlPlane) > 0 {
 				content.SetControlPlaneScheduler(setup.SchedulerWithoutMaglev())
 			}
-			findings := setup.Survey(cmd.Context(), config.host(), content.Needs(), content.Schedulers(), content.DSRPackets())
-			findings = append(findings, this, content.CheckFreeAddresses(), content.CheckCertificates(cmd.Context()))
-			findings = slices.Concat(findings, content.CheckOtherPrograms(cmd.Context()), content.CheckRouters(), failingScripts)
+			findings := setup.Survey(cmd.Context(), config.host(), setup.File{
+				VIPs: content.VIPs, Needs: content.Needs(), Schedulers: content.Schedulers(), DSRPackets: content.DSRPackets(),
+			})
+			findings = append(findings, this, content.CheckFreeAddresses())
+			findings = slices.Concat(findings, content.CheckCertificates(cmd.Context()), content.CheckOtherPrograms(cmd.Context()),
+				content.CheckRouters(), failingScripts)
 			return setup.Report(w, findings)
 		},
 	}

@@ -1,9 +1,10 @@
 package setup
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"strings"
@@ -12,7 +13,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
-	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
@@ -81,8 +81,8 @@ func (s survey) sysctls() []sysctl.Finding {
 	return findings
 }
 
-// otherPrograms checks other programs on this node.
-func (s survey) otherPrograms(ctx context.Context) []sysctl.Finding {
+// otherPrograms checks other programs on this node. It puts returnPaths at its place in the table.
+func (s survey) otherPrograms(ctx context.Context, returnPaths sysctl.Finding) []sysctl.Finding {
 	findings := s.forwardFirewalls(ctx)
 	if !s.node.Isolated() {
 		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
@@ -92,7 +92,7 @@ func (s survey) otherPrograms(ctx context.Context) []sysctl.Finding {
 		findings = append(findings, s.node.tunnelProbeFindings()...)
 		findings = append(findings, s.networkPolicies(ctx))
 	}
-	return append(findings, returnPaths(), s.kubeProxy())
+	return append(findings, returnPaths, s.kubeProxy())
 }
 
 // lacksNFTables reports whether a request for rules would load nf_tables, or fail.
@@ -102,10 +102,31 @@ func (s survey) lacksNFTables() bool {
 
 // findDropChains lists the firewalls of a hook. There are none before nf_tables is loaded.
 func (s survey) findDropChains(ctx context.Context, hook string) ([]firewall.DropChain, error) {
-	if s.lacksNFTables() {
-		return nil, nil
+	switch {
+	case !s.lacksNFTables():
+		return firewall.DropChains(ctx, hook)
+	case s.modules.state("nf_tables") == moduleUnknown: // it may be built in, and have rules
+		return nil, errors.New("not checked, because reading the rules could load the kernel module nf_tables")
 	}
-	return firewall.DropChains(ctx, hook)
+	return nil, nil
+}
+
+// noteLegacyRules turns ok into a note if iptables-legacy has a filter table, whose rules netlink cannot read.
+func (s survey) noteLegacyRules(finding sysctl.Finding, chain string) sysctl.Finding {
+	for _, legacy := range []struct{ program, file string }{
+		{"iptables-legacy", "ip_tables_names"}, {"ip6tables-legacy", "ip6_tables_names"},
+	} {
+		tables, err := fs.ReadFile(s.modules.root, "proc/net/"+legacy.file)
+		switch {
+		case finding.State != sysctl.OK, errors.Is(err, fs.ErrNotExist): // the file is missing without the module
+		case err != nil:
+			finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("cannot check for %s rules: %v", legacy.program, err)
+		case strings.Contains(string(tables), "filter"):
+			finding.State, finding.Detail = sysctl.Note, "this host has "+legacy.program+" rules, which Fairlead cannot read"
+			finding.Remedy = fmt.Sprintf("run %s -S %s, and check whether the policy is DROP", legacy.program, chain)
+		}
+	}
+	return finding
 }
 
 // forwardFirewalls looks for firewalls that drop forwarded packets. All chains of a hook must accept a
@@ -141,12 +162,7 @@ func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 				"subnets, in that chain"
 		}
 	}
-	if legacy, err := os.ReadFile("/proc/net/ip_tables_names"); err == nil &&
-		strings.Contains(string(legacy), "filter") && finding.State == sysctl.OK {
-		finding.State, finding.Detail = sysctl.Note, "this host has iptables-legacy rules, which Fairlead cannot read"
-		finding.Remedy = "run iptables-legacy -S FORWARD, and check whether the policy is DROP"
-	}
-	return []sysctl.Finding{finding}
+	return []sysctl.Finding{s.noteLegacyRules(finding, "FORWARD")}
 }
 
 // flowtables notes the flowtables of other programs. IPVS does not tell conntrack that it translates the destination, so a
@@ -166,45 +182,6 @@ func (s survey) flowtables() []sysctl.Finding {
 	}}
 }
 
-// returnPaths checks the routes to clients behind routers. A node with several networks answers
-// through its default route unless a routing rule says otherwise.
-func returnPaths() sysctl.Finding {
-	finding := sysctl.Finding{
-		What:  "return paths",
-		State: sysctl.OK,
-		Why:   "replies to clients behind a router must leave through the interface that has the VIP",
-	}
-	routes, err := findAsymmetricRoutes()
-	if err != nil {
-		finding.State, finding.Detail = sysctl.Note, err.Error()
-	}
-	for _, route := range routes {
-		finding.State = sysctl.Note
-		finding.Detail += fmt.Sprintf(
-			"VIPs in %s on %s send replies to remote clients through %s, which is a different interface, "+
-				"and routers or hosts with rp_filter=1 drop such replies; ",
-			route.Network,
-			route.Interface,
-			cmp.Or(route.Answers, "no route"),
-		)
-		finding.Remedy = fmt.Sprintf(
-			"add the router of %s to spec.gateways of the VIPPools in that subnet (in lb.yaml, set gateway). If it is already set, "+
-				"ignore this note", route.Network,
-		)
-	}
-	finding.Detail = strings.TrimSuffix(finding.Detail, "; ")
-	return finding
-}
-
-func findAsymmetricRoutes() ([]netif.AsymmetricRoute, error) {
-	interfaces, err := netif.New(nil)
-	if err != nil {
-		return nil, err
-	}
-	defer interfaces.Close()
-	return interfaces.AsymmetricRoutes()
-}
-
 // inputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
 func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
@@ -220,7 +197,7 @@ func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
 		finding.Detail = chains[0].String() + " drops all packets that no rule accepts"
 		finding.Remedy = chains[0].AcceptVIPs()
 	}
-	return finding
+	return s.noteLegacyRules(finding, "INPUT")
 }
 
 // tunnels looks for what keeps pods of this node from seeing their clients.

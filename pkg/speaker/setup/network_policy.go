@@ -14,8 +14,12 @@ func (s survey) networkPolicies(ctx context.Context) sysctl.Finding {
 		What: "NetworkPolicies", State: sysctl.OK,
 		Why: "network plugins such as Calico only enforce NetworkPolicies for packets that pass through netfilter's forward hook",
 	}
-	if s.node.Isolated() || s.table == nil {
-		return finding // the host forwards all packets, or nftables is a finding of its own
+	if s.node.Isolated() {
+		return finding // the host forwards all packets
+	}
+	if s.table == nil {
+		finding.State, finding.Detail = sysctl.Note, "not checked, because this check needs nftables (see the \"nftables\" row)"
+		return finding
 	}
 	err := errNoPolicyLoop
 	if !s.node.NoPolicyLoop {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
 	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
@@ -35,27 +36,37 @@ func Findings(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Find
 	s := survey{&Layers{node: node}, hostModules()}
 	defer s.Close()
 	findings := s.requirements()
-	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.otherPrograms(ctx))
+	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.otherPrograms(ctx, nodeReturnPaths()))
 	for _, find := range more {
 		findings = append(findings, find(s.Layers))
 	}
 	return findings
 }
 
-// Survey returns the findings about a host of fairlead-lb. The needs, the schedulers and the SYNs for DSR are those of the file.
-func Survey(ctx context.Context, node *Node, needs model.Needs, schedulers []string, dsr []firewall.Packet) []sysctl.Finding {
-	s := survey{&Layers{node: node, provided: needs}, hostModules()}
+// File is what Survey needs to know about the configuration file of fairlead-lb.
+type File struct {
+	VIPs       []*v1alpha1.VIP
+	Needs      model.Needs
+	Schedulers []string
+	// DSRPackets has a client's SYN for each frontend that the host may forward by DSR.
+	DSRPackets []firewall.Packet
+}
+
+// Survey returns the findings about a host of fairlead-lb.
+func Survey(ctx context.Context, node *Node, file File) []sysctl.Finding {
+	s := survey{&Layers{node: node, provided: file.Needs}, hostModules()}
 	defer s.Close()
 	findings := s.requirements()
 	routing := s.neededSysctls().SurveyRouting()
-	if !needs.IPVS {
-		return slices.Concat(findings, routing, []sysctl.Finding{s.inputFirewall(ctx), returnPaths()})
+	paths := fileReturnPaths(findAsymmetricRoutes, file.VIPs)
+	if !file.Needs.IPVS {
+		return slices.Concat(findings, routing, []sysctl.Finding{s.inputFirewall(ctx), paths})
 	}
-	findings = slices.Concat(findings, s.fileSchedulers(schedulers), s.settings(), routing, s.otherPrograms(ctx))
+	findings = slices.Concat(findings, s.fileSchedulers(file.Schedulers), s.settings(), routing, s.otherPrograms(ctx, paths))
 	if s.lacksNFTables() {
 		return findings
 	}
-	return append(findings, s.dsrFirewall(dsr)...)
+	return append(findings, s.dsrFirewall(file.DSRPackets)...)
 }
 
 // Report writes findings. The error says how many need a person.
@@ -177,8 +188,9 @@ func kernelVersion(release string) sysctl.Finding {
 			"newer", oldestMajor, oldestMinor),
 	}
 	var major, minor int
-	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
-	if err == nil && slices.Compare([]int{major, minor}, []int{oldestMajor, oldestMinor}) < 0 {
+	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil {
+		finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("not checked, because the kernel version %q is not recognized", release)
+	} else if slices.Compare([]int{major, minor}, []int{oldestMajor, oldestMinor}) < 0 {
 		finding.State, finding.Detail = sysctl.Note, "the kernel version is "+release
 		finding.Remedy = "upgrade the kernel. If the \"nftables\" row shows ok, your distribution has backported what Fairlead needs and you " +
 			"can ignore this note"
@@ -206,8 +218,11 @@ func (s survey) deviceModules() sysctl.Finding {
 		if s.node.Isolated() && slices.Contains(missing, "veth") {
 			finding.State = sysctl.NeedsYou
 		}
-	case len(unknown) > 0 && s.modules.loads:
-		finding.Detail = describeNotLoaded(unknown) + ". The kernel loads them on demand if they are installed"
+	case len(unknown) > 0:
+		finding.State, finding.Detail = sysctl.Note, describeNotLoaded(unknown)
+		if s.modules.loads {
+			finding.Detail += ". The kernel loads them on demand if they are installed"
+		}
 	}
 	return finding
 }
