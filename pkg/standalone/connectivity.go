@@ -44,7 +44,24 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 		own, err := h.Prober.AnswerOwner(ctx, question)
 		return connectivity.Replies{Findings: map[string]connectivity.Findings{h.Name: own}, Failures: elsewhere, Err: err}
 	}
-	return test.Run(ctx), nil
+	result := test.Run(ctx)
+	if !result.Healthy {
+		return result, findMoved(test.Targets, h.wayTo)
+	}
+	return result, nil
+}
+
+// errMoved says that a failed test proves nothing. For example, the new holder of a VIP looks like an address conflict.
+var errMoved = errors.New("a VIP moved to another host during the test, so the result is not reliable. Run the test again")
+
+// findMoved returns errMoved if the holder of a VIP is not the one that the test assumed.
+func findMoved(tested []*connectivity.Target, current func(*v1alpha1.VIP) *connectivity.Target) error {
+	for _, target := range tested {
+		if current(target.VIP).Holder != target.Holder {
+			return errMoved
+		}
+	}
+	return nil
 }
 
 // wayTo returns who announces a VIP, as far as this host knows.
