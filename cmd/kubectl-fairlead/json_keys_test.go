@@ -52,7 +52,7 @@ func TestJSONKeysOfQueriesAndOutputStay(t *testing.T) {
 		"query.Report.answer":  bugreport.Node{},
 		"query.Traffic.answer": model.Rate{},
 		"output.test":          connectivity.Result{},
-		"output.why.vips":      explain.Answer{},
+		"output.why":           explain.Answers{},
 		"output.status":        explain.Status{},
 		"output.top":           explain.Top{},
 		"output.report":        bugreport.Contents{},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
 const whyLong = `Shows whether a VIP is announced, which node holds it, when and why it moved there, which nodes
@@ -53,35 +54,41 @@ func whyCommand(conn *connection) *cobra.Command {
 				return err
 			}
 			writeText := func(w io.Writer) error { return writeAnswers(w, answers) }
-			err = printResult(cmd.OutOrStdout(), output, map[string]any{"vips": answers}, writeText)
-			if err == nil && slices.ContainsFunc(answers, isUnhealthy) {
+			err = printResult(cmd.OutOrStdout(), output, answers, writeText)
+			if err == nil && (len(answers.Pending) > 0 || slices.ContainsFunc(answers.VIPs, isUnhealthy)) {
 				return &exitError{status: statusUnhealthy}
 			}
 			return err
 		}),
 	}
 	addOutputFlag(cmd, &output, "output format: json or yaml; if empty, text")
-	addAllNamespacesFlag(cmd, &all, "explain the VIPs of all Services, without their events")
+	addAllNamespacesFlag(cmd, &all, "explain all Services, including those without a VIP, but do not show events")
 	return cmd
 }
 
 // explainArgs explains the one argument, or without it all VIPs.
-func explainArgs(ctx context.Context, reader *collect.Reader, args []string) ([]explain.Answer, error) {
+func explainArgs(ctx context.Context, reader *collect.Reader, args []string) (explain.Answers, error) {
 	if len(args) == 0 {
 		return reader.WhyAll(ctx)
 	}
-	return reader.Why(ctx, args[0])
+	vips, err := reader.Why(ctx, args[0])
+	return explain.Answers{VIPs: vips}, err
 }
 
 func isUnhealthy(answer explain.Answer) bool { return !answer.Healthy }
 
 // writeAnswers prints answers, separated by empty lines. The unhealthy ones come first, so that the verdict on one
 // address of a Service does not hide a problem of the other.
-func writeAnswers(w io.Writer, answers []explain.Answer) error {
-	unhealthy := slices.DeleteFunc(slices.Clone(answers), func(answer explain.Answer) bool { return answer.Healthy })
-	healthy := slices.DeleteFunc(slices.Clone(answers), isUnhealthy)
+func writeAnswers(w io.Writer, answers explain.Answers) error {
+	for _, pending := range answers.Pending {
+		if _, err := fmt.Fprintln(w, printable.Line(pending.Summary)); err != nil {
+			return err
+		}
+	}
+	unhealthy := slices.DeleteFunc(slices.Clone(answers.VIPs), func(answer explain.Answer) bool { return answer.Healthy })
+	healthy := slices.DeleteFunc(slices.Clone(answers.VIPs), isUnhealthy)
 	for i, answer := range slices.Concat(unhealthy, healthy) {
-		if i > 0 {
+		if i > 0 || len(answers.Pending) > 0 {
 			fmt.Fprintln(w)
 		}
 		if err := answer.Write(w); err != nil {

@@ -2,6 +2,7 @@ package collect
 
 import (
 	"context"
+	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -31,19 +32,31 @@ func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) 
 	return answers, nil
 }
 
-// WhyAll explains each VIP that has a Service. It reads no events, which would cost a request for each VIP.
-func (r *Reader) WhyAll(ctx context.Context) ([]explain.Answer, error) {
+// WhyAll explains each VIP that has a Service, and each Service that is waiting for a VIP. It reads no events, which would
+// cost a request for each VIP.
+func (r *Reader) WhyAll(ctx context.Context) (explain.Answers, error) {
+	// Services come first. Otherwise one that was created in between would seem to have no VIP.
+	services, errServices := r.Clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	facts, err := r.Facts(ctx)
 	if err != nil {
-		return nil, err
+		return explain.Answers{}, err
 	}
+	recordUnread(&facts, errServices, "Services without a VIP are not shown")
 	recordUnread(&facts, r.readPools(ctx, &facts), "The conditions of the pool are not shown")
 	cluster := explain.New(facts)
-	answers := []explain.Answer{}
+	answers := explain.Answers{VIPs: []explain.Answer{}}
 	for _, vip := range facts.VIPs {
 		if len(vip.Spec.Frontends) > 0 {
-			answers = append(answers, cluster.ExplainFor(vip, nil))
+			answers.VIPs = append(answers.VIPs, cluster.ExplainFor(vip, nil))
 		}
+	}
+	if errServices == nil {
+		s := statusReader{Reader: r, installation: explain.Installation{Namespace: r.SystemNamespace, Services: services.Items}}
+		s.readDeployments(ctx)
+		s.readLeader(ctx)
+		answers.Pending = explain.PendingServices(facts, s.installation)
+	} else if len(answers.VIPs) == 0 { // no answer would say that the Services were not read
+		return answers, fmt.Errorf("read Services: %w", errServices)
 	}
 	return answers, nil
 }
