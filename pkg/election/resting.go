@@ -11,7 +11,7 @@ import (
 // A speaker that is not on the roster is spare. A spare speaker keeps its VIPs, and is the last choice for other VIPs.
 //
 // A spare speaker without VIPs rests. A resting speaker has ended its epoch, and watches only the roster. It exchanges
-// no liveness messages. So the election treats a rest as the end of a speaker, and a wake as a start.
+// no keepalives. So the election treats a rest as the end of a speaker, and a wake as a start.
 //
 // The heartbeat of a resting speaker still describes the node. The speaker writes the heartbeat when the
 // description changes.
@@ -230,7 +230,7 @@ func (s *State) fillPeersFromRoster(now Instant, status *Status) {
 	}
 }
 
-// Skipped returns a function that reports whether the speaker exchanges no liveness messages with a node. Any
+// Skipped returns a function that reports whether the speaker exchanges no keepalives with a node. Any
 // goroutine may call that function.
 func (s *State) Skipped() func(node string) bool {
 	all := s.rest.resting

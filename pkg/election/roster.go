@@ -24,7 +24,7 @@ const (
 )
 
 // Roster says which speakers shall take part in the election. The others rest: see resting.go. Without a roster all
-// speakers take part. No permit to a VIP depends on the roster, so speakers may see different ones.
+// speakers take part. Who may announce a VIP never depends on the roster, so speakers may see different ones.
 type Roster struct {
 	// Members are the nodes that are on the roster or absent, or whose speakers live and do not rest. A large roster
 	// may lack the latter.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestNoTwoNodesHaveThePermitToAnnounceOneVIP(t *testing.T) {
+func TestNoTwoNodesMayAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
 	playAll(t, setup{policy: Release, slow: 20}, oneAnnounces, allHeld, freezes, losesAPI, losesLAN, heals, isCordoned, apiAway)
 }
@@ -88,7 +88,7 @@ func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 }
 
 // TestTwoUnrevokedNodesNeverAnnounceOneVIP checks that two nodes announce the same VIP only if either node was
-// revoked. Neither liveness messages nor the policy Hold may change the rule, even if nodes die during a handover and
+// revoked. Neither keepalives nor the policy Hold may change the rule, even if nodes die during a handover and
 // messages take long.
 func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
@@ -160,7 +160,7 @@ func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 }
 
 // TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage: while the API server is away, one node after the other freezes for
-// longer than its permit lasts. Its VIPs go to other nodes, and stay there after the thaw.
+// longer than RenewDeadline. Its VIPs go to other nodes, and stay there after the thaw.
 func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
 	for _, seed := range append(seeds(t), 18) { // with 18 a thawed provisional holder is the next successor

@@ -31,14 +31,14 @@ func (f facts) check(want string) error {
 func factsOf(s *State) facts {
 	d := Decide(sec(100), s.timing, s.view)
 	s.view.States = d.States
-	state, server := d.States[theVIP], s.ActingHolder(sec(100), theVIP)
+	state, holder := d.States[theVIP], s.ActingHolder(sec(100), theVIP)
 	f := facts{
-		"probe": len(d.VIPProbes) > 0, "search": len(d.HolderProbes) > 0, "watch": len(d.LinkProbes) > 0, "witness": len(d.WitnessProbes) > 0,
+		"probe": len(d.VIPProbes) > 0, "holder probe": len(d.HolderProbes) > 0, "link probe": len(d.LinkProbes) > 0, "witness": len(d.WitnessProbes) > 0,
 		"keepalives": d.SendKeepalives, "claim": len(d.Acquire) > 0, "handover": len(d.HandOver) > 0, "revocation": len(d.Revoke) > 0,
 		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLived) > 0,
 		"hurry": d.Wake <= sec(100.03), "busy loop": d.Wake < sec(100.02),
 		"new decision": s.pendingSignals.Decide, "two witnesses": len(d.WitnessProbes) > 1, "two claims": len(d.Acquire) > 1,
-		"broadcast": !server.Certain, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
+		"broadcast": !holder.Certain, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
 		"fast keepalives to a stranger": slices.Contains(d.MonitoredPeers, ""),
 	}
 	for _, phase := range []Phase{Standby, Vacant, Elsewhere, Announcing, Defending, Doubting, Yielding, Leaving} {
@@ -46,7 +46,7 @@ func factsOf(s *State) facts {
 	}
 	for _, node := range append(slices.Collect(maps.Keys(s.view.Peers)), "a") {
 		f["follows "+node] = state.Other == node
-		f["asks "+node] = server.Node == node
+		f["asks "+node] = holder.Node == node
 		f["fast keepalives to "+node] = slices.Contains(d.MonitoredPeers, node)
 	}
 	for _, c := range d.Changes {
@@ -57,10 +57,10 @@ func factsOf(s *State) facts {
 		f["because "+move.Reason] = true
 	}
 	for _, vip := range d.LinkProbes {
-		f["watches "+vip] = true
+		f["link probe for "+vip] = true
 	}
 	for _, vips := range d.HolderProbes {
-		f["search for "+strings.Join(vips, " ")] = true
+		f["holder probe for "+strings.Join(vips, " ")] = true
 	}
 	return f
 }

@@ -24,8 +24,8 @@ func TestTimeLimitsOfKeepalives(t *testing.T) {
 		// replyPollInterval
 		{"the speaker looks for a missing reply after 20 to 30 ms", awaitsReplyOfC, "no revocation, hurry, no busy loop"},
 		// replyOverdueAfter
-		{"a holder whose reply is 40 ms late is still probed on its link", given(onSecondLink, silentSince("b", 99.96)), "watch"},
-		{"at 60 ms those probes pause to stay below the switch's ARP limit", given(onSecondLink, silentSince("b", 99.94)), "no watch"},
+		{"a holder whose reply is 40 ms late is still probed on its link", given(onSecondLink, silentSince("b", 99.96)), "link probe"},
+		{"at 60 ms those probes pause to stay below the switch's ARP limit", given(onSecondLink, silentSince("b", 99.94)), "no link probe"},
 	})
 }
 
@@ -50,7 +50,7 @@ func TestTimeLimitsOfAnIsolatedNode(t *testing.T) {
 func TestTimeLimitsOfATakeover(t *testing.T) {
 	// Node c is a candidate and this node is not, so this node is the second to revoke.
 	secondToRevoke := func(silentAt float64) change {
-		return given(noCandidate, silentSince("b", silentAt), searched("b", 99.76))
+		return given(noCandidate, silentSince("b", silentAt), holderProbed("b", 99.76))
 	}
 	successor := func(rank int, turnsFrom float64) change {
 		return given(inOutage, vanished("b"), inPhase(Vacant, "b", 99.4), inState(func(s *VIPState) { s.Rank, s.TurnsFrom = rank, sec(turnsFrom) }))
@@ -80,8 +80,8 @@ func TestTimeLimitsOfProbesForAVIPThatAnswers(t *testing.T) {
 		// minProbeBackoff
 		{"a new provisional holder is not probed after 0.9 s", followsSince(99.1), "elsewhere, no probe"},
 		{"it is probed after 1.1 s", followsSince(98.9), "elsewhere, probe"},
-		{"a restarting holder is not probed again after 0.9 s", given(restarting, searched("b", 99.1, "b")), "no search"},
-		{"it is probed again after 1.1 s", given(restarting, searched("b", 98.9, "b")), "search"},
+		{"a restarting holder is not probed again after 0.9 s", given(restarting, holderProbed("b", 99.1, "b")), "no holder probe"},
+		{"it is probed again after 1.1 s", given(restarting, holderProbed("b", 98.9, "b")), "holder probe"},
 		// maxProbeBackoff
 		{"an old provisional holder is not probed 9.9 s after its answer", given(followsSince(50), probed(89.96, "c")), "elsewhere, no probe"},
 		{"it is probed after 10.1 s", given(followsSince(50), probed(89.76, "c")), "elsewhere, probe"},
@@ -96,11 +96,11 @@ func TestTimeLimitsOnASecondLink(t *testing.T) {
 	}
 	checkSituations(t, []situation{
 		// macPropagationTime
-		{"0.9 s after joining, the holder may not know this node's MAC address", given(onSecondLink, joinedAt(99.1)), "no watch"},
-		{"after 1.1 s it does", given(onSecondLink, joinedAt(98.9)), "watch"},
+		{"0.9 s after joining, the holder may not know this node's MAC address", given(onSecondLink, joinedAt(99.1)), "no link probe"},
+		{"after 1.1 s it does", given(onSecondLink, joinedAt(98.9)), "link probe"},
 		// maxBindTime
-		{"a holder may not have bound its VIP after 1.9 s", given(onSecondLink, leaseSeenAt(98.1)), "no watch, broadcast"},
-		{"after 2.1 s it must answer", given(onSecondLink, leaseSeenAt(97.9)), "watch, no broadcast"},
+		{"a holder may not have bound its VIP after 1.9 s", given(onSecondLink, leaseSeenAt(98.1)), "no link probe, broadcast"},
+		{"after 2.1 s it must answer", given(onSecondLink, leaseSeenAt(97.9)), "link probe, no broadcast"},
 		// offLinkHoldDown
 		{"a node that was off the link 9.9 s ago is handed no VIP", given(drained, offLinkAt(90.1)), "no handover"},
 		{"after 10.1 s it is", given(drained, offLinkAt(89.9)), "handover"},

@@ -32,11 +32,12 @@ func (t Timing) rules() []timingRule {
 	if NeedsFastProbes(t.KeepaliveTimeout) {
 		probeTime /= 2
 	}
+	clockDrift := t.RenewDeadline * clockTolerancePercent / 100
 	return []timingRule{
 		{"RenewEvery", t.RenewEvery, t.RetryEvery, "a retry is slower than a regular renewal"},
 		{"RenewDeadline", t.RenewDeadline, 2*t.RenewEvery + t.RetryEvery, "one lost renewal makes a holder release its VIPs"},
-		{"LeaseDuration", t.LeaseDuration, t.RenewDeadline + t.RenewDeadline*clockTolerancePercent/100, "a peer can take a VIP that its holder still announces"},
-		{"LeaseDuration", t.LeaseDuration, t.MaxKeepaliveTimeout + t.RenewEvery, "a holder is marked as failed during a pause that the failover timeout allows"},
+		{"LeaseDuration", t.LeaseDuration, t.RenewDeadline + clockDrift, "a peer can take a VIP that its holder still announces"},
+		{"LeaseDuration", t.LeaseDuration, t.MaxKeepaliveTimeout + t.RenewEvery, "a heartbeat expires during an allowed pause"},
 		{"HeartbeatLateAfter", t.HeartbeatLateAfter, t.RenewEvery + t.RetryEvery, "peers treat a heartbeat as late before its holder does"},
 		{"IdleExpiry", t.IdleExpiry, 3 * t.IdleRenewEvery, "two lost renewals remove a standby from the election"},
 		{"RestartGrace", t.RestartGrace, t.LeaseDuration, "a holder loses its VIPs sooner if it announces its restart"},

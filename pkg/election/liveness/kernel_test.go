@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
-// TestKernelReportsHopsAndRefusals exchanges datagrams between two hosts. The kernel of the second
+// TestKernelReportsHopsAndPortUnreachable exchanges datagrams between two hosts. The kernel of the second
 // host says when its program has ended, and a host without a link says nothing.
-func TestKernelReportsHopsAndRefusals(t *testing.T) {
+func TestKernelReportsHopsAndPortUnreachable(t *testing.T) {
 	for family, addresses := range map[string][2]string{
 		"IPv4": {"10.0.0.1/24", "10.0.0.2/24"}, "IPv6": {"fd00::1/64", "fd00::2/64"},
 	} {

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Answers probes the speaker of a node now, and reports whether the speaker or only its kernel answers before the context
-// ends.
+// Answers sends a keepalive to the speaker of a node now, and reports whether the speaker or only its kernel answers
+// before the context ends.
 func (n *Monitor) Answers(ctx context.Context, node string) (speaker, kernel bool) {
-	probedAt := n.config.Clock()
+	sentAt := n.config.Clock()
 	n.mu.Lock()
 	p := n.peers[n.addresses[node].Unmap()]
 	if p != nil {
@@ -26,7 +26,7 @@ func (n *Monitor) Answers(ctx context.Context, node string) (speaker, kernel boo
 		case <-time.After(keepaliveInterval):
 		}
 		n.mu.Lock()
-		speaker, kernel = p.state.KeepaliveSentAt >= probedAt, p.state.PortUnreachableAt >= probedAt
+		speaker, kernel = p.state.KeepaliveSentAt >= sentAt, p.state.PortUnreachableAt >= sentAt
 		n.mu.Unlock()
 		if speaker || kernel {
 			return speaker, kernel
