@@ -9,18 +9,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// RouteShape says by which routes a VIP is announced.
+// RouteShape describes the BGP routes that announce a VIP: an aggregate, a host route, or both.
 type RouteShape struct {
-	// Aggregate is the route for a network around the VIP. It is invalid if there is none.
+	// Aggregate is the aggregate route that covers the VIP, or the zero Prefix if there is none.
 	Aggregate netip.Prefix
-	// Single says that the VIP has a route of its own. Routers prefer it to the aggregate.
+	// Single is true if the VIP also has a host route, which routers prefer to the aggregate.
 	Single bool
-	// Problem says why the VIP lacks the aggregate that its pool asks for.
+	// Problem explains why the VIP does not get the aggregate that its pool requests.
 	Problem error
 }
 
-// RouteShapes returns the shape of each VIP. A node that announces an aggregate gets packets for all VIPs in the
-// aggregate. Some of these nodes may be wrong for a VIP. Such a VIP also gets a route of its own.
+// RouteShapes returns the RouteShape of each VIP. A node that announces an aggregate attracts the traffic of all VIPs in it. So
+// a VIP also gets a host route if some of these nodes may be unable to serve it, as with externalTrafficPolicy Local.
 func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) []RouteShape {
 	shapes, pools := make([]RouteShape, len(vips)), map[netip.Prefix][]string{}
 	problems := map[netip.Prefix]error{}
@@ -61,7 +61,8 @@ func requiresLocalPods(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return traitsOf(&f).requiresLocalPods })
 }
 
-// aggregateProblem says whose packets the route for a network would take away.
+// aggregateProblem returns an error if an aggregate route for network would attract traffic that is meant for a node, a pod or
+// a router.
 func aggregateProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) error {
 	problem := func(format string, args ...any) error {
 		return reason.BadAggregate.For(network, fmt.Sprintf(format, args...)).Err()

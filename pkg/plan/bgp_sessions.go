@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// PeersWith reports whether a BGPPeer applies to a node with some labels.
+// PeersWith reports whether the nodeSelector of a BGPPeer matches the labels of a node.
 func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, error) {
 	if peer.Spec.NodeSelector == nil {
 		return true, nil
@@ -26,7 +26,7 @@ func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, erro
 	return selector.Matches(labels.Set(nodeLabels)), nil
 }
 
-// RouterOf reads an entry of spec.addresses of a BGPPeer.
+// RouterOf parses an entry of spec.addresses of a BGPPeer.
 func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 	router, err := netip.ParseAddr(string(text))
 	if err != nil {
@@ -35,8 +35,8 @@ func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 	return router.Unmap(), nil
 }
 
-// PeerStatus counts the sessions of a BGPPeer. sessions has the sessions of each node with a living
-// speaker. A node without a speaker counts as one session that is missing.
+// PeerStatus computes the status of a BGPPeer. sessions maps each node with a live speaker to its sessions. A selected node
+// without a speaker counts as one session that is down.
 func PeerStatus(
 	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessions map[string][]model.BGPSession,
 ) v1alpha1.BGPPeerStatus {
@@ -89,15 +89,16 @@ func PeerStatus(
 	return withEstablishedCondition(status, peer, up, all)
 }
 
-// invalidSelectorStatus is the status of a BGPPeer whose nodes are unknown. Their open sessions continue, but cannot be counted.
+// invalidSelectorStatus returns the status of a BGPPeer with an invalid nodeSelector. Its established sessions stay open, but
+// they cannot be counted without knowing which nodes are selected.
 func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
 	status := withEstablishedCondition(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
 	status.Conditions[0].Status, status.Conditions[0].Reason = metav1.ConditionUnknown, v1alpha1.BGPReasonInvalid
 	return status
 }
 
-// withEstablishedCondition adds the condition Established, without a time. Its message has no more than the counts, so that it costs no
-// write of its own.
+// withEstablishedCondition adds the condition Established, without a transition time. The message contains only the session
+// counts, which the status has anyway, so the condition causes no extra writes to the API server.
 func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, up, all int) v1alpha1.BGPPeerStatus {
 	condition := metav1.Condition{
 		Type: v1alpha1.BGPEstablished, Status: metav1.ConditionFalse, Reason: v1alpha1.BGPReasonDown, ObservedGeneration: peer.Generation,
@@ -114,7 +115,7 @@ func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPP
 	return status
 }
 
-// nodesByProblem has the nodes of each problem. The order is that of the first nodes.
+// nodesByProblem groups nodes by their problem. Problems keep the order in which they were first added.
 type nodesByProblem struct {
 	problems []string
 	nodes    map[string][]string
@@ -136,7 +137,7 @@ func (g *nodesByProblem) String() string {
 	return joinTruncated(texts, ". ")
 }
 
-// SessionsOf returns the sessions of some BGPPeers, or all if there are no names.
+// SessionsOf returns the sessions that belong to the named BGPPeers, or all sessions if peers is empty.
 func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession {
 	if len(peers) == 0 {
 		return sessions
@@ -145,8 +146,8 @@ func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession 
 		func(s model.BGPSession) bool { return !slices.Contains(peers, s.Peer) })
 }
 
-// RoutersFor returns the routers that have got the route of a VIP from a node. peers is spec.bgpPeers of the
-// VIP. why says why routers with a session have not got it.
+// RoutersFor returns the routers that have received the route of a VIP from a node. peers is spec.bgpPeers of the VIP. why
+// explains why other routers with an established session have not received it.
 func RoutersFor(
 	vip netip.Addr, peers []string, sessions []model.BGPSession, withheld []model.VIPProblem,
 ) (routers []string, why reason.Finding) {
@@ -177,8 +178,9 @@ func RoutersFor(
 	return routers, reason.Join(slices.Compact(reasons), ". ", maxListedItems)
 }
 
-// otherFamilyHasOwnSession reports whether a session takes only routes of its own family, because the router has a second
-// session for the others. A node cannot tell which two addresses are one router, so it compares the numbers of sessions.
+// otherFamilyHasOwnSession reports whether a session carries only routes of its own IP family because the router has a second
+// session for the other family. That is a normal dual-stack setup, and must not be reported as a problem. A node cannot tell
+// which two addresses belong to one router, so it compares the number of sessions in each family.
 func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) bool {
 	is4 := session.Router.Is4()
 	takesOnlyOwn := func(s model.BGPSession) bool { return s.Takes(is4) && !s.Takes(!is4) }
@@ -194,7 +196,7 @@ func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) 
 	return takesOnlyOwn(session) && unpaired <= 0
 }
 
-// wantedRouteCount counts the routes that one of a node's sessions should carry.
+// wantedRouteCount returns how many routes a session should carry. all are the sessions of the same node.
 func wantedRouteCount(session model.BGPSession, all []model.BGPSession) int {
 	if !session.Pending && otherFamilyHasOwnSession(session, all) {
 		return session.Sent
@@ -202,12 +204,12 @@ func wantedRouteCount(session model.BGPSession, all []model.BGPSession) int {
 	return session.Wanted
 }
 
-// DescribeUnusedRoute says that a router does not use the route of a VIP.
+// DescribeUnusedRoute returns the message for a router that does not use the route of a VIP.
 func DescribeUnusedRoute(router netip.Addr, vip string) string {
 	return reason.RouterIgnoresRoute.For(router, vip).String()
 }
 
-// DescribeSessionProblem says why there is no session, or no BFD in the session. Without a problem it returns "".
+// DescribeSessionProblem explains why a BGP session or its BFD session is down. It returns "" if there is no problem.
 func DescribeSessionProblem(session model.BGPSession) string {
 	switch {
 	case session.Problem == "" && session.BFDProblem != "":

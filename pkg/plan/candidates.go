@@ -25,10 +25,10 @@ type NodeInfo struct {
 	Labels map[string]string
 	// Addresses of the node, of both families, preferred addresses first.
 	Addresses []netip.Addr
-	// ReportedAddresses lists the addresses that the node's speaker found on the node, without VIPs. Named lists
-	// the addresses that only the Node object lists.
+	// ReportedAddresses are the addresses that the node's speaker found on the node, without VIPs. ObjectOnlyAddresses appear
+	// in the Node object, but the speaker has not reported them.
 	ReportedAddresses, ObjectOnlyAddresses []netip.Addr
-	// StandaloneVIPs are the VIPs of a fairlead-lb on the node, which another host may hold.
+	// StandaloneVIPs are the VIPs of a fairlead-lb that runs on the node, including those that another host currently holds.
 	StandaloneVIPs []netip.Addr
 	// Gateways are the default gateways that the node's speaker found.
 	Gateways []netip.Addr
@@ -52,7 +52,8 @@ type NodeInfo struct {
 	// Spare and Resting say that the node is not on the roster: see RosterInput. A spare node still takes part in the
 	// election, as the last choice for a VIP. A resting node is no candidate until it joins the roster.
 	Spare, Resting bool
-	// Revoked says that the node has lost its VIPs without its speaker. So nobody has made it a DSR backend of these VIPs.
+	// Revoked is true if the node's VIPs were taken over while its speaker was not responding. The node has then not been
+	// configured as a DSR backend of these VIPs, so it must not get DSR traffic.
 	Revoked bool
 }
 
@@ -62,33 +63,33 @@ type Candidacy struct {
 	Nodes []string
 	// Excluded has the reason for each node that is not a candidate.
 	Excluded map[string]reason.Finding
-	// LacksPods says that a node could hold the VIP if a Service with externalTrafficPolicy Local
-	// had a ready pod there.
+	// LacksPods is true if some node is excluded only because it has no ready pod of a Service with externalTrafficPolicy
+	// Local.
 	LacksPods bool
 	// Weights has the weight of each node that the pool prefers.
 	Weights map[string]int
-	// Ranks has the nodes that announce the VIP by BGP, and is nil for a VIP without BGP. Routers
-	// use the nodes with the lowest rank alone. If the VIP is announced by BGP alone, the VIP has no
-	// candidates, and Excluded also has the reason for each node with a rank above 0.
+	// Ranks has the rank of each node that announces the VIP by BGP, and is nil for a VIP without BGP. Routers use only the
+	// nodes with the lowest rank. If the VIP uses only BGP, Nodes is empty, and Excluded also explains each rank above 0.
 	Ranks map[string]int
-	// NonAnnouncers serve a VIP by BGP without a route: they lack a pod or the gateway, or enough other nodes announce the VIP.
+	// NonAnnouncers accept the traffic of a BGP VIP, but do not announce it: they have no local pod, cannot reach the gateway,
+	// or exceed maxAnnouncers.
 	NonAnnouncers []string
 	// fallbackNodes are cordoned or in maintenance, and become candidates when the only candidate dies.
 	fallbackNodes []string
-	// NoRelay says why none of these nodes has the PROXY protocol relay that the VIP needs.
+	// NoRelay is set if the VIP needs the PROXY protocol relay, and no candidate or announcer has one.
 	NoRelay reason.Finding
-	// NoGateway says that none of these nodes reaches the gateway of the VIP.
+	// NoGateway is set if the VIP has a gateway, and no candidate or announcer can reach it.
 	NoGateway reason.Finding
 
 	egressPods []egressPod
 }
 
-// HasNodes reports whether any node may hold a VIP on the LAN, or announces a VIP that is only routed.
+// HasNodes reports whether a Layer 2 VIP has a candidate, or a VIP that only uses BGP has an announcer.
 func (c Candidacy) HasNodes(vip *v1alpha1.VIP) bool {
 	return len(c.Nodes) > 0 || !vip.Spec.OnLAN() && len(c.Ranks) > 0
 }
 
-// IsBetterThan reports whether a VIP has candidates here, and none or only less preferred ones in another candidacy.
+// IsBetterThan reports whether c has nodes for the VIP, and other has either none or only nodes with lower weights.
 func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 	best := func(c *Candidacy) (weight int) {
 		for _, node := range c.Nodes {
@@ -99,16 +100,15 @@ func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 	return c.HasNodes(vip) && (!other.HasNodes(vip) || best(&c) > best(other))
 }
 
-// SpareWeight is the weight of a spare node.
+// SpareWeight is the weight of a spare node. It is below the default weight 0, so that other candidates get the VIP first.
 const SpareWeight = -1
 
 // labelExcludeFromLoadBalancers is the label that keeps a node out of every external load balancer (KEP-1143).
 const labelExcludeFromLoadBalancers = "node.kubernetes.io/exclude-from-external-load-balancers"
 
-// Candidates lists the nodes that may hold a VIP. Nodes that are cordoned or in maintenance are the
-// second choice. Nodes that are not Ready are the last choice: their speakers still work, and a VIP
-// there is better than no VIP. A Service with externalTrafficPolicy Local admits only nodes with
-// its pods.
+// Candidates lists the nodes that may hold a VIP. Nodes that are cordoned or in maintenance are the second choice. Nodes that
+// are not Ready are the last choice: their speakers still work, and a VIP there is better than no VIP. With
+// externalTrafficPolicy Local, only nodes with a pod of the Service are candidates.
 func Candidates(
 	vip *v1alpha1.VIP, nodes []NodeInfo,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
@@ -126,7 +126,8 @@ func computeCandidacy(
 	if !HasEgress(vip) {
 		return withGateway(nodes)
 	}
-	// Inbound connections come first: a node with a pod and without a relay or a gateway is no choice.
+	// Inbound traffic has priority over egress. So the VIP does not follow its pods to nodes that lack the relay or the
+	// gateway, unless all other nodes lack them too.
 	all := withGateway(nodes)
 	index := indexNodes(nodes)
 	return restrictToEgressNodes(vip, nodes, egressPods(vip, &index, slicesOf), func(some []NodeInfo) Candidacy {
@@ -208,7 +209,8 @@ func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
 	}
 }
 
-// restingNodeReason says why a resting node is no candidate. Only reason.Rests ends when the node joins the roster.
+// restingNodeReason returns why a resting node is not a candidate. It returns reason.Rests only if the node has no other
+// problem, so that joining the roster would make it a candidate.
 func restingNodeReason(node NodeInfo) reason.Finding {
 	if !node.Ready {
 		return reason.NotReady.For()
@@ -216,7 +218,7 @@ func restingNodeReason(node NodeInfo) reason.Finding {
 	return cmp.Or(cordonOrMaintenanceReason(node), reason.Rests.For())
 }
 
-// cordonOrMaintenanceReason finds why an operator wants a node to be empty.
+// cordonOrMaintenanceReason returns a finding if the node is cordoned or has the maintenance label.
 func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	if _, maintenance := node.Labels[v1alpha1.LabelMaintenance]; maintenance {
 		return reason.Excluded.For(v1alpha1.LabelMaintenance)
@@ -227,9 +229,8 @@ func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	return reason.Finding{}
 }
 
-// preferenceWeights returns the weights of the nodes that a VIP prefers, and nil if the VIP prefers
-// no node. An invalid selector is ignored, because a preference must not keep the VIP from its
-// holder.
+// preferenceWeights returns the weights from the VIP's spec.preferredNodes, or nil if no node matches. An invalid selector is
+// ignored, because a mistake in a preference must not leave the VIP without a holder.
 func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 	var out map[string]int
 	for _, preferred := range vip.Spec.PreferredNodes {
@@ -250,7 +251,7 @@ func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 	return out
 }
 
-// exclusionReason finds why a node must not hold a VIP.
+// exclusionReason returns why a node cannot hold a VIP in Layer 2 mode, or an empty finding if it can.
 func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets) reason.Finding {
 	if found := cannotServeReason(vip, node); found.Found() {
 		return found
@@ -268,7 +269,7 @@ func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets) reas
 	return reason.Finding{}
 }
 
-// cannotServeReason finds why a node cannot serve a VIP, whatever its networks are.
+// cannotServeReason returns why a node cannot serve a VIP in any mode. It does not check the node's subnets.
 func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if node.Interfaces == nil {
 		return reason.NoSpeaker.For()
@@ -282,14 +283,14 @@ func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if !slices.Contains(node.FailedVIPs, vip.Name) {
 		return reason.Finding{}
 	}
-	addr, _ := addressOf(vip) // an invalid address has no cause
+	addr, _ := addressOf(vip) // an invalid address matches no entry of FailureCauses
 	if cause := model.ProblemOf(node.FailureCauses, addr); cause != "" {
 		return reason.Unfit.As(cause)
 	}
 	return reason.Unfit.For()
 }
 
-// labelExclusionReason finds why the labels of a node keep it from serving a VIP.
+// labelExclusionReason returns why the labels of a node exclude it from serving a VIP, or an empty finding.
 func labelExclusionReason(vip *v1alpha1.VIP, set map[string]string) reason.Finding {
 	if _, excluded := set[labelExcludeFromLoadBalancers]; excluded {
 		return reason.Excluded.For(labelExcludeFromLoadBalancers)
@@ -306,8 +307,8 @@ func labelExclusionReason(vip *v1alpha1.VIP, set map[string]string) reason.Findi
 	return reason.Finding{}
 }
 
-// addressOf returns the address of a VIP. A VIP that is named after an address must have the same
-// address, because only names are unique. The API server checks the rule only for IPv4.
+// addressOf parses the address of a VIP object. If the object's name is an address, it must equal spec.address: only names are
+// unique, so two objects could otherwise claim one address. The API server validates this only for IPv4.
 func addressOf(vip *v1alpha1.VIP) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(vip.Spec.Address)
 	if err != nil {

@@ -14,12 +14,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// candidatesCache shares one Candidacy among the VIPs with the same settings in the same network. So a changed
-// node costs one pass over the nodes for each pool, and not for each VIP.
+// candidatesCache shares one Candidacy among all VIPs with the same settings in the same subnet. A change of a node then costs
+// one pass over the nodes for each pool, instead of one for each VIP.
 type candidatesCache struct {
 	subnets    nodeSubnets
 	failedVIPs map[string]bool
-	// results are for the present nodes, and previousResults for the nodes before. See keyOf for the key.
+	// results are valid for the current nodes, and previousResults are from before the last reset. Both are indexed by
+	// cacheKey.
 	results, previousResults map[string]*Candidacy
 }
 
@@ -33,19 +34,21 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 	}
 }
 
-// cacheKey returns the cache key of a VIP, or "" if the VIP cannot share its candidates. The caller checks whether the
-// candidates depend on pods.
+// cacheKey returns the cache key of a VIP, or "" if its Candidacy cannot be shared with other VIPs. The caller must also bypass
+// the cache if the candidates depend on pods.
 func (a *candidatesCache) cacheKey(vip *v1alpha1.VIP) string {
 	addr, err := addressOf(vip)
 	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
-	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN() // the reason depends on the family
+	// The message for a VIP outside all subnets depends on its IP family, which the key would not include.
+	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN()
 	if err != nil || a.failedVIPs[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
 	}
 	return a.settingsKey(vip, addr)
 }
 
-// settingsKey returns all that decides which nodes may serve a VIP, apart from pods and NodeInfo.FailedVIPs.
+// settingsKey encodes all settings of a VIP that decide which nodes can serve it. It does not cover pods or
+// NodeInfo.FailedVIPs.
 func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string {
 	spec := &vip.Spec
 	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, spec.Gateway, a.subnets.smallestContaining(addr)}
@@ -65,7 +68,8 @@ func (a *candidatesCache) getOrCompute(key string, compute func() Candidacy) *Ca
 	return a.results[key]
 }
 
-// reuseIfEqual returns now, or last if both have the same content.
+// reuseIfEqual returns last if it has the same content as now, and otherwise now. Callers can then detect changes by comparing
+// pointers.
 func reuseIfEqual[T any](last, now *T) *T {
 	if reflect.DeepEqual(last, now) {
 		return last
@@ -73,11 +77,11 @@ func reuseIfEqual[T any](last, now *T) *T {
 	return now
 }
 
-// nodeSubnets are the networks of all nodes' interfaces.
+// nodeSubnets is the set of subnets on the interfaces of all nodes.
 type nodeSubnets struct {
 	all           map[netip.Prefix]bool
 	prefixLengths []int // sorted
-	// describeFamilyOf lists the networks in the family of an address.
+	// describeFamilyOf lists the subnets in the IP family of an address, for a message.
 	describeFamilyOf func(netip.Addr) string
 }
 
@@ -105,10 +109,11 @@ func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
 	return n
 }
 
-// maxListedSubnets limits the networks in a message.
+// maxListedSubnets limits the number of subnets in a message.
 const maxListedSubnets = 3
 
-// describeSubnets names the networks of a family that most nodes have. Those of pods differ between nodes, so they come last.
+// describeSubnets lists the subnets of an IP family, starting with those that most nodes have. Pod subnets differ between
+// nodes, so they come last.
 func describeSubnets(nodes []NodeInfo, family iprange.Family) string {
 	counts := map[netip.Prefix]int{}
 	for i := range nodes {

@@ -9,17 +9,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// EgressOverlap says that a pod of a Service has another VIP as source IP. The zero value means that no pod has.
+// EgressOverlap describes a pod of a Service that gets another Service's VIP as source IP. The zero value means that there is
+// no such pod.
 type EgressOverlap struct {
 	service  types.NamespacedName
 	pod, vip netip.Addr
 }
 
-// EgressSources has the VIP that each pod with egress gets as source IP: the lowest, as in mergeEgress.
+// EgressSources maps each egress pod to the VIP that it gets as source IP. As in mergeEgress, the lowest address wins.
 type EgressSources map[netip.Addr]netip.Addr
 
-// Add records the pods of a VIP, and returns one that a lower VIP has. Add the VIPs in the order of their addresses.
-// The candidacy may be nil.
+// Add records the egress pods of a VIP. If one of them already belongs to another VIP, Add returns that overlap. Add the VIPs
+// in ascending order of address. candidacy may be nil.
 func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap EgressOverlap) {
 	if candidacy == nil {
 		return overlap
@@ -36,7 +37,7 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 	return overlap
 }
 
-// AddTo returns forwarding problems with one about the overlap, if there is any.
+// AddTo appends the overlap, if there is one, to a list of forwarding problems.
 func (o EgressOverlap) AddTo(problems reason.ForwardingProblems) reason.ForwardingProblems {
 	if !o.pod.IsValid() {
 		return problems

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Causes says why nodes are not candidates, with the remedies. Nodes with the same reason share a sentence, and the likeliest
-// cause of an outage comes first.
+// Causes explains why nodes are not candidates, and how to fix that. Nodes with the same reason share a sentence, and the
+// likeliest cause of an outage comes first.
 func (c Candidacy) Causes() reason.Finding {
 	nodes := map[reason.Finding][]string{}
 	var causes []reason.Finding
@@ -26,7 +26,8 @@ func (c Candidacy) Causes() reason.Finding {
 	slices.SortStableFunc(causes, func(a, b reason.Finding) int { return reasonSortOrder(a) - reasonSortOrder(b) })
 	return reason.Join(model.Map(causes, func(found reason.Finding) reason.Finding {
 		switch names := nodes[found]; {
-		case found.Reason == reason.OutsideSubnets || found.Reason == reason.MappedOutsideSubnets: // it concerns all nodes
+		// These reasons apply to all nodes, so the message names none.
+		case found.Reason == reason.OutsideSubnets || found.Reason == reason.MappedOutsideSubnets:
 			return found
 		case len(names) == 1:
 			return reason.OnNode.For(names[0], found)
@@ -39,7 +40,8 @@ func (c Candidacy) Causes() reason.Finding {
 // String returns the text of Causes.
 func (c Candidacy) String() string { return c.Causes().String() }
 
-// reasonSortOrder orders the reasons of nodes. Labels mostly exclude a node on purpose, and some nodes are meant to have no speaker.
+// reasonSortOrder returns a sort key that puts likely mistakes first. An exclusion by label is usually intended, and so is a
+// node without a speaker in some clusters.
 func reasonSortOrder(found reason.Finding) int {
 	switch found.Reason {
 	case reason.Excluded, reason.Unselected:

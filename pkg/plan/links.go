@@ -8,21 +8,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Links knows the networks in which nodes can probe for an address by ARP or NDP.
+// Links indexes the subnets in which nodes can send ARP or NDP probes for an address.
 type Links struct {
 	localNode         string
-	localInterfaces   []model.Interface       // of the node
-	firstNodeBySubnet map[netip.Prefix]string // the first node by name in each network
-	prefixLengths     []int                   // of the networks
+	localInterfaces   []model.Interface       // the interfaces of localNode
+	firstNodeBySubnet map[netip.Prefix]string // for each subnet, the node on it whose name sorts first
+	prefixLengths     []int                   // the distinct prefix lengths of the subnets
 }
 
-// LinksOf returns the links of all nodes with a living speaker, as the node self sees them.
+// LinksOf indexes the interfaces of all nodes that have a live speaker. self is the name of this node.
 func LinksOf(nodes []NodeInfo, self string) Links {
 	l := Links{localNode: self, firstNodeBySubnet: map[netip.Prefix]string{}}
 	for _, node := range nodes {
 		for _, item := range node.Interfaces {
 			if item.MAC == "" {
-				continue // a tunnel
+				continue // a device without a MAC address, such as a tunnel, cannot use ARP or NDP
 			}
 			if node.Name == self {
 				l.localInterfaces = append(l.localInterfaces, item)
@@ -40,11 +40,11 @@ func LinksOf(nodes []NodeInfo, self string) Links {
 	return l
 }
 
-// Lookup returns the node's interface on the link of a VIP, and the first node by name on that link.
-// Both may be empty.
+// Lookup returns this node's interface on the link of a VIP, and the node on that link whose name sorts first. Each result is
+// empty if there is none.
 func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) {
 	for _, bits := range l.prefixLengths {
-		network, _ := addr.Prefix(bits) // a length of the other family gives no known network
+		network, _ := addr.Prefix(bits) // a length from the other IP family matches no subnet
 		if node, known := l.firstNodeBySubnet[network]; known && (first == "" || node < first) {
 			first = node
 		}
@@ -54,7 +54,7 @@ func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) 
 		named = vip.Spec.Interfaces
 	}
 	if first != "" || len(named) > 0 {
-		iface, _ = Interface(l.localInterfaces, addr, named) // the node may be elsewhere
+		iface, _ = Interface(l.localInterfaces, addr, named) // "" if this node is not on the link
 	}
 	if first == "" && iface != "" {
 		first = l.localNode

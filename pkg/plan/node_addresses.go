@@ -11,18 +11,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ownershipGracePeriod is how long an address still belongs to a node after its speaker reported that the
-// address is gone. keepalived and kube-vip move the control plane's address between nodes within 15
-// seconds. A node that is down keeps its addresses, because its last report stays.
+// ownershipGracePeriod is how long an address still belongs to a node after its speaker has stopped reporting it. keepalived
+// and kube-vip can take 15 seconds to move the control plane's address between nodes. With a shorter period, a Service could
+// get that address in between. With a longer one, a released address stays blocked for longer. A node that is down keeps its
+// addresses, because its last report remains.
 const ownershipGracePeriod = 20 * time.Second
 
 // Owner is the node, the network or the router that an address belongs to. No Service may get an
 // owned address.
 type Owner struct {
-	// Node has the address, or an interface in Network, or the address as its Gateway.
+	// Node is the node that has the address, that has an interface in Network, or that uses the address as its gateway.
 	Node string
-	// Network is set if the address belongs to a network: its network, broadcast or anycast
-	// address.
+	// Network is set if the address is reserved in a subnet as its network, broadcast or anycast address.
 	Network netip.Prefix
 	// Gateway says that the address is a default gateway.
 	Gateway bool
@@ -31,30 +31,31 @@ type Owner struct {
 	// Peer is the BGPPeer that names the address as a router.
 	Peer string
 
-	notReportedBySpeaker bool // only a Node object or a BGPPeer lists the address, and no speaker reports it
+	notReportedBySpeaker bool // only a Node object or a BGPPeer lists the address, so it has no grace period
 }
 
 // IsNode reports whether a node itself has the address.
 func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
 
-// IsRouter reports whether a router of the nodes has the address.
+// IsRouter reports whether the address belongs to a default gateway or to a BGP router.
 func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
 
-// AllowsVIP reports whether a VIP may have the owner's address nevertheless. The holder of a VIP with all
-// ports open may be the gateway of other nodes. It finds any other gateway by its probe.
+// AllowsVIP reports whether a VIP may use the address although it has an owner. A Layer 2 VIP with all ports open may itself be
+// the default gateway of other nodes. If the gateway is really another host, the holder's ARP or NDP probe detects the
+// conflict.
 func (o Owner) AllowsVIP(vip *v1alpha1.VIP) bool {
 	return o.Gateway && !vip.Spec.ByBGP() && HasAllPortsOpen(vip)
 }
 
-// HasAllPortsOpen reports whether the ports of a VIP are open to other programs of the node.
+// HasAllPortsOpen reports whether other programs on the node may receive traffic on any port of the VIP.
 func HasAllPortsOpen(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 }
 
-// Describe says what an address is to its owner.
+// Describe returns a phrase for messages, such as "the default gateway of node n1".
 func (o Owner) Describe(addr netip.Addr) string { return o.DescribeIn(reason.InCluster, addr) }
 
-// DescribeIn is Describe with a choice of words.
+// DescribeIn is like Describe, but uses the given wording (for a cluster or for fairlead-lb).
 func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	switch {
 	case o.Peer != "":
@@ -80,12 +81,12 @@ type AddressOwners struct {
 	nodes        []NodeInfo
 	bgpPeers     []*v1alpha1.BGPPeer
 	owners       map[netip.Addr]Owner
-	missingSince map[netip.Addr]time.Time // since when no speaker reports an address
-	nextExpiry   time.Time                // when the first lost address leaves the list, or zero
+	missingSince map[netip.Addr]time.Time // when each address in its grace period was first missed
+	nextExpiry   time.Time                // when the next grace period ends, or zero
 }
 
-// Update updates the list, and reports whether the owner of any address changed. Unless again is 0,
-// the caller calls See again after that time even if no node changed.
+// Update recomputes the owners, and reports whether the owner of any address has changed. If again is not 0, a grace period
+// ends after that time, and the caller must call Update then even if no node has changed.
 func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (changed bool, again time.Duration) {
@@ -187,9 +188,9 @@ func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner 
 	return owners
 }
 
-// reservedSubnetAddresses lists a network's own addresses. An IPv4 network has a network and a broadcast
-// address (RFC 1122, section 3.2.1.3). An IPv6 network has a subnet-router anycast address (RFC
-// 4291, section 2.6.1). Point-to-point links have none (RFC 3021, RFC 6164).
+// reservedSubnetAddresses returns the addresses of a subnet that no host may use. An IPv4 subnet has a network and a broadcast
+// address (RFC 1122, section 3.2.1.3). An IPv6 subnet has a subnet-router anycast address (RFC 4291, section 2.6.1).
+// Point-to-point links have none (RFC 3021, RFC 6164).
 func reservedSubnetAddresses(network netip.Prefix) []netip.Addr {
 	network = network.Masked()
 	first, hostBits := network.Addr(), network.Addr().BitLen()-network.Bits()

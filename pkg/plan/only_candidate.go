@@ -15,7 +15,7 @@ func (c *Candidacy) IsOnlyCandidate(node string) bool {
 	return true
 }
 
-// isHardExclusion reports whether a reason excludes a node even if there is no better one.
+// isHardExclusion reports whether a reason excludes a node even if no other candidate is left. A cordon, for example, does not.
 func isHardExclusion(found reason.Finding) bool {
 	switch found.Reason {
 	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.Unfit:

@@ -12,13 +12,13 @@ import (
 type portProblems []portProblem
 
 type portProblem struct {
-	effectFormat   string // what happens to the port, with %s for the port
+	effectFormat   string // describes the effect on the port, with %s for the port
 	firstPort      string // the first port with this problem
 	cause          error
 	otherPortCount int // the number of other ports with this problem
 }
 
-// add notes a problem, unless the cause is nil.
+// add records a problem of a frontend. It does nothing if cause is nil.
 func (p *portProblems) add(effect string, frontend *v1alpha1.Frontend, cause error) {
 	if cause == nil {
 		return

@@ -14,12 +14,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// MinRosterSize is the smallest number of speakers that take part, however few may hold a VIP. Three can tell a dead
-// node from their own isolation. The roster also has this many nodes with pods of each Service with
-// externalTrafficPolicy Local, and nodes from this many zones.
+// MinRosterSize is the minimum number of speakers in the election, even if fewer nodes may hold a VIP. With three, a speaker
+// can tell a dead peer from its own isolation. Where possible, the roster also includes this many zones, and this many nodes
+// with pods of each Service with externalTrafficPolicy Local.
 const MinRosterSize = 3
 
-// RosterInput decides the roster: the nodes whose speakers take part in the election. All other speakers rest.
+// RosterInput is the input for choosing the roster: the nodes whose speakers take part in the election. All other speakers are
+// resting.
 type RosterInput struct {
 	VIPs   []*v1alpha1.VIP
 	Slices func(types.NamespacedName) []*discoveryv1.EndpointSlice
@@ -42,14 +43,15 @@ type rosterBuilder struct {
 	chosen           map[string]bool
 }
 
-// nodeGroup has the nodes that may serve some VIPs with the same settings, whatever their pods and kernels are.
+// nodeGroup has the nodes that are eligible for all VIPs with the same settings. It does not consider where pods run, or which
+// VIPs a node has failed to program.
 type nodeGroup struct {
 	eligible map[string]*NodeInfo
 	weights  map[string]int
 }
 
-// Choose returns the nodes that shall take part: for each pool some that may hold its VIPs, and the announcers
-// of its VIPs by BGP. Pools share nodes where they can.
+// Choose returns the nodes for the roster. For each pool it includes up to Size nodes that can hold its VIPs, and the nodes
+// that announce them by BGP. It prefers nodes that it has already chosen for another pool.
 func (input RosterInput) Choose() map[string]bool {
 	c := &rosterBuilder{
 		RosterInput: input, links: LinksOf(input.Nodes, ""), groupsBySettings: map[string]*nodeGroup{},
@@ -71,7 +73,7 @@ func (input RosterInput) Choose() map[string]bool {
 	c.add(c.choose(others, nil, MinRosterSize-len(c.chosen)))
 	for _, node := range input.Nodes {
 		if !node.Resting && !node.Spare && len(node.Interfaces) == 0 {
-			c.chosen[node.Name] = true // its speaker starts, and has not told what the node can hold
+			c.chosen[node.Name] = true // its speaker is starting, and has not reported its interfaces yet
 		}
 	}
 	return c.chosen
@@ -97,7 +99,7 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		c.chosen[to] = true
 	}
 	if _, first := c.links.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
-		c.chosen[first] = true // it probes for the address
+		c.chosen[first] = true // this node sends the ARP or NDP probes that detect address conflicts
 	}
 	able := g.eligible
 	if localNodes := podNodesOfLocalServices(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
@@ -114,8 +116,8 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 			c.add(c.choose(onlyPods, g.weights, MinRosterSize))
 		}
 	}
-	// A resting node does not know whether its kernel would take the VIP. So nodes that failed to program
-	// the VIP stay on the roster, and as many others join it.
+	// A resting node cannot know whether its kernel would accept the VIP, so it would look eligible again. Nodes that failed to
+	// program the VIP therefore stay on the roster. If too few others remain, the roster is doubled in size.
 	if c.candidatesCache.failedVIPs[vip.Name] {
 		first := c.choose(able, g.weights, c.Size)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
@@ -157,7 +159,7 @@ func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
 	return g
 }
 
-// nodesWithLocalPods returns the nodes of the group that have pods of all Services.
+// nodesWithLocalPods returns the nodes of the group that have a pod of every Service in localNodes.
 func (g *nodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
 	able := map[string]*NodeInfo{}
 	for _, nodes := range localNodes {
@@ -170,14 +172,15 @@ func (g *nodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[s
 	return able
 }
 
-// nodeChooser picks some of many nodes. The zero value gives the same result on all nodes.
+// nodeChooser selects a limited number of nodes. The zero value is deterministic, so every speaker gets the same result.
 type nodeChooser struct {
 	vipHolders map[string]bool
-	isOnRoster func(node string) bool // the node is on the roster already; may be nil
+	isOnRoster func(node string) bool // may be nil
 }
 
-// choose returns the best nodes. What counts, in this order: the state of the node, a first node in each of
-// MinRosterSize zones, the weight, a VIP on the node, an even spread over zones, an earlier choice, a hash of the name.
+// choose returns up to most nodes. The criteria are, in order of priority: the node is Ready and not cordoned, it adds a zone
+// while fewer than MinRosterSize are covered, it has a higher weight, it holds a VIP, its zone has fewer chosen nodes, and it
+// is already on the roster. A hash of the name breaks ties.
 func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, most int) (chosen []string) {
 	if most >= len(nodes) {
 		return slices.Collect(maps.Keys(nodes))

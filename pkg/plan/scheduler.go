@@ -14,9 +14,9 @@ var schedulersWithoutFlags = []v1alpha1.Scheduler{
 	"rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sed", "nq", "fo", "ovf",
 }
 
-// schedulerOf returns the IPVS scheduler of a frontend. With session affinity mh hashes the
-// client's address without the port. So a new holder sends each client to the same backend, even
-// without the old holder's record of clients.
+// schedulerOf returns the IPVS scheduler of a frontend. With session affinity, mh (Maglev hashing) hashes only the client's
+// address, without the port. A new holder then sends each client to the same backend, even though it lacks the old holder's
+// persistence entries.
 func schedulerOf(frontend *v1alpha1.Frontend) (model.Scheduler, error) {
 	name := frontend.Scheduler
 	switch {

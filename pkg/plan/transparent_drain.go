@@ -7,18 +7,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A drain moves a VIP and terminates a pod in the same second. The next node schedules each connection anew at its first
-// packet, and mh would pass over the pod with weight 0. So that pod keeps its weight for a moment, and a further virtual
-// service takes the new connections meanwhile.
+// kubectl drain can move a VIP and terminate a pod in the same second. The new node does not know the established connections,
+// so it schedules each of them again when its next packet arrives. The scheduler mh would skip the terminating pod, which has
+// weight 0, and break its connections. So that pod keeps its weight for ArrivalPeriod. Meanwhile an extra virtual service
+// without that pod, the SYN service, handles new connections.
 //
-// IPVS ends the connections of a virtual service together with it. That is why the further service gets the few new
-// connections and not all the old ones, and why it stays until the last of them is closed.
+// Deleting a virtual service ends its connections. That is why the temporary service gets the few new connections instead of
+// all the old ones, and why it stays until the last of them has closed.
 
-// ArrivalPeriod outlasts the tickles of a move, after which the next node knows all connections. It is short, because a
-// connection that began after a pod's termination may be in that pod's slots, and yet belong to another pod.
+// ArrivalPeriod is how long a terminating pod keeps its weight after a VIP has moved to this node. It must outlast the tickles
+// of the move, after which this node has seen every connection. If it is too long, more connections exist that started after
+// the pod began to terminate. They may hash to that pod although another pod serves them.
 const ArrivalPeriod = 5 * time.Second
 
-// planSYNService adds the virtual service of model.Frontend.ForSYNs to a frontend with Transparent, if it needs one.
+// planSYNService adds the SYN service (model.Frontend.ForSYNs) to a frontend in the forwarding mode Transparent, if it needs
+// one.
 func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	t, port := f.transparent, f.virtualService.Frontend
 	if t == nil || !f.protocols.tcp || f.protocols.udp { // a new UDP flow has no SYN
@@ -37,8 +40,9 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	}
 }
 
-// withTerminatingPods returns backends in which the pods that have just begun to terminate have their weight. Only pods
-// behind a tunnel need it: this node knows the connections of its own pods, and masqueraded ones break anyway.
+// withTerminatingPods returns a copy of backends in which pods that began to terminate within ArrivalPeriod have weight 1. Only
+// pods behind a tunnel need this: the node already knows the connections of its local pods, and masqueraded connections break
+// in a move anyway.
 func (f *frontendPlan) withTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
 	backends = slices.Clone(backends)
 	for _, drain := range f.activeDrains {
@@ -55,9 +59,9 @@ func (f *frontendPlan) withTerminatingPods(s *vipSnapshot, backends []model.Back
 	return backends
 }
 
-// timeSinceDrainStart returns for how long a backend has got no new connections.
+// timeSinceDrainStart returns how long a backend has been draining.
 func (s *Snapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
-	drain.WhilePodLives = false // or its time would stand still
+	drain.WhilePodLives = false // otherwise DrainProgress would always return 0
 	if s.DrainProgress != nil {
 		since, _ = s.DrainProgress(drain)
 	}
