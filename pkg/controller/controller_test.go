@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
@@ -84,7 +85,7 @@ func TestAllocationFailedEventNamesTheReason(t *testing.T) {
 				w := newWorld(t)
 				w.pool("full", time.Hour, "192.0.2.0/31")
 				w.pool("younger", time.Minute, "192.0.2.1-192.0.2.4")
-				w.pool("reversed", 0, "203.0.113.5-203.0.113.1")
+				w.poolWith("reversed", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(false) }, "203.0.113.5-203.0.113.1")
 				w.pool("six", 0, "2001:db8::/64")
 				w.start()
 				for _, name := range []string{"one", "two"} {

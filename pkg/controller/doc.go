@@ -29,6 +29,14 @@
 // If a Service requires both families and only one is available, the controller releases addresses
 // that were never published.
 //
+// One rule applies to invalid values in Services, VIPPools and ConfigMaps. A value is one annotation, one
+// ConfigMap key or one innermost field, and a list or a selector is one value. A value above a limit of the
+// pool counts as invalid.
+//   - An invalid value keeps only what it produced before, as stored in the VIP objects. Every other edit
+//     applies at once.
+//   - A new address or port that depends on an invalid value waits.
+//   - Nothing is guessed, and no earlier version is kept in memory, so a restart changes nothing.
+//
 // The package never touches a node, Services of other load balancers (except for addresses from
 // Fairlead), the holder of a VIP, or the existence of VIP objects that people created. The package
 // does not promise an order between Services created at the same moment. Freed addresses go to the

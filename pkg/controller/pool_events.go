@@ -15,7 +15,7 @@ import (
 
 // ineffectiveSettings says which settings of a pool do not work as they are written.
 func (c *Controller) ineffectiveSettings(object *v1alpha1.VIPPool) []string {
-	return slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec), preferenceProblems(&object.Spec))
+	return slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec))
 }
 
 // reportPoolChanges makes an event for each changed verdict on a pool, and logs the warnings.

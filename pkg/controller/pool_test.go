@@ -48,7 +48,7 @@ func TestPoolStatusReportsUsageAndProblems(t *testing.T) {
 		w.start()
 		w.wantPool("a", "2/0/2 18446744073709551616/0/18446744073709551616", "True AddressesAvailable: IPv4 and IPv6 addresses are available")
 		w.wantPool("b", "13/0/13", `False Overlap: range 192.0.2.1-192.0.2.9 overlaps 192.0.2.0/31 of the older VIPPool "a"`)
-		w.wantPool("c", "", `False Invalid: spec.addresses: "203.0.113.9-203.0.113.1" ends before it begins. To fix it, use 203.0.113.1-203.0.113.9`)
+		w.wantPool("c", "1/0/1", `False Invalid: spec.addresses: "203.0.113.9-203.0.113.1" ends before it begins. To fix it, use 203.0.113.1-203.0.113.9`)
 		w.wantEvent("Warning Overlap", `older VIPPool "a"`)
 		w.create(service("one", "IPv4 IPv6"))
 		w.create(service("two", "IPv4"))

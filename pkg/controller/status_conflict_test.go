@@ -117,7 +117,7 @@ func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
 func TestAnAddressThatReturnsIsNoOverwrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("lan", reassigning, "192.0.2.0/30")
+		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
 		for range reportedOverwrites + 1 {

@@ -25,7 +25,7 @@ func (a *Allocator) findEarlier(r *Request, want *AddressRequest) (Allocation, b
 	}
 	for _, p := range a.pools {
 		isAsked := want.Pool == "" || want.Pool == p.name()
-		if !isAsked || !p.usable() || !p.set.Contains(addr) {
+		if !isAsked || !p.isCandidate() || !p.set.Contains(addr) {
 			continue
 		}
 		allowed := a.serves(p, r) && r.Size.Excess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)

@@ -57,6 +57,20 @@ func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) stri
 	return cause + ". " + remedy + ". " + a.describePools(r)
 }
 
+// describeInvalid is DescribeInvalid for a locked Allocator.
+func (a *Allocator) describeInvalid(pool string) string {
+	if !slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.name() == pool && p.invalidValue }) {
+		return ""
+	}
+	return WaitingFor(pool)
+}
+
+// WaitingFor says that a new address or port waits for an invalid pool. It leaves out the invalid value, which may name
+// the namespaces of other teams.
+func WaitingFor(pool string) string {
+	return fmt.Sprintf("waiting for VIPPool %q, which is invalid. Correct the field that the pool's Ready condition names", pool)
+}
+
 // describeProblem says why the pool gives no address.
 func (p *vipPool) describeProblem() string {
 	if p.reason != "" {
@@ -107,7 +121,7 @@ func (a *Allocator) describePool(p *vipPool, r *Request) string {
 	if !p.autoAssign() {
 		facts = append(facts, "autoAssign is false")
 	}
-	if limits := a.describeRestrictions(p, r); limits != "" {
+	if limits := a.describeRestrictions(p, r); limits != "" && !p.invalidValue {
 		facts = append(facts, "only for "+limits)
 	}
 	if !p.usable() {
