@@ -122,6 +122,10 @@ func (p *play) outsideCommands() map[string]command {
 			time.AfterFunc(lasts, p.notify)
 			return err
 		}),
+		"router-password": altering("PASSWORD", func(args []string) error {
+			p.router.password = args[0]
+			return nil
+		}),
 		"router": altering("STATE", func(args []string) error {
 			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
 			return oneOf(args[0], "up", "down", "refuses")

@@ -255,7 +255,7 @@ func (t timed) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
 	return t.Fake.Route(vips, lifetime)
 }
 
-// DefaultGateways, AddressesOf, Discard and LacksRoute make a node a routing.Network.
+// DefaultGateways, AddressesOf, Discard, HasNeighbour and LacksRoute make a node a routing.Network.
 func (n *node) DefaultGateways() ([]model.Gateway, error) {
 	return []model.Gateway{{Addr: routerAddress, Interface: lanInterface}}, nil
 }
@@ -263,6 +263,10 @@ func (n *node) DefaultGateways() ([]model.Gateway, error) {
 func (n *node) AddressesOf(string) ([]netip.Addr, error) { return n.own, nil }
 
 func (n *node) Discard([]netip.Prefix, []string) error { return nil }
+
+func (n *node) HasNeighbour(_ string, addr netip.Addr) (bool, error) {
+	return addr == routerAddress, nil
+}
 
 func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) {
 	n.locked(func() { lacks = n.router.refuses })

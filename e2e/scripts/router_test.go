@@ -24,7 +24,9 @@ const (
 type router struct {
 	down    bool
 	refuses bool // its filter admits no route
-	peers   [nodesMost + 1]peering
+	// password is the one that the router requires, or "".
+	password string
+	peers    [nodesMost + 1]peering
 }
 
 // peering is the router's view of one node.
@@ -42,17 +44,19 @@ type session struct {
 	*process
 	notify  func()
 	peer    bgp.Peer
+	explain bgp.Explainer
 	wanted  []bgp.Route
 	due     time.Time // when the router has the wanted routes
 	hurried bool
 }
 
-func (s *session) Set(_ bgp.Node, peers []bgp.Peer, routes []bgp.Route) error {
+func (s *session) Set(node bgp.Node, peers []bgp.Peer, routes []bgp.Route) error {
 	s.locked(func() {
 		if s.dead {
 			return
 		}
 		s.router.peers[s.node.number].session = s
+		s.explain = node.Explain
 		if peer := cmp.Or(peers...); peer != s.peer || !slices.Equal(s.wanted, routes) {
 			s.peer, s.wanted = peer, routes
 			if s.due.IsZero() {
@@ -74,7 +78,9 @@ func (s *session) Sessions() (all []bgp.Session) {
 		case p.up:
 			one.Sent, one.BFDUp = len(s.wanted), s.peer.BFD
 		case s.router.down:
-			one.Problem = bgp.Refused
+			one.Problem = s.explain(bgp.ConnectFailure{Peer: s.peer, Error: bgp.Refused})
+		case s.peer.Router != routerAddress || s.peer.Password != s.router.password:
+			one.Problem = s.explain(bgp.ConnectFailure{Peer: s.peer, Error: bgp.TimedOut})
 		default:
 			one.Problem = bgp.Connecting
 		}
@@ -108,7 +114,8 @@ func (r *router) lose(n *node) {
 func (r *router) follow(n *node) {
 	p, now := &r.peers[n.number], time.Now()
 	s := p.session
-	heard := s != nil && !s.frozen && !r.down && s.peer.Router == routerAddress && n.sends() && n.receives()
+	configured := s != nil && s.peer.Router == routerAddress && s.peer.Password == r.password
+	heard := configured && !s.frozen && !r.down && n.sends() && n.receives()
 	was := p.up
 	switch {
 	case heard && p.up && p.settled != s.peer: // other settings need a new session

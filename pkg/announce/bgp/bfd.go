@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,12 +25,37 @@ const (
 	bfdStart = 5 * time.Second
 )
 
-// Reasons why BFD is not up.
-const (
-	bfdTaken  = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set the field \"bfd\" to false"
-	bfdSilent = "the router does not answer BFD packets. Enable BFD for this neighbor on the router (docs/tasks/routers.md) and allow UDP " +
-		"ports 3784 and 4784 on the node, or set the field \"bfd\" to false"
-)
+const bfdTaken = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set the field \"bfd\" to false"
+
+// explainMissingBFD says why BFD is not up. Single-hop and multihop BFD use different ports (RFC 5881, RFC 5883), so both ends
+// must use the same mode.
+func (s *session) explainMissingBFD(now time.Time) string {
+	const silent = "the router does not answer BFD packets. Enable BFD for this neighbor on the router " +
+		"(in FRR, also set bfdd=yes in /etc/frr/daemons), and allow UDP port %d on the node and the router. " +
+		"The router must use %s BFD. To run without BFD, set the field \"bfd\" to false"
+	usesOtherMode := now.Sub(s.unmatchedBFDAt) < bfdStart
+	switch {
+	case usesOtherMode && s.peer.Near:
+		return "the router uses multihop BFD, but the node uses single-hop BFD because they are directly connected. " +
+			"On the router, remove ebgp-multihop from this neighbor (in BIRD, set direct)"
+	case usesOtherMode:
+		return "the router uses single-hop BFD, but the node uses multihop BFD because their addresses are in different subnets. " +
+			"On the router, set ebgp-multihop for this neighbor (in BIRD, multihop), or peer with the router's address in the node's subnet"
+	case s.peer.Near:
+		return fmt.Sprintf(silent, 3784, "single-hop")
+	}
+	return fmt.Sprintf(silent, 4784, "multihop")
+}
+
+// recordUnmatchedBFD records a BFD packet for which gobgp has no session. If a router with BFD keeps sending such packets, they
+// arrive at the port of the other mode.
+func (s *sessions) recordUnmatchedBFD(sender netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.all[sender.Unmap()]; known != nil {
+		known.unmatchedBFDAt = time.Now()
+	}
+}
 
 // bfdPorts tracks whether another program of the node speaks BFD. gobgp and FRR both let others share their ports, and
 // the kernel then gives all packets to one of them, without an error.

@@ -167,12 +167,13 @@ func TestALinkLocalRouterGetsNextHopsThatItReaches(t *testing.T) {
 func TestBFDHasAReasonOnlyAfterItsStart(t *testing.T) {
 	start := time.Now()
 	s := session{Session: Session{Since: start}, peer: Peer{BFD: true}}
+	silent := s.explainMissingBFD(start)
 	for i, step := range []struct {
 		after time.Duration
 		facts sessionStats
 		want  string
 	}{
-		{time.Second, sessionStats{}, ""}, {2 * bfdStart, sessionStats{}, bfdSilent}, {3 * bfdStart, sessionStats{bfdUp: true}, ""},
+		{time.Second, sessionStats{}, ""}, {2 * bfdStart, sessionStats{}, silent}, {3 * bfdStart, sessionStats{bfdUp: true}, ""},
 		{4 * bfdStart, sessionStats{bfdTaken: true}, bfdTaken},
 	} {
 		s.applyStats(&step.facts, start.Add(step.after))

@@ -47,15 +47,21 @@ func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 	switch {
 	case record.Message == "sync finished" || record.Message == "Set state to UP":
 		l.notify() // the first routes are sent, or BFD is up
+	case record.Message == "Unknown BFD peer":
+		if sender, err := netip.ParseAddr(attribute("Peer").String()); err == nil {
+			l.recordUnmatchedBFD(sender)
+		}
 	case !l.router.IsValid():
 		if record.Level >= slog.LevelWarn {
 			l.klog.Info("Message from the BGP library", "message", record.Message,
 				"error", cmp.Or(attribute("Error").String(), attribute("Err").String()))
 		}
+	case record.Message == "open message received on outgoing connection":
+		l.recordAccepted(l.router)
 	case record.Message == "outgoing connection established":
 		l.recordConnected(l.router)
 	case record.Message == "failed to connect":
-		l.recordFailure(l.router, func(s *session) string { return s.explainConnectError(attribute("Error").String()) })
+		l.recordFailure(l.router, func(s *session) string { return s.explainConnectError(attribute("Error").String(), l.explain) })
 	case record.Message == "outgoing connection IO error":
 		l.recordFailure(l.router, (*session).explainClose)
 	case record.Message == "sent notification":
@@ -63,7 +69,7 @@ func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 		l.recordFailure(l.router, func(s *session) string { return s.explainSentNotification(uint8(code), uint8(sub)) })
 	case record.Message == "received notification":
 		code, sub := attribute("Code").Int64(), attribute("Subcode").Int64()
-		l.recordFailure(l.router, func(s *session) string { return s.explainReceivedNotification(uint8(code), uint8(sub)) })
+		l.recordNotification(l.router, uint8(code), uint8(sub))
 	}
 	return nil
 }

@@ -1,18 +1,22 @@
 package bgp
 
 import (
+	"cmp"
 	"fmt"
+	"net/netip"
 	"strings"
 	"time"
 
 	"github.com/osrg/gobgp/v4/api"
 	"github.com/osrg/gobgp/v4/pkg/apiutil"
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
-	"golang.org/x/sys/unix"
 )
 
 // explainEnd says why an established session ended.
 func (s *session) explainEnd(state apiutil.PeerState) string {
+	if s.closedBecause != "" {
+		return s.closedBecause
+	}
 	_, code, _ := strings.Cut(state.DisconnectMessage, " ")
 	if strings.Contains(code, "bfd down") {
 		return "BFD detected that the router is unreachable"
@@ -29,45 +33,35 @@ func (s *session) explainEnd(state apiutil.PeerState) string {
 	}
 }
 
-// Refused is the problem of a session whose router does not listen.
-const Refused = "connection refused on TCP port 179. Check the router's address, and that BGP is enabled on the router"
-
-// explainConnectError explains an error of connect(2), or of a setting of the socket before.
-func (s *session) explainConnectError(text string) string {
-	text = text[strings.LastIndex(text, ": ")+1:]
-	switch {
-	case s.peer.Password != "" && strings.HasSuffix(text, unix.ENOPROTOOPT.Error()):
-		return "the node's kernel does not support BGP passwords (TCP MD5). Use a kernel with CONFIG_TCP_MD5SIG, or remove the password on " +
-			"both sides"
-	case len(s.peer.Password) > unix.TCP_MD5SIG_MAXKEYLEN && strings.HasSuffix(text, unix.EINVAL.Error()):
-		return fmt.Sprintf("the password is longer than %d bytes", unix.TCP_MD5SIG_MAXKEYLEN)
-	case strings.HasSuffix(text, "timeout"):
-		return "the connection to TCP port 179 timed out. Check the router's address and any firewall in between. " +
-			"A wrong BGP password also causes a timeout"
-	case strings.HasSuffix(text, unix.ECONNREFUSED.Error()):
-		return Refused
-	}
-	return strings.TrimSpace(text)
-}
-
 // explainClose explains a connection that the router closed without a message.
 func (s *session) explainClose() string {
+	if s.closedBecause != "" {
+		return s.closedBecause
+	}
 	if s.peer.Router.IsLinkLocalUnicast() {
 		return "the router closed the connection, which this node opened from a link-local address. " +
 			fmt.Sprintf("On the router, configure neighbor %s with its interface, or use ", s.Local) +
 			"another address of the router in spec.addresses"
 	}
-	return fmt.Sprintf("the router closed the connection. On the router, configure neighbor %s with remote-as %d", s.Local, s.peer.LocalASN)
+	multihop := ""
+	if !s.peer.Near {
+		multihop = " and multihop (in FRR, ebgp-multihop)"
+	}
+	return fmt.Sprintf("the router closed the connection. On the router, configure neighbor %s with remote-as %d%s. "+
+		"If that neighbor exists, check that it is not shut down, and that an address family is activated for it",
+		s.Local, s.peer.LocalASN, multihop)
 }
 
 // explainSentNotification explains a NOTIFICATION that this node sent while the session was being opened.
 func (s *session) explainSentNotification(code, subcode uint8) string {
 	switch {
-	case code == bgp.BGP_ERROR_FSM_ERROR: // gobgp's answer to a NOTIFICATION in the place of an OPEN
-		return s.explainReceivedNotification(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_PEER_AS)
+	case code == bgp.BGP_ERROR_FSM_ERROR: // gobgp's answer to a NOTIFICATION in the place of an OPEN, whose code it does not log
+		return cmp.Or(s.closedBecause, fmt.Sprintf("the router rejected the session, probably because of an ASN mismatch. %s. "+
+			"Also check that the neighbor is not shut down, and that the router allows a hold time of %v", s.asnAdvice(), s.peer.Hold))
 	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS &&
 		s.peer.ASN != 0:
-		return fmt.Sprintf("ASN mismatch. The router's ASN is not %d. Correct spec.asn of the BGPPeer", s.peer.ASN)
+		return fmt.Sprintf("ASN mismatch. The router's ASN is not %d. Correct spec.asn of the BGPPeer. "+
+			"It is the router's ASN, and spec.localASN is the ASN of the nodes", s.peer.ASN)
 	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER:
 		return "the router's BGP router ID is missing, or equal to this node's. Set a unique one on the router (in FRR, bgp router-id 192.0.2.1)"
 	case code == bgp.BGP_ERROR_CEASE:
@@ -82,9 +76,52 @@ func (s *session) explainReceivedNotification(code, subcode uint8) string {
 		s.collidedAt = time.Now()
 		return collision
 	}
-	if code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS {
-		return fmt.Sprintf("the router rejected the session, probably because of an ASN mismatch. "+
-			"On the router, neighbor %s needs remote-as %d (spec.localASN). Also check that the neighbor is not shut down", s.Local, s.peer.LocalASN)
+	switch {
+	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS:
+		return "the router rejected the session because of an ASN mismatch. " + s.asnAdvice()
+	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME:
+		return fmt.Sprintf("the router rejected the hold time of %v. Set spec.holdSeconds to at least the router's minimum hold time", s.peer.Hold)
 	}
-	return "the router rejected the session with " + bgp.NewNotificationErrorCode(code, subcode).String()
+	return cmp.Or(explainCease(code, subcode), "the router rejected the session with "+bgp.NewNotificationErrorCode(code, subcode).String())
+}
+
+func (s *session) asnAdvice() string {
+	advice := fmt.Sprintf("On the router, neighbor %s needs remote-as %d (spec.localASN)", s.Local, s.peer.LocalASN)
+	if s.peer.ASN == 0 || s.peer.ASN == s.peer.LocalASN {
+		return advice
+	}
+	return fmt.Sprintf("%s. If %d is the router's own ASN, swap spec.asn and spec.localASN", advice, s.peer.LocalASN)
+}
+
+// explainCease explains a NOTIFICATION after which a router refuses the node until an operator acts (RFC 4486). For other
+// codes it returns "".
+func explainCease(code, subcode uint8) string {
+	switch {
+	case code == bgp.BGP_ERROR_CEASE && subcode == bgp.BGP_ERROR_SUB_MAXIMUM_NUMBER_OF_PREFIXES_REACHED:
+		return "the router closed the session, because the node announced more routes than the router allows. " +
+			"On the router, raise the limit (maximum-prefix in FRR, import limit in BIRD), and restart the session"
+	case code == bgp.BGP_ERROR_CEASE && subcode == bgp.BGP_ERROR_SUB_ADMINISTRATIVE_SHUTDOWN:
+		return "the router closed the session, because the neighbor or BGP was shut down. On the router, enable the neighbor again"
+	}
+	return ""
+}
+
+// recordNotification records a NOTIFICATION of a router. After some of them the router closes each new connection without a
+// reason, and that error must not hide the cause.
+func (s *sessions) recordNotification(router netip.Addr, code, subcode uint8) {
+	s.mu.Lock()
+	if known := s.all[router]; known != nil {
+		known.closedBecause = explainCease(code, subcode)
+	}
+	s.mu.Unlock()
+	s.recordFailure(router, func(known *session) string { return known.explainReceivedNotification(code, subcode) })
+}
+
+// recordAccepted records that the router has answered with its OPEN message, so it no longer refuses the node.
+func (s *sessions) recordAccepted(router netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.all[router]; known != nil {
+		known.closedBecause = ""
+	}
 }

@@ -115,7 +115,7 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 		s.BFDUp = true
 		s.bfdSince = now
 	case now.Sub(s.Since) > bfdStart && now.Sub(s.bfdSince) > bfdStart:
-		s.BFDProblem = bfdSilent
+		s.BFDProblem = s.explainMissingBFD(now)
 	}
 }
 

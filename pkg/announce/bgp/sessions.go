@@ -11,6 +11,8 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/apiutil"
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Session is the state of a session with a router.
@@ -41,15 +43,16 @@ type Session struct {
 }
 
 // Connecting is the Problem of a session during the first attempt to open it.
-const Connecting = "connecting"
+const Connecting = model.BGPConnecting
 
 // sessions records the state of each session, with the reason for a missing session.
 type sessions struct {
 	klog   klog.Logger
 	notify func()
 
-	mu  sync.Mutex
-	all map[netip.Addr]*session
+	mu      sync.Mutex
+	all     map[netip.Addr]*session
+	explain Explainer // may be nil
 }
 
 type session struct {
@@ -64,6 +67,10 @@ type session struct {
 	connectedAt time.Time
 	failedAt    time.Time // when the last attempt failed, or zero if another one has begun
 	bfdSince    time.Time // when BFD was last up, or switched off
+	// unmatchedBFDAt is when the router last sent a BFD packet that belongs to no BFD session of the node.
+	unmatchedBFDAt time.Time
+	// closedBecause is the lasting reason for which the router has closed the session, or "".
+	closedBecause string
 }
 
 func newSessions(logger klog.Logger, notify func()) *sessions {

@@ -28,6 +28,8 @@ type Node struct {
 	// the family that the session does not have. IPv4 and IPv6 are for a link without this family.
 	Near       map[netip.Addr][]netip.Addr
 	IPv4, IPv6 netip.Addr
+	// Explain may be nil.
+	Explain Explainer
 }
 
 // Speaker keeps sessions with routers. Several goroutines may call its methods.
@@ -86,6 +88,7 @@ func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 		}
 	}
 	s.node = node
+	s.sessions.setExplainer(node.Explain)
 	s.findDuplicateRouters(peers)
 	wanted := make(map[netip.Addr]Peer, len(peers))
 	for _, peer := range peers {

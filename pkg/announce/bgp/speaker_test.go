@@ -266,13 +266,13 @@ func TestMissingSessionsHaveAReason(t *testing.T) {
 			peer := newRouter(t, 64513, password).peer()
 			peer.Password = "wrong"
 			return peer
-		}, "wrong BGP password"},
-		"no password": {func() Peer { return newRouter(t, 64513, password).peer() }, "wrong BGP password"},
+		}, string(TimedOut)},
+		"no password": {func() Peer { return newRouter(t, 64513, password).peer() }, string(TimedOut)},
 		"a password that the router does not have": {func() Peer {
 			peer := newRouter(t, 64513, nil).peer()
 			peer.Password = "right"
 			return peer
-		}, "wrong BGP password"},
+		}, string(TimedOut)},
 		"a password that is too long": {func() Peer {
 			peer := newRouter(t, 64513, nil).peer()
 			peer.Password = strings.Repeat("long", 21)
@@ -297,7 +297,7 @@ func TestMissingSessionsHaveAReason(t *testing.T) {
 func TestAKernelWithoutPasswordsSaysSo(t *testing.T) {
 	refusal := "dial tcp 192.0.2.1:179: " + os.NewSyscallError("setSockOpt", unix.ENOPROTOOPT).Error()
 	secured := session{peer: Peer{Password: "right"}}
-	if got := secured.explainConnectError(refusal); !strings.Contains(got, "CONFIG_TCP_MD5SIG") {
+	if got := secured.explainConnectError(refusal, nil); !strings.Contains(got, "CONFIG_TCP_MD5SIG") {
 		t.Errorf("problem %q", got)
 	}
 }

@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
 	// probeTTL lets a packet of LacksRoute reach a node through two layers of routers, and little more.
-	probeTTL = 6
-	// probeProtocol is for experiments (RFC 3692). Nodes drop it.
-	probeProtocol = 253
+	probeTTL      = 6
+	probeProtocol = model.RouteProbeProtocol
 	probeTimeout  = 500 * time.Millisecond
 )
 
@@ -66,6 +66,18 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 	return false, fmt.Errorf("ask %s for %s: %w", router, vip, err)
 }
 
+// HasNeighbour reports whether the kernel has resolved an address on a link by ARP or NDP. It sends no packet, so the result
+// only has a meaning after an attempt to reach the address.
+func (k *Kernel) HasNeighbour(name string, addr netip.Addr) (bool, error) {
+	_, err := k.neighbourAddress(name, addr)
+	if errors.Is(err, errNoNeighbour) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+var errNoNeighbour = errors.New("not a neighbor")
+
 // neighbourAddress returns the link-layer address of a host with which the node has a connection.
 func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrLinklayer, error) {
 	link, err := k.link(name)
@@ -77,8 +89,12 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 		return nil, err
 	}
 	i := slices.IndexFunc(all, func(n netlink.Neigh) bool { return n.IP.Equal(addr.AsSlice()) })
-	if i < 0 || len(all[i].HardwareAddr) == 0 {
-		return nil, fmt.Errorf("%s is not a neighbor on %s", addr, name)
+	switch {
+	case i >= 0 && len(all[i].HardwareAddr) > 0:
+	case link.Attrs().RawFlags&unix.IFF_NOARP != 0: // such as WireGuard
+		return nil, fmt.Errorf("interface %s does not use ARP or NDP", name)
+	default:
+		return nil, fmt.Errorf("%s is %w on %s", addr, errNoNeighbour, name)
 	}
 	hop := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index}
 	hop.Halen = uint8(copy(hop.Addr[:], all[i].HardwareAddr))

@@ -14,6 +14,22 @@ func uplink(t *testing.T) {
 	ip(t, "address add 10.99.0.1/24 dev up0")
 }
 
+func TestKernelTellsResolvedNeighbours(t *testing.T) {
+	k := real(t)
+	uplink(t)
+	if _, err := k.HasNeighbour("up0", netip.MustParseAddr("10.99.0.2")); err == nil {
+		t.Error("an interface without ARP has a result")
+	}
+	ip(t, "link set up0 arp on")
+	ip(t, "neigh add 10.99.0.2 lladdr 02:00:00:00:00:02 dev up0 nud stale")
+	ip(t, "neigh add 10.99.0.3 dev up0 nud failed")
+	for addr, want := range map[string]bool{"10.99.0.2": true, "10.99.0.3": false, "10.99.0.4": false} {
+		if got, err := k.HasNeighbour("up0", netip.MustParseAddr(addr)); err != nil || got != want {
+			t.Errorf("%s: got %t and error %v, want %t", addr, got, err, want)
+		}
+	}
+}
+
 func TestKernelTellsBackupGateways(t *testing.T) {
 	k := real(t)
 	uplink(t)

@@ -63,5 +63,6 @@ type Network interface {
 	DefaultGateways() ([]model.Gateway, error)
 	AddressesOf(name string) ([]netip.Addr, error)
 	Discard(networks []netip.Prefix, interfaces []string) error
+	HasNeighbour(link string, addr netip.Addr) (bool, error)
 	LacksRoute(link string, router, from, vip netip.Addr) (bool, error)
 }

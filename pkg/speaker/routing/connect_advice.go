@@ -1,0 +1,87 @@
+package routing
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/announce/bgp"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// neighbourTimeout is how long the kernel may still list a host as a neighbor after that host has stopped responding.
+const neighbourTimeout = time.Minute
+
+// connectAdviser chooses the likeliest fix for a failed TCP connection to a router. Its fields never change, so any goroutine
+// may use it.
+type connectAdviser struct {
+	network  Network
+	wording  reason.Wording
+	requests []sessionRequest
+	links    map[netip.Addr]string // the interface of each directly connected router
+}
+
+// explain is a bgp.Explainer.
+func (a connectAdviser) explain(failure bgp.ConnectFailure) string {
+	var request sessionRequest
+	for _, other := range a.requests {
+		if other.Router == failure.Peer.Router {
+			request = other
+		}
+	}
+	if failure.Error == bgp.Refused {
+		return a.explainRefusal(request)
+	}
+	if link := a.links[failure.Peer.Router]; link != "" {
+		switch responds, err := a.network.HasNeighbour(link, failure.Peer.Router); {
+		case err != nil:
+		case !responds:
+			// Such connections sometimes time out and sometimes fail. One text for both keeps the status stable.
+			return a.wording.Sprintf("no host responds at this address on %s. "+
+				"Check the router's address in "+addressesField+", and that the router is up and in the {node}'s VLAN", link)
+		case time.Since(failure.LostAt) > neighbourTimeout:
+			return a.explainClosedPort(failure, request)
+		}
+	}
+	text := a.wording.Sprintf("%s. Check the router's address in "+addressesField+", that the router is up, "+
+		"and the routes and firewalls between the {node} and the router", failure.Error)
+	if failure.Error == bgp.TimedOut {
+		text += ". " + a.passwordAdvice(request)
+	}
+	return text
+}
+
+const (
+	addressesField = `{spec.addresses|the field "addresses"}`
+	// gatewayAdvice is for a router that the user has not chosen.
+	gatewayAdvice = "This address is the {node}'s default gateway. If your BGP router has a different address, set " + addressesField
+)
+
+func (a connectAdviser) explainRefusal(request sessionRequest) string {
+	const start = "BGP on the router (in FRR, set bgpd=yes in /etc/frr/daemons, and configure the neighbors)"
+	if request.isGateway {
+		return a.wording.Sprintf("%s. "+gatewayAdvice+". Otherwise enable "+start, bgp.Refused)
+	}
+	return a.wording.Sprintf("%s. Enable "+start+". If BGP is running, check the router's address and its firewall", bgp.Refused)
+}
+
+// explainClosedPort is for a router that answers ARP or NDP. A host silently drops TCP segments if only one end has a password, or
+// if the passwords differ (RFC 2385).
+func (a connectAdviser) explainClosedPort(failure bgp.ConnectFailure, request sessionRequest) string {
+	fix := a.passwordAdvice(request) + ". Otherwise allow TCP port 179 in the firewalls of the router and the " + a.wording.Choose("{node}")
+	if failure.Error == bgp.Unreachable {
+		fix = "Allow TCP port 179 in the router's firewall"
+	}
+	text := string(failure.Error) + ", although the router is reachable. " + fix
+	if request.isGateway {
+		text += ". " + a.wording.Choose(gatewayAdvice)
+	}
+	return text
+}
+
+func (a connectAdviser) passwordAdvice(request sessionRequest) string {
+	const source = `{key %q of Secret fairlead-bgp in Fairlead's namespace|the field "password" of BGP peer %q}`
+	if request.Password == "" {
+		return a.wording.Sprintf("If the router requires a BGP password, set it in "+source, request.name)
+	}
+	return a.wording.Sprintf("Check that the router has this {node} as a neighbor, with the same BGP password as in "+source, request.name)
+}
