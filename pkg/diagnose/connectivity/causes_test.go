@@ -217,7 +217,7 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 			"failed this machine, broken firewall", "RuleDrops & cali-deny & 172.16.0.9 to the VIP"},
 		"the caller is behind NAT":      {func(s *fixture) { s.silent(); s.trace(dropOf(farIP), nil) }, "failed this machine, broken firewall", "203.0.113.9"},
 		"only real clients are dropped": {func(s *fixture) { s.firewall(false); s.trace(dropOf(farIP), nil) }, "warning firewall", "203.0.113.9"},
-		"unwanted clients are dropped":  {func(s *fixture) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "", "certain clients"},
+		"unwanted clients are dropped":  {func(s *fixture) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "warning firewall", "on purpose"},
 		"a node is the only client": {func(s *fixture) {
 			*s.call, s.way.Client, s.n2().Client = Call{}, "n2", &Call{From: farIP, Outcome: Refused, Tried: 20}
 			s.trace(dropOf(farIP), nil)

@@ -103,8 +103,6 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 		return OK
 	case j.callerFails() && !j.hasArrived(j.call.From): // it may be the caller, behind NAT
 		return Broken
-	case j.ports[p.node].Firewall.Selective:
-		return OK
 	}
 	return Warning
 }
@@ -194,9 +192,6 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():
 		return found(Broken, j.call.From.String())
-	case firewall.Selective && len(port.DroppedClients) > 0:
-		return j.newStep("", OK, "%s allows only certain clients; the {node} drops "+
-			"%s", firewall.Chain, listNames(port.droppedAddresses()))
 	case firewall.Selective || !slices.ContainsFunc(clients, drops):
 		return j.newStep("", OK, "%s allows only certain clients", firewall.Chain)
 	}

@@ -17,7 +17,7 @@ func TestDropsOfRealClientsAreNamed(t *testing.T) {
 		"two banned clients": {func(s *fixture) { s.dropClient(farIP, vipPort); s.dropClient(appIP, vipPort) },
 			"warning firewall", "RuleDrops & 203.0.113.9 to the VIP & also drops 10.2.0.7"},
 		"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, farIP); s.dropClient(farIP, vipPort) },
-			"", "certain clients & drops 203.0.113.9"},
+			"warning firewall", "RuleDrops & from 203.0.113.9 & blocked on purpose"},
 		"the NetworkPolicy of the backend": {func(s *fixture) {
 			s.policy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
 			s.dropClient(farIP, s.port.Backends[0].Addr)
