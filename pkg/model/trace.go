@@ -23,6 +23,8 @@ type TraceEvent struct {
 	From, To netip.AddrPort
 	// First marks a SYN or SYN-ACK.
 	First bool
+	// RouteProbe marks a packet with RouteProbeProtocol, which has neither Proto nor ports.
+	RouteProbe bool
 	// Rule has dropped or rejected the packet.
 	Rule Rule
 }

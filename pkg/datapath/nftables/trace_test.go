@@ -74,3 +74,10 @@ func TestATruncatedEventOfATraceIsIgnored(t *testing.T) {
 		t.Errorf("the event has the stage %q", event.Stage)
 	}
 }
+
+func TestARouteProbeIsTraced(t *testing.T) {
+	header := []byte{0x45, 0, 0, 28, 0, 0, 0, 0, 5, model.RouteProbeProtocol, 0, 0, 192, 0, 2, 1, 198, 51, 100, 1}
+	if got := parseHeaders(header, make([]byte, 8)); !got.RouteProbe || got.To.Addr() != netip.MustParseAddr("198.51.100.1") {
+		t.Errorf("got %+v, want a route probe for 198.51.100.1", got)
+	}
+}

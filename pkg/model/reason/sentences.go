@@ -49,7 +49,8 @@ func capitalize(sentence string) string {
 }
 
 // firstAdvice matches the start of a sentence that gives an order.
-var firstAdvice = regexp.MustCompile(`\. (Add|Allow|Check|Correct|Create|Finish|If|Install|Label|Load|Recreate|Remove|Run|Set|Start|To|Uncordon|Use) `)
+var firstAdvice = regexp.MustCompile(`\. (Add|Allow|Check|Correct|Create|Enable|Finish|If|Install|Label|Load|On the router,|` +
+	`Recreate|Remove|Run|Set|Start|To|Uncordon|Use) `)
 
 // WithRemedyApart is for a finding whose remedy ends its sentence, as in the message of a condition. It only divides the text,
 // so nothing is lost, and no verdict depends on the words.
