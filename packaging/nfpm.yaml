@@ -11,9 +11,6 @@ description: |-
   fairlead-lb announces addresses by ARP, NDP or BGP, balances their
   connections with IPVS, and checks the health of the backends.
 depends: [kmod]
-overrides:
-  # ExecReload runs /bin/kill. Distributions with rpm have it in util-linux, which systemd needs.
-  deb: {depends: [kmod, procps]}
 recommends: [ca-certificates]
 contents:
   - {src: "${STAGE}/fairlead-lb", dst: /usr/bin/fairlead-lb, expand: true}

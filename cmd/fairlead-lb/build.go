@@ -64,7 +64,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Name: b.name, Port: config.Port, Speaker: b.speaker, Elector: b.elector,
 		Meter:  b.layers.Meter(b.speaker, config.Traffic, registry, logger),
 		Prober: b.layers.Prober(b.name, b.speaker, announcer, relays),
-		File:   b.file.Load, FileValid: func() bool { return !b.invalid.Load() }, Addresses: b.listedAddresses,
+		File:   b.file.Load, FileError: b.reloader.Err, Addresses: b.listedAddresses,
 		Checks: track.NewChecks(b.elector.SetReports), OpenConnections: b.layers.OpenConnections,
 	}
 	b.host.Notifier = &track.Notifier{State: b.host.State, Priority: b.host.Checks.Priority, SetPromoted: b.elector.SetPromoted}
@@ -84,7 +84,7 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 		Name: "fairlead_lb_file_valid",
 		Help: "Whether the configuration file is valid (1), or the last reload failed (0).",
 	}, func() float64 {
-		if b.invalid.Load() {
+		if b.reloader.Err() != nil {
 			return 0
 		}
 		return 1

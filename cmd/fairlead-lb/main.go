@@ -27,8 +27,9 @@ Run fairlead-lb with the same configuration file on two or more hosts in the sam
 by one host, unless all hosts announce it over BGP. If that host fails, another host takes over within a
 second, or later if you increase failoverTimeout.
 
-The file is reloaded when it changes, and on SIGHUP. If the new file has an error, fairlead-lb logs the error
-and keeps the last valid configuration. On SIGTERM or SIGINT, it moves its VIPs to other hosts before it exits.`,
+The file is reloaded when it changes, on SIGHUP, and by the reload command. If the new file has an error,
+fairlead-lb logs the error and keeps the last valid configuration. On SIGTERM or SIGINT, it moves its VIPs to
+other hosts before it exits.`,
 		Version:       version.String(),
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -45,7 +46,7 @@ and keeps the last valid configuration. On SIGTERM or SIGINT, it moves its VIPs 
 	root.PersistentFlags().StringVar(&config.Node.ProcSysNet, "proc-sys-net", "/proc/sys/net",
 		"path to a writable mount of the host's /proc/sys/net. Set it in a container, where /proc/sys is read-only")
 	kube.AddLogFlags(root.PersistentFlags())
-	root.AddCommand(statusCommand(&config), testCommand(&config), moveCommand(&config), checkCommand(&config),
+	root.AddCommand(statusCommand(&config), testCommand(&config), moveCommand(&config), reloadCommand(&config), checkCommand(&config),
 		cleanupCommand(&config), prepareCommand(&config), convertCommand(), manifestCommand(),
 		unitCommand(), manCommand(), setup.RelayCommand())
 	return root

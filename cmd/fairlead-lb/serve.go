@@ -71,17 +71,17 @@ func (c *Config) read() (*standalone.Content, error) {
 
 // balancer is a running fairlead-lb.
 type balancer struct {
-	name    string // of this host
-	logger  klog.Logger
-	layers  *setup.Layers
-	cluster *standalone.Cluster
-	elector *leaseless.Elector
-	speaker *speaker.Speaker
-	host    *standalone.Host
-	peers   standalone.Peers
-	file    atomic.Pointer[standalone.Content] // in force
-	invalid atomic.Bool                        // the file has changed and has errors
-	own     []netip.Addr
+	name     string // of this host
+	logger   klog.Logger
+	layers   *setup.Layers
+	cluster  *standalone.Cluster
+	elector  *leaseless.Elector
+	speaker  *speaker.Speaker
+	host     *standalone.Host
+	peers    standalone.Peers
+	file     atomic.Pointer[standalone.Content] // in force
+	reloader *standalone.Reloader
+	own      []netip.Addr
 }
 
 // serve balances until the context ends.
@@ -123,10 +123,12 @@ func serve(ctx context.Context, config Config) error {
 		return err
 	}
 	registry := kube.NewRegistry()
+	b.reloader = standalone.NewReloader(content, b.reload)
 	b.build(config, registry, logger)
 	if err := b.inheritBoundVIPs(ctx); err != nil {
 		return err
 	}
+	b.chooseControlPlaneScheduler(content)
 	b.applyFile(content)
 	return b.run(ctx, config, registry, reload)
 }
@@ -144,27 +146,21 @@ func (b *balancer) listedAddresses() (addresses []string) {
 }
 
 // reload applies a changed file, unless the kernel lacks something for it.
-func (b *balancer) reload(ctx context.Context, content *standalone.Content) {
-	if content != nil {
-		if err := b.layers.Provide(ctx, content.Needs()); err != nil {
-			b.logger.Error(err, "Cannot apply the configuration file on this kernel, keeping the last valid configuration until "+
-				"the next reload")
-			content = nil
-		}
-	}
-	b.applyFile(content)
-	if content != nil {
-		b.layers.LogDSRFirewall(ctx, content.DSRPackets())
-	}
-}
-
-// applyFile puts a new content into force. nil means that the file is invalid now.
-func (b *balancer) applyFile(content *standalone.Content) {
-	b.invalid.Store(content == nil)
-	if content == nil {
-		return
+func (b *balancer) reload(ctx context.Context, content *standalone.Content) error {
+	if err := b.layers.Provide(ctx, content.Needs()); err != nil {
+		return err
 	}
 	b.chooseControlPlaneScheduler(content)
+	if err := setup.RequireModules(content.AddedModules(b.file.Load(), b.own)); err != nil {
+		return err
+	}
+	b.applyFile(content)
+	b.layers.LogDSRFirewall(ctx, content.DSRPackets())
+	return nil
+}
+
+// applyFile puts a new content into force.
+func (b *balancer) applyFile(content *standalone.Content) {
 	b.file.Store(content)
 	b.host.Checks.Set(content.HostFile, b.own)
 	b.host.Notifier.Set(content.HostFile, b.own)
@@ -204,13 +200,13 @@ func (b *balancer) run(
 	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
-	control := standalone.Control{Status: b.statusWithConflicts, Move: b.host.Move, Test: b.host.Test}
+	control := standalone.Control{Status: b.statusWithConflicts, Move: b.host.Move, Reload: b.reloader.Reload, Test: b.host.Test}
 	group.Go(func() error { return control.Serve(working, config.Node.StateDir) })
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() {
 		b.layers.LogDSRFirewall(working, file.DSRPackets())
-		standalone.Follow(working, file, reload, func(content *standalone.Content) { b.reload(working, content) })
+		b.reloader.Run(working, reload)
 	})
 	work.Go(func() { b.host.Checks.Run(working) })
 	work.Go(func() { b.host.Notifier.Run(working) })

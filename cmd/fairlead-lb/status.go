@@ -27,9 +27,10 @@ port. The output also lists the host checks, and each backend with its health, i
 connections through this host.
 
 The exit status is 1 if a VIP has no holder, or if this host does not announce a BGP VIP to any router. It is
-also 1 if the holder of a VIP fails a host check, if all backends of a port fail their health checks, if a
-configured command cannot run, or if connections reach this host but get no reply. Any other problem on this
-host also results in status 1, unless its line starts with "note".`,
+also 1 if the configuration file was rejected at the last reload, if the holder of a VIP fails a host check, if
+all backends of a port fail their health checks, if a configured command cannot run, or if connections reach
+this host but get no reply. Any other problem on this host also results in status 1, unless its line starts
+with "note".`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output != "table" && output != "json" {
@@ -47,7 +48,7 @@ host also results in status 1, unless its line starts with "note".`,
 				err = encoder.Encode(status)
 			}
 			err = cmp.Or(err, checkAllAnnounced(status), checkAllHealthy(status), checkAllAnswered(status))
-			return errors.Join(err, checkNoConflicts(status), checkNoFault(status), checkNamesDiffer(status))
+			return errors.Join(err, checkNoConflicts(status), checkNoFault(status), checkNamesDiffer(status), checkFileAccepted(status))
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")
@@ -131,11 +132,6 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		fmt.Fprintf(w, "\nThis host cannot serve all ports of %s: %s\n", status.VIPs[i].Address, status.VIPs[i].NoRelay)
 	}
 	writeNotes(w, status)
-	if !status.Valid {
-		fmt.Fprintf(w, "\n%s has errors or could not be applied, so the last valid configuration is still in use. "+
-			"Run fairlead-lb check to see the errors, fix them, and reload.\n",
-			status.File)
-	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package standalone
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -79,35 +80,27 @@ func TestErrorsNameTheFileThatPeopleWrote(t *testing.T) {
 	}
 }
 
-func TestASignalMakesTheProgramReadTheFileAgain(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "alive.yaml")
-	write(t, path, alive)
-	content, err := Read(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	reload, used := make(chan os.Signal), make(chan *Content)
-	go Follow(t.Context(), content, reload, func(c *Content) { used <- c })
-	for _, tc := range []struct {
-		text  string
-		valid bool
-	}{{alive, true}, {"instances: x", false}, {"instances: x", false}, {alive, true}} {
-		write(t, path, tc.text)
-		select {
-		case reload <- syscall.SIGHUP:
-		case c := <-used: // Follow has noticed the change by itself
-			if (c != nil) != tc.valid {
-				t.Errorf("%q is valid: %v", tc.text, c != nil)
-			}
-			continue
-		}
+func TestAChangeOrASignalMakesTheProgramReadTheFileAgain(t *testing.T) {
+	running := read(t, alive)
+	signals, used := make(chan os.Signal, 1), make(chan *Content, 1)
+	r := NewReloader(running, func(_ context.Context, c *Content) error {
+		used <- c
+		return nil
+	})
+	go r.Run(t.Context(), signals)
+	expect := func(vip string) {
+		t.Helper()
 		select {
 		case c := <-used:
-			if (c != nil) != tc.valid {
-				t.Errorf("%q is valid: %v", tc.text, c != nil)
+			if got := c.VIPs[0].Spec.Address; got != vip {
+				t.Errorf("the program uses the VIP %s, want %s", got, vip)
 			}
 		case <-time.After(time.Minute):
-			t.Fatalf("nothing happens after the signal, with %q", tc.text)
+			t.Fatalf("the program does not use the file with the VIP %s", vip)
 		}
 	}
+	signals <- syscall.SIGHUP
+	expect("192.0.2.118")
+	write(t, running.Path, strings.Replace(alive, "2.118", "2.119", 1))
+	expect("192.0.2.119")
 }

@@ -1,12 +1,12 @@
 package standalone
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"io/fs"
-	"os"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
 const working = `hosts: [192.0.2.1]
@@ -39,16 +39,16 @@ func reloaded(t *testing.T, before string, texts ...string) *Content {
 		}
 		return []byte(text), nil
 	}
-	reload, used := make(chan os.Signal, 1), make(chan *Content, 1)
-	reload <- syscall.SIGHUP
-	go follow(t.Context(), read(t, before), reload, next, func(c *Content) { used <- c })
-	select {
-	case content := <-used:
-		return content
-	case <-time.After(time.Minute):
-		t.Fatal("nothing happens after the signal")
+	var used *Content
+	r := NewReloader(read(t, before), func(_ context.Context, c *Content) error {
+		used = c
 		return nil
+	})
+	r.read = next
+	if err := r.reload(t.Context()); (err == nil) != (used != nil) || !errors.Is(r.Err(), err) {
+		t.Errorf("the reload returns %v and records %v, but the host uses %+v", err, r.Err(), used)
 	}
+	return used
 }
 
 func TestAMistakeInTheFileRemovesNothing(t *testing.T) {
@@ -100,6 +100,29 @@ func TestAReloadMakesDeliberateChanges(t *testing.T) {
 	} {
 		if content := reloaded(t, twoHosts, text); content == nil || content.Digest != read(t, text).Digest {
 			t.Errorf("%s: the host uses %+v", name, content)
+		}
+	}
+}
+
+func TestReloadReturnsTheVerdictOnTheWholeFile(t *testing.T) {
+	running := read(t, working)
+	r := NewReloader(running, func(_ context.Context, c *Content) error {
+		if len(c.Hosts) > 1 {
+			return errors.New("a module is missing")
+		}
+		return nil
+	})
+	go r.Run(t.Context(), nil)
+	dir := serveControl(t, Control{Reload: r.Reload})
+	for _, step := range []struct{ hosts, want string }{
+		{"[192.0.2.1, 203.0.113.2]", "a module is missing"},
+		{"[203.0.113.2]", "contains neither this host"}, // only the rejected file had this host
+		{"[192.0.2.1]", "<nil>"},
+	} {
+		write(t, running.Path, strings.Replace(working, "[192.0.2.1]", step.hosts, 1))
+		err := AskReload(t.Context(), dir)
+		if !strings.Contains(fmt.Sprint(err), step.want) || !strings.Contains(fmt.Sprint(r.Err()), step.want) {
+			t.Errorf("with the hosts %s, the reload returns %v and records %v, want %s", step.hosts, err, r.Err(), step.want)
 		}
 	}
 }

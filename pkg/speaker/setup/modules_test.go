@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -98,6 +99,27 @@ func TestCheckNotesAnOldKernel(t *testing.T) {
 	} {
 		if got := kernelVersion(release).State; got != want {
 			t.Errorf("%s is %s, want %s", release, got, want)
+		}
+	}
+}
+
+func TestAReloadIsRejectedForAMissingModule(t *testing.T) {
+	hasScheduler := func(name string) (bool, error) {
+		if name == "lc" {
+			return false, unix.EPERM
+		}
+		return name == "rr", nil
+	}
+	for module, want := range map[string]string{
+		"ip_vs_rr": "<nil>",
+		"sit":      "<nil>",
+		"ip_vs_mh": "modprobe -a ip_vs_mh ", // the index has it, but the kernel cannot load it
+		"dummy":    "modprobe -a dummy ",
+		"ip_vs_lc": "cannot check",
+	} {
+		err := requireModules([]string{module}, readModules(kernelFiles("dummy")), hasScheduler)
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: the error is %v, want %q", module, err, want)
 		}
 	}
 }

@@ -1,0 +1,173 @@
+package standalone
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"github.com/fairlead/fairlead/pkg/model/tick"
+)
+
+// checkFileEvery is how often a Reloader reads the file. Polling also notices files that an editor or a
+// mounted ConfigMap replaces.
+const checkFileEvery = time.Second
+
+// settleTime is how long a changed file must stay the same before a Reloader uses it. The first half of a file that is being
+// written can be valid, and would remove the VIPs of the second half.
+const settleTime = 250 * time.Millisecond
+
+// Reloader follows the configuration file of a running program. It accepts or rejects a file as a whole. After a rejection,
+// the last accepted file stays in use.
+type Reloader struct {
+	apply     func(context.Context, *Content) error
+	read      func(path string) ([]byte, error)
+	requests  chan chan<- error
+	stopped   chan struct{}
+	rejection atomic.Value // a verdict
+
+	// Only Run uses these fields.
+	running *Content
+	seen    []byte   // see textOrError
+	refused *Content // checkReplaces may accept it later, for example when a missing script is installed
+}
+
+type verdict struct{ err error }
+
+// NewReloader returns a Reloader for the file that is in use. apply gets each new valid file. If apply returns an
+// error, it must not have applied any part of the file.
+func NewReloader(running *Content, apply func(context.Context, *Content) error) *Reloader {
+	return &Reloader{
+		apply: apply, read: load, requests: make(chan chan<- error), stopped: make(chan struct{}),
+		running: running, seen: running.raw,
+	}
+}
+
+// Run reloads the file when it changes, at each signal, and for each call of Reload, until the context ends.
+func (r *Reloader) Run(ctx context.Context, signals <-chan os.Signal) {
+	defer close(r.stopped)
+	clock := tick.From(ctx)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-clock.Next(checkFileEvery):
+			if r.hasChanged() {
+				_ = r.reload(ctx) // the log and Err report the error
+			}
+		case <-signals:
+			klog.FromContext(ctx).Info("Reloading the configuration file after SIGHUP", "file", r.running.Path)
+			_ = r.reload(ctx)
+		case reply := <-r.requests:
+			reply <- r.reload(ctx)
+		}
+	}
+}
+
+// Reload makes Run read the file now, and returns the reason if the file is rejected.
+func (r *Reloader) Reload(ctx context.Context) error {
+	reply := make(chan error, 1)
+	select {
+	case r.requests <- reply:
+		return <-reply
+	case <-r.stopped:
+		return errors.New("fairlead-lb is stopping")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Err returns the reason why the last reload was rejected, or nil if it was accepted.
+func (r *Reloader) Err() error {
+	last, _ := r.rejection.Load().(verdict) // there is none before the first reload
+	return last.err
+}
+
+func (r *Reloader) hasChanged() bool {
+	return !bytes.Equal(textOrError(r.read(r.running.Path)), r.seen) || (r.refused != nil && r.refused.checkReplaces(r.running) == nil)
+}
+
+// reload reads and applies the file, and records the result.
+func (r *Reloader) reload(ctx context.Context) error {
+	raw, err := r.readSettled(ctx)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	r.seen, r.refused = textOrError(raw, err), nil
+	if err == nil {
+		err = r.accept(ctx, raw)
+	}
+	r.rejection.Store(verdict{err})
+	logger := klog.FromContext(ctx).WithValues("file", r.running.Path)
+	if err != nil {
+		logger.Error(err, "Cannot reload the configuration file, keeping the last valid configuration")
+		return err
+	}
+	logger.Info("Reloaded the configuration file", "vips", len(r.running.VIPs))
+	for _, note := range r.running.Notes {
+		logger.Info(note)
+	}
+	return nil
+}
+
+// accept replaces the running configuration, or returns the reason why it cannot.
+func (r *Reloader) accept(ctx context.Context, raw []byte) error {
+	content, err := parse(r.running.Path, raw)
+	if err != nil {
+		return err
+	}
+	if err := content.checkReplaces(r.running); err != nil {
+		r.refused = content
+		return err
+	}
+	if err := r.apply(ctx, content); err != nil {
+		return err
+	}
+	r.running = content
+	return nil
+}
+
+// textOrError lets a file that cannot be read count as changed only once. An editor may be replacing it.
+func textOrError(raw []byte, err error) []byte {
+	if err != nil {
+		return []byte(err.Error())
+	}
+	return raw
+}
+
+// readSettled reads the file until two reads in a row are equal.
+func (r *Reloader) readSettled(ctx context.Context) ([]byte, error) {
+	previous, _ := r.read(r.running.Path) // the error of the last read counts
+	for {
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(settleTime):
+		}
+		raw, err := r.read(r.running.Path)
+		if bytes.Equal(raw, previous) {
+			return raw, err
+		}
+		previous = raw
+	}
+}
+
+// checkReplaces returns an error if a valid file must not replace the one in force. A file may leave this host out, which
+// hands its VIPs to the other hosts. If it has none of these either, a typo in hosts would leave the VIPs without a holder.
+func (c *Content) checkReplaces(last *Content) error {
+	known, _ := localAddresses() // without them, the hosts of the last file decide
+	for _, host := range last.Hosts {
+		known = append(known, host.Addresses...)
+	}
+	if !c.ListsHost(known) {
+		return fmt.Errorf("%s: the field \"hosts\" contains neither this host nor any host of the running configuration. Correct the addresses",
+			filepath.Base(c.Path))
+	}
+	return c.checkCommandsBeyond(last.HostFile)
+}
