@@ -82,8 +82,8 @@ func (s *State) resetElection(rests bool, own *coordinationv1.Lease) {
 	*s = *next
 }
 
-// updateOffRosterSince records whether the speaker is spare, and renews the heartbeat to tell the peers of a change.
-func (s *State) updateOffRosterSince(now Instant) {
+// updateRosterMembership records whether the speaker is spare, and renews the heartbeat to tell the peers of a change.
+func (s *State) updateRosterMembership(now Instant) {
 	if spare := !s.IsOnRoster() && now >= s.rest.stayActiveUntil; spare != (s.rest.offRosterSince > 0) {
 		s.rest.offRosterSince = 0
 		if spare {

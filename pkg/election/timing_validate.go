@@ -12,7 +12,7 @@ const clockTolerancePercent = 10
 type timingRule struct {
 	field           string
 	actual, minimum time.Duration
-	consequence     string // of a shorter duration
+	riskIfShorter   string
 }
 
 // Validate returns an error if the durations contradict each other, so that a VIP could get two holders, lose a
@@ -21,7 +21,7 @@ func (t Timing) Validate() error {
 	for _, rule := range t.rules() {
 		if rule.actual <= 0 || rule.actual < rule.minimum {
 			return fmt.Errorf("%s is %v, but must be positive and at least %v. Otherwise %s",
-				rule.field, rule.actual, rule.minimum, rule.consequence)
+				rule.field, rule.actual, rule.minimum, rule.riskIfShorter)
 		}
 	}
 	return nil
