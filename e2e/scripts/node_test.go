@@ -180,6 +180,7 @@ func (k *kernel) clone(n *node) *kernel {
 	}
 	c.servers = ipvs.NewFake(must(k.servers.VirtualServices())...)
 	c.follow(n)
+	must(c.addresses.SyncNextHops(k.addresses.NextHops()))
 	bound := must(k.addresses.Bound())
 	c.addresses.Bind(bound, time.Second)
 	must(c.addresses.Route(k.addresses.Routed(), time.Second))
