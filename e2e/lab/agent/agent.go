@@ -47,6 +47,13 @@ func Run(ctx context.Context, config Config) error {
 	if err != nil {
 		return fmt.Errorf("listen for the driver: %w", err)
 	}
+	// The driver wakes a guest with datagrams, which nobody needs to read. Without a socket, the kernel would answer
+	// each with an ICMP error, and use up the rate limit that the tests' own ICMP errors need.
+	wakeUps, err := (&net.ListenConfig{}).ListenPacket(ctx, "udp", Address(config.Families).String())
+	if err != nil {
+		return fmt.Errorf("listen for the driver's wake-up datagrams: %w", err)
+	}
+	defer func() { _ = wakeUps.Close() }()
 	return wire.Serve(ctx, listener, handlers(m))
 }
 

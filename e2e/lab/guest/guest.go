@@ -107,7 +107,8 @@ func userMode(host string, config Config) machine.Command {
 	}
 }
 
-// Await waits until the agent behind host answers or its process has ended.
+// Await waits until the agent behind host answers or its process has ended. It then keeps the guest awake for as long as
+// the process runs.
 func Await(
 	ctx context.Context, m *machine.Machine, host string, families topology.Families,
 	process wire.Process,
@@ -129,7 +130,7 @@ func Await(
 		stop()
 		if err == nil {
 			_ = conn.Close()
-			return agent.NewClient(dial), nil
+			return agent.NewClient(dial), keepAwake(ctx, m, host, families, dead)
 		}
 		select {
 		case <-dead:
