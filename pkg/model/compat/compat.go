@@ -41,6 +41,7 @@ const (
 	ConfigMap
 	Isolated
 	NodePorts // narrows NodeBackends
+	Aggregate // BGP announces a prefix around the VIP
 	All       = 1<<iota - 1
 )
 
