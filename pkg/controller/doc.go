@@ -39,6 +39,6 @@
 //
 // The package never touches a node, Services of other load balancers (except for addresses from
 // Fairlead), the holder of a VIP, or the existence of VIP objects that people created. The package
-// does not promise an order between Services created at the same moment. Freed addresses go to the
-// oldest waiting Service.
+// does not promise an order between Services created at the same moment. A freed address goes to a waiting
+// Service that requests it or had it before, and otherwise to the oldest waiting Service.
 package controller

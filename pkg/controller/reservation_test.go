@@ -116,6 +116,8 @@ func TestFailedReservationReportsTheReasonAndWaits(t *testing.T) {
 		w.vip("loopback", v1alpha1.VIPSpec{Address: "127.0.0.1"})
 		w.wantVIPCondition("loopback", v1alpha1.VIPBound, `False AllocationFailed: spec.address: "127.0.0.1" includes addresses of 127.0.0.0/8`)
 		w.deleteVIP("first")
+		w.wantAddress("same", "192.0.2.0") // it is younger than "second", but requests this address
+		w.deleteVIP("same")
 		w.wantAddress("second", "192.0.2.0")
 	})
 }

@@ -36,3 +36,60 @@ func TestOneChangeCausesFewWritesForWaitingServices(t *testing.T) {
 		})
 	})
 }
+
+func TestAServiceThatRequestsAnAddressComesBeforeAnOlderOne(t *testing.T) {
+	for _, c := range []struct {
+		name, addresses, want string
+		poolComesLast         bool
+	}{
+		{"when the pool is created", "192.0.2.0/29", "192.0.2.0=young 192.0.2.1=old", true},
+		{"when a pool with one address is created", "192.0.2.0/32", "192.0.2.0=young", true},
+		{"when the controller starts", "192.0.2.0/29", "192.0.2.0=young 192.0.2.1=old", false},
+		{"when the controller starts with one address", "192.0.2.0/32", "192.0.2.0=young", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t)
+				w.create(service("old", "IPv4"))
+				w.create(service("young", "IPv4", wantsAddress("192.0.2.0")))
+				if c.poolComesLast {
+					w.start()
+					w.wantCondition("old", "False")
+					w.wantCondition("young", "False")
+					w.pool("a", 0, c.addresses)
+				} else {
+					w.pool("a", 0, c.addresses)
+					w.start()
+				}
+				w.wantVIPs(c.want)
+			})
+		})
+	}
+}
+
+func TestARequestThatCannotBeMetBlocksNoAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.0/31")
+		w.start()
+		w.create(service("stuck", "IPv4", wantsAddress("192.0.2.0"), annotated(viprequest.AnnotationPool, "missing")))
+		w.wantCondition("stuck", "False")
+		w.create(service("first", "IPv4"))
+		w.wantIngress("first", "192.0.2.1") // the requested address is the last to go
+		w.create(service("second", "IPv4"))
+		w.wantIngress("second", "192.0.2.0")
+	})
+}
+
+// kube-vip lets Services share an address without a sharing key.
+func TestTheOldestServiceKeepsAnAddressThatSeveralShow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.create(service("a-old", "IPv4", wantsAddress("192.0.2.5"), showing("192.0.2.5")))
+		w.create(service("b-young", "IPv4", port(81), wantsAddress("192.0.2.5"), showing("192.0.2.5")))
+		w.pool("a", 0, "192.0.2.0/29")
+		w.start()
+		w.wantVIPs("192.0.2.5=a-old")
+		w.wantCondition("b-young", "False", "is already in use", viprequest.AnnotationShareKey)
+	})
+}

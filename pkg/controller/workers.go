@@ -50,7 +50,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 }
 
 // enqueueAll queues every Service and reservation, the oldest first. Before the first worker
-// starts, enqueueAll passes all requests for addresses to the allocator in that order.
+// starts, enqueueAll passes all requests for addresses to the allocator, in the order of ipam.ComparePriority.
 func (c *Controller) enqueueAll() {
 	var services []*corev1.Service
 	var requests []*ipam.Request
@@ -80,7 +80,7 @@ func (c *Controller) enqueueAll() {
 			}
 		}
 	}
-	slices.SortFunc(requests, ipam.CompareAge)
+	slices.SortFunc(requests, ipam.ComparePriority)
 	for _, r := range requests {
 		c.allocator.Allocate(r)
 	}

@@ -92,17 +92,17 @@ func (a *Allocator) notePoolChanges(pools []*vipPool) {
 	}
 }
 
-// ReplaceEarlier replaces the earlier addresses that one Service remembers. Other Services get such addresses last.
-func (a *Allocator) ReplaceEarlier(before, now []netip.Addr) {
+// ReplaceClaimed replaces the addresses that one Service had before or requests. Other Services get such addresses last.
+func (a *Allocator) ReplaceClaimed(before, now []netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, addr := range now {
-		a.earlier[addr]++
+		a.claimed[addr]++
 	}
 	for _, addr := range before {
-		a.earlier[addr]--
-		if a.earlier[addr] <= 0 {
-			delete(a.earlier, addr)
+		a.claimed[addr]--
+		if a.claimed[addr] <= 0 {
+			delete(a.claimed, addr)
 		}
 	}
 }

@@ -10,13 +10,13 @@ import (
 )
 
 // maxNewReasons limits the writes after one change. Many requesters may wait for the same address, and
-// the change gives all of them a new reason for waiting. Only the oldest ones report the new reason at
+// the change gives all of them a new reason for waiting. Only the first ones report the new reason at
 // once. The other requesters report it when they ask again.
 const maxNewReasons = 10
 
-// addWaiting inserts a request by age. The requester must not have a waiting request.
+// addWaiting inserts a request in the order of ComparePriority. The requester must not have a waiting request.
 func (a *Allocator) addWaiting(r *Request) {
-	at, _ := slices.BinarySearchFunc(a.waiting, r, CompareAge)
+	at, _ := slices.BinarySearchFunc(a.waiting, r, ComparePriority)
 	a.waiting = slices.Insert(a.waiting, at, r)
 	a.waitingOf[r.Requester] = r
 }
@@ -27,7 +27,7 @@ func (a *Allocator) removeWaiting(requester Requester) {
 		return
 	}
 	delete(a.waitingOf, requester)
-	if at, found := slices.BinarySearchFunc(a.waiting, r, CompareAge); found {
+	if at, found := slices.BinarySearchFunc(a.waiting, r, ComparePriority); found {
 		a.waiting = slices.Delete(a.waiting, at, at+1)
 	}
 }
@@ -77,8 +77,8 @@ func (a *Allocator) serveWaitingFor(addr netip.Addr, releasedBy ...string) {
 	})
 }
 
-// serveWaiting allocates free addresses to the waiting requesters that may get one, the oldest first, and
-// wakes the requesters. The allocation happens before the requester wakes, so that no younger
+// serveWaiting allocates free addresses to the waiting requesters that may get one, in the order of
+// ComparePriority, and wakes the requesters. The allocation happens before the requester wakes, so that no other
 // requester can take the address first. After a failure, serveWaiting skips all requests with the same
 // requestKey, so that a long queue costs little. At most newReasons requesters wake because they
 // wait for a new reason.
