@@ -76,8 +76,8 @@ func TestPoolLimitsApplyToMappedServices(t *testing.T) {
 		w.configMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
 		w.wantMapped("192.0.2.1=web:80+web:443 192.0.2.2= 203.0.113.5=")
 		w.wantEvents(
-			[]string{"Service default/ports cannot be used, because the Service has 3 ports", `VIPPool "a" allows only 2`},
-			[]string{"Service default/many cannot be used, because the Service has 101 ports", "allows only 100"},
+			[]string{"Service default/ports has an invalid value, so its new ports stay closed. The Service has 3 ports", `VIPPool "a" allows only 2`},
+			[]string{"Service default/many has an invalid value", "The Service has 101 ports", "allows only 100"},
 		)
 	})
 }

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/config/viprequest"
-	"github.com/fairlead/fairlead/pkg/controller/ipam"
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
@@ -26,18 +24,4 @@ func egressRefusal(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alp
 		return effect + conflict.String()
 	}
 	return ""
-}
-
-// checkEgressChange refuses destinations without effect if they would end the egress that a Service has. For any other
-// Service they are only a notice.
-func checkEgressChange(request viprequest.Request, own []*v1alpha1.VIP) error {
-	hasEgress := func(f v1alpha1.Frontend) bool { return f.Service == request.Service && f.Egress != nil }
-	for _, vip := range own {
-		addr, ok := ipam.AddressOf(vip)
-		stays := ok && slices.Contains(request.Families, viprequest.FamilyOf(addr))
-		if stays && slices.ContainsFunc(vip.Spec.Frontends, hasEgress) {
-			return request.CheckEgressFamily()
-		}
-	}
-	return nil
 }

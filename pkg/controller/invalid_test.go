@@ -24,6 +24,7 @@ func withAndWithoutRestarts(t *testing.T, name string, test func(w *invalidWorld
 		t.Run(fmt.Sprintf("%s/restarts=%t", name, restarts), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := &invalidWorld{world: newWorld(t), restarts: restarts}
+				w.rejectUnknownChecks()
 				_, w.stop = w.start(mapped)
 				test(w)
 			})

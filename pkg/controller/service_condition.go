@@ -57,9 +57,14 @@ func listAddresses(vips []*v1alpha1.VIP) string {
 	return strings.Join(addrs, ", ")
 }
 
-// invalidCondition reports a Service with invalid fields or annotations.
-func (c *Controller) invalidCondition(err error) *metav1.Condition {
-	return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, err.Error())
+// invalidCondition reports a Service with invalid values. A misspelled annotation key may be the cause, so the notices follow.
+func (c *Controller) invalidCondition(request viprequest.Request, vips []*v1alpha1.VIP) *metav1.Condition {
+	texts := []string{request.Err().Error()}
+	if len(vips) > 0 {
+		texts = append(texts, "the Service keeps "+listAddresses(vips)+", but edits that depend on this value wait until it is corrected")
+	}
+	notices := slices.DeleteFunc(slices.Clone(request.Notices), func(notice string) bool { return strings.Contains(texts[0], notice) })
+	return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, reason.Sentences(append(texts, notices...)...))
 }
 
 // truncateMessage returns a message as a printable line of limited length.
@@ -96,8 +101,8 @@ func (c *Controller) serviceCondition(
 func (c *Controller) allocatedCondition(
 	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
-	if request.Invalid != nil {
-		return c.invalidCondition(request.Invalid)
+	if request.Err() != nil {
+		return c.invalidCondition(request, vips)
 	}
 	asked := slices.ContainsFunc(failures, func(f ipam.Failure) bool { return deniesRequest(f, request, vips) })
 	text := ipam.Messages(failures)

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,14 +8,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/util/validation/field"
-	k8stesting "k8s.io/client-go/testing"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 func TestFrontendsGetTheSettingsOfTheirPool(t *testing.T) {
@@ -162,83 +156,6 @@ func TestPoolDecidesWhatHappensWhenAllBackendsFail(t *testing.T) {
 	if diff := cmp.Diff(want, got.HealthCheck); diff != "" {
 		t.Errorf("check (-want +got):\n%s", diff)
 	}
-}
-
-// TestAnnotationRefusedByTheAPIServerIsReported simulates the validation rules of VIP objects,
-// because the fake server has no such rules.
-func TestLimitsOfThePoolApplyToServicesWithMistakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) {
-			s.ServiceBackends, s.Reclaim = []v1alpha1.BackendKind{v1alpha1.BackendNodes}, v1alpha1.ReclaimReassign
-		}, "192.0.2.0/30")
-		w.start()
-		w.create(service("svc", "IPv4", annotated(viprequest.AnnotationBackend, "Nodes"), annotated(viprequest.AnnotationBackendPort, "10250")))
-		w.wantIngress("svc", "192.0.2.0")
-		backends := func() (kinds string) {
-			for _, vip := range w.vips() {
-				for _, f := range vip.Spec.Frontends {
-					kinds += fmt.Sprintf("%s: %v", vip.Name, f.Backends)
-				}
-			}
-			return kinds
-		}
-		if had := backends(); !strings.Contains(had, "10250") {
-			t.Fatalf("Service has the backends %s", had)
-		}
-		w.edit("svc", annotated(viprequest.AnnotationScheduler, "mistaken"))
-		w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
-		w.quiet()
-		if had := backends(); !strings.Contains(had, "10250") {
-			t.Errorf("after the mistake, the Service has the backends %s", had)
-		}
-
-		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = nil })
-		w.eventually("backends", func() string {
-			if had := backends(); had != "192.0.2.0: <nil>" {
-				return had
-			}
-			return ""
-		})
-		w.pool("b", 0, "198.51.100.0/30")
-		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} })
-		w.wantIngress("svc", "198.51.100.0")
-		w.wantCondition("svc", "False AllocationFailed", `"mistaken" is not a valid value`)
-	})
-}
-
-func TestAnnotationRefusedByTheAPIServerIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.pool("a", time.Hour, "192.0.2.0/30")
-		w.fairlead.PrependReactor("*", "vips", func(action k8stesting.Action) (bool, runtime.Object, error) {
-			write, isWrite := action.(k8stesting.UpdateAction)
-			if !isWrite {
-				return false, nil, nil
-			}
-			vip, isVIP := write.GetObject().(*v1alpha1.VIP)
-			if !isVIP || len(vip.Spec.Frontends) == 0 || vip.Spec.Frontends[0].HealthCheck == nil {
-				return false, nil, nil
-			}
-			path := field.NewPath("spec", "frontends").Index(0).Child("healthCheck", "type")
-			return true, nil, apierrors.NewInvalid(v1alpha1.SchemeGroupVersion.WithKind("VIP").GroupKind(), vip.Name,
-				field.ErrorList{field.NotSupported(path, vip.Spec.Frontends[0].HealthCheck.Type, []string{"TCP"})})
-		})
-		w.start(mapped)
-		check := func(svc *corev1.Service) {
-			svc.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: GUESS}"}
-		}
-		w.create(service("svc", "IPv4", check))
-		w.wantCondition("svc", "False", "rejected the Service's VIP object", `healthCheck.type: Unsupported value: "GUESS"`)
-		w.edit("svc", func(svc *corev1.Service) { svc.Annotations = nil })
-		w.wantIngress("svc", "192.0.2.0")
-		w.edit("svc", check)
-		w.wantCondition("svc", "False", "Correct the Service's annotations")
-		w.wantIngress("svc", "192.0.2.0")
-		w.create(service("mapped", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80), check))
-		w.configMap("203.0.113.5", "default/mapped")
-		w.wantEvent("Warning BadEntry", `key "203.0.113.5"`, `Unsupported value: "GUESS"`)
-	})
 }
 
 func TestPodsBehindRoutersSeeTheirClients(t *testing.T) {

@@ -55,7 +55,7 @@ func TestServiceThatOutgrowsPoolLimitsKeepsItsAddress(t *testing.T) {
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.edit("web", ports(101))
-		w.wantCondition("web", "False", "Service has 101 ports", "the Service keeps 192.0.2.0 with its previous settings")
+		w.wantCondition("web", "False", "Service has 101 ports", "Service keeps 192.0.2.0, but")
 		w.wantIngress("web", "192.0.2.0")
 		w.wantVIPs("192.0.2.0=web")
 		w.edit("web", ports(2))

@@ -1,6 +1,7 @@
 package viprequest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,8 +25,10 @@ type Mapping struct {
 	Keys []string
 	// Targets are in the order of their lines.
 	Targets []Target
-	// BadLines has the error of each invalid line of the address. With any, Targets may be incomplete.
+	// BadLines has the error of each invalid line of the address.
 	BadLines []string
+	// Incomplete says that a line has no valid Service name, so a Service may be missing from Targets.
+	Incomplete bool
 	// EmptyValue says that the value is empty: the address is for other programs of the nodes.
 	EmptyValue bool
 }
@@ -42,6 +45,28 @@ type Target struct {
 	Key     string // data key of the line
 	Service types.NamespacedName
 	Method  Method
+	// invalid says that the line is invalid, so its method is unknown.
+	invalid bool
+}
+
+// AddStoredTargets adds the Services that a ConfigMap has on the VIP, if a line has no valid Service name. That line
+// keeps what it produced, and the VIP does not record which Service came from which line.
+func (m *Mapping) AddStoredTargets(vip *v1alpha1.VIP, configMap string) {
+	for _, f := range vip.Spec.Frontends {
+		if m.Incomplete && f.ConfigMap == configMap {
+			m.addTarget(Target{Key: m.Keys[0], Service: types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}, invalid: true})
+		}
+	}
+}
+
+// addTarget adds a Service once. Its first valid line applies.
+func (m *Mapping) addTarget(target Target) {
+	switch at := slices.IndexFunc(m.Targets, func(t Target) bool { return t.Service == target.Service }); {
+	case at < 0:
+		m.Targets = append(m.Targets, target)
+	case m.Targets[at].invalid && !target.invalid:
+		m.Targets[at] = target
+	}
 }
 
 // Method is how kube-keepalived-vip forwards packets to a Service's endpoints.
@@ -65,8 +90,6 @@ var methods = map[Method]v1alpha1.Forwarding{
 // remedy.
 type LineError struct {
 	Key, Line, Problem, Remedy string
-	// Unplaced is what the line would map, if only its address is invalid. It has no Addr.
-	Unplaced *Mapping
 }
 
 func (e *LineError) Error() string {
@@ -84,7 +107,7 @@ const lineForm = "use namespace/service, optionally followed by :NAT, :DR, :TUN 
 // (2001-0db8-0000-0000-0000-0000-0000-0010). If a key is not an address, each line starts with its
 // own address and "=" (web: "2001:db8::10=default/nginx").
 //
-// The mappings are sorted by address and contain all valid lines. The error joins one *LineError
+// The mappings are sorted by address and contain all lines with a valid address and Service name. The error joins one *LineError
 // for each invalid line.
 func FromConfigMap(data map[string]string) ([]Mapping, error) {
 	found := map[netip.Addr]*Mapping{}
@@ -104,7 +127,7 @@ func FromConfigMap(data map[string]string) ([]Mapping, error) {
 			errs = append(errs, readLine(found, key, keyAddr, keyErr, line))
 		}
 		if keyErr != nil && strings.TrimSpace(data[key]) == "" {
-			errs = append(errs, &LineError{key, "", "has no IP address as its key", keyErr.Error(), unplaced(key, key, "")})
+			errs = append(errs, &LineError{key, "", "has no IP address as its key", keyErr.Error()})
 		}
 	}
 	out := make([]Mapping, 0, len(found))
@@ -140,7 +163,7 @@ func readLine(
 	if before, after, hasAddress := strings.Cut(line, "="); hasAddress {
 		parsed, err := parseAddress(strings.TrimSpace(before))
 		if err != nil {
-			return &LineError{key, line, "has no valid address before =", err.Error(), unplaced(key, before, strings.TrimSpace(after))}
+			return &LineError{key, line, "has no valid address before =", err.Error()}
 		}
 		addr = parsed
 		keyErr = nil
@@ -149,7 +172,7 @@ func readLine(
 	if keyErr != nil {
 		return &LineError{key, line, "does not specify an IP address, and its ConfigMap key is not an IP address either",
 			keyErr.Error() +
-				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)", unplaced(key, key, rest)}
+				". Alternatively, put the address at the start of the line (2001:db8::10=default/nginx)"}
 	}
 	m := mappingOf(found, addr, key)
 	if rest == "" {
@@ -159,28 +182,13 @@ func readLine(
 	target, err := parseTarget(key, line, rest)
 	if err != nil {
 		m.BadLines = append(m.BadLines, err.Error())
-		return err
 	}
-	if !slices.ContainsFunc(m.Targets, func(t Target) bool { return t.Service == target.Service }) {
-		m.Targets = append(m.Targets, target)
+	if target.Service.Name == "" {
+		m.Incomplete = true
+	} else {
+		m.addTarget(target)
 	}
-	return nil
-}
-
-// mistypedAddress matches a text that was probably meant as an address: it has a digit, and two separators behind it.
-var mistypedAddress = regexp.MustCompile(`\d.*[.:-].*[.:-]`)
-
-// unplaced reads the part of a line behind its invalid address. The result is nil if that part is invalid, too. An empty part
-// would keep all ports of a node open, so it counts only behind something that resembles an address.
-func unplaced(key, address, rest string) *Mapping {
-	if rest == "" && mistypedAddress.MatchString(address) {
-		return &Mapping{Keys: []string{key}, EmptyValue: true}
-	}
-	target, err := parseTarget(key, rest, rest)
-	if err != nil {
-		return nil
-	}
-	return &Mapping{Keys: []string{key}, Targets: []Target{target}}
+	return err
 }
 
 // parseAddress parses an address. IPv6 addresses may contain "-" instead of ":". The error text is
@@ -199,7 +207,7 @@ func parseTarget(key, line, text string) (Target, error) {
 	namespace, name, ok := strings.Cut(strings.TrimSpace(text), "/")
 	if !ok || len(validation.IsDNS1123Label(namespace)) > 0 ||
 		len(validation.IsDNS1123Label(name)) > 0 {
-		return Target{}, &LineError{key, line, "is not a valid Service name", lineForm, nil}
+		return Target{}, &LineError{key, line, "is not a valid Service name", lineForm}
 	}
 	t := Target{Key: key, Service: types.NamespacedName{Namespace: namespace, Name: name},
 		Method: Method(strings.ToUpper(strings.TrimSpace(method)))}
@@ -207,29 +215,19 @@ func parseTarget(key, line, text string) (Target, error) {
 	case MethodDefault, MethodNAT, MethodDR, MethodTUN, MethodPROXY:
 		return t, nil
 	}
-	return Target{}, &LineError{key, line, fmt.Sprintf("has the unknown forwarding method %q", method),
-		lineForm, nil}
+	t.invalid = true
+	return t, &LineError{key, line, fmt.Sprintf("has the unknown forwarding method %q", method), lineForm}
 }
 
-// Frontends returns a frontend for each port of the target's Service, for an address of the given
-// family. configMap is the "namespace/name" of the ConfigMap with the mapping.
-func (t Target) Frontends(
-	svc *corev1.Service, family corev1.IPFamily, configMap string,
-) ([]v1alpha1.Frontend, error) {
-	if err := checkSize(svc); err != nil {
-		return nil, err
+// Request reads the target's Service for an address of the given family. configMap is the "namespace/name" of the
+// ConfigMap with the mapping. The error of the Request does not repeat that of the line.
+func (t Target) Request(svc *corev1.Service, family corev1.IPFamily, configMap string) Request {
+	r, _ := readPorts(svc)
+	r.Families, r.configMap, r.method = []corev1.IPFamily{family}, configMap, t.Method
+	r.settings.Forwarding = cmp.Or(methods[t.Method], r.settings.Forwarding)
+	r.proxyProtocol = r.proxyProtocol.forMethod(t.Method)
+	if t.invalid {
+		r.invalid = append(r.invalid, lineMethod)
 	}
-	ranges, errRanges := sourceRanges(svc)
-	template, errSettings := frontendSettings(svc)
-	proxyProtocol, errProxyProtocol := parseProxyProtocol(svc)
-	if err := errors.Join(errRanges, errSettings, errProxyProtocol); err != nil {
-		return nil, err
-	}
-	template.Service = v1alpha1.ServiceReference{Namespace: svc.Namespace, Name: svc.Name}
-	template.ConfigMap = configMap
-	template.SourceRanges = familyRanges(ranges, family)
-	if forwarding, ok := methods[t.Method]; ok {
-		template.Forwarding = forwarding
-	}
-	return proxyProtocol.forMethod(t.Method).apply(frontendsForPorts(template, svc.Spec.Ports)), nil
+	return r
 }

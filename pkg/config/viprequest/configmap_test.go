@@ -73,7 +73,7 @@ func TestInvalidLineDoesNotAffectOtherLines(t *testing.T) {
 		"web":        "nowhere=a/b",
 		"empty":      "",
 	})
-	if show(got) != "10.4.0.50=a/b+e/f 10.4.0.51=g/h" || len(got[0].BadLines) == 0 || len(got[1].BadLines) > 0 {
+	if show(got) != "10.4.0.50=a/b+c/d:GRE+e/f 10.4.0.51=g/h" || len(got[0].BadLines) == 0 || len(got[1].BadLines) > 0 {
 		t.Errorf("%+v", got)
 	}
 	joined, ok := err.(interface{ Unwrap() []error })
@@ -100,7 +100,8 @@ func TestMappedServiceGetsAFrontendForEachPort(t *testing.T) {
 		s.Spec.Ports = []corev1.ServicePort{{Name: "b", Port: 443},
 			{Name: "a", Port: 53, Protocol: corev1.ProtocolUDP}}
 	})
-	got, err := Target{}.Frontends(svc, corev1.IPv4Protocol, "kube-system/vips")
+	request := Target{}.Request(svc, corev1.IPv4Protocol, "kube-system/vips")
+	got, err := request.Frontends(corev1.IPv4Protocol), request.Err()
 	if err != nil || len(got) != 2 || PortString(got[0]) != "53/UDP" ||
 		PortString(got[1]) != "443/TCP" ||
 		got[0].ConfigMap != "kube-system/vips" || got[0].Service.UID != "" {

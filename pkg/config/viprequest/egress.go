@@ -118,8 +118,8 @@ func egressFor(destinations []netip.Prefix, family corev1.IPFamily) *v1alpha1.Eg
 	return &v1alpha1.Egress{Destinations: texts}
 }
 
-// CheckEgressFamily returns an error if all destinations of egress are of a family that the Service lacks.
-func (r *Request) CheckEgressFamily() error {
+// checkEgressFamily returns an error if all destinations of egress are of a family that the Service lacks.
+func (r *Request) checkEgressFamily() error {
 	applies := func(family corev1.IPFamily) bool { return egressFor(r.egress, family) != nil }
 	if len(r.egress) == 0 || slices.ContainsFunc(r.Families, applies) {
 		return nil

@@ -84,6 +84,11 @@ func parseHealthCheck(svc *corev1.Service) (*v1alpha1.HealthCheck, error) {
 		return fail(fmt.Sprintf("has intervalSeconds %d, which is too short", check.IntervalSeconds),
 			fmt.Sprintf("use %d or more, or ask the administrator of the VIPPool to set spec.healthCheck.intervalSeconds", minCheckInterval))
 	}
+	for _, codes := range check.ExpectedCodes {
+		if first, last, isRange := strings.Cut(string(codes), "-"); isRange && first > last {
+			return fail(fmt.Sprintf("has the expectedCodes %.20q, which end before they begin", codes), "use a range such as 200-399")
+		}
+	}
 	return &v1alpha1.HealthCheck{
 		Type: check.Type, Path: check.Path, Host: check.Host, ExpectedCodes: check.ExpectedCodes,
 		GRPCService: check.GRPCService, IntervalSeconds: check.IntervalSeconds,

@@ -41,10 +41,7 @@ func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error
 		}
 		ranges = append(ranges, r)
 	}
-	for _, port := range svc.Spec.Ports {
-		ranges = withoutPort(ranges, &v1alpha1.Frontend{Port: port.Port, Protocol: cmp.Or(port.Protocol, corev1.ProtocolTCP)})
-	}
-	return ranges, nil
+	return withoutPorts(ranges, svc.Spec.Ports), nil
 }
 
 func parsePortRange(text string) (r v1alpha1.Frontend, problem string) {
@@ -64,6 +61,13 @@ func parsePortRange(text string) (r v1alpha1.Frontend, problem string) {
 		return r, "has an unknown protocol"
 	}
 	return r, ""
+}
+
+func withoutPorts(ranges []v1alpha1.Frontend, ports []corev1.ServicePort) []v1alpha1.Frontend {
+	for _, port := range ports {
+		ranges = withoutPort(ranges, &v1alpha1.Frontend{Port: port.Port, Protocol: cmp.Or(port.Protocol, corev1.ProtocolTCP)})
+	}
+	return ranges
 }
 
 // withoutPort splits the range that contains a port.

@@ -68,14 +68,3 @@ func (r proxyProtocolRequest) forMethod(method Method) proxyProtocolRequest {
 	}
 	return r
 }
-
-// pinProxyProtocol turns the frontends of a VIP object back into a request. TCP frontends without the PROXY
-// protocol get NoProxyProtocol, so that the setting of the pool does not turn it on.
-func pinProxyProtocol(frontends []v1alpha1.Frontend) []v1alpha1.Frontend {
-	for i := range frontends {
-		if f := &frontends[i]; f.Protocol == corev1.ProtocolTCP && !f.NeedsHeader() {
-			f.ProxyProtocol = NoProxyProtocol
-		}
-	}
-	return frontends
-}

@@ -1,7 +1,6 @@
 package viprequest
 
 import (
-	"errors"
 	"strconv"
 	"strings"
 
@@ -45,16 +44,22 @@ const (
 	defaultAffinity = corev1.DefaultClientIPServiceAffinitySeconds
 )
 
-// frontendSettings returns the common settings of all frontends of a Service. The error joins one *Error
-// per invalid value.
-func frontendSettings(svc *corev1.Service) (v1alpha1.Frontend, error) {
-	var out v1alpha1.Frontend
-	var errBackends, errForwarding, errScheduler, errHealthCheck error
-	out.Backends, errBackends = parseBackends(svc)
-	out.HealthCheck, errHealthCheck = parseHealthCheck(svc)
-	out.Forwarding, errForwarding = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
+// readSettings reads the common settings of all frontends of a Service.
+func (r *Request) readSettings(svc *corev1.Service) {
+	out := &r.settings
+	var err error
+	out.Backends, err = parseBackends(svc)
+	r.Reject(AnnotationBackend, err)
+	if err == nil {
+		r.Reject(unusedAnnotation, checkUnusedBackendAnnotations(svc, out.Backends))
+	}
+	out.Forwarding, err = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
 		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent, v1alpha1.ForwardServiceProxy)
-	out.Scheduler, errScheduler = oneOf(svc, AnnotationScheduler, v1alpha1.Schedulers...)
+	r.Reject(AnnotationForwarding, err)
+	out.Scheduler, err = oneOf(svc, AnnotationScheduler, v1alpha1.Schedulers...)
+	r.Reject(AnnotationScheduler, err)
+	out.HealthCheck, err = parseHealthCheck(svc)
+	r.Reject(AnnotationHealthCheck, err)
 	if svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
 		out.ExternalTrafficPolicy = svc.Spec.ExternalTrafficPolicy
 		out.HealthCheckNodePort = svc.Spec.HealthCheckNodePort
@@ -66,7 +71,6 @@ func frontendSettings(svc *corev1.Service) (v1alpha1.Frontend, error) {
 			out.AffinitySeconds = min(*config.ClientIP.TimeoutSeconds, maxAffinity)
 		}
 	}
-	return out, errors.Join(errBackends, errForwarding, errScheduler, errHealthCheck)
 }
 
 func annotation(svc *corev1.Service, name string) string {
@@ -95,25 +99,11 @@ func oneOf[T ~string](svc *corev1.Service, name string, words ...T) (T, error) {
 func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 	kind, err := oneOf(svc, AnnotationBackend, v1alpha1.BackendPods, v1alpha1.BackendNodePort,
 		v1alpha1.BackendNodes)
-	if err != nil {
+	if err != nil || kind == "" {
 		return nil, err
 	}
-	port := annotation(svc, AnnotationBackendPort)
-	nodes := annotation(svc, AnnotationBackendNodes)
-	switch {
-	case port != "" && kind != v1alpha1.BackendNodes:
-		return nil, &Error{"annotation " + AnnotationBackendPort, port,
-			"applies only to backends of kind Nodes",
-			"add annotation " + AnnotationBackend + "=Nodes, or remove this annotation"}
-	case nodes != "" && kind != v1alpha1.BackendNodes && kind != v1alpha1.BackendNodePort:
-		return nil, &Error{"annotation " + AnnotationBackendNodes, nodes,
-			"applies only to backends of kind Nodes or NodePort",
-			"add annotation " + AnnotationBackend + " with the value Nodes or NodePort, or remove this annotation"}
-	case kind == "":
-		return nil, nil
-	}
 	out := &v1alpha1.Backends{Kind: kind}
-	if port != "" {
+	if port := annotation(svc, AnnotationBackendPort); port != "" && kind == v1alpha1.BackendNodes {
 		number, err := strconv.ParseUint(port, 10, 16)
 		if err != nil || number == 0 {
 			return nil, &Error{"annotation " + AnnotationBackendPort, port, "is not a port",
@@ -121,7 +111,7 @@ func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 		}
 		out.Port = int32(number)
 	}
-	if nodes != "" {
+	if nodes := annotation(svc, AnnotationBackendNodes); nodes != "" && kind != v1alpha1.BackendPods {
 		out.NodeSelector, err = metav1.ParseToLabelSelector(nodes)
 		if err != nil {
 			return nil, &Error{"annotation " + AnnotationBackendNodes, nodes,
@@ -130,4 +120,19 @@ func parseBackends(svc *corev1.Service) (*v1alpha1.Backends, error) {
 		}
 	}
 	return out, nil
+}
+
+// checkUnusedBackendAnnotations returns an error if an annotation does not apply to the kind of the backends, which may be nil.
+func checkUnusedBackendAnnotations(svc *corev1.Service, backends *v1alpha1.Backends) error {
+	if port := annotation(svc, AnnotationBackendPort); port != "" && (backends == nil || backends.Port == 0) {
+		return &Error{"annotation " + AnnotationBackendPort, port,
+			"applies only to backends of kind Nodes",
+			"add annotation " + AnnotationBackend + "=Nodes, or remove this annotation"}
+	}
+	if nodes := annotation(svc, AnnotationBackendNodes); nodes != "" && (backends == nil || backends.NodeSelector == nil) {
+		return &Error{"annotation " + AnnotationBackendNodes, nodes,
+			"applies only to backends of kind Nodes or NodePort",
+			"add annotation " + AnnotationBackend + " with the value Nodes or NodePort, or remove this annotation"}
+	}
+	return nil
 }

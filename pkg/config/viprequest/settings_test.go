@@ -83,7 +83,8 @@ func TestFrontendsGetTheSettingsOfTheirService(t *testing.T) {
 				request.Frontends(corev1.IPv4Protocol)); diff != "" {
 				t.Errorf("frontends (-want +got):\n%s", diff)
 			}
-			mapped, err := Target{Method: MethodDR}.Frontends(svc, corev1.IPv4Protocol, "a/b")
+			request = Target{Method: MethodDR}.Request(svc, corev1.IPv4Protocol, "a/b")
+			mapped, err := request.Frontends(corev1.IPv4Protocol), request.Err()
 			tc.want.Service.UID, tc.want.ConfigMap, tc.want.Forwarding = "", "a/b",
 				v1alpha1.ForwardDirect
 			if diff := cmp.Diff([]v1alpha1.Frontend{tc.want}, mapped); diff != "" || err != nil {
