@@ -10,6 +10,10 @@ type VIPPoolStatus struct {
 	// ipv6 has the same counts as ipv4, for IPv6.
 	// +optional
 	IPv6 *FamilyUsage `json:"ipv6,omitempty"`
+	// problemReason is the worst known problem of the pool in one word, such as Invalid, NoCandidate or
+	// Exhausted. It is empty for a healthy pool. The conditions have the details.
+	// +optional
+	ProblemReason string `json:"problemReason,omitempty"`
 	// conditions of the pool. Ready is True if the pool is valid, even when it is full. Overlap is True if an
 	// older pool contains some of the same addresses. Exhausted is True if all addresses of an IP family are in
 	// use. Remarks is True if the message of Ready has warnings, such as a setting without effect. Announceable
