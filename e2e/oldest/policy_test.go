@@ -24,7 +24,9 @@ func (e expression) ReturnTypes() []*cel.Type { return []*cel.Type{e.output} }
 
 // TestPoliciesCompile compiles every expression of the admission policies.
 func TestPoliciesCompile(t *testing.T) {
-	for _, path := range []string{"base/policy-speaker.yaml", "base/policy-endpointslices.yaml", "tenants/policy.yaml"} {
+	for _, path := range []string{
+		"base/policy-speaker.yaml", "base/policy-endpointslices.yaml", "base/policy-selectors.yaml", "tenants/policy.yaml",
+	} {
 		text, err := os.ReadFile("../../manifests/" + path)
 		if err != nil {
 			t.Fatal(err)
