@@ -130,12 +130,13 @@ func formatRange(text string, r iprange.Range) string {
 	return r.String()
 }
 
-// interfaceNames returns the names of interfaces that are valid on Linux.
+// interfaceNames returns the names of interfaces that a VIPPool accepts.
 func interfaceNames(fields ...*node) (out []string) {
 	for _, field := range fields {
-		if name := field.text(); name == "" || len(name) > maxInterfaceName {
+		if name := field.text(); name == "" || len(name) > maxInterfaceName || strings.ContainsAny(name, " \t\r\n\f/,") {
 			field.note("is not a valid interface name",
-				fmt.Sprintf("the interface is not converted. An interface name must have 1 to %d characters", maxInterfaceName))
+				fmt.Sprintf("the interface is not converted. An interface name must have 1 to %d characters, and no spaces, "+
+					"slashes or commas", maxInterfaceName))
 		} else {
 			out = append(out, name)
 		}
