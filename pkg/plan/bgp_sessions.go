@@ -35,6 +35,31 @@ func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 	return router.Unmap(), nil
 }
 
+// SourceOf reads spec.sourceAddress of a BGPPeer. It returns the zero address if the field is empty.
+func SourceOf(spec *v1alpha1.BGPPeerSpec) (netip.Addr, error) {
+	source, err := netip.ParseAddr(spec.SourceAddress)
+	if err != nil && spec.SourceAddress != "" {
+		return netip.Addr{}, fmt.Errorf("spec.sourceAddress %q is not a valid IP address. Use an address of the node", spec.SourceAddress)
+	}
+	return source.Unmap(), nil
+}
+
+// ValidatePeer returns an error for each value of a BGPPeer that cannot be parsed.
+func ValidatePeer(peer *v1alpha1.BGPPeer) (errs []error) {
+	if _, err := PeersWith(peer, nil); err != nil {
+		errs = append(errs, err)
+	}
+	for _, text := range peer.Spec.Addresses {
+		if _, err := RouterOf(text); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	if _, err := SourceOf(&peer.Spec); err != nil {
+		errs = append(errs, err)
+	}
+	return errs
+}
+
 // PeerStatus computes the status of a BGPPeer. sessions maps each node with a live speaker to its sessions. A selected node
 // without a speaker counts as one session that is down.
 func PeerStatus(
