@@ -274,7 +274,7 @@ func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if node.Interfaces == nil {
 		return reason.NoSpeaker.For()
 	}
-	if found := labelExclusionReason(vip, node.Labels); found.Found() {
+	if found := labelExclusionReason(vip, &node); found.Found() {
 		return found
 	}
 	if found := missingModuleReason(vip, node.MissingModule); found.Found() {
@@ -291,20 +291,11 @@ func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 }
 
 // labelExclusionReason returns why the labels of a node exclude it from serving a VIP, or an empty finding.
-func labelExclusionReason(vip *v1alpha1.VIP, set map[string]string) reason.Finding {
-	if _, excluded := set[labelExcludeFromLoadBalancers]; excluded {
+func labelExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
+	if _, excluded := node.Labels[labelExcludeFromLoadBalancers]; excluded {
 		return reason.Excluded.For(labelExcludeFromLoadBalancers)
 	}
-	if selector := vip.Spec.NodeSelector; selector != nil {
-		parsed, err := metav1.LabelSelectorAsSelector(selector)
-		if err != nil {
-			return reason.BadSelector.For(vip.Spec.Pool, err)
-		}
-		if !parsed.Matches(labels.Set(set)) {
-			return reason.Unselected.For(vip.Spec.Pool)
-		}
-	}
-	return reason.Finding{}
+	return selectorExclusionReason(vip, node)
 }
 
 // addressOf parses the address of a VIP object. If the object's name is an address, it must equal spec.address: only names are

@@ -44,7 +44,7 @@ func (c Candidacy) String() string { return c.Causes().String() }
 // node without a speaker in some clusters.
 func reasonSortOrder(found reason.Finding) int {
 	switch found.Reason {
-	case reason.Excluded, reason.Unselected:
+	case reason.Excluded, reason.Unselected, reason.UnselectedByVIP:
 		return 2
 	case reason.NoSpeaker:
 		return 1

@@ -18,7 +18,7 @@ func (c *Candidacy) IsOnlyCandidate(node string) bool {
 // isHardExclusion reports whether a reason excludes a node even if no other candidate is left. A cordon, for example, does not.
 func isHardExclusion(found reason.Finding) bool {
 	switch found.Reason {
-	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.Unfit:
+	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.UnselectedByVIP, reason.BadVIPSelector, reason.Unfit:
 		return true
 	}
 	return found.Code() == reason.Misplaced.Code || found == reason.Excluded.For(labelExcludeFromLoadBalancers)
