@@ -31,7 +31,7 @@ func (a alert) annotation(t *testing.T, name string) string {
 	t.Helper()
 	labels := map[string]string{
 		"service_namespace": "NAMESPACE", "service_name": "SERVICE", "node": "NODE", "dead_node": "NODE",
-		"pool": "POOL", "family": "FAMILY", "layer": "LAYER",
+		"pool": "POOL", "family": "FAMILY", "layer": "LAYER", "kind": "KIND", "name": "NAME",
 	}
 	functions := template.FuncMap{"humanizePercentage": func(value string) string { return value + " %" }}
 	parsed, err := template.New(a.Alert).Funcs(functions).Option("missingkey=zero").Parse(`{{$labels := .}}{{$value := "N"}}` + a.Annotations[name])

@@ -1,0 +1,51 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	listers "github.com/fairlead/fairlead/pkg/generated/listers/api/v1alpha1"
+)
+
+func TestMetricsNameInvalidPoolsAndBGPPeers(t *testing.T) {
+	pools, peers := cache.NewIndexer(cache.MetaNamespaceKeyFunc, nil), cache.NewIndexer(cache.MetaNamespaceKeyFunc, nil)
+	for name, conditions := range map[string][]metav1.Condition{
+		"new":      nil,
+		"valid":    {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonReady}},
+		"overlaps": {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonOverlap}},
+		"invalid":  {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonInvalid}},
+	} {
+		pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: v1alpha1.VIPPoolStatus{Conditions: conditions}}
+		if err := pools.Add(pool); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, spec := range map[string]v1alpha1.BGPPeerSpec{
+		"valid":    {Addresses: []v1alpha1.RouterAddress{"192.0.2.1"}},
+		"selector": {NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"a b": "c"}}},
+		"routers":  {Addresses: []v1alpha1.RouterAddress{"192.0.2.1", "fd00:::1", "fd00:::2"}},
+		"source":   {SourceAddress: "fd00:::1"},
+	} {
+		if err := peers.Add(&v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(newInvalidCollector(listers.NewVIPPoolLister(pools), listers.NewBGPPeerLister(peers)))
+	families, err := registry.Gather()
+	if err != nil || len(families) != 1 {
+		t.Fatalf("%v, error %v", families, err)
+	}
+	var got []string
+	for _, metric := range families[0].GetMetric() {
+		got = append(got, metric.GetLabel()[0].GetValue()+" "+metric.GetLabel()[1].GetValue())
+	}
+	if want := []string{"BGPPeer routers", "BGPPeer selector", "BGPPeer source", "VIPPool invalid"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
