@@ -66,6 +66,7 @@ func PeerStatus(
 	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessions map[string][]model.BGPSession,
 ) v1alpha1.BGPPeerStatus {
 	var up, all, bfd, sent, wanted int
+	var faults sessionFaults
 	problems := nodesByProblem{nodes: map[string][]string{}}
 	for _, node := range nodes {
 		applies, err := PeersWith(peer, node.Labels)
@@ -89,6 +90,7 @@ func PeerStatus(
 				bfd++
 			}
 			sent, wanted = sent+session.Sent, wanted+wantedRouteCount(session, sessions[node.Name])
+			faults.add(session, sessions[node.Name])
 			if problem := DescribeSessionProblem(session); problem != "" {
 				problems.add(node.Name, problem)
 			}
@@ -103,7 +105,7 @@ func PeerStatus(
 	}
 	status := v1alpha1.BGPPeerStatus{
 		Sessions: fmt.Sprintf("%d/%d", up, all), Routes: fmt.Sprintf("%d/%d", sent, wanted),
-		Problem: problems.String(),
+		Problem: problems.String(), ProblemReason: faults.worst(peer, up, all),
 	}
 	if peer.Spec.BFD {
 		status.BFD = fmt.Sprintf("%d/%d", bfd, all)
@@ -119,6 +121,7 @@ func PeerStatus(
 func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
 	status := withEstablishedCondition(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
 	status.Conditions[0].Status, status.Conditions[0].Reason = metav1.ConditionUnknown, v1alpha1.BGPReasonInvalid
+	status.ProblemReason = v1alpha1.BGPReasonInvalid
 	return status
 }
 

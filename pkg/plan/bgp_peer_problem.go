@@ -1,0 +1,40 @@
+package plan
+
+import (
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/model/reason"
+)
+
+// sessionFaults collects the problems of the established sessions of a BGPPeer.
+type sessionFaults struct{ routeUnused, routesNotSent, bfdDown bool }
+
+// add records the problems of one of a node's sessions.
+func (f *sessionFaults) add(session model.BGPSession, ofNode []model.BGPSession) {
+	if session.Problem != "" {
+		return
+	}
+	f.routeUnused = f.routeUnused || len(session.Unused) > 0
+	f.routesNotSent = f.routesNotSent || !session.Pending && session.Sent < wantedRouteCount(session, ofNode)
+	f.bfdDown = f.bfdDown || session.BFDProblem != ""
+}
+
+// worst returns status.problemReason of a BGPPeer that has up of all sessions established. An unused route can make a VIP
+// unreachable through all nodes, so it ranks above the loss of some sessions.
+func (f *sessionFaults) worst(peer *v1alpha1.BGPPeer, up, all int) string {
+	switch {
+	case len(ValidatePeer(peer)) > 0:
+		return v1alpha1.BGPReasonInvalid
+	case all == 0:
+		return reason.PeerSelectsNoNode.Code
+	case f.routeUnused:
+		return v1alpha1.ProblemRouteUnused
+	case up < all:
+		return v1alpha1.BGPReasonDown
+	case f.routesNotSent:
+		return v1alpha1.ProblemRoutesNotSent
+	case f.bfdDown:
+		return v1alpha1.ProblemBFDDown
+	}
+	return ""
+}
