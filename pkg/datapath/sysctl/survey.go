@@ -39,6 +39,7 @@ func (s *Sysctls) survey(want setting) Finding {
 	case !s.isWritable(want):
 		finding.State = NeedsYou
 		finding.Detail = fmt.Sprintf("the value is %s, and this process cannot write it", current)
+	case want == expireConnections && s.Side == "": // both values are correct: see KeepConnections
 	default:
 		finding.State = AtStart
 		finding.Detail = fmt.Sprintf("the value is %s, and Fairlead will set it to %s", current, want.value)

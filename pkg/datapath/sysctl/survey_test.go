@@ -33,3 +33,13 @@ func TestSurveyChangesNothing(t *testing.T) {
 		t.Error("Survey recorded changes")
 	}
 }
+
+func TestSurveyAcceptsTheValueThatKeepsConnections(t *testing.T) {
+	s := sysctls(t, fresh())
+	if err := s.KeepConnections(true); err != nil {
+		t.Fatal(err)
+	}
+	if got := (&Sysctls{Root: s.Root}).survey(expireConnections); got.State != OK {
+		t.Errorf("another process finds %+v", got)
+	}
+}
