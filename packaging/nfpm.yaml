@@ -11,6 +11,9 @@ description: |-
   fairlead-lb announces addresses by ARP, NDP or BGP, balances their
   connections with IPVS, and checks the health of the backends.
 depends: [kmod]
+overrides:
+  # Host checks that were converted from keepalived.conf run pgrep.
+  deb: {depends: [kmod, procps]}
 recommends: [ca-certificates]
 contents:
   - {src: "${STAGE}/fairlead-lb", dst: /usr/bin/fairlead-lb, expand: true}
