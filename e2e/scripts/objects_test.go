@@ -33,7 +33,7 @@ func (p *play) objectCommands() map[string]command {
 		"remove":  p.onNode("", p.removeNode),
 		"backup":  silently("", func([]string) error { p.store.backUp(); return nil }),
 		"restore": silently("REVISION", p.restoreEtcd),
-		"exists":  silently("RESOURCE NAME", func(args []string) error { _, err := p.store.get(keyOf(args[0], args[1])); return err }),
+		"exists":  silently("RESOURCE NAME", func(args []string) error { return p.exists(keyOf(args[0], args[1])) }),
 		"apply":   silently("FILE...", p.apply),
 		"patch":   silently("RESOURCE NAME YAML", func(args []string) error { return p.patch(keyOf(args[0], args[1]), args[2]) }),
 		"delete":  silently("RESOURCE NAME", func(args []string) error { _, err := p.store.delete(keyOf(args[0], args[1]), nil); return err }),

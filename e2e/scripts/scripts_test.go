@@ -65,6 +65,7 @@ type play struct {
 	shown         map[string]int // how often each section was compared
 	services      []key          // in the order in which they got pods
 	told, written int            // how many events and writes were printed
+	onPrint       func(string)   // optional; gets the text of each print and show
 }
 
 // useOneThread saves a fifth of the CPU time, because the programs take turns on the virtual clock.
@@ -79,11 +80,21 @@ func TestScripts(t *testing.T) {
 	if len(files) == 0 {
 		t.Fatal("testdata has no scripts")
 	}
+	printed, ran := map[string]bool{}, 0
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
+			ran++
 			logs.Reset()
-			synctest.Test(t, func(t *testing.T) { run(t, file) })
+			synctest.Test(t, func(t *testing.T) { run(t, file, printed) })
 		})
+	}
+	if ran < len(files) || t.Failed() {
+		return // The denials can be checked only against the output of all scripts.
+	}
+	for _, file := range files {
+		for _, err := range checkDenials(string(must(txtar.ParseFile(file)).Comment), printed) {
+			t.Errorf("%s:%v", file, err)
+		}
 	}
 }
 
@@ -110,8 +121,10 @@ func execute(t *testing.T, commands map[string]command, name string, text []byte
 	return steps.String(), err
 }
 
-func run(t *testing.T, file string) {
+// run plays a script, and adds its output to printed.
+func run(t *testing.T, file string, printed map[string]bool) {
 	p := &play{world: newWorld(t.Context()), archive: must(txtar.ParseFile(file)), shown: map[string]int{}}
+	p.onPrint = func(text string) { printed[text] = true }
 	steps, err := execute(t, p.commands(), file, p.archive.Comment)
 	if err == nil {
 		err = p.unexplained()
