@@ -17,9 +17,9 @@ var codeName = regexp.MustCompile(`^[A-Z]\w+$`)
 var codeSubjects = []struct{ path, subject string }{
 	{"model/reason/connectivity", "steps of `test`"},
 	{"model/reason/unanswered", "[unanswered connections](../concepts/outlier-detection.md)"},
+	{"model/reason/forwarding_problems", "`forwardingProblems` of a VIP"},
 	{"model/reason/forwarding", "forwarding, gateways and egress"},
 	{"model/reason/proxy_protocol", "[the relay](../tasks/proxy-protocol.md)"},
-	{"model/reason/remarks", "`forwardingProblems` of a VIP"},
 	{"model/reason/", "VIPs, pools and nodes"},
 	{"diagnose/explain/", "parts of `status` and `top`"},
 }
