@@ -101,11 +101,14 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}
 	if result.Empty() {
+		if result.LacksPools {
+			_ = fitToCluster(cmd, conn, result) // the forecast lists the addresses that need a pool; the error below matters more
+		}
 		names := model.Map(inputs, func(input convert.Input) string { return input.Name })
 		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
 			"--help", strings.Join(names, ", "))
 	}
-	if err := fitToCluster(cmd, conn, result.Pools); err != nil {
+	if err := fitToCluster(cmd, conn, result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The pools were not checked against the cluster:", printable.Line(err.Error()))
 	}
 	text, err := result.YAML()
@@ -119,7 +122,7 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 }
 
 // fitToCluster adapts the pools to the mode of kube-proxy, and prints what status would say about them.
-func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIPPool) error {
+func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) error {
 	reader, err := conn.connect()
 	if err != nil {
 		return err
@@ -129,8 +132,8 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 		return err
 	}
 	var pools []*v1alpha1.VIPPool
-	for i := range converted {
-		pool := &converted[i]
+	for i := range result.Pools {
+		pool := &result.Pools[i]
 		// Such a pool comes from a load balancer that left all balancing to kube-proxy.
 		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.SharesIPVS() {
 			pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
@@ -149,7 +152,9 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 	for _, note := range slices.Concat(found.Problems, found.Notes) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", printable.Line(note.String()))
 	}
-	printForecast(cmd, reader, pools)
+	if len(pools) > 0 || result.LacksPools {
+		printForecast(cmd, reader, pools)
+	}
 	if len(cluster.Speakers()) == 0 {
 		return fmt.Errorf("no speaker is running in namespace %s, so the node subnets and kube-proxy's mode are unknown. Install "+
 			"Fairlead without a pool, then run convert again", conn.systemNamespace)
@@ -159,9 +164,6 @@ func fitToCluster(cmd *cobra.Command, conn *connection, converted []v1alpha1.VIP
 
 // printForecast says what becomes of each present Service.
 func printForecast(cmd *cobra.Command, reader *collect.Reader, pools []*v1alpha1.VIPPool) {
-	if len(pools) == 0 {
-		return
-	}
 	lines, err := reader.ForecastMigration(cmd.Context(), pools)
 	if err != nil {
 		lines = []string{"The existing Services were not checked: " + err.Error()}

@@ -78,7 +78,8 @@ func (c *cilium) convertL2Policy(spec *node) {
 		return
 	}
 	spec.get("externalIPs").noEquivalent("Fairlead does not announce spec.externalIPs of Services. "+
-		"Request these addresses with the annotation fairlead.dev/addresses", "false")
+		"To keep such an address, add it to a VIPPool, change the Service's type to LoadBalancer, and request the address with the "+
+		"annotation fairlead.dev/addresses. Then remove it from spec.externalIPs", "false")
 	a := ciliumServices(spec.get("serviceSelector"))
 	a.nodeField = spec.get("nodeSelector")
 	a.interfaceField = spec.get("interfaces")

@@ -28,6 +28,8 @@ type Result struct {
 	Map *corev1.ConfigMap
 	// Notes report omissions and changes.
 	Notes []Note
+	// LacksPools says that the load balancer announces Services, although the input has no address ranges for them.
+	LacksPools bool
 }
 
 // Empty reports whether nothing was converted.

@@ -50,7 +50,7 @@
       - matchLabels:
           color: red
   notes:
-  - 'CiliumL2AnnouncementPolicy/red: spec.externalIPs "true" has no equivalent in Fairlead. Fairlead does not announce spec.externalIPs of Services. Request these addresses with the annotation fairlead.dev/addresses.'
+  - 'CiliumL2AnnouncementPolicy/red: spec.externalIPs "true" has no equivalent in Fairlead. Fairlead does not announce spec.externalIPs of Services. To keep such an address, add it to a VIPPool, change the Service''s type to LoadBalancer, and request the address with the annotation fairlead.dev/addresses. Then remove it from spec.externalIPs.'
 - name: an exception of one way applies to both
   input: |
     apiVersion: cilium.io/v2
