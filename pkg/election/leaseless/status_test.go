@@ -11,7 +11,7 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 	p.port = 7000
 	expect := func(mac, want, unwanted string) {
 		t.Helper()
-		if why := p.reasonToWait(p.now, mac); !strings.Contains(why, want) || strings.Contains(why, unwanted) {
+		if why := p.reasonToWait(p.now, "web", mac); !strings.Contains(why, want) || strings.Contains(why, unwanted) {
 			t.Errorf("the reason is %q, want %q without %q", why, want, unwanted)
 		}
 	}
@@ -22,4 +22,6 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 	expect(peerMAC, "a program other than", "UDP")
 	p.pass(5 * time.Second)
 	expect(peerMAC, "UDP port 7000", "conflictDetection")
+	p.settings.ConflictRemedies = map[string]string{"web": "Set arp_ignore"}
+	expect("02:00:00:00:00:99", "Set arp_ignore", "emove the address")
 }

@@ -5,6 +5,7 @@
 package reason
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 )
@@ -26,6 +27,7 @@ type Finding struct {
 	Reason  *Reason
 	details any // nil, arguments or quotation
 	wording Wording
+	remedy  string // replaces the remedy of the reason: see AtVIP
 }
 
 // quotation is a text that another program has written.
@@ -85,6 +87,11 @@ func (f Finding) String() string {
 }
 
 func (f Finding) print() (sentence, remedy string) {
+	sentence, remedy = f.format()
+	return sentence, cmp.Or(f.remedy, remedy)
+}
+
+func (f Finding) format() (sentence, remedy string) {
 	if !f.Found() {
 		return "", ""
 	}

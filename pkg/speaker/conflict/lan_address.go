@@ -84,7 +84,7 @@ func (state *lanAddress) finding(node string) reason.Finding {
 	if state.free {
 		kind = reason.Contested
 	}
-	return kind.For(state.binding.Addr, reason.Join(hosts, ", ", maxNamedHosts))
+	return kind.For(state.binding.Addr, reason.Join(hosts, ", ", maxNamedHosts)).AtVIP(state.vip)
 }
 
 // Findings describes the conflicting hosts of each address that has any.
