@@ -44,9 +44,14 @@ func parseUnestablished(table io.Reader) (connections []Connection, err error) {
 	return connections, err
 }
 
-// eachConnection visits the TCP connections in some states. It reads lines such as
-// "TCP 0A580002 9C40 0A576401 0050 0AF40202 1F90 SYN_RECV 58".
+// eachConnection visits the TCP connections in some states.
 func eachConnection(table io.Reader, visit func(model.Connection), states ...string) error {
+	return eachEntry(table, func(c model.Connection, _ string) { visit(c) }, states...)
+}
+
+// eachEntry is like eachConnection, and also passes the state. It reads lines such as
+// "TCP 0A580002 9C40 0A576401 0050 0AF40202 1F90 SYN_RECV 58".
+func eachEntry(table io.Reader, visit func(c model.Connection, state string), states ...string) error {
 	const protocol, client, vip, backend, state, expires = 0, 1, 3, 5, 7, 8
 	lines := bufio.NewScanner(table)
 	for lines.Scan() {
@@ -54,7 +59,7 @@ func eachConnection(table io.Reader, visit func(model.Connection), states ...str
 		if len(fields) > expires && fields[protocol] == "TCP" && slices.Contains(states, fields[state]) {
 			visit(model.Connection{
 				Client: parseEndpoint(fields[client:]), To: parseEndpoint(fields[vip:]), Backend: parseEndpoint(fields[backend:]),
-			})
+			}, fields[state])
 		}
 	}
 	return lines.Err()

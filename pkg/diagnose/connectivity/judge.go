@@ -67,15 +67,15 @@ func (j *judge) path() Path {
 		path.Port = f.Port
 		path.EndPort = f.EndPort
 		path.Protocol = string(f.Protocol)
-		backends := j.backendSteps()
+		backends := append(j.backendSteps(), j.realServerSteps()...)
 		path.Steps = slices.Concat(path.Steps, j.conntrackSteps(), j.flowtableSteps(), j.firewallSteps(anyBroken(backends)), j.relaySteps(),
 			j.stepsPerNode(stepTables, j.tablesStep), j.serviceProxySteps(backends), j.tunnelSteps(), backends, j.gatewaySteps(),
 			j.returnRouteSteps(), j.nextHolderSteps(), j.egressPolicySteps(), j.egressSteps())
 		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
 		path.depth = j.probeDepth()
 		node := j.nodeCall()
-		path.allAnswered = j.call.Outcome == Answered && !j.fails(node) && !anyBroken(backends)
-		callerTried := j.passes(j.call) || j.callerFails()
+		path.allAnswered = j.call.Outcome == Answered && !j.callerBypassesDSR() && !j.fails(node) && !anyBroken(backends)
+		callerTried := (j.passes(j.call) || j.callerFails()) && !j.callerBypassesDSR()
 		nodeTried := j.passes(node) || (j.fails(node) && !j.nodeMayBeExcluded())
 		path.hadClient = callerTried || nodeTried
 	}
@@ -118,7 +118,7 @@ func anyBroken(steps []Step) bool {
 // brokenUnlessCallerPasses returns the state of a fault that should keep clients away. If the caller got all its
 // answers, the fault is only a warning.
 func (j *judge) brokenUnlessCallerPasses() State {
-	if j.passes(j.call) {
+	if j.callerPassesAsClient() {
 		return Warning
 	}
 	return Broken

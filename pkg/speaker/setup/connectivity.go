@@ -10,7 +10,9 @@ import (
 	"syscall"
 
 	"github.com/fairlead/fairlead/pkg/datapath"
+	"github.com/fairlead/fairlead/pkg/datapath/dsrprobe"
 	"github.com/fairlead/fairlead/pkg/datapath/firewall"
+	"github.com/fairlead/fairlead/pkg/datapath/ipvs"
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 	"github.com/fairlead/fairlead/pkg/datapath/proxyproto"
@@ -118,6 +120,15 @@ func (p testKernel) VirtualService(frontend model.Frontend) (model.VirtualServic
 func (p testKernel) Connections(frontend model.Frontend) map[netip.AddrPort]int {
 	counts, _ := p.balancer().Connections(frontend) // VirtualService reports a table that cannot be read
 	return counts
+}
+
+func (p testKernel) ProbeRealServers(ctx context.Context, frontend netip.AddrPort, servers []model.RealServer) []model.RealServerProbe {
+	return dsrprobe.Probe(ctx, p.Host, frontend, servers)
+}
+
+func (p testKernel) Handshakes() []model.Handshake {
+	handshakes, _ := ipvs.Handshakes() // without them, only the probes count
+	return handshakes
 }
 
 func (p testKernel) CheckOpen(frontend model.Frontend) error {

@@ -1,0 +1,158 @@
+// Package dsrprobe checks whether real servers accept connections to a VIP, for the connectivity test. It sends each
+// server a SYN the way IPVS would, with the node's own address as the client.
+//
+// An ordinary socket cannot do that: it cannot choose the server, and the kernel drops a reply whose source address is
+// the node's own VIP. The package changes no kernel state, and does not test the servers' routes to real clients.
+package dsrprobe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+const (
+	// A silent server gets this many SYNs, one in each interval.
+	attempts = 4
+	interval = 400 * time.Millisecond
+)
+
+// Routes looks up the way to a server. netif.Kernel implements it.
+type Routes interface {
+	SourceTo(netip.Addr) netip.Addr
+	GatewayTo(netip.Addr) netip.Addr
+	// LinkLayerAddress fails until the kernel has resolved the address.
+	LinkLayerAddress(netip.Addr) (*unix.SockaddrLinklayer, error)
+}
+
+// target is the probe of one server.
+type target struct {
+	model.RealServer
+	result *model.RealServerProbe
+	syn    segment
+	// neighbor is the link-layer address of a server without a tunnel, once it is known.
+	neighbor *unix.SockaddrLinklayer
+}
+
+func (t *target) hasReplied() bool {
+	return t.result.Reply == model.SYNAccepted || t.result.Reply == model.SYNRefused
+}
+
+// Probe returns one result for each server, within two seconds. The caller must also connect to the servers' own
+// addresses, so that the kernel resolves their MAC addresses. It supports up to 65,535 servers.
+func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers []model.RealServer) []model.RealServerProbe {
+	results := make([]model.RealServerProbe, len(servers))
+	token := uint16(rand.Uint32())
+	sockets, err := openSockets(frontend.Addr().Is4(), token)
+	if err != nil {
+		return slices.Repeat([]model.RealServerProbe{{Skipped: err.Error()}}, len(servers))
+	}
+	defer sockets.close()
+	var targets []*target
+	for i, server := range servers {
+		t := &target{RealServer: server, result: &results[i]}
+		t.syn = segment{to: frontend, sequence: uint32(token)<<16 | uint32(i), flags: flagSYN}
+		if err := t.prepare(routes, sockets); err != nil {
+			t.result.Skipped = err.Error()
+			continue
+		}
+		targets = append(targets, t)
+	}
+	for attempt := 0; attempt < attempts && len(targets) > 0; attempt++ {
+		for _, t := range targets {
+			t.sendSYN(routes, sockets)
+		}
+		targets, err = awaitReplies(sockets, targets)
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			for _, t := range targets { // their silence proves nothing
+				*t.result = model.RealServerProbe{Gateway: t.result.Gateway, Skipped: err.Error()}
+			}
+			break
+		}
+	}
+	return results
+}
+
+// prepare chooses the source address and port of the SYN.
+func (t *target) prepare(routes Routes, sockets *sockets) error {
+	vip := t.syn.to.Addr()
+	source := routes.SourceTo(t.Addr)
+	t.result.Gateway = routes.GatewayTo(t.Addr)
+	switch {
+	case t.Addr.Is4() != vip.Is4():
+		return errors.New("the server and the VIP have different IP families")
+	case !source.IsValid() || source == vip:
+		return errors.New("there is no source address other than the VIP for the route to the server")
+	case t.result.Gateway.IsValid() && !t.Tunnel:
+		return errors.New("the server is behind a router")
+	}
+	port, err := sockets.reservePort()
+	t.syn.from = netip.AddrPortFrom(source, port)
+	return err
+}
+
+// sendSYN records an error only if no earlier SYN was sent.
+func (t *target) sendSYN(routes Routes, sockets *sockets) {
+	var err error
+	if !t.Tunnel && t.neighbor == nil {
+		t.neighbor, err = routes.LinkLayerAddress(t.Addr)
+	}
+	if err == nil {
+		err = t.send(sockets, t.syn)
+	}
+	if err == nil {
+		t.result.Reply, t.result.Skipped = model.SYNUnanswered, ""
+	} else if t.result.Reply == "" {
+		t.result.Skipped = err.Error()
+	}
+}
+
+func (t *target) send(sockets *sockets, s segment) error {
+	if t.Tunnel {
+		return sockets.sendRouted(t.Addr, encapsulate(s.from.Addr(), t.Addr, s.packet()))
+	}
+	return sockets.sendToNeighbor(*t.neighbor, s.packet())
+}
+
+// awaitReplies records the replies of one interval, and returns the targets that have not replied.
+func awaitReplies(sockets *sockets, targets []*target) ([]*target, error) {
+	deadline := time.Now().Add(interval)
+	for len(targets) > 0 {
+		packet, err := sockets.receive(deadline)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			break
+		}
+		if err != nil {
+			return targets, fmt.Errorf("wait for replies: %w", err)
+		}
+		reply := parseSegment(packet)
+		for _, t := range targets {
+			if t.result.Reply != "" && reply.answers(t.syn) {
+				t.record(sockets, reply)
+			}
+		}
+		targets = slices.DeleteFunc(targets, (*target).hasReplied)
+	}
+	return targets, nil
+}
+
+// record resets an accepted connection, so that the server does not repeat its SYN-ACK.
+func (t *target) record(sockets *sockets, reply segment) {
+	switch {
+	case reply.flags&flagRST != 0:
+		t.result.Reply = model.SYNRefused
+	case reply.flags&flagSYN != 0:
+		t.result.Reply = model.SYNAccepted
+		reset := segment{from: t.syn.from, to: t.syn.to, sequence: reply.acknowledged, flags: flagRST}
+		_ = t.send(sockets, reset) // without it, the server gives up after a minute
+	}
+}

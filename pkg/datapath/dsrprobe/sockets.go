@@ -1,0 +1,137 @@
+package dsrprobe
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// sockets are the sockets of one call of Probe.
+type sockets struct {
+	is4 bool
+	// packets is a packet socket on all interfaces. It sees replies before the kernel drops them.
+	packets *os.File
+	// others are the raw socket for tunnels, and the sockets that reserve ports.
+	others []int
+	raw    int
+}
+
+func networkOrder(value uint16) uint16 {
+	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, value))
+}
+
+// openSockets returns sockets that receive only the packets whose acknowledgment number starts with the token.
+func openSockets(is4 bool, token uint16) (*sockets, error) {
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return nil, fmt.Errorf("open a packet socket: %w", err)
+	}
+	s := &sockets{is4: is4, packets: os.NewFile(uintptr(fd), "packet socket")}
+	header := uint32(ipv6Header)
+	if is4 {
+		header = ipv4Header
+	}
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: header + acknowledgedOffset},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(token), Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: header + tcpHeader},
+		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
+	}
+	err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
+	if err == nil { // ETH_P_ALL comes before the eBPF programs of network plugins, which may drop the replies
+		err = unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL)})
+	}
+	if err == nil {
+		s.raw, err = s.open(unix.SOCK_RAW|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+	}
+	if err != nil {
+		s.close()
+		return nil, fmt.Errorf("set up the sockets: %w", err)
+	}
+	return s, nil
+}
+
+func (s *sockets) open(kind, protocol int) (int, error) {
+	family := unix.AF_INET6
+	if s.is4 {
+		family = unix.AF_INET
+	}
+	fd, err := unix.Socket(family, kind|unix.SOCK_CLOEXEC, protocol)
+	if err == nil {
+		s.others = append(s.others, fd)
+	}
+	return fd, err
+}
+
+func (s *sockets) close() {
+	_ = s.packets.Close() // nothing is buffered
+	for _, fd := range s.others {
+		_ = unix.Close(fd)
+	}
+}
+
+// reservePort returns a TCP port that no connection of the node uses.
+func (s *sockets) reservePort() (uint16, error) {
+	fd, err := s.open(unix.SOCK_STREAM, 0)
+	if err != nil {
+		return 0, fmt.Errorf("open a TCP socket: %w", err)
+	}
+	unspecified := netip.IPv6Unspecified()
+	if s.is4 {
+		unspecified = netip.IPv4Unspecified()
+	}
+	errBind := unix.Bind(fd, sockaddrOf(unspecified))
+	bound, err := unix.Getsockname(fd)
+	if err = errors.Join(errBind, err); err != nil {
+		return 0, fmt.Errorf("reserve a TCP port: %w", err)
+	}
+	switch bound := bound.(type) {
+	case *unix.SockaddrInet4:
+		return uint16(bound.Port), nil
+	case *unix.SockaddrInet6:
+		return uint16(bound.Port), nil
+	}
+	return 0, fmt.Errorf("reserve a TCP port: unexpected address %v", bound)
+}
+
+func sockaddrOf(addr netip.Addr) unix.Sockaddr {
+	if addr.Is4() {
+		return &unix.SockaddrInet4{Addr: addr.As4()}
+	}
+	return &unix.SockaddrInet6{Addr: addr.As16()}
+}
+
+// sendRouted sends a packet through the routing tables and the output firewall.
+func (s *sockets) sendRouted(to netip.Addr, packet []byte) error {
+	return os.NewSyscallError("sendto", unix.Sendto(s.raw, packet, 0, sockaddrOf(to)))
+}
+
+// sendToNeighbor bypasses routing and NAT, which would keep a packet for the VIP on this node.
+func (s *sockets) sendToNeighbor(to unix.SockaddrLinklayer, packet []byte) error {
+	to.Protocol = networkOrder(unix.ETH_P_IPV6)
+	if s.is4 {
+		to.Protocol = networkOrder(unix.ETH_P_IP)
+	}
+	conn, err := s.packets.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var errSend error
+	err = conn.Control(func(fd uintptr) { errSend = unix.Sendto(int(fd), packet, 0, &to) })
+	return errors.Join(err, os.NewSyscallError("sendto", errSend))
+}
+
+// receive returns the IP and TCP headers of the next packet.
+func (s *sockets) receive(deadline time.Time) ([]byte, error) {
+	if err := s.packets.SetReadDeadline(deadline); err != nil {
+		return nil, err
+	}
+	packet := make([]byte, ipv6Header+tcpHeader)
+	n, err := s.packets.Read(packet)
+	return packet[:n], err
+}

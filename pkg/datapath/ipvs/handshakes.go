@@ -1,0 +1,27 @@
+package ipvs
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// Handshakes returns the TCP connections of the calling thread's network namespace, including recently closed ones.
+// It reads only the beginning of a large table.
+func Handshakes() ([]model.Handshake, error) {
+	table, err := os.Open(connectionTable)
+	if err != nil {
+		return nil, fmt.Errorf("list the connections of IPVS: %w", err)
+	}
+	defer func() { _ = table.Close() }()
+	return parseHandshakes(io.LimitReader(table, listedBytes))
+}
+
+func parseHandshakes(table io.Reader) (handshakes []model.Handshake, err error) {
+	err = eachEntry(table, func(c model.Connection, state string) {
+		handshakes = append(handshakes, model.Handshake{Connection: c, Answered: state != "SYN_RECV"})
+	}, "SYN_RECV", "ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "CLOSE_WAIT", "LAST_ACK", "CLOSE")
+	return handshakes, err
+}
