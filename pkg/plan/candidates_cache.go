@@ -86,11 +86,14 @@ type nodeSubnets struct {
 	prefixLengths []int // sorted
 	// describeFamilyOf lists the subnets in the IP family of an address, for a message.
 	describeFamilyOf func(netip.Addr) string
+	// hasBGPSession says that some node has an established session, so an address outside the subnets is probably meant for BGP.
+	hasBGPSession bool
 }
 
 func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
 	n := nodeSubnets{all: map[netip.Prefix]bool{}}
 	for i := range nodes {
+		n.hasBGPSession = n.hasBGPSession || len(nodes[i].Sessions) > 0
 		for _, item := range nodes[i].Interfaces {
 			for _, network := range item.Prefixes {
 				n.all[network.Masked()] = true

@@ -27,7 +27,7 @@ func (c Candidacy) Causes() reason.Finding {
 	return reason.Join(model.Map(causes, func(found reason.Finding) reason.Finding {
 		switch names := nodes[found]; {
 		// These reasons apply to all nodes, so the message names none.
-		case found.Reason == reason.OutsideSubnets || found.Reason == reason.MappedOutsideSubnets:
+		case concernsAllNodes(found):
 			return found
 		case len(names) == 1:
 			return reason.OnNode.For(names[0], found)
@@ -35,6 +35,14 @@ func (c Candidacy) Causes() reason.Finding {
 			return reason.OnNodes.For(joinTruncated(names, ", "), found)
 		}
 	}), ". ", maxListedItems)
+}
+
+func concernsAllNodes(found reason.Finding) bool {
+	switch found.Reason {
+	case reason.OutsideSubnets, reason.MappedOutsideSubnets, reason.MeantForBGP, reason.MappedMeantForBGP:
+		return true
+	}
+	return false
 }
 
 // String returns the text of Causes.
