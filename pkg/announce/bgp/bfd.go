@@ -30,9 +30,9 @@ const bfdTaken = "another program on the node uses the BFD ports (UDP 3784 and 4
 // explainMissingBFD says why BFD is not up. Single-hop and multihop BFD use different ports (RFC 5881, RFC 5883), so both ends
 // must use the same mode.
 func (s *session) explainMissingBFD(now time.Time) string {
-	const silent = "the router does not answer BFD packets. Enable BFD for this neighbor on the router " +
-		"(in FRR, also set bfdd=yes in /etc/frr/daemons), and allow UDP port %d on the node and the router. " +
-		"The router must use %s BFD. To run without BFD, set the field \"bfd\" to false"
+	const silent = "the router does not answer BFD packets. %s. " +
+		"FRR also needs bfdd=yes in /etc/frr/daemons. Then check that firewalls allow UDP port %d. " +
+		"To run without BFD, set the field \"bfd\" to false"
 	usesOtherMode := now.Sub(s.unmatchedBFDAt) < bfdStart
 	switch {
 	case usesOtherMode && s.peer.Near:
@@ -42,9 +42,10 @@ func (s *session) explainMissingBFD(now time.Time) string {
 		return "the router uses single-hop BFD, but the node uses multihop BFD because their addresses are in different subnets. " +
 			"On the router, set ebgp-multihop for this neighbor (in BIRD, multihop), or peer with the router's address in the node's subnet"
 	case s.peer.Near:
-		return fmt.Sprintf(silent, 3784, "single-hop")
+		return fmt.Sprintf(silent, "Enable BFD for this neighbor on the router, without multihop", 3784)
 	}
-	return fmt.Sprintf(silent, 4784, "multihop")
+	return fmt.Sprintf(silent, "The router is not directly connected, so enable multihop BFD for this neighbor on the router "+
+		"(in FRR, set bfd and ebgp-multihop)", 4784)
 }
 
 // recordUnmatchedBFD records a BFD packet for which gobgp has no session. If a router with BFD keeps sending such packets, they
