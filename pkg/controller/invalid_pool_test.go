@@ -9,6 +9,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
 type poolEdit = func(*v1alpha1.VIPPoolSpec)
@@ -269,5 +270,32 @@ func TestExcludingAWholePoolMovesItsServices(t *testing.T) {
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = s.Addresses })
 		w.settle()
 		w.wantIngress("web", "198.51.100.0")
+	})
+}
+
+func TestAnInvalidPoolKeepsItsReuseDelay(t *testing.T) {
+	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
+		w.poolWith("lan", reuseDelay(300), "192.0.2.0/28")
+		w.create(service("web", "IPv4"))
+		w.wantIngress("web", "192.0.2.0")
+		w.editPool("lan", poolTypos["spec.nodeSelector"])
+		w.settle()
+		w.deleteService("web")
+		w.settle()
+		w.wantVIPs("192.0.2.0=")
+	})
+}
+
+func TestARestoredServiceWaitsForTheInvalidPoolOfItsAddress(t *testing.T) {
+	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
+		w.pool("a-public", 0, "198.51.100.0/28")
+		w.poolWith("lan", poolTypos["spec.nodeSelector"], "192.0.2.0/28")
+		w.settle()
+		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.7")))
+		time.Sleep(2 * ipam.PoolWait)
+		w.settle()
+		w.wantVIPs("")
+		w.editPool("lan", validPool)
+		w.wantIngress("web", "192.0.2.7")
 	})
 }
