@@ -2,15 +2,18 @@ package election
 
 import "time"
 
-// gossipDetectionTime is how long speakers that gossip take at most to notice that a speaker has ended:
-// some probes of 500 ms, and the time of a suspicion, which grows with the cluster.
+// gossipDetectionTime is the longest time that speakers of the first release, which use a gossip protocol, need to
+// notice that a speaker has exited: several gossip probes of 500 ms, plus a suspicion timeout that grows with the
+// cluster. If it is too short, they revoke the upgraded speaker. If it is too long, the upgraded speaker joins late.
 const gossipDetectionTime = 8 * time.Second
 
-// earliestJoinTime returns when a starting speaker may write its first heartbeat.
+// earliestJoinTime returns when a starting speaker may write its first heartbeat. The time is in the future only during
+// an upgrade from the first release.
 //
-// Speakers of the first release gossip. They declare a node dead when its speaker stops gossiping, and today's speaker
-// never joins their gossip. The verdict does not apply to an epoch that begins or is continued later. So the new speaker
-// waits until the old speakers have reached the verdict. Meanwhile the kernel serves the VIPs that the previous process left.
+// Speakers of that release declare a node dead when it leaves their gossip protocol, which current speakers never join.
+// But they do not apply that verdict to an epoch that is started or continued afterwards. So the new speaker waits
+// until the old speakers have reached their verdict. Meanwhile the kernel serves the VIPs that the previous process
+// left bound.
 func (s *State) earliestJoinTime(now Instant) Instant {
 	if s.view.Joined {
 		return 0
@@ -18,7 +21,8 @@ func (s *State) earliestJoinTime(now Instant) Instant {
 	if s.previousProcessEndedAt == 0 {
 		s.previousProcessEndedAt = now
 		if own := s.ownHeartbeat(); own != nil && RestartGraceOf(own) > 0 && own.Spec.RenewTime != nil {
-			// The clock of this node wrote the time. A slow replacement must not use up the grace.
+			// Count from the previous process's restart notice, so that a slow pod replacement plus this wait does not
+			// exceed RestartGrace. The wall clock is safe to use here, because this same node wrote the timestamp.
 			s.previousProcessEndedAt = now.Add(-max(s.wallClock().Sub(own.Spec.RenewTime.Time), 0))
 		}
 	}

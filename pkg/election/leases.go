@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// Labels and annotations of Leases. The holderIdentity is NODE/EPOCH.
+// Labels and annotations of the election's Leases. The spec.holderIdentity of these Leases has the form NODE/EPOCH.
 const (
 	// LabelLease marks the Leases of speakers. The value is heartbeat, holder or roster.
 	LabelLease    = v1alpha1.GroupName + "/lease"
@@ -23,7 +23,7 @@ const (
 	// AnnotationPrevious is the node that held a VIP before.
 	AnnotationPrevious = v1alpha1.GroupName + "/previous-holder"
 
-	// annotationSpeaker describes the speaker's node to the other speakers.
+	// annotationSpeaker is the Info, as JSON, that describes the speaker's node to the other speakers.
 	annotationSpeaker = v1alpha1.GroupName + "/speaker"
 	// annotationRevokedBy names the speaker that last revoked this heartbeat.
 	annotationRevokedBy = v1alpha1.GroupName + "/revoked-by"
@@ -50,7 +50,7 @@ func HolderLeaseName(vip string) string { return holderPrefix + vip }
 
 func isHolderLease(name string) bool { return strings.HasPrefix(name, holderPrefix) }
 
-// holderIdentity returns an identity as in holderIdentity, or nil without an epoch.
+// holderIdentity returns the value for a Lease's spec.holderIdentity, NODE/EPOCH. It returns nil if the epoch is empty.
 func (i Identity) holderIdentity() *string {
 	if i.Epoch == "" {
 		return nil
@@ -67,8 +67,8 @@ func parseIdentity(text *string) Identity {
 	return Identity{Node: node, Epoch: epoch}
 }
 
-// fillHeartbeat writes a renewal into a heartbeat Lease. The record of the last revocation stays
-// in the Lease, because the VIPs of the revoked epoch stay free when a new epoch begins.
+// fillHeartbeat writes a renewal into a heartbeat Lease. It keeps the annotations of the last revocation, so that peers
+// still know that the VIPs of the revoked epoch are free after a new epoch has begun.
 func fillHeartbeat(
 	lease *coordinationv1.Lease, self Identity, info Info, lifetime time.Duration,
 	now metav1.MicroTime,
@@ -82,7 +82,8 @@ func fillHeartbeat(
 	setHolder(lease, self, now)
 }
 
-// markRestarting announces the next process of the node in a heartbeat Lease.
+// markRestarting marks a heartbeat Lease as restarting, which asks peers to wait up to grace for the node's next
+// speaker process.
 func markRestarting(lease *coordinationv1.Lease, grace time.Duration) {
 	lease.Annotations[annotationGrace] = grace.String()
 	lease.Spec.LeaseDurationSeconds = new(int32(grace / time.Second))
@@ -113,7 +114,8 @@ func fillHolderLease(
 	setHolder(lease, move.To, now)
 }
 
-// markRevoked revokes the epoch of a heartbeat Lease.
+// markRevoked clears the holderIdentity of a heartbeat Lease, and records which epoch was revoked, by which node and
+// why.
 func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	if lease.Annotations == nil {
 		lease.Annotations = map[string]string{}
@@ -124,7 +126,8 @@ func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	lease.Spec.HolderIdentity = nil
 }
 
-// readHolderLease reads a holder Lease without regard to successions.
+// readHolderLease returns a holder Lease as it is stored. The caller must still apply any Succession that has replaced
+// the holder.
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)
 	out := HolderLease{Holder: recorded, InLease: recorded, Version: lease.ResourceVersion}

@@ -7,25 +7,24 @@ import (
 	"sync"
 )
 
-// placement spreads VIPs over living nodes by rendezvous hashing with bounded load. Each VIP has
-// its own order of nodes and goes to the first node with less than its share, so that equal nodes
-// differ by one VIP at most. While a node of the highest weight lives, no node of a lower weight
-// is chosen. Unreachable nodes come last, whatever their weight. Speakers with the same view
-// compute the same placement. See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with Bounded
-// Loads (2017).
+// placement spreads VIPs over live nodes by rendezvous hashing with bounded load. Each VIP has its own order of nodes
+// and goes to the first node with less than its share, so that equal nodes differ by one VIP at most. While a node of
+// the highest weight is alive, no node of a lower weight is chosen. Unreachable nodes come last, whatever their weight.
+// Speakers with the same view compute the same placement. See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with
+// Bounded Loads (2017).
 type placement struct {
 	vips            []VIP
 	alive           map[string]bool
 	unreachable     map[string]bool
-	preferredNodeOf func(vip string) string // the provisional holder, which comes first
+	preferredNodeOf func(vip string) string // returns the node that already serves a VIP and so comes first, or ""
 	vipCountByNode  map[string]int
-	vipsPerNode     func() int // VIPs per node, rounded down: the first nodes get the remainder
+	vipsPerNode     func() int // an even share, rounded down; nodes early in a VIP's order get one more
 }
 
 func newPlacement(vips []VIP, alive, unreachable map[string]bool) *placement {
 	p := &placement{vips: vips, alive: alive, unreachable: unreachable, vipCountByNode: map[string]int{}}
 	p.preferredNodeOf = func(string) string { return "" }
-	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode) // usually there is nothing to assign
+	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode) // computed lazily, because most decisions assign no VIP
 	return p
 }
 
@@ -61,7 +60,7 @@ func (p *placement) assign(vip VIP) []string {
 		return nil
 	}
 	order := sortByRendezvousHash(vip.Name, living)
-	best := order // the nodes with equal preference
+	best := order // narrowed below to the nodes that tie for the best reachability and weight
 	if len(vip.Weights) > 0 || len(p.unreachable) > 0 {
 		prefer := func(a, b string) int {
 			if p.unreachable[a] != p.unreachable[b] {
@@ -148,13 +147,13 @@ func sortByRendezvousHash(key string, nodes []string) []string {
 	return out
 }
 
-// The constants of the 64-bit FNV-1a hash, as in hash/fnv, which cannot continue from a hash.
+// The constants of the 64-bit FNV-1a hash. Package hash/fnv is not used, because it cannot resume from a hash value.
 const (
 	fnvOffset = 14695981039346656037
 	fnvPrime  = 1099511628211
 )
 
-// fnv1a continues an FNV-1a hash with a text. The hash of a key is computed once for all nodes.
+// fnv1a adds text to an FNV-1a hash value. That lets callers hash a key once, and reuse the result for every node name.
 func fnv1a(hash uint64, text string) uint64 {
 	for i := range len(text) {
 		hash = (hash ^ uint64(text[i])) * fnvPrime
@@ -162,8 +161,8 @@ func fnv1a(hash uint64, text string) uint64 {
 	return hash
 }
 
-// splitMix64 is the finalizer of SplitMix64 (Steele, Lea, Flood 2014). With FNV alone, the last byte
-// hardly changes the high bits.
+// splitMix64 mixes the bits of a hash with the finalizer of SplitMix64 (Steele, Lea, Flood 2014). With FNV alone, node
+// names that differ only in the last byte would get almost the same score.
 func splitMix64(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb

@@ -8,7 +8,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// Heartbeat is the content of a heartbeat Lease, for display. The election never uses the times.
+// Heartbeat is the content of a heartbeat Lease, for programs that display it. The election never uses its timestamps.
 type Heartbeat struct {
 	// Identity is the speaker's node and epoch. The epoch is empty after a revocation.
 	Identity Identity
@@ -24,8 +24,8 @@ type Heartbeat struct {
 	RevokedBy, RevokedReason string
 }
 
-// readSlack is added to Lifetime, because the API server's record of a write and its Date header
-// are in whole seconds.
+// readSlack is added to a Lease's lifetime before it is displayed as overdue. The API server's write timestamp and its
+// Date header are both rounded to whole seconds, so a punctual Lease could otherwise look late.
 const readSlack = 2 * time.Second
 
 // Overdue reports whether a speaker missed its renewals, and since when.
@@ -49,7 +49,8 @@ func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) 
 	return out, err
 }
 
-// LivingHolder returns the holder of any Lease, or "" if the holder has missed its renewals.
+// LivingHolder returns the holderIdentity of any Lease, such as the controller's leader election Lease. It returns ""
+// if the Lease has no holder or has expired.
 func LivingHolder(lease *coordinationv1.Lease, now time.Time) string {
 	holder, seconds := lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds
 	if holder == nil || seconds == nil || now.After(lastWriteTime(lease).Add(time.Duration(*seconds)*time.Second+readSlack)) {
@@ -58,8 +59,8 @@ func LivingHolder(lease *coordinationv1.Lease, now time.Time) string {
 	return *holder
 }
 
-// lastWriteTime returns when a Lease was last written. The API server records this time for each
-// writer, by its own clock.
+// lastWriteTime returns when a Lease was last written. It uses managedFields, where the API server records that time by
+// its own clock, and falls back to the writer's renewTime.
 func lastWriteTime(lease *coordinationv1.Lease) (last time.Time) {
 	for _, entry := range lease.ManagedFields {
 		if entry.Time != nil && entry.Time.After(last) {
@@ -101,7 +102,8 @@ func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
 	for _, revoked := range successions.revokedHolderChain(vip, recorded) {
 		succession := successions[revoked]
 		out.Holder = succession.Successors[vip]
-		if out.Holder.Node != revoked.Node { // else the node keeps the VIP under its next epoch
+		if out.Holder.Node != revoked.Node {
+			// The VIP moved. Otherwise the same node kept it under a new epoch, and the time and reason stay the same.
 			out.Since = succession.WrittenAt
 			out.Reason = succession.Reason
 			out.Previous = revoked.Node
@@ -110,7 +112,7 @@ func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
 	return out
 }
 
-// Read adds the successions in the heartbeat Lease of a node's speaker.
+// Read adds the successions that are stored in a node's heartbeat Lease to s.
 func (s Successions) Read(node string, heartbeat *coordinationv1.Lease) error {
 	successions, err := decodeSuccessions(node, heartbeat)
 	maps.Copy(s, successions)

@@ -8,50 +8,56 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A speaker that is not on the roster is spare. A spare speaker keeps its VIPs, and is the last choice for other VIPs.
+// This file lets the speakers of a large cluster leave the election while they are not needed. A speaker that is not on
+// the Roster of active speakers is "spare". It keeps its VIPs, but is the last choice for other VIPs.
 //
-// A spare speaker without VIPs rests. A resting speaker has ended its epoch, and watches only the roster. It exchanges
-// no keepalives. So the election treats a rest as the end of a speaker, and a wake as a start.
+// A spare speaker without VIPs "rests": it ends its epoch, watches only the roster, and exchanges no keepalives. To the
+// rest of the election, it looks as if the speaker had stopped, and later started again.
 //
-// The heartbeat of a resting speaker still describes the node. The speaker writes the heartbeat when the
-// description changes.
+// The heartbeat Lease of a resting speaker still describes the node, but is written only when that description changes.
 
-// restingHeartbeatCheckEvery is how often a resting speaker reads its heartbeat, in case somebody deleted it.
+// restingHeartbeatCheckEvery is how often a resting speaker reads its heartbeat Lease, to recreate it if it was
+// deleted. If it is too short, thousands of resting speakers load the API server. If it is too long, the node stays
+// unknown to the other speakers for longer.
 const restingHeartbeatCheckEvery = 10 * time.Minute
 
-// restState tracks when the speaker begins and ends a rest.
+// restState tracks whether this speaker is resting (has left the election), and when that should change.
 type restState struct {
 	mayRest    bool
 	resting    bool
-	generation int // see Status.RestGeneration
-	// offRosterSince is 0 while the speaker is not spare. idleSince is 0 unless it also holds nothing.
+	generation int // counts how often a rest has begun or ended
+	// offRosterSince is when the speaker became spare (not on the roster), or 0 if it is not. idleSince is since when
+	// it has been spare and without VIPs, or 0.
 	offRosterSince, idleSince Instant
-	// The speaker takes part until stayActiveUntil, because nobody renewed the roster. rosterExpired says that it has just
-	// found that out.
+	// rosterExpired says that a resting speaker has found that nobody renews the roster. The speaker then rejoins the
+	// election, and stays until stayActiveUntil even if it is not on the roster.
 	stayActiveUntil Instant
 	rosterExpired   bool
 	// rosterReadAt is when the speaker last tried to read the roster.
 	rosterReadAt Instant
-	// lastWrittenInfo is the description in the resting heartbeat, as of infoWrittenAt.
+	// lastWrittenInfo is the encoded Info in the heartbeat of a resting speaker. infoWrittenAt is when it was last
+	// written or checked.
 	lastWrittenInfo string
 	infoWrittenAt   Instant
 }
 
-// AllowRest lets the speaker follow the roster.
+// AllowRest allows the speaker to leave the election (to rest) while the Roster does not list it.
 func (s *State) AllowRest() { s.rest.mayRest = true }
 
-// Rests reports whether the speaker rests. It then needs no watch of the Leases. Only Next and StartAtRest
-// change that. When a rest has ended, pass all Leases to LeaseChanged before the next call of Next.
+// Rests reports whether the speaker is resting: it has left the election, and needs to watch only the roster. Only Next
+// and StartAtRest change the result. After a rest has ended, pass all Leases to LeaseChanged before the next call of
+// Next.
 func (s *State) Rests() bool { return s.rest.resting }
 
-// IsOnRoster reports whether the speaker shall take part.
+// IsOnRoster reports whether this speaker should take part in the election. That is the case if the roster lists it,
+// even as absent, if there is no roster, or if the speaker is not allowed to rest.
 func (s *State) IsOnRoster() bool {
 	roster, self := s.roster.current, s.view.Self.Node
 	return !s.rest.mayRest || roster.Includes(self) || roster.Members[self].Absent
 }
 
-// StartAtRest lets a new speaker rest unless it is on the roster, or its heartbeat shows that the node may have VIPs.
-// own may be nil.
+// StartAtRest makes a starting speaker rest without joining the election first. It does nothing if the speaker is on
+// the roster, or if own, the node's existing heartbeat Lease, shows that the node may still have VIPs. own may be nil.
 func (s *State) StartAtRest(own *coordinationv1.Lease) {
 	mayHaveVIPs := own != nil && (own.Spec.HolderIdentity != nil || hasSuccessions(own))
 	if !s.IsOnRoster() && !mayHaveVIPs {
@@ -59,13 +65,13 @@ func (s *State) StartAtRest(own *coordinationv1.Lease) {
 	}
 }
 
-// hasSuccessions reports whether the holder of a VIP may follow from a heartbeat.
+// hasSuccessions reports whether a heartbeat Lease has a Succession, which may be the only record of some VIP's holder.
 func hasSuccessions(heartbeat *coordinationv1.Lease) bool {
 	return heartbeat.Annotations[annotationSuccessors] != ""
 }
 
-// resetElection forgets all state of the election, and keeps what the speaker has passed in: its info, the VIPs and the
-// bound VIPs. The roster stays, too.
+// resetElection starts or ends a rest by replacing the State with a new one. It keeps only the roster and the caller's
+// inputs: the node's Info, the VIPs and the bound VIPs.
 func (s *State) resetElection(rests bool, own *coordinationv1.Lease) {
 	next := NewState(s.view.Self.Node, s.timing, s.view.Policy, s.wallClock, s.logger)
 	next.nodeInfo = s.nodeInfo
@@ -82,7 +88,8 @@ func (s *State) resetElection(rests bool, own *coordinationv1.Lease) {
 	*s = *next
 }
 
-// updateRosterMembership records whether the speaker is spare, and renews the heartbeat to tell the peers of a change.
+// updateRosterMembership records whether this speaker is spare (not on the roster). After a change it renews the
+// heartbeat, so that the peers learn of it.
 func (s *State) updateRosterMembership(now Instant) {
 	if spare := !s.IsOnRoster() && now >= s.rest.stayActiveUntil; spare != (s.rest.offRosterSince > 0) {
 		s.rest.offRosterSince = 0
@@ -94,8 +101,9 @@ func (s *State) updateRosterMembership(now Instant) {
 	}
 }
 
-// restIfIdle begins a rest if the speaker has been spare and idle for long enough that no peer chooses it.
-// A VIP that comes nevertheless is free LeaseDuration after the epoch has ended.
+// restIfIdle starts a rest once the speaker has been off the roster and without VIPs for RestAfter. By then no peer
+// should choose it as a successor. If one does, that VIP becomes free LeaseDuration after this speaker's epoch has
+// ended.
 func (s *State) restIfIdle(now Instant, step *Step) {
 	if now < s.rest.stayActiveUntil {
 		step.Wake = min(step.Wake, s.rest.stayActiveUntil)
@@ -113,7 +121,8 @@ func (s *State) restIfIdle(now Instant, step *Step) {
 		step.Wake = min(step.Wake, due)
 		return
 	}
-	// In an outage the holders count on the speaker's answers.
+	// Do not start a rest while a request is in flight, or during an API outage, when holders rely on this speaker's
+	// keepalive replies.
 	if s.view.apiWritesFail() || len(s.requests.inFlight) > 0 {
 		return
 	}
@@ -164,15 +173,16 @@ func (s *State) nextStepWhileResting(now Instant) Step {
 	return step
 }
 
-// rosterTimeout returns how long the roster may stay unchanged before a resting speaker reads it. The time differs
-// between nodes, so that few of them wake.
+// rosterTimeout returns how long a resting speaker waits for a roster renewal before it reads the roster itself. The
+// time differs between nodes, so that only a few of them rejoin the election if the roster has expired.
 func (s *State) rosterTimeout() time.Duration {
 	every := s.timing.RosterEvery
 	return 7*every/3 + time.Duration(splitMix64(fnv1a(fnvOffset, s.view.Self.Node))%uint64(every))
 }
 
-// readRosterRequest returns the request that reads an unrenewed roster. If the read fails, the API server is away. If the
-// roster is still the same, all speakers that took part have ended.
+// readRosterRequest returns the request that reads the roster after the watch has shown no renewal for too long. If the
+// read fails, the API server is unreachable, and the speaker keeps resting. If the roster is unchanged, all active
+// speakers have stopped, so this speaker rejoins the election.
 func (s *State) readRosterRequest(now Instant) *Request {
 	s.rest.rosterReadAt = now
 	return getLeaseRequest(RosterName, func(now Instant, found *coordinationv1.Lease, err error) (*Request, error) {
@@ -181,7 +191,8 @@ func (s *State) readRosterRequest(now Instant) *Request {
 		}
 		s.RosterChanged(now, found)
 		if s.roster.seenAt < s.rest.rosterReadAt {
-			// Until then the dead speakers have expired, and a new roster has come.
+			// Stay active long enough for the heartbeats of the dead speakers to expire, and for a new roster to be
+			// written.
 			s.rest.rosterExpired = true
 			s.rest.stayActiveUntil = now.Add(2 * s.timing.IdleExpiry)
 		}
@@ -189,8 +200,8 @@ func (s *State) readRosterRequest(now Instant) *Request {
 	})
 }
 
-// writeRestingHeartbeat writes the description of the node into a heartbeat without an epoch. The record of the last
-// revocation stays.
+// writeRestingHeartbeat handles the heartbeat that a resting speaker has read. It returns the request that writes the
+// node's Info without an epoch, or nil if the Lease is up to date. The annotations of the last revocation are kept.
 func (s *State) writeRestingHeartbeat(now Instant, last *coordinationv1.Lease, err error) (*Request, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read heartbeat: %w", err)
@@ -213,7 +224,7 @@ func (s *State) writeRestingHeartbeat(now Instant, last *coordinationv1.Lease, e
 	return &Request{Verb: Write, Lease: lease, onResponse: answered}, nil
 }
 
-// fillPeersFromRoster fills in what a resting speaker knows about the other speakers.
+// fillPeersFromRoster fills in Status.Peers from the roster, because a resting speaker does not watch heartbeats.
 func (s *State) fillPeersFromRoster(now Instant, status *Status) {
 	status.Joined = true
 	status.PeersListed = true

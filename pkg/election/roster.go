@@ -15,19 +15,22 @@ import (
 const (
 	// RosterName is the name of the Lease with the Roster, and its value of LabelLease.
 	RosterName = "roster"
-	// A roster goes to every node, so above rosterSoftLimit it leaves out the members that matter least. A cluster that
-	// needs more than rosterHardLimit even then has no roster: Kubernetes allows 256 KiB for all annotations.
+	// The roster is sent to every node, so above rosterSoftLimit bytes it omits the members that matter least. If it
+	// still exceeds rosterHardLimit, no roster is written and all speakers stay active: Kubernetes allows 256 KiB for
+	// all annotations of an object.
 	rosterSoftLimit = 64 << 10
 	rosterHardLimit = 255 << 10
-	// rosterRetryDelay is the pause after a write of the roster has failed.
+	// rosterRetryDelay is the pause after a failed write of the roster. If it is too short, a large object is sent
+	// again and again to a failing API server. If it is too long, a resting speaker that is needed wakes late.
 	rosterRetryDelay = 5 * time.Second
 )
 
-// Roster says which speakers shall take part in the election. The others rest: see resting.go. Without a roster all
-// speakers take part. Who may announce a VIP never depends on the roster, so speakers may see different ones.
+// Roster lists the speakers that should take part in the election. The others leave it ("rest"): see resting.go.
+// Without a roster, all speakers take part. The right to announce a VIP never depends on the roster, so it is safe for
+// speakers to see different versions of it.
 type Roster struct {
-	// Members are the nodes that are on the roster or absent, or whose speakers live and do not rest. A large roster
-	// may lack the latter.
+	// Members has, by name, the nodes that are on the roster or marked Absent, and any other node with an active
+	// speaker. A large roster may omit that last group.
 	Members map[string]Member `json:"members"`
 	// Withheld names the VIPs with an address conflict. A resting speaker cannot detect these conflicts itself.
 	Withheld []string `json:"withheld,omitempty"`
@@ -37,20 +40,20 @@ type Roster struct {
 type Member struct {
 	// OnRoster says that the node is on the roster.
 	OnRoster bool `json:"called,omitempty"`
-	// Absent says that the node was put on the roster and sent no heartbeat. If its speaker lives after all, it takes
-	// part.
+	// Absent says that the node was put on the roster, but its speaker did not write a heartbeat. If the speaker is
+	// running after all, it joins the election. Lives says that the node's speaker is alive.
 	Absent bool `json:"absent,omitempty"`
 	Lives  bool `json:"lives,omitempty"`
 	// ProbesTunnels is a copy of Info.ProbesTunnels.
 	ProbesTunnels bool `json:"tries,omitempty"`
-	// Addresses are the node's addresses as a tunnel peer that are not in the Node object.
+	// Addresses are the addresses that the node uses for tunnels and that its Node object does not list.
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 }
 
 // Includes reports whether a node is on the roster. Without a roster every node is.
 func (r *Roster) Includes(node string) bool { return r == nil || r.Members[node].OnRoster }
 
-// ReadRoster reads the Lease RosterName. The result is nil for a damaged one.
+// ReadRoster decodes the roster Lease. It returns nil if the content is invalid or empty.
 func ReadRoster(lease *coordinationv1.Lease) *Roster {
 	var roster Roster
 	if json.Unmarshal([]byte(lease.Annotations[annotationRoster]), &roster) != nil || len(roster.Members) == 0 {
@@ -59,8 +62,9 @@ func ReadRoster(lease *coordinationv1.Lease) *Roster {
 	return &roster
 }
 
-// encode returns "" for no roster. A speaker that is not on the roster rests soon, and matters to resting speakers
-// only as a tunnel peer. So after an upgrade, when all speakers live, a large cluster leaves these members out.
+// encode returns the roster as JSON, or "" if it is nil or too large. A large roster omits the members that are not on
+// the roster, as right after an upgrade, when all speakers are still active. Those speakers will rest soon, and other
+// resting speakers need them only as tunnel peers.
 func (r *Roster) encode() string {
 	if r == nil {
 		return ""
@@ -85,12 +89,12 @@ func (r *Roster) encode() string {
 
 // rosterState is the roster as the speaker knows it, and as the speaker wants it.
 type rosterState struct {
-	lease   *coordinationv1.Lease // nil: there is none
-	current *Roster               // the same pointer while the content is the same
-	seenAt  Instant               // of the version
+	lease   *coordinationv1.Lease // nil if the roster Lease does not exist
+	current *Roster               // decoded from lease; the pointer changes only with the content
+	seenAt  Instant               // when this version of lease was first seen
 
-	// wanted is the roster to write, and basis the roster that it was derived from. The speaker writes wanted while it
-	// leads, and basis is current.
+	// isWriter says that this speaker is the one that maintains the roster. It writes desiredJSON only while
+	// desiredBasedOn, the roster from which desiredJSON was computed, is still current.
 	isWriter       bool
 	desiredJSON    string
 	desiredBasedOn *Roster
@@ -104,7 +108,7 @@ func (r *rosterState) currentJSON() string {
 	return r.lease.Annotations[annotationRoster]
 }
 
-// RosterChanged handles the Lease of the roster, or its deletion (nil).
+// RosterChanged handles a new version of the roster Lease. lease is nil if it was deleted.
 func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 	r := &s.roster
 	sameObject := lease != nil && r.lease != nil && lease.UID == r.lease.UID
@@ -125,8 +129,8 @@ func (s *State) RosterChanged(now Instant, lease *coordinationv1.Lease) {
 	s.pendingSignals.StatusChanged = true
 }
 
-// SetRoster makes the speaker write a roster, or delete it (nil). from is the status from which the caller
-// derived it. If leads is false, another speaker does that.
+// SetRoster sets the roster that this speaker should write, or nil to delete the roster. from is the Status from which
+// the caller computed it. If leads is false, another speaker maintains the roster, and wanted is not written.
 func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
 	r := &s.roster
 	if text := wanted.encode(); r.isWriter != leads || r.desiredJSON != text || r.desiredBasedOn != from.Roster {
@@ -137,8 +141,8 @@ func (s *State) SetRoster(leads bool, wanted *Roster, from Status) {
 	}
 }
 
-// syncRoster writes the wanted roster, and renews the roster as a sign that somebody takes part. Speakers
-// that do not lead renew it later.
+// syncRoster writes the desired roster, and renews it every RosterEvery to show resting speakers that some speaker is
+// still active. A speaker that is not the roster's writer renews it only if the writer is late.
 func (s *State) syncRoster(now Instant, step *Step) {
 	r := &s.roster
 	mayWrite := s.view.Registered && !s.view.Stopping && !s.view.apiWritesFail()
@@ -149,7 +153,8 @@ func (s *State) syncRoster(now Instant, step *Step) {
 	due := r.seenAt.Add(s.timing.RosterEvery)
 	switch {
 	case r.isWriter && r.desiredBasedOn == r.current && r.desiredJSON != text:
-		// An outage makes idle peers look dead until they have renewed their heartbeats.
+		// Do not change the roster just after an API outage, because peers without VIPs look dead until they have
+		// renewed their heartbeats.
 		calm := s.view.OutageEndedAt.Add(s.timing.OutageGrace)
 		if s.view.OutageEndedAt == 0 || now >= calm {
 			text, due = r.desiredJSON, now
@@ -172,7 +177,7 @@ func (s *State) syncRoster(now Instant, step *Step) {
 	s.startRequest(now, step, RosterName, func() *Request { return s.writeRosterRequest(text) })
 }
 
-// writeRosterRequest returns the request that writes a roster, or deletes it ("").
+// writeRosterRequest returns the request that writes text into the roster Lease, or deletes the Lease if text is empty.
 func (s *State) writeRosterRequest(text string) *Request {
 	last := s.roster.lease
 	answered := func(now Instant, written *coordinationv1.Lease, err error) (*Request, error) {

@@ -11,17 +11,16 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// Succession names a successor for each VIP of a revoked epoch. The succession is part of the
-// write that revokes the epoch, so all VIPs of a dead node change hands at once, however many
-// there are. The successors write the holder Leases later.
+// Succession names a successor for each VIP of a revoked epoch. It is stored in the heartbeat Lease by the same write
+// that revokes the epoch, so all VIPs of a dead node move at once, however many there are. The successors update the
+// holder Leases later.
 //
-// The holder of a VIP follows from all Leases at one version of the API server: see
-// Successions.holder. The watch brings versions in their order, and no speaker uses the
-// succession of a peer before the watch brought it. So every speaker that uses a succession knows
-// all earlier writes, including writes that the author of the succession did not know. Later writes of the revoked
-// epoch are void.
+// So the holder of a VIP depends on several Leases (Successions.resolveHolder), and all speakers must reach the same
+// result. They do, because the watch delivers writes in order, and a speaker uses a peer's succession only after the
+// watch has delivered it. The speaker then knows all earlier writes, even those that the author of the succession did
+// not know. Later writes by the revoked epoch are ignored.
 type Succession struct {
-	// Successors get the VIPs, by name of the VIP.
+	// Successors maps the name of each VIP to its next holder.
 	Successors map[string]Identity
 	// Reason is why the epoch was revoked. WrittenAt is the time of the revocation by the author's clock. Both are for
 	// display.
@@ -31,10 +30,11 @@ type Succession struct {
 	Version uint64
 }
 
-// Successions are the successions of revoked epochs.
+// Successions maps each revoked epoch to the Succession that names the next holders of its VIPs.
 type Successions map[Identity]Succession
 
-// resolveHolder returns the holder of a VIP.
+// resolveHolder returns the holder of a VIP: the identity in its Lease or, if that epoch was revoked, the last
+// successor.
 func (s Successions) resolveHolder(vip string, lease HolderLease) Identity {
 	if revoked := s.revokedHolderChain(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
@@ -42,9 +42,9 @@ func (s Successions) resolveHolder(vip string, lease HolderLease) Identity {
 	return lease.InLease
 }
 
-// revokedHolderChain returns the revoked epochs that passed a VIP on, in order: the epoch in the holder Lease,
-// then the successors that were revoked later. A holder Lease that a revoked epoch wrote after its
-// revocation is void, because the write was under way at the time.
+// revokedHolderChain returns the revoked epochs through which a VIP has passed, in order: the epoch in the holder
+// Lease, and then each successor that was revoked in turn. If a revoked epoch wrote the holder Lease after its
+// revocation, that write was still in flight and is ignored: the chain starts at the author.
 func (s Successions) revokedHolderChain(vip string, lease HolderLease) (revoked []Identity) {
 	if len(s) == 0 {
 		return nil
@@ -70,8 +70,8 @@ type wireSuccession struct {
 	Successors map[string][]string `json:"successors"` // VIPs by identity of the successor
 	Reason     string              `json:"reason,omitempty"`
 	WrittenAt  time.Time           `json:"written"`
-	// Version is empty in the write that adds the succession, and then means the version of this
-	// write.
+	// Version is the resourceVersion of the write that added the succession. That write cannot know its own version and
+	// leaves the field empty, so readers then use the version of the heartbeat.
 	Version string `json:"version,omitempty"`
 }
 
@@ -104,9 +104,9 @@ func decodeSuccessions(node string, heartbeat *coordinationv1.Lease) (Succession
 	return successions, nil
 }
 
-// maxSuccessionSize bounds a succession in bytes. There is room for some 4,000 VIPs. Two
-// successions fit into the 256 KiB that the annotations of an object may have. Candidates acquire
-// further VIPs one by one.
+// maxSuccessionSize limits a succession, in bytes, to about 4,000 VIPs. Two successions of this size fit into the
+// 256 KiB that Kubernetes allows for the annotations of an object. Any further VIPs become free, and candidates acquire
+// them one by one.
 const maxSuccessionSize = 80 << 10
 
 // successionEntrySize returns the size of a VIP in a succession, in bytes.
@@ -143,12 +143,13 @@ func writeSuccessions(heartbeat *coordinationv1.Lease, successions Successions) 
 	if len(wire) == 0 {
 		return
 	}
-	if text, err := json.Marshal(wire); err == nil { // strings and times always have a JSON form
+	if text, err := json.Marshal(wire); err == nil {
 		heartbeat.Annotations[annotationSuccessors] = string(text)
 	}
 }
 
-// stillNeeded returns the successions of a node on which the holder of any VIP depends.
+// stillNeeded returns the successions of a node's epochs that still determine the holder of some VIP, because the
+// holder Lease has not been updated yet.
 func (s Successions) stillNeeded(node string, leases map[string]HolderLease) Successions {
 	out := Successions{}
 	for vip, lease := range leases {
