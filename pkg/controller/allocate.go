@@ -15,7 +15,7 @@ import (
 // allocate creates or joins a VIP object for each address that the allocator finds. After an error,
 // the addresses stay pending until the next attempt.
 func (c *Controller) allocate(
-	ctx context.Context, b binding, r *ipam.Request,
+	ctx context.Context, b vipBinding, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {
 	allocations, failures := c.allocator.Allocate(r)
 	for _, allocation := range allocations {
@@ -24,7 +24,7 @@ func (c *Controller) allocate(
 			return nil, nil, err
 		}
 		vips = append(vips, vip)
-		c.warnOfRefusedSharing(r, allocation)
+		c.warnIfNotShared(r, allocation)
 		c.metrics.allocations.WithLabelValues(ipam.ResultAllocated, string(allocation.Family)).Inc()
 	}
 	for _, f := range failures {
@@ -37,10 +37,10 @@ func (c *Controller) allocate(
 // requester joins the other requesters of the VIP. If only the API server has the object, the creation fails,
 // and the requester tries again after the cache has shown it to the allocator.
 func (c *Controller) createOrJoinVIP(
-	ctx context.Context, b binding, allocation ipam.Allocation,
+	ctx context.Context, b vipBinding, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {
 	name := viprequest.VIPName(allocation.Address)
-	stored, exists := c.vip(name)
+	stored, exists := c.cachedVIP(name)
 	var err error
 	switch {
 	case !exists:
@@ -48,14 +48,14 @@ func (c *Controller) createOrJoinVIP(
 			Name: name, Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy},
 		}}
 		vip.Spec.Pool = allocation.Pool
-		vip.Spec, _ = c.specFor(b, vip, allocation.Address)
+		vip.Spec, _ = c.desiredVIPSpec(b, vip, allocation.Address)
 		stored, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
 			metav1.CreateOptions{})
-		c.writes.recordResponse(name, err)
+		c.expectations.recordResponse(name, err)
 		if err == nil {
-			c.writes.recordWrite(b.requester, resourceVIPs, stored.ResourceVersion)
+			c.expectations.recordWrite(b.requester, resourceVIPs, stored.ResourceVersion)
 		}
-	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.joinRefusal(stored) == "":
+	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.whyCannotJoin(stored) == "":
 		stored, _, err = c.syncVIP(ctx, b, stored)
 	default:
 		err = errStaleCache // the address looked free

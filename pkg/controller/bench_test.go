@@ -86,8 +86,8 @@ func (b *bench) holds(name string, addr netip.Addr) {
 	}
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
 		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}}
-	vip.Spec, _ = b.specFor(serviceBinding(request, &ipam.Request{Requester: ipam.Service(keyOf(svc))}), vip, addr)
-	svc.Status.LoadBalancer.Ingress = b.ingressEntries(svc, []*v1alpha1.VIP{vip})
+	vip.Spec, _ = b.desiredVIPSpec(serviceBinding(request, &ipam.Request{Requester: ipam.Service(keyOf(svc))}), vip, addr)
+	svc.Status.LoadBalancer.Ingress = b.ingressForVIPs(svc, []*v1alpha1.VIP{vip})
 	_ = b.services.Add(svc)
 	_ = b.vipIndex.Add(vip)
 	b.vipChanged(nil, vip)

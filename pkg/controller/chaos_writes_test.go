@@ -79,7 +79,7 @@ func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bo
 // checkGuestsLeft reports a Service that has settled beside the frontend of a line that names another Service.
 func (c *chaos) checkGuestsLeft(vip *v1alpha1.VIP) {
 	isMapped := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.ConfigMap != "" })
-	for service := range sharersOf(vip) {
+	for service := range frontendByService(vip) {
 		if isMapped && service.Name != c.line {
 			c.Errorf("%s stays on VIP %s, whose line names %s", service, vip.Name, c.line)
 		}

@@ -14,14 +14,14 @@ const clusterRangesInterval = time.Minute
 
 // syncClusterRanges updates the allocator after the networks of the cluster changed.
 func (c *Controller) syncClusterRanges(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, itemTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	c.nodes.waitForBGPPeers(ctx)
+	c.nodeCache.waitForBGPPeers(ctx)
 	if addresses, err := kube.ReadClusterAddresses(ctx, c.config.Core); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the cluster's Service CIDRs and API server addresses, will retry. "+
 			"Check that ClusterRole fairlead-controller is from this release")
 	} else {
-		c.ranges.SetAddresses(addresses)
+		c.clusterRanges.SetAddresses(addresses)
 	}
-	c.poolQueue.Add(poolItem{nodes: true})
+	c.poolQueue.Add(poolTask{syncNodes: true})
 }

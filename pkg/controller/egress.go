@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// egressRefusal says why the pods of a frontend may not use the VIP as source IP, or returns "". If the pool was deleted, a
+// whyEgressIsDenied says why the pods of a frontend may not use the VIP as source IP, or returns "". If the pool was deleted, a
 // Service keeps what it had.
-func egressRefusal(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
+func whyEgressIsDenied(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
 	conflict := compat.Of(&f).Incompatibility(compat.Egress)
 	switch {

@@ -31,7 +31,7 @@ func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP)
 	for _, addr := range externalIPs(svc) {
 		pool := c.allocator.PoolFor(svc.Namespace, addr)
 		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(addr) })
-		vip, exists := c.vip(viprequest.VIPName(addr))
+		vip, exists := c.cachedVIP(viprequest.VIPName(addr))
 		open := exists && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 		if pool == "" || has || open {
 			continue
@@ -54,10 +54,10 @@ func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Ser
 		notices = c.externalIPNotices(svc, nil)
 	}
 	if len(notices) == 0 {
-		c.externalIPWarnings.Delete(key)
+		c.lastExternalIPWarning.Delete(key)
 		return
 	}
-	if last, _ := c.externalIPWarnings.Swap(key, notices[0]); last != notices[0] {
+	if last, _ := c.lastExternalIPWarning.Swap(key, notices[0]); last != notices[0] {
 		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonExternalIP, notices[0])
 	}
 }

@@ -5,9 +5,9 @@ import "k8s.io/apimachinery/pkg/types"
 // fairQueue is a queue in which namespaces take turns. Otherwise a tenant with thousands of changed
 // Services would delay the Services of all others. A fairQueue implements workqueue.Queue.
 type fairQueue struct {
-	items map[string][]types.NamespacedName // by namespace
-	turns []string                          // the namespaces with items, the next first
-	count int
+	items          map[string][]types.NamespacedName // by namespace
+	namespaceOrder []string                          // the namespaces with items, the next first
+	count          int
 }
 
 func newFairQueue() *fairQueue { return &fairQueue{items: map[string][]types.NamespacedName{}} }
@@ -21,7 +21,7 @@ func (q *fairQueue) Len() int { return q.count }
 // Push implements workqueue.Queue.
 func (q *fairQueue) Push(item types.NamespacedName) {
 	if len(q.items[item.Namespace]) == 0 {
-		q.turns = append(q.turns, item.Namespace)
+		q.namespaceOrder = append(q.namespaceOrder, item.Namespace)
 	}
 	q.items[item.Namespace] = append(q.items[item.Namespace], item)
 	q.count++
@@ -29,13 +29,13 @@ func (q *fairQueue) Push(item types.NamespacedName) {
 
 // Pop implements workqueue.Queue.
 func (q *fairQueue) Pop() types.NamespacedName {
-	namespace := q.turns[0]
+	namespace := q.namespaceOrder[0]
 	item := q.items[namespace][0]
 	rest := q.items[namespace][1:]
-	q.turns = q.turns[1:]
+	q.namespaceOrder = q.namespaceOrder[1:]
 	if len(rest) > 0 {
 		q.items[namespace] = rest
-		q.turns = append(q.turns, namespace)
+		q.namespaceOrder = append(q.namespaceOrder, namespace)
 	} else {
 		delete(q.items, namespace)
 	}

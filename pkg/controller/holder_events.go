@@ -12,7 +12,7 @@ import (
 // recordHolderEvents tells the Services of a VIP about its holder, for kubectl describe service. All of them hear of a new
 // holder, and a Service that joins hears of the present one. old may be nil.
 func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
-	if old == nil || vip.Status.Node == "" || !c.leads.Load() {
+	if old == nil || vip.Status.Node == "" || !c.isLeader.Load() {
 		return
 	}
 	told := map[types.NamespacedName]bool{}
@@ -27,7 +27,7 @@ func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
 			continue
 		}
 		told[key] = true
-		if svc, exists := c.service(key.String()); exists {
+		if svc, exists := c.cachedService(key.String()); exists {
 			c.config.Recorder.Event(svc, corev1.EventTypeNormal, v1alpha1.VIPReasonAnnounced, describeHolder(old.Status.Node, vip))
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// keepStoredSettings replaces the invalid values that a frontend got from its pool with those that are stored for its
+// replaceInvalidPoolSettings replaces the invalid values that a frontend got from its pool with those that are stored for its
 // port. It returns false if the port has no such values, and must wait until the pool is corrected.
-func keepStoredSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, stored []v1alpha1.Frontend) bool {
+func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, stored []v1alpha1.Frontend) bool {
 	if pool == nil {
 		return true
 	}
@@ -38,7 +38,7 @@ func keepStoredSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, stored []v
 	case invalid.Backends == nil:
 	case old.Backends != nil && old.Backends.Kind == f.Backends.Kind:
 		f.Backends.Addresses, f.Backends.NodeSelector = old.Backends.Addresses, old.Backends.NodeSelector
-	case old.Backends == nil || old.Backends.Kind == v1alpha1.BackendStatic || allowsKind(pool, old.Backends.Kind):
+	case old.Backends == nil || old.Backends.Kind == v1alpha1.BackendStatic || allowsBackendKind(pool, old.Backends.Kind):
 		f.Backends = old.Backends
 		f.Forwarding = cmp.Or(f.Forwarding, defaultForwarding(*f, pool))
 	default: // the Service may have chosen these backends, and the pool no longer allows them

@@ -292,7 +292,7 @@ func TestARestoredServiceWaitsForTheInvalidPoolOfItsAddress(t *testing.T) {
 		w.poolWith("lan", poolTypos["spec.nodeSelector"], "192.0.2.0/28")
 		w.settle()
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.7")))
-		time.Sleep(2 * ipam.PoolWait)
+		time.Sleep(2 * ipam.PoolWaitTimeout)
 		w.settle()
 		w.wantVIPs("")
 		w.editPool("lan", validPool)

@@ -75,7 +75,7 @@ func (c *Controller) newElector(
 		RenewDeadline:   renewDeadline,
 		RetryPeriod:     retryPeriod,
 		ReleaseOnCancel: true,
-		WatchDog:        c.watchdog,
+		WatchDog:        c.leaderHealthz,
 		Callbacks:       callbacks,
 	})
 	if err != nil {

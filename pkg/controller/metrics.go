@@ -11,10 +11,10 @@ import (
 )
 
 type metrics struct {
-	allocations *prometheus.CounterVec   // result, family
-	duration    *prometheus.HistogramVec // queue
-	leader      prometheus.Gauge
-	queues      *kube.QueueMetrics
+	allocations       *prometheus.CounterVec   // result, family
+	reconcileDuration *prometheus.HistogramVec // queue
+	leader            prometheus.Gauge
+	queues            *kube.QueueMetrics
 }
 
 // newMetrics registers the metrics. The buckets of the duration reach from 100 µs (nothing to do)
@@ -28,7 +28,7 @@ func newMetrics(
 			Help: "Address allocation attempts by IP family and result: allocated, exhausted, limited (by maxAddressesPerNamespace), " +
 				"no_pool, not_in_pool, taken, owned (the address belongs to a node or subnet) or invalid.",
 		}, []string{"result", "family"}),
-		duration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		reconcileDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "fairlead_controller_reconcile_duration_seconds",
 			Help:    "Time in seconds to reconcile one object, including requests to the API server.",
 			Buckets: prometheus.ExponentialBuckets(1e-4, 2, 18),
@@ -48,7 +48,7 @@ func newMetrics(
 	}, problems)
 	var errs []error
 	for _, c := range []prometheus.Collector{
-		m.allocations, m.duration, m.leader, waiting, configMapProblems, newPoolCollector(a),
+		m.allocations, m.reconcileDuration, m.leader, waiting, configMapProblems, newPoolCollector(a),
 	} {
 		errs = append(errs, registry.Register(c))
 	}
@@ -61,17 +61,17 @@ func newMetrics(
 // no counts.
 type poolCollector struct {
 	allocator *ipam.Allocator
-	addresses *prometheus.Desc
+	desc      *prometheus.Desc
 }
 
 func newPoolCollector(a *ipam.Allocator) *poolCollector {
-	return &poolCollector{allocator: a, addresses: prometheus.NewDesc("fairlead_pool_addresses",
+	return &poolCollector{allocator: a, desc: prometheus.NewDesc("fairlead_pool_addresses",
 		"Number of addresses in a VIPPool, by state: capacity, allocated or available.",
 		[]string{"pool", "family", "state"}, nil)}
 }
 
 // Describe implements prometheus.Collector.
-func (c *poolCollector) Describe(ch chan<- *prometheus.Desc) { ch <- c.addresses }
+func (c *poolCollector) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
 
 // Collect implements prometheus.Collector. Metrics are floats, which round counts above 2^53.
 func (c *poolCollector) Collect(ch chan<- prometheus.Metric) {
@@ -81,7 +81,7 @@ func (c *poolCollector) Collect(ch chan<- prometheus.Metric) {
 				"capacity": u.Capacity, "allocated": u.Allocated, "available": u.Available,
 			} {
 				value, _ := new(big.Float).SetInt(n).Float64()
-				ch <- prometheus.MustNewConstMetric(c.addresses, prometheus.GaugeValue, value, name,
+				ch <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, value, name,
 					string(family), state)
 			}
 		}

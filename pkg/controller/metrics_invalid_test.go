@@ -36,7 +36,7 @@ func TestMetricsNameInvalidPoolsAndBGPPeers(t *testing.T) {
 		}
 	}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(newInvalidCollector(listers.NewVIPPoolLister(pools), listers.NewBGPPeerLister(peers)))
+	registry.MustRegister(newInvalidObjectCollector(listers.NewVIPPoolLister(pools), listers.NewBGPPeerLister(peers)))
 	families, err := registry.Gather()
 	if err != nil || len(families) != 1 {
 		t.Fatalf("%v, error %v", families, err)

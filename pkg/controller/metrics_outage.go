@@ -22,22 +22,22 @@ const (
 // outageCollector exports the VIPs in use that no node announces, and the Services that lack backends. The
 // speakers know them too, but each of a thousand speakers would repeat the series.
 type outageCollector struct {
-	vips                              cache.Store
-	isUnconfirmed                     func(*v1alpha1.VIP) bool
-	noHolder, unannounced, noBackends *prometheus.Desc
+	vips                                                           cache.Store
+	isHolderUnconfirmed                                            func(*v1alpha1.VIP) bool
+	vipWithoutHolder, serviceWithoutHolder, serviceWithoutBackends *prometheus.Desc
 }
 
 func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool) *outageCollector {
 	return &outageCollector{
-		vips: vips, isUnconfirmed: isUnconfirmed,
-		noHolder: prometheus.NewDesc("fairlead_vip_without_holder",
+		vips: vips, isHolderUnconfirmed: isUnconfirmed,
+		vipWithoutHolder: prometheus.NewDesc("fairlead_vip_without_holder",
 			"1 for each VIP that is in use but not announced by any node. The reason label is taken from the VIP's Held condition. "+
 				"The reason Unconfirmed means that the VIP's status names a node, but no running speaker has the address.",
 			[]string{"vip", "reason"}, nil),
-		unannounced: prometheus.NewDesc("fairlead_vip_without_holder_service",
+		serviceWithoutHolder: prometheus.NewDesc("fairlead_vip_without_holder_service",
 			"1 for each Service whose VIP is not announced by any node.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
-		noBackends: prometheus.NewDesc("fairlead_vip_without_backends",
+		serviceWithoutBackends: prometheus.NewDesc("fairlead_vip_without_backends",
 			"1 for each Service and VIP with a port that has no ready backend.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
 	}
@@ -45,9 +45,9 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 
 // Describe implements prometheus.Collector.
 func (c *outageCollector) Describe(ch chan<- *prometheus.Desc) {
-	ch <- c.noHolder
-	ch <- c.unannounced
-	ch <- c.noBackends
+	ch <- c.vipWithoutHolder
+	ch <- c.serviceWithoutHolder
+	ch <- c.serviceWithoutBackends
 }
 
 // Collect implements prometheus.Collector.
@@ -60,11 +60,11 @@ func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
 		for entry := range strings.SplitSeq(vip.Status.Unserved, ",") {
 			service, _, _ := strings.Cut(entry, " ")
 			if namespace, name, found := strings.Cut(service, "/"); found {
-				ch <- prometheus.MustNewConstMetric(c.noBackends, prometheus.GaugeValue, 1, vip.Spec.Address, namespace, name)
+				ch <- prometheus.MustNewConstMetric(c.serviceWithoutBackends, prometheus.GaugeValue, 1, vip.Spec.Address, namespace, name)
 			}
 		}
-		if reason, lacks := c.lacksHolder(vip); lacks {
-			ch <- prometheus.MustNewConstMetric(c.noHolder, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
+		if reason, lacks := c.noHolderReason(vip); lacks {
+			ch <- prometheus.MustNewConstMetric(c.vipWithoutHolder, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
 			c.collectServices(ch, vip)
 		}
 	}
@@ -73,13 +73,13 @@ func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
 func (c *outageCollector) collectServices(ch chan<- prometheus.Metric, vip *v1alpha1.VIP) {
 	services := model.Map(vip.Spec.Frontends, func(f v1alpha1.Frontend) types.NamespacedName { return keyOfReference(f.Service) })
 	for service := range model.SetOf(services) {
-		ch <- prometheus.MustNewConstMetric(c.unannounced, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
+		ch <- prometheus.MustNewConstMetric(c.serviceWithoutHolder, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
 	}
 }
 
-func (c *outageCollector) lacksHolder(vip *v1alpha1.VIP) (reason string, lacks bool) {
+func (c *outageCollector) noHolderReason(vip *v1alpha1.VIP) (reason string, lacks bool) {
 	if vip.Status.Node != "" {
-		return reasonUnconfirmed, c.isUnconfirmed(vip)
+		return reasonUnconfirmed, c.isHolderUnconfirmed(vip)
 	}
 	if held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld); held != nil {
 		return held.Reason, true

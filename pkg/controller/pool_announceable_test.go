@@ -48,9 +48,9 @@ func TestAPoolShowsThatNoNodeCanAnnounceItsVIPs(t *testing.T) {
 		w.quiet()
 
 		w.speakerReports("192.0.2.0", "", time.Now(), vacant)
-		time.Sleep(faultDelay / 2)
+		time.Sleep(problemReportDelay / 2)
 		w.speakerReports("192.0.2.0", "", time.Now(), held)
-		time.Sleep(faultDelay)
+		time.Sleep(problemReportDelay)
 		if writes := w.quiet(); slices.ContainsFunc(writes, func(write string) bool { return strings.Contains(write, "vippools") }) {
 			t.Errorf("a short outage has cost the writes %v", writes)
 		}

@@ -14,23 +14,23 @@ import (
 
 // bgpProblems says which settings for BGP of a pool do not work as they are written.
 func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
-	spec, networks := &object.Spec, c.nodes.knownNetworks()
+	spec, networks := &object.Spec, c.nodeCache.knownSubnets()
 	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
-		if unused := settingsForBGP(spec); unused != "" {
+		if unused := configuredBGPFields(spec); unused != "" {
 			problems = append(problems, fmt.Sprintf("the pool does not use BGP, so it ignores %s. Remove the setting, or add BGP to "+
 				"spec.announce", unused))
 		}
 		return problems
 	}
 	missing := slices.DeleteFunc(slices.Clone(spec.BGPPeers), func(name string) bool {
-		_, err := c.nodes.bgpPeers.Get(name)
+		_, err := c.nodeCache.bgpPeerLister.Get(name)
 		return err == nil
 	})
 	if len(missing) > 0 {
 		problems = append(problems, fmt.Sprintf("BGPPeer %s in spec.bgpPeers does not exist. Correct the name, or create the BGPPeer",
 			strings.Join(missing, ", ")))
 	}
-	problems = append(problems, describeOnLinkAddresses(object, networks), describeUnaggregated(spec, networks))
+	problems = append(problems, onLinkWarning(object, networks), whyAggregateIsUnused(spec, networks))
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
 
@@ -44,8 +44,8 @@ func (c *Controller) enqueuePoolsOf(peer *v1alpha1.BGPPeer) {
 	}
 }
 
-// settingsForBGP names the fields of a pool that are set, and only concern routes.
-func settingsForBGP(spec *v1alpha1.VIPPoolSpec) string {
+// configuredBGPFields names the fields of a pool that are set, and only concern routes.
+func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
 	var names []string
 	for name, isSet := range map[string]bool{
 		"spec.aggregate": spec.Aggregate != nil, "spec.bgpPeers": len(spec.BGPPeers) > 0,
@@ -61,14 +61,14 @@ func settingsForBGP(spec *v1alpha1.VIPPoolSpec) string {
 	return strings.Join(names, ", ")
 }
 
-// describeUnaggregated says why some addresses of a pool do not get its aggregate route, or returns "". It is enough
+// whyAggregateIsUnused says why some addresses of a pool do not get its aggregate route, or returns "". It is enough
 // to test the first and last address of each range, and the first address of each network of the nodes: if
 // any address gets no aggregate, one of these gets none.
-func describeUnaggregated(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
+func whyAggregateIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
 	if spec.Aggregate == nil {
 		return ""
 	}
-	addresses := rangesOf(spec)
+	addresses := validAddressRanges(spec)
 	var edges []netip.Addr
 	for _, r := range addresses.Ranges() {
 		edges = append(edges, r.First, r.Last)
@@ -79,26 +79,26 @@ func describeUnaggregated(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) s
 		}
 	}
 	for _, addr := range edges {
-		if problem := whyNotAnnounce(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
+		if problem := whyAggregateIsUnsafe(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
 			return "spec.aggregate is not used, because " + problem + ". Until this is fixed, each VIP is announced as a host route"
 		}
 	}
 	return ""
 }
 
-// aggregateOf returns the aggregate of a pool for one of its VIPs. The result is nil if the route would
+// usableAggregate returns the aggregate of a pool for one of its VIPs. The result is nil if the route would
 // attract packets for other hosts.
-func aggregateOf(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
+func usableAggregate(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
 	addr, err := netip.ParseAddr(address)
 	if spec.Aggregate == nil || err != nil ||
-		whyNotAnnounce(spec.Aggregate.Around(addr), rangesOf(spec), networks) != "" {
+		whyAggregateIsUnsafe(spec.Aggregate.Around(addr), validAddressRanges(spec), networks) != "" {
 		return nil
 	}
 	return spec.Aggregate
 }
 
-// whyNotAnnounce says why nodes must not announce a route for the addresses of a pool, or returns "".
-func whyNotAnnounce(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
+// whyAggregateIsUnsafe says why nodes must not announce a route for the addresses of a pool, or returns "".
+func whyAggregateIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
 	if route.IsSingleIP() {
 		return ""
 	}
@@ -114,8 +114,8 @@ func whyNotAnnounce(route netip.Prefix, addresses iprange.Set, networks []netip.
 	return ""
 }
 
-// rangesOf returns the valid entries of spec.addresses. The condition Ready names the others.
-func rangesOf(spec *v1alpha1.VIPPoolSpec) iprange.Set {
+// validAddressRanges returns the valid entries of spec.addresses. The condition Ready names the others.
+func validAddressRanges(spec *v1alpha1.VIPPoolSpec) iprange.Set {
 	var ranges []iprange.Range
 	for _, entry := range spec.Addresses {
 		if r, err := iprange.ParseRange(string(entry)); err == nil {

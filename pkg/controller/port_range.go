@@ -7,8 +7,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// portRangeRefusal says why a port range cannot work with its other settings, or returns "".
-func portRangeRefusal(f v1alpha1.Frontend) string {
+// whyPortRangeIsUnsupported says why a port range cannot work with its other settings, or returns "".
+func whyPortRangeIsUnsupported(f v1alpha1.Frontend) string {
 	cause := compat.Of(&f).Incompatibility(compat.PortRange)
 	if !cause.Found() {
 		return ""
@@ -16,9 +16,9 @@ func portRangeRefusal(f v1alpha1.Frontend) string {
 	return fmt.Sprintf("port range %s is not served, because %s", f.Ports(), cause)
 }
 
-// keptRanges returns the parts of a refused range that the Service had before, so that a range that grows into the ports of
+// previouslyServedRanges returns the parts of a refused range that the Service had before, so that a range that grows into the ports of
 // another Service keeps working.
-func keptRanges(wanted v1alpha1.Frontend, old, others []v1alpha1.Frontend) (kept []v1alpha1.Frontend) {
+func previouslyServedRanges(wanted v1alpha1.Frontend, old, others []v1alpha1.Frontend) (kept []v1alpha1.Frontend) {
 	for _, was := range old {
 		if !was.IsRange() || !was.Overlaps(&wanted) {
 			continue

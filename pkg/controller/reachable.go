@@ -25,11 +25,11 @@ const ServiceReachable = viprequest.ConditionReachable
 const ReasonReachable = "Reachable"
 
 const (
-	// faultDelay is how long the conditions of VIPs must stay the same before the Service repeats
+	// problemReportDelay is how long the conditions of VIPs must stay the same before the Service repeats
 	// them: a restarted pod or a VIP that moves causes no write.
-	faultDelay = 10 * time.Second
-	// announceDelay is how long speakers may take to announce a new VIP.
-	announceDelay = 30 * time.Second
+	problemReportDelay = 10 * time.Second
+	// announceGracePeriod is how long speakers may take to announce a new VIP.
+	announceGracePeriod = 30 * time.Second
 )
 
 // syncReachableCondition makes the condition Reachable of a Service match its VIPs.
@@ -37,9 +37,9 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	key := keyOf(svc)
 	var code string
 	var faults []string
-	vips := c.vipsBy(indexServed, key.String()) // including those of ConfigMaps
+	vips := c.vipsByIndex(indexByService, key.String()) // including those of ConfigMaps
 	for _, vip := range vips {
-		found, wait := c.faultOf(vip, svc)
+		found, wait := c.whyUnreachable(vip, svc)
 		if wait > 0 {
 			c.serviceQueue.AddAfter(key, wait)
 			return nil
@@ -57,11 +57,11 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 		conditions := slices.Clone(svc.Status.Conditions)
 		meta.RemoveStatusCondition(&conditions, ServiceReachable)
 		if err := c.patchStatus(ctx, svc, nil,
-			map[string]any{"conditions": orNull(conditions)}); err != nil {
+			map[string]any{"conditions": nilIfEmpty(conditions)}); err != nil {
 			return err
 		}
 		if len(vips) > 0 {
-			klog.FromContext(ctx).Info("Service is reachable again", "service", klog.KObj(svc), "vip", listAddresses(vips))
+			klog.FromContext(ctx).Info("Service is reachable again", "service", klog.KObj(svc), "vip", joinAddresses(vips))
 			c.config.Recorder.Event(svc, corev1.EventTypeNormal, ReasonReachable,
 				"the Service is reachable again")
 		}
@@ -69,7 +69,7 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	}
 	condition := metav1.Condition{
 		Type: ServiceReachable, Status: metav1.ConditionFalse, Reason: code,
-		Message:            messageForTeam(reason.Sentences(faults...)),
+		Message:            messageWithAdminHint(reason.Sentences(faults...)),
 		LastTransitionTime: metav1.NewTime(c.config.Now()),
 	}
 	conditions := slices.Clone(svc.Status.Conditions)
@@ -79,21 +79,21 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	if err := c.patchStatus(ctx, svc, nil, map[string]any{"conditions": conditions}); err != nil {
 		return err
 	}
-	klog.FromContext(ctx).Info("Service is not reachable", "service", klog.KObj(svc), "vip", listAddresses(vips), "reason", code)
+	klog.FromContext(ctx).Info("Service is not reachable", "service", klog.KObj(svc), "vip", joinAddresses(vips), "reason", code)
 	c.config.Recorder.Event(svc, corev1.EventTypeWarning, condition.Reason, condition.Message)
 	return nil
 }
 
-// faultOf finds why clients cannot reach a Service at a VIP. If wait > 0, the VIP is too new or its
+// whyUnreachable finds why clients cannot reach a Service at a VIP. If wait > 0, the VIP is too new or its
 // conditions changed too recently, and the caller must ask again after that time.
-func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
+func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
 		return found, 0 // the status is older than the Service's use of the address
 	}
-	if left := vip.CreationTimestamp.Add(announceDelay).Sub(now); held == nil && left > 0 {
-		return found, min(left, announceDelay)
+	if left := vip.CreationTimestamp.Add(announceGracePeriod).Sub(now); held == nil && left > 0 {
+		return found, min(left, announceGracePeriod)
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {
 		condition := meta.FindStatusCondition(vip.Status.Conditions, kind)
@@ -101,12 +101,12 @@ func (c *Controller) faultOf(vip *v1alpha1.VIP, svc *corev1.Service) (found reas
 			continue
 		}
 		// A node's clock may be wrong: then the condition counts at once.
-		if left := condition.LastTransitionTime.Add(faultDelay).Sub(now); left > 0 &&
-			left <= faultDelay {
+		if left := condition.LastTransitionTime.Add(problemReportDelay).Sub(now); left > 0 &&
+			left <= problemReportDelay {
 			return found, left
 		}
 	}
-	if c.isUnconfirmed(vip) {
+	if c.isHolderUnconfirmed(vip) {
 		return reason.BoundNowhere.For(vip.Status.Node), 0
 	}
 	return reason.Judge(vip, svc), 0
@@ -117,8 +117,8 @@ func hasNoBackends(vip *v1alpha1.VIP) bool {
 	return vip.Status.Backends == "" || strings.HasSuffix(vip.Status.Backends, "/0")
 }
 
-// sameFaults reports whether two versions of a VIP give the same reasons why clients cannot reach it.
-func sameFaults(old, vip *v1alpha1.VIP) bool {
+// sameReachability reports whether two versions of a VIP give the same reasons why clients cannot reach it.
+func sameReachability(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) {
 		return false
 	}

@@ -160,7 +160,7 @@ func TestAConditionSaysWhoMayRunItsCommand(t *testing.T) {
 		strings.Repeat("run modprobe ip_vs_wlc; ", 100): true,
 		"correct the selector":                          false,
 	} {
-		if got := messageForTeam(text); strings.Contains(got, "administrator") != want || len(got) > maxMessage {
+		if got := messageWithAdminHint(text); strings.Contains(got, "administrator") != want || len(got) > maxMessageBytes {
 			t.Errorf("the message is %q", got)
 		}
 	}

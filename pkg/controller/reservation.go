@@ -19,8 +19,8 @@ import (
 
 // reconcileReservation reconciles a reservation: a VIP object whose name is not an address.
 func (c *Controller) reconcileReservation(ctx context.Context, name string) error {
-	return reconcile(ctx, c, ipam.Reservation(name), requesterKind[*v1alpha1.VIP]{
-		cached: func() (*v1alpha1.VIP, bool) { return c.vip(name) },
+	return reconcile(ctx, c, ipam.Reservation(name), requesterOps[*v1alpha1.VIP]{
+		getCached: func() (*v1alpha1.VIP, bool) { return c.cachedVIP(name) },
 		getLive: func(ctx context.Context) (*v1alpha1.VIP, error) {
 			return c.config.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name, metav1.GetOptions{})
 		},
@@ -38,7 +38,7 @@ func (c *Controller) serveReservation(
 	r, err := c.reservationRequest(reservation, own)
 	if err != nil {
 		c.allocator.Withdraw(ipam.Reservation(reservation.Name))
-		return c.reportReservation(ctx, reservation, metav1.ConditionFalse,
+		return c.setBoundCondition(ctx, reservation, metav1.ConditionFalse,
 			v1alpha1.VIPReasonUnbound, err.Error())
 	}
 	b := reservationBinding(reservation, r)
@@ -47,7 +47,7 @@ func (c *Controller) serveReservation(
 		return err
 	}
 	if len(failures) > 0 {
-		return c.reportReservation(ctx, reservation, metav1.ConditionFalse,
+		return c.setBoundCondition(ctx, reservation, metav1.ConditionFalse,
 			v1alpha1.VIPReasonUnbound, failures[0].Message)
 	}
 	if len(vips) == 0 {
@@ -77,7 +77,7 @@ func (c *Controller) serveReservation(
 		message += ". This VIP only reserves the address, so its spec.frontends is ignored. " +
 			"To use the address, request it in a Service with the annotation " + viprequest.AnnotationAddresses
 	}
-	return errors.Join(err, c.reportReservation(ctx, reservation, metav1.ConditionTrue,
+	return errors.Join(err, c.setBoundCondition(ctx, reservation, metav1.ConditionTrue,
 		v1alpha1.VIPReasonBound, message))
 }
 
@@ -115,9 +115,9 @@ func (c *Controller) reservationRequest(
 	return r, nil
 }
 
-// reportReservation writes the condition Bound of a reservation, and records an event if the
+// setBoundCondition writes the condition Bound of a reservation, and records an event if the
 // condition changed.
-func (c *Controller) reportReservation(
+func (c *Controller) setBoundCondition(
 	ctx context.Context, reservation *v1alpha1.VIP, status metav1.ConditionStatus,
 	reason, message string,
 ) error {

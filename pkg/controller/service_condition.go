@@ -46,10 +46,10 @@ const (
 	ReasonReleased = "Released"
 )
 
-// maxMessage is the length that the API server allows for the message of an event, in bytes.
-const maxMessage = 1024
+// maxMessageBytes is the length that the API server allows for the message of an event, in bytes.
+const maxMessageBytes = 1024
 
-func listAddresses(vips []*v1alpha1.VIP) string {
+func joinAddresses(vips []*v1alpha1.VIP) string {
 	addrs := make([]string, len(vips))
 	for i, vip := range vips {
 		addrs[i] = vip.Spec.Address
@@ -57,42 +57,42 @@ func listAddresses(vips []*v1alpha1.VIP) string {
 	return strings.Join(addrs, ", ")
 }
 
-// invalidCondition reports a Service with invalid values. A misspelled annotation key may be the cause, so the notices follow.
-func (c *Controller) invalidCondition(request viprequest.Request, vips []*v1alpha1.VIP) *metav1.Condition {
+// invalidRequestCondition reports a Service with invalid values. A misspelled annotation key may be the cause, so the notices follow.
+func (c *Controller) invalidRequestCondition(request viprequest.Request, vips []*v1alpha1.VIP) *metav1.Condition {
 	texts := []string{request.Err().Error()}
 	if len(vips) > 0 {
-		texts = append(texts, "the Service keeps "+listAddresses(vips)+", but edits that depend on this value wait until it is corrected")
+		texts = append(texts, "the Service keeps "+joinAddresses(vips)+", but edits that depend on this value wait until it is corrected")
 	}
 	notices := slices.DeleteFunc(slices.Clone(request.Notices), func(notice string) bool { return strings.Contains(texts[0], notice) })
-	return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, reason.Sentences(append(texts, notices...)...))
+	return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed, reason.Sentences(append(texts, notices...)...))
 }
 
 // truncateMessage returns a message as a printable line of limited length.
 func truncateMessage(text string) string {
-	return printable.Cut(printable.Line(reason.Continued(text)), maxMessage)
+	return printable.Cut(printable.Line(reason.Continued(text)), maxMessageBytes)
 }
 
-// adminRemedy matches the remedies that need more than the rights to a namespace.
-var adminRemedy = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
+// adminRemedyPattern matches the remedies that need more than the rights to a namespace.
+var adminRemedyPattern = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
 
-// messageForTeam is truncateMessage for the condition of a Service, which may be all that its team can read.
-func messageForTeam(text string) string {
+// messageWithAdminHint is truncateMessage for the condition of a Service, which may be all that its team can read.
+func messageWithAdminHint(text string) string {
 	const whoMay = " If you do not have permission for this, ask a cluster administrator."
-	if !adminRemedy.MatchString(text) {
+	if !adminRemedyPattern.MatchString(text) {
 		return truncateMessage(text)
 	}
 	text = strings.TrimSuffix(printable.Line(text), ".") + "."
-	return printable.Cut(text, maxMessage-len(whoMay)) + whoMay
+	return printable.Cut(text, maxMessageBytes-len(whoMay)) + whoMay
 }
 
-func (c *Controller) serviceCondition(
+func (c *Controller) newAllocatedCondition(
 	status metav1.ConditionStatus, code, message string,
 ) *metav1.Condition {
 	if code != ReasonAllocated { // the message of a sound Service keeps the words of earlier releases
 		message = reason.Sentences(message)
 	}
 	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: code,
-		Message: messageForTeam(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
+		Message: messageWithAdminHint(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
 
 // allocatedCondition returns the condition of a Service. A missing second family is no problem for a
@@ -102,27 +102,27 @@ func (c *Controller) allocatedCondition(
 	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
 	if request.Err() != nil {
-		return c.invalidCondition(request, vips)
+		return c.invalidRequestCondition(request, vips)
 	}
-	asked := slices.ContainsFunc(failures, func(f ipam.Failure) bool { return deniesRequest(f, request, vips) })
+	asked := slices.ContainsFunc(failures, func(f ipam.Failure) bool { return isExplicitRequestDenied(f, request, vips) })
 	text := ipam.Messages(failures)
 	failed := reason.Sentences(append([]string{text}, request.Notices...)...)
 	problems = slices.Concat(problems, request.Notices)
 	allocated := describeAllocations(vips)
 	switch {
 	case request.RequireAll && len(vips) < len(request.Families):
-		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed,
+		return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed,
 			"the Service has ipFamilyPolicy RequireDualStack, so it needs an address of each IP family. "+failed)
 	case len(vips) == 0:
-		return c.serviceCondition(metav1.ConditionFalse, ReasonFailed, failed)
-	case asked, poolWait(failures) > 0:
-		problems = slices.Concat([]string{text}, problems, []string{"the Service keeps " + listAddresses(vips)})
-		return c.serviceCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
+		return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed, failed)
+	case asked, remainingPoolWait(failures) > 0:
+		problems = slices.Concat([]string{text}, problems, []string{"the Service keeps " + joinAddresses(vips)})
+		return c.newAllocatedCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
 	case len(problems) > 0:
-		problems = slices.Insert(problems, 0, "the Service keeps "+listAddresses(vips)+" despite a problem")
-		return c.serviceCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
+		problems = slices.Insert(problems, 0, "the Service keeps "+joinAddresses(vips)+" despite a problem")
+		return c.newAllocatedCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
 	}
-	condition := c.serviceCondition(metav1.ConditionTrue, ReasonAllocated, allocated)
+	condition := c.newAllocatedCondition(metav1.ConditionTrue, ReasonAllocated, allocated)
 	addNote(condition, text)
 	return condition
 }
@@ -134,9 +134,9 @@ func addNote(condition *metav1.Condition, note string) {
 	}
 }
 
-// deniesRequest reports whether a failure concerns what the Service has asked for. An address or a pool
+// isExplicitRequestDenied reports whether a failure concerns what the Service has asked for. An address or a pool
 // of one family is no request for the other family.
-func deniesRequest(failure ipam.Failure, request viprequest.Request, vips []*v1alpha1.VIP) bool {
+func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, vips []*v1alpha1.VIP) bool {
 	family := corev1.IPFamily(failure.Family)
 	if request.RequireAll || request.Addresses[family].IsValid() {
 		return true
@@ -148,8 +148,8 @@ func deniesRequest(failure ipam.Failure, request viprequest.Request, vips []*v1a
 	return request.Pool != "" && (keepsOldAddress || failure.Result != ipam.ResultNoPool)
 }
 
-// noteOpenRelay adds to the condition of a sound Service that the relay passes by NetworkPolicies.
-func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
+// noteNetworkPolicyBypass adds to the condition of a sound Service that the relay passes by NetworkPolicies.
+func noteNetworkPolicyBypass(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
 			addNote(condition, found.String())
@@ -158,22 +158,22 @@ func noteOpenRelay(condition *metav1.Condition, service types.NamespacedName, vi
 	}
 }
 
-// noteMissingPeer adds to the condition of a sound Service that its route is left to other programs.
-func noteMissingPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
+// noteMissingBGPPeer adds to the condition of a sound Service that its route is left to other programs.
+func noteMissingBGPPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
 		addNote(condition, reason.NoPeer.For().String())
 	}
 }
 
-// noteLosses adds to the condition of a sound Service what its settings lose together.
-func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
+// noteFeatureLimitations adds to the condition of a sound Service what its settings lose together.
+func noteFeatureLimitations(condition *metav1.Condition, b vipBinding, vips []*v1alpha1.VIP) {
 	noted := map[reason.Finding]bool{}
 	for _, vip := range vips {
 		for _, f := range vip.Spec.Frontends {
 			port := compat.Of(&f).At(&vip.Spec)
 			for _, rule := range port.Rules(compat.Noted) {
 				note := port.Explain(rule)
-				if b.owns(f) && condition.Reason == ReasonAllocated && !noted[note] {
+				if b.ownsFrontend(f) && condition.Reason == ReasonAllocated && !noted[note] {
 					noted[note] = true
 					addNote(condition, note.String())
 				}
@@ -182,8 +182,8 @@ func noteLosses(condition *metav1.Condition, b binding, vips []*v1alpha1.VIP) {
 	}
 }
 
-// remarksOn returns what the speakers of some VIPs remark about the forwarding of a Service.
-func remarksOn(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
+// forwardingWarnings returns what the speakers of some VIPs remark about the forwarding of a Service.
+func forwardingWarnings(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
 	for _, vip := range vips {
 		out = append(out, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)
 	}
@@ -194,13 +194,13 @@ func sameForwardingProblems(old, vip *v1alpha1.VIP) bool {
 	return slices.Equal(reason.ForwardingProblemsOf(old), reason.ForwardingProblemsOf(vip))
 }
 
-// logVerdict logs a condition of a Service that has just changed.
-func logVerdict(ctx context.Context, verdict string, svc *corev1.Service, condition *metav1.Condition) {
-	klog.FromContext(ctx).Info(verdict, "service", klog.KObj(svc), "vip", publishedText(svc), "reason", condition.Reason, "message",
+// logCondition logs a condition of a Service that has just changed.
+func logCondition(ctx context.Context, summary string, svc *corev1.Service, condition *metav1.Condition) {
+	klog.FromContext(ctx).Info(summary, "service", klog.KObj(svc), "vip", joinPublishedAddresses(svc), "reason", condition.Reason, "message",
 		condition.Message)
 }
 
-func publishedText(svc *corev1.Service) string {
+func joinPublishedAddresses(svc *corev1.Service) string {
 	return strings.Join(model.Map(publishedAddresses(svc), netip.Addr.String), ",")
 }
 
@@ -221,11 +221,11 @@ func (c *Controller) recordServiceEvents(
 		kind := corev1.EventTypeNormal
 		if condition.Reason != ReasonAllocated {
 			kind = corev1.EventTypeWarning
-			verdict := "Service has a warning"
+			summary := "Service has a warning"
 			if condition.Status != metav1.ConditionTrue {
-				verdict = "Cannot allocate an address"
+				summary = "Cannot allocate an address"
 			}
-			logVerdict(ctx, verdict, svc, condition)
+			logCondition(ctx, summary, svc, condition)
 		}
 		c.config.Recorder.Event(svc, kind, condition.Reason, condition.Message)
 	}
@@ -234,9 +234,9 @@ func (c *Controller) recordServiceEvents(
 	case condition == nil:
 		c.config.Recorder.Eventf(svc, corev1.EventTypeNormal, ReasonReleased,
 			"released %s, because the Service is no longer a LoadBalancer Service that Fairlead handles",
-			listAddresses(released))
+			joinAddresses(released))
 	default:
 		c.config.Recorder.Event(svc, corev1.EventTypeNormal, ReasonReleased,
-			"released "+listAddresses(released))
+			"released "+joinAddresses(released))
 	}
 }

@@ -21,9 +21,9 @@ import (
 
 func wantsServiceProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
 
-// serviceProxyRefusal says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
+// whyServiceProxyIsDenied says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
 // Service keeps what it had.
-func serviceProxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
+func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
 	case pool == nil && !slices.ContainsFunc(previous, wantsServiceProxy):
@@ -38,17 +38,17 @@ func serviceProxyRefusal(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) s
 // applyServiceProxy decides about the frontends of a requester that ask for ServiceProxy, and changes them in
 // place. portConflict says that another Service has a port of the requester. The result names what has no
 // effect.
-func applyServiceProxy(b binding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
+func applyServiceProxy(b vipBinding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
 	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
-		return b.owns(f) && f.NeedsHeader()
+		return b.ownsFrontend(f) && f.NeedsHeader()
 	})
 	// Without its pool, a new port of a Service has no forwarding.
-	allPorts := b.owner == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
-		return b.owns(f) && wantsServiceProxy(f)
+	allPorts := b.ownerEntry == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
+		return b.ownsFrontend(f) && wantsServiceProxy(f)
 	})
 	for i := range frontends {
 		f := &frontends[i]
-		if !b.owns(*f) || !allPorts && !wantsServiceProxy(*f) {
+		if !b.ownsFrontend(*f) || !allPorts && !wantsServiceProxy(*f) {
 			continue
 		}
 		f.Forwarding = v1alpha1.ForwardServiceProxy
@@ -115,8 +115,8 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	return mode
 }
 
-// serviceProxyAddresses lists the addresses of a status that the service proxy serves.
-func serviceProxyAddresses(entries []corev1.LoadBalancerIngress) string {
+// joinIPModeVIPAddresses lists the addresses of a status that the service proxy serves.
+func joinIPModeVIPAddresses(entries []corev1.LoadBalancerIngress) string {
 	var addrs []string
 	for _, entry := range entries {
 		if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeVIP {

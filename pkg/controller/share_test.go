@@ -119,7 +119,7 @@ func TestYoungerServiceMovesWhenSharingEnds(t *testing.T) {
 		w.create(service("young", "IPv4", shares("k"), port(443)))
 		w.wantIngress("young", "192.0.2.0")
 		w.edit("old", func(s *corev1.Service) { delete(s.Annotations, viprequest.AnnotationShareKey) })
-		time.Sleep(separationDelay)
+		time.Sleep(sharingGracePeriod)
 		w.wantIngress("young", "192.0.2.1")
 		w.wantVIPs("192.0.2.0=old 192.0.2.1=young")
 		w.wantIngress("old", "192.0.2.0")

@@ -18,8 +18,8 @@ import (
 // arrival. When sharing ends, the later Service moves.
 const annotationJoined = v1alpha1.GroupName + "/joined"
 
-// sharersOf returns one frontend of each Service that asked for a VIP.
-func sharersOf(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
+// frontendByService returns one frontend of each Service that asked for a VIP.
+func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	sharers := map[ipam.Requester]v1alpha1.Frontend{}
 	for _, f := range vip.Spec.Frontends {
 		if r := ipam.RequesterOfFrontend(f); r.Kind == ipam.KindService {
@@ -29,11 +29,11 @@ func sharersOf(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	return sharers
 }
 
-// recordJoin updates annotationJoined and annotationGuests of a VIP that is about to get the frontends of a requester. A Service
+// updateJoinAnnotations updates annotationJoined and annotationGuests of a VIP that is about to get the frontends of a requester. A Service
 // whose status shows the address is no newcomer: its VIP object was lost, or another load balancer gave the address.
-func recordJoin(vip *v1alpha1.VIP, b binding) {
+func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 	present := map[string]bool{}
-	for r := range sharersOf(vip) {
+	for r := range frontendByService(vip) {
 		present[r.NamespacedName.String()] = true
 	}
 	name := b.requester.NamespacedName.String()
@@ -48,16 +48,16 @@ func recordJoin(vip *v1alpha1.VIP, b binding) {
 		}
 	}
 	addr, _ := ipam.AddressOf(vip)
-	isNewcomer := b.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(b.published, addr)
+	isNewcomer := b.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(b.publishedAddresses, addr)
 	update(annotationJoined, isNewcomer && len(present) > 0)
-	update(annotationGuests, isNewcomer && ipam.JoinsByLine(vip, b.request))
+	update(annotationGuests, isNewcomer && ipam.IsMappedTo(vip, b.request))
 }
 
 // joinedBefore reports whether Service a joined a VIP before Service b. If annotationJoined does not tell, the
 // older Service counts as earlier. A deleted Service is never the earlier one.
 func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
-	first, exists := c.service(a.NamespacedName.String())
-	second, existsToo := c.service(b.NamespacedName.String())
+	first, exists := c.cachedService(a.NamespacedName.String())
+	second, existsToo := c.cachedService(b.NamespacedName.String())
 	if !exists || !existsToo {
 		return exists
 	}
@@ -71,21 +71,21 @@ func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 
 // mayShare reports whether the Services of two frontends agree to share an address. If they want the same port, the
 // port stays closed for the later one.
-func mayShare(a, b v1alpha1.Frontend) bool { return sharingDisagreement(a, b) == "" }
+func mayShare(a, b v1alpha1.Frontend) bool { return whyCannotShare(a, b) == "" }
 
-// sharingDisagreement tells the Service of frontend a why mayShare is false.
-func sharingDisagreement(a, b v1alpha1.Frontend) string {
+// whyCannotShare tells the Service of frontend a why mayShare is false.
+func whyCannotShare(a, b v1alpha1.Frontend) string {
 	a.Port, a.EndPort = 0, 0
 	return viprequest.Disagreement(a, b)
 }
 
-// refusingSharers returns a frontend of each Service that joined a VIP before the requester, and does not agree to
+// incompatibleSharers returns a frontend of each Service that joined a VIP before the requester, and does not agree to
 // share with it. Services that must leave the VIP themselves do not count.
-func (c *Controller) refusingSharers(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
+func (c *Controller) incompatibleSharers(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
 	}
-	sharers := sharersOf(vip)
+	sharers := frontendByService(vip)
 	delete(sharers, r.Requester)
 	mustLeave := func(service ipam.Requester) bool {
 		for other, f := range sharers {
@@ -106,11 +106,11 @@ func (c *Controller) refusingSharers(vip *v1alpha1.VIP, r *ipam.Request) (object
 // suspendLocalPolicy returns the binding with externalTrafficPolicy Cluster, and a note, if its Service has the
 // policy Local and must leave a shared VIP. Until the Service has another address, its policy must not keep
 // nodes from holding the VIP for the earlier Services. In all other cases the binding stays as it is.
-func (c *Controller) suspendLocalPolicy(b binding, vip *v1alpha1.VIP, r *ipam.Request) (binding, []string) {
+func (c *Controller) suspendLocalPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam.Request) (vipBinding, []string) {
 	isLocal := func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	}
-	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.refusingSharers(vip, r)) == 0 {
+	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.incompatibleSharers(vip, r)) == 0 {
 		return b, nil
 	}
 	wanted := b.frontends
@@ -126,12 +126,12 @@ func (c *Controller) suspendLocalPolicy(b binding, vip *v1alpha1.VIP, r *ipam.Re
 		"which had the address first. Request a separate address for this Service", vip.Spec.Address)}
 }
 
-// warnOfRefusedSharing tells a Service with a share key why it got an address of its own.
-func (c *Controller) warnOfRefusedSharing(r *ipam.Request, allocation ipam.Allocation) {
+// warnIfNotShared tells a Service with a share key why it got an address of its own.
+func (c *Controller) warnIfNotShared(r *ipam.Request, allocation ipam.Allocation) {
 	if allocation.NotShared == "" {
 		return
 	}
-	if svc, exists := c.service(r.Requester.NamespacedName.String()); exists {
+	if svc, exists := c.cachedService(r.Requester.NamespacedName.String()); exists {
 		text := fmt.Sprintf("allocated the separate address %s, because %s", allocation.Address, allocation.NotShared)
 		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonNotShared, truncateMessage(text))
 	}

@@ -50,7 +50,7 @@ func TestFirstServiceKeepsASharedAddress(t *testing.T) {
 				stop() // another leader knows the order, too
 				change(w)
 				w.start()
-				time.Sleep(separationDelay)
+				time.Sleep(sharingGracePeriod)
 				w.wantIngress("guest", "192.0.2.1")
 				w.wantIngress("host", "192.0.2.0")
 			})
@@ -66,7 +66,7 @@ func TestServiceThatComesBackIsTheLast(t *testing.T) {
 		w.edit("host", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeLoadBalancer })
 		w.wantVIPs("192.0.2.0=host+guest")
 		w.edit("host", stopsSharing)
-		time.Sleep(separationDelay)
+		time.Sleep(sharingGracePeriod)
 		w.wantVIPs("192.0.2.0=guest 192.0.2.1=host")
 	})
 }
@@ -115,7 +115,7 @@ func TestNobodyRefusesToShareWithARequesterWithoutPorts(t *testing.T) {
 	vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{
 		{Port: 80, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}},
 	}}}
-	if refusing := (&Controller{}).refusingSharers(vip, &ipam.Request{}); len(refusing) > 0 {
+	if refusing := (&Controller{}).incompatibleSharers(vip, &ipam.Request{}); len(refusing) > 0 {
 		t.Errorf("these frontends refuse: %v", refusing)
 	}
 }

@@ -28,20 +28,20 @@ const (
 	maxRestoreBackoff     = 5 * time.Minute
 	// minAnnotationBackoff is longer, because only a backup needs AnnotationAllocated.
 	minAnnotationBackoff = 10 * time.Second
-	// reportedOverwrites is the number of overwrites after which the Service names the other
+	// overwritesBeforeWarning is the number of overwrites after which the Service names the other
 	// program. A person who edits the status by hand does so once.
-	reportedOverwrites = 2
+	overwritesBeforeWarning = 2
 	// statusConflictTimeout is how long a status must stay as the controller wrote it to end a conflict.
 	statusConflictTimeout = time.Minute
 )
 
 // statusConflict records that another program overwrites the status of a Service, or AnnotationAllocated.
 type statusConflict struct {
-	began      time.Time
-	overwrites int
-	restoreAt  time.Time // when the controller writes the status back; zero after the write
-	restored   time.Time // when the controller last wrote the status back
-	report     string    // for the condition of the Service
+	firstOverwriteAt time.Time
+	overwrites       int
+	restoreAt        time.Time // when the controller writes the status back; zero after the write
+	lastRestoredAt   time.Time // when the controller last wrote the status back
+	warning          string    // for the condition of the Service
 }
 
 // statusConflicts holds the statusConflict of each Service for all workers. Only one worker at a time uses the entry
@@ -49,33 +49,33 @@ type statusConflict struct {
 type statusConflicts struct {
 	mu        sync.Mutex
 	byService map[types.NamespacedName]*statusConflict
-	// published has, by Service, the ownChangeKey of the status that the controller published last, unless that is empty.
-	published sync.Map
+	// lastFingerprint has, by Service, the ingressFingerprint of the status that the controller published last, unless that is empty.
+	lastFingerprint sync.Map
 }
 
-// ownChangeKey differs between two statuses of a Service that AnnotationAllocated cannot tell apart. The annotation has no
+// ingressFingerprint differs between two statuses of a Service that AnnotationAllocated cannot tell apart. The annotation has no
 // ipMode, and keeps the last addresses while a Service has none.
-func ownChangeKey(entries []corev1.LoadBalancerIngress) string {
+func ingressFingerprint(entries []corev1.LoadBalancerIngress) string {
 	if len(entries) == 0 {
 		return "no address"
 	}
-	return serviceProxyAddresses(entries)
+	return joinIPModeVIPAddresses(entries)
 }
 
 // recordPublished records the status of a Service, to tell the controller's own changes from an overwrite.
 func (s *statusConflicts) recordPublished(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
-	if key := ownChangeKey(entries); key != "" {
-		s.published.Store(service, key)
+	if key := ingressFingerprint(entries); key != "" {
+		s.lastFingerprint.Store(service, key)
 	} else {
-		s.published.Delete(service)
+		s.lastFingerprint.Delete(service)
 	}
 }
 
 // isOwnChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an address again.
 func (s *statusConflicts) isOwnChange(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
-	last, _ := s.published.Load(service)
+	last, _ := s.lastFingerprint.Load(service)
 	key, _ := last.(string)
-	return key != ownChangeKey(entries)
+	return key != ingressFingerprint(entries)
 }
 
 // forService returns the conflict about the status of a Service. If there is no conflict, the result has no
@@ -95,32 +95,32 @@ func (s *statusConflicts) forService(service types.NamespacedName) *statusConfli
 // written to the status of a Service.
 func isStatusOverwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
 	return len(entries) > 0 &&
-		svc.Annotations[viprequest.AnnotationAllocated] == allocatedText(svc, entries, false) &&
+		svc.Annotations[viprequest.AnnotationAllocated] == allocatedAnnotationValue(svc, entries, false) &&
 		meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated) != nil &&
 		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
 }
 
-// backOffFromOverwrite backs off if another program has overwritten the status of a Service. The result wait is the
+// backOffIfStatusOverwritten backs off if another program has overwritten the status of a Service. The result wait is the
 // time until the controller restores the status. The result report names the other program, for the condition
 // of the Service.
-func (c *Controller) backOffFromOverwrite(
+func (c *Controller) backOffIfStatusOverwritten(
 	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
 ) (wait time.Duration, report string) {
 	key := keyOf(svc)
-	if !isStatusOverwritten(svc, entries) || dropsFamily(svc, entries) || c.statusConflicts.isOwnChange(key, entries) {
+	if !isStatusOverwritten(svc, entries) || onlyRemovesAddress(svc, entries) || c.statusConflicts.isOwnChange(key, entries) {
 		return 0, c.expireConflict(&c.statusConflicts, key)
 	}
 	conflict := c.statusConflicts.forService(key)
 	wait = conflict.backOff(c.config.Now(), minRestoreBackoff)
-	if wait == 0 && conflict.overwrites >= reportedOverwrites && conflict.report == "" {
-		conflict.report = c.describeStatusWriter(ctx, svc)
+	if wait == 0 && conflict.overwrites >= overwritesBeforeWarning && conflict.warning == "" {
+		conflict.warning = c.describeStatusWriter(ctx, svc)
 	}
-	return wait, conflict.report
+	return wait, conflict.warning
 }
 
-// backOffFromRemoval backs off if another program has removed AnnotationAllocated, as some operators do with all
+// backOffIfAnnotationRemoved backs off if another program has removed AnnotationAllocated, as some operators do with all
 // annotations but their own. It notes that in the condition, and reports whether the annotation must wait.
-func (c *Controller) backOffFromRemoval(
+func (c *Controller) backOffIfAnnotationRemoved(
 	svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition,
 ) (waits bool) {
 	key := keyOf(svc)
@@ -131,11 +131,11 @@ func (c *Controller) backOffFromRemoval(
 			c.serviceQueue.AddAfter(key, wait)
 			waits = true
 		}
-		if conflict.overwrites > reportedOverwrites { // the retry of a failed write counts, too
-			conflict.report = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
+		if conflict.overwrites > overwritesBeforeWarning { // the retry of a failed write counts, too
+			conflict.warning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
 				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
-		report = conflict.report
+		report = conflict.warning
 	} else {
 		report = c.expireConflict(&c.annotationConflicts, key)
 	}
@@ -146,27 +146,27 @@ func (c *Controller) backOffFromRemoval(
 // isAnnotationRemoved reports whether a Service lacks AnnotationAllocated, although its addresses are published.
 func isAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
 	return svc.Annotations[viprequest.AnnotationAllocated] == "" &&
-		allocatedText(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
+		allocatedAnnotationValue(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
 		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
 }
 
 // backOff records an overwrite, and returns the time until the controller may undo it. After 0 the caller does so.
 func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Duration {
 	if s.overwrites == 0 {
-		s.began = now
+		s.firstOverwriteAt = now
 	}
 	if s.restoreAt.IsZero() {
 		s.overwrites++
 		s.restoreAt = now
 		if s.overwrites > 1 {
-			backoff := now.Sub(s.began) / restoreBackoffDivisor
+			backoff := now.Sub(s.firstOverwriteAt) / restoreBackoffDivisor
 			s.restoreAt = now.Add(min(max(backoff, least), maxRestoreBackoff))
 		}
 	}
 	if wait := s.restoreAt.Sub(now); wait > 0 {
 		return wait
 	}
-	s.restoreAt, s.restored = time.Time{}, now
+	s.restoreAt, s.lastRestoredAt = time.Time{}, now
 	return 0
 }
 
@@ -174,9 +174,9 @@ func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Durati
 func (c *Controller) expireConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
 	conflict := conflicts.forService(key)
 	conflict.restoreAt = time.Time{}
-	if left := conflict.restored.Add(statusConflictTimeout).Sub(c.config.Now()); left > 0 {
+	if left := conflict.lastRestoredAt.Add(statusConflictTimeout).Sub(c.config.Now()); left > 0 {
 		c.serviceQueue.AddAfter(key, left)
-		return conflict.report
+		return conflict.warning
 	}
 	conflicts.forget(key)
 	return ""
@@ -191,15 +191,15 @@ func (c *Controller) describeStatusWriter(ctx context.Context, svc *corev1.Servi
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot determine which program overwrites the Service's status")
 	} else {
-		manager = writerOfAddresses(live.ManagedFields)
+		manager = ingressFieldManager(live.ManagedFields)
 	}
 	return fmt.Sprintf("another load balancer (field manager %q) keeps overwriting status.loadBalancer. "+
 		"Disable it (for K3s, start the servers with --disable=servicelb), or recreate the Service with spec.loadBalancerClass %q, which "+
 		"other load balancers ignore", cmp.Or(manager, "unknown"), c.config.Rules.Class)
 }
 
-// writerOfAddresses returns the last field manager that wrote status.loadBalancer.ingress.
-func writerOfAddresses(fields []metav1.ManagedFieldsEntry) (manager string) {
+// ingressFieldManager returns the last field manager that wrote status.loadBalancer.ingress.
+func ingressFieldManager(fields []metav1.ManagedFieldsEntry) (manager string) {
 	var last metav1.Time
 	for _, entry := range fields {
 		if entry.FieldsV1 == nil ||

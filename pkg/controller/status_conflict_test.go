@@ -56,7 +56,7 @@ func TestStatusRewritesBackOffInAConflict(t *testing.T) {
 		svc.Status.Conditions = []metav1.Condition{{Type: ServiceAllocated}}
 		writes, most := 0, time.Duration(0)
 		for end := now.Add(24 * time.Hour); now.Before(end); {
-			wait, _ := c.backOffFromOverwrite(w.ctx, svc, ours) // the other program is faster than the next look
+			wait, _ := c.backOffIfStatusOverwritten(w.ctx, svc, ours) // the other program is faster than the next look
 			if wait == 0 {
 				writes++
 			}
@@ -65,15 +65,15 @@ func TestStatusRewritesBackOffInAConflict(t *testing.T) {
 		if writes > 400 || most != maxRestoreBackoff {
 			t.Errorf("%d status writes in a day, and the longest wait was %v", writes, most)
 		}
-		for wait, _ := c.backOffFromOverwrite(w.ctx, svc, ours); wait > 0; wait, _ = c.backOffFromOverwrite(w.ctx, svc, ours) {
+		for wait, _ := c.backOffIfStatusOverwritten(w.ctx, svc, ours); wait > 0; wait, _ = c.backOffIfStatusOverwritten(w.ctx, svc, ours) {
 			now = now.Add(wait) // until the controller writes the status back once more
 		}
 		svc.Status.LoadBalancer.Ingress = ours
-		if _, report := c.backOffFromOverwrite(w.ctx, svc, ours); report == "" {
+		if _, report := c.backOffIfStatusOverwritten(w.ctx, svc, ours); report == "" {
 			t.Error("the dispute is not reported after the last status write")
 		}
 		now = now.Add(statusConflictTimeout)
-		if wait, report := c.backOffFromOverwrite(w.ctx, svc, ours); wait != 0 || report != "" {
+		if wait, report := c.backOffIfStatusOverwritten(w.ctx, svc, ours); wait != 0 || report != "" {
 			t.Errorf("after the dispute: wait %v, report %q", wait, report)
 		}
 	})
@@ -120,7 +120,7 @@ func TestAnAddressThatReturnsIsNoOverwrite(t *testing.T) {
 		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
-		for range reportedOverwrites + 1 {
+		for range overwritesBeforeWarning + 1 {
 			w.wantIngress("web", "192.0.2.1")
 			w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = []v1alpha1.AddressRange{"192.0.2.1"} })
 			w.wantIngress("web", "")

@@ -22,19 +22,19 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 		return c.reconcileReservation(ctx, name)
 	}
 	r := ipam.Reservation(name)
-	if err := c.writes.checkObserved(r); err != nil {
+	if err := c.expectations.checkObserved(r); err != nil {
 		return err
 	}
-	vip, exists := c.vip(name)
+	vip, exists := c.cachedVIP(name)
 	if !exists || vip.DeletionTimestamp != nil {
 		return nil
 	}
-	if len(vip.Spec.Frontends) == 0 && len(vip.Spec.Owners) == 0 && isManaged(vip) {
-		return c.endReuseDelay(ctx, r, vip)
+	if len(vip.Spec.Frontends) == 0 && len(vip.Spec.Owners) == 0 && isCreatedByController(vip) {
+		return c.deleteAfterReuseDelay(ctx, r, vip)
 	}
-	if !servesServices(vip) {
+	if !hasServiceRequester(vip) {
 		spec := *vip.Spec.DeepCopy()
-		copyPoolSettings(&spec, c.allocator.PoolOf(addr, spec.Pool), isManaged(vip), c.nodes.knownNetworks())
+		copyPoolSettings(&spec, c.allocator.PoolOf(addr, spec.Pool), isCreatedByController(vip), c.nodeCache.knownSubnets())
 		if !equality.Semantic.DeepEqual(spec, vip.Spec) {
 			changed := vip.DeepCopy()
 			changed.Spec = spec
@@ -50,8 +50,8 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 	return err
 }
 
-// servesServices reports whether a VIP has a Service, whose reconcile updates the VIP.
-func servesServices(vip *v1alpha1.VIP) bool {
+// hasServiceRequester reports whether a VIP has a Service, whose reconcile updates the VIP.
+func hasServiceRequester(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		return ipam.RequesterOfFrontend(f).Kind == ipam.KindService && f.Service.UID != ""
 	})

@@ -18,16 +18,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// itemTimeout bounds the reconcile of one object, in case requests hang. The reconcile does not
+// reconcileTimeout bounds the reconcile of one object, in case requests hang. The reconcile does not
 // stop with the process's context, so that no object is left between two writes.
-const itemTimeout = 10 * time.Second
+const reconcileTimeout = 10 * time.Second
 
 // runWorkers reconciles all objects until ctx ends, and returns after all workers stopped.
 func (c *Controller) runWorkers(ctx context.Context) {
 	c.metrics.leader.Set(1)
 	defer c.metrics.leader.Set(0)
-	c.leads.Store(true)
-	defer c.leads.Store(false)
+	c.isLeader.Store(true)
+	defer c.isLeader.Store(false)
 	c.syncClusterRanges(ctx)
 	if err := c.syncNodeAddresses(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the addresses of nodes, will retry")
@@ -36,14 +36,14 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	c.enqueueAll()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
-		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileAndReport) })
+		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileServiceAndReportErrors) })
 		workers.Go(func() { runWorker(ctx, c, queueVIPs, c.vipQueue, c.reconcileVIP) })
 	}
 	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.reconcilePool) })
 	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
 	workers.Go(func() { wait.UntilWithContext(ctx, c.syncClusterRanges, clusterRangesInterval) })
-	workers.Go(func() { c.sweepHeartbeats(ctx) })
-	workers.Go(func() { c.confirmAnnouncements(ctx) })
+	workers.Go(func() { c.runHeartbeatCleanup(ctx) })
+	workers.Go(func() { c.runHolderConfirmation(ctx) })
 	<-ctx.Done()
 	c.shutDown()
 	workers.Wait()
@@ -63,7 +63,7 @@ func (c *Controller) enqueueAll() {
 		if !c.config.Rules.Ours(svc) {
 			continue // another load balancer reads its annotations
 		}
-		if r := c.requestOf(svc); r != nil {
+		if r := c.requestForMissingAddresses(svc); r != nil {
 			requests = append(requests, r)
 		}
 	}
@@ -97,7 +97,7 @@ func (c *Controller) enqueueAll() {
 func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 	queue workqueue.TypedRateLimitingInterface[T],
 	reconcile func(context.Context, T) error) {
-	duration := c.metrics.duration.WithLabelValues(name)
+	duration := c.metrics.reconcileDuration.WithLabelValues(name)
 	for {
 		item, shutdown := queue.Get()
 		if shutdown {
@@ -109,7 +109,7 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 		}
 		logger := klog.LoggerWithValues(klog.FromContext(ctx), "queue", name, "item", item)
 		itemCtx, cancel := context.WithTimeout(klog.NewContext(context.WithoutCancel(ctx), logger),
-			itemTimeout)
+			reconcileTimeout)
 		start := c.config.Now()
 		err := reconcile(itemCtx, item)
 		duration.Observe(c.config.Now().Sub(start).Seconds())
@@ -117,7 +117,7 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 		switch {
 		case err == nil:
 			queue.Forget(item)
-		case onlyConflicts(err):
+		case hasOnlyConflictErrors(err):
 			logger.V(2).Info("Object changed during the reconcile, will retry", "reason", err)
 			queue.AddRateLimited(item)
 		default:
@@ -140,11 +140,11 @@ func staleIfNotFound(err error) error {
 	return err
 }
 
-// onlyConflicts reports whether an error has no other cause than an old cache.
-func onlyConflicts(err error) bool {
+// hasOnlyConflictErrors reports whether an error has no other cause than an old cache.
+func hasOnlyConflictErrors(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool {
-			return !onlyConflicts(e)
+			return !hasOnlyConflictErrors(e)
 		})
 	}
 	return errors.Is(err, errStaleCache) || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)

@@ -350,7 +350,7 @@ func (w *world) quiet() []string {
 	w.Helper()
 	var all []string
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
-		time.Sleep(2 * statusDelay)
+		time.Sleep(2 * poolStatusDelay)
 		synctest.Wait()
 		writes := w.takeWrites()
 		if len(writes) == 0 {

@@ -7,16 +7,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// Deadlocked lists the families in which a Service is part of a cycle of waiting Services. A Service keeps
+// DeadlockedFamilies lists the families in which a Service is part of a cycle of waiting Services. A Service keeps
 // its old address until it has the new address. So Services of one namespace block each other if they swap
 // addresses: A asks for the address of B, and B for the address of A. The other Services can move after this
 // Service gives up its old address.
-func (a *Allocator) Deadlocked(service Requester) (families []iprange.Family) {
+func (a *Allocator) DeadlockedFamilies(service Requester) (families []iprange.Family) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if first := a.waitingOf[service]; first != nil {
+	if first := a.waitingByRequester[service]; first != nil {
 		for i := range first.Addresses {
-			if a.waitsForItself(first, &first.Addresses[i]) {
+			if a.isInWaitCycle(first, &first.Addresses[i]) {
 				families = append(families, first.Addresses[i].Family)
 			}
 		}
@@ -24,9 +24,9 @@ func (a *Allocator) Deadlocked(service Requester) (families []iprange.Family) {
 	return families
 }
 
-// waitsForItself follows a chain: a Service waits for an address, and the user of that address waits for the
+// isInWaitCycle follows a chain: a Service waits for an address, and the user of that address waits for the
 // next address. The chain counts only if the pools would give each Service the address that the Service wants.
-func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
+func (a *Allocator) isInWaitCycle(r *Request, want *AddressRequest) bool {
 	service, seen := r.Requester, map[netip.Addr]bool{}
 	for want != nil && want.Replaces && want.Address.IsValid() && !seen[want.Address] {
 		seen[want.Address] = true
@@ -36,7 +36,7 @@ func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
 		}
 		// A Service that must leave the very address that it asks for waits for nobody else.
 		users := RequestersOf(vip)
-		if _, refused := a.poolOfRequested(r, want); refused != nil && !slices.Contains(users, r.Requester) {
+		if _, failure := a.poolOfRequested(r, want); failure != nil && !slices.Contains(users, r.Requester) {
 			return false
 		}
 		if len(users) != 1 || users[0].Kind != KindService ||
@@ -48,7 +48,7 @@ func (a *Allocator) waitsForItself(r *Request, want *AddressRequest) bool {
 		}
 		family := want.Family
 		want = nil
-		if next := a.waitingOf[users[0]]; next != nil {
+		if next := a.waitingByRequester[users[0]]; next != nil {
 			at := slices.IndexFunc(next.Addresses,
 				func(w AddressRequest) bool { return w.Family == family })
 			if at >= 0 {

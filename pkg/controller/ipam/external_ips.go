@@ -17,29 +17,29 @@ import (
 const (
 	// MaxExternalIPs is the number of externalIPs of one Service that count.
 	MaxExternalIPs = 64
-	// maxKept is the number of addresses of a family that a pool keeps for the externalIPs of one namespace.
-	maxKept = 16
-	// maxAvoided limits the listed addresses that one search for a free address passes over.
-	maxAvoided = 1024
+	// maxHeldExternalIPs is the number of addresses of a family that a pool keeps for the externalIPs of one namespace.
+	maxHeldExternalIPs = 16
+	// maxSkippedAddresses limits the listed addresses that one search for a free address passes over.
+	maxSkippedAddresses = 1024
 )
 
 // externalIPIndex has the addresses in spec.externalIPs of all Services.
 type externalIPIndex struct {
-	services    map[netip.Addr][]Requester // sorted
+	byAddress   map[netip.Addr][]Requester // sorted
 	byService   map[Requester][]netip.Addr
 	byNamespace map[string][]netip.Addr // sorted, with an entry for each Service
 }
 
 func (e *externalIPIndex) add(service Requester, addr netip.Addr) {
-	at, _ := slices.BinarySearchFunc(e.services[addr], service, Requester.compare)
-	e.services[addr] = slices.Insert(e.services[addr], at, service)
+	at, _ := slices.BinarySearchFunc(e.byAddress[addr], service, Requester.compare)
+	e.byAddress[addr] = slices.Insert(e.byAddress[addr], at, service)
 	at, _ = slices.BinarySearchFunc(e.byNamespace[service.Namespace], addr, netip.Addr.Compare)
 	e.byNamespace[service.Namespace] = slices.Insert(e.byNamespace[service.Namespace], at, addr)
 }
 
 func (e *externalIPIndex) remove(service Requester, addr netip.Addr) {
-	at, _ := slices.BinarySearchFunc(e.services[addr], service, Requester.compare)
-	setOrDelete(e.services, addr, slices.Delete(e.services[addr], at, at+1))
+	at, _ := slices.BinarySearchFunc(e.byAddress[addr], service, Requester.compare)
+	setOrDelete(e.byAddress, addr, slices.Delete(e.byAddress[addr], at, at+1))
 	at, _ = slices.BinarySearchFunc(e.byNamespace[service.Namespace], addr, netip.Addr.Compare)
 	setOrDelete(e.byNamespace, service.Namespace, slices.Delete(e.byNamespace[service.Namespace], at, at+1))
 }
@@ -67,7 +67,7 @@ func (a *Allocator) SetExternalIPs(service Requester, addrs []netip.Addr) {
 		a.externalIPs.add(service, addr)
 	}
 	setOrDelete(a.externalIPs.byService, service, slices.Clone(addrs))
-	a.serveWaiting(maxNewReasons, func(*Request) bool { return true })
+	a.retryWaiting(maxMessageUpdates, func(*Request) bool { return true })
 }
 
 // PoolFor returns the name of the pool from which Services of a namespace may get an address, or "".
@@ -82,17 +82,17 @@ func (a *Allocator) PoolFor(namespace string, addr netip.Addr) string {
 
 func (a *Allocator) poolFor(namespace string, addr netip.Addr) *vipPool {
 	for _, p := range a.pools {
-		if p.usable() && p.set.Contains(addr) && a.servesNamespace(p, namespace) {
+		if p.usable() && p.allocatable.Contains(addr) && a.poolAllowsNamespace(p, namespace) {
 			return p
 		}
 	}
 	return nil
 }
 
-// keepsForExternalIPs reports whether a pool keeps an address for the externalIPs of a namespace. A pool
-// keeps the lowest addresses without a VIP: at most maxKept, half of its addresses, and what the namespace
+// isHeldForExternalIPs reports whether a pool keeps an address for the externalIPs of a namespace. A pool
+// keeps the lowest addresses without a VIP: at most maxHeldExternalIPs, half of its addresses, and what the namespace
 // could still get.
-func (a *Allocator) keepsForExternalIPs(namespace string, addr netip.Addr) bool {
+func (a *Allocator) isHeldForExternalIPs(namespace string, addr netip.Addr) bool {
 	p := a.poolFor(namespace, addr)
 	family := iprange.FamilyOf(addr)
 	if p == nil {
@@ -101,13 +101,13 @@ func (a *Allocator) keepsForExternalIPs(namespace string, addr netip.Addr) bool 
 	if vip := a.vips[addr]; vip != nil { // a freed address is the namespace's own
 		return vip.Spec.FreedAt != nil && vip.Spec.Namespace == namespace
 	}
-	inPool := func(other netip.Addr) bool { return iprange.FamilyOf(other) == family && p.set.Contains(other) }
-	left := maxKept
-	if capacity := p.set.Capacity(family); capacity.Cmp(big.NewInt(2*maxKept)) < 0 {
+	inPool := func(other netip.Addr) bool { return iprange.FamilyOf(other) == family && p.allocatable.Contains(other) }
+	left := maxHeldExternalIPs
+	if capacity := p.allocatable.Capacity(family); capacity.Cmp(big.NewInt(2*maxHeldExternalIPs)) < 0 {
 		left = max(1, int(capacity.Int64())/2)
 	}
 	if allowed := int(p.object.Spec.MaxAddressesPerNamespace); allowed > 0 {
-		for other := range a.byNamespace[namespace] {
+		for other := range a.addressesByNamespace[namespace] {
 			if inPool(other) {
 				allowed--
 			}
@@ -124,34 +124,34 @@ func (a *Allocator) keepsForExternalIPs(namespace string, addr netip.Addr) bool 
 	return left > 0
 }
 
-// keptFrom returns a Service whose externalIPs keep an address from a requester. Services of one namespace
+// externalIPBlocker returns a Service whose externalIPs keep an address from a requester. Services of one namespace
 // that list the same address do not block each other. A Service whose status shows the address is never
 // blocked.
-func (a *Allocator) keptFrom(r Requester, addr netip.Addr) (service Requester, kept bool) {
-	services := a.externalIPs.services[addr]
-	if slices.Contains(a.published[addr], r) {
+func (a *Allocator) externalIPBlocker(r Requester, addr netip.Addr) (service Requester, kept bool) {
+	services := a.externalIPs.byAddress[addr]
+	if slices.Contains(a.publishedByAddress[addr], r) {
 		return Requester{}, false
 	}
 	listsAddress := slices.Contains(services, r)
 	for i, other := range services {
 		namespaceChecked := i > 0 && services[i-1].Namespace == other.Namespace
-		if !namespaceChecked && (!listsAddress || other.Namespace != r.Namespace) && a.keepsForExternalIPs(other.Namespace, addr) {
+		if !namespaceChecked && (!listsAddress || other.Namespace != r.Namespace) && a.isHeldForExternalIPs(other.Namespace, addr) {
 			return other, true
 		}
 	}
 	return Requester{}, false
 }
 
-// isKeptFrom is keptFrom without the Service.
-func (a *Allocator) isKeptFrom(r Requester, addr netip.Addr) bool {
-	_, kept := a.keptFrom(r, addr)
+// isBlockedByExternalIP is externalIPBlocker without the Service.
+func (a *Allocator) isBlockedByExternalIP(r Requester, addr netip.Addr) bool {
+	_, kept := a.externalIPBlocker(r, addr)
 	return kept
 }
 
-// describeExternalIP says whose externalIPs keep an address from a requester, or returns "". An administrator may
+// describeExternalIPConflict says whose externalIPs keep an address from a requester, or returns "". An administrator may
 // reserve any address.
-func (a *Allocator) describeExternalIP(addr netip.Addr, r *Request) string {
-	service, kept := a.keptFrom(r.Requester, addr)
+func (a *Allocator) describeExternalIPConflict(addr netip.Addr, r *Request) string {
+	service, kept := a.externalIPBlocker(r.Requester, addr)
 	if !kept || r.Requester.isReservation() {
 		return ""
 	}
@@ -161,7 +161,7 @@ func (a *Allocator) describeExternalIP(addr netip.Addr, r *Request) string {
 
 // countExternalIPs counts the free addresses of a pool that are in the externalIPs of Services.
 func (a *Allocator) countExternalIPs(p *vipPool, family iprange.Family) (count int) {
-	for addr := range a.externalIPs.services {
+	for addr := range a.externalIPs.byAddress {
 		if iprange.FamilyOf(addr) == family && p.free.Free(addr) {
 			count++
 		}

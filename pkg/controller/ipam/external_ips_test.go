@@ -19,7 +19,7 @@ func TestATenantKeepsOnlyAFewAddressesByExternalIPs(t *testing.T) {
 		size, kept int
 		spec       v1alpha1.VIPPoolSpec
 	}{
-		"a large pool":         {100, maxKept, v1alpha1.VIPPoolSpec{}},
+		"a large pool":         {100, maxHeldExternalIPs, v1alpha1.VIPPoolSpec{}},
 		"a small pool":         {10, 5, v1alpha1.VIPPoolSpec{}},
 		"a pool with a limit":  {100, 3, v1alpha1.VIPPoolSpec{MaxAddressesPerNamespace: 3}},
 		"the pool of somebody": {10, 0, v1alpha1.VIPPoolSpec{Namespaces: []string{"default"}}},

@@ -15,53 +15,53 @@ type Mapping struct {
 	Address   netip.Addr
 }
 
-// competitors returns the frontends of a VIP that may keep a Service from joining it. A ConfigMap that names the Service
+// competingFrontends returns the frontends of a VIP that may keep a Service from joining it. A ConfigMap that names the Service
 // lets it share the address with the other Services of the line, so only their ports count.
-func competitors(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
-	naming := configMapsNaming(vip, r)
+func competingFrontends(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
+	naming := configMapsThatMap(vip, r)
 	if len(naming) == 0 {
 		return vip.Spec.Frontends
 	}
 	return slices.DeleteFunc(slices.Clone(vip.Spec.Frontends), func(f v1alpha1.Frontend) bool {
 		overlaps := slices.ContainsFunc(r.Frontends, func(mine v1alpha1.Frontend) bool { return mine.Overlaps(&f) })
-		takesPort := overlaps && !r.isServedBy(f)
+		takesPort := overlaps && !r.isServiceOf(f)
 		return slices.Contains(naming, RequesterOfFrontend(f)) && !takesPort
 	})
 }
 
-// JoinsByLine reports whether a ConfigMap has a VIP, and maps it to a Service.
-func JoinsByLine(vip *v1alpha1.VIP, r *Request) bool {
-	return isMapped(vip) && len(configMapsNaming(vip, r)) > 0
+// IsMappedTo reports whether a ConfigMap has a VIP, and maps it to a Service.
+func IsMappedTo(vip *v1alpha1.VIP, r *Request) bool {
+	return hasConfigMapOwner(vip) && len(configMapsThatMap(vip, r)) > 0
 }
 
-// isKeptForLine reports whether a line keeps a VIP for other Services, which have no frontend on it. Otherwise a waiting
+// isMappedToAbsentServices reports whether a line keeps a VIP for other Services, which have no frontend on it. Otherwise a waiting
 // Service would take the address while they are created anew.
-func isKeptForLine(vip *v1alpha1.VIP, r *Request) bool {
-	servesOther := func(f v1alpha1.Frontend) bool { return !r.isServedBy(f) }
-	return isMapped(vip) && !JoinsByLine(vip, r) && !slices.ContainsFunc(vip.Spec.Frontends, servesOther)
+func isMappedToAbsentServices(vip *v1alpha1.VIP, r *Request) bool {
+	servesOther := func(f v1alpha1.Frontend) bool { return !r.isServiceOf(f) }
+	return hasConfigMapOwner(vip) && !IsMappedTo(vip, r) && !slices.ContainsFunc(vip.Spec.Frontends, servesOther)
 }
 
-func isMapped(vip *v1alpha1.VIP) bool {
+func hasConfigMapOwner(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.Kind == v1alpha1.OwnerConfigMap })
 }
 
-// configMapsNaming returns the ConfigMaps that map a VIP to a Service. It needs both sources: a new Service has no
+// configMapsThatMap returns the ConfigMaps that map a VIP to a Service. It needs both sources: a new Service has no
 // frontend yet, and a new controller may not have read the ConfigMaps yet.
-func configMapsNaming(vip *v1alpha1.VIP, r *Request) (naming []Requester) {
+func configMapsThatMap(vip *v1alpha1.VIP, r *Request) (naming []Requester) {
 	for _, m := range r.Mappings {
 		if addr, _ := AddressOf(vip); addr == m.Address {
 			naming = append(naming, m.ConfigMap)
 		}
 	}
 	for _, f := range vip.Spec.Frontends {
-		if f.ConfigMap != "" && r.isServedBy(f) {
+		if f.ConfigMap != "" && r.isServiceOf(f) {
 			naming = append(naming, RequesterOfFrontend(f))
 		}
 	}
 	return slices.Compact(naming)
 }
 
-func (r *Request) isServedBy(f v1alpha1.Frontend) bool {
+func (r *Request) isServiceOf(f v1alpha1.Frontend) bool {
 	return f.Service.Namespace == r.Requester.Namespace && f.Service.Name == r.Requester.Name
 }
 
@@ -69,7 +69,7 @@ func (r *Request) isServedBy(f v1alpha1.Frontend) bool {
 // no other address left, and which would have got this one if it had come before the ConfigMap.
 func (a *Allocator) findMapped(r *Request, want *AddressRequest, pools []*vipPool) (Allocation, bool) {
 	for _, m := range r.Mappings {
-		inPools := slices.ContainsFunc(pools, func(p *vipPool) bool { return p.set.Contains(m.Address) })
+		inPools := slices.ContainsFunc(pools, func(p *vipPool) bool { return p.allocatable.Contains(m.Address) })
 		if !inPools || iprange.FamilyOf(m.Address) != want.Family {
 			continue
 		}

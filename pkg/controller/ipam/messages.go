@@ -13,12 +13,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// maxNamed is the number of pools that a message names. The message of an event has 1024 characters
+// maxItemsInMessage is the number of pools that a message names. The message of an event has 1024 characters
 // (k8s.io/apimachinery/pkg/apis/meta/v1 and core/v1 validation of events).
-const maxNamed = 5
+const maxItemsInMessage = 5
 
-// fail returns the failure of a request that names an address.
-func (want *AddressRequest) fail(result, format string, args ...any) *Failure {
+// newFailure returns the failure of a request that names an address.
+func (want *AddressRequest) newFailure(result, format string, args ...any) *Failure {
 	text := fmt.Sprintf("%s: %s ", want.AddressField, want.Address) + fmt.Sprintf(format, args...)
 	return &Failure{Family: want.Family, Result: result, Message: text}
 }
@@ -26,12 +26,12 @@ func (want *AddressRequest) fail(result, format string, args ...any) *Failure {
 // exhaustedFailure says that none of the pools has a free address.
 func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Failure {
 	var counts []string
-	for _, p := range pools[:min(len(pools), maxNamed)] {
+	for _, p := range pools[:min(len(pools), maxItemsInMessage)] {
 		u := p.free.Usage(want.Family)
 		text := fmt.Sprintf("VIPPool %q has %s of %s allocated", p.name(), u.Allocated, u.Capacity)
-		if kept := a.countKept(p, want.Family); kept > 0 {
+		if kept := a.countInReuseDelay(p, want.Family); kept > 0 {
 			text += fmt.Sprintf(", of which %d were recently released and stay reserved for their previous namespaces for %d seconds", kept,
-				p.reuseDelay())
+				p.reuseDelaySeconds())
 		}
 		if listed := a.countExternalIPs(p, want.Family); listed > 0 {
 			text += fmt.Sprintf(", and %d in spec.externalIPs of Services", listed)
@@ -40,7 +40,7 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 	}
 	return &Failure{Family: want.Family, Result: ResultExhausted, Message: fmt.Sprintf("no %s address is free (%s). "+
 		"Add a range to the pool's spec.addresses, or delete a Service that no longer needs its address", want.Family,
-		model.JoinFew(counts, ", ", maxNamed, len(pools)))}
+		model.JoinFew(counts, ", ", maxItemsInMessage, len(pools)))}
 }
 
 // describeNoAutoAssign says why no pool serves a request that names neither a pool nor an address.
@@ -50,31 +50,31 @@ func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) stri
 	}
 	cause := fmt.Sprintf("no VIPPool with spec.autoAssign set to true has %s addresses for this Service", family)
 	remedy := "Correct a pool, or create another one"
-	if i := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.usable() && p.hasFamily(family) && a.serves(p, r) }); i >= 0 {
+	if i := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.usable() && p.hasFamily(family) && a.poolAllows(p, r) }); i >= 0 {
 		remedy = fmt.Sprintf("Set the annotation %s=%s on the Service, or set the pool's spec.autoAssign to true",
 			viprequest.AnnotationPool, a.pools[i].name())
 	}
 	return cause + ". " + remedy + ". " + a.describePools(r)
 }
 
-// describeInvalid is DescribeInvalid for a locked Allocator.
-func (a *Allocator) describeInvalid(pool string) string {
-	if !slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.name() == pool && p.invalidValue }) {
+// describeInvalidPool is DescribeInvalidPool for a locked Allocator.
+func (a *Allocator) describeInvalidPool(pool string) string {
+	if !slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.name() == pool && p.hasInvalidField }) {
 		return ""
 	}
-	return WaitingFor(pool)
+	return InvalidPoolMessage(pool)
 }
 
-// WaitingFor says that a new address or port waits for an invalid pool. It leaves out the invalid value, which may name
+// InvalidPoolMessage says that a new address or port waits for an invalid pool. It leaves out the invalid value, which may name
 // the namespaces of other teams.
-func WaitingFor(pool string) string {
+func InvalidPoolMessage(pool string) string {
 	return fmt.Sprintf("waiting for VIPPool %q, which is invalid. Correct the field that the pool's Ready condition names", pool)
 }
 
 // describeProblem says why the pool gives no address.
 func (p *vipPool) describeProblem() string {
-	if p.reason != "" {
-		return "the pool has the status " + p.reason + ". " + p.problem
+	if p.notReadyReason != "" {
+		return "the pool has the status " + p.notReadyReason + ". " + p.notReadyMessage
 	}
 	return "the pool is being deleted"
 }
@@ -90,14 +90,14 @@ func (a *Allocator) describePools(r *Request) string {
 	for _, p := range a.pools {
 		switch {
 		case r != nil && !r.Requester.isReservation() &&
-			!a.servesNamespace(p, r.Requester.Namespace):
+			!a.poolAllowsNamespace(p, r.Requester.Namespace):
 			others++
-		case len(names) < maxNamed:
+		case len(names) < maxItemsInMessage:
 			names = append(names, a.describePool(p, r))
 		}
 	}
 	if len(names) > 0 {
-		names = []string{model.JoinFew(names, ", ", maxNamed, len(a.pools)-others)}
+		names = []string{model.JoinFew(names, ", ", maxItemsInMessage, len(a.pools)-others)}
 	}
 	if others > 0 {
 		names = append(names, fmt.Sprintf("%d for other namespaces", others))
@@ -108,8 +108,8 @@ func (a *Allocator) describePools(r *Request) string {
 // describePool names a pool, the first ranges of the pool, and the limits that keep Services out.
 func (a *Allocator) describePool(p *vipPool, r *Request) string {
 	var facts []string
-	for i, r := range p.set.Ranges() {
-		if i == maxNamed {
+	for i, r := range p.allocatable.Ranges() {
+		if i == maxItemsInMessage {
 			facts = append(facts, "…")
 			break
 		}
@@ -121,11 +121,11 @@ func (a *Allocator) describePool(p *vipPool, r *Request) string {
 	if !p.autoAssign() {
 		facts = append(facts, "autoAssign is false")
 	}
-	if limits := a.describeRestrictions(p, r); limits != "" && !p.invalidValue {
+	if limits := a.describeRestrictions(p, r); limits != "" && !p.hasInvalidField {
 		facts = append(facts, "only for "+limits)
 	}
 	if !p.usable() {
-		facts = append(facts, "not usable, reason "+cmp.Or(p.reason, "being deleted"))
+		facts = append(facts, "not usable, reason "+cmp.Or(p.notReadyReason, "being deleted"))
 	}
 	return fmt.Sprintf("%q (%s)", p.name(), strings.Join(facts, ", "))
 }
@@ -138,7 +138,7 @@ func (a *Allocator) describeRestrictions(p *vipPool, r *Request) string {
 		services = append(services, fmt.Sprintf("Services with %q", s))
 	}
 	if r != nil && !r.Requester.isReservation() {
-		if !a.servesNamespace(p, r.Requester.Namespace) {
+		if !a.poolAllowsNamespace(p, r.Requester.Namespace) {
 			return "other namespaces"
 		}
 		return strings.Join(services, " or ")
@@ -166,7 +166,7 @@ func (a *Allocator) describeUser(addr netip.Addr, r *Request) string {
 		}
 		return describeUsers(vip)
 	}
-	for _, other := range a.pending[addr] {
+	for _, other := range a.pendingByAddress[addr] {
 		if other.Requester != r.Requester {
 			return a.describeRequester(other.Requester, r)
 		}

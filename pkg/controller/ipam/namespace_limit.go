@@ -37,19 +37,19 @@ func sameUsers(a, b *v1alpha1.VIP) bool {
 		})
 }
 
-// countNamespaceUse adds n to the number of uses of an address by a namespace.
-func (a *Allocator) countNamespaceUse(namespace string, addr netip.Addr, n int) {
-	counts := a.byNamespace[namespace]
+// adjustNamespaceCount adds n to the number of uses of an address by a namespace.
+func (a *Allocator) adjustNamespaceCount(namespace string, addr netip.Addr, n int) {
+	counts := a.addressesByNamespace[namespace]
 	if counts == nil {
 		counts = map[netip.Addr]int{}
-		a.byNamespace[namespace] = counts
+		a.addressesByNamespace[namespace] = counts
 	}
 	counts[addr] += n
 	if counts[addr] == 0 {
 		delete(counts, addr)
 	}
 	if len(counts) == 0 {
-		delete(a.byNamespace, namespace)
+		delete(a.addressesByNamespace, namespace)
 	}
 }
 
@@ -58,14 +58,14 @@ func (a *Allocator) countNamespaceUse(namespace string, addr netip.Addr, n int) 
 // requester replaces does not count.
 func (a *Allocator) atNamespaceLimit(p *vipPool, r *Request, want *AddressRequest, addr netip.Addr) bool {
 	limit := int(p.object.Spec.MaxAddressesPerNamespace)
-	held := a.byNamespace[r.Requester.Namespace]
+	held := a.addressesByNamespace[r.Requester.Namespace]
 	if limit == 0 || r.Requester.isReservation() || len(held) < limit || held[addr] > 0 {
 		return false
 	}
 	count := 0
 	for other := range held {
 		replaced := want.Replaces && a.isOnlyUser(r.Requester, other)
-		if !replaced && iprange.FamilyOf(other) == want.Family && p.set.Contains(other) {
+		if !replaced && iprange.FamilyOf(other) == want.Family && p.allocatable.Contains(other) {
 			count++
 		}
 	}
@@ -83,9 +83,9 @@ func describeNamespaceLimit(p *vipPool, r *Request, family iprange.Family) strin
 		"A released address still counts toward the limit for %d seconds. Delete a Service that no longer needs its address, "+
 		"or ask the pool's administrator to raise the limit",
 		r.Requester.Namespace, p.object.Spec.MaxAddressesPerNamespace, family, p.name(),
-		p.reuseDelay())
+		p.reuseDelaySeconds())
 }
 
-func isLimited(failures []Failure) bool {
+func hitNamespaceLimit(failures []Failure) bool {
 	return slices.ContainsFunc(failures, func(f Failure) bool { return f.Result == ResultLimited })
 }

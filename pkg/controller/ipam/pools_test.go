@@ -23,7 +23,7 @@ func TestOverlappingPoolsAreOrderedByAgeThenName(t *testing.T) {
 	})
 	var got []string
 	for _, s := range states {
-		got = append(got, s.name()+"="+s.reason)
+		got = append(got, s.name()+"="+s.notReadyReason)
 	}
 	if want := "a=Overlap b= c=Overlap d="; strings.Join(got, " ") != want {
 		t.Errorf("%v, want %s", got, want)

@@ -14,9 +14,9 @@ type Size struct{ ports, sourceRanges int }
 // SizeOf returns the size of a Service with these numbers of ports and source ranges.
 func SizeOf(ports, sourceRanges int) Size { return Size{ports, sourceRanges} }
 
-// Excess names the limit of a pool that a Service exceeds, and the remedy; "" if the Service fits.
+// DescribeExcess names the limit of a pool that a Service exceeds, and the remedy; "" if the Service fits.
 // An address in no pool (nil) has the default limits.
-func (s Size) Excess(p *v1alpha1.VIPPool) string {
+func (s Size) DescribeExcess(p *v1alpha1.VIPPool) string {
 	describe := func(count int, what string, limit int32, field string) string {
 		if p.Name == "" {
 			return fmt.Sprintf("the Service has %d %s, but an address outside any VIPPool allows only %d. "+
@@ -41,10 +41,10 @@ func (s Size) Excess(p *v1alpha1.VIPPool) string {
 	return ""
 }
 
-// exceedsAny reports whether a request exceeds a limit of any pool. The failure of such a request
+// exceedsAnyPoolLimit reports whether a request exceeds a limit of any pool. The failure of such a request
 // says nothing about smaller requests.
-func (a *Allocator) exceedsAny(r *Request) bool {
+func (a *Allocator) exceedsAnyPoolLimit(r *Request) bool {
 	return slices.ContainsFunc(a.pools, func(p *vipPool) bool {
-		return r.Size.Excess(p.object) != ""
+		return r.Size.DescribeExcess(p.object) != ""
 	})
 }

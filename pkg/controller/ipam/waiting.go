@@ -9,26 +9,26 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// maxNewReasons limits the writes after one change. Many requesters may wait for the same address, and
+// maxMessageUpdates limits the writes after one change. Many requesters may wait for the same address, and
 // the change gives all of them a new reason for waiting. Only the first ones report the new reason at
 // once. The other requesters report it when they ask again.
-const maxNewReasons = 10
+const maxMessageUpdates = 10
 
 // addWaiting inserts a request in the order of ComparePriority. The requester must not have a waiting request.
 func (a *Allocator) addWaiting(r *Request) {
-	at, _ := slices.BinarySearchFunc(a.waiting, r, ComparePriority)
-	a.waiting = slices.Insert(a.waiting, at, r)
-	a.waitingOf[r.Requester] = r
+	at, _ := slices.BinarySearchFunc(a.waitingRequests, r, ComparePriority)
+	a.waitingRequests = slices.Insert(a.waitingRequests, at, r)
+	a.waitingByRequester[r.Requester] = r
 }
 
 func (a *Allocator) removeWaiting(requester Requester) {
-	r, ok := a.waitingOf[requester]
+	r, ok := a.waitingByRequester[requester]
 	if !ok {
 		return
 	}
-	delete(a.waitingOf, requester)
-	if at, found := slices.BinarySearchFunc(a.waiting, r, ComparePriority); found {
-		a.waiting = slices.Delete(a.waiting, at, at+1)
+	delete(a.waitingByRequester, requester)
+	if at, found := slices.BinarySearchFunc(a.waitingRequests, r, ComparePriority); found {
+		a.waitingRequests = slices.Delete(a.waitingRequests, at, at+1)
 	}
 }
 
@@ -36,60 +36,60 @@ func (a *Allocator) removeWaiting(requester Requester) {
 func (a *Allocator) WaitingCount() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.waiting)
+	return len(a.waitingRequests)
 }
 
-// serveAllWaiting allocates free addresses to waiting requesters after pools changed. Every requester with
+// retryAllWaiting allocates free addresses to waiting requesters after pools changed. Every requester with
 // a new reason for waiting reports the reason.
-func (a *Allocator) serveAllWaiting() {
-	a.serveWaiting(len(a.waiting), func(*Request) bool { return true })
+func (a *Allocator) retryAllWaiting() {
+	a.retryWaiting(len(a.waitingRequests), func(*Request) bool { return true })
 }
 
-// serveWaitingFor allocates an address to waiting requesters after the users of the address changed. releasedBy are
+// retryWaitingFor allocates an address to waiting requesters after the users of the address changed. releasedBy are
 // the namespaces that gave the address back: their Services may have reached the limit of a pool before.
-func (a *Allocator) serveWaitingFor(addr netip.Addr, releasedBy ...string) {
-	if len(a.waiting) == 0 {
+func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
+	if len(a.waitingRequests) == 0 {
 		return
 	}
 	vip, family := a.vips[addr], iprange.FamilyOf(addr)
-	inPool := slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.set.Contains(addr) })
+	inPool := slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.allocatable.Contains(addr) })
 	mayHave := func(r *Request, want *AddressRequest) bool {
 		switch {
 		case want.Address.IsValid():
 			return want.Address == addr
 		case !inPool || want.Family != family:
 			return false
-		case vip == nil && len(a.pending[addr]) == 0:
+		case vip == nil && len(a.pendingByAddress[addr]) == 0:
 			return true
 		case vip != nil && vip.Spec.FreedAt != nil:
 			return vip.Spec.Namespace == r.Requester.Namespace
 		default: // a request for all or nothing reports each family that has no free address
-			return r.AllOrNothing || a.sharing[r.shareKey()][addr] > 0
+			return r.AllOrNothing || a.addressesByShareKey[r.shareKey()][addr] > 0
 		}
 	}
-	a.serveWaiting(maxNewReasons, func(r *Request) bool {
+	a.retryWaiting(maxMessageUpdates, func(r *Request) bool {
 		for i := range r.Addresses {
 			if mayHave(r, &r.Addresses[i]) {
 				return true
 			}
 		}
-		return r.limited && slices.Contains(releasedBy, r.Requester.Namespace)
+		return r.hitNamespaceLimit && slices.Contains(releasedBy, r.Requester.Namespace)
 	})
 }
 
-// serveWaiting allocates free addresses to the waiting requesters that may get one, in the order of
+// retryWaiting allocates free addresses to the waiting requesters that may get one, in the order of
 // ComparePriority, and wakes the requesters. The allocation happens before the requester wakes, so that no other
-// requester can take the address first. After a failure, serveWaiting skips all requests with the same
-// requestKey, so that a long queue costs little. At most newReasons requesters wake because they
+// requester can take the address first. After a failure, retryWaiting skips all requests with the same
+// failureKey, so that a long queue costs little. At most newReasons requesters wake because they
 // wait for a new reason.
-func (a *Allocator) serveWaiting(newReasons int, isCandidate func(*Request) bool) {
-	failed := map[requestKey]Failure{}
+func (a *Allocator) retryWaiting(newReasons int, isCandidate func(*Request) bool) {
+	failed := map[failureKey]Failure{}
 	var served []Requester
-	for _, r := range a.waiting {
+	for _, r := range a.waitingRequests {
 		if !isCandidate(r) {
 			continue
 		}
-		failures, known := a.knownFailures(r, failed)
+		failures, known := a.cachedFailures(r, failed)
 		if !known {
 			var allocations []Allocation
 			allocations, failures = a.allocate(r)
@@ -99,15 +99,15 @@ func (a *Allocator) serveWaiting(newReasons int, isCandidate func(*Request) bool
 				continue
 			}
 			for i := range r.Addresses {
-				if len(failures) == len(r.Addresses) && !a.needsOwnAttempt(r) {
-					failed[a.keyFor(r, &r.Addresses[i])] = failures[i]
+				if len(failures) == len(r.Addresses) && !a.isFailureUncacheable(r) {
+					failed[a.failureKeyFor(r, &r.Addresses[i])] = failures[i]
 				}
 			}
 		}
-		r.limited = isLimited(failures)
-		if now := Messages(failures); now != r.message && newReasons > 0 {
+		r.hitNamespaceLimit = hitNamespaceLimit(failures)
+		if now := Messages(failures); now != r.lastFailureMessage && newReasons > 0 {
 			newReasons--
-			r.message = now
+			r.lastFailureMessage = now
 			a.events.Wake(r.Requester)
 		}
 	}
@@ -116,9 +116,9 @@ func (a *Allocator) serveWaiting(newReasons int, isCandidate func(*Request) bool
 	}
 }
 
-// requestKey has the parts of a request that decide whether an address is available. Requests
+// failureKey has the parts of a request that decide whether an address is available. Requests
 // with the same key fail for the same reason.
-type requestKey struct {
+type failureKey struct {
 	family                  iprange.Family
 	addr                    netip.Addr
 	pool, namespace, labels string
@@ -126,8 +126,8 @@ type requestKey struct {
 	replaces                bool
 }
 
-func (a *Allocator) keyFor(r *Request, want *AddressRequest) requestKey {
-	key := requestKey{
+func (a *Allocator) failureKeyFor(r *Request, want *AddressRequest) failureKey {
+	key := failureKey{
 		family: want.Family, addr: want.Address, pool: want.Pool,
 		namespace: r.Requester.Namespace, kind: r.Requester.Kind, replaces: want.Replaces,
 	}
@@ -137,15 +137,15 @@ func (a *Allocator) keyFor(r *Request, want *AddressRequest) requestKey {
 	return key
 }
 
-// knownFailures returns the failures of a request if requests with the same keys just failed.
-func (a *Allocator) knownFailures(
-	r *Request, failed map[requestKey]Failure,
+// cachedFailures returns the failures of a request if requests with the same keys just failed.
+func (a *Allocator) cachedFailures(
+	r *Request, failed map[failureKey]Failure,
 ) (failures []Failure, known bool) {
-	if a.needsOwnAttempt(r) {
+	if a.isFailureUncacheable(r) {
 		return nil, false
 	}
 	for i := range r.Addresses {
-		fail, tried := failed[a.keyFor(r, &r.Addresses[i])]
+		fail, tried := failed[a.failureKeyFor(r, &r.Addresses[i])]
 		if !tried {
 			return nil, false
 		}
@@ -154,9 +154,9 @@ func (a *Allocator) knownFailures(
 	return failures, true
 }
 
-// needsOwnAttempt reports whether the result of a request depends on more than its requestKey.
-func (a *Allocator) needsOwnAttempt(r *Request) bool {
-	portsDecide := r.shareKey() != "" || len(r.Mappings) > 0 || a.exceedsAny(r)
-	hadAddress := slices.ContainsFunc(r.Addresses, func(want AddressRequest) bool { return want.Earlier.IsValid() })
+// isFailureUncacheable reports whether the result of a request depends on more than its failureKey.
+func (a *Allocator) isFailureUncacheable(r *Request) bool {
+	portsDecide := r.shareKey() != "" || len(r.Mappings) > 0 || a.exceedsAnyPoolLimit(r)
+	hadAddress := slices.ContainsFunc(r.Addresses, func(want AddressRequest) bool { return want.Previous.IsValid() })
 	return portsDecide || hadAddress || len(a.externalIPs.byService[r.Requester]) > 0
 }

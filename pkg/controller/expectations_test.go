@@ -37,7 +37,7 @@ func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
 }
 
 func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
-	writes, r := newOwnWrites(time.Now), ipam.Reservation("first")
+	writes, r := newWriteExpectations(time.Now), ipam.Reservation("first")
 	writes.recordWrite(r, resourceVIPs, "7")
 	if err := writes.checkObserved(r); !errors.Is(err, errStaleCache) {
 		t.Errorf("before any event: %v, want %v", err, errStaleCache)
@@ -50,7 +50,7 @@ func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
 
 func TestWritesAreAwaitedAfterVersionsWentBack(t *testing.T) {
 	store := cache.NewStore(cache.MetaNamespaceKeyFunc)
-	w := newOwnWrites(time.Now)
+	w := newWriteExpectations(time.Now)
 	w.stores = map[string]cache.Store{resourceVIPs: store}
 	r := ipam.Reservation("a")
 	store.Replace(nil, "900")

@@ -30,12 +30,12 @@ func (w *world) startWithClock() (endWait func(name string)) {
 	var ahead atomic.Int64
 	w.start(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) } })
 	return func(name string) {
-		ahead.Add(int64(2 * ipam.PoolWait))
+		ahead.Add(int64(2 * ipam.PoolWaitTimeout))
 		w.edit(name, labelled("woken", strconv.FormatInt(ahead.Load(), 10)))
 	}
 }
 
-func TestServicesWaitForThePoolsOfTheirEarlierAddresses(t *testing.T) {
+func TestServicesWaitForThePoolsOfTheirPreviousAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		endWait := w.startWithClock()
@@ -61,7 +61,7 @@ func TestServicesWaitForThePoolsOfTheirEarlierAddresses(t *testing.T) {
 func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		c := w.newController(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(2 * ipam.PoolWait) } })
+		c := w.newController(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(2 * ipam.PoolWaitTimeout) } })
 		svc := w.create(service("migrated", "IPv4", showing("192.0.2.5")))
 		request, err := c.config.Rules.Request(svc)
 		if err != nil {
@@ -114,7 +114,7 @@ func TestTheSecondFamilyIsRememberedUntilItsPoolComes(t *testing.T) {
 	})
 }
 
-func TestNewServicesLeaveEarlierAddressesToRestoredOnes(t *testing.T) {
+func TestNewServicesLeavePreviousAddressesToRestoredOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.create(service("new", "IPv4"))

@@ -30,7 +30,7 @@ func TestALastingErrorIsAConditionUntilItEnds(t *testing.T) {
 		}
 		w.pool("a", 0, "192.0.2.0/29")
 		w.start(func(c *Config) {
-			c.Now = func() time.Time { return time.Now().Add(time.Duration(attempts.Load()) * faultDelay) }
+			c.Now = func() time.Time { return time.Now().Add(time.Duration(attempts.Load()) * problemReportDelay) }
 		})
 		w.create(service("web", "IPv4"))
 		wantFailing := func(want bool) {

@@ -22,43 +22,43 @@ const (
 	resourceVIPs     = "vips"
 )
 
-// ownWrites tracks the controller's writes for each requester until their watch events arrive. A reconcile
+// writeExpectations tracks the controller's writes for each requester until their watch events arrive. A reconcile
 // that does not see what the last one wrote would allocate a second address, or repeat a write. Kubernetes'
 // own controllers wait in the same way (KEP-5647), for the version of an informer's store. This controller
 // waits for its event handlers instead, because they tell the allocator which addresses are in use.
-type ownWrites struct {
+type writeExpectations struct {
 	now func() time.Time
 	// stores has the informer's store of each resource. It is filled before the informers start.
 	stores map[string]cache.Store
 
-	mu     sync.Mutex
-	seen   map[string]string // the newest version of all events, by resource
-	newest string            // the newest version of a VIP object that the controller wrote
-	unseen map[ipam.Requester][]ownWrite
-	// unanswered names the VIP objects with a write whose answer was lost. The cached version may be
+	mu                  sync.Mutex
+	observedVersions    map[string]string // the newest version of all events, by resource
+	lastVIPWriteVersion string            // the newest version of a VIP object that the controller wrote
+	unobservedWrites    map[ipam.Requester][]expectedWrite
+	// vipsWithLostResponse names the VIP objects with a write whose answer was lost. The cached version may be
 	// out of date, so the next reconcile writes the object even if the cached version looks right:
 	// the API server accepts only a change of the newest version.
-	unanswered map[string]bool
+	vipsWithLostResponse map[string]bool
 }
 
-type ownWrite struct {
+type expectedWrite struct {
 	resource, version string
-	at                time.Time
+	writtenAt         time.Time
 }
 
-func newOwnWrites(now func() time.Time) *ownWrites {
-	return &ownWrites{now: now, seen: map[string]string{}, unseen: map[ipam.Requester][]ownWrite{},
-		unanswered: map[string]bool{}}
+func newWriteExpectations(now func() time.Time) *writeExpectations {
+	return &writeExpectations{now: now, observedVersions: map[string]string{}, unobservedWrites: map[ipam.Requester][]expectedWrite{},
+		vipsWithLostResponse: map[string]bool{}}
 }
 
 // recordWrite records the version of an object that the controller wrote for a requester.
-func (w *ownWrites) recordWrite(r ipam.Requester, resource, version string) {
+func (w *writeExpectations) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.followStore(resource)
-	w.unseen[r] = append(w.unseen[r], ownWrite{resource, version, w.now()})
-	if resource == resourceVIPs && isOlder(w.newest, version) {
-		w.newest = version
+	w.rewindAfterEtcdRestore(resource)
+	w.unobservedWrites[r] = append(w.unobservedWrites[r], expectedWrite{resource, version, w.now()})
+	if resource == resourceVIPs && isOlderVersion(w.lastVIPWriteVersion, version) {
+		w.lastVIPWriteVersion = version
 	}
 }
 
@@ -68,58 +68,58 @@ const vipEventsTimeout = time.Second
 // waitForVIPEvents waits until the allocator knows all VIP objects that the controller wrote so far.
 // Otherwise a Service would not share the address of a Service that got it a moment ago. The events
 // arrive within milliseconds.
-func (w *ownWrites) waitForVIPEvents() {
+func (w *writeExpectations) waitForVIPEvents() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	newest := w.newest
+	newest := w.lastVIPWriteVersion
 	began := time.Now()
-	for isOlder(w.seen[resourceVIPs], newest) && time.Since(began) < vipEventsTimeout {
+	for isOlderVersion(w.observedVersions[resourceVIPs], newest) && time.Since(began) < vipEventsTimeout {
 		w.mu.Unlock()
 		time.Sleep(time.Millisecond)
 		w.mu.Lock()
 	}
-	if w.newest == newest {
-		w.newest = "" // after a restore of etcd the event may never come
+	if w.lastVIPWriteVersion == newest {
+		w.lastVIPWriteVersion = "" // after a restore of etcd the event may never come
 	}
 }
 
 // observeEvent records the version of an object in an event.
-func (w *ownWrites) observeEvent(resource, version string) {
+func (w *writeExpectations) observeEvent(resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if isOlder(w.seen[resource], version) {
-		w.seen[resource] = version
+	if isOlderVersion(w.observedVersions[resource], version) {
+		w.observedVersions[resource] = version
 	}
-	w.followStore(resource)
+	w.rewindAfterEtcdRestore(resource)
 }
 
-// followStore lets the newest version of a resource go back with its store, which is otherwise ahead of all events.
+// rewindAfterEtcdRestore lets the newest version of a resource go back with its store, which is otherwise ahead of all events.
 // After a restore of etcd, new writes would else count as seen. The caller holds the lock.
-func (w *ownWrites) followStore(resource string) {
+func (w *writeExpectations) rewindAfterEtcdRestore(resource string) {
 	store, known := w.stores[resource]
 	if !known {
 		return
 	}
-	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlder(listed, w.seen[resource]) {
-		w.seen[resource] = listed
+	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlderVersion(listed, w.observedVersions[resource]) {
+		w.observedVersions[resource] = listed
 	}
 }
 
 // checkObserved returns errStaleCache until the events of all writes for a requester have arrived.
-func (w *ownWrites) checkObserved(r ipam.Requester) error {
+func (w *writeExpectations) checkObserved(r ipam.Requester) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, write := range w.unseen[r] {
-		if isOlder(w.seen[write.resource], write.version) && w.now().Sub(write.at) < maxCacheLag {
+	for _, write := range w.unobservedWrites[r] {
+		if isOlderVersion(w.observedVersions[write.resource], write.version) && w.now().Sub(write.writtenAt) < maxCacheLag {
 			return errStaleCache
 		}
 	}
-	delete(w.unseen, r)
+	delete(w.unobservedWrites, r)
 	return nil
 }
 
-// isOlder compares resource versions. The empty version stands for the time before the first event.
-func isOlder(version, than string) bool {
+// isOlderVersion compares resource versions. The empty version stands for the time before the first event.
+func isOlderVersion(version, than string) bool {
 	if version == "" {
 		return than != ""
 	}
@@ -128,20 +128,20 @@ func isOlder(version, than string) bool {
 }
 
 // recordResponse records the result of a write of a VIP object. A refusal proves that nothing was written.
-func (w *ownWrites) recordResponse(vip string, err error) {
+func (w *writeExpectations) recordResponse(vip string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var status apierrors.APIStatus
 	switch {
 	case err == nil, apierrors.IsNotFound(err):
-		delete(w.unanswered, vip)
+		delete(w.vipsWithLostResponse, vip)
 	case !errors.As(err, &status) || status.Status().Code/100 != 4:
-		w.unanswered[vip] = true
+		w.vipsWithLostResponse[vip] = true
 	}
 }
 
-func (w *ownWrites) isUnanswered(vip string) bool {
+func (w *writeExpectations) hasLostResponse(vip string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.unanswered[vip]
+	return w.vipsWithLostResponse[vip]
 }

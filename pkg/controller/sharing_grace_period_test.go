@@ -25,9 +25,9 @@ func TestServicesThatGetTheSameChangeKeepTheirAddresses(t *testing.T) {
 				for _, change := range []func(*corev1.Service){local("x"), local("y"), cluster, shares("l")} {
 					w.edit(first, change)
 					w.wantCondition("guest", "True NotAsWished", "default/host", "within 30s")
-					time.Sleep(separationDelay - time.Second)
+					time.Sleep(sharingGracePeriod - time.Second)
 					w.edit(second, change)
-					time.Sleep(2 * separationDelay)
+					time.Sleep(2 * sharingGracePeriod)
 					w.wantVIPs("192.0.2.0=host+guest 2001:db8::=host+guest")
 					w.wantCondition("guest", "True Allocated")
 				}
@@ -40,7 +40,7 @@ func TestOtherChangesDoNotDelayASeparation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := hostAndGuest(t, "192.0.2.0/29")
 		w.edit("guest", stopsSharing)
-		time.Sleep(separationDelay - time.Second)
+		time.Sleep(sharingGracePeriod - time.Second)
 		w.edit("guest", port(82))
 		w.wantIngress("guest", "192.0.2.1")
 	})

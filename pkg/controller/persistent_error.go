@@ -1,0 +1,67 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// ReasonReconcileFailed (Warning) has the error with which the controller keeps failing to apply a Service.
+const ReasonReconcileFailed = "ReconcileFailed"
+
+// errorReportInterval limits the writes for an error whose text changes with each attempt.
+const errorReportInterval = time.Minute
+
+// reconcileServiceAndReportErrors reconciles a Service. An error that lasts for problemReportDelay goes into its condition Reconciled, and
+// into an event, which also arrives if the status cannot be written.
+func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key types.NamespacedName) error {
+	err := c.reconcileService(ctx, key)
+	svc, exists := c.cachedService(key.String())
+	switch {
+	case !exists:
+		c.nextErrorReportAt.Delete(key)
+		return err
+	case err == nil:
+		c.nextErrorReportAt.Delete(key)
+		return c.clearPersistentError(ctx, svc)
+	case hasOnlyConflictErrors(err):
+		return err
+	}
+	now := c.config.Now()
+	stored, _ := c.nextErrorReportAt.LoadOrStore(key, now.Add(problemReportDelay))
+	if due, _ := stored.(time.Time); now.Before(due) {
+		return err
+	}
+	c.nextErrorReportAt.Store(key, now.Add(errorReportInterval))
+	return errors.Join(err, c.reportPersistentError(ctx, svc, err))
+}
+
+func (c *Controller) reportPersistentError(ctx context.Context, cached *corev1.Service, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout) // the cause may be a timeout
+	defer cancel()
+	condition := c.newAllocatedCondition(metav1.ConditionFalse, ReasonReconcileFailed, "the controller keeps failing to reconcile the "+
+		"Service. "+cause.Error())
+	condition.Type = viprequest.ConditionReconciled
+	svc := cached.DeepCopy()
+	if changed := meta.SetStatusCondition(&svc.Status.Conditions, *condition); !changed {
+		return nil
+	}
+	c.config.Recorder.Event(svc, corev1.EventTypeWarning, condition.Reason, condition.Message)
+	return c.patchStatus(ctx, svc, nil, map[string]any{"conditions": svc.Status.Conditions})
+}
+
+func (c *Controller) clearPersistentError(ctx context.Context, cached *corev1.Service) error {
+	if meta.FindStatusCondition(cached.Status.Conditions, viprequest.ConditionReconciled) == nil {
+		return nil
+	}
+	svc := cached.DeepCopy()
+	meta.RemoveStatusCondition(&svc.Status.Conditions, viprequest.ConditionReconciled)
+	return c.patchStatus(ctx, svc, nil, map[string]any{"conditions": nilIfEmpty(svc.Status.Conditions)})
+}
