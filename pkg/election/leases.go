@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// Labels and annotations of the election's Leases. The spec.holderIdentity of these Leases has the form NODE/EPOCH.
+// Labels and annotations of Leases. The spec.holderIdentity of these Leases has the form NODE/EPOCH.
 const (
 	// LabelLease marks the Leases of speakers. The value is heartbeat, holder or roster.
 	LabelLease    = v1alpha1.GroupName + "/lease"
@@ -23,7 +23,7 @@ const (
 	// AnnotationPrevious is the node that held a VIP before.
 	AnnotationPrevious = v1alpha1.GroupName + "/previous-holder"
 
-	// annotationSpeaker is the Info, as JSON, that describes the speaker's node to the other speakers.
+	// annotationSpeaker describes the speaker's node to the other speakers, as JSON.
 	annotationSpeaker = v1alpha1.GroupName + "/speaker"
 	// annotationRevokedBy names the speaker that last revoked this heartbeat.
 	annotationRevokedBy = v1alpha1.GroupName + "/revoked-by"
