@@ -35,7 +35,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		Host: b.name, Port: config.Port, Clock: election.BootTime,
 		Notify: func() { b.speaker.Notify() },
 		Probe: func(ctx context.Context, vips []string) (map[string]model.AddressClaim, error) {
-			return b.layers.Search(ctx, announcer, b.cluster.VIP, vips)
+			return b.layers.ProbeVIPs(ctx, announcer, b.cluster.VIP, vips)
 		},
 		Answers: func(ctx context.Context, addr netip.Addr) (bool, error) {
 			return b.layers.Answers(ctx, announcer, addr)

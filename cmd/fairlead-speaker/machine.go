@@ -41,11 +41,11 @@ func realKernel(layers *setup.Layers, clients *kube.Clients) agent.Kernel {
 func realNetwork(layers *setup.Layers, node *setup.Node, logger klog.Logger) agent.Network {
 	return agent.Network{
 		NewAnnouncer: func(config layer2.Config) datapath.Announcer { return layer2.New(config) },
-		Search:       layers.Search,
-		Witness:      layers.Witness,
+		ProbeVIPs:    layers.ProbeVIPs,
+		ProbeWitness: layers.ProbeWitness,
 		Pings:        &agent.Pings{TCP: nodeping.TCP, NeighbourLimit: sysctl.NeighbourLimit},
 		Tunnels: &agent.Tunnels{
-			ProbePassed: layers.ProbePassed, Route: layers.Host.Way, Send: tunnelprobe.Send, Record: node.RecordTunnelFailures,
+			ProbePassed: layers.ProbePassed, Route: layers.Host.Way, Send: tunnelprobe.Send, RecordFailures: node.RecordTunnelFailures,
 		},
 		BGP: &agent.BGP{
 			NewRouter: func(notify func()) routing.Router { return bgp.New(logger, notify) },

@@ -68,7 +68,7 @@ func runSpeaker(ctx context.Context, config agent.Flags, installation *kube.Inst
 	}
 	node, err := agent.New(config, agent.Machine{
 		API: agent.API{
-			Clients: clients, Leases: leaseClients, Recorder: recorder, Address: apiAddress(config.Kube), Removed: installation.Removed,
+			Clients: clients, Leases: leaseClients, Recorder: recorder, Address: apiAddress(config.Kube), IsUninstalling: installation.Removed,
 		},
 		Kernel: kernel, Network: realNetwork(layers, &config.Host, logger),
 		Registry: registry, Logger: logger, RestChanged: speaker.FitHeap,

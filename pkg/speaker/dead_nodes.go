@@ -10,7 +10,7 @@ import (
 // This file passes the table to package deadnodes.
 
 // reportDeadNodes makes the events about dead nodes. standsIn is peers.Table.ReportsDeadNodes.
-func reportDeadNodes(watcher *deadnodes.Watcher, changed changes, rows []*row, standsIn bool) {
+func reportDeadNodes(watcher *deadnodes.Monitor, changed changes, rows []*row, standsIn bool) {
 	backends := func(yield func(model.DeadBackend) bool) {
 		for _, r := range rows {
 			for _, backend := range r.deadBackends(standsIn) {
@@ -33,8 +33,8 @@ func (r *row) deadBackends(firstLiving bool) []model.DeadBackend {
 	return nil
 }
 
-// findMoveTargets returns deadnodes.Watcher.MoveTarget for each held VIP that must ask again. last is the previous result.
-func findMoveTargets(watcher *deadnodes.Watcher, rows []*row, last map[string]string) map[string]string {
+// findMoveTargets returns deadnodes.Monitor.MoveTarget for each held VIP that must ask again. last is the previous result.
+func findMoveTargets(watcher *deadnodes.Monitor, rows []*row, last map[string]string) map[string]string {
 	if len(watcher.ByHost()) == 0 {
 		return nil
 	}

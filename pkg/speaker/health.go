@@ -23,7 +23,7 @@ func (s *Speaker) newHealthMonitor() *health.Monitor {
 	}
 	if c.Counters != nil {
 		config.Detector = outlier.New(outlier.Config{
-			Watcher: traffic.NewWatcher(c.Counters, s.Ports), Notify: s.Notify, Off: c.NoOutlierDetection, Probe: c.Probe,
+			Traffic: traffic.NewWatcher(c.Counters, s.Ports), Notify: s.Notify, Off: c.NoOutlierDetection, Probe: c.Probe,
 		})
 	}
 	return health.New(config)

@@ -23,19 +23,19 @@ const (
 	// separates the next probes, and one cluster finds the address free.
 	probeInterval = 10 * time.Second
 	probeJitter   = 2 * time.Second
-	// freeProbes is how many probes in a row must find an address with a conflict free. The other host
+	// probesToClearConflict is how many probes in a row must find an address with a conflict free. The other host
 	// may be a node of another cluster with the same pool. During a failover there, the address
 	// only seems to be free.
-	freeProbes = 2
-	// recentlyHeld is how long a VIP may be bound without a probe after the last heartbeat of its
-	// holder. No other cluster takes the address so fast: see freeProbes.
-	recentlyHeld = probeInterval
-	// yieldFor is how long after a successful probe the node still gives up an address to another
+	probesToClearConflict = 2
+	// recentlyHeldWindow is how long a VIP may be bound without a probe after the last heartbeat of its
+	// holder. No other cluster takes the address so fast: see probesToClearConflict.
+	recentlyHeldWindow = probeInterval
+	// yieldPeriod is how long after a successful probe the node still gives up an address to another
 	// host. The probe may have missed the host: both hosts may have probed at the same time, or an
 	// answer may have been lost. The first announcements reveal the conflict. The announcements
-	// take half of yieldFor (package layer2), and a busy node may start late. After yieldFor the
+	// take half of yieldPeriod (package layer2), and a busy node may start late. After yieldPeriod the
 	// node defends the address.
-	yieldFor = 10 * time.Second
+	yieldPeriod = 10 * time.Second
 	// conflictExpiry is how long a VIP has a conflict after the last packet of the other
 	// host. The announcer probes for silent hosts with each refresh, every 30 s, and one answer
 	// may get lost.
@@ -54,14 +54,14 @@ type LANDetector struct {
 	// foundFree has an element after a probe has found an address free.
 	foundFree chan struct{}
 
-	mu            sync.Mutex
-	addresses     map[netip.Addr]*lanAddress
-	nodeMACs      map[string][]string        // last known MAC addresses of each node of the cluster
-	renewed       map[string]time.Time       // last heartbeat of each other node
-	releasedAt    map[netip.Addr]time.Time   // when this node last released an address
-	unheard       map[netip.Addr]*lanAddress // no standby was heard on their link since they were added
-	electorProbes bool                       // the elector sends ARP or NDP probes before it takes a VIP
-	provisional   map[string]bool            // the elector has probed these VIPs
+	mu                   sync.Mutex
+	addresses            map[netip.Addr]*lanAddress
+	nodeMACs             map[string][]string        // last known MAC addresses of each node of the cluster
+	lastHeartbeatAt      map[string]time.Time       // last heartbeat of each other node
+	releasedAt           map[netip.Addr]time.Time   // when this node last released an address
+	awaitingStandbyProbe map[netip.Addr]*lanAddress // no standby was heard on their link since they were added
+	electorProbes        bool                       // the elector sends ARP or NDP probes before it takes a VIP
+	provisionalVIPs      map[string]bool            // the elector has probed these VIPs
 }
 
 // NewLANDetector returns a detector that probes nothing before Run.
@@ -69,8 +69,8 @@ func NewLANDetector(config Config) *LANDetector {
 	return &LANDetector{
 		config: config,
 		wakeUp: make(chan struct{}, 1), foundFree: make(chan struct{}, 1), addresses: map[netip.Addr]*lanAddress{},
-		nodeMACs: map[string][]string{}, renewed: map[string]time.Time{},
-		releasedAt: map[netip.Addr]time.Time{}, unheard: map[netip.Addr]*lanAddress{},
+		nodeMACs: map[string][]string{}, lastHeartbeatAt: map[string]time.Time{},
+		releasedAt: map[netip.Addr]time.Time{}, awaitingStandbyProbe: map[netip.Addr]*lanAddress{},
 	}
 }
 
@@ -84,20 +84,20 @@ func (c *LANDetector) UpdateNodes(status election.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.electorProbes = status.Probed
-	c.provisional = model.SetOf(status.Provisional)
+	c.provisionalVIPs = model.SetOf(status.Provisional)
 	starts := len(c.nodeMACs) == 0
 	if starts {
 		c.recordMACs(status.Predecessor)
 	}
 	for _, peer := range status.Peers {
 		if peer.Heard {
-			c.renewed[peer.Node] = time.Now().Add(-peer.UnheardFor)
+			c.lastHeartbeatAt[peer.Node] = time.Now().Add(-peer.UnheardFor)
 		}
 		if peer.Alive || starts { // a peer that was revoked before this speaker started may still serve
 			c.recordMACs(peer)
 		}
 	}
-	maps.DeleteFunc(c.renewed, func(_ string, at time.Time) bool { return time.Since(at) >= recentlyHeld })
+	maps.DeleteFunc(c.lastHeartbeatAt, func(_ string, at time.Time) bool { return time.Since(at) >= recentlyHeldWindow })
 	if status.Joined && len(c.nodeMACs) > len(status.Peers) { // the election has forgotten a removed node
 		maps.DeleteFunc(c.nodeMACs, func(node string, _ []string) bool {
 			return node != c.config.Node && status.Peers.Find(node).Heartbeat == nil
@@ -153,7 +153,7 @@ func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]m
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.Copy(c.addresses, added)
-	maps.Copy(c.unheard, added)
+	maps.Copy(c.awaitingStandbyProbe, added)
 	admitted := make([]model.Binding, 0, len(bindings))
 	probeDue := false
 	for _, b := range bindings {
@@ -161,12 +161,12 @@ func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]m
 		state.earlyProbeAt = time.Time{}
 		if state.binding != b { // the VIP moved to another interface, with other hosts
 			state.binding = b
-			state.probing, state.nextProbe = false, time.Time{}
+			state.probing, state.nextProbeAt = false, time.Time{}
 		}
-		if state.free {
+		if state.mayBind {
 			admitted = append(admitted, b)
-		} else if !state.probing && state.nextProbe.IsZero() {
-			state.nextProbe = time.Now()
+		} else if !state.probing && state.nextProbeAt.IsZero() {
+			state.nextProbeAt = time.Now()
 			probeDue = true
 		}
 	}
@@ -182,7 +182,7 @@ func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]m
 func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 	now := time.Now()
 	maps.DeleteFunc(c.releasedAt,
-		func(_ netip.Addr, at time.Time) bool { return now.Sub(at) >= recentlyHeld })
+		func(_ netip.Addr, at time.Time) bool { return now.Sub(at) >= recentlyHeldWindow })
 	if len(c.addresses) == len(wanted) {
 		return
 	}
@@ -190,11 +190,11 @@ func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 		if model.Binds(wanted, addr) || state.isEarlyProbe() {
 			continue
 		}
-		if state.free {
+		if state.mayBind {
 			c.releasedAt[addr] = now
 		}
 		delete(c.addresses, addr)
-		delete(c.unheard, addr)
+		delete(c.awaitingStandbyProbe, addr)
 	}
 }
 
@@ -202,8 +202,8 @@ func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 // ago. Otherwise another host may have taken the address during a long outage of the cluster. The
 // caller holds the lock.
 func (c *LANDetector) heldRecently(addr netip.Addr, node string) bool {
-	return time.Since(c.releasedAt[addr]) < recentlyHeld ||
-		time.Since(c.renewed[node]) < recentlyHeld
+	return time.Since(c.releasedAt[addr]) < recentlyHeldWindow ||
+		time.Since(c.lastHeartbeatAt[node]) < recentlyHeldWindow
 }
 
 // newAddresses returns the state of each newly wanted address. An address is free at once if
@@ -217,7 +217,7 @@ func (c *LANDetector) newAddresses(
 	c.dropStaleEarlyProbes(time.Now())
 	for _, b := range bindings {
 		if state := c.addresses[b.Addr]; state == nil || (state.isEarlyProbe() && state.binding != b) {
-			added[b.Addr] = &lanAddress{binding: b, hosts: map[string]*foreignHost{}}
+			added[b.Addr] = &lanAddress{binding: b, conflictingHosts: map[string]*foreignHost{}}
 		}
 	}
 	c.mu.Unlock()
@@ -230,7 +230,7 @@ func (c *LANDetector) newAddresses(
 	}
 	for _, b := range bound {
 		if state := added[b.Addr]; state != nil && state.binding == b {
-			state.free = true
+			state.mayBind = true
 		}
 	}
 	c.mu.Lock()
@@ -239,8 +239,8 @@ func (c *LANDetector) newAddresses(
 		addr, err := netip.ParseAddr(vip.Spec.Address)
 		if state := added[addr]; err == nil && state != nil {
 			state.vip = vip
-			isProbed := c.electorProbes || c.provisional[vip.Name]
-			state.free = state.free || isProbed || c.heldRecently(addr, vip.Status.Node)
+			isProbed := c.electorProbes || c.provisionalVIPs[vip.Name]
+			state.mayBind = state.mayBind || isProbed || c.heldRecently(addr, vip.Status.Node)
 		}
 	}
 	return added, nil
@@ -267,11 +267,11 @@ func (c *LANDetector) dueProbes(now time.Time) (due []model.Binding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, state := range c.addresses {
-		if state.free || state.probing {
+		if state.mayBind || state.probing {
 			continue
 		}
-		isDue := !state.nextProbe.IsZero() && !state.nextProbe.After(now)
-		isStale := state.isEarlyProbe() && now.Sub(state.earlyProbeAt) >= earlyProbeLasts
+		isDue := !state.nextProbeAt.IsZero() && !state.nextProbeAt.After(now)
+		isStale := state.isEarlyProbe() && now.Sub(state.earlyProbeAt) >= earlyProbeTTL
 		if isDue && !isStale {
 			state.probing = true
 			due = append(due, state.binding)
@@ -301,29 +301,29 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 		if state == nil || state.binding != b || !state.probing {
 			continue // not wanted any more, or moved
 		}
-		state.probing, state.nextProbe = false, time.Time{}
+		state.probing, state.nextProbeAt = false, time.Time{}
 		if found[b.Addr].Unconfirmed {
-			state.nextProbe = time.Now()
+			state.nextProbeAt = time.Now()
 			model.Wake(c.wakeUp)
 			continue
 		}
 		if claim, used := found[b.Addr]; used && c.blocksBinding(state, claim) {
 			c.addHost(state, claim)
-			if state.probesNeeded == 0 && !c.isForeignLocked(claim.MAC) { // a node of the cluster may be about to let go
-				state.nextProbe = time.Now().Add(conflictCheckEvery)
+			if state.freeProbesNeeded == 0 && !c.isForeignLocked(claim.MAC) { // a node of the cluster may be about to let go
+				state.nextProbeAt = time.Now().Add(conflictCheckEvery)
 				continue
 			}
-			state.probesNeeded = freeProbes
-		} else if state.probesNeeded > 0 {
-			state.probesNeeded--
+			state.freeProbesNeeded = probesToClearConflict
+		} else if state.freeProbesNeeded > 0 {
+			state.freeProbesNeeded--
 		}
-		if state.probesNeeded > 0 {
-			state.nextProbe = nextProbeTime()
+		if state.freeProbesNeeded > 0 {
+			state.nextProbeAt = nextProbeTime()
 			continue
 		}
-		state.free, state.foundFree = true, time.Now()
+		state.mayBind, state.foundFreeAt = true, time.Now()
 		model.Wake(c.foundFree)
-		for mac := range state.hosts {
+		for mac := range state.conflictingHosts {
 			c.removeHost(state, mac)
 		}
 	}
@@ -340,7 +340,7 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 	if state == nil || state.binding.Interface != claim.Interface {
 		return
 	}
-	if !state.free {
+	if !state.mayBind {
 		return // only probes decide whether the address can be bound
 	}
 	if !c.isForeignLocked(claim.MAC) {
@@ -350,22 +350,22 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 		// both cases neighbours may know the old MAC address, so this node announces the VIP
 		// again. The same applies to a second holder: the node that keeps the VIP announces the
 		// VIP when the other lets go.
-		if !state.isWatch(claim) {
+		if !state.isLinkProbe(claim) {
 			c.config.Announcer.Repeat(state.binding)
 		}
-		if time.Since(state.series[claim.MAC].first) >= time.Second { // longer than the probes of a handover
-			c.repeatUnheard(claim)
+		if time.Since(state.probeSeriesByMAC[claim.MAC].first) >= time.Second { // longer than the probes of a handover
+			c.reannounceNewVIPsOnLink(claim)
 		}
 		return
 	}
 	if claim.Probing {
 		return // a question is no claim: switches that track devices ask for every address
 	}
-	yields := time.Since(state.foundFree) < yieldFor
+	yields := time.Since(state.foundFreeAt) < yieldPeriod
 	if yields {
-		state.free = false
-		state.probesNeeded = freeProbes
-		state.nextProbe = nextProbeTime()
+		state.mayBind = false
+		state.freeProbesNeeded = probesToClearConflict
+		state.nextProbeAt = nextProbeTime()
 	}
 	if c.addHost(state, claim) || yields {
 		c.config.Notify()

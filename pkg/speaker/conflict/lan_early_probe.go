@@ -7,9 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// earlyProbeLasts is how long after its start a probe counts for a VIP that the node does not hold yet.
+// earlyProbeTTL is how long after its start a probe counts for a VIP that the node does not hold yet.
 // RFC 5227 lets 2 s pass between the last probe and the use of an address (ANNOUNCE_WAIT).
-const earlyProbeLasts = time.Second
+const earlyProbeTTL = time.Second
 
 // ProbeEarly starts the probe for a VIP while the elector still writes its holder Lease, so that Admit need not
 // wait for the probe.
@@ -21,7 +21,7 @@ func (c *LANDetector) ProbeEarly(vip *v1alpha1.VIP, b model.Binding) {
 	}
 	now := time.Now()
 	c.addresses[b.Addr] = &lanAddress{
-		binding: b, vip: vip, hosts: map[string]*foreignHost{}, nextProbe: now, earlyProbeAt: now,
+		binding: b, vip: vip, conflictingHosts: map[string]*foreignHost{}, nextProbeAt: now, earlyProbeAt: now,
 	}
 	model.Wake(c.wakeUp)
 }
@@ -29,7 +29,7 @@ func (c *LANDetector) ProbeEarly(vip *v1alpha1.VIP, b model.Binding) {
 // dropStaleEarlyProbes forgets the probes for VIPs that the node did not get in time. The caller holds the lock.
 func (c *LANDetector) dropStaleEarlyProbes(now time.Time) {
 	for addr, state := range c.addresses {
-		if state.isEarlyProbe() && now.Sub(state.earlyProbeAt) >= earlyProbeLasts {
+		if state.isEarlyProbe() && now.Sub(state.earlyProbeAt) >= earlyProbeTTL {
 			delete(c.addresses, addr)
 		}
 	}

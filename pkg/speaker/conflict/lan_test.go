@@ -69,7 +69,7 @@ func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 	}{
 		"VIP released by this node":    {"n1", 0},
 		"holder without any heartbeat": {"n3", 0},
-		"holder that died long ago":    {"n2", recentlyHeld},
+		"holder that died long ago":    {"n2", recentlyHeldWindow},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -93,7 +93,7 @@ func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 func TestVIPReleasedAMomentAgoIsNotProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		for gone, asked := range map[time.Duration]int{recentlyHeld / 2: 0, recentlyHeld: 2} {
+		for gone, asked := range map[time.Duration]int{recentlyHeldWindow / 2: 0, recentlyHeldWindow: 2} {
 			l.admits(vip4, vip6)
 			if _, err := l.Admit(l.vips, nil); err != nil {
 				t.Fatal(err)
@@ -207,7 +207,7 @@ func TestSpeakerYieldsANewVIPToAForeignHost(t *testing.T) {
 			t.Errorf("refused: %v, the message is %q", refused, text)
 		}
 		// the foreign host released the address, too
-		later(freeProbes * (probeInterval + probeJitter + conflictCheckEvery))
+		later(probesToClearConflict * (probeInterval + probeJitter + conflictCheckEvery))
 		l.admits(vip4, vip6)
 	})
 }
@@ -216,7 +216,7 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
-		later(yieldFor)
+		later(yieldPeriod)
 		l.kernel.Announcer.Set(both)
 		l.HandleAddressClaim(addressClaim(vip4, peerMAC)) // the last announcement of the old holder
 		if text, _ := l.message(vip4); text != "" || len(l.kernel.Announcer.Defended()) != 0 {
@@ -282,7 +282,7 @@ func TestProbeFromAForeignHostIsNoConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
-		later(yieldFor)
+		later(yieldPeriod)
 		l.kernel.Announcer.Set(both)
 		probe := addressClaim(vip6, foreignMAC)
 		probe.Probing = true
@@ -304,7 +304,7 @@ func TestConflictEventsForManyMACAddressesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.admits(vip4, vip6)
-		later(yieldFor)
+		later(yieldPeriod)
 		for i := range 1000 {
 			l.HandleAddressClaim(
 				addressClaim(
@@ -319,8 +319,8 @@ func TestConflictEventsForManyMACAddressesAreLimited(t *testing.T) {
 				),
 			)
 		}
-		if n := len(l.recordedEvents()); n != maxHosts {
-			t.Errorf("%d events, want %d", n, maxHosts)
+		if n := len(l.recordedEvents()); n != maxConflictingHosts {
+			t.Errorf("%d events, want %d", n, maxConflictingHosts)
 		}
 		if text, _ := l.message(vip4); !strings.Contains(text, "13 more") || len(text) > 600 {
 			t.Errorf("the message is: %s", text)

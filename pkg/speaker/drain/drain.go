@@ -24,32 +24,32 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// countEvery is how often the speaker counts the connections of draining backends. No client
+// connectionCountEvery is how often the speaker counts the connections of draining backends. No client
 // waits for the end of a drain.
-const countEvery = time.Second
+const connectionCountEvery = time.Second
 
 // Tracker records the backends of the last plan, and since when a backend drains or is down. It
 // also notices the end of a draining backend's last connection. After a restart, the speaker reads
 // the backends from the kernel, and the drain times start again.
 type Tracker struct {
-	ipvs       datapath.IPVS
-	podAnswers func(context.Context, model.Target) bool // whether a pod is alive: see podAnswers
-	notify     func()
-	recorder   Recorder
-	gauge      prometheus.Gauge
+	ipvs          datapath.IPVS
+	podAnswers    func(context.Context, model.Target) bool // whether a pod is alive: see podAnswers
+	notify        func()
+	recorder      Recorder
+	drainingGauge prometheus.Gauge
 
 	loaded bool
 
-	mu       sync.Mutex
-	planned  model.VIPs // of the last plan; at first the kernel's virtual services
-	draining map[backendKey]*backendState
-	syns     synServices
-	ended    bool // a drain ended since the last round
-	round    int
-	roundAt  time.Time
+	mu                 sync.Mutex
+	planned            model.VIPs // of the last plan; at first the kernel's virtual services
+	draining           map[backendKey]*backendState
+	synServices        synServices
+	drainEnded         bool // a drain ended since the last round
+	planRound          int
+	planRoundStartedAt time.Time
 
-	listed []plan.Drain // of the last plan, as is bound
-	bound  []model.Binding
+	lastDrains   []plan.Drain // of the last plan, as is bound
+	lastBindings []model.Binding
 }
 
 // backendKey identifies a backend of a frontend.
@@ -62,12 +62,12 @@ type backendKey struct {
 type backendState struct {
 	since time.Time
 	// the backend drains, and the node announces the VIP, so the node can count the connections
-	held          bool
-	connections   int // result of the last count
-	empty         bool
-	pod           plan.PodPhase
-	proxyProtocol model.ProxyProtocol // that the backend expects
-	unanswered    int                 // attempts in a row without an answer from the pod
+	canCountConnections bool
+	connections         int // result of the last count
+	drained             bool
+	podPhase            plan.PodPhase
+	proxyProtocol       model.ProxyProtocol // that the backend expects
+	failedProbes        int                 // attempts in a row without an answer from the pod
 }
 
 // Recorder makes events, as record.EventRecorder of client-go does.
@@ -91,7 +91,7 @@ type Config struct {
 func NewTracker(config Config) *Tracker {
 	d := &Tracker{
 		ipvs: config.IPVS, podAnswers: podAnswers, notify: config.Notify,
-		recorder: config.Recorder, gauge: config.Draining,
+		recorder: config.Recorder, drainingGauge: config.Draining,
 		draining: map[backendKey]*backendState{},
 	}
 	if config.Probe != nil {
@@ -113,7 +113,7 @@ func (d *Tracker) Load() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.planned, d.loaded = model.Serving(services...), true
-	d.syns = synServicesIn(services)
+	d.synServices = synServicesIn(services)
 	return nil
 }
 
@@ -133,11 +133,11 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 	if known == nil {
 		return 0, false
 	}
-	gone := item.Pod == plan.PodUnlisted && known.pod == plan.PodTerminating
-	if item.WhilePodLives && (known.held || item.EntersAnywhere) {
-		return 0, known.empty || gone
+	gone := item.Pod == plan.PodUnlisted && known.podPhase == plan.PodTerminating
+	if item.WhilePodLives && (known.canCountConnections || item.EntersAnywhere) {
+		return 0, known.drained || gone
 	}
-	return time.Since(known.since), known.empty || gone
+	return time.Since(known.since), known.drained || gone
 }
 
 // LongTerminating returns the pods that have been terminating for too long to be found after a move: see plan.ArrivalPeriod.
@@ -146,23 +146,23 @@ func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	defer d.mu.Unlock()
 	pods := map[netip.Addr]bool{}
 	for key, backend := range d.draining {
-		if backend.pod == plan.PodTerminating && time.Since(backend.since) >= plan.ArrivalPeriod {
+		if backend.podPhase == plan.PodTerminating && time.Since(backend.since) >= plan.ArrivalPeriod {
 			pods[key.backend.Addr()] = true
 		}
 	}
 	return pods
 }
 
-// NextRound returns a number that changes when a drain has ended, and once in countEvery. A rolling
+// NextRound returns a number that changes when a drain has ended, and once in connectionCountEvery. A rolling
 // update leaves thousands of draining backends, and the speaker must not plan them at every event.
 func (d *Tracker) NextRound() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if now := time.Now(); d.ended || d.round == 0 || now.Sub(d.roundAt) >= countEvery {
-		d.ended, d.roundAt = false, now
-		d.round++
+	if now := time.Now(); d.drainEnded || d.planRound == 0 || now.Sub(d.planRoundStartedAt) >= connectionCountEvery {
+		d.drainEnded, d.planRoundStartedAt = false, now
+		d.planRound++
 	}
-	return d.round
+	return d.planRound
 }
 
 // Update takes over the draining backends of an applied plan. It reports backends with open
@@ -171,12 +171,12 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.planned = result.State.VIPs
-	d.syns = d.syns.after(result)
-	if slices.Equal(d.listed, result.Draining) && slices.Equal(d.bound, bound) &&
+	d.synServices = d.synServices.updatedFor(result)
+	if slices.Equal(d.lastDrains, result.Draining) && slices.Equal(d.lastBindings, bound) &&
 		len(result.Overdue) == 0 {
 		return
 	}
-	d.listed, d.bound = result.Draining, bound
+	d.lastDrains, d.lastBindings = result.Draining, bound
 	before := d.draining
 	d.draining = make(map[backendKey]*backendState, len(result.Draining))
 	draining := 0
@@ -186,25 +186,25 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 		if known == nil {
 			known = &backendState{since: time.Now()}
 		}
-		known.held = model.Binds(bound, item.Frontend.Addr) && !item.Down && !item.EntersAnywhere
-		known.pod = item.Pod
+		known.canCountConnections = model.Binds(bound, item.Frontend.Addr) && !item.Down && !item.EntersAnywhere
+		known.podPhase = item.Pod
 		known.proxyProtocol = d.planned.Find(item.Frontend.Addr).ProxyProtocolOf(item.Frontend)
 		d.draining[key] = known
 		if !item.Down {
 			draining++
 		}
 	}
-	d.gauge.Set(float64(draining))
+	d.drainingGauge.Set(float64(draining))
 	for _, item := range result.Overdue {
-		if known := before[backendKey{item.Frontend, item.Backend}]; known != nil && known.held &&
+		if known := before[backendKey{item.Frontend, item.Backend}]; known != nil && known.canCountConnections &&
 			known.connections > 0 {
-			d.reportDeadline(vips, item, known.connections)
+			d.reportDrainTimeout(vips, item, known.connections)
 		}
 	}
 }
 
-// reportDeadline makes an event about a backend that was removed with open connections.
-func (d *Tracker) reportDeadline(vips []*v1alpha1.VIP, item plan.Drain, connections int) {
+// reportDrainTimeout makes an event about a backend that was removed with open connections.
+func (d *Tracker) reportDrainTimeout(vips []*v1alpha1.VIP, item plan.Drain, connections int) {
 	address := item.Frontend.Addr.String()
 	i := slices.IndexFunc(vips, func(vip *v1alpha1.VIP) bool { return vip.Spec.Address == address })
 	if i < 0 {
@@ -225,23 +225,23 @@ func (d *Tracker) reportDeadline(vips []*v1alpha1.VIP, item plan.Drain, connecti
 	)
 }
 
-// countShare limits the time for counting. If a count takes a second, the next count follows ten
+// countPauseFactor limits the time for counting. If a count takes a second, the next count follows ten
 // seconds later. Each count reads all backends of a frontend, and IPVS answers one request at a time.
-const countShare = 10
+const countPauseFactor = 10
 
 // Run counts connections until the context ends.
 func (d *Tracker) Run(ctx context.Context) {
 	var notBefore time.Time
-	for range tick.Every(ctx, countEvery, nil) {
+	for range tick.Every(ctx, connectionCountEvery, nil) {
 		started := time.Now()
 		if started.Before(notBefore) {
 			continue
 		}
-		if err := errors.Join(d.countConnections(), d.countSYNServices()); err != nil {
+		if err := errors.Join(d.countConnections(), d.pruneIdleSYNServices()); err != nil {
 			klog.FromContext(ctx).Error(err,
 				"Cannot count open connections, so backends drain until drainSeconds expires")
 		}
-		notBefore = time.Now().Add(countShare * time.Since(started))
+		notBefore = time.Now().Add(countPauseFactor * time.Since(started))
 	}
 }
 
@@ -250,7 +250,7 @@ func (d *Tracker) countConnections() error {
 	d.mu.Lock()
 	frontends := map[model.Frontend]bool{}
 	for key, backend := range d.draining {
-		if backend.held && !backend.empty {
+		if backend.canCountConnections && !backend.drained {
 			frontends[key.frontend] = true
 		}
 	}
@@ -275,13 +275,13 @@ func (d *Tracker) setCounts(frontend model.Frontend, counts map[netip.AddrPort]i
 	for key, backend := range d.draining {
 		connections, there := counts[key.backend]
 		counted := there && key.frontend == frontend
-		if !counted || !backend.held || backend.empty {
+		if !counted || !backend.canCountConnections || backend.drained {
 			continue
 		}
 		backend.connections = connections
 		if connections == 0 {
-			backend.empty = true
-			d.ended, ended = true, true
+			backend.drained = true
+			d.drainEnded, ended = true, true
 		}
 	}
 	return ended

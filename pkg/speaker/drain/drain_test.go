@@ -194,9 +194,9 @@ func TestDrainDeadlineEventBelongsToTheDrainedVIP(t *testing.T) {
 		n := drained(t, true, 1)
 		other := n.vip.DeepCopy()
 		other.Name, other.Spec.Address = vip6.String(), vip6.String()
-		n.drains.reportDeadline([]*v1alpha1.VIP{other, n.vip},
+		n.drains.reportDrainTimeout([]*v1alpha1.VIP{other, n.vip},
 			plan.Drain{Frontend: web80, Backend: node2}, 1)
-		n.drains.reportDeadline([]*v1alpha1.VIP{other}, plan.Drain{Frontend: web80, Backend: node2}, 1)
+		n.drains.reportDrainTimeout([]*v1alpha1.VIP{other}, plan.Drain{Frontend: web80, Backend: node2}, 1)
 		if len(n.events.Events) != 1 || !strings.HasPrefix(n.events.Events[0], n.vip.Name+" ") {
 			t.Errorf("events %q, want one of %s", n.events.Events, n.vip.Name)
 		}

@@ -22,25 +22,25 @@ import (
 const (
 	// probePodsEvery is how often the speaker connects to unlisted pods that drain.
 	probePodsEvery = 3 * time.Second
-	// podTimeout is how long a pod may take to answer.
-	podTimeout = 2 * time.Second
-	// unansweredWhenDead is how many attempts in a row must fail before a pod counts as dead.
-	unansweredWhenDead = 2
-	// podsAtOnce is how many pods are probed at the same time.
-	podsAtOnce = 64
+	// podProbeTimeout is how long a pod may take to answer.
+	podProbeTimeout = 2 * time.Second
+	// failedProbesUntilDead is how many attempts in a row must fail before a pod counts as dead.
+	failedProbesUntilDead = 2
+	// maxConcurrentPodProbes is how many pods are probed at the same time.
+	maxConcurrentPodProbes = 64
 )
 
 // podAnswers reports whether a pod lives. A pod that refuses the connection also lives: many
 // servers close their port before their established connections end.
 func podAnswers(ctx context.Context, pod model.Target) bool {
-	pod.Check.Type, pod.Check.Timeout = model.CheckTCP, podTimeout
+	pod.Check.Type, pod.Check.Timeout = model.CheckTCP, podProbeTimeout
 	err := healthcheck.Once(ctx, pod)
 	return err == nil || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// WatchPods regularly looks for dead pods among the unlisted pods that drain, until the context
+// RunPodProbes regularly looks for dead pods among the unlisted pods that drain, until the context
 // ends.
-func (d *Tracker) WatchPods(ctx context.Context) {
+func (d *Tracker) RunPodProbes(ctx context.Context) {
 	for range tick.Every(ctx, probePodsEvery, nil) {
 		d.probePods(ctx)
 	}
@@ -49,7 +49,7 @@ func (d *Tracker) WatchPods(ctx context.Context) {
 // probePods connects once to every unlisted pod that drains, whatever the number of its ports.
 func (d *Tracker) probePods(ctx context.Context) {
 	ports := d.unlistedPods()
-	for pods := range slices.Chunk(slices.Collect(maps.Keys(ports)), podsAtOnce) {
+	for pods := range slices.Chunk(slices.Collect(maps.Keys(ports)), maxConcurrentPodProbes) {
 		alive := make([]bool, len(pods))
 		var probes sync.WaitGroup
 		for i, pod := range pods {
@@ -75,7 +75,7 @@ func (d *Tracker) unlistedPods() map[netip.Addr]model.Target {
 	defer d.mu.Unlock()
 	pods := map[netip.Addr]model.Target{}
 	for key, backend := range d.draining {
-		if backend.pod == plan.PodUnlisted && !backend.empty {
+		if backend.podPhase == plan.PodUnlisted && !backend.drained {
 			pods[key.backend.Addr()] = model.Target{Addr: key.backend, Check: model.Check{ProxyProtocol: backend.proxyProtocol}}
 		}
 	}
@@ -90,17 +90,17 @@ func (d *Tracker) recordPodProbes(alive map[netip.Addr]bool) (dead bool) {
 	defer d.mu.Unlock()
 	for key, backend := range d.draining {
 		answered, probed := alive[key.backend.Addr()]
-		if !probed || backend.pod != plan.PodUnlisted || backend.empty {
+		if !probed || backend.podPhase != plan.PodUnlisted || backend.drained {
 			continue
 		}
 		if answered {
-			backend.unanswered = 0
+			backend.failedProbes = 0
 			continue
 		}
-		backend.unanswered++
-		if backend.unanswered >= unansweredWhenDead {
-			backend.empty = true
-			d.ended, dead = true, true
+		backend.failedProbes++
+		if backend.failedProbes >= failedProbesUntilDead {
+			backend.drained = true
+			d.drainEnded, dead = true, true
 		}
 	}
 	return dead

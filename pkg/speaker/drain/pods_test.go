@@ -92,7 +92,7 @@ func TestHolderDrainsAPodWhileThePodLives(t *testing.T) {
 		} {
 			d := drainPods(t, drain)
 			for _, known := range d.draining {
-				known.held, known.since = test.held, known.since.Add(-time.Hour)
+				known.canCountConnections, known.since = test.held, known.since.Add(-time.Hour)
 			}
 			drain.WhilePodLives = test.whilePodLives
 			if since, _ := d.Progress(drain); since >= time.Hour != test.ends {
@@ -111,11 +111,11 @@ func TestUnlistedPodIsProbedAtOnePort(t *testing.T) {
 		d := drainPods(t, ports...)
 		asked := 0
 		d.podAnswers = func(context.Context, model.Target) bool { asked++; return false }
-		for range unansweredWhenDead {
+		for range failedProbesUntilDead {
 			d.probePods(t.Context())
 		}
-		if asked != unansweredWhenDead {
-			t.Errorf("asked %d times, want %d", asked, unansweredWhenDead)
+		if asked != failedProbesUntilDead {
+			t.Errorf("asked %d times, want %d", asked, failedProbesUntilDead)
 		}
 		for _, port := range ports {
 			if _, gone := d.Progress(port); !gone {
@@ -133,7 +133,7 @@ func BenchmarkProbePods(b *testing.B) {
 		addr := netip.AddrFrom4([4]byte{10, 244, byte(pod >> 8), byte(pod)})
 		for port := range uint16(10) {
 			key := backendKey{backend: netip.AddrPortFrom(addr, 8000+port)}
-			d.draining[key] = &backendState{pod: plan.PodUnlisted}
+			d.draining[key] = &backendState{podPhase: plan.PodUnlisted}
 		}
 	}
 	for b.Loop() {

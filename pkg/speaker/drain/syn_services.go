@@ -30,8 +30,8 @@ func synServicesIn(kernel []model.VirtualService) synServices {
 	return found
 }
 
-// after returns the services of an applied plan.
-func (l synServices) after(result plan.Result) synServices {
+// updatedFor returns the services of an applied plan.
+func (l synServices) updatedFor(result plan.Result) synServices {
 	if len(result.WithSYNService) == 0 {
 		return nil
 	}
@@ -55,13 +55,13 @@ func (l synServices) after(result plan.Result) synServices {
 func (d *Tracker) KeepsSYNService(port model.Frontend) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.syns) > 0 && (d.syns[port] != nil || d.syns[ipvs.Key(port.ForSYNs())] != nil)
+	return len(d.synServices) > 0 && (d.synServices[port] != nil || d.synServices[ipvs.Key(port.ForSYNs())] != nil)
 }
 
-// countSYNServices gives up the services that have neither open connections nor get new ones.
-func (d *Tracker) countSYNServices() error {
+// pruneIdleSYNServices gives up the services that have neither open connections nor get new ones.
+func (d *Tracker) pruneIdleSYNServices() error {
 	d.mu.Lock()
-	services := maps.Clone(d.syns)
+	services := maps.Clone(d.synServices)
 	d.mu.Unlock()
 	for port, service := range services {
 		if service.getsSYNs {
@@ -73,18 +73,18 @@ func (d *Tracker) countSYNServices() error {
 		}
 		maps.DeleteFunc(counts, func(_ netip.AddrPort, open int) bool { return open == 0 })
 		if len(counts) == 0 {
-			d.giveUp(port, service)
+			d.forgetSYNService(port, service)
 		}
 	}
 	return nil
 }
 
-// giveUp forgets a service, unless it may have got a connection since it was counted.
-func (d *Tracker) giveUp(port model.Frontend, counted *synService) {
+// forgetSYNService forgets a service, unless it may have got a connection since it was counted.
+func (d *Tracker) forgetSYNService(port model.Frontend, counted *synService) {
 	d.mu.Lock()
-	if d.syns[port] == counted {
-		delete(d.syns, port)
-		d.ended = true
+	if d.synServices[port] == counted {
+		delete(d.synServices, port)
+		d.drainEnded = true
 	}
 	d.mu.Unlock()
 	d.notify()

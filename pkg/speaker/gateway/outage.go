@@ -19,7 +19,7 @@ func (o Outage) Next(elsewhere bool, now time.Time, interval time.Duration) Outa
 	case !elsewhere:
 		return Outage{Keeps: true}
 	case o.Keeps && o.Until.IsZero():
-		return Outage{Keeps: true, Until: now.Add(uncertainAfter * interval)}
+		return Outage{Keeps: true, Until: now.Add(missesUntilUncertain * interval)}
 	case now.Before(o.Until):
 		return o
 	}

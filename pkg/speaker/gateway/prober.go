@@ -19,13 +19,13 @@ import (
 
 const (
 	// probeEvery is the time between two ARP or NDP probes of a gateway. It grows with the number of nodes, so that a
-	// router gets probesPerSecond at most.
-	probeEvery      = time.Second
-	probesPerSecond = 50
-	// A gateway is unreachable after unreachableAfter probes in a row without an answer.
-	unreachableAfter = 4
-	// After uncertainAfter of them the node no longer says that it reaches the gateway.
-	uncertainAfter = 2
+	// router gets maxProbesPerSecond at most.
+	probeEvery         = time.Second
+	maxProbesPerSecond = 50
+	// A gateway is unreachable after missesUntilUnreachable probes in a row without an answer.
+	missesUntilUnreachable = 4
+	// After missesUntilUncertain of them the node no longer says that it reaches the gateway.
+	missesUntilUncertain = 2
 )
 
 // Neighbours probes the gateways of VIPs: see netif.Kernel.
@@ -48,12 +48,12 @@ type Prober struct {
 	notify     func()
 	wakeUp     chan struct{}
 
-	mu      sync.Mutex
-	targets map[string]probeTarget // by spec.gateway
-	every   time.Duration
-	misses  map[probeTarget]int
-	// answers has the gateways that have answered one of the last uncertainAfter probes.
-	answers map[probeTarget]bool
+	mu       sync.Mutex
+	targets  map[string]probeTarget // by spec.gateway
+	interval time.Duration
+	misses   map[probeTarget]int
+	// recentlyAnswered has the gateways that have answered one of the last missesUntilUncertain probes.
+	recentlyAnswered map[probeTarget]bool
 }
 
 // NewProber returns a Prober that calls notify when the result of Reached or Unreachable changes. If neighbours is nil,
@@ -83,7 +83,7 @@ func (p *Prober) SetTargets(vips []*v1alpha1.VIP, interfaces []model.Interface, 
 	p.mu.Lock()
 	changed := !maps.Equal(p.targets, targets)
 	p.targets = targets
-	p.every = max(probeEvery, time.Duration(nodes)*time.Second/probesPerSecond)
+	p.interval = max(probeEvery, time.Duration(nodes)*time.Second/maxProbesPerSecond)
 	p.mu.Unlock()
 	if changed {
 		model.Wake(p.wakeUp)
@@ -98,7 +98,7 @@ func (p *Prober) Unreachable() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for name, target := range p.targets {
-		if target.Interface == "" || p.misses[target] >= unreachableAfter {
+		if target.Interface == "" || p.misses[target] >= missesUntilUnreachable {
 			names = append(names, name)
 		}
 	}
@@ -111,7 +111,7 @@ func (p *Prober) Reached() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for name, target := range p.targets {
-		if p.answers[target] {
+		if p.recentlyAnswered[target] {
 			names = append(names, name)
 		}
 	}
@@ -123,7 +123,7 @@ func (p *Prober) Reached() (names []string) {
 func (p *Prober) Interval() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.every
+	return p.interval
 }
 
 // FirstSlot returns the first of this program's gateway slots.
@@ -138,7 +138,7 @@ func (p *Prober) FirstSlot() int {
 func (p *Prober) Run(ctx context.Context) {
 	for p.neighbours != nil {
 		p.mu.Lock()
-		targets, every := p.targets, p.every
+		targets, every := p.targets, p.interval
 		p.mu.Unlock()
 		p.probeAll(ctx, targets)
 		var next <-chan time.Time
@@ -172,15 +172,15 @@ func (p *Prober) probeAll(ctx context.Context, targets map[string]probeTarget) {
 		default:
 			misses[target] = p.misses[target] + 1
 		}
-		answers[target] = answered || p.answers[target] && misses[target] < uncertainAfter
+		answers[target] = answered || p.recentlyAnswered[target] && misses[target] < missesUntilUncertain
 	}
-	if !maps.Equal(p.answers, answers) {
+	if !maps.Equal(p.recentlyAnswered, answers) {
 		defer p.notify()
 	}
 	before := p.Unreachable()
 	p.mu.Lock()
 	p.misses = misses
-	p.answers = answers
+	p.recentlyAnswered = answers
 	p.mu.Unlock()
 	if now := p.Unreachable(); !slices.Equal(before, now) {
 		klog.FromContext(ctx).Info("The list of unreachable gateways has changed", "gateways", now)

@@ -25,8 +25,8 @@ func (m *Monitor) MakeEvents(changed []Change) {
 		}
 		m.reportEjections(c.Now, before.Unhealthy)
 		if len(now.Checked)+len(now.Shortfalls) > 0 {
-			m.reportChecks(c.Now.Object, before.Checked, now.Checked)
-			m.reportQuorums(c.Now, before.Shortfalls)
+			m.reportCheckChanges(c.Now.Object, before.Checked, now.Checked)
+			m.reportQuorumChanges(c.Now, before.Shortfalls)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func (m *Monitor) reportEjections(vip VIP, before []plan.UnhealthyBackend) {
 	}
 }
 
-func (m *Monitor) reportChecks(vip *v1alpha1.VIP, before, now []plan.CheckedBackend) {
+func (m *Monitor) reportCheckChanges(vip *v1alpha1.VIP, before, now []plan.CheckedBackend) {
 	was, is := downBackends(before), downBackends(now)
 	for _, item := range now {
 		key := plan.CheckedBackend{Backend: item.Backend, Target: item.Target}
@@ -75,8 +75,8 @@ func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
 	return down
 }
 
-func (m *Monitor) reportQuorums(vip VIP, before []plan.QuorumShortfall) {
-	had, has := fallbacks(before), fallbacks(vip.Plan.Shortfalls)
+func (m *Monitor) reportQuorumChanges(vip VIP, before []plan.QuorumShortfall) {
+	had, has := fallbacksByFrontend(before), fallbacksByFrontend(vip.Plan.Shortfalls)
 	for _, item := range vip.Plan.Shortfalls {
 		if had[item.Frontend] != item.Fallback {
 			message := fmt.Sprintf("on port %d/%s, only %d of %d backends are healthy, and the quorum is %d. New connections %s",
@@ -92,7 +92,7 @@ func (m *Monitor) reportQuorums(vip VIP, before []plan.QuorumShortfall) {
 	}
 }
 
-func fallbacks(all []plan.QuorumShortfall) map[model.Frontend]plan.Fallback {
+func fallbacksByFrontend(all []plan.QuorumShortfall) map[model.Frontend]plan.Fallback {
 	out := make(map[model.Frontend]plan.Fallback, len(all))
 	for _, item := range all {
 		out[item.Frontend] = item.Fallback

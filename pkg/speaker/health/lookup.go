@@ -56,8 +56,8 @@ func (v VIP) sendsTo(port model.Frontend, backends ...netip.Addr) bool {
 	})
 }
 
-// takenOut returns the backends of a port that are ejected, and those that fail their health check.
-func (v VIP) takenOut(port model.Frontend) (ejected, down []netip.Addr) {
+// unhealthyBackends returns the backends of a port that are ejected, and those that fail their health check.
+func (v VIP) unhealthyBackends(port model.Frontend) (ejected, down []netip.Addr) {
 	for _, out := range v.Plan.Unhealthy {
 		switch {
 		case out.Frontend != port:
@@ -110,8 +110,8 @@ func (m *Monitor) nameBackend(f *v1alpha1.Frontend, address string) string {
 	return name
 }
 
-// readyPods counts the ready endpoints of a Service in the family of a VIP.
-func (m *Monitor) readyPods(f *v1alpha1.Frontend, vip netip.Addr) (count int) {
+// countReadyPods counts the ready endpoints of a Service in the family of a VIP.
+func (m *Monitor) countReadyPods(f *v1alpha1.Frontend, vip netip.Addr) (count int) {
 	for _, slice := range m.config.Slices(serviceOf(f)) {
 		if (slice.AddressType == discoveryv1.AddressTypeIPv4) != vip.Is4() {
 			continue

@@ -66,18 +66,18 @@ func (m *Monitor) updateMetrics() {
 	for addr, outage := range m.outages {
 		for _, p := range outage.ports {
 			connections := "some"
-			if p.isDead() {
+			if p.allClientsFail() {
 				connections = "all"
 			}
-			if p.seenHere || m.config.Find(addr).WritesStatus {
+			if p.seenOnThisNode || m.config.Find(addr).WritesStatus {
 				series = append(series, gauge(metrics.unanswered, 1, p.key, p.frontend, connections))
 			}
 		}
 	}
-	for _, vip := range m.thinned {
-		series = append(series, m.lostQuorums(vip)...)
+	for _, vip := range m.degradedVIPs {
+		series = append(series, m.quorumLostMetrics(vip)...)
 		for port, f := range vip.frontends() {
-			if ejected, _ := vip.takenOut(port); len(ejected) > 0 {
+			if ejected, _ := vip.unhealthyBackends(port); len(ejected) > 0 {
 				series = append(series, gauge(metrics.ejected, len(ejected), port, f))
 			}
 		}
@@ -85,12 +85,12 @@ func (m *Monitor) updateMetrics() {
 	metrics.series.Store(&series)
 }
 
-// lostQuorums has no series on a standby, whose checks concern no client.
-func (m *Monitor) lostQuorums(vip VIP) (series []prometheus.Metric) {
+// quorumLostMetrics has no series on a standby, whose checks concern no client.
+func (m *Monitor) quorumLostMetrics(vip VIP) (series []prometheus.Metric) {
 	if !vip.Plan.Serves() {
 		return nil
 	}
-	byPort := fallbacks(vip.Plan.Shortfalls)
+	byPort := fallbacksByFrontend(vip.Plan.Shortfalls)
 	if len(byPort) == 0 {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (m *Monitor) lostQuorums(vip VIP) (series []prometheus.Metric) {
 		if byPort[port] == plan.FallbackRefuse {
 			connections = "refused"
 		}
-		if m.watchesAnswers(traffic.Port{VirtualServices: vip.virtualServices(port), Down: down}, port.Proto) {
+		if m.detectsUnansweredClients(traffic.Port{VirtualServices: vip.virtualServices(port), Down: down}, port.Proto) {
 			answers = "watched"
 		}
 		series = append(series, gauge(m.config.Metrics.quorumLost, 1, port, f, connections, answers))
@@ -111,9 +111,9 @@ func (m *Monitor) lostQuorums(vip VIP) (series []prometheus.Metric) {
 	return series
 }
 
-// watchesAnswers reports whether outlier detection would notice that the clients of a port get no answer. A silent UDP server
+// detectsUnansweredClients reports whether outlier detection would notice that the clients of a port get no answer. A silent UDP server
 // looks like one that has nothing to say.
-func (m *Monitor) watchesAnswers(port traffic.Port, proto model.Protocol) bool {
+func (m *Monitor) detectsUnansweredClients(port traffic.Port, proto model.Protocol) bool {
 	if proto != model.TCP || m.config.Detector == nil || m.config.Detector.IsOff() {
 		return false
 	}

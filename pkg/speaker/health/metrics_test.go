@@ -52,7 +52,7 @@ func TestALostQuorumSaysWhetherAnswersAreWatched(t *testing.T) {
 		vip.Plan.State.VirtualServices = []model.VirtualService{{Frontend: port, Backends: []model.Backend{backend}}}
 		vip.Plan.Checked = []plan.CheckedBackend{{Backend: backend.Addr, Node: test.tunnelNode}}
 		vip.Plan.Shortfalls = []plan.QuorumShortfall{{Frontend: port, Fallback: plan.FallbackAll}}
-		m.thinned[vip.Addr] = vip
+		m.degradedVIPs[vip.Addr] = vip
 		m.updateMetrics()
 		if got := series(m); !strings.HasPrefix(got, test.want+" forwarded 80") {
 			t.Errorf("%s: the labels are %q, want %s", name, got, test.want)

@@ -21,10 +21,10 @@ func TestAHeartbeatNamesEveryFailedPodInLimitedSpace(t *testing.T) {
 			pod := netip.AddrFrom4([4]byte{10, 0, 0, byte(i % test.pods)})
 			target := model.Target{Addr: netip.AddrPortFrom(pod, uint16(1+i))}
 			down[target] = true
-			checks.count(plan.CheckedBackend{Target: target, Node: "n1"}, 1)
+			checks.addReferences(plan.CheckedBackend{Target: target, Node: "n1"}, 1)
 		}
-		told, _ := checks.describe(down, 1)
-		if len(told.Failed) > publishedFailures || told.Fails(sound) != test.concernsAll {
+		told, _ := checks.forHeartbeat(down, 1)
+		if len(told.Failed) > maxPublishedFailures || told.Fails(sound) != test.concernsAll {
 			t.Errorf("%s: the heartbeat has %v", name, told.Failed)
 		}
 		for target := range down {

@@ -15,10 +15,10 @@ func (m *Monitor) listProblems() (all []reason.Problem) {
 	add := func(port model.Frontend, f *v1alpha1.Frontend, found reason.Finding) {
 		all = append(all, reason.Problem{Finding: found, VIP: port.Addr, Service: serviceOf(f).String()})
 	}
-	for _, addr := range slices.SortedFunc(maps.Keys(m.thinned), netip.Addr.Compare) {
-		vip := m.thinned[addr]
+	for _, addr := range slices.SortedFunc(maps.Keys(m.degradedVIPs), netip.Addr.Compare) {
+		vip := m.degradedVIPs[addr]
 		for port, f := range vip.frontends() {
-			ejected, down := vip.takenOut(port)
+			ejected, down := vip.unhealthyBackends(port)
 			if len(ejected) > 0 {
 				add(port, f, reason.BackendEjected.For(portName(f), m.nameBackends(f, ejected, len(ejected))))
 			}

@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	// kubeProxyHealth is the port of kube-proxy's own health (--healthz-bind-address). If the
+	// kubeProxyHealthzPort is the port of kube-proxy's own health (--healthz-bind-address). If the
 	// port is open, the speaker leaves all healthCheckNodePorts to kube-proxy, also ports that
 	// kube-proxy has not opened yet.
-	kubeProxyHealth = 10256
-	// unservedFor is how long a port must be unserved before the speaker serves it. Another
+	kubeProxyHealthzPort = 10256
+	// takeoverDelay is how long a port must be unserved before the speaker serves it. Another
 	// program may still be starting.
-	unservedFor = 30 * time.Second
+	takeoverDelay = 30 * time.Second
 	// portCheckEvery is how often the speaker checks the ports. While the speaker serves a port,
 	// the interval is portCheckEveryServing, to free the port for kube-proxy in time. kube-proxy
 	// opens its own health port first. Then kube-proxy reads the API, programs the node, and opens
@@ -45,8 +45,8 @@ type Server struct {
 	isOpen func(port int32) bool // reports whether a port of this node is open
 	now    func() time.Time
 
-	mu   sync.Mutex
-	want map[int32]plan.HealthCheckNodePort
+	mu          sync.Mutex
+	wantedPorts map[int32]plan.HealthCheckNodePort
 
 	servers       map[int32]*http.Server // used only by Run, as is unservedSince
 	unservedSince map[int32]time.Time    // when a port was first found unserved
@@ -74,13 +74,13 @@ func (h *Server) Update(plans iter.Seq[*plan.VIPPlan]) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.want = want
+	h.wantedPorts = want
 }
 
 func (h *Server) localPods(port int32) (plan.HealthCheckNodePort, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	pods, wanted := h.want[port]
+	pods, wanted := h.wantedPorts[port]
 	return pods, wanted
 }
 
@@ -105,12 +105,12 @@ func (h *Server) Run(ctx context.Context) {
 // checkPorts opens and closes ports.
 func (h *Server) checkPorts(ctx context.Context) {
 	h.mu.Lock()
-	ports := make([]int32, 0, len(h.want))
-	for port := range h.want {
+	ports := make([]int32, 0, len(h.wantedPorts))
+	for port := range h.wantedPorts {
 		ports = append(ports, port)
 	}
 	h.mu.Unlock()
-	kubeProxyRuns := len(ports) > 0 && h.isOpen(kubeProxyHealth)
+	kubeProxyRuns := len(ports) > 0 && h.isOpen(kubeProxyHealthzPort)
 	h.closeUnless(func(port int32) bool { _, wanted := h.localPods(port); return wanted && !kubeProxyRuns })
 	for port := range h.unservedSince {
 		if _, wanted := h.localPods(port); !wanted || kubeProxyRuns {
@@ -127,7 +127,7 @@ func (h *Server) checkPorts(ctx context.Context) {
 			delete(h.unservedSince, port)
 		case h.unservedSince[port].IsZero():
 			h.unservedSince[port] = h.now()
-		case h.now().Sub(h.unservedSince[port]) >= unservedFor:
+		case h.now().Sub(h.unservedSince[port]) >= takeoverDelay:
 			h.serve(ctx, port)
 		}
 	}

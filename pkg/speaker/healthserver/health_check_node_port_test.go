@@ -77,7 +77,7 @@ func TestHealthCheckNodePortIsServedWithoutKubeProxy(t *testing.T) {
 	port, now, proxy := freePort(t), time.Now(), false
 	h := New()
 	h.now = func() time.Time { return now }
-	h.isOpen = func(asked int32) bool { return asked == kubeProxyHealth && proxy }
+	h.isOpen = func(asked int32) bool { return asked == kubeProxyHealthzPort && proxy }
 	defer h.closeUnless(func(int32) bool { return false })
 	checkAfter := func(after time.Duration) {
 		now = now.Add(after)
@@ -85,7 +85,7 @@ func TestHealthCheckNodePortIsServedWithoutKubeProxy(t *testing.T) {
 	}
 	h.Update(slices.Values(plan.Node(localSnapshot(port, 2)).VIPPlans))
 	checkAfter(0)
-	checkAfter(unservedFor - time.Second)
+	checkAfter(takeoverDelay - time.Second)
 	if _, _, _, err := get(port); err == nil {
 		t.Error("the port is served before other programs had time to open it")
 	}
@@ -108,7 +108,7 @@ func TestHealthCheckNodePortIsServedWithoutKubeProxy(t *testing.T) {
 	}
 	proxy = false
 	checkAfter(time.Second)
-	checkAfter(unservedFor)
+	checkAfter(takeoverDelay)
 	h.Update(slices.Values(plan.Node(localSnapshot(0, 2)).VIPPlans))
 	checkAfter(time.Second)
 	if _, _, _, err := get(port); err == nil {
@@ -128,7 +128,7 @@ func TestHealthCheckNodePortOfAnotherProgramIsLeftAlone(t *testing.T) {
 	h.Update(slices.Values(plan.Node(localSnapshot(int32(listener.Addr().(*net.TCPAddr).Port), 1)).VIPPlans))
 	for range 3 {
 		h.checkPorts(t.Context())
-		now = now.Add(unservedFor)
+		now = now.Add(takeoverDelay)
 	}
 	if len(h.servers) != 0 {
 		t.Error("the speaker serves a port that another program has")

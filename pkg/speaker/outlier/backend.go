@@ -13,57 +13,59 @@ const reportAfter = 8 * time.Second
 
 // backend is what a Detector knows about one backend of a port.
 type backend struct {
-	addr           netip.AddrPort
-	refuses, hangs suspicion
+	addr                 netip.AddrPort
+	connectFailure, hang suspicion
 	// These faults have evidence of their own, and no probe could add to it. rejects counts the ICMP errors of a UDP
 	// backend to which all clients look alike.
-	rejects, losesReplies traffic.Streak
-	ejected               bool
+	icmpErrors, lostReplies traffic.Streak
+	ejected                 bool
 }
 
-// fails reports whether the backend is known to be broken.
-func (b *backend) fails() bool {
-	return b.refuses.isConfirmed() || b.hangs.isConfirmed() || b.rejects.Lasts() || b.losesReplies.Lasts()
+// isBroken reports whether the backend is known to be broken.
+func (b *backend) isBroken() bool {
+	return b.connectFailure.isConfirmed() || b.hang.isConfirmed() || b.icmpErrors.Lasts() || b.lostReplies.Lasts()
 }
 
-// failsClients reports whether both clients and a probe get no connection.
-func (b *backend) failsClients() bool { return b.refuses.isConfirmed() && b.refuses.byClients }
+// failsClientsAndProbe reports whether both clients and a probe get no connection.
+func (b *backend) failsClientsAndProbe() bool {
+	return b.connectFailure.isConfirmed() && b.connectFailure.raisedByClients
+}
 
 // symptom returns how clients fail at the backend, and whether that has lasted long enough for a report.
 func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 	switch {
-	case b.failsClients() && now.Sub(b.refuses.failedAt) >= reportAfter, b.rejects.Lasts():
+	case b.failsClientsAndProbe() && now.Sub(b.connectFailure.failedAt) >= reportAfter, b.icmpErrors.Lasts():
 		return "", true
-	case b.hangs.isConfirmed() && now.Sub(b.hangs.failedAt) >= reportAfter:
+	case b.hang.isConfirmed() && now.Sub(b.hang.failedAt) >= reportAfter:
 		return model.Hangs, true
 	}
-	return model.RepliesLost, b.losesReplies.Lasts()
+	return model.RepliesLost, b.lostReplies.Lasts()
 }
 
-// noteAnswer ends all verdicts that an answered client disproves. The answer came at some time after since.
-func (b *backend) noteAnswer(since time.Time, seesClients bool) {
-	b.rejects, b.losesReplies = traffic.Streak{}, traffic.Streak{}
-	b.refuses.passedAt = latest(b.refuses.passedAt, since)
-	if !b.refuses.isConfirmed() {
+// recordClientAnswer ends all verdicts that an answered client disproves. The answer came at some time after since.
+func (b *backend) recordClientAnswer(since time.Time, seesClients bool) {
+	b.icmpErrors, b.lostReplies = traffic.Streak{}, traffic.Streak{}
+	b.connectFailure.passedAt = latest(b.connectFailure.passedAt, since)
+	if !b.connectFailure.isConfirmed() {
 		return
 	}
 	if seesClients { // it may refuse the node for good
-		b.refuses.excuse(since)
+		b.connectFailure.recordFalseAlarm(since)
 	}
-	b.refuses.pass(since)
+	b.connectFailure.recordProbeSuccess(since)
 }
 
-// suspectOfHanging counts the connections that clients have given up.
-func (b *backend) suspectOfHanging(found traffic.Evidence, now time.Time) {
+// countAbandonedConnections counts the connections that clients have given up.
+func (b *backend) countAbandonedConnections(found traffic.Evidence, now time.Time) {
 	if !found.SentData {
-		b.hangs.count(found.Abandoned, 0, now)
+		b.hang.countConnections(found.Abandoned, 0, now)
 		return
 	}
-	if b.hangs.isConfirmed() { // it may only be slow
-		b.hangs.excuse(now)
-		b.hangs.drop()
+	if b.hang.isConfirmed() { // it may only be slow
+		b.hang.recordFalseAlarm(now)
+		b.hang.stopProbing()
 	}
-	b.hangs.count(0, 1, now)
+	b.hang.countConnections(0, 1, now)
 }
 
 func latest(a, b time.Time) time.Time {

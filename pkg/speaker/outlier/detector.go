@@ -24,14 +24,14 @@ import (
 )
 
 const (
-	// renameEvery is how often a port looks for its failing clients.
-	renameEvery = time.Minute
-	// maxProbes leaves most file descriptors to the health checks of users.
-	maxProbes = 256
+	// clientLookupEvery is how often a port looks for its failing clients.
+	clientLookupEvery = time.Minute
+	// maxConcurrentProbes leaves most file descriptors to the health checks of users.
+	maxConcurrentProbes = 256
 )
 
-// Watcher counts the connections of backends, as traffic.Watcher does.
-type Watcher interface {
+// TrafficObserver counts the connections of backends, as traffic.Watcher does.
+type TrafficObserver interface {
 	Interval() time.Duration
 	IsIdle() bool
 	Look(now time.Time) ([]traffic.Observation, error)
@@ -40,7 +40,7 @@ type Watcher interface {
 
 // Config configures a Detector.
 type Config struct {
-	Watcher Watcher
+	Traffic TrafficObserver
 	// Notify is called after the Findings have changed. It must not block.
 	Notify func()
 	// Off reports whether the user forbids probes. Only faults with evidence of their own are confirmed then. Optional.
@@ -55,12 +55,12 @@ type Detector struct {
 	findings atomic.Pointer[Findings]
 
 	// Only Run uses these fields.
-	checker  *healthcheck.Checker
-	ports    map[model.Frontend]*port
-	open     []*port // see port.isOpen
-	probes   map[model.Target][]probe
-	lookedAt time.Time
-	failing  bool // the last look had an error
+	checker          *healthcheck.Checker
+	ports            map[model.Frontend]*port
+	activePorts      []*port // see port.isActive
+	probes           map[model.Target][]probedBackend
+	lastSampleAt     time.Time
+	lastSampleFailed bool // the last look had an error
 }
 
 // New returns a Detector, which does nothing before Run.
@@ -78,33 +78,33 @@ func (d *Detector) Findings() *Findings { return d.findings.Load() }
 
 // Run works until the context ends, and waits for its probes.
 func (d *Detector) Run(ctx context.Context) {
-	results := make(chan result)
+	results := make(chan probeResult)
 	observe := func(target model.Target, _ time.Duration, err error) {
 		select {
-		case results <- result{target, err}:
+		case results <- probeResult{target, err}:
 		case <-ctx.Done():
 		}
 	}
-	d.checker = healthcheck.New(healthcheck.Config{Notify: func() {}, Observe: observe, Probe: d.config.Probe, MaxChecks: maxProbes})
+	d.checker = healthcheck.New(healthcheck.Config{Notify: func() {}, Observe: observe, Probe: d.config.Probe, MaxChecks: maxConcurrentProbes})
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() { d.checker.Run(ctx) })
 	clock := tick.From(ctx)
-	next := clock.Next(d.config.Watcher.Interval())
+	next := clock.Next(d.config.Traffic.Interval())
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case r := <-results:
-			d.record(ctx, r)
+			d.recordProbeResult(ctx, r)
 		case <-next:
-			d.look(ctx)
-			next = clock.Next(d.config.Watcher.Interval())
+			d.sampleTraffic(ctx)
+			next = clock.Next(d.config.Traffic.Interval())
 		}
 	}
 }
 
-func (d *Detector) record(ctx context.Context, r result) {
+func (d *Detector) recordProbeResult(ctx context.Context, r probeResult) {
 	if errors.Is(r.err, healthcheck.ErrNotMade) {
 		return
 	}
@@ -120,44 +120,44 @@ func (d *Detector) record(ctx context.Context, r result) {
 	}
 }
 
-// look reads the evidence of an interval.
-func (d *Detector) look(ctx context.Context) {
-	if len(d.open) == 0 && d.config.Watcher.IsIdle() {
+// sampleTraffic reads the evidence of an interval.
+func (d *Detector) sampleTraffic(ctx context.Context) {
+	if len(d.activePorts) == 0 && d.config.Traffic.IsIdle() {
 		return
 	}
 	now := time.Now()
-	observations, errLook := d.config.Watcher.Look(now)
+	observations, errLook := d.config.Traffic.Look(now)
 	before := d.ports
 	d.ports = make(map[model.Frontend]*port, len(observations))
-	d.open = nil
+	d.activePorts = nil
 	for _, seen := range observations {
 		p := before[seen.Frontend()]
 		if p == nil || p.Service != seen.Service {
 			p = &port{}
 		}
-		p.observe(seen, d.lookedAt, now)
+		p.observe(seen, d.lastSampleAt, now)
 		d.ports[seen.Frontend()] = p
-		if p.isOpen(now) {
-			d.open = append(d.open, p)
+		if p.isActive(now) {
+			d.activePorts = append(d.activePorts, p)
 		}
 	}
-	d.lookedAt = now
-	d.findSiblings()
-	err := errors.Join(errLook, d.nameClients(now))
-	if err != nil && !d.failing {
+	d.lastSampleAt = now
+	d.findSiblingPorts()
+	err := errors.Join(errLook, d.findFailingClients(now))
+	if err != nil && !d.lastSampleFailed {
 		klog.FromContext(ctx).Error(err, "Cannot read connection statistics for outlier detection, will retry")
 	}
-	d.failing = err != nil
+	d.lastSampleFailed = err != nil
 	d.decide(now)
 }
 
-func (d *Detector) findSiblings() {
+func (d *Detector) findSiblingPorts() {
 	type serviceAt struct {
 		service types.NamespacedName
 		vip     netip.Addr
 	}
 	groups := map[serviceAt][]*port{}
-	for _, p := range d.open {
+	for _, p := range d.activePorts {
 		groups[serviceAt{p.Service, p.Frontend().Addr}] = nil
 	}
 	for frontend, p := range d.ports {
@@ -176,25 +176,25 @@ func (d *Detector) findSiblings() {
 
 func comparePorts(a, b *port) int { return a.Frontend().Compare(b.Frontend()) }
 
-// nameClients finds a client for each port with unexplained failures. A name stays while it is true, because each change is
+// findFailingClients finds a client for each port with unexplained failures. A name stays while it is true, because each change is
 // a write to the API server.
-func (d *Detector) nameClients(now time.Time) error {
-	failingClients := sync.OnceValues(d.config.Watcher.FailingClients)
-	for _, p := range d.open {
-		if !p.unexplained.Lasts() {
-			p.client, p.namedAt = netip.Addr{}, time.Time{}
+func (d *Detector) findFailingClients(now time.Time) error {
+	failingClients := sync.OnceValues(d.config.Traffic.FailingClients)
+	for _, p := range d.activePorts {
+		if !p.unexplainedFailures.Lasts() {
+			p.failingClient, p.clientLookedUpAt = netip.Addr{}, time.Time{}
 			continue
 		}
-		if !p.failedAt.Equal(now) || now.Sub(p.namedAt) < renameEvery {
+		if !p.lastClientFailureAt.Equal(now) || now.Sub(p.clientLookedUpAt) < clientLookupEvery {
 			continue
 		}
-		p.namedAt = now
+		p.clientLookedUpAt = now
 		byPort, err := failingClients()
 		if err != nil {
 			return err
 		}
-		if clients := byPort[p.Frontend()]; len(clients) > 0 && !slices.Contains(clients, p.client) {
-			p.client = clients[0]
+		if clients := byPort[p.Frontend()]; len(clients) > 0 && !slices.Contains(clients, p.failingClient) {
+			p.failingClient = clients[0]
 		}
 	}
 	return nil
@@ -202,17 +202,17 @@ func (d *Detector) nameClients(now time.Time) error {
 
 // decide applies the rule to the open ports, starts and ends their probes, and publishes the findings.
 func (d *Detector) decide(now time.Time) {
-	d.trySiblings()
-	slices.SortFunc(d.open, comparePorts)
+	d.probeSiblingPorts()
+	slices.SortFunc(d.activePorts, comparePorts)
 	isOff := d.IsOff()
-	probes := map[model.Target][]probe{}
+	probes := map[model.Target][]probedBackend{}
 	findings := &Findings{}
-	for _, p := range d.open {
+	for _, p := range d.activePorts {
 		if isOff {
 			p.restoreAll()
 			p.dropSuspicions()
 		}
-		p.decide(now)
+		p.updateEjections(now)
 		p.addProbes(probes)
 		findings.add(p, now)
 	}
@@ -223,23 +223,23 @@ func (d *Detector) decide(now time.Time) {
 	}
 }
 
-// trySiblings probes the ports that could show a failing port to be unused.
-func (d *Detector) trySiblings() {
-	for _, p := range d.open {
-		other := p.untriedSibling()
+// probeSiblingPorts probes the ports that could show a failing port to be unused.
+func (d *Detector) probeSiblingPorts() {
+	for _, p := range d.activePorts {
+		other := p.unprobedSibling()
 		if other == nil {
 			continue
 		}
-		other.followPlan()
-		other.failedAt = latest(other.failedAt, p.failedAt)
-		other.probeOthers()
-		if !slices.Contains(d.open, other) {
-			d.open = append(d.open, other)
+		other.syncBackends()
+		other.lastClientFailureAt = latest(other.lastClientFailureAt, p.lastClientFailureAt)
+		other.probeHealthyBackends()
+		if !slices.Contains(d.activePorts, other) {
+			d.activePorts = append(d.activePorts, other)
 		}
 	}
 }
 
-func (d *Detector) setProbes(probes map[model.Target][]probe) {
+func (d *Detector) setProbes(probes map[model.Target][]probedBackend) {
 	wanted := map[model.Target]bool{}
 	for target := range d.probes {
 		wanted[target] = false

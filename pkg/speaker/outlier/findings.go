@@ -41,8 +41,8 @@ func (f *Findings) add(p *port, now time.Time) {
 		f.Unused = append(f.Unused, p.Frontend())
 	case fails:
 		f.Unanswered = append(f.Unanswered, found)
-	case p.unexplained.Lasts() && p.client.IsValid():
-		f.Refused = append(f.Refused, RefusedClient{p.Frontend(), p.client})
+	case p.unexplainedFailures.Lasts() && p.failingClient.IsValid():
+		f.Refused = append(f.Refused, RefusedClient{p.Frontend(), p.failingClient})
 	}
 }
 
@@ -53,7 +53,7 @@ func (p *port) unanswered(now time.Time) (found model.Unanswered, fails bool) {
 	if p.conntrackFull {
 		return found, true
 	}
-	failing := p.backendsThat((*backend).fails)
+	failing := p.backendsThat((*backend).isBroken)
 	first := slices.IndexFunc(failing, func(b *backend) bool {
 		_, lasts := b.symptom(now)
 		return lasts && !b.ejected
@@ -62,7 +62,7 @@ func (p *port) unanswered(now time.Time) (found model.Unanswered, fails bool) {
 		return found, false
 	}
 	found.Symptom, _ = failing[first].symptom(now)
-	found.Failed, found.All = len(failing), p.all
+	found.Failed, found.All = len(failing), p.totalBackends
 	found.OwnPods = p.Outliers.OwnPods
 	seesAllBackends := !p.Outliers.OwnPods || (p.Held && !p.Routed)
 	if isTotal := found.Failed == found.All && seesAllBackends && found.Symptom.ProvesOutage(); !isTotal {

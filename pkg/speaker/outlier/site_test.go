@@ -67,7 +67,7 @@ func inSite(t *testing.T, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{T: t, web: &testPort{pods: make([]habit, 3), clients: 2}, policy: model.OutlierPolicy{MayEject: true}, probes: map[int]int{}}
 		s.ports = map[uint16]*testPort{80: s.web}
-		s.detector = New(Config{Watcher: s, Notify: func() {}, Off: s.isOff, Probe: s.probe})
+		s.detector = New(Config{Traffic: s, Notify: func() {}, Off: s.isOff, Probe: s.probe})
 		go s.detector.Run(klog.NewContext(t.Context(), klog.Logger{}))
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -11,8 +11,8 @@ const (
 	toleranceHalfLife = 6 * time.Hour
 	// answersPerFailure is how many answered connections make one failure in the same interval mere noise.
 	answersPerFailure = 4
-	// countersSettle is how long the counters may still show the failures of a backend that has recovered.
-	countersSettle = 8 * time.Second
+	// counterLag is how long the counters may still show the failures of a backend that has recovered.
+	counterLag = 8 * time.Second
 )
 
 // suspicion decides when the failures of clients earn a probe, and keeps its result.
@@ -21,25 +21,25 @@ const (
 // pause between probes would hide a real fault for as long. Instead each needless probe doubles the number of connections
 // that must fail in a row, which the clients of a broken backend soon reach.
 type suspicion struct {
-	// run counts the failures since the last answer. A probe needs more than tolerance, and more than twice of excused,
+	// consecutiveFailures counts the failures since the last answer. A probe needs more than tolerance, and more than twice of excused,
 	// which is the length of the same run at its last needless probe.
-	run, excused, tolerance uint64
-	toleranceSince          time.Time
-	// peak is the most failures of the run in one interval.
-	peak uint64
+	consecutiveFailures, failuresAtFalseAlarm, toleratedFailures uint64
+	toleranceChangedAt                                           time.Time
+	// peakFailuresPerInterval is the most failures of the run in one interval.
+	peakFailuresPerInterval uint64
 
-	// probing lasts until a probe passes. byClients says that clients have failed, and not only a sibling.
-	probing, byClients bool
-	// failure is the clearest one of the probes that have failed in a row, and failedAt the time of the first.
-	failure                         error
+	// probing lasts until a probe passes. raisedByClients says that clients have failed, and not only a sibling.
+	probing, raisedByClients bool
+	// probeError is the clearest one of the probes that have failed in a row, and failedAt the time of the first.
+	probeError                      error
 	failedAt, passedAt, recoveredAt time.Time
 }
 
-func (s *suspicion) isConfirmed() bool { return s.failure != nil }
+func (s *suspicion) isConfirmed() bool { return s.probeError != nil }
 
 // mayBeOverload reports whether the failure of the probe looks like a full backlog, unlike a closed port or a lost route.
 func (s *suspicion) mayBeOverload() bool {
-	errno, _ := errors.AsType[syscall.Errno](s.failure)
+	errno, _ := errors.AsType[syscall.Errno](s.probeError)
 	switch errno {
 	case syscall.ECONNREFUSED, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.EACCES:
 		return false
@@ -48,64 +48,64 @@ func (s *suspicion) mayBeOverload() bool {
 	}
 }
 
-// count adds the connections of an interval.
-func (s *suspicion) count(failed, answered uint64, now time.Time) {
-	if halvings := now.Sub(s.toleranceSince) / toleranceHalfLife; halvings > 0 {
-		s.tolerance >>= halvings
-		s.toleranceSince = now
+// countConnections adds the connections of an interval.
+func (s *suspicion) countConnections(failed, answered uint64, now time.Time) {
+	if halvings := now.Sub(s.toleranceChangedAt) / toleranceHalfLife; halvings > 0 {
+		s.toleratedFailures >>= halvings
+		s.toleranceChangedAt = now
 	}
 	if answered > 0 {
-		s.run, s.excused = 0, 0
+		s.consecutiveFailures, s.failuresAtFalseAlarm = 0, 0
 	}
 	// The interval in which a backend breaks has both. So has each interval of one that refuses some clients.
-	isUsual := answered > 0 && (s.tolerance > 0 || answered > answersPerFailure*failed)
+	isUsual := answered > 0 && (s.toleratedFailures > 0 || answered > answersPerFailure*failed)
 	if failed == 0 || isUsual {
 		return
 	}
-	if s.run == 0 {
-		s.peak = 0
+	if s.consecutiveFailures == 0 {
+		s.peakFailuresPerInterval = 0
 	}
-	surges := s.excused > 0 && failed > 2*s.peak // the morning's clients have joined one that was refused all night
-	s.run += failed
-	s.peak = max(s.peak, failed)
-	if s.isConfirmed() || surges || s.run > max(s.tolerance, 2*s.excused) {
-		s.probing, s.byClients = true, true
+	surges := s.failuresAtFalseAlarm > 0 && failed > 2*s.peakFailuresPerInterval // the morning's clients have joined one that was refused all night
+	s.consecutiveFailures += failed
+	s.peakFailuresPerInterval = max(s.peakFailuresPerInterval, failed)
+	if s.isConfirmed() || surges || s.consecutiveFailures > max(s.toleratedFailures, 2*s.failuresAtFalseAlarm) {
+		s.probing, s.raisedByClients = true, true
 	}
 }
 
-func (s *suspicion) fail(err error, now time.Time) {
+func (s *suspicion) recordProbeFailure(err error, now time.Time) {
 	if !s.isConfirmed() {
 		s.failedAt = now
 	}
 	// Probes of a host without power alternate between "no route" and a timeout, which must not end its ejection.
 	if s.mayBeOverload() {
-		s.failure = err
+		s.probeError = err
 	}
 }
 
-func (s *suspicion) pass(now time.Time) {
+func (s *suspicion) recordProbeSuccess(now time.Time) {
 	switch {
 	case s.isConfirmed():
-		s.run, s.excused = 0, 0
+		s.consecutiveFailures, s.failuresAtFalseAlarm = 0, 0
 		s.recoveredAt = now
-	case s.byClients && now.Sub(s.recoveredAt) > countersSettle:
-		s.excuse(now)
+	case s.raisedByClients && now.Sub(s.recoveredAt) > counterLag:
+		s.recordFalseAlarm(now)
 	}
 	s.passedAt = now
-	s.drop()
+	s.stopProbing()
 }
 
-// excuse notes that the failures of clients were not the backend's fault.
-func (s *suspicion) excuse(now time.Time) {
-	if s.excused == 0 {
-		s.tolerance = 2*s.tolerance + 1
-		s.toleranceSince = now
+// recordFalseAlarm notes that the failures of clients were not the backend's fault.
+func (s *suspicion) recordFalseAlarm(now time.Time) {
+	if s.failuresAtFalseAlarm == 0 {
+		s.toleratedFailures = 2*s.toleratedFailures + 1
+		s.toleranceChangedAt = now
 	}
-	s.excused = s.run
+	s.failuresAtFalseAlarm = s.consecutiveFailures
 }
 
-// drop ends the probes.
-func (s *suspicion) drop() {
-	s.probing, s.byClients = false, false
-	s.failure = nil
+// stopProbing ends the probes.
+func (s *suspicion) stopProbing() {
+	s.probing, s.raisedByClients = false, false
+	s.probeError = nil
 }

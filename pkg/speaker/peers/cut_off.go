@@ -30,6 +30,6 @@ func (t *Table) CutOff() (now bool, in time.Duration) {
 // Alone reports whether no other speaker's keepalives arrive. blocked are the peers that only renew their heartbeats.
 func (t *Table) Alone(blocked []string) bool {
 	return !slices.ContainsFunc(t.speakers, func(p election.PeerStatus) bool {
-		return p.Responds() && p.Node != t.in.Self && !slices.Contains(blocked, p.Node)
+		return p.Responds() && p.Node != t.input.Self && !slices.Contains(blocked, p.Node)
 	})
 }

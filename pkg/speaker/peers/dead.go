@@ -38,12 +38,12 @@ func (t *Table) SpeakerState(node string, askable bool) nodeping.SpeakerState {
 }
 
 func (t *Table) speakerIsGone(node string) bool {
-	if !t.exists(node) {
+	if !t.nodeExists(node) {
 		return true
 	}
 	speaker := t.speakers.Find(node)
 	shouldRespond := speaker.Heartbeat != nil && !speaker.Heartbeat.Resting
-	return t.in.Status.Joined && shouldRespond && !speaker.Responds()
+	return t.input.Status.Joined && shouldRespond && !speaker.Responds()
 }
 
 // TakesTunnels is false for a node that only the pod network reaches, as when its management link fails.
@@ -60,26 +60,26 @@ func (p Peer) TakesTunnels() bool {
 	}
 }
 
-// withoutTunnels returns the nodes for which TakesTunnels is false, in order.
-func (t *Table) withoutTunnels() []string {
+// nodesWithoutTunnels returns the nodes for which TakesTunnels is false, in order.
+func (t *Table) nodesWithoutTunnels() []string {
 	nodes := slices.DeleteFunc(t.Unanswered(nodeping.ToTunnels), func(node string) bool { return t.Find(node).TakesTunnels() })
 	slices.Sort(nodes)
 	return nodes
 }
 
-// findUnprogrammed returns the nodes that may have booted, and whose speakers have not returned. Their pods may be ready first,
+// findMaybeRebooted returns the nodes that may have booted, and whose speakers have not returned. Their pods may be ready first,
 // so their last heartbeats promise no tunnels. The pings find a boot, unless Kubernetes has given the dead node up.
-func (t *Table) findUnprogrammed(last *Table) []string {
+func (t *Table) findMaybeRebooted(last *Table) []string {
 	if last == nil {
 		return nil
 	}
 	var booted []string
-	if t.in.Pings != nil {
-		booted = t.in.Pings.Booted
+	if t.input.Pings != nil {
+		booted = t.input.Pings.Booted
 	}
-	nodes := slices.Concat(last.unprogrammed, booted)
+	nodes := slices.Concat(last.maybeRebooted, booted)
 	for _, node := range last.FoundDead() {
-		if i, found := t.searchNodes(node); found && !kube.NodeReady(t.in.Nodes[i]) {
+		if i, found := t.searchNodes(node); found && !kube.NodeReady(t.input.Nodes[i]) {
 			nodes = append(nodes, node)
 		}
 	}
@@ -87,7 +87,7 @@ func (t *Table) findUnprogrammed(last *Table) []string {
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool {
 		speaker := t.speakers.Find(node)
 		rests := speaker.Info().Resting && !slices.Contains(booted, node) // its heartbeat outlasts a boot
-		return speaker.Responds() || rests || !t.exists(node)
+		return speaker.Responds() || rests || !t.nodeExists(node)
 	})
 }
 
@@ -101,26 +101,26 @@ func (t *Table) Dead() []string {
 
 // FoundDead returns the nodes that are dead by this speaker's own pings, in order.
 func (t *Table) FoundDead() []string {
-	if t.in.Pings == nil {
+	if t.input.Pings == nil {
 		return nil
 	}
-	return nodesOf(t.in.Pings.Dead, nodeping.ToNode, nodeping.ToPods)
+	return nodesOf(t.input.Pings.Dead, nodeping.ToNode, nodeping.ToPods)
 }
 
 // WithoutPing returns the nodes whose first addresses answer no ping although they may live.
 func (t *Table) WithoutPing() []string {
-	if t.in.Pings == nil {
+	if t.input.Pings == nil {
 		return nil
 	}
-	return nodesOf(t.in.Pings.Unknown, nodeping.ToNode)
+	return nodesOf(t.input.Pings.Unknown, nodeping.ToNode)
 }
 
 // Unanswered returns the nodes that answer no ping at a destination. Those with a dead path come first.
 func (t *Table) Unanswered(to nodeping.Destination) []string {
-	if t.in.Pings == nil {
+	if t.input.Pings == nil {
 		return nil
 	}
-	return append(nodesOf(t.in.Pings.Dead, to), nodesOf(t.in.Pings.Unknown, to)...)
+	return append(nodesOf(t.input.Pings.Dead, to), nodesOf(t.input.Pings.Unknown, to)...)
 }
 
 func nodesOf(paths []nodeping.Path, to ...nodeping.Destination) (nodes []string) {
@@ -143,19 +143,19 @@ func (t *Table) ReportedDead() map[string]bool {
 	return dead
 }
 
-// inheritDead lets a new speaker begin with the dead nodes in the heartbeats. They count until its own pings have named a dead node.
-func (t *Table) inheritDead(last *Table) []string {
-	if t.in.Pings == nil || t.in.Pings.Revived || len(t.FoundDead()) > 0 {
+// inheritDeadNodes lets a new speaker begin with the dead nodes in the heartbeats. They count until its own pings have named a dead node.
+func (t *Table) inheritDeadNodes(last *Table) []string {
+	if t.input.Pings == nil || t.input.Pings.Revived || len(t.FoundDead()) > 0 {
 		return nil
 	}
-	if last != nil && last.in.Pings != nil {
+	if last != nil && last.input.Pings != nil {
 		return last.inheritedDead
 	}
-	dead := slices.Clone(t.in.Status.Predecessor.Info().DeadNodes)
+	dead := slices.Clone(t.input.Status.Predecessor.Info().DeadNodes)
 	for _, speaker := range t.speakers {
 		dead = append(dead, speaker.Info().DeadNodes...)
 	}
 	slices.Sort(dead)
-	neverPinged := func(node string) bool { return node == t.in.Self || !t.exists(node) } // so nothing could bring it back
+	neverPinged := func(node string) bool { return node == t.input.Self || !t.nodeExists(node) } // so nothing could bring it back
 	return slices.DeleteFunc(slices.Compact(dead), neverPinged)
 }

@@ -51,8 +51,8 @@ func (l *List) All() (all []reason.Problem) {
 	return all
 }
 
-// publishedPerCode limits a heartbeat to some 2 kB for each code, so that a frequent problem hides no other.
-const publishedPerCode = 16
+// maxPublishedPerCode limits a heartbeat to some 2 kB for each code, so that a frequent problem hides no other.
+const maxPublishedPerCode = 16
 
 // Published returns the problems for the heartbeat.
 func (l *List) Published() (published []reason.Problem) {
@@ -61,10 +61,10 @@ func (l *List) Published() (published []reason.Problem) {
 		code := problem.Code()
 		counts[code]++
 		switch {
-		case counts[code] <= publishedPerCode:
+		case counts[code] <= maxPublishedPerCode:
 			published = append(published, problem)
-		case counts[code] == publishedPerCode+1:
-			published = append(published, reason.Problem{Finding: reason.Unlisted.For(code, publishedPerCode)})
+		case counts[code] == maxPublishedPerCode+1:
+			published = append(published, reason.Problem{Finding: reason.Unlisted.For(code, maxPublishedPerCode)})
 		}
 	}
 	return published

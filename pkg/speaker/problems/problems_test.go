@@ -28,8 +28,8 @@ func TestAFrequentProblemHidesNoOther(t *testing.T) {
 	list := NewList(func() {})
 	list.Set("a", slices.Repeat(frequent, 1000)...)
 	list.Set("b", rare)
-	rest := reason.Problem{Finding: reason.Unlisted.For(reason.Blocked.Code, publishedPerCode)}
-	if want := append(slices.Repeat(frequent, publishedPerCode), rest, rare); !slices.Equal(list.Published(), want) {
+	rest := reason.Problem{Finding: reason.Unlisted.For(reason.Blocked.Code, maxPublishedPerCode)}
+	if want := append(slices.Repeat(frequent, maxPublishedPerCode), rest, rare); !slices.Equal(list.Published(), want) {
 		t.Errorf("published %v, want %v", list.Published(), want)
 	}
 }

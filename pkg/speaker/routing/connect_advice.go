@@ -29,7 +29,7 @@ func (a connectAdviser) explain(failure bgp.ConnectFailure) string {
 		}
 	}
 	if failure.Error == bgp.Refused {
-		return a.explainRefusal(request)
+		return a.explainConnectionRefused(request)
 	}
 	if link := a.links[failure.Peer.Router]; link != "" {
 		switch responds, err := a.network.HasNeighbour(link, failure.Peer.Router); {
@@ -39,7 +39,7 @@ func (a connectAdviser) explain(failure bgp.ConnectFailure) string {
 			return a.wording.Sprintf("no host responds at this address on %s. "+
 				"Check the router's address in "+addressesField+", and that the router is up and in the {node}'s VLAN", link)
 		case time.Since(failure.LostAt) > neighbourTimeout:
-			return a.explainClosedPort(failure, request)
+			return a.explainReachableRouter(failure, request)
 		}
 	}
 	text := a.wording.Sprintf("%s. Check the router's address in "+addressesField+", that the router is up, "+
@@ -56,7 +56,7 @@ const (
 	gatewayAdvice = "This address is the {node}'s default gateway. If your BGP router has a different address, set " + addressesField
 )
 
-func (a connectAdviser) explainRefusal(request sessionRequest) string {
+func (a connectAdviser) explainConnectionRefused(request sessionRequest) string {
 	const start = "BGP on the router (in FRR, set bgpd=yes in /etc/frr/daemons, and configure the neighbors)"
 	if request.isGateway {
 		return a.wording.Sprintf("%s. "+gatewayAdvice+". Otherwise enable "+start, bgp.Refused)
@@ -64,9 +64,9 @@ func (a connectAdviser) explainRefusal(request sessionRequest) string {
 	return a.wording.Sprintf("%s. Enable "+start+". If BGP is running, check the router's address and its firewall", bgp.Refused)
 }
 
-// explainClosedPort is for a router that answers ARP or NDP. A host silently drops TCP segments if only one end has a password, or
+// explainReachableRouter is for a router that answers ARP or NDP. A host silently drops TCP segments if only one end has a password, or
 // if the passwords differ (RFC 2385).
-func (a connectAdviser) explainClosedPort(failure bgp.ConnectFailure, request sessionRequest) string {
+func (a connectAdviser) explainReachableRouter(failure bgp.ConnectFailure, request sessionRequest) string {
 	fix := a.passwordAdvice(request) + ". Otherwise allow TCP port 179 in the firewalls of the router and the " + a.wording.Choose("{node}")
 	if failure.Error == bgp.Unreachable {
 		fix = "Allow TCP port 179 in the router's firewall"
@@ -81,7 +81,7 @@ func (a connectAdviser) explainClosedPort(failure bgp.ConnectFailure, request se
 func (a connectAdviser) passwordAdvice(request sessionRequest) string {
 	const source = `{key %q of Secret fairlead-bgp in Fairlead's namespace|the field "password" of BGP peer %q}`
 	if request.Password == "" {
-		return a.wording.Sprintf("If the router requires a BGP password, set it in "+source, request.name)
+		return a.wording.Sprintf("If the router requires a BGP password, set it in "+source, request.bgpPeerName)
 	}
-	return a.wording.Sprintf("Check that the router has this {node} as a neighbor, with the same BGP password as in "+source, request.name)
+	return a.wording.Sprintf("Check that the router has this {node} as a neighbor, with the same BGP password as in "+source, request.bgpPeerName)
 }

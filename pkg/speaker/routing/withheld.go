@@ -8,24 +8,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// publishedWithheld limits the withheld routes of each family in a heartbeat. If more are withheld, the
+// maxPublishedWithheld limits the withheld routes of each family in a heartbeat. If more are withheld, the
 // cause is mostly the family, and one entry stands for all.
-const publishedWithheld = 32
+const maxPublishedWithheld = 32
 
 // FillBlocked marks the routes whose VIPs the kernel refused, or that lack backends. The result says whether
 // other VIPs than before lack backends.
 func (r *Announcer) FillBlocked(refused model.Failures) (changed bool) {
-	for v := range r.routes() {
+	for v := range r.wantedRoutes() {
 		idle := v.VIP.Spec.WithdrawWithoutBackends && !v.Plan.HasBackends()
 		changed = changed || v.Route.lacksBackends != idle
 		v.Route.lacksBackends = idle
-		v.Route.blocked = ""
+		v.Route.blockedReason = ""
 		if err := refused[v.Addr]; err != nil {
-			v.Route.blocked = err.Error()
+			v.Route.blockedReason = err.Error()
 		} else if v.Failed {
-			v.Route.blocked = reason.Unfit.For().String() // the error may be too long for a heartbeat
+			v.Route.blockedReason = reason.Unfit.For().String() // the error may be too long for a heartbeat
 		} else if idle {
-			v.Route.blocked = reason.Idle.Sentence
+			v.Route.blockedReason = reason.Idle.Sentence
 		}
 	}
 	return changed
@@ -34,8 +34,8 @@ func (r *Announcer) FillBlocked(refused model.Failures) (changed bool) {
 // fillWithheld marks the routes that the node should announce, and does not.
 func (r *Announcer) fillWithheld() {
 	unsent := r.config.Router.Withheld()
-	for v := range r.routes() {
-		v.Route.Withheld = v.Route.blocked
+	for v := range r.wantedRoutes() {
+		v.Route.Withheld = v.Route.blockedReason
 		if err := cmp.Or(unsent[v.Addr], unsent[v.Route.Aggregate.Addr()]); err != nil {
 			v.Route.Withheld = err.Error()
 		}
@@ -47,7 +47,7 @@ func (r *Announcer) Withheld() (all []model.VIPProblem) {
 	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
 		var list []model.VIPProblem
 		announcesAny := false // routes are announced
-		for v := range r.routes() {
+		for v := range r.wantedRoutes() {
 			if v.Addr.Is4() != family.Is4() {
 				continue
 			}
@@ -57,10 +57,10 @@ func (r *Announcer) Withheld() (all []model.VIPProblem) {
 				list = append(list, model.VIPProblem{VIP: v.Addr, Reason: v.Route.Withheld})
 			}
 		}
-		if len(list) > publishedWithheld && !announcesAny {
+		if len(list) > maxPublishedWithheld && !announcesAny {
 			list = []model.VIPProblem{{VIP: family, Reason: list[0].Reason}}
 		}
-		all = append(all, list[:min(len(list), publishedWithheld)]...)
+		all = append(all, list[:min(len(list), maxPublishedWithheld)]...)
 	}
 	return all
 }

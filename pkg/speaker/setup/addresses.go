@@ -14,19 +14,19 @@ func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 	switch {
 	case n.standalone():
 		kernel.RoutedName = netif.StandaloneRouted
-		return besideSpeaker{kernel}
+		return standaloneAddresses{kernel}
 	case n.NoPolicyLoop:
 		return withoutPolicyLoop{kernel}
 	}
 	return kernel
 }
 
-// besideSpeaker leaves the devices and routes for pods alone. fairlead-lb needs none of them,
+// standaloneAddresses leaves the devices and routes for pods alone. fairlead-lb needs none of them,
 // and they may belong to a speaker on the same host.
-type besideSpeaker struct{ *netif.Kernel }
+type standaloneAddresses struct{ *netif.Kernel }
 
-func (besideSpeaker) ConfigureDecap(_, _ []netip.Addr) (int, error) { return 0, nil }
-func (besideSpeaker) EnsurePolicyLoop([]netip.Addr) (model.PolicyLoop, int, error) {
+func (standaloneAddresses) ConfigureDecap(_, _ []netip.Addr) (int, error) { return 0, nil }
+func (standaloneAddresses) EnsurePolicyLoop([]netip.Addr) (model.PolicyLoop, int, error) {
 	return model.PolicyLoop{}, 0, nil
 }
 

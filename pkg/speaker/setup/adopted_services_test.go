@@ -18,7 +18,7 @@ func TestOnlyServicesOfARecordedVIPCanBeAdopted(t *testing.T) {
 		"keepalived stands by":                {vip, other, true, true},
 		"keepalived balances another address": {other, other, true, false},
 	} {
-		got := findAdopted([]model.Frontend{{Addr: test.balanced}}, []netip.Addr{vip}, []netip.Addr{test.bound}, test.hasKeepalived)
+		got := findAdoptedVIP([]model.Frontend{{Addr: test.balanced}}, []netip.Addr{vip}, []netip.Addr{test.bound}, test.hasKeepalived)
 		if got.IsValid() != test.adopted {
 			t.Errorf("%s: found %v", name, got)
 		}

@@ -18,15 +18,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// settings checks the settings of IPVS, and the sysctls.
-func (s survey) settings() (findings []sysctl.Finding) {
+// checkSettings checks the settings of IPVS, and the sysctls.
+func (s hostChecker) checkSettings() (findings []sysctl.Finding) {
 	if s.ipvs != nil {
-		findings = append(connTableFindings(bucketFile), idleTimeout(s.ipvs.PredictIdleTimeout))
+		findings = append(connTableFindings(bucketFile), checkIdleTimeout(s.ipvs.PredictIdleTimeout))
 	}
-	return append(findings, s.sysctls()...)
+	return append(findings, s.checkSysctls()...)
 }
 
-func idleTimeout(read func() (time.Duration, error)) sysctl.Finding {
+func checkIdleTimeout(read func() (time.Duration, error)) sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "IPVS timeout",
 		State: sysctl.OK,
@@ -45,7 +45,7 @@ func idleTimeout(read func() (time.Duration, error)) sysctl.Finding {
 	return finding
 }
 
-func (s survey) sysctls() []sysctl.Finding {
+func (s hostChecker) checkSysctls() []sysctl.Finding {
 	if !s.node.Isolated() {
 		host := s.neededSysctls()
 		return append(host.Survey(), host.SurveyTimeouts()...)
@@ -81,27 +81,27 @@ func (s survey) sysctls() []sysctl.Finding {
 	return findings
 }
 
-// otherPrograms checks other programs on this node. It puts returnPaths at its place in the table.
-func (s survey) otherPrograms(ctx context.Context, returnPaths sysctl.Finding) []sysctl.Finding {
-	findings := s.forwardFirewalls(ctx)
+// checkOtherPrograms checks other programs on this node. It puts returnPaths at its place in the table.
+func (s hostChecker) checkOtherPrograms(ctx context.Context, returnPaths sysctl.Finding) []sysctl.Finding {
+	findings := s.checkForwardFirewalls(ctx)
 	if !s.node.Isolated() {
-		findings = append(findings, s.inputFirewall(ctx), s.tunnels())
-		findings = append(findings, s.flowtables()...)
+		findings = append(findings, s.checkInputFirewall(ctx), s.checkTunnels())
+		findings = append(findings, s.checkFlowtables()...)
 	}
 	if !s.node.standalone() {
 		findings = append(findings, s.node.tunnelProbeFindings()...)
-		findings = append(findings, s.networkPolicies(ctx))
+		findings = append(findings, s.checkNetworkPolicies(ctx))
 	}
-	return append(findings, returnPaths, s.kubeProxy())
+	return append(findings, returnPaths, s.checkKubeProxy())
 }
 
 // lacksNFTables reports whether a request for rules would load nf_tables, or fail.
-func (s survey) lacksNFTables() bool {
+func (s hostChecker) lacksNFTables() bool {
 	return s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing)
 }
 
 // findDropChains lists the firewalls of a hook. There are none before nf_tables is loaded.
-func (s survey) findDropChains(ctx context.Context, hook string) ([]firewall.DropChain, error) {
+func (s hostChecker) findDropChains(ctx context.Context, hook string) ([]firewall.DropChain, error) {
 	switch {
 	case !s.lacksNFTables():
 		return firewall.DropChains(ctx, hook)
@@ -112,7 +112,7 @@ func (s survey) findDropChains(ctx context.Context, hook string) ([]firewall.Dro
 }
 
 // noteLegacyRules turns ok into a note if iptables-legacy has a filter table, whose rules netlink cannot read.
-func (s survey) noteLegacyRules(finding sysctl.Finding, chain string) sysctl.Finding {
+func (s hostChecker) noteLegacyRules(finding sysctl.Finding, chain string) sysctl.Finding {
 	for _, legacy := range []struct{ program, file string }{
 		{"iptables-legacy", "ip_tables_names"}, {"ip6tables-legacy", "ip6_tables_names"},
 	} {
@@ -129,9 +129,9 @@ func (s survey) noteLegacyRules(finding sysctl.Finding, chain string) sysctl.Fin
 	return finding
 }
 
-// forwardFirewalls looks for firewalls that drop forwarded packets. All chains of a hook must accept a
+// checkForwardFirewalls looks for firewalls that drop forwarded packets. All chains of a hook must accept a
 // packet, so Fairlead's own table cannot override another chain.
-func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
+func (s hostChecker) checkForwardFirewalls(ctx context.Context) []sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "forwarding firewalls",
 		State: sysctl.OK,
@@ -165,13 +165,13 @@ func (s survey) forwardFirewalls(ctx context.Context) []sysctl.Finding {
 	return []sysctl.Finding{s.noteLegacyRules(finding, "FORWARD")}
 }
 
-// flowtables notes the flowtables of other programs. IPVS does not tell conntrack that it translates the destination, so a
+// checkFlowtables notes the flowtables of other programs. IPVS does not tell conntrack that it translates the destination, so a
 // flowtable would restore only the source. Most flowtables never get such a connection, so they are no fault.
-func (s survey) flowtables() []sysctl.Finding {
+func (s hostChecker) checkFlowtables() []sysctl.Finding {
 	if s.lacksNFTables() {
 		return nil
 	}
-	names, _ := firewall.Flowtables() // forwardFirewalls reports rules that cannot be read
+	names, _ := firewall.Flowtables() // checkForwardFirewalls reports rules that cannot be read
 	if len(names) == 0 {
 		return nil
 	}
@@ -182,8 +182,8 @@ func (s survey) flowtables() []sysctl.Finding {
 	}}
 }
 
-// inputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
-func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
+// checkInputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
+func (s hostChecker) checkInputFirewall(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "input firewalls",
 		State: sysctl.OK,
@@ -200,8 +200,8 @@ func (s survey) inputFirewall(ctx context.Context) sysctl.Finding {
 	return s.noteLegacyRules(finding, "INPUT")
 }
 
-// tunnels looks for what keeps pods of this node from seeing their clients.
-func (s survey) tunnels() sysctl.Finding {
+// checkTunnels looks for what keeps pods of this node from seeing their clients.
+func (s hostChecker) checkTunnels() sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "tunnels",
 		State: sysctl.OK,
@@ -231,8 +231,8 @@ func (s survey) tunnels() sysctl.Finding {
 	return finding
 }
 
-// kubeProxy looks for the device of kube-proxy in ipvs mode.
-func (s survey) kubeProxy() sysctl.Finding {
+// checkKubeProxy looks for the device of kube-proxy in ipvs mode.
+func (s hostChecker) checkKubeProxy() sysctl.Finding {
 	const device = model.KubeProxyDevice
 	finding := sysctl.Finding{
 		What:  "kube-proxy",

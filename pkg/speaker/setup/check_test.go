@@ -21,8 +21,8 @@ func TestFirewallsAreNotOKWithLegacyRules(t *testing.T) {
 	} {
 		files := kernelFiles()
 		files["proc/net/"+test.file] = &fstest.MapFile{Data: []byte(test.tables)}
-		s := survey{&Layers{node: &Node{}}, readModules(files)}
-		for chain, got := range map[string]sysctl.Finding{"INPUT": s.inputFirewall(t.Context()), "FORWARD": s.forwardFirewalls(t.Context())[0]} {
+		s := hostChecker{&Layers{node: &Node{}}, readModules(files)}
+		for chain, got := range map[string]sysctl.Finding{"INPUT": s.checkInputFirewall(t.Context()), "FORWARD": s.checkForwardFirewalls(t.Context())[0]} {
 			isNoted := got.State == sysctl.Note && strings.Contains(got.Remedy, test.program+" -S "+chain)
 			if (test.program == "" && got.State != sysctl.OK) || (test.program != "" && !isNoted) {
 				t.Errorf("%s: got %+v", name, got)
@@ -34,9 +34,9 @@ func TestFirewallsAreNotOKWithLegacyRules(t *testing.T) {
 func TestACheckThatCannotRunIsANote(t *testing.T) {
 	inContainer := kernelFiles()
 	delete(inContainer, "lib/modules/6.1.0/modules.dep")
-	s := survey{&Layers{node: &Node{}}, readModules(inContainer)}
-	for _, got := range append(s.forwardFirewalls(t.Context()),
-		s.inputFirewall(t.Context()), s.networkPolicies(t.Context()), s.deviceModules(), kernelVersion("")) {
+	s := hostChecker{&Layers{node: &Node{}}, readModules(inContainer)}
+	for _, got := range append(s.checkForwardFirewalls(t.Context()),
+		s.checkInputFirewall(t.Context()), s.checkNetworkPolicies(t.Context()), s.checkDeviceModules(), checkKernelVersion("")) {
 		if got.State != sysctl.Note || got.Detail == "" {
 			t.Errorf("got %+v, want a note with the reason", got)
 		}
@@ -57,7 +57,7 @@ func TestReturnPathsMatterOnlyInSubnetsWithAVIP(t *testing.T) {
 		"a VIP on the same interface": {v1alpha1.VIPSpec{Address: "203.0.113.9", Interfaces: []string{"eth1"}}, sysctl.Note},
 		"a VIP of the other family":   {v1alpha1.VIPSpec{Address: "2001:db8::9", Interfaces: []string{"eth1"}}, sysctl.OK},
 	} {
-		got := fileReturnPaths(find, []*v1alpha1.VIP{{Spec: test.vip}})
+		got := checkFileReturnPaths(find, []*v1alpha1.VIP{{Spec: test.vip}})
 		if got.State != test.want || strings.Contains(fmt.Sprint(got), "198.51.100.0/24") != (test.want == sysctl.Note) {
 			t.Errorf("%s: got %+v, want the state %q", name, got, test.want)
 		}

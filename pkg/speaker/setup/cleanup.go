@@ -41,7 +41,7 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 		return nil, err
 	}
 	if node.Cautious {
-		if err := l.refuseAdoptedServices(ctx, addresses); err != nil {
+		if err := l.checkNoAdoptedServices(ctx, addresses); err != nil {
 			return nil, err
 		}
 	}

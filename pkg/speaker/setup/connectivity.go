@@ -23,17 +23,17 @@ import (
 
 // Prober returns this node's side of the connectivity test (kubectl fairlead test, fairlead-lb test).
 func (l *Layers) Prober(name string, speaker connectivity.Speaker, announcer datapath.Announcer, relays *proxyproto.Watcher) *connectivity.Node {
-	return connectivity.NewNode(name, speaker, testKernel{l, announcer, relays})
+	return connectivity.NewNode(name, speaker, connectivityKernel{l, announcer, relays})
 }
 
-// testKernel implements connectivity.Kernel.
-type testKernel struct {
+// connectivityKernel implements connectivity.Kernel.
+type connectivityKernel struct {
 	*Layers
 	announcer datapath.Announcer
 	relays    *proxyproto.Watcher
 }
 
-func (p testKernel) Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error) {
+func (p connectivityKernel) Trace(servers, clients []netip.Addr) (func(context.Context) ([]model.TraceEvent, error), error) {
 	trace, err := nftables.StartTrace(p.node.Table, servers, clients)
 	if err != nil {
 		return nil, err
@@ -41,15 +41,15 @@ func (p testKernel) Trace(servers, clients []netip.Addr) (func(context.Context) 
 	return trace.Follow, nil
 }
 
-// testedEntries limits the conntrack entries that a test reads.
-const testedEntries = 50_000
+// maxConntrackEntries limits the conntrack entries that a test reads.
+const maxConntrackEntries = 50_000
 
-func (p testKernel) Conntrack(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
-	tracked, all, _ := nftables.ConntrackEntries(vips, testedEntries) // without entries no step is made of them
+func (p connectivityKernel) Conntrack(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
+	tracked, all, _ := nftables.ConntrackEntries(vips, maxConntrackEntries) // without entries no step is made of them
 	return tracked, all
 }
 
-func (p testKernel) Gauges() connectivity.Gauges {
+func (p connectivityKernel) Gauges() connectivity.Gauges {
 	gauges := connectivity.Gauges{Counters: sysctl.Counters(), RelayResets: map[string]int64{}}
 	gauges.Conntrack, gauges.ConntrackMax = sysctl.Conntrack()
 	for service, counts := range p.relays.Counts() {
@@ -58,7 +58,7 @@ func (p testKernel) Gauges() connectivity.Gauges {
 	return gauges
 }
 
-func (p testKernel) Flowtables() []string {
+func (p connectivityKernel) Flowtables() []string {
 	if p.node.Isolated() {
 		return nil // the host only routes and masquerades, which a flowtable can repeat
 	}
@@ -66,7 +66,7 @@ func (p testKernel) Flowtables() []string {
 	return names
 }
 
-func (p testKernel) ReturnRoute(vip, client netip.Addr) connectivity.ReturnRoute {
+func (p connectivityKernel) ReturnRoute(vip, client netip.Addr) connectivity.ReturnRoute {
 	link, gateway, err := p.Host.WayBack(vip, client)
 	switch {
 	case errors.Is(err, syscall.EINVAL):
@@ -77,7 +77,7 @@ func (p testKernel) ReturnRoute(vip, client netip.Addr) connectivity.ReturnRoute
 	return connectivity.ReturnRoute{Link: link, Gateway: gateway}
 }
 
-func (p testKernel) Interfaces() (interfaces []model.Interface, err error) {
+func (p connectivityKernel) Interfaces() (interfaces []model.Interface, err error) {
 	found, err := p.Host.Interfaces()
 	for _, item := range found {
 		if item.Up && item.Name != isolated.HostLink {
@@ -87,16 +87,16 @@ func (p testKernel) Interfaces() (interfaces []model.Interface, err error) {
 	return interfaces, err
 }
 
-func (p testKernel) ProbeAddresses(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
+func (p connectivityKernel) ProbeAddresses(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	return p.announcer.Probe(ctx, bindings)
 }
 
-func (p testKernel) Gateways() []model.Gateway {
+func (p connectivityKernel) Gateways() []model.Gateway {
 	gateways, _ := p.Host.DefaultGateways() // then none is asked
 	return gateways
 }
 
-func (p testKernel) LacksRoute(link string, router, vip netip.Addr) bool {
+func (p connectivityKernel) LacksRoute(link string, router, vip netip.Addr) bool {
 	own, _ := p.Host.AddressesOf(link) // without an address the router cannot answer
 	i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == vip.Is4() && a.IsGlobalUnicast() && a != vip })
 	if i < 0 {
@@ -106,7 +106,7 @@ func (p testKernel) LacksRoute(link string, router, vip netip.Addr) bool {
 	return lacks
 }
 
-func (p testKernel) VirtualService(frontend model.Frontend) (model.VirtualService, error) {
+func (p connectivityKernel) VirtualService(frontend model.Frontend) (model.VirtualService, error) {
 	service, found, err := p.balancer().VirtualService(frontend)
 	if err != nil {
 		return service, err
@@ -117,21 +117,21 @@ func (p testKernel) VirtualService(frontend model.Frontend) (model.VirtualServic
 	return service, p.CheckOpen(frontend)
 }
 
-func (p testKernel) Connections(frontend model.Frontend) map[netip.AddrPort]int {
+func (p connectivityKernel) Connections(frontend model.Frontend) map[netip.AddrPort]int {
 	counts, _ := p.balancer().Connections(frontend) // VirtualService reports a table that cannot be read
 	return counts
 }
 
-func (p testKernel) ProbeRealServers(ctx context.Context, frontend netip.AddrPort, servers []model.RealServer) []model.RealServerProbe {
+func (p connectivityKernel) ProbeRealServers(ctx context.Context, frontend netip.AddrPort, servers []model.RealServer) []model.RealServerProbe {
 	return dsrprobe.Probe(ctx, p.Host, frontend, servers)
 }
 
-func (p testKernel) Handshakes() []model.Handshake {
+func (p connectivityKernel) Handshakes() []model.Handshake {
 	handshakes, _ := ipvs.Handshakes() // without them, only the probes count
 	return handshakes
 }
 
-func (p testKernel) CheckOpen(frontend model.Frontend) error {
+func (p connectivityKernel) CheckOpen(frontend model.Frontend) error {
 	open, err := p.table.IsOpen(frontend)
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (p testKernel) CheckOpen(frontend model.Frontend) error {
 	return nil
 }
 
-func (p testKernel) HasEgress(pod netip.Addr) bool {
+func (p connectivityKernel) HasEgress(pod netip.Addr) bool {
 	found, _ := p.table.HasEgress(pod) // step tables reports a table that cannot be read
 	return found
 }
@@ -159,7 +159,7 @@ func lacksAddress(addr netip.Addr) bool {
 	return errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-func (p testKernel) CheckFirewalls(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]connectivity.Firewall {
+func (p connectivityKernel) CheckFirewalls(link string, vip *model.VIP, clients map[model.Frontend][]netip.Addr) map[model.Frontend]connectivity.Firewall {
 	packet := firewall.Packet{In: link}
 	if item, err := net.InterfaceByName(link); err == nil {
 		packet.Index = item.Index
@@ -191,7 +191,7 @@ func (p testKernel) CheckFirewalls(link string, vip *model.VIP, clients map[mode
 	return results
 }
 
-func (p testKernel) CheckReplyFirewalls(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
+func (p connectivityKernel) CheckReplyFirewalls(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
 	if p.node.Isolated() {
 		return connectivity.Firewall{} // the host forwards both directions, and Screen has seen the chains
 	}

@@ -14,7 +14,7 @@ import (
 // LogDSRFirewall logs what check would say about the firewall and the frontends with DSR. Call it after Provide: a new
 // masqueraded port changes the state in which the firewall sees the packets of all other ports.
 func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
-	for _, finding := range l.dsrFirewall(syns) {
+	for _, finding := range l.checkDSRFirewall(syns) {
 		logger := klog.FromContext(ctx).WithValues("reason", finding.Detail, "remedy", finding.Remedy)
 		if finding.State == sysctl.Note {
 			logger.Info("A firewall may break connections to " + finding.What)
@@ -24,9 +24,9 @@ func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 	}
 }
 
-// dsrFirewall finds the frontends with DSR of which a firewall would admit only the SYNs.
-// inputFirewall reports rules that cannot be read.
-func (l *Layers) dsrFirewall(syns []firewall.Packet) (findings []sysctl.Finding) {
+// checkDSRFirewall finds the frontends with DSR of which a firewall would admit only the SYNs.
+// checkInputFirewall reports rules that cannot be read.
+func (l *Layers) checkDSRFirewall(syns []firewall.Packet) (findings []sysctl.Finding) {
 	if len(syns) == 0 {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (l *Layers) dsrFirewall(syns []firewall.Packet) (findings []sysctl.Finding)
 		return nil
 	}
 	defer rules.Close()
-	later := l.laterState()
+	later := l.conntrackStateAfterSYN()
 	for _, syn := range syns {
 		chain, forAll, err := rules.AdmitsOnlySYN(syn, later)
 		if err != nil || chain == (firewall.DropChain{}) {
@@ -61,9 +61,9 @@ func (l *Layers) dsrFirewall(syns []firewall.Packet) (findings []sysctl.Finding)
 	return findings
 }
 
-// laterState returns the state of a client's packets after the SYN: see model.Needs.IPVSConntrack. If conntrack calls
+// conntrackStateAfterSYN returns the state of a client's packets after the SYN: see model.Needs.IPVSConntrack. If conntrack calls
 // them invalid, Fairlead's rules make them untracked.
-func (l *Layers) laterState() firewall.LaterState {
+func (l *Layers) conntrackStateAfterSYN() firewall.LaterState {
 	sysctls := l.neededSysctls()
 	if sysctls.HasIPVSConntrack() || !sysctls.HasLooseConntrack() {
 		return firewall.LaterUntracked

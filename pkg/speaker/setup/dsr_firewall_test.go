@@ -22,8 +22,8 @@ func TestTheStateOfLaterPacketsFollowsTheSysctls(t *testing.T) {
 	} {
 		node := &Node{ProcSysNet: t.TempDir(), Table: StandaloneTable}
 		writeFiles(t, node.ProcSysNet, test.sysctls)
-		layers := &Layers{node: node, provided: model.Needs{IPVS: true, IPVSConntrack: test.masquerades}}
-		if got := layers.laterState(); got != test.want {
+		layers := &Layers{node: node, standaloneNeeds: model.Needs{IPVS: true, IPVSConntrack: test.masquerades}}
+		if got := layers.conntrackStateAfterSYN(); got != test.want {
 			t.Errorf("%s: got %s, want %s", name, got, test.want)
 		}
 	}

@@ -15,10 +15,10 @@ import (
 // buckets as a power of two (net/netfilter/ipvs/ip_vs_conn.c). The kernel's default is 12, and long chains
 // then slow down new connections. 2^20 buckets take 8 MB, and older kernels accept no more.
 const (
-	bucketParameter = "conn_tab_bits"
-	bucketFile      = "/sys/module/ip_vs/parameters/" + bucketParameter
-	bucketBits      = 20
-	enoughBits      = 18
+	bucketParameter          = "conn_tab_bits"
+	bucketFile               = "/sys/module/ip_vs/parameters/" + bucketParameter
+	bucketBits               = 20
+	minRecommendedBucketBits = 18
 )
 
 // loadIPVS loads the module with a large table, unless the host's configuration sets a size. A module
@@ -42,7 +42,7 @@ func connTableFindings(file string) []sysctl.Finding {
 	}
 	finding := sysctl.Finding{What: "IPVS connection table", State: sysctl.OK, Why: "to keep lookups fast when there are many " +
 		"connections"}
-	if bits < enoughBits {
+	if bits < minRecommendedBucketBits {
 		finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("the table has only %d buckets", 1<<bits)
 		finding.Remedy = fmt.Sprintf("if this host handles more than %[3]d concurrent connections, add ip_vs.%[1]s=%[2]d to the "+
 			"kernel command line and reboot", bucketParameter, bucketBits, 10<<bits)

@@ -22,14 +22,14 @@ import (
 
 // Layers holds the opened parts of the kernel, in either placement.
 type Layers struct {
-	node     *Node
-	Host     *netif.Kernel   // the node's own interfaces
-	ipvs     *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
-	table    *nftables.Table // in the datapath's namespace
-	Shared   SharedHost      // only for a speaker
-	provided model.Needs     // only for fairlead-lb: see Provide
-	noIPVS   bool
-	lock     *os.File // see Node.lock
+	node            *Node
+	Host            *netif.Kernel   // the node's own interfaces
+	ipvs            *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
+	table           *nftables.Table // in the datapath's namespace
+	Shared          SharedHost      // only for a speaker
+	standaloneNeeds model.Needs     // only for fairlead-lb: see Provide
+	noIPVS          bool
+	lock            *os.File // see Node.lock
 
 	tickleSender tickle.Sender
 	// Only in isolated placement:
@@ -42,7 +42,7 @@ type Layers struct {
 // lists all missing requirements. For fairlead-lb these are the requirements of mere addresses: see Provide.
 func Open(node *Node) (*Layers, error) {
 	out := &Layers{node: node}
-	if err := refuseMissing(out.checkRequirements()); err != nil {
+	if err := errorIfRequirementsMissing(out.checkRequirements()); err != nil {
 		out.Close()
 		return nil, err
 	}
@@ -54,8 +54,8 @@ func Open(node *Node) (*Layers, error) {
 	return out, nil
 }
 
-// refuseMissing returns an error that lists the findings which need a person.
-func refuseMissing(findings []sysctl.Finding) error {
+// errorIfRequirementsMissing returns an error that lists the findings which need a person.
+func errorIfRequirementsMissing(findings []sysctl.Finding) error {
 	if missing := sysctl.Missing(findings); len(missing) > 0 {
 		return errors.New("this host does not meet Fairlead's requirements:\n" + sysctl.Render(missing))
 	}
@@ -110,7 +110,7 @@ func newOutside() (*nftables.Outside, error) {
 }
 
 func (l *Layers) open() (err error) {
-	l.Host, err = netif.New(l.answerIPv6)
+	l.Host, err = netif.New(l.enableProxyNDP)
 	if err != nil {
 		return fmt.Errorf("open the node's interfaces: %w", err)
 	}

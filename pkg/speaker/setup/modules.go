@@ -37,8 +37,8 @@ const (
 type modules struct {
 	root    fs.FS
 	release string
-	// loads is false for a kernel that was built without modules, or loads no further ones.
-	loads bool
+	// canLoad is false for a kernel that was built without modules, or loads no further ones.
+	canLoad bool
 	// index has the modules of /lib/modules. It is nil without that directory.
 	index map[string]moduleState
 }
@@ -51,7 +51,7 @@ func readModules(root fs.FS) *modules {
 		return strings.TrimSpace(string(text))
 	}
 	m := &modules{
-		root: root, release: read("proc/sys/kernel/osrelease"), loads: read("proc/sys/kernel/modules_disabled") == "0",
+		root: root, release: read("proc/sys/kernel/osrelease"), canLoad: read("proc/sys/kernel/modules_disabled") == "0",
 	}
 	directory := path.Join("lib/modules", m.release)
 	installed, builtIn := read(directory+"/modules.dep"), read(directory+"/modules.builtin")
@@ -59,7 +59,7 @@ func readModules(root fs.FS) *modules {
 		return m
 	}
 	m.index = map[string]moduleState{}
-	if m.loads {
+	if m.canLoad {
 		m.add(installed, moduleLoadable)
 	}
 	for _, parameter := range strings.Fields(read("proc/cmdline")) {
@@ -92,14 +92,14 @@ func (m *modules) state(name string) moduleState {
 	return moduleUnknown
 }
 
-// with returns the modules of a list that have one of the states.
-func (m *modules) with(names []string, states ...moduleState) []string {
+// filterByState returns the modules of a list that have one of the states.
+func (m *modules) filterByState(names []string, states ...moduleState) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !slices.Contains(states, m.state(name)) })
 }
 
 // mayLoad reports whether a request to the kernel could load one of the modules.
 func (m *modules) mayLoad(names ...string) bool {
-	return m.loads && len(m.with(names, moduleLoadable, moduleUnknown)) > 0
+	return m.canLoad && len(m.filterByState(names, moduleLoadable, moduleUnknown)) > 0
 }
 
 // modprobeRemedy returns the remedy for modules that the kernel lacks.

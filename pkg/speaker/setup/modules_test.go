@@ -61,8 +61,8 @@ func TestCheckNamesAMissingModuleWithoutAskingTheKernel(t *testing.T) {
 		"ip_vs_mh":     {"IPVS scheduler mh", sysctl.Note},
 		"ip_vs_lblc":   {"IPVS schedulers", sysctl.Note},
 	} {
-		s := survey{&Layers{node: &Node{StateDir: t.TempDir()}}, readModules(kernelFiles(missing))}
-		findings := append(s.requirements(), s.poolSchedulers()...)
+		s := hostChecker{&Layers{node: &Node{StateDir: t.TempDir()}}, readModules(kernelFiles(missing))}
+		findings := append(s.inspectRequirements(), s.checkPoolSchedulers()...)
 		s.Close()
 		if s.table != nil {
 			t.Errorf("without %s: the kernel was asked for nftables, and would load modules", missing)
@@ -97,7 +97,7 @@ func TestCheckNotesAnOldKernel(t *testing.T) {
 	for release, want := range map[string]sysctl.State{
 		"4.18.0-553.el8_10.x86_64": sysctl.Note, "5.9.16": sysctl.Note, "5.10.0-32-amd64": sysctl.OK, "6.1.0": sysctl.OK,
 	} {
-		if got := kernelVersion(release).State; got != want {
+		if got := checkKernelVersion(release).State; got != want {
 			t.Errorf("%s is %s, want %s", release, got, want)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// networkPolicies finds out whether packets to pods of this node can pass the forward hook.
-func (s survey) networkPolicies(ctx context.Context) sysctl.Finding {
+// checkNetworkPolicies finds out whether packets to pods of this node can pass the forward hook.
+func (s hostChecker) checkNetworkPolicies(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "NetworkPolicies", State: sysctl.OK,
 		Why: "network plugins such as Calico only enforce NetworkPolicies for packets that pass through netfilter's forward hook",

@@ -34,7 +34,7 @@ func Run(command *cobra.Command) int {
 	ended := make(chan error, 2)
 	watching, stopWatching := context.WithCancel(context.Background()) // also after a signal
 	defer stopWatching()
-	go func() { ended <- watchThreads(watching, os.DirFS("/proc/self/task")) }()
+	go func() { ended <- runWatchdog(watching, os.DirFS("/proc/self/task")) }()
 	go func() { ended <- command.ExecuteContext(tick.Share(ctx)) }()
 	if err := <-ended; err != nil {
 		fmt.Fprintf(printable.Writer(os.Stderr), "%s: %v\n", command.Name(), err)

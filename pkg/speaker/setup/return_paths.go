@@ -13,25 +13,25 @@ import (
 
 // A host with several subnets replies to clients behind routers through its default route, unless a routing rule says otherwise.
 
-// nodeReturnPaths checks all subnets of a speaker's node, because the command does not know the VIPs.
-func nodeReturnPaths() sysctl.Finding {
+// checkNodeReturnPaths checks all subnets of a speaker's node, because the command does not know the VIPs.
+func checkNodeReturnPaths() sysctl.Finding {
 	routes, err := findAsymmetricRoutes()
 	return describeReturnPaths(routes, err,
 		"add the router of %s to spec.gateways of the VIPPools in that subnet. If it is already set, or if no VIPPool is in that "+
 			"subnet, ignore this note")
 }
 
-// fileReturnPaths checks the subnets that have a VIP of fairlead-lb without a gateway.
-func fileReturnPaths(find func() ([]netif.AsymmetricRoute, error), vips []*v1alpha1.VIP) sysctl.Finding {
+// checkFileReturnPaths checks the subnets that have a VIP of fairlead-lb without a gateway.
+func checkFileReturnPaths(find func() ([]netif.AsymmetricRoute, error), vips []*v1alpha1.VIP) sysctl.Finding {
 	routes, err := find()
 	routes = slices.DeleteFunc(routes, func(route netif.AsymmetricRoute) bool {
-		return !slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool { return repliesBy(vip, route) })
+		return !slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool { return repliesUseRoute(vip, route) })
 	})
 	return describeReturnPaths(routes, err, "in the configuration file, set the field \"gateway\" of these VIPs to the router of %s")
 }
 
-// repliesBy reports whether the replies from a VIP take an asymmetric route.
-func repliesBy(vip *v1alpha1.VIP, route netif.AsymmetricRoute) bool {
+// repliesUseRoute reports whether the replies from a VIP take an asymmetric route.
+func repliesUseRoute(vip *v1alpha1.VIP, route netif.AsymmetricRoute) bool {
 	addr, _ := netip.ParseAddr(vip.Spec.Address) // the file is valid
 	isOnInterface := slices.Contains(vip.Spec.Interfaces, route.Interface) && addr.Is4() == route.Network.Addr().Is4()
 	return vip.Spec.Gateway == "" && (route.Network.Contains(addr) || isOnInterface)

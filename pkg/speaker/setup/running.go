@@ -59,7 +59,7 @@ func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command)
 		port, prefix = StandaloneMetricsPort, "fairlead_lb_"
 		remedy = "Stop it first with systemctl stop fairlead-lb, with docker stop, or by removing its static pod manifest"
 	}
-	evidence := cmp.Or(findProcess("/proc", program), node.findState())
+	evidence := cmp.Or(findProcess("/proc", program), node.findLockOrSocket())
 	for _, loopback := range []string{"127.0.0.1", "::1"} {
 		if evidence == "" {
 			evidence = findMetrics(ctx, netip.AddrPortFrom(netip.MustParseAddr(loopback), port), prefix)
@@ -93,16 +93,16 @@ func findProcess(proc string, program *cobra.Command) string {
 	return ""
 }
 
-// runningTimeout limits the wait for a running program.
-const runningTimeout = 3 * time.Second
+// runningCheckTimeout limits the wait for a running program.
+const runningCheckTimeout = 3 * time.Second
 
-// findState looks for the lock, and for the socket on which fairlead-lb answers its commands.
-func (n *Node) findState() string {
+// findLockOrSocket looks for the lock, and for the socket on which fairlead-lb answers its commands.
+func (n *Node) findLockOrSocket() string {
 	if n.isLocked() {
 		return "it holds a lock on " + n.StateDir
 	}
 	socket := filepath.Join(n.StateDir, "socket")
-	conn, err := net.DialTimeout("unix", socket, runningTimeout)
+	conn, err := net.DialTimeout("unix", socket, runningCheckTimeout)
 	if err != nil {
 		return ""
 	}
@@ -114,15 +114,15 @@ func (n *Node) findState() string {
 // accepts the connection and stays silent may be a frozen speaker.
 func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) string {
 	client := http.Client{
-		Timeout: runningTimeout, Transport: &http.Transport{DisableKeepAlives: true}, // without a proxy
+		Timeout: runningCheckTimeout, Transport: &http.Transport{DisableKeepAlives: true}, // without a proxy
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	conn, err := net.DialTimeout("tcp", address.String(), runningTimeout)
+	conn, err := net.DialTimeout("tcp", address.String(), runningCheckTimeout)
 	if err != nil {
 		return "" // nothing listens, or a firewall drops the packets
 	}
 	_ = conn.Close() // nothing was sent
-	metrics, err := get(ctx, &client, "http://"+address.String()+"/metrics")
+	metrics, err := fetchPage(ctx, &client, "http://"+address.String()+"/metrics")
 	switch {
 	case strings.Contains(metrics, "\n"+prefix):
 		return "it serves metrics at " + address.String()
@@ -132,8 +132,8 @@ func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) str
 	return ""
 }
 
-// get returns the beginning of a page.
-func get(ctx context.Context, client *http.Client, url string) (string, error) {
+// fetchPage returns the beginning of a page.
+func fetchPage(ctx context.Context, client *http.Client, url string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err

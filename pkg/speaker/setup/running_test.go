@@ -49,7 +49,7 @@ func TestTheStateDirectoryShowsOnlyALivingProgram(t *testing.T) {
 	n := &Node{StateDir: filepath.Join(t.TempDir(), "run")}
 	want := func(sign string) {
 		t.Helper()
-		if got := n.findState(); !strings.HasPrefix(got, sign) || sign == "" && got != "" {
+		if got := n.findLockOrSocket(); !strings.HasPrefix(got, sign) || sign == "" && got != "" {
 			t.Errorf("found %q, want %q", got, sign)
 		}
 	}

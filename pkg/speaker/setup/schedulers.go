@@ -30,9 +30,9 @@ func schedulerModules[S ~string](schedulers []S) (names []string) {
 
 // missingSchedulers returns the scheduler modules that the kernel neither has nor can load, and those of which
 // that is unknown.
-func (s survey) missingSchedulers(names []string) (missing, unknown []string) {
-	missing = s.modules.with(names, moduleMissing)
-	for _, name := range s.modules.with(names, moduleUnknown) {
+func (s hostChecker) missingSchedulers(names []string) (missing, unknown []string) {
+	missing = s.modules.filterByState(names, moduleMissing)
+	for _, name := range s.modules.filterByState(names, moduleUnknown) {
 		if s.ipvs == nil || s.modules.mayLoad(name) {
 			unknown = append(unknown, name)
 			continue
@@ -48,7 +48,7 @@ func (s survey) missingSchedulers(names []string) (missing, unknown []string) {
 }
 
 // schedulerFinding looks for the modules of schedulers. ifMissing is the state without one of them.
-func (s survey) schedulerFinding(finding sysctl.Finding, names []string, ifMissing sysctl.State) sysctl.Finding {
+func (s hostChecker) schedulerFinding(finding sysctl.Finding, names []string, ifMissing sysctl.State) sysctl.Finding {
 	missing, unknown := s.missingSchedulers(names)
 	switch {
 	case len(missing) > 0:
@@ -64,10 +64,12 @@ func (s survey) schedulerFinding(finding sysctl.Finding, names []string, ifMissi
 }
 
 // hasIPVS reports whether the kernel has IPVS or can load it. Otherwise that is a finding of its own.
-func (s survey) hasIPVS() bool { return s.ipvs != nil || s.modules.state("ip_vs") == moduleLoadable }
+func (s hostChecker) hasIPVS() bool {
+	return s.ipvs != nil || s.modules.state("ip_vs") == moduleLoadable
+}
 
-// poolSchedulers looks for all schedulers that pools may name.
-func (s survey) poolSchedulers() []sysctl.Finding {
+// checkPoolSchedulers looks for all schedulers that pools may name.
+func (s hostChecker) checkPoolSchedulers() []sysctl.Finding {
 	if !s.hasIPVS() {
 		return nil
 	}
@@ -81,8 +83,8 @@ func (s survey) poolSchedulers() []sysctl.Finding {
 	}
 }
 
-// fileSchedulers looks for the schedulers that the file of fairlead-lb names.
-func (s survey) fileSchedulers(schedulers []string) []sysctl.Finding {
+// checkFileSchedulers looks for the schedulers that the file of fairlead-lb names.
+func (s hostChecker) checkFileSchedulers(schedulers []string) []sysctl.Finding {
 	if !s.hasIPVS() || len(schedulers) == 0 {
 		return nil
 	}
@@ -120,12 +122,12 @@ func (l *schedulerLoader) load(scheduler string) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), loadTimeout)
 	defer cancel()
 	for range loadAttempts {
-		if isLive(module) {
+		if moduleIsLive(module) {
 			return nil
 		}
 		out, failure := exec.CommandContext(ctx, "/proc/self/exe", loadCommandName, scheduler).CombinedOutput()
 		if failure == nil {
-			if !isLive(module) {
+			if !moduleIsLive(module) {
 				l.noModule.Store(scheduler, true)
 			}
 			return nil
@@ -135,8 +137,8 @@ func (l *schedulerLoader) load(scheduler string) (err error) {
 	return err
 }
 
-// isLive reports whether a module is loaded and has finished its start.
-func isLive(module string) bool {
+// moduleIsLive reports whether a module is loaded and has finished its start.
+func moduleIsLive(module string) bool {
 	state, _ := os.ReadFile("/sys/module/" + module + "/initstate") // only loaded modules have the file
 	return strings.TrimSpace(string(state)) == "live"
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// survey checks a node. It changes nothing, and makes no request for which the kernel could load a
+// hostChecker checks a node. It changes nothing, and makes no request for which the kernel could load a
 // module: a node may deadlock on that (see ipvs.DeadlockingSchedulers), and modules stay.
-type survey struct {
+type hostChecker struct {
 	*Layers // only those that exist already
 	modules *modules
 }
@@ -33,10 +33,10 @@ func Check(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Finding
 
 // Findings returns what Check prints.
 func Findings(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Finding) []sysctl.Finding {
-	s := survey{&Layers{node: node}, hostModules()}
+	s := hostChecker{&Layers{node: node}, hostModules()}
 	defer s.Close()
-	findings := s.requirements()
-	findings = slices.Concat(findings, s.poolSchedulers(), s.settings(), s.otherPrograms(ctx, nodeReturnPaths()))
+	findings := s.inspectRequirements()
+	findings = slices.Concat(findings, s.checkPoolSchedulers(), s.checkSettings(), s.checkOtherPrograms(ctx, checkNodeReturnPaths()))
 	for _, find := range more {
 		findings = append(findings, find(s.Layers))
 	}
@@ -54,19 +54,19 @@ type File struct {
 
 // Survey returns the findings about a host of fairlead-lb.
 func Survey(ctx context.Context, node *Node, file File) []sysctl.Finding {
-	s := survey{&Layers{node: node, provided: file.Needs}, hostModules()}
+	s := hostChecker{&Layers{node: node, standaloneNeeds: file.Needs}, hostModules()}
 	defer s.Close()
-	findings := s.requirements()
+	findings := s.inspectRequirements()
 	routing := s.neededSysctls().SurveyRouting()
-	paths := fileReturnPaths(findAsymmetricRoutes, file.VIPs)
+	paths := checkFileReturnPaths(findAsymmetricRoutes, file.VIPs)
 	if !file.Needs.IPVS {
-		return slices.Concat(findings, routing, []sysctl.Finding{s.inputFirewall(ctx), paths})
+		return slices.Concat(findings, routing, []sysctl.Finding{s.checkInputFirewall(ctx), paths})
 	}
-	findings = slices.Concat(findings, s.fileSchedulers(file.Schedulers), s.settings(), routing, s.otherPrograms(ctx, paths))
+	findings = slices.Concat(findings, s.checkFileSchedulers(file.Schedulers), s.checkSettings(), routing, s.checkOtherPrograms(ctx, paths))
 	if s.lacksNFTables() {
 		return findings
 	}
-	return append(findings, s.dsrFirewall(file.DSRPackets)...)
+	return append(findings, s.checkDSRFirewall(file.DSRPackets)...)
 }
 
 // Report writes findings. The error says how many need a person.
@@ -78,8 +78,8 @@ func Report(w io.Writer, findings []sysctl.Finding) error {
 	return nil
 }
 
-// requirements finds what Layers.checkRequirements finds, and opens the layers that exist.
-func (s survey) requirements() []sysctl.Finding {
+// inspectRequirements finds what Layers.checkRequirements finds, and opens the layers that exist.
+func (s hostChecker) inspectRequirements() []sysctl.Finding {
 	checks := s.checks()
 	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
 	// A running speaker has loaded the modules of its rules. fairlead-lb may run with a file that needs fewer.
@@ -100,14 +100,14 @@ func (s survey) requirements() []sysctl.Finding {
 			s.addNFTModuleState(finding, tried)
 		}
 	}
-	return append(findings, kernelVersion(s.modules.release), s.deviceModules())
+	return append(findings, checkKernelVersion(s.modules.release), s.checkDeviceModules())
 }
 
-func (s survey) hasLoadedRules() bool {
-	return !s.node.standalone() || !s.provided.Conntrack || s.modules.state("nf_conntrack") == moduleActive
+func (s hostChecker) hasLoadedRules() bool {
+	return !s.node.standalone() || !s.standaloneNeeds.Conntrack || s.modules.state("nf_conntrack") == moduleActive
 }
 
-func (s survey) findNamespace() (made bool, err error) {
+func (s hostChecker) findNamespace() (made bool, err error) {
 	found, err := isolated.Exists(s.node.namespacePath())
 	if found {
 		s.namespace, err = isolated.Open(s.node.namespacePath())
@@ -115,7 +115,7 @@ func (s survey) findNamespace() (made bool, err error) {
 	return false, err
 }
 
-func (s survey) findIPVS() error {
+func (s hostChecker) findIPVS() error {
 	if !ipvs.Loaded() {
 		if s.modules.state("ip_vs") == moduleLoadable {
 			return nil
@@ -138,8 +138,8 @@ func (s survey) findIPVS() error {
 
 // addNFTModuleState adds what the modules tell to a finding without a problem. tried says that the kernel
 // has accepted the basic rules.
-func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
-	missing, unknown := s.modules.with(s.nftModules(), moduleMissing), s.modules.with(s.nftModules(), moduleUnknown)
+func (s hostChecker) addNFTModuleState(finding *sysctl.Finding, tried bool) {
+	missing, unknown := s.modules.filterByState(s.nftModules(), moduleMissing), s.modules.filterByState(s.nftModules(), moduleUnknown)
 	switch {
 	case len(missing) > 0:
 		finding.State = sysctl.NeedsYou
@@ -153,20 +153,20 @@ func (s survey) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 		finding.Detail, finding.Remedy = describeNotLoaded(unknown), modprobeRemedy(unknown)
 	default:
 		finding.State = sysctl.AtStart
-		finding.Detail = "kernel modules are not loaded yet: " + strings.Join(s.modules.with(s.nftModules(), moduleLoadable), ", ")
+		finding.Detail = "kernel modules are not loaded yet: " + strings.Join(s.modules.filterByState(s.nftModules(), moduleLoadable), ", ")
 	}
 }
 
-// blameModules names the modules for whose lack the kernel may have refused the rules.
-func blameModules(finding *sysctl.Finding, refusal error, m *modules, names []string) {
+// explainByMissingModules names the modules for whose lack the kernel may have refused the rules.
+func explainByMissingModules(finding *sysctl.Finding, refusal error, m *modules, names []string) {
 	if refusal == nil || errors.Is(refusal, unix.EPERM) {
 		return
 	}
-	missing, unknown := m.with(names, moduleMissing), m.with(names, moduleUnknown)
+	missing, unknown := m.filterByState(names, moduleMissing), m.filterByState(names, moduleUnknown)
 	switch {
 	case len(missing) > 0:
 		finding.Detail, finding.Remedy = describeMissing(missing)+" ("+finding.Detail+")", modprobeRemedy(missing)
-	case len(unknown) > 0 && m.loads:
+	case len(unknown) > 0 && m.canLoad:
 		finding.Detail, finding.Remedy = describeNotLoaded(unknown)+" ("+finding.Detail+")", modprobeRemedy(unknown)
 	}
 }
@@ -182,7 +182,7 @@ func describeNotLoaded(modules []string) string {
 // Older kernels cannot change the port of an SCTP packet, and refuse the basic rules.
 const oldestMajor, oldestMinor = 5, 10
 
-func kernelVersion(release string) sysctl.Finding {
+func checkKernelVersion(release string) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "Linux", State: sysctl.OK, Why: fmt.Sprintf("Fairlead's nftables rules need Linux %d.%d or "+
 			"newer", oldestMajor, oldestMinor),
@@ -198,8 +198,8 @@ func kernelVersion(release string) sysctl.Finding {
 	return finding
 }
 
-// deviceModules looks for the modules of the devices that some VIPs need.
-func (s survey) deviceModules() sysctl.Finding {
+// checkDeviceModules looks for the modules of the devices that some VIPs need.
+func (s hostChecker) checkDeviceModules() sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "devices", State: sysctl.OK,
 		Why: "the module dummy is needed for BGP and for the forwarding modes Direct and Tunnel, sit for IPv6-in-IPv4 tunnels, " +
@@ -210,7 +210,7 @@ func (s survey) deviceModules() sysctl.Finding {
 		names, finding.Why = names[:1], "module dummy is needed for BGP, and for the forwarding modes Direct and Tunnel if the load balancer "+
 			"hosts are also backends"
 	}
-	missing, unknown := s.modules.with(names, moduleMissing), s.modules.with(names, moduleUnknown)
+	missing, unknown := s.modules.filterByState(names, moduleMissing), s.modules.filterByState(names, moduleUnknown)
 	switch {
 	case len(missing) > 0:
 		finding.State = sysctl.Note
@@ -220,7 +220,7 @@ func (s survey) deviceModules() sysctl.Finding {
 		}
 	case len(unknown) > 0:
 		finding.State, finding.Detail = sysctl.Note, describeNotLoaded(unknown)
-		if s.modules.loads {
+		if s.modules.canLoad {
 			finding.Detail += ". The kernel loads them on demand if they are installed"
 		}
 	}

@@ -44,7 +44,7 @@ func TestOnlyANetworkCallThatStaysBlockedEndsTheProgram(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 75*time.Second)
 			defer cancel()
-			err := watchThreads(ctx, test.thread)
+			err := runWatchdog(ctx, test.thread)
 			if (err != nil) != test.ends || err != nil && !strings.Contains(err.Error(), "ip_vs_genl_set_cmd") {
 				t.Errorf("%s: error %v, want one: %t", name, err, test.ends)
 			}

@@ -25,11 +25,11 @@ const (
 	statusWriters = 8
 	statusRate    = 50
 	statusBurst   = 50
-	// maxYield is how long statuses wait while the elector is busy, and yieldStep is how often
+	// maxElectorWait is how long statuses wait while the elector is busy, and electorPollInterval is how often
 	// the Writer checks the elector. While a node takes over hundreds of VIPs, the node has more
 	// urgent requests than statuses, and the watchers have more urgent events.
-	maxYield  = 5 * time.Second
-	yieldStep = 20 * time.Millisecond
+	maxElectorWait      = 5 * time.Second
+	electorPollInterval = 20 * time.Millisecond
 	// failureLogEvery limits how often the log says that statuses cannot be written.
 	failureLogEvery = time.Minute
 	// retryAfter is the wait before failed writes are tried again.
@@ -56,11 +56,11 @@ type Config struct {
 
 // Writer is a queue of VIPs whose status is out of date.
 type Writer struct {
-	config Config
-	pace   kube.Pace
-	wakeUp chan struct{}
+	config      Config
+	rateLimiter kube.Pace
+	wakeUp      chan struct{}
 
-	failureLogged time.Time // when the log last said that statuses cannot be written; used by Run
+	failureLoggedAt time.Time // when the log last said that statuses cannot be written; used by Run
 
 	mu      sync.Mutex
 	pending map[string]bool // VIPs whose status to write
@@ -69,7 +69,7 @@ type Writer struct {
 // NewWriter returns a Writer with an empty queue.
 func NewWriter(config Config) *Writer {
 	return &Writer{
-		config: config, wakeUp: make(chan struct{}, 1), pace: kube.NewPace(statusRate, statusBurst), pending: map[string]bool{},
+		config: config, wakeUp: make(chan struct{}, 1), rateLimiter: kube.NewPace(statusRate, statusBurst), pending: map[string]bool{},
 	}
 }
 
@@ -89,7 +89,7 @@ func (w *Writer) Run(ctx context.Context) {
 			return
 		case <-w.wakeUp:
 		}
-		w.yield(ctx)
+		w.waitWhileElectorIsBusy(ctx)
 		if !w.writeAll(ctx) {
 			select {
 			case <-ctx.Done():
@@ -101,11 +101,11 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
-// yield waits while the elector is busy.
-func (w *Writer) yield(ctx context.Context) {
-	for until := time.Now().Add(maxYield); w.config.Busy() && time.Now().Before(until) &&
+// waitWhileElectorIsBusy waits while the elector is busy.
+func (w *Writer) waitWhileElectorIsBusy(ctx context.Context) {
+	for until := time.Now().Add(maxElectorWait); w.config.Busy() && time.Now().Before(until) &&
 		ctx.Err() == nil; {
-		time.Sleep(yieldStep)
+		time.Sleep(electorPollInterval)
 	}
 }
 
@@ -119,7 +119,7 @@ func (w *Writer) writeAll(ctx context.Context) bool {
 	var failure error // any one of the failures; guarded by mu
 	slots := make(chan struct{}, statusWriters)
 	for name := range pending {
-		if w.pace.Wait(ctx) != nil {
+		if w.rateLimiter.Wait(ctx) != nil {
 			break // the context ended
 		}
 		slots <- struct{}{}
@@ -143,11 +143,11 @@ func (w *Writer) writeAll(ctx context.Context) bool {
 // logFailure logs that statuses cannot be written, at most once in failureLogEvery.
 func (w *Writer) logFailure(ctx context.Context, failure error) {
 	if failure == nil {
-		w.failureLogged = time.Time{}
+		w.failureLoggedAt = time.Time{}
 		return
 	}
-	if time.Since(w.failureLogged) >= failureLogEvery {
-		w.failureLogged = time.Now()
+	if time.Since(w.failureLoggedAt) >= failureLogEvery {
+		w.failureLoggedAt = time.Now()
 		klog.FromContext(ctx).Error(failure, "Cannot write the status of VIPs, will retry", "vips",
 			len(w.pending))
 	}
