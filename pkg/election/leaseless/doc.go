@@ -66,7 +66,7 @@ const (
 	// answerLasts is how long the answer to a probe counts.
 	answerLasts = 300 * time.Millisecond
 	// If the answers for a VIP name a holder that was silent for outdatedAfter, the host pings the
-	// VIP: see state.maybeOutdated. A killed holder loses its VIPs within permitLasts.
+	// VIP: see state.maybeOutdated. A killed holder loses its VIPs within announceTTL.
 	outdatedAfter = 5 * time.Second
 	// logConflictAfter is how long a neighbour answers for a VIP before the log names the neighbour. Two
 	// hosts that ask at the same time take each other for users of the VIP for a moment.
@@ -80,9 +80,9 @@ const (
 	peerProbeInterval = time.Second
 	// A peer that has never answered a probe is asked every baselineInterval.
 	baselineInterval = 30 * time.Second
-	// The permit to hold VIPs ends permitLasts after the last step. The kernel counts the lifetimes of addresses in
+	// The permit to hold VIPs ends announceTTL after the last step. The kernel counts the lifetimes of addresses in
 	// whole seconds, which gives 3 s.
-	permitLasts = 3500 * time.Millisecond
+	announceTTL = 3500 * time.Millisecond
 	// After a step that is maxStall late, the host ignores messages for drainFor, because the
 	// socket still holds messages from the time of the stall.
 	maxStall = time.Second

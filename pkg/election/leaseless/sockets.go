@@ -23,11 +23,11 @@ type link struct {
 	ended   func(host netip.Addr) // the program of a host does not run
 	work    sync.WaitGroup
 
-	sockets map[netip.Addr]*liveness.Socket
-	codec   codec
-	triedAt time.Time
-	failing map[netip.AddrPort]bool // destinations of failed messages, for the log
-	refused map[netip.Addr]bool     // addresses without a socket, for the log
+	sockets      map[netip.Addr]*liveness.Socket
+	codec        codec
+	triedAt      time.Time
+	failing      map[netip.AddrPort]bool // destinations of failed messages, for the log
+	listenFailed map[netip.Addr]bool     // addresses without a socket, for the log
 }
 
 func newLink(
@@ -35,7 +35,7 @@ func newLink(
 ) *link {
 	return &link{
 		port: port, receive: receive, ended: ended, sockets: map[netip.Addr]*liveness.Socket{},
-		failing: map[netip.AddrPort]bool{}, refused: map[netip.Addr]bool{},
+		failing: map[netip.AddrPort]bool{}, listenFailed: map[netip.Addr]bool{},
 	}
 }
 
@@ -59,13 +59,13 @@ func (l *link) open(ctx context.Context, own []netip.Addr) {
 		at := netip.AddrPortFrom(addr, uint16(l.port))
 		s, err := liveness.Listen(ctx, at, func(d liveness.Datagram) { l.handleDatagram(ctx, d) })
 		if err != nil {
-			if !l.refused[addr] {
+			if !l.listenFailed[addr] {
 				logger.Error(err, "Cannot listen for heartbeats from the other hosts, will retry", "address", addr)
 			}
-			l.refused[addr] = true
+			l.listenFailed[addr] = true
 			continue
 		}
-		delete(l.refused, addr)
+		delete(l.listenFailed, addr)
 		l.sockets[addr] = s
 		l.work.Go(s.Run)
 	}

@@ -88,7 +88,7 @@ func TestAVIPThatAnEndedProgramHadReleasedIsProbed(t *testing.T) {
 	p := newPlace(t)
 	p.hears(3, holdsVIP)
 	p.hears(3, func(b *heartbeat) { b.MACs = []string{peerMAC} })
-	p.recordRefusal(p.now.Add(time.Millisecond), address(3))
+	p.recordPortUnreachable(p.now.Add(time.Millisecond), address(3))
 	p.passAnswered(2 * outdatedAfter)
 	p.holds(false, "while another program of lb3 answers for it")
 }
