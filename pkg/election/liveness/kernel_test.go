@@ -9,8 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
-// TestKernelReportsHopsAndPortUnreachable exchanges datagrams between two hosts. The kernel of the second
-// host says when its program has ended, and a host without a link says nothing.
+// TestKernelReportsHopsAndPortUnreachable exchanges datagrams between two hosts. The second host's kernel sends ICMP
+// port unreachable once its program has exited. A host whose link is down causes no such report.
 func TestKernelReportsHopsAndPortUnreachable(t *testing.T) {
 	for family, addresses := range map[string][2]string{
 		"IPv4": {"10.0.0.1/24", "10.0.0.2/24"}, "IPv6": {"fd00::1/64", "fd00::2/64"},
@@ -33,7 +33,7 @@ func TestKernelReportsHopsAndPortUnreachable(t *testing.T) {
 				go sockets[i].Run()
 				t.Cleanup(func() { _ = sockets[i].Close() })
 			}
-			// next sends datagrams from the first host until one has an effect.
+			// next sends datagrams from the first host until a datagram or an ICMP error is received, and returns that.
 			next := func() Datagram {
 				for end := time.Now().Add(time.Minute); time.Now().Before(end); {
 					_ = sockets[0].Send(at[1], []byte("question")) // there may be no route yet
@@ -63,8 +63,8 @@ func TestKernelReportsHopsAndPortUnreachable(t *testing.T) {
 			for len(arrived) > 0 {
 				<-arrived
 			}
-			// The kernel of the first host gives up after three requests for the MAC address, one a
-			// second, and reports an error that is no refusal.
+			// The first host's kernel gives up after three ARP or NDP requests, one per second, and reports an error.
+			// That error must not be mistaken for port unreachable.
 			for end := time.Now().Add(4 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 				_ = sockets[0].Send(at[1], []byte("question"))
 				if len(arrived) > 0 {

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Answers sends a keepalive to the speaker of a node now, and reports whether the speaker or only its kernel answers
-// before the context ends.
+// Answers sends a keepalive to a node now, and waits for the result until the context is cancelled. speaker is true if
+// the node's speaker replied. kernel is true if its kernel sent ICMP port unreachable, so the node is up without a
+// speaker.
 func (n *Monitor) Answers(ctx context.Context, node string) (speaker, kernel bool) {
 	sentAt := n.config.Clock()
 	n.mu.Lock()

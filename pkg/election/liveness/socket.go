@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// OnLinkTTL is the TTL or hop limit of all datagrams. Every router lowers the value, so only
-	// datagrams from the LAN arrive with OnLinkTTL (RFC 5082).
+	// OnLinkTTL is the TTL or hop limit with which all datagrams are sent. Every router decrements the value, so only
+	// datagrams from the same LAN arrive with OnLinkTTL (RFC 5082).
 	OnLinkTTL = 255
 	// MaxDatagramSize is the largest datagram of UDP over IPv4 (RFC 768, RFC 791).
 	MaxDatagramSize = 65507
-	// The kernel reports refusals of earlier datagrams at the next system call, whatever the call is for.
-	// maxSkippedErrors bounds how many such errors a read or a send skips.
+	// maxSkippedErrors limits how often a read or a send is retried after an error. The kernel reports an ICMP error
+	// for an earlier datagram by failing the next system call on the socket, although that call itself is fine.
 	maxSkippedErrors = 8
-	// maxReadAtOnce bounds the time for which a flood can hold up a caller of CatchUp. The default buffer of a socket holds
-	// fewer datagrams.
+	// maxReadAtOnce limits the datagrams that one read handles, so that a flood cannot block a caller of CatchUp. A
+	// socket's default buffer holds fewer datagrams than this.
 	maxReadAtOnce = 512
-	// pauseAfterError is the pause after the poller could not wait for a socket.
+	// pauseAfterError is the pause after waiting on the socket has failed. If it is too short, a lasting error causes a
+	// busy loop. If it is too long, replies to keepalives are late.
 	pauseAfterError = 10 * time.Millisecond
 )
 
-// Datagram is a received datagram, or the ICMP error by which a host refused one.
+// Datagram is a received datagram, or an ICMP port unreachable error for a datagram that was sent.
 type Datagram struct {
-	// From is the sender, or the host that refused a datagram.
+	// From is the sender of the datagram or of the ICMP error.
 	From netip.Addr
-	// PortUnreachable says that no program listens on the port of the host. Then Hops and Data mean nothing.
+	// PortUnreachable says that no program listens on the port at From. Hops and Data are not valid then.
 	PortUnreachable bool
 	// Hops is the TTL or hop limit on arrival: see OnLinkTTL.
 	Hops int
@@ -42,8 +43,8 @@ type Datagram struct {
 	Data []byte
 }
 
-// Socket exchanges datagrams with other hosts, always on the same port. The source port is the
-// destination port: firewalls that allow answers then allow all datagrams.
+// Socket exchanges datagrams with other hosts, which all use the same port. Because the source port equals the
+// destination port, a stateful firewall sees incoming datagrams as replies to the outgoing ones, and allows them.
 type Socket struct {
 	conn   *net.UDPConn
 	raw    syscall.RawConn
@@ -53,8 +54,7 @@ type Socket struct {
 	data, oob []byte
 }
 
-// Listen opens a socket on an address of this host. The socket calls handle for one datagram after
-// the other.
+// Listen opens a socket on an address of this host. The socket calls handle for each datagram, never concurrently.
 func Listen(
 	ctx context.Context, addr netip.AddrPort, handle func(Datagram),
 ) (*Socket, error) {
@@ -69,7 +69,7 @@ func Listen(
 	if err != nil {
 		return nil, err
 	}
-	conn := packets.(*net.UDPConn) // as the network says
+	conn := packets.(*net.UDPConn) // always true for the networks udp4 and udp6
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -79,7 +79,7 @@ func Listen(
 	}, nil
 }
 
-// setOptions makes the socket send with OnLinkTTL, and report the hops and refusals of datagrams.
+// setOptions makes the socket send with OnLinkTTL, report the TTL of received datagrams, and report ICMP errors.
 func setOptions(network string, raw syscall.RawConn) (err error) {
 	level, options := unix.IPPROTO_IP, [][2]int{
 		{unix.IP_TTL, OnLinkTTL}, {unix.IP_RECVTTL, 1}, {unix.IP_RECVERR, 1},
@@ -109,13 +109,14 @@ func (s *Socket) Run() {
 	}
 }
 
-// CatchUp handles everything that has arrived so far. Run may be late on a busy host, and silence means nothing while
-// datagrams wait in the socket.
+// CatchUp handles all datagrams that have arrived so far. Call it before concluding that a peer is silent, because on a
+// busy host its reply may still be waiting in the socket for Run.
 func (s *Socket) CatchUp() {
 	_ = s.raw.Control(func(fd uintptr) { s.read(int(fd)) }) // fails only for a closed socket
 }
 
-// read handles the waiting datagrams, and then the refusals. It reports whether more may wait.
+// read handles the waiting datagrams, and then the waiting ICMP errors. It reports whether it stopped at maxReadAtOnce,
+// so that more may be waiting.
 func (s *Socket) read(fd int) (more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +126,7 @@ func (s *Socket) read(fd int) (more bool) {
 				more = true
 				break
 			}
-			// Recvmsg of package unix would make a second system call for the sender.
+			// Use syscall.Recvmsg, because unix.Recvmsg makes a second system call to convert the sender's address.
 			size, oobSize, _, from, err := syscall.Recvmsg(fd, s.data, s.oob, queue|unix.MSG_DONTWAIT)
 			if errors.Is(err, unix.EAGAIN) {
 				break
@@ -142,7 +143,8 @@ func (s *Socket) read(fd int) (more bool) {
 	return more
 }
 
-// parse returns a datagram with its control messages. ok is false for errors that are no refusals.
+// parse builds a Datagram from the result of recvmsg. failed says that it came from the error queue. ok is false for
+// any error other than ICMP port unreachable.
 func parse(from syscall.Sockaddr, data, oob []byte, failed bool) (d Datagram, ok bool) {
 	switch from := from.(type) {
 	case *syscall.SockaddrInet4:
@@ -167,14 +169,14 @@ func parse(from syscall.Sockaddr, data, oob []byte, failed bool) (d Datagram, ok
 	return d, d.PortUnreachable == failed
 }
 
-// isPortUnreachableFrom reports whether an error says that a host itself refused a datagram. data is a struct
-// sock_extended_err (linux/errqueue.h), followed by the address of the host that sent the error.
-// Routers and firewalls on the way do not count.
+// isPortUnreachableFrom reports whether a socket error is an ICMP port unreachable that host itself sent. Errors from
+// routers and firewalls on the path do not count. data is a struct sock_extended_err (linux/errqueue.h), followed by
+// the address of the error's sender.
 func isPortUnreachableFrom(data []byte, host netip.Addr) bool {
 	const (
 		origin   = 4
-		address4 = 16 + 4 // struct sockaddr_in
-		address6 = 16 + 8 // struct sockaddr_in6
+		address4 = 16 + 4 // offset of the address: sock_extended_err, then sockaddr_in
+		address6 = 16 + 8 // the same with sockaddr_in6
 	)
 	if len(data) <= origin || binary.NativeEndian.Uint32(data) != uint32(unix.ECONNREFUSED) {
 		return false
@@ -202,5 +204,5 @@ func (s *Socket) Send(to netip.AddrPort, data []byte) (err error) {
 	return err
 }
 
-// Close ends Run.
+// Close closes the socket, which makes Run return.
 func (s *Socket) Close() error { return s.conn.Close() }

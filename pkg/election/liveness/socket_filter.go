@@ -11,25 +11,28 @@ import (
 )
 
 const (
-	// ipHeader is SKF_NET_OFF of linux/filter.h. The source address follows at 12 (RFC 791) or at 8 (RFC 8200).
+	// ipHeader is SKF_NET_OFF of linux/filter.h, the offset at which a filter reads the IP header. source4 and source6
+	// are the offsets of the source address in that header (RFC 791, RFC 8200).
 	ipHeader, source4, source6 = 1<<32 - 0x100000, 12, 8
 	// maxJump is the longest conditional jump of a socket filter.
 	maxJump = math.MaxUint8
 )
 
-// Admit makes the kernel drop the datagrams of all hosts but some, so that strangers cost no time and no room in the
-// buffer. A filter has room for a few thousand hosts. After an error the socket has none.
+// Admit makes the kernel drop all datagrams that do not come from hosts, so that other senders use no CPU time or
+// buffer space. The filter has room for a few thousand hosts. After an error the socket has no filter, and accepts
+// everything.
 func (s *Socket) Admit(hosts []netip.Addr) (err error) {
 	program := sourceFilter(hosts)
 	failed := s.raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails if there is none
+		_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0) // fails harmlessly if no filter is attached
 		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
 			&unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
 	})
 	return errors.Join(failed, err)
 }
 
-// sourceFilter returns a socket filter for hosts of one family. It compares the XOR of the words of an address.
+// sourceFilter returns a classic BPF program that accepts packets from hosts, which must be of one IP family. For IPv6
+// it compares only the XOR of the address's four 32-bit words, to keep the program short.
 func sourceFilter(hosts []netip.Addr) []unix.SockFilter {
 	const load, ret = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_RET | unix.BPF_K
 	program := []unix.SockFilter{{Code: load, K: ipHeader + source4}}

@@ -36,7 +36,7 @@ func TestOnlyAdmittedHostsReachTheSocket(t *testing.T) {
 				t.Fatal(err)
 			}
 			send(text)
-			time.Sleep(100 * time.Millisecond) // the datagram meets this filter, and not the next
+			time.Sleep(100 * time.Millisecond) // let the datagram arrive before the filter is replaced
 			hosts[2*maxJump] = own
 		}
 		for end := time.Now().Add(time.Minute); len(got) == 0 && time.Now().Before(end); {
