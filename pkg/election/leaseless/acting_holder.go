@@ -2,8 +2,8 @@ package leaseless
 
 import "github.com/fairlead/fairlead/pkg/election"
 
-// ActingHolder returns the other host that holds a VIP, or that had it when it fell silent. It is never certain, because a
-// keepalived or an unheard host may have taken over.
+// ActingHolder returns the other host that holds a VIP, or that held it when its heartbeats stopped. Certain is always
+// false, because keepalived or a host whose heartbeats do not arrive may have taken over.
 func (e *Elector) ActingHolder(vip string) election.ActingHolder {
 	e.mu.Lock()
 	defer e.mu.Unlock()

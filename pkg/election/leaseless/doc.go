@@ -1,115 +1,144 @@
-// Package leaseless is the failover of fairlead-lb: it elects the holder of each VIP without a Kubernetes API server,
-// where others use VRRP. A file lists the hosts, and the hosts exchange heartbeats by UDP ten times a second. In the
-// comments, "the host" is the host of an Elector, and a peer is another host of the file.
+// Package leaseless is the failover of fairlead-lb. It elects the holder of each VIP without a Kubernetes API server,
+// a job for which other programs use VRRP. The configuration file lists the hosts, and each host sends a heartbeat to
+// the others by UDP ten times a second. In the comments, "the host" or "this host" is the host of an Elector, a peer is
+// another host in the configuration file, and a probe is an ARP or NDP request.
 //
 // The rules:
 //
-//  1. Keep. The holder needs no permission to keep a VIP.
-//  2. Take. A host takes a VIP if no peer holds the VIP and nobody answers for the VIP by ARP or
-//     NDP. The answers count without a limit, with two exceptions. If they name the last known
-//     holder, and this host sent no message for 5 s, a ping to the VIP decides. If the program of
-//     the last known holder has ended, only its kernel answers, for a moment.
-//  3. Yield. If two hosts hold a VIP and hear each other, the later in the list releases the VIP at
-//     once. If only one host hears its peer, the hearing host releases the VIP. But a peer that
-//     hears no host, and no longer answers for its own address by ARP or NDP, holds nothing in the eyes
-//     of the others.
-//  4. Move. The holder names a successor, and serves the VIP until all neighbours know the
-//     successor. It does so for a healthier peer, and with preemption for a preferred one: see preference.go.
-//  5. Fence. The permit to hold VIPs ends 3 s after the last step of the elector. The kernel of a
-//     killed or frozen process then removes the VIPs.
+//  1. Keep. A holder keeps its VIP without needing the consent of any other host.
+//  2. Take. A host takes a VIP if no peer's heartbeat claims it, and no machine answers ARP or NDP for it. An answer
+//     blocks the takeover indefinitely, with two exceptions. If it has the MAC address of the last holder, whose
+//     heartbeats have been missing for 5 s, it may come from a switch, and a ping to the VIP decides. If the last
+//     holder's process has exited, only its kernel is answering, so the host takes the VIP after a short wait.
+//  3. Yield. If two hosts hold a VIP and receive each other's heartbeats, the less preferred one releases it at once.
+//     If heartbeats arrive in only one direction, the host that receives them releases the VIP. But the claims of a
+//     peer that receives no heartbeats, and has stopped answering ARP or NDP for its own address, are ignored.
+//  4. Move. The holder names a successor, and serves the VIP until all neighbours have learned the successor. It does
+//     so for a healthier peer, and with preemption for a preferred one: see preference.go.
+//  5. Expire. VIPs are bound with a lifetime of 3 s, which is extended only while the elector keeps running. So the
+//     kernel removes the VIPs of a killed or frozen process.
 //
-// A long Settings.FailoverTimeout lengthens all times for which a holder may be silent. A short one makes the hosts
-// send faster, and leaves the permit alone: see pace.go.
+// A longer Settings.FailoverTimeout extends every wait for a silent holder, and the lifetime of the VIPs. A shorter one
+// makes the hosts send heartbeats faster, and does not change the lifetime: see pace.go.
 //
-// There is no quorum: with two hosts, the survivor must serve alone. If the LAN splits, each side has a holder, so
-// a server that stores data needs its own fencing. Two hosts may keep a VIP for good in one case:
-// the LAN was split, and a firewall has dropped all messages between the hosts since their processes started.
+// There is no quorum, because the survivor of two hosts must be able to serve alone. If the LAN splits, each side has a
+// holder, so a server that stores data needs its own fencing. In one case two hosts keep a VIP even after the split has
+// healed: if a firewall has dropped all heartbeats between them since their processes started.
 //
-// Type state has the rules, without a socket, a lock or a clock. Elector connects a state with the
-// peers and with the speaker. The package never touches the datapath.
+// The type state has the rules, without a socket, a lock or a clock. Elector connects a state to the peers and to the
+// speaker. The package never touches the datapath.
 package leaseless
 
 import "time"
 
-// MasterDownInterval is how long a router of VRRP stays a backup before it takes a free address, with the default interval
+// MasterDownInterval is how long a VRRP router stays a backup before it takes a free address, with the default interval
 // and priority (RFC 9568, section 6.1). Checks and notify commands that were written for keepalived rely on that pause.
 const MasterDownInterval = 3600 * time.Millisecond
 
 const (
-	// heartbeatInterval is the time between two messages of a host.
+	// heartbeatInterval is the time between two heartbeats of a host. If it is too short, idle hosts waste CPU time. If
+	// it is too long, a few lost packets exceed peerTimeout.
 	heartbeatInterval = 100 * time.Millisecond
-	// If a program has ended and does not start again within endedFor, another host takes its VIPs, although the
-	// kernel answers for them until the permit ends: in 2 s at the earliest.
+	// endedFor is how long a standby waits for a killed fairlead-lb to restart before it takes that host's VIPs. It
+	// does not probe, because the dead process's kernel answers until the addresses expire, after 2 s at the earliest.
+	// If it is too short, a quick restart moves the VIPs. If it is too long, nobody serves them after they have
+	// expired.
 	endedFor = 2200 * time.Millisecond
-	// peerTimeout is the time after which an unheard peer counts as dead. If the LAN loses 20 % of all packets, five
-	// messages in a row get lost every five minutes. The ARP or NDP probe then prevents a takeover.
+	// peerTimeout is how long after its last heartbeat a peer counts as dead. If it is too long, the failover is slow.
+	// If it is too short, packet loss looks like a failure. At 20 % loss, five heartbeats in a row are lost every five
+	// minutes, and the ARP or NDP probe then prevents a takeover.
 	peerTimeout = 500 * time.Millisecond
-	// Messages name the peers heard within heardWindow. That is less than peerTimeout: otherwise the indirect report
-	// of a third host would delay a takeover.
+	// heardWindow is how long after a peer's last heartbeat this host still lists the peer in heartbeat.Hears. It is
+	// less than peerTimeout, because this host's report about a dead holder would otherwise delay another host's
+	// takeover. If it is too short, one lost heartbeat makes the link look one-way.
 	heardWindow = 300 * time.Millisecond
-	// listenFor is the time between the start of a host and its first takeover.
+	// listenFor is how long a host waits after its start before it takes a free VIP. If it is too short, the host acts
+	// before it has received the holder's heartbeat. If it is too long, the first start is slow.
 	listenFor = time.Second
-	// Each next host of the list takes a VIP rankDelay later, so that the host before can probe by ARP or NDP and send
-	// a message.
+	// rankDelay is how much longer each standby waits than the one before it, so that the earlier one can probe the VIP
+	// and send a heartbeat. If it is too short, two hosts take the VIP. If it is too long, the failover is slow when
+	// the first standby does not act.
 	rankDelay = 300 * time.Millisecond
-	// probeTime is the time for an ARP or NDP probe. Probe of package layer2 takes 140 ms, or 70 ms: see NeedsFastProbes.
+	// probeTime is how long before a takeover is due its ARP or NDP probe starts. The probe takes 140 ms, or 70 ms with
+	// NeedsFastProbes. If it is too short, the probe delays the takeover. If it is too long, a few lost heartbeats
+	// cause probes.
 	probeTime = 200 * time.Millisecond
-	// reprobeAfter is the pause between two probes while a neighbour answers for a VIP. Each next host of the list
-	// waits probeStagger longer. If two hosts that do not hear each other asked at the same time, each would take the
-	// other for a user of the VIP.
+	// reprobeAfter is the pause between two probes for a VIP that another machine answers for. Each later host in the
+	// VIP's list waits probeStagger longer, so that two hosts that do not receive each other's heartbeats do not probe
+	// at the same time. Each would mistake the other's probe for a use of the VIP.
 	reprobeAfter = 250 * time.Millisecond
 	probeStagger = 70 * time.Millisecond
-	// Such VIPs take turns, reprobeSpacing apart, because ARP inspection shuts a port above 15 packets a second. None waits
-	// longer than reprobeWithin.
+	// If other machines answer for several VIPs, the probes for these VIPs are reprobeSpacing apart, because ARP
+	// inspection shuts a switch port down above 15 packets per second. But each VIP is probed within reprobeWithin, so
+	// that the host notices when it becomes free.
 	reprobeSpacing = 400 * time.Millisecond
 	reprobeWithin  = 5 * time.Second
-	// answerLasts is how long the answer to a probe counts.
+	// answerLasts is how long an unanswered probe proves that a VIP is free. If it is too short, the result expires
+	// before the takeover is due. If it is too long, the host takes a VIP that another has taken since.
 	answerLasts = 300 * time.Millisecond
-	// If the answers for a VIP name a holder that was silent for outdatedAfter, the host pings the
-	// VIP: see state.maybeOutdated. A killed holder loses its VIPs within announceTTL.
+	// outdatedAfter is how long a holder's heartbeats must be missing before this host checks by ping whether the ARP
+	// or NDP answers for its VIP come from a switch (state.maybeOutdated). If it is shorter than announceTTL, the
+	// kernel of a killed holder may still answer. If it is too long, the failover behind such a switch is slow.
 	outdatedAfter = 5 * time.Second
-	// logConflictAfter is how long a neighbour answers for a VIP before the log names the neighbour. Two
-	// hosts that ask at the same time take each other for users of the VIP for a moment.
+	// logConflictAfter is how long another machine must answer for a VIP before the conflict is logged. If it is too
+	// short, two hosts that probe at the same time log each other. If it is too long, the user learns late why the VIP
+	// is not taken.
 	logConflictAfter = time.Second
-	// The link to a peer counts as one-way if its messages do not name the host for oneWayAfter. If both hold a VIP,
-	// the host then releases the VIP.
+	// oneWayAfter is how long a peer's heartbeats must omit this host before the link counts as one-way. If both hold a
+	// VIP, this host then releases it, because the peer cannot see the conflict. If it is too short, a few lost
+	// heartbeats make the better host yield. If it is too long, the split brain lasts longer.
 	oneWayAfter = 400 * time.Millisecond
-	// A peer that hears no host receives nothing if maxUnanswered probes in a row get no answer. The host then asks
-	// again every peerProbeInterval, and also after an answer.
+	// A peer that receives no heartbeats is considered unable to receive any packet once maxUnanswered ARP or NDP
+	// probes in a row for its own address have failed. After that, and after an answer, the probe is repeated every
+	// peerProbeInterval.
 	maxUnanswered     = 2
 	peerProbeInterval = time.Second
-	// A peer that has never answered a probe is asked every baselineInterval.
+	// baselineInterval is how often a peer that has never answered an ARP or NDP probe is probed again, to learn
+	// whether probes reach it. If it is too short, the probes count against the switch's ARP limit. If it is too long,
+	// a one-way link to that peer may go undetected.
 	baselineInterval = 30 * time.Second
-	// The permit to hold VIPs ends announceTTL after the last step. The kernel counts the lifetimes of addresses in
-	// whole seconds, which gives 3 s.
+	// announceTTL is how long after its last step the host may keep its VIPs. The kernel counts address lifetimes in
+	// whole seconds, so it removes them after 3 s. If it is too short, a brief stall of the process drops the VIPs. If
+	// it is too long, a hung process blocks the failover for longer.
 	announceTTL = 3500 * time.Millisecond
-	// After a step that is maxStall late, the host ignores messages for drainFor, because the
-	// socket still holds messages from the time of the stall.
+	// If two steps are maxStall apart, the process was paused. The host then ignores heartbeats for drainFor, because
+	// the socket still holds old ones from the time of the pause.
 	maxStall = time.Second
 	drainFor = 50 * time.Millisecond
-	// A degraded holder moves the VIP after degradedFor, unless the peers find the same fault meanwhile.
+	// degradedFor is how long a degraded holder, such as one that reaches no backend, waits before it hands a VIP to a
+	// healthier peer. If it is too short, the VIP moves before the peers have found the same fault. If it is too long,
+	// clients fail for longer.
 	degradedFor = time.Second
-	// A peer that was heard for steadyAfter has checked its backends, and has heard of this host's VIPs.
+	// steadyAfter is how long a peer's heartbeats must have been arriving before it is trusted to have checked its
+	// backends, and to know this host's VIPs. If it is too short, a VIP moves to a peer that only seems healthier. If
+	// it is too long, preemption is slow.
 	steadyAfter = 2 * time.Second
-	// A named successor must report the takeover within acceptWithin.
+	// acceptWithin is how long a holder waits for its named successor to report the takeover, before it keeps the VIP.
+	// If it is too short, a handover to a slow host fails. If it is too long, nobody sends gratuitous ARP for longer.
 	acceptWithin = time.Second
-	// The old holder serves a VIP until it hears an announcement of the successor at least
-	// handOverMin after the first announcement. Neighbours ignore a second announcement within a
-	// second (package layer2). Without announcements the old holder stops after handOverMax.
+	// After a handover, the old holder stops serving at the first gratuitous ARP of the successor that comes at least
+	// handOverMin after the first one, because neighbours ignore a second announcement within a second (package
+	// layer2). Without announcements it stops after handOverMax. If they are too short, neighbours still send to the
+	// old holder. If they are too long, two hosts answer for longer.
 	handOverMin = 2 * time.Second
 	handOverMax = 5 * time.Second
-	// The limit for a holder that was told MASTER is demoteWithin, because the server of the successor may not run before
-	// the old holder has let go.
+	// demoteWithin replaces handOverMax if the old holder's notify commands were told MASTER. It is short, because the
+	// successor must not start its server before the old holder has released the VIP and stopped its own.
 	demoteWithin = 500 * time.Millisecond
-	// A new holder is told MASTER after promoteWithin, even if the commands of the old holder have not ended.
+	// promoteWithin is how long a new holder waits for the old holder's notify commands before its own are told MASTER.
+	// If it is too short, two servers are primaries at once. If it is too long, a hanging command delays the failover.
 	promoteWithin = 2 * time.Second
-	// Two announcements within conflictWindow prove that a VIP has a second holder. A single
-	// announcement may come from a switch that answers for a dead host.
+	// Two gratuitous ARPs from another host within conflictWindow prove that a VIP has a second holder. A single one is
+	// not enough, because it may come from a switch that answers for a dead host.
 	conflictWindow = 3 * time.Second
-	// After a takeover the host yields to unknown hosts for newFor. Later the host defends the VIP.
+	// newFor is how long after a takeover the host still releases the VIP if an unknown machine announces it. Later the
+	// host keeps the VIP. If it is too short, the host keeps an address whose owner its probe missed. If it is too
+	// long, a misconfigured machine can displace a working VIP for longer.
 	newFor = 10 * time.Second
-	// A silent host stays alive in Status.Peers for presentFor.
+	// presentFor is how long after its last heartbeat a peer is still Alive in Status.Peers. It is longer than
+	// peerTimeout, so that a few lost heartbeats do not change the status.
 	presentFor = 3 * time.Second
-	// VIPs stay bound for the next process of the host for restartGrace.
+	// restartGrace is how long the VIPs stay bound for the next fairlead-lb process after a restart. If it is too
+	// short, a slow restart drops them. If it is too long, they stay on a host whose process does not come back.
 	restartGrace = 30 * time.Second
 )

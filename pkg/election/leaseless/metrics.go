@@ -8,7 +8,7 @@ type Metrics struct {
 	files prometheus.Gauge
 }
 
-// States of hosts in the metrics.
+// Values of the label "state" of the metric fairlead_lb_hosts.
 const (
 	labelHeard  = "heard"
 	labelDeaf   = "deaf"

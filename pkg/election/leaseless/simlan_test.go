@@ -93,8 +93,8 @@ func (s *sim) ping(h *simHost, vip string) {
 	})
 }
 
-// askAfterRelease asks for a VIP that a host released, three times. The holder then announces the
-// VIP anew.
+// askAfterRelease sends three probes for a VIP that a host has released. They make the new holder announce the VIP
+// again.
 func (s *sim) askAfterRelease(h *simHost, vip string) {
 	for i := range 3 {
 		s.after(time.Duration(i)*40*time.Millisecond, func() {
@@ -133,7 +133,8 @@ func (s *sim) announce(h *simHost, vip string, c *calls) {
 	if !s.lost() {
 		s.client[vip] = h
 	}
-	if vip == s.foreignVIP && c.count >= 5 { // the host then asks for other users of the VIP
+	if vip == s.foreignVIP && c.count >= 5 {
+		// After five announcements, the host probes for other users of the VIP.
 		h.state.heardAnnouncement(s.time(h), vip, foreignMAC)
 	}
 	for _, other := range s.hosts {

@@ -6,10 +6,12 @@ import (
 	"testing"
 )
 
-// By default, shortRuns are played. Their seeds follow those of a long run, because make test-all has both.
+// longRuns and shortRuns are the numbers of simulation runs with and without FAIRLEAD_LONG. They use different seeds,
+// because make test-all does both.
 const longRuns, shortRuns = 300, 32
 
-// isLongRun reports whether make test-simulations or the soak runs the tests. Their many seeds would exceed the timeout of go test.
+// isLongRun reports whether the tests were started by make test-simulations or by the soak test. These use so many
+// seeds that a plain go test would time out.
 func isLongRun() bool { return os.Getenv("FAIRLEAD_LONG") != "" }
 
 func firstSeed() uint64 {
@@ -19,7 +21,7 @@ func firstSeed() uint64 {
 	return 0
 }
 
-// runs returns the number of plays in a test. FAIRLEAD_SIM_RUNS sets the number for a soak.
+// runs returns the number of simulation runs in a test. FAIRLEAD_SIM_RUNS overrides the number for a soak test.
 func runs(t *testing.T) uint64 {
 	t.Helper()
 	text := os.Getenv("FAIRLEAD_SIM_RUNS")

@@ -13,21 +13,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 )
 
-// openEvery is the time between two attempts to open a missing socket.
+// openEvery is the time between two attempts to open a socket that failed to open. If it is too short, each step
+// repeats a failing system call. If it is too long, the host joins late after its address appears.
 const openEvery = time.Second
 
-// link exchanges messages with the peers. Each listed address of the host has a socket.
+// link exchanges heartbeats with the peers. It has one socket for each of this host's addresses in the configuration
+// file.
 type link struct {
 	port    int
 	receive func(ctx context.Context, from netip.Addr, data []byte)
-	ended   func(host netip.Addr) // the program of a host does not run
+	ended   func(host netip.Addr) // called on ICMP port unreachable: fairlead-lb is not running there
 	work    sync.WaitGroup
 
 	sockets      map[netip.Addr]*liveness.Socket
 	codec        codec
 	triedAt      time.Time
-	failing      map[netip.AddrPort]bool // destinations of failed messages, for the log
-	listenFailed map[netip.Addr]bool     // addresses without a socket, for the log
+	failing      map[netip.AddrPort]bool // destinations whose last send failed, so that it is logged once
+	listenFailed map[netip.Addr]bool     // addresses whose socket failed to open, so that it is logged once
 }
 
 func newLink(
@@ -39,12 +41,12 @@ func newLink(
 	}
 }
 
-// open makes the sockets match the host's addresses.
+// open opens a socket for each address in own, and closes the sockets of other addresses.
 func (l *link) open(ctx context.Context, own []netip.Addr) {
 	logger := klog.FromContext(ctx)
 	for addr, s := range l.sockets {
 		if !slices.Contains(own, addr) {
-			_ = s.Close() // ends its goroutine
+			_ = s.Close() // makes its Run goroutine return
 			delete(l.sockets, addr)
 		}
 	}
@@ -71,7 +73,8 @@ func (l *link) open(ctx context.Context, own []netip.Addr) {
 	}
 }
 
-// handleDatagram passes a message on, unless it comes from outside the LAN.
+// handleDatagram passes on a heartbeat or an ICMP port unreachable error. It drops heartbeats whose TTL shows that they
+// passed a router.
 func (l *link) handleDatagram(ctx context.Context, d liveness.Datagram) {
 	switch {
 	case d.PortUnreachable:
@@ -81,7 +84,7 @@ func (l *link) handleDatagram(ctx context.Context, d liveness.Datagram) {
 	}
 }
 
-// send sends a message to peers, from the socket of the same family.
+// send sends a heartbeat to each of hosts, from the sockets of the same IP family.
 func (l *link) send(ctx context.Context, hosts []netip.Addr, message heartbeat) {
 	data, err := l.codec.encode(message)
 	if err != nil {

@@ -15,7 +15,7 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 			t.Errorf("the reason is %q, want %q without %q", why, want, unwanted)
 		}
 	}
-	expect(peerMAC, "UDP port 7000", "conflictDetection") // that setting would make two holders
+	expect(peerMAC, "UDP port 7000", "conflictDetection") // disabling conflictDetection here would cause two holders
 	p.hears(1, func(b *heartbeat) { b.MACs = []string{peerMAC} })
 	p.hears(3, nil)
 	expect("02:00:00:00:00:99", "conflictDetection", "UDP")

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// talk is what some peers repeat, by the number of the host.
+// talk has the heartbeat that each peer keeps sending, by the number of the host.
 type talk map[byte]func(*heartbeat)
 
 // listens lets time pass while some peers send their messages. Nobody answers probes.
@@ -54,7 +54,7 @@ func TestAVIPIsNotFreeWhileAnyPeerServesIt(t *testing.T) {
 	} {
 		p := newPlace(t)
 		for range 30 {
-			p.changed = true // as while other VIPs move, so that the host does not rest
+			p.changed = true // force a pass over all VIPs, as when other VIPs are moving
 			p.listens(heartbeatInterval, talk{3: say})
 		}
 		p.holds(false, when)

@@ -2,8 +2,8 @@ package leaseless
 
 import "testing"
 
-// Released hosts exchange this datagram with new ones during an upgrade. A renamed key gets lost between decoding and
-// encoding.
+// Released hosts exchange this datagram with new ones during an upgrade. The test decodes and encodes it, so it fails
+// if a JSON key is renamed.
 func TestHeartbeatsKeepTheirJSONKeys(t *testing.T) {
 	const released = `{"seq":7,"version":1,"host":"a","epoch":8,"file":"digest","addresses":["10.0.0.1"],` +
 		`"macs":["02:00:00:00:00:01"],"stopping":true,"unfit":["10.0.0.5"],"unreached":["10.0.0.6"],` +
