@@ -14,7 +14,7 @@ func TestAStartingSpeakerWaitsForTheVerdictOfGossip(t *testing.T) {
 	wall := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for name, test := range map[string]struct {
 		peer        string
-		ended, wait time.Duration // ended: how long ago the previous process announced its restart
+		ended, wait time.Duration // ended is how long ago the previous process announced its restart
 	}{
 		"no peer gossips":                    {today, time.Second, 0},
 		"the previous process just ended":    {released, time.Second, 7 * time.Second},

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestAQuestionOnlyAsks keeps effects out of the methods of a decision that have a result. Otherwise the order of two
-// operands would decide which packets are sent.
+// TestAQuestionOnlyAsks checks that methods of decider and vipTransition that return a value have no side effects.
+// Otherwise the order of the operands in a condition would decide which packets are sent.
 func TestAQuestionOnlyAsks(t *testing.T) {
 	methods := decisionMethods(t)
 	if methods["probeFoundVIPFreeSince"] == nil || methods["wakeAt"] == nil {

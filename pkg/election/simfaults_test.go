@@ -43,7 +43,7 @@ func (f fault) String() string {
 	return fmt.Sprintf("%v n%d %s", f.at.Round(time.Millisecond), f.node, f.kind)
 }
 
-// schedule returns random faults of some kinds until a moment, and then the end of all faults.
+// schedule returns random faults of the given kinds up to the time until, followed by the repair of all faults.
 func schedule(seed uint64, nodes int, until time.Duration, kinds ...faultKind) []fault {
 	rng := rand.New(rand.NewPCG(seed, 11))
 	var out []fault
@@ -86,7 +86,7 @@ func (s *sim) strike(f fault) {
 		n.down = !n.down || n.ended
 	case isStarved:
 		if n.down || s.now < n.starvedAt+1700*time.Millisecond {
-			return // without half a second of work in between, the node would be frozen
+			return // a second stall within half a second would amount to a freeze
 		}
 		n.down, n.starvedAt = true, s.now
 		s.after(300*time.Millisecond+time.Duration(s.rng.Int64N(int64(900*time.Millisecond))), func() { n.down = n.ended })
@@ -146,9 +146,10 @@ func (s *sim) strike(f fault) {
 	}
 }
 
-// powerOff switches a node off. If it has an API server, half of the connections of other nodes led there.
+// powerOff switches a node off. If the node runs an API server, half of the other nodes' API connections go dead with
+// it.
 func (s *sim) powerOff(n *simNode) {
-	const silenceLimit = 4 * time.Second // see package kube
+	const silenceLimit = 4 * time.Second // how long a client needs to notice a dead connection (package kube)
 	n.down, n.ended, n.off = true, true, true
 	if slices.Index(s.nodes, n) >= s.setup.servers {
 		return

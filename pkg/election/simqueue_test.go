@@ -16,18 +16,19 @@ type event struct {
 
 func (s *sim) after(d time.Duration, do func()) { s.enqueue(event{at: s.now + d, do: do}) }
 
-// quietlyAfter is for keepalives and probes. They are most of the events, and have no effect before the next decision.
+// quietlyAfter schedules an event after which the checks need not run. It is for keepalives and probes, which are most
+// of the events and have no effect before the next decision.
 func (s *sim) quietlyAfter(d time.Duration, do func()) {
 	s.enqueue(event{at: s.now + d, do: do, quiet: true})
 }
 
-// enqueue keeps the order of the events of one instant.
+// enqueue adds an event to the queue. Events with the same time run in the order in which they were added.
 func (s *sim) enqueue(e event) {
 	i := sort.Search(len(s.queue), func(i int) bool { return s.queue[i].at <= e.at })
 	s.queue = slices.Insert(s.queue, i, e)
 }
 
-// run plays for a while and returns the first error of check, if any.
+// run advances the simulation to until, and returns the first error from check, if any.
 func (s *sim) run(until time.Duration, check func() error) error {
 	for len(s.queue) > 0 && s.now < until {
 		last := len(s.queue) - 1
@@ -45,7 +46,7 @@ func (s *sim) run(until time.Duration, check func() error) error {
 	return nil
 }
 
-// retry does something once a wait has ended, and looks at that every 100 ms.
+// retry polls waits every 100 ms, and calls do once it returns false.
 func (s *sim) retry(waits func() bool, do func()) {
 	var look func()
 	look = func() {

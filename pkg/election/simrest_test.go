@@ -42,7 +42,7 @@ func (s *sim) changeRest(n *simNode) {
 	s.learnCandidates()
 }
 
-// playRosters plays schedules in which the roster changes, and fails if no speaker ever rested.
+// playRosters runs fault schedules in which the roster changes. It fails if no speaker ever rested.
 func playRosters(t *testing.T, with setup, check func(*sim) func() error, kinds ...faultKind) {
 	t.Helper()
 	rests := 0
@@ -121,7 +121,8 @@ func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
 	}
 }
 
-// Without a speaker a node is no candidate. A holder that waits for the node would release its VIP.
+// A node that seems to have no speaker is not a candidate. If a peer looked like that while it ends its rest, a holder
+// that waits for the peer would release its VIP.
 func TestAWakingPeerNeverSeemsToHaveNoSpeaker(t *testing.T) {
 	t.Parallel()
 	s := restingFour(t)

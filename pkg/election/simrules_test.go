@@ -28,7 +28,7 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 		how    broken
 		faults func(seed uint64) []fault
 		check  func(*sim) func() error
-		likely uint64 // the first schedule to try, because a full search takes long
+		likely uint64 // a seed that is known to fail, tried first because a full search is slow
 	}{
 		"speakers acquire VIPs without revoking the holder":             {leases, broken{acquireWithoutRevoking: true}, usual, oneAnnounces, 0},
 		"the right counts from the answer to a renewal":                 {leases, broken{countFromResponse: true}, usual, oneAnnounces, 4},
@@ -61,9 +61,9 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 	}
 }
 
-// behindAFirewall returns faults: one of two speakers is cut off from the API server while a firewall drops all
-// probes. For the speaker, the other speaker may have died together with the API server. Only the announcements of the
-// other speaker tell that it lives.
+// behindAFirewall returns faults in which one of two speakers loses the API server while a firewall drops all
+// keepalives. To that speaker, the other one may have died together with the API server. Only the other's gratuitous
+// ARP shows that it is alive.
 func behindAFirewall(seed uint64) (out []fault) {
 	out = append(out, fault{at: 8 * time.Second, kind: isFirewalled})
 	for at := 10 * time.Second; at < simFaults; at += 40 * time.Second {
@@ -117,8 +117,8 @@ func TestACutOffSpeakerRevokesNobody(t *testing.T) {
 	playAll(t, setup{policy: Hold, liveness: true}, soundUnrevoked, allHeld, losesLAN, heals)
 }
 
-// TestAStarvedSpeakerKeepsItsVIPs takes the processor from speakers, again and again. Their kernels serve all the
-// time. A speaker of an older release answers no probes, and keeps its VIPs too.
+// TestAStarvedSpeakerKeepsItsVIPs repeatedly starves speakers of CPU time, while their kernels keep serving. No VIP may
+// move, even from a speaker of an older release that answers no keepalives.
 func TestAStarvedSpeakerKeepsItsVIPs(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
@@ -151,7 +151,7 @@ func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 	}
 }
 
-// TestAPIServerOutageMovesNoVIP has no further fault. Every VIP must stay on its node all the time,
+// TestAPIServerOutageMovesNoVIP injects no other fault than the outage. Every VIP must stay on its node throughout,
 // without a second holder.
 func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 	t.Parallel()
@@ -163,7 +163,7 @@ func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 // longer than RenewDeadline. Its VIPs go to other nodes, and stay there after the thaw.
 func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
-	for _, seed := range append(seeds(t), 18) { // with 18 a thawed provisional holder is the next successor
+	for _, seed := range append(seeds(t), 18) { // seed 18 makes a thawed provisional holder the next successor
 		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, pause: promptly})
 		faults := []fault{{at: 10 * time.Second, kind: apiAway}}
 		for at := 12 * time.Second; at < simFaults; at += 16 * time.Second {

@@ -28,14 +28,15 @@ func servedIfPossible(s *sim) func() error {
 	}
 }
 
-// TestAVIPIsServedWhileACandidateIsOnTheLAN has pauses between the faults, in which a stuck VIP shows.
+// TestAVIPIsServedWhileACandidateIsOnTheLAN pauses between the faults, so that a VIP that stays unserved is noticed.
 func TestAVIPIsServedWhileACandidateIsOnTheLAN(t *testing.T) {
 	t.Parallel()
 	playAll(t, setup{policy: Hold, liveness: true, local: true}, servedIfPossible, allHeld,
 		losesCarrier, losesCarrier, losesLAN, losesAPI, freezes, apiIsFull, apiAway, heals, heals, heals)
 }
 
-// TestNoTroubleOfTheControlPlaneCostsAVIP holds the election against an announcer that does nothing.
+// TestNoTroubleOfTheControlPlaneCostsAVIP checks that faults of the control plane leave no VIP unserved, just as with a
+// statically configured address.
 func TestNoTroubleOfTheControlPlaneCostsAVIP(t *testing.T) {
 	t.Parallel()
 	playAll(t, setup{policy: Hold, liveness: true, local: true}, alwaysServed, allHeld, losesAPI, apiIsFull, apiAway, isSlow, isFirewalled, heals)

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// facts says which statements about a decision are true. It also lists the false ones, so a statement that it lacks is a
-// typo. Statements with free text, such as "because REASON", are listed only if they are true and cannot be denied.
+// facts maps statements about a decision to whether they are true. It lists the false statements too, so an unknown
+// statement in a test is a typo. Statements with free text, such as "because REASON", are listed only if they are true,
+// and cannot be negated.
 type facts map[string]bool
 
 // check returns an error unless a fact is true, or is false and has "no " in front.

@@ -113,7 +113,7 @@ func TestRevocationNamesOnlyReachableCandidatesAsSuccessors(t *testing.T) {
 		t.Errorf("a speaker that reaches no peer names successors: %v", d.Revoke)
 	}
 	view.Liveness = map[string]PeerLiveness{"b": quiet, "c": quiet, "d": answering, "e": answering}
-	view.Peers["c"] = Peer{Identity: c, Version: "30", VersionSeen: 99 * second, EpochSeen: 99 * second} // restarted after the verdict
+	view.Peers["c"] = Peer{Identity: c, Version: "30", VersionSeen: 99 * second, EpochSeen: 99 * second} // c has restarted since its keepalives failed
 	for _, node := range []string{"d", "e"} {
 		view.Peers[node] = Peer{Identity: Identity{node, "1"}, Version: "9", VersionSeen: 99 * second}
 	}
@@ -170,8 +170,8 @@ func writesOf(client *fake.Clientset) (names []string) {
 	return names
 }
 
-// read returns the holdings in the holder Leases, the number of VIPs held by a succession, and the
-// text of all successions.
+// read returns the Holding of each holder Lease, the number of VIPs that are held through a succession, and the text of
+// all successions.
 func read(t *testing.T, client *fake.Clientset) (held map[string]Holding, inherited int, successions string) {
 	t.Helper()
 	list, err := client.CoordinationV1().Leases(namespace).List(context.Background(), metav1.ListOptions{})
