@@ -98,7 +98,7 @@ func (p *placement) assign(vip VIP) []string {
 	return slices.Insert(slices.Delete(order, first, first+1), 0, node)
 }
 
-// TakeoverOrder lists the living candidates of a VIP in the order in which they would take the VIP
+// TakeoverOrder lists the live candidates of a VIP in the order in which they would take the VIP
 // if its holder failed now. The holder's other VIPs are placed as well, in the order of vips.
 // owners has the holder's node for each VIP.
 func TakeoverOrder(
