@@ -28,7 +28,8 @@ const (
 
 // change applies a difference to the table in one transaction.
 func (k *kernel) change(l *layout, d difference, how commitMode) error {
-	b := &batch{table: k.table, lastSet: 1 << 16} // above the IDs of the compiled sets
+	// start above the IDs of the compiled sets, so that new anonymous sets do not collide
+	b := &batch{table: k.table, lastSet: 1 << 16}
 	b.portRanges = hasPortRanges(d.keptParts, d.newParts)
 	b.intervalSets = l.intervalSets
 	b.addBoundary(unix.NFNL_MSG_BATCH_BEGIN)
@@ -45,7 +46,7 @@ func (k *kernel) send(b *batch) error {
 	}
 	if len(b.data) > k.capacity {
 		k.capacity = len(b.data)
-		_ = k.writes.SetWriteBuffer(k.capacity) // if the buffer is too small, sending fails
+		_ = k.writes.SetWriteBuffer(k.capacity) // ignore the error: a buffer that is too small makes the send below fail
 	}
 	raw, err := k.writes.SyscallConn()
 	if err != nil {
@@ -60,15 +61,15 @@ func (k *kernel) send(b *batch) error {
 type batch struct {
 	table        string
 	data         []byte
-	starts       []int           // of the messages in data. The index is the sequence number
-	lastSet      uint32          // ID of an anonymous set
-	portRanges   bool            // the sets of frontends have intervals
-	intervalSets map[string]bool // see layout
+	starts       []int           // the offset of each message in data, indexed by its sequence number
+	lastSet      uint32          // the ID that was last assigned to a new set
+	portRanges   bool            // the table has port ranges, so the sets in frontendSets hold intervals
+	intervalSets map[string]bool // the sets whose keys are concatenations with intervals
 	err          error
 }
 
-// send sends the batch, and returns the kernel's first error. The kernel has done all its work when
-// the system call returns, and answers nothing but errors.
+// send sends the batch, and returns the kernel's first error. The kernel processes the whole batch before the system
+// call returns, and replies only with errors, so send need not wait for replies.
 func (b *batch) send(fd int) (first error) {
 	if err := unix.Sendto(fd, b.data, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return fmt.Errorf("send %d bytes to the kernel: %w", len(b.data), err)
@@ -77,7 +78,7 @@ func (b *batch) send(fd int) (first error) {
 	for {
 		n, _, err := unix.Recvfrom(fd, buffer, unix.MSG_DONTWAIT)
 		switch {
-		case errors.Is(err, unix.ENOBUFS): // more errors than the socket holds: the first ones follow
+		case errors.Is(err, unix.ENOBUFS): // the errors overflowed the socket's buffer; the first ones can still be read
 		case errors.Is(err, unix.EAGAIN):
 			return first
 		case err != nil:
@@ -89,7 +90,7 @@ func (b *batch) send(fd int) (first error) {
 	}
 }
 
-// describe names the object of a message.
+// describe names the rule, chain or set in the message with the given sequence number, for an error message.
 func (b *batch) describe(sequence uint32) string {
 	if int(sequence) >= len(b.starts) {
 		return "the transaction"
@@ -110,7 +111,7 @@ func (b *batch) describe(sequence uint32) string {
 
 func (b *batch) addDifference(l *layout, d difference) {
 	if d.remove || d.replace {
-		b.add(unix.NFT_MSG_NEWTABLE, nil) // deleting a missing table fails
+		b.add(unix.NFT_MSG_NEWTABLE, nil) // create the table first, because deleting a missing table fails
 		b.add(unix.NFT_MSG_DELTABLE, nil)
 	}
 	if d.replace {
@@ -141,8 +142,9 @@ func (b *batch) addDifference(l *layout, d difference) {
 	}
 }
 
-// addParts writes all rules anew if a part comes or goes, because parts share chains. The chains that stay
-// keep their hooks, so no packet slips through. It returns the chains that are left without rules.
+// addParts rewrites all rules if a part (a file in the directory rules) is added or removed, because parts share
+// chains. The chains that stay keep their hooks, so no packet bypasses them. It returns the chains that are left
+// without rules.
 func (b *batch) addParts(l *layout, d difference) (unused []string) {
 	if len(d.newParts)+len(d.oldParts) == 0 {
 		return nil
@@ -188,7 +190,7 @@ func (b *batch) addMessage(kind, flags uint16, body []byte) {
 // tableAttribute is the attribute that names the table, in messages of all kinds.
 const tableAttribute = 1
 
-// add adds a request. encode adds the attributes behind the name of the table.
+// add adds a request to the batch. encode, which may be nil, adds the attributes that follow the table name.
 func (b *batch) add(kind uint16, encode func(*netlink.AttributeEncoder)) {
 	e := netlink.NewAttributeEncoder()
 	e.ByteOrder = binary.BigEndian
@@ -213,7 +215,8 @@ func (b *batch) addNamed(kind, attribute uint16, name string) {
 	b.add(kind, func(e *netlink.AttributeEncoder) { e.String(attribute, name) })
 }
 
-// addCompiled adds messages of nft, with the name of this table, and with the version in each rule.
+// addCompiled adds messages that nft compiled at build time. It replaces the table name with that of this batch, and
+// adds the version of the rules to each rule's comment.
 func (b *batch) addCompiled(l *layout, messages []message) {
 	for _, m := range messages {
 		if m.noop {

@@ -13,15 +13,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// rawElement is an element as the kernel has it. A network takes two entries.
+// rawElement is a set element in the kernel's format. A subnet needs two of them: one for its start and one for its
+// end.
 type rawElement struct {
 	key    []byte
-	endKey []byte // in a concatenation with intervals
-	value  string // see element
-	ends   bool   // the key is the first address behind a network
+	endKey []byte // the last key of the interval, if the key is a concatenation with intervals
+	value  string // the value of a map element, as in element.value
+	ends   bool   // marks the end of an interval: key is the first address after the subnet
 }
 
-// addElements adds requests for elements that are grouped by their set.
+// addElements adds requests to add or delete elements. Elements of the same set must be adjacent.
 func (b *batch) addElements(kind uint16, elements []element) {
 	for len(elements) > 0 {
 		set := elements[0].set
@@ -45,11 +46,12 @@ func (b *batch) addElements(kind uint16, elements []element) {
 	}
 }
 
-// entriesPerMessage is the number of entries in one message. An attribute holds 64 kB, and an entry has up
-// to 200 bytes.
+// entriesPerMessage limits the set entries in one netlink message. A netlink attribute holds at most 64 kB, and an
+// entry takes up to 200 bytes.
 const entriesPerMessage = 300
 
-// addEntries adds requests for the entries of a set. Only an anonymous set needs its ID.
+// addEntries adds requests to add or delete entries of a set. id is needed only for an anonymous set, and is 0
+// otherwise.
 func (b *batch) addEntries(kind uint16, set string, id uint32, entries []rawElement) {
 	for chunk := range slices.Chunk(entries, entriesPerMessage) {
 		b.add(kind, func(e *netlink.AttributeEncoder) {
@@ -84,7 +86,7 @@ func (entry rawElement) encode(e *netlink.AttributeEncoder) {
 				e.String(unix.NFTA_VERDICT_CHAIN, chain)
 			})
 		} else if text, isSize := strings.CutPrefix(entry.value, sizePrefix); isSize {
-			size, _ := strconv.ParseUint(text, 10, 16) // appendTunnelSizes has written it
+			size, _ := strconv.ParseUint(text, 10, 16) // cannot fail, because this package formatted the number
 			e.Uint16(unix.NFTA_DATA_VALUE, uint16(size))
 		} else if mark, err := strconv.ParseUint(entry.value, 10, 32); err == nil {
 			e.Bytes(unix.NFTA_DATA_VALUE, binary.NativeEndian.AppendUint32(nil, uint32(mark)))

@@ -17,12 +17,12 @@ import (
 // table, and costs only one message to the kernel.
 type fingerprint struct {
 	generation uint32 // number of transactions in the namespace, by all programs
-	verified   uint32 // generation in which all elements were correct; 0 if unknown
+	verified   uint32 // the last generation at which all set elements were known to be correct; 0 if none
 	useCounts  []useCount
 }
 
-// useCount is a table or a chain with the number of objects that use it, such as rules and jumps.
-// The kernel never reuses a handle.
+// useCount is a table or a chain with the number of objects that use it, such as rules and jumps. The kernel never
+// reuses a handle, so a chain that was deleted and created again has a different useCount.
 type useCount struct {
 	name   string
 	handle uint64
@@ -102,8 +102,9 @@ func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, e
 	return true, nil
 }
 
-// change runs a change by this package. The change may also alter the use counts of chains, because
-// elements of maps refer to chains. Intact must still notice earlier changes by other programs.
+// change calls run, which changes the table, and then updates the fingerprint, because map elements that jump to chains
+// alter the use counts. If another program has already changed the table, the old fingerprint is kept, so that Intact
+// still reports that change.
 func (d *changeDetector) change(run func() (changed bool, err error)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -124,8 +125,9 @@ func (d *changeDetector) change(run func() (changed bool, err error)) error {
 	return nil
 }
 
-// confirmElements records that all elements are correct, unless another program made a transaction
-// since the given generation, when the elements were correct or were read. The caller holds mu.
+// confirmElements records that all set elements are correct, so that verify can skip reading them. before is the
+// generation at which they were read or known to be correct, and changed says whether this package has made a
+// transaction since. If another program has made one too, nothing is recorded. The caller holds mu.
 func (d *changeDetector) confirmElements(before uint32, changed bool) {
 	if changed {
 		before++
@@ -152,8 +154,8 @@ func (d *changeDetector) sync(run func() (changed bool, err error)) (changed boo
 	return changed, nil
 }
 
-// recordFingerprint records the state of the corrected table. After a failure, Intact always returns
-// true. The caller holds mu.
+// recordFingerprint stores the table's current fingerprint as the expected one. If it cannot be read, Intact returns
+// true until the next Sync. The caller holds mu.
 func (d *changeDetector) recordFingerprint() {
 	d.last = nil
 	generation, err := d.fingerprints.generation()
@@ -165,7 +167,7 @@ func (d *changeDetector) recordFingerprint() {
 	}
 }
 
-// tableHandle is NFTA_TABLE_HANDLE (linux/netfilter/nf_tables.h). Package unix lacks the constant.
+// tableHandle is NFTA_TABLE_HANDLE (linux/netfilter/nf_tables.h), which package unix does not define.
 const tableHandle = 4
 
 func (k *kernel) generation() (generation uint32, err error) {
@@ -212,8 +214,8 @@ func (k *kernel) useCounts() (useCounts []useCount, err error) {
 	return useCounts, nil
 }
 
-// parseUseCount parses a table or a chain. The parameters are the numbers of the attributes. For a chain,
-// parseUseCount also returns the table of the chain.
+// parseUseCount parses a table or a chain. name, handle, use and table are the netlink attribute types to read. For a
+// chain, it also returns the name of the chain's table.
 func parseUseCount(attributes []byte, name, handle, use, table uint16) (c useCount, of string) {
 	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {

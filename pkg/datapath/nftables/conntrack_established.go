@@ -13,10 +13,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// The functions of this file act on the TCP connections whose client may wait for data, in the conntrack table of the
-// calling thread's network namespace.
+// The functions in this file act on established TCP connections in the conntrack table of the calling thread's network
+// namespace. That includes half-closed connections whose client may still wait for data.
 
-// EachEstablished visits the connections until a deadline, and reports whether it has read the whole table.
+// EachEstablished calls visit for each established TCP connection in conntrack. It stops at the deadline, and reports
+// whether it has read the whole table.
 func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool, err error) {
 	goesOn := func(int) bool { return time.Now().Before(deadline) }
 	return eachFlow(goesOn, func(f flow) {
@@ -26,12 +27,13 @@ func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool
 	})
 }
 
-// DeleteEstablished removes the matching connections.
+// DeleteEstablished deletes the conntrack entries of the matching established TCP connections.
 func DeleteEstablished(match func(model.Connection) bool) error {
 	return deleteFlows(established(match))
 }
 
-// ProlongEstablished sets the timeout of the matching connections, until their next packet.
+// ProlongEstablished sets the conntrack timeout of the matching established TCP connections. The kernel resets the
+// timeout with a connection's next packet.
 func ProlongEstablished(match func(model.Connection) bool, timeout time.Duration) error {
 	seconds := nl.NewRtAttr(nl.CTA_TIMEOUT, binary.BigEndian.AppendUint32(nil, uint32(timeout.Seconds()))).Serialize()
 	err := changeFlows(established(match), nl.IPCTNL_MSG_CT_NEW, func(listed []byte) []byte {
@@ -49,7 +51,8 @@ func established(match func(model.Connection) bool) func(flow) bool {
 	return func(f flow) bool { return f.isEstablished() && match(f.toConnection()) }
 }
 
-// isEstablished is also true if the client has only closed its sending side.
+// isEstablished reports whether a TCP connection is established, or the client has closed only its sending side. It is
+// false for the duplicate entries in the policy loop's conntrack zones.
 func (f flow) isEstablished() bool {
 	return !f.isSecondPass() && (f.tcpState == nl.TCP_CONNTRACK_ESTABLISHED || f.ending() == model.ClosedByClient)
 }

@@ -139,7 +139,7 @@ func listFlows(t testing.TB) (flows []flow) {
 		if f.secondsLeft == 0 {
 			t.Errorf("%v has no timeout", f)
 		}
-		f.secondsLeft = 0 // it counts down
+		f.secondsLeft = 0 // the remaining time varies, so do not compare it
 		flows = append(flows, f)
 		return false
 	})
@@ -223,7 +223,7 @@ func TestKernelFlushLocalConnectionsRemovesOnlyUnbalancedConnections(t *testing.
 // with many connections to other addresses.
 func BenchmarkKernelFlushLocalConnections(b *testing.B) {
 	table, _ := realTable(b)
-	const connections = 20_000 // the lab's guest has no room for 100,000
+	const connections = 20_000 // the lab's VM is too small for 100,000
 	for i := range connections {
 		client := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
 		addFlow(b, flow{

@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// ConntrackEntries returns the conntrack entries of connections to some addresses, in the calling thread's network
-// namespace. A node may have millions. Of a table above the limit it reads only the beginning, and all is false.
+// ConntrackEntries returns the conntrack entries whose destination is in to, from the calling thread's network
+// namespace. A node may have millions of entries, so it stops after reading about limit of them, and then all is false.
 func ConntrackEntries(to []netip.Addr, limit int) (tracked []model.ConntrackEntry, all bool, err error) {
 	isWanted := model.SetOf(to)
 	all, err = eachFlow(func(read int) bool { return read < limit }, func(f flow) {
@@ -25,7 +25,8 @@ func ConntrackEntries(to []netip.Addr, limit int) (tracked []model.ConntrackEntr
 	return tracked, all, err
 }
 
-// eachFlow visits the entries of conntrack for as long as goesOn says so, and reports whether it has read all.
+// eachFlow calls visit for each conntrack entry while goesOn returns true, and reports whether it has read the whole
+// table.
 func eachFlow(goesOn func(read int) bool, visit func(flow)) (all bool, err error) {
 	if lacksConntrack() {
 		return true, nil

@@ -9,11 +9,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// content is the part of the table that depends on the state.
+// content is what varies in the nftables table with the wanted state: set elements, source ranges, and which rule files
+// apply.
 type content struct {
 	elements []element               // sorted, without duplicates
-	ranges   map[string]sourceRanges // by the chain of the source ranges
-	parts    []string                // of the layout, in its order
+	ranges   map[string]sourceRanges // the source ranges, by the name of their chain
+	parts    []string                // the names of the rule files that apply, in the order of the layout
 }
 
 func contentOf(s model.NodeState) (content, error) {
@@ -21,10 +22,12 @@ func contentOf(s model.NodeState) (content, error) {
 	return content{elements, rangesOf(s), partsOf(s)}, err
 }
 
-// changedContents returns the contents of the table for two states, without the unchanged VIPs. If source
-// ranges differ, their lists are complete, because many VIPs may share a list.
+// changedContents returns the table contents for two states, leaving out the VIPs that are the same in both. If any
+// source ranges differ, it returns the ranges of all VIPs, because an unchanged VIP may share a chain with a changed
+// one.
 func changedContents(from, to model.NodeState) (old, wanted content, err error) {
-	if from.Multipath != to.Multipath || from.UsesPortRanges != to.UsesPortRanges { // concerns the elements of all VIPs
+	// these settings affect every VIP, so compare everything
+	if from.Multipath != to.Multipath || from.UsesPortRanges != to.UsesPortRanges {
 		old, err = contentOf(from)
 		if err == nil {
 			wanted, err = contentOf(to)
@@ -45,7 +48,8 @@ func changedContents(from, to model.NodeState) (old, wanted content, err error) 
 	old.parts, wanted.parts = partsOf(from), partsOf(to)
 	if !reflect.DeepEqual(from.Shared, to.Shared) {
 		before.Shared, now.Shared = from.Shared, to.Shared
-		before.PodTunnels, now.PodTunnels = nil, nil // one for each pod, and few change
+		// There is a tunnel for each pod and few of them change, so keep only the changed ones.
+		before.PodTunnels, now.PodTunnels = nil, nil
 		for was, is := range model.Changes(onePerPod(from.PodTunnels), onePerPod(to.PodTunnels),
 			model.PodTunnel.Compare) {
 			before.PodTunnels = appendIfSet(before.PodTunnels, was)
@@ -94,8 +98,8 @@ type difference struct {
 	keptParts []string
 	newParts  []string
 	newRanges map[string]sourceRanges
-	// emptied are the sets of networks that change. They get all their elements anew, because
-	// kernels differ in how they treat overlaps with networks that the same transaction deletes.
+	// emptied are the sets of subnets that change. They are flushed and refilled completely, because kernels differ in
+	// how they treat a new subnet that overlaps one that the same transaction deletes.
 	emptied       []string
 	deletes, adds []element
 	oldRanges     map[string]sourceRanges

@@ -20,20 +20,22 @@ func appendUntracked(elements []element, s model.Shared) []element {
 	return elements
 }
 
-// NATedFrontends returns the addresses and ports with TCP connections from outside the cluster that went to
-// another address, and so would break without conntrack. It reads the whole conntrack table of the calling
+// NATedFrontends returns the destination addresses and ports that have DNATed TCP connections from outside the cluster.
+// These connections would break if their frontend skipped conntrack. It reads the whole conntrack table of the calling
 // thread's namespace, and may run at the same time as the other methods.
 func (t *Table) NATedFrontends(s model.Shared) (map[netip.AddrPort]bool, error) {
 	found := map[netip.AddrPort]bool{}
 	tunnelPeers := model.SetOf(s.TunnelPeers)
 	err := t.deleteFlows(func(f flow) bool {
 		client := f.src.Addr()
-		isNode := tunnelPeers[client] || client == f.dst.Addr() // the holder's processes send from the VIP
+		// The client is a node if it is a tunnel peer, or if it uses the VIP as its source, as the holder's own
+		// processes do.
+		isNode := tunnelPeers[client] || client == f.dst.Addr()
 		if f.proto == unix.IPPROTO_TCP && f.replySrc != f.dst && !found[f.dst] && !isNode &&
 			!slices.ContainsFunc(s.MasqueradedNetworks, func(network netip.Prefix) bool { return network.Contains(client) }) {
 			found[f.dst] = true
 		}
-		return false // delete none
+		return false // deleteFlows is used only to iterate, so delete nothing
 	})
 	return found, err
 }

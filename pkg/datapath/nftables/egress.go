@@ -47,15 +47,17 @@ func appendEgress(elements []element, s model.Shared) []element {
 	return elements
 }
 
-// HasEgress reports whether the kernel's table has SNAT to a VIP for a pod. It may run at the same time as the other methods.
+// HasEgress reports whether the table in the kernel SNATs a pod's outgoing connections to a VIP. It may run at the same
+// time as the other methods.
 func (t *Table) HasEgress(pod netip.Addr) (bool, error) {
 	e := addressElement(pod, egressPods4, egressPods6)
 	found, err := t.kernel.contains(e.set, e.key())
 	return found, t.wrapError("read", err)
 }
 
-// restartableFlowsOf matches the flows from some pods that have no DNAT, except for TCP connections with an answer. A UDP
-// flow would keep its first source IP for as long as the pod sends, and a TCP connection while it repeats its SYN.
+// restartableFlowsOf matches the flows from the given pods that can safely start over with a new source IP. It excludes
+// flows with DNAT, SCTP associations, and TCP connections that got a reply. Without the deletion, a UDP flow would keep
+// its first source IP as long as the pod sends, and a TCP connection as long as it retransmits its SYN.
 func restartableFlowsOf(pods []netip.Addr) func(flow) bool {
 	isPod := model.SetOf(pods)
 	return func(f flow) bool {

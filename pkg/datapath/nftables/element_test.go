@@ -33,7 +33,7 @@ func TestElementKeysAreDecodedAsEncoded(t *testing.T) {
 	}
 	for _, e := range elements {
 		if e.network.IsValid() {
-			continue // see intervalOf
+			continue // a subnet is encoded as two entries, by intervalOf
 		}
 		attributes := attributesOf(t, e.key())
 		got, _, ok := mainLayout.setsNamed(e.set)[0].parse(attributes)
@@ -71,7 +71,7 @@ func TestNetworksAreDerivedFromIntervalBorders(t *testing.T) {
 	for _, test := range []struct {
 		start   string
 		borders []string
-		want    string // empty: no network
+		want    string // empty if the borders do not form a subnet
 	}{
 		{"10.0.0.0", []string{"0.0.0.0", "10.0.0.0", "11.0.0.0", "12.0.0.0"}, "10.0.0.0/8"},
 		{"10.0.0.1", []string{"10.0.0.2"}, "10.0.0.1/32"},

@@ -44,8 +44,8 @@ func (f *Fake) FailWith(err error) {
 	f.err = err
 }
 
-// Refuse sets a function that can return an error for a state. The kernel then refuses the state.
-// nil removes the function.
+// Refuse sets a function that simulates rejections by the kernel: if it returns an error for a state, Check and all
+// writes of that state fail. nil removes the function.
 func (f *Fake) Refuse(refuse func(model.NodeState) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -196,14 +196,14 @@ func (f *Fake) FirewallUsesConntrack() (bool, error) { return false, nil }
 // NATedFrontends behaves like Table.NATedFrontends on a node without connections.
 func (f *Fake) NATedFrontends(model.Shared) (map[netip.AddrPort]bool, error) { return nil, nil }
 
-// SetHostPorts sets what other programs translate: see Table.HostPorts.
+// SetHostPorts sets the simulated host ports that HostPorts finds.
 func (f *Fake) SetHostPorts(ports ...model.Frontend) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hostPorts = ports
 }
 
-// HostPorts behaves like Table.HostPorts, and remembers no earlier probes.
+// HostPorts behaves like Table.HostPorts, except that it does not return the results of earlier probes.
 func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -223,7 +223,7 @@ func (f *Fake) HasEgress(pod netip.Addr) (bool, error) {
 	return f.exists && slices.Contains(f.have, addressElement(pod, egressPods4, egressPods6)), nil
 }
 
-// Flush records the flows.
+// Flush only records which flows it was asked to delete, for Flushed.
 func (f *Fake) Flush(stale model.StaleFlows) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -15,8 +15,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Host ports are rules of iptables, of iptables-legacy or of nftables, in any form. So the package reads none of
-// them. It lets the first packet of a connection arrive on lo, and rules/hostport-probe.nft records where it would go.
+// A pod's hostPort may be implemented by rules of iptables, iptables-legacy or nftables, in any form, so this package
+// does not parse them. Instead it injects a probe on lo that looks like the first packet of a connection, and
+// rules/hostport-probe.nft records where DNAT would send it.
 
 // Names of the sets and maps of rules/hostport-probe.nft and rules/hostports.nft.
 const (
@@ -27,11 +28,12 @@ const (
 	strangers4, strangers6 = "strangers4", "strangers6"
 )
 
-// HostPorts sends a probe to each of some ports of this node. It returns the ports that other programs have lately
-// translated, sorted, each with the new destination as its address. A result may come only with the next call.
+// HostPorts sends a probe packet to each given address and port of this node. It returns, sorted, the ports whose
+// probes another program's rules have recently DNATed, each with the DNAT target as its address. The result of a probe
+// may appear only in the next call.
 //
-// Probes need a table with the part hostport-probe. The first call with probes must be in a thread of the
-// namespace. HostPorts may run at the same time as the other methods.
+// The table must have the rules of hostport-probe.nft. The first call with probes must be made in a thread of the
+// table's network namespace. HostPorts may run at the same time as the other methods.
 func (t *Table) HostPorts(probes []model.Frontend) (found []model.Frontend, err error) {
 	for _, probe := range probes {
 		if err := t.hostPortProber.send(probe); err != nil {
@@ -49,7 +51,8 @@ func (t *Table) HostPorts(probes []model.Frontend) (found []model.Frontend, err 
 	return model.Sorted(found, model.Frontend.Compare), err
 }
 
-// hostPortProber keeps its socket, because closing a packet socket takes milliseconds.
+// hostPortProber sends the probes for host ports. It keeps its packet socket open, because closing one takes
+// milliseconds.
 type hostPortProber struct {
 	mu     sync.Mutex
 	socket *os.File
@@ -59,7 +62,8 @@ func (p *hostPortProber) send(to model.Frontend) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.socket == nil {
-		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // receives nothing
+		// with protocol 0 the socket receives nothing
+		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return err
 		}
@@ -74,7 +78,8 @@ func (p *hostPortProber) send(to model.Frontend) error {
 		&unix.SockaddrLinklayer{Ifindex: loopback, Protocol: kind<<8 | kind>>8, Halen: 6})
 }
 
-// probeFor returns a packet from the unspecified address with the TTL 1, so no kernel would forward it.
+// probeFor returns the probe packet for a host port. It has the unspecified source address and a TTL of 1, so that no
+// kernel forwards it.
 func probeFor(to model.Frontend) []byte {
 	proto := protocols[to.Proto]
 	addresses := append(make([]byte, to.Addr.BitLen()/8), to.Addr.AsSlice()...)
@@ -87,12 +92,13 @@ func probeFor(to model.Frontend) []byte {
 	return append(header, payload...)
 }
 
-// firstSegment returns what conntrack takes for the first packet of a connection. Both ports are the frontend's.
+// firstSegment returns a transport header that conntrack accepts as the start of a connection. The source port equals
+// the destination port, so that the rules can still read the probed port after DNAT.
 func firstSegment(to model.Frontend, addresses []byte) []byte {
 	segment := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, to.Port), to.Port)
 	checksumAt := 6
 	switch to.Proto {
-	case model.SCTP: // a chunk INIT (RFC 9260, section 3.3.2)
+	case model.SCTP: // an INIT chunk (RFC 9260, section 3.3.2)
 		segment = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 20, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1)
 		binary.LittleEndian.PutUint32(segment[8:], crc32.Checksum(segment, crc32.MakeTable(crc32.Castagnoli)))
 		return segment
@@ -107,8 +113,8 @@ func firstSegment(to model.Frontend, addresses []byte) []byte {
 	return segment
 }
 
-// appendHostPortRedirects adds the elements that redirect connections of the service proxy to a NodePort, past a
-// host port with the same number.
+// appendHostPortRedirects adds the elements that redirect connections for a service proxy frontend to its NodePort, so
+// that a host port with the frontend's port number cannot capture them.
 func appendHostPortRedirects(elements []element, s model.Shared) []element {
 	for _, r := range s.HostPortRedirects {
 		for _, pod := range r.HostPortPods {

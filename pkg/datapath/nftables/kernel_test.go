@@ -81,7 +81,7 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 	}
 }
 
-// The compiled rules must be those of the texts, as the host's nft reads both.
+// The compiled rules must match the .nft files when the host's nft lists both.
 func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	table, _ := realTable(t)
 	outside, err := NewOutside()
@@ -99,7 +99,7 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	compiled = withoutPortRangeChanges(compiled)
 	nft(t, "flush ruleset")
 	for _, l := range []*layout{mainLayout, outsideLayout} {
-		var includes []string // in one run, because parts share variables
+		var includes []string // load all files in one run of nft, because they share variables
 		for _, p := range l.parts {
 			includes = append(includes, `include "./rules/`+p.name+`.nft"`)
 		}
@@ -138,8 +138,7 @@ func TestKernelChangedTableEqualsANewOne(t *testing.T) {
 	}
 }
 
-// sortedElements returns the words of a ruleset in order, because the kernel lists the elements of
-// a set in any order.
+// sortedElements returns the words of a ruleset sorted, because the kernel lists the elements of a set in any order.
 func sortedElements(ruleset string) []string {
 	words := strings.FieldsFunc(ruleset, func(r rune) bool {
 		return strings.ContainsRune(",\n\t", r)
@@ -198,8 +197,8 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 	}
 }
 
-// TestKernelAcceptsAnySourceRanges applies random overlapping networks. In one transaction, wider
-// networks replace narrower networks, or vice versa.
+// TestKernelAcceptsAnySourceRanges applies random overlapping subnets. In one transaction, wider subnets replace
+// narrower ones, or vice versa.
 func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 	table, _ := realTable(t)
 	random := rand.New(rand.NewPCG(7, 8))

@@ -26,23 +26,24 @@ var (
 	outsideLayout = readLayout(outsideCompiled, "Fairlead's isolated datapath: the part on this host")
 )
 
-// layout is what a table has apart from elements and source ranges.
+// layout is the fixed, compiled structure of a table: its sets, chains and rules, without set elements and source
+// ranges.
 type layout struct {
 	comment string
-	// version is a hash of the text. The comment of every rule contains the version. The kernel lists
-	// rules in a form of its own, so a comparison with the messages here is impossible.
+	// version is a hash of the .nft files, and is part of every rule's comment. Outdated rules are detected by this
+	// comment, because the kernel lists rules in a form that cannot be compared with the compiled messages.
 	version  string
-	sets     []message // of all parts: a set without rules costs nothing
+	sets     []message // the sets of all parts, which always exist, because an unused set costs nothing
 	setInfos []setInfo
 	parts    []*part
 	// intervalSets are the sets whose keys are concatenations with intervals.
 	intervalSets map[string]bool
-	// readOnly says that no rule writes into a header.
+	// readOnly is true if the rules that modify packet headers are disabled (see user_namespace.go).
 	readOnly bool
 }
 
-// part is a file of the directory rules: a group of rules that are added and removed together. Parts may share a
-// chain, but each has one of its own.
+// part is one .nft file in the directory rules: a group of rules that are added and removed together. Parts may share
+// chains, but each has at least one chain of its own, by which recognize detects it.
 type part struct {
 	name          string
 	chainMessages []message // its chains
@@ -51,14 +52,15 @@ type part struct {
 	rules         map[string][]string // the comments of each chain's rules
 }
 
-// message is a request of nft (linux/netfilter/nf_tables.h, nf_tables_msg_types).
+// message is a netlink request that nft compiled. kind is from nf_tables_msg_types in linux/netfilter/nf_tables.h.
 type message struct {
 	kind       uint16
 	attributes []byte
-	noop       bool // a rule that does nothing: see withoutWrites
+	noop       bool // write a rule that does nothing instead of this one (see withoutWrites)
 }
 
-// readLayout reads a file of the command compile. A test checks that the file is complete.
+// readLayout parses a .compiled file, which the command in rules/compile generates. It does not report errors, because
+// a test checks that the file is complete.
 func readLayout(compiled, comment string) *layout {
 	l := &layout{comment: comment, intervalSets: map[string]bool{}}
 	for line := range strings.Lines(compiled) {
@@ -126,7 +128,7 @@ func chainsOf(parts []*part) (chains []string) {
 	return chains
 }
 
-// rulesOf returns the comments of each chain's rules in a table with some parts.
+// rulesOf returns, by chain, the comments of the rules that a table with the given parts has.
 func rulesOf(parts []*part) map[string][]string {
 	rules := map[string][]string{}
 	for _, p := range parts {
@@ -137,8 +139,8 @@ func rulesOf(parts []*part) map[string][]string {
 	return rules
 }
 
-// recognize returns the parts and source ranges to which the rules of a table belong. intact is false
-// if a rule is missing, foreign, or in the wrong place.
+// recognize works out from the rule comments in the kernel which parts and source range chains the table has. intact is
+// false if a rule is missing, was added by another program, or is in the wrong place.
 func (l *layout) recognize(rules map[string][]string) (have content, intact bool) {
 	for i, p := range l.parts {
 		own := except(p.chains, chainsOf(slices.Concat(l.parts[:i], l.parts[i+1:])))
@@ -160,19 +162,19 @@ func (l *layout) recognize(rules map[string][]string) (have content, intact bool
 // setInfo is a set or a map.
 type setInfo struct {
 	name     string
-	fields   []field // of the key
-	values   field   // of a map
-	networks bool    // the keys are networks
+	fields   []field // the types of the key's fields
+	values   field   // the type of the values, if this is a map
+	networks bool    // the keys are subnets
 	timed    bool    // the kernel removes the elements after some time
 }
 
-// field is a type of nft (include/datatype.h, enum datatypes). The type of a concatenation has six bits
-// for each field.
+// field is a data type of nft (include/datatype.h, enum datatypes). The type of a concatenated key packs the types of
+// its fields into six bits each.
 type field uint32
 
 const (
 	familyField   field = 2
-	numberField   field = 4 // an address that nft knows only by its place in a packet
+	numberField   field = 4 // a plain integer, which nft also uses for an address at a raw packet offset
 	ipv4Field     field = 7
 	ipv6Field     field = 8
 	protocolField field = 12
@@ -187,7 +189,7 @@ func (f field) size() int {
 	if f == ipv6Field || f == linkField {
 		return 16
 	}
-	if f == familyField { // never in a concatenation
+	if f == familyField { // not padded, because it is never part of a concatenation
 		return 1
 	}
 	return 4

@@ -35,7 +35,7 @@ func TestCompiledRulesBelongToTheTexts(t *testing.T) {
 	}
 }
 
-// recognize finds a part by the rules of such a chain.
+// recognize detects a part by the rules in a chain that no other part uses, so each part needs such a chain.
 func TestEachPartHasAChainOfItsOwn(t *testing.T) {
 	for _, p := range mainLayout.parts {
 		have, intact := mainLayout.recognize(rulesOf([]*part{p}))

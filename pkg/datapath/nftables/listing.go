@@ -12,11 +12,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// Listing is the part of a table that depends on the state, in the words of nft.
+// Listing is the variable content of a table in nft's syntax, for tests.
 type Listing struct {
 	// Parts are the files of the directory rules that apply, without the extension.
 	Parts []string
-	// Elements has the elements of each set and map that has any.
+	// Elements has the elements of each non-empty set and map.
 	Elements map[string][]string
 	// Ranges has the rule of each chain with source ranges.
 	Ranges map[string]string
@@ -54,7 +54,7 @@ func (f *Fake) HasPart(name string) bool {
 	return f.exists && slices.Contains(partsOf(f.state), name)
 }
 
-// String has a line for the parts, and one for each set, map and chain.
+// String returns one line with the parts, and one line for each set, map and source range chain.
 func (l Listing) String() string {
 	text := "parts: " + cmp.Or(strings.Join(l.Parts, ", "), "none") + "\n"
 	for _, name := range slices.Sorted(maps.Keys(l.Elements)) {
@@ -66,7 +66,7 @@ func (l Listing) String() string {
 	return text
 }
 
-// The words of nft for the numbers of address families and protocols.
+// The keywords that nft uses for address family and protocol numbers.
 var (
 	familyKeywords   = map[uint8]string{2: "ipv4", 10: "ipv6"}
 	protocolKeywords = map[uint8]string{6: "tcp", 17: "udp", 132: "sctp"}

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// nft must list the elements as they are meant.
+// nft must decode the set elements that this package writes to the intended values.
 func TestKernelElementsAreReadableForNft(t *testing.T) {
 	table, _ := realTable(t)
 	synced(t, table, example)
@@ -25,7 +25,7 @@ func TestKernelElementsAreReadableForNft(t *testing.T) {
 			t.Errorf("nft does not list %q:\n%s", want, listed)
 		}
 	}
-	// People save the ruleset for the next boot.
+	// The listing must also load again, because administrators save the ruleset for the next boot.
 	saved := filepath.Join(t.TempDir(), "nftables.conf")
 	if err := os.WriteFile(saved, []byte("flush ruleset\n"+ruleset(t)), 0o600); err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// memory is a table in memory. Like the kernel it refuses a whole transaction for one wrong request.
+// memory is an in-memory table. Like the kernel, it rejects a whole transaction if one request is invalid.
 type memory struct {
 	exists bool
 	content

@@ -20,7 +20,7 @@ type kernel struct {
 	table    string
 	queries  *nfnetlink.Conn
 	writes   *netlink.Conn
-	capacity int // of the send buffer of writes, in bytes
+	capacity int // the size of the send buffer of the socket writes, in bytes
 }
 
 // openKernel opens sockets for an inet table in the calling thread's namespace.
@@ -34,7 +34,7 @@ func openKernel(table string) (*kernel, error) {
 		return nil, errors.Join(fmt.Errorf("open a netlink socket for nftables: %w", err),
 			queries.Close())
 	}
-	_ = writes.SetOption(netlink.CapAcknowledge, true) // otherwise each error repeats its request
+	_ = writes.SetOption(netlink.CapAcknowledge, true) // otherwise each error reply includes a copy of its request
 	return &kernel{table: table, writes: writes, capacity: 64 << 10, queries: queries}, nil
 }
 
@@ -62,7 +62,7 @@ func commentOf(attributes []byte) string {
 // elements returns the elements of a set or map, in any order. The error is errForeign if this
 // package would not have written an element.
 func (k *kernel) elements(of setInfo) (elements []element, err error) {
-	var starts, ends []netip.Addr // of networks
+	var starts, ends []netip.Addr // the interval boundaries, if the set holds subnets
 	failed := k.queries.Query(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, netlink.Dump,
 		func(attributes []byte) {
 			nfnetlink.EachAttribute(attributes, func(kind uint16, list []byte) {
@@ -94,7 +94,7 @@ func (k *kernel) elements(of setInfo) (elements []element, err error) {
 	return elements, cmp.Or(failed, err)
 }
 
-// contains reports whether a set has a key. A missing set has none.
+// contains reports whether a set has a key. It returns false if the set does not exist.
 func (k *kernel) contains(set string, key []byte) (bool, error) {
 	element, err := k.queries.LookupElement(unix.NFPROTO_INET, k.table, set, key)
 	return element != nil, err
@@ -103,9 +103,8 @@ func (k *kernel) contains(set string, key []byte) (bool, error) {
 // errForeign reports an element that this package would not have written.
 var errForeign = errors.New("the nftables set has an element that was not written by Fairlead")
 
-// parse parses the attributes of an element (linux/netfilter/nf_tables.h, nft_set_elem_attributes).
-// The kernel pads each field of a concatenation to four bytes. ok is false if the key has not the
-// fields of the set.
+// parse parses the attributes of an element (linux/netfilter/nf_tables.h, nft_set_elem_attributes). The kernel pads
+// each field of a concatenation to four bytes. ok is false if the key does not match the set's key type.
 func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
 	var key, endKey, data []byte
 	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
@@ -157,7 +156,8 @@ func (o setInfo) parseKey(key []byte) (e element, ok bool) {
 	return e, len(key) == 0
 }
 
-// key returns the key of an element of a set without networks, as parse reads it.
+// key encodes the key of an element in the kernel's format. It is the inverse of parseKey, and does not apply to sets
+// of subnets.
 func (e element) key() []byte {
 	if !e.addr.IsValid() {
 		return []byte{e.proto}
@@ -170,7 +170,7 @@ func (e element) key() []byte {
 	return key
 }
 
-// valueOf returns the value of a map's element as the package writes it.
+// valueOf decodes the value of a map element into the text form of element.value.
 func (o setInfo) valueOf(data []byte) string {
 	switch {
 	case o.values == verdictField:
@@ -202,9 +202,9 @@ func verdictOf(attributes []byte) (verdict string) {
 	return verdict + chain
 }
 
-// networkFrom returns the network that begins at an address and ends before the next border. The
-// kernel stores the first address of each network and the first address behind, unless another
-// network begins there.
+// networkFrom returns the subnet that begins at start and ends just before the next higher address in borders. For each
+// subnet the kernel stores its first address and the first address after it, unless another subnet begins there. ok is
+// false if the range is not a subnet.
 func networkFrom(start netip.Addr, borders []netip.Addr) (network netip.Prefix, ok bool) {
 	last, _ := netip.AddrFromSlice(bytes.Repeat([]byte{0xff}, start.BitLen()/8))
 	for _, border := range borders {

@@ -197,7 +197,7 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 	}
 	table, _, fake := newFake()
 	synced(t, table, state)
-	vip.SNATs = vip.SNATs[:1] // another verdict under the same key
+	vip.SNATs = vip.SNATs[:1] // the map element keeps its key but gets another verdict
 	if !synced(t, table, state) ||
 		!slices.Contains(fake.lines(), "translations4 10.0.0.100 10.0.0.1 6 80 : jump keep-source-ip4") {
 		t.Errorf("the table has %q", fake.lines())

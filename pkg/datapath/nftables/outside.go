@@ -12,14 +12,15 @@ import (
 // OutsideTable is the name of the table on the host of an isolated datapath.
 const OutsideTable = "fairlead-outside"
 
-// outsideParts are all parts of the host's table. The first part closes the addresses of the link to the namespace, so
-// the host has it even without VIPs. A frontend that waits for the service proxy needs both parts.
+// outsideParts are the rule files of the host's table. The first blocks access to the addresses of the veth pair that
+// leads to the namespace, so it applies even without VIPs. The second applies only while IPVS still serves a frontend
+// that is being handed over to the service proxy.
 var outsideParts = []string{"outside", "outside-handover"}
 
-// Outside is the table "inet fairlead-outside" on the host of an isolated datapath. The table masquerades packets
-// from the namespace of the datapath, because the addresses in the namespace are unknown outside. The table also
-// stops the host from answering neighbor solicitations for IPv6 VIPs without a permit. The sets vips4 and vips6
-// record the VIPs on the host. The methods behave like the methods of Table.
+// Outside is the table "inet fairlead-outside" on the host of an isolated datapath. It masquerades packets from the
+// datapath's namespace, because the addresses in the namespace are not routable outside the host. It also stops the
+// host from answering neighbor solicitations for IPv6 VIPs once the speaker no longer refreshes them. The sets vips4
+// and vips6 record the VIPs on the host. The methods behave like the methods of Table.
 type Outside struct {
 	*table
 	inside []netip.Addr
@@ -43,16 +44,17 @@ func (o *Outside) Check(context.Context) error {
 	return nil
 }
 
-// Sync reads the table, changes its VIPs to the wanted, sorted list in one transaction, and reports
-// whether a change was necessary. If the rules are wrong, Sync replaces the table and removes
-// connections that began without the rules from conntrack. The host then answers for IPv6 VIPs
-// again after the next datagram.
+// Sync reads the table, changes its VIPs to the wanted, sorted list in one transaction, and reports whether a change
+// was necessary. If the rules are wrong, Sync replaces the table and removes connections that began without the rules
+// from conntrack. After a replacement the host does not answer NDP for IPv6 VIPs until the next
+// isolated.Kernel.Refresh.
 func (o *Outside) Sync(_ context.Context, want model.VIPs) (changed bool, err error) {
 	return o.syncTo(outsideContentOf(want), o.lacksMasquerade)
 }
 
-// Guard writes the rules that close the addresses of the link, and must come before the link. It leaves a table with
-// VIPs to the next Sync, because the table is the record of the previous speaker.
+// Guard writes the rules that block access to the addresses of the veth pair, and must be called before the pair is
+// created. It does not touch a table that has VIPs, because that table records what the previous speaker owned. The
+// next Sync updates it.
 func (o *Outside) Guard(ctx context.Context) error {
 	owned, err := o.Owned(ctx)
 	if err == nil && len(owned) == 0 {

@@ -104,12 +104,12 @@ func TestKernelKeepaliveDatagramSetsTheFenceTimeout(t *testing.T) {
 			}
 		}
 		left := fenceTimeLeft(t)
-		// A slow machine takes a part of the time to start nft.
+		// The check allows for the time that a slow machine needs to start nft.
 		return left > time.Second && left <= 3*time.Second && left+time.Since(sent) >= 2900*time.Millisecond
 	})
 }
 
-// fenceTimeLeft returns when the element of the set live expires, or 0 without one.
+// fenceTimeLeft returns the time until the element of the set "live" expires, or 0 if the set is empty.
 func fenceTimeLeft(t *testing.T) time.Duration {
 	t.Helper()
 	found := regexp.MustCompile(`expires (\w+)`).FindStringSubmatch(nft(t, "list", "set", "inet", OutsideTable, "live"))
@@ -140,7 +140,7 @@ func TestKernelOutsideTableGuardsTheLinkAndKeepsItsRecord(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, vips := range [][]netip.Addr{nil, addrs("10.0.0.1")} { // those of the previous speaker
+	for _, vips := range [][]netip.Addr{nil, addrs("10.0.0.1")} { // the VIPs that the previous speaker left in the table
 		if len(vips) > 0 {
 			if _, err := o.Sync(t.Context(), model.Closed(vips...)); err != nil {
 				t.Fatal(err)

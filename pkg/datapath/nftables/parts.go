@@ -6,12 +6,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// optionalParts are the files of the directory rules that a node has only while it needs them. The rules of a chain come
-// in this order.
+// optionalParts are the files in the directory rules whose rules a node has only while it needs them. If several files
+// add rules to one chain, the rules appear in the order of this list.
 var optionalParts = []struct {
 	name   string
 	needed func(model.NodeState) bool
-	// elements adds the elements that belong to no single VIP. Sets exist, and are filled, also without their rules.
+	// elements, if set, adds the part's set elements that do not belong to a single VIP. It is called even if the part
+	// is not needed, because sets exist without their rules.
 	elements func([]element, model.Shared) []element
 }{
 	{"port-reuse", func(s model.NodeState) bool { return len(s.VIPs) > 0 && !s.ShortTimeouts }, nil},
@@ -48,18 +49,20 @@ func usesServiceProxy(s model.NodeState) bool {
 	})
 }
 
-// hasTunnels also holds without endpoints, if the devices could not be taken down.
+// hasTunnels reports whether the node needs the tunnel rules. That includes a node without tunnel endpoints whose
+// tunnel devices could not be taken down.
 func hasTunnels(s model.NodeState) bool {
 	return len(s.TunnelEndpoints)+len(s.PodTunnels)+len(s.OwnTunnelDevices) > 0
 }
 
-// hasHairpins also asks for the policy loop (s.Pods). It shows that the kernel has the conntrack zones of hairpin.nft.
+// hasHairpins reports whether the node needs hairpin.nft. It also requires a working policy loop (s.Pods), because that
+// proves that the kernel supports the conntrack zones that hairpin.nft uses.
 func hasHairpins(s model.NodeState) bool {
 	return len(s.PodTunnels) > 0 && len(s.Pods) > 0 &&
 		slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.DeniedLocally) > 0 })
 }
 
-// AllParts names the files with the rules of a Table, in their order, for the command that compiles them.
+// AllParts returns the names of all rule files of a Table, in order. The command in rules/compile uses it.
 func AllParts() (parts []string) {
 	for _, part := range optionalParts {
 		parts = append(parts, part.name)
@@ -67,8 +70,8 @@ func AllParts() (parts []string) {
 	return append(withBaseParts(parts), plainPart)
 }
 
-// partsOf returns the parts of the table that a state needs. A node without VIPs needs none, so its packets
-// meet no hook.
+// partsOf returns the rule files that a state needs. A node without VIPs needs none, so its packets do not pass any of
+// Fairlead's chains.
 func partsOf(s model.NodeState) (parts []string) {
 	if s.Plain && !hasTunnels(s) {
 		return plainParts(s)
@@ -86,7 +89,8 @@ func partsOf(s model.NodeState) (parts []string) {
 
 const plainPart = "plain"
 
-// plainParts returns the parts for VIPs that are mere addresses. They need neither the base parts nor conntrack.
+// plainParts returns the rule files for VIPs that are only bound as addresses, without load balancing. Such VIPs need
+// neither the base rules nor conntrack.
 func plainParts(s model.NodeState) (parts []string) {
 	if s.Multipath {
 		parts = append(parts, "pmtu")
@@ -97,7 +101,7 @@ func plainParts(s model.NodeState) (parts []string) {
 	return parts
 }
 
-// withBaseParts adds the parts that all others need.
+// withBaseParts adds base.nft and hooks.nft, on which the optional parts depend.
 func withBaseParts(parts []string) []string {
 	return slices.Concat([]string{"base"}, parts, []string{"hooks"})
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A lookup in a set with intervals is slower than one in a hash table. So the sets of frontends have intervals only in a table
-// with the part port-ranges. The kernel cannot change the flags of a set, so the table is replaced when this part comes or goes.
+// A lookup in a set with intervals is slower than one in a hash table. So the sets in frontendSets support intervals
+// only while the node has a port range. The kernel cannot change the flags of a set, so the whole table is replaced
+// when the first range is added or the last one is removed.
 
 const (
 	portRangesPart           = "port-ranges"
@@ -29,12 +30,13 @@ var frontendSets = model.SetOf([]string{
 	nearest4, nearest6,
 })
 
-// leaderSets are the sets that lead a frontend to its marked virtual services.
+// leaderSets are the sets that steer a frontend's packets to fwmark virtual services. Frontends that share the services
+// of another frontend (model.PortRange.Leader) get copies of its elements in these sets.
 var leaderSets = model.SetOf([]string{
 	onesided4, onesided6, tunnelled4, tunnelled6, outside4, outside6, unwrapped4, unwrapped6, portRanges4, portRanges6,
 })
 
-// Numbers of linux/netfilter/nf_tables.h that package unix lacks.
+// Constants from linux/netfilter/nf_tables.h that package unix does not define.
 const (
 	setConcat     = 0x80 // NFT_SET_CONCAT
 	setDescConcat = 2    // NFTA_SET_DESC_CONCAT
@@ -49,7 +51,8 @@ func hasPortRanges(parts ...[]string) bool {
 	return slices.Contains(slices.Concat(parts...), portRangesPart)
 }
 
-// withIntervals returns the messages of the sets for a table with port ranges.
+// withIntervals returns a copy of the compiled set definitions in which the sets in frontendSets support intervals, as
+// port ranges require.
 func withIntervals(sets []message) ([]message, error) {
 	sets = slices.Clone(sets)
 	for i, m := range sets {
@@ -81,9 +84,10 @@ func withIntervals(sets []message) ([]message, error) {
 	return sets, nil
 }
 
-// withProtocolFromHeader returns the expressions of a rule with "ip protocol" or "ip6 nexthdr" in the place of each "meta
-// l4proto" that is looked up in a set of frontends. nft 1.0.6 cannot load a rule with the latter and a set of intervals, so a host
-// with a saved ruleset would boot without its firewall. IPv6 packets with extension headers then match no frontend.
+// withProtocolFromHeader returns the expressions of a rule, with "ip protocol" or "ip6 nexthdr" replacing each "meta
+// l4proto" that is looked up in one of the frontendSets. nft 1.0.6 cannot load a rule that looks up "meta l4proto" in a
+// set of intervals, so a host that restores a saved ruleset would boot without its firewall. The drawback is that IPv6
+// packets with extension headers match no frontend.
 func withProtocolFromHeader(rule []byte) ([]byte, error) {
 	expressions := nfnetlink.Expressions(rule)
 	replaced := map[int]*expr.Payload{}
@@ -141,7 +145,8 @@ func (e element) endKey() []byte {
 	return e.key()
 }
 
-// extendTo sets the interval of an element by its last key, and reports whether this package could have written it.
+// extendTo makes e an interval that ends at the key end. It returns false if element cannot represent that interval,
+// which means that another program wrote it.
 func (e *element) extendTo(end element) bool {
 	e.morePorts = end.port - e.port
 	for e.backend.IsValid() && int(e.hostBits) < e.backend.BitLen() && !e.backendNetwork().Contains(end.backend) {
@@ -154,8 +159,8 @@ func (e element) backendNetwork() netip.Prefix {
 	return netip.PrefixFrom(e.backend, e.backend.BitLen()-int(e.hostBits))
 }
 
-// appendRangeMark adds the elements for the marked virtual service of a range. While the virtual service still waits for its
-// backends, it gets no packets, because IPVS would refuse them.
+// appendRangeMark adds the elements that mark the packets of a port range for its fwmark virtual service. While that
+// service is still waiting for its backends, the packets are not marked, because IPVS would reject them.
 func appendRangeMark(elements []element, vip *model.VIP, service model.VirtualService) []element {
 	elements = append(elements, element{set: usedMarks, addr: markKey(service.Mark)})
 	if first, _ := vip.VirtualService(service.ByAddress()); first.TakesConnections() && !service.TakesConnections() {
@@ -166,7 +171,8 @@ func appendRangeMark(elements []element, vip *model.VIP, service model.VirtualSe
 	return append(elements, mark)
 }
 
-// extendPortRanges extends the elements of a VIP to its port ranges. The result may use the memory of elements.
+// extendPortRanges widens each element for the first port of a port range to the whole range. It also copies the
+// elements of a range's Leader to the ranges that share its virtual services. It may modify elements in place.
 func extendPortRanges(elements []element, vip *model.VIP) []element {
 	keyOf := func(f model.Frontend) [2]uint16 { return [2]uint16{uint16(protocols[f.Proto]), f.Port} }
 	ranges, followers := map[[2]uint16]model.PortRange{}, map[[2]uint16][]model.Frontend{}
@@ -176,7 +182,7 @@ func extendPortRanges(elements []element, vip *model.VIP) []element {
 			followers[keyOf(r.Leader)] = append(followers[keyOf(r.Leader)], r.Frontend)
 		}
 	}
-	for _, e := range elements { // the loop does not see what it appends
+	for _, e := range elements { // range does not visit the elements that the loop appends
 		if !leaderSets[e.set] {
 			continue
 		}
@@ -193,7 +199,8 @@ func extendPortRanges(elements []element, vip *model.VIP) []element {
 			extended[e] = true
 		}
 	}
-	// The targetPort of an ordinary port may lie in a range to the same pod, and the kernel refuses overlaps.
+	// Drop the element of a single port whose targetPort lies inside a range with the same backend, because the kernel
+	// rejects overlapping elements.
 	return slices.DeleteFunc(elements, func(e element) bool {
 		return e.backend.IsValid() && slices.ContainsFunc(vip.PortRanges, func(r model.PortRange) bool {
 			first := element{set: e.set, addr: e.addr, backend: e.backend, proto: protocols[r.Proto], port: r.Port}

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// withoutPortRangeChanges takes the effects of withIntervals and withProtocolFromHeader out of a listing.
+// withoutPortRangeChanges undoes the effects of withIntervals and withProtocolFromHeader in the output of nft.
 func withoutPortRangeChanges(listing string) string {
 	for name := range frontendSets {
 		listing = regexp.MustCompile(`((?:set|map) `+name+` \{\n.*)\n\t\tflags interval`).ReplaceAllString(listing, "$1")
@@ -17,7 +17,7 @@ func withoutPortRangeChanges(listing string) string {
 	return strings.NewReplacer(". ip protocol .", ". meta l4proto .", ". ip6 nexthdr .", ". meta l4proto .").Replace(listing)
 }
 
-// The kernel refuses overlapping intervals, also within one transaction.
+// The kernel rejects overlapping intervals, even within one transaction, so resizing a range must not create any.
 func TestKernelPortRangesGrowShrinkAndGo(t *testing.T) {
 	table, _ := realTable(t)
 	withRange := func(firstPort, last uint16) (s model.NodeState) {

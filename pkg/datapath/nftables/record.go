@@ -10,16 +10,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// YieldedTable is the name of the table in which a speaker lists the cluster's VIPs that it leaves to fairlead-lb.
+// YieldedTable is the name of the table in which a speaker lists the cluster's VIPs that it does not serve because
+// fairlead-lb on the same host also has them.
 const YieldedTable = "fairlead-yielded"
 
-// Record is the list of VIPs in a table. A speaker and fairlead-lb on one host share no file, and learn of each
-// other's VIPs in this way. Only one goroutine may use a Record at a time.
+// Record is the list of VIPs in an nftables table. A speaker and fairlead-lb on the same host share no file, so they
+// read each other's tables to learn which VIPs the other has. Only one goroutine may use a Record at a time.
 type Record struct {
 	table      *table
 	kernel     *kernel
 	vips       []netip.Addr
-	generation uint32 // in which vips were read; the kernel never uses 0
+	generation uint32 // the nftables generation at which vips was read; 0 means never
 }
 
 // OpenRecord opens the record of a table in the calling thread's network namespace. The table need not exist.
@@ -37,7 +38,8 @@ func OpenRecord(name string) (*Record, error) {
 	return &Record{table: &table{name: name, layout: l, kernel: k}, kernel: k}, nil
 }
 
-// VIPs returns the sorted VIPs. That costs one message, unless a program has changed nftables since the last call.
+// VIPs returns the sorted VIPs in the table. It needs only one netlink request, unless a program has changed nftables
+// since the last call.
 func (r *Record) VIPs(ctx context.Context) ([]netip.Addr, error) {
 	generation, err := r.kernel.generation()
 	if err != nil || generation == r.generation {
@@ -51,7 +53,8 @@ func (r *Record) VIPs(ctx context.Context) ([]netip.Addr, error) {
 	return vips, nil
 }
 
-// Set replaces the table by one without chains, unless it has these sorted VIPs already. Without VIPs the table goes.
+// Set replaces the table with one that lists vips and has no chains, unless the table already has these VIPs. vips must
+// be sorted. If it is empty, Set deletes the table.
 func (r *Record) Set(ctx context.Context, vips []netip.Addr) error {
 	if have, err := r.VIPs(ctx); err != nil || slices.Equal(have, vips) {
 		return err

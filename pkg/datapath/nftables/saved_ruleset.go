@@ -2,33 +2,34 @@ package nftables
 
 import "golang.org/x/sys/unix"
 
-// Many hosts save their firewall by "nft list ruleset", and load the file at each boot. The table in such a file
-// is stale. Its VIPs may belong to another program by now, and perhaps no speaker will ever come to replace it.
-// So the table can tell that it was loaded from a listing. It then drops and translates nothing, and records no
-// VIP.
+// savedSet is the set by which the table detects that it was restored from a file. Many hosts save their firewall with
+// "nft list ruleset", and load the file at each boot. Fairlead's table in such a file is stale: its VIPs may belong to
+// another program by now, and perhaps no speaker will ever replace it. So a restored table drops and translates
+// nothing, and its VIPs do not count as Fairlead's.
 //
-// Each field of a concatenation is padded to four bytes, and the padding of a packet's key is 0. The elements of
-// the set "saved" have another padding, so they match no packet. A listing lacks the padding, and nft loads the
-// elements with zeros. Then they match every packet.
+// Each field of a concatenated key is padded to four bytes, and in a key that is built from a packet the padding is 0.
+// Fairlead writes the elements of this set with non-zero padding, so they match no packet. A listing omits the padding,
+// so nft restores the elements with zeros, and they then match every packet.
 
 const savedSet = "saved"
 
 // savedKey returns the key "meta nfproto . meta nfproto" of a family.
 func savedKey(family, padding byte) []byte { return []byte{family, 0, 0, padding, family, 0, 0, 0} }
 
-// addSaved adds the elements of the set.
+// addSaved adds the elements of savedSet, with the non-zero padding that keeps them from matching packets.
 func (b *batch) addSaved() {
 	b.addEntries(unix.NFT_MSG_NEWSETELEM, savedSet, 0,
 		[]rawElement{{key: savedKey(unix.NFPROTO_IPV4, 1)}, {key: savedKey(unix.NFPROTO_IPV6, 1)}})
 }
 
-// isSaved reports whether nft has loaded the table from a listing.
+// isSaved reports whether the table was restored from the output of "nft list ruleset" instead of written by Fairlead.
 func (t *table) isSaved() (bool, error) {
 	saved, err := t.kernel.contains(savedSet, savedKey(unix.NFPROTO_IPV4, 0))
 	return saved, t.wrapError("read", err)
 }
 
-// ownedElements returns the elements of sets that record what Fairlead owns.
+// ownedElements returns the elements of the given sets. It returns none if the table was restored from a saved ruleset,
+// because its content is then stale.
 func (t *table) ownedElements(sets ...string) ([]element, error) {
 	if saved, err := t.isSaved(); saved || err != nil {
 		return nil, err

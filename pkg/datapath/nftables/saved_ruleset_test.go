@@ -18,7 +18,7 @@ import (
 // everything returns a state that needs all parts of the table but plainPart, and fills all its sets.
 func everything() model.NodeState { return withGatewaysAndRanges(allForwardings()) }
 
-// allForwardings returns a state whose sets have no intervals of ports.
+// allForwardings returns a state that uses all forwarding modes but no port ranges.
 func allForwardings() model.NodeState {
 	s := model.NodeState{VIPs: slices.Clone(example.VIPs), Shared: example.Shared}
 	s.OwnTunnelDevices, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
@@ -30,8 +30,9 @@ func allForwardings() model.NodeState {
 		tcp, udp := model.Frontend{Addr: addr, Port: 80, Proto: model.TCP}, model.Frontend{Addr: addr, Port: 53, Proto: model.UDP}
 		s.VIPs = s.VIPs.With(&model.VIP{
 			Addr: addr, Exposed: true, VirtualServices: virtualServices(model.Direct, tcp, tcp.Outside(), tcp.Decap(), tcp.ForSYNs()),
-			DivertedSYNs:          []model.Frontend{tcp},
-			ServiceProxyFrontends: model.Sorted([]model.Frontend{tcp, udp}, model.Frontend.Compare), // tcp is in a handover
+			DivertedSYNs: []model.Frontend{tcp},
+			// tcp is still in IPVS too, as during a handover
+			ServiceProxyFrontends: model.Sorted([]model.Frontend{tcp, udp}, model.Frontend.Compare),
 			DeniedLocally:         []model.Frontend{tcp}, Relayed: []model.Relayed{{Frontend: tcp, ProxyProtocol: 1}},
 			InternalServiceProxyFrontends: []model.Frontend{tcp},
 			SNATs: []model.SNAT{{
@@ -79,7 +80,7 @@ func TestEverythingHasAllPartsAndElements(t *testing.T) {
 	}
 }
 
-// saveAndLoad does what a host does that keeps its ruleset in a file.
+// saveAndLoad saves the ruleset to a file and loads it again, as a host does across a reboot.
 func saveAndLoad(t *testing.T, program string) {
 	t.Helper()
 	listing, err := exec.Command(program, "list", "ruleset").Output()

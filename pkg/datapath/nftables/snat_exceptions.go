@@ -14,8 +14,8 @@ var (
 	keepSourceIPChains = [2]string{"keep-source-ip4", "keep-source-ip6"}
 )
 
-// appendSNATs adds the elements that choose the source address for a backend. If a backend
-// of a VIP has two sources, the VIP takes precedence, because answers to the VIP always reach the
+// appendSNATs adds the elements for backends that must see the VIP or the client as the source address, instead of this
+// node. If both are requested for one backend, the VIP takes precedence, because replies to the VIP always reach the
 // holder.
 func appendSNATs(elements []element, vip *model.VIP) []element {
 	seen := map[element]bool{}
@@ -45,9 +45,10 @@ func appendSNATs(elements []element, vip *model.VIP) []element {
 	return elements
 }
 
-// RecordTakeovers records the VIPs that this node takes over, with the last holders' addresses. A last holder
-// may still have the VIP, and would keep the answers of its own backends. So for four seconds, new
-// connections to these backends have this node's address as source, not the VIP.
+// RecordTakeovers records the VIPs that this node takes over, with the addresses of their previous holders. A previous
+// holder may still have the VIP as a local address, so replies from its backends to the VIP would never leave that
+// node. For four seconds, new connections to these backends therefore use this node's address as the source instead of
+// the VIP.
 func (t *Table) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
 	var elements []element
 	for vip, holders := range from {

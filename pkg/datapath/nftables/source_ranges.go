@@ -14,26 +14,25 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Frontends with the same source ranges share one list. The list is a chain with one rule, and the
-// rule accepts clients in the networks. A map sends the packets of a frontend to its chain.
+// Frontends with the same source ranges share one chain, whose only rule accepts clients in these subnets. A map sends
+// the packets of a frontend to its chain.
 //
-// The name of the chain is a hash of the networks. The rule contains the networks in an anonymous
-// set, and nftables cannot change an anonymous set. Therefore the name of the chain and the
-// comment of the rule identify the list, and a changed list becomes a new chain. For a moment a
-// packet may reach the new chain before the rule is active. The packet is then dropped.
+// The name of the chain is a hash of the subnets. The rule contains the subnets in an anonymous set, which nftables
+// cannot change. So the chain's name and the rule's comment identify the ranges, and changed ranges get a new chain.
+// For a moment a packet may reach the new chain before its rule is active. The packet is then dropped.
 
 // rangesPrefix is the prefix of the names of chains with source ranges.
 const rangesPrefix = "ranges-"
 
-// rangesName returns the name of the chain for a list of networks. Users choose the networks, so
-// the name needs a collision-resistant hash.
+// rangesName returns the name of the chain for a list of subnets. Users choose the subnets, so the name needs a
+// collision-resistant hash.
 func rangesName(networks model.Networks) string {
 	hash := sha256.Sum256([]byte(networks))
 	return fmt.Sprintf("%s%x", rangesPrefix, hash[:16])
 }
 
-// rangesNames returns a version of rangesName that caches its last result. The frontends of a
-// Service have the same networks.
+// rangesNames returns a version of rangesName that caches its last result. That avoids most hashing, because all
+// frontends of a Service have the same source ranges.
 func rangesNames() func(model.Networks) string {
 	var last model.Networks
 	var name string
@@ -57,7 +56,7 @@ const rangesComment = "source ranges"
 
 // addRanges adds a chain with the rule "ip saddr { NETWORKS } accept", or "ip6 saddr".
 func (b *batch) addRanges(chain, comment string, c sourceRanges) {
-	key, family, offset := ipv6Field, byte(unix.NFPROTO_IPV6), uint32(8) // of the source in the header
+	key, family, offset := ipv6Field, byte(unix.NFPROTO_IPV6), uint32(8) // offset of the source address in the IP header
 	if c.ipv4 {
 		key, family, offset = ipv4Field, unix.NFPROTO_IPV4, 12
 	}
@@ -80,7 +79,7 @@ func (b *batch) addRanges(chain, comment string, c sourceRanges) {
 		}
 		more := intervalOf(network)
 		if n := len(borders); n > 0 && bytes.Equal(borders[n-1].key, more[0].key) {
-			// Adjacent networks become one interval.
+			// Merge adjacent subnets into one interval.
 			borders = borders[:n-1]
 			more = more[1:]
 		}
@@ -97,7 +96,8 @@ func (b *batch) addRanges(chain, comment string, c sourceRanges) {
 		&expr.Verdict{Kind: expr.VerdictAccept})
 }
 
-// intervalOf returns the first address of a network, and the first address behind, if there is one.
+// intervalOf returns the interval boundaries of a subnet: its first address, and the first address after it unless the
+// subnet ends at the highest address.
 func intervalOf(network netip.Prefix) []rawElement {
 	last := network.Addr().AsSlice()
 	for bit := network.Bits(); bit < 8*len(last); bit++ {

@@ -41,7 +41,8 @@ func TestKernelTraceNamesTheRuleThatDrops(t *testing.T) {
 			defer conn.Close()
 		}
 	}
-	if conn, err := net.DialTimeout("tcp", "[::1]:82", 300*time.Millisecond); err == nil { // dropped
+	// the packets to this port are dropped
+	if conn, err := net.DialTimeout("tcp", "[::1]:82", 300*time.Millisecond); err == nil {
 		defer conn.Close()
 	}
 	tracked, all, err := ConntrackEntries(servers[:1], 1000)

@@ -10,15 +10,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// In a user namespace, such as an unprivileged container, newer kernels refuse every rule that writes into a header
-// (net/netfilter/nft_payload.c, nft_payload_set_init). IPVS is out of reach there, too. Most of these rules serve
-// IPVS, and NAT still works. So such a node gets the table without them.
+// In a user namespace, such as an unprivileged container, newer kernels reject every rule that modifies a packet header
+// (net/netfilter/nft_payload.c, nft_payload_set_init). Most of these rules are only needed for IPVS, which is not
+// available there either, and NAT still works. So such a node gets the table without these rules.
 
-// Rewrites reports whether the table has its rules that write into headers.
+// Rewrites reports whether the table includes the rules that modify packet headers. It is false in a user namespace
+// that forbids them.
 func (t *table) Rewrites() bool { return !t.layout.readOnly }
 
-// validateOrAdapt asks the kernel to validate some parts. If the kernel forbids writes into headers, the table
-// does without those rules from then on.
+// validateOrAdapt asks the kernel to validate the given parts. If the kernel forbids rules that modify packet headers,
+// it disables those rules for this table and validates again.
 func (t *table) validateOrAdapt(parts []string) error {
 	refused := t.build(content{parts: parts}, dryRun)
 	if !errors.Is(refused, unix.EPERM) {
@@ -28,8 +29,8 @@ func (t *table) validateOrAdapt(parts []string) error {
 	return t.build(content{parts: parts}, dryRun)
 }
 
-// withoutWrites returns a layout in which each rule that writes into a header does nothing. Its comment keeps
-// its place, so the table is recognized as before. Such a rule cannot have an anonymous set.
+// withoutWrites returns a copy of the layout in which each rule that modifies a packet header is replaced by a no-op.
+// The no-op has the same comment, so recognize still accepts the table. A replaced rule must not use an anonymous set.
 func (l *layout) withoutWrites() *layout {
 	reduced := *l
 	reduced.readOnly = true

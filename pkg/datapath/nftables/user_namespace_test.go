@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
-// The test runs itself once more in a user namespace. An older kernel takes all rules there.
+// The test runs itself again in a user namespace. Older kernels accept all rules there, and newer ones reject those
+// that modify headers.
 func TestKernelTableWorksInAUserNamespace(t *testing.T) {
 	const inside = "FAIRLEAD_IN_USER_NAMESPACE"
 	if os.Getenv(inside) == "" {

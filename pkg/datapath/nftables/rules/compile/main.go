@@ -23,10 +23,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 )
 
-// version is that of nft in Debian 12.
+// version is the version of nft that compiles the rules, which is the one in Debian 12.
 const version = "v1.0.6"
 
-// tables names the texts of each table. The rules of a chain come in the order of the texts.
+// tables lists the .nft files of each table. If several files add rules to one chain, the rules appear in this order.
 var tables = map[string][]string{
 	"fairlead": nftables.AllParts(),
 	"outside":  {"outside", "outside-handover"},
@@ -89,8 +89,8 @@ func findNft() (string, error) {
 	return strings.TrimSpace(string(path)), nil
 }
 
-// captureMessages returns the messages that nft sends for a text. nft only checks them, in an empty network
-// namespace. The verdict of this machine's kernel does not matter: the kernel tests try the rules.
+// captureMessages returns the netlink messages that nft sends for source. It runs nft --check in an empty network
+// namespace, and ignores whether the build machine's kernel accepts the rules. The kernel tests check that.
 func captureMessages(source []byte) ([][]byte, error) {
 	nft, err := findNft()
 	if err != nil {
@@ -121,7 +121,7 @@ var (
 	data      = regexp.MustCompile(`^\| ((?:[0-9a-f]{2} ){4}) \|`)
 )
 
-// parseDump returns the messages of a dump. Their headers have nothing but the type.
+// parseDump returns the netlink messages in the output of nft --debug=mnl. Only the type is set in their headers.
 func parseDump(dump string) (messages [][]byte) {
 	number := func(text string) uint16 {
 		n, _ := strconv.ParseUint(text, 10, 16)
