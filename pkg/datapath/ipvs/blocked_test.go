@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// blocked is a socket whose call waits for a lock of the kernel. Closing waits for the call.
+// blocked is a fake handle whose call blocks as if it waited for a kernel lock. Close blocks until that call returns.
 type blocked struct {
 	handle
 	unlocked chan struct{}

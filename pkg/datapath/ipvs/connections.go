@@ -18,7 +18,8 @@ func (k *Kernel) Connections(f model.Frontend) (map[netip.AddrPort]int, error) {
 	return k.countConnections(f, func(d *ipvs.Destination) int { return d.ActiveConnections + d.InactiveConnections })
 }
 
-// OpenConnections is like Connections, but counts only established connections. IPVS calls all UDP flows inactive.
+// OpenConnections is like Connections, but counts only active connections (ActiveConn in ipvsadm), and so no closed
+// ones. For UDP it counts all flows, because IPVS classifies every UDP flow as inactive.
 func (k *Kernel) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {
 	if f.Proto == model.UDP {
 		return k.Connections(f)
@@ -48,7 +49,7 @@ func (k *Kernel) countConnections(f model.Frontend, count func(*ipvs.Destination
 	return counts, nil
 }
 
-// Connect sets the number of connections of a backend, until the removal of the backend.
+// Connect sets the number of connections that the fake reports for a backend while that backend exists.
 func (f *Fake) Connect(frontend model.Frontend, backend netip.AddrPort, count int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

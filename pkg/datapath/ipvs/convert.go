@@ -87,9 +87,9 @@ func toDestination(b model.Backend) *ipvs.Destination {
 	}
 }
 
-// fromService converts a service of the kernel. It returns false for a service with the firewall
-// mark of another program, and for unknown protocols. The kernel does not know the VIP of a service
-// with a mark: see Named.
+// fromService converts a service that was read from the kernel. It returns false for a service with another program's
+// firewall mark, and for unknown protocols. The kernel does not store a VIP for a service with a firewall mark, so the
+// result has the unspecified address until Named fills it in.
 func fromService(s *ipvs.Service) (model.VirtualService, bool) {
 	addr, valid := netip.AddrFromSlice(s.Address)
 	proto, supported := protocolNames[s.Protocol]
@@ -121,9 +121,9 @@ func unspecifiedAddr(is4 bool) netip.Addr {
 	return netip.IPv6Unspecified()
 }
 
-// Named returns the kernel's virtual services, sorted. The kernel knows a virtual service with a firewall mark
-// only by its mark, so Named gives it the frontend of the wanted virtual service with the same mark. Those with
-// another mark of Fairlead keep an unspecified address.
+// Named returns a sorted copy of the virtual services in have, with the frontends of fwmark services filled in. The
+// kernel knows such a service only by its mark, so Named copies the frontend from the service in want with the same
+// mark. A service whose mark is not wanted keeps the unspecified address.
 func Named(have, want []model.VirtualService) []model.VirtualService {
 	names := map[model.Frontend]model.Frontend{}
 	for i := range want {

@@ -28,8 +28,8 @@ func (c Counters) Plus(more Counters) Counters {
 	return c
 }
 
-// BackendCounters adds the connections that IPVS remembers now. Active ones are TCP connections that are established or in
-// their handshake. Closed connections and UDP flows are inactive.
+// BackendCounters are the Counters of a backend, plus its current number of connections. TCP connections that are
+// established or in their handshake are Active. Closed connections and UDP flows are Inactive.
 type BackendCounters struct {
 	Counters
 	Active, Inactive uint64
@@ -38,8 +38,8 @@ type BackendCounters struct {
 // CountEvery is how often the kernel's estimator brings the counters up to date (ip_vs_est.c).
 const CountEvery = 2 * time.Second
 
-// Counter reads counters through a socket of its own, so a Kernel never waits for it. It does not use
-// the library, whose counters of connections and packets have only 32 bits. One goroutine may use it.
+// Counter reads IPVS statistics through a separate socket, so that it never blocks a Kernel. It does not use the
+// moby/ipvs library, whose connection and packet counters have only 32 bits. It is not safe for concurrent use.
 type Counter struct {
 	family uint16
 	socket *nl.SocketHandle
@@ -63,7 +63,8 @@ const (
 	attrBytesOut    = 5
 )
 
-// OpenCounter opens the counters of a network namespace: see Config.Namespace.
+// OpenCounter returns a Counter for the network namespace at the given path, or for the calling thread's if the path is
+// empty.
 func OpenCounter(namespace string) (*Counter, error) {
 	family, err := netlink.GenlFamilyGet("IPVS")
 	if err != nil {
@@ -92,8 +93,8 @@ func Key(f model.Frontend) model.Frontend {
 	return f
 }
 
-// Services returns the counters of all services, by Key. The kernel answers in several messages, and takes
-// changes between them. So a service may be missing if others are removed meanwhile.
+// Services returns the counters of all services, indexed by Key. The kernel replies in several messages, and the
+// services can change between them. So a service may be missing from the result if others are removed meanwhile.
 func (c *Counter) Services() (map[model.Frontend]Counters, error) {
 	all := map[model.Frontend]Counters{}
 	err := c.dump(cmdGetService, nil, func(a attributes) {
@@ -155,16 +156,17 @@ func (c *Counter) dump(command uint8, about *nl.RtAttr, each func(attributes)) e
 		return true
 	})
 	if errors.Is(err, nl.ErrDumpInterrupted) {
-		return nil // see Services
+		// The services changed during the dump. Callers accept an incomplete result.
+		return nil
 	}
 	return err
 }
 
-// attributes are the values of netlink attributes by type. Later types are of no interest.
+// attributes holds the values of netlink attributes, indexed by type. Types above attrServiceStats64 are not needed.
 type attributes [attrServiceStats64 + 1][]byte
 
 func parseAttributes(data []byte) (a attributes) {
-	list, _ := nl.ParseRouteAttr(data) // unreadable attributes are missing
+	list, _ := nl.ParseRouteAttr(data) // after a parse error, all attributes count as missing
 	for _, item := range list {
 		if kind := int(item.Attr.Type & nl.NLA_TYPE_MASK); kind < len(a) {
 			a[kind] = item.Value
@@ -186,7 +188,8 @@ func (a *attributes) number(kind int) uint64 {
 	return 0
 }
 
-// addrPort joins two attributes. The kernel sends 16 bytes for an address of either family.
+// addrPort combines an address attribute and a port attribute. The kernel sends 16 bytes for an address of either
+// family.
 func (a *attributes) addrPort(address, port int, is4 bool) netip.AddrPort {
 	if len(a[address]) != 16 || len(a[port]) != 2 {
 		return netip.AddrPort{}

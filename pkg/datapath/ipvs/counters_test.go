@@ -62,7 +62,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 		}
 		return services[flowVIP].PacketsOut == 2 && backends[backend].PacketsOut == 2
 	})
-	// 28 bytes of headers, and "who" or "1".
+	// Each packet has 28 bytes of IP and UDP headers, plus the request "who" or the reply "1".
 	want := map[model.Frontend]Counters{flowVIP: {Connections: 2, PacketsIn: 2, PacketsOut: 2, BytesIn: 62, BytesOut: 58}}
 	for _, s := range []model.VirtualService{vs, six, marked} {
 		backends, err := c.Backends(s.Frontend)

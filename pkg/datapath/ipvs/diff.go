@@ -32,7 +32,8 @@ func Diff(want, have []model.VirtualService, owned func(netip.Addr) bool) []Chan
 	return append(changes, deletes...)
 }
 
-// sortedBackends returns the backends in a fixed order, so that every node adds the backends alike.
+// sortedBackends returns the backends in a fixed order. All nodes must add them in the same order, because the hash
+// table of the mh scheduler depends on it.
 func sortedBackends(backends []model.Backend) []model.Backend {
 	return model.Sorted(backends, model.Backend.Compare)
 }
@@ -87,13 +88,14 @@ func editVirtualService(changes []Change, want, have model.VirtualService) []Cha
 		}
 	}
 	if slots := want.Scheduler.Slots(); slots > 0 && len(have.Backends)+len(added) > slots {
-		return slices.Concat(changes, deletes, added, edits) // see model.Scheduler.Slots
+		// The scheduler's hash table cannot hold the old and the new backends together, so delete first.
+		return slices.Concat(changes, deletes, added, edits)
 	}
 	return slices.Concat(changes, added, edits, deletes)
 }
 
-// After returns the virtual service of a frontend after some changes of that frontend. have holds the virtual service
-// before, if any.
+// After returns what a virtual service looks like once changes have been applied to it. All changes must be for the
+// same frontend. have and the result hold that one service, or are empty if it does not exist.
 func After(have []model.VirtualService, changes []Change) []model.VirtualService {
 	if len(changes) == 0 {
 		return have

@@ -9,8 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// EachEstablished visits the established TCP connections of the calling thread's network namespace until a deadline, and
-// reports whether it has read the whole table. Unlike conntrack, IPVS also knows the backends of DSR.
+// EachEstablished calls visit for each established TCP connection in the IPVS of the calling thread's network
+// namespace. It stops at the deadline, and reports whether it has read the whole table. Unlike conntrack, IPVS also
+// knows the backend of a DSR connection.
 func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool, err error) {
 	file, err := os.Open(connectionTable)
 	if err != nil {
@@ -22,7 +23,7 @@ func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool
 	return err == nil && !table.late, err
 }
 
-// readerUntil ends at a deadline.
+// readerUntil is a reader that returns io.EOF once the deadline has passed.
 type readerUntil struct {
 	io.Reader
 	deadline time.Time

@@ -17,9 +17,9 @@ type Fake struct {
 	virtualServices map[model.Frontend]model.VirtualService
 	writes          []Change
 	fail            func(Change) error
-	missing         []string // schedulers
+	missing         []string // the schedulers that the simulated kernel does not have
 
-	connections map[model.Frontend]map[netip.AddrPort]int // see Connect
+	connections map[model.Frontend]map[netip.AddrPort]int // the counts that Connect has set
 }
 
 // NewFake returns a Fake with the given virtual services.

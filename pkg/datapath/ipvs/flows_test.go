@@ -99,12 +99,12 @@ func flow(port int) (string, error) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 	if _, err := conn.Write([]byte("who")); err != nil {
-		return "", nil // refused
+		return "", nil // the flow was rejected, so it has no backend
 	}
 	buffer := make([]byte, 16)
 	length, err := conn.Read(buffer)
 	if err != nil {
-		return "", nil // refused
+		return "", nil // the flow was rejected, so it has no backend
 	}
 	return string(buffer[:length]), nil
 }

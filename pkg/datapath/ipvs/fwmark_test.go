@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// TestKernelVirtualServicesWithMarksGetTheirFrontendsBack matters after a restart of a speaker: deleting and
-// adding a virtual service would end its connections.
+// After a restart, a speaker must recognize its existing fwmark services, because deleting and adding them again would
+// end their connections.
 func TestKernelVirtualServicesWithMarksGetTheirFrontendsBack(t *testing.T) {
 	k := real(t)
 	pods := func(texts ...string) (out []model.Backend) {

@@ -29,8 +29,8 @@ var (
 	// ErrNotPermitted means that this process may not change IPVS.
 	ErrNotPermitted = errors.New("access to IPVS was denied, because CAP_NET_ADMIN is missing. Add NET_ADMIN to the container's " +
 		"capabilities")
-	// ErrDeadline means that the kernel did not answer in time. Further calls fail at once until
-	// the kernel has ended that call.
+	// ErrDeadline means that the kernel did not answer in time. Further calls fail immediately until the blocked call
+	// has returned.
 	ErrDeadline = errors.New("the kernel did not answer in time")
 	// ErrClosed means that the Kernel was closed.
 	ErrClosed = errors.New("ipvs is closed")

@@ -15,9 +15,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// defaultDeadline limits the duration of one call. The library's own timeouts do not end a call,
-// because the library repeatedly waits for an answer that was lost. A call takes microseconds.
-// Listing 10,000 services takes well under a second.
+// defaultDeadline limits the duration of one call to the kernel. The timeouts of the moby/ipvs library are not enough,
+// because it keeps waiting again for a reply that was lost. A call normally takes microseconds, and listing 10,000
+// services takes well under a second. A shorter deadline could fail on a busy node, and a longer one blocks all other
+// IPVS calls for longer.
 const defaultDeadline = 5 * time.Second
 
 // Config configures a Kernel. The zero value is valid.
@@ -27,8 +28,8 @@ type Config struct {
 	// Namespace is the path of a network namespace. If empty, the namespace of the calling thread
 	// is used.
 	Namespace string
-	// Load is called before each write of a service with one of the DeadlockingSchedulers, and must
-	// load its module. Nil leaves that to the kernel.
+	// Load is called before each write of a service with one of the DeadlockingSchedulers, and must load the
+	// scheduler's module. If Load is nil, the kernel loads the module on demand.
 	Load func(scheduler string) error
 }
 
@@ -58,8 +59,8 @@ func New(cfg Config) (*Kernel, error) {
 	return k, nil
 }
 
-// Unchecked is New without the check, which adds a service for a moment and loads modules. The caller
-// must know that IPVS is loaded.
+// Unchecked is like New, but skips the check that IPVS works, which briefly adds a service and loads kernel modules.
+// The caller must know that IPVS is loaded.
 func Unchecked(cfg Config) *Kernel {
 	return &Kernel{
 		deadline: cmp.Or(cfg.Deadline, defaultDeadline), load: cfg.Load,
@@ -70,14 +71,15 @@ func Unchecked(cfg Config) *Kernel {
 // Loaded reports whether IPVS is built in or loaded.
 func Loaded() bool { return unix.Access("/proc/net/ip_vs", unix.F_OK) == nil }
 
-// Request reports whether New would find IPVS. Unlike New, it may succeed after a failure.
+// Request looks up IPVS in generic netlink, and reports whether New would find it. Unlike New, it does not cache a
+// failure, so it can succeed once the module has been loaded.
 func Request() bool {
 	_, err := netlink.GenlFamilyGet("IPVS")
 	return err == nil
 }
 
-// WhenLoaded is Unchecked for a kernel that may get IPVS later. Until then it has no services, changes fail with
-// ErrNoIPVS, and no call loads the module.
+// WhenLoaded is like Unchecked, for a host on which IPVS may be loaded later. Until then the Kernel lists no services,
+// changes fail with ErrNoIPVS, and no call causes the module to be loaded.
 func WhenLoaded(cfg Config) *Kernel {
 	k := Unchecked(cfg)
 	k.open = func() (handle, error) {
@@ -108,7 +110,7 @@ func (k *Kernel) call(f func(handle) error) error {
 		return ErrClosed
 	}
 	if k.abandoned != nil && k.abandoned.isBlocked() {
-		// This call would wait for the same lock, and take a further thread.
+		// Fail immediately. A new call would block on the same kernel lock, and tie up another OS thread.
 		return fmt.Errorf("%w: an earlier call is still blocked in the kernel", ErrDeadline)
 	}
 	if k.session == nil {

@@ -24,7 +24,7 @@ var _ = []interface {
 	Close()
 }{(*Kernel)(nil), (*Fake)(nil)}
 
-// stub is a socket with answers from a test.
+// stub is a fake handle whose results the test defines.
 type stub struct {
 	handle
 	closed  chan struct{}

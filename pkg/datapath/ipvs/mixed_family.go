@@ -43,7 +43,7 @@ func openSocket(namespace string) (_ *nl.SocketHandle, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer func() { _ = ns.Close() }() // opened only for reading
+		defer func() { _ = ns.Close() }() // a close error is harmless, because the file was only read
 	}
 	socket, err := nl.SubscribeAt(ns, netns.None(), unix.NETLINK_GENERIC)
 	if err != nil {

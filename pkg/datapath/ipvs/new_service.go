@@ -16,8 +16,8 @@ import (
 // noScheduler is the kernel's name for no scheduler (net/netfilter/ipvs/ip_vs_ctl.c, ip_vs_add_service).
 const noScheduler = "none"
 
-// AddsHashedService reports whether changes do nothing but add one virtual service with a hash scheduler and
-// several backends. Apply makes such changes take effect together.
+// AddsHashedService reports whether changes only add one virtual service with a hash scheduler, and several backends
+// for it. Apply then sets the scheduler last, so that all backends start to get connections at the same time.
 func AddsHashedService(changes []Change) bool {
 	if len(changes) <= 2 || changes[0].Op != AddService || changes[0].Scheduler.Slots() == 0 {
 		return false
@@ -35,8 +35,8 @@ func (k *Kernel) addWithoutScheduler(add Change) error {
 	return k.call(func(h handle) error { return h.NewService(service) })
 }
 
-// completeService gives the result of addWithoutScheduler its backends and its scheduler. If the kernel refuses
-// the scheduler, it deletes the virtual service.
+// completeService adds the backends to a service that addWithoutScheduler has created, and then sets its scheduler. If
+// the kernel rejects the scheduler, it deletes the service again.
 func (k *Kernel) completeService(add Change, backends []Change) (applied int, err error) {
 	applied, err = applyAll(backends, k.apply)
 	edit := add

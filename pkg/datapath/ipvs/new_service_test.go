@@ -53,7 +53,8 @@ func addAmidFlows(t *testing.T, service model.VirtualService) {
 	}
 }
 
-// IPVS remembers the backend of a flow, so a wrong choice shows afterwards.
+// IPVS remembers the backend of each flow, so a wrong choice while the service was incomplete is still visible
+// afterwards.
 func TestKernelANewServiceSendsNoFlowToTheWrongBackend(t *testing.T) {
 	service := flowService(model.MaglevByPort, 1, 1, 0, 1, 1, 1, 1, 1)
 	amid := mappingAfter(t, func(*Kernel) { addAmidFlows(t, service) })
@@ -62,7 +63,7 @@ func TestKernelANewServiceSendsNoFlowToTheWrongBackend(t *testing.T) {
 	}
 }
 
-// withoutSchedulers is a socket of a kernel that has no scheduler.
+// withoutSchedulers is a handle that simulates a kernel without any scheduler.
 type withoutSchedulers struct{ handle }
 
 func (withoutSchedulers) UpdateService(*ipvs.Service) error { return unix.ENOENT }

@@ -15,24 +15,27 @@ import (
 // traffic, because no rule sets the mark.
 const probeMark uint32 = 0x0fa17ead
 
-// probe adds a service for a firewall mark with the default scheduler, reads the service back and
-// removes it. Without IPVS, the messages of the library reach no handler in the kernel, and the library takes
-// the kernel's empty acknowledgement for success. Only reading a single service back reveals that
-// IPVS is missing.
+// probe checks that IPVS works: it adds a fwmark service with the default scheduler, reads it back and removes it.
+// Without IPVS, the requests of the moby/ipvs library reach no handler in the kernel, and the library treats the empty
+// acknowledgement as success. Only reading a single service back reveals that IPVS is missing.
 func (k *Kernel) probe() error {
 	err := k.tryScheduler(model.Scheduler{Name: model.Maglev.Name})
 	if errors.Is(err, unix.ENOENT) {
-		return nil // only IPVS can say that it lacks a scheduler
+		// ENOENT means that only the scheduler is missing. That error comes from IPVS, so IPVS itself works.
+		return nil
 	}
 	return err
 }
 
-// FallbackSchedulers are the schedulers that suit most Services, best first.
+// FallbackSchedulers are the schedulers to use if the kernel does not have the default one, best first. They suit most
+// Services.
 var FallbackSchedulers = []string{"wrr", "rr", "wlc", "lc", "sh"}
 
-// MissingModule reports whether the kernel lacks the default scheduler, and which scheduler it has instead.
+// MissingModule reports whether the module of the default scheduler (mh) is missing, and which fallback scheduler the
+// kernel has instead.
 func (k *Kernel) MissingModule() model.MissingModule {
-	if !errors.Is(k.tryScheduler(model.Scheduler{Name: model.Maglev.Name}), unix.ENOENT) { // Apply reports other errors
+	// Only ENOENT means that the scheduler is missing. Other errors are left for Apply to report.
+	if !errors.Is(k.tryScheduler(model.Scheduler{Name: model.Maglev.Name}), unix.ENOENT) {
 		return model.MissingModule{}
 	}
 	return model.MissingModule{Module: model.ModuleMaglev, Instead: k.fallbackScheduler()}
@@ -48,9 +51,9 @@ func (k *Kernel) fallbackScheduler() string {
 	return ""
 }
 
-// HasScheduler asks for a scheduler without adding a service. The kernel looks for the scheduler, loads
-// its module if necessary, and only then refuses the prefix length 0 (ip_vs_add_service in
-// net/netfilter/ipvs/ip_vs_ctl.c).
+// HasScheduler reports whether the kernel has a scheduler, without adding a service. It tries to add a service with the
+// invalid prefix length 0. The kernel looks up the scheduler, loads its module if necessary, and only then rejects the
+// prefix length (ip_vs_add_service in net/netfilter/ipvs/ip_vs_ctl.c).
 func (k *Kernel) HasScheduler(name string) (bool, error) {
 	invalid := &ipvs.Service{AddressFamily: unix.AF_INET6, Netmask: 0, FWMark: probeMark, SchedName: name}
 	err := k.call(func(h handle) error { return h.NewService(invalid) })
@@ -70,7 +73,7 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 		SchedName: scheduler.Name, Flags: scheduler.Flags,
 	}
 	err := k.call(func(h handle) error {
-		// EEXIST: an equivalent service of an earlier process still exists.
+		// Ignore EEXIST, which means that an earlier process left the same test service behind.
 		if err := h.NewService(service); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add a service: %w", err)
 		}
@@ -79,7 +82,7 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 			return fmt.Errorf("remove a service: %w", err)
 		}
 		if errno := unix.Errno(0); readErr != nil && !errors.As(readErr, &errno) {
-			return ErrNoIPVS // no answer, so the message reached no handler
+			return ErrNoIPVS // the reply was empty, so no IPVS handler got the request
 		}
 		if readErr != nil {
 			return fmt.Errorf("read a service back: %w", readErr)

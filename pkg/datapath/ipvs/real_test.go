@@ -318,8 +318,8 @@ func TestKernelLeavesForeignVirtualServicesAlone(t *testing.T) {
 	}
 }
 
-// TestKernelConcurrentCallsDoNotHang makes 800 calls from 8 goroutines. When the goroutines
-// shared one handle, the library hung after 2 to 23 calls.
+// TestKernelConcurrentCallsDoNotHang makes 800 calls from 8 goroutines. If the goroutines share one handle, the library
+// hangs after 2 to 23 calls.
 func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
 	k := real(t)
 	var wg sync.WaitGroup

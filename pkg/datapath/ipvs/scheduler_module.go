@@ -11,13 +11,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// DeadlockingSchedulers are the schedulers that the kernel cannot safely load on demand. It holds the
-// lock of IPVS meanwhile, and these modules wait for the lock of network namespaces. A namespace that
-// ends holds that lock, and waits for IPVS. No pod starts then, until the process that asked for the
-// scheduler ends.
+// DeadlockingSchedulers are the schedulers whose modules the kernel cannot safely load on demand. It holds the IPVS
+// lock while loading, and these modules wait for the lock of the network namespaces. A namespace that is being deleted
+// holds that lock, and waits for the IPVS lock. In this deadlock no pod can start, until the process that requested the
+// scheduler exits.
 var DeadlockingSchedulers = []string{"lblc", "lblcr"}
 
-// loadWithin is the longest time for which LoadScheduler may hold the lock of IPVS.
+// loadWithin is how long LoadScheduler waits before it assumes a deadlock. If it is too short, a slow load counts as a
+// failure. If it is too long, a deadlock keeps pods from starting for that time.
 const loadWithin = time.Second
 
 // preloadScheduler lets Config.Load load a scheduler that the kernel must not load on demand.
@@ -31,9 +32,9 @@ func (k *Kernel) preloadScheduler(scheduler string) error {
 	return nil
 }
 
-// LoadScheduler makes the kernel load a scheduler, without the capability to load modules. A missing scheduler
-// is no error. After ErrDeadline the process must end at once: that ends a deadlock, and the kernel then
-// finishes loading.
+// LoadScheduler makes the kernel load a scheduler's module, and does not need CAP_SYS_MODULE. A missing scheduler is
+// not an error. After ErrDeadline the process must exit immediately. That breaks the deadlock described at
+// DeadlockingSchedulers, and the kernel then finishes loading.
 func LoadScheduler(name string) error {
 	k, err := New(Config{})
 	if err != nil {

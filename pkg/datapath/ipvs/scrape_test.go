@@ -39,7 +39,7 @@ func BenchmarkKernelScrape(b *testing.B) {
 	if _, err := k.Apply(changes); err != nil {
 		b.Fatal(err)
 	}
-	scrape := func(b *testing.B) { // a new Meter has no reading to share
+	scrape := func(b *testing.B) { // use a new Meter each time, so that no cached read is reused
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(traffic.NewCollector(traffic.New(traffic.Config{
 			Open:  func() (traffic.Counter, error) { return ipvs.OpenCounter(namespace) },

@@ -58,11 +58,11 @@ func (s *session) run(deadline time.Duration, f func(handle) error) error {
 	}
 }
 
-// closeWithin limits the wait for the end of a session.
+// closeWithin limits how long close waits for the session's goroutine, which may be blocked in the kernel indefinitely.
 const closeWithin = time.Second
 
-// close closes the socket, which ends a call whose answer was lost. A call that waits for a lock of
-// the kernel goes on, and the socket closes only after that call.
+// close closes the socket, which unblocks a call whose reply was lost. A call that is waiting for a kernel lock stays
+// blocked, and the socket is closed only after that call has returned.
 func (s *session) close() {
 	close(s.calls)
 	closed := make(chan struct{})

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Connection is an entry of the connection table.
+// Connection is an entry of the IPVS connection table.
 type Connection struct {
 	Client  netip.AddrPort
 	To      model.Frontend
@@ -23,11 +23,12 @@ type Connection struct {
 
 const connectionTable = "/proc/thread-self/net/ip_vs_conn"
 
-// listedBytes are some 5,000 connections. For each page of the list, the kernel walks its table from the beginning.
+// listedBytes limits how much of /proc/net/ip_vs_conn is read, to about 5,000 connections. Reading more is slow,
+// because the kernel walks its table from the beginning for each page of output.
 const listedBytes = 400 << 10
 
 // Unestablished returns the TCP connections that are in their handshake or were reset, in the calling thread's network
-// namespace. Of a large table it reads only the beginning.
+// namespace. It reads only the beginning of a large table (listedBytes).
 func Unestablished() ([]Connection, error) {
 	table, err := os.Open(connectionTable)
 	if err != nil {
@@ -44,7 +45,7 @@ func parseUnestablished(table io.Reader) (connections []Connection, err error) {
 	return connections, err
 }
 
-// eachConnection visits the TCP connections in some states.
+// eachConnection calls visit for each TCP connection that is in one of the given states.
 func eachConnection(table io.Reader, visit func(model.Connection), states ...string) error {
 	return eachEntry(table, func(c model.Connection, _ string) { visit(c) }, states...)
 }
@@ -65,7 +66,8 @@ func eachEntry(table io.Reader, visit func(c model.Connection, state string), st
 	return lines.Err()
 }
 
-// parseEndpoint reads an address and a port in hexadecimal. An invalid result matches no frontend.
+// parseEndpoint parses a hexadecimal address and port. It ignores errors, because an invalid result does not match any
+// frontend.
 func parseEndpoint(fields []string) netip.AddrPort {
 	bytes, _ := hex.DecodeString(strings.ReplaceAll(fields[0], ":", ""))
 	addr, _ := netip.AddrFromSlice(bytes)
