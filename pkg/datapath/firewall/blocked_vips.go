@@ -12,16 +12,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// clusterPrefixes begin the names of the tables and chains of Fairlead, kube-proxy and network plugins. They are
-// large, and no person puts a rule there.
+// clusterPrefixes are the name prefixes of the tables and chains of Fairlead, kube-proxy and network plugins.
+// BlockedVIPs skips those, because they are large and administrators do not add rules to them.
 var clusterPrefixes = []string{nfnetlink.DefaultTable, "kube-", "KUBE-", "cali", "CILIUM_", "CNI-"}
 
 // maxChainsPerFamily limits the chains that BlockedVIPs reads.
 const maxChainsPerFamily = 512
 
-// BlockedVIPs finds the firewall rules that drop or reject a single address, such as "ip daddr 192.0.2.1 reject",
-// and returns the chain for each address. It does not check that any packet reaches the rule, and it misses rules
-// for networks and sets.
+// BlockedVIPs finds the firewall rules that drop or reject a single address, such as "ip daddr 192.0.2.1 reject", and
+// returns the chain for each address. It does not check that any packet reaches the rule, and it misses rules for
+// subnets and sets.
 func BlockedVIPs(context.Context) (map[netip.Addr]string, error) {
 	conn, err := nfnetlink.Dial()
 	if err != nil {
@@ -42,7 +42,7 @@ func BlockedVIPs(context.Context) (map[netip.Addr]string, error) {
 		name := chain.dropChain().String()
 		err := eachRule(conn, chain.chainID, func(rule []byte) {
 			addr := blockedDestination(nfnetlink.Expressions(rule))
-			if addr.IsValid() && name > found[addr] { // the same result in any order
+			if addr.IsValid() && name > found[addr] { // the greatest name wins, so the order of the chains does not matter
 				found[addr] = name
 			}
 		})
@@ -72,7 +72,8 @@ func blockedDestination(rule []nfnetlink.Expression) (addr netip.Addr) {
 	return addr
 }
 
-// loadsDestination reports whether an expression payload reads the destination of IPv4 (RFC 791) or IPv6 (RFC 8200).
+// loadsDestination reports whether a "payload" expression loads the destination address of an IPv4 (RFC 791) or IPv6
+// (RFC 8200) header.
 func loadsDestination(payload []byte) bool {
 	offset := nfnetlink.Number(payload, unix.NFTA_PAYLOAD_OFFSET)
 	size := nfnetlink.Number(payload, unix.NFTA_PAYLOAD_LEN)

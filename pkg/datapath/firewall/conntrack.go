@@ -12,9 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// UsesConntrack reports whether a firewall may ask conntrack about packets on their way to IPVS. Its rules for new
-// connections, such as rate limits, would miss untracked packets. ownTable is as for Open. With an error the result
-// is true.
+// UsesConntrack reports whether a firewall may have rules that use conntrack for packets on their way to IPVS. Such
+// rules, for example rate limits for new connections, would miss untracked packets. The table ownTable is skipped, as
+// in Open. After an error the result is true, which is the safe answer.
 func UsesConntrack(ownTable string) (bool, error) {
 	if hasLegacyFilterTable() {
 		return true, nil
@@ -30,7 +30,8 @@ func UsesConntrack(ownTable string) (bool, error) {
 		if chain.hook > unix.NF_INET_LOCAL_IN || seen[table] {
 			continue
 		}
-		// The rules of Kubernetes concern other addresses, and so do those of a speaker beside fairlead-lb.
+		// Skip the tables of kube-proxy, and of a speaker that runs beside fairlead-lb. Their rules apply to other
+		// addresses.
 		if chain.table == "kube-proxy" || strings.HasPrefix(chain.table, nfnetlink.DefaultTable) {
 			continue
 		}
@@ -49,7 +50,8 @@ func UsesConntrack(ownTable string) (bool, error) {
 	return false, nil
 }
 
-// hasLegacyFilterTable reports whether iptables-legacy has a table filter. Netlink cannot read its rules.
+// hasLegacyFilterTable reports whether iptables-legacy has a filter table. Its rules cannot be read by netlink, so they
+// may use conntrack.
 func hasLegacyFilterTable() bool {
 	for _, file := range []string{"ip_tables_names", "ip6_tables_names"} {
 		tables, _ := os.ReadFile("/proc/thread-self/net/" + file) // without the module the file is missing
@@ -74,8 +76,8 @@ func isKubernetesRule(rule []byte) bool {
 	})
 }
 
-// ruleUsesConntrack reports whether a rule needs the connection of a packet. Matches and targets of iptables have
-// names such as conntrack, connlimit and CONNMARK. A meter (dynset) may count connections.
+// ruleUsesConntrack reports whether a rule needs the packet's conntrack entry. The iptables matches and targets that do
+// have names such as conntrack, connlimit and CONNMARK. A meter (dynset) is included, because it may count connections.
 func ruleUsesConntrack(rule []byte) bool {
 	return slices.ContainsFunc(nfnetlink.Expressions(rule), func(e nfnetlink.Expression) bool {
 		name := e.Name

@@ -16,14 +16,14 @@ import (
 // of every chain of a hook.
 type DropChain struct {
 	Family, Table, Chain string
-	rules                string // the attributes of all rules
+	rules                string // the raw netlink expressions of all its rules, which Names searches
 }
 
 func (d DropChain) String() string {
 	return fmt.Sprintf("table %s %s, chain %s", d.Family, d.Table, d.Chain)
 }
 
-// Names reports whether a rule of the chain names the interface.
+// Names reports whether any rule of the chain mentions the interface link by name.
 func (d DropChain) Names(link string) bool { return strings.Contains(d.rules, link+"\x00") }
 
 // AcceptVIPs returns the remedy for a chain of the input hook that drops packets to VIPs.
@@ -32,7 +32,7 @@ func (d DropChain) AcceptVIPs() string {
 		". Replace NETWORK with the CIDR of a pool. The CIDR must not contain a node's address, or the rule would also open that node's own ports"
 }
 
-// AcceptVIP is AcceptVIPs for one address.
+// AcceptVIP is like AcceptVIPs, but returns the remedy for a single address.
 func (d DropChain) AcceptVIP(vip netip.Addr) string { return d.accept(vip.String(), vip.Is6(), "") }
 
 func (d DropChain) accept(destination string, is6 bool, otherFamily string) string {

@@ -7,11 +7,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LaterState is the state in conntrack of a client's packets after the SYN. With DSR it is never established, because
-// the answers bypass this host.
+// LaterState is the conntrack state of the packets that a client sends after its SYN. With DSR the state is never
+// "established", because the replies bypass this host.
 type LaterState uint16
 
-// The states of later packets.
+// The conntrack states that a DSR client's packets can have after the SYN.
 const (
 	LaterNew       LaterState = stateNew
 	LaterUntracked LaterState = stateUntracked
@@ -24,10 +24,12 @@ func (s LaterState) String() string {
 	return "untracked"
 }
 
-// AdmitsOnlySYN returns a chain that may admit a client's SYN, and is certain to drop its later packets. The chain is
-// zero if there is none. forAll is false if the chain may trust some clients, and admit all their packets.
+// AdmitsOnlySYN returns a chain that may accept a client's SYN but certainly drops its later packets, which breaks DSR.
+// It returns the zero DropChain if there is none. forAll is false if the chain may accept all packets of some trusted
+// clients.
 func (r *Ruleset) AdmitsOnlySYN(syn Packet, later LaterState) (found DropChain, forAll bool, err error) {
-	// Any client is for a port that only some networks may use, and the stranger for a chain that trusts some hosts.
+	// Evaluate two clients. An unknown one (the zero address) finds chains that open the port only to some subnets.
+	// Stranger, which no rule matches, finds chains that accept everything from some trusted hosts.
 	for _, client := range []netip.Addr{{}, Stranger(syn.To.Addr)} {
 		isAnyClient := !client.IsValid()
 		syn.client = client
@@ -47,8 +49,8 @@ func (r *Ruleset) AdmitsOnlySYN(syn Packet, later LaterState) (found DropChain, 
 	return DropChain{}, false, r.err
 }
 
-// dropsLater reports whether a chain is certain to drop a later packet. Many sites with DSR exempt their VIPs from
-// conntrack, and a rule against new packets does no harm there.
+// dropsLater reports whether a chain certainly drops a client's packets after the SYN. Many sites with DSR exempt their
+// VIPs from conntrack, so if a notrack rule may match, the chain must also drop the packet in the state untracked.
 func (r *Ruleset) dropsLater(chain chainInfo, ack Packet) bool {
 	if r.evaluateBaseChain(chain, ack) != dropped {
 		return false
@@ -71,12 +73,13 @@ func (r *Ruleset) mayUntrack(packet Packet) bool {
 	return t.metNotrack
 }
 
-// precedesConntrack reports whether the chain may see packets before they have a state.
+// precedesConntrack reports whether the chain may run before conntrack has assigned a state to the packet.
 func (c chainInfo) precedesConntrack() bool {
 	return c.hook == unix.NF_INET_PRE_ROUTING && c.priority <= conntrackPriority
 }
 
-// AcceptWithoutSYN returns the command that lets the chain accept the later packets to a VIP, in either state.
+// AcceptWithoutSYN returns the command that makes the chain accept TCP packets without SYN to a VIP, whether their
+// conntrack state is new or untracked.
 func (d DropChain) AcceptWithoutSYN(vip netip.Addr) string {
 	program := iptablesPrograms[d.Family]
 	if program != "" && (d.Chain == "INPUT" || d.Chain == "PREROUTING") {

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// runForFamily runs shell commands, in which iptables stands for the program for the family of a VIP.
+// runForFamily runs shell commands, with ip6tables instead of iptables if vip is an IPv6 address.
 func runForFamily(t *testing.T, vip netip.Addr, commands string) {
 	t.Helper()
 	program := "iptables-nft"
@@ -23,7 +23,7 @@ func runForFamily(t *testing.T, vip netip.Addr, commands string) {
 	}
 }
 
-// droppedStates names the states in which a chain drops the later packets to port 80.
+// droppedStates returns the conntrack states in which a chain drops the packets that follow a SYN to port 80.
 func droppedStates(t *testing.T, vip netip.Addr) (states string, chain DropChain) {
 	t.Helper()
 	firewalls, err := Open("")
@@ -45,7 +45,8 @@ func droppedStates(t *testing.T, vip netip.Addr) (states string, chain DropChain
 	return strings.TrimSpace(states), chain
 }
 
-// expectDroppedStates judges a firewall in both families, and again after the remedy.
+// expectDroppedStates sets up a firewall and checks the result of droppedStates in both address families, before and
+// after running the suggested remedy.
 func expectDroppedStates(t *testing.T, commands, want string) {
 	t.Helper()
 	for _, vip := range []netip.Addr{netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("2001:db8::10")} {

@@ -21,13 +21,13 @@ import (
 // families are the families of tables that see IP packets.
 var families = []byte{unix.NFPROTO_INET, unix.NFPROTO_IPV4, unix.NFPROTO_IPV6}
 
-// chainID names a chain. Without a name it stands for all chains of the table.
+// chainID identifies a chain. With an empty name it stands for all chains of the table.
 type chainID struct {
 	family      byte
 	table, name string
 }
 
-// dropChain returns the chain in the form that callers get.
+// dropChain converts c to the exported type DropChain.
 func (c chainID) dropChain() DropChain {
 	return DropChain{Family: nfnetlink.FamilyName(c.family), Table: c.table, Chain: c.name}
 }
@@ -86,7 +86,7 @@ func dropsOrRejects(rule []nfnetlink.Expression) (drops bool) {
 		switch e.Name {
 		case "reject":
 			drops = true
-		case "target": // of iptables
+		case "target": // an iptables-nft target
 			drops = nfnetlink.String(e.Data, unix.NFTA_TARGET_NAME) == "REJECT"
 		case "immediate":
 			code := nfnetlink.Attribute(e.Data, unix.NFTA_IMMEDIATE_DATA, unix.NFTA_DATA_VERDICT, unix.NFTA_VERDICT_CODE)
@@ -101,7 +101,7 @@ func dropsAll(rule []nfnetlink.Expression) bool {
 	for _, e := range rule {
 		switch e.Name {
 		case "counter", "log", "reject", "target", "immediate":
-		case "match": // of iptables
+		case "match": // an iptables-nft match
 			if nfnetlink.String(e.Data, unix.NFTA_MATCH_NAME) != "comment" {
 				return false
 			}

@@ -9,16 +9,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// Attributes of linux/netfilter/nf_tables.h that package unix lacks.
+// Attribute types from linux/netfilter/nf_tables.h that package unix does not define.
 const flowtableTable, flowtableName = 1, 2
 
-// Flowtables returns the flowtables of nftables, each as nft names it: family, table and name. Fairlead has none.
+// Flowtables returns all nftables flowtables, each as "FAMILY TABLE NAME". They belong to other programs, because
+// Fairlead creates none.
 func Flowtables() (names []string, err error) {
 	conn, err := nfnetlink.Dial()
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = conn.Close() }() // nothing was written
+	defer func() { _ = conn.Close() }()
 	for _, family := range families {
 		err := conn.Query(unix.NFT_MSG_GETFLOWTABLE, family, netlink.Dump, func(attributes []byte) {
 			table, name := nfnetlink.String(attributes, flowtableTable), nfnetlink.String(attributes, flowtableName)

@@ -14,16 +14,17 @@ type Packet struct {
 	To model.Frontend
 	// ProxyProtocol is set if the packet goes to the PROXY protocol relay. Chains after prerouting see the relay's port.
 	ProxyProtocol model.ProxyProtocol
-	// In is the interface on which the packet arrives, and Index its number. Both may be unknown.
+	// In and Index are the name and index of the interface on which the packet arrives. They are zero if unknown.
 	In    string
 	Index int
-	// Out is the interface to which the node forwards the packet. Empty: the VIP is local.
+	// Out is the interface to which the node forwards the packet. It is empty if the VIP is a local address.
 	Out string
-	// AnswerOf makes the packet the answer of a backend, which the node forwards. Out may then be unknown.
+	// AnswerOf, if set, is the address of a backend. The packet is then that backend's reply, which the node forwards,
+	// and Out may be empty because it is unknown.
 	AnswerOf netip.AddrPort
 
-	client  netip.Addr // invalid: any client
-	later   LaterState // if set, this is a later packet of a connection by DSR
+	client  netip.Addr // the source address; the zero value stands for any client
+	later   LaterState // if set, this packet follows the SYN of a DSR connection and has this state
 	relayed bool       // DNAT has changed the port to that of the PROXY protocol relay
 }
 
@@ -51,7 +52,7 @@ func (p Packet) seenBy(chain chainInfo) Packet {
 	return p
 }
 
-// traverses reports whether the packet meets a chain before IPVS or the relay.
+// traverses reports whether the packet passes through chain before it reaches IPVS or the PROXY protocol relay.
 func (p Packet) traverses(chain chainInfo) bool {
 	if chain.family != unix.NFPROTO_INET && chain.family != p.family() {
 		return false
@@ -81,7 +82,8 @@ func (p Packet) stateAndFlags() (state uint16, flags byte) {
 	return stateNew, flagSYN
 }
 
-// header returns the IP header or the transport header.
+// header returns the first 40 bytes of the packet's IP header or transport header, as selected by base. Bytes that the
+// Packet does not determine are unknown.
 func (p Packet) header(base uint64) []cell {
 	header := make([]cell, 40)
 	protocol := protocolNumbers[p.To.Proto]
@@ -113,7 +115,7 @@ func (p Packet) header(base uint64) []cell {
 	return header
 }
 
-// meta returns the value of a key of the expression meta, or nil.
+// meta returns what the nftables expression "meta" loads for key, or nil if the value is unknown.
 func (p Packet) meta(key uint64) []byte {
 	switch {
 	case key == unix.NFT_META_NFPROTO:
@@ -132,7 +134,7 @@ func (p Packet) meta(key uint64) []byte {
 	return nil
 }
 
-// conntrack returns the value of a key of the expression ct, or nil.
+// conntrack returns what the nftables expression "ct" loads for key, or nil if the value is unknown.
 func (p Packet) conntrack(key uint64) []byte {
 	state, _ := p.stateAndFlags()
 	switch {

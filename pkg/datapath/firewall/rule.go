@@ -14,12 +14,12 @@ import (
 const (
 	verdictDrop      = 0
 	verdictAccept    = 1
-	verdictUnknown   = 3 // as NF_QUEUE: a program decides
+	verdictUnknown   = 3 // the value of NF_QUEUE: the verdict cannot be predicted
 	stateEstablished = 2
 	stateNew         = 8
 	stateUntracked   = 0x40
-	xtUntracked      = 0x100 // the same for iptables
-	statesOfNAT      = 0xc0  // of iptables: SNAT and DNAT
+	xtUntracked      = 0x100 // stateUntracked in the iptables conntrack match
+	statesOfNAT      = 0xc0  // the states SNAT and DNAT of the iptables conntrack match
 	stateDNAT        = 0x80
 	statusDNAT       = 0x20
 	flagSYN          = 2
@@ -30,7 +30,7 @@ const (
 type cell struct {
 	value       byte
 	known       bool
-	destination bool // part of the address or the port of the frontend, or of the backend that answers
+	destination bool // the byte belongs to the frontend's address or port, or in a reply to the backend's
 }
 
 func cells(destination bool, values ...byte) (out []cell) {
@@ -49,7 +49,7 @@ type ruleState struct {
 	unsure             bool // a condition may be false
 	matchedDestination bool // a condition has matched the destination address or port
 	verdict            int32
-	target             string // of a jump
+	target             string // the chain to which a jump or goto leads
 }
 
 // evaluateRule evaluates expressions until a condition is false.
@@ -101,7 +101,7 @@ func (r *ruleState) evaluateExpression(name string, data []byte) {
 		r.store(number(unix.NFTA_IMMEDIATE_DREG), nil)
 	case "reject":
 		r.verdict = verdictDrop
-	case "target": // of iptables
+	case "target": // an iptables-nft target
 		switch nfnetlink.String(data, unix.NFTA_TARGET_NAME) {
 		case "CT", "NOTRACK":
 			r.metNotrack = true
@@ -118,14 +118,14 @@ func (r *ruleState) evaluateExpression(name string, data []byte) {
 	}
 }
 
-// compare evaluates an expression cmp.
+// compare evaluates a "cmp" expression.
 func (r *ruleState) compare(data []byte) {
 	wanted := nfnetlink.Attribute(data, unix.NFTA_CMP_DATA, unix.NFTA_DATA_VALUE)
 	op := nfnetlink.Number(data, unix.NFTA_CMP_OP)
 	r.applyCondition(nfnetlink.Number(data, unix.NFTA_CMP_SREG), len(wanted), op == unix.NFT_CMP_NEQ, func(have []byte) bool {
 		order := bytes.Compare(have, wanted)
 		switch op {
-		case unix.NFT_CMP_EQ, unix.NFT_CMP_NEQ: // applyCondition inverts the latter
+		case unix.NFT_CMP_EQ, unix.NFT_CMP_NEQ: // applyCondition inverts the result for NFT_CMP_NEQ
 			return order == 0
 		case unix.NFT_CMP_LT:
 			return order < 0
@@ -140,7 +140,8 @@ func (r *ruleState) compare(data []byte) {
 	})
 }
 
-// load returns the first bytes of a register. Register 0 has the verdict, and no bytes.
+// load returns the first size bytes of a register. For the verdict register, which holds no data, it returns unknown
+// bytes.
 func (r *ruleState) load(register uint64, size int) []cell {
 	at := int(register) * 16
 	if register >= unix.NFT_REG32_00 {
@@ -152,7 +153,7 @@ func (r *ruleState) load(register uint64, size int) []cell {
 	return r.registers[at : at+size]
 }
 
-// store writes a value, padded to four bytes. Without a value the register is unknown.
+// store writes a value to a register, padded to four bytes. An empty value marks the register's content as unknown.
 func (r *ruleState) store(register uint64, value []cell) {
 	if len(value) == 0 {
 		clear(r.load(register, 16))
@@ -162,7 +163,8 @@ func (r *ruleState) store(register uint64, value []cell) {
 	copy(r.load(register, len(value)), value)
 }
 
-// applyCondition applies a condition to a register.
+// applyCondition tests the first size bytes of a register with holds. It sets r.mismatch if the condition is false, and
+// r.unsure if any of the bytes is unknown.
 func (r *ruleState) applyCondition(register uint64, size int, inverted bool, holds func([]byte) bool) {
 	have := make([]byte, size)
 	destination := false
@@ -178,7 +180,7 @@ func (r *ruleState) applyCondition(register uint64, size int, inverted bool, hol
 	r.matchedDestination = r.matchedDestination || destination && !inverted
 }
 
-// setVerdict takes the verdict from data, if it is one.
+// setVerdict sets the rule's verdict and jump target if data contains a verdict.
 func (r *ruleState) setVerdict(data []byte) {
 	if verdict := nfnetlink.Attribute(data, unix.NFTA_DATA_VERDICT); verdict != nil {
 		r.verdict = int32(nfnetlink.Number(verdict, unix.NFTA_VERDICT_CODE))
@@ -186,7 +188,7 @@ func (r *ruleState) setVerdict(data []byte) {
 	}
 }
 
-// lookup asks the kernel whether a set or a map has the value of a register.
+// lookup evaluates a "lookup" expression by asking the kernel whether the set or map contains the register's value.
 func (r *ruleState) lookup(data []byte) {
 	set := nfnetlink.String(data, unix.NFTA_LOOKUP_SET)
 	size := 0
@@ -195,7 +197,7 @@ func (r *ruleState) lookup(data []byte) {
 		nfnetlink.StringAttr(unix.NFTA_SET_TABLE, r.chain.table), nfnetlink.StringAttr(unix.NFTA_SET_NAME, set))
 	result := nfnetlink.Attribute(data, unix.NFTA_LOOKUP_DREG)
 	if result != nil && nfnetlink.Number(result) == unix.NFT_REG_VERDICT {
-		r.verdict = verdictUnknown // until the element is known
+		r.verdict = verdictUnknown // a verdict map: the verdict is unknown until the element has been read
 	}
 	inverted := nfnetlink.Number(data, unix.NFTA_LOOKUP_FLAGS)&unix.NFT_LOOKUP_F_INV != 0
 	if err == nil {
@@ -216,7 +218,8 @@ func (r *ruleState) lookup(data []byte) {
 // matchIptables evaluates the most common matches of iptables.
 func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 	state, flags := r.packet.stateAndFlags()
-	info, _ := xt.Unmarshal(name, xt.TableFamily(r.packet.family()), revision, data) // nil is unknown
+	// info is nil for an unknown match, which the default case handles
+	info, _ := xt.Unmarshal(name, xt.TableFamily(r.packet.family()), revision, data)
 	switch info := info.(type) {
 	case *xt.Comment:
 	case *xt.AddrTypeV1:
@@ -245,7 +248,7 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 			(info.StateMask&state != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)
 		r.unsure = r.unsure || info.MatchFlags&^uint16(xt.ConntrackState|xt.ConntrackStateAlias) != 0
 	default:
-		r.mismatch = name == "rt" // clients send no routing header
+		r.mismatch = name == "rt" // an "rt" match is false, because clients send no IPv6 routing header
 		r.unsure = true
 	}
 }
