@@ -13,9 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Bound returns all bound VIPs, sorted by address, including foreign ones. Some VIPs are returned
-// without an interface, so that Unbind removes them completely: incomplete VIPs, VIPs on several
-// interfaces, and IPv6 VIPs with an expired fence. The caller knows which VIPs are ours.
+// Bound returns all bound VIPs, sorted by address, including those of other programs, which the caller must filter out.
+// Some VIPs are returned without an interface, so that Unbind removes them completely: VIPs with a missing route or
+// proxy entry, VIPs on several interfaces, and IPv6 VIPs whose lifetime has expired.
 func (k *Kernel) Bound() ([]model.Binding, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -39,8 +39,8 @@ func (k *Kernel) bound() ([]model.Binding, error) {
 		return nil, err
 	}
 	bound := combineBindings(routed, local, proxies)
-	// Another process may have sent the last keepalive. The IPv4 fence has the same lifetime and
-	// shows whether it is still valid.
+	// The previous speaker may have refreshed the IPv6 VIPs more recently than this process. That state cannot be read,
+	// so check the IPv4 address Fence instead, which has the same lifetime.
 	if k.keepalive.expired() && slices.ContainsFunc(bound, isIPv6) {
 		fenced, err := k.hasFence()
 		if err != nil {
@@ -81,9 +81,9 @@ func combineBindings(routed, local map[netip.Addr]bool, proxies []model.Binding)
 	return slices.Compact(bound)
 }
 
-// Bind binds VIPs on interfaces of the host and accepts their packets in the namespace. It returns
-// the failures. The lifetime, in whole seconds, applies to all VIPs, but only if the fence has
-// expired. Otherwise the lifetime of the last Refresh remains.
+// Bind binds VIPs on interfaces of the host, makes them local in the namespace, and returns the failures. All VIPs
+// share one lifetime, in whole seconds. Bind sets it only if it has expired, and otherwise keeps the lifetime of the
+// last Refresh.
 func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -101,8 +101,8 @@ func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[neti
 	return failed
 }
 
-// ensureFences renews expired fences. The IPv4 fence is always needed, because the next process
-// reads the state of both from it.
+// ensureFences sets the shared lifetime of the IPv4 VIPs and of the IPv6 VIPs, if it has expired. The IPv4 address
+// Fence is needed even without IPv4 VIPs, because the next speaker infers the state of both families from it.
 func (k *Kernel) ensureFences(bindings []model.Binding, lifetime time.Duration) error {
 	if err := k.repairLink(); err != nil {
 		return err
@@ -153,8 +153,9 @@ func (k *Kernel) bind(b model.Binding) error {
 	return nil
 }
 
-// deleteNeighbour deletes the neighbour entry of a VIP's previous holder: see Bind in package
-// netif. The kernel does not learn new neighbours for IPv6 addresses that it answers by proxy.
+// deleteNeighbour deletes the neighbour entry that points to a VIP's previous holder, as Bind in package netif does.
+// The entry would stay outdated, because the kernel does not learn new neighbours for IPv6 addresses that it answers by
+// proxy.
 func (k *Kernel) deleteNeighbour(addr netip.Addr, link int) error {
 	neighbour := proxyEntry(addr, link)
 	neighbour.Flags = 0
@@ -164,9 +165,9 @@ func (k *Kernel) deleteNeighbour(addr netip.Addr, link int) error {
 	return nil
 }
 
-// Refresh extends the lifetime of all VIPs. The bindings must be complete. Missing VIPs are bound
-// again. VIPs of an earlier speaker that are not in the list are removed, so that our fence does
-// not keep them alive.
+// Refresh extends the lifetime that all VIPs share. bindings must list all VIPs. If the lifetime has expired or the
+// link was rebuilt, they are bound again. VIPs of an earlier speaker that are not in the list are removed, because the
+// shared lifetime would keep them alive too.
 func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error {
 	if len(bindings) == 0 {
 		return nil
@@ -219,7 +220,8 @@ func (k *Kernel) unbindOthers(bindings []model.Binding) error {
 	return nil
 }
 
-// hasFence reports whether the fence address exists, on which IPv4 routes depend.
+// hasFence reports whether the host has the address Fence. When it expires, the kernel removes the routes to all IPv4
+// VIPs.
 func (k *Kernel) hasFence() (bool, error) {
 	addresses, err := dump(func() ([]netlink.Addr, error) {
 		return k.host.AddrList(
@@ -235,7 +237,7 @@ func (k *Kernel) hasFence() (bool, error) {
 	}), nil
 }
 
-// setFence sets the lifetime of the fence address.
+// setFence adds or refreshes the address Fence, and so sets the lifetime of all IPv4 VIPs.
 func (k *Kernel) setFence(lifetime time.Duration) error {
 	addr := &netlink.Addr{
 		IPNet: ipNet(Fence), LinkIndex: k.links.host, Scope: unix.RT_SCOPE_LINK,
@@ -310,7 +312,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// hostRoute returns the host's route to a VIP. The IPv4 route depends on the fence address.
+// hostRoute returns the host's route to a VIP. An IPv4 route has Fence as its source address, so the kernel removes the
+// route when that address expires.
 func (k *Kernel) hostRoute(vip netip.Addr) *netlink.Route {
 	route := &netlink.Route{LinkIndex: k.links.host, Dst: hostNet(vip), Protocol: protocol}
 	if vip.Is4() {
@@ -323,8 +326,8 @@ func (k *Kernel) hostRoute(vip netip.Addr) *netlink.Route {
 	return route
 }
 
-// insideRoute returns the route that makes a VIP local in the namespace. Without an address on an
-// interface, the kernel cannot choose the VIP as a source address.
+// insideRoute returns the route that makes a VIP local in the namespace. A route is used instead of an interface
+// address, so that the kernel never chooses the VIP as a source address.
 func (k *Kernel) insideRoute(vip netip.Addr) *netlink.Route {
 	return &netlink.Route{
 		LinkIndex: k.links.loopback, Dst: hostNet(vip), Protocol: protocol,

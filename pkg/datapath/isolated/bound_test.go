@@ -67,7 +67,8 @@ func TestLifetimesAreRoundedUpToSeconds(t *testing.T) {
 	}
 }
 
-// Source ranges and client isolation use the networks of the model for the host's addresses.
+// The link's addresses must be in model.IsolatedHosts, because source ranges and client isolation use those subnets for
+// the host.
 func TestLinkAddressesBelongToTheIsolatedNetworks(t *testing.T) {
 	for _, addr := range []netip.Addr{
 		Host4.Addr(), Inside4.Addr(), Fence.Addr(), Host6.Addr(), Inside6.Addr(),

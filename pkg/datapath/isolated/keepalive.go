@@ -10,15 +10,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keepalive keeps IPv6 VIPs answering. It sends datagrams that a rule of nftables.Outside records and
-// drops. The drop makes the kernel return EPERM, which proves that the rule exists.
+// keepalive allows the host to keep answering NDP for IPv6 VIPs, and is unrelated to the keepalives between speakers.
+// It sends local datagrams that a rule of nftables.Outside records and drops. The drop makes the send fail with EPERM,
+// which proves that the rule exists.
 type keepalive struct {
 	conn    *net.UDPConn
 	expires time.Time // when the effect of the last datagram ends
 }
 
-// send keeps IPv6 VIPs answering for a lifetime in whole seconds. It returns an error if they do
-// not answer.
+// send allows the host to answer NDP for IPv6 VIPs for lifetime, rounded up to whole seconds. It returns an error if
+// the nftables rule did not record the datagram.
 func (k *keepalive) send(lifetime time.Duration) error {
 	seconds := wholeSeconds(lifetime)
 	if k.conn == nil {

@@ -91,9 +91,8 @@ func wrapCreateError(err error, path string) error {
 	}
 }
 
-// onNewThread runs f on a thread that ends with f, because f changes the thread's namespace. It
-// never uses the first thread of the process, because the system takes the namespace of this
-// thread for that of the process (/proc/PID/ns/net).
+// onNewThread runs f on an OS thread that exits afterwards, because f changes the thread's namespace. It never uses the
+// main thread, because that thread's namespace counts as the namespace of the whole process (/proc/PID/ns/net).
 func onNewThread(f func()) {
 	runtime.LockOSThread()
 	if unix.Gettid() != unix.Getpid() {

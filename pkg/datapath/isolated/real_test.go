@@ -111,7 +111,8 @@ func TestKernelRemovedLinkIsRebuilt(t *testing.T) {
 	}
 }
 
-// After a VIP left this node, packets must not go to the holder before this node.
+// Bind must delete the neighbour entry of the previous holder. Otherwise packets would go to that node once the VIP
+// leaves this one.
 func TestKernelBindDeletesTheOldNeighbourEntry(t *testing.T) {
 	k, path := newLinkedKernel(t)
 	defer func() { _, err := Remove(path, nil); mustSucceed(t, err) }()
@@ -147,8 +148,8 @@ func TestKernelRefreshUnbindsOtherVIPs(t *testing.T) {
 	}
 }
 
-// Without its fence an IPv6 VIP does not answer, whatever routes exist. A new process must see
-// that too.
+// Once its lifetime has expired, the host does not answer for an IPv6 VIP, even though its routes exist. A new speaker
+// process must also report that VIP as not bound.
 func TestKernelIPv6VIPIsNotBoundWithoutItsFence(t *testing.T) {
 	k, path := newLinkedKernel(t)
 	defer func() { _, err := Remove(path, nil); mustSucceed(t, err) }()
@@ -206,7 +207,7 @@ func TestKernelRemoveKeepsForeignEntries(t *testing.T) {
 	mustSucceed(t, err)
 	rules, err := netlink.RuleList(netlink.FAMILY_V4)
 	mustSucceed(t, err)
-	// Three are the kernel's
+	// The kernel itself creates three of the routing rules.
 	if len(proxies) != 1 || !proxies[0].IP.Equal(foreign.IP) || len(rules) != 4 {
 		t.Errorf("left: proxies %v, rules %v", proxies, rules)
 	}
