@@ -59,7 +59,7 @@ func TestAVIPThatTheKernelRefusesGetsNoRoute(t *testing.T) {
 	})
 }
 
-// withoutIPv6 is a node that refuses IPv6 addresses on its dummy devices while off is true.
+// withoutIPv6 wraps Addresses, and rejects IPv6 addresses on the dummy devices while off is true.
 type withoutIPv6 struct {
 	Addresses
 	off      bool
@@ -107,7 +107,8 @@ func TestARoutedAddressThatTheKernelRefusesFailsAlone(t *testing.T) {
 		node.off, d.retry = false, time.Time{}
 		expect(vip4, vip6)
 
-		// An error of Refresh would leave the VIPs on the LAN without a new lifetime.
+		// Refresh must not fail because of a rejected routed VIP. It would then skip extending the lifetimes of the
+		// Layer 2 VIPs.
 		node.off, d.refreshed = true, time.Time{}
 		if _, _, err := d.Refresh(); err != nil {
 			t.Errorf("Refresh fails for one VIP: %v", err)
@@ -137,7 +138,7 @@ func TestConnectionsToARestoredRoutedVIPAreFlushed(t *testing.T) {
 		apply(t, d, routedState(vip4))
 		errFirst := d.FlushLocalConnections()
 		before := len(f.Table.Flushed().Bound)
-		_, errRemove := f.Addresses.Route(nil, 0) // by another program
+		_, errRemove := f.Addresses.Route(nil, 0) // simulates another program that removes the routed VIPs
 		d.refreshed = time.Time{}
 		_, _, errRefresh := d.Refresh()
 		if err := errors.Join(errFirst, errRemove, errRefresh, d.FlushLocalConnections()); err != nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// readBoundVIPs lists the bound VIPs. Listing thousands of VIPs takes long. So it returns the cached list if the
-// wanted VIPs did not change, all were bound, and the cache is valid. Refresh and the watch on interfaces report
-// missing VIPs.
+// readBoundVIPs lists the VIPs that are bound to interfaces. Listing thousands of addresses is slow, so it returns the
+// cached list if the wanted bindings are unchanged, all of them were bound, and the cache is valid. If a VIP
+// disappears, Refresh or a netlink event invalidates the cache.
 func (s *step) readBoundVIPs() ([]model.Binding, error) {
 	s.mu.Lock()
 	bound := s.bound
@@ -55,11 +55,12 @@ func (s *step) unbindUnwantedVIPs(have []model.Binding) {
 	)
 }
 
-// boundAtOnce is how many VIPs the datapath binds before the first announcement. Refresh waits for
-// the binding of at most boundAtOnce VIPs.
+// boundAtOnce is how many VIPs are bound in one batch before they are announced. Binding holds mu, so the value also
+// limits how long Refresh has to wait.
 const boundAtOnce = 64
 
-// bindAndAnnounceVIPs binds and announces the wanted VIPs, except VIPs with a failed lower layer.
+// bindAndAnnounceVIPs binds and announces the wanted VIPs. It skips VIPs whose nftables rules or IPVS services have
+// failed or are incomplete.
 func (s *step) bindAndAnnounceVIPs(have []model.Binding) {
 	if s.bindingsUnchanged {
 		return
@@ -75,7 +76,7 @@ func (s *step) bindAndAnnounceVIPs(have []model.Binding) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bound = intersect(s.want.Bindings, bound) // in the order of the plan
+	s.bound = intersect(s.want.Bindings, bound) // restores the order of want.Bindings
 	s.outcome.Bound = s.bound
 	s.kernel.Announcer.Set(s.bound)
 }
@@ -86,7 +87,9 @@ func (s *step) bindChunk(bound, missing []model.Binding) []model.Binding {
 	defer s.mu.Unlock()
 	lifetime := s.lifetime()
 	if lifetime <= 0 {
-		return bound // the permit to announce has lapsed, so the next plan will not want these VIPs
+		// This node may no longer announce VIPs (AnnounceUntil has passed), so bind nothing. The next plan will not
+		// contain these VIPs.
+		return bound
 	}
 	if taken := s.lastHoldersOfSNATVIPs(missing); len(taken) > 0 {
 		if err := s.kernel.Table.RecordTakeovers(taken); err != nil {
@@ -110,8 +113,9 @@ func (s *step) bindChunk(bound, missing []model.Binding) []model.Binding {
 	return bound
 }
 
-// queueReturnedVIPs lets FlushLocalConnections remove the connections that began while a VIP was gone. Their conntrack
-// entries lack SNAT, so they would hang. A late Refresh may have added a VIP that expired just before. The caller holds mu.
+// queueReturnedVIPs queues the restored VIPs for FlushLocalConnections. Connections that began while a VIP was missing
+// have conntrack entries without SNAT, and would hang. If Refresh ran late, the prolonged VIPs are queued too, because
+// they may have expired just before Refresh added them again. The caller holds mu.
 func (d *Datapath) queueReturnedVIPs(prolonged, restored []model.Binding) {
 	if late := !d.livesUntil.IsZero() && time.Now().After(d.livesUntil); late {
 		restored = slices.Concat(restored, prolonged)
@@ -121,8 +125,8 @@ func (d *Datapath) queueReturnedVIPs(prolonged, restored []model.Binding) {
 	}
 }
 
-// lastHoldersOfSNATVIPs returns the addresses of the last holders, for the VIPs that are the SNAT source of
-// connections to backends.
+// lastHoldersOfSNATVIPs returns, by VIP, the addresses of the nodes that held the VIP before this node. It includes
+// only VIPs that are the SNAT source address of connections to backends.
 func (s *step) lastHoldersOfSNATVIPs(bindings []model.Binding) map[netip.Addr][]netip.Addr {
 	taken := map[netip.Addr][]netip.Addr{}
 	seesVIP := func(t model.SNAT) bool { return t.Source == model.FromVIP }
@@ -136,16 +140,16 @@ func (s *step) lastHoldersOfSNATVIPs(bindings []model.Binding) map[netip.Addr][]
 	return taken
 }
 
-// reportAlreadyBound puts the VIPs that were bound before this Apply into the outcome. They stay announced
-// although a lower layer failed.
+// reportAlreadyBound sets Outcome.Bound to the wanted VIPs that were bound before this Apply. These VIPs stay announced
+// although the write to nftables has failed.
 func (s *step) reportAlreadyBound(have []model.Binding) {
 	s.outcome.Bound = intersect(s.want.Bindings, have)
 }
 
-// intersect lists the wanted bindings that exist.
+// intersect returns the bindings of want that are also in have, in the order of want.
 func intersect(want, have []model.Binding) []model.Binding {
 	out := slices.Clone(want)
-	if slices.Equal(want, have) { // as at each Refresh
+	if slices.Equal(want, have) { // fast path for the usual case in Refresh
 		return out
 	}
 	there := model.SetOf(have)

@@ -12,8 +12,8 @@ const (
 	cacheValid                        // the layer has the state that the last Apply left
 )
 
-// Invalidate makes the next Apply read and repair some layers. Invalidate may run at the same time as Apply.
-// The Apply after the running Apply then reads the layers.
+// Invalidate makes the next Apply read the given layers from the kernel and repair them. It may be called while Apply
+// runs, and then takes effect in the following Apply.
 func (d *Datapath) Invalidate(layers ...Layer) { d.lowerValidity(cacheStale, layers...) }
 
 // lowerValidity lowers the cache validity of some layers to at most limit.

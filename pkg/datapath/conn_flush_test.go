@@ -37,8 +37,8 @@ func (f *FakeKernel) connect(services ...model.VirtualService) {
 	}
 }
 
-// mixed returns a state with three backends of vip4: masqueraded as the node, masqueraded as the
-// VIP, and forwarded unchanged.
+// mixed returns a state with three backends of vip4: one with SNAT to the node's address, one with SNAT to the VIP, and
+// one whose packets are forwarded unchanged.
 func mixed(state model.NodeState) model.NodeState {
 	vips := virtualService(vip4, 80, "10.87.1.1:80", "10.87.1.2:80", "10.244.1.2:80")
 	vips.Backends[1].Forwarding = model.Direct
@@ -136,8 +136,8 @@ func TestConnectionsOfAnExpiredVIPAreFlushed(t *testing.T) {
 	})
 }
 
-// TestReleasedVIPWithoutConnectionsCausesNoWrites has a VIP without connections and a VIP whose
-// connections go on after the release.
+// TestReleasedVIPWithoutConnectionsCausesNoWrites releases two VIPs that need no flush: one has no connections, and the
+// other's connections continue through the next holder.
 func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
@@ -158,8 +158,8 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 	})
 }
 
-// TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed kills the speaker, and the kernel removes
-// the VIPs. A VIP without connections was not on this node.
+// TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed kills the speaker, and the kernel removes the VIPs. The next
+// speaker must flush only the VIPs that still have IPVS connections.
 func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())

@@ -2,8 +2,9 @@ package datapath
 
 import "slices"
 
-// queueDeadBackends hands the backends that this Apply has found dead to FlushLocalConnections. Only a node that
-// serves a VIP has connections to them.
+// queueDeadBackends queues the backends that are newly marked as dead, so that FlushLocalConnections deletes their
+// unanswered conntrack entries. It skips VIPs that this node does not serve, because the node has no connections for
+// them.
 func (s *step) queueDeadBackends() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

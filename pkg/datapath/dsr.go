@@ -11,9 +11,9 @@ import (
 // answers the client directly. So it needs the VIP as a local address, on a dummy device that answers no ARP or
 // NDP.
 
-// addDSRAddresses adds the VIPs of new DSR backends before this node, as the old holder, unbinds them. The node
-// then accepts the packets from the next holder without a gap. A VIP that is new to the nftables table waits,
-// because all ports of the node would be open at its address.
+// addDSRAddresses adds the VIPs for which this node becomes a DSR backend to the dummy device. It runs before an old
+// holder unbinds a VIP, so that the node accepts packets from the next holder without a gap. A VIP that is not in the
+// nftables table yet is added later, because all ports of the node would be reachable at that address.
 func (s *step) addDSRAddresses() {
 	if s.applied == nil {
 		return
@@ -25,7 +25,8 @@ func (s *step) addDSRAddresses() {
 	}
 }
 
-// syncDSRAddresses makes the node the DSR backend of the wanted VIPs. Call it after the held VIPs are bound.
+// syncDSRAddresses puts exactly the VIPs for which this node is a DSR backend on the dummy device. Call it after the
+// held VIPs are bound.
 func (s *step) syncDSRAddresses() {
 	want := s.want.VIPs.DSRBackends()
 	for _, backend := range s.dsrAddresses {
@@ -38,8 +39,9 @@ func (s *step) syncDSRAddresses() {
 	}
 }
 
-// awaitsOwnVIP reports whether a backend has become the holder or an announcer, and lacks the VIP so far, as when IPVS has
-// used up its time budget. Without its DSR address it would send the last holder's packets back until their TTL expires.
+// awaitsOwnVIP reports whether this node must keep the DSR address of a backend for now. That is the case if the node
+// has become the VIP's holder or a BGP announcer but has not bound the VIP yet, for example because IPVS used up its
+// time budget. Without the address, the node would send the previous holder's packets back until their TTL expires.
 func (s *step) awaitsOwnVIP(backend model.DSRBackend) bool {
 	vip := s.want.VIPs.Find(backend.Addr)
 	if vip == nil || !vip.HasOwnDSRBackend || len(vip.DSRBackends) > 0 {

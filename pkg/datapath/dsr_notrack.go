@@ -11,28 +11,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// The holder sees only one direction of a DSR connection, so for a frontend of model.VIP.DSRFrontends conntrack
-// only costs time and memory. The frontend skips conntrack (notrack) as soon as UpdateNotrack has seen that neither of
-// these needs it:
-//   - Connections from a time when IPVS masqueraded them go on, and need conntrack until they end.
-//   - A firewall may have rules for new connections.
+// The holder sees only one direction of a DSR connection, so conntrack only costs time and memory for the frontends in
+// model.VIP.DSRFrontends. Such a frontend skips conntrack (notrack) once UpdateNotrack has ruled out both of these:
+//   - Connections that IPVS masqueraded before the frontend switched to DSR. They need conntrack until they end.
+//   - A firewall with rules that match new connections, which would miss untracked packets.
 //
-// A frontend has conntrack again before IPVS gets a backend that needs it.
+// conntrack is turned on again for a frontend before IPVS gets a backend that needs it.
 
-// notrackState has the DSR frontends of the VIPs that this node holds or announces.
+// notrackState records which DSR frontends may skip conntrack, for the VIPs that this node holds or announces.
 type notrackState struct {
 	mu        sync.Mutex
 	decisions map[model.Frontend]*notrackDecision
 }
 
-// notrackDecision says whether a frontend may skip conntrack. It lasts while the frontend uses DSR without
-// interruption.
+// notrackDecision says whether a frontend may skip conntrack. The decision is discarded as soon as the frontend stops
+// using DSR, even briefly.
 type notrackDecision struct {
 	vip     *model.VIP // as the last Apply wanted it
 	allowed bool
 }
 
-// addNotrackFrontends adds to the wanted state which frontends skip conntrack.
+// addNotrackFrontends fills want.Untracked with the DSR frontends that UpdateNotrack has allowed to skip conntrack.
 func (s *step) addNotrackFrontends() {
 	state := &s.notrack
 	state.mu.Lock()
@@ -54,8 +53,8 @@ func (s *step) addNotrackFrontends() {
 	state.decisions = decisions
 }
 
-// UpdateNotrack decides which frontends skip conntrack from the next Apply on. After an error none does. UpdateNotrack may
-// read the whole conntrack table, and may run at the same time as Apply.
+// UpdateNotrack decides which DSR frontends skip conntrack from the next Apply on. After an error, all frontends use
+// conntrack. UpdateNotrack may read the whole conntrack table, and may run at the same time as Apply.
 func (d *Datapath) UpdateNotrack() error {
 	state := &d.notrack
 	state.mu.Lock()
@@ -66,7 +65,9 @@ func (d *Datapath) UpdateNotrack() error {
 		return nil
 	}
 	firewallNeedsIt, err := d.kernel.Table.FirewallUsesConntrack()
-	var applied model.VIPs // IPVS may lag behind the wanted state
+	// applied has the VIPs as they are in the kernel. IPVS may lag behind the wanted state and still masquerade, so a
+	// frontend may start to skip conntrack only once its wanted VIP is applied.
+	var applied model.VIPs
 	var nated map[netip.AddrPort]bool
 	if expected := d.expectation(); pending && expected != nil && !firewallNeedsIt && err == nil {
 		applied = expected.table.VIPs

@@ -4,7 +4,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// queueEgressChanges hands the pods whose SNAT has changed in the nftables table to FlushLocalConnections.
+// queueEgressChanges queues the pods whose egress SNAT has changed in the nftables table, so that FlushLocalConnections
+// deletes their stale conntrack entries.
 func (s *step) queueEgressChanges() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,14 +12,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// FakeKernel has the fake of each layer. Like a kernel, it outlives the Datapaths that use it.
+// FakeKernel has a fake for each layer. Like a real kernel, it keeps its state when a test replaces the Datapath to
+// simulate a restart.
 type FakeKernel struct {
 	Sysctls   *sysctl.Fake
 	Table     *nftables.Fake
 	IPVS      *ipvs.Fake
 	Addresses *netif.Fake
 	Announcer *layer2.Fake
-	// PermitLeft and LastHolder are what the election tells a Datapath, for all VIPs.
+	// PermitLeft and LastHolder stand in for the election: how much longer the node may announce VIPs, and the
+	// addresses of the previous holder of every VIP.
 	PermitLeft time.Duration
 	LastHolder []netip.Addr
 }
@@ -34,7 +36,7 @@ func NewFakeKernel(table *nftables.Fake, services ...model.VirtualService) *Fake
 	}
 }
 
-// Kernel returns the layers with an announcer, which need not be the fake.
+// Kernel returns the fake layers combined with the given announcer, which may be a real one.
 func (f *FakeKernel) Kernel(announcer Announcer) Kernel {
 	return Kernel{Sysctls: f.Sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: announcer}
 }

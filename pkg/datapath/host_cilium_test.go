@@ -8,7 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// likeCilium marks the output hook, and lets only packets with one mark reach the backends.
+// likeCilium is a table that imitates Cilium: it sets a packet mark in the output hook, and lets only packets with one
+// given mark reach the backends.
 const likeCilium = `table inet others {
 	chain out { type filter hook output priority 0; meta mark set %#x; }
 	chain identity { type filter hook postrouting priority 300; oifname != "veth-fl-out" meta l4proto { 6, 17 } th dport 8080 meta mark != %#x drop; }

@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// patience bounds every wait for the kernel.
+// patience is the timeout for every wait on the kernel.
 const patience = time.Minute
 
 // weigh sets the weight of the holder's backends whose addresses end in one of the suffixes.
@@ -33,7 +33,7 @@ func (n *network) weigh(weight uint16, suffixes ...string) {
 	n.apply()
 }
 
-// listen serves TCP connections at port 8081 of the backends, and the VIPs' port 81 leads there.
+// listen starts a TCP server on port 8081 of each backend, and forwards port 81 of the VIPs to these servers.
 func (n *network) listen(serve func(conn net.Conn, backend string)) {
 	for i, backend := range n.backends {
 		var listener net.Listener

@@ -34,7 +34,8 @@ func eachDSRHolder(t *testing.T, test func(*testing.T, dsrHolder)) {
 	}
 }
 
-// tracks lets the holder decide, and reports whether conntrack there learns of a new connection.
+// tracks lets the holder decide whether to skip conntrack, and reports whether a new connection then creates a
+// conntrack entry there.
 func (n dsrHolder) tracks() bool {
 	n.t.Helper()
 	count := func() (flows int) {
@@ -48,7 +49,7 @@ func (n dsrHolder) tracks() bool {
 	n.holder.Do(n.node.UpdateNotrack)
 	n.node.apply(n.state)
 	before := count()
-	for range 3 { // one of them may have the port of an earlier connection
+	for range 3 { // several tries, because one may reuse the port of an earlier connection
 		if _, seen, err := n.network.client.Ask("tcp", n.client, n.vip, 80); err != nil || seen != n.client {
 			n.t.Fatalf("the backend saw %q, want %s; error %v", seen, n.client, err)
 		}
@@ -78,7 +79,7 @@ func TestKernelDSRConnectionsSkipConntrackUnlessAFirewallUsesIt(t *testing.T) {
 	})
 }
 
-// Calico drops invalid packets in the table mangle.
+// Calico drops packets that conntrack considers invalid as early as the mangle table, and DSR must still work.
 func TestKernelDSRConnectionsPassAnEarlyDropOfInvalidPackets(t *testing.T) {
 	eachDSRHolder(t, func(t *testing.T, n dsrHolder) {
 		run(t, n.holder, "table inet fw { chain pre { type filter hook prerouting priority mangle; ct state invalid drop; }; }",
@@ -105,7 +106,8 @@ func TestKernelUntrackedConnectionsMeetSourceRanges(t *testing.T) {
 	})
 }
 
-// kube-proxy drops the answers to a pod if conntrack has missed the first packet.
+// Connections from the holder's own pods must stay in conntrack, because kube-proxy drops the replies if conntrack has
+// missed the first packet.
 func TestKernelPodsOfTheHolderKeepConntrack(t *testing.T) {
 	eachDSRHolder(t, func(t *testing.T, n dsrHolder) {
 		if n.tracks() {

@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// forwardTo gives a VIP a virtual service with both backends, at these addresses. forbid makes the backends
-// refuse the holder's tunnels.
+// forwardTo gives a VIP a virtual service whose two backends are at addrs. Calling the returned function forbid makes
+// the backends reject the holder's tunnelled packets.
 func (n *network) forwardTo(vip netip.Addr, forwarding model.Forwarding, addrs []string) (forbid func()) {
 	f := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
 	service := model.VirtualService{Frontend: f, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}}
@@ -102,7 +102,7 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 func (n *network) await(client, vip string) {
 	answered := map[string]bool{}
 	netnstest.Eventually(n.t, vip+" answers", 30*time.Second, func() bool {
-		// Eventually asks again
+		// Ignore errors, because Eventually tries again.
 		if name, _, err := n.client.AskBriefly("tcp", client, vip, 80); err == nil {
 			answered[name] = true
 		}
@@ -121,7 +121,8 @@ func hostPort(t testing.TB, backend *netnstest.Space, vip netip.Addr, port, to i
 		"fib daddr type local tcp dport %d dnat %s to %s:%d\n}\n}\n", port, family, addr, to), "nft", "-f", "-")
 }
 
-// The client is no node, and has tunnels to a backend that takes Fairlead's tunnels.
+// The client is not a cluster node, and has its own tunnels to a backend that also accepts Fairlead's tunnels.
+// Fairlead's rules must not block the client's tunnels.
 func TestKernelTunnelsOfOtherProgramsGoOn(t *testing.T) {
 	n, vip := newNetwork(t), netip.MustParseAddr(vips[0])
 	n.forwardTo(vip, model.Tunnel, []string{"10.0.0.21", "10.0.0.22"})

@@ -12,7 +12,8 @@ import (
 // connection has both ends of a TCP connection through a VIP.
 type connection struct{ client, server net.Conn }
 
-// connectToPod leads a state of withPod to another port of the pod, and opens a connection through each VIP.
+// connectToPod points the services of a state from withPod at another port of the pod, and opens a connection through
+// each VIP.
 func (n *network) connectToPod(state model.NodeState) (all []connection) {
 	var listener net.Listener
 	n.pod.Do(func() (err error) {

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// A ConfigMap may map an address to nothing but the programs of the node.
+// A ConfigMap may expose a VIP, so that the node's own programs are reachable at the ports that have no frontend.
 func TestKernelExposedVIPReachesOtherPrograms(t *testing.T) {
 	n := buildHost(t)
 	for _, vip := range vips {

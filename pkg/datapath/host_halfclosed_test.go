@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
-// states are those that the holder's IPVS gives the connections to port 81.
+// states returns the TCP states of the connections to port 81 in the holder's IPVS.
 func (n *network) states() (found []string) {
 	n.t.Helper()
 	n.holder.Do(func() error {
@@ -28,9 +28,8 @@ func (n *network) states() (found []string) {
 	return found
 }
 
-// TestKernelAHalfClosedConnectionStaysEstablished: IPVS would forget a connection 60 s after the
-// client's FIN. The backend gets the FIN all the same, and the connection ends when the backend
-// closes its side, too.
+// IPVS would forget a connection 60 s after the client's FIN, so the rules hide that FIN from IPVS. The backend must
+// still get the FIN, and the connection must end when the backend closes its side too.
 func TestKernelAHalfClosedConnectionStaysEstablished(t *testing.T) {
 	n := buildHost(t)
 	closed, answer := make(chan struct{}), make(chan struct{})

@@ -15,7 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// translating returns the table of another program, with the same rules in the hooks prerouting and output.
+// translating returns the nftables table of another program that has the same NAT rules in the prerouting and output
+// hooks.
 func translating(name string, priority int, rules string) string {
 	return fmt.Sprintf(`table inet %s {
 		chain rules { %s
@@ -26,8 +27,8 @@ func translating(name string, priority int, rules string) string {
 	}`, name, rules, priority)
 }
 
-// addHostPorts gives the ports 80 and 30999 of all addresses of the holder to a pod, like portmap and Docker. The
-// rules come before those of the service proxy.
+// addHostPorts DNATs the ports 80 and 30999 of all the holder's addresses to a pod, as portmap and Docker do. The rules
+// run before those of the service proxy.
 func (n *network) addHostPorts() (pod *netnstest.Space) {
 	pod = n.holder.Behind("pod0", podGateways, "10.1.0.2/24", "fd01::2/64")
 	pod.Serve(8080, "stranger")
@@ -40,7 +41,8 @@ func (n *network) addHostPorts() (pod *netnstest.Space) {
 	return pod
 }
 
-// wantAnswer asks port 80 by TCP and UDP. The name of the backend must begin with a prefix.
+// wantAnswer sends requests to port 80 by TCP and UDP, and checks that the name of the answering backend begins with
+// prefix.
 func (n *network) wantAnswer(who string, from *netnstest.Space, addr, prefix string) {
 	n.t.Helper()
 	for _, proto := range []string{"tcp", "udp"} {
@@ -82,10 +84,10 @@ func TestKernelHostPortsGetNoConnectionOfAVIP(t *testing.T) {
 	}
 }
 
-// askAs returns the name of the backend that a user of the holder reaches.
+// askAs connects from the holder with the given user ID, and returns the name of the backend that answers.
 func (n *network) askAs(user int, addr string, port int) (name string) {
 	n.holder.Do(func() error {
-		if err := unix.Setfsuid(user); err != nil { // for this thread, and so for its sockets
+		if err := unix.Setfsuid(user); err != nil { // affects only this thread and the sockets that it creates
 			return err
 		}
 		conn, err := net.DialTimeout("tcp", net.JoinHostPort(addr, fmt.Sprint(port)), patience)
@@ -100,7 +102,7 @@ func (n *network) askAs(user int, addr string, port int) (name string) {
 	return name
 }
 
-// useServiceProxy leaves port 80 of both VIPs to a service proxy with the habits of kube-proxy in nftables mode.
+// useServiceProxy hands port 80 of both VIPs to a service proxy that behaves like kube-proxy in nftables mode.
 func (n *network) useServiceProxy(nodePort uint16) model.NodeState {
 	run(n.t, n.holder, translating("proxy", -100, `
 		ip daddr . th dport { 10.0.0.100 . 80, 10.0.0.1 . 30080 } meta l4proto { 6, 17 } dnat ip to 10.0.0.21:8080

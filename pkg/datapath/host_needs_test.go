@@ -13,7 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// plainHost returns a host of fairlead-lb that is no router, with both VIPs as mere addresses.
+// plainHost returns a fairlead-lb host that does not forward packets, and that only binds both VIPs, without load
+// balancing.
 func plainHost(t *testing.T) (n *network, state model.NodeState) {
 	n = newNetwork(t)
 	n.node = newNodeOrHost(t, n.holder, true)
@@ -34,7 +35,8 @@ func (n *network) expectHost(want string) {
 	}
 }
 
-// probeHost connects to the holder's own server at both VIPs, and tells what the host does beside that.
+// probeHost connects to the holder's own server at both VIPs, and describes whether the host forwards packets, uses
+// IPVS and tracks connections.
 func (n *network) probeHost() (facts string) {
 	n.t.Helper()
 	var before int
@@ -94,7 +96,7 @@ func TestKernelAReloadBringsWhatFrontendsAndClosedPortsNeed(t *testing.T) {
 		if _, _, err := n.client.Ask("tcp", "", vips[i], 8080); err != nil {
 			t.Errorf("the new frontend of %s: %v", vip.Addr, err)
 		}
-		n.node.apply(plain) // containers may have come to need forwarding
+		n.node.apply(plain) // forwarding stays on, because containers may depend on it by now
 		// The kernel frees deleted rules in the background, and tracks connections until then.
 		want := forwarding + ", IPVS 1, tracks false"
 		netnstest.Eventually(t, want, 20*time.Second, func() bool { return n.probeHost() == want })

@@ -25,7 +25,7 @@ type network struct {
 	t              testing.TB
 	client, holder *netnstest.Space
 	backends       []*netnstest.Space
-	pod            *netnstest.Space // only from withPod
+	pod            *netnstest.Space // set only by withPod
 	node           *node
 	services       []model.VirtualService
 	closed         model.VIPs // further VIPs, which the holder does not hold
@@ -75,8 +75,8 @@ func newNodeOrHost(t testing.TB, space *netnstest.Space, standalone bool) *node 
 	return n
 }
 
-// apply makes the kernel match a state. It compares all layers, and so repairs them. On a slow machine Apply postpones
-// some changes, and asks for the next call at once.
+// apply makes the kernel match a state. It invalidates all layers, so it also repairs them. It calls Apply repeatedly,
+// because on a slow machine Apply postpones some changes.
 func (n *node) apply(state model.NodeState) (out datapath.Outcome) {
 	n.space.Do(func() (err error) {
 		n.Invalidate(datapath.Layers...)
@@ -233,7 +233,7 @@ func ping(s *netnstest.Space, ipv6 bool, to string, timeout time.Duration) error
 	return s.Try(func() error {
 		network, request := "ip4:icmp", []byte{8, 0, 0xf7, 0xff, 0, 0, 0, 0} // with its checksum
 		if ipv6 {
-			// The kernel computes it
+			// The kernel computes the checksum for ICMPv6.
 			network, request = "ip6:ipv6-icmp", []byte{128, 0, 0, 0, 0, 0, 0, 0}
 		}
 		conn, err := net.Dial(network, to)

@@ -7,7 +7,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// withOwnHostPort returns a state whose frontends have the holder's port 30999 as a backend, and some of their others.
+// withOwnHostPort returns a state in which each frontend has the holder's port 30999 as a backend, plus the given
+// number of its other backends.
 func (n *network) withOwnHostPort(others int) model.NodeState {
 	state := n.state()
 	for i, vip := range state.VIPs {

@@ -46,8 +46,8 @@ func withPod(t testing.TB, source model.SNATSource) (*network, model.NodeState) 
 	return n, state
 }
 
-// The firewall has the habits of firewalld: a strict reverse path filter, and a forward chain that passes
-// only translated connections. Its policies admit one client, and only known ports before DNAT.
+// firewallAndPolicy imitates firewalld, with a strict reverse path filter and a forward chain that accepts only DNATed
+// connections. Its NetworkPolicy rules allow one client, and only known original destination ports.
 const firewallAndPolicy = `table inet others {
 	chain pre { type filter hook prerouting priority 10; meta l4proto != 58 fib saddr . mark . iif oif missing drop; }
 	chain wall { type filter hook forward priority 10; policy drop; ct state established accept; meta mark 0 ct status dnat accept; }
@@ -92,7 +92,7 @@ func TestKernelPoliciesInTheForwardHookSeeTheClient(t *testing.T) {
 
 func TestKernelPodsWithoutAKnownNodeTakeThePolicyLoop(t *testing.T) {
 	n, state := withPod(t, model.FromClient)
-	// Like most network plugins, this one gives the pod's link no network.
+	// Like most network plugins, assign no subnet to the pod's interface, and use host routes instead.
 	run(t, n.holder, "", "sh", "-ec", `ip address flush dev pod0 scope global; ip address add 10.1.0.1/32 dev pod0
 		ip address add fd01::1/128 dev pod0 nodad; ip route add 10.1.0.2 dev pod0; ip route add fd01::2 dev pod0`)
 	run(t, n.holder, firewallAndPolicy, "nft", "-f", "-")
@@ -109,7 +109,7 @@ func TestKernelPodsWithoutAKnownNodeTakeThePolicyLoop(t *testing.T) {
 	}
 }
 
-// askWithoutChecksum sends a datagram with the checksum 0, which means none.
+// askWithoutChecksum sends a UDP datagram whose checksum field is 0, which means "no checksum".
 func askWithoutChecksum(t *testing.T, client *netnstest.Space, vip string) {
 	var conn *net.UDPConn
 	client.Do(func() (err error) {
@@ -144,7 +144,8 @@ func TestKernelPodsAnswerWhileThePolicyLoopIsBroken(t *testing.T) {
 	}
 }
 
-// The kernel puts a routing rule without a priority before all others. wg-quick adds this one.
+// A routing rule that is added without a priority, as wg-quick does, comes before Fairlead's. NetworkPolicies must
+// still apply.
 func TestKernelPoliciesApplyBesideAnEarlierRoutingRule(t *testing.T) {
 	n, state := withPod(t, model.FromClient)
 	run(t, n.holder, firewallAndPolicy, "nft", "-f", "-")
@@ -177,7 +178,8 @@ func TestKernelPoliciesApplyBesideAnEarlierRoutingRule(t *testing.T) {
 	}
 }
 
-// Cilium and Calico have marks that begin like Fairlead's.
+// Cilium and Calico use packet marks with the same leading bits as Fairlead's, so Fairlead's marks and routing rules
+// must not affect other traffic.
 func TestKernelMarksAndRulesExistOnlyForVIPs(t *testing.T) {
 	n, plain := withPod(t, model.FromNode)
 	pods := plain.Pods
@@ -249,7 +251,8 @@ func BenchmarkKernelLoop(b *testing.B) {
 	b.ReportMetric(took[0].Seconds()/took[1].Seconds(), "loop/direct")
 }
 
-// The client repeats its SYN after the VIP has returned, and before the speaker has cleaned conntrack.
+// The client retransmits its SYN after the VIP is bound again, but before the speaker has deleted the stale conntrack
+// entry.
 func TestKernelAConnectionThatBeganWithoutTheVIPIsNotReset(t *testing.T) {
 	n, state := withPod(t, model.FromNode)
 	standby := state

@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// savedRuleset returns the listing of a holder whose VIPs have all that drops or translates.
+// savedRuleset returns the output of "nft list ruleset" on a holder whose VIPs use every feature that drops or
+// translates packets.
 func savedRuleset(t *testing.T) string {
 	n := buildHost(t)
 	state := n.state()
@@ -24,7 +25,7 @@ func savedRuleset(t *testing.T) string {
 	return run(t, n.holder, "", "nft", "list", "ruleset")
 }
 
-// serveVIPs gives a host the VIPs as its only addresses, so that its answers by UDP come from there.
+// serveVIPs gives a host the VIPs as its only addresses, so that its UDP replies have a VIP as the source.
 func serveVIPs(t *testing.T, host *netnstest.Space, name string) {
 	run(t, host, "", "ip", "address", "flush", "dev", "eth0", "scope", "global")
 	host.Address("eth0", vips[0]+"/24", vips[1]+"/64")
@@ -71,7 +72,7 @@ func TestKernelASavedTableHarmsNothing(t *testing.T) {
 	})
 }
 
-// VXLAN and IPsec in UDP send such datagrams.
+// VXLAN and UDP-encapsulated IPsec send datagrams without a checksum, so a standby's rules must not corrupt them.
 func TestKernelAStandbySendsDatagramsWithoutAChecksum(t *testing.T) {
 	netnstest.Require(t)
 	n := newNetwork(t)

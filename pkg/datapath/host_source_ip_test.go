@@ -80,7 +80,7 @@ func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
 	n.wantSeen(n.client, clients)
 	n.wantSeen(client, holders)
 
-	// Source ranges that admit the pod, and no node.
+	// These source ranges allow the pod, but none of the nodes.
 	pods := []netip.Prefix{netip.MustParsePrefix("10.2.0.0/24"), netip.MustParsePrefix("fd02::/64")}
 	for node, state := range map[*node]model.NodeState{n.node: n.holderState, n.podNode: n.podState} {
 		for _, vip := range state.VIPs {
@@ -94,7 +94,8 @@ func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
 	n.wantSeen(client, []string{"10.2.0.2", "fd02::2"})
 }
 
-// A health check has removed the node's last pod, and the holder still tunnels to it. The node balances by the address.
+// A health check has removed the node's last pod, but the holder still tunnels packets to the node. The node must then
+// use the ordinary virtual service with the VIP's address, which masquerades.
 func TestKernelANodeWithoutOwnBackendsMasqueradesTunnelledConnections(t *testing.T) {
 	n := newTunnelled(t)
 	state := n.podState
@@ -113,7 +114,7 @@ func TestKernelTunnelsWorkBesideAnEarlierRoutingRule(t *testing.T) {
 	n.wantSeen(n.client, clients)
 }
 
-// A renamed device imitates a kernel without its module.
+// The test renames a tunnel device to simulate a kernel without that device's module.
 func TestKernelEachFamilyOfTunnelsFailsAlone(t *testing.T) {
 	netnstest.Require(t)
 	for broken, device := range []string{"tunl0", "ip6tnl0"} {

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// twoNodes is the cluster of a holder and a node with pods, as the latter sees it.
+// twoNodes is a cluster of a holder and a node with pods, as seen from the node with the pods.
 type twoNodes struct{}
 
 func (twoNodes) Entries(netip.Addr) []string           { return []string{"holder"} }
@@ -41,7 +41,7 @@ func (n *tunnelled) firstTunnelProbe() *tunnelprobe.Result {
 		})
 	}
 	partner := n.holderState
-	partner.TunnelEndpoints, partner.Encapsulates = nil, true // it needs no tunnel probes of its own
+	partner.TunnelEndpoints, partner.Encapsulates = nil, true // the holder only answers tunnel probes
 	all["holder"].Set(partner, twoNodes{})
 	all["pods"].Set(n.podState, twoNodes{})
 	ctx, cancel := context.WithCancel(n.t.Context())

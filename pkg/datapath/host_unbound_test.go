@@ -10,9 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// After a failure, two nodes may each think that the other node holds the VIP, because of old
-// neighbour entries. Packets would then bounce between them until the TTL expires, and the client
-// would get an error. A client that hears nothing tries again.
+// After a failure, two nodes may each think that the other node holds the VIP, because of old neighbour entries.
+// Packets would then bounce between them until the TTL expires, and the client would get an ICMP error and give up.
+// They must be dropped silently, so that the client retries.
 func TestKernelPacketsDoNotLoopBetweenNodes(t *testing.T) {
 	netnstest.Require(t)
 	lan := netnstest.NewLAN(t)

@@ -10,18 +10,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A bound VIP is a local address, so a pod's hostPort with the port number of a service proxy frontend could
-// take the frontend's connections: see the rules for host ports in pkg/datapath/nftables/rules. The node probes
-// for host ports before it binds a VIP, and with each Check.
+// A bound VIP is a local address. So if a pod has a hostPort with the same number as a VIP port that the service proxy
+// serves, the hostPort's DNAT rule could take that port's connections (see nftables/rules/hostports.nft). The node
+// detects host ports by sending itself probe packets, before it binds a VIP and in Check.
 
 // hostPorts is the result of the last probe for host ports.
 type hostPorts struct {
-	probes []model.Frontend // this node's backends, and the ports of service proxy frontends at its addresses
-	found  []model.Frontend // see Table.HostPorts
+	probes []model.Frontend // the probed ports: this node's own backends, and service proxy ports at its addresses
+	found  []model.Frontend // the host ports that were found, each with the DNAT target as its address
 }
 
-// possibleRedirects returns the host port redirects that the VIPs may need, for each NodePort address of the
-// VIP's family.
+// possibleRedirects yields every redirect to a NodePort that a VIP would need if a host port collided with one of its
+// frontends. It yields one for each of this node's NodePort addresses in the VIP's family.
 func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
 	return func(yield func(*model.VIP, model.HostPortRedirect) bool) {
 		for _, node := range state.NodePortAddresses {
@@ -37,9 +37,10 @@ func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPo
 	}
 }
 
-// hostPortProbes returns the ports at which a host port would collide with a frontend, or be a backend.
+// hostPortProbes returns the addresses and ports of this node to probe for host ports: those at which a host port would
+// collide with a service proxy frontend, and those of backends that may be host ports.
 func (s *step) hostPortProbes() []model.Frontend {
-	probes := map[model.Frontend]bool{} // most VIPs have the same few ports
+	probes := map[model.Frontend]bool{} // a set, because most VIPs have the same few ports
 	for _, redirect := range possibleRedirects(s.want) {
 		probes[model.Frontend{Addr: redirect.Node, Port: redirect.Port, Proto: redirect.Proto}] = true
 	}
@@ -49,8 +50,8 @@ func (s *step) hostPortProbes() []model.Frontend {
 	return slices.SortedFunc(maps.Keys(probes), model.Frontend.Compare)
 }
 
-// addKnownHostPortRedirects adds the redirects for the host ports that are known before the table changes. A new
-// speaker reads from the table what the last speaker has found.
+// addKnownHostPortRedirects adds to the wanted state the redirects for the host ports that earlier probes have found.
+// After a restart it reads the previous speaker's probe results from the nftables table.
 func (s *step) addKnownHostPortRedirects() {
 	if s.cache[LayerNFTables] == cacheUnknown && s.hostPorts.probes == nil {
 		s.findHostPorts(nil)
@@ -59,10 +60,12 @@ func (s *step) addKnownHostPortRedirects() {
 	s.withOwnHostPorts = s.want.VIPs
 	s.want.VIPs = s.withoutOwnHostPorts(s.withOwnHostPorts)
 	s.setHostPortRedirects()
-	s.redirectToOwnHostPorts(s.before) // IPVS still has these weights
+	// IPVS has not been changed yet, so also keep the redirects that the previous backend weights need.
+	s.redirectToOwnHostPorts(s.before)
 }
 
-// probeHostPorts looks for host ports at new frontends and backends. The table must already have the rules for probes.
+// probeHostPorts probes for host ports if the ports to probe have changed or the nftables table was read again. The
+// table must already have the rules of hostport-probe.nft, which record the results.
 func (s *step) probeHostPorts() {
 	probes := s.hostPortProbes()
 	if s.tableRead || !slices.Equal(probes, s.hostPorts.probes) {
@@ -80,7 +83,8 @@ func (s *step) findHostPorts(probes []model.Frontend) {
 	s.hostPorts = hostPorts{probes, found}
 }
 
-// setHostPortRedirects puts a redirect into the wanted state for each frontend that collides with a host port, or needs one.
+// setHostPortRedirects puts a redirect into the wanted state for each frontend that collides with a host port, and for
+// each frontend that is served by a host port of this node.
 func (s *step) setHostPortRedirects() {
 	s.want.HostPortRedirects = nil
 	if len(s.hostPorts.found) == 0 {
@@ -99,14 +103,15 @@ func (s *step) setHostPortRedirects() {
 	s.redirectToOwnHostPorts(s.want.VIPs)
 }
 
-// portOf returns a frontend with only the family of its address.
+// portOf replaces the address of f by the unspecified address of its family, so that frontends can be compared by
+// family, protocol and port.
 func portOf(f model.Frontend) model.Frontend {
 	f.Addr = netip.PrefixFrom(f.Addr, 0).Masked().Addr()
 	return f
 }
 
-// unrelatedPods returns the pods behind host ports that must get no connection of a VIP, because they are not
-// its endpoints. On a DSR backend of the VIP, any host port may serve it.
+// unrelatedPods returns those pods behind host ports that are not endpoints of the VIP, and so must not get its
+// connections. It returns none if this node is a DSR backend of the VIP, because any host port may then serve the VIP.
 func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 	if len(vip.DSRBackends) > 0 {
 		return nil
@@ -116,7 +121,8 @@ func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 	})
 }
 
-// hostPortsChanged probes as often as probePauseFactor allows, and reports whether a host port has come or gone.
+// hostPortsChanged repeats the last probes for host ports, and reports whether a host port has appeared or disappeared.
+// It returns false without probing if the next probe is not due yet.
 func (d *Datapath) hostPortsChanged(last hostPorts) bool {
 	started := time.Now()
 	if len(last.probes) == 0 || started.Before(d.nextProbe) {
@@ -127,6 +133,7 @@ func (d *Datapath) hostPortsChanged(last hostPorts) bool {
 	return err == nil && !slices.Equal(found, last.found)
 }
 
-// The pause after a probe is probePauseFactor times as long as the probe.
-// longestProbePause is far less than the time for which the table remembers a host port.
+// The pause between two rounds of host port probes is probePauseFactor times the duration of a round, which limits
+// their CPU cost. It is at most longestProbePause, which must stay far below the timeout of the nftables set with the
+// results. Otherwise a host port would be forgotten between two rounds.
 const probePauseFactor, longestProbePause = 50, 5 * time.Second

@@ -19,29 +19,31 @@ import (
 // takeover, the other VIPs have a smaller budget.
 
 const (
-	// ipvsBudget is how long one Apply changes IPVS services.
+	// ipvsBudget is how long one Apply may spend changing IPVS services. If it is too long, a large Service delays the
+	// changes of other VIPs. If it is too short, a large change needs many calls of Apply.
 	ipvsBudget = 100 * time.Millisecond
 	// budgetBesideTakeover replaces ipvsBudget for other VIPs while a VIP waits to be bound.
 	budgetBesideTakeover = 10 * time.Millisecond
-	// maxBudget limits the budget on a node that is too busy for ipvsBudget.
+	// maxBudget is the upper limit for the budget, which budgetDeadlines raises above ipvsBudget on a busy node.
 	maxBudget = time.Second
 	// writesPerClockCheck is the number of writes between two checks of the clock. A write takes up to a
 	// millisecond.
 	writesPerClockCheck = 8
-	// writesOfNewService replaces writesPerClockCheck at the start of a new virtual service. These writes take
-	// effect together, and are faster: see ipvs.AddsHashedService.
+	// writesOfNewService replaces writesPerClockCheck for the first writes of a new virtual service. These writes are
+	// faster, and take effect together (see ipvs.AddsHashedService).
 	writesOfNewService = 64
-	// usageWindow is how long the time that VIPs took counts.
+	// usageWindow is how often the IPVS time that each VIP has used (ipvsProgress.spent) is reset. VIPs that used less
+	// time in the window are programmed first.
 	usageWindow = time.Minute
 )
 
-// ipvsProgress records how far the changes of IPVS are, and which VIPs used the budget lately.
+// ipvsProgress records which IPVS changes are unfinished, and how much of the time budget each VIP has used recently.
 type ipvsProgress struct {
 	spent               map[netip.Addr]time.Duration
 	since               time.Time               // when spent was last emptied
-	waiting             map[netip.Addr]bool     // VIPs that cannot be bound yet, because they lack IPVS services
+	waiting             map[netip.Addr]bool     // VIPs that cannot be bound yet, because their IPVS services are incomplete
 	stopped             time.Time               // when the last Apply postponed changes, or zero
-	unfinishedFrontends map[model.Frontend]bool // frontends whose changes are made in part
+	unfinishedFrontends map[model.Frontend]bool // frontends whose IPVS changes were only partly made
 	checkedAt           time.Time               // when isOver last read the clock
 }
 
@@ -53,7 +55,8 @@ type vipChanges struct {
 	backends int
 }
 
-// groupByVIP groups changes by VIP, in the order in which IPVS gets them.
+// groupByVIP groups changes by VIP, and sorts the groups in the order in which to apply them: least IPVS time used
+// first, then takeovers, then fewest backends.
 func (s *step) groupByVIP(changes []serviceChange, have []model.Binding) (out []vipChanges) {
 	if now := time.Now(); s.spent == nil || now.Sub(s.since) >= usageWindow {
 		s.spent = map[netip.Addr]time.Duration{}
@@ -90,8 +93,8 @@ func (c vipChanges) rank() int {
 
 func anyAddress(netip.Addr) bool { return true }
 
-// takeovers returns the VIPs that this Apply is going to bind. The result omits a VIP that the kernel has failed to
-// bind. The kernel may reject that VIP forever.
+// takeovers returns the VIPs that this Apply is going to bind. It omits a VIP that an earlier Apply failed to bind. The
+// kernel may reject that VIP forever, and it must not keep shrinking the budget of the other VIPs.
 func (s *step) takeovers(have []model.Binding) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	if s.bindingsUnchanged {
@@ -131,7 +134,7 @@ func (s *step) syncIPVS(have []model.Binding) {
 	var postponed model.VIPs
 	for _, vip := range queue {
 		until := untilOthers
-		if !s.synced { // nothing waits before the node has joined the election
+		if !s.synced { // there is no time budget until the holders are known
 			until = time.Time{}
 		} else if vip.takeover {
 			until = untilTakeovers
@@ -145,12 +148,13 @@ func (s *step) syncIPVS(have []model.Binding) {
 		s.reapplyAt(s.stopped)
 	}
 	s.want.VIPs = s.want.VIPs.With(postponed...)
-	s.amend(s.excludeRejectedVIPs) // IPVS may have rejected further ones
+	// IPVS may have rejected more VIPs in this Apply, so exclude those too.
+	s.amend(s.excludeRejectedVIPs)
 }
 
-// budgetDeadlines returns when this Apply stops changing the virtual services of takeovers and of other VIPs. If
-// the last Apply postponed changes, the budget grows to the time since then. IPVS thus gets half of the time,
-// and even a busy node comes to an end.
+// budgetDeadlines returns when this Apply must stop changing IPVS, for VIPs that are being taken over and for the other
+// VIPs. If the last Apply postponed changes, the budget grows to the time that has passed since then. IPVS thus gets
+// half of the time, so that even a busy node eventually finishes the changes.
 func (s *step) budgetDeadlines(have []model.Binding) (takeovers, others time.Time) {
 	now := time.Now()
 	budget := ipvsBudget
@@ -211,7 +215,8 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 	return unfinished
 }
 
-// isOver reports whether a deadline is set and has passed. It reads no clock for the thousands of VIPs that may come after it.
+// isOver reports whether the deadline until is set and has passed. Once it has passed, isOver no longer reads the
+// clock, because thousands of VIPs may still follow.
 func (d *ipvsProgress) isOver(until time.Time) bool {
 	if d.checkedAt.Before(until) {
 		d.checkedAt = time.Now()
@@ -219,10 +224,11 @@ func (d *ipvsProgress) isOver(until time.Time) bool {
 	return !until.IsZero() && !d.checkedAt.Before(until)
 }
 
-// writeIPVS makes changes until a time, and returns how many it tried.
+// writeIPVS applies changes until the deadline has passed, and returns how many of them it attempted.
 func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err error) {
 	if slices.ContainsFunc(changes, func(c ipvs.Change) bool { return c.Op == ipvs.DeleteBackend || c.Op == ipvs.DeleteService }) {
-		s.expireConnections() // a repair may delete, too
+		// Enable expire_nodest_conn here too, because a repair can delete backends although the plan is unchanged.
+		s.expireConnections()
 	}
 	for tried < len(changes) {
 		chunk := firstChunk(changes[tried:])
@@ -231,7 +237,8 @@ func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err
 		tried += len(chunk)
 		err = errors.Join(err, failure)
 		if failure != nil && made == 0 {
-			return len(changes), err // the virtual service could not be added, so its backends cannot either
+			// The virtual service could not be added, so skip its backends, which would fail too.
+			return len(changes), err
 		}
 		if s.isOver(until) {
 			break
@@ -249,7 +256,8 @@ func firstChunk(changes []ipvs.Change) []ipvs.Change {
 	return changes[:min(size, len(changes))]
 }
 
-// postponeChanges returns a VIP whose unfinished virtual services are as in the kernel.
+// postponeChanges returns a copy of vip in which each unfinished virtual service has its current state in the kernel.
+// It marks the VIP as waiting, which keeps it from being bound, if such a service has too few backends so far.
 func (s *step) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]model.VirtualService) *model.VIP {
 	var services []model.VirtualService
 	for _, service := range vip.VirtualServices {
@@ -266,8 +274,8 @@ func (s *step) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]m
 	return vip.WithVirtualServices(services)
 }
 
-// canServe reports whether a VIP may be bound with the current virtual service of a frontend: most of the
-// wanted backends take connections already.
+// canServe reports whether a virtual service is complete enough for its VIP to be bound: it exists in the kernel, and
+// at least half of the wanted backends with a non-zero weight already take connections.
 func canServe(current []model.VirtualService, want model.VirtualService) bool {
 	serving := map[netip.AddrPort]bool{}
 	for _, service := range current {

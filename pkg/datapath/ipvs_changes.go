@@ -23,7 +23,7 @@ func (s *step) changedVirtualServices() ([]serviceChange, error) {
 	}
 	wanted := s.want.VIPs.VirtualServices()
 	have = s.marks.withoutForeign(ipvs.Named(have, wanted))
-	clear(s.marks) // forgets the marks of services that are gone
+	clear(s.marks) // rebuilt below, without the marks of removed services
 	s.marks.add(have)
 	s.marks.add(wanted)
 	if !s.synced {

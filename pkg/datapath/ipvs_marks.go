@@ -6,8 +6,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// marks are the firewall marks (fwmark) of Fairlead's virtual services. Other programs may have virtual services
-// with similar marks, such as a speaker beside fairlead-lb. The key is the mark for clients outside the cluster.
+// marks is the set of firewall marks (fwmark) of Fairlead's virtual services. It tells them from services of other
+// programs with similar marks, for example when a speaker and fairlead-lb share a host. A frontend owns two marks that
+// differ in the last bit, and the key for both is Mark.Outside.
 type marks map[model.Mark]bool
 
 func marksOf(list ...model.Mark) marks {
@@ -26,8 +27,8 @@ func (m marks) add(services []model.VirtualService) {
 	}
 }
 
-// withoutForeign removes the virtual services of the kernel that have no wanted frontend (see ipvs.Named), and a
-// mark that Fairlead did not use.
+// withoutForeign removes other programs' fwmark services from a list that was read from the kernel. A service is
+// foreign if ipvs.Named matched no wanted frontend to it, and its mark is not in m.
 func (m marks) withoutForeign(have []model.VirtualService) []model.VirtualService {
 	return slices.DeleteFunc(have, func(service model.VirtualService) bool {
 		return service.Mark != 0 && service.Addr.IsUnspecified() && !m[service.Mark.Outside()]

@@ -11,23 +11,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// arpAddresses are VIPs of an isolated datapath that are also bound on the host's LAN interface, so that the
-// host answers ARP requests for them. Usually the host answers by proxy ARP, which works only for addresses that
-// it does not have. But kube-proxy in ipvs mode gives it the VIPs with service proxy frontends, on a device that
-// answers no requests. IPv6 needs no such addresses.
+// arpAddresses are the VIPs of an isolated datapath that are also bound on the host's LAN interface, so that the host
+// answers ARP requests for them. Usually the host answers by proxy ARP, which works only for addresses that are not
+// local. But kube-proxy in ipvs mode makes a VIP with service proxy frontends local, by binding it to a device that
+// does not answer ARP. IPv6 does not need this workaround.
 type arpAddresses struct {
 	host Host
 
 	mu     sync.Mutex
 	wanted map[netip.Addr]bool
-	// stillServed are the wanted VIPs that the datapath still serves. An address on the host would
-	// take their packets before kube-proxy is ready, so it waits until kube-proxy has bound the VIP.
+	// stillServed are the wanted VIPs whose ports IPVS in the datapath's namespace still serves. Binding such a VIP on
+	// the host would divert its packets before kube-proxy is ready, so bind skips it until kube-proxy has bound it.
 	stillServed map[netip.Addr]bool
 	bound       map[netip.Addr]model.Binding
 }
 
-// want sets which VIPs need an address on the host, and removes the other addresses. The next refresh adds new
-// ones.
+// want records which VIPs need an address on the host, and removes the addresses that are no longer needed. The next
+// Bind or Refresh adds the new ones.
 func (h *arpAddresses) want(state model.NodeState) error {
 	h.mu.Lock()
 	h.wanted = map[netip.Addr]bool{}
@@ -70,7 +70,7 @@ func (h *arpAddresses) unbind(bindings []model.Binding) map[netip.Addr]error {
 	for _, binding := range bindings {
 		if address, has := h.bound[binding.Addr]; has {
 			leaving = append(leaving, address)
-			delete(h.bound, binding.Addr) // if it stays, its lifetime ends
+			delete(h.bound, binding.Addr) // if Unbind fails, the address expires with its lifetime
 		}
 	}
 	if len(leaving) == 0 {

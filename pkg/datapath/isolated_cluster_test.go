@@ -42,7 +42,7 @@ type cluster struct {
 	joint                                *isolated.Kernel
 	state                                model.NodeState
 	permitLeft                           time.Duration
-	// sightings of the holder's announcer
+	// seen receives the address claims of other hosts that the holder's announcer observes.
 	seen chan model.AddressClaim
 }
 
@@ -158,7 +158,8 @@ func (c *cluster) open() {
 	})
 }
 
-// apply applies the state. Like a speaker, it continues at once if IPVS has used up its time, as when it loads a module.
+// apply applies the state. Like a speaker, it calls Apply again immediately if the IPVS time budget ran out, which
+// happens when the kernel has to load a module.
 func (c *cluster) apply() (out datapath.Outcome) {
 	c.t.Helper()
 	for {
@@ -173,7 +174,7 @@ func (c *cluster) apply() (out datapath.Outcome) {
 	}
 }
 
-// keepRefreshing refreshes the VIPs like a living speaker, until the test ends or calls die.
+// keepRefreshing extends the lifetimes of the VIPs like a running speaker, until the test ends or calls die.
 func (c *cluster) keepRefreshing() (die func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	ended := make(chan struct{})

@@ -18,11 +18,13 @@ type Kernel struct {
 	IPVS      IPVS
 	Addresses Addresses
 	Announcer Announcer
-	// Tickles is for the speaker, which knows when VIPs move. Optional.
+	// Tickles is optional, and sends the TCP segments that tell idle clients that their connection has moved or ended.
+	// Only the speaker uses it, because the Datapath does not know when VIPs move.
 	Tickles tickle.Kernel
-	// Isolated says that IPVS is not in the host's namespace.
+	// Isolated is true if IPVS runs in a separate network namespace instead of the host's.
 	Isolated bool
-	// Standalone says that the host gets only what its VIPs need: see model.Needs.
+	// Standalone is true for fairlead-lb. The host then gets only the sysctls and rules that its VIPs need (see
+	// model.Needs).
 	Standalone bool
 }
 

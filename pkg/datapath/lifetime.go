@@ -11,15 +11,19 @@ import (
 )
 
 const (
-	// Refresh is due when the VIPs have refreshBefore left. With a long permit it is due when they lag behind the permit
-	// by refreshLag, so that they outlast as long a pause.
+	// Refresh is due when at most refreshBefore is left of the VIPs' address lifetimes. If that is too short, the
+	// addresses expire when the speaker is briefly busy. If the node may announce VIPs for much longer, Refresh is
+	// already due when the lifetimes end refreshLag before that deadline, so that the VIPs survive an equally long
+	// stall of the speaker. A larger refreshBefore or a smaller refreshLag costs more netlink writes.
 	refreshBefore, refreshLag = 2 * time.Second, 1500 * time.Millisecond
-	// LongLifetime is how long the kernel keeps a VIP that no other node could take. It bridges a stall or a crash of the
-	// speaker (script fault-only-candidate-stalls). It is this short because the only pod may move
-	// to another node meanwhile, and this kernel then answers for a VIP without a backend (script fault-only-pod-leaves).
+	// LongLifetime is the address lifetime of a VIP that no other node could take over. If it is too short, the VIP
+	// disappears during a stall or a crash of the speaker (script fault-only-candidate-stalls). If it is too long and
+	// the only pod moves to another node meanwhile, this node keeps answering for a VIP without a backend (script
+	// fault-only-pod-leaves).
 	LongLifetime = 30 * time.Second
-	// longestLifetime takes its place where such a move is unlikely. After an orderly stop the node is sound, and pulls the
-	// next speaker's image (TestOrdinaryDays). With fairlead-lb only an edit of lb.yaml can bring a second host.
+	// longestLifetime replaces LongLifetime where the VIP is unlikely to move to another node. After a graceful stop
+	// the node is healthy, and may need this long to pull the next speaker's image (TestOrdinaryDays). With
+	// fairlead-lb, only an edit of lb.yaml can add a second host.
 	longestLifetime = 2 * time.Minute
 )
 
@@ -45,9 +49,9 @@ func (d *Datapath) longLifetime() time.Duration {
 	return LongLifetime
 }
 
-// prolong gives bound VIPs a lifetime, and the long-lived ones at least longLifetime. An isolated datapath has one lifetime for
-// all VIPs. That must be the short one if any VIP has a standby, which waits until this kernel stops answering
-// (TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
+// prolong sets the lifetime of bound VIPs. The VIPs in d.longLived get at least longLifetime. An isolated datapath has
+// one lifetime for all VIPs, and uses the short one unless all are long-lived, because a standby cannot take over until
+// this node stops answering for the VIP (TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
 func (d *Datapath) prolong(bindings []model.Binding, lifetime, longLifetime time.Duration) error {
 	isLong := func(b model.Binding) bool { return d.longLived[b.Addr] }
 	isShort := func(b model.Binding) bool { return !isLong(b) }
@@ -63,10 +67,10 @@ func (d *Datapath) prolong(bindings []model.Binding, lifetime, longLifetime time
 	return errors.Join(addresses.Refresh(short, lifetime), addresses.Refresh(long, longer))
 }
 
-// Refresh prolongs the lifetimes of the bound VIPs. The VIPs of a dead speaker disappear, because
-// no process prolongs the lifetimes. Refresh also restores VIPs that another program removed, and
-// returns the repairs. Otherwise the VIPs could wait long for a running Apply. complete is false
-// if a VIP was missing. The next Apply then reads the addresses.
+// Refresh extends the address lifetimes (valid_lft) of the bound VIPs. If the speaker dies, the lifetimes run out and
+// the kernel removes the VIPs. Refresh also restores VIPs that another program removed, so that they need not wait for
+// a slow Apply, and returns these repairs. complete is false if a VIP was missing. The next Apply then reads the
+// addresses again.
 func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,8 +78,8 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	if err != nil {
 		return nil, true, err
 	}
-	// Without VIPs the old deadline must go, or the next VIP would seem to be refreshed late
-	// (TestAReturningHolderFlushesItsConnectionsOnlyOnce).
+	// Reset livesUntil while no VIP is bound. Otherwise the first Refresh of the next VIP would count as late, and
+	// flush its connections again (TestAReturningHolderFlushesItsConnectionsOnlyOnce).
 	if len(d.bound) == 0 {
 		d.livesUntil = time.Time{}
 	}
@@ -95,8 +99,8 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 		d.Invalidate(LayerAddresses)
 		removed = d.vanishedVIPs(have)
 	}
-	// Bind first: another program may have put its own address in the place of a VIP, and Refresh
-	// would rewrite the address.
+	// Bind the missing VIPs before extending the lifetimes. Another program may have replaced a VIP with its own
+	// address, and Addresses.Refresh would overwrite that address.
 	if len(removed) > 0 {
 		failed := d.kernel.Addresses.Bind(removed, lifetime)
 		if err := errors.Join(slices.Collect(maps.Values(failed))...); err != nil {
@@ -119,7 +123,8 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	return repairs, complete, nil
 }
 
-// findBound lists the addresses only if a VIP may be gone. The caller holds mu.
+// findBound returns the bound VIPs. It lists the kernel's addresses only if a VIP may have expired or been removed, and
+// otherwise returns d.bound. The caller holds mu.
 func (d *Datapath) findBound() ([]model.Binding, error) {
 	if time.Now().Before(d.livesUntil) && d.kernel.Addresses.StillBound(d.bound) {
 		return d.bound, nil
@@ -127,8 +132,8 @@ func (d *Datapath) findBound() ([]model.Binding, error) {
 	return d.kernel.Addresses.Bound()
 }
 
-// ExtendLifetimes gives all held and bound VIPs a last lifetime for the node's next speaker. The lifetime does
-// not depend on the permit to announce.
+// ExtendLifetimes sets the lifetime of those VIPs in held that are bound, so that they stay on the node across a
+// restart of the speaker. Unlike Refresh, it ignores how long the election allows this node to announce VIPs.
 func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -139,10 +144,10 @@ func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration)
 	return d.prolong(intersect(held, have), lifetime, longestLifetime)
 }
 
-// lifetime returns how long the kernel may keep a VIP: the rest of the permit to announce in whole seconds,
-// because the kernel counts seconds. The value is rounded down, because the kernel may remove an address a
-// second late. Less than two seconds are rounded up: while a renewal is under way, a busy speaker must not have
-// to return within one second. Other nodes wait for the longer LeaseDuration.
+// lifetime returns the address lifetime for VIPs: the time for which this node may still announce them, in whole
+// seconds because the kernel counts seconds. It rounds down, because the kernel may remove an address a second late.
+// But it rounds up below two seconds, so that a busy speaker need not refresh within one second while a renewal of its
+// heartbeat is in flight. That is safe because other nodes wait for the longer LeaseDuration.
 func (d *Datapath) lifetime() time.Duration {
 	switch left := d.permitLeft(); {
 	case left <= 0:

@@ -102,7 +102,8 @@ func TestAVIPThatCannotBeRestoredCostsNoOtherItsLifetime(t *testing.T) {
 	})
 }
 
-// A late Refresh flushes the node's own connections to its VIPs. The end of an earlier term as holder must not look like that.
+// A late Refresh flushes the node's own connections to its VIPs. When a node holds a VIP again after a break, its first
+// Refresh must not count as late.
 func TestAReturningHolderFlushesItsConnectionsOnlyOnce(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		flushed := func() int {
@@ -123,7 +124,8 @@ func TestAReturningHolderFlushesItsConnectionsOnlyOnce(t *testing.T) {
 	})
 }
 
-// unlistable fails to list the addresses, which takes long on a node with thousands of them.
+// unlistable fails every call that lists the addresses, so that a test notices this call, which is slow with thousands
+// of addresses.
 type unlistable struct{ *netif.Fake }
 
 func (unlistable) Bound() ([]model.Binding, error) {
@@ -140,12 +142,13 @@ func TestRefreshListsNoAddressesAtRest(t *testing.T) {
 	}
 }
 
-// lateWatch has not yet heard of removed addresses.
+// lateWatch simulates delayed netlink events: it reports VIPs as still bound after they were removed.
 type lateWatch struct{ *netif.Fake }
 
 func (lateWatch) StillBound([]model.Binding) bool { return true }
 
-// The watch stalls with the speaker, and a successor may have the VIPs by now.
+// When the speaker stalls, its netlink events are delayed too. Refresh must not restore an expired VIP afterwards,
+// because another node may have taken it over.
 func TestRefreshBringsNoExpiredVIPBackAfterAStall(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		d.kernel.Addresses = lateWatch{f.Addresses}
@@ -156,7 +159,7 @@ func TestRefreshBringsNoExpiredVIPBackAfterAStall(t *testing.T) {
 	})
 }
 
-// occupied has another program's address in the place of a VIP. Only Bind looks for that.
+// occupied simulates a VIP that another program has replaced with its own address. Only Bind detects that.
 type occupied struct{ *netif.Fake }
 
 func (occupied) Bind(bindings []model.Binding, _ time.Duration) map[netip.Addr]error {

@@ -13,8 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// addedAddresses asks the kernel for the addresses that a host accepts packets for, so it also finds an address that a later
-// change adds. It leaves out the host's own addresses, and those that only neighbours on a link can reach.
+// addedAddresses returns the local addresses that Fairlead has added to a host. It asks the kernel instead of using a
+// fixed list, so it also finds addresses that future code adds. It omits the addresses in own, and those that are
+// reachable only on their link.
 func addedAddresses(host *netnstest.Space, own ...string) (added []string) {
 	host.Do(func() error {
 		routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL,
@@ -55,7 +56,7 @@ func expectClosed(t *testing.T, host, neighbour *netnstest.Space, own []string, 
 			t.Errorf("the host has the addresses %v, want %s among them", added, addr)
 		}
 	}
-	var attempts sync.WaitGroup // each waits a second for silence
+	var attempts sync.WaitGroup // in parallel, because each attempt waits for a timeout of a second
 	defer attempts.Wait()
 	for _, addr := range added {
 		via := own[0]

@@ -2,8 +2,10 @@ package datapath
 
 import "github.com/fairlead/fairlead/pkg/model"
 
-// wantedNeeds returns the features of the kernel that this Apply provides. A node of a cluster forwards and tracks
-// connections anyway, and is ready for any Service. But it may not be a router for IPv6.
+// wantedNeeds returns the kernel features that this Apply turns on. fairlead-lb gets only those that its VIPs need. A
+// cluster node forwards packets and uses conntrack anyway, so it gets all features and is ready for any Service. The
+// exception is IPv6 forwarding, which is on only with an IPv6 VIP or an isolated datapath, because the node may not be
+// an IPv6 router.
 func (s *step) wantedNeeds() model.Needs {
 	if s.kernel.Standalone {
 		return s.requested.StandaloneNeeds()
@@ -13,7 +15,7 @@ func (s *step) wantedNeeds() model.Needs {
 	return needs
 }
 
-// limitToNeeds keeps the sysctls and rules that no VIP needs out of the kernel.
+// limitToNeeds restricts the sysctls and nftables rules to the features that wantedNeeds returns.
 func (s *step) limitToNeeds() {
 	needs := s.wantedNeeds()
 	s.want.Plain = !needs.Conntrack
@@ -21,7 +23,8 @@ func (s *step) limitToNeeds() {
 		return
 	}
 	s.needs = &needs
-	s.cache[LayerSysctls] = cacheUnknown // so the new values count as no repair
+	// Apply the sysctls again. With cacheUnknown instead of cacheStale, the changes are not reported as repairs.
+	s.cache[LayerSysctls] = cacheUnknown
 	s.sysctls.Lock()
 	defer s.sysctls.Unlock()
 	s.kernel.Sysctls.LimitTo(needs)

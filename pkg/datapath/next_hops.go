@@ -2,7 +2,8 @@ package datapath
 
 import "slices"
 
-// syncNextHops sets the routes for this node's own connections to VIPs of other nodes. A failure concerns no VIP.
+// syncNextHops sets the routes for this node's own connections to VIPs of other nodes. An error is reported, but does
+// not mark any VIP as failed.
 func (s *step) syncNextHops() {
 	if !s.synced || s.cache[LayerAddresses] == cacheValid && slices.Equal(s.nextHops, s.want.NextHops) {
 		return

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// findObsoleteVIPs lists the recorded VIPs that are not wanted any more.
+// findObsoleteVIPs sets s.obsolete to the VIPs that the nftables table lists but that are no longer wanted.
 func (s *step) findObsoleteVIPs() {
 	s.obsolete = nil
 	for old, now := range s.want.VIPs.Since(s.record) {
@@ -20,8 +20,8 @@ func (s *step) findObsoleteVIPs() {
 	}
 }
 
-// remainingObsoleteVIPs lists the obsolete VIPs that are not removed yet. These VIPs stay in the nftables table,
-// because the table records which VIPs Fairlead owns.
+// remainingObsoleteVIPs lists the obsolete VIPs whose addresses or IPVS services may still exist. These VIPs must stay
+// in the nftables table, because the table records which VIPs Fairlead owns.
 func (s *step) remainingObsoleteVIPs() []netip.Addr {
 	if !s.synced {
 		return s.obsolete
@@ -35,7 +35,7 @@ func (s *step) remainingObsoleteVIPs() []netip.Addr {
 	return out
 }
 
-// dropObsoleteVIPs takes the VIPs out of the table of which nothing else is left.
+// dropObsoleteVIPs removes obsolete VIPs from the nftables table once their addresses and IPVS services are gone.
 func (s *step) dropObsoleteVIPs(ctx context.Context) {
 	remaining := s.remainingObsoleteVIPs()
 	if len(remaining) == len(s.obsolete) {
@@ -46,9 +46,9 @@ func (s *step) dropObsoleteVIPs(ctx context.Context) {
 	}
 }
 
-// transitionTable returns the table for the time while virtual services change. Obsolete VIPs stay in the
-// table until their virtual services are gone. A new port of a bound VIP stays closed until its virtual service
-// exists, because the host itself may listen on the port. A port that the last Apply postponed stays
+// transitionTable returns the content that the nftables table has while this Apply changes IPVS. Obsolete VIPs stay in
+// the table until their virtual services are gone. A new port of a bound VIP stays closed until its virtual service
+// exists, because the host itself may listen on the port. A port whose virtual service the last Apply postponed stays
 // closed, too. Otherwise each Apply would open and close the port.
 func (s *step) transitionTable(have []model.Binding) model.NodeState {
 	var changing model.VIPs
@@ -56,7 +56,8 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 		if vip == nil {
 			continue
 		}
-		// After a restart, earlier speakers have already opened the open ports.
+		// In the first Apply after a restart (applied is nil), no port is held back, because the previous speaker has
+		// already opened the ports.
 		reachable := s.applied != nil &&
 			(model.Binds(have, vip.Addr) || s.waiting[vip.Addr] || s.hasRoutedVIP(vip.Addr))
 		var services []model.VirtualService
@@ -64,18 +65,23 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 		for _, service := range vip.VirtualServices {
 			was, exists := old.VirtualService(service.Frontend)
 			if service.Mark != 0 && len(s.table.VIPs) > 0 && !was.TakesConnections() {
-				service.Backends = nil // until it has backends, IPVS finds the virtual service by address
+				// Set no firewall mark until the marked service has backends in the kernel. Until then, IPVS uses the
+				// virtual service with the VIP's address.
+				service.Backends = nil
 			}
-			// The last holder sends packets to a DSR backend, and IPVS would refuse them until the virtual service is complete.
+			// If this node was a DSR backend, the previous holder still sends it packets although the VIP is not bound
+			// here. Close the new port in that case too, because IPVS would reject them until the virtual service is
+			// complete.
 			getsPackets := reachable || old.IsDSRBackend(service.Frontend)
 			if exists || !getsPackets || service.Mark != 0 {
 				services = append(services, service)
-			} else if old.UsesServiceProxy(service.Frontend) { // the service proxy serves meanwhile
+			} else if old.UsesServiceProxy(service.Frontend) { // the service proxy keeps the port until IPVS is ready
 				proxied = append(proxied, service.Frontend)
 			}
 		}
 		vip = vip.WithVirtualServices(services)
-		if old != nil { // until the terminating pods have lost their weight
+		// Keep diverting SYNs for the old frontends too, until IPVS has set the weight of the terminating pods to 0.
+		if old != nil {
 			both := slices.Concat(vip.DivertedSYNs, old.DivertedSYNs)
 			vip.DivertedSYNs = slices.Compact(model.Sorted(both, model.Frontend.Compare))
 		}
@@ -91,7 +97,8 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 	return state
 }
 
-// tableState returns the table for the wanted state and the obsolete VIPs.
+// tableState returns the content of the nftables table for the wanted state, plus the leaving VIPs with all ports
+// closed.
 func (s *step) tableState(leaving []netip.Addr) model.NodeState {
 	return model.NodeState{VIPs: s.want.VIPs.With(model.Closed(leaving...)...), Shared: s.want.Shared}
 }
@@ -110,7 +117,7 @@ func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
 			s.rememberTable(state)
 			return nil
 		}
-		changedByOthers = true // another program changed the table
+		changedByOthers = true // the incremental update failed, so assume that another program changed the table
 	}
 	changed, err := s.kernel.Table.Sync(ctx, state)
 	if err != nil {
@@ -128,8 +135,8 @@ func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
 	return nil
 }
 
-// sameForIsolatedHost reports whether the host of an isolated datapath needs no change for a state that has the same
-// inner table: see bothTables.
+// sameForIsolatedHost reports whether state leaves the host side of an isolated datapath unchanged. nftables.Equal
+// compares only what the inner table contains, and so misses these fields.
 func (s *step) sameForIsolatedHost(state model.NodeState) bool {
 	return slices.Equal(s.table.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) &&
 		(!s.kernel.Isolated || slices.Equal(s.table.VIPs.AwaitingServiceProxy(), state.VIPs.AwaitingServiceProxy()))
@@ -144,15 +151,15 @@ func (s *step) rememberTable(state model.NodeState) {
 	s.table = state
 	s.record = state.VIPs
 	if s.record == nil {
-		s.record = model.VIPs{} // the record is known to be empty
+		s.record = model.VIPs{} // a nil record would mean that the table has not been read
 	}
 }
 
-// readRecordAndApplySysctls reads the nftables table, which records the VIPs and marks that Fairlead owns.
-// The function also sets the sysctls. All other layers depend on the sysctls.
+// readRecordAndApplySysctls reads which VIPs and firewall marks Fairlead owns from the nftables table, unless they are
+// known already. It then sets the sysctls, on which all other layers depend.
 func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
-	// After the first read the last written record counts, even if another program deleted the
-	// table.
+	// Read the table only once. After that, the copy in memory is authoritative, so the VIPs stay known even if another
+	// program deletes the table.
 	if s.record == nil {
 		owned, err := s.kernel.Table.Owned(ctx)
 		if err != nil {
@@ -171,8 +178,8 @@ func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
 	return err
 }
 
-// owned reports whether Fairlead may change an address or its virtual services. An obsolete virtual service with
-// one of Fairlead's firewall marks has the unspecified address.
+// owned reports whether Fairlead may change an address or its virtual services. The unspecified address counts as
+// owned, because an obsolete virtual service with one of Fairlead's firewall marks is listed with that address.
 func (s *step) owned(addr netip.Addr) bool {
 	return addr.IsUnspecified() || s.record.Find(addr) != nil || s.want.VIPs.Find(addr) != nil
 }

@@ -9,12 +9,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// IPVS hands a packet for an address of this node straight to a socket, past the DNAT of host ports. So a node leaves
-// its own host port out while another backend takes connections, as it does with its own NodePort. If the host port
-// must serve, a redirect leads all new connections there, before IPVS. Neither needs the address of the pod.
+// IPVS delivers a packet for an address of this node straight to a socket, bypassing the DNAT rules of host ports. So
+// IPVS cannot reach a backend that is a host port of the same node. While another backend takes connections, the node
+// leaves its own host port out, as it does with its own NodePort. Otherwise an nftables rule redirects all new
+// connections to the host port before IPVS sees them. Neither method needs the address of the pod.
 
-// possibleOwnHostPorts returns the backends of this node at which it looks for host ports. fairlead-lb looks for none: on
-// its hosts they are mostly ports of Docker, which IPVS reaches through the socket of docker-proxy.
+// possibleOwnHostPorts yields the backends on this node that must be probed because they may be host ports. It yields
+// none for fairlead-lb: on its hosts such ports mostly belong to Docker, and IPVS reaches them through the socket of
+// docker-proxy.
 func (s *step) possibleOwnHostPorts(vips model.VIPs) iter.Seq2[*model.VIP, model.OwnBackend] {
 	return func(yield func(*model.VIP, model.OwnBackend) bool) {
 		if s.kernel.Standalone {
@@ -41,7 +43,8 @@ func probeOf(own model.OwnBackend) model.Frontend {
 	return model.Frontend{Addr: own.Backend.Addr(), Port: own.Backend.Port(), Proto: own.Proto}
 }
 
-// isActiveHostPort reports whether a backend is a host port, and gets new connections.
+// isActiveHostPort reports whether the probes have found a backend on this node to be a host port, and its IPVS weight
+// is above 0.
 func (s *step) isActiveHostPort(vip *model.VIP, own model.OwnBackend) bool {
 	port := portOf(probeOf(own))
 	if !slices.ContainsFunc(s.hostPorts.found, func(f model.Frontend) bool { return portOf(f) == port }) {
@@ -51,8 +54,9 @@ func (s *step) isActiveHostPort(vip *model.VIP, own model.OwnBackend) bool {
 	return slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Addr == own.Backend && b.Weight > 0 })
 }
 
-// withoutOwnHostPorts returns VIPs in which other backends take the connections of this node's host ports. A backend
-// that gets forwarded packets stays, because two nodes would pass these packets back and forth.
+// withoutOwnHostPorts takes this node's host ports out of each virtual service in which another backend takes
+// connections, because IPVS cannot reach them. A backend to which other nodes forward packets by DSR stays, because two
+// nodes would otherwise pass these packets back and forth.
 func (s *step) withoutOwnHostPorts(vips model.VIPs) model.VIPs {
 	var changed model.VIPs
 	for vip, own := range s.possibleOwnHostPorts(vips) {
@@ -70,14 +74,16 @@ func (s *step) withoutOwnHostPorts(vips model.VIPs) model.VIPs {
 	}
 	for i, vip := range changed {
 		if last := s.before.Find(vip.Addr); reflect.DeepEqual(last, vip) {
-			changed[i] = last // each layer skips an unchanged pointer
+			// Reuse the previous pointer, because each layer skips a VIP whose pointer is unchanged.
+			changed[i] = last
 		}
 	}
 	return vips.With(changed...)
 }
 
-// withoutBackend gives a TCP backend weight 0, which keeps its slots in the table of mh. Other flows leave a backend only
-// if it is removed.
+// withoutBackend returns a copy of service that sends no new connections to backend. A TCP backend gets weight 0, so
+// that it keeps its slots in the hash table of the mh scheduler. A UDP or SCTP backend is removed, because its flows
+// would otherwise stay with it.
 func withoutBackend(service model.VirtualService, backend netip.AddrPort) model.VirtualService {
 	service.Backends = slices.Clone(service.Backends)
 	i := slices.IndexFunc(service.Backends, func(b model.Backend) bool { return b.Addr == backend })
@@ -89,8 +95,9 @@ func withoutBackend(service model.VirtualService, backend netip.AddrPort) model.
 	return service
 }
 
-// redirectToOwnHostPorts adds a redirect for each host port of this node to which the IPVS services of some VIPs would
-// send connections. The table has room for one redirect of a frontend, and for one address of the node with each VIP.
+// redirectToOwnHostPorts adds a redirect for each host port of this node that is an active IPVS backend in vips,
+// because IPVS itself cannot reach it. The nftables maps allow only one redirect per frontend and one node address per
+// VIP, so conflicting redirects are skipped.
 func (s *step) redirectToOwnHostPorts(vips model.VIPs) {
 	if len(s.hostPorts.found) == 0 {
 		return

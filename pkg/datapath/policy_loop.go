@@ -9,14 +9,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// localPods is what the kernel last said about the pods of this node.
+// localPods caches the state of the policy loop (see ensurePolicyLoop) and the interfaces of this node's pods.
 type localPods struct {
 	wanted   []netip.Addr // the argument of the last EnsurePolicyLoop
 	loop     model.PolicyLoop
-	bypass   error // why the policy loop lacks some of the wanted pods
-	rejected bool  // the kernel did not know the rules of the policy loop
+	bypass   error // why some of the wanted pods are not in the policy loop, and so bypass NetworkPolicies
+	rejected bool  // the kernel rejected the nftables rules of the policy loop
 
-	hasPlaceholder bool // AddLoopPlaceholder has followed the last EnsurePolicyLoop
+	hasPlaceholder bool // AddLoopPlaceholder has succeeded since the last EnsurePolicyLoop
 
 	links      []string
 	linksKnown bool
@@ -52,8 +52,9 @@ func (s *step) ensurePolicyLoop(ctx context.Context) {
 	}
 }
 
-// addLoopPlaceholder follows the write of the nftables table, which closes the placeholder. If it fails, the final table has no
-// policy loop, and IPVS sends to the pods directly.
+// addLoopPlaceholder adds the placeholder address that the policy loop's device needs. It must run after the nftables
+// table is written, because the table drops packets to that address. If it fails, the policy loop is turned off, and
+// IPVS sends to the pods directly.
 func (s *step) addLoopPlaceholder() {
 	known := &s.localPods
 	if len(known.loop.Pods) == 0 || known.hasPlaceholder {
@@ -69,7 +70,7 @@ func (s *step) addLoopPlaceholder() {
 	}
 }
 
-// podLinks returns the interfaces of pods, if they are needed.
+// podLinks returns the names of the interfaces that lead to this node's pods, or nil if needed is false.
 func (s *step) podLinks(needed bool) []string {
 	known := &s.localPods
 	if !needed {
@@ -85,7 +86,8 @@ func (s *step) podLinks(needed bool) []string {
 			known.links = links
 		}
 	}
-	// Clients arrive where VIPs are bound, even if the interface has no network.
+	// An interface with a bound VIP receives traffic from external clients, so it is never a pod interface, even if it
+	// has no subnet of its own.
 	links := slices.Clone(known.links)
 	for i, b := range s.want.Bindings {
 		if i == 0 || b.Interface != s.want.Bindings[i-1].Interface {
@@ -95,8 +97,8 @@ func (s *step) podLinks(needed bool) []string {
 	return links
 }
 
-// configurePolicyLoop programs the devices, routes and sysctls of the policy loop. After the kernel has rejected
-// its nftables rules, it first checks them again.
+// configurePolicyLoop programs the devices, routes and sysctls of the policy loop. If the kernel has rejected the
+// loop's nftables rules before, it validates them again, and leaves the loop off if they still fail.
 func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (model.PolicyLoop, error) {
 	var rejected error
 	if len(pods) > 0 && s.localPods.rejected {
@@ -109,7 +111,7 @@ func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (mode
 	loop, made, err := s.kernel.Addresses.EnsurePolicyLoop(pods)
 	s.outcome.Writes += made
 	if made > 0 && len(loop.Pods) > 0 {
-		changed, err := s.applySysctls() // a new device has no settings yet
+		changed, err := s.applySysctls() // a newly created device still has the default sysctls
 		s.outcome.Writes += len(changed)
 		if err != nil {
 			return model.PolicyLoop{}, err
@@ -121,9 +123,9 @@ func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (mode
 	return loop, err
 }
 
-// disableRejectedPolicyLoop runs after a failed write of the nftables table. If the rules of the policy loop are
-// the cause, it turns the policy loop off and returns true. A check before the first write would delay the first
-// pod of every node.
+// disableRejectedPolicyLoop runs after a failed write of the nftables table. If the rules of the policy loop are the
+// cause, it turns the policy loop off and returns true. The rules are not validated before the first write, because
+// that would delay the first pod on every node.
 func (s *step) disableRejectedPolicyLoop(ctx context.Context) bool {
 	known := &s.localPods
 	if len(s.want.Pods) == 0 || known.rejected || CheckPolicyLoop(ctx, s.kernel.Table) == nil ||
@@ -135,8 +137,9 @@ func (s *step) disableRejectedPolicyLoop(ctx context.Context) bool {
 	return true
 }
 
-// queueLoopFlush hands the second pass of the policy loop to FlushLocalConnections after a repair of IPVS. A connection
-// that IPVS has forgotten takes the loop again. conntrack has seen only its SYN there, and would call it invalid.
+// queueLoopFlush makes FlushLocalConnections delete the entries in the policy loop's conntrack zones after IPVS was
+// repaired. A connection that IPVS has forgotten passes through the loop again. The loop's zone has seen only the SYN
+// of that connection, so conntrack would treat its packets as invalid.
 func (s *step) queueLoopFlush() {
 	if len(s.want.Pods) > 0 && s.outcome.Repairs[LayerIPVS].Count > 0 {
 		s.mu.Lock()

@@ -6,8 +6,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// readConntrackTimeouts decides whether the node gets nftables/rules/port-reuse.nft. It reads the sysctls whenever the
-// addresses are read, which includes each resync.
+// readConntrackTimeouts sets want.ShortTimeouts. If the node's conntrack timeouts are too short to tell closed TCP
+// connections from open ones, the rules of nftables/rules/port-reuse.nft are left out. The sysctls are read whenever
+// the addresses are read, which includes each resync.
 func (s *step) readConntrackTimeouts() {
 	s.want.ShortTimeouts = s.table.ShortTimeouts
 	if s.cache[LayerAddresses] != cacheValid {
@@ -15,8 +16,9 @@ func (s *step) readConntrackTimeouts() {
 	}
 }
 
-// queueDrainingDSR hands FlushLocalConnections the TCP frontends in which a DSR backend has begun to drain. Otherwise
-// IPVS would drop the first SYN of each client that reuses a source port of this backend.
+// queueDrainingDSR queues the TCP frontends in which a DSR backend has begun to drain, so that FlushLocalConnections
+// deletes their conntrack entries. Otherwise IPVS would drop the first SYN of each client that reuses the source port
+// of an earlier connection to that backend.
 func (s *step) queueDrainingDSR() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +36,7 @@ func (s *step) queueDrainingDSR() {
 	}
 }
 
-// beginsDSRDrain reports whether a DSR backend has lost its weight.
+// beginsDSRDrain reports whether the weight of a DSR backend has changed to 0.
 func beginsDSRDrain(before, now []model.Backend) bool {
 	return slices.ContainsFunc(now, func(b model.Backend) bool {
 		if b.Weight > 0 || b.Forwarding == model.Masquerade {

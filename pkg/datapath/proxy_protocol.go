@@ -1,7 +1,7 @@
 package datapath
 
-// ensureRelaySysctl sets tcp_tw_reuse as soon as a VIP needs the PROXY protocol relay. Without the sysctl the
-// relay only takes fewer connections a second, so a failure concerns no VIP.
+// ensureRelaySysctl sets tcp_tw_reuse as soon as a VIP needs the PROXY protocol relay. Without the sysctl the relay
+// still works, with fewer new connections per second, so an error does not mark any VIP as failed.
 func (s *step) ensureRelaySysctl() {
 	if !s.want.UsesRelay || s.relaySysctlSet && s.cache[LayerSysctls] == cacheValid {
 		return

@@ -20,8 +20,9 @@ import (
 // is closed and not announced. The datapath tries the VIP again when the wanted state changes, or
 // after a wait. The wait doubles each time.
 
-// firstWait and longestWait limit the wait. An attempt costs a few netlink messages, and perhaps
-// a search for a kernel module.
+// firstWait and longestWait are the limits of the exponential backoff for a rejected VIP. Each attempt costs a few
+// netlink messages, and perhaps a search for a kernel module. A longer wait delays the recovery after the cause is
+// fixed.
 const (
 	firstWait   = time.Second
 	longestWait = 5 * time.Minute
@@ -30,14 +31,15 @@ const (
 // rejection records that the kernel rejected the state of one VIP.
 type rejection struct {
 	wanted *model.VIP
-	kept   *model.VIP // what the kernel has instead
+	kept   *model.VIP // the state that the kernel has instead of wanted
 	closed bool       // the VIP has no open port, and this node does not announce it
 	err    error
 	wait   time.Duration
 	due    time.Time
 }
 
-// retryRejectedVIPs deletes the rejection of a VIP after the wait, or when the wanted state has changed.
+// retryRejectedVIPs forgets the rejection of each VIP whose backoff has passed or whose wanted state has changed, so
+// that this Apply tries the VIP again.
 func (s *step) retryRejectedVIPs() {
 	for vip, r := range s.rejected {
 		if !reflect.DeepEqual(r.wanted, s.want.VIPs.Find(vip)) {
@@ -119,24 +121,27 @@ func (s *step) findVIPsRejectedByNFTables(ctx context.Context) bool {
 		}
 	}
 	if len(changed) == 0 || s.kernel.Table.Check(ctx, model.NodeState{}) != nil {
-		return false // the failure does not depend on a VIP
+		// No VIP has changed, or the kernel rejects even a table without VIPs. So no single VIP is the cause.
+		return false
 	}
 	known := len(s.rejected)
 	if err := s.bisectRejectedVIPs(ctx, changed); err != nil || len(s.rejected) == known {
 		return false
 	}
-	s.cache[LayerIPVS] = cacheStale // the rejected VIPs may already have IPVS services
+	// Read IPVS again, because the rejected VIPs may already have services there.
+	s.cache[LayerIPVS] = cacheStale
 	return true
 }
 
-// bisectRejectedVIPs halves a list of VIPs until it has found the VIPs that nftables rejects.
+// bisectRejectedVIPs finds the VIPs that nftables rejects by bisecting vips with dry runs, and records a rejection for
+// each.
 func (s *step) bisectRejectedVIPs(ctx context.Context, vips model.VIPs) error {
 	err := s.kernel.Table.Check(ctx, model.NodeState{VIPs: vips})
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
-		return err // nftables is slow, which says nothing about a VIP
+		return err // a timeout does not show that any VIP is invalid
 	case len(vips) == 1:
 		s.recordRejection(vips[0].Addr, rejection{kept: &model.VIP{Addr: vips[0].Addr}, closed: true, err: err})
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// lists counts how often all IPVS services are read.
+// lists wraps the fake IPVS, and counts how often all services are read.
 type lists struct {
 	*ipvs.Fake
 	count int

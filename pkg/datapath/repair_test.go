@@ -35,7 +35,7 @@ func TestForeignChangesAreRepairedAndReported(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		damage  func(*testing.T, *FakeKernel)
-		check   Layer // the result of Check; "": only Compare finds the damage
+		check   Layer // the result of Check, or "" if only Compare finds the change
 		compare Layer // the result of Compare, if it differs from check
 		want    string
 	}{
@@ -235,7 +235,7 @@ func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
 			}
 			return len(f.Table.Flushed().Bound) - before
 		}
-		flushedByRefresh() // for the takeover
+		flushedByRefresh() // discard the flush that the takeover itself causes
 		if count := flushedByRefresh(); count > 0 {
 			t.Errorf("a timely Refresh flushes %d VIPs", count)
 		}
@@ -329,8 +329,7 @@ func (s slowTable) Verify(context.Context, model.NodeState) (bool, error) {
 	return false, nil
 }
 
-// TestTakeoverDoesNotWaitForTheTableComparison also checks that the result of an older comparison
-// is void after an Apply.
+// TestTakeoverDoesNotWaitForTheTableComparison also checks that Compare discards its result if an Apply ran meanwhile.
 func TestTakeoverDoesNotWaitForTheTableComparison(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())

@@ -2,7 +2,8 @@ package datapath
 
 import "slices"
 
-// syncRoutesToHolders sets the routes to the holders of VIPs outside the node's networks. A failure concerns no VIP.
+// syncRoutesToHolders sets the routes by which this node reaches the holders of VIPs outside its subnets. An error is
+// reported, but does not mark any VIP as failed.
 func (s *step) syncRoutesToHolders() {
 	if !s.synced || s.cache[LayerAddresses] == cacheValid && slices.Equal(s.routesToHolders, s.want.RoutesToHolders) {
 		return

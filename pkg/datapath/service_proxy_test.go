@@ -44,7 +44,7 @@ func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 		}
 		step(balanced, true, 0)
 		step(serviceProxyState(), true, 0)
-		time.Sleep(30*time.Second - time.Millisecond) // as the manual promises
+		time.Sleep(30*time.Second - time.Millisecond) // the documented grace period is 30 s
 		step(serviceProxyState(), true, 0)
 		time.Sleep(time.Millisecond)
 		step(serviceProxyState(), false, 1)
@@ -97,7 +97,8 @@ func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T)
 		d := f.NewDatapath()
 		planned := serviceProxyState()
 		planned.KubeProxyIPVSFrontends = planned.VIPs.ServiceProxyFrontends()
-		for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} { // the node rests in between
+		// the speaker is inactive in between, and has no VIPs
+		for _, state := range []model.NodeState{planned, {Shared: planned.Shared}, planned} {
 			d.Invalidate(Layers...)
 			apply(t, d, state)
 			if service, _, _ := f.IPVS.VirtualService(serviceProxyPort); !service.Equal(proxied) {

@@ -9,31 +9,31 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// step is the state of one Apply. Its method run is the order of effects on the kernel.
+// step is the state of one Apply. Its method run defines the order of all kernel changes.
 type step struct {
 	*Datapath
 	want       model.NodeState
 	synced     bool // the holders are known; until then no bound VIP is removed
 	outcome    Outcome
-	obsolete   []netip.Addr            // recorded VIPs that are not wanted any more
+	obsolete   []netip.Addr            // VIPs in the nftables table that are no longer wanted
 	cache      map[Layer]cacheValidity // validity of each layer before this Apply
 	errs       []error
-	rejections int     // how many of vipErrs are rejections
-	vipErrs    []error // errors that concern single VIPs
+	rejections int     // how many of vipErrs say that the kernel rejected a VIP
+	vipErrs    []error // errors that do not invalidate all caches, such as those of single VIPs
 
-	before    model.VIPs                   // of the nftables table, before this Apply
+	before    model.VIPs                   // the VIPs in the nftables table before this Apply
 	requested model.NodeState              // the argument of Apply
-	lastWait  map[netip.Addr]time.Duration // last wait of each rejected VIP that is tried again now
+	lastWait  map[netip.Addr]time.Duration // the previous backoff of each rejected VIP that this Apply retries
 
 	tableRead         bool         // this Apply has read the whole nftables table, and it is now as wanted
 	bindingsUnchanged bool         // exactly the wanted VIPs are bound and announced
-	withOwnHostPorts  model.VIPs   // the wanted VIPs before this node left out its host ports
-	flushing          []netip.Addr // VIPs that lose backends in this Apply: see conn_flush.go
+	withOwnHostPorts  model.VIPs   // want.VIPs before withoutOwnHostPorts was applied
+	flushing          []netip.Addr // released VIPs whose backends this Apply removes to flush connections
 }
 
-// run changes the kernel in an order that keeps traffic flowing: a VIP leaves the node before its rules and
-// virtual services do, and arrives after them. If nftables rejects a VIP or the policy loop, run starts over
-// without it.
+// run changes the kernel in an order that keeps traffic flowing: a VIP's address is removed before its nftables rules
+// and virtual services, and is added after them. If nftables rejects a VIP or the policy loop, run starts over without
+// the rejected part.
 func (s *step) run(ctx context.Context) error {
 	s.want = s.requested
 	s.limitToNeeds()
@@ -43,7 +43,8 @@ func (s *step) run(ctx context.Context) error {
 		return err
 	}
 
-	// 1. Prepare the node. DSR addresses come before an unbind, so that the node never lacks the VIP.
+	// 1. Prepare the node. DSR addresses are added before any VIP is unbound, so that a holder that becomes a DSR
+	// backend has the VIP at all times.
 	s.ensureStrictARP()
 	s.trackStaleKubeProxyServices()
 	s.ensurePolicyLoop(ctx)
@@ -99,13 +100,14 @@ func (s *step) run(ctx context.Context) error {
 	s.syncTunnelDecap()
 	s.syncNextHops()
 
-	// 7. Drop the obsolete VIPs from the table. It has closed their ports for as long as an address or a route made them local.
+	// 7. Remove the obsolete VIPs from the nftables table. This comes last, because the table must keep their ports
+	// closed while an address or a route still makes them local.
 	s.dropObsoleteVIPs(ctx)
 	return errors.Join(s.errs...)
 }
 
-// readKernelState returns the VIPs that are bound now. Without a valid cache it first reads which VIPs are
-// Fairlead's, and sets the sysctls.
+// readKernelState returns the VIPs that are bound now. If the cache of the sysctls is not valid, it first reads which
+// VIPs are Fairlead's, and sets the sysctls.
 func (s *step) readKernelState(ctx context.Context) ([]model.Binding, error) {
 	// Until the addresses are read, the last known VIPs count as bound: the speaker may release a
 	// holder Lease only after the VIP is unbound.

@@ -6,19 +6,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A tunnel device that is up decapsulates the packets of all senders, and rules/tunnels.nft is its guard. Both exist
-// while the node has tunnel endpoints. The guard comes before the devices, and goes after them.
+// A tunnel device that is up decapsulates packets from any sender, so the rules of nftables/rules/tunnels.nft restrict
+// the senders. The devices and the rules exist while the node has tunnel endpoints. The rules are written before the
+// devices come up, and are removed after the devices go down.
 
-// tunnelDevices is what the kernel last said about the tunnel devices: see the fields of model.Shared.
+// tunnelDevices caches the tunnel devices of this node. own, shared and others become OwnTunnelDevices,
+// SharedTunnelDevices and OtherTunnels in model.Shared.
 type tunnelDevices struct {
 	known       bool
 	own, shared []string
 	others      bool
-	released    bool // none is up for Fairlead; an earlier process may have left some up
+	// released is true once Fairlead's devices are down. It starts as false, because the previous speaker may have left
+	// some up.
+	released bool
 }
 
-// guardTunnelDevices adds to the wanted state which devices the table must guard. On a node without tunnel endpoints it takes
-// the devices down instead, and keeps the guard only if that fails.
+// guardTunnelDevices adds to the wanted state the tunnel devices whose senders nftables must restrict. On a node
+// without tunnel endpoints it takes the devices down instead, and keeps the restriction only if that fails.
 func (s *step) guardTunnelDevices() {
 	devices := &s.tunnelDevices
 	if len(s.want.TunnelEndpoints) > 0 {
@@ -38,7 +42,8 @@ func (s *step) guardTunnelDevices() {
 	s.want.OtherTunnels = devices.others
 }
 
-// releaseTunnelDevices also removes the routing rules for decapsulated packets, because another program may keep a device up.
+// releaseTunnelDevices takes Fairlead's tunnel devices down. It first removes the routing rules for decapsulated
+// packets, because another program may keep a device up.
 func (s *step) releaseTunnelDevices() {
 	s.syncTunnelDecap()
 	made, err := s.kernel.Addresses.ReleaseTunnels()
@@ -49,8 +54,8 @@ func (s *step) releaseTunnelDevices() {
 	}
 }
 
-// bringUpTunnelDevices brings up the devices for forwarding Tunnel. A failure concerns only the VIPs of which this node is
-// a mere backend, because a holder can balance without a device.
+// bringUpTunnelDevices brings up the devices for the forwarding mode Tunnel. An error marks only those VIPs as failed
+// for which this node is just a backend, because a holder can balance without a tunnel device.
 func (s *step) bringUpTunnelDevices() {
 	if s.cache[LayerAddresses] == cacheValid && slices.Equal(s.applied.TunnelDevices, s.want.TunnelDevices) &&
 		slices.Equal(s.applied.VIPs.DSRBackends(), s.want.VIPs.DSRBackends()) {
@@ -60,7 +65,7 @@ func (s *step) bringUpTunnelDevices() {
 		made, err := s.kernel.Addresses.BringUpTunnel(name)
 		s.outcome.Writes += made
 		if err == nil {
-			err = s.setDSRSysctls() // a device has no settings before its creation
+			err = s.setDSRSysctls() // the sysctls of a device can be set only after it exists
 		}
 		if err != nil {
 			s.failBackendsBehind(name, err)

@@ -16,7 +16,7 @@ func Of(data []byte) uint16 {
 	return ^uint16((sum-1)%0xffff + 1)
 }
 
-// OfSegment returns the checksum for TCP or UDP. It is never 0, which UDP takes for none.
+// OfSegment returns the checksum for TCP or UDP. It never returns 0, because in UDP 0 means "no checksum".
 func OfSegment(pseudoHeader, segment []byte) uint16 {
 	return cmp.Or(Of(slices.Concat(pseudoHeader, segment)), 0xffff)
 }

@@ -23,7 +23,8 @@ func EachAttribute(attributes []byte, visit func(kind uint16, value []byte)) {
 	}
 }
 
-// Attribute returns the value of an attribute, or nil. Several kinds are a path into nested attributes.
+// Attribute returns the value of an attribute, or nil if it is missing. If several kinds are given, they are a path
+// through nested attributes.
 func Attribute(attributes []byte, kinds ...uint16) []byte {
 	for _, wanted := range kinds {
 		var found []byte
@@ -37,13 +38,14 @@ func Attribute(attributes []byte, kinds ...uint16) []byte {
 	return attributes
 }
 
-// String decodes a value that ends with zero bytes. With kinds, it decodes that Attribute of the value.
+// String decodes a NUL-terminated string. If kinds are given, it first selects that nested attribute of value, as
+// Attribute does.
 func String(value []byte, kinds ...uint16) string {
 	return string(bytes.TrimRight(Attribute(value, kinds...), "\x00"))
 }
 
-// Number decodes a value in network byte order. With kinds, it decodes that Attribute of the value. A missing
-// attribute is 0.
+// Number decodes an integer in network byte order. If kinds are given, it first selects that nested attribute of value,
+// as Attribute does. It returns 0 for a missing attribute.
 func Number(value []byte, kinds ...uint16) (number uint64) {
 	for _, b := range Attribute(value, kinds...) {
 		number = number<<8 | uint64(b)
@@ -56,7 +58,7 @@ func IsDrop(verdict []byte) bool { return verdict != nil && Number(verdict) == 0
 
 var familyNames = map[byte]string{unix.NFPROTO_INET: "inet", unix.NFPROTO_IPV4: "ip", unix.NFPROTO_IPV6: "ip6"}
 
-// FamilyName returns the word of nft for the family of a table: inet, ip or ip6. Other families have none.
+// FamilyName returns nft's keyword for a table family: inet, ip or ip6. It returns "" for other families.
 func FamilyName(family byte) string { return familyNames[family] }
 
 // Nest encodes a nested attribute.
