@@ -15,13 +15,15 @@ import (
 )
 
 const (
-	// bfdCheckInterval is how often the speaker checks for another BFD program.
+	// bfdCheckInterval is how often the speaker checks whether another program uses the BFD ports. Each check reads
+	// /proc, so a shorter interval costs CPU. With a longer one, both programs compete for BFD packets for longer.
 	bfdCheckInterval = 2 * time.Second
-	// bfdReclaimAfter is how long the ports must be free until the speaker takes them back. The other program may just
-	// be restarting.
+	// bfdReclaimAfter is how long the BFD ports must be free before the speaker uses them again. If it were shorter,
+	// the speaker could take the ports while the other program is only restarting. If it were longer, sessions would
+	// run without BFD for longer than necessary.
 	bfdReclaimAfter = time.Minute
-	// bfdStart is how long BFD may take to come up after the session. Until then both ends send one
-	// packet in a second.
+	// bfdStart is how long BFD may take to come up after the BGP session, before the speaker reports a problem. It must
+	// cover a few packets, and both ends send only one packet per second until BFD is up.
 	bfdStart = 5 * time.Second
 )
 
@@ -48,8 +50,8 @@ func (s *session) explainMissingBFD(now time.Time) string {
 		"(in FRR, set bfd and ebgp-multihop)", 4784)
 }
 
-// recordUnmatchedBFD records a BFD packet for which gobgp has no session. If a router with BFD keeps sending such packets, they
-// arrive at the port of the other mode.
+// recordUnmatchedBFD records a BFD packet for which gobgp has no session. If a configured router keeps sending such
+// packets, it uses multihop BFD while the node uses single-hop BFD, or the reverse. explainMissingBFD reports that.
 func (s *sessions) recordUnmatchedBFD(sender netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,15 +60,17 @@ func (s *sessions) recordUnmatchedBFD(sender netip.Addr) {
 	}
 }
 
-// bfdPorts tracks whether another program of the node speaks BFD. gobgp and FRR both let others share their ports, and
-// the kernel then gives all packets to one of them, without an error.
+// bfdPorts tracks whether another program on the node uses the BFD ports. Binding does not detect that: gobgp and FRR
+// both allow other sockets to share their ports, and the kernel then silently delivers all packets to only one of the
+// programs.
 type bfdPorts struct {
-	foreign              func() bool // another program has a port now
+	foreign              func() bool // reports whether another program has a BFD port open now
 	taken                bool
 	checkedAt, foreignAt time.Time
 }
 
-// yieldBFD switches BFD off while another program has its ports, and on afterwards. The BGP sessions stay.
+// yieldBFD disables BFD while another program uses the BFD ports, and enables it again once the ports have been free
+// for bfdReclaimAfter. The BGP sessions stay up.
 func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 	b := &s.bfd
 	if now.Sub(b.checkedAt) < bfdCheckInterval || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
@@ -94,35 +98,36 @@ func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 	return errors.Join(failures...)
 }
 
-// foreignBFD reports whether another process has a socket at a port of BFD.
+// foreignBFD reports whether another process has a UDP socket on the single-hop or multihop BFD port.
 func foreignBFD() bool { return foreignSocket(3784, 4784) }
 
-// foreignSocket reports whether another process has a UDP socket at one of some ports.
+// foreignSocket reports whether another process has a UDP socket on any of the given ports.
 func foreignSocket(ports ...uint16) bool {
 	return anyForeign(func() []string { return udpSockets(ports) })
 }
 
-// anyForeign reports whether another process has one of some sockets. A socket that this process closes meanwhile is
-// missing in the second list.
+// anyForeign reports whether any socket that list returns belongs to another process. It calls list a second time to
+// confirm, because a socket that this process has just closed is missing from /proc/self/fd and would look foreign.
 func anyForeign(list func() []string) bool {
 	sockets := list()
 	if len(sockets) == 0 {
 		return false
 	}
-	files, _ := filepath.Glob("/proc/self/fd/*") // the pattern is valid
+	files, _ := filepath.Glob("/proc/self/fd/*") // Glob fails only for an invalid pattern
 	for _, file := range files {
-		target, _ := os.Readlink(file) // a file that is closed by now has none
+		target, _ := os.Readlink(file) // fails if the descriptor has been closed meanwhile
 		sockets = slices.DeleteFunc(sockets, func(socket string) bool { return socket == target })
 	}
 	return len(sockets) > 0 &&
 		slices.ContainsFunc(list(), func(s string) bool { return slices.Contains(sockets, s) })
 }
 
-// udpSockets lists the sockets at some ports, as links in /proc name them (proc_net(5)).
+// udpSockets lists the UDP sockets that are bound to any of the given ports. Each has the form "socket:[inode]", like
+// the links in /proc/self/fd (proc_net(5)).
 func udpSockets(ports []uint16) (sockets []string) {
-	const local, inode = 1, 9 // columns
+	const local, inode = 1, 9 // column indexes in /proc/net/udp
 	for _, file := range []string{"/proc/net/udp", "/proc/net/udp6"} {
-		table, _ := os.ReadFile(file) // a kernel without IPv6 has only one
+		table, _ := os.ReadFile(file) // /proc/net/udp6 does not exist if IPv6 is disabled
 		for _, port := range ports {
 			suffix := fmt.Sprintf(":%04X", port)
 			for line := range strings.Lines(string(table)) {

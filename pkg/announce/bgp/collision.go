@@ -7,21 +7,23 @@ import (
 	"time"
 )
 
-// A router takes one session from an address. If two peers are addresses of one router, each new
-// connection ends the session of the other. The router then reports a collision (RFC 4271, section 6.8).
-// The identifier cannot tell: one router may have sessions over two links, and a peer that never had a
-// session has no identifier.
+// A router accepts only one BGP session from each source address. If two configured peers are addresses of the same
+// router, each new connection to one peer closes the session with the other, and the router reports a connection
+// collision (RFC 4271, section 6.8). This file detects such duplicates from those collisions. Comparing BGP identifiers
+// is not enough: one router may have valid sessions over two links, and the identifier of a peer is unknown until it
+// has had a session.
 
-// collision is the Problem of a session that the router gave up for another connection of the node.
+// collision is the Session.Problem of a session that the router closed in favor of another connection from this node.
 const collision = "the router already has another BGP connection from this node. List only one address for each router. " +
 	"If Calico or another program peers with the router, use that program to announce the VIPs, " +
 	"and remove the router from Fairlead's configuration"
 
-// collisionWindow is the longest time between a collision and the end of a session that it caused.
+// collisionWindow is how close in time a reported collision and the end of another session must be to count as related.
+// If it is too short, duplicate peers are missed. If it is too long, an unrelated failure marks a peer as a duplicate.
 const collisionWindow = time.Second
 
-// findDuplicateRouters finds the peers that take the session from an earlier peer, because both are addresses of one
-// router. Such a duplicate gets no session while both peers stay as they are.
+// findDuplicateRouters updates s.duplicates with the peers that are a second address of a router earlier in the list.
+// The speaker opens no session with such a duplicate until one of the two peers is changed or removed.
 func (s *Speaker) findDuplicateRouters(peers []Peer) {
 	maps.DeleteFunc(s.duplicates, func(duplicate, first Peer) bool {
 		gone := !slices.Contains(peers, duplicate) || !slices.Contains(peers, first)
@@ -39,8 +41,9 @@ func (s *Speaker) findDuplicateRouters(peers []Peer) {
 	}
 }
 
-// collide reports whether two peers are one router that refuses two sessions. It waits until the later peer has lost
-// the session, because the router would forget all routes after a Cease NOTIFICATION.
+// collide reports whether two peers are addresses of one router that rejects a second session. It returns false while
+// the later peer has an established session: closing that session would send a Cease NOTIFICATION, which makes the
+// router drop all of the node's routes.
 func (s *sessions) collide(first, later Peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +55,7 @@ func (s *sessions) collide(first, later Peer) bool {
 	return a.displaced(b) || b.displaced(a)
 }
 
-// displaced reports whether another session ended when this one collided.
+// displaced reports whether the other session ended at about the time when the router reported a collision for s.
 func (s *session) displaced(other *session) bool {
 	return !s.collidedAt.IsZero() && s.collidedAt.Sub(other.endedAt).Abs() < collisionWindow
 }

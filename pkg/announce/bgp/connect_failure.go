@@ -11,7 +11,7 @@ import (
 // ConnectError says how a TCP connection to a router failed.
 type ConnectError string
 
-// The errors for which the caller may have advice.
+// These are the connection errors that are passed to the Explainer, so that the caller can add advice.
 const (
 	Refused     ConnectError = "connection refused on TCP port 179"
 	TimedOut    ConnectError = "the connection to TCP port 179 timed out"
@@ -26,13 +26,15 @@ type ConnectFailure struct {
 	LostAt time.Time
 }
 
-// Explainer returns the problem of a session, with the likeliest fix. That depends on the node's network and on the source of
-// the settings, which only the caller knows. An Explainer runs in other goroutines, and must not call the Speaker.
+// Explainer turns a failed connection into the text of Session.Problem, including the likeliest fix. The caller
+// supplies it, because the fix depends on the node's network and on where the settings come from. An Explainer is
+// called from other goroutines, and must not call the Speaker.
 type Explainer func(ConnectFailure) string
 
 // explainConnectError explains an error of connect(2), or of a socket option that was set before. explain may be nil.
 func (s *session) explainConnectError(text string, explain Explainer) string {
-	s.closedBecause = "" // the router has stopped listening since then
+	// The router no longer accepts connections, so its reason for closing the last session is out of date.
+	s.closedBecause = ""
 	text = strings.TrimSpace(text[strings.LastIndex(text, ": ")+1:])
 	failure := ConnectFailure{Peer: s.peer, LostAt: s.endedAt}
 	switch {

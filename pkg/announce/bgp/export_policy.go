@@ -10,25 +10,26 @@ import (
 	"github.com/osrg/gobgp/v4/api"
 )
 
-// gobgp stores one path for each route. An export policy derives each router's path from the stored path.
-// The stored path has the route's rank as local preference, and no next hop. The stored path also has a tag
-// for each router that must not get the route.
+// gobgp stores one path for each route, and an export policy derives the path for each router from it. The stored path
+// encodes the route's rank in its local preference, and has no next hop. It also carries a tag (an extended community)
+// for each router that must not receive the route.
 
 const (
-	// preference is the local preference of a route without a rank (a default of all routers). Only
-	// routers with the node's own AS number see the preference.
+	// preference is the BGP local preference of a route with rank 0, and the usual default of routers. Only iBGP
+	// routers, which have the node's own AS number, see the local preference.
 	preference = 100
-	// maxRank is the worst rank that makes a difference.
+	// maxRank is the highest (worst) Route.Rank that is announced. Higher ranks are treated as maxRank.
 	maxRank = 8
-	// tagASN is the first half of a tag. Tags are extended communities that no router gets.
+	// tagASN is the AS number in a tag. A tag is an extended community that marks a route as not meant for one router.
+	// The export policy removes all tags before it sends a route.
 	tagASN = 1
 )
 
-// export is what the paths for one router have in common.
+// export holds the export policy's settings for one router: the tag that withholds a route from it, and its next hops.
 type export struct {
 	tag uint32
-	// hop4 and hop6 are the next hops. The unspecified address stands for the node's address in the
-	// session. Without a next hop the router gets no routes of the family.
+	// hop4 and hop6 are the next hops for IPv4 and IPv6 routes. The unspecified address means the node's local address
+	// in the session. If a next hop is the zero Addr, the router receives no routes of that IP family.
 	hop4, hop6 netip.Addr
 }
 
@@ -39,7 +40,8 @@ func (e export) hop(is4 bool) netip.Addr {
 	return e.hop6
 }
 
-// hop chooses the next hop of a family for a router: an address that this router reaches.
+// hop returns the next hop that a router receives for IPv4 or IPv6 routes: an address of the node that this router can
+// reach. The unspecified address means the node's local address in the session.
 func (n Node) hop(router netip.Addr, is4 bool) netip.Addr {
 	near := n.Near[router]
 	own := n.IPv6
@@ -53,13 +55,15 @@ func (n Node) hop(router netip.Addr, is4 bool) netip.Addr {
 		return session
 	case i >= 0:
 		return near[i]
-	case linkLocal: // a link without addresses; for IPv4 see RFC 8950
+	case linkLocal:
+		// The link has only link-local addresses, so use the session's address. IPv4 routes then have an IPv6 next hop
+		// (RFC 8950).
 		return session
 	}
 	return own
 }
 
-// setExports sets the policies for the routers, and reports whether they changed.
+// setExports updates gobgp's export policy for the given peers, and reports whether the policy changed.
 func (s *Speaker) setExports(peers []Peer) (changed bool, err error) {
 	wanted := make(map[netip.Addr]export, len(peers))
 	for _, peer := range peers {
@@ -97,7 +101,8 @@ const (
 	exportPolicy = "export"
 )
 
-// policies returns both policies. An import policy also applies to own routes, so these need a statement.
+// policies returns the import policy and the export policy. gobgp also applies the import policy to the node's own
+// routes, so that policy needs a statement that accepts them.
 func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
 	out := &api.Policy{Name: exportPolicy}
 	add := func(conditions *api.Conditions, actions *api.Actions) {
@@ -112,7 +117,7 @@ func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
 		sets = append(sets, &api.DefinedSet{DefinedType: kind, Name: item, List: []string{item}})
 		return &api.MatchSet{Type: api.MatchSet_TYPE_ANY, Name: item}
 	}
-	// The AS path for a router of the node's own AS (iBGP) is empty, and so stays as it is.
+	// Prepend the node's AS number once per rank. This does not affect iBGP routers, whose AS path is empty.
 	for rank := uint32(1); rank <= maxRank; rank++ {
 		add(&api.Conditions{LocalPrefEq: &api.LocalPrefEq{Value: preference - rank}},
 			&api.Actions{AsPrepend: &api.AsPrependAction{UseLeftMost: true, Repeat: rank}})
@@ -144,7 +149,7 @@ func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
 	}
 }
 
-// assignPolicies lets only those routes in and out that a policy accepts.
+// assignPolicies activates the import and export policies. Routes that a policy does not accept are rejected.
 func (s *Speaker) assignPolicies(ctx context.Context) error {
 	if err := s.server.SetPolicies(ctx, policies(nil)); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// settle calls Set, as the caller of the package does, until the first session passes a check.
+// settle calls Set repeatedly, as the speaker does, until check accepts the first session.
 func settle(t *testing.T, s *Speaker, peers []Peer, routes []Route, check func(Session) bool) (got Session) {
 	t.Helper()
 	eventually(t, func() error {

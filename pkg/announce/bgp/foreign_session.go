@@ -14,17 +14,21 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// A router with graceful restart takes a new connection for a restart of its neighbour, and ends the old session
-// (RFC 4724, section 4.2). If that session is the network plugin's, each attempt costs the routes to the node's pods.
+// foreignSessionProblem is the Session.Problem while another program on the node has a session with the same router.
+// The speaker must not even try to connect then. A router with graceful restart treats a new connection as a restart of
+// its neighbor, and closes the old session (RFC 4724, section 4.2). If that session belongs to the network plugin, each
+// attempt would remove the routes to the node's pods.
 
 const foreignSessionProblem = "another program on the node, such as Calico or Cilium, already has a BGP session with this router. " +
 	"Fairlead waits until that session closes. If the session must stay, announce the VIPs with that program, " +
 	"and remove the router from Fairlead's configuration"
 
-// foreignCheckInterval is as long as the pause between two attempts to connect.
+// foreignCheckInterval is how often the speaker checks whether another program still has a session with a router. It
+// equals ConnectRetry, the pause between two attempts to connect.
 const foreignCheckInterval = 2 * time.Second
 
-// yieldSession records that another program has the session of a peer, and reports whether it has.
+// yieldSession reports whether another program on the node has a BGP session with the peer's router. If so, it records
+// that as the session's problem and schedules another check, and the caller must not connect.
 func (s *Speaker) yieldSession(peer Peer, now time.Time) bool {
 	maps.DeleteFunc(s.yielded, func(_ Peer, at time.Time) bool { return now.Sub(at) >= foreignCheckInterval })
 	if _, recent := s.yielded[peer]; !recent {
@@ -40,11 +44,11 @@ func (s *Speaker) yieldSession(peer Peer, now time.Time) bool {
 
 // sockets lists the established BGP connections between the node's address and the router, whichever side opened them.
 func (p Peer) sockets() (sockets []string) {
-	const local, remote, state, inode = 1, 2, 3, 9 // columns of proc_net(5)
+	const local, remote, state, inode = 1, 2, 3, 9 // column indexes in /proc/net/tcp, see proc_net(5)
 	const established = "01"
 	source := p.local().WithZone("")
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		table, _ := os.ReadFile(file) // a kernel without IPv6 has only one
+		table, _ := os.ReadFile(file) // /proc/net/tcp6 does not exist if IPv6 is disabled
 		for line := range strings.Lines(string(table)) {
 			fields := strings.Fields(line)
 			if len(fields) <= inode || fields[state] != established {
@@ -60,7 +64,8 @@ func (p Peer) sockets() (sockets []string) {
 	return sockets
 }
 
-// parseSocketAddress reads a text of the kernel such as 0100007F:00B3. The address has words of 32 bits in the host's byte order.
+// parseSocketAddress parses an address and port from /proc/net/tcp or tcp6, such as 0100007F:00B3. The address consists
+// of 32-bit words in host byte order.
 func parseSocketAddress(text string) netip.AddrPort {
 	address, portText, _ := strings.Cut(text, ":")
 	var raw []byte

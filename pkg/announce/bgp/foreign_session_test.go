@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// connectAsAnotherProgram gives a child process a connection to a router. The function ends that process.
+// connectAsAnotherProgram starts a child process that holds a connection to a router. The returned function stops it.
 func connectAsAnotherProgram(t *testing.T, router netip.AddrPort) (end func()) {
 	t.Helper()
 	conn, err := net.DialTCP("tcp", nil, net.TCPAddrFromAddrPort(router))
@@ -53,7 +53,7 @@ func TestTheSessionOfAnotherProgramIsLeftAlone(t *testing.T) {
 }
 
 func TestSocketAddressesOfBothFamilies(t *testing.T) {
-	for text, want := range map[string]string{ // of a little-endian kernel, as on amd64 and arm64
+	for text, want := range map[string]string{ // as a little-endian kernel prints them (amd64, arm64)
 		"B80D0120000000000000000001000000:00B3": "[2001:db8::1]:179",
 		"0000000000000000FFFF0000010200C0:00B3": "192.0.2.1:179",
 	} {

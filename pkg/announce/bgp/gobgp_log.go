@@ -7,23 +7,23 @@ import (
 	"net/netip"
 )
 
-// logger returns a logger for gobgp. gobgp tells only its logger why an attempt to open a session
-// failed.
+// logger returns a logger for gobgp that turns log records into session state. The log is the only place where gobgp
+// reports why an attempt to open a session failed.
 func (s *sessions) logger() *slog.Logger { return slog.New(&logHandler{sessions: s}) }
 
-// logHandler reads the log of gobgp.
+// logHandler is a slog.Handler that updates the sessions from gobgp's log records.
 type logHandler struct {
 	*sessions
-	router netip.Addr // invalid: the line is not about a router
+	router netip.Addr // the zero Addr if the records are not about one router
 }
 
 // Enabled returns true, because gobgp logs failed attempts at the lowest level.
 func (*logHandler) Enabled(context.Context, slog.Level) bool { return true }
 
-// WithGroup returns the same listener, because gobgp uses no groups.
+// WithGroup returns the same handler, because gobgp does not use groups.
 func (l *logHandler) WithGroup(string) slog.Handler { return l }
 
-// WithAttrs returns a listener for the lines about a router.
+// WithAttrs returns a handler for the records about one router if an attribute is an IP address, and otherwise l.
 func (l *logHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 	for _, attribute := range attributes {
 		if router, err := netip.ParseAddr(attribute.Value.String()); err == nil {
@@ -33,7 +33,8 @@ func (l *logHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 	return l
 }
 
-// Handle finds out why an attempt to open a session failed. A test fails if gobgp changes its log.
+// Handle updates the session that a log record is about, mainly with the reason why it could not be opened. It matches
+// the exact text of gobgp's messages, and a test fails if a gobgp update changes them.
 func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 	attribute := func(key string) (found slog.Value) {
 		record.Attrs(func(a slog.Attr) bool {
@@ -46,7 +47,7 @@ func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 	}
 	switch {
 	case record.Message == "sync finished" || record.Message == "Set state to UP":
-		l.notify() // the first routes are sent, or BFD is up
+		l.notify() // the initial routes have been sent, or BFD has come up
 	case record.Message == "Unknown BFD peer":
 		if sender, err := netip.ParseAddr(attribute("Peer").String()); err == nil {
 			l.recordUnmatchedBFD(sender)

@@ -10,8 +10,9 @@ import (
 	"github.com/osrg/gobgp/v4/api"
 )
 
-// RestartTime is the restart time of graceful restart: how long a router keeps the routes of a node whose process
-// ended without a Cease NOTIFICATION. It is long enough for an upgrade of the program.
+// RestartTime is the restart time of BGP graceful restart: how long a router keeps the routes of a node whose process
+// exited without a Cease NOTIFICATION. If it is too short, routes disappear during an upgrade of the program. If it is
+// too long, routers keep sending traffic to a node whose process does not come back.
 const RestartTime = 30 * time.Second
 
 // endOfRIBTime limits how long a new process waits for the routes of its routers before it
@@ -19,9 +20,10 @@ const RestartTime = 30 * time.Second
 // still forwards packets. The first attempt to connect starts within a second.
 const endOfRIBTime = 5 * time.Second
 
-// ShortenRestartTime shortens the restart time of graceful restart: after the process has ended, the routers keep the routes only
-// for the hold time, not for RestartTime. Call it last. Only the OPEN message of a session carries the restart time.
-// Therefore it ends the sessions as a restart does, and returns when new ones have repeated all routes.
+// ShortenRestartTime makes the routers keep this node's routes only for the hold time after the process exits, instead
+// of for RestartTime. Call it just before exiting. The restart time can only be sent in an OPEN message, so
+// ShortenRestartTime closes the sessions as a graceful restart does, and returns when new sessions have sent all routes
+// again.
 func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,7 +38,8 @@ func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 	s.forgetServer()
 	s.shortRestartTime = true
 	for i := range peers {
-		peers[i].BFD = false // it would end with the process, perhaps before the session
+		// Disable BFD, because it would stop when the process exits, possibly before the BGP session does.
+		peers[i].BFD = false
 	}
 	for {
 		if err := s.set(s.node, peers, routes); err != nil {

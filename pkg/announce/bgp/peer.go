@@ -11,24 +11,24 @@ import (
 
 // Peer is a BGP neighbor: a router, with the settings of the session.
 type Peer struct {
-	// Router has its interface as zone if it is a link-local address.
+	// Router is the router's IP address. A link-local address has the interface name as its zone.
 	Router netip.Addr
 	// Port is the TCP port of the router. 0 means 179.
 	Port uint16
-	// Source is the node's address in the session. If it is invalid, the kernel chooses one.
+	// Source is the node's local address in the session. If it is the zero Addr, the kernel chooses one.
 	Source netip.Addr
 	// LocalASN is the AS number of the node.
 	LocalASN uint32
 	// ASN is the AS number that the router must have. 0 accepts any.
 	ASN uint32
-	// Password authenticates the session (RFC 2385). Empty: no authentication.
+	// Password is the TCP MD5 password of the session (RFC 2385). If it is empty, the session is not authenticated.
 	Password string
-	// Hold is the time after which a silent router counts as dead.
+	// Hold is the BGP hold time: the session is closed if the router sends nothing for this long.
 	Hold time.Duration
-	// BFD also detects a dead router by packets every 300 ms. Near says that both ends of the session
-	// are on one link (RFC 5881), and not behind another router (RFC 5883).
+	// BFD enables BFD, which detects a failed router with packets every 300 ms. Near is true if the router is directly
+	// connected, which selects single-hop BFD (RFC 5881) instead of multihop BFD (RFC 5883).
 	BFD, Near bool
-	// NoRestart switches graceful restart off: the router forgets the routes with the session.
+	// NoRestart disables graceful restart, so the router drops the node's routes as soon as the session closes.
 	NoRestart bool
 }
 
@@ -46,7 +46,7 @@ func (p Peer) local() netip.Addr {
 	return local.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// peerConfig returns the settings of a session for both families.
+// peerConfig returns gobgp's configuration for a session with p, with IPv4 and IPv6 routes enabled.
 func (s *Speaker) peerConfig(p Peer) *api.Peer {
 	hold := uint64(p.Hold / time.Second)
 	restart := RestartTime
@@ -63,8 +63,9 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 			ConnectRetry: 2, IdleHoldTimeAfterReset: 1,
 		}},
 		Transport: &api.Transport{RemotePort: uint32(p.Port)},
-		// The node sends with TTL 255 and accepts any TTL: the router may be many hops away, or have TTL security (RFC 5082).
-		// gobgp applies EbgpMultihop only to a peer with another, named AS number.
+		// Send with TTL 255 and accept any TTL, because the router may be many hops away or use TTL security (RFC
+		// 5082). EbgpMultihop is no alternative: gobgp applies it only if the peer's AS number is set and differs from
+		// the node's.
 		TtlSecurity: &api.TtlSecurity{Enabled: true, TtlMin: 1},
 	}
 	if p.Source.IsValid() {

@@ -13,17 +13,16 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// Route is a VIP that the node announces, or a network of VIPs.
+// Route is a route that the node announces, for one VIP or for a subnet of VIPs.
 type Route struct {
 	VIP netip.Addr
-	// Bits is the length of the network that begins at VIP. 0 means the VIP alone.
+	// Bits is the prefix length of the subnet that begins at VIP. 0 means a host route for the VIP alone.
 	Bits int
-	// Rank says how much worse than others the node is. Routers use the nodes with the lowest rank
-	// alone.
+	// Rank lowers the priority of this node's route, and 0 is best. Routers use only the nodes with the lowest rank.
 	Rank int
-	// Communities go with the route, separated by commas: "64512:100,64512:1:100".
+	// Communities are the route's BGP communities, separated by commas, as in "64512:100,64512:1:100".
 	Communities string
-	// Only lists the routers that get the route, separated by commas. Empty: all routers.
+	// Only lists the addresses of the routers that receive the route, separated by commas. If it is empty, all do.
 	Only string
 }
 
@@ -33,8 +32,8 @@ func (r Route) isFor(router netip.Addr) bool {
 	return r.Only == "" || slices.Contains(strings.Split(r.Only, ","), router.String())
 }
 
-// setRoutes announces and withdraws routes. A route that cannot be announced is withheld. retag says that the set of
-// routers may have changed.
+// setRoutes announces the given routes and withdraws all others. A route that cannot be announced is recorded in
+// s.withheld. retag means that the set of routers may have changed, so routes that set Only are built again.
 func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 	var hasHop4, hasHop6 bool
 	for _, e := range s.exports {
@@ -63,7 +62,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 		if _, stays := wanted[prefix]; stays {
 			continue
 		}
-		if path, err := route.path(nil); err == nil { // as when the route was announced
+		if path, err := route.path(nil); err == nil { // cannot fail, because it succeeded when the route was announced
 			gone = append(gone, path)
 		}
 	}
@@ -98,18 +97,19 @@ func (s *Speaker) countWanted() {
 	}
 }
 
-// Withheld returns the reason for each route of the last call of Set that is not announced.
+// Withheld returns the routes of the last call of Set that could not be announced, by VIP, each with the reason.
 func (s *Speaker) Withheld() map[netip.Addr]error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.withheld
 }
 
-// errNoNextHop is the reason for a route of a family in which the node has no address.
+// errNoNextHop is the reason for withholding a route if the node has no address in the route's IP family.
 var errNoNextHop = errors.New("the node has no address of the VIP's IP family to use as the next hop. " +
 	"Add one to the interface that leads to the routers")
 
-// path returns the route as the export policy expects it.
+// path converts the route to a gobgp path. The export policy reads the rank from its local preference, and the routers
+// that must not receive it from its extended communities.
 func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
 	nlri, err := bgp.NewIPAddrPrefix(r.prefix())
 	if err != nil {
@@ -141,8 +141,8 @@ func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
 	return &apiutil.Path{Family: family, Nlri: nlri, Attrs: attributes}, nil
 }
 
-// communities returns the attributes for communities. Anything else in the text is left out: the
-// API server accepts only communities.
+// communities parses a comma-separated list of standard and large communities into path attributes. It skips invalid
+// items without an error, because the API server has already validated the list.
 func communities(text string) (out []bgp.PathAttributeInterface) {
 	var normal []uint32
 	var large []*bgp.LargeCommunity

@@ -33,7 +33,7 @@ func TestARouteWithoutANextHopFailsAlone(t *testing.T) {
 	}
 }
 
-// TestALaterPeerChangesNoPath matters because a router refuses a path with its own AS number.
+// Adding a peer must not change the AS path for other routers, because a router rejects a path with its own AS number.
 func TestALaterPeerChangesNoPath(t *testing.T) {
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
 	swapped := Peer{Router: netip.MustParseAddr("127.0.0.0"), Port: r.port, LocalASN: 64513, Hold: 9 * time.Second}

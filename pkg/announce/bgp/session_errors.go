@@ -55,7 +55,9 @@ func (s *session) explainClose() string {
 // explainSentNotification explains a NOTIFICATION that this node sent while the session was being opened.
 func (s *session) explainSentNotification(code, subcode uint8) string {
 	switch {
-	case code == bgp.BGP_ERROR_FSM_ERROR: // gobgp's answer to a NOTIFICATION in the place of an OPEN, whose code it does not log
+	case code == bgp.BGP_ERROR_FSM_ERROR:
+		// gobgp sends this error if it receives a NOTIFICATION instead of an OPEN. It does not log the router's error
+		// code, so the message can only name the likely causes.
 		return cmp.Or(s.closedBecause, fmt.Sprintf("the router rejected the session, probably because of an ASN mismatch. %s. "+
 			"Also check that the neighbor is not shut down, and that the router allows a hold time of %v", s.asnAdvice(), s.peer.Hold))
 	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS &&
@@ -65,7 +67,7 @@ func (s *session) explainSentNotification(code, subcode uint8) string {
 	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER:
 		return "the router's BGP router ID is missing, or equal to this node's. Set a unique one on the router (in FRR, bgp router-id 192.0.2.1)"
 	case code == bgp.BGP_ERROR_CEASE:
-		return "" // another attempt goes on
+		return "" // not a failure: another connection attempt is still in progress
 	}
 	return "this node rejected the session with " + bgp.NewNotificationErrorCode(code, subcode).String()
 }
@@ -93,8 +95,8 @@ func (s *session) asnAdvice() string {
 	return fmt.Sprintf("%s. If %d is the router's own ASN, swap spec.asn and spec.localASN", advice, s.peer.LocalASN)
 }
 
-// explainCease explains a NOTIFICATION after which a router refuses the node until an operator acts (RFC 4486). For other
-// codes it returns "".
+// explainCease explains a Cease NOTIFICATION after which the router rejects the node until an operator intervenes (RFC
+// 4486). For other codes it returns "".
 func explainCease(code, subcode uint8) string {
 	switch {
 	case code == bgp.BGP_ERROR_CEASE && subcode == bgp.BGP_ERROR_SUB_MAXIMUM_NUMBER_OF_PREFIXES_REACHED:
@@ -106,8 +108,8 @@ func explainCease(code, subcode uint8) string {
 	return ""
 }
 
-// recordNotification records a NOTIFICATION of a router. After some of them the router closes each new connection without a
-// reason, and that error must not hide the cause.
+// recordNotification records a NOTIFICATION from a router. After some of them the router closes every new connection
+// without giving a reason, so the cause is kept in closedBecause and reported for those connections too.
 func (s *sessions) recordNotification(router netip.Addr, code, subcode uint8) {
 	s.mu.Lock()
 	if known := s.all[router]; known != nil {
@@ -117,7 +119,7 @@ func (s *sessions) recordNotification(router netip.Addr, code, subcode uint8) {
 	s.recordFailure(router, func(known *session) string { return known.explainReceivedNotification(code, subcode) })
 }
 
-// recordAccepted records that the router has answered with its OPEN message, so it no longer refuses the node.
+// recordAccepted clears closedBecause, because the router has sent its OPEN message and so accepts the node again.
 func (s *sessions) recordAccepted(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

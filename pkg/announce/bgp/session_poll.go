@@ -10,12 +10,14 @@ import (
 )
 
 const (
-	// openTime is how long a router may be silent in a new connection until the session names this as
-	// its problem. After hangTime the node tries anew: gobgp alone would wait for four minutes.
+	// openTime is how long a router may leave the node's OPEN message unanswered before that is reported as the
+	// session's problem. After hangTime the node closes the connection and tries again, because gobgp would wait for
+	// four minutes. Shorter times would report or interrupt a router that is merely slow.
 	openTime = 3 * time.Second
 	hangTime = 15 * time.Second
-	// maxRetryPause ends the pause after a failed attempt. gobgp doubles it with each refusal, up to two minutes. The value
-	// lies between its pauses of 8 and 16 s, so that no attempt is under way.
+	// maxRetryPause is the longest wait after a failed attempt before the speaker restarts the session. gobgp doubles
+	// its own wait after each rejection, up to two minutes. The value lies between gobgp's waits of 8 and 16 s, so that
+	// the restart does not interrupt an attempt in progress.
 	maxRetryPause = 9 * time.Second
 )
 
@@ -45,7 +47,8 @@ type sessionStats struct {
 	bfdTaken     bool
 }
 
-// pollSessions polls what gobgp has no event for: sent routes, BFD, and routers that send no OPEN message.
+// pollSessions reads the state for which gobgp has no events: the number of sent routes, the BFD state, and whether a
+// router has failed to send its OPEN message.
 func (s *Speaker) pollSessions(now time.Time) error {
 	ctx := context.Background()
 	all := map[string]*sessionStats{}
@@ -127,8 +130,9 @@ func (s *session) silentFor(now time.Time) time.Duration {
 	return now.Sub(s.connectedAt)
 }
 
-// explainSilence explains a connection in which no message of the router arrives. The kernel of a router answers
-// the first packet with the usual TTL, and its BGP program then lowers the TTL to 1.
+// explainSilence explains a TCP connection on which the router sends no BGP message. The usual cause is a router that
+// is several hops away and has no multihop setting: its kernel completes the TCP handshake with the normal TTL, and its
+// BGP daemon then lowers the TTL to 1.
 func (s *session) explainSilence() string {
 	const text = "the router accepts the TCP connection but sends no BGP messages. "
 	if s.peer.Near {
@@ -137,7 +141,8 @@ func (s *session) explainSilence() string {
 	return text + "The router is not directly connected to the node, so allow more hops on the router (in FRR, ebgp-multihop)"
 }
 
-// hangs reports whether a session should be opened anew, because an attempt or the pause after it takes too long.
+// hangs reports whether a session that is down should be restarted, because the router has not answered for hangTime or
+// gobgp has not retried for maxRetryPause.
 func (s *sessions) hangs(router netip.Addr, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

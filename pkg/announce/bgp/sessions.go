@@ -18,26 +18,26 @@ import (
 // Session is the state of a session with a router.
 type Session struct {
 	Router netip.Addr
-	// Local is the node's address in the session, or in the next attempt to open it. It is invalid if
-	// the node has no route to the router.
+	// Local is the node's address in the session, or in the next attempt to open it. It is the zero Addr if the node
+	// has no route to the router.
 	Local netip.Addr
 	// Since is when the session came up, ended, or was first tried.
 	Since time.Time
 	// Problem says why there is no session. It is empty if the session is established.
 	Problem string
-	// NoIPv4 and NoIPv6 say that the router gets no routes of the family in an established session.
-	// NoHop says that it would take them, and that the node has no next hop for it.
+	// NoIPv4 and NoIPv6 are true if the session is established, but cannot carry routes of that IP family. NoHop is
+	// true if the router would accept the family, but the node has no usable next hop for it.
 	NoIPv4, NoIPv6, NoHop bool
-	// NoExtendedHop says that the next hop for IPv4 is an IPv6 address, and that the router does not take such
-	// next hops (RFC 8950).
+	// NoExtendedHop is true if IPv4 routes need an IPv6 next hop (RFC 8950), and the router does not support that.
 	NoExtendedHop bool
-	// NoRestart says that the node asks for graceful restart, and that the router does not offer it.
+	// NoRestart is true if the node requests graceful restart, but the router does not offer it.
 	NoRestart bool
-	// Sent counts the routes that the node has sent, and Wanted those that are meant for the router.
-	// Pending says that routes are missing which the session could carry.
+	// Sent is the number of routes sent to the router, and Wanted the number that are meant for it. Pending is true
+	// while some routes that the session can carry have not been sent yet.
 	Sent, Wanted int
 	Pending      bool
-	// BFDProblem says why BFD is not up in an established session. It is empty while BFD starts.
+	// BFDUp is true while the BFD session is up. BFDProblem says why BFD is down although the BGP session is
+	// established. It is empty while BFD is starting.
 	BFDUp      bool
 	BFDProblem string
 }
@@ -61,15 +61,17 @@ type session struct {
 	capabilities capabilities
 	// id is the router's BGP identifier in the last session.
 	id netip.Addr
-	// when the router last reported a collision, and when the last established session ended
+	// collidedAt is when the router last reported a connection collision. endedAt is when the last established session
+	// went down.
 	collidedAt, endedAt time.Time
 	// connectedAt is when the node sent an OPEN message that has no answer yet, or zero.
 	connectedAt time.Time
-	failedAt    time.Time // when the last attempt failed, or zero if another one has begun
-	bfdSince    time.Time // when BFD was last up, or switched off
+	failedAt    time.Time // when the last connection attempt failed, or zero if another has begun
+	bfdSince    time.Time // when BFD was last seen up, or disabled in favor of another program
 	// unmatchedBFDAt is when the router last sent a BFD packet that belongs to no BFD session of the node.
 	unmatchedBFDAt time.Time
-	// closedBecause is the lasting reason for which the router has closed the session, or "".
+	// closedBecause is set if the router closed the session for a reason that persists, such as an exceeded prefix
+	// limit. It is then reported for later failed connections too.
 	closedBecause string
 }
 
@@ -95,7 +97,8 @@ func (s *sessions) forget(router netip.Addr) {
 	delete(s.all, router)
 }
 
-// recordOpening records that a session is being opened. The problem of an earlier attempt stays.
+// recordOpening records that a session is being opened. If the peer's settings are unchanged, the Problem of the
+// previous attempt is kept.
 func (s *sessions) recordOpening(peer Peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +124,7 @@ func (s *sessions) list() []Session {
 	return out
 }
 
-// recordState handles a new state of a session.
+// recordState updates a session from a state change that gobgp reported.
 func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
 	state := peer.State
 	s.mu.Lock()
@@ -143,7 +146,7 @@ func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
 		known.id = state.RouterID
 		known.Local = peer.Transport.LocalAddress.Unmap().WithZone("")
 		known.capabilities = capabilitiesOf(state)
-		known.Pending = true // until the next poll
+		known.Pending = true // pollSessions clears it once all routes have been sent
 		known.NoIPv4 = !known.capabilities.ipv4
 		known.NoIPv6 = !known.capabilities.ipv6
 		known.NoRestart = !known.capabilities.gracefulRestart && !known.peer.NoRestart
@@ -164,12 +167,12 @@ func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
 
 // capabilities are the capabilities in the OPEN message of a router.
 type capabilities struct {
-	ipv4, ipv6      bool // it takes routes of the family (RFC 4760, section 8)
-	extendedNextHop bool // it takes IPv6 next hops for IPv4 (RFC 8950)
-	gracefulRestart bool // it keeps routes during a restart (RFC 4724)
+	ipv4, ipv6      bool // the router accepts routes of this IP family (RFC 4760, section 8)
+	extendedNextHop bool // the router accepts IPv6 next hops for IPv4 routes (RFC 8950)
+	gracefulRestart bool // the router keeps the node's routes during a restart (RFC 4724)
 }
 
-// capabilitiesOf reads the capabilities of a router. A router that names no family knows only IPv4.
+// capabilitiesOf reads the capabilities of a router. A router that lists no address family supports only IPv4.
 func capabilitiesOf(state apiutil.PeerState) (o capabilities) {
 	named := false
 	for _, capability := range state.RemoteCap {

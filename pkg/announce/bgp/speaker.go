@@ -16,40 +16,41 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// maxPrefixes is the number of routes of each family that a router may send. The package rejects the
-// routes, but keeps them in memory.
+// maxPrefixes is the number of routes of each IP family that a router may send before the session is closed. The limit
+// is needed because gobgp keeps received routes in memory, although the import policy rejects them all.
 const maxPrefixes = 10_000
 
-// Node describes the node towards the routers.
+// Node holds the settings of this node that apply to all of its BGP sessions.
 type Node struct {
 	// ID is the BGP identifier, an IPv4 address that is unique among the nodes (RFC 6286).
 	ID netip.Addr
-	// Near has the node's addresses on the link to each router, best first. They are the next hops of
-	// the family that the session does not have. IPv4 and IPv6 are for a link without this family.
+	// Near maps each router to the node's addresses on the link to that router, best first. They are the next hops for
+	// routes whose IP family differs from the session's. IPv4 and IPv6 are the fallback next hops if that link has no
+	// address of the family.
 	Near       map[netip.Addr][]netip.Addr
 	IPv4, IPv6 netip.Addr
-	// Explain may be nil.
+	// Explain adds advice to the errors of failed connections. It may be nil.
 	Explain Explainer
 }
 
-// Speaker keeps sessions with routers. Several goroutines may call its methods.
+// Speaker maintains BGP sessions with routers and announces routes to them. It is safe for concurrent use.
 type Speaker struct {
 	logger   klog.Logger
-	sessions *sessions // has its own lock, because the server calls it during Set
+	sessions *sessions // has its own lock, because gobgp calls it while Set holds mu
 
 	mu               sync.Mutex
 	server           *server.BgpServer // nil without peers
 	node             Node
 	peers            map[netip.Addr]Peer
-	duplicates       map[Peer]Peer      // see findDuplicateRouters
-	yielded          map[Peer]time.Time // when another program was last seen with the session
+	duplicates       map[Peer]Peer      // maps a second address of a router to the peer with its first address
+	yielded          map[Peer]time.Time // when another program last had a session with the peer's router
 	bfd              bfdPorts
-	shortRestartTime bool // see Hurry
+	shortRestartTime bool // set by ShortenRestartTime
 
 	exports map[netip.Addr]export // by router
 	lastTag uint32
 	routes  map[netip.Prefix]Route
-	wanted  map[netip.Addr]routeCounts // routes for each router
+	wanted  map[netip.Addr]routeCounts // how many routes are meant for each router
 	// withheld has the routes that cannot be announced. Each call of Set makes a new map.
 	withheld map[netip.Addr]error
 }
@@ -63,11 +64,11 @@ func New(logger klog.Logger, notify func()) *Speaker {
 	}
 }
 
-// Set opens and closes sessions, and announces and withdraws routes, until exactly the given ones
-// are left. The routers get the routes in the order of announcement, but Set does not wait for the
-// routers. A route or a peer that cannot work fails alone: see Withheld and Sessions.
+// Set opens and closes sessions, and announces and withdraws routes, so that exactly the given ones remain. The routers
+// receive the routes in the order of announcement, but Set does not wait for that. A route or peer that fails does not
+// affect the others, and is reported by Withheld or Sessions.
 //
-// Set also polls the state of the sessions. So call it after each notification, and every few seconds.
+// Set also polls the state of the sessions, so call it after each notification, and every few seconds.
 func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +77,7 @@ func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 
 func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 	if s.server != nil && (len(peers) == 0 || s.node.ID != node.ID) {
-		s.server.Stop() // with a Cease NOTIFICATION, so that the routers forget all routes
+		s.server.Stop() // sends a Cease NOTIFICATION, so the routers drop all of this node's routes
 		s.forgetServer()
 	}
 	if len(peers) == 0 {
@@ -98,8 +99,8 @@ func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 	if err != nil {
 		return err
 	}
-	// A new session begins with all routes. A router that kept the routes of an earlier process
-	// forgets what is missing.
+	// Set the routes before the peers, so that a new session starts with all routes. Otherwise a router that kept the
+	// previous process's routes through graceful restart would drop those that are still missing.
 	now := time.Now()
 	return errors.Join(s.setRoutes(routes, changed), s.yieldBFD(peers, now), s.setPeers(wanted, now),
 		s.pollSessions(now))
@@ -129,7 +130,7 @@ func (s *Speaker) start(node Node, asn uint32) error {
 	return nil
 }
 
-// forgetServer forgets a server that has stopped.
+// forgetServer clears all state that belongs to the gobgp server. Call it after the server has stopped.
 func (s *Speaker) forgetServer() {
 	s.server = nil
 	s.peers = nil
@@ -195,7 +196,7 @@ func (s *Speaker) peerChanged(event *apiutil.WatchEventMessage_PeerEvent, at tim
 	}
 }
 
-// retry opens a session again that ended because the router sent too many routes.
+// retry enables a peer again after gobgp disabled it because the router sent more than maxPrefixes routes.
 func (s *Speaker) retry(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

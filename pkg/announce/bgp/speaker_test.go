@@ -30,7 +30,7 @@ var (
 	vip4, vip6 = netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("2001:db8:1::1")
 )
 
-// router is a gobgp that takes the part of a router.
+// router is a gobgp server that acts as the router in tests.
 type router struct {
 	*server.BgpServer
 	addr netip.Addr
@@ -193,7 +193,7 @@ func TestARouterOfTheSameASPrefersOtherNodesByPreference(t *testing.T) {
 		}
 		return nil
 	})
-	set() // as the caller does after the notification
+	set() // the speaker also calls Set after each notification
 	r.has(t, "198.51.100.1/32 path  by 127.0.0.1 preference 99")
 }
 
@@ -293,7 +293,7 @@ func TestMissingSessionsHaveAReason(t *testing.T) {
 	}
 }
 
-// TestAKernelWithoutPasswordsSaysSo has the message of Linux without CONFIG_TCP_MD5SIG.
+// The test uses the error that Linux returns if it was built without CONFIG_TCP_MD5SIG.
 func TestAKernelWithoutPasswordsSaysSo(t *testing.T) {
 	refusal := "dial tcp 192.0.2.1:179: " + os.NewSyscallError("setSockOpt", unix.ENOPROTOOPT).Error()
 	secured := session{peer: Peer{Password: "right"}}
@@ -302,7 +302,7 @@ func TestAKernelWithoutPasswordsSaysSo(t *testing.T) {
 	}
 }
 
-// TestALinkLocalGatewayNeedsAnotherAddress because routers have neighbors with global addresses.
+// Routers usually configure their neighbors by global address, and close a connection from a link-local address.
 func TestALinkLocalGatewayNeedsAnotherAddress(t *testing.T) {
 	gateway := session{peer: Peer{Router: netip.MustParseAddr("fe80::1%eth0")}}
 	if got := gateway.explainClose(); !strings.Contains(got, "another address of the router in spec.addresses") {
@@ -310,7 +310,7 @@ func TestALinkLocalGatewayNeedsAnotherAddress(t *testing.T) {
 	}
 }
 
-// TestARouterWithoutAnIdentifierHasAReason because FRR has none in a network without IPv4.
+// FRR has no router ID in a network without IPv4, so this error needs its own explanation.
 func TestARouterWithoutAnIdentifierHasAReason(t *testing.T) {
 	got := new(session).explainSentNotification(bgp.BGP_ERROR_OPEN_MESSAGE_ERROR, bgp.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER)
 	if !strings.Contains(got, "BGP router ID is missing") {

@@ -21,7 +21,8 @@ type macAddr [6]byte
 
 func (m macAddr) String() string { return net.HardwareAddr(m[:]).String() }
 
-// claimKey identifies an address claim, the ARP or NDP packet of another host, regardless of its time.
+// claimKey identifies an address claim: an ARP or NDP packet in which another host uses or probes an address.
+// Repetitions of a packet have the same key.
 type claimKey struct {
 	binding model.Binding
 	mac     macAddr
@@ -40,14 +41,15 @@ func (key claimKey) claim(at time.Time) model.AddressClaim {
 // addresses must not use up memory.
 const maxPending = 1 << 16
 
-// monitor collects address claims of watched addresses. All listening goroutines share it.
+// monitor collects the address claims (ARP and NDP packets of other hosts) for the addresses that are being announced
+// or probed. The reader goroutines of all sockets share it.
 type monitor struct {
 	wakeUp func()
 
 	mu      sync.RWMutex
-	watched map[model.Binding]int // how many callers watch the binding
+	watched map[model.Binding]int // reference count of each monitored binding
 	pending map[claimKey]time.Time
-	// Until overhearUntil the announcements and probes for unwatched addresses count, too.
+	// Until overhearUntil, announcements and probes are collected for all addresses, not only for those in watched.
 	overhearUntil time.Time
 }
 
@@ -76,18 +78,21 @@ func (m *monitor) unwatch(bindings []model.Binding) {
 	}
 }
 
-// overhearFor covers the first two announcements of a successor.
+// overhearFor is how long overhear lasts. It must cover the first two announcements of a VIP's new holder, which are
+// BurstInterval apart. A longer time would process more packets about unrelated addresses.
 const overhearFor = 2 * time.Second
 
-// overhear collects all announcements and probes for a moment. A standby that hears a successor need not ask for its VIPs.
-// One that hears the probe of another standby knows that the link passes probes.
+// overhear collects the announcements and probes for all addresses during the next overhearFor. A standby that sees the
+// announcements of a new holder does not have to probe those VIPs. A standby that sees another standby's probe learns
+// that the link delivers probes.
 func (m *monitor) overhear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.overhearUntil = time.Now().Add(overhearFor)
 }
 
-// isAnnouncement reports whether a frame with a subjectAddr is a gratuitous ARP, or an advertisement with the flag Override.
+// isAnnouncement reports whether a frame is a gratuitous ARP, or a neighbor advertisement with the Override flag.
+// subjectAddr must have accepted the frame, which checks its length.
 func isAnnouncement(frame []byte) bool {
 	if isARP(frame) {
 		return [4]byte(frame[atARPSender:]) == [4]byte(frame[atARPTarget:])
@@ -96,7 +101,8 @@ func isAnnouncement(frame []byte) bool {
 	return frame[atICMP] == advertisementType && frame[atFlags]&override != 0
 }
 
-// isProbe reports whether a frame with a subjectAddr asks from the unspecified address. The filter admits no other solicitation.
+// isProbe reports whether a frame is an ARP or NDP probe, which is a request from the unspecified address. subjectAddr
+// must have accepted the frame. For NDP the type is enough, because ndpFilter drops all other solicitations.
 func isProbe(frame []byte) bool {
 	if isARP(frame) {
 		return [4]byte(frame[atARPSender:]) == [4]byte{}
@@ -104,8 +110,8 @@ func isProbe(frame []byte) bool {
 	return frame[atICMP] == solicitationType
 }
 
-// receive handles a frame that arrived on an interface. On a busy LAN most frames concern
-// unwatched addresses and cost only a map lookup.
+// receive handles a frame that arrived on an interface. On a busy LAN most frames are about addresses that are not
+// monitored, and cost only a map lookup.
 func (m *monitor) receive(name string, frame []byte) {
 	addr, ok := subjectAddr(frame)
 	if !ok {
@@ -123,7 +129,7 @@ func (m *monitor) receive(name string, frame []byte) {
 	m.queueClaim(claimKey{binding: b, mac: mac, probing: probing})
 }
 
-// queueClaim queues a claim of a watched address for the goroutine of Run.
+// queueClaim queues an address claim, and wakes the goroutine of Run to process it.
 func (m *monitor) queueClaim(key claimKey) {
 	m.mu.Lock()
 	if len(m.pending) < maxPending {
@@ -145,8 +151,8 @@ func (m *monitor) takePending() map[claimKey]time.Time {
 	return pending
 }
 
-// subjectAddr returns the address that a frame is about: the address of the sender or, for a
-// probe, the address that the sender asks for. The frame has passed a filter.
+// subjectAddr returns the IP address that a frame is about: the address that the sender claims or, for a probe, the
+// address that it asks for. The frame must have passed arpFilter or ndpFilter.
 func subjectAddr(frame []byte) (netip.Addr, bool) {
 	switch {
 	case isARP(frame) && len(frame) >= arpLen:
@@ -192,8 +198,9 @@ func senderOf(frame []byte) (mac macAddr, probing bool) {
 	return mac, false
 }
 
-// claimReportInterval is the minimum time between two calls of Config.Seen for the same host and
-// address. That for probes is below the pause between those of a watching standby.
+// claimReportInterval is the minimum time between two calls of Config.Seen for the same host and address.
+// probeReportInterval applies instead if the host only probes. It must be shorter than the interval at which a standby
+// probes a holder, so that each of those probes is reported.
 const claimReportInterval, probeReportInterval = time.Second, 500 * time.Millisecond
 
 // processClaims reports new address claims to Config.Seen, and ends the probe sessions whose time is over.
@@ -220,7 +227,8 @@ func (a *Announcer) processClaims() {
 	a.finishSessions(now)
 }
 
-// catchUp makes sure that the address claims include all answers to a probe that ends now.
+// catchUp reads the frames that are still in the sockets if a probe session is about to end, so that the session does
+// not miss an answer that has already arrived.
 func (a *Announcer) catchUp(now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -229,14 +237,16 @@ func (a *Announcer) catchUp(now time.Time) {
 	}
 }
 
-// dispatchClaims hands the address claims to the probe sessions, and answers probes for announced addresses. It removes
-// this host's own packets, and the answers that wait for a confirmation.
+// dispatchClaims passes the address claims to the probe sessions, and answers ARP probes for announced addresses if
+// Config.AnswersProbes is set. It deletes the claims that must not reach Config.Seen from pending: this host's own
+// packets, and answers that a probe session has yet to confirm.
 func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 	if len(pending) == 0 {
 		return
 	}
 	foreign := map[macAddr]bool{}
-	for key := range pending { // before the lock, because the callback takes the speaker's locks
+	// Call isForeign before locking a.mu, because the callback takes the speaker's locks.
+	for key := range pending {
 		foreign[key.mac] = a.isForeign(key.mac.String())
 	}
 	a.mu.Lock()
@@ -254,7 +264,7 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 		}
 		isARPProbe := key.probing && key.binding.Addr.Is4()
 		if a.answers && isOurs && isARPProbe {
-			_ = a.link.answerProbe(key.binding, key.mac, a.allowed) // the other host repeats its probe
+			_ = a.link.answerProbe(key.binding, key.mac, a.allowed) // on an error, the other host repeats its probe
 		}
 	}
 }

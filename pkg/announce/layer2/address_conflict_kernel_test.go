@@ -158,8 +158,8 @@ func TestKernelDuplicateAddressDetectionOfAnotherHostFails(t *testing.T) {
 		})
 }
 
-// After the last answer of the previous holder, a neighbour sends no request for half a minute.
-// The test does not wait that long.
+// After the previous holder's last answer, a neighbour sends no ARP or NDP request for half a minute. The test's
+// deadline is shorter, so only an announcement can make it pass.
 func TestKernelNeighbourLearnsTheNewHolderAfterARelease(t *testing.T) {
 	netnstest.Require(t)
 	lan := netnstest.NewLAN(t)

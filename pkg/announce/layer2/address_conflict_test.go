@@ -34,7 +34,7 @@ var addr4, addr6 = netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00:
 func TestFramesOfOtherUsersOfAnAddressAreReported(t *testing.T) {
 	frame := mustBuild(t)
 	advertised := frame(unsolicitedNeighborAdvertisement(addr6, otherMAC, false))
-	// A frame sent by a proxy: neighbours learn the address in the option
+	// A proxy sends this frame from its own MAC address. Neighbours learn the MAC address in the NDP option instead.
 	copy(advertised[6:], ownMAC)
 	neighbour := netip.MustParseAddr("fd00::9")
 	router := frame(ndpFrame(&ndp.NeighborSolicitation{TargetAddress: addr6}, neighbour, allNodes,
@@ -102,8 +102,8 @@ func TestFramesOfOtherUsersOfAnAddressAreReported(t *testing.T) {
 	}
 }
 
-// passes runs a filter on a frame. The virtual machine knows no packet types, so every frame
-// counts as addressed to this host.
+// passes runs a BPF filter on a frame. The BPF interpreter does not support packet types, so every frame counts as
+// addressed to this host.
 func passes(t *testing.T, filter []bpf.Instruction, frame []byte) bool {
 	t.Helper()
 	filter = slices.Clone(filter)
@@ -225,7 +225,7 @@ func TestReleasedAddressesAreProbedOnce(t *testing.T) {
 	})
 }
 
-// TestProbeCountsAnswersThatWaitInTheSocket has a busy machine, on which nobody read the answer yet.
+// On a busy machine an answer may still be unread in the socket when the probe ends. It must count all the same.
 func TestProbeCountsAnswersThatWaitInTheSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, w, stop := startAnnouncer(Config{})
@@ -283,7 +283,7 @@ func TestAddressClaimsAreReportedOnceASecond(t *testing.T) {
 		frame := mustBuild(t)
 		a.Set([]model.Binding{binding("eth0", "10.0.0.100"), binding("eth0", "fd00::100")})
 		advance(0)
-		for range 15 { // of 100 ms each
+		for range 15 { // 15 steps of 100 ms
 			a.receiveFrame(t, frame(gratuitousARP(arp.OperationRequest, addr4, otherMAC, zeroMAC)))
 			a.receiveFrame(t, frame(gratuitousARP(arp.OperationRequest, addr4, ownMAC, zeroMAC)))
 			a.receiveFrame(t,

@@ -3,13 +3,13 @@
 // address conflicts. It sends ARP or NDP probes before the VIP is bound (Probe), probes again with every refresh, and
 // listens all the time (Config.Seen).
 //
-// The package owns the packet sockets for sending and listening. It never touches addresses,
-// neighbour tables or sysctls. The kernel answers requests for a bound address.
+// The package owns the packet sockets for sending and listening. It never touches addresses, neighbour tables or
+// sysctls. The kernel answers requests for a bound address.
 //
 // Nothing confirms that a neighbour received an announcement, so announcements are repeated. The package does not
-// decide who may announce: it calls Config.Allowed before every single packet, because the permit to announce can
-// lapse at any moment. It does not judge address claims either: only the caller knows whether another host belongs to
-// the cluster.
+// decide who may announce: it calls Config.Allowed before every packet, because the node can lose a VIP at any moment.
+// Nor does it decide whether another host's use of an address (an address claim) is a conflict, because only the caller
+// knows whether that host belongs to the cluster.
 package layer2
 
 import (
@@ -22,14 +22,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// The schedule of a VIP's announcements. The first announcement is sent at once. Linux neighbours
-// ignore updates that follow within 1 s (neigh/default/locktime), so a neighbour may have just
-// learnt the old holder. The next announcements therefore follow every 1.1 s, as in MetalLB (see
-// its issue 172). After five announcements a slow refresh repairs omissions, for example when a
-// switch restarted.
+// The schedule of a VIP's announcements. The first announcement is sent at once. A Linux neighbour ignores it if it
+// learned the old holder's MAC address less than 1 s before (neigh/default/locktime). So the next announcements follow
+// every 1.1 s, as in MetalLB (see its issue 172). After this burst of five, a slow refresh corrects neighbours that
+// missed it, for example because a switch restarted.
 const (
 	burstCount = 5
-	// BurstInterval also times the tickles of a handover.
+	// BurstInterval is the time between the announcements of a burst. It is exported because the speaker derives the
+	// duration of a handover from it.
 	BurstInterval   = 1100 * time.Millisecond
 	refreshInterval = 30 * time.Second
 )
@@ -46,20 +46,21 @@ type Config struct {
 	// Seen is called when another host uses or probes an address of this Announcer. The goroutine
 	// of Run calls Seen at most twice a second per host and address. Seen must not block. Optional.
 	Seen func(model.AddressClaim)
-	// Holder returns the MAC address of the other node that should have an address, or "". certain says that Search need
-	// not ask any other host. Optional.
+	// Holder returns the MAC address of the other node that is expected to have an address, or "" if that is unknown.
+	// If certain is true, Search probes only that node instead of broadcasting. Optional.
 	Holder func(model.Binding) (mac string, certain bool)
-	// Ignores reports whether the packets of a host count for nothing. It must not block. Optional.
+	// Ignores reports whether to discard all ARP and NDP packets from a MAC address. It must not block. Optional.
 	Ignores func(mac string) bool
-	// IsForeign reports whether a host is no node of the cluster. It must not block. Without it all hosts are foreign.
+	// IsForeign reports whether a MAC address belongs to a host outside the cluster. It must not block. If it is nil,
+	// all hosts count as foreign.
 	IsForeign func(mac string) bool
 	// AnswersProbes makes the Announcer answer ARP probes for its addresses. The kernel does so for its own addresses and
 	// for proxy NDP, but not for proxy ARP, which an isolated datapath uses (net/ipv4/arp.c, arp_process).
 	AnswersProbes bool
-	// FastSearch reports whether a Search takes half the time. The packets stay the same. Optional.
+	// FastSearch reports whether Search should halve its waits. It sends the same packets either way. Optional.
 	FastSearch func() bool
 
-	link link // nil: the kernel's network interfaces
+	link link // set by tests and simulations; nil selects the kernel's packet sockets
 }
 
 // Announcer announces a set of VIPs. The goroutine of Run sends for all of them; each listening
@@ -77,7 +78,7 @@ type Announcer struct {
 	reported  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
 	wake      chan struct{}          // buffered: wakes Run
 
-	mu       sync.Mutex // held while a packet is sent, so that none is in flight after Set
+	mu       sync.Mutex // also held while sending, so no packet for a removed binding follows Set
 	link     link
 	schedule schedule
 	failing  map[model.Binding]bool
@@ -160,9 +161,9 @@ func (a *Announcer) Repeat(b model.Binding) {
 	}
 }
 
-// Ask probes once for addresses that were just released, without waiting for answers. A neighbour whose requests this node
-// answered until the release may not send a new request for half a minute. The new holder hears the probe, learns
-// about the release, and announces the address again: see Repeat.
+// Ask sends one ARP or NDP probe for each address that this node has just released, without waiting for answers. The
+// probe tells the new holder about the release, so that it announces the address again (see Repeat). Otherwise a
+// neighbour that this node answered just before the release could keep the old MAC address for half a minute.
 func (a *Announcer) Ask(gone []model.Binding) {
 	if len(gone) == 0 {
 		return
@@ -198,10 +199,11 @@ func (a *Announcer) Run(ctx context.Context) {
 	}
 }
 
-// After each batch Run pauses for pauseFactor times the time of the batch, and for maxPause at most. Each batch reads
-// all interfaces of the node. While hundreds of VIPs move, each packet of the other holder would otherwise cause a
-// batch. Repetitions and probes end a batch after maxBatchTime. On a busy node they would never end, and would keep
-// the speaker from address claims and from its heartbeat.
+// After each batch of packets, Run sleeps for pauseFactor times the duration of the batch, but at most for maxPause.
+// Each batch has to read the state of the interfaces, and while hundreds of VIPs move, every packet from the other
+// holder would otherwise start a batch. After maxBatchTime a batch sends no more repeated announcements or probes.
+// Without that limit, a batch on a busy node might never end, and would delay address claims and the speaker's
+// heartbeat.
 const (
 	maxBatchTime = 5 * time.Millisecond
 	pauseFactor  = 20
@@ -230,8 +232,8 @@ func (a *Announcer) sendDue(ctx context.Context) (next time.Time, scheduled bool
 	return time.Time{}, false
 }
 
-// sendOne announces the first due binding, or else sends the next due probe. After until it sends
-// only first announcements. If it sent nothing, it returns false and the time of the next packet (zero
+// sendOne sends the next due announcement, or else the next due probe. Once the time until has passed, it sends only
+// the first announcements of new bindings. If it sent nothing, it returns false and the time of the next packet (zero
 // if there is none).
 func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next time.Time, more bool) {
 	a.mu.Lock()
@@ -258,7 +260,7 @@ func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next tim
 	if !sent {
 		a.schedule.retryLater(b, now)
 	} else if a.schedule.markSent(b, now) {
-		// A host that uses the address silently answers only a probe.
+		// Probe for a conflict, because a host that uses the address without announcing it is only found by asking.
 		err = errors.Join(err, a.link.ask(question{Binding: b}))
 	}
 	a.reportError(b, err)

@@ -42,7 +42,7 @@ type fakeLink struct {
 	err     error
 	sendErr error
 	closed  bool
-	waiting func() // delivers what waits in the sockets; nil: nothing
+	waiting func() // if set, delivers the frames that are waiting in the sockets
 }
 
 func (w *fakeLink) ensureSocket(string) (bool, error) {

@@ -23,9 +23,11 @@ import (
 const (
 	probeCount      = 3
 	probeInterval   = 40 * time.Millisecond
-	probeAnswerWait = 60 * time.Millisecond // after the last probe
-	// confirmationWait is how long a host outside the cluster may take to confirm an answer. A host on Wi-Fi sleeps for
-	// some beacons of 100 ms. Kernels wait as long for a neighbour (RFC 4861, section 10, RETRANS_TIMER).
+	probeAnswerWait = 60 * time.Millisecond // how long to wait for answers after the last probe
+	// confirmationWait is how long a host outside the cluster may take to answer the unicast that confirms its address.
+	// If it is too short, a Wi-Fi host that sleeps for several beacons of 100 ms is missed. If it is too long, a stale
+	// entry in a switch delays the VIP. Kernels wait equally long for a neighbour (RFC 4861, section 10,
+	// RETRANS_TIMER).
 	confirmationWait = time.Second
 )
 
@@ -33,19 +35,20 @@ const (
 var errStopped = errors.New("the announcer has stopped")
 
 // Probe sends ARP or NDP probes for the bindings' addresses, and returns the other hosts that use them. It takes about
-// 140 ms. A switch may answer a broadcast from its table, so an answer counts only if the host repeats it for a unicast
-// (RFC 9161, section 3.3). That may take confirmationWait. If another address is free, the answer is returned
-// as Unconfirmed instead, and the caller should ask again without the free addresses.
+// 140 ms. A switch may answer a broadcast from its own table, so an answer counts only if the host also answers a
+// unicast (RFC 9161, section 3.3). That may take up to confirmationWait. Probe does not wait for it if another of the
+// addresses is free. It then marks the answer as Unconfirmed, and the caller should probe again without the free
+// addresses.
 //
-// The result also has hosts that only probe. Probing claims nothing. If some probes cannot be
-// sent, the error has model.Failures, and the other results are valid. Run must be running.
+// The result also includes hosts that only probe for an address, and do not use it. If some probes cannot be sent, the
+// error wraps model.Failures, and the other results are valid. Run must be running.
 func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	return a.await(ctx, newProbeSession(bindings, noHolder))
 }
 
-// Search is like Probe, for VIPs that a known node should have: see Config.Holder. It asks that node by unicast, which
-// passes switches that drop or suppress probes. A node that is gone costs three packets, however many VIPs it had.
-// Config.Seen then gets the announcements of its successors.
+// Search is like Probe, for VIPs that a known node is expected to have (see Config.Holder). It asks that node by
+// unicast, which also works with switches that drop or suppress broadcast probes. If the node is down, Search sends
+// only three packets, however many VIPs the node had. Config.Seen then receives the announcements of the new holders.
 func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	s := newProbeSession(bindings, a.holder)
 	s.sparing = true

@@ -46,7 +46,8 @@ type filterStep struct {
 	accept bool
 }
 
-// arpFilter accepts ARP for IPv4 on Ethernet. The sender claims its address in every operation.
+// arpFilter accepts ARP for IPv4 on Ethernet. It accepts requests as well as replies, because both reveal the sender's
+// address.
 var arpFilter = buildFilter(arpLen,
 	filterStep{load: bpf.LoadExtension{Num: bpf.ExtType}, cond: bpf.JumpEqual, value: otherHost},
 	filterStep{
@@ -89,7 +90,8 @@ var ndpFilter = buildFilter(maxNDPFrame,
 func buildFilter(length uint32, steps ...filterStep) []bpf.Instruction {
 	var program []bpf.Instruction
 	for i, t := range steps {
-		// To the end of the program, which accepts the frame
+		// skip is the distance to the end of the program, where one instruction accepts the frame and the next drops
+		// it.
 		skip := uint8(2 * (len(steps) - 1 - i))
 		if !t.accept {
 			skip++

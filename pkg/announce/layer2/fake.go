@@ -54,7 +54,7 @@ func (f *Fake) send(b model.Binding) {
 // Run waits until the context ends.
 func (f *Fake) Run(ctx context.Context) { <-ctx.Done() }
 
-// Probe returns at once the users that were set by Use.
+// Probe immediately returns the claims that Use has set for the bindings' addresses.
 func (f *Fake) Probe(
 	_ context.Context, bindings []model.Binding,
 ) (map[netip.Addr]model.AddressClaim, error) {
@@ -92,7 +92,7 @@ func (f *Fake) Use(s model.AddressClaim) {
 	f.users[s.Addr] = s
 }
 
-// Free removes the user of an address again.
+// Free undoes Use, so that no other host uses the address.
 func (f *Fake) Free(addr netip.Addr) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

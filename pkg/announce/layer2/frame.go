@@ -15,8 +15,8 @@ var (
 
 const (
 	icmpv6        = 58  // IANA protocol number
-	hopLimit      = 255 // RFC 4861, section 7.1.2: a lower value means that a router forwarded it
-	headerLen     = 14  // Ethernet II
+	hopLimit      = 255 // of NDP packets; a lower value shows that a router forwarded one (RFC 4861, section 7.1.2)
+	headerLen     = 14  // length of an Ethernet II header
 	ipv6HeaderLen = 40  // RFC 8200, section 3
 )
 
@@ -56,7 +56,7 @@ func ethernetHeader(to, from net.HardwareAddr, etherType uint16) []byte {
 	return binary.BigEndian.AppendUint16(h, etherType)
 }
 
-// form says of which packets a gratuitous ARP consists.
+// form selects which packets are sent for a gratuitous ARP: the request, the reply, or both.
 type form int
 
 const (
@@ -65,7 +65,7 @@ const (
 	replyOnly
 )
 
-// pick returns those of the announcementFrames that have the form. IPv6 has only one frame.
+// pick returns the frames that f selects from the result of announcementFrames. For IPv6 that is always the only frame.
 func (f form) pick(frames [][]byte) [][]byte {
 	switch f {
 	case requestOnly:
@@ -77,7 +77,8 @@ func (f form) pick(frames [][]byte) [][]byte {
 	}
 }
 
-// frame returns the frame of a question. sender is this host's own IP address. Without one, the frame is a probe.
+// frame builds the ARP request or neighbor solicitation for q. sender is this host's own IP address, which an ordinary
+// request needs. If sender is the zero Addr, frame builds a probe instead.
 func (q question) frame(mac net.HardwareAddr, sender netip.Addr) (frame []byte, err error) {
 	switch {
 	case !q.ordinary || !sender.IsValid():
@@ -88,7 +89,8 @@ func (q question) frame(mac net.HardwareAddr, sender netip.Addr) (frame []byte, 
 		frame, err = ordinarySolicitation(q.Addr, sender, mac)
 	}
 	if q.to != (macAddr{}) {
-		copy(frame, q.to[:]) // also for an IPv6 packet to a group (RFC 6085)
+		// Set the destination MAC address. RFC 6085 allows a unicast MAC address for an IPv6 multicast packet too.
+		copy(frame, q.to[:])
 	}
 	return frame, err
 }

@@ -13,11 +13,11 @@ import (
 type entry struct {
 	binding model.Binding
 	nextAt  time.Time
-	sent    int // announcements in this burst
-	total   int // announcements of all bursts
+	sent    int // announcements sent since the current burst began
+	total   int // announcements sent in total
 	index   int // position in the heap
 
-	announced, defended time.Time // when this last happened
+	announced, defended time.Time // when the address was last announced, and last defended
 	defence             bool      // the next announcement defends the address
 }
 
@@ -28,8 +28,8 @@ type schedule struct {
 	queue   queue
 }
 
-// dueFirst sorts before all overdue announcements. A new VIP does not wait for repetitions when
-// hundreds of them are late.
+// dueFirst is the due time of a binding's first announcement. It sorts before all other times, so that a new VIP does
+// not wait behind hundreds of overdue repetitions.
 var dueFirst = time.Unix(0, 0)
 
 func newSchedule() schedule { return schedule{entries: map[model.Binding]*entry{}} }
@@ -85,8 +85,9 @@ func (s *schedule) defend(b model.Binding, now time.Time) bool {
 	return true
 }
 
-// repeat restarts the burst of a binding. An announcement within the last BurstInterval stands for the first one: a
-// neighbour that has learnt another address since would ignore a second, and two holders must not flood the LAN.
+// repeat restarts the burst of a binding. If the binding was announced within the last BurstInterval, that announcement
+// counts as the first of the new burst. A neighbour that has learned another MAC address since then would ignore an
+// immediate repetition, and two competing holders must not flood the LAN.
 func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 	e := s.entries[b]
 	if e == nil {
@@ -103,8 +104,9 @@ func (s *schedule) repeat(b model.Binding, now time.Time) bool {
 	return true
 }
 
-// formOf returns the form of a binding's next gratuitous ARP. Some hosts accept only one of the two. A burst alternates,
-// because all VIPs of a failover have their bursts at once, and switches limit the ARP packets of a port.
+// formOf returns whether a binding's next gratuitous ARP is a request, a reply, or both. Some hosts accept only one of
+// the two, so a refresh sends both. A burst alternates instead, which halves its packets: in a failover all VIPs have
+// their bursts at once, and switches limit the ARP rate of a port.
 func (s *schedule) formOf(b model.Binding) form {
 	switch e := s.entries[b]; {
 	case e.sent >= burstCount:
@@ -137,8 +139,8 @@ func (s *schedule) markSent(b model.Binding, now time.Time) (probe bool) {
 	return e.sent >= burstCount && !wasDefence
 }
 
-// wholeSecond rounds a time down, and keeps its monotonic reading. Refreshes then go out in batches.
-// Each batch reads all interfaces of the node, which costs more than a packet.
+// wholeSecond rounds a time down to a second, and keeps its monotonic clock reading. This groups refreshes into
+// batches, which is cheaper because each batch has to read the state of the interfaces.
 func wholeSecond(t time.Time) time.Time { return t.Add(-time.Duration(t.Nanosecond())) }
 
 // retryLater reschedules a binding that could not be announced. A new burst begins once an

@@ -11,8 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// interfaceByName asks the kernel for one interface. net.InterfaceByName would list all interfaces of the node, one for each
-// pod, before the first announcement of a takeover. The result has only the flags FlagUp and FlagRunning.
+// interfaceByName asks the kernel for one interface. net.InterfaceByName would list all interfaces of the node, of
+// which each pod has one, and so delay the first announcement of a failover. Only FlagUp and FlagRunning are set in the
+// result's flags.
 func interfaceByName(name string) (*net.Interface, error) {
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, nil)
 	if err != nil {
@@ -53,7 +54,8 @@ func parseInterface(name string, message []byte) (*net.Interface, error) {
 	if err != nil {
 		return nil, err
 	}
-	isSet := func(b byte) bool { return b != 0 } // the address of lo is all zeros
+	// An all-zero hardware address, which the loopback interface has, counts as no address.
+	isSet := func(b byte) bool { return b != 0 }
 	for attributes.Next() {
 		if attributes.Type() == unix.IFLA_ADDRESS && slices.ContainsFunc(attributes.Bytes(), isSet) {
 			ifi.HardwareAddr = attributes.Bytes()

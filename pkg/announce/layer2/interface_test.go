@@ -11,7 +11,8 @@ func TestOneInterfaceLooksAsInTheListOfAll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range all[:min(len(all), 2)] { // lo and the first card stay while other tests add links
+	// Check only the first two interfaces, which do not change while other tests add links.
+	for _, want := range all[:min(len(all), 2)] {
 		got, err := interfaceByName(want.Name)
 		if err != nil {
 			t.Fatal(err)

@@ -86,21 +86,21 @@ func (l *listener) read(name string, monitor *monitor) {
 		if err == nil {
 			monitor.receive(name, frame[:n])
 		} else if !errors.Is(err, unix.ENETDOWN) {
-			// closed or interface gone: the next announcement opens a new socket
+			// The socket is closed or its interface is gone. The next announcement opens a new socket.
 			l.failed.Store(true)
 			return
 		}
 	}
 }
 
-// catchUp handles the frames that the goroutine of read has not read yet.
+// catchUp handles the frames that are waiting in the socket because its reader goroutine has not read them yet.
 func (l *listener) catchUp(name string, monitor *monitor) {
 	if l == nil {
 		return
 	}
 	raw, err := l.conn.SyscallConn()
 	if err != nil {
-		return // closed
+		return // the socket is closed
 	}
 	frame := make([]byte, maxNDPFrame)
 	_ = raw.Control(func(fd uintptr) {
@@ -123,7 +123,7 @@ func (p *packetLink) catchUp() {
 	}
 }
 
-// close closes the socket. There is no buffered data, so an error means nothing.
+// close closes the socket. It ignores errors, because there is no buffered data to lose.
 func (l *listener) close() {
 	if l != nil {
 		_ = l.conn.Close()

@@ -24,8 +24,8 @@ type link interface {
 	// send announces a binding. It calls allowed before every packet and returns false if it was
 	// not allowed. Call ensureSocket first.
 	send(b model.Binding, form form, allowed func(netip.Addr) bool) (sent bool, err error)
-	// ask asks for other users of an address, and listens for them from then on. Call
-	// ensureSocket first.
+	// ask sends an ARP or NDP request for an address, and from then on listens for other hosts that use the address.
+	// Call ensureSocket first.
 	ask(q question) error
 	// answerProbe tells a host that probes for a binding's address that the address is taken, if
 	// allowed.
@@ -37,8 +37,8 @@ type link interface {
 	close()
 }
 
-// sendTimeout bounds how long a packet may wait for room in the socket's buffer. Set waits for the
-// same time.
+// sendTimeout bounds how long a packet may wait for room in the socket's buffer. It must be short, because
+// Announcer.Set is blocked while a packet is being sent.
 const sendTimeout = 100 * time.Millisecond
 
 // packetLink is the link of the real kernel. Each interface has one packet socket for sending and
@@ -60,7 +60,7 @@ type socket struct {
 	arp    *listener // nil until needed
 	ndp    *listener // nil until needed
 
-	addresses   []netip.Prefix // see readAddresses
+	addresses   []netip.Prefix // the interface's addresses without VIPs, cached by readAddresses
 	addressesAt time.Time
 }
 
@@ -203,7 +203,7 @@ func (s *socket) write(frame []byte) (err error) {
 	return err
 }
 
-// close closes the sockets. There is no buffered data, so an error means nothing.
+// close closes the sockets. It ignores errors, because there is no buffered data to lose.
 func (s *socket) close() {
 	if s.conn != nil {
 		_ = s.conn.Close()

@@ -11,25 +11,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// question is one packet that asks who has an address.
+// question is one ARP request or neighbor solicitation that asks which host has an address.
 type question struct {
 	model.Binding
-	// to is the host to ask. The zero value asks all hosts.
+	// to is the MAC address for a unicast. With the zero value, the packet goes to all hosts.
 	to macAddr
-	// ordinary asks from this host's own IP address. A probe comes from the unspecified address, which ARP inspection may drop.
+	// ordinary selects a normal request from this host's own IP address. Otherwise the packet is a probe from the
+	// unspecified address, which a switch with ARP inspection may drop.
 	ordinary bool
 }
 
-// probeSession is the state of one call of Probe or Search. It has probeCount rounds of questions, and more if a late answer
-// needs them.
+// probeSession is the state of one call of Probe or Search. It sends probeCount rounds of ARP or NDP requests, and
+// further rounds if a late answer has to be confirmed.
 type probeSession struct {
 	bindings []model.Binding
 	targets  map[model.Binding]*target
-	// sparing repeats the question for only one of the addresses without a holder in each round.
+	// sparing saves packets for the addresses without a known holder: each is probed in the first round, but at most
+	// one of them in each later round. Search sets it.
 	sparing bool
-	fast    bool // see Config.FastSearch
+	fast    bool // halves the waits between rounds (Config.FastSearch)
 	round   int
-	queue   []question // the rest of this round
+	queue   []question // the packets of the current round that have not been sent yet
 	nextAt  time.Time
 	found   map[netip.Addr]model.AddressClaim
 	failed  model.Failures
@@ -37,26 +39,29 @@ type probeSession struct {
 	done    chan struct{}
 }
 
-// target is an address of a session.
+// target is the state of one address that a probeSession probes.
 type target struct {
-	holder *holder  // nil: unknown
-	last   question // zero: not asked yet
-	// unconfirmed has answered a broadcast, and has got so many unicasts since.
+	holder *holder  // the node that is expected to have the address, or nil if unknown
+	last   question // the last packet sent for the address, or zero if there was none
+	// unconfirmed is the MAC address in an answer to a broadcast, which a switch may have sent from its cache. unicasts
+	// counts the requests sent directly to that MAC address to confirm the answer.
 	unconfirmed macAddr
 	unicasts    int
-	// confirmBy is until when the session waits for a host outside the cluster to answer these unicasts.
+	// confirmBy is the deadline for unconfirmed to answer a unicast. It is set only for hosts outside the cluster.
 	confirmBy time.Time
 }
 
-// holder is a node that should have some addresses of a session. They share their fate, so one of them is asked in each
-// round. Only if any host answers, all are.
+// holder is a node that is expected to have some of a session's addresses. If the node is down, none of them answers,
+// so each round probes only one as a sample. As soon as any host answers, all of them are probed.
 type holder struct {
 	holderKey
 	bindings []model.Binding
-	// doubted says that an answer in the holder's name waits for its confirmation, and lives that one has come.
+	// doubted is true once an answer with the holder's MAC address has needed confirmation, because a switch may have
+	// sent it. lives is true once the holder itself has answered.
 	doubted, lives bool
 	anyAnswer      bool
-	// onlyOrdinary says that the holder has answered an ordinary request, but not the probe before.
+	// onlyOrdinary is true if the holder answered an ordinary request, but not the preceding probe. Probes are then
+	// assumed to be dropped, and only ordinary requests are sent.
 	onlyOrdinary bool
 }
 
@@ -117,8 +122,9 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 		isSpared := s.sparing && t.isAsked() && s.bindings[s.round%len(s.bindings)] != b
 		return question{Binding: b}, isRegular && !isSpared
 	}
-	// After an answer the VIPs no longer share their fate: some may have moved, or be unbound. A standby would take each
-	// one that is not found, so all are asked, even after the last round (TestASearchFindsAHolderThatLacksItsFirstVIPs).
+	// Once a host has answered, one sample no longer stands for all of the holder's VIPs: some may have moved or be
+	// unbound. A standby would take over every VIP that is not found, so probe each of them, even after the last
+	// regular round (TestASearchFindsAHolderThatLacksItsFirstVIPs).
 	if h.anyAnswer {
 		return h.question(b, t.isAsked() && s.round == 1), isRegular || !t.isAsked()
 	}
@@ -128,7 +134,8 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 
 func (t *target) isAsked() bool { return t.last.Addr.IsValid() }
 
-// question returns an ordinary request to the holder, or a probe. If the address may be elsewhere, the probe goes to all hosts.
+// question returns the packet to send for one of the holder's addresses. An ordinary request is always a unicast to the
+// holder. A probe is a unicast only if the holder is certain, and otherwise goes to all hosts.
 func (h *holder) question(b model.Binding, ordinary bool) question {
 	if h.onlyOrdinary || ordinary {
 		return question{b, h.mac, true}
@@ -182,15 +189,16 @@ func (s *probeSession) endRound(now time.Time) {
 	s.nextAt = now.Add(wait)
 }
 
-// isOver reports whether all is asked, and the time for answers is over.
+// isOver reports whether the session has sent all of its packets, and has waited long enough for answers.
 func (s *probeSession) isOver(now time.Time) bool {
 	waited := s.round >= probeCount && len(s.queue) == 0 && !s.nextAt.After(now)
 	return waited && len(s.nextRound()) == 0 && !s.awaitsSlowHost(now)
 }
 
-// awaitsSlowHost reports whether the session goes on for a confirmation. An access point answers broadcasts for a sleeping
-// host at once, and the host answers unicasts when it wakes (TestASlowHostBehindAProxyKeepsItsAddress). The session does not
-// wait if it has found another address free, because that VIP would wait, too (TestAFreeAddressDoesNotWaitForASlowHost).
+// awaitsSlowHost reports whether the session must keep waiting for a host to confirm an answer. A Wi-Fi access point
+// answers broadcasts for a sleeping host at once, but the host answers unicasts only when it wakes up
+// (TestASlowHostBehindAProxyKeepsItsAddress). The session does not wait if another of its addresses is free, because
+// that would delay the free VIP too (TestAFreeAddressDoesNotWaitForASlowHost).
 func (s *probeSession) awaitsSlowHost(now time.Time) bool {
 	awaits := false
 	for b, t := range s.targets {
@@ -205,7 +213,7 @@ func (s *probeSession) awaitsSlowHost(now time.Time) bool {
 	return awaits
 }
 
-// addUnconfirmed puts the answers into the result for whose confirmation the session has not waited.
+// addUnconfirmed adds the answers that are still awaiting confirmation to the result, marked as Unconfirmed.
 func (s *probeSession) addUnconfirmed(now time.Time) {
 	for b, t := range s.targets {
 		if !s.hasUser(b) && now.Before(t.confirmBy) {
@@ -216,7 +224,8 @@ func (s *probeSession) addUnconfirmed(now time.Time) {
 	}
 }
 
-// fail records that a question could not be sent. A sample stands for all addresses of its holder.
+// fail records that a packet could not be sent. If the packet was the sample for all addresses of a holder, they all
+// fail.
 func (s *probeSession) fail(q question, err error) {
 	s.failed[q.Addr] = err
 	if h := s.targets[q.Binding].holder; h != nil && !h.anyAnswer {
@@ -233,7 +242,8 @@ func (s *probeSession) finish(err error) {
 	close(s.done)
 }
 
-// receive records another host that uses or probes an address. A user counts more than a host that only probes.
+// receive records that another host uses or probes an address. A host that uses the address takes precedence over one
+// that only probes it.
 func (s *probeSession) receive(key claimKey, at time.Time, isForeign bool) {
 	t := s.targets[key.binding]
 	if t == nil {
@@ -250,7 +260,8 @@ func (s *probeSession) receive(key claimKey, at time.Time, isForeign bool) {
 		if t.holder != nil {
 			t.holder.doubted = true
 		}
-		// A node never sleeps. If a switch answers in the name of a dead one, a wait would only delay the failover.
+		// Wait for a confirmation only from hosts outside the cluster. Nodes do not sleep, so if a switch answers for a
+		// dead node, waiting would only delay the failover.
 		if isForeign {
 			t.confirmBy = cmp.Or(t.confirmBy, at.Add(confirmationWait))
 		}
@@ -262,7 +273,8 @@ func (s *probeSession) receive(key claimKey, at time.Time, isForeign bool) {
 	}
 }
 
-// heard records an answer that counts.
+// heard records a trusted answer for one of the holder's addresses. mac is its sender, and to is the last packet that
+// was sent for the address.
 func (h *holder) heard(mac macAddr, to question) {
 	if !h.anyAnswer {
 		h.onlyOrdinary = to.ordinary && !h.doubted && mac == h.mac
@@ -271,7 +283,8 @@ func (h *holder) heard(mac macAddr, to question) {
 	h.lives = h.lives || mac == h.mac
 }
 
-// doubts reports whether an answer may have come from a switch that remembers a former user of the address.
+// doubts reports whether an answer needs confirmation by unicast, because a switch may have sent it from a stale cache
+// entry.
 func (s *probeSession) doubts(key claimKey) bool {
 	t := s.targets[key.binding]
 	if t == nil || key.probing || t.last.to == key.mac {

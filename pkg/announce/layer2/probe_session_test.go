@@ -21,10 +21,10 @@ type switchedLAN struct {
 	vips []model.Binding
 
 	users       map[model.Binding]macAddr
-	cache       map[model.Binding]macAddr // the switch answers broadcasts for these, and does not pass them on
-	delay       time.Duration             // of the users' answers
+	cache       map[model.Binding]macAddr // the switch answers broadcasts for these addresses itself, and does not forward them
+	delay       time.Duration             // how long the other hosts take to answer
 	dropsProbes bool
-	twoLeaves   bool // no broadcast passes
+	twoLeaves   bool // the switch forwards no broadcasts
 	certain     bool // see Config.Holder
 	expected    string
 	sendErr     error
@@ -99,7 +99,7 @@ func askWithin(t *testing.T, limit time.Duration, probe probeFunc, vips []model.
 	return found
 }
 
-// wantUser fails the test unless exactly some VIPs were found, each with the same confirmed user.
+// wantUser fails the test unless exactly the given VIPs were found, each confirmed to be in use by mac.
 func wantUser(t *testing.T, found map[netip.Addr]model.AddressClaim, mac macAddr, vips []model.Binding) {
 	t.Helper()
 	isWrong := func(vip model.Binding) bool {
@@ -123,7 +123,7 @@ func TestASlowHostBehindAProxyKeepsItsAddress(t *testing.T) {
 		onLAN(t, func(t *testing.T, l *switchedLAN) {
 			l.users, l.cache, l.delay = allAt(strangerMAC, l.vips), allAt(strangerMAC, l.vips), delay
 			wantUser(t, askWithin(t, delay+140*ms, l.Probe, l.vips[:2]), strangerMAC, l.vips[:2])
-			wantUser(t, askWithin(t, delay+140*ms, l.Search, l.vips[2:]), strangerMAC, l.vips[2:]) // as fairlead-lb asks
+			wantUser(t, askWithin(t, delay+140*ms, l.Search, l.vips[2:]), strangerMAC, l.vips[2:]) // fairlead-lb uses Search here
 		})
 	}
 }
@@ -147,7 +147,7 @@ func TestAStaleEntryOfASwitchBlocksNoAddress(t *testing.T) {
 	}
 }
 
-// ARP inspection shuts a port that sends more than 15 packets in a second.
+// A search must send few packets, because ARP inspection shuts down a port that sends more than 15 per second.
 func TestADeadHolderCostsThreePacketsAndNoWait(t *testing.T) {
 	for _, cached := range []int{0, 5} {
 		onLAN(t, func(t *testing.T, l *switchedLAN) {
@@ -213,7 +213,7 @@ func TestASearchFindsASuccessorBesideALivingHolder(t *testing.T) {
 	})
 }
 
-// Without the failure, a node that cannot send would take the other VIPs of a living holder.
+// If the other VIPs did not fail too, a node that cannot send would take them over from a running holder.
 func TestAnUnsentQuestionFailsAllVIPsThatItStandsFor(t *testing.T) {
 	onLAN(t, func(t *testing.T, l *switchedLAN) {
 		l.expected, l.sendErr = holderMAC.String(), errors.New("no buffer space")
@@ -231,12 +231,13 @@ func TestTheProbeOfAnotherStandbyHidesNoUser(t *testing.T) {
 		l.users = allAt(strangerMAC, l.vips)
 		l.hearAfter(0, claimKey{binding: l.vips[0], mac: successorMAC, probing: true})
 		l.hearAfter(130*ms, claimKey{binding: l.vips[0], mac: successorMAC, probing: true})
-		l.hearAfter(130*ms, claimKey{binding: l.vips[1], mac: successorMAC}) // about no address of this probe
+		l.hearAfter(130*ms, claimKey{binding: l.vips[1], mac: successorMAC}) // a claim for an address that is not being probed
 		wantUser(t, askWithin(t, 140*ms, l.Probe, l.vips[:1]), strangerMAC, l.vips[:1])
 	})
 }
 
-// The announcement comes just after the ordinary request to the dead holder, and must not pass for its answer.
+// The new holder's announcement arrives just after the ordinary request to the dead holder, and must not be mistaken
+// for the answer to that request.
 func TestASearchFindsAllVIPsOfASuccessorThatItOverhears(t *testing.T) {
 	onLAN(t, func(t *testing.T, l *switchedLAN) {
 		l.expected, l.users = holderMAC.String(), allAt(successorMAC, l.vips[1:])
@@ -245,7 +246,8 @@ func TestASearchFindsAllVIPsOfASuccessorThatItOverhears(t *testing.T) {
 	})
 }
 
-// The standbys of a holder without the VLAN have nothing else by which to hear each other.
+// If the holder has lost the VLAN, the standbys' probes are the only packets from which they can tell that the link
+// works.
 func TestAStandbyHearsAnotherDuringItsSearch(t *testing.T) {
 	onLAN(t, func(t *testing.T, l *switchedLAN) {
 		var seen []model.AddressClaim

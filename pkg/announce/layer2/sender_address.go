@@ -6,17 +6,18 @@ import (
 	"time"
 )
 
-// addressesLast is how long the list of an interface's addresses is trusted. Reading it lists all VIPs of the node.
+// addressesLast is how long the list of an interface's addresses is cached. Reading it is expensive, because the kernel
+// also lists all VIPs of the node. With a longer time, requests could use a removed address for longer.
 const addressesLast = 10 * time.Second
 
-// readAddresses reads the interface's own addresses. Those of VIPs are a /32 or a /128.
+// readAddresses refreshes the cached addresses of the interface. It skips /32 and /128 addresses, to leave out VIPs.
 func (s *socket) readAddresses() {
 	if time.Since(s.addressesAt) < addressesLast {
 		return
 	}
 	all, err := (&net.Interface{Index: s.index}).Addrs()
 	if err != nil {
-		return // the last list, or a probe, must do
+		return // keep the cached list; if it is empty, a probe is sent instead of an ordinary request
 	}
 	s.addresses, s.addressesAt = nil, time.Now()
 	for _, address := range all {
@@ -26,7 +27,8 @@ func (s *socket) readAddresses() {
 	}
 }
 
-// senderFor returns the address from which to ask for a target: one in its network, or else any of its family.
+// senderFor returns the source address for an ARP or NDP request for target: an own address in the target's subnet, or
+// else any own address of the same IP family.
 func senderFor(target netip.Addr, own []netip.Prefix) (sender netip.Addr) {
 	for _, prefix := range own {
 		if prefix.Contains(target) {

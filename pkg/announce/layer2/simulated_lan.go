@@ -7,14 +7,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// NewOnWire returns an Announcer for a host of a simulated LAN. It calls write with the name of an interface and an
-// Ethernet frame. Hear passes the frames of other hosts.
+// NewOnWire returns an Announcer for a host on a simulated LAN. The Announcer sends each Ethernet frame by calling
+// write with the name of the interface. Use Hear to deliver the frames of other hosts.
 func NewOnWire(cfg Config, mac net.HardwareAddr, write func(name string, frame []byte)) *Announcer {
 	cfg.link = simulatedLink{mac, write}
 	return New(cfg)
 }
 
-// Hear passes a frame of a simulated LAN that the filters of the sockets would accept.
+// Hear delivers a frame from a simulated LAN to the Announcer. The frame must be one that arpFilter or ndpFilter
+// accepts.
 func (a *Announcer) Hear(name string, frame []byte) {
 	a.monitor.receive(name, frame)
 }

@@ -1,10 +1,10 @@
 // Package pmtu keeps path MTU discovery working behind ECMP. It forwards the ICMP errors "fragmentation needed" and
 // "packet too big" to the other nodes that announce a VIP by BGP.
 //
-// A router picks a node for an error by the error's own addresses (RFC 7690), so mostly a node that does not know the
-// connection. If IPVS here does not take an error, the error goes to all other nodes of the VIP. Their kernels give it
-// the VIP as destination again (pkg/datapath/nftables/rules/pmtu.nft), and the one with the connection hands it to
-// the backend.
+// A router chooses the node for an ICMP error by hashing the error's own addresses (RFC 7690), so the error usually
+// reaches a node that does not have the connection. If IPVS on this node does not consume the error, it is forwarded to
+// all other nodes that announce the VIP. Their kernels restore the VIP as its destination
+// (pkg/datapath/nftables/rules/pmtu.nft), and the node that has the connection passes the error to the backend.
 package pmtu
 
 import (
@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	// packetsPerSecond limits what a node sends, for each family. Anybody can forge errors.
+	// packetsPerSecond limits how many ICMP errors a node forwards in each IP family, because anybody can forge them.
 	packetsPerSecond = 1000
-	// repeatAfter is the time for which further errors of a connection are left out. A sender gets one for
-	// each packet in flight.
+	// repeatAfter is how long further ICMP errors for the same connection are not forwarded. Every oversized packet in
+	// flight causes an error, and one is enough. A longer time would delay recovery if the forwarded error is lost.
 	repeatAfter = 200 * time.Millisecond
 )
 
-// Nodes tells where errors go. Any goroutine may call the methods.
+// Nodes tells the Forwarder to which nodes to forward ICMP errors. Its methods must be safe for concurrent use.
 type Nodes interface {
 	// Announcers returns an address of each other node that announces a VIP by BGP, in the VIP's family.
 	Announcers(vip netip.Addr) []netip.Addr
@@ -38,7 +38,7 @@ type Nodes interface {
 	IsNode(addr netip.Addr) bool
 }
 
-// Forwarder is the PMTU forwarder. The zero value is not ready: see New.
+// Forwarder forwards ICMP "packet too big" errors to other nodes. Create it with New.
 type Forwarder struct {
 	nodes  atomic.Pointer[Nodes]
 	needed chan struct{}
@@ -56,13 +56,13 @@ func NewOnSockets(listen func(ctx context.Context, network string) (net.PacketCo
 	return f
 }
 
-// Set passes the nodes. Call it while this node has VIPs by BGP.
+// Set sets the nodes to forward to. Call it while this node has BGP VIPs. The first call makes Run open its sockets.
 func (f *Forwarder) Set(nodes Nodes) {
 	f.nodes.Store(&nodes)
 	f.need()
 }
 
-// Run works until the context ends.
+// Run waits for the first call of Set, and then forwards ICMP errors until the context ends.
 func (f *Forwarder) Run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -72,7 +72,7 @@ func (f *Forwarder) Run(ctx context.Context) {
 	var families sync.WaitGroup
 	for _, network := range []string{"ip4:1", "ip6:58"} {
 		conn, err := f.listen(ctx, network)
-		if err != nil { // a node may lack IPv6
+		if err != nil { // not fatal, because IPv6 may be disabled on the node
 			klog.FromContext(ctx).Info("Cannot forward ICMP errors to other nodes", "network", network,
 				"problem", err.Error())
 			continue
@@ -125,12 +125,13 @@ func (f *Forwarder) serve(conn net.PacketConn) {
 		}
 		nodes := *f.nodes.Load()
 		if sender, _ := netip.AddrFromSlice(from.IP); nodes.IsNode(sender.Unmap()) {
-			continue // another node has forwarded it
+			continue // another node forwarded this error, so forwarding it again would loop
 		}
 		if others := nodes.Announcers(c.vip); len(others) > 0 && limiter.AllowN(time.Now(), len(others)) {
 			recent[c] = true
 			for _, node := range others {
-				_, _ = conn.WriteTo(buffer[:size], &net.IPAddr{IP: node.AsSlice()}) // if it is lost, the backend causes another
+				// Ignore a failed write: the backend's next oversized packet causes another ICMP error.
+				_, _ = conn.WriteTo(buffer[:size], &net.IPAddr{IP: node.AsSlice()})
 			}
 		}
 	}
@@ -142,7 +143,7 @@ type connection struct {
 	ports       [4]byte
 }
 
-// connectionOf reads the packet in an error (RFC 1191, RFC 4443).
+// connectionOf returns the connection of the packet that is quoted in an ICMP error (RFC 1191, RFC 4443).
 func connectionOf(message []byte) (c connection, ok bool) {
 	const header, fragmentationNeeded = 8, 4
 	switch {

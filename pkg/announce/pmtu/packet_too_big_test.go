@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// wire is a socket with some errors waiting.
+// wire is a fake socket from which prepared ICMP errors can be read.
 type wire struct {
 	net.PacketConn
 	from     string
@@ -45,7 +45,7 @@ func (twoOthers) Announcers(vip netip.Addr) []netip.Addr {
 	return []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")}
 }
 
-// tooBig returns an error about a packet from 198.51.100.host to a port of a client.
+// tooBig returns an ICMP error about a packet from 198.51.100.host to the given port of a client.
 func tooBig(host byte, port int) []byte {
 	return []byte{
 		3, 4, 0, 0, 0, 0, 5, 120,
