@@ -116,7 +116,8 @@ func NewClients(config *rest.Config) (*Clients, error) {
 	return clientsOn(client, config)
 }
 
-// newHTTPClient returns a client whose connections notice a silent server: see SilenceLimit.
+// newHTTPClient returns a client that closes connections on which the API server has stopped responding (see
+// SilenceLimit).
 func newHTTPClient(config *rest.Config) (*http.Client, error) {
 	setHTTP2PingTimes()
 	config = rest.CopyConfig(config)
@@ -169,8 +170,9 @@ func NewLeaseClients(config *rest.Config) (*Clients, error) {
 	return clientsOn(&http.Client{Transport: leaseTransport{watches.Transport, others.Transport}}, config)
 }
 
-// leaseTransport sends watches by HTTP/2, which has pings, and other requests by HTTP/1.1. There a renewal that is
-// given up takes its connection with it. On HTTP/2 the next renewal would wait behind the lost response.
+// leaseTransport sends watches over HTTP/2, whose pings detect a dead server, and all other requests over HTTP/1.1.
+// With HTTP/1.1, canceling a Lease renewal also closes its connection. With HTTP/2, the next renewal would reuse the
+// broken connection and hang too.
 type leaseTransport struct{ watches, others http.RoundTripper }
 
 func (t leaseTransport) RoundTrip(request *http.Request) (*http.Response, error) {
@@ -178,7 +180,8 @@ func (t leaseTransport) RoundTrip(request *http.Request) (*http.Response, error)
 		return t.watches.RoundTrip(request)
 	}
 	response, err := t.others.RoundTrip(request)
-	if err != nil { // the idle connections may lead to the same dead server
+	// After an error, close the idle connections too, because they may lead to the same dead API server.
+	if err != nil {
 		utilnet.CloseIdleConnectionsFor(t.others)
 	}
 	return response, err

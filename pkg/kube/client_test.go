@@ -20,14 +20,14 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// controlPlane is an API server behind a proxy. After die, the open connections stay open and carry nothing.
+// controlPlane is an API server behind a proxy. After a call of die, its connections stay open but drop all data.
 type controlPlane struct {
 	config              *rest.Config
 	deaths              atomic.Int32
-	deadOnArrival       atomic.Int32 // so many of the next connections lead to a dead server
+	deadOnArrival       atomic.Int32 // how many of the next connections lead to a dead server
 	dials, lists, watch atomic.Int32
-	beforeAnswer        func()        // runs before each answer but those of watches
-	lostWrite           chan struct{} // tells that a client has written to a dead server
+	beforeAnswer        func()        // called before each response, except for watches
+	lostWrite           chan struct{} // signals that a client has written to a dead server
 }
 
 func newControlPlane(t *testing.T, beforeAnswer func()) *controlPlane {
@@ -163,7 +163,8 @@ func TestARepeatedWriteReachesAnotherServer(t *testing.T) {
 	}
 }
 
-// A takeover of many VIPs leaves up to 25 idle connections, and a holder has only three seconds to renew.
+// A takeover of many VIPs leaves up to 25 idle connections. A holder has only three seconds to renew, which is too
+// short to try each dead connection in turn.
 func TestOneLostRenewalEndsAllIdleConnections(t *testing.T) {
 	t.Parallel()
 	const idleConnections = 5

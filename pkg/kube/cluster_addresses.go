@@ -15,8 +15,8 @@ import (
 // apiServerSlice is the EndpointSlice in which API servers publish their addresses.
 const apiServerSlice = "kubernetes"
 
-// ReadClusterAddresses reads the addresses of the API server, and the ServiceCIDR objects. With an error, the result has
-// what was read before it.
+// ReadClusterAddresses reads the addresses of the API servers, and the ServiceCIDR objects. On an error, it also
+// returns what it has read so far.
 func ReadClusterAddresses(ctx context.Context, core kubernetes.Interface) (found model.ClusterAddresses, err error) {
 	slice, err := core.DiscoveryV1().EndpointSlices(metav1.NamespaceDefault).Get(ctx, apiServerSlice, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -30,7 +30,7 @@ func ReadClusterAddresses(ctx context.Context, core kubernetes.Interface) (found
 		}
 	}
 	list, err := core.NetworkingV1().ServiceCIDRs().List(ctx, metav1.ListOptions{})
-	if apierrors.IsNotFound(err) { // before Kubernetes 1.33
+	if apierrors.IsNotFound(err) { // Kubernetes before 1.33 does not serve this API
 		return found, nil
 	}
 	if err != nil {

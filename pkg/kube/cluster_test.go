@@ -114,7 +114,7 @@ func TestClusterKeepsVIPsForAWhileAfterCRDDeletion(t *testing.T) {
 			}
 		}
 		lost, restored, released := vip("192.0.2.1"), vip("192.0.2.2"), vip("192.0.2.3")
-		missed := vip("192.0.2.4") // deleted during a gap of the watch
+		missed := vip("192.0.2.4") // the watch missed this deletion
 		for _, v := range []*v1alpha1.VIP{lost, restored, released, missed} {
 			w.updateVIP(nil, v, false)
 		}

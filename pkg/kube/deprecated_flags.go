@@ -6,5 +6,5 @@ import "github.com/spf13/pflag"
 func AddRetiredFlags(flags *pflag.FlagSet) {
 	const name = "gossip-secret"
 	flags.String(name, "", "no effect")
-	_ = flags.MarkDeprecated(name, "speakers no longer need a key") // fails only without the flag
+	_ = flags.MarkDeprecated(name, "speakers no longer need a key") // fails only if the flag is not defined
 }

@@ -10,29 +10,32 @@ import (
 	"time"
 )
 
-// A node that loses power ends no connection, and the Service `kubernetes` keeps its endpoint for a while. So
-// connections to the API server must notice silence, and a new connection may lead to the dead server again.
+// A control plane node that loses power does not close its TCP connections, and the Service "kubernetes" keeps its
+// endpoint for a while. So clients must detect connections on which the API server has stopped responding, and must
+// expect a new connection to reach the dead server again.
 
-// SilenceLimit is how long a connection to an API server may stay silent in spite of an HTTP/2 ping. A slow server is
-// not silent: it answers pings without etcd.
+// SilenceLimit is how long an HTTP/2 connection to an API server may receive nothing, not even the reply to a ping,
+// before it is closed. A slow server does not reach this limit, because it answers pings without etcd.
 const SilenceLimit = pingAfter + pingTimeout
 
 const (
-	// An HTTP/2 connection gets a ping after pingAfter without a frame, and ends after pingTimeout more. Unlike
-	// TCP's keepalive, the ping passes a proxy in front of the API servers.
+	// An HTTP/2 connection sends a ping after pingAfter without a frame, and is closed if no reply arrives within
+	// pingTimeout. Longer times leave a watch on a dead server for longer, and shorter ones close working connections.
+	// Unlike a TCP keepalive, the ping passes through a proxy in front of the API servers.
 	pingAfter   = time.Second
 	pingTimeout = 3 * time.Second
-	// dialTimeout bounds the attempts at one connection. A Lease renewal would be too late after this time anyway.
+	// dialTimeout bounds all attempts to open one connection. A Lease renewal would be too late after this time anyway.
 	dialTimeout = 5 * time.Second
-	// dialAgainAfter is when another attempt starts beside those without an answer, as in RFC 8305. Each attempt
-	// has another source port, so the service proxy chooses anew. The kernel of a slow server answers at once.
+	// dialAgainAfter is how long to wait for a TCP connection before starting another attempt in parallel, as in RFC
+	// 8305. Each attempt has a new source port, so the service proxy may choose another API server. A short time is
+	// safe, because even the kernel of an overloaded server accepts connections at once.
 	dialAgainAfter = 300 * time.Millisecond
-	// maxHandshakeTime is the limit of net/http for a TLS handshake.
+	// maxHandshakeTime equals the default TLS handshake timeout of net/http.
 	maxHandshakeTime = 10 * time.Second
 )
 
-// setHTTP2PingTimes sets the times of the HTTP/2 pings. client-go takes them only from the environment, where a user
-// may have set others.
+// setHTTP2PingTimes sets the environment variables for HTTP/2 pings, which are client-go's only way to configure them.
+// It keeps values that the user has set.
 var setHTTP2PingTimes = sync.OnceFunc(func() {
 	for name, after := range map[string]time.Duration{
 		"HTTP2_READ_IDLE_TIMEOUT_SECONDS": pingAfter, "HTTP2_PING_TIMEOUT_SECONDS": pingTimeout,
@@ -45,7 +48,8 @@ var setHTTP2PingTimes = sync.OnceFunc(func() {
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-// dialTCP opens a connection that the kernel ends after 5 s of silence. HTTP/1.1 has no pings.
+// dialTCP opens a connection with TCP keepalives, so that the kernel closes it if the server does not respond for 5 s.
+// HTTP/1.1 needs that, because it has no pings.
 func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 2 * time.Second, Interval: time.Second, Count: 3},
@@ -58,11 +62,11 @@ func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
 type dialer struct {
 	dial    dialFunc
 	usesTLS bool
-	// unanswered counts the connections in a row on which no server began its handshake in time.
+	// unanswered counts the consecutive connections on which the server did not answer the TLS handshake in time.
 	unanswered atomic.Int32
 }
 
-// DialContext returns the first connection of its attempts, or the first error.
+// DialContext starts a new connection attempt every dialAgainAfter, and returns the result of the first that finishes.
 func (d *dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -79,7 +83,7 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 			case first <- result{conn, err}:
 			case <-done:
 				if err == nil {
-					_ = conn.Close() // nothing was sent
+					_ = conn.Close() // another attempt finished first, so this connection is unused
 				}
 			}
 		}()
@@ -94,14 +98,15 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 	}
 }
 
-// limitHandshake limits the wait for the first byte: a proxy accepts connections for a dead server, too. An
-// overloaded server gets twice the time after each failure, or no handshake would ever end.
+// limitHandshake sets a timeout for the first byte of the TLS handshake, because a proxy also accepts connections for a
+// dead API server. The timeout doubles after each failure, up to maxHandshakeTime. Otherwise no handshake with an
+// overloaded server would ever finish.
 func (d *dialer) limitHandshake(conn net.Conn) net.Conn {
 	limit := min(pingTimeout<<min(d.unanswered.Load(), 2), maxHandshakeTime)
 	return &handshakeConn{Conn: conn, dialer: d, limit: limit}
 }
 
-// handshakeConn is a connection whose first Read has a limit.
+// handshakeConn is a connection whose first Read has a timeout.
 type handshakeConn struct {
 	net.Conn
 	dialer  *dialer
@@ -115,7 +120,7 @@ func (c *handshakeConn) Read(data []byte) (int, error) {
 		return c.Conn.Read(data)
 	}
 	started := time.Now()
-	_ = c.SetReadDeadline(started.Add(c.limit)) // fails only for a closed connection, and then Read does
+	_ = c.SetReadDeadline(started.Add(c.limit)) // fails only on a closed connection, which Read then reports
 	n, err := c.Conn.Read(data)
 	_ = c.SetReadDeadline(time.Time{})
 	switch {

@@ -17,8 +17,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// After etcd was restored without a bumped revision, informers resume their watches from versions in the future. The API
-// server accepts such a watch, and sends nothing until etcd has caught up.
+// After etcd is restored from a backup without bumping its revision, informers resume their watches from resource
+// versions that lie in the future. The API server accepts such a watch, and sends no events until etcd reaches that
+// version. This file detects such watches and makes their informers list again.
 
 // errRestored ends a watch, so that its informer lists all objects again.
 var errRestored = errors.New("the API server's resource versions went backwards, probably because etcd was restored. Listing all " +
@@ -27,11 +28,11 @@ var errRestored = errors.New("the API server's resource versions went backwards,
 const (
 	// versionTimeout limits a request for the current resource version.
 	versionTimeout = 10 * time.Second
-	// onlyMetadata asks for a list without the content of its objects.
+	// onlyMetadata is the Accept header that requests only the metadata of the listed objects.
 	onlyMetadata = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
 )
 
-// WentBack reports whether an object was replaced by an earlier version, as after a restore of etcd.
+// WentBack reports whether now has an older resource version than before, which happens after an etcd restore.
 func WentBack(before, now metav1.Object) bool {
 	return isBefore(now.GetResourceVersion(), before.GetResourceVersion())
 }
@@ -41,8 +42,9 @@ func isBefore(version, other string) bool {
 	return err == nil && order < 0
 }
 
-// NoticeRestores ends watches that resume from a version in the future. The check runs beside the watch, so it delays
-// no event. It costs one list of one object whenever a watch resumes, which is every 5 to 10 minutes.
+// NoticeRestores returns a transport that aborts a watch if it resumes from a resource version that is newer than the
+// API server's current one. The check runs concurrently with the watch, so it does not delay events. It costs one list
+// request with limit=1 whenever a watch resumes, which is every 5 to 10 minutes.
 func NoticeRestores(next http.RoundTripper) http.RoundTripper {
 	return restoreTransport{next: next, backoff: watchRetryBackoff}
 }
@@ -63,16 +65,18 @@ func (t restoreTransport) RoundTrip(request *http.Request) (*http.Response, erro
 	}
 	response, err := t.next.RoundTrip(request)
 	if err == nil && response.StatusCode == http.StatusGatewayTimeout {
-		// The version is too large. client-go would repeat the list ten times before it asks for the current version.
+		// The API server returns 504 if the requested resource version is too large. Remove Retry-After, or client-go
+		// would repeat the same list ten times before it asks for the current version.
 		response.Header.Del("Retry-After")
 	}
 	return response, err
 }
 
-// WrappedRoundTripper lets client-go reach the connections.
+// WrappedRoundTripper implements client-go's RoundTripperWrapper, so that client-go can close idle connections.
 func (t restoreTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
-// resume starts a watch, and the check of its version. Closing the body ends both.
+// resume starts a watch, and checks in the background that its resource version is not in the future. Closing the
+// response body stops both.
 func (t restoreTransport) resume(request *http.Request, from string) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(request.Context())
 	response, err := t.next.RoundTrip(request.WithContext(ctx))
@@ -109,7 +113,8 @@ func (t restoreTransport) awaitVersion(ctx context.Context, watching *http.Reque
 	}
 }
 
-// readVersion sends a consistent list. The field selector stays, because RBAC may permit only one name.
+// readVersion returns the current resource version of a watched resource, from a consistent list with limit=1. It keeps
+// the watch's field selector, because RBAC may allow access to only one object name.
 func (t restoreTransport) readVersion(ctx context.Context, watching *http.Request) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
@@ -129,7 +134,7 @@ func (t restoreTransport) readVersion(ctx context.Context, watching *http.Reques
 	return listed.ResourceVersion, err
 }
 
-// checkedBody is the body of a resumed watch.
+// checkedBody is the response body of a resumed watch. Read returns errRestored if the version check aborted the watch.
 type checkedBody struct {
 	io.ReadCloser
 	ctx    context.Context

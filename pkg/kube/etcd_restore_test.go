@@ -15,7 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// restoredServer is an API server at version 100, whose watches are silent. It refuses the first list, as while it starts.
+// restoredServer is an API server at resource version 100 whose watches send no events. It rejects the first list, like
+// a server that is still starting.
 func restoredServer(t *testing.T, listed chan<- string) *Clients {
 	t.Helper()
 	var started atomic.Bool

@@ -47,10 +47,11 @@ func NewEventRecorder(
 	return &EventRecorder{EventRecorder: recorder, broadcaster: broadcaster}, nil
 }
 
-// maxEvent is the length of an event's message in bytes. It has room for the reasons of several nodes.
+// maxEvent is the maximum length of an event's message in bytes. It has room for the reasons of several nodes.
 const maxEvent = 4096
 
-// eventText makes a message fit for all who may read events. Tenants wrote parts of it.
+// eventText sanitizes an event's message, parts of which come from tenants. It removes URL queries and unprintable
+// characters, and truncates the message to maxEvent.
 func eventText(message string) string {
 	return printable.Cut(printable.Line(printable.WithoutQueries(message)), maxEvent)
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Limits of HTTP servers that anybody may ask. A kubelet's probe gives up after 1 s and a scrape of Prometheus after
-// 10 s by default; a request that takes longer than this serves nobody.
+// Limits for HTTP servers that any host can reach. By default a kubelet probe times out after 1 s and a Prometheus
+// scrape after 10 s, so longer timeouts would only let idle clients tie up connections.
 const (
 	headerTimeout  = 5 * time.Second
 	requestTimeout = 30 * time.Second
@@ -18,7 +18,7 @@ const (
 	maxPerHost = 16
 )
 
-// NewServer makes an HTTP server that spends little on each connection.
+// NewServer returns an HTTP server with timeouts and a header size limit, so that a connection uses few resources.
 func NewServer(handler http.Handler) *http.Server {
 	return &http.Server{
 		Handler: handler, ReadHeaderTimeout: headerTimeout, ReadTimeout: requestTimeout, WriteTimeout: requestTimeout,
@@ -26,8 +26,8 @@ func NewServer(handler http.Handler) *http.Server {
 	}
 }
 
-// Bounded closes the new connections of a host that has too many. There is no limit for all hosts together: any client
-// could use it up, the kubelet's probes would then fail, and the kubelet would restart the program.
+// Bounded returns a listener that closes new connections from a host that already has maxPerHost. There is no overall
+// limit on purpose: any client could exhaust it, which would fail the kubelet's probes and restart the program.
 func Bounded(listener net.Listener) net.Listener {
 	return &bounded{Listener: listener, open: map[netip.Addr]int{}}
 }
@@ -45,7 +45,7 @@ func (b *bounded) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		var host netip.Addr // one for all that is not TCP
+		var host netip.Addr // all connections that are not TCP share the zero Addr
 		if tcp, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
 			host = tcp.AddrPort().Addr()
 		}
@@ -56,7 +56,7 @@ func (b *bounded) Accept() (net.Conn, error) {
 	}
 }
 
-// count adds to a host's connections, and reports whether the host may have that many.
+// count changes a host's number of connections. It returns false, and changes nothing, if that would exceed maxPerHost.
 func (b *bounded) count(host netip.Addr, by int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -12,13 +12,13 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// SpeakerDaemonSet is the name of the DaemonSet that runs speakers, in every way of installing them.
+// SpeakerDaemonSet is the name of the speakers' DaemonSet. It is the same for all installation methods.
 const SpeakerDaemonSet = "fairlead-speaker"
 
-// Installation knows whether somebody uninstalls Fairlead: whether the API server said that the speakers' DaemonSet or
-// their namespace is deleted, or is being deleted. Silence, errors and missing RBAC permissions do not count, so that
-// no outage looks like an uninstallation. The watch has to run before: an uninstallation may remove the speakers'
-// permissions first.
+// Installation detects that Fairlead is being uninstalled, which means that the API server reported the speakers'
+// DaemonSet or namespace as deleted or being deleted. Timeouts, errors and missing RBAC permissions do not count, so
+// that an outage never looks like an uninstallation. Start Watch early, because an uninstallation may remove the
+// speakers' permissions first.
 type Installation struct {
 	mu      sync.Mutex
 	deleted map[string]bool // by kind

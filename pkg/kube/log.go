@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// AddLogFlags adds the flags -v and --vmodule of klog, and makes the log printable. Both change
-// settings of the whole process, so only main calls AddLogFlags.
+// AddLogFlags adds klog's flags -v and --vmodule, and filters unprintable characters from the log. Both change settings
+// of the whole process, so only main calls AddLogFlags.
 func AddLogFlags(flags *pflag.FlagSet) {
 	all := flag.NewFlagSet("klog", flag.ContinueOnError)
 	klog.InitFlags(all)
@@ -19,12 +19,12 @@ func AddLogFlags(flags *pflag.FlagSet) {
 		f := pflag.PFlagFromGoFlag(all.Lookup(name))
 		flags.AddFlag(f)
 	}
-	// klog writes values with line breaks as they are. It has no filter for standard error, but
-	// takes a writer in the place of its files.
+	// klog does not escape line breaks in values, and its direct output to standard error cannot be filtered. So select
+	// file output, and replace the files with a filtering writer.
 	for name, value := range map[string]string{
 		"logtostderr": "false", "stderrthreshold": "FATAL", "one_output": "true",
 	} {
-		_ = all.Set(name, value) // the values are valid
+		_ = all.Set(name, value) // cannot fail, because the values are valid
 	}
 	klog.SetOutput(printable.Writer(os.Stderr))
 }

@@ -72,7 +72,8 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		ops.endpoints = append(ops.endpoints, endpoint{Bounded(listener), NewServer(mux)})
 	}
 	if config.PprofAddress == "" {
-		runtime.MemProfileRate = 0 // nobody could read the samples, whose table takes more than a megabyte
+		// Nobody can read memory profiles, so disable their sampling. That saves more than a megabyte.
+		runtime.MemProfileRate = 0
 		return ops, nil
 	}
 	profiles, err := listenPprof(config.PprofAddress)
@@ -124,8 +125,8 @@ func (o *Ops) close() {
 // Addr is the first address that was bound.
 func (o *Ops) Addr() net.Addr { return o.endpoints[0].listener.Addr() }
 
-// Run serves until ctx ends, then lets running requests finish for 2 s and returns nil. Any other
-// end is an error.
+// Run serves until ctx ends, then gives running requests 2 s to finish and returns nil. It returns an error if a server
+// stops for any other reason.
 func (o *Ops) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, e := range o.endpoints {

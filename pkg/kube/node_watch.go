@@ -11,9 +11,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// WatchNodes limits the watch of Nodes to the one with a name, or widens it to all (""). The other Nodes keep their last
-// state. The result says that the watched Nodes have been read; otherwise a notification follows. Only the goroutine that
-// called Start may call WatchNodes, with the same context.
+// WatchNodes restricts the Node watch to the Node named only, or watches all Nodes if only is "". Nodes that are no
+// longer watched keep their last known state. It reports whether the watched Nodes have been listed. If not, notify is
+// called once they have. Only the goroutine that called Start may call WatchNodes, with the same context.
 func (c *Cluster) WatchNodes(ctx context.Context, only string) (synced bool) {
 	last := c.nodeWatch
 	if last != nil && last.only == only {

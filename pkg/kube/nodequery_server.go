@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	// A speaker answers so many questions of one topic in a second, and in a burst.
+	// queriesPerSecond and queriesInBurst are the speaker's rate limit for the NodeQueries of each topic.
 	queriesPerSecond = 2
 	queriesInBurst   = 10
-	// answerTimeout limits the work for an answer, and then the writing of it.
+	// answerTimeout limits computing an answer and, separately, writing it to the NodeQuery.
 	answerTimeout = 5 * time.Second
-	// maxParallelAnswers limits the questions in work. Others wait.
+	// maxParallelAnswers is how many NodeQueries a speaker processes concurrently. Further queries wait.
 	maxParallelAnswers = 8
 )
 
-// Handler answers the questions of one topic.
+// Handler answers the NodeQueries of one topic.
 type Handler struct {
 	answer func(ctx context.Context, parameters string) (any, error)
 	limit  *rate.Limiter
 }
 
-// Topic makes a Handler of a function, which may be called by several goroutines at once.
+// Topic returns a Handler that decodes a query's parameters and calls answer, which must be safe for concurrent use.
 func Topic[P, A any](answer func(context.Context, P) (A, error)) Handler {
 	return Handler{
 		limit: rate.NewLimiter(queriesPerSecond, queriesInBurst),
@@ -82,7 +82,8 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 		slots <- struct{}{}
 		work.Go(func() {
 			defer func() { <-slots }()
-			if _, wanted, _ := informer.GetStore().Get(query); wanted { // the asker may have given up
+			// Skip a query that its client has deleted while it was waiting for a slot.
+			if _, wanted, _ := informer.GetStore().Get(query); wanted {
 				writeAnswer(ctx, clients, query, t.status(ctx, query.Spec))
 			}
 		})
@@ -96,7 +97,7 @@ func (t Topics) Answer(ctx context.Context, clients *Clients, node string) error
 	return nil
 }
 
-// status answers one question, or refuses it.
+// status returns the status for a NodeQuery: the answer, or the reason why the query was rejected or failed.
 func (t Topics) status(ctx context.Context, question v1alpha1.NodeQuerySpec) (status v1alpha1.NodeQueryStatus) {
 	handler, known := t[question.Topic]
 	if !known {

@@ -21,7 +21,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 )
 
-// answering starts a speaker that repeats its questions with the name of its node.
+// answering starts a speaker that answers each query with its node name, followed by the query's text.
 func answering(t *testing.T, client *fake.Clientset, node string) {
 	topics := Topics{"Echo": Topic(func(_ context.Context, text string) (string, error) { return node + " " + text, nil })}
 	go func() {
@@ -51,7 +51,8 @@ func TestEachSpeakerAnswersForItsNode(t *testing.T) {
 		if last := client.Actions()[len(client.Actions())-1]; last.GetVerb() != "delete-collection" {
 			t.Errorf("the last request is %v, and does not delete the questions", last)
 		}
-		client = fake.NewSimpleClientset() // a fake deletes no collection, and its watches select nothing
+		// Use a new client, because the fake implements neither DeleteCollection nor label selectors in watches.
+		client = fake.NewSimpleClientset()
 		answering(t, client, "n1")
 		if replies, err := ask(t, client, "Newer", "n1"); err != nil || replies["n1"].Err == nil ||
 			!strings.Contains(replies["n1"].Err.Error(), `"Newer"`) {

@@ -17,8 +17,8 @@ func AddPprofFlag(flags *pflag.FlagSet, address *string) {
 			"if empty")
 }
 
-// listenPprof binds the address of the profiles. Speakers have the node's network, so an address without a host must not
-// open the profiles to the LAN.
+// listenPprof listens for pprof requests. An address without a host means 127.0.0.1, because speakers use the host
+// network and would otherwise expose their profiles to the LAN.
 func listenPprof(address string) (endpoint, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {

@@ -54,7 +54,8 @@ func stripNode(node *corev1.Node) {
 
 func stripSlice(slice *discoveryv1.EndpointSlice) {
 	slice.ObjectMeta = minimalMeta(&slice.ObjectMeta)
-	slice.Endpoints = slices.Clone(slice.Endpoints) // the decoder leaves up to half of the list empty
+	// Clone the slice to free its spare capacity. The decoder leaves up to half of it unused.
+	slice.Endpoints = slices.Clone(slice.Endpoints)
 	for i, e := range slice.Endpoints {
 		slice.Endpoints[i] = discoveryv1.Endpoint{Addresses: e.Addresses, Conditions: e.Conditions, NodeName: e.NodeName}
 		if name := PodName(e); name != "" {
@@ -63,7 +64,8 @@ func stripSlice(slice *discoveryv1.EndpointSlice) {
 	}
 }
 
-// PodName returns the name of an endpoint's pod, or "". A speaker's cache keeps it as the hostname, which saves 96 bytes.
+// PodName returns the name of an endpoint's pod, or "". The speaker's cache drops TargetRef and stores the name in
+// Hostname instead, which saves 96 bytes per endpoint.
 func PodName(e discoveryv1.Endpoint) string {
 	switch {
 	case e.TargetRef != nil:

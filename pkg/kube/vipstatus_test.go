@@ -17,7 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// The watch has not reported the new conditions yet.
+// The speaker writes the status from a stale copy of the VIP, which does not have the controller's latest conditions.
 func TestStatusUpdateKeepsNewerConditions(t *testing.T) {
 	mapped := func(status metav1.ConditionStatus) []metav1.Condition {
 		return []metav1.Condition{{Type: v1alpha1.VIPMapped, Status: status, Reason: "Test"}}

@@ -55,7 +55,8 @@ func (p *retryTransport) RoundTrip(request *http.Request) (*http.Response, error
 		select {
 		case <-ctx.Done():
 			return nil, err
-		case <-time.After(backoff.Step() - time.Since(started)): // an attempt without an answer has waited already
+		case <-time.After(backoff.Step() - time.Since(started)):
+			// Subtract the duration of the failed attempt, so that a timeout is not followed by a full backoff.
 		}
 		started = time.Now()
 		response, err = p.next.RoundTrip(request)
@@ -71,11 +72,11 @@ func (p *retryTransport) RoundTrip(request *http.Request) (*http.Response, error
 	return response, nil
 }
 
-// WrappedRoundTripper lets client-go reach the connections.
+// WrappedRoundTripper implements client-go's RoundTripperWrapper, so that client-go can close idle connections.
 func (p *retryTransport) WrappedRoundTripper() http.RoundTripper { return p.next }
 
-// resumableBody ends a watch normally when its connection is lost. The informer then goes on from its last
-// version. After an error it would list all objects again, as would the informers of all other nodes.
+// resumableBody turns a lost connection into a normal end of the watch (io.EOF), so that the informer resumes from its
+// last resource version. After an error, the informers of all nodes would list all objects again.
 type resumableBody struct{ io.ReadCloser }
 
 func (b resumableBody) Read(data []byte) (int, error) {
@@ -86,8 +87,8 @@ func (b resumableBody) Read(data []byte) (int, error) {
 	return n, err
 }
 
-// RepeatRequests sends a request again if its connection is lost, up to three times in all. The first request may
-// have been carried out, so every write of the program must do no harm the second time.
+// RepeatRequests returns a config whose clients send a request again if its connection is lost, up to three times in
+// total. The API server may have processed the first attempt, so every write of the program must be idempotent.
 func RepeatRequests(config *rest.Config) *rest.Config {
 	config = rest.CopyConfig(config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return repeatTransport{next} })
@@ -107,7 +108,7 @@ func (t repeatTransport) RoundTrip(request *http.Request) (*http.Response, error
 		}
 		again := request.Clone(request.Context())
 		if request.GetBody != nil {
-			again.Body, _ = request.GetBody() // client-go has the body in memory
+			again.Body, _ = request.GetBody() // cannot fail, because client-go keeps the body in memory
 		}
 		response, err = t.next.RoundTrip(again)
 	}
