@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// filePeer is an entry of bgp: the settings of a BGPPeer, its name, and the password of its sessions.
+// filePeer is an entry of the "bgp" list in lb.yaml: the spec of a BGPPeer, its name, and the password of its sessions.
 type filePeer struct {
 	v1alpha1.BGPPeerSpec
 	Name     string `json:"name"`
@@ -28,11 +28,13 @@ func peerSchema() *schema {
 	return peer
 }
 
-// parseBGPPeers returns a BGPPeer for each entry of bgp. An entry without a name is named after its path: bgp[0].
+// parseBGPPeers returns a BGPPeer for each entry of the "bgp" list, and the passwords by peer name. An entry without a
+// name is named after its path, such as "bgp[0]".
 func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGPPeer, map[string]string) {
 	var peers []*v1alpha1.BGPPeer
 	passwords := map[string]string{}
-	named := map[netip.Addr]string{} // the invalid address stands for the default gateways
+	// named maps each router to the path of its first entry. The zero Addr stands for the default gateways.
+	named := map[netip.Addr]string{}
 	for i, entry := range entries {
 		path := indexPath("bgp", i)
 		for j, text := range entry.Addresses {
@@ -72,7 +74,7 @@ func (p *Problems) parseRouter(path, text string) netip.Addr {
 	return addr
 }
 
-// checkSource checks what the schema of a BGPPeer says in CEL about the source of sessions.
+// checkSource validates sourceAddress. It repeats the CEL rules of the BGPPeer CRD, which are not evaluated for a file.
 func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	if entry.SourceAddress == "" {
 		return
@@ -94,7 +96,7 @@ func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	}
 }
 
-// checkRouterOnce records the path of a router in the file, or adds a note if an earlier entry has the router.
+// checkRouterOnce adds a note if a router is listed a second time. Otherwise it records the router's path in named.
 func (p *Problems) checkRouterOnce(named map[netip.Addr]string, path string, router netip.Addr, subject string) {
 	if first := named[router]; first != "" {
 		p.addNote(path, "%s also listed in %s. A router accepts only one session from each host, so remove one of the two",
@@ -104,7 +106,7 @@ func (p *Problems) checkRouterOnce(named map[netip.Addr]string, path string, rou
 	named[router] = path
 }
 
-// checkASN checks what the schema of an AS number says in CEL.
+// checkASN rejects reserved AS numbers. It repeats a CEL rule of the BGPPeer CRD, which is not evaluated for a file.
 func (p *Problems) checkASN(path string, asn *v1alpha1.ASN) {
 	if asn != nil && (*asn == 23456 || *asn == 65535) {
 		p.Add(path, "ASN %d is reserved (RFC 6793, RFC 7300). Use the ASN assigned to your hosts or routers, or a private ASN "+
@@ -112,7 +114,7 @@ func (p *Problems) checkASN(path string, asn *v1alpha1.ASN) {
 	}
 }
 
-// checkRoutes checks the settings for BGP of a VIP.
+// checkRoutes validates the BGP settings of a VIP.
 func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 	if object.Spec.ByBGP() && len(f.Peers) == 0 {
 		p.Add(vip.path+".announce", "no BGP router is configured. Add a top-level field such as \"bgp: [{localASN: 64512}]\", with the "+
@@ -150,7 +152,7 @@ func (f *HostFile) checkRoutes(p *Problems, vip fileVIP, object *v1alpha1.VIP) {
 	}
 }
 
-// checkPeersOf checks that the routers of a VIP exist.
+// checkPeersOf checks that every name in a VIP's bgpPeers is an entry of the "bgp" list.
 func (f *HostFile) checkPeersOf(p *Problems, vip fileVIP) {
 	for i, name := range vip.BGPPeers {
 		if _, exists := f.Passwords[name]; !exists {
@@ -160,7 +162,7 @@ func (f *HostFile) checkPeersOf(p *Problems, vip fileVIP) {
 	}
 }
 
-// checkAggregate refuses a route that would attract the packets for a host or a router.
+// checkAggregate rejects an aggregate route that contains a host or a router, because it would divert their traffic.
 func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
 	route := vip.Aggregate.Around(vip.addr)
 	if !route.IsValid() || route.IsSingleIP() {
@@ -172,7 +174,7 @@ func (f *HostFile) checkAggregate(p *Problems, vip fileVIP) {
 	}
 	for _, peer := range f.Peers {
 		for _, text := range peer.Spec.Addresses {
-			router, _ := netip.ParseAddr(string(text)) // no route contains an invalid address
+			router, _ := netip.ParseAddr(string(text)) // on an error router is the zero Addr, which no route contains
 			inUse = append(inUse, router)
 		}
 	}

@@ -84,7 +84,8 @@ func TestMistakesAboutRoutersHaveRemedies(t *testing.T) {
 	}
 }
 
-// TestAMistakeAboutOneRouterLeavesTheFileValid matters because the other VIPs and sessions can work.
+// A mistake that affects only one router causes a note and no error, because the other VIPs and sessions can still
+// work.
 func TestAMistakeAboutOneRouterLeavesTheFileValid(t *testing.T) {
 	for _, test := range []struct{ old, new, want string }{
 		{"secret}]", "secret}, {localASN: 64521, addresses: [192.0.2.254]}]",

@@ -14,8 +14,8 @@ import (
 // controlPlanePort is the port of the API servers that kubeadm sets up.
 const controlPlanePort = 6443
 
-// parseControlPlane returns the VIPs in front of the API servers of the hosts. Each entry is an address
-// with an optional port. Entries with the same address are ports of one VIP.
+// parseControlPlane returns the VIPs for the "controlPlane" list, which balance traffic to the API servers on the
+// hosts. Each entry is an address with an optional port. Entries with the same address become ports of one VIP.
 func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
 	index := map[netip.Addr]int{}
 	for i, entry := range entries {
@@ -26,7 +26,7 @@ func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
 			port = int32(withPort.Port())
 		}
 		if host, isPort := strings.CutSuffix(entry, fmt.Sprintf(":%d", controlPlanePort)); isPort {
-			if _, err := netip.ParseAddr(host); err == nil { // 2001:db8::10:6443
+			if _, err := netip.ParseAddr(host); err == nil { // an IPv6 address without brackets, such as 2001:db8::10:6443
 				p.Add(path, "%s is ambiguous. Use [%s]:%d if the last part is the port, or [%s]:%[3]d if it belongs to the address",
 					entry, host, controlPlanePort, entry)
 			}
@@ -45,8 +45,8 @@ func (p *Problems) parseControlPlane(entries []string) (vips []fileVIP) {
 	return vips
 }
 
-// apiServerFrontend returns a frontend for the API servers of the hosts. The check accepts status 401
-// from an API server that allows no anonymous requests, and 403 from an API server without roles.
+// apiServerFrontend returns a frontend for the API servers on the hosts. Its health check also accepts 401, from an API
+// server that disables anonymous requests, and 403, from one whose RBAC roles do not exist yet.
 func apiServerFrontend(port int32) v1alpha1.Frontend {
 	removeAfter := int32(5)
 	return v1alpha1.Frontend{
@@ -61,7 +61,7 @@ func apiServerFrontend(port int32) v1alpha1.Frontend {
 	}
 }
 
-// SetControlPlaneScheduler replaces the default scheduler for the entries of controlPlane, which cannot name one.
+// SetControlPlaneScheduler sets the IPVS scheduler of the "controlPlane" VIPs, for which lb.yaml has no such field.
 func (f *HostFile) SetControlPlaneScheduler(scheduler v1alpha1.Scheduler) {
 	for _, vip := range f.VIPs {
 		if !slices.Contains(f.ControlPlane, vip.Name) {

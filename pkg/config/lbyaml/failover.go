@@ -11,21 +11,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// Failover says when a VIP leaves a living host, and who is told. It is what keepalived has in a vrrp_instance.
+// Failover holds the settings that move a VIP away from a running host, and the commands to run when the VIP moves. It
+// corresponds to keepalived's vrrp_instance.
 type Failover struct {
-	// Priorities has the priority of some hosts, by one of their addresses. The highest is preferred.
+	// Priorities maps the first address of a host to the host's priority, if one is set. The highest is preferred.
 	Priorities map[netip.Addr]int
-	// Preempt lets the VIP return to a host that has been preferred for PreemptDelay.
+	// Preempt moves the VIP to a host with a higher priority, once that host has been preferred for PreemptDelay.
 	Preempt      bool
 	PreemptDelay time.Duration
 	Checks       []HostCheck
 	Notify       []Notification
-	// RequireChecks lets a host that fails a check without a weight neither take nor keep the VIP. The tag keeps the
-	// digest of a file without the setting as released hosts compute it.
+	// RequireChecks prevents a host that fails an unweighted check from taking or keeping the VIP. With omitempty, a
+	// file that does not set it has the same digest as on hosts that run an older release.
 	RequireChecks bool `json:",omitempty"`
 }
 
-// fileFailover has the fields of a VIP that become its Failover.
+// fileFailover holds the fields of a VIP in lb.yaml from which its Failover is built.
 type fileFailover struct {
 	Priorities          map[string]int     `json:"priorities"`
 	Preempt             bool               `json:"preempt"`
@@ -71,7 +72,8 @@ const (
 	MaxFailoverTimeout     = time.Minute
 )
 
-// parseFailoverTimeout returns 0 for the default, so that a file means the same with and without it.
+// parseFailoverTimeout parses failoverTimeout. It returns 0 for the default value, so that setting the default
+// explicitly gives the same HostFile as omitting the field.
 func (p *Problems) parseFailoverTimeout(text string) time.Duration {
 	timeout, err := time.ParseDuration(text)
 	if text == "" || timeout == DefaultFailoverTimeout {
@@ -83,7 +85,8 @@ func (p *Problems) parseFailoverTimeout(text string) time.Duration {
 	return timeout
 }
 
-// parseVIPAddress reads an address with an optional prefix length. Without other addresses, the network is not valid.
+// parseVIPAddress parses a VIP's address with an optional prefix length, and returns the address and its subnet. The
+// subnet is the zero Prefix if there is no prefix length, or if it is /32 or /128.
 func (p *Problems) parseVIPAddress(path, text string) (netip.Addr, netip.Prefix) {
 	address, _, hasLength := strings.Cut(text, "/")
 	addr := p.parseAddress(path, address)
@@ -100,7 +103,8 @@ func (p *Problems) parseVIPAddress(path, text string) (netip.Addr, netip.Prefix)
 	return addr, network.Masked()
 }
 
-// addFailovers reads the fields about the holders of all VIPs. Order must be complete.
+// addFailovers parses the failover settings and movesWith of all VIPs. f.Order must be filled in first, because a VIP
+// with movesWith copies the order of the VIP that it follows.
 func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
 	byAddr := map[netip.Addr]*fileVIP{}
 	for i := range vips {
@@ -124,7 +128,7 @@ func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
 	}
 }
 
-// addFollower records a VIP that moves with another.
+// addFollower validates and records a VIP that sets movesWith, and so is always held by the same host as another VIP.
 func (f *HostFile) addFollower(p *Problems, vip fileVIP, byAddr map[netip.Addr]*fileVIP) {
 	path := vip.path + ".movesWith"
 	addr, _ := p.parseVIPAddress(path, vip.MovesWith)
@@ -197,7 +201,8 @@ func (f *HostFile) parsePriorities(p *Problems, vip fileVIP) map[netip.Addr]int 
 	return priorities
 }
 
-// parseHostAddress returns the host with an address. After an error the result has no addresses.
+// parseHostAddress returns the entry of the "hosts" list that has the given address. If there is none, it adds an error
+// and returns a Host without addresses.
 func (f *HostFile) parseHostAddress(p *Problems, path, text string) Host {
 	addr := p.parseAddress(path, text)
 	for _, host := range f.Hosts {

@@ -41,7 +41,8 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 	}
 }
 
-// noteLosses names what the settings of a VIP's frontends lose together.
+// noteLosses adds a note for each combination of frontend settings that is allowed, but has a limitation (package
+// compat).
 func (p *Problems) noteLosses(path string, vip *v1alpha1.VIPSpec) {
 	for _, f := range vip.Frontends {
 		port := compat.Of(&f).At(vip)

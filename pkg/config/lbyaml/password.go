@@ -10,23 +10,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// hiddenValue stands for a password in a message.
+// hiddenValue replaces a password in a message.
 const hiddenValue = "(hidden)"
 
-// inlinePassword matches a password inside a name or another value, where a missing space or a wrong indentation has put it.
+// inlinePassword matches a password that a missing space or wrong indentation has made part of another key or value.
 var inlinePassword = regexp.MustCompile(`(?is)(pas+(?:w|or)\w*)[^\w,.?"].*?("?)$`)
 
-// hideInlinePassword cuts a text for a message after the word password.
+// hideInlinePassword replaces everything after the word "password" in a text, so that a message does not reveal one.
 func hideInlinePassword(text string) string {
 	return inlinePassword.ReplaceAllString(text, "$1 "+hiddenValue+"$2")
 }
 
-// isPassword reports whether a path ends with the field password, in any place and also if it is misspelt.
+// isPassword reports whether the last field of a path is "password" or a misspelling of it.
 func isPassword(path string) bool {
 	return viprequest.Similar(path[strings.LastIndex(path, ".")+1:], "password")
 }
 
-// excerptAt is excerpt for the value of a field that may be a password.
+// excerptAt is like excerpt, but does not quote the value if the field at path may be a password.
 func excerptAt(path, value string) string {
 	if isPassword(path) {
 		return "the value"
@@ -34,7 +34,8 @@ func excerptAt(path, value string) string {
 	return excerpt(value)
 }
 
-// withoutPasswordTail removes the fields that YAML makes of a password with a comma: {password: one,two}.
+// withoutPasswordTail reports an unquoted password that contains a comma, as in {password: one,two}. YAML parses "two"
+// as another field. The result is a copy of object without such fields, so that no error message reveals them.
 func (p *Problems) withoutPasswordTail(path string, object *goyaml.Node) *goyaml.Node {
 	if object.Style&goyaml.FlowStyle == 0 {
 		return object
@@ -58,13 +59,13 @@ func (p *Problems) hasColonAfter(key *goyaml.Node) bool {
 	return strings.Contains(p.text[key.Line-1], key.Value+":")
 }
 
-// maxPassword is the length of the longest key of TCP MD5, in bytes (TCP_MD5SIG_MAXKEYLEN in linux/tcp.h).
+// maxPassword is the maximum length of a TCP MD5 key in bytes (TCP_MD5SIG_MAXKEYLEN in linux/tcp.h).
 const maxPassword = 80
 
-// commentAsPassword matches a password that YAML takes for a comment.
+// commentAsPassword matches an unquoted password that starts with #, which YAML parses as a comment.
 var commentAsPassword = regexp.MustCompile(`password["']?:\s+#\S`)
 
-// checkPassword refuses the passwords with which no session can open: those that YAML would drop, and those that are too long.
+// checkPassword rejects a password that is too long, or that YAML would parse as a tag, an anchor or a comment.
 func (p *Problems) checkPassword(path string, field yamlfile.Field) {
 	value := field.Value
 	hasOwnTag := value.Style&goyaml.TaggedStyle != 0 && !strings.HasPrefix(value.Tag, "!!")

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// withPeer returns a file whose entry of bgp has some lines.
+// withPeer returns an lb.yaml whose "bgp" list consists of the given lines.
 func withPeer(lines string) []byte {
 	return []byte("hosts: [192.0.2.1]\nvips: [{address: 198.51.100.1, announce: [BGP]}]\nbgp:\n" + lines + "\n")
 }

@@ -11,7 +11,7 @@ import (
 	goyaml "go.yaml.in/yaml/v3"
 )
 
-// maxProblems limits the errors of a file. A file with more errors is not meant for this program.
+// maxProblems limits how many errors are reported. A file with more is probably not an lb.yaml at all.
 const maxProblems = 100
 
 // Problems reads a configuration file and collects all errors, so that people can correct them
@@ -19,25 +19,25 @@ const maxProblems = 100
 type Problems struct {
 	// File is the name of the file in all errors.
 	File string
-	// Notes name parts of the file that have no effect, or a surprising one.
+	// Notes are warnings about parts of the file that have no effect, or a surprising one.
 	Notes []string
 
 	errs  []error
-	paths []string // of errs
-	// broken are the parts of the file that have the wrong form.
+	paths []string // the field path of each error in errs
+	// broken lists the paths that failed to parse or violate the schema. Add ignores further errors for them.
 	broken []string
 
 	text  []string       // lines of the file
-	lines map[string]int // numbers of the lines of the file's fields, by path
-	// original is the file that people wrote, if this one was converted from it. place returns the
-	// path there of a field here.
+	lines map[string]int // the line number of each field, by path
+	// original is set if this file was converted from another, and receives all errors and notes. place then maps the
+	// path of a field in this file to its path in the original.
 	original *Problems
 	place    func(path string) string
 }
 
-// Add adds an error for a part of the file, for example "vips[0].address". The text names the
-// value, the problem and the remedy. If a part contains a value of the wrong form, Add ignores
-// further errors of the part, because they may follow from the wrong form.
+// Add adds an error for a path in the file, such as "vips[0].address". The message should name the value, the problem
+// and the fix. Add does nothing if the path contains a value that violates the schema, because the new error may be
+// just a consequence of that.
 func (p *Problems) Add(path, format string, args ...any) {
 	if p.original != nil {
 		p.original.Add(p.placeOf(path), format, args...)
@@ -46,7 +46,7 @@ func (p *Problems) Add(path, format string, args ...any) {
 	p.AddAt(p.lineOf(path), path, format, args...)
 }
 
-// placeOf returns the path of a field in the file that people wrote.
+// placeOf returns the path of a field in the file that the user wrote, which differs if this file was converted.
 func (p *Problems) placeOf(path string) string {
 	if p.original == nil {
 		return path
@@ -54,7 +54,7 @@ func (p *Problems) placeOf(path string) string {
 	return p.place(path)
 }
 
-// AddAt is Add for an error in a certain line of the file. 0 means the whole file.
+// AddAt is like Add, with an explicit line number. Line 0 means the whole file.
 func (p *Problems) AddAt(line int, path, format string, args ...any) {
 	follows := func(broken string) bool { return broken == "" || strings.HasPrefix(broken, path) }
 	if len(p.errs) >= maxProblems || slices.ContainsFunc(p.broken, follows) {
@@ -94,7 +94,7 @@ func (p *Problems) describePlace(line int, path string) string {
 	return where
 }
 
-// lineOf returns the line of a field, or of the object or list where the field is missing.
+// lineOf returns the line number of a field. For a missing field, it returns the line of the enclosing object or list.
 func (p *Problems) lineOf(path string) int {
 	for p.lines[path] == 0 && path != "" {
 		path = path[:max(0, strings.LastIndexAny(path, ".["))]
@@ -105,14 +105,14 @@ func (p *Problems) lineOf(path string) int {
 // Err joins all errors. Without errors the result is nil.
 func (p *Problems) Err() error { return errors.Join(p.errs...) }
 
-// Read decodes a file in YAML. The value must be a pointer to a struct with fields for everything
-// that the file may contain. Fields without omitempty are required. Fields of type any accept all
-// values.
+// Read decodes a YAML file into value, which must point to a struct with a field for everything that the file may
+// contain. Fields without omitempty are required. Fields of type any accept all values.
 func (p *Problems) Read(data []byte, value any) {
 	p.read(data, schemaOf(reflect.TypeOf(value)), value)
 }
 
-// read decodes a file that must match a schema. Parts of the wrong form are left out of the value.
+// read decodes a file into value, and adds an error for each violation of the schema. Values of the wrong type are
+// omitted.
 func (p *Problems) read(data []byte, schema *schema, value any) {
 	p.lines = map[string]int{}
 	root := p.parse(data)

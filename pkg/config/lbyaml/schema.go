@@ -38,17 +38,19 @@ type schema struct {
 	// Rules are the CEL rules. Only their messages are read.
 	Rules []struct{ Message string } `json:"x-kubernetes-validations"`
 
-	// clusterOnly are fields or values that have no meaning in a file.
+	// clusterOnly lists the fields or enum values of the CRD that are only supported in a cluster, and rejected in a
+	// file.
 	clusterOnly []string
-	// ignored marks a field without an effect that released files may have. It gets a note.
+	// ignored marks a field that has no effect in a file. It causes a note and no error, because existing files may set
+	// it.
 	ignored bool
-	// whenEmpty says what a field without a value, or an empty list, means.
+	// whenEmpty completes the note "the field is empty, so ..." for a null value or an empty list.
 	whenEmpty string
 	// expectsFields says that a null value counts as an empty object, whose required fields are then missing.
 	expectsFields bool
 }
 
-// examples show the form of fields with a pattern.
+// examples has a valid value for each field with a pattern, to show in the error for a value that does not match.
 var examples = map[string]string{
 	"addresses": "192.0.2.20", "bodyContains": `"status":"UP"`, "expectedCodes": `"200-399"`,
 	"caBundle": "-----BEGIN CERTIFICATE-----", "grpcService": "shop.Cart", "interfaces": "eth0",
@@ -56,7 +58,7 @@ var examples = map[string]string{
 	"path": "/healthz", "sourceInterface": "lo", "bgpPeers": "core", "interface": "eth1", "user": "nobody or nobody:nogroup",
 }
 
-// schemaOf describes the values that json.Unmarshal reads into a Go type.
+// schemaOf returns the schema of the JSON values that can be unmarshaled into the Go type t.
 func schemaOf(t reflect.Type) *schema {
 	if t == reflect.TypeFor[Text]() {
 		return &schema{Type: "lines"}
@@ -85,7 +87,8 @@ func schemaOf(t reflect.Type) *schema {
 	}
 }
 
-// accept removes all other fields, which have no meaning in a file. So a new field of the resources is refused.
+// accept keeps only the listed properties and those marked as ignored, and marks the others as clusterOnly. Because
+// this is an allowlist, a field that is added to a CRD is rejected in files until it is listed.
 func (s *schema) accept(fields ...string) {
 	for name, property := range s.Properties {
 		if !slices.Contains(fields, name) && !property.ignored {
@@ -98,7 +101,7 @@ func (s *schema) accept(fields ...string) {
 	})
 }
 
-// excerpt returns a value for an error. Long values are cut.
+// excerpt formats a value as JSON for an error message, and truncates it if it is long.
 func excerpt(value any) string {
 	const maxShownValue = 200 // bytes
 	text, _ := json.Marshal(value)
@@ -108,9 +111,9 @@ func excerpt(value any) string {
 	return string(text)
 }
 
-// check adds an error for every part of a value that the schema does not allow, and returns the
-// value for JSON, with the defaults of missing fields. Numbers and truth values in quotes, and
-// texts without quotes, mean what the schema expects.
+// check validates a YAML node against the schema, and adds an error for each violation. It returns the value for JSON
+// encoding, with defaults for missing fields. Quoting does not matter: a scalar is converted to the type that the
+// schema expects.
 func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 	if path != "" {
 		p.lines[path] = node.Line
@@ -118,7 +121,7 @@ func (s *schema) check(p *Problems, path string, node *goyaml.Node) any {
 	node = yamlfile.Resolve(node)
 	switch {
 	case s.Type == "":
-		return true // every value is possible, and nobody reads it
+		return true // the schema allows any value here, and the value is never used
 	case s.Type == "object" && node.Kind == goyaml.MappingNode:
 		return s.checkObject(p, path, node)
 	case s.Type == "array" && node.Kind == goyaml.SequenceNode:
@@ -195,7 +198,8 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 	return out
 }
 
-// checkIndentation refuses an object of s that is indented into a field which accepts every value, and would get lost there.
+// checkIndentation rejects an object that belongs to s, but is indented into a sibling field that accepts any value.
+// The object would otherwise be ignored silently.
 func (s *schema) checkIndentation(p *Problems, path string, value *goyaml.Node) {
 	if value.Kind != goyaml.MappingNode {
 		return
@@ -265,8 +269,8 @@ func (s *schema) checkText(p *Problems, path string, node *goyaml.Node) any {
 	return text
 }
 
-// checkNumber reads a whole number. Zeros in front are an error, because they make a number octal
-// for some programs.
+// checkNumber parses an integer and checks its range. Leading zeros are an error, because some programs read them as
+// octal.
 func (s *schema) checkNumber(p *Problems, path, text string) any {
 	minimum := float64(math.MinInt32)
 	maximum := float64(math.MaxInt32)

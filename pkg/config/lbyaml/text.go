@@ -11,11 +11,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// FileLimit is the limit of an lb.yaml or an alive.yaml, with all its documents. 2,000 VIPs with two
-// ports of ten backends have about 1 MB and 110,000 values.
+// FileLimit is the maximum size of an lb.yaml or an alive.yaml, with all its documents. For comparison, 2,000 VIPs with
+// two ports of ten backends each take about 1 MB and 110,000 values.
 var FileLimit = yamlfile.Limit{MiB: 4, Values: 500_000}
 
-// FieldsOf returns the fields at the top of a configuration file, or nil if the file is not YAML.
+// FieldsOf returns the names of the top-level fields of a configuration file, or nil if the file is not YAML.
 func FieldsOf(data []byte) (names []string) {
 	p := &Problems{}
 	for _, document := range (&yamlfile.Reader{Limit: FileLimit}).Peek(data) {
@@ -29,8 +29,7 @@ func FieldsOf(data []byte) (names []string) {
 	return names
 }
 
-// parse returns the content of a file in YAML. After an error, or without any content, the result is
-// nil.
+// parse parses a YAML file and returns its root node. It returns nil after a syntax error, or if the file is empty.
 func (p *Problems) parse(data []byte) *goyaml.Node {
 	documents, err := (&yamlfile.Reader{Limit: FileLimit}).Read(data)
 	var mistake *yamlfile.Error
@@ -47,8 +46,8 @@ func (p *Problems) parse(data []byte) *goyaml.Node {
 	return p.mergeDocuments(documents)
 }
 
-// mergeDocuments returns the fields of all documents as one object. If several documents have a list, the result
-// has all entries. The documents stay as they are, because aliases may name their parts.
+// mergeDocuments merges the top-level fields of all YAML documents into one mapping, and concatenates lists with the
+// same name. It does not modify the documents, because aliases may refer to their nodes.
 func (p *Problems) mergeDocuments(documents []*goyaml.Node) *goyaml.Node {
 	root := &goyaml.Node{Kind: goyaml.MappingNode}
 	lists := map[string]*goyaml.Node{}
@@ -75,7 +74,7 @@ func (p *Problems) mergeDocuments(documents []*goyaml.Node) *goyaml.Node {
 	return root
 }
 
-// fieldsOf returns the fields of an object, and adds the errors.
+// fieldsOf returns the fields of a YAML mapping, and adds an error for each duplicate key or invalid merge key.
 func (p *Problems) fieldsOf(path string, object *goyaml.Node) []yamlfile.Field {
 	return yamlfile.Fields(object, func(f yamlfile.Field, cause string) {
 		p.AddAt(f.Line, joinPath(path, f.Name), "%s", cause)
@@ -90,16 +89,16 @@ func joinPath(path, name string) string {
 	return path + "." + name
 }
 
-// Text is a text of a file in which line breaks count, with the places of its lines.
+// Text is a multi-line string from a YAML file, together with the information to map its lines to lines of the file.
 type Text struct {
 	Value string `json:"value"`
-	// Line is the number in the file of the line before the text's first line.
+	// Line is the file's line number just before the first line of Value.
 	Line int `json:"line"`
-	// OneLine says that the whole text counts as the line after Line.
+	// OneLine is true if the string is not a block scalar. All its lines are then reported as line Line+1.
 	OneLine bool `json:"oneLine"`
 }
 
-// LineOf returns the number in the file of a line of the text, which begins with 1.
+// LineOf converts a line number in the text, counted from 1, to the line number in the file.
 func (t Text) LineOf(line int) int {
 	if t.OneLine {
 		return t.Line + 1
@@ -107,8 +106,8 @@ func (t Text) LineOf(line int) int {
 	return t.Line + line
 }
 
-// textOf reads a text with its lines. YAML joins the lines of a folded block (>), so they are taken
-// from the file.
+// textOf returns a YAML string with its line breaks. The parser joins the lines of a folded block (>), so textOf reads
+// such a block from the raw file instead.
 func (p *Problems) textOf(node *goyaml.Node) Text {
 	switch {
 	case node.Style&goyaml.LiteralStyle != 0:

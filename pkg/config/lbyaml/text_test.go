@@ -34,7 +34,7 @@ func jsonVIP(last string) string {
 		"healthCheck": {"port": 1936, "expectedCodes": ["200"], "type": "HTTPS", "verifyCertificate": true}}]}]}`
 }
 
-// utf16File returns a text as Windows saves "Unicode".
+// utf16File encodes a text as UTF-16, as Windows editors do when they save it as "Unicode".
 func utf16File(text string) string {
 	var b strings.Builder
 	for _, unit := range utf16.Encode([]rune("\uFEFF" + text)) {
