@@ -10,7 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// birdHeader lists the protocols that BIRD allows only once, so that they must stand in the router's own bird.conf.
+// birdHeader returns the comment at the top of the BIRD output. It lists the protocols that the user must add to
+// bird.conf. The output cannot define them, because BIRD allows each only once.
 func birdHeader(paths int) string {
 	return fmt.Sprintf(`# Include this file in bird.conf. bird.conf must also define these protocols, or add these settings to its existing ones:
 #   protocol device {}
@@ -27,7 +28,8 @@ const (
 	birdMaxName  = 64
 )
 
-// birdName quotes a name, so that it may have dots, colons and hyphens. A long name ends with its hash.
+// birdName quotes a BIRD symbol, so that it may contain dots, colons and hyphens. A name that is too long is truncated
+// and gets a hash as its suffix.
 func birdName(name string) string {
 	if len(name) > birdMaxName {
 		sum := sha256.Sum256([]byte(name))
@@ -57,8 +59,8 @@ func (c peerConfig) bird() string {
 	return b.String()
 }
 
-// birdTransport returns the settings by which the router reaches a neighbor. For BFD over several hops BIRD must be told
-// its own address.
+// birdTransport returns the BIRD settings for a directly connected or multihop neighbor. Multihop BFD needs the
+// router's own address, so BFD is disabled if that address is unknown.
 func (c peerConfig) birdTransport(n neighbor) string {
 	switch {
 	case n.isLinkLocal() && c.routerInterface != "":

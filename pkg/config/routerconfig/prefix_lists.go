@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// routeSet is the routes of one length within a network.
+// routeSet stands for all routes with one prefix length within a subnet.
 type routeSet struct {
 	network netip.Prefix
 	length  int
@@ -25,7 +25,7 @@ func acceptedRoutes(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (out []rou
 			continue
 		}
 		for _, prefix := range networksOf(&p) {
-			// A VIP may have a single route in spite of an aggregate.
+			// Accept host routes as well as the aggregate, because a VIP may still be announced on its own.
 			for _, length := range []int{prefix.Addr().BitLen(), p.Spec.Aggregate.Around(prefix.Addr()).Bits()} {
 				if length >= prefix.Bits() {
 					out = append(out, routeSet{prefix, length})
@@ -36,9 +36,9 @@ func acceptedRoutes(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (out []rou
 	return slices.Compact(out)
 }
 
-// prefixLists returns the lists of the routes that the nodes of a BGPPeer may announce, and their name.
-// The name follows from the content. So a router changes from complete old lists to complete new ones,
-// and no entry of the old lists counts any more.
+// prefixLists returns the name and text of the FRR prefix lists that accept the routes of a BGPPeer's nodes. The name
+// includes a hash of the content, so the router switches from the old lists to the new ones in one step, and no old
+// entry stays in effect.
 func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text string) {
 	entries := map[string][]string{}
 	for _, routes := range acceptedRoutes(peer, pools) {
@@ -63,7 +63,7 @@ func prefixLists(peer *v1alpha1.BGPPeer, pools []v1alpha1.VIPPool) (name, text s
 	return name, strings.ReplaceAll(b.String(), "NAME", name)
 }
 
-// prefixListEntry describes the routes of one length within a network.
+// prefixListEntry returns the FRR syntax that matches all routes with one prefix length within a subnet.
 func prefixListEntry(network netip.Prefix, length int) string {
 	switch length {
 	case network.Bits():
@@ -74,7 +74,7 @@ func prefixListEntry(network netip.Prefix, length int) string {
 	return fmt.Sprintf("%s ge %d le %[2]d", network, length)
 }
 
-// networksOf returns the fewest networks that cover exactly the valid addresses of a pool.
+// networksOf returns the smallest list of subnets that covers exactly a pool's addresses. It skips invalid entries.
 func networksOf(p *v1alpha1.VIPPool) (out []netip.Prefix) {
 	var all []iprange.Range
 	for _, entry := range p.Spec.Addresses {
@@ -88,7 +88,7 @@ func networksOf(p *v1alpha1.VIPPool) (out []netip.Prefix) {
 	return out
 }
 
-// prefixesOf returns the fewest networks that cover exactly a range.
+// prefixesOf returns the smallest list of subnets that covers exactly an address range.
 func prefixesOf(r iprange.Range) (out []netip.Prefix) {
 	for first := r.First; first.IsValid() && !r.Last.Less(first); {
 		bits := first.BitLen()

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A node that has just got an interface to the router still reports its old networks.
+// A node that has just gained an interface to the router still reports its old subnets, so multihop is only a guess.
 func TestMultihopIsDoubtfulUntilTheNodeReportsItsSession(t *testing.T) {
 	own, router := netip.MustParseAddr("192.0.2.11"), netip.MustParseAddr("203.0.113.1")
 	peer := v1alpha1.BGPPeer{Spec: v1alpha1.BGPPeerSpec{LocalASN: 64512, Addresses: []v1alpha1.RouterAddress{"203.0.113.1"}}}
