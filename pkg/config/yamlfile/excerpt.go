@@ -5,7 +5,7 @@ import "unicode"
 // ValueLength limits how many characters of a value a message repeats.
 const ValueLength = 80
 
-// Shorten cuts a long value of a file, for a message.
+// Shorten truncates a value to ValueLength characters, for use in a message.
 func Shorten(value string) string {
 	runes := []rune(value)
 	if len(runes) <= ValueLength {
@@ -14,7 +14,8 @@ func Shorten(value string) string {
 	return string(runes[:ValueLength]) + "…"
 }
 
-// Printable replaces line breaks and terminal control codes, for strings.Map. Names in messages come from files.
+// Printable is a mapping for strings.Map that replaces line breaks and terminal control codes. Messages need it because
+// they quote names from files.
 func Printable(r rune) rune {
 	if unicode.IsPrint(r) {
 		return r

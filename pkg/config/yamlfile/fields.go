@@ -7,7 +7,7 @@ import (
 	goyaml "go.yaml.in/yaml/v3"
 )
 
-// Field is a part of an object.
+// Field is a key and its value in a YAML mapping.
 type Field struct {
 	Name string
 	Line int
@@ -15,12 +15,12 @@ type Field struct {
 	Value *goyaml.Node
 }
 
-// Fields returns the fields of an object in the order of the file. Fields of the object replace merged
-// fields of the same name (<<: *other). Fields calls report for a name that is written twice, and for a
-// merge key without fields.
+// Fields returns the fields of a YAML mapping in the order of the file. The mapping's own fields override merged fields
+// of the same name (<<: *other). Fields calls report for a duplicate key, and for a merge key whose value is not a
+// mapping.
 func Fields(object *goyaml.Node, report func(f Field, cause string)) (fields []Field) {
 	var merged []Field
-	lines := map[string]int{} // of the fields
+	lines := map[string]int{} // the line number of each field found so far
 	add := func(f Field) (isNew bool) {
 		if _, known := lines[f.Name]; known {
 			return false
@@ -75,7 +75,7 @@ func IsNull(node *goyaml.Node) bool {
 	return node.Kind == goyaml.ScalarNode && node.ShortTag() == "!!null"
 }
 
-// Truth reads the words of YAML 1.1 for true and false.
+// Truth parses a YAML 1.1 boolean: true, yes, on, false, no or off, in any case.
 func Truth(word string) (value, ok bool) {
 	switch strings.ToLower(word) {
 	case "true", "yes", "on":

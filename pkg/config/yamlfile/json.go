@@ -8,8 +8,9 @@ import (
 	goyaml "go.yaml.in/yaml/v3"
 )
 
-// eachJSON calls use for each value of a stream, as jq and several calls of kubectl write it. YAML would
-// need --- between the values. If the text is no such stream, use is not called.
+// eachJSON calls use for each value in a stream of concatenated JSON values, as printed by jq or by several kubectl
+// commands. The YAML parser would need --- between the values. If data is not such a stream, eachJSON returns false
+// without calling use.
 func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error) {
 	values := 0
 	decoder := json.NewDecoder(bytes.NewReader(data))
@@ -24,7 +25,7 @@ func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error
 		if err := decoder.Decode(&json.RawMessage{}); err != nil && values == 0 {
 			return false, nil //nolint:nilerr // YAML has braces, too
 		} else if err != nil {
-			// The decoder's error quotes the text, which may be a password.
+			// Do not include the decoder's error, because it quotes the input, which may be a password.
 			return true, &Error{1 + bytes.Count(data[:len(data)-len(rest)], []byte("\n")),
 				"the value that starts on this line is not valid JSON. Check its quotes, commas and brackets"}
 		}
@@ -43,7 +44,7 @@ func eachJSON(data []byte, use func(*goyaml.Node) error) (isJSON bool, err error
 	return true, nil
 }
 
-// jsonStream reads valid JSON.
+// jsonStream converts JSON that has already been validated to YAML nodes with line numbers.
 type jsonStream struct {
 	*json.Decoder
 	data []byte
@@ -52,7 +53,7 @@ type jsonStream struct {
 	offset int64
 }
 
-// value returns the node that YAML would give for the next value.
+// value returns the next JSON value as the node that the YAML parser would produce for it.
 func (s *jsonStream) value() (*goyaml.Node, error) {
 	token, err := s.Token()
 	if err != nil {

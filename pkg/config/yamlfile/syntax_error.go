@@ -9,9 +9,9 @@ import (
 	goyaml "go.yaml.in/yaml/v3"
 )
 
-// locateSyntaxError finds the line and the cause of a YAML syntax error. The parser names only the line where the
-// enclosing block begins. So locateSyntaxError parses ever longer beginnings of the text, by binary search: the error
-// is in the last line of the shortest one that fails with the same message.
+// locateSyntaxError finds the line and the cause of a YAML syntax error. The parser reports only the line where the
+// enclosing block begins. So locateSyntaxError does a binary search for the shortest prefix of the text that fails with
+// the same message. The error is in the last line of that prefix.
 func locateSyntaxError(data []byte, err error) (line int, cause string) {
 	lines := bytes.SplitAfter(data, []byte("\n"))
 	line = 1 + sort.Search(len(lines)-1, func(i int) bool {
@@ -28,7 +28,8 @@ func locateSyntaxError(data []byte, err error) (line int, cause string) {
 	}
 	cause = yamlPrefix.ReplaceAllString(err.Error(), "")
 	switch {
-	case strings.HasPrefix(cause, "unknown anchor"): // the name may be a password
+	case strings.HasPrefix(cause, "unknown anchor"):
+		// Do not repeat the parser's message, because the anchor name in it may be an unquoted password.
 		return line, "a value starts with *, which YAML reads as an alias. Put the value in quotes, or define the anchor"
 	case strings.HasSuffix(cause, "<document start>"):
 		return line, "there is more text after the end of a YAML document. Check the indentation, or separate documents with ---"
