@@ -51,7 +51,7 @@ var poolTypos = map[string]poolEdit{
 		s.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort, NodeSelector: inRack("in")}
 	},
 	"spec.healthCheck.lastResort": func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck.LastResort[0] = "203.0.113:80" },
-	"spec.healthCheck: ":          func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck.ExpectedCodes[0] = "299-200" },
+	"spec.healthCheck:":           func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck.ExpectedCodes[0] = "299-200" },
 }
 
 // forEachPoolTypo runs a test with the pool "lan" and the less restricted pool "public".
@@ -211,7 +211,7 @@ func TestANewMappedAddressWaitsForAnInvalidPool(t *testing.T) {
 
 func TestANewPortWaitsOnlyForThePoolFieldsThatItUses(t *testing.T) {
 	waits := map[string]bool{
-		"spec.backends.addresses": true, "spec.backends.nodeSelector": true, "spec.healthCheck.lastResort": true, "spec.healthCheck: ": true,
+		"spec.backends.addresses": true, "spec.backends.nodeSelector": true, "spec.healthCheck.lastResort": true, "spec.healthCheck:": true,
 	}
 	forEachPoolTypo(t, func(w *invalidWorld, field string, typo poolEdit) {
 		w.editPool("lan", typo)
