@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// aliveInstance is one VIP in alive.yaml. Fields of type any are not used.
+// aliveInstance is one VIP in alive.yaml. Fields of type any are accepted, but their values are ignored.
 type aliveInstance struct {
 	VIP struct {
 		VIP           string   `json:"vip"`
@@ -60,21 +60,20 @@ const lbHeader = `# Converted from %s. Every host needs the same file.
 const lbSchedulers = `# To keep connections open when a VIP moves, use "scheduler: mh" (the default).
 `
 
-// IsAlive reports whether a file is an alive.yaml. Only an alive.yaml has the field instances, which
-// may be misspelt.
+// IsAlive reports whether a file is an alive.yaml, which it recognizes by the top-level field "instances" or a
+// misspelling of it.
 func IsAlive(data []byte) bool {
 	return slices.ContainsFunc(lbyaml.FieldsOf(data), func(name string) bool {
 		return viprequest.Similar(name, "instances")
 	})
 }
 
-// instancesField matches the field in a file that may be invalid.
+// instancesField finds the "instances" key as text, to recognize an alive.yaml that is not valid YAML.
 var instancesField = regexp.MustCompile(`(?m)^[\s{"'\x{FEFF}]*instances\b`)
 
-// Alive converts alive.yaml to the text of lb.yaml (see lbyaml.ParseHostFile). alive.yaml
-// describes each port of a VIP with a part of keepalived.conf(5). The name of the file appears in
-// notes and errors. Notes name the settings without effect. The error joins the errors of all
-// fields, with the place and the remedy.
+// Alive converts alive.yaml to the text of lb.yaml (see lbyaml.ParseHostFile). alive.yaml describes each port of a VIP
+// with a fragment of keepalived.conf(5). name is the file name to show in notes and errors. The notes list settings
+// that have no effect. The error joins the errors of all fields, each with its location and the fix.
 func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	if !IsAlive(data) && !instancesField.Match(data) {
 		return nil, nil, fmt.Errorf("%s: %s", name, describeNotAlive(data))
@@ -112,10 +111,10 @@ func Alive(name string, data []byte) (lb []byte, notes []string, err error) {
 	return out.Bytes(), slices.Concat(a.Notes, a.notes), nil
 }
 
-// haproxyBind matches a port of haproxy on all addresses of the host.
+// haproxyBind matches a "bind" line of haproxy.cfg that listens on all addresses, and captures the port.
 var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])?:(\d+)`)
 
-// describeNotAlive says what Alive reads, and what to do with the file of another program.
+// describeNotAlive returns the error message for a file that is not an alive.yaml, with extra advice for a haproxy.cfg.
 func describeNotAlive(data []byte) string {
 	text := "the file is not an alive.yaml, because it has no \"instances\" field. fairlead-lb convert reads only alive.yaml and " +
 		"keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)"
@@ -154,7 +153,7 @@ func alivePathOf(path string) string {
 	return path
 }
 
-// alive collects the result of a conversion.
+// alive holds the state of one conversion from alive.yaml to lb.yaml.
 type alive struct {
 	lbyaml.Problems
 	file  aliveFile
@@ -162,15 +161,15 @@ type alive struct {
 	notes []string
 	// backends counts the backends of all ports.
 	backends int
-	// losesConnections says that a scheduler of the file does not choose the same backend on every
-	// host.
+	// losesConnections is true if some port's scheduler may choose different backends on different hosts, so that
+	// connections break in a failover. The output then gets a comment that recommends mh.
 	losesConnections bool
 }
 
-// maxNotes limits the notes of a file, which go into the log at each reload.
+// maxNotes limits the number of notes for a file, because they are logged again at each reload.
 const maxNotes = 100
 
-// note adds a note once for the whole file.
+// note adds a note about the whole file, unless the same note has already been added.
 func (a *alive) note(format string, args ...any) {
 	note := strings.Map(yamlfile.Printable, a.File+": "+fmt.Sprintf(format, args...))
 	if len(a.notes) < maxNotes && !slices.Contains(a.notes, note) {
@@ -178,7 +177,8 @@ func (a *alive) note(format string, args ...any) {
 	}
 }
 
-// maxPeers bounds the time for comparing each address with all hosts.
+// maxPeers limits the number of hosts, because addHost compares each address with all hosts and so takes quadratic
+// time.
 const maxPeers = 2000
 
 // unusableName matches the characters that the name of a VIP in lb.yaml must not contain.
@@ -211,7 +211,7 @@ func (a *alive) convertInstance(path string, in aliveInstance) {
 		for i, text := range in.IPVS.IPs {
 			a.parseAddress(fmt.Sprintf("%s.ipvs.ips[%d]", path, i), text)
 		}
-		// lb.yaml repeats the backends for each port.
+		// Limit the size of the output, in which every port repeats the list of backends.
 		a.backends += len(in.IPVS.IPs) * len(in.IPVS.Ports)
 		if a.backends > lbyaml.FileLimit.Values {
 			a.Add(path+".ipvs", "the file has more than %d servers across all ports. Remove some servers or ports",
@@ -277,8 +277,8 @@ func hasDigitsOf(ipv6, ipv4 netip.Addr) bool {
 	return true
 }
 
-// orderHosts writes the hosts of the file, and the hosts of every VIP without the default order.
-// By default the first VIP begins with the first host, the second with the second, and so on.
+// orderHosts fills in the top-level hosts list. It also sets the hosts of each VIP whose peers are not in lb.yaml's
+// default order, in which the first VIP prefers the first host, the second VIP the second host, and so on.
 func (a *alive) orderHosts(instances []aliveInstance) {
 	for _, host := range a.hosts {
 		var addresses []string

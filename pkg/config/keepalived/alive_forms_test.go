@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestAnAliveYAMLMeansTheSameInAllForms converts the example as other people write it.
+// TestAnAliveYAMLMeansTheSameInAllForms rewrites the example in other YAML styles, and expects the same result.
 func TestAnAliveYAMLMeansTheSameInAllForms(t *testing.T) {
 	text, err := os.ReadFile("testdata/alive/alive.yaml")
 	if err != nil {

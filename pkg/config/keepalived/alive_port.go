@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// aliveFrontend is a frontend in a short form.
+// aliveFrontend is a frontend of lb.yaml in the compact YAML style that Alive writes.
 type aliveFrontend struct {
 	Port            int32        `yaml:"port"`
 	Protocol        string       `yaml:"protocol,omitempty"`
@@ -19,8 +19,9 @@ type aliveFrontend struct {
 	HealthCheck     *healthCheck `yaml:"healthCheck,flow,omitempty"`
 }
 
-// convertPort reads the fragments of a port as a virtual server with one real server, which stands for all. Unlike in a
-// keepalived.conf, the protocol is TCP by default, NAT needs no decision, and mh hashes the port.
+// convertPort converts a port of alive.yaml. It parses the port's keepalived.conf fragments as a virtual_server with a
+// single real_server, whose settings apply to all backends. Unlike in a keepalived.conf, the protocol defaults to TCP,
+// NAT is not reported as a problem, and the mh scheduler also hashes the client's port.
 func (a *alive) convertPort(path string, ips []string, in alivePort) aliveFrontend {
 	f := &config{converter: &converter{fragments: true}}
 	virtual := f.parseFragment(path+".virtual_server_config", in.VirtualServerConfig)
@@ -54,7 +55,8 @@ func unlessDefault(value, fallback string) string {
 	return value
 }
 
-// skipForAllServers names the settings that an alive.yaml may have, although they have no effect there.
+// skipForAllServers handles "weight" and "ops", which an alive.yaml may contain but which have no effect there. It adds
+// a note for each, and rejects weight 0.
 func (f *config) skipForAllServers(blocks scope) {
 	for _, block := range blocks {
 		for _, s := range block.block {
@@ -70,7 +72,8 @@ func (f *config) skipForAllServers(blocks scope) {
 	}
 }
 
-// useAliveDefaults lets a check fail open, and gives it the fields that released hosts give it. Hosts compare their files by these.
+// useAliveDefaults adjusts a health check to the defaults of alive.yaml, such as failing open if all backends are down.
+// The result must equal that of older releases field by field, because hosts compare digests of their configuration.
 func useAliveDefaults(read *frontend, virtual, server *statement) {
 	check := read.HealthCheck
 	check.WhenAllFail = ""
@@ -84,7 +87,8 @@ func useAliveDefaults(read *frontend, virtual, server *statement) {
 	}
 }
 
-// addFindings takes over what the conversion of a port has found. The file of each place is the path of a field.
+// addFindings copies the problems and notes from the conversion of one port. In these findings, place.file holds the
+// path of the YAML field instead of a file name.
 func (a *alive) addFindings(c *converter) {
 	slices.SortStableFunc(c.problems.all, func(x, y finding) int { return cmp.Compare(x.line, y.line) })
 	for _, problem := range c.problems.all {

@@ -10,11 +10,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// The fragments in an alive.yaml differ from a keepalived.conf in three ways. YAML may join their lines, so a line may have
-// several settings. They have no includes or parameters. And what keepalived would skip is an error, because fairlead-lb
-// runs this file: a reload must refuse a misspelt setting.
+// The keepalived.conf fragments in an alive.yaml differ from a real keepalived.conf in three ways. YAML may join their
+// lines, so a line may have several settings. They cannot use includes or parameters. And a line that keepalived would
+// ignore is an error, because fairlead-lb runs directly from this file, and a reload must reject a misspelt setting.
 
-// parseFragment returns a statement whose block is the text of a field.
+// parseFragment parses the keepalived.conf fragment in a field of alive.yaml, and returns it as the block of a
+// statement.
 func (c *converter) parseFragment(path string, text lbyaml.Text) *statement {
 	root := &statement{place: place{path, text.LineOf(1)}}
 	if word := keywordInComment(text); word != "" {
@@ -32,8 +33,8 @@ func (c *converter) parseFragment(path string, text lbyaml.Text) *statement {
 	return root
 }
 
-// keywordInComment returns a keyword that follows a comment in the same line, or "". That happens if YAML joined the
-// lines of the text: the comment then swallows the rest.
+// keywordInComment returns a keyword that appears inside a comment of a single-line fragment, or "". This happens if
+// YAML joined the fragment's lines, so that the comment swallows the settings after it.
 func keywordInComment(text lbyaml.Text) string {
 	value := strings.TrimSpace(text.Value)
 	comment := strings.IndexAny(value, "#!")
@@ -48,7 +49,7 @@ func keywordInComment(text lbyaml.Text) string {
 	return ""
 }
 
-// addSettings adds the statements that some words of a line stand for.
+// addSettings splits the words of a line into statements, and adds them to the open blocks.
 func (p *parser) addSettings(at place, words []string) {
 	for i, word := range words {
 		if i > 0 && p.last.acceptsValue(word) {
@@ -60,8 +61,8 @@ func (p *parser) addSettings(at place, words []string) {
 	}
 }
 
-// blockFor returns the open block that a keyword belongs to. Released files may have a setting further inside than
-// keepalived allows.
+// blockFor returns the open block to which a keyword belongs. That is not always the innermost block, because existing
+// alive.yaml files may nest a setting more deeply than keepalived allows.
 func (p *parser) blockFor(keyword string) *statement {
 	innermost := len(p.open) - 1
 	isAboutPage := slices.Contains([]string{"path", "status_code", "virtualhost"}, keyword)
@@ -83,7 +84,7 @@ func (s *statement) acceptsValue(word string) bool {
 	return len(s.values) < limits[0] || len(s.values) < limits[1] && optionalValue.MatchString(word)
 }
 
-// suggestKeyword returns the remedy for an unknown keyword.
+// suggestKeyword returns the advice for an unknown keyword, which names a similar keyword if there is one.
 func suggestKeyword(word string) string {
 	known := slices.Sorted(maps.Keys(valueCounts))
 	isSimilar := func(keyword string) bool { return viprequest.Similar(word, keyword) }
@@ -110,6 +111,7 @@ var valueCounts = map[string][2]int{
 	"SMTP_CHECK": {}, "DNS_CHECK": {}, "BFD_CHECK": {}, "PING_CHECK": {}, "FILE_CHECK": {},
 }
 
-// optionalValue matches the values that may be missing: numbers, truth values, and the types of tunnels.
+// optionalValue matches the words that count as an optional value of a keyword, and not as the next keyword: numbers,
+// booleans, and tunnel options.
 var optionalValue = regexp.MustCompile(
 	`^([0-9].*|yes|no|on|off|true|false|type|ipip|gre|gue|port|nocsum|csum|remcsum)$`)

@@ -125,7 +125,7 @@ func TestAnAliveYAMLThatWouldGrowTooLargeIsRefused(t *testing.T) {
 	}
 }
 
-// aliveCase is an alive.yaml of testdata/cases with its result. An error that ends with … may go on.
+// aliveCase is an alive.yaml from testdata/cases with its expected result. If Error ends with …, it is only a prefix.
 type aliveCase struct {
 	Name, Alive, Want, Error string
 	Notes                    []string

@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// tracker is a vrrp_script or a vrrp_track_process. keepalived runs only those that an instance tracks, so
-// check reads the block at the first use.
+// tracker is a vrrp_script or vrrp_track_process block. keepalived runs only those that an instance tracks, so the
+// block is converted lazily, on the first call of check.
 type tracker struct {
 	from  *statement
 	check func() action
@@ -42,7 +42,8 @@ func (f *config) skipUntracked() {
 	}
 }
 
-// readScript leaves missing numbers at 0, because lb.yaml has the same defaults as keepalived.
+// readScript converts a vrrp_script block. It leaves missing numbers at 0, because lb.yaml has the same defaults as
+// keepalived.
 func (f *config) readScript(s *statement) action {
 	script := s.take("script")
 	if script == nil {
@@ -51,7 +52,8 @@ func (f *config) readScript(s *statement) action {
 	}
 	timeout := f.number(s.take("timeout"), bounds{0, 3600, 0})
 	if s.has("timeout") {
-		timeout = max(timeout, 1) // for keepalived 0 is a second, and for lb.yaml the interval
+		// A timeout of 0 means 1 s in keepalived, but would mean the check's interval in lb.yaml.
+		timeout = max(timeout, 1)
 	}
 	return action{
 		Command:         f.readCommand(script),
@@ -109,7 +111,7 @@ func (f *config) readTracked(s *statement) (checks []action) {
 	return checks
 }
 
-// takeTracked returns the entries of a list of checks that keepalived accepts.
+// takeTracked returns the entries of a track_* block, such as track_script. It skips those that keepalived ignores.
 func (f *config) takeTracked(s *statement, keyword string) (entries []*statement) {
 	seen := map[string]bool{}
 	for _, entry := range s.takeEntries(keyword) {
@@ -143,7 +145,8 @@ func (f *config) appendTracker(checks []action, entry *statement, t *tracker) []
 	return f.appendCheck(checks, entry, check, reversed)
 }
 
-// appendCheck applies the options of an entry, "NAME weight 10 reverse", to a check.
+// appendCheck applies the options of a track_* entry, as in "NAME weight 10 reverse", to a check, and appends the
+// check.
 func (f *config) appendCheck(checks []action, entry *statement, check action, reversed bool) []action {
 	if slices.Index(entry.values, "weight") == 0 {
 		check.Weight = f.numberAt(entry, 1, weightBounds)
@@ -159,8 +162,8 @@ func (f *config) appendCheck(checks []action, entry *statement, check action, re
 	return append(checks, check)
 }
 
-// readNotify returns the notifications of an instance or a sync group. keepalived passes the arguments to the
-// command of the keyword notify, which runs last.
+// readNotify returns the notify commands of an instance or a sync group. As in keepalived, the command of the generic
+// keyword "notify" runs last, and is the only one that receives arguments.
 func (f *config) readNotify(block *statement, arguments ...string) (actions []action) {
 	for _, keyword := range []string{"notify_master", "notify_backup", "notify_fault", "notify_stop", "notify"} {
 		for i, s := range block.takeAll(keyword) {
@@ -187,13 +190,14 @@ func (f *config) readNotify(block *statement, arguments ...string) (actions []ac
 	return actions
 }
 
-// operatorPattern matches a word that was meant for a shell.
+// operatorPattern matches a shell operator such as |, && or >, which has no effect because commands run without a
+// shell.
 var operatorPattern = regexp.MustCompile(`^(\|\|?|&&?|\S*;|[12&]?>\S*)$`)
 
-// StopPattern matches the usual ways in which a line of a script stops keepalived to give its VIPs away.
+// StopPattern matches the usual commands with which a script stops keepalived in order to trigger a failover.
 var StopPattern = regexp.MustCompile(`(?m)^[^#\n]*\b((stop|killall|pkill)( +-\w+)* +keepalived|keepalived +stop)\b`)
 
-// watchPattern matches the usual ways in which a check looks for keepalived itself.
+// watchPattern matches the usual commands with which a check tests whether keepalived itself is running.
 var watchPattern = regexp.MustCompile(`\b(pidof|pgrep|is-active|status|(killall|pkill) +-0)( +-[-\w]+)* +keepalived(\.service)?($|[\s"';])`)
 
 const watchesKeepalived = "this check tests whether keepalived is running, so it will always fail after the migration. Remove the check"
@@ -201,12 +205,15 @@ const watchesKeepalived = "this check tests whether keepalived is running, so it
 // readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
 func (f *config) readCommand(s *statement) []string {
 	written := s.takeValue(0)
-	text := strings.TrimSpace(unescape(written)) // keepalived 2.2 reads escapes in the line, and again in the command
+	// keepalived 2.2 unescapes twice: the whole line, as here, and then each word of the command, as below.
+	text := strings.TrimSpace(unescape(written))
 	if strings.Contains(written, `\`) {
 		f.advice.add(s, "backslashes in the command were unescaped twice, as in keepalived 2.2. "+
 			"Newer versions unescape them once, so verify the converted command")
 	}
-	if strings.HasPrefix(text, "<") { // keepalived gives "</dev/tcp/127.0.0.1/80" to a shell, and only bash knows that path
+	// keepalived runs a command such as "</dev/tcp/127.0.0.1/80" in a shell. Use bash, because only bash supports
+	// /dev/tcp.
+	if strings.HasPrefix(text, "<") {
 		return []string{"/bin/bash", "-c", text}
 	}
 	words, err := splitWords(text, `"'`)
@@ -234,7 +241,7 @@ func (f *config) readCommand(s *statement) []string {
 	return words
 }
 
-// takeUser reads a user and an optional group, from the value with the given index on.
+// takeUser returns USER or USER:GROUP from the values of a statement, starting at index.
 func takeUser(s *statement, index int) string {
 	user := s.takeValue(index)
 	if group := strings.TrimPrefix(s.takeValue(index+1), ":"); group != "" {

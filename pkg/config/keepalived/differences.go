@@ -8,7 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// noteDifferences names what fairlead-lb does differently although all settings of an instance are converted.
+// noteDifferences records the ways in which fairlead-lb behaves differently from keepalived for a VIP, even though all
+// of its settings were converted.
 func (c *converter) noteDifferences(vip *lbVIP) {
 	if priorities := slices.Sorted(maps.Values(vip.Priorities)); len(slices.Compact(priorities)) < len(vip.Priorities) {
 		c.differs("equal priorities")
@@ -26,8 +27,8 @@ func (c *converter) noteDifferences(vip *lbVIP) {
 	}
 }
 
-// adviseFailoverTimeout names the setting that replaces an advert_int which somebody has chosen. It is only advice, because
-// lb.yaml has one timeout for all VIPs.
+// adviseFailoverTimeout recommends the failoverTimeout that matches a non-default advert_int. The conversion does not
+// set it, because advert_int applies to one instance and failoverTimeout to all VIPs.
 func (c *converter) adviseFailoverTimeout(advert *statement, silentSeconds float64) {
 	silence := time.Duration(silentSeconds * float64(time.Second)).Round(time.Millisecond)
 	nearest := min(max(silence, lbyaml.MinFailoverTimeout), lbyaml.MaxFailoverTimeout)
@@ -35,5 +36,5 @@ func (c *converter) adviseFailoverTimeout(advert *statement, silentSeconds float
 		"For the closest match, add \"failoverTimeout: %v\" to lb.yaml", silence, lbyaml.DefaultFailoverTimeout, nearest)
 }
 
-// differs names a row of the table "Differences" in docs/reference/keepalived.md that concerns the files.
+// differs records that a row of the table "Differences" in docs/reference/keepalived.md applies to the converted files.
 func (c *converter) differs(row string) { c.differences = appendNew(c.differences, row) }

@@ -16,10 +16,11 @@ type place struct {
 
 func (p place) String() string { return fmt.Sprintf("%s, line %d", p.file, p.line) }
 
-// findings collects messages. The files of several hosts are mostly alike, so equal messages share a line.
+// findings collects messages with their locations. The files of several hosts are mostly alike, so a message that
+// occurs in several places is printed once, with all its locations.
 type findings struct {
 	texts  []string
-	places map[string][]string // by text
+	places map[string][]string // the locations of each message
 	seen   map[finding]bool
 	all    []finding
 }
@@ -65,19 +66,20 @@ func (f *findings) asError() error {
 	return errors.New(strings.Join(f.lines(), "\n"))
 }
 
-// reject reports a problem that covers a statement with its whole block.
+// reject reports a problem for a statement. reportUnread then reports nothing more for the statement or its block.
 func (c *converter) reject(s *statement, format string, args ...any) {
 	s.reported = true
 	c.problems.add(s, format, args...)
 }
 
-// skip adds a note that covers a statement with its whole block.
+// skip adds a note that a statement is not converted. reportUnread then reports nothing more for it or its block.
 func (c *converter) skip(s *statement, why string) {
 	s.reported = true
 	c.notes.add(s, "%s", why)
 }
 
-// reportUnread names all that the conversion has not read in a block. It repeats no values, which may be passwords.
+// reportUnread adds a note or a problem for each statement in a block that the conversion has not read. The messages do
+// not quote values, because those may be passwords.
 func (c *converter) reportUnread(parent *statement) {
 	for _, s := range parent.block {
 		switch {
@@ -90,7 +92,9 @@ func (c *converter) reportUnread(parent *statement) {
 					"and keepalived also ignores them", s.valuesRead+2)
 			}
 			c.reportUnread(s)
-		case s.misplaced && s.keyword == "nb_get_retry" && !c.fragments: // most tutorials have it in a TCP_CHECK
+		case s.misplaced && s.keyword == "nb_get_retry" && !c.fragments:
+			// keepalived ignores nb_get_retry outside HTTP checks. It gets no note of its own, because most tutorials
+			// put it in a TCP_CHECK.
 			c.noteHarmless(s.keyword)
 		case s.misplaced:
 			c.reportUnknown(parent, s)
@@ -110,7 +114,8 @@ func (c *converter) reportUnread(parent *statement) {
 	}
 }
 
-// reportUnknown names a keyword that keepalived skips. It skips only that line, and not a block that begins there.
+// reportUnknown reports a keyword that keepalived does not recognize. keepalived skips only that line, and misreads the
+// contents of a block that starts there. So such a block can be a problem, while a single line only gets a note.
 func (c *converter) reportUnknown(parent, s *statement) {
 	if c.fragments {
 		c.problems.add(s, "unknown or misplaced keyword, %s", suggestKeyword(s.keyword))

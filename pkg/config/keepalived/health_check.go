@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// checker is a check of real servers that has an equivalent.
+// checker is a kind of keepalived health check, such as HTTP_GET, that has an equivalent in lb.yaml.
 type checker struct {
 	keyword string
 	kind    v1alpha1.HealthCheckType
@@ -17,13 +17,13 @@ type checker struct {
 	retrySeconds int
 }
 
-// checkers begin with those that prove the most.
+// checkers lists the most thorough checks first. If a real_server has several checks, the first in this order is used.
 var checkers = []checker{
 	{"SSL_GET", v1alpha1.CheckHTTPS, 3}, {"HTTP_GET", v1alpha1.CheckHTTP, 3},
 	{"TCP_CHECK", v1alpha1.CheckTCP, 1}, {"UDP_CHECK", v1alpha1.CheckUDP, 1},
 }
 
-// readHealthCheck returns the check of the real server that ends a scope, or nil.
+// readHealthCheck returns the health check of a real_server, or nil. The real_server is the innermost of blocks.
 func (f *config) readHealthCheck(blocks scope, server netip.Addr, port int) (check *healthCheck) {
 	for _, kind := range checkers {
 		for _, s := range blocks[len(blocks)-1].takeAll(kind.keyword) {
@@ -44,7 +44,8 @@ func (f *config) readHealthCheck(blocks scope, server netip.Addr, port int) (che
 	return check
 }
 
-// readChecker reads the check that ends a scope. keepalived removes all failed servers, which is the policy Closed.
+// readChecker converts the health check that is the innermost of blocks. It sets whenAllFail to Closed, because
+// keepalived removes failed servers even if none is left.
 func (f *config) readChecker(blocks scope, kind checker) *healthCheck {
 	check := &healthCheck{
 		Type:            string(kind.kind),
@@ -56,7 +57,8 @@ func (f *config) readChecker(blocks scope, kind checker) *healthCheck {
 		WhenAllFail:     string(v1alpha1.FailClosed),
 	}
 	if blocks.take("inhibit_on_failure").takeSwitch() {
-		check.RemoveAfterSeconds = 86400 // the most that lb.yaml allows
+		// inhibit_on_failure never removes a failed server. The closest match is the longest time that lb.yaml allows.
+		check.RemoveAfterSeconds = 86400
 	}
 	if kind.kind == v1alpha1.CheckHTTP || kind.kind == v1alpha1.CheckHTTPS {
 		f.readURL(blocks, check)
@@ -91,7 +93,8 @@ func (f *config) readURL(blocks scope, check *healthCheck) {
 	f.output.spend(check.ExpectedCodes...)
 }
 
-// readQuorum reads what happens when too few servers work. keepalived adds their weights, and lb.yaml counts them.
+// readQuorum converts quorum and sorry_server, which apply when too few servers are healthy. keepalived's quorum is a
+// sum of weights, while lb.yaml's is a number of backends.
 func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 	s := virtual.take("quorum")
 	quorum := f.number(s, bounds{1, math.MaxInt32, 1})
@@ -113,7 +116,8 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 		return
 	}
 	server, ok := parseEndpoint(sorry.takeValue(0), sorry.takeValue(1))
-	isLocal := server.Addr().IsLoopback() && !f.fragments // released files may have that
+	// A loopback sorry_server is rejected only in keepalived.conf. Existing alive.yaml files may have one.
+	isLocal := server.Addr().IsLoopback() && !f.fragments
 	if !ok || isLocal {
 		f.reject(sorry, "the address is invalid or loopback. Use an address that all hosts can reach, such as 192.0.2.80 8080")
 		return

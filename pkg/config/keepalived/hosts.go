@@ -9,10 +9,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// maxHosts is the number of priorities that VRRP has.
+// maxHosts limits the number of hosts to 255, the number of distinct VRRP priorities.
 const maxHosts = 255
 
-// link says how an instance reaches its peers. The addresses are in their canonical form, and empty with multicast.
+// link is the interface and the unicast addresses with which a vrrp_instance reaches its peers. The addresses are in
+// canonical form, and are empty if the instance uses multicast.
 type link struct {
 	from   *statement
 	device string
@@ -37,7 +38,8 @@ func (f *config) readLink(instance *statement) *link {
 	return l
 }
 
-// readPeers reads a line of unicast_peer. keepalived wants one address in each line, but people also write lists.
+// readPeers parses a line of a unicast_peer block. keepalived expects one address per line, but users also write
+// several.
 func (f *config) readPeers(entry *statement) (peers []string) {
 	line := strings.Join(entry.takeWords(), " ")
 	for word := range strings.FieldsSeq(strings.ReplaceAll(line, ",", " ")) {
@@ -52,7 +54,7 @@ func (f *config) readPeers(entry *statement) (peers []string) {
 	return peers
 }
 
-// readHostAddress returns "" for an address that cannot name a host in lb.yaml.
+// readHostAddress returns a host's address in canonical form, or "" if lb.yaml cannot use it as a host address.
 func (f *config) readHostAddress(s *statement, text string) string {
 	prefix, err := parsePrefix(text)
 	if err != nil {
@@ -66,7 +68,7 @@ func (f *config) readHostAddress(s *statement, text string) string {
 	return prefix.Addr().String()
 }
 
-// findHosts returns an address of each host, and sets the host of each file.
+// findHosts returns one address for each host, for the hosts list of lb.yaml. It also sets config.host for each file.
 func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []string, err error) {
 	for _, addr := range given {
 		hosts = appendNew(hosts, addr.String())
@@ -87,7 +89,7 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 	}
 	fileOf := map[string]string{}
 	for i, f := range configs {
-		// The only host that a file does not list as a peer is its own.
+		// If a file lists all hosts but one as peers, the remaining host is the one that the file belongs to.
 		unnamed := slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return slices.Contains(named[i], host) })
 		switch {
 		case f.host != "":
@@ -111,8 +113,9 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 
 const addHosts = "Set --hosts to the address of each host, in the same order as the files, for example --hosts 192.0.2.1,192.0.2.2"
 
-// chooseLink selects the network whose addresses name the hosts, and returns these addresses. Instances in other
-// networks name the same hosts by other addresses. A network with a known host is preferred, so that all files agree.
+// chooseLink selects the network whose unicast addresses identify the hosts in lb.yaml, and returns those addresses.
+// Only one network is used, because instances on other networks list the same hosts under other addresses. A network
+// with an already known host is preferred, so that all files select the same one.
 func (f *config) chooseLink(known []string) (hosts []string) {
 	links := slices.DeleteFunc(slices.Clone(f.links), func(l *link) bool { return l.source == "" && len(l.peers) == 0 })
 	if len(links) == 0 {

@@ -1,9 +1,9 @@
 // Package keepalived converts the keepalived.conf(5) of one or more hosts to one lb.yaml. It does the same for an
-// alive.yaml, which has fragments of keepalived.conf.
+// alive.yaml, which contains fragments of keepalived.conf.
 //
-// The conversion marks each statement that it reads, and reports all others. So a keyword that the
-// package does not know cannot get lost. The package runs nothing, and does not promise that the programs, users and
-// interfaces of the files exist.
+// The conversion marks each statement that it reads, and reports all others, so an unknown keyword is never dropped
+// silently. The package runs no commands, and does not check that the programs, users and interfaces in the files
+// exist.
 package keepalived
 
 import (
@@ -33,8 +33,8 @@ type Includes interface {
 // Input is what Convert reads. All files together, with their includes, must fit lbyaml.FileLimit.
 type Input struct {
 	Files []File
-	// Hosts has an address of each host, in the order of Files. Hosts without a file follow. Hosts may be empty if
-	// the files have unicast addresses.
+	// Hosts has one address for each host, in the order of Files, followed by the hosts that have no file. It may be
+	// empty if the files contain unicast addresses.
 	Hosts    []netip.Addr
 	Includes Includes
 }
@@ -43,26 +43,29 @@ type Input struct {
 type Result struct {
 	// YAML is the text of lb.yaml. It is valid if there are no problems, and empty if the files have no usable VIP.
 	YAML []byte
-	// Notes name settings that fairlead-lb does not need, and small differences in behaviour.
+	// Notes list settings that fairlead-lb does not need, and small differences in behaviour.
 	Notes []string
-	// Problems name what is not converted, and needs a decision.
+	// Problems list the settings that could not be converted, and need a decision by the user.
 	Problems []string
 }
 
 // converter is the state of one conversion.
 type converter struct {
-	// advice has the notes that ask the user to do something.
+	// advice asks the user to do something, notes only inform, and problems are settings that could not be converted.
 	advice, notes, problems findings
-	// differences and needless are the items of the shared notes: see noteLines.
+	// differences lists the rows of the manual's table "Differences" that apply, and needless the keywords that were
+	// omitted as unnecessary. noteLines prints each of them as a single note.
 	differences []string
 	needless    map[string]bool
-	// output limits the result, which repeats a definition wherever it is used.
+	// output limits the size of the result. It can be much larger than the input, because lb.yaml repeats a definition
+	// wherever it is used.
 	output budget
-	// fragments says that the text is from an alive.yaml: see alive_syntax.go.
+	// fragments is true if the text comes from an alive.yaml, whose syntax differs (see alive_syntax.go).
 	fragments bool
 }
 
-// Convert converts the files. An error means that they cannot be read, or do not say who the hosts are.
+// Convert converts the files to one lb.yaml. It returns an error if they cannot be parsed, or if the hosts' addresses
+// cannot be determined.
 func Convert(in Input) (*Result, error) {
 	c := &converter{}
 	var input budget
@@ -94,7 +97,7 @@ func Convert(in Input) (*Result, error) {
 	return c.result(out)
 }
 
-// budget counts text and values against the limit of an lb.yaml.
+// budget counts bytes and values, to check them against lbyaml.FileLimit.
 type budget struct{ bytes, values int }
 
 func (b *budget) spend(words ...string) {

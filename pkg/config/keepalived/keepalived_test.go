@@ -42,7 +42,7 @@ func examples(t testing.TB) map[string]*txtar.Archive {
 	return archives
 }
 
-// inputOf returns the files of an example after a change.
+// inputOf returns the Input for an example, after applying change to the text of its files.
 func inputOf(archive *txtar.Archive, change func(text string) string) Input {
 	files := fstest.MapFS{}
 	in := Input{Includes: files}
@@ -66,7 +66,7 @@ func instanceWith(settings string) string {
 	return "vrrp_instance web {\nvirtual_ipaddress { 192.0.2.100 }\n" + settings + "\n}\n"
 }
 
-// render returns all that a user gets.
+// render converts the input, and returns all output that a user would see.
 func render(in Input) string {
 	result, err := Convert(in)
 	if err != nil {
@@ -120,7 +120,7 @@ func TestAnUnknownKeywordIsNamedWhereverItStands(t *testing.T) {
 		lines := strings.Split(string(in.Files[0].Text), "\n")
 		for i := range lines {
 			if i > 0 && strings.Contains(lines[i-1], "auth") {
-				continue // one note covers that block, and keeps its content secret
+				continue // a single note covers that block, and does not reveal its content
 			}
 			in.Files[0].Text = []byte(strings.Join(slices.Insert(slices.Clone(lines), i, "novelty"), "\n"))
 			named := regexp.MustCompile(fmt.Sprintf("a.conf, line %d: novelty|need them: .*novelty", i+1))

@@ -2,18 +2,19 @@ package keepalived
 
 import "strings"
 
-// synonyms are keywords that mean the same as another keyword.
+// synonyms maps a keyword to another that controls the same setting. Statements are indexed under the latter.
 var synonyms = map[string]string{
 	"lb_algo": "lvs_sched", "lb_kind": "lvs_method", "nb_get_retry": "retry", "mcast_src_ip": "unicast_src_ip",
 	"virtual_ipaddress_excluded": "virtual_ipaddress", "nopreempt": "preempt", "no_accept": "accept",
 }
 
-// onlyIn has the blocks in which keepalived knows a keyword that the conversion would also find in others.
+// onlyIn lists the blocks in which keepalived accepts a keyword. Elsewhere the conversion must ignore the keyword too.
 var onlyIn = map[string][]string{
 	"nb_get_retry": {"HTTP_GET", "SSL_GET"}, "lb_kind": {"virtual_server"}, "inhibit_on_failure": {"virtual_server", "real_server"},
 }
 
-// aboutKeepalived is also the reason for all settings of global_defs that no table lists.
+// aboutKeepalived is the reason for omitting settings of the keepalived process. It is also the default reason for any
+// setting in global_defs that the tables below do not list.
 const aboutKeepalived = "it only configures the keepalived process"
 
 const (
@@ -21,7 +22,8 @@ const (
 	noCheckSetting = "fairlead-lb has no such setting for health checks"
 )
 
-// different has the keywords whose loss users may notice, and why they are left out. The manual has a row for each.
+// different maps the omitted keywords whose absence users may notice to the reason for omitting them. Each has a row in
+// docs/reference/keepalived.md.
 var different = byKeyword([]explanation{
 	{"fairlead-lb does not authenticate the heartbeats between its hosts. " +
 		"In the firewall, allow UDP port 7476 only from those hosts", "authentication auth_hmac"},
@@ -40,7 +42,7 @@ var different = byKeyword([]explanation{
 	{noCheckSetting, "warmup hysteresis http_protocol enable_sni"},
 })
 
-// unneeded has the reason why a keyword can be left out.
+// unneeded maps the keywords that can be omitted without any effect to the reason.
 var unneeded = byKeyword([]explanation{
 	{aboutKeepalived, `debug instance use_pid_dir child_wait_time linkbeat_use_polling linkbeat_interfaces
 		namespace_with_ipsets kernel_rx_buf_size global_tracking promote_secondaries thread_timer_expired`},
@@ -61,7 +63,7 @@ var unneeded = byKeyword([]explanation{
 	{"IPVS does not need it", "nat_mask ip_family hashed"},
 })
 
-// unsupported has the problem and the remedy of keywords that have no equivalent.
+// unsupported maps the keywords that have no equivalent in lb.yaml to a message with the problem and a workaround.
 var unsupported = byKeyword([]explanation{
 	{"fairlead-lb does not move routes or routing rules together with a VIP. For a default route, " +
 		"set the VIP's \"gateway\" field in lb.yaml (docs/tasks/gateway.md). Add other routes with a notify command. " +
@@ -98,7 +100,7 @@ var unsupported = byKeyword([]explanation{
 		"sh-port flag-1 flag-2 flag-3 lthreshold persistence_engine persistence_granularity sorry_server_lvs_method"},
 })
 
-// explanation is a text for several keywords, which white space separates.
+// explanation is a message that applies to several keywords, which are separated by white space.
 type explanation struct{ text, keywords string }
 
 func byKeyword(explanations []explanation) map[string]string {

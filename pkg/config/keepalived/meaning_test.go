@@ -238,7 +238,8 @@ func TestMoreVIPsThanAFileMayHaveNeedADecision(t *testing.T) {
 	}
 }
 
-// A notify command does not run again when the address is repaired, and the kernel removes the route with the address.
+// A gateway is better advice than a notify command. The kernel removes a route together with its address, and the
+// command would not run again when fairlead-lb restores the address.
 func TestTheFirstAdviceForRoutesIsAGateway(t *testing.T) {
 	problems := convert(t, instanceWith("virtual_routes {\n0.0.0.0/0 via 192.0.2.254\n}")).Problems
 	before, _, hasNotify := strings.Cut(strings.Join(problems, "\n"), "notify")

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// member is a group on one host.
+// member is a group (a vrrp_instance or sync group) as one host's file defines it.
 type member struct {
 	group
 	host string
@@ -59,7 +59,8 @@ func findSet(setOf map[netip.Addr]int, g *group) (int, bool) {
 	return 0, false
 }
 
-// compareRouterIDs reports instances that share an address, but never heard each other.
+// compareRouterIDs reports a problem if two hosts have the same address under different values of virtual_router_id.
+// With keepalived they ignore each other's advertisements, so both hold the address.
 func (c *converter) compareRouterIDs(first, other address) {
 	bothHaveOne := first.routerID != "" && other.routerID != ""
 	if bothHaveOne && first.routerID != other.routerID {
@@ -68,7 +69,9 @@ func (c *converter) compareRouterIDs(first, other address) {
 	}
 }
 
-// checkHighestPriority reports weights that raise a priority above 254. That changes the order only if two hosts get so high.
+// checkHighestPriority reports check weights that can raise a priority above 254, where keepalived caps it and
+// fairlead-lb does not. That is a problem only if two hosts can reach the cap, because only then can their order
+// differ.
 func (c *converter) checkHighestPriority(members []member) {
 	const limit = ownerPriority - 1
 	highest := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.bestPriority() < limit })
@@ -84,7 +87,7 @@ func (c *converter) checkHighestPriority(members []member) {
 	}
 }
 
-// mergeAddresses returns a VIP for each address. All move with the first.
+// mergeAddresses returns a VIP for each address of the members. All VIPs after the first follow it with movesWith.
 func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 	byAddr := map[netip.Addr]*lbVIP{}
 	for _, m := range members {
@@ -143,8 +146,8 @@ func newVIP(a address) *lbVIP {
 
 func byPriority(a, b member) int { return cmp.Compare(a.priority, b.priority) }
 
-// assumeMembers gives the hosts without a file the settings of the first file. They rank just below the known hosts if
-// one of these is the master, and just above them otherwise.
+// assumeMembers returns a member for each host without a file, with the settings of the first file. Its priority is
+// just below those of the known hosts if one of them has state MASTER, and just above them otherwise.
 func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed []member) {
 	model := known[0]
 	model.priority = min(slices.MaxFunc(known, byPriority).priority+1, ownerPriority)
@@ -166,12 +169,15 @@ func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed
 	return assumed
 }
 
-// setElection fills in who holds a VIP. lb.yaml has one setting for preemption, which the preferred host decides.
+// setElection sets a VIP's hosts, priorities, preemption, checks and notifications. lb.yaml has one preemption setting
+// for all hosts, which is taken from the host with the highest priority.
 func (c *converter) setElection(vip *lbVIP, members []member) {
 	slices.SortStableFunc(members, func(a, b member) int { return byPriority(b, a) })
 	first := members[0]
 	vip.Preempt = first.preempt
-	if first.preempt { // keepalived's pause before each takeover keeps the VIP from a host whose check flaps
+	// keepalived also waits for masterDown before it preempts. Keep that delay, so that a host whose check flaps does
+	// not take the VIP.
+	if first.preempt {
 		vip.PreemptDelaySeconds = min(first.preemptDelay+first.masterDown, maxPreemptDelay)
 	}
 	vip.Priorities = map[string]int{}
@@ -214,7 +220,7 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 func weightsCanMove(members []member) bool {
 	failing := members[0].worstPriority()
 	return slices.ContainsFunc(members[1:], func(m member) bool {
-		preempts := m.preempt || members[0].preempt // in keepalived, or in lb.yaml
+		preempts := m.preempt || members[0].preempt // the host preempts either in keepalived or in the converted lb.yaml
 		return preempts && m.bestPriority() > failing
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// noteLines returns all notes, beginning with what the user must do. The notes that most files get share two lines, so that
-// the specific ones stand out.
+// noteLines returns all notes, starting with those that ask the user to act. The notes that nearly every file gets are
+// combined into two lines, so that the specific ones stand out.
 func (c *converter) noteLines() []string {
 	rows := append([]string{"any instance"}, c.differences...)
 	general := "Before you migrate, allow UDP port 7476 only between the hosts, and run fairlead-lb check on each host. " +
@@ -22,7 +22,8 @@ func (c *converter) noteLines() []string {
 	return lines
 }
 
-// leaveOut names a keyword that lb.yaml does not need. The log of an alive.yaml has no shared lines, and says why.
+// leaveOut records that a keyword is omitted from lb.yaml. For an alive.yaml it adds a separate note with the reason.
+// For a keepalived.conf it adds the keyword to one of the two combined notes of noteLines.
 func (c *converter) leaveOut(s *statement, why string) {
 	switch {
 	case c.fragments:

@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// lbFile and its parts are the fields of lb.yaml, in the order in which people read them.
+// lbFile is the lb.yaml that Convert writes. The fields of these types are declared in the order of the output.
 type lbFile struct {
 	Hosts []string `yaml:"hosts,flow"`
 	VIPs  []*lbVIP `yaml:"vips"`
@@ -34,7 +34,7 @@ type lbVIP struct {
 	Frontends           frontendList   `yaml:"frontends,omitempty"`
 
 	source address
-	files  int // that have the address
+	files  int // how many of the input files list this address
 }
 
 // action is an entry of hostChecks or of notify.
@@ -55,7 +55,7 @@ type action struct {
 	from *statement
 }
 
-// key is equal for equal actions of different files.
+// key returns a string that is the same for equal actions, whichever file they come from.
 func (a action) key() string {
 	a.from = nil
 	return fmt.Sprintf("%#v", a)
@@ -63,7 +63,7 @@ func (a action) key() string {
 
 type frontendList []frontend
 
-// IsZero keeps an empty list in the output, because it closes all ports.
+// IsZero makes omitempty omit only a nil list. An empty list must be written, because it closes all ports of the VIP.
 func (l frontendList) IsZero() bool { return l == nil }
 
 type frontend struct {
@@ -104,8 +104,8 @@ type healthCheck struct {
 	LastResort         []string `yaml:"lastResort,flow,omitempty"`
 }
 
-// result writes the file, and checks it as fairlead-lb will. Problems also stand at the top of the file, where they
-// outlive the terminal.
+// result encodes lb.yaml, and validates it as fairlead-lb will. It also writes the problems as comments at the top of
+// the file, so that they are not lost with the terminal output.
 func (c *converter) result(file *lbFile) (*Result, error) {
 	result := &Result{Notes: c.noteLines(), Problems: c.problems.lines()}
 	if len(file.VIPs) == 0 {
@@ -132,7 +132,7 @@ func (c *converter) result(file *lbFile) (*Result, error) {
 	return result, nil
 }
 
-// origins has the statements that the parts of lb.yaml were made from, by paths such as "vips[0].notify[1]".
+// origins maps a path in lb.yaml, such as "vips[0].notify[1]", to the statement from which that part was converted.
 type origins map[string]*statement
 
 func (f *lbFile) origins() origins {
@@ -153,7 +153,7 @@ func (f *lbFile) origins() origins {
 	return out
 }
 
-// describe adds the origin to the path of a field.
+// describe appends the file and line of the original statement to the path of a field in lb.yaml.
 func (o origins) describe(path string) string {
 	for part := path; part != ""; part = part[:max(0, strings.LastIndex(part, "."))] {
 		if from := o[part]; from != nil {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The forms of keepalived.conf(5), "Parameter substitution".
+// These patterns match the definition and the use of a parameter. See "Parameter substitution" in keepalived.conf(5).
 var (
 	definitionPattern = regexp.MustCompile(`^\$([A-Za-z_]\w*)=\s*(.*)`)
 	parameterPattern  = regexp.MustCompile(`\$\{(\w+)\}|\$(\w+)([\s,)]|$)`)
@@ -23,7 +23,7 @@ func (p *parser) define(name, value string) {
 	}
 }
 
-// substitute replaces the defined parameters of a line, until the input has reached its limit.
+// substitute replaces the defined $NAME parameters in a line with their values. It stops once the input is too large.
 func (p *parser) substitute(line string) string {
 	return parameterPattern.ReplaceAllStringFunc(line, func(use string) string {
 		match := parameterPattern.FindStringSubmatch(use)
@@ -36,7 +36,7 @@ func (p *parser) substitute(line string) string {
 	})
 }
 
-// readSubstituted reads the lines that a substitution has made of one line.
+// readSubstituted parses a line after substitution. A parameter's value may have turned it into several lines.
 func (p *parser) readSubstituted(at place, text string, depth int) error {
 	if depth > maxDepth {
 		return errors.New("a $NAME parameter is defined in terms of itself, so it cannot be expanded. Correct its definition")

@@ -31,7 +31,7 @@ type parser struct {
 	files []string
 }
 
-// lineError is a mistake that ends the reading.
+// lineError is a fatal parse error with its file and line.
 type lineError struct {
 	place
 	cause error
@@ -126,8 +126,9 @@ func (p *parser) readLine(at place, line string, depth int) error {
 	return p.readPieces(at, passwordPattern.ReplaceAllString(line, "${1} hidden${2}"))
 }
 
-// passwordPattern matches a line with a password, which ends at the braces that close blocks. The conversion needs no password.
-// So the parser drops it, and no message can repeat it, whichever block a missing brace has put it in.
+// passwordPattern matches an auth_pass line, in which the password extends up to any closing braces. The conversion
+// does not need the password, so the parser drops it. Then no message can reveal it, even if a missing brace has put
+// the line into another block.
 var passwordPattern = regexp.MustCompile(`^([^"']*?\bauth_pass)[\s=:]+[^\s{].*?(\s\}.*|\}+)?$`)
 
 // readPieces reads the statements and braces of a line.
@@ -191,7 +192,7 @@ func (p *parser) readPiece(at place, piece string) error {
 	return nil
 }
 
-// commandPattern matches the statements that name a program. Only there a single quote is special.
+// commandPattern matches the statements whose value is a command. Single quotes are special only in these statements.
 var commandPattern = regexp.MustCompile(`^(script|notify\w*)\s`)
 
 func (p *parser) readStatement(at place, text string) error {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// readPreemption reads nopreempt and preempt_delay. keepalived ignores both in an instance that starts as the master.
-// Strict mode and the authentication AH let only the owner start so.
+// readPreemption reads nopreempt and preempt_delay. keepalived ignores both in an instance that starts as MASTER. In
+// strict mode or with AH authentication, only the address owner (priority 255) can start as MASTER.
 func (f *config) readPreemption(instance *statement, g *group) {
 	const ignored = "this setting is not converted, because keepalived ignores it in an instance with state MASTER or priority 255"
 	strict := f.isStrict(instance)
@@ -41,7 +41,8 @@ func (f *config) isStrict(instance *statement) bool {
 	return f.global("vrrp_strict") != nil
 }
 
-// usesAH reports whether an instance has the authentication AH, which needs a password, IPv4 and version 2 of VRRP.
+// usesAH reports whether AH authentication is in effect for an instance. That requires a password, IPv4 and VRRP
+// version 2.
 func (f *config) usesAH(instance *statement, g *group) bool {
 	auth := instance.peek("authentication")
 	if auth == nil || auth.peek("auth_type").takeValue(0) != "AH" || !auth.has("auth_pass") {

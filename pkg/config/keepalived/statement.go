@@ -12,7 +12,7 @@ import (
 // entry is the keyword. The methods that begin with "take" mark what they return as read.
 type statement struct {
 	place
-	// order grows with each statement of a host, across its files.
+	// order is the statement's position among all statements of a host, including those in included files.
 	order   int
 	keyword string
 	values  []string
@@ -22,14 +22,14 @@ type statement struct {
 
 	// hasBraces is also true for an empty block.
 	hasBraces bool
-	// misplaced says that keepalived knows the keyword only in other blocks.
+	// misplaced is true if keepalived accepts the keyword only in other blocks.
 	misplaced bool
 
 	read       bool
 	valuesRead int
-	// overridden says that the same setting follows.
+	// overridden is true if a later statement in the same block sets the same keyword.
 	overridden bool
-	// reported says that a note or a problem covers the statement.
+	// reported is true if a note or a problem has already been added for the statement.
 	reported bool
 }
 
@@ -50,7 +50,7 @@ func (s *statement) add(child *statement) {
 
 func (s *statement) has(keyword string) bool { return len(s.byKeyword[keyword]) > 0 }
 
-// peek returns the last statement of the block that has a keyword, or nil.
+// peek returns the last statement in the block with the given keyword, or nil, without marking it as read.
 func (s *statement) peek(keyword string) *statement {
 	all := s.byKeyword[keyword]
 	if len(all) == 0 {
@@ -59,7 +59,7 @@ func (s *statement) peek(keyword string) *statement {
 	return all[len(all)-1]
 }
 
-// takeAll returns the statements of the block that have a keyword.
+// takeAll returns all statements in the block with the given keyword, and marks them as read.
 func (s *statement) takeAll(keyword string) []*statement {
 	for _, child := range s.byKeyword[keyword] {
 		child.read = true
@@ -67,7 +67,7 @@ func (s *statement) takeAll(keyword string) []*statement {
 	return s.byKeyword[keyword]
 }
 
-// take returns the last statement of the block that has a keyword, or nil.
+// take returns the last statement in the block with the given keyword, or nil. It marks earlier ones as overridden.
 func (s *statement) take(keyword string) *statement {
 	all := s.takeAll(keyword)
 	if len(all) == 0 {
@@ -81,7 +81,7 @@ func (s *statement) take(keyword string) *statement {
 	return all[last]
 }
 
-// takeEntries returns the entries of all lists that have a keyword.
+// takeEntries returns the entries of all list blocks with the given keyword, such as virtual_ipaddress.
 func (s *statement) takeEntries(keyword string) (entries []*statement) {
 	for _, list := range s.takeAll(keyword) {
 		entries = append(entries, list.block...)
@@ -109,7 +109,7 @@ func (s *statement) takeValues() []string {
 // takeWords returns the keyword and the values.
 func (s *statement) takeWords() []string { return append([]string{s.keyword}, s.takeValues()...) }
 
-// takeSwitch reads a keyword whose truth value is optional. A missing statement is off.
+// takeSwitch reads a boolean setting. The keyword without a value means true, and a nil statement means false.
 func (s *statement) takeSwitch() bool {
 	return s != nil && !slices.Contains([]string{"no", "off", "false"}, s.takeValue(0))
 }
@@ -117,7 +117,7 @@ func (s *statement) takeSwitch() bool {
 // scope is a chain of blocks, the outermost first. Inner blocks inherit the settings of outer blocks.
 type scope []*statement
 
-// take returns the innermost statement that has a keyword, or nil.
+// take returns the statement with the given keyword from the innermost block that has one, or nil.
 func (blocks scope) take(keyword string) (found *statement) {
 	for _, block := range blocks {
 		if s := block.take(keyword); s != nil {
@@ -128,10 +128,10 @@ func (blocks scope) take(keyword string) (found *statement) {
 	return found
 }
 
-// bounds are the range of a number in lb.yaml, and keepalived's default.
+// bounds holds the range that lb.yaml allows for a number, and keepalived's default as the fallback.
 type bounds struct{ least, most, fallback int }
 
-// number reads the first value of a statement, which may be missing.
+// number parses the first value of a statement as a number. It returns b.fallback if the statement is nil.
 func (c *converter) number(s *statement, b bounds) int { return c.numberAt(s, 0, b) }
 
 // numberAt reads a value as a number. keepalived allows fractions of seconds, which are rounded up.

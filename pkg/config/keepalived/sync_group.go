@@ -7,7 +7,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// readSyncGroup moves all that the members have to the first member. It removes the members from free.
+// readSyncGroup merges the addresses, checks and notifications of a vrrp_sync_group's instances into the first
+// instance. free holds the instances that are not in a sync group yet, and the members are removed from it.
 func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 	members := f.takeMembers(s, free)
 	if len(members) == 0 {
@@ -70,7 +71,8 @@ func (f *config) takeMembers(s *statement, free map[string]*group) (members []*g
 	return members
 }
 
-// refuseUnequalWeights reports the members whose priority would not follow that of the first member.
+// refuseUnequalWeights reports a problem for each instance of a sync group whose weighted checks differ from those of
+// the first instance, because the whole group has one priority in lb.yaml.
 func (f *config) refuseUnequalWeights(members []*group) {
 	first := members[0].weightedChecks()
 	for _, other := range members[1:] {
@@ -102,7 +104,8 @@ func (f *config) clearInterfaceWeights(checks []action) {
 	}
 }
 
-// refuseWeightedProcesses removes the only checks whose weight keepalived applies to an instance of a sync group.
+// refuseWeightedProcesses removes weighted track_process checks, and reports each as a problem. They are the only
+// checks whose weight keepalived applies to a single instance of a sync group, which lb.yaml cannot express.
 func (f *config) refuseWeightedProcesses(checks []action) (kept []action) {
 	for _, check := range checks {
 		if check.from.keyword == "process" && check.Weight != 0 {

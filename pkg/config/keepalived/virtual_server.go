@@ -21,7 +21,7 @@ type service struct {
 	port     int
 }
 
-// addFrontends gives the VIPs the virtual servers of all files.
+// addFrontends converts the virtual_server blocks of all files, and adds them to their VIPs as frontends.
 func (c *converter) addFrontends(out *lbFile, configs []*config) {
 	vips := map[netip.Addr]*lbVIP{}
 	for _, vip := range out.VIPs {
@@ -171,10 +171,11 @@ func (f *config) readVirtualServer(s *statement, target netip.AddrPort) frontend
 	return out
 }
 
-// schedulers are those that keepalived knows.
+// schedulers lists the IPVS schedulers that keepalived accepts.
 var schedulers = strings.Fields("rr wrr lc wlc lblc lblcr dh sh mh fo ovf sed nq twos")
 
-// readChoice returns the value of a statement, or "" if the statement is missing or keepalived skips it.
+// readChoice returns the value of a statement if it is one of choices. It returns "" if the statement is nil, or after
+// reporting any other value.
 func (f *config) readChoice(s *statement, choices ...string) string {
 	if s == nil {
 		return ""
@@ -194,7 +195,8 @@ func (f *config) readChoice(s *statement, choices ...string) string {
 	return ""
 }
 
-// keepMeaning writes out what keepalived does without being told, or asks for a decision where lb.yaml cannot do that.
+// keepMeaning makes keepalived's implicit defaults explicit in a frontend, so that it behaves the same in fairlead-lb.
+// It reports a problem where lb.yaml cannot express keepalived's behavior.
 func (f *config) keepMeaning(s *statement, out *frontend) {
 	if out.Protocol == "" {
 		out.Protocol = "UDP"
@@ -208,7 +210,9 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 	}
 	hashesPort := s.has("mh-port")
 	if out.Scheduler == "mh" && !hashesPort {
-		out.AffinitySeconds = max(out.AffinitySeconds, 1) // any affinity makes mh hash only the client's address
+		// Without mh-port, keepalived hashes only the client's address. In lb.yaml, any session affinity has that
+		// effect.
+		out.AffinitySeconds = max(out.AffinitySeconds, 1)
 	}
 	if ops := s.take("ops"); ops != nil && out.Protocol == "UDP" {
 		f.reject(ops, "one-packet scheduling is not supported, so all packets from one client port go to the same backend. "+
@@ -276,7 +280,7 @@ func (f *config) readRealServers(virtual *statement, out *frontend) (weights []i
 	return weights
 }
 
-// readServerSettings reads the last block of a scope, which is a real server.
+// readServerSettings reads the settings of a real_server, which is the innermost of blocks.
 func (f *config) readServerSettings(blocks scope, server netip.AddrPort, frontendPort int) serverSettings {
 	s := blocks[len(blocks)-1]
 	settings := serverSettings{
