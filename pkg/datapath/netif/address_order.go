@@ -9,19 +9,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// IPv4 has no preferred lifetime. If neither the program nor the route names a source address, the
-// kernel takes the first primary address of the interface (inet_select_addr in
-// net/ipv4/devinet.c). kubelet, too, takes the first address for the node's own. A new address
-// goes to the end of the list, so VIPs are behind the node's own addresses. But a node may lose its
-// address and get it back: by ip addr flush, or by a new DHCP lease. Then the VIPs come first, and
-// connections of the node from a VIP die with the next move. Refresh therefore binds such VIPs
-// again, and they go to the end.
+// The order of IPv4 addresses on an interface matters, because IPv4 source address selection ignores the preferred
+// lifetime. If neither the program nor the route sets a source address, the kernel uses the interface's first primary
+// address (inet_select_addr in net/ipv4/devinet.c). kubelet also uses the first address as the node's IP. A new address
+// is appended to the list, so VIPs normally follow the node's own addresses. But if the node loses its address and gets
+// it back (ip addr flush, or a new DHCP lease), the VIPs come first. The node's outgoing connections then use a VIP as
+// source, and break when that VIP moves. Refresh therefore removes such VIPs and adds them again, at the end of the
+// list.
 //
-// A scope that the kernel skips is no remedy. The kernel puts addresses with a narrow scope before
-// all others, where kubelet finds them.
+// Giving VIPs a narrow scope, which source address selection skips, would not help. The kernel lists such addresses
+// before all others, so kubelet would pick them.
 
-// vipsInFront lists the IPv4 VIPs that come before the first own address of their interface. The
-// addresses are in the order of the kernel. An interface without an own address has no such VIP.
+// vipsInFront returns the IPv4 VIPs that are listed before the node's first own address on their interface. addresses
+// must be in the kernel's order. VIPs on an interface without an address of the node are not returned.
 func vipsInFront(addresses []netlink.Addr, names map[int]string) (front []model.Binding) {
 	vips, numbered := map[int][]model.Binding{}, map[int]bool{}
 	for _, a := range addresses {
@@ -39,18 +39,21 @@ func vipsInFront(addresses []netlink.Addr, names map[int]string) (front []model.
 	return front
 }
 
-// removeVIPsInFront removes the VIPs that came first at the last call of Bound, so that the caller adds them at
-// the end of the list. A packet that arrives in between is lost, and its sender repeats it.
+// removeVIPsInFront removes the VIPs that the last call of Bound found before the node's own addresses, so that the
+// caller can add them again at the end of the list. A packet that arrives in between is lost, and its sender
+// retransmits it.
 func (k *Kernel) removeVIPsInFront(vips []indexedBinding) {
 	front := k.front.Swap(nil)
 	if front == nil || len(*front) == 0 {
 		return
 	}
-	_ = k.write(slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool { // what stays is refreshed
+	// Errors are ignored: a VIP that could not be removed is still refreshed by the caller.
+	_ = k.write(slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool {
 		return !slices.Contains(*front, a.Binding)
 	}), removeOp)
 	others := slices.DeleteFunc(*front, func(b model.Binding) bool {
 		return slices.ContainsFunc(vips, func(a indexedBinding) bool { return a.Binding == b })
 	})
-	k.front.CompareAndSwap(nil, &others) // they have another lifetime, and a Refresh of their own
+	// Remember the remaining VIPs. They have a different lifetime, so a separate call of Refresh handles them.
+	k.front.CompareAndSwap(nil, &others)
 }

@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// AsymmetricRoute is a network of this node. Requests from remote clients arrive through the network's
-// interface, but the answers leave through a different interface. Routers and nodes that check
-// source addresses (rp_filter=1) drop such answers or requests.
+// AsymmetricRoute describes a subnet of this node with asymmetric routing. Requests from remote clients arrive through
+// the subnet's interface, but the answers leave through a different interface. Routers and nodes that check source
+// addresses (rp_filter=1) drop such answers or requests.
 type AsymmetricRoute struct {
 	Network   netip.Prefix
-	Interface string // interface with the network
-	Answers   string // interface of the answers; empty without a route
+	Interface string // interface that is in the subnet
+	Answers   string // interface through which replies leave; empty if there is no route
 }
 
 // remoteClient4 and remoteClient6 are documentation addresses (RFC 5737, RFC 3849) in place of remote clients.
@@ -26,9 +26,9 @@ var (
 	remoteClient6 = netip.MustParseAddr("2001:db8::1")
 )
 
-// AsymmetricRoutes asks the kernel for the route of answers from every network of this node. The result
-// contains the networks whose answers leave through a different interface. Bridges are left out,
-// because bridges connect pods and containers.
+// AsymmetricRoutes asks the kernel how it would route a reply from each of this node's subnets to a remote client. It
+// returns the subnets whose replies leave through a different interface. Bridges are skipped, because they connect pods
+// and containers.
 func (k *Kernel) AsymmetricRoutes() (found []AsymmetricRoute, err error) {
 	links, err := k.links()
 	if err != nil {

@@ -22,10 +22,11 @@ import (
 // address. For IPv4 see address_order.go. The addresses skip duplicate address detection, because the detection
 // would delay the first answer by a second. The addresses add no route for their prefix.
 //
-// The loopback interface has the addresses of IPv6 VIPs: see proxy_ndp.go.
+// IPv6 VIPs are added to the loopback interface, with a proxy NDP entry on the requested interface. proxy_ndp.go
+// explains why.
 //
-// If the address on the interface belongs to the node itself, Bind does not change the address,
-// and the VIP fails: see Own.
+// If the interface already has the address as one of the node's own (see Own), Bind leaves the address unchanged and
+// returns an OwnAddressError for the VIP.
 //
 // Bind also removes the neighbour entries of the VIPs. After the VIP has left this node, the
 // kernel would otherwise send packets to the previous holder for a second.
@@ -50,8 +51,9 @@ func without(vips []indexedBinding, failed map[netip.Addr]error) []indexedBindin
 	})
 }
 
-// Refresh behaves like Bind, but joins all errors and reports each missing interface only once.
-// IPv4 VIPs that came before the node's own addresses at the last call of Bound go behind.
+// Refresh behaves like Bind, but joins all errors and reports each missing interface only once. It also moves IPv4 VIPs
+// to the end of the interface's address list if the last call of Bound found them before the node's own addresses (see
+// address_order.go).
 func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error {
 	located, missing := k.resolve(bindings)
 	k.removeVIPsInFront(located)

@@ -7,20 +7,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// discardPriority is the priority of the blackhole rules. They come after the rules for packets from tunnels.
-// fairlead-lb has the next priority.
+// discardPriority is the priority of the speaker's blackhole routing rules. They are evaluated after the rules for
+// decapsulated packets (decapPriority). fairlead-lb uses discardPriority+1.
 const discardPriority = 80
 
-// Discard adds blackhole routing rules. They drop packets that arrive on some interfaces for some networks,
-// unless the node has their address. The node would send them back to its gateway, which sends them here again.
-// Packets of the node's own processes and pods pass. Discard removes the rules of earlier calls.
+// Discard adds blackhole routing rules that drop packets which arrive on the given interfaces for the given subnets,
+// unless the destination is a local address. Otherwise the node would forward such packets to its gateway, which would
+// send them back in a loop. Packets from the node's own processes and pods are not affected. Discard removes the rules
+// of earlier calls that are no longer wanted.
 func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 	blackhole := rule{priority: discardPriority, origin: discardProtocol}
-	// The kernel's rule for the node's own addresses may come too late: Cilium moves it from priority 0 to 100.
+	// Look up the local table right before the blackhole rule, so that packets for local addresses are not dropped. The
+	// kernel's own rule for that table may come too late, because Cilium moves it from priority 0 to 100.
 	local := rule{priority: discardPriority - 1, origin: discardProtocol, table: unix.RT_TABLE_LOCAL}
 	if k.RoutedName == StandaloneRouted {
 		blackhole.priority++
-		local.origin++ // at the next priority a speaker would take the rule for its own
+		// Use a different protocol number instead of the next priority, which has the speaker's blackhole rules.
+		// Otherwise a speaker would mistake this rule for its own.
+		local.origin++
 	}
 	want := map[int][]rule{}
 	for _, network := range networks {
@@ -32,19 +36,22 @@ func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 	ours := func(r rule) bool { return r == local.between(r.iif, r.to) || r == blackhole.between(r.iif, r.to) }
 	var failures []error
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
-		have, _ := k.listRules(ipFamily) // a kernel that cannot list rules has none, and refuses new ones
+		// The error is ignored: a kernel that cannot list rules does not have any, and syncRules fails if it has to add
+		// one.
+		have, _ := k.listRules(ipFamily)
 		_, err := k.syncRules(ipFamily, have, want[ipFamily], ours)
 		failures = append(failures, err)
 	}
 	return errors.Join(failures...)
 }
 
-// between returns the rule for packets that arrive on an interface for a network.
+// between returns a copy of the rule that matches packets which arrive on interface iif for the subnet to.
 func (r rule) between(iif string, to netip.Prefix) rule {
 	r.iif = iif
 	r.to = to
 	return r
 }
 
-// discardProtocol tells the rules of Discard from those of other programs. rtnetlink.h does not use it.
+// discardProtocol is the routing protocol number that distinguishes the rules of Discard from other programs' rules.
+// The number is unassigned in rtnetlink.h.
 const discardProtocol = 74

@@ -50,7 +50,7 @@ func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 
 func gatewayOf(hop *netlink.NexthopInfo) (gateway model.Gateway, ok bool) {
 	ip := hop.Gw
-	if via, mixed := hop.Via.(*netlink.Via); mixed { // an IPv6 gateway for IPv4
+	if via, mixed := hop.Via.(*netlink.Via); mixed { // an IPv4 route with an IPv6 next hop
 		ip = via.Addr
 	}
 	addr, ok := netip.AddrFromSlice(ip)

@@ -8,15 +8,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// advertisedNetwork returns the network around an address from DHCPv6. Such an address is a /128, and only the route
-// from a router advertisement tells what is on the link (RFC 5942).
+// advertisedNetwork returns the on-link subnet of an address that was assigned by DHCPv6. Such an address is a /128, so
+// only the route from a router advertisement shows the subnet (RFC 5942).
 func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
 	own, ok := prefixOf(a.IPNet)
 	isLeased := uint32(a.ValidLft) != math.MaxUint32 && !looksBound(a) && a.Flags&unix.IFA_F_DADFAILED == 0
 	if !ok || own.Bits() != 128 || !isLeased {
 		return netip.Prefix{}, false
 	}
-	// A node may have thousands of routes, so only one is looked up: that to the other half of the /64.
+	// A node may have thousands of routes, so do not list them. Look up only the route to an address in the other half
+	// of the same /64.
 	neighbour := own.Addr().As16()
 	neighbour[8] ^= 0x80
 	routes, err := k.handle.RouteGetWithOptions(neighbour[:], &netlink.RouteGetOptions{FIBMatch: true, OifIndex: a.LinkIndex})

@@ -25,7 +25,7 @@ type Fake struct {
 	nextHops    []model.NextHop
 	decapVIPs   []netip.Addr
 	tunnelsUp   []string
-	loopAddress netip.Addr // the placeholder of the policy loop
+	loopAddress netip.Addr // the address that AddLoopPlaceholder has added
 	fail        func(model.Binding) error
 	changed     chan struct{} // closed at the next change of links or addresses
 }
@@ -57,7 +57,7 @@ func (f *Fake) SetOwn(own ...netip.Addr) {
 	f.change()
 }
 
-// PodLink behaves like Kernel.PodLink on a node without interfaces of pods.
+// PodLink behaves like Kernel.PodLink on a node without pod interfaces.
 func (f *Fake) PodLink(netip.Addr, int) int { return 0 }
 
 // Own behaves like Kernel.Own.
@@ -120,7 +120,7 @@ func (f *Fake) Bound() ([]model.Binding, error) {
 	return model.Sorted(bound, model.Binding.Compare), nil
 }
 
-// StillBound behaves like Kernel.StillBound with a Watch that is never late.
+// StillBound behaves like Kernel.StillBound if Kernel.Watch noticed every change immediately.
 func (f *Fake) StillBound(vips []model.Binding) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -205,10 +205,10 @@ func (f *Fake) ConfigureDSR(dsrBackends []model.DSRBackend) (changed int, err er
 	return 1, nil
 }
 
-// SyncRoutesToHolders behaves like Kernel.SyncRoutesToHolders on a node without the interfaces.
+// SyncRoutesToHolders does nothing, like Kernel.SyncRoutesToHolders on a node that does not have the VIPs' interfaces.
 func (f *Fake) SyncRoutesToHolders([]model.Binding) (changed int, err error) { return 0, nil }
 
-// SyncNextHops records the next hops. Each call with other ones counts as one change.
+// SyncNextHops records the next hops. It reports one change if they differ from those of the previous call.
 func (f *Fake) SyncNextHops(hops []model.NextHop) (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -226,7 +226,7 @@ func (f *Fake) NextHops() []model.NextHop {
 	return f.nextHops
 }
 
-// SyncGatewayRoutes records the gateways. Each call with other gateways counts as one change.
+// SyncGatewayRoutes records the gateways. It reports one change if they differ from those of the previous call.
 func (f *Fake) SyncGatewayRoutes(gateways []model.GatewayRoute, _ []netip.Prefix) (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -244,8 +244,8 @@ func (f *Fake) GatewayRoutes() []model.GatewayRoute {
 	return f.gateways
 }
 
-// EnsurePolicyLoop behaves like Kernel.EnsurePolicyLoop on a node without routes to its pods. A failure of the
-// binding of the first pod on model.LoopOut is a failure of the policy loop.
+// EnsurePolicyLoop behaves like Kernel.EnsurePolicyLoop on a node without routes to its pods. It fails if the function
+// set by FailOn returns an error for the first pod's address on interface model.LoopOut.
 func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -260,7 +260,8 @@ func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, chang
 	return model.PolicyLoop{Pods: pods}, 0, nil
 }
 
-// AddLoopPlaceholder behaves like Kernel.AddLoopPlaceholder. A failure of the interface model.LoopIn makes it fail.
+// AddLoopPlaceholder behaves like Kernel.AddLoopPlaceholder. It fails if the function set by FailOn returns an error
+// for interface model.LoopIn.
 func (f *Fake) AddLoopPlaceholder() (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -293,7 +294,7 @@ func (f *Fake) LocalAddresses() []netip.Addr {
 	return local
 }
 
-// LinkTo returns eth0, or nothing for an own address.
+// LinkTo returns "eth0", or "" for one of the node's own addresses.
 func (f *Fake) LinkTo(to netip.Addr) string {
 	if own, _ := f.Own(); slices.Contains(own, to) { // Own never fails
 		return ""

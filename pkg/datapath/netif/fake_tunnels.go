@@ -42,8 +42,8 @@ func (f *Fake) BringUpTunnel(name string) (changed int, err error) {
 	return 1, nil
 }
 
-// ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node whose tunnel devices no other program uses. A failure of
-// the name of a device that is up keeps all devices up.
+// ReleaseTunnels behaves like Kernel.ReleaseTunnels on a node whose tunnel devices no other program uses. If the
+// function set by FailOn returns an error for a device that is up, ReleaseTunnels fails and all devices stay up.
 func (f *Fake) ReleaseTunnels() (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

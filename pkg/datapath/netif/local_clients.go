@@ -13,15 +13,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// IsLocal reports whether the node takes packets to an address for its own.
+// IsLocal reports whether the kernel delivers packets for an address locally.
 func (k *Kernel) IsLocal(addr netip.Addr) bool {
 	routes, err := k.handle.RouteGet(addr.AsSlice())
 	return err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL
 }
 
-// Reroute makes connected IPv6 sockets look up their route to a VIP that this node has just bound. The new local route
-// is in another table than the route that they have cached, and so does not outdate it. Any change in that table does
-// (net/ipv6/ip6_fib.c, fib6_update_sernum_upto_root).
+// Reroute makes connected IPv6 sockets look up their route again, after this node has bound a VIP. The VIP's new route
+// is in the local table, so it does not invalidate the route that the sockets have cached from the main table. Any
+// change to the main table does (net/ipv6/ip6_fib.c, fib6_update_sernum_upto_root), so Reroute adds a route there and
+// deletes it again.
 func (k *Kernel) Reroute(vip netip.Addr) error {
 	route := &netlink.Route{Dst: address(model.Binding{Addr: vip}).IPNet, Type: unix.RTN_THROW, Priority: math.MaxInt32}
 	if err := errors.Join(k.handle.RouteAdd(route), k.handle.RouteDel(route)); err != nil {
@@ -30,7 +31,8 @@ func (k *Kernel) Reroute(vip netip.Addr) error {
 	return nil
 }
 
-// LocalClients returns the addresses to which a packet does not leave the node: see Own and PodLinks.
+// LocalClients returns the addresses of clients on this node: the node's own addresses (see Own), and the subnets that
+// are routed to its pods (see PodLinks).
 func (k *Kernel) LocalClients() ([]netip.Prefix, error) {
 	own, err := k.Own()
 	if err != nil {

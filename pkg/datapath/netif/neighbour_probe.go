@@ -12,17 +12,19 @@ import (
 )
 
 const (
-	// maxProbedNeighbours is how many neighbours get a probe.
+	// maxProbedNeighbours is the maximum number of hosts to which NeighbourAnswers sends ARP or NDP probes.
 	maxProbedNeighbours = 8
-	// The kernel repeats a probe only after a second, so NeighbourAnswers repeats it. Each round waits
-	// a quarter of neighbourProbePause, half of it, all of it, and so on.
+	// The kernel retransmits an ARP or NDP probe only after a second, so NeighbourAnswers triggers the probes itself,
+	// in several rounds. The first round waits a quarter of neighbourProbePause, and each further round twice as long.
+	// Shorter waits would miss slow hosts, and longer ones would delay the result if nobody answers.
 	neighbourProbeRounds = 5
 	neighbourProbePause  = 20 * time.Millisecond
 )
 
-// NeighbourAnswers reports whether another host on an interface answers an ARP or NDP probe now. The kernel
-// probes the default gateways, some peers, and the neighbours that it heard last. Firewalls for IP do not see ARP, and must
-// admit NDP. Only gateways and peers count on a bridge, because its other neighbours may be guests of this node.
+// NeighbourAnswers reports whether another host on an interface answers an ARP or NDP probe now. It makes the kernel
+// probe the default gateways, some of the given peers, and the most recently confirmed neighbours. IP firewalls do not
+// block these probes, because they do not see ARP and must allow NDP. On a bridge only gateways and peers count,
+// because the other neighbours may be VMs or containers on this node.
 func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...netip.Addr) (bool, error) {
 	link, err := k.link(name)
 	if err != nil {
@@ -33,7 +35,8 @@ func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...net
 		return false, err
 	}
 	for round := range neighbourProbeRounds {
-		// Usually the first host answers, and switches limit the ARP packets of a port.
+		// Start with one host, and probe more in later rounds. Usually the first host answers, and switches rate-limit
+		// the ARP packets of a port.
 		asked := hosts[:min(len(hosts), 1<<max(round-1, 0))]
 		for _, n := range asked {
 			if err := k.handle.NeighSet(&n); err != nil {
@@ -89,7 +92,8 @@ func (k *Kernel) neighboursToProbe(link netlink.Link, peers []netip.Addr) ([]net
 		i := slices.IndexFunc(first, func(gateway netlink.Neigh) bool { return gateway.IP.Equal(n.IP) })
 		static := isStatic(n)
 		switch {
-		case static && i >= 0: // the entry belongs to a person or another program
+		// Do not overwrite a static entry, which an administrator or another program has set.
+		case static && i >= 0:
 			first = slices.Delete(first, i, i+1)
 		case static || n.State&resolved == 0:
 		case i >= 0:

@@ -1,5 +1,6 @@
-// Package netif adds VIPs to interfaces of one network namespace, removes VIPs, and lists the interfaces. It
-// also has the devices, routes and routing rules for DSR, tunnel decapsulation, BGP and the policy loop.
+// Package netif adds VIPs to interfaces of one network namespace, removes VIPs, and lists the interfaces. It also has
+// the devices, routes and routing rules for DSR, tunnel decapsulation, BGP and the policy loop, which is a veth pair
+// that makes NetworkPolicies apply to connections to this node's pods.
 //
 // The package owns the /32 and /128 addresses that the caller owns, their neighbour entries, and Fairlead's own
 // devices with their addresses, routes and routing rules. The package touches no other address, no other route,
@@ -25,12 +26,11 @@ type Interface struct {
 	Name  string
 	Index int
 	Up    bool // enabled and with a carrier (IFF_UP and IFF_RUNNING)
-	// Disabled says that a person or a program has set the interface down.
+	// Disabled is true if the interface is administratively down (IFF_UP is not set).
 	Disabled bool
 	MAC      net.HardwareAddr
-	// Prefixes are the networks on the link of the interface, sorted. They come from the addresses
-	// of the interface. Link-local networks, /32 and /128 are left out, because bound VIPs have a
-	// /32 or /128.
+	// Prefixes are the on-link subnets of the interface, sorted. They come from the addresses of the interface.
+	// Link-local subnets are left out. So are /32 and /128, because bound VIPs have these lengths.
 	Prefixes []netip.Prefix
 }
 

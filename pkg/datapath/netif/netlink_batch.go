@@ -22,11 +22,12 @@ type indexedBinding struct {
 	index int
 }
 
-// writesAtOnce is the number of addresses in one datagram. The kernel may answer each with an error,
-// which takes about 1 kB of the socket's 208 kB. A full socket loses the answers to later writes, too.
+// writesAtOnce is the maximum number of requests in one netlink datagram. The kernel may answer each request with an
+// error, which takes about 1 kB of the socket's 208 kB receive buffer. A larger batch could overflow the buffer, and
+// the responses to later writes would be lost too.
 const writesAtOnce = 64
 
-// openWriteSocket opens the socket for write.
+// openWriteSocket opens the netlink socket that Kernel.write uses.
 func openWriteSocket() (*nl.NetlinkSocket, error) {
 	socket, err := nl.Subscribe(unix.NETLINK_ROUTE) // without multicast groups
 	if err != nil {
@@ -70,7 +71,7 @@ var deleteNeighbourOp = operation{verb: "forget the neighbour %s on %s",
 	request: func(a indexedBinding) *nl.NetlinkRequest { return neighbourRequest(a, unix.RTM_DELNEIGH, 0) },
 	ignored: []error{unix.ENOENT}}
 
-// write executes an operation and returns the failures.
+// write sends the operation's netlink request for each address, in batches, and returns the errors by address.
 func (k *Kernel) write(addresses []indexedBinding, op operation) map[netip.Addr]error {
 	k.writing.Lock()
 	defer k.writing.Unlock()
@@ -125,10 +126,10 @@ func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map
 	}
 }
 
-// addAddressRequest returns the message that adds an address (rtnetlink(7)). The flag decides what happens
-// if the address exists.
+// addAddressRequest returns the message that adds an address (rtnetlink(7)). existing is NLM_F_EXCL or NLM_F_REPLACE,
+// and decides what happens if the address exists.
 func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *nl.NetlinkRequest {
-	// The preferred lifetime is 0: see Bind.
+	// The preferred lifetime stays 0, so that the kernel does not choose an IPv6 VIP as source address.
 	life := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Valid: uint32(seconds(lifetime))}}
 	request := nl.NewNetlinkRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|existing)
 	address := a.Addr.AsSlice()
@@ -140,19 +141,19 @@ func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *
 	return request
 }
 
-// maxAddressMessage is the size of that message for IPv6, without the netlink header.
+// maxAddressMessage is the size of the message from addAddressRequest for IPv6, without the netlink header.
 const maxAddressMessage = 76
 
-// appendAttribute appends a netlink attribute whose size is a multiple of four. Unlike nl.NewRtAttr it leaves no garbage,
-// which counts because each VIP is written every second.
+// appendAttribute appends a netlink attribute whose size is a multiple of four. Unlike nl.NewRtAttr it does not
+// allocate, which matters because each VIP is written every second.
 func appendAttribute(message []byte, kind uint16, value []byte) []byte {
 	message = binary.NativeEndian.AppendUint16(message, uint16(unix.SizeofRtAttr+len(value)))
 	message = binary.NativeEndian.AppendUint16(message, kind)
 	return append(message, value...)
 }
 
-// removeAddressRequest returns the message that removes exactly the address from addition. Without IFA_ADDRESS
-// the kernel ignores the prefix length. The kernel would then remove the first equal IPv4 address,
+// removeAddressRequest returns the message that removes exactly the /32 or /128 that addAddressRequest has added.
+// Without IFA_ADDRESS the kernel ignores the prefix length. The kernel would then remove the first equal IPv4 address,
 // perhaps the node's own.
 func removeAddressRequest(a indexedBinding) *nl.NetlinkRequest {
 	request := nl.NewNetlinkRequest(unix.RTM_DELADDR, 0)

@@ -10,7 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// The rule for next hops comes behind those that make packets from tunnels local, and before those of gateways.
+// nextHopTable is the routing table of SyncNextHops. Its routing rule is evaluated after the rules for decapsulated
+// packets (decapPriority), and before the rules for VIP gateways.
 const nextHopTable, nextHopPriority = 7564, firstGatewayPriority - 1
 
 // SyncNextHops sets the routes to VIPs of other nodes. The result is the number of changes.
@@ -34,7 +35,8 @@ func (k *Kernel) nextHopRoutes(ipFamily int, hops []model.NextHop) (routes []net
 	for _, hop := range hops {
 		if _, known := indexes[hop.Interface]; !known {
 			indexes[hop.Interface] = 0
-			if link, err := k.link(hop.Interface); err == nil { // else the next plan lacks the route
+			// A missing interface is not an error, because the next plan will not contain the route.
+			if link, err := k.link(hop.Interface); err == nil {
 				indexes[hop.Interface] = link.Attrs().Index
 			}
 		}
@@ -48,9 +50,11 @@ func (k *Kernel) nextHopRoutes(ipFamily int, hops []model.NextHop) (routes []net
 	return routes
 }
 
-// setNextHopRule adds or deletes the rule for all packets. It costs a packet less than a rule for each VIP would.
+// setNextHopRule adds or deletes the routing rule that makes all packets look up the next-hop table. That single rule
+// costs less per packet than one rule for each VIP.
 func (k *Kernel) setNextHopRule(ipFamily, table int, wanted bool) (changed int, err error) {
-	have, _ := k.listRules(ipFamily) // a kernel without policy routing refuses the rule
+	// The error is ignored: on a kernel without policy routing, syncRules fails if it has to add the rule.
+	have, _ := k.listRules(ipFamily)
 	all := rule{priority: nextHopPriority, table: table, origin: unix.RTPROT_KERNEL}
 	var want []rule
 	if wanted {

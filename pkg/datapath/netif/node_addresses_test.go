@@ -43,14 +43,14 @@ func state(t *testing.T) (lines []string) {
 
 func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
 	k := real(t)
-	// as keepalived and kube-vip add them
+	// keepalived and kube-vip add addresses like these.
 	check(t, netnstest.Address("eth0", "10.0.0.50/32", "fd00::50/128"))
 	check(t, netnstest.Address("lo", "192.0.2.1/32"))
 	check(t, netnstest.Dummy("cni0", "10.244.1.1/24"))
 	check(t, netnstest.Dummy("kube-ipvs0", "10.0.0.70/32"))
 	eth0, err := netlink.LinkByName("eth0")
 	check(t, err)
-	leased, err := netlink.ParseAddr("10.0.0.60/32") // by DHCP, in some clouds
+	leased, err := netlink.ParseAddr("10.0.0.60/32") // some clouds assign a /32 by DHCP
 	check(t, err)
 	leased.ValidLft, leased.PreferedLft = 3600, 3600
 	check(t, netlink.AddrAdd(eth0, leased))
@@ -58,7 +58,8 @@ func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
 	check(t, err)
 	check(t, netlink.RouteAdd(&netlink.Route{LinkIndex: eth0.Attrs().Index, Dst: everywhere,
 		Gw: subnet("10.0.0.254/24").IP, Src: subnet("10.0.0.1/24").IP}))
-	for _, addr := range []string{"fd00::1", "fd00::50"} { // the kernel adds these routes a moment later
+	// The kernel adds the local route of an IPv6 address shortly after the address, so wait for it.
+	for _, addr := range []string{"fd00::1", "fd00::50"} {
 		netnstest.Eventually(t, "the local route of "+addr, time.Minute, func() bool {
 			routes, err := netlink.RouteGet(net.ParseIP(addr))
 			return err == nil && routes[0].Type == unix.RTN_LOCAL
@@ -98,8 +99,8 @@ func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
 	}
 }
 
-// TestKernelTentativeAddressIsNotUsedAsVIP has a VIP whose address a person gave to the node.
-// Duplicate address detection is still under way.
+// In this test an administrator has given the VIP's address to the node, and duplicate address detection is still
+// running.
 func TestKernelTentativeAddressIsNotUsedAsVIP(t *testing.T) {
 	k := real(t)
 	check(t, netnstest.Detect("eth0", "fd00::100/128"))

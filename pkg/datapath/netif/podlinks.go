@@ -11,12 +11,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// PodLinks returns the sorted interfaces behind which there are only pods and containers of this node.
-// Many network plugins ignore the podCIDRs of a Node, so only the kernel knows.
+// PodLinks returns the sorted names of the interfaces that lead only to pods and containers of this node. It asks the
+// kernel, because many network plugins ignore the podCIDRs of the Node.
 //
-// Such an interface is a link into another network namespace without a network of its own, or a bridge
-// with only such links. A node that is a container itself reaches its LAN by the same kinds of interfaces.
-// So an interface that leads to a router does not count.
+// Such an interface is a veth or netkit device that leads into another network namespace and has no subnet, or a bridge
+// whose ports all lead into other namespaces. A node that is itself a container reaches its LAN through the same kinds
+// of interfaces, so an interface that leads to a router does not count.
 func (k *Kernel) PodLinks() ([]string, error) {
 	links, err := k.links()
 	if err != nil {
@@ -76,8 +76,9 @@ func (k *Kernel) withoutRouters(links map[int]string) (names []string, err error
 	return names, nil
 }
 
-// PodLink returns the index of the interface behind which a pod's address is, or 0 if the kernel does not tell. A bridge
-// forgets a silent pod, so there the last result holds for as long as that port has a carrier.
+// PodLink returns the index of the interface or bridge port that leads to a pod, or 0 if it is unknown. last is the
+// previous result. A bridge forgets the MAC address of an idle pod, so for a pod behind a bridge PodLink keeps
+// returning last while that port has a carrier.
 func (k *Kernel) PodLink(pod netip.Addr, last int) int {
 	routes, err := k.handle.RouteGet(pod.AsSlice())
 	if err != nil || len(routes) == 0 || routes[0].Gw != nil {
@@ -99,7 +100,9 @@ func (k *Kernel) PodLink(pod netip.Addr, last int) int {
 // bridgePortOf returns the index of the port on which a bridge has learned a neighbour, or 0.
 func (k *Kernel) bridgePortOf(bridge netlink.Link, addr netip.Addr) int {
 	pod := model.VIPGateway{Addr: addr, Interface: bridge.Attrs().Name}
-	_, _ = k.ProbeGateway(pod) // the pod may have sent nothing yet; after an error the next call tries again
+	// Send an ARP or NDP probe, because the bridge does not know a pod that has not sent anything yet. Errors are
+	// ignored, because the next call tries again.
+	_, _ = k.ProbeGateway(pod)
 	_, neighbour, _ := k.neighbourEntry(pod)
 	learned, _ := k.handle.NeighList(0, unix.AF_BRIDGE)
 	for _, entry := range learned {

@@ -13,23 +13,25 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// loopPriority is the usual priority of the routing rules of the policy loop.
+// loopPriority is the default priority of the routing rules of the policy loop. The policy loop is a veth pair through
+// which connections from IPVS to this node's pods re-enter the node, so that NetworkPolicies apply to them.
 const loopPriority = 76
 
-// loopRoutes lead packets with a mark to one of the two veths of the policy loop. No packet takes the second
-// route: it is for firewalls that look up the route back to the source of a packet from the policy loop.
+// loopRoutes maps each firewall mark of the policy loop to a routing table and a veth. No packet takes the second
+// route. It exists for firewalls that do a reverse path check on packets that come out of the loop.
 var loopRoutes = []struct {
 	mark   model.Mark
 	table  int
 	device string
 }{{model.LoopLeaves, 7476, model.LoopOut}, {model.LoopReturns, 7477, model.LoopIn}}
 
-// loopMAC is the address of both veths. A device without ARP sends to its own address.
+// loopMAC is the MAC address of both veths. A device with ARP turned off sends frames to its own MAC address, so the
+// other end must have the same address to accept them.
 var loopMAC = net.HardwareAddr{0x02, 0xfa, 0, 0, 0x74, 0x76}
 
-// EnsurePolicyLoop sets up the veths, routes and routing rules of the policy loop for pods of this node: see
-// model.LoopOut. The result lacks addresses of the node itself, and the pods of an address family that failed.
-// Without pods the policy loop does not exist.
+// EnsurePolicyLoop sets up the veth pair, routes and routing rules that make NetworkPolicies apply to connections from
+// IPVS to this node's pods (see model.LoopOut). The result does not include host-network pods, or the pods of an IP
+// family whose setup failed. Without pods it removes the policy loop.
 func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, changed int, err error) {
 	loop = k.findPodSourceIPs(pods)
 	if len(loop.Pods) == 0 {
@@ -59,7 +61,8 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 	return loop, changed, err
 }
 
-// AddLoopPlaceholder completes the policy loop. A placeholder is a local address, so the nftables table must close it first.
+// AddLoopPlaceholder gives the veth model.LoopIn the link-local IPv4 address that the reverse path filter requires (see
+// placeholder). This makes the address local, so the nftables table must already drop traffic to it.
 func (k *Kernel) AddLoopPlaceholder() (changed int, err error) {
 	link, err := k.link(model.LoopIn)
 	if err != nil {
@@ -75,7 +78,7 @@ func (k *Kernel) findPodSourceIPs(pods []netip.Addr) model.PolicyLoop {
 		routes, _ := k.handle.RouteGet(pod.AsSlice()) // the pod may have no route yet
 		if len(routes) > 0 && !pod.IsUnspecified() {
 			if routes[0].Type == unix.RTN_LOCAL {
-				continue // on the host's network, where no NetworkPolicy applies
+				continue // NetworkPolicies do not apply to host-network pods
 			}
 			if source, ok := netip.AddrFromSlice(routes[0].Src); ok {
 				loop.SourceIPs[pod] = source.Unmap()
@@ -93,7 +96,8 @@ func noVeth(err error) error {
 
 func (k *Kernel) addLoopDevices() (changed int, err error) {
 	if _, err := k.link(model.LoopOut); errors.As(err, &netlink.LinkNotFoundError{}) {
-		const mtu = 65535 // the pod's link limits the size of packets
+		// Use the largest MTU, so that only the pod's own link limits the packet size.
+		const mtu = 65535
 		if err := k.handle.LinkAdd(&netlink.Veth{
 			LinkAttrs: netlink.LinkAttrs{Name: model.LoopOut, MTU: mtu, HardwareAddr: loopMAC},
 			PeerName:  model.LoopIn, PeerMTU: mtu, PeerHardwareAddr: loopMAC,
@@ -102,7 +106,7 @@ func (k *Kernel) addLoopDevices() (changed int, err error) {
 		}
 		changed++
 	}
-	// The veth that comes up last has a carrier at once, and can send.
+	// Bring up LoopOut last, because the end of a veth pair that comes up last has a carrier immediately, and can send.
 	for _, name := range []string{model.LoopIn, model.LoopOut} {
 		link, err := k.link(name)
 		if err == nil && link.Attrs().RawFlags&(unix.IFF_UP|unix.IFF_NOARP) != unix.IFF_UP|unix.IFF_NOARP {
@@ -143,7 +147,7 @@ func (k *Kernel) addLoopRoutes(family int) (changed int, err error) {
 	return changed, nil
 }
 
-// checkLoopRoute returns an error if the kernel would route the first packets for a pod past the policy loop.
+// checkLoopRoute returns an error if another routing rule makes the marked packets for a pod bypass the policy loop.
 func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 	if pod.IsUnspecified() {
 		return nil

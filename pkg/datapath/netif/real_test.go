@@ -170,7 +170,8 @@ func TestKernelAddressExpiresAfterItsLifetime(t *testing.T) {
 			return b.Interface != "" && slices.Contains(left, b)
 		})
 	}
-	// A pause of the test must not count, so the age is taken before a reading that finds the addresses, and after one that does not.
+	// A stall of the test must not cause a failure. So measure the age before a read that finds the addresses, and
+	// after a read that does not.
 	for age := time.Since(start); !unbound(); age = time.Since(start) {
 		if age > 3500*time.Millisecond {
 			t.Fatalf("after %s still bound: %v", age, bound(t, k))
@@ -260,7 +261,7 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 		"binding":    func() error { return bindOne(k, vip, 30*time.Second) },
 		"refreshing": func() error { return k.Refresh([]model.Binding{vip}, 30*time.Second) },
 	} {
-		time.Sleep(5 * debounce) // until the calls for earlier changes are over
+		time.Sleep(5 * debounce) // wait until Watch has reported all earlier changes
 		before := calls.Load()
 		space.Do(f)
 		time.Sleep(5 * debounce)
@@ -301,7 +302,8 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 	}
 }
 
-// The kernel answers with an error for each VIP without a neighbour entry, and for each that is gone.
+// The kernel returns an error for each VIP that has no neighbour entry, and for each VIP that is already removed. These
+// errors must not overflow the netlink socket.
 func TestKernelHundredsOfAnswersDoNotOverflow(t *testing.T) {
 	k := real(t)
 	var vips []model.Binding

@@ -44,11 +44,12 @@ func (k *Kernel) LinkTo(to netip.Addr) string {
 	return ""
 }
 
-// WayBack returns the interface and the gateway of the route from a VIP to a client. A client on the link has no
-// gateway. The error says why the kernel would send nothing.
+// WayBack returns the interface and the gateway through which a reply from a VIP would reach a client. gateway is
+// invalid for a client on the same link. The error says why the kernel does not have a route.
 func (k *Kernel) WayBack(vip, client netip.Addr) (link string, gateway netip.Addr, err error) {
 	routes, err := k.handle.RouteGetWithOptions(client.AsSlice(), &netlink.RouteGetOptions{SrcAddr: vip.AsSlice()})
-	if err != nil { // the VIP may not be local
+	// The kernel may reject a source address that is not local, so retry without the VIP.
+	if err != nil {
 		routes, err = k.handle.RouteGet(client.AsSlice())
 	}
 	if err != nil || len(routes) == 0 {

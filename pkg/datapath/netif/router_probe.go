@@ -19,14 +19,16 @@ import (
 )
 
 const (
-	// probeTTL lets a packet of LacksRoute reach a node through two layers of routers, and little more.
+	// probeTTL is the TTL of the packet that LacksRoute sends. It is enough to reach a node through two layers of
+	// routers, and expires soon if the packet goes elsewhere.
 	probeTTL      = 6
 	probeProtocol = model.RouteProbeProtocol
 	probeTimeout  = 500 * time.Millisecond
 )
 
-// LacksRoute sends one probe packet for a VIP to a router on a link, and reports whether ICMP says that there is
-// no route, or that the TTL ran out. Silence proves nothing. from is an address of this node.
+// LacksRoute tests whether a router is missing the route to a VIP. It sends one packet for the VIP to the router, and
+// returns true if an ICMP error says that there is no route, or that the TTL expired. false does not prove that the
+// route exists, because routers may drop packets silently. from is an address of this node.
 func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, error) {
 	hop, err := k.neighbourAddress(name, router)
 	if err != nil {
@@ -44,7 +46,7 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 		return false, fmt.Errorf("listen for ICMP: %w", err)
 	}
 	defer func() { _ = icmp.Close() }()
-	// The node has the VIP itself, so the packet must bypass its routing tables.
+	// The VIP is local on this node, so a routed packet would never leave it. A packet socket bypasses routing.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return false, fmt.Errorf("open a packet socket: %w", err)
@@ -78,7 +80,8 @@ func (k *Kernel) HasNeighbour(name string, addr netip.Addr) (bool, error) {
 
 var errNoNeighbour = errors.New("not a neighbor")
 
-// neighbourAddress returns the link-layer address of a host with which the node has a connection.
+// neighbourAddress returns a host's link-layer address from the kernel's neighbour table. It does not send ARP or NDP,
+// so the node must have contacted the host recently.
 func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrLinklayer, error) {
 	link, err := k.link(name)
 	if err != nil {
@@ -101,7 +104,8 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 	return hop, nil
 }
 
-// routeProbePacket returns a packet with the 8 bytes of data that ICMP quotes, and its two addresses.
+// routeProbePacket returns the packet that LacksRoute sends, with the 8 bytes of payload that an ICMP error quotes.
+// addresses has the source and destination, by which the caller recognizes that error.
 func routeProbePacket(from, to netip.Addr) (packet, addresses []byte) {
 	addresses = append(from.AsSlice(), to.AsSlice()...)
 	data := make([]byte, 8)

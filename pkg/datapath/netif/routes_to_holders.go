@@ -13,8 +13,9 @@ import (
 // holderRoutesPriority is the priority of the routing rules of SyncRoutesToHolders.
 const holderRoutesPriority = 78
 
-// SyncRoutesToHolders sends packets for VIPs that arrive at the interface of a VIP back through this interface, to the
-// holder. Otherwise they would return to the router. The result is the number of changes.
+// SyncRoutesToHolders sets routes so that a packet for a VIP that arrives on the VIP's interface is forwarded through
+// the same interface to the node that holds the VIP. Otherwise the packet would go back to the router. It returns the
+// number of changes.
 func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err error) {
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		var routes []netlink.Route
@@ -23,7 +24,8 @@ func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err err
 			if family(vip.Addr) != ipFamily {
 				continue
 			}
-			if link, err := k.link(vip.Interface); err == nil { // else no packet arrives there
+			// A missing interface does not receive packets, so it needs no route.
+			if link, err := k.link(vip.Interface); err == nil {
 				routes = append(routes, hostRoute(vip.Addr, link.Attrs().Index, unix.RT_SCOPE_LINK, unix.RTN_UNICAST))
 				names = append(names, vip.Interface)
 			}
@@ -38,7 +40,8 @@ func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err err
 	return changed, err
 }
 
-// holderRoutesTable returns the routing table of SyncRoutesToHolders. Two programs on one node need two tables.
+// holderRoutesTable returns the routing table of SyncRoutesToHolders. The speaker and fairlead-lb use different tables,
+// because they may share a host.
 func (k *Kernel) holderRoutesTable() int {
 	if k.RoutedName == DefaultRouted {
 		return 7478

@@ -14,7 +14,7 @@ func TestKernelReplacesTheRulesOfOldReleases(t *testing.T) {
 	k, err := New(nil)
 	check(t, err)
 	t.Cleanup(k.Close)
-	runIP(t, "rule add priority 75 iif lo lookup 7475") // without an origin, as of commit fffd278
+	runIP(t, "rule add priority 75 iif lo lookup 7475") // release fffd278 added this rule without an origin
 	for _, want := range []int{2, 0} {
 		if changed, err := k.setRules(unix.AF_INET, 7475, 75, selector{from: []string{"lo"}}); err != nil || changed != want {
 			t.Errorf("%d changes and error %v, want %d changes", changed, err, want)

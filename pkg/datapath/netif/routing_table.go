@@ -24,15 +24,15 @@ func (k *Kernel) setRoutingTable(family, table, priority int, from []string, rou
 	return changed + made, errors.Join(err, failure)
 }
 
-// setRoutes sets the routes of a table. Rules and routes have the kernel as their origin, because systemd-networkd
-// removes others.
+// setRoutes sets the routes of a table. Rules and routes use the protocol RTPROT_KERNEL, because systemd-networkd
+// removes foreign ones with any other protocol.
 func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed int, err error) {
 	have, err := dump(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {
 		if len(routes) == 0 {
-			return 0, nil // a node without IPv6
+			return 0, nil // a node without IPv6 has no IPv6 routes to remove
 		}
 		return 0, fmt.Errorf("list routing table %d: %w", table, err)
 	}
@@ -55,7 +55,8 @@ func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed i
 	}
 	for _, route := range others {
 		changed++
-		route.Flags &= unix.RTNH_F_ONLINK // the kernel refuses its own flags, such as linkdown
+		// Clear status flags such as linkdown, which the kernel reports but rejects in a request.
+		route.Flags &= unix.RTNH_F_ONLINK
 		err = errors.Join(err, k.handle.RouteDel(&route))
 	}
 	return changed, err

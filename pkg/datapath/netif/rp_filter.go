@@ -16,7 +16,8 @@ const (
 	netconfHeader     = 4
 )
 
-// strictAgainAfter limits the work if another program insists on its value.
+// strictAgainAfter is the pause after each notification. It limits the CPU use if another program keeps setting
+// rp_filter=1. A longer pause would leave the strict filter dropping packets for longer.
 const strictAgainAfter = 10 * time.Millisecond
 
 // WatchRPFilters calls notify as soon as a program makes the reverse path filter of a device strict (rp_filter=1),
@@ -56,8 +57,8 @@ func watchFiltersOnce(ctx context.Context, notify func()) {
 	}
 }
 
-// turnsStrict reports whether a message announces a change to rp_filter=1. The message for a new device does not
-// count. It has all settings, so the attribute for forwarding gives it away.
+// turnsStrict reports whether a message announces a change to rp_filter=1. The message for a new device does not count.
+// That message lists all settings, so it is recognized by its forwarding attribute.
 func turnsStrict(m netlink.Message) bool {
 	if m.Header.Type != unix.RTM_NEWNETCONF || len(m.Data) < netconfHeader {
 		return false

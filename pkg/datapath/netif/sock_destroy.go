@@ -14,8 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Offsets in struct inet_diag_msg (linux/inet_diag.h). The library's SocketDestroy knows only IPv4. It also names no
-// cookie, so that it could hit a listener.
+// Offsets in struct inet_diag_msg (linux/inet_diag.h). This file builds the requests itself, because
+// netlink.SocketDestroy supports only IPv4, and does not pass the socket's cookie, so it could destroy a listening
+// socket instead.
 const (
 	diagID, diagIDEnd             = 4, 52
 	diagLocalPort, diagRemotePort = 4, 6
@@ -24,11 +25,11 @@ const (
 	diagLength                    = 72
 )
 
-// waitingStates are those in which a program may wait for data.
+// waitingStates are the TCP states in which a program may be waiting for data on a socket.
 const waitingStates = 1<<netlink.TCP_ESTABLISHED | 1<<netlink.TCP_FIN_WAIT1 | 1<<netlink.TCP_FIN_WAIT2
 
-// DestroySockets aborts the matching TCP sockets of the calling thread's network namespace, as ss --kill does. The error
-// is errors.ErrUnsupported if the kernel lacks tcp_diag or CONFIG_INET_DIAG_DESTROY.
+// DestroySockets aborts the matching TCP sockets of the calling thread's network namespace, as ss --kill does. The
+// error is errors.ErrUnsupported if the kernel does not have tcp_diag or CONFIG_INET_DIAG_DESTROY.
 func DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 	var refusal error
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
@@ -43,9 +44,12 @@ func DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 			switch {
 			case err == nil:
 				destroyed++
-			case errors.Is(err, unix.EOPNOTSUPP): // Linux 5.10 also says so for a socket that was closed meanwhile
+			// EOPNOTSUPP counts only if no socket can be destroyed, because Linux 5.10 also returns it for a socket
+			// that was closed meanwhile.
+			case errors.Is(err, unix.EOPNOTSUPP):
 				refusal = err
-			case !errors.Is(err, unix.ENOENT): // its program may have closed it meanwhile
+			// ENOENT is not an error, because the socket's owner may have closed it meanwhile.
+			case !errors.Is(err, unix.ENOENT):
 				return destroyed, fmt.Errorf("destroy a TCP socket: %w", err)
 			}
 		}
@@ -67,7 +71,7 @@ func findSockets(family byte, match func(model.Socket) bool) (ids [][]byte, err 
 	return ids, err
 }
 
-// hasProgram is false for a socket that its program has closed.
+// hasProgram reports whether a process still has the socket open. A closed socket has inode 0.
 func hasProgram(message []byte) bool { return binary.NativeEndian.Uint32(message[diagInode:]) != 0 }
 
 // diagRequest returns a struct inet_diag_req_v2.

@@ -6,15 +6,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// listing is a result of Bound, with the number of changes that Watch had seen before.
+// listing is a cached result of Bound. changes is the number of changes that Watch had seen when Bound was called.
 type listing struct {
 	changes int64
 	bound   []model.Binding
 	names   map[int]string
 }
 
-// StillBound reports whether the last call of Bound has found some VIPs, and nothing has changed since then. It reads no
-// addresses, and is always false while Watch does not run.
+// StillBound reports whether the last call of Bound found all the given VIPs, and Watch has not seen a change since
+// then. It is cheaper than Bound, because it does not list the addresses. It always returns false while Watch is not
+// running.
 func (k *Kernel) StillBound(vips []model.Binding) bool {
 	last := k.listed.Load()
 	if last == nil || !k.watches.Load() || last.changes != k.changes.Load() {
@@ -30,7 +31,8 @@ func (k *Kernel) StillBound(vips []model.Binding) bool {
 	if !slices.ContainsFunc(vips, func(vip model.Binding) bool { return vip.Addr.Is6() }) {
 		return true
 	}
-	if _, err := k.listProxyNDP(last.names); err != nil { // the kernel sends no events about these entries
+	// Proxy NDP entries must be listed each time, because the kernel does not send notifications about them.
+	if _, err := k.listProxyNDP(last.names); err != nil {
 		return false
 	}
 	answered := *k.answered.Load()

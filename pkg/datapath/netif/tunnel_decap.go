@@ -17,10 +17,10 @@ const (
 	decapPriority = 75
 )
 
-// ConfigureDecap lets this node decapsulate packets for VIPs that other nodes send to one of its tunnel
-// endpoints. The packets become local packets, although the node does not have the VIPs: all other packets to
-// the VIPs still go to the holder. The result is the number of changes. The error is model.Failures, by the
-// first tunnel endpoint of each address family that failed.
+// ConfigureDecap lets this node decapsulate packets for VIPs that other nodes send to one of its tunnel endpoints. A
+// routing rule delivers the decapsulated packets locally, although the node does not have the VIPs. All other packets
+// to the VIPs still go to the node that holds them. The result is the number of changes. The error is model.Failures,
+// keyed by the first tunnel endpoint of each address family that failed.
 func (k *Kernel) ConfigureDecap(vips, endpoints []netip.Addr) (changed int, err error) {
 	failures := model.Failures{}
 	for _, is4 := range []bool{true, false} {

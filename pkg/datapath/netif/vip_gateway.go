@@ -14,28 +14,32 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Policy routing sends packets from VIPs through their own gateway. Each gateway has a routing table with a default route,
-// and with throw routes for the cluster. Two rules replace each route of the main table that leads to another router,
-// or to another subnet of the node:
+// A VIP may have its own gateway, and policy routing sends the packets from that VIP through it. Each gateway has a
+// routing table with a default route, and with throw routes so that cluster traffic keeps using the main table. Two
+// rules override each route of the main table that leads to another router, or to another subnet of the node:
 //
 //	from VIP to 10.0.0.0/8 lookup main suppress_prefixlength 8    # longer routes: the gateway's VLAN, pods
 //	from VIP to 10.0.0.0/8 lookup 7500
 //	from VIP lookup main suppress_prefixlength 0
 //	from VIP lookup 7500
 //
-// So a new pod or node needs no change here. The rules come right before the main table, behind those of other programs.
+// More specific routes of the main table still apply, so a new pod or node needs no change to these rules. The rules
+// are evaluated right before the main table, after the rules of other programs.
 
 const (
-	// firstGatewayTable is the routing table of slot 0: see model.GatewayRoute.
+	// firstGatewayTable is the number of the first gateway's routing table. Each gateway adds its
+	// model.GatewayRoute.Slot.
 	firstGatewayTable = 7500
-	// Each program has gatewayPriorities priorities for its rules, from firstGatewayPriority on.
+	// The speaker's routing rules for gateways use gatewayPriorities priorities, starting at firstGatewayPriority.
+	// fairlead-lb uses the next range of the same size.
 	firstGatewayPriority, gatewayPriorities = 32000, 300
-	// maxReplacedRoutes limits the routes of the main table that get rules. Further ones apply to VIPs, too.
+	// maxReplacedRoutes limits how many routes to other routers are overridden by rules. Any further routes of the main
+	// table also apply to packets from VIPs.
 	maxReplacedRoutes = 16
 )
 
-// SyncGatewayRoutes sets the routing tables and rules for VIPs with their own gateway. Packets to the networks in cluster keep
-// the node's routes. The result is the number of changes.
+// SyncGatewayRoutes sets the routing tables and rules for VIPs with their own gateway. Packets to the subnets in
+// cluster keep the node's routes. The result is the number of changes.
 func (k *Kernel) SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (changed int, err error) {
 	k.hasGateways.Store(len(gateways) > 0)
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
@@ -57,7 +61,9 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 		return r.origin == unix.RTPROT_KERNEL && r.priority >= first && r.priority < first+gatewayPriorities
 	}
 	if len(gateways) == 0 && !slices.ContainsFunc(rules, ours) {
-		return 0, nil // also on a kernel without policy routing
+		// There is nothing to add or remove. A listing error is ignored, because the kernel may not support policy
+		// routing.
+		return 0, nil
 	}
 	routes, errRoutes := dump(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(ipFamily, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
@@ -74,7 +80,8 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 	var wantRoutes []netlink.Route
 	var wantRules []rule
 	for _, gateway := range gateways {
-		if link, err := k.link(gateway.Interface); err == nil { // else the node is no candidate
+		// A missing interface is not an error, because the node is then not a candidate for the gateway's VIPs.
+		if link, err := k.link(gateway.Interface); err == nil {
 			wantRoutes = append(wantRoutes, gatewayRoutes(gateway, link.Attrs().Index, cluster)...)
 		}
 		wantRules = append(wantRules, k.rulesFor(gateway, slices.Concat(replaced, otherSubnets(gateway, routes, outward)))...)
@@ -84,7 +91,8 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 	return changed + made, errors.Join(err, failure)
 }
 
-// FirstGatewaySlot returns the first of this program's slots: see model.GatewaySlots.
+// FirstGatewaySlot returns the first gateway slot that this program may use. A slot selects a gateway's routing table
+// and firewall marks. The speaker and fairlead-lb use separate ranges of model.GatewaySlots slots.
 func (k *Kernel) FirstGatewaySlot() int {
 	if k.RoutedName == DefaultRouted {
 		return 0
@@ -96,9 +104,9 @@ func (k *Kernel) firstGatewayPriority() int {
 	return firstGatewayPriority + k.FirstGatewaySlot()/model.GatewaySlots*gatewayPriorities
 }
 
-// routesToOtherRouters returns the destinations of the main table that are neither on a link nor in the cluster, with the
-// default route, shortest prefix first. Overlays of network plugins have next hops with the flag onlink. links has the
-// interfaces of these routes.
+// routesToOtherRouters returns the destinations that the main table reaches through a router outside the cluster,
+// shortest prefix first. The first one is always the default route, as an invalid prefix. Next hops with the flag
+// onlink are skipped, because the overlays of network plugins use that flag. links has the interfaces of these routes.
 func routesToOtherRouters(routes []netlink.Route, cluster []netip.Prefix) (networks []netip.Prefix, links map[int]bool) {
 	links = map[int]bool{}
 	leadsOutside := func(hop net.IP, flags int) bool {
@@ -123,8 +131,8 @@ func routesToOtherRouters(routes []netlink.Route, cluster []netip.Prefix) (netwo
 	return append([]netip.Prefix{{}}, networks[:min(len(networks), maxReplacedRoutes)]...), links
 }
 
-// outwardLinks returns the names of the interfaces that lead to other machines, by index: network cards, VLANs, their bonds
-// and bridges, and interfaces with a router. The others belong to pods and overlays.
+// outwardLinks returns the names of the interfaces that lead to other machines, by index: network cards, VLANs, their
+// bonds and bridges, and interfaces with a router. All other interfaces belong to pods and overlays.
 func outwardLinks(links []netlink.Link, toRouters map[int]bool) map[int]string {
 	wired := map[int]bool{}
 	for _, link := range links {
@@ -142,7 +150,8 @@ func outwardLinks(links []netlink.Link, toRouters map[int]bool) map[int]string {
 	return names
 }
 
-// otherSubnets returns the connected subnets on outward links, except those of a gateway's VLAN and of its VIPs.
+// otherSubnets returns the directly connected subnets of the interfaces in outward. It skips the gateway's own
+// interface, and the subnets that contain one of the gateway's VIPs.
 func otherSubnets(gateway model.GatewayRoute, routes []netlink.Route, outward map[int]string) (subnets []netip.Prefix) {
 	for _, route := range routes {
 		subnet, link := prefixFromNet(route.Dst), outward[route.LinkIndex]
@@ -186,14 +195,15 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 			netlink.Route{Dst: netFromPrefix(gateway.Network), LinkIndex: link, Scope: unix.RT_SCOPE_LINK, Type: unix.RTN_UNICAST})
 	}
 	for _, network := range cluster {
-		// A node without an address on the link has no other route to the addresses of its peers there.
+		// Do not add a throw route for cluster addresses in the gateway's subnet. If this node does not have an address
+		// in that subnet, the main table has no route to the other nodes there.
 		if onLink := gateway.Network.Contains(network.Addr()) && network.Bits() >= gateway.Network.Bits(); !onLink {
 			routes = append(routes, netlink.Route{Dst: netFromPrefix(network), Type: unix.RTN_THROW})
 		}
 	}
 	for i := range routes {
 		routes[i].Table = firstGatewayTable + gateway.Slot
-		routes[i].Protocol = unix.RTPROT_KERNEL // systemd-networkd removes others
+		routes[i].Protocol = unix.RTPROT_KERNEL // systemd-networkd removes foreign routes with any other protocol
 	}
 	return routes
 }
@@ -201,7 +211,8 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 // rulesFor returns the rules of a gateway. Rules for longer prefixes come first.
 func (k *Kernel) rulesFor(gateway model.GatewayRoute, replaced []netip.Prefix) []rule {
 	first := k.firstGatewayPriority()
-	// An inbound packet has its mark only for the reverse path filter, and goes on by the node's routes.
+	// Packets that arrive from the gateway are marked only for the reverse path filter, so route them by the main
+	// table.
 	rules := []rule{{priority: first, mark: gateway.InboundMark(), iif: gateway.Interface, table: unix.RT_TABLE_MAIN, origin: unix.RTPROT_KERNEL}}
 	selectors := []rule{{mark: gateway.OutboundMark()}, {mark: gateway.InboundMark()}}
 	var vips []netip.Prefix
@@ -224,7 +235,8 @@ func (k *Kernel) rulesFor(gateway model.GatewayRoute, replaced []netip.Prefix) [
 	return rules
 }
 
-// setGatewayRoutes sets the routes of all of this program's tables for gateways. all has the routes of all tables.
+// setGatewayRoutes makes want the content of this program's gateway routing tables. all has the existing routes of all
+// tables.
 func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err error) {
 	type key struct {
 		table int
@@ -237,7 +249,8 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 			others[key{route.Table, prefixFromNet(route.Dst)}] = route
 		}
 	}
-	for _, route := range slices.Backward(want) { // the default route comes last
+	// Iterate backwards, so that the default route is added after its exceptions.
+	for _, route := range slices.Backward(want) {
 		at := key{route.Table, prefixFromNet(route.Dst)}
 		old := others[at]
 		delete(others, at)
@@ -251,7 +264,8 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 	}
 	for _, route := range others {
 		changed++
-		route.Flags &= unix.RTNH_F_ONLINK // the kernel refuses its own flags, such as linkdown
+		// Clear status flags such as linkdown, which the kernel reports but rejects in a request.
+		route.Flags &= unix.RTNH_F_ONLINK
 		err = errors.Join(err, k.handle.RouteDel(&route))
 	}
 	return changed, err

@@ -29,8 +29,9 @@ func (k *Kernel) ProbeGateway(gateway model.VIPGateway) (answered bool, err erro
 	return entry.State == netlink.NUD_REACHABLE, nil
 }
 
-// AskGateway sends an ARP request with a sender address of the caller's choice, and gives the reply to the kernel. Without
-// an IPv4 address on the link the kernel's own requests have a sender of another network, and many routers ignore them.
+// AskGateway sends an ARP request from the given sender address, and stores the reply in the kernel's neighbour table.
+// If the node does not have an IPv4 address on the link, the kernel's own requests use a sender from another subnet,
+// and many routers ignore them.
 func (k *Kernel) AskGateway(gateway model.VIPGateway, sender netip.Addr) error {
 	link, entry, err := k.neighbourEntry(gateway)
 	if err != nil || isStatic(entry) {
@@ -52,7 +53,7 @@ func (k *Kernel) neighbourEntry(gateway model.VIPGateway) (index int, entry netl
 	if err != nil {
 		return 0, entry, fmt.Errorf("find interface %s: %w", gateway.Interface, err)
 	}
-	if link.Attrs().RawFlags&unix.IFF_NOARP != 0 { // a tunnel
+	if link.Attrs().RawFlags&unix.IFF_NOARP != 0 { // a tunnel, for example, has no neighbour entries
 		return link.Attrs().Index, netlink.Neigh{State: netlink.NUD_NOARP}, nil
 	}
 	all, err := k.neighbours(link)
@@ -62,7 +63,7 @@ func (k *Kernel) neighbourEntry(gateway model.VIPGateway) (index int, entry netl
 	return link.Attrs().Index, entry, err
 }
 
-// isStatic reports whether a neighbour entry belongs to a person or to another program.
+// isStatic reports whether a neighbour entry is static or externally learned, so that Fairlead must not overwrite it.
 func isStatic(entry netlink.Neigh) bool {
 	return entry.State&(netlink.NUD_PERMANENT|netlink.NUD_NOARP) != 0 || entry.Flags&netlink.NTF_EXT_LEARNED != 0
 }

@@ -23,7 +23,7 @@ func runIP(t *testing.T, command string) string {
 
 func TestKernelRoutesFromVIPsLeadToTheirGateway(t *testing.T) {
 	k := real(t)
-	check(t, netnstest.Dummy("dmz", "10.99.0.10/32", "fd99::10/128")) // only VIPs
+	check(t, netnstest.Dummy("dmz", "10.99.0.10/32", "fd99::10/128")) // this interface has only VIPs
 	check(t, netnstest.Dummy("cni0"))
 	for _, route := range []string{
 		"default via 10.0.0.254", "default via fd00::254", "172.16.0.0/12 via 10.0.0.253", "172.17.0.0/16 dev cni0",
@@ -85,7 +85,8 @@ func gatewayOn(prefix string) model.VIPGateway {
 func TestKernelWatchReportsTheRoutesOfGateways(t *testing.T) {
 	var k *Kernel
 	node := netnstest.New(t)
-	node.Do(func() error { return netnstest.Sysctl("net/ipv6/conf/default/addr_gen_mode", "1") }) // no later events
+	// Turn off automatic link-local addresses, which would cause notifications later in the test.
+	node.Do(func() error { return netnstest.Sysctl("net/ipv6/conf/default/addr_gen_mode", "1") })
 	node.Dummy("dmz", "10.99.0.1/24")
 	node.Do(func() (err error) {
 		k, err = New(nil)

@@ -14,11 +14,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// vipNetworkMetric marks the routes of SyncVIPNetworks, and lets the host's own routes to the same network win.
+// vipNetworkMetric is the metric that identifies the routes of SyncVIPNetworks. It is high, so that the host's own
+// routes to the same subnet take precedence.
 const vipNetworkMetric = 7476
 
-// SyncVIPNetworks sets the routes that bound VIPs would bring if they had a prefix length. An interface that is in the
-// network already needs none. The result is the number of changes.
+// SyncVIPNetworks adds an on-link route to the subnet of each VIP, because VIPs are bound as /32 or /128 and so do not
+// create one. It skips interfaces that are already in that subnet, removes routes that are no longer needed, and
+// returns the number of changes.
 func (k *Kernel) SyncVIPNetworks(networks map[model.Binding]netip.Prefix) (changed int, err error) {
 	missing, err := k.vipNetworkRoutes(networks)
 	if err != nil {
@@ -38,7 +40,8 @@ func (k *Kernel) SyncVIPNetworks(networks map[model.Binding]netip.Prefix) (chang
 			delete(missing, network)
 		default:
 			changed++
-			route.Flags = 0 // the kernel refuses its own flags, such as linkdown
+			// Clear status flags such as linkdown, which the kernel reports but rejects in a request.
+			route.Flags = 0
 			err = errors.Join(err, k.handle.RouteDel(&route))
 		}
 	}
@@ -64,7 +67,7 @@ func (k *Kernel) vipNetworkRoutes(networks map[model.Binding]netip.Prefix) (map[
 		routes[network] = netlink.Route{
 			Dst:       &net.IPNet{IP: network.Addr().AsSlice(), Mask: net.CIDRMask(network.Bits(), vip.Addr.BitLen())},
 			LinkIndex: interfaces[i].Index, Src: vip.Addr.AsSlice(), Scope: unix.RT_SCOPE_LINK,
-			Protocol: unix.RTPROT_KERNEL, Priority: vipNetworkMetric, // systemd-networkd removes other protocols
+			Protocol: unix.RTPROT_KERNEL, Priority: vipNetworkMetric, // systemd-networkd removes routes of other protocols
 		}
 	}
 	return routes, err

@@ -16,11 +16,12 @@ import (
 )
 
 const (
-	// debounce is the time for which Watch collects changes before it calls notify. A link that comes
-	// up sends several changes in a row.
+	// debounce is the time for which Watch collects changes before it calls notify. A link that comes up causes several
+	// changes in a row, so a shorter time would cause needless calls. A longer time would delay the reaction to a
+	// failed link.
 	debounce = 20 * time.Millisecond
-	// debounceOwn is the same for changes that are probably Fairlead's own. Reading everything again
-	// would delay the VIP for which Fairlead made them.
+	// debounceOwn replaces debounce for changes that Fairlead probably made itself. It is longer, because listing
+	// everything again immediately would delay the setup of the VIP that caused the changes.
 	debounceOwn = 500 * time.Millisecond
 	// resubscribeAfter is the delay before Watch subscribes again after a lost or failed
 	// subscription. Until then Watch calls notify at the same interval. A caller that lists the
@@ -28,11 +29,10 @@ const (
 	resubscribeAfter = time.Second
 )
 
-// Watch calls notify after links, addresses, routing rules or routes that concern Fairlead have changed. It also does at the
-// start and after every loss of the subscription, because changes may have been missed. The caller
-// should then list the interfaces again. Several changes in a row cause one call. The removal of a
-// VIP counts as a change, but a refresh does not. Watch returns when the context ends. Watch must
-// run in the namespace of the Kernel.
+// Watch calls notify after links, addresses, routing rules or routes that concern Fairlead have changed. It also calls
+// notify at the start and after every loss of the subscription, because changes may have been missed. The caller should
+// then list the interfaces again. Several changes in a row cause one call. The removal of a VIP counts as a change, but
+// a refresh does not. Watch returns when the context ends. Watch must run in the namespace of the Kernel.
 func (k *Kernel) Watch(ctx context.Context, notify func()) {
 	for ctx.Err() == nil {
 		k.watchOnce(ctx, notify)
@@ -82,7 +82,8 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 			}
 			k.changes.Add(1)
 			at := time.Now().Add(debounce)
-			if isRoute || looksLikeOwnWork(m) { // each failover changes routes
+			// Route changes get the longer delay too, because every failover changes routes.
+			if isRoute || looksLikeOwnWork(m) {
 				at = time.Now().Add(debounceOwn)
 			}
 			if due.IsZero() || at.Before(due) {
@@ -92,7 +93,8 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 	}
 }
 
-// watchesRoute reports whether a route is in a table of Fairlead, or in the main table while the rules of gateways follow it.
+// watchesRoute reports whether a route notification matters: the route is in one of Fairlead's tables, or it is in the
+// main table while VIP gateways exist, whose routing rules are derived from the main table.
 func (k *Kernel) watchesRoute(message []byte) bool {
 	value := attributeOf(message[min(len(message), unix.SizeofRtMsg):], unix.RTA_TABLE)
 	if len(value) != 4 {
@@ -102,13 +104,15 @@ func (k *Kernel) watchesRoute(message []byte) bool {
 	return table >= firstTable && table <= nextHopTable+1 || table == unix.RT_TABLE_MAIN && k.hasGateways.Load()
 }
 
-// looksLikeOwnWork reports whether a change is one that Fairlead makes for the first VIP: one of its
-// devices comes or comes up, or the node gets one of its routing rules or a link-local address.
+// looksLikeOwnWork reports whether a notification is for a change that Fairlead itself makes when it sets up the first
+// VIP: creating or bringing up one of its devices, adding one of its routing rules, or adding a link-local address.
 func looksLikeOwnWork(m netlink.Message) bool {
 	switch kind := m.Header.Type; {
 	case kind == unix.RTM_NEWADDR && len(m.Data) >= unix.SizeofIfAddrmsg:
 		addr, _ := netip.AddrFromSlice(attributeOf(m.Data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS))
-		return addr.IsLinkLocalUnicast() && !standaloneMarks.has(addr) // a speaker must stop guarding that device
+		// A placeholder address of fairlead-lb is urgent, because the speaker must stop filtering the packets of that
+		// tunnel device.
+		return addr.IsLinkLocalUnicast() && !standaloneMarks.has(addr)
 	case kind == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg:
 		name := unix.ByteSliceToString(attributeOf(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME))
 		link := nl.DeserializeIfInfomsg(m.Data)
@@ -132,9 +136,9 @@ func attributeOf(attributes []byte, kind uint16) []byte {
 	return nil
 }
 
-// withoutRefreshes is a BPF filter that drops the notifications about refreshed VIPs in the kernel: see
-// looksBound. There may be thousands a second. The offsets are those of struct nlmsghdr, ifaddrmsg and
-// ifa_cacheinfo. The filter reads numbers in network byte order.
+// withoutRefreshes is a BPF filter that makes the kernel drop the notifications about refreshed VIP lifetimes, of which
+// there may be thousands a second. It recognizes VIPs by prefix length and lifetimes, as looksBound does. The offsets
+// are those of struct nlmsghdr, ifaddrmsg and ifa_cacheinfo. The filter reads numbers in network byte order.
 var withoutRefreshes = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 4, Size: 2}, // nlmsg_type
 	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: networkOrder(unix.RTM_NEWADDR), SkipTrue: 12},
