@@ -22,7 +22,8 @@ func TestAwaitCloseTellsAHungProgramFromASilentOne(t *testing.T) {
 		return Once(t.Context(), model.Target{Addr: addr, Check: model.Check{Type: model.CheckTCP, AwaitClose: true, Timeout: timeout}})
 	}
 	err = check(100 * time.Millisecond)
-	if errors.Is(err, ErrNoAnswer) { // the machine has paused during the handshake
+	// The test machine stalled during the handshake, so retry with a longer timeout.
+	if errors.Is(err, ErrNoAnswer) {
 		err = check(10 * time.Second)
 	}
 	if !errors.Is(err, ErrHangs) {

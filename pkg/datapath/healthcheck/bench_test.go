@@ -31,7 +31,7 @@ func BenchmarkFiveThousandChecks(b *testing.B) {
 
 const benchFor = 10 * time.Second
 
-// hole is a network in which every check waits for its timeout.
+// hole is a subnet in which every check waits for its timeout.
 var hole = netip.MustParsePrefix("198.51.100.0/24")
 
 func benchmarkChecks(b *testing.B, answering, hanging int) {

@@ -5,9 +5,9 @@
 // the network namespace of the process. The package changes no other state.
 // The caller reads each Verdict, and decides what to do with the backend.
 //
-// The package does not promise that a verdict is newer than the Interval and Timeout of its check.
-// If more checks are due than Config.MaxChecks allows, some checks start late, first those of
-// networks that do not answer. Config.Observe receives the delay.
+// The package does not promise that a verdict is newer than the Interval and Timeout of its check. If more checks are
+// due than Config.MaxChecks allows, some checks start late, first those of subnets that do not answer. Config.Observe
+// receives the delay.
 package healthcheck
 
 import (
@@ -26,8 +26,9 @@ import (
 )
 
 const (
-	// startWithin spreads the first checks of many new targets over a short time. It must be short,
-	// because a new target counts as up until its first check.
+	// startWithin is the time over which the first checks of new targets are spread. If it is too short, many checks
+	// start at once. If it is too long, a dead backend gets connections meanwhile, because a new target counts as up
+	// until its first check.
 	startWithin = time.Second
 	// startGap separates the first checks of targets with one address. Otherwise a tenant could
 	// make every node open thousands of connections to one pod at once, again and again.
@@ -51,11 +52,11 @@ type Config struct {
 	// MaxChecks limits the number of concurrent checks. 0 derives the limit from the file
 	// descriptors of the process, see maxChecks.
 	MaxChecks int
-	// Probe replaces the connection to a target. Nil outside tests.
+	// Probe, if set, is called instead of connecting to the target. Only tests set it.
 	Probe func(context.Context, model.Target) error
 }
 
-// Verdict is the result of the past checks of a target.
+// Verdict says whether a target counts as up or down after its health checks so far.
 type Verdict struct {
 	// Down is false for a target that has not been checked yet, or is not in the set of checked
 	// targets.
@@ -107,7 +108,8 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 		switch {
 		case wanted && existing == nil:
 			wait := rand.N(max(min(startWithin, target.Check.Interval), 1))
-			if target.Check.MustPass { // clients are refused meanwhile
+			// With MustPass the backend gets no connections until its first result, so check it immediately.
+			if target.Check.MustPass {
 				wait = 0
 			}
 			state := &state{target: target, index: unqueued,
@@ -147,14 +149,15 @@ func (c *Checker) Down() map[model.Target]bool {
 	return c.down.share()
 }
 
-// HasResult returns the targets with model.Check.MustPass that have a result. Nobody may change the map.
+// HasResult returns the targets with model.Check.MustPass whose first check has finished. The caller must not change
+// the map.
 func (c *Checker) HasResult() map[model.Target]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hasResult.share()
 }
 
-// Verdict returns the verdict on a target.
+// Verdict returns whether a target is down, and why.
 func (c *Checker) Verdict(target model.Target) Verdict {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,8 +196,8 @@ func (c *Checker) Run(ctx context.Context) {
 	}
 }
 
-// nextDue returns a target whose check may start now, or nil. A target that is due but gets no slot
-// waits until its network may use another slot.
+// nextDue returns a target whose check may start now, or nil. If a check is due but the concurrency limit (see slots)
+// does not allow it, the target waits in the queue of its subnet.
 func (c *Checker) nextDue() *state {
 	if state := c.slots.resume(); state != nil {
 		return state
@@ -209,11 +212,12 @@ func (c *Checker) nextDue() *state {
 	return nil
 }
 
-// check runs one check of a target that has a slot, and queues the target for its next check.
+// check runs one health check, releases its concurrency slot, and queues the target for its next check.
 func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 	started := time.Now()
 	err := c.probe(ctx, state.target)
-	canceled := errors.Is(context.Cause(ctx), context.Canceled) // no result
+	// A canceled check says nothing about the backend, so its result is ignored.
+	canceled := errors.Is(context.Cause(ctx), context.Canceled)
 	if !canceled && c.config.Observe != nil {
 		c.config.Observe(state.target, late, err)
 	}

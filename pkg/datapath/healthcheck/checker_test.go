@@ -74,7 +74,7 @@ func (b *backends) probe(ctx context.Context, target model.Target) error {
 	return nil
 }
 
-// check runs a Checker in a synctest bubble. The scene receives the number of notifications.
+// check runs a Checker in a synctest bubble, and passes the number of Notify calls to the test function.
 func check(
 	t *testing.T, script map[model.Target]string, scene func(*Checker, *backends, *atomic.Int32),
 ) {
@@ -240,7 +240,7 @@ func TestChangeKeepsTheVerdictsOfOtherTargets(t *testing.T) {
 		})
 }
 
-// at returns a target in the network 192.0.N.0/24.
+// at returns a target in the subnet 192.0.N.0/24.
 func at(network, host int) model.Target {
 	t := target(80)
 	t.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, byte(network), byte(host)}), 80)
@@ -267,8 +267,8 @@ func TestHangingNetworkDoesNotDelayOtherNetworks(t *testing.T) {
 		}
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		// The 400 hanging targets of two networks need 160 slots all the time (2 s of every 5 s).
-		// The checks of the third network must start on time.
+		// The 400 hanging targets of two subnets need 160 concurrent checks all the time (2 s of every 5 s). The checks
+		// of the third subnet must still start on time.
 		for network, late := range b.late {
 			if network != 3 && late < time.Second || network == 3 && late > 0 {
 				t.Errorf("checks of network %d were late by up to %v", network, late)
@@ -346,7 +346,7 @@ func TestACanceledCheckChangesNoVerdict(t *testing.T) {
 	})
 }
 
-// Targets with one address may belong to a foreign pod that a tenant names many times.
+// A tenant could list another tenant's pod many times, so the checks of one address must not all start at once.
 func TestFirstChecksOfOneAddressAreSpread(t *testing.T) {
 	script := map[model.Target]string{}
 	for port := range uint16(1000) {

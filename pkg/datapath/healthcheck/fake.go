@@ -58,7 +58,7 @@ func (f *Fake) Down() map[model.Target]bool {
 	return down
 }
 
-// HasResult behaves like Checker.HasResult after the first checks.
+// HasResult behaves like Checker.HasResult once every target has had its first check.
 func (f *Fake) HasResult() map[model.Target]bool {
 	targets := f.Targets()
 	maps.DeleteFunc(targets, func(target model.Target, _ bool) bool { return !target.Check.MustPass })

@@ -75,8 +75,8 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 	return readHealth(message)
 }
 
-// callFailure describes the status of a failed call. The message that the backend sent with the
-// status must not appear in events.
+// callFailure describes the status of a failed call. It omits the message that the backend sent with the status,
+// because the text appears in events, which tenants can read.
 func callFailure(code string) error {
 	number, err := strconv.ParseUint(code, 10, 8)
 	if err != nil {

@@ -71,7 +71,7 @@ func TestHostileBackendCannotExhaustMemory(t *testing.T) {
 		}
 	})
 	const targets, endless = 40, 1 << 30
-	// perCheck bounds the memory of a check. Without a bound on headers, a status line took 25 MB.
+	// perCheck bounds the memory of a check. Without a bound on headers, a status line can take 25 MB.
 	const perCheck = 600 << 10
 	get := model.Check{Type: model.CheckHTTP, Codes: codes(200, 200)}
 	search := get
@@ -98,7 +98,6 @@ func TestHostileBackendCannotExhaustMemory(t *testing.T) {
 			wanted := map[model.Target]bool{}
 			for i := range targets {
 				check := test.check
-				// distinct targets
 				check.Path, check.Interval, check.Timeout, check.Fall = "/", time.Hour, patience,
 					i+1
 				wanted[model.Target{Addr: addrOf(t, test.listener), Check: check}] = true

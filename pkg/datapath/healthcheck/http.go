@@ -54,7 +54,8 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	transport.DisableKeepAlives = true
 	transport.TLSClientConfig = tlsConfig
 	defer transport.CloseIdleConnections()
-	response, err := transport.RoundTrip(request) // follows no redirections and knows no proxy
+	// Unlike http.Client, this transport does not follow redirects or use a proxy.
+	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return err
 	}
@@ -65,14 +66,14 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	return searchBody(response.Body, check.Body)
 }
 
-// statusText returns the name of an HTTP status code. The text that the backend sent with the code
-// must not appear in events.
+// statusText returns the name of an HTTP status code. It does not use the text that the backend sent with the code,
+// because the result appears in events, which tenants can read.
 func statusText(code int) string {
 	return strings.TrimSpace(fmt.Sprintf("status %d %s", code, http.StatusText(code)))
 }
 
-// searchBody returns an error if the body does not contain the text. Without a text, search reads the
-// start of the body and ignores the content.
+// searchBody returns an error if the body does not contain the text. Without a text, searchBody reads the start of the
+// body and ignores the content.
 func searchBody(body io.Reader, text string) error {
 	if text == "" {
 		_, _ = io.CopyN(io.Discard, body, maxBody)
@@ -116,9 +117,8 @@ func transportTo(target model.Target) *http.Transport {
 	}
 }
 
-// clientConn is a connection that reads nothing before the first write. net/http logs data that a
-// server sends before a request, and this log cannot be turned off. A backend could fill the node's
-// logs.
+// clientConn is a connection whose Read blocks until the first Write. net/http logs data that a server sends before a
+// request, and this log cannot be turned off. Without the blocking, a backend could fill the node's logs.
 type clientConn struct {
 	net.Conn
 	once    sync.Once
@@ -145,8 +145,8 @@ func (c *clientConn) Close() error {
 	return c.Conn.Close()
 }
 
-// tlsConfig returns the TLS configuration of an HTTPS check. The handshake names the host of the
-// check, if there is one. Certificates are verified only if the check demands it.
+// tlsConfig returns the TLS configuration of an HTTPS check. The check's Host, if set, is sent as the server name
+// (SNI). Certificates are verified only if the check sets Verify.
 func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
 	if check.Type != model.CheckHTTPS {
 		return nil, nil
@@ -166,7 +166,7 @@ func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
 	return config, nil
 }
 
-// maxBundles limits the cache of parsed certificate bundles. Pools rarely use more at a time.
+// maxBundles limits the cache of parsed CA bundles. The VIPPools of a cluster rarely use more bundles at a time.
 const maxBundles = 64
 
 // caCache caches parsed certificate bundles.

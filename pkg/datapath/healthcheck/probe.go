@@ -28,7 +28,8 @@ func (p *prober) probe(ctx context.Context, target model.Target) error {
 	check := target.Check
 	switch check.Type {
 	case model.CheckHTTP, model.CheckHTTPS:
-		path, _, _ := strings.Cut(check.Path, "?") // the query may have a token
+		// Drop the query from the error text, because the query may contain a secret token.
+		path, _, _ := strings.Cut(check.Path, "?")
 		return describeFailure(ctx, target, fmt.Sprintf("%s GET %s", check.Type, path),
 			p.checkHTTP(ctx, target))
 	case model.CheckUDP:
@@ -62,7 +63,8 @@ func checkTCP(ctx context.Context, target model.Target) error {
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	_ = conn.CloseWrite() // it fails after a reset, which is a reaction
+	// CloseWrite fails if the backend has reset the connection. A reset also shows that the backend does not hang.
+	_ = conn.CloseWrite()
 	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
 		return ErrHangs
 	}
@@ -85,7 +87,7 @@ func dial(ctx context.Context, target model.Target) (*net.TCPConn, error) {
 	return conn, nil
 }
 
-// failure describes an invalid answer of a backend.
+// failure is the error for an invalid response from a backend.
 type failure string
 
 func (f failure) Error() string { return string(f) }
@@ -97,7 +99,8 @@ var ErrNotMade = errors.New("this node could not run the check")
 // ErrNoAnswer marks the error of a check that reached its timeout.
 var ErrNoAnswer = errors.New("no answer")
 
-// ErrHangs marks the error of a check with model.Check.AwaitClose whose connection was accepted.
+// ErrHangs is the error of a check with model.Check.AwaitClose if the backend accepts the connection, but neither sends
+// data nor closes it before the timeout.
 var ErrHangs = errors.New("the backend accepted the connection, but neither responded nor closed it")
 
 // localErrnos are the errors of a node without free file descriptors, memory or local ports

@@ -8,8 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// writeProxyHeader begins a connection for a backend that expects the PROXY protocol. Version 2 has the command LOCAL
-// for checks. In version 1 a check names its own addresses, as those of HAProxy do.
+// writeProxyHeader writes the PROXY protocol header, if the backend expects one. Version 2 has the command LOCAL for
+// health checks. With version 1 the header contains the addresses of the check's own connection, as in HAProxy's
+// checks.
 func writeProxyHeader(conn net.Conn, version model.ProxyProtocol) error {
 	header := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL}
 	switch version {

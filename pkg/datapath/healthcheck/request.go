@@ -19,22 +19,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Errors of a server that has accepted the connection.
+// Errors that Request returns if the server accepts the connection but does not send a complete response.
 var (
 	ErrClosed  = errors.New("closes the connection without a response")
 	ErrStalled = errors.New("accepts the connection but does not respond")
 )
 
-// Reply is what a server has sent. It contains none of the server's bytes.
+// Reply summarizes a server's response. It does not contain any of the bytes that the server sent.
 type Reply struct {
-	// Any says that there was a reply. Status is 0 unless the reply is of HTTP/1.
+	// Any is true if the server sent anything. Status is the HTTP status code, or 0 if the response is not HTTP/1.
 	Any    bool
 	Status int
 }
 
-// Request sends one GET request with so many bytes of padding, and reads up to 64 KiB of the response. For a check
-// of the type TCP it sends nothing, and waits a moment for a reset. For UDP it sends the payload, and silence
-// is no error. The error is ErrClosed, ErrStalled, or like that of Once.
+// Request sends one GET request with a header of padding extra bytes, and reads up to 64 KiB of the response. For a
+// check of type TCP it sends nothing, and waits briefly for a reset. For UDP it sends the payload, and a missing reply
+// is not an error. The error is ErrClosed, ErrStalled, or one that Once could return.
 func Request(ctx context.Context, target model.Target, padding int) (Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Check.Timeout)
 	defer cancel()
@@ -64,7 +64,8 @@ func Request(ctx context.Context, target model.Target, padding int) (Reply, erro
 	return reply, ErrClosed
 }
 
-// resetWithin is the time in which the PROXY protocol relay resets a connection that it cannot serve.
+// resetWithin is how long a TCP request waits for a reset, which the PROXY protocol relay sends if it cannot serve a
+// connection. A shorter wait could miss the reset, and a longer one would delay every successful request.
 const resetWithin = 200 * time.Millisecond
 
 func awaitReset(conn net.Conn) error {
@@ -98,7 +99,8 @@ func sendGET(conn net.Conn, target model.Target, padding int) (Reply, error) {
 	tracked := &readTrackingConn{Conn: conn}
 	conn = tracked
 	if target.Check.Type == model.CheckHTTPS {
-		config, _ := new(prober).tlsConfig(model.Check{Type: model.CheckHTTPS, Host: target.Check.Host}) // only CAs fail
+		// tlsConfig can only fail for a CA bundle, and none is passed here.
+		config, _ := new(prober).tlsConfig(model.Check{Type: model.CheckHTTPS, Host: target.Check.Host})
 		conn = tls.Client(conn, config)
 	}
 	_, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: fairlead-test\r\nConnection: close\r\nX-Padding: x%s\r\n\r\n",
@@ -115,7 +117,8 @@ func sendGET(conn net.Conn, target model.Target, padding int) (Reply, error) {
 		}
 		return Reply{}, err
 	}
-	if response.ContentLength > 0 { // else it may be a stream without an end
+	// Read the body only if its length is known. Otherwise it may be an endless stream.
+	if response.ContentLength > 0 {
 		_, err = io.CopyN(io.Discard, response.Body, min(response.ContentLength, maxSearch))
 	}
 	return Reply{Any: true, Status: response.StatusCode}, err

@@ -66,7 +66,7 @@ func TestRequestSpeaksTLSAndFindsAClosedUDPPort(t *testing.T) {
 	if got, err := Request(t.Context(), target, 0); got.Status != http.StatusNotFound || err != nil {
 		t.Errorf("by TLS: %+v, error %v", got, err)
 	}
-	// A socket with a peer keeps its port, and refuses all others.
+	// A connected UDP socket keeps its port reserved, and the kernel rejects datagrams from any other sender.
 	taken, err := net.Dial("udp", "127.0.0.1:9")
 	if err != nil {
 		t.Fatal(err)

@@ -2,5 +2,6 @@
 
 package healthcheck
 
-// openFilesLimit serves the plugin of kubectl, which makes single checks. Speakers run only on Linux.
+// openFilesLimit returns 0 (unknown) on other systems than Linux. Only the kubectl plugin runs there, and it runs
+// single checks, which need no limit.
 func openFilesLimit() uint64 { return 0 }

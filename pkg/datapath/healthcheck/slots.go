@@ -3,11 +3,11 @@ package healthcheck
 import "net/netip"
 
 const (
-	// checksCeiling limits the memory of hanging checks, which need about 10 KiB each. Checks that get
-	// an answer need few slots: 5,000 checks per second that take 2 ms each use ten slots at a
-	// time.
+	// checksCeiling is the highest limit of concurrent checks. It bounds the memory of hanging checks, which need about
+	// 10 KiB each. Checks that get an answer stay far below it: at 5,000 checks per second that take 2 ms each, ten run
+	// at a time.
 	checksCeiling = 4096
-	// checksFloor is the minimum for a process with a very low limit of open files.
+	// checksFloor is the lowest limit of concurrent checks, even if the process may open very few files.
 	checksFloor = 16
 )
 
@@ -17,17 +17,16 @@ func maxChecks() int {
 	return int(max(min(openFilesLimit()/2, checksCeiling), checksFloor))
 }
 
-// slots limits the number of concurrent checks. In a network that does not answer, each check
-// occupies its slot for the whole timeout. Such a network must not take the slots of other
-// networks. Therefore a network may use at most as many slots as are free at that moment (dynamic
-// thresholds; Choudhury and Hahne, IEEE/ACM Transactions on Networking 6(2), 1998). One hanging
-// network uses at most half of the slots, n hanging networks use n/(n+1) together, and a network
-// that answers always gets a slot.
+// slots limits the number of concurrent checks: each running check occupies one slot. In a subnet that does not answer,
+// each check keeps its slot for the whole timeout, and must not starve the checks of other subnets. Therefore a subnet
+// may use at most as many slots as are free at that moment (dynamic thresholds; Choudhury and Hahne, IEEE/ACM
+// Transactions on Networking 6(2), 1998). One hanging subnet uses at most half of the slots, n hanging subnets use
+// n/(n+1) together, and a subnet that answers always gets a slot.
 type slots struct {
 	limit    int
 	used     int
-	networks map[netip.Prefix]*network // networks with running or waiting checks
-	waiting  []*network                // networks with waiting checks, the longest waiting first
+	networks map[netip.Prefix]*network // subnets with running or waiting checks
+	waiting  []*network                // subnets with waiting checks, the longest waiting first
 }
 
 // network is a group of addresses that is likely to fail as a whole: the pods of a node, or a
@@ -36,10 +35,10 @@ type network struct {
 	prefix  netip.Prefix
 	used    int
 	waiting []*state // in the order in which their checks were due
-	listed  bool     // in slots.waiting
+	listed  bool     // whether this subnet is in slots.waiting
 }
 
-// Prefix lengths of a network. By default the pods of a node share a prefix of this length
+// Prefix lengths by which targets are grouped into subnets. By default the pods of a node share a subnet of this size
 // (kube-controller-manager, --node-cidr-mask-size-ipv4 and -ipv6).
 const (
 	bits4 = 24
@@ -55,8 +54,8 @@ func networkOf(addr netip.Addr) netip.Prefix {
 	return prefix
 }
 
-// take gives a slot to the state. If the network has no free slot, take queues the state and
-// returns false.
+// take reserves a slot for a target's check. If the target's subnet may not use another slot, take queues the target
+// and returns false.
 func (s *slots) take(state *state) bool {
 	prefix := networkOf(state.target.Addr.Addr())
 	n := s.networks[prefix]
@@ -77,10 +76,10 @@ func (s *slots) take(state *state) bool {
 	return false
 }
 
-// allows reports whether a network may use one more slot.
+// allows reports whether a subnet may run one more concurrent check.
 func (s *slots) allows(n *network) bool { return n.used < s.limit-s.used }
 
-// free releases the slot of a state and reports whether other states wait for a slot.
+// free releases the slot of a finished check, and reports whether other checks are waiting for a slot.
 func (s *slots) free(state *state) bool {
 	n := s.networks[networkOf(state.target.Addr.Addr())]
 	n.used--
@@ -89,8 +88,8 @@ func (s *slots) free(state *state) bool {
 	return len(s.waiting) > 0
 }
 
-// resume gives a slot to a waiting state and returns the state, or nil if no waiting state may have
-// a slot. The networks take turns.
+// resume reserves a slot for a waiting target and returns that target, or nil if no waiting check may start yet. The
+// subnets take turns.
 func (s *slots) resume() *state {
 	for i := 0; i < len(s.waiting); {
 		n := s.waiting[i]
@@ -120,7 +119,7 @@ func (s *slots) resume() *state {
 	return nil
 }
 
-// removeIfUnused removes the network if it has no running and no waiting checks.
+// removeIfUnused removes the subnet's entry if it has no running and no waiting checks.
 func (s *slots) removeIfUnused(n *network) {
 	if n.used == 0 && len(n.waiting) == 0 && !n.listed {
 		delete(s.networks, n.prefix)

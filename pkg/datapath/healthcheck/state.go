@@ -8,12 +8,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// state holds the verdict on a target and the schedule of its checks.
+// state holds whether one target is up or down, and when its next check is due.
 type state struct {
 	target  model.Target
 	verdict Verdict
 	checked bool // at least one check has ended
-	streak  int  // consecutive checks that contradict the verdict
+	streak  int  // consecutive failures while up, or successes while down
 
 	due     time.Time          // time of the next check
 	index   int                // position in the queue, or unqueued

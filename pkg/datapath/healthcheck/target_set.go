@@ -13,7 +13,7 @@ type targetSet struct {
 	shared  bool
 }
 
-// share returns the set and marks it as shared.
+// share returns the map for a caller to keep. The next change then copies the map first.
 func (d *targetSet) share() map[model.Target]bool {
 	d.shared = true
 	return d.targets

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// udpSilenceTimeout is the time after which an unanswered datagram counts as accepted, if the check
-	// expects no reply. The ICMP error of a host with a closed port arrives after one round trip,
-	// which is much shorter in any cluster.
+	// udpSilenceTimeout is how long a UDP check that expects no reply waits for an ICMP error before it passes. The
+	// error for a closed port arrives after one round trip, which is much shorter in any cluster. Too short a wait
+	// would miss the error. With a wait longer than the check's Timeout, the check would always fail.
 	udpSilenceTimeout = 500 * time.Millisecond
 	// maxReply limits how much of a reply is searched. It is larger than an Ethernet frame.
 	maxReply = 4 << 10
