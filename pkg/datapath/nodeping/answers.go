@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Answers sends four pings, 200 ms apart. A host on the LAN answers within a millisecond.
+// Answers sends four pings, 200 ms apart, and checks for a reply every 20 ms. That is ample, because a host on the LAN
+// answers within a millisecond.
 const (
 	answerPings  = 4
 	readsPerPing = 10

@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
-// TestKernelAnswersWithoutAProgram asks a host on which nothing runs, and then the same host without a link.
+// TestKernelAnswersWithoutAProgram pings a host on which nothing runs, and then the same host without a link.
 func TestKernelAnswersWithoutAProgram(t *testing.T) {
 	for family, addresses := range map[string][3]string{
 		"IPv4": {"10.0.0.1/24", "10.0.0.2/24", "10.0.0.3/24"}, "IPv6": {"fd00::1/64", "fd00::2/64", "fd00::3/64"},
@@ -37,7 +37,8 @@ func TestKernelAnswersWithoutAProgram(t *testing.T) {
 			mortal.Do(func() error { return netnstest.Link("eth0", false) })
 			asker.Forget()
 			socket.Replies()
-			for range 2000 { // they wait for the MAC address
+			// These pings stay in the send buffer while they wait for ARP or NDP.
+			for range 2000 {
 				_ = socket.Send(dying)
 			}
 			if err := socket.Send(living); err != nil {

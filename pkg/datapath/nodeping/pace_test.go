@@ -7,7 +7,7 @@ import (
 
 var (
 	usual, fast = pace{}, pace{fast: true}
-	// pingsToANode has the pings of a second, in a small cluster.
+	// pingsToANode is the number of pings that one node gets per second in a small cluster.
 	pingsToANode = map[pace]int{usual: 5, fast: 10}
 )
 

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Path is one way to a node. Each path is pinged and judged by itself.
+// Path is a network path to another node, such as to its node addresses or to its pod network. Each path is pinged
+// separately, and can be dead while the node's other paths work.
 type Path struct {
 	Node string
 	To   Destination
@@ -21,7 +22,8 @@ const (
 	ToNode Destination = iota
 	// ToPods leads to the next hop of the route to the node's pods: an address in a second network, or in an overlay.
 	ToPods
-	// ToTunnels leads to the first addresses, too. But a backend that answers through the pod network does not count for it.
+	// ToTunnels leads to the same addresses as ToNode. The difference is that a backend which answers through the pod
+	// network does not prove that this path works.
 	ToTunnels
 )
 
@@ -30,30 +32,33 @@ func (p Path) Compare(other Path) int {
 	return cmp.Or(strings.Compare(p.Node, other.Node), cmp.Compare(p.To, other.To))
 }
 
-// Result has the paths that do not answer, in order. All other paths answer, or are not pinged.
+// Result lists the paths that do not answer, sorted by Path.Compare. All other paths answer, or are not pinged.
 type Result struct {
 	// Dead paths have stopped answering, or their node shuts down or boots.
 	Dead []Path
 	// Unknown paths may work: they have never answered, a firewall drops the pings, or the
 	// neighbour table has no room for them.
 	Unknown []Path
-	// Booted names the nodes that have returned from silence, and whose kernels refuse the ports of their speakers.
+	// Booted names the nodes that seem to have rebooted: after a time without answers their kernel responds again, but
+	// reports that the speaker's port is closed.
 	Booted []string
-	// Revived says that a path has come back at some time, even if the caller has missed the Result in which it was dead.
+	// Revived becomes true, and stays true, once the number of dead paths has decreased. So a caller learns of a
+	// recovery even if it missed the Result in which the path was dead.
 	Revived bool
 }
 
 // Verdict is what a Result says about one Path.
 type Verdict int
 
-// NoFault stands for a path that answers, and for one that is not pinged.
+// The verdicts. NoFault means that the path answers or is not pinged. Unknown and Dead correspond to the fields of
+// Result.
 const (
 	NoFault Verdict = iota
 	Unknown
 	Dead
 )
 
-// Of returns the verdict on a path. A nil Result knows no fault.
+// Of returns the verdict on a path. A nil Result returns NoFault.
 func (r *Result) Of(path Path) Verdict {
 	if r == nil {
 		return NoFault

@@ -17,10 +17,11 @@ import (
 )
 
 const (
-	// bufferBytes is the size of each buffer of a socket. Pings that wait for the MAC address of a dead node
-	// take room in the send buffer, and must leave some for the living nodes.
+	// bufferBytes is the size of the socket's send and receive buffers. It is large, because pings to a dead node stay
+	// in the send buffer while they wait for ARP or NDP, and must not block the pings to live nodes.
 	bufferBytes = 4 << 20
-	// maxRepliesPerCall bounds the work of one call during a flood.
+	// maxRepliesPerCall limits how many packets one call of Replies reads from a socket, so that an ICMP flood cannot
+	// block it.
 	maxRepliesPerCall = 20_000
 	// icmpFilter is ICMP_FILTER of linux/icmp.h, and echoHeader the size of the header (RFC 792).
 	icmpFilter, echoHeader = 1, 8
@@ -30,11 +31,11 @@ const (
 // was opened. Only one goroutine may use it at a time.
 type Socket struct {
 	v4, v6 int       // descriptors; v6 is negative on a kernel without IPv6
-	echo   icmp.Echo // its random data tells our replies from those for other programs
+	echo   icmp.Echo // its random payload distinguishes our replies from other programs'
 	used   []int     // the descriptors that have sent a ping
 }
 
-// Open needs CAP_NET_RAW.
+// Open opens raw ICMP sockets for IPv4 and IPv6. It needs CAP_NET_RAW.
 func Open() (*Socket, error) {
 	const kind = unix.SOCK_RAW | unix.SOCK_NONBLOCK | unix.SOCK_CLOEXEC
 	v4, err := unix.Socket(unix.AF_INET, kind, unix.IPPROTO_ICMP)
@@ -52,7 +53,8 @@ func Open() (*Socket, error) {
 	return s, nil
 }
 
-// setOptions keeps all but echo replies out, and enlarges the buffers. The socket also works without both.
+// setOptions filters out all ICMP types except echo replies, and enlarges the buffers. Errors are ignored, because the
+// socket also works without these options.
 func (s *Socket) setOptions() {
 	_ = unix.SetsockoptInt(s.v4, unix.SOL_RAW, icmpFilter, ^(1 << ipv4.ICMPTypeEchoReply))
 	var blocked unix.ICMPv6Filter
@@ -67,8 +69,8 @@ func (s *Socket) setOptions() {
 	}
 }
 
-// Send sends one ping. A missing route is no error: where nodes learn routes from each other, the route
-// to a node ends with the node.
+// Send sends one ping. A missing route is not an error, so the ping counts as unanswered: if nodes learn their routes
+// from each other, the route to a node disappears when that node dies.
 func (s *Socket) Send(to netip.Addr) error {
 	err := s.send(to)
 	if errors.Is(err, unix.ENETUNREACH) || errors.Is(err, unix.EHOSTUNREACH) {
@@ -105,7 +107,8 @@ func (s *Socket) Replies() (senders []netip.Addr) {
 	var buffer [128]byte
 	for _, fd := range s.used {
 		for range maxRepliesPerCall {
-			size, from, err := syscall.Recvfrom(fd, buffer[:], 0) // that of package unix makes a second system call
+			// Use package syscall, because unix.Recvfrom makes a second system call.
+			size, from, err := syscall.Recvfrom(fd, buffer[:], 0)
 			if err != nil {
 				break
 			}

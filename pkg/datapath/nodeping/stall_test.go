@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A starved speaker misses the keepalives of its peers, and so asks their backends. Here it stalls during each question.
+// A speaker that is starved of CPU misses the keepalives of other speakers, and so checks their backends. In this test
+// it stalls during each of these checks.
 func TestAStarvedPingerCallsNoLivingNodeDead(t *testing.T) {
 	const stall = 1200 * time.Millisecond
 	play(t, 1, nil, func(n *network) {

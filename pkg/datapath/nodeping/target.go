@@ -15,27 +15,31 @@ type Target struct {
 	WasDead bool
 }
 
-// SpeakerState says whether an answer of the kernel is enough.
+// SpeakerState is the state of the speaker on a pinged node. It decides whether a ping reply, which comes from the
+// kernel, is enough to count the node as alive.
 type SpeakerState int
 
 // The states of a target's speaker.
 const (
-	// SpeakerRuns also stands for a node without a speaker, and for one whose backends cannot be asked.
+	// SpeakerRuns means that a ping reply is enough. It is also used for a node without a speaker, and for a node whose
+	// backends cannot be checked.
 	SpeakerRuns SpeakerState = iota
-	// SpeakerGone has crashed, or ended with all pods. The node is dead if no program of it answers.
+	// SpeakerGone means that the speaker has crashed, or has stopped together with all pods. The node is dead unless
+	// its speaker or one of its backends answers a Check.
 	SpeakerGone
-	// SpeakerShutsDown has said that its node shuts down.
+	// SpeakerShutsDown means that the speaker has announced that its node is shutting down.
 	SpeakerShutsDown
 )
 
-// bootState follows a node from a silence of its kernel until its speaker answers, or until pathState.doubtUntil.
+// bootState tracks whether a node that stopped answering is rebooting. It is reset when the node's speaker answers, or
+// at the tick pathState.doubtUntil.
 type bootState int
 
 const (
 	notBooted bootState = iota
 	wasSilent
 	backendAnswered // a backend has answered once, and its next answer shows that the node is back
-	booted          // the kernel has refused a port of the speaker
+	booted          // the kernel has reported that the speaker's port is closed
 )
 
 // pathState is what a Pinger knows about one path to another node.
@@ -44,26 +48,27 @@ type pathState struct {
 	path         Path
 	pace         pace
 	answering    int  // the index of the address that answered last
-	sent         int  // pings since then
+	sent         int  // pings sent since the last reply
 	missed       int  // ticks with a ping since the last reply or passed Check
-	answersPings bool // the node answers pings while it lives
+	answersPings bool // false if the node has never replied, or a firewall drops pings
 	dead         bool
 
-	// A kernel also answers while its node boots or shuts down. So after a death, and after a change of the speaker, a ping
-	// proves nothing until the tick doubtUntil.
+	// doubtUntil is the tick until which a ping reply does not prove that the node's pods work, because a kernel also
+	// answers while its node boots or shuts down. It is set when the path dies, and when the speaker's state changes.
 	doubtUntil int
-	// The pods of a node that shuts down may answer until the tick endsBy, and that does not count.
+	// endsBy is the tick until which Check results are ignored, because the pods of a node that shuts down may still
+	// answer.
 	endsBy int
 	boot   bootState
-	// servedAt is the tick at which a program of the node last answered.
+	// servedAt is the tick at which the node's speaker or one of its backends last answered a Check.
 	servedAt int
 
 	checkAt  int          // the earliest tick of the next Check
-	evidence atomic.Int32 // the bits of all results since the last tick
-	passes   int          // since the last answer to a ping
+	evidence atomic.Int32 // the Evidence of all Checks that finished since the last tick
+	passes   int          // Checks passed since the last ping reply
 }
 
-// setSpeaker follows a change of the node's speaker.
+// setSpeaker records a change in the state of the node's speaker. A node that shuts down is dead immediately.
 func (s *pathState) setSpeaker(state SpeakerState, tick int) {
 	if state == s.Speaker {
 		return
@@ -78,7 +83,8 @@ func (s *pathState) setSpeaker(state SpeakerState, tick int) {
 	}
 }
 
-// suspectBoot records a silence. In the pod network a refusal would prove nothing, because no speaker listens there.
+// suspectBoot records that the node has stopped answering, and so may be rebooting. This applies only to ToNode paths.
+// A closed port in the pod network would prove nothing, because the speaker does not listen there.
 func (s *pathState) suspectBoot() {
 	if s.path.To == ToNode {
 		s.boot = wasSilent
@@ -94,7 +100,7 @@ func (s *pathState) recordReply(from netip.Addr) {
 	s.passes = 0
 }
 
-// readChecks records what has answered a Check.
+// readChecks applies the results of the Checks that have finished since the last tick.
 func (s *pathState) readChecks(tick int) {
 	evidence := Evidence(s.evidence.Swap(0))
 	if evidence == Silence || tick < s.endsBy {
@@ -106,7 +112,8 @@ func (s *pathState) readChecks(tick int) {
 		s.boot = booted
 	}
 	if s.boot == wasSilent {
-		s.boot = backendAnswered // the node may have returned after this Check had asked for its speaker
+		// Wait for a second answer, because the node may have come back just after this Check tried its speaker.
+		s.boot = backendAnswered
 	} else if evidence&(Program|Backend) != 0 {
 		s.dead = false
 		s.servedAt = tick
@@ -127,7 +134,7 @@ func (s *pathState) judge(tick, patience int) {
 	case stoppedAnswering || staysDown:
 		s.dead = true
 		s.suspectBoot()
-		s.doubtUntil = tick + s.pace.ticks(doubtTime) // it stays dead while it boots
+		s.doubtUntil = tick + s.pace.ticks(doubtTime) // keep the node dead while it boots, even if it answers pings
 	case tick >= s.doubtUntil:
 		s.dead = false
 		s.boot = notBooted
@@ -136,11 +143,11 @@ func (s *pathState) judge(tick, patience int) {
 	}
 }
 
-// isSuspect reports whether a living path has missed its last pings.
+// isSuspect reports whether a path that is not dead yet has missed its pings for at least suspectTicks ticks.
 func (s *pathState) isSuspect() bool { return s.answersPings && !s.dead && s.missed >= suspectTicks }
 
-// pathToCheck returns the path for the next Check. While the pod network answers pings, only the node's programs are
-// in doubt, and they may answer on any path.
+// pathToCheck returns the path for the next Check. If the pod network answers pings, the only question is whether the
+// node's speaker or backends run, so the Check may use the path ToNode.
 func (s *pathState) pathToCheck() Path {
 	answers := s.answersPings && s.sent <= 1
 	if s.path.To == ToPods && answers {
@@ -156,8 +163,8 @@ func (s *pathState) needsCheck(tick int) bool {
 	return inDoubt && tick >= max(s.checkAt, s.endsBy)
 }
 
-// ping sends the pings of one tick. due says that it is the node's turn, and mayRetry allows retries. After
-// a missed ping the addresses take turns.
+// ping sends the pings of one tick. due is true if the node's regular ping is due, and mayRetry allows several pings
+// after a missed one. While no reply arrives, the pings rotate through the node's addresses.
 func (s *pathState) ping(conn Conn, due, mayRetry bool) {
 	count := 0
 	missedRecently := s.answersPings && s.missed > 0 && !s.dead
@@ -169,7 +176,7 @@ func (s *pathState) ping(conn Conn, due, mayRetry bool) {
 	}
 	anySent := false
 	for range count {
-		// A ping that this host refuses to send says nothing about the node.
+		// A ping that could not be sent says nothing about the other node, so it does not count as missed.
 		err := conn.Send(s.Addresses[(s.answering+s.sent)%len(s.Addresses)])
 		anySent = anySent || err == nil
 		s.sent++
