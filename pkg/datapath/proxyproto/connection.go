@@ -9,31 +9,36 @@ import (
 )
 
 const (
-	// bufferSize is the most that is copied at once, and so the most that the relay keeps for a slow peer.
+	// bufferSize is the maximum number of bytes that one read copies, and therefore the most that the relay buffers for
+	// a slow receiver.
 	bufferSize = 128 << 10
-	// maxCopiesPerTurn limits a busy connection, so that the others of its loop get their turn.
+	// maxCopiesPerTurn limits the consecutive copies for one connection, so that a busy connection does not starve the
+	// other connections of its epoll loop.
 	maxCopiesPerTurn = 4
-	// smallestWindow is what any peer takes without reading (include/net/sock.h, SOCK_MIN_RCVBUF).
+	// smallestWindow is the number of bytes that any receiver's kernel accepts even if its program does not read
+	// (include/net/sock.h, SOCK_MIN_RCVBUF).
 	smallestWindow = 1 << 10
 )
 
-// connection joins a client and a backend. It belongs to one loop.
+// connection is a client's socket together with the socket to its backend. Only one epollLoop uses it.
 //
-// The relay acknowledges bytes long before their receiver has them. So each direction goes on until all has
-// arrived, whatever has become of its sender, and then ends as it began: with a FIN or with a reset.
+// The relay's kernel acknowledges bytes long before their final receiver has them. So the relay keeps copying in each
+// direction until everything is delivered, even if the sender has disconnected. It then ends that direction the way the
+// sender did: with a FIN or with a reset.
 type connection struct {
 	client, backend side
 	share           *share
-	slots           int       // of the share
-	lastBacklog     int       // the backlog at the last sweep
-	lastActive      time.Time // when bytes last moved on; at first the start
+	slots           int       // how many slots of the Service's share it uses
+	lastBacklog     int       // the result of backlog at the last sweep
+	lastActive      time.Time // when data was last forwarded, or the connection was accepted
 	connected       bool
-	longLived       bool // the sockets have the options for a long connection
+	longLived       bool // setLongLivedOptions has been called
 	closed          bool
-	queued          bool // for its next turn in the loop
+	queued          bool // it is in epollLoop.waiting
 }
 
-// side is one socket of a connection. The kernel reports only changes (EPOLLET), so the side remembers them.
+// side is one of the two sockets of a connection. Its peer is the client or the backend. epoll is edge-triggered
+// (EPOLLET) and reports each change only once, so side stores the socket's state.
 type side struct {
 	*connection
 	fd                 int
@@ -44,15 +49,18 @@ type side struct {
 	// eof says that the relay has read all that the peer has sent. finSent says that the relay has sent the peer a
 	// FIN.
 	eof, finSent bool
-	// gone says that the peer accepts no more bytes. aborted says that it went without sending a FIN.
+	// gone is true if the peer cannot receive any more bytes. aborted is true if the peer disconnected without sending
+	// a FIN.
 	gone, aborted bool
-	// header and unsent wait to be sent to the peer.
+	// header is the PROXY protocol header, until it is sent. unsent is data for the peer that the socket has not
+	// accepted yet.
 	header, unsent []byte
-	// sent counts the bytes for the peer that went to the socket, and discarded those that came too late.
+	// sent counts the bytes written to the socket. discarded counts the bytes that were dropped because the peer had
+	// disconnected.
 	sent, discarded int
 }
 
-// recordEvents records an event of the socket.
+// recordEvents updates the socket's state from an epoll event mask.
 func (s *side) recordEvents(events uint32) {
 	s.readToEnd = s.readToEnd || events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR|unix.EPOLLPRI) != 0
 	s.readable = s.readable || s.readToEnd || events&unix.EPOLLIN != 0
@@ -63,7 +71,8 @@ func (s *side) recordEvents(events uint32) {
 	}
 }
 
-// markGone records that the peer is gone. The socket still has what the peer has sent.
+// markGone records that the peer has disconnected, and drops the data that was waiting for it. The socket stays
+// readable, because it may still hold data from the peer.
 func (s *side) markGone() {
 	s.gone = true
 	s.readable = true
@@ -72,7 +81,8 @@ func (s *side) markGone() {
 	s.header, s.unsent = nil, nil
 }
 
-// advance copies what can be copied. more says that something is left although no event may come.
+// advance copies data in both directions without blocking. more is true if data may be left, so the caller must call
+// advance again without waiting for an epoll event.
 func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 	if !c.connected && c.backend.writable {
 		c.connected = true
@@ -80,7 +90,9 @@ func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 	}
 	up := c.copy(&c.client, &c.backend, buffer, now)
 	down := c.copy(&c.backend, &c.client, buffer, now)
-	c.connected = c.connected || c.client.sent > 0 // the first event may bring an answer and a reset
+	// If the backend's response and a reset arrive in the first event, its socket is never seen as writable. Data that
+	// was sent to the client also proves that the backend was connected.
+	c.connected = c.connected || c.client.sent > 0
 	if c.client.sent+c.backend.sent > unsentLimit {
 		c.setLongLivedOptions()
 	}
@@ -91,36 +103,38 @@ func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 	return up || down
 }
 
-// copied reports whether both sockets have all that their peers can still get. A side is read only when the
-// other has nothing unsent.
+// copied reports whether copying has finished in both directions: all data is written to the sockets, or its receiver
+// has disconnected.
 func (c *connection) copied() bool {
 	return c.backend.hasAllOf(&c.client) && c.client.hasAllOf(&c.backend)
 }
 
-// hasAllOf reports whether the socket has all bytes of the other side that its peer can still get.
+// hasAllOf reports whether nothing is left to copy from the other side to this socket, because all data up to EOF is
+// written, or this socket's peer has disconnected.
 func (s *side) hasAllOf(from *side) bool { return s.gone || from.eof && len(s.unsent) == 0 }
 
-// kernelCanFinish reports whether the kernel can finish a copied connection alone. It gives a closed socket up if the
-// peer's window stays shut for some minutes (tcp_orphan_retries), and a reset discards what a socket has.
+// kernelCanFinish reports whether the sockets can be closed before the peers have acknowledged all data. That is only
+// safe for little data and two connected peers. The kernel drops a closed socket if the peer's receive window stays
+// zero for some minutes (tcp_orphan_retries), and a reset discards the socket's unsent data.
 func (c *connection) kernelCanFinish() bool {
 	return !c.client.gone && !c.backend.gone && max(c.client.sent, c.backend.sent) <= smallestWindow
 }
 
-// delivered reports whether a copied connection may be closed.
+// delivered reports whether a connection that has finished copying can be closed without losing data.
 func (c *connection) delivered() bool {
 	return c.kernelCanFinish() || c.client.acknowledged() && c.backend.acknowledged()
 }
 
 func (s *side) acknowledged() bool { return s.gone || queuedBytes(s.fd, unix.SIOCOUTQ) == 0 }
 
-// closesGracefully reports whether the peer gets a FIN and no reset: it has been sent everything, and none of its own
-// bytes were lost.
+// closesGracefully reports whether this socket is closed with a FIN instead of a reset. That requires that all data was
+// forwarded to its peer, that the other side did not abort, and that none of the peer's own data was lost.
 func (s *side) closesGracefully(other *side) bool {
 	lost := other.discarded > 0 || other.gone && !other.finSent && queuedBytes(other.fd, unix.SIOCOUTQ) > 0
 	return s.copied() && !other.aborted && !lost
 }
 
-// sendsToGonePeer reports whether a peer goes on sending although the other is gone.
+// sendsToGonePeer reports whether the client or the backend keeps sending although the other one has disconnected.
 func (c *connection) sendsToGonePeer() bool { return c.client.discarded+c.backend.discarded > slotSize }
 
 // forwardFIN sends a FIN to the other side, once this side has sent one and all its bytes are copied.
@@ -135,8 +149,9 @@ func (s *side) forwardFIN(to *side) {
 	sendFIN(to.fd)
 }
 
-// copy copies one direction. The header shares a packet with the first bytes of the client, if they are there.
-// Bytes for a peer that is gone are discarded, because their sender may read only when it has sent them all.
+// copy copies data in one direction. The PROXY protocol header is sent in the same packet as the client's first bytes,
+// if they have arrived. Data for a disconnected peer is still read and then discarded, because its sender may not read
+// the response until it has sent everything.
 func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bool) {
 	for range maxCopiesPerTurn {
 		if !to.writable && !to.gone {
@@ -161,7 +176,7 @@ func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bo
 	return true
 }
 
-// send returns the number of bytes that the socket has taken, and keeps the others.
+// send writes data to the socket, and returns the number of bytes written. It keeps the rest in s.unsent.
 func (s *side) send(data []byte) int {
 	n, err := transfer(unix.SYS_SENDTO, s.fd, data)
 	s.sent += n
@@ -175,16 +190,16 @@ func (s *side) send(data []byte) int {
 		s.unsent = bytes.Clone(data[n:])
 	}
 	if err != nil && !errors.Is(err, unix.EAGAIN) {
-		// The kernel reports an error once, and the next read looks like a FIN. A reset behind a FIN is EPIPE
-		// (net/ipv4/tcp_input.c, tcp_reset).
+		// Record an abort now, because the kernel reports a reset only once, and the next read would look like a FIN.
+		// EPIPE is not an abort: it means that the reset came after a FIN (net/ipv4/tcp_input.c, tcp_reset).
 		s.aborted = s.aborted || !s.eof && !errors.Is(err, unix.EPIPE)
 		s.markGone()
 	}
 	return n
 }
 
-// receive returns the number of bytes that it has read. The kernel reports an error behind the last byte, and
-// none behind a FIN.
+// receive reads from the socket, and returns the number of bytes read. The kernel reports a reset only after all
+// received data is read, and not at all if a FIN came first.
 func (s *side) receive(buffer []byte) int {
 	if !s.readable || s.eof {
 		return 0
@@ -199,22 +214,22 @@ func (s *side) receive(buffer []byte) int {
 	return n
 }
 
-// setLongLivedOptions sets keepalive and buffer options, which would cost a short connection a third of its system
-// calls. It also makes a close send a reset: if the relay is killed, a peer must not take a part of its stream for
-// the whole.
+// setLongLivedOptions sets the TCP keepalive and buffer options. They are not set at the start, because they would
+// account for a third of a short connection's system calls. It also makes closing the sockets send a reset, so that a
+// peer cannot mistake a truncated stream for a complete one if the relay is killed.
 func (c *connection) setLongLivedOptions() {
 	if c.longLived {
 		return
 	}
 	c.longLived = true
-	// Both fail only for a broken socket.
+	// The errors are ignored, because these calls fail only for a broken socket.
 	_ = setOptions(c.backend.fd, longLivedOptions...)
 	_ = setOptions(c.backend.fd, option{unix.SOL_SOCKET, unix.SO_RCVBUF, backendWindow})
 	resetAtClose(c.client.fd, !c.client.finSent)
 	resetAtClose(c.backend.fd, !c.backend.finSent)
 }
 
-// backlog returns the bytes that wait for slow peers, in the relay and in its sockets.
+// backlog returns the number of bytes that are waiting for a slow receiver, in the relay's buffers and in its sockets.
 func (c *connection) backlog() (bytes int) {
 	for _, direction := range [][2]*side{{&c.client, &c.backend}, {&c.backend, &c.client}} {
 		from, to := direction[0], direction[1]

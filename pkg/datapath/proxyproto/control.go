@@ -14,10 +14,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Relays and speakers meet at abstract Unix sockets. These belong to the network namespace, so they need no
-// volume and no port, and no firewall drops them. Each side asks the kernel for the user of the other. A speaker
-// sends a request once a second, and the relay answers with a report. Both are JSON, and may be of different
-// releases: only add fields.
+// Relays and speakers communicate over abstract Unix sockets. These belong to the network namespace, so they need no
+// volume or port, and no firewall blocks them. Each side checks the other's user ID with SO_PEERCRED. A speaker sends a
+// request once a second, and the relay answers with a report. Both messages are JSON. The two programs may be of
+// different releases, so only add fields.
 
 // controlSockets describes the control sockets of a node: their names, and the users at both ends.
 type controlSockets struct {
@@ -32,25 +32,25 @@ const maxRelays = 8
 
 // request is what a speaker sends to a relay.
 type request struct {
-	// Speaker tells a speaker from fairlead-lb.
+	// Speaker names the sending program, to distinguish a speaker from fairlead-lb on the same host.
 	Speaker string `json:"speaker"`
-	// Services is nil if they have not changed.
+	// Services maps each frontend to its Service. It is nil if the map has not changed since the last request.
 	Services model.RelayServices `json:"services,omitempty"`
-	// HasSuccessor says that another relay listens, and does not stop.
+	// HasSuccessor is true if another relay on the node is listening and is not shutting down.
 	HasSuccessor bool `json:"relieved,omitempty"`
 }
 
 // report is the answer of a relay.
 type report struct {
 	Stopping bool `json:"stopping,omitempty"`
-	Closed   bool `json:"closed,omitempty"` // the ports
+	Closed   bool `json:"closed,omitempty"` // the relay has closed its listening ports
 	// Counts has the Services whose counts have changed since the last report.
 	Counts map[string]Counts `json:"counts,omitempty"`
 }
 
 func (p controlSockets) name(index int) string { return fmt.Sprint(p.prefix, index) }
 
-// listen takes the first free socket name.
+// listen listens on the first control socket name that no other relay uses.
 func (p controlSockets) listen() (listener *net.UnixListener, err error) {
 	for index := range maxRelays {
 		listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: p.name(index)})
@@ -63,7 +63,8 @@ func (p controlSockets) listen() (listener *net.UnixListener, err error) {
 		err, p.prefix)
 }
 
-// dial returns a connection to the relay at the socket name with an index, or nil.
+// dial connects to the control socket with the given index. It returns nil if nothing listens there, or if the listener
+// does not run as the relay's user.
 func (p controlSockets) dial(index int) *net.UnixConn {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: p.name(index)})
 	if err != nil {
@@ -76,7 +77,7 @@ func (p controlSockets) dial(index int) *net.UnixConn {
 	return conn
 }
 
-// peerIsUser reports whether the peer of a connection is a process of a user.
+// peerIsUser reports whether the process at the other end of a Unix socket runs with the given user ID.
 func peerIsUser(conn *net.UnixConn, user uint32) (is bool) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
@@ -87,7 +88,7 @@ func peerIsUser(conn *net.UnixConn, user uint32) (is bool) {
 	return is
 }
 
-// serveSpeakers works until the context ends.
+// serveSpeakers accepts control connections from speakers and answers their requests, until the context ends.
 func (r *Relay) serveSpeakers(ctx context.Context, listener *net.UnixListener) {
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
 	var work sync.WaitGroup

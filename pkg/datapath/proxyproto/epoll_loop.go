@@ -16,35 +16,42 @@ import (
 )
 
 const (
-	// sweepInterval is how often a loop looks at all its connections.
+	// sweepInterval is how often an epollLoop checks all its connections for timeouts and buffered data. A shorter
+	// interval costs CPU with many connections, and a longer one enforces the limits late.
 	sweepInterval = time.Second
-	// connectTimeout covers three retransmissions of the SYN.
+	// connectTimeout is how long the relay waits for a backend to accept a connection. It covers three retransmissions
+	// of the SYN. A shorter timeout would turn packet loss into resets, and a longer one would keep clients waiting.
 	connectTimeout = 10 * time.Second
-	// stallTimeout is how long a peer may read nothing while its Service has more than its share.
+	// stallTimeout is how long a client or backend may stop reading before its connection is reset. It applies only
+	// while the Service uses more than its share of the relay's memory.
 	stallTimeout = 5 * time.Second
-	// discardTimeout is how long a peer may read nothing while it sends to one that is gone.
+	// discardTimeout is how long a client or backend may keep sending without reading, after the other end has
+	// disconnected. The connection is then reset.
 	discardTimeout = 10 * time.Second
-	// ackPollInterval is how often a loop looks for the last acknowledgement of a connection, which causes no event.
-	// After a silent second the sweeps look.
+	// ackPollInterval is how often an epollLoop checks whether the last data of a finished connection is acknowledged.
+	// It has to poll, because an acknowledgement does not cause an epoll event. After a second without progress, only
+	// sweep checks the connection.
 	ackPollInterval = 10 * time.Millisecond
-	// acceptPause is the wait after the node had no descriptor or memory for a client.
+	// acceptPause is the delay after accept fails because file descriptors or memory have run out. It prevents a busy
+	// loop.
 	acceptPause = 10 * time.Millisecond
 )
 
-// epollLoop serves connections by epoll in one goroutine, with one buffer. So an idle connection takes only its
-// sockets.
+// epollLoop serves many connections with epoll, in one goroutine and with one shared buffer. So an idle connection
+// costs little more than its sockets.
 type epollLoop struct {
 	*Relay
 	epoll   int
 	sides   map[int32]*side // by descriptor
-	waiting []*connection   // for their next turn
-	ending  []*connection   // for their last acknowledgement
+	waiting []*connection   // connections that have events or data to process
+	ending  []*connection   // connections that wait for their last data to be acknowledged
 	buffer  []byte
 	now     time.Time
 }
 
-// runLoop serves until the context ends, and then ends its connections. It uses epoll and raw system calls: with package
-// net and splice the relay opened a third fewer connections than haproxy, and took six descriptors for each.
+// runLoop serves until the context ends, and then ends its connections. It uses epoll and raw system calls: with
+// package net and splice, the relay handles a third fewer new connections than HAProxy, and needs six file descriptors
+// for each.
 func (r *Relay) runLoop(ctx context.Context) error {
 	l := &epollLoop{Relay: r, sides: map[int32]*side{}, buffer: make([]byte, bufferSize)}
 	file, err := l.openEpoll()
@@ -57,12 +64,12 @@ func (r *Relay) runLoop(ctx context.Context) error {
 	nextSweep := time.Now().Add(sweepInterval)
 	for err == nil && ctx.Err() == nil {
 		next := nextSweep
-		_ = file.SetReadDeadline(next) // openEpoll has seen it work
+		_ = file.SetReadDeadline(next) // openEpoll has checked that the file supports deadlines
 		err = raw.Read(func(fd uintptr) (due bool) {
 			for l.now = time.Now(); l.now.Before(next); l.now = time.Now() {
 				happened := pollEvents(fd, events)
 				if len(happened)+len(l.waiting) == 0 {
-					return false // Go's scheduler waits for the next event
+					return false // park the goroutine until the epoll descriptor is readable
 				}
 				l.handleEvents(happened)
 				if len(l.ending) > 0 && next.Sub(l.now) > ackPollInterval {
@@ -123,7 +130,8 @@ func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 		}
 	}
 	turn := l.waiting
-	l.waiting = l.waiting[:0] // each connection of the turn adds itself at most
+	// Reusing the slice is safe, because each connection in turn is appended again at most once.
+	l.waiting = l.waiting[:0]
 	for _, c := range turn {
 		c.queued = false
 		if c.closed {
@@ -153,7 +161,7 @@ func (l *epollLoop) enqueue(c *connection) {
 	}
 }
 
-// queueEnding gives the connections that wait for their last acknowledgement a turn.
+// queueEnding queues the connections that wait for their last acknowledgement, so that handleEvents checks them again.
 func (l *epollLoop) queueEnding() {
 	for _, c := range l.ending {
 		l.enqueue(c)
@@ -161,7 +169,7 @@ func (l *epollLoop) queueEnding() {
 	l.ending = nil
 }
 
-// acceptClients accepts clients up to a limit. The listener has another event if more are waiting.
+// acceptClients accepts clients up to a limit. If more clients are waiting, epoll reports the listener again.
 func (l *epollLoop) acceptClients(listener, limit int) {
 	l.ports.RLock()
 	defer l.ports.RUnlock()
@@ -183,7 +191,8 @@ func (l *epollLoop) acceptClients(listener, limit int) {
 	}
 }
 
-// connectBackend connects a client with its frontend, or resets it.
+// connectBackend opens a connection to the VIP and port that the client asked for, where IPVS chooses a backend. If
+// that is not possible, it resets the client's connection.
 func (l *epollLoop) connectBackend(fd int, client netip.AddrPort, version model.ProxyProtocol) {
 	frontend, err := l.frontendOf(fd, client.Addr().Is4())
 	if err != nil {
@@ -215,7 +224,8 @@ func (l *epollLoop) connectBackend(fd int, client netip.AddrPort, version model.
 	}
 }
 
-// end closes a connection without a failure of the relay's own.
+// end closes a connection that has finished, or that is still open at shutdown. It counts a failure only if the backend
+// rejected the connection.
 func (l *epollLoop) end(c *connection) {
 	if !c.connected && c.backend.readToEnd {
 		l.close(c, NoBackend)
@@ -238,7 +248,8 @@ func (l *epollLoop) close(c *connection, failure Failure) {
 	l.shares.release(c.share, c.slots, failure)
 }
 
-// sweep ends connections that get no backend, and charges slow ones for their memory.
+// sweep resets connections that have timed out, and counts the buffered data of slow connections against their
+// Service's share of the relay.
 func (l *epollLoop) sweep() {
 	l.now = time.Now()
 	for _, s := range l.sides {

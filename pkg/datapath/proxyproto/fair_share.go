@@ -9,29 +9,30 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// slotSize is the memory of a connection: the kernel's part for two sockets, and some bytes in them.
+// slotSize is the unit (a slot) in which the relay accounts for memory. It is about what one connection needs: the
+// kernel's memory for two sockets, and a little buffered data.
 const slotSize = 16 << 10
 
 // Failure says why the relay has reset a connection.
 type Failure string
 
-// The failures. Metrics have their names as labels.
+// The reasons for a reset. Their values are used as metric labels.
 const (
-	// OverLimit is a new connection of a Service that has its share.
+	// OverLimit means that a new connection was rejected, because its Service already uses its full share of the relay.
 	OverLimit Failure = "limit"
-	// Stalled is a connection whose peer did not read while the Service had more than its share, or while it
-	// went on sending to a peer that was gone.
+	// Stalled means that the client or backend stopped reading, either while the Service used more than its share of
+	// the relay, or while it kept sending after the other end had disconnected.
 	Stalled Failure = "stalled"
-	// NoBackend is a connection that the backend refused or did not answer.
+	// NoBackend means that the backend rejected the connection or did not answer.
 	NoBackend Failure = "backend"
-	// Exhausted is a connection for which the node had no port, descriptor or memory.
+	// Exhausted means that the node ran out of ports, file descriptors or memory.
 	Exhausted Failure = "resources"
 )
 
 // Failures lists all failures.
 var Failures = []Failure{OverLimit, Stalled, NoBackend, Exhausted}
 
-// Counts are about the connections of one Service. Relays and speakers of different releases exchange them:
+// Counts holds the connection counters of one Service. Relays and speakers of different releases exchange this type, so
 // only add fields.
 type Counts struct {
 	Open     int64             `json:"open,omitempty"`
@@ -43,37 +44,39 @@ func (c Counts) equal(other Counts) bool {
 	return c.Open == other.Open && c.Accepted == other.Accepted && maps.Equal(c.Failed, other.Failed)
 }
 
-// shares divides the relay among Services. A connection takes a slot, and one more for each slotSize that waits
-// for a slow peer. A Service gets a new connection while it has fewer slots than are free. Switches share their
-// buffers like this (Choudhury and Hahne, dynamic thresholds). Half of what the other Services of its namespace
-// have counts as its own. So one Service gets half of the relay, a namespace two thirds, and there is always
-// room for one more.
+// shares divides the relay's capacity fairly among Services. A connection uses one slot, and one more for each slotSize
+// bytes that are buffered for a slow receiver. A Service may open a new connection while it uses fewer slots than are
+// free. Switches share their buffers in the same way (Choudhury and Hahne, dynamic thresholds). Half of the slots of
+// the other Services in its namespace also count against a Service. So one Service can use at most half of the relay, a
+// namespace two thirds, and there is always room for another Service.
 type shares struct {
 	mu   sync.Mutex
 	free int
-	// reservedSlots are the slots that count as free in any case. Open connections may grow and take all others.
+	// reservedSlots is the number of slots that always count as free. Without it, open connections whose buffers grow
+	// could use up all slots, and block new connections for every Service.
 	reservedSlots int
-	// freeConnections is the number of further connections for which the process has descriptors. It is shared in the
-	// same way.
+	// freeConnections is the number of further connections for which the process has file descriptors. It is divided
+	// among Services by the same rule as the slots.
 	freeConnections int
-	// services has the Service of each frontend, by the program that has sent the list. A speaker and fairlead-lb
-	// may share a host.
+	// services maps each frontend to its Service. There is one map for each program that has sent one, because a
+	// speaker and fairlead-lb may share a host.
 	services   map[string]model.RelayServices
 	byName     map[string]*share
 	namespaces map[string]*usage
 }
 
-// usage is what some connections have.
+// usage is the number of slots and connections that a Service or a namespace uses.
 type usage struct{ slots, connections int }
 
-// share is what one Service has.
+// share holds the usage and the counters of one Service.
 type share struct {
 	slots     int
 	namespace *usage
 	Counts
 }
 
-// load returns what counts against a Service.
+// load returns the usage that counts against a Service's limit: its own, plus half of the usage of the other Services
+// in its namespace.
 func (s *share) load() usage {
 	return usage{slots: (s.slots + s.namespace.slots) / 2, connections: (int(s.Open) + s.namespace.connections) / 2}
 }
@@ -85,8 +88,8 @@ func newShares(slots int, room int64) *shares {
 	}
 }
 
-// shareOf returns the share of a frontend's Service. Until a speaker tells the Service, the VIP stands for it,
-// and all such VIPs are one namespace. The caller holds mu.
+// shareOf returns the share of a frontend's Service. If no speaker has named the Service yet, the VIP is used as its
+// name, and all such VIPs count as one namespace. The caller holds mu.
 func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	name := ""
 	for _, services := range s.services {
@@ -96,7 +99,9 @@ func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	if name == "" {
 		name = frontend.Addr().String()
 	} else if strings.Contains(namespace, ".") {
-		namespace = name // the file of fairlead-lb has no tenants
+		// The name comes from fairlead-lb's configuration file, which has no namespaces, so each entry counts
+		// separately.
+		namespace = name
 	}
 	if s.byName[name] == nil {
 		if s.namespaces[namespace] == nil {
@@ -107,7 +112,8 @@ func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	return s.byName[name]
 }
 
-// addUsage adds to a share, or gives back. The caller holds mu.
+// addUsage adds slots and connections to the usage of a Service and its namespace. Negative numbers release them. The
+// caller holds mu.
 func (s *shares) addUsage(own *share, slots, connections int) {
 	own.slots += slots
 	own.Open += int64(connections)
@@ -117,7 +123,8 @@ func (s *shares) addUsage(own *share, slots, connections int) {
 	s.freeConnections -= connections
 }
 
-// admit returns the share of a new connection, or nil.
+// admit accounts for a new connection, and returns the share of its Service. It returns nil if the Service is over its
+// limit.
 func (s *shares) admit(frontend netip.AddrPort) *share {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,7 +139,8 @@ func (s *shares) admit(frontend netip.AddrPort) *share {
 	return own
 }
 
-// charge changes the slots of a share, and reports whether it has more than its share.
+// charge adds slots (which may be negative) to a Service's usage, and reports whether the Service is now over its
+// limit.
 func (s *shares) charge(own *share, slots int) (exceeds bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +148,7 @@ func (s *shares) charge(own *share, slots int) (exceeds bool) {
 	return own.load().slots > max(s.free, s.reservedSlots)
 }
 
-// release ends a connection. The failure may be empty.
+// release frees the slots of a closed connection, and counts the failure unless it is empty.
 func (s *shares) release(own *share, slots int, failure Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,7 +158,8 @@ func (s *shares) release(own *share, slots int, failure Failure) {
 	}
 }
 
-// setServices takes the Services of a speaker, and forgets those that are gone.
+// setServices stores the Services that a speaker has sent. It drops the counters of Services that are no longer listed
+// and have no open connections.
 func (s *shares) setServices(speaker string, services model.RelayServices) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +187,7 @@ func (s *shares) openConnections() (connections int64) {
 	return connections
 }
 
-// changedCounts returns the counts that differ from the last ones, and brings these up to date.
+// changedCounts returns the counters of the Services that differ from last, and updates last.
 func (s *shares) changedCounts(last map[string]Counts) map[string]Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -22,7 +22,7 @@ func crowded(slots int, room int64) *shares {
 	return s
 }
 
-// fill opens connections to some frontends until all are refused, and returns their number.
+// fill opens connections to some frontends until all are rejected, and returns their number.
 func (s *shares) fill(first, frontends int) (connections int) {
 	for i := range frontends {
 		for s.admit(frontendNumber(first+i)) != nil {

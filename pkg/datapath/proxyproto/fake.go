@@ -14,7 +14,8 @@ type Fake struct {
 	problem model.RelayProblem
 }
 
-// SetProblem sets the state of the node's relay. The caller notifies the speaker.
+// SetProblem sets the state of the node's relay. It does not call a notify function, so the test must notify the
+// speaker.
 func (f *Fake) SetProblem(problem model.RelayProblem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

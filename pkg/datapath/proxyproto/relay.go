@@ -3,7 +3,7 @@
 // relay connects to the same VIP and port, so IPVS chooses the backend. Then it writes the header, and copies both
 // streams.
 //
-// The relay is a process of its own, without configuration and without privileges. It knows no backend. A
+// The relay is a process of its own, without configuration and without privileges. It does not know the backends. A
 // Watcher in the speaker finds the relays of its node, tells them the Service of each frontend, and gets their
 // counters. A relay works without a speaker, too.
 //
@@ -30,25 +30,29 @@ import (
 )
 
 const (
-	// maxLoops limits the threads that copy. All of them wake for each new connection.
+	// maxLoops limits the number of epoll loops. More loops would waste CPU, because each new connection wakes all of
+	// them.
 	maxLoops = 4
-	// spareFiles are the descriptors for other things than connections.
+	// spareFiles is the number of file descriptors that are reserved for other purposes than relayed connections.
 	spareFiles = 64
-	// handshakeGrace is how long a relay listens beside its successor, for clients that have already got its SYN-ACK.
+	// handshakeGrace is how long a stopping relay keeps listening after a new relay has taken over. Closing the ports
+	// earlier would reset the clients that are in the middle of a TCP handshake with the old relay.
 	handshakeGrace = time.Second
-	// vipMoveTime is what a speaker gets to move the VIPs away after successorTimeout.
+	// vipMoveTime is how long a stopping relay keeps running after successorTimeout has passed without a new relay, so
+	// that the speaker can move the VIPs to another node. If it is too short, new connections fail during the move. If
+	// it is too long, the pod terminates late.
 	vipMoveTime = 4 * time.Second
 )
 
 // Config configures a relay.
 type Config struct {
-	// MaxConnections limits the connections of all Services together: see shares.
+	// MaxConnections limits the connections of all Services together. The type shares divides this capacity among them.
 	MaxConnections int
-	// DrainTimeout is how long a stopping relay serves its connections.
+	// DrainTimeout is how long a stopping relay waits for its open connections to finish.
 	DrainTimeout time.Duration
 }
 
-// Relay is the relay of a node.
+// Relay accepts client connections on a node, and forwards them to backends with a PROXY protocol header.
 type Relay struct {
 	config    Config
 	control   controlSockets
@@ -58,7 +62,7 @@ type Relay struct {
 	// frontendOf returns the address and port that the client of a socket asked for.
 	frontendOf func(fd int, is4 bool) (netip.AddrPort, error)
 
-	// ports is held for writing while the listeners are closed.
+	// ports protects listeners. closePorts takes the write lock, so that no loop accepts on a closed descriptor.
 	ports        sync.RWMutex
 	stopping     atomic.Bool
 	hasSuccessor atomic.Bool // another relay takes the new connections
@@ -99,7 +103,8 @@ func listen(config Config, control controlSockets, ports map[model.ProxyProtocol
 	return r, nil
 }
 
-// Run relays until the context ends and the last connection has ended, or the drain timeout.
+// Run relays connections until the context ends. It then waits for the open connections to finish, for at most
+// Config.DrainTimeout.
 func (r *Relay) Run(ctx context.Context) error {
 	defer r.closePorts()
 	logger := klog.FromContext(ctx)
@@ -130,8 +135,9 @@ func (r *Relay) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// drain returns when nobody needs the relay any more. Without a successor the relay takes new connections to
-// the end, and gives the speaker the time to move the VIPs.
+// drain waits until the stopping relay has no connections and is no longer needed, or until Config.DrainTimeout. If no
+// new relay takes over, this one keeps accepting connections until it exits, and gives the speaker time to move the
+// VIPs.
 func (r *Relay) drain(ctx context.Context) {
 	r.stopping.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, r.config.DrainTimeout)

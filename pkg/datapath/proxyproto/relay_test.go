@@ -41,12 +41,13 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// host is loopback with relays. There is no conntrack: a client of 127.0.0.N asks for the backend at that address.
+// host runs relays on the loopback interface. It does not use conntrack: a client that connects to 127.0.0.N is relayed
+// to the backend at that address.
 type host struct {
 	*testing.T
 	place    controlSockets
 	ports    map[model.ProxyProtocol]uint16
-	backends [3]*net.TCPListener // of 127.0.0.1 to 127.0.0.3
+	backends [3]*net.TCPListener // listening on 127.0.0.1 to 127.0.0.3
 }
 
 func newHost(t *testing.T) *host {
@@ -64,7 +65,7 @@ func (h *host) frontend(i int) netip.AddrPort {
 	return netip.MustParseAddrPort(h.backends[i].Addr().String())
 }
 
-// start runs a relay. stop is SIGTERM, and ended closes after its end.
+// start runs a relay. stop has the effect of SIGTERM, and ended is closed when the relay has exited.
 func (h *host) start(config Config) (r *Relay, stop func(), ended chan struct{}) {
 	r, ended = must(listen(config, h.place, h.ports)), make(chan struct{})
 	for fd, header := range r.listeners {
@@ -101,7 +102,7 @@ func (h *host) dial(i int, version model.ProxyProtocol) (*net.TCPConn, error) {
 	return conn, err
 }
 
-// backend is the backend's end of a connection, behind the header.
+// backend is the backend's end of a connection, after the PROXY protocol header was read.
 type backend struct {
 	*net.TCPConn
 	stream *bufio.Reader
@@ -134,7 +135,7 @@ func (h *host) wantReset(conn io.Reader, err error) {
 	}
 }
 
-// watch runs a Watcher for which the first two frontends are of one Service.
+// watch runs a Watcher in which the first two frontends belong to the same Service.
 func (h *host) watch() *Watcher {
 	w := NewWatcher("test", func() {})
 	w.control = h.place
@@ -159,12 +160,13 @@ func TestBothStreamsArriveWholeBehindTheHeader(t *testing.T) {
 		up, down := make([]byte, 3<<20), make([]byte, 5<<20)
 		rand.Read(up)
 		rand.Read(down)
-		up = append([]byte("PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"), up...) // a client's header is only data
+		// A PROXY protocol header from the client must be forwarded as ordinary data.
+		up = append([]byte("PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"), up...)
 		go func() { client.Write(up); client.CloseWrite() }()
 		if got := must(io.ReadAll(backend.stream)); !bytes.Equal(got, up) {
 			t.Fatalf("the backend got %d bytes that differ from the client's %d", len(got), len(up))
 		}
-		go func() { backend.Write(down); backend.Close() }() // to a half-closed client
+		go func() { backend.Write(down); backend.Close() }() // the client has already sent its FIN
 		if got := must(io.ReadAll(client)); !bytes.Equal(got, down) {
 			t.Fatalf("the client got %d bytes that differ from the backend's %d", len(got), len(down))
 		}
@@ -256,7 +258,7 @@ func TestANewRelayTakesOverAndTheOldOneFinishes(t *testing.T) {
 	client, backend := h.connect(0, 1)
 	stopOld()
 	eventually(t, "the speaker gives up on a successor", func() bool { return w.Problem() == model.RelayStopping })
-	late, lateBackend := h.connect(0, 1) // it still takes connections
+	late, lateBackend := h.connect(0, 1) // the stopping relay still accepts connections
 	successor, _, _ := h.start(Config{MaxConnections: 100})
 	eventually(t, "the old relay has closed its ports", func() bool {
 		c, b := h.connect(2, 2)
@@ -291,7 +293,7 @@ func TestTheDrainTimeoutResetsTheLastConnections(t *testing.T) {
 
 func TestOnlyAnAnsweringProcessOfTheRelaysUserIsARelay(t *testing.T) {
 	h := newHost(t)
-	defer must(h.place.listen()).Close() // accepts nobody
+	defer must(h.place.listen()).Close() // a control socket that never answers, like a frozen relay
 	w := h.watch()
 	h.place.relayUser++
 	if lack := h.watch().Problem(); lack != model.RelayMissing {

@@ -9,17 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A short connection costs little else than its system calls. Package net makes twice as many, and Go's scheduler
-// adds its own for each call that might block. No call here blocks, so all are raw.
+// System calls are most of the cost of a short connection. Package net makes twice as many as this file, and Go's
+// scheduler adds more for each call that might block. No call here blocks, so the frequent ones are raw system calls.
 
 const (
-	// unsentLimit bounds what a socket keeps for a peer that does not read (TCP_NOTSENT_LOWAT). The kernel's own
-	// bound is 4 MiB.
+	// unsentLimit limits the unsent data in a socket whose peer does not read (TCP_NOTSENT_LOWAT). Without it the
+	// kernel buffers up to 4 MiB.
 	unsentLimit = 128 << 10
-	// backendWindow bounds what a backend may send ahead of a slow client. The kernel doubles it.
+	// backendWindow is the receive buffer (SO_RCVBUF) of a backend's socket. It limits how far a backend can send ahead
+	// of a slow client. The kernel doubles the value.
 	backendWindow = 192 << 10
-	// A vanished peer is noticed after a minute. The keepalive probes also keep the connection in IPVS, which forgets it
-	// after 15 silent minutes.
+	// These TCP keepalive settings detect an unreachable client or backend after a minute. The keepalive packets also
+	// keep the connection in IPVS, which drops it after 15 idle minutes.
 	keepaliveIdle, keepaliveEvery, keepaliveCount = 30, 10, 3
 )
 
@@ -57,9 +58,9 @@ func newSocket(family int) (int, error) {
 	return unix.Socket(family, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 }
 
-// listenOn listens on all addresses. The sockets of clients inherit the options. Only processes of the same user
-// can share the port, and the second of two gets all new connections: the kernel takes the result of the filter
-// as an index, and ignores it while there is one socket (socket(7), SO_ATTACH_REUSEPORT_CBPF).
+// listenOn listens on a port on all addresses. Accepted sockets inherit the options. A second relay of the same user
+// can share the port during an upgrade, and then gets all new connections. The BPF filter does this by returning socket
+// index 1, which the kernel ignores while there is only one socket (socket(7), SO_ATTACH_REUSEPORT_CBPF).
 func listenOn(port uint16) (int, error) {
 	options := append([]option{{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1}, {unix.SOL_SOCKET, unix.SO_REUSEPORT, 1}, noDelay},
 		longLivedOptions...)
@@ -79,7 +80,7 @@ func listenOn(port uint16) (int, error) {
 		err = unix.Bind(fd, everywhere)
 	}
 	if err == nil {
-		err = unix.Listen(fd, 1<<16) // net.core.somaxconn decides
+		err = unix.Listen(fd, 1<<16) // the kernel caps the backlog at net.core.somaxconn
 	}
 	if err == nil {
 		second := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 1}
@@ -113,9 +114,9 @@ func accept(listener int) (int, netip.AddrPort, error) {
 
 var errNoFrontend = errors.New("the connection was not addressed to a VIP port that uses the PROXY protocol")
 
-// originalDestination asks conntrack for the frontend of a client. Fairlead's rule changes only the port. Any other
-// connection was meant for the relay's own port, or is a Service's with this port as its endpoint. The relay
-// would call itself for these.
+// originalDestination asks conntrack for the VIP and port that a client connected to. Fairlead's DNAT rule changes only
+// the port, so any other connection is rejected: it was addressed to the relay's own port, or to a Service that has
+// this port as an endpoint. Relaying it would make the relay connect to itself.
 func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 	level := unix.SOL_IPV6 // IP6T_SO_ORIGINAL_DST has the same number
 	if is4 {
@@ -137,7 +138,7 @@ func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 	return frontend, nil
 }
 
-// dial begins a connection.
+// dial starts a non-blocking connect, and returns the socket.
 func dial(to netip.AddrPort) (int, error) {
 	var a address
 	family, at := unix.AF_INET6, 8
@@ -159,7 +160,8 @@ func dial(to netip.AddrPort) (int, error) {
 	return fd, nil
 }
 
-// transfer receives or sends, and returns 0 with an error.
+// transfer calls recvfrom or sendto, as selected by call. It returns the number of bytes, which is 0 if there is an
+// error.
 func transfer(call uintptr, fd int, data []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&data[0])), uintptr(len(data)),
 		unix.MSG_NOSIGNAL, 0, 0)
@@ -171,22 +173,23 @@ func transfer(call uintptr, fd int, data []byte) (int, error) {
 
 // queuedBytes returns the bytes that wait in a socket. queue is SIOCINQ or SIOCOUTQ.
 func queuedBytes(fd int, queue uint) int {
-	bytes, _ := unix.IoctlGetUint32(fd, queue) // a broken socket keeps nothing
+	bytes, _ := unix.IoctlGetUint32(fd, queue) // a broken socket counts as empty
 	return int(bytes)
 }
 
-// sendFIN sends a FIN. If the connection is broken, an event follows.
+// sendFIN shuts down the sending side of a socket. Errors are ignored, because epoll also reports a broken connection.
 func sendFIN(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0) }
 
 func closeSocket(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
-// reset closes a socket so that its peer cannot take the end for that of the stream.
+// reset closes a socket with a TCP reset, so that its peer cannot mistake the close for the normal end of the stream.
 func reset(fd int) {
 	resetAtClose(fd, true)
 	closeSocket(fd)
 }
 
-// resetAtClose says whether closing a socket sends a reset, also at the end of the process.
+// resetAtClose sets whether closing a socket sends a TCP reset (SO_LINGER). This also applies when the kernel closes
+// the socket because the process exits.
 func resetAtClose(fd int, on bool) {
 	var linger unix.Linger
 	if on {

@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// pollInterval is how often a Watcher looks for new relays, and asks the known ones. It notices the end of a
-	// relay at once.
+	// pollInterval is how often a Watcher checks for new relays, and requests a report from the known ones. A relay
+	// that exits is noticed immediately, because its control connection closes.
 	pollInterval = time.Second
-	// maxUnanswered is the number of unanswered requests after which a relay counts as frozen. A count, unlike a
-	// time, does not blame the relay for a pause of the speaker.
+	// maxUnanswered is the number of unanswered requests after which a relay counts as frozen. With a timeout instead
+	// of a count, a stall of the speaker itself would make the relay look frozen.
 	maxUnanswered = 5
-	// successorTimeout is how long the successor of a stopping relay may take before the VIPs move.
+	// successorTimeout is how long the speaker waits for a new relay to replace a stopping one, before it reports a
+	// problem that moves the VIPs. If it is too short, an upgrade of the relay moves VIPs needlessly. If it is too
+	// long, a relay without a replacement is slow to stop.
 	successorTimeout = 3 * time.Second
 )
 
@@ -35,29 +37,30 @@ type Watcher struct {
 	services model.RelayServices
 	links    [maxRelays]*link
 	problem  model.RelayProblem
-	totals   map[string]Counts // without Open
+	totals   map[string]Counts // by Service; Open is not set, because the method Counts computes it
 }
 
 // link is the connection to one relay.
 type link struct {
 	conn          net.Conn
-	requests      chan request // holds one
-	hasServices   bool         // the relay has got the present services
+	requests      chan request // buffers one request
+	hasServices   bool         // the current Watcher.services were sent to this relay
 	unanswered    int
 	stoppingSince time.Time
 	closed        bool
 	counts        map[string]Counts
 }
 
-// NewWatcher returns a Watcher for a program, which has a name of its own on the host. notify is called when
-// the result of Problem changes.
+// NewWatcher returns a Watcher. program must be unique on the host, so that a relay can distinguish a speaker from
+// fairlead-lb. notify is called when the result of Problem changes.
 func NewWatcher(program string, notify func()) *Watcher {
 	return &Watcher{speaker: program, control: nodeControlSockets, notify: notify, wake: make(chan struct{}, 1),
 		totals: map[string]Counts{}}
 }
 
-// SetServices sets the frontends that need a relay. Problem is up to date when it returns, so a new speaker changes
-// no rule of the last one. It waits for no relay.
+// SetServices sets the frontends that need a relay. It connects to running relays before it returns, so that Problem is
+// up to date, and a restarted speaker does not briefly change the nftables rules. It does not wait for a relay's
+// response.
 func (w *Watcher) SetServices(services model.RelayServices) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,7 +86,7 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 	model.Wake(w.wake)
 }
 
-// Problem says why the node should get no new connections that need the relay.
+// Problem returns why this node cannot serve new PROXY protocol connections, or "" if it can or does not need a relay.
 func (w *Watcher) Problem() model.RelayProblem {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -107,7 +110,7 @@ func (w *Watcher) Counts() map[string]Counts {
 	return all
 }
 
-// Run watches until the context ends.
+// Run polls the node's relays until the context ends.
 func (w *Watcher) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var next <-chan time.Time
@@ -124,7 +127,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	w.work.Wait()
 }
 
-// pollRelays sends each relay a request, and reports whether any is needed.
+// pollRelays sends each relay a request, and reports whether any frontend needs a relay.
 func (w *Watcher) pollRelays() (needed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -171,7 +174,8 @@ func (w *Watcher) connect(index int) {
 	w.links[index] = l
 	w.work.Go(func() {
 		for req := range l.requests {
-			_ = json.NewEncoder(conn).Encode(req) // the reader notices the end
+			// The error is ignored, because the reading goroutine below also notices a closed connection.
+			_ = json.NewEncoder(conn).Encode(req)
 		}
 	})
 	w.work.Go(func() {
@@ -181,7 +185,9 @@ func (w *Watcher) connect(index int) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.disconnect(index, l)
-		for other := range w.links { // a successor may have come since the last syncLinks
+		// A new relay may have started since the last syncLinks, so connect to it before reporting that the relay is
+		// missing.
+		for other := range w.links {
 			if other != index && w.links[other] == nil && len(w.services) > 0 {
 				w.connect(other)
 			}
@@ -224,7 +230,7 @@ func (w *Watcher) readReport(l *link, reports *json.Decoder) bool {
 	return true
 }
 
-// plus adds what a relay has counted between two reports.
+// plus returns c increased by the difference between two reports of a relay.
 func (c Counts) plus(now, before Counts) Counts {
 	c.Accepted += max(0, now.Accepted-before.Accepted)
 	if c.Failed == nil {
@@ -236,8 +242,8 @@ func (c Counts) plus(now, before Counts) Counts {
 	return c
 }
 
-// updateProblem sets the result of Problem. A frozen relay counts even beside a working one, because it may get
-// the connections.
+// updateProblem sets the result of Problem. A frozen relay is a problem even if another relay works, because the kernel
+// may give new connections to the frozen one.
 func (w *Watcher) updateProblem() {
 	var problem model.RelayProblem
 	if len(w.services) > 0 {
