@@ -27,7 +27,7 @@ const (
 	Fixed    State = "fixed"     // the value was wrong and has been corrected
 	AtStart  State = "at start"  // the program corrects the value when it starts
 	Note     State = "note"      // possibly a problem, but the node is usable
-	NeedsYou State = "needs you" // the datapath does not work without it
+	NeedsYou State = "needs you" // the user must fix it, or the datapath does not work
 )
 
 // Finding is the result of checking one requirement.
@@ -45,8 +45,8 @@ type Config struct {
 	Proc string
 	// Isolated says that the datapath runs in a separate network namespace.
 	Isolated bool
-	// IPVS and NFTables test the kernel features of the datapath. The error says what is missing.
-	// Nil means no test.
+	// IPVS and NFTables test the kernel features of the datapath, and return an error that says what is missing. A nil
+	// function skips the test.
 	IPVS, NFTables func() error
 	// Namespace opens the network namespace of an isolated datapath, and reports whether it had to
 	// create it.

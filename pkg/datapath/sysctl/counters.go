@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Conntrack returns the entries of conntrack in the calling thread's network namespace, and their limit. Both are 0
-// if the kernel does not tell.
+// Conntrack returns the number of conntrack entries in the calling thread's network namespace, and their limit. Both
+// are 0 if the sysctls cannot be read.
 func Conntrack() (entries, limit int) {
 	return readNumber("netfilter/nf_conntrack_count"), readNumber("netfilter/nf_conntrack_max")
 }
 
 // NeighbourLimit returns the size of the smaller neighbour table, for ARP or NDP. All network namespaces share the
-// tables, but only the first one tells their sizes. In the others the result is 0.
+// tables, but only the host's namespace has the sysctls with their sizes. In other namespaces the result is 0.
 func NeighbourLimit() int {
 	arp := readNumber("ipv4/neigh/default/gc_thresh3")
 	if ndp := readNumber("ipv6/neigh/default/gc_thresh3"); ndp > 0 {
@@ -33,13 +33,14 @@ func readNumber(path string) int {
 func Counters() map[string]int64 {
 	counters := map[string]int64{}
 	for _, file := range []string{"snmp", "netstat", "snmp6"} {
-		text, _ := os.ReadFile("/proc/thread-self/net/" + file) // IPv6 may be off
+		text, _ := os.ReadFile("/proc/thread-self/net/" + file) // snmp6 is missing if IPv6 is disabled
 		parseCounters(string(text), counters)
 	}
 	return counters
 }
 
-// parseCounters reads lines with a name and a value, and pairs of lines with names and with values.
+// parseCounters parses both formats of counters in /proc/net: one name and value per line (snmp6), or a line of names
+// followed by a line of values (snmp and netstat).
 func parseCounters(text string, counters map[string]int64) {
 	var names []string
 	for line := range strings.Lines(text) {

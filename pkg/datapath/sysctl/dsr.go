@@ -6,15 +6,16 @@ import (
 	"slices"
 )
 
-// strictARPSettings are for a node that has VIPs but does not announce them on the LAN, such as a DSR backend
-// (ip-sysctl.rst).
+// strictARPSettings keep a node from using VIPs in ARP (ip-sysctl.rst). A node needs them if it has VIPs that it must
+// not announce on the LAN, as a DSR backend does.
 var strictARPSettings = []setting{arpIgnore, arpAnnounce}
 
 // tunnelSettings make tunnel devices accept packets from clients that are reachable through
 // another interface.
 var tunnelSettings = []setting{tunnelFilter4, tunnelFilter6}
 
-// policyLoopSettings let packets return through the policy loop to pods of this node: see model.LoopOut.
+// policyLoopSettings make the kernel accept packets from the policy loop, which is the veth pair that makes
+// NetworkPolicies apply to connections from IPVS to local pods (see model.LoopOut).
 var policyLoopSettings = []setting{loopFilter, loopAcceptLocal}
 
 // ConfigureDSR sets strict ARP and loose reverse path filters on tunnel devices, for a backend with direct
@@ -28,8 +29,8 @@ func (s *Sysctls) ConfigureDSR() (changed []string, err error) {
 // Apply. tunnels says that the node decapsulates packets for its pods. sctp says that such a pod has an SCTP
 // port.
 //
-// With sctp, associations continue after a change of holder. In return, a masqueraded association gets no answer
-// when its pod ends. Without sctp, the kernel aborts the association at once.
+// If sctp is true, SCTP associations survive a move of the VIP (sloppy_sctp=1). The drawback is that a masqueraded
+// association times out when its pod stops. If sctp is false, such an association is aborted immediately.
 func (s *Sysctls) ConfigureDecap(tunnels, sctp bool) (changed []string, err error) {
 	settings := []setting{strictSCTP}
 	if sctp {

@@ -14,7 +14,7 @@ type Fake struct {
 	err     error
 }
 
-// NewFake returns sysctls. The pending ones still need to be changed.
+// NewFake returns a Fake whose first successful Apply reports the pending sysctls as changed.
 func NewFake(pending ...string) *Fake { return &Fake{pending: pending} }
 
 // FailWith makes Apply and the Configure methods return err. Nil ends the failures.
@@ -43,7 +43,7 @@ func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureD
 // LimitTo does nothing.
 func (f *Fake) LimitTo(model.Needs) {}
 
-// ShortTimeouts finds none.
+// ShortTimeouts returns nil, as on a node whose conntrack timeouts are long enough.
 func (f *Fake) ShortTimeouts() []string { return nil }
 
 // KeepConnections does nothing.

@@ -1,7 +1,8 @@
 package sysctl
 
-// ConfigureGateways lets the reverse path filter of some interfaces see the marks of packets, and returns the changes like
-// Apply. A strict filter then admits the requests that arrive from the gateway of a VIP and get DNAT.
+// ConfigureGateways makes the reverse path filter of the given interfaces take firewall marks into account
+// (src_valid_mark), and returns the changes like Apply. Without that, a strict filter would drop the requests that
+// arrive from a VIP's gateway and are then DNATed.
 func (s *Sysctls) ConfigureGateways(interfaces []string) (changed []string, err error) {
 	var all []setting
 	for _, name := range interfaces {

@@ -1,8 +1,8 @@
 package sysctl
 
-// KeepConnections says whether IPVS keeps the connections of a removed backend. They go on when the backend returns.
-// Meanwhile Apply leaves the sysctl alone, so another user of IPVS has the last word. KeepConnections does nothing
-// if the sysctl is read-only, or for an isolated datapath.
+// KeepConnections sets whether IPVS keeps the connections of a removed backend (expire_nodest_conn=0), so that they
+// continue if the backend is added again. While keep is true, Apply does not correct this sysctl, so another program
+// that uses IPVS can override it. KeepConnections does nothing if the sysctl is read-only, or for an isolated datapath.
 func (s *Sysctls) KeepConnections(keep bool) error {
 	if keep == s.keepsConnections || s.Side != "" || !s.isWritable(expireConnections) {
 		return nil

@@ -6,11 +6,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// setting is a sysctl with the value that Fairlead writes. Only declare makes one, so that List is complete.
+// setting is a sysctl with the value that Fairlead writes. Always create a setting with declare, so that List includes
+// it.
 type setting struct {
 	path      string // below /proc/sys/net
 	value     string
-	why       string // the reason, which check and errors print, too
+	why       string // the reason; the check command and error messages print it
 	when      string // when the value is written
 	effect    string // what changes for traffic that does not belong to a VIP
 	ifMissing string // the cause if the file is missing

@@ -6,20 +6,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// HasIPVSConntrack reports whether net.ipv4.vs.conntrack is on, or will be after Apply. A speaker may have set it.
+// HasIPVSConntrack reports whether net.ipv4.vs.conntrack is on, or will be after Apply. It may be on although this
+// program does not need it, because a speaker on the same host may have set it.
 func (s *Sysctls) HasIPVSConntrack() bool {
-	value, _ := s.read(ipvsConntrack.path) // it is off when ip_vs is loaded
+	// If ip_vs is not loaded yet, the read fails, and the sysctl will start as off.
+	value, _ := s.read(ipvsConntrack.path)
 	return value == ipvsConntrack.value || s.isNeeded(ipvsConntrack)
 }
 
-// HasLooseConntrack reports whether conntrack takes an unknown TCP packet without SYN for new, as by default.
+// HasLooseConntrack reports whether conntrack treats a TCP packet of an unknown connection as NEW even if it is not a
+// SYN. That is the kernel's default.
 func (s *Sysctls) HasLooseConntrack() bool {
-	value, _ := s.read("netfilter/nf_conntrack_tcp_loose") // it is on when nf_conntrack is loaded
+	// If nf_conntrack is not loaded yet, the read fails, and the sysctl will start as on.
+	value, _ := s.read("netfilter/nf_conntrack_tcp_loose")
 	return value != "0"
 }
 
-// LimitTo leaves the sysctls of all other features alone from now on. It restores none, because pods, containers or
-// a speaker may have come to depend on them.
+// LimitTo makes later calls set only the sysctls of the features in needs. It does not restore the other sysctls,
+// because pods, containers or a speaker may depend on them by now.
 func (s *Sysctls) LimitTo(needs model.Needs) { s.needs = &needs }
 
 func (s *Sysctls) isNeeded(want setting) bool {
@@ -38,7 +42,8 @@ func (s *Sysctls) isNeeded(want setting) bool {
 	return s.needs.IPVS
 }
 
-// SurveyRouting returns a note for each family in which Fairlead makes the host a router, or has done so.
+// SurveyRouting returns a note for each IP family in which Fairlead will turn on forwarding, or has done so, because
+// that makes the host a router.
 func (s *Sysctls) SurveyRouting() (findings []Finding) {
 	changes, _ := s.readRecord() // Apply reports a damaged record
 	for _, want := range []setting{forwarding4, forwarding6} {

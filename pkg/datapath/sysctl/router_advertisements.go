@@ -14,7 +14,7 @@ import (
 // With accept_ra=1, the default, an interface accepts router advertisements only while it does not forward
 // (ip-sysctl.rst). So it gets accept_ra=2 before Fairlead turns forwarding on, even if no router has advertised yet.
 
-// keepAllAdvertisements prepares for forwarding on all interfaces.
+// keepAllAdvertisements makes all interfaces keep accepting router advertisements after IPv6 forwarding is turned on.
 func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
 	if s.Side == Inside {
 		return nil, nil // the datapath's namespace has only static routes
@@ -26,7 +26,8 @@ func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
 	var names []string
 	for _, entry := range entries {
 		name := entry.Name()
-		// Later interfaces copy "default". They lead to pods or containers, which must not become the host's routers.
+		// Skip "default", which new interfaces inherit. They lead to pods or containers, whose router advertisements
+		// the host must not accept.
 		if name != "all" && name != "lo" && name != "default" {
 			names = append(names, name)
 		}
@@ -34,8 +35,9 @@ func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
 	return s.keepAdvertisements(names)
 }
 
-// keepAdvertisementsOn prepares for forwarding on one interface. The kernel then also deletes the advertised routes
-// of all other interfaces without accept_ra=2 (rt6_purge_dflt_routers in net/ipv6/route.c).
+// keepAdvertisementsOn sets accept_ra=2 before forwarding is turned on for one interface. It also covers all other
+// interfaces that have routes from router advertisements, because the kernel would delete those routes too
+// (rt6_purge_dflt_routers in net/ipv6/route.c).
 func (s *Sysctls) keepAdvertisementsOn(name string) error {
 	others, err := s.advertisedInterfaces()
 	if err != nil {
@@ -53,7 +55,8 @@ func (s *Sysctls) keepAdvertisements(names []string) (changed []string, err erro
 		}
 		want := acceptAdvertisements.on(name)
 		done, err := s.set(want)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the interface of a pod may just have gone
+		// A missing sysctl is not an error, because a pod's interface may just have been deleted.
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return changed, fmt.Errorf("IPv6 forwarding stays off, because %s would ignore router advertisements: %w", name, err)
 		}
 		if done {

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// openStates are the TCP states of conntrack in which a connection is still open. Their timeouts must exceed the
-// seconds by which nftables/rules/port-reuse.nft recognizes a closed connection.
+// openStates are the conntrack TCP states in which a connection is still open, with the value that each state's timeout
+// must exceed. nftables/rules/port-reuse.nft recognizes a closed connection by its short timeout, so it would mistake
+// an open connection with a lower timeout for a closed one.
 var openStates = []struct {
 	name    string
 	seconds int
@@ -28,7 +29,7 @@ func (s *Sysctls) ShortTimeouts() (short []string) {
 	return short
 }
 
-// SurveyTimeouts returns a note if there are ShortTimeouts.
+// SurveyTimeouts returns a note if ShortTimeouts finds conntrack timeouts that are too short.
 func (s *Sysctls) SurveyTimeouts() []Finding {
 	short := s.ShortTimeouts()
 	if len(short) == 0 {

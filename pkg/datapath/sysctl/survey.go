@@ -39,7 +39,8 @@ func (s *Sysctls) survey(want setting) Finding {
 	case !s.isWritable(want):
 		finding.State = NeedsYou
 		finding.Detail = fmt.Sprintf("the value is %s, and this process cannot write it", current)
-	case want == expireConnections && s.Side == "": // both values are correct: see KeepConnections
+	// Both 0 and 1 are correct for expire_nodest_conn, because KeepConnections switches between them.
+	case want == expireConnections && s.Side == "":
 	default:
 		finding.State = AtStart
 		finding.Detail = fmt.Sprintf("the value is %s, and Fairlead will set it to %s", current, want.value)

@@ -18,8 +18,8 @@ type sysctlChange struct {
 	Set string `json:"set"`
 }
 
-// recordChange records a value that is about to change. Only the first old value counts, because
-// Fairlead may have set later ones.
+// recordChange records a value that is about to change. It keeps the oldest recorded value as the original, because
+// Fairlead itself may have written the later values.
 func (s *Sysctls) recordChange(path, old, new string) error {
 	if s.Record == "" {
 		return nil
@@ -53,7 +53,7 @@ func (s *Sysctls) readRecord() (map[string]sysctlChange, error) {
 	return changes, nil
 }
 
-// writeRecord replaces the record, or removes an empty record.
+// writeRecord replaces the file with the original sysctl values, or deletes the file if there are no changes.
 func (s *Sysctls) writeRecord(changes map[string]sysctlChange) error {
 	fail := func(err error) error {
 		if errors.Is(err, fs.ErrPermission) {

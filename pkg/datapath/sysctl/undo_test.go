@@ -30,7 +30,7 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 			t.Errorf("%s is %s, want %s", path, got, v)
 		}
 	}
-	// Another program
+	// Another program changes a value that Fairlead has set.
 	if err := os.WriteFile(s.file("ipv4/vs/sloppy_tcp"), []byte("5\n"), 0); err != nil {
 		t.Fatal(err)
 	}

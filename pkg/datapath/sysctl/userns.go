@@ -5,11 +5,12 @@ import (
 	"path/filepath"
 )
 
-// hostUsers is the user namespace of the host itself (include/uapi/linux/nsfs.h, USER_NS_INIT_INO).
+// hostUsers is the target of the link /proc/self/ns/user in the host's initial user namespace
+// (include/uapi/linux/nsfs.h, USER_NS_INIT_INO).
 const hostUsers = "user:[4026531837]"
 
 // InUserNamespace reports whether this process is in an unprivileged container, such as one of Incus, Proxmox or
-// rootless Docker. Its capabilities count for nftables, but not for IPVS.
+// rootless Docker. The kernel allows such a process to configure nftables, but not IPVS.
 func InUserNamespace() bool { return inUserNamespace("/proc") }
 
 func inUserNamespace(proc string) bool {
@@ -20,7 +21,8 @@ func inUserNamespace(proc string) bool {
 // UserNamespaceRemedy says how to get out of a user namespace.
 const UserNamespaceRemedy = "use a virtual machine or a privileged container"
 
-// withoutIPVS names the cause in the finding about IPVS. Neither a module nor a capability would help.
+// withoutIPVS rewrites the IPVS finding to say that the user namespace is the cause. The usual remedy would be wrong,
+// because neither loading a module nor adding a capability helps there.
 func withoutIPVS(finding Finding) Finding {
 	finding.State = NeedsYou
 	finding.Remedy = UserNamespaceRemedy
