@@ -14,39 +14,45 @@ import (
 )
 
 const (
-	// rounds is the most tickles for one connection. Linux answers once in 500 ms (net.ipv4.tcp_invalid_ratelimit).
+	// Each connection gets up to rounds tickle ACKs, roundEvery apart. A shorter interval would be useless, because
+	// Linux answers such a packet only once in 500 ms (net.ipv4.tcp_invalid_ratelimit). With a longer interval, fewer
+	// rounds would fit into a handover.
 	rounds     = 3
 	roundEvery = 550 * time.Millisecond
-	// packetsPerSecond lets 20,000 connections be told in the two seconds of a handover.
+	// packetsPerSecond limits the rate of tickle ACKs. It is enough for 20,000 connections in the two seconds of a VIP
+	// handover.
 	packetsPerSecond = 20_000
 	packetsAtOnce    = 100
-	// maxRemembered limits the memory for clients to some 10 MB.
+	// maxRemembered limits the number of clients in all batches together, and so their memory to about 10 MB.
 	maxRemembered = 100_000
-	// trackedWithin limits a reading of conntrack, which may have millions of entries.
+	// trackedWithin limits the time for reading the conntrack table, which may have millions of entries. If it is too
+	// short, some clients get no tickle ACK. If it is too long, the VIP may be gone before any is sent.
 	trackedWithin = time.Second
-	// A batch waits up to patience for a node or a backend that can answer. Kubernetes replaces the pods of a dead node
-	// after five minutes.
+	// patience is how long a batch waits for a node or backend that can answer its clients, checking every lookEvery.
+	// It must exceed the five minutes after which Kubernetes replaces the pods of a dead node.
 	patience  = 10 * time.Minute
 	lookEvery = time.Second
 )
 
-// client is the end of a connection that gets the tickles.
+// client identifies a TCP connection by the client's address, which gets the tickle ACKs, and the VIP and port that it
+// is connected to.
 type client struct {
 	addr, frontend netip.AddrPort
 }
 
-// isFromVIP reports whether the client is a program of the holder. Linux gives it the VIP as source IP.
+// isFromVIP reports whether the client is a process on the node that has the VIP. Linux gives such a connection the VIP
+// as source IP.
 func (c client) isFromVIP() bool { return c.addr.Addr() == c.frontend.Addr() }
 
-// batch is the clients that are tickled together, and get one line in the log.
+// batch is a group of clients that get their tickle ACKs together, for one cause. Its outcome is logged in one line.
 type batch struct {
 	*Tickler
 	cause   string
 	clients []client
 
-	reserved    int // of Tickler.remembered
+	reserved    int // how much this batch has added to Tickler.remembered
 	found, told int
-	err         error // the first one
+	err         error // the first error of this batch
 }
 
 func (b *batch) add(c model.Connection) {
@@ -65,7 +71,7 @@ func (b *batch) drop(needless func(client) bool) {
 	b.found -= before - len(b.clients)
 }
 
-// start lets a function tell the clients in the background, and logs the outcome.
+// start runs tell in the background, unless the batch has no clients, and then logs the outcome.
 func (b *batch) start(ctx context.Context, tell func()) {
 	b.work.Go(func() {
 		if len(b.clients) > 0 {
@@ -82,7 +88,8 @@ func (b *batch) start(ctx context.Context, tell func()) {
 	})
 }
 
-// send tickles the clients of the VIPs that are allowed at that moment.
+// send sends up to three rounds of tickle ACKs to the batch's clients. It skips a client if allowed returns false for
+// its VIP at the time of sending.
 func (b *batch) send(ctx context.Context, allowed func(vip netip.Addr) bool) {
 	reached := make([]bool, len(b.clients))
 	next := time.Now()
@@ -121,8 +128,8 @@ func (b *batch) count(told int) {
 	b.Count(told)
 }
 
-// destroySockets ends the connections from the VIP itself, and takes them out of the batch. No tickle could reach them,
-// because their port is closed or their address is gone.
+// destroySockets aborts the local sockets whose source IP is the VIP, and removes these clients from the batch. A
+// tickle ACK could not reach them, because nftables closes their port on the VIP, or the node no longer has the VIP.
 func (b *batch) destroySockets(ctx context.Context, spared func(model.Socket) bool) {
 	own := map[client]bool{}
 	for _, c := range b.clients {
@@ -147,7 +154,7 @@ func (b *batch) destroySockets(ctx context.Context, spared func(model.Socket) bo
 	}
 }
 
-// cached asks a question once for each address.
+// cached wraps ask so that it is called only once for each address.
 func cached(ask func(netip.Addr) bool) func(netip.Addr) bool {
 	answers := map[netip.Addr]bool{}
 	return func(vip netip.Addr) bool {
@@ -158,7 +165,7 @@ func cached(ask func(netip.Addr) bool) func(netip.Addr) bool {
 	}
 }
 
-// await waits for a condition, as long as the patience and the context last.
+// await polls until condition is true, the context ends, or the timeout patience has passed.
 func await(ctx context.Context, condition func() bool) {
 	end := time.Now().Add(patience)
 	for !condition() && ctx.Err() == nil && time.Now().Before(end) {

@@ -14,7 +14,7 @@ import (
 type Host struct {
 	*Sender
 	Links *netif.Kernel
-	// IPVS is nil on a kernel without it.
+	// IPVS is nil if the kernel does not have IPVS.
 	IPVS *ipvs.Kernel
 	// Inside runs a function in the namespace of an isolated datapath. It is nil for a host datapath.
 	Inside func(func() error) error
@@ -27,7 +27,8 @@ func (h Host) besideIPVS(do func() error) error {
 	return h.Inside(do)
 }
 
-// Tracked implements Kernel. The host of an isolated datapath has the connections of the service proxy.
+// Tracked implements Kernel. With an isolated datapath it reads conntrack in both network namespaces, because the
+// connections that kube-proxy forwards are tracked in the host's namespace.
 func (h Host) Tracked(deadline time.Time, visit func(model.Connection)) (all bool, err error) {
 	all, err = nftables.EachEstablished(deadline, visit)
 	if err != nil || h.Inside == nil {

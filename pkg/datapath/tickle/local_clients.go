@@ -13,17 +13,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// The programs and pods of a node use its own IPVS for exactly as long as the node has the VIP. So each of the two nodes
-// of a move tickles its own. These packets do not leave the node.
+// This file handles local clients, which are the processes and pods of this node. They use this node's IPVS only while
+// this node has the VIP, so their connections break when the VIP arrives or leaves. The old and the new holder each
+// send tickle ACKs to their own local clients. These packets do not leave the node.
 
 const (
-	// afterArrival leaves time for the takeover, and for replies in flight.
+	// afterArrival is the delay between a VIP's arrival and the tickle ACKs to local clients. A shorter delay could
+	// reset connections before the takeover is complete and the replies in flight have arrived. A longer delay leaves
+	// idle clients hanging.
 	afterArrival = 1500 * time.Millisecond
-	// establishedTimeout is the default of conntrack. IPVS removes the entry earlier, together with its own.
+	// establishedTimeout is conntrack's default timeout for an established TCP connection. The entry does not really
+	// live that long, because IPVS deletes it when the IPVS connection expires.
 	establishedTimeout = 120 * time.Hour
 )
 
-// Released tells the node's own clients of VIPs that have left it, once another node serves these VIPs.
+// Released reports that VIPs have left this node. Their clients on this node get tickle ACKs as soon as another node
+// serves the VIPs.
 func (t *Tickler) Released(vips ...*model.VIP) {
 	t.releases.add(slices.DeleteFunc(vips, func(vip *model.VIP) bool { return !hasTCP(vip) })...)
 }
@@ -41,17 +46,20 @@ func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
 	b.start(ctx, func() {
 		sleep(ctx, t.LateReplies)
 		await(ctx, func() bool { return t.anyHasNode(used) })
-		// The VIP may have returned. A DSR backend and kube-proxy in ipvs mode keep the address anyway.
+		// Skip the VIPs that are local: they may have moved back, and a DSR backend or kube-proxy in ipvs mode keeps
+		// the address on the node anyway.
 		isGone := cached(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
 		b.drop(func(c client) bool { return !isGone(c.frontend.Addr()) })
-		// The relay's clients have had their tickles, and the relay would send them resets from an address that is gone.
+		// Leave the sockets of the PROXY protocol relay alone. Its clients have already had their tickle ACKs, and the
+		// relay would send them resets from a VIP that this node no longer has.
 		b.destroySockets(ctx, func(s model.Socket) bool { return s.User == model.RelayUser })
 		b.forgetNAT()
 		b.send(ctx, isGone)
 	})
 }
 
-// staysWithServiceProxy reports whether the service proxy leads a local client to a pod, wherever the VIP is.
+// staysWithServiceProxy reports whether kube-proxy has DNATed a local client's connection directly to a pod. Such a
+// connection is not affected when the VIP moves.
 func staysWithServiceProxy(c model.Connection) bool {
 	vip := c.To.Addr()
 	return c.DNAT && c.Backend.Addr() != vip && c.Client.Addr() != vip
@@ -66,7 +74,8 @@ func (t *Tickler) anyHasNode(vips map[netip.Addr]bool) bool {
 	return false
 }
 
-// forgetNAT deletes the clients' entries in conntrack, which expect the replies from the backend and not from the VIP.
+// forgetNAT deletes the conntrack entries of the batch's clients. These entries expect replies from the backend's
+// address, so they would not match a tickle ACK from the VIP.
 func (b *batch) forgetNAT() {
 	if len(b.clients) == 0 {
 		return
@@ -82,8 +91,9 @@ type arrival struct {
 	connections []model.Connection
 }
 
-// Arrived tells the node's own clients of VIPs that have come to it. Their connections led to the last holder, whose
-// tickles this node drops as martians.
+// Arrived reports that VIPs have moved to this node, so that their clients on this node get tickle ACKs. Those clients
+// were connected through the previous holder. Its tickle ACKs cannot reach them, because the kernel drops incoming
+// packets whose source is now a local address.
 func (t *Tickler) Arrived(vips []netip.Addr, connections []model.Connection) {
 	t.arrivals.add(arrival{time.Now(), vips, connections})
 }
@@ -105,7 +115,8 @@ func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
 			}
 		}
 	}
-	b.drop(client.isFromVIP) // these never left the node
+	// Connections from the VIP itself did not go through the previous holder, so they need no tickle ACK.
+	b.drop(client.isFromVIP)
 	b.start(ctx, func() {
 		b.reroute()
 		b.send(ctx, t.serves)
@@ -115,7 +126,8 @@ func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
 	}
 }
 
-// reroute keeps the node's IPv6 sockets from sending their answers to the last holder.
+// reroute invalidates the cached routes of this node's IPv6 sockets, which would otherwise answer the tickle ACKs
+// through the previous holder.
 func (b *batch) reroute() {
 	isProgram, done := cached(b.Kernel.IsLocal), map[netip.Addr]bool{}
 	for _, c := range b.clients {
@@ -126,14 +138,14 @@ func (b *batch) reroute() {
 	}
 }
 
-// isSourceIP reports whether TCP backends see the VIP, which may be nil.
+// isSourceIP reports whether TCP connections to the VIP's backends are SNATed to the VIP. vip may be nil.
 func isSourceIP(vip *model.VIP) bool {
 	return vip != nil && slices.ContainsFunc(vip.SNATs, func(s model.SNAT) bool { return s.Proto == model.TCP && s.Source == model.FromVIP })
 }
 
-// keepIdleConnections prolongs the connections that the last holder's tickles have brought here. An idle backend does not
-// reply to the client's ACK, and conntrack would forget such an entry after five minutes
-// (nf_conntrack_tcp_timeout_unacknowledged). The backend's next message would then be lost.
+// keepIdleConnections extends the conntrack timeout of idle connections that moved here when their clients answered the
+// previous holder's tickle ACKs. An idle backend does not reply to the client's ACK, so conntrack would drop the entry
+// after five minutes (nf_conntrack_tcp_timeout_unacknowledged). The backend's next message would then be lost.
 func (t *Tickler) keepIdleConnections(ctx context.Context, vips map[netip.Addr]bool) {
 	sleep(ctx, t.LongestHandover)
 	if ctx.Err() != nil {
@@ -146,7 +158,8 @@ func (t *Tickler) keepIdleConnections(ctx context.Context, vips map[netip.Addr]b
 	}
 }
 
-// localClients returns a test for the node's own clients. It reads the routes at its first use.
+// localClients returns a function that reports whether a connection comes from a process or pod on this node. The
+// function reads the node's routes when it first needs them.
 func (t *Tickler) localClients(ctx context.Context) func(model.Connection) bool {
 	networks := sync.OnceValue(func() []netip.Prefix {
 		networks, err := t.Kernel.LocalClients()

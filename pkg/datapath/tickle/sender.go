@@ -13,16 +13,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
 )
 
-// sendBuffer has room for the packets that wait for ARP or NDP. With the default, one dead client would block all others.
+// sendBuffer is the size of the socket's send buffer, where packets stay while they wait for ARP or NDP. With the
+// default size, one unreachable client could block the packets to all others.
 const sendBuffer = 8 << 20
 
-// Sender sends tickles by raw sockets, which it opens at their first use. They receive nothing.
+// Sender sends tickle ACKs through raw sockets, which it opens on first use. The sockets do not receive packets.
 type Sender struct {
 	mu      sync.Mutex
 	sockets map[int]int // by address family
 }
 
-// Send tickles a client. The packet is routed by its source, because a VIP may have its own gateway.
+// Send sends one tickle ACK to a client. It passes the source address to the route lookup, because a VIP may have its
+// own gateway.
 func (s *Sender) Send(from, to netip.AddrPort) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,9 +54,11 @@ func (s *Sender) open(family int) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer) // a user namespace refuses it
+	// The error is ignored: a user namespace does not allow this option, and the socket also works without it.
+	_ = unix.SetsockoptInt(socket, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer)
 	if family == unix.AF_INET6 {
-		_ = unix.SetsockoptInt(socket, unix.SOL_IPV6, unix.IPV6_FREEBIND, 1) // without it Sendmsg reports a VIP that is not local
+		// Allow a source address that is not local. If this option cannot be set, Sendmsg reports the error.
+		_ = unix.SetsockoptInt(socket, unix.SOL_IPV6, unix.IPV6_FREEBIND, 1)
 	}
 	if s.sockets == nil {
 		s.sockets = map[int]int{}
@@ -73,8 +77,8 @@ func (s *Sender) Close() {
 	s.sockets = nil
 }
 
-// packet returns a SYN-ACK with random sequence numbers. A stateful firewall of Linux passes that, and drops a bare ACK
-// outside the window. The kernel fills in the length and the checksum of an IPv4 header.
+// packet returns the tickle, which is a SYN-ACK with random sequence numbers. A stateful Linux firewall allows that,
+// but would drop a bare ACK outside the TCP window. The kernel fills in the length and the checksum of an IPv4 header.
 func packet(from, to netip.AddrPort) []byte {
 	const length, synAck, window, ttl = 20, 0x12, 1024, 64
 	segment := make([]byte, length)

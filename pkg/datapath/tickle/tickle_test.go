@@ -160,7 +160,7 @@ func TestANewHolderTellsItsPodsAndKeepsIdleConnections(t *testing.T) {
 	})
 }
 
-// reconcile returns the backends for the kernel.
+// reconcile passes a VIP to KeepUntilListed, and returns the backends that the kernel would get.
 func (n *node) reconcile(vip *model.VIP) []model.Backend {
 	vips, _ := n.KeepUntilListed(model.VIPs{vip})
 	n.set(func() { n.vip = vip })
