@@ -13,7 +13,7 @@ import (
 type exchange struct {
 	in, out []uint64
 	active  bool
-	// progress is that of the conntrack entry. ProgressOther leaves none.
+	// progress is the state of the connection's conntrack entry. With ProgressOther no entry is created.
 	progress model.Progress
 	ending   model.Ending
 	// isOld says that the connection began long ago.

@@ -13,13 +13,13 @@ import (
 // Kernel reads IPVS and conntrack, as Host does.
 type Kernel interface {
 	Open() (Counter, error)
-	// Totals returns a text that changes when IPVS has had traffic, or "" if the kernel does not tell.
+	// Totals returns a text that changes whenever IPVS has had traffic, or "" if the IPVS statistics cannot be read.
 	Totals() string
 	// Conntrack returns the entries of connections to VIPs. Of a large table it returns a sample, and all is false.
 	Conntrack(vips []netip.Addr) (entries []model.ConntrackEntry, all bool, err error)
-	// Unestablished is ipvs.Unestablished.
+	// Unestablished lists the TCP connections in IPVS that are still in their handshake or were reset.
 	Unestablished() ([]ipvs.Connection, error)
-	// ConntrackFill returns the entries of conntrack and their limit.
+	// ConntrackFill returns the number of conntrack entries and their limit.
 	ConntrackFill() (entries, limit int)
 	// ConntrackLosses returns the counters insert_failed and drop of conntrack -S.
 	ConntrackLosses() (insertFailed, dropped uint64, err error)
@@ -34,7 +34,8 @@ type Host struct {
 	NoIPVS    bool
 }
 
-// sampledEntries bounds the CPU time of one reading of conntrack. The kernel lists entries in the order of their hashes.
+// sampledEntries limits how many conntrack entries are read at a time, to bound the CPU use. The kernel lists entries
+// in hash order, so the first ones are a random sample.
 const sampledEntries = 20_000
 
 // Open implements Kernel.
@@ -58,7 +59,8 @@ func (h Host) Totals() string {
 		return "no IPVS"
 	}
 	var text []byte
-	_ = h.inDatapath(func() (err error) { // without the text the caller reads all counters
+	// The error is ignored, because an empty result makes the caller read all counters.
+	_ = h.inDatapath(func() (err error) {
 		text, err = os.ReadFile("/proc/thread-self/net/ip_vs_stats")
 		return err
 	})
@@ -83,10 +85,12 @@ func (h Host) Unestablished() (connections []ipvs.Connection, err error) {
 	return connections, err
 }
 
-// ConntrackFill implements Kernel. The host also tracks all connections of an isolated datapath, so it fills first.
+// ConntrackFill implements Kernel. It reads the host's namespace even with an isolated datapath, because the host
+// tracks the datapath's connections too, and so reaches the limit first.
 func (Host) ConntrackFill() (entries, limit int) { return sysctl.Conntrack() }
 
-// ConntrackLosses implements Kernel. An isolated datapath has SNAT in both namespaces.
+// ConntrackLosses implements Kernel. With an isolated datapath it adds up both network namespaces, because both do
+// SNAT.
 func (h Host) ConntrackLosses() (insertFailed, dropped uint64, err error) {
 	add := func() error {
 		failures, drops, err := nftables.ConntrackLosses()

@@ -32,13 +32,14 @@ type Port struct {
 	Routed bool
 	// DSR says that backends answer the clients directly (DSR).
 	DSR bool
-	// Down are pods of this node that fail their health check. They may keep their weight here, while other nodes avoid them.
+	// Down lists the pods on this node that fail their health check. They may keep their IPVS weight on this node,
+	// while other nodes avoid them.
 	Down []netip.AddrPort
-	// Outliers is for those who act on a Watcher's evidence.
+	// Outliers is the port's outlier detection policy, for the code that acts on a Watcher's observations.
 	Outliers model.OutlierPolicy
 }
 
-// Counter reads the kernel, as ipvs.Counter does.
+// Counter reads the traffic counters of IPVS. ipvs.Counter implements it.
 type Counter interface {
 	Services() (map[model.Frontend]ipvs.Counters, error)
 	Backends(model.Frontend) (map[netip.AddrPort]ipvs.BackendCounters, error)
@@ -51,7 +52,7 @@ type Config struct {
 	Open func() (Counter, error)
 	// Ports lists the ports of this node.
 	Ports func() []Port
-	// Backends also counts for each backend, which takes one more request for each port with traffic.
+	// Backends enables counters for each backend. That costs one more netlink request for each port with traffic.
 	Backends bool
 }
 
@@ -59,7 +60,7 @@ type Config struct {
 type Row struct {
 	Service  types.NamespacedName
 	Frontend model.Frontend
-	// Backend is invalid in the row of the whole port.
+	// Backend is the zero value in the row that has the totals of the whole port.
 	Backend netip.AddrPort
 	ipvs.Counters
 	// DSR says that this node cannot count the answers, because of DSR.
@@ -68,16 +69,19 @@ type Row struct {
 	Active bool
 }
 
-// Reading lists the ports that this node holds, and others that have had traffic. So a standby has no rows.
+// Reading has the traffic counters at one time. It has rows for the ports whose VIP this node holds, and for other
+// ports that have had traffic on this node. So an idle standby node has no rows.
 type Reading struct {
 	At   time.Time
 	Rows []Row
 }
 
 const (
-	// freshFor is how long a reading serves further callers. Anybody may ask for metrics.
+	// freshFor is how long a reading is cached. Anybody can request the metrics, so without the cache frequent scrapes
+	// could keep the speaker busy.
 	freshFor = 500 * time.Millisecond
-	// activeFor is longer than the windows of rates in the dashboard and in the alerts.
+	// activeFor is how long a port stays in the metrics after its last traffic, on a node that does not hold the VIP.
+	// It must exceed the rate windows of the dashboard and the alerts, or they would miss the last increase.
 	activeFor = 15 * time.Minute
 )
 
@@ -87,7 +91,7 @@ type Meter struct {
 
 	mu      sync.Mutex
 	last    Reading
-	endedAt time.Time // of the last reading
+	endedAt time.Time // when the last reading finished
 	tallies map[tallyKey]*tally
 }
 
@@ -99,10 +103,11 @@ type tallyKey struct {
 // New returns a Meter that has read nothing yet.
 func New(config Config) *Meter { return &Meter{config: config} }
 
-// Read returns a fresh reading, which callers must not change. Callers at the same time share one.
+// Read returns the current traffic counters, which the caller must not change. Calls within freshFor of each other
+// share one reading.
 func (m *Meter) Read() (Reading, error) { return m.read(freshFor) }
 
-// read returns the last reading if it is younger than an age, or else a new one.
+// read returns the last reading if it is younger than age, and otherwise takes a new one.
 func (m *Meter) read(age time.Duration) (Reading, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -131,7 +136,7 @@ func (m *Meter) read(age time.Duration) (Reading, error) {
 	return m.last, nil
 }
 
-// reader makes one reading.
+// reader holds the state of a Meter while it takes one reading of the IPVS counters.
 type reader struct {
 	Reading
 	counter         Counter
@@ -139,13 +144,14 @@ type reader struct {
 	before, tallies map[tallyKey]*tally
 }
 
-// tally returns the tally of a port or backend, and keeps it for the next reading.
+// tally returns the running totals of a port or backend, and carries them over to the next reading.
 func (r *reader) tally(key tallyKey, service types.NamespacedName) *tally {
 	t := r.before[key]
 	if t == nil {
 		t = &tally{}
 	}
-	if t.service != service { // the kernel's counters go on if another Service gets the port
+	// Start from zero if the port now belongs to another Service, because the kernel does not reset its counters then.
+	if t.service != service {
 		t.service = service
 		t.total = ipvs.Counters{}
 	}

@@ -24,7 +24,7 @@ var (
 	pod = netip.MustParseAddrPort("10.0.0.1:8080")
 )
 
-// node is a kernel with the port web. Its only backend has the counters of each service.
+// node is a fake kernel with one port, web. The port's only backend has the same counters as its IPVS service.
 type node struct {
 	port            Port
 	counted         map[model.Frontend]ipvs.Counters
@@ -65,7 +65,8 @@ func (n *node) count(f model.Frontend, connections, in, out uint64) {
 	}
 }
 
-// want scrapes a second later. The values are in the order of the metrics' names, in before out.
+// want scrapes the metrics a second later, and compares their values. The values are sorted by metric name, with
+// direction "in" before "out".
 func (n *node) want(t *testing.T, why, want string) {
 	t.Helper()
 	time.Sleep(time.Second)

@@ -16,8 +16,8 @@ type collector struct {
 
 type descriptions struct{ connections, packets, bytes *prometheus.Desc }
 
-// NewCollector returns the metrics of a Meter. Prometheus gives every series the namespace of the speaker, so
-// the labels of the Service have other names.
+// NewCollector returns the metrics of a Meter. The labels are called service_namespace and service_name, because
+// Prometheus sets the label namespace to the speaker's namespace.
 func NewCollector(meter *Meter, logger klog.Logger) prometheus.Collector {
 	return &collector{meter: meter, logger: logger, ports: descriptions{
 		prometheus.NewDesc("fairlead_service_connections_total",
@@ -51,14 +51,15 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. A failure does not cost the scrape its other metrics.
+// Collect implements prometheus.Collector. It only logs a failure, so that the scrape still returns the other metrics.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	reading, err := c.meter.Read()
 	if err != nil {
 		c.logger.Error(err, "Cannot read the traffic counters, so their metrics are missing")
 	}
 	send := func(desc *prometheus.Desc, value uint64, labels ...string) {
-		// The only error is a name that is no UTF-8, and JSON has none.
+		// The error is ignored. It occurs only for invalid UTF-8 in a label, which names decoded from JSON cannot
+		// contain.
 		if metric, err := prometheus.NewConstMetric(desc, prometheus.CounterValue, float64(value), labels...); err == nil {
 			out <- metric
 		}

@@ -8,11 +8,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// window is a multiple of the time between the kernel's updates of the counters. Any other time would
-// sometimes have one update more.
+// window is the time over which rates are measured. It is a multiple of the interval at which the kernel updates the
+// IPVS counters. Otherwise some windows would include one more update than others, and the rates would fluctuate.
 const window = 2 * ipvs.CountEvery
 
-// Rates measures the traffic of the next seconds. The result lacks the ports without any.
+// Rates measures the traffic rates of each port, and blocks for a few seconds to do so. Ports without traffic are not
+// in the result.
 func (m *Meter) Rates(ctx context.Context) ([]model.Rate, error) {
 	first, err := m.Read()
 	if err != nil {

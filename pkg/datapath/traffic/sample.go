@@ -22,22 +22,25 @@ func (s sample) add(entry model.ConntrackEntry) {
 	}
 }
 
-// replaces reports whether a busy client has used the source port of a closed connection again.
+// replaces reports whether c is a new connection that reuses the source port of the closed connection old.
 func (c connection) replaces(old connection) bool {
 	wasOver := old.ending == model.ClosedByBoth || old.ending == model.ClosedByReset
 	return wasOver && (c.ending != old.ending || c.secondsLeft >= old.secondsLeft)
 }
 
-// isAbandonedSince reports whether the client has given up. A monitor also resets its connection, but does not wait first.
+// isAbandonedSince reports whether the client has given up on the connection since the sample old. A reset counts only
+// if the connection was already established in that sample, because monitoring tools reset their connections right
+// after the handshake.
 func (c connection) isAbandonedSince(old connection) bool {
 	hasWaited := old.completed && c.ending == model.ClosedByReset
 	return old.ending == model.NotClosed && (c.ending == model.ClosedByClient || hasWaited)
 }
 
-// progress counts the connections that have reached a state between two samples.
+// progress counts the connections that have reached each state between two conntrack samples.
 type progress struct {
 	unanswered, replied, completed, abandoned uint64
-	// hasStuckClient says that one address has several half-open connections, which random spoofed addresses have not.
+	// hasStuckClient is true if one client address has several half-open connections. That distinguishes a real client
+	// from a SYN flood with random source addresses.
 	hasStuckClient bool
 }
 

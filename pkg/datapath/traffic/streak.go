@@ -3,10 +3,12 @@ package traffic
 import "time"
 
 const (
-	// A streak is reported after minIntervals that span minSpan. That outlasts a failover and the start of most pods.
+	// Failures are reported only after they occur in minIntervals intervals that span at least minSpan. That is longer
+	// than a failover and the start of most pods, which would otherwise cause false reports.
 	minIntervals = 3
 	minSpan      = 10 * time.Second
-	// forgetAfter ends a streak whose clients have given up.
+	// forgetAfter is the time without failures after which a Streak starts over, for example because the clients have
+	// given up.
 	forgetAfter = 30 * time.Second
 )
 
@@ -31,5 +33,5 @@ func (s *Streak) Record(failed bool, now time.Time) {
 	s.intervals++
 }
 
-// Lasts reports whether the streak is worth a report.
+// Lasts reports whether the failures have lasted long enough to be reported (minIntervals and minSpan).
 func (s *Streak) Lasts() bool { return s.intervals >= minIntervals && s.last.Sub(s.first) >= minSpan }

@@ -9,19 +9,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// tally adds up what the IPVS services of a port count between readings. A plain sum would fall when one of
-// the services is removed or added again. Prometheus would then take the rest of the sum for new traffic.
+// tally adds up the increases of the IPVS counters of a port or backend between readings. A plain sum of the counters
+// would fall when one of the port's IPVS services is removed or recreated. Prometheus would see that as a counter
+// reset, and count the remaining sum as new traffic.
 type tally struct {
 	service types.NamespacedName
 	total   ipvs.Counters
 	roseAt  time.Time
-	// unsettled says that the counters of the backends may still rise for the same traffic.
+	// unsettled is true shortly after traffic, while the kernel may not have updated the backends' counters yet.
 	unsettled bool
 	// The last counters of each IPVS service.
 	byAddress, outside, syns, decap, portRange ipvs.Counters
 }
 
-// add takes the counters of the IPVS service with a mark, and reports whether they have changed.
+// add updates the totals from the counters of the IPVS service that has the given firewall mark, and reports whether
+// they have changed.
 func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	last := &t.outside
 	switch {
@@ -36,7 +38,8 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	}
 	more := counterDelta(*last, now)
 	*last = now
-	if !mark.IsDecap() { // else the node that encapsulated the packets has counted them
+	// Skip incoming packets from a tunnel, because the node that encapsulated them has already counted them.
+	if !mark.IsDecap() {
 		t.total.Connections += more.Connections
 		t.total.PacketsIn += more.PacketsIn
 		t.total.BytesIn += more.BytesIn
@@ -46,7 +49,8 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	return more != ipvs.Counters{}
 }
 
-// counterDelta returns what was counted between two readings. If any counter fell, all have begun again at 0.
+// counterDelta returns what was counted between two readings. If any counter fell, the counters were reset, so the
+// result is now.
 func counterDelta(last, now ipvs.Counters) ipvs.Counters {
 	if now.Connections < last.Connections || now.PacketsIn < last.PacketsIn || now.PacketsOut < last.PacketsOut ||
 		now.BytesIn < last.BytesIn || now.BytesOut < last.BytesOut {

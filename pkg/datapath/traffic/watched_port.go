@@ -12,7 +12,7 @@ import (
 // Frontend returns the address, number and protocol of the port.
 func (p Port) Frontend() model.Frontend { return p.VirtualServices[0].ByAddress() }
 
-// IsRange reports whether the backends get many ports, of which most may be closed.
+// IsRange reports whether this is a port range. Most ports of a range may be closed on the backends.
 func (p Port) IsRange() bool { return p.hasMark(model.Mark.IsRange) }
 
 func (p Port) serves() bool { return p.Held || p.Routed }
@@ -21,7 +21,8 @@ func (p Port) hasMark(matches func(model.Mark) bool) bool {
 	return slices.ContainsFunc(p.VirtualServices, func(s model.VirtualService) bool { return matches(s.Mark) })
 }
 
-// isWatched reports whether connections of clients pass this node: as the first hop, or from a tunnel.
+// isWatched reports whether a Watcher tracks the port. It does for TCP and UDP if client connections pass through this
+// node, either directly or from a tunnel.
 func (p Port) isWatched() bool {
 	return p.Frontend().Proto != model.SCTP && (p.serves() || p.hasMark(model.Mark.IsDecap))
 }
@@ -32,7 +33,7 @@ func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
 	for _, service := range p.VirtualServices {
 		for _, b := range service.Backends {
 			if b.Weight > 0 || slices.Contains(p.Outliers.Ejected, b.Addr) {
-				addr := netip.AddrPortFrom(b.Addr.Addr(), cmp.Or(b.Addr.Port(), service.Port)) // a range has no port
+				addr := netip.AddrPortFrom(b.Addr.Addr(), cmp.Or(b.Addr.Port(), service.Port)) // the backends of a port range have port 0
 				isHidden[addr] = isHidden[addr] || b.Forwarding != model.Masquerade
 			}
 		}
@@ -49,11 +50,11 @@ func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
 // watchedPort is what a Watcher remembers of a port.
 type watchedPort struct {
 	Port
-	packets  uint64 // from clients, at the last reading
-	changed  bool   // in that reading
+	packets  uint64 // packets from clients, at the last reading
+	changed  bool   // packets has changed in the last reading
 	counted  map[destination]ipvs.Counters
-	backends map[netip.Addr]*watchedBackend // the visible ones
-	whole    bool                           // their samples have all connections
+	backends map[netip.Addr]*watchedBackend // the backends whose replies pass this node
+	whole    bool                           // the last sample covered the whole conntrack table
 }
 
 // destination is a backend in one of the port's virtual services.
@@ -63,13 +64,14 @@ type destination struct {
 }
 
 type watchedBackend struct {
-	counters  ipvs.Counters // of this interval
+	counters  ipvs.Counters // the traffic of the current interval
 	sample    sample
-	uncounted uint64 // see weighTCP
+	uncounted uint64 // replies in conntrack that the IPVS counters do not include yet
 }
 
-// read counts the traffic of an interval. It asks for the backends only after traffic. The kernel may update their counters a
-// moment after those of their service.
+// read counts the port's traffic in one interval. It reads the backends' counters only if the port had traffic in this
+// interval or the previous one. The previous one counts because the kernel may update the backends' counters shortly
+// after those of their service.
 func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Counters) error {
 	var packets uint64
 	for _, service := range p.VirtualServices {
@@ -94,7 +96,7 @@ func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Cou
 	return nil
 }
 
-// followPlan forgets the backends that drain or are gone.
+// followPlan updates p.backends to the current VisibleBackends, and drops the state of draining and removed backends.
 func (p *watchedPort) followPlan() {
 	before := p.backends
 	visible, _ := p.VisibleBackends()
@@ -110,7 +112,9 @@ func (p *watchedPort) addCounters(mark model.Mark, before map[destination]ipvs.C
 		key := destination{mark, addr}
 		p.counted[key] = now.Counters
 		last, known := before[key]
-		isAllRecent := now.Connections <= now.Active+now.Inactive // else the counters may be days old
+		// Without a previous reading, use the counters only if all counted connections are still in the IPVS table.
+		// Otherwise they may include traffic from days ago.
+		isAllRecent := now.Connections <= now.Active+now.Inactive
 		if backend := p.backends[addr.Addr()]; backend != nil && (known || isAllRecent) {
 			backend.counters = backend.counters.Plus(counterDelta(last, now.Counters))
 		}
@@ -130,7 +134,7 @@ func (p *watchedPort) needsConntrack() bool {
 	return false
 }
 
-// samples sorts the conntrack entries of the VIP by backend.
+// samples selects the port's entries from the conntrack entries of its VIP, and groups them by backend.
 func (p *watchedPort) samples(entries []model.ConntrackEntry) map[netip.Addr]sample {
 	samples := map[netip.Addr]sample{}
 	frontend, isRange := p.Frontend(), p.IsRange()
@@ -147,7 +151,8 @@ func (p *watchedPort) samples(entries []model.ConntrackEntry) map[netip.Addr]sam
 	return samples
 }
 
-// endInterval weighs the counters against the conntrack entries of the VIP, which come from a share of the table.
+// endInterval compares the interval's IPVS counters with the VIP's conntrack entries, returns the Evidence for each
+// backend, and starts a new interval. share is the fraction of the conntrack table that was read.
 func (p *watchedPort) endInterval(entries []model.ConntrackEntry, share float64) map[netip.Addr]Evidence {
 	if len(p.backends) == 0 {
 		return nil
@@ -171,7 +176,8 @@ func (p *watchedPort) weigh(backend *watchedBackend, now sample, share float64) 
 	counted := interval{Counters: backend.counters, is4: p.Frontend().Addr.Is4()}
 	fresh := now.since(backend.sample)
 	switch isTCP := p.Frontend().Proto == model.TCP; {
-	case isTCP && p.IsRange(): // its closed ports refuse connections
+	// In a port range, rejected connections do not count as failures, because many of its ports may be closed.
+	case isTCP && p.IsRange():
 		found, _ = counted.weighTCP(fresh, 0, 0)
 	case isTCP:
 		found, backend.uncounted = counted.weighTCP(fresh, counted.expectedEntries(share), backend.uncounted)

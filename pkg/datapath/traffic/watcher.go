@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// The time to list the virtual services grows with the square of their number. So each portsPerWindow add a window
-	// to the interval, up to maxWindows.
+	// The time to list the IPVS virtual services grows with the square of their number. So the interval between two
+	// calls of Look grows by one window for every portsPerWindow ports, up to maxWindows windows.
 	portsPerWindow, maxWindows = 2000, 5
-	// fullConntrack is the share of its limit, in percent, from which conntrack may drop new connections.
+	// fullConntrack is the fill level of the conntrack table, in percent, from which it may drop new connections.
 	fullConntrack = 98
 )
 
-// Watcher counts the new connections of each backend that are answered, and those that are not. It cannot know whether a
-// client was meant to be served, so it judges no backend. It does not see packets that a firewall drops before IPVS. One
-// goroutine may use it.
+// Watcher counts the new connections of each backend that are answered, and those that are not. It cannot know whether
+// a client was meant to be served, so it leaves it to the caller to decide whether a backend is broken. It does not see
+// packets that a firewall drops before IPVS. Only one goroutine may use it.
 type Watcher struct {
 	kernel Kernel
 	list   func() []Port
@@ -26,15 +26,16 @@ type Watcher struct {
 	totals string
 	listed int
 	ports  map[model.Frontend]*watchedPort
-	// dropped is the counter of conntrack while its table is full, and full the streak in which it rises.
+	// dropped is conntrack's drop counter, as last read while the table was full. full tracks the intervals in which
+	// that counter has risen.
 	dropped uint64
 	full    Streak
 }
 
-// Observation is what has happened at a port between two looks.
+// Observation is what has happened at a port between two calls of Look.
 type Observation struct {
 	Port
-	// Backends may lack those without traffic.
+	// Backends has the Evidence for each backend. Backends without traffic may be missing.
 	Backends map[netip.Addr]Evidence
 	// ConntrackFull says that the node keeps dropping new connections before they get a backend.
 	ConntrackFull bool
@@ -50,13 +51,15 @@ func (w *Watcher) Interval() time.Duration {
 	return window * time.Duration(min(1+w.listed/portsPerWindow, maxWindows))
 }
 
-// IsIdle reports whether nothing has happened since the last look. It reads three small files, whatever the number of ports.
+// IsIdle reports whether IPVS has had no traffic since the last call of Look, and conntrack is not full. It is cheap:
+// it reads three small files, whatever the number of ports.
 func (w *Watcher) IsIdle() bool {
 	totals := w.kernel.Totals()
 	return totals != "" && totals == w.totals && !w.isConntrackFull()
 }
 
-// Look returns an observation of each port whose clients pass this node. The result is valid also with an error.
+// Look returns an observation of each port whose clients pass this node. The result is usable even if an error is
+// returned.
 func (w *Watcher) Look(now time.Time) ([]Observation, error) {
 	w.totals = w.kernel.Totals()
 	w.followPorts()
@@ -71,8 +74,9 @@ func (w *Watcher) Look(now time.Time) ([]Observation, error) {
 	return seen, errors.Join(errDrops, errCounters, errConntrack)
 }
 
-// FailingClients returns the clients of each port whose handshakes have failed of late. It asks IPVS, because a connection
-// that a backend refuses or this node rejects leaves nothing in conntrack. Call it right after Look, and rarely.
+// FailingClients returns the clients of each port whose handshakes have recently failed. It reads the IPVS connection
+// table, because a connection that a backend or this node rejects does not leave a conntrack entry. Call it right after
+// Look, and rarely.
 func (w *Watcher) FailingClients() (map[model.Frontend][]netip.Addr, error) {
 	connections, err := w.kernel.Unestablished()
 	clients := map[model.Frontend][]netip.Addr{}
@@ -84,7 +88,7 @@ func (w *Watcher) FailingClients() (map[model.Frontend][]netip.Addr, error) {
 	return clients, err
 }
 
-// followPorts lists the ports. One whose VIP has come or left begins anew.
+// followPorts updates the set of tracked ports. It resets the state of a port whose VIP has moved to or from this node.
 func (w *Watcher) followPorts() {
 	before := w.ports
 	w.ports = make(map[model.Frontend]*watchedPort, len(before))
@@ -124,7 +128,8 @@ func (w *Watcher) readCounters() error {
 	return nil
 }
 
-// readConntrack returns the entries by VIP, and the share of the table that was read. Without new connections it reads nothing.
+// readConntrack returns the entries by VIP, and the fraction of the table that was read. Without new connections it
+// reads nothing.
 func (w *Watcher) readConntrack() (byVIP map[netip.Addr][]model.ConntrackEntry, share float64, err error) {
 	vips := make([]netip.Addr, 0, len(w.ports))
 	isNeeded := false
@@ -152,8 +157,8 @@ func (w *Watcher) isConntrackFull() bool {
 	return limit > 0 && 100*entries >= fullConntrack*limit
 }
 
-// readConntrackDrops notices a full conntrack table, which drops connections before IPVS counts them. Under a SYN flood
-// the kernel makes room instead.
+// readConntrackDrops notices a full conntrack table, which drops connections before IPVS counts them. A SYN flood does
+// not trigger this, because the kernel then evicts old entries instead of dropping packets.
 func (w *Watcher) readConntrackDrops(now time.Time) error {
 	if !w.isConntrackFull() {
 		w.full = Streak{}
