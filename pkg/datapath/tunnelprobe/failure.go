@@ -8,30 +8,32 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Steps that no kernel records.
+// Steps of a tunnel probe that the speaker infers itself. The nftables rules record the other steps.
 const (
-	stepSent     model.ProbeStep = "sent"     // the partner's kernel has taken the packet
+	stepSent     model.ProbeStep = "sent"     // the partner's kernel has accepted the packet for sending
 	stepFullSize model.ProbeStep = "fitted"   // a packet of full size has arrived
-	stepIPv6MTU  model.ProbeStep = "roomy"    // the route has room for IPv6 in a tunnel
+	stepIPv6MTU  model.ProbeStep = "roomy"    // the route's MTU is large enough for tunneled IPv6
 	stepSYNACK   model.ProbeStep = "accepted" // a SYN-ACK with the VIP as source has reached the partner
 )
 
 // minMTU6 is the smallest MTU with which IPVS sends IPv6 through a tunnel.
 const minMTU6 = 1280 + 40
 
-// failure is the first step that the packets of a probe did not pass.
+// failure is the first step that the packets of a tunnel probe did not pass.
 type failure struct {
 	step    model.ProbeStep
-	partner string // if the cause may be there, or on the way
+	partner string // set if the cause may be on the partner node, or on the way there
 	detail  string
 }
 
-// concernsAllFrontends reports whether the step comes before anything looks at the frontend.
+// concernsAllFrontends reports whether the failed step is independent of the VIP and port, so that it affects all
+// frontends of the IP family.
 func (f failure) concernsAllFrontends() bool {
 	return !slices.Contains([]model.ProbeStep{model.StepRouted, model.StepAdmitted, model.StepAnswered, stepSYNACK, model.StepClientACK}, f.step)
 }
 
-// explanations has the cause and the remedy for each step, for the owner of a Service.
+// explanations has the cause and the remedy for each failed step, written for the owner of a Service. explain replaces
+// the upper-case placeholders.
 var explanations = map[model.ProbeStep]struct{ cause, remedy string }{
 	stepSent: {"node PARTNER cannot send tunneled packets (DETAIL)",
 		"allow outgoing IP protocol PROTOCOL to the other nodes in the firewall of PARTNER"},

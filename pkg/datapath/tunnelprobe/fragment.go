@@ -23,13 +23,15 @@ import (
 // fragments. So the speaker captures such datagrams on the tunnel device, and sends them to its own node again, in
 // fragments. pkg/datapath/nftables/rules/fragment.nft drops the original.
 
-// fragmentData is the data in a fragment. With both headers it fits every link.
+// fragmentData is the payload size of a fragment. With the IPv6 and fragment headers it is 1280 bytes, the minimum IPv6
+// MTU.
 const fragmentData = 1232
 
-// fragmenter fragments datagrams while a pod of this node needs it.
+// fragmenter splits large IPv6 UDP datagrams from a tunnel into fragments. It runs only while this node has a backend
+// that can receive such datagrams.
 type fragmenter struct {
 	prober    *Prober
-	from      int // see model.TunnelMTU.FragmentFrom
+	from      int // payload length from which datagrams are fragmented
 	device    int
 	conn      *packet.Conn
 	ended     chan struct{}
@@ -48,7 +50,8 @@ func (s *fragmenter) sync(ctx context.Context) {
 			from = fragmentThreshold(mtu)
 		}
 		pods++
-		if pods == frontendsPerRound { // the pods of a node have the same MTU
+		// A few pods are enough, because all pods of a node have the same MTU.
+		if pods == frontendsPerRound {
 			break
 		}
 	}
@@ -68,7 +71,8 @@ func (s *fragmenter) sync(ctx context.Context) {
 	}
 }
 
-// fragmentThreshold returns the length of a payload from which datagrams are fragmented for a link.
+// fragmentThreshold returns the IPv6 payload length from which a datagram is fragmented, for a pod link with the given
+// MTU.
 func fragmentThreshold(mtu int) int { return max(min(mtu, 9000)-ipv6Header+1, 1248) &^ 7 }
 
 func (s *fragmenter) start(device *net.Interface, from int) error {
@@ -128,7 +132,7 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 	w := pr.input.Load()
 	vip := w.VIPs.Find(netip.AddrFrom16([16]byte(datagram[24:])))
 	port := be.Uint16(datagram[ipv6Header+2:])
-	// ip6tnl0 takes nothing from an address of its own node.
+	// Use another node's address as the outer source, because ip6tnl0 drops packets from a local address.
 	other := slices.IndexFunc(w.TunnelPeers, func(addr netip.Addr) bool {
 		return addr.Is6() && !slices.Contains(w.cluster.Addresses(pr.config.Node), addr)
 	})
@@ -138,7 +142,8 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 		return
 	}
 	for _, fragment := range fragments(datagram, rand.Uint32()) {
-		_ = pr.config.Send(encapsulate(w.TunnelPeers[other], w.endpoint(true), fragment)) // like any lost datagram
+		// The error is ignored, because UDP applications must tolerate a lost datagram.
+		_ = pr.config.Send(encapsulate(w.TunnelPeers[other], w.endpoint(true), fragment))
 	}
 }
 

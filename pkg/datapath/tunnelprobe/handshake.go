@@ -6,23 +6,25 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A client's SYN and ACK enter the cluster at one node, and the SYN-ACK leaves at another. A stateful firewall
-// sees only a part of the handshake, and may drop it. So the probe of a TCP frontend has these packets, too.
+// A client's SYN and ACK enter the cluster at one node, and the SYN-ACK leaves at another. A stateful firewall sees
+// only a part of the handshake, and may drop it. So the tunnel probe of a TCP frontend also sends a SYN-ACK and an ACK.
 //
-// A firewall may also close TCP between nodes, or the VIP for simulated clients, and still pass real clients. So a lost
-// SYN-ACK or ACK counts only if a SYN has passed on the same path.
+// A firewall may also block all TCP between nodes, or block the probe's simulated client address, and still allow real
+// clients. So a lost SYN-ACK or ACK counts as a failure only if a SYN has passed on the same path.
 
-// handshake is what the attempts of a probe have shown about stateful firewalls.
+// handshake records whether a stateful firewall drops the SYN-ACK or the ACK of a tunnel probe.
 type handshake struct {
-	// entry says that clients of the frontend enter the cluster at the partner.
+	// entry is true if client traffic for the frontend enters the cluster at the partner node.
 	entry bool
-	// failedBefore says that the frontend has failed in its last round. One lost SYN must not make it pass.
+	// failedBefore is true if the frontend failed in its last round. It then needs more attempts to pass without proof,
+	// so that one lost SYN does not hide the failure.
 	failedBefore bool
 	answer       leg // the SYN-ACK, from this node to the partner
 	client       leg // the ACK, through the partner's firewalls
 }
 
-// leg says whether a packet of the handshake has passed, and whether a SYN in its place has.
+// leg records whether a handshake packet (the SYN-ACK or the ACK) has arrived. control records whether a SYN has
+// arrived on the same path, for comparison.
 type leg struct{ passed, control bool }
 
 func (l leg) blocked() bool { return l.control && !l.passed }
@@ -32,15 +34,16 @@ func (l *leg) record(passed, control bool) {
 	l.control = l.control || control
 }
 
-// works reports whether the handshake counts as working after some attempts: it has passed, or nothing shows that
-// a firewall blocks it.
+// works reports whether the TCP handshake counts as working after made attempts: its packets have arrived, or nothing
+// shows that a stateful firewall blocks them.
 func (h handshake) works(made int) bool {
 	proven := h.answer.passed && (h.client.passed || !h.entry)
 	return proven || !h.answer.blocked() && !h.client.blocked() && (!h.failedBefore || made >= maxAttempts/2)
 }
 
-// toPartner returns a packet with the VIP as source. The partner records one from probePort on arrival. It takes one
-// from the frontend's port for a client's.
+// toPartner returns a packet from the VIP to the partner node. If the source port is probePort, the partner records the
+// packet's arrival. If it is the frontend's port, the partner rewrites the packet to look like a client's, to test its
+// own firewalls.
 func (p *probe) toPartner(port uint16, partner netip.Addr, proto model.Protocol, flags byte) packetSpec {
 	return packetSpec{netip.AddrPortFrom(p.Addr, port), netip.AddrPortFrom(partner, probePort), proto, flags}
 }
@@ -57,12 +60,14 @@ func (p *probe) answers(partner netip.Addr) []packetSpec {
 	return all
 }
 
-// control returns a SYN in the place of a lost SYN-ACK.
+// control returns a SYN to send after a SYN-ACK was lost. If the SYN arrives, a stateful firewall is dropping the
+// SYN-ACK.
 func (p *probe) control(partner netip.Addr) []packetSpec {
 	return []packetSpec{p.toPartner(probePort, partner, model.TCP, syn)}
 }
 
-// datagram returns an answer that passes wherever speakers reach each other, unless its source is filtered.
+// datagram returns a UDP packet from the VIP to the partner node. It arrives wherever speakers can reach each other,
+// unless a filter drops packets that have the VIP as source.
 func (p *probe) datagram(partner netip.Addr) []packetSpec {
 	return []packetSpec{p.toPartner(probePort, partner, model.UDP, 0)}
 }

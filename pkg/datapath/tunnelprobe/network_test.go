@@ -23,7 +23,7 @@ type faults struct {
 	drops func(from, to string, step model.ProbeStep, port uint16, size int) bool
 	// delay returns how long a message takes, or less than 0 if it is lost.
 	delay func(from, to string) time.Duration
-	// frozen is a node that sends no liveness messages.
+	// frozen is a node that does not send keepalives.
 	frozen string
 	// podMTU is the MTU of the routes to pods of other nodes.
 	podMTU int
@@ -31,7 +31,7 @@ type faults struct {
 	closesTCP bool
 }
 
-// network joins the Probers of some nodes, and plays their kernels. Each node has a pod for each port.
+// network connects the Probers of some nodes, and simulates their kernels. Each node has a pod for each port.
 type network struct {
 	*testing.T
 	nodes   map[string]*Prober
@@ -40,7 +40,7 @@ type network struct {
 
 	mu       sync.Mutex
 	faults   faults
-	passed   map[string]bool // node, step and number
+	passed   map[string]bool // keyed by node, step and probe number
 	requests int
 }
 
@@ -52,7 +52,8 @@ func addressesOf(node string) []netip.Addr {
 
 func nodeOf(addr netip.Addr) string { return fmt.Sprintf("n%03d", addr.As16()[15]) }
 
-// newNetwork starts nodes. The first ones are entries. Call it in a bubble of synctest.
+// newNetwork starts the nodes. Client traffic enters the cluster at the first entries nodes. Call it in a synctest
+// bubble.
 func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network {
 	n := &network{T: t, nodes: map[string]*Prober{}, passed: map[string]bool{}, faults: start}
 	for i := range nodes {
@@ -62,7 +63,8 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 	n.entries = n.names[:entries]
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	t.Cleanup(func() { cancel(); running.Wait(); time.Sleep(time.Minute) }) // for late messages
+	// The sleep lets the goroutines of delayed messages finish.
+	t.Cleanup(func() { cancel(); running.Wait(); time.Sleep(time.Minute) })
 	for name, trials := range n.nodes {
 		var servers []model.VirtualService
 		for port := range ports {
@@ -180,7 +182,7 @@ func (v view) Partners() []string {
 	return slices.DeleteFunc(slices.Clone(v.names), func(node string) bool { return node == v.self })
 }
 
-// closed returns why a node takes no packets for a port of each family.
+// closed returns why a node does not accept tunneled packets for a port of each family.
 func (n *network) closed(node string, port uint16) (v4, v6 string) {
 	n.Helper()
 	result := n.nodes[node].Result()
@@ -193,7 +195,7 @@ func (n *network) closed(node string, port uint16) (v4, v6 string) {
 	return of(vip4), of(vip6)
 }
 
-// wantOpen checks for a time that nodes take packets for port 80.
+// wantOpen checks that the nodes accept tunneled packets for port 80 during the whole time.
 func (n *network) wantOpen(during time.Duration, nodes ...string) {
 	n.Helper()
 	for end := time.Now().Add(during); !time.Now().After(end); advance(100 * time.Millisecond) {

@@ -12,10 +12,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// What pkg/datapath/nftables/rules/tunnel-probe.nft looks for. The random number follows the magic number.
+// The values by which pkg/datapath/nftables/rules/tunnel-probe.nft recognizes a tunnel probe. In the packet, the magic
+// number is followed by a random number that identifies the probe.
 const (
 	probeMagic  = 0xfa7a11ed
-	magicOffset = 36 // behind the longest header: SCTP's with the start of an INIT
+	magicOffset = 36 // after the longest transport header: SCTP with the start of an INIT chunk
 	probeTTL    = 255
 	probePort   = 7475
 )
@@ -31,7 +32,7 @@ const syn, ack = 0x02, 0x10
 type packetSpec struct {
 	from, to netip.AddrPort
 	proto    model.Protocol
-	flags    byte // of TCP
+	flags    byte // TCP flags
 }
 
 // clientPacket returns the first packet of a client's connection.
@@ -40,7 +41,8 @@ func clientPacket(p requestedPacket, number uint32, size int) []byte {
 		packet(number, size)
 }
 
-// packet returns the packet with a random number. It is padded to size, if that is larger than the packet.
+// packet returns the bytes of the packet, which number identifies. The packet is padded to size, if that is larger than
+// the packet.
 func (s packetSpec) packet(number uint32, size int) []byte {
 	from, to := s.from.Addr(), s.to.Addr()
 	header := ipv4Header
@@ -77,7 +79,7 @@ func (s packetSpec) packet(number uint32, size int) []byte {
 	return withHeader(from, to, proto, body)
 }
 
-// encapsulate puts a packet into a tunnel of its own family.
+// encapsulate wraps a packet in an outer header of the same IP family (IPIP or IPv6-in-IPv6).
 func encapsulate(from, to netip.Addr, packet []byte) []byte {
 	if to.Is4() {
 		return withHeader(from, to, unix.IPPROTO_IPIP, packet)
@@ -85,7 +87,7 @@ func encapsulate(from, to netip.Addr, packet []byte) []byte {
 	return withHeader(from, to, unix.IPPROTO_IPV6, packet)
 }
 
-// withHeader returns a packet that routers must not fragment.
+// withHeader prepends an IP header to body. For IPv4 it sets Don't Fragment, so that the probe also tests the MTU.
 func withHeader(from, to netip.Addr, proto byte, body []byte) []byte {
 	if to.Is6() {
 		start := append(be.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(len(body))), proto, probeTTL)

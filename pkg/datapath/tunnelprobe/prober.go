@@ -8,8 +8,8 @@
 // partner's kernel records its arrival. For TCP the answer is a SYN-ACK, and a client's ACK follows: see
 // handshake.go.
 //
-// A round counts only if the partner confirms that the packets were sent. So a slow node keeps its tunnels. A node
-// runs one round at a time for each address family, however large the cluster is.
+// A round counts only if the partner confirms that the packets were sent, so a slow partner does not make the tunnels
+// look broken. A node runs one round at a time for each IP family, however large the cluster is.
 //
 // The package also fragments IPv6 datagrams that leave a tunnel too large for a pod: see fragment.go.
 package tunnelprobe
@@ -29,13 +29,15 @@ import (
 )
 
 const (
-	// probeInterval is the pause between two rounds of a node with backends. A node without backends probes every
-	// idleInterval, so that the first backend finds a result.
+	// probeInterval is the pause between two rounds on a node with backends. A shorter pause loads the partner nodes,
+	// and a longer one detects a broken tunnel later. A node without backends probes every idleInterval, so that a
+	// result is ready when it gets its first backend.
 	probeInterval, idleInterval = 2 * time.Second, 30 * time.Second
-	// idleStartDelay is the pause before the first round of a node without backends. The nodes are still
-	// programming the VIP that needs the tunnels, and a partner without the VIP sends nothing.
+	// idleStartDelay is the pause before the first round of a node without backends. An earlier round would be wasted,
+	// because the other nodes are still programming the VIP, and a partner without the VIP sends nothing.
 	idleStartDelay = 500 * time.Millisecond
-	// retryInterval is the pause while a family has no result, or its partners are silent.
+	// retryInterval is the pause between two rounds while an IP family does not have a result yet, or the partner nodes
+	// do not reply.
 	retryInterval = 100 * time.Millisecond
 )
 
@@ -47,16 +49,18 @@ type Config struct {
 	// SendMessage sends a message to the speaker of a node, which passes it to Prober.HandleMessage. If SendMessage is nil, the speakers
 	// have no UDP port, and all tunnels count as working.
 	SendMessage func(node string, note json.RawMessage)
-	// Disabled makes all tunnels to this node count as working. The node still is a partner of others.
+	// Disabled makes all tunnels to this node count as working. The node still sends packets for the tunnel probes of
+	// other nodes.
 	Disabled bool
-	// ProbePassed reports whether the kernel has seen the packet with a number at a step.
+	// ProbePassed reports whether the nftables rules have recorded the probe packet with the given number at the given
+	// step.
 	ProbePassed func(step model.ProbeStep, number uint32) (bool, error)
 	// Route returns the MTU and the source address of the route to another host, or 0.
 	Route func(to netip.Addr) (mtu int, source netip.Addr)
 	// Send sends a packet with its IP header.
 	Send func(packet []byte) error
-	// Changed is called after Result has changed. Failed is called when a probe is lost for the first time:
-	// another program may have changed the kernel's state. Both must not block.
+	// Changed is called after Result has changed. Failed is called when a tunnel probe starts to fail, so that the
+	// caller can check whether another program has changed the kernel's state. Neither may block.
 	Changed, Failed func()
 }
 
@@ -68,13 +72,14 @@ type Cluster interface {
 	Partners() []string
 	// Addresses returns the addresses of a node, preferred ones first.
 	Addresses(node string) []netip.Addr
-	// LivedSince reports whether the speaker of a node is known to have been alive within a time.
+	// LivedSince reports whether the speaker of a node is known to have been alive during the last period of length
+	// within.
 	LivedSince(node string, within time.Duration) bool
 }
 
-// Result is what the probes have shown.
+// Result holds the outcome of the tunnel probes for both IP families.
 type Result struct {
-	// Probed4 and Probed6 say that the family has a result.
+	// Probed4 and Probed6 are true once the tunnel probes for IPv4 or IPv6 have a result.
 	Probed4, Probed6 bool
 	TunnelFailures   model.TunnelFailures
 	TunnelMTU        model.TunnelMTU
@@ -129,7 +134,8 @@ func (pr *Prober) lane(is6 bool) lane {
 	return pr.lanes[0]
 }
 
-// Set passes the content of the node's nftables table. It does not block.
+// Set gives the Prober the state that the node's nftables table currently implements, from which it takes the frontends
+// to probe. It does not block.
 func (pr *Prober) Set(table model.NodeState, cluster Cluster) {
 	pr.input.Store(&probeInput{table, cluster})
 	for _, l := range pr.lanes {
@@ -140,13 +146,14 @@ func (pr *Prober) Set(table model.NodeState, cluster Cluster) {
 // Result returns the latest result. The caller must not change it.
 func (pr *Prober) Result() *Result { return pr.result.Load() }
 
-// IsPartner reports whether this node is a partner in the probes of others.
+// IsPartner reports whether this node can send packets for the tunnel probes of other nodes, which requires the
+// speakers' UDP port.
 func (pr *Prober) IsPartner() bool { return pr.config.SendMessage != nil }
 
 // IsDisabled reports whether the tunnels to this node count as working without a probe.
 func (pr *Prober) IsDisabled() bool { return pr.config.Disabled }
 
-// Run works until the context ends.
+// Run probes the tunnels of both IP families and serves the requests of other nodes, until the context ends.
 func (pr *Prober) Run(ctx context.Context) {
 	var jobs sync.WaitGroup
 	jobs.Go(func() { pr.probeFamily(ctx, false) })
@@ -185,12 +192,13 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 			}
 			pr.publishResult(f, is6, fragmenter.from)
 		}
-		sleep(ctx, nil, retryInterval/5) // a busy cluster changes the input all the time
+		// Always pause briefly, because in a busy cluster Set would wake this loop constantly.
+		sleep(ctx, nil, retryInterval/5)
 		sleep(ctx, pr.lane(is6).wake, time.Until(f.due))
 	}
 }
 
-// publishResult puts the state of a family into the result.
+// publishResult updates the Result from the state of one IP family, and calls Config.Changed if it differs.
 func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()

@@ -13,21 +13,25 @@ import (
 )
 
 const (
-	// maxAttempts is how often the packet for a frontend is sent before the frontend fails. The last one is
-	// small. The pause between attempts doubles from firstPause to lastPause.
+	// maxAttempts is how often the packet for a frontend is sent before the frontend fails. The last attempt uses a
+	// small packet, to distinguish an MTU problem from a blocked tunnel. The pause between attempts doubles from
+	// firstPause to lastPause.
 	maxAttempts           = 6
 	firstPause, lastPause = 100 * time.Millisecond, 800 * time.Millisecond
-	// replyTimeout is how long a node waits for the partner's reply.
+	// replyTimeout is how long a node waits for the partner's reply. If it is too short, a slow partner looks
+	// unreachable. If it is too long, a dead partner delays the result.
 	replyTimeout = time.Second
-	// attemptTimeout is how long after its start an attempt counts. The kernel keeps its records for longer.
+	// attemptTimeout is the age after which an attempt is ignored, for example after a stall of this process. It must
+	// be shorter than the time for which nftables keeps its probe records, or a packet that arrived would look lost.
 	attemptTimeout = 10 * time.Second
 	// maxLostReplies is the number of lost replies after which a round ends without a result.
 	maxLostReplies = 2
-	// maxSilentRounds is the number of such rounds in a row after which a living partner is out of reach.
+	// maxSilentRounds is the number of consecutive rounds without a reply after which a live partner is reported as
+	// unreachable.
 	maxSilentRounds = 3
 )
 
-// probeSteps has the steps that a probe passes on this node, in their order.
+// probeSteps lists, in order, the points on this node at which nftables records a tunnel probe.
 var probeSteps = []model.ProbeStep{model.StepArrived, model.StepDecapsulated, model.StepRouted, model.StepAdmitted}
 
 // probe is the progress of one frontend in a round, over all attempts.
@@ -37,13 +41,13 @@ type probe struct {
 	handshake handshake
 
 	attempts                  int
-	stepsFullSize, stepsSmall int // the number of probeSteps that a packet of each size has passed
+	stepsFullSize, stepsSmall int // how many probeSteps a packet of each size has passed
 	answered                  bool
-	sendError                 string // of the partner's kernel
+	sendError                 string // the error with which the partner failed to send
 	mtu                       int
 }
 
-// mtuTooSmall reports whether the partner's route has no room for IPv6 in a tunnel.
+// mtuTooSmall reports whether the MTU of the partner's route is too small for tunneled IPv6.
 func (p *probe) mtuTooSmall() bool { return p.Addr.Is6() && p.mtu < minMTU6 }
 
 func (p *probe) passed() bool {
@@ -75,7 +79,8 @@ func (p *probe) failure(partner string) (why failure, failed bool) {
 	return why, why.step != ""
 }
 
-// runRound probes some frontends with one partner, and reports whether the next one can wait.
+// runRound probes the tunnel for some frontends with one partner node. It returns false if the next round should start
+// soon, because there is no result yet or the partner did not reply.
 func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (settled bool) {
 	is6 := f.endpoint.Is6()
 	targets := f.chooseTargets(w.targets(is6))
@@ -103,7 +108,8 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 		return pr.handleSilentPartner(w, f, partner, started)
 	}
 	f.silentRounds = 0
-	// A frontend may have ended meanwhile, or be new to the partner.
+	// Ignore the failure of a frontend that was removed during the round, or that did not get all its attempts because
+	// the partner does not know it yet.
 	current := pr.input.Load().targets(is6)
 	probes = slices.DeleteFunc(probes, func(p *probe) bool {
 		return !p.passed() && (p.attempts < maxAttempts ||
@@ -115,7 +121,8 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	return f.probed
 }
 
-// measureMTU records the MTU of the routes to some other nodes. Their routes to here are mostly the same.
+// measureMTU records the MTU of this node's routes to the partner and to one other node. It serves as an estimate for
+// their routes to this node, which usually have the same MTU.
 func (pr *Prober) measureMTU(w *probeInput, f *familyState, partner netip.Addr) {
 	for _, addr := range []netip.Addr{partner, firstOfFamily(w.TunnelPeers, f.endpoint.Is6())} {
 		if addr.IsValid() {
@@ -125,7 +132,8 @@ func (pr *Prober) measureMTU(w *probeInput, f *familyState, partner netip.Addr) 
 	}
 }
 
-// sendUntilPassed sends the packets of all probes until each has passed, or has had all attempts.
+// sendUntilPassed repeats the attempts until each probe has passed, or maxAttempts is reached. It returns true if it
+// gave up because the partner did not reply.
 func (pr *Prober) sendUntilPassed(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe,
 ) (silent bool) {
@@ -195,7 +203,8 @@ func (pr *Prober) attempt(
 	return replied
 }
 
-// sendSubstitute tries another packet in the place of lost SYN-ACKs, and sorts the probes by whether it arrived.
+// sendSubstitute sends a different packet for the probes whose SYN-ACK was lost, to find out what is being filtered. It
+// splits the probes by whether that packet arrived.
 func (pr *Prober) sendSubstitute(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, instead packetsFunc,
 ) (arrived, lost []*probe, replied bool) {
@@ -220,7 +229,8 @@ func (pr *Prober) sendSubstitute(
 // packetsFunc returns the packets that a probe sends to the partner.
 type packetsFunc func(p *probe, partner netip.Addr) []packetSpec
 
-// exchange sends packets for each probe, and asks the partner for its own. It returns the reply, or nil.
+// exchange sends the packets from the function own to the partner node, and asks the partner to send its encapsulated
+// packets to this node. It returns the partner's reply, or nil.
 func (pr *Prober) exchange(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, small bool, own packetsFunc,
 ) *reply {
@@ -231,7 +241,8 @@ func (pr *Prober) exchange(
 			req.Backend = p.backend
 		}
 		for _, spec := range own(p, address) {
-			_ = pr.config.Send(spec.packet(req.Number+uint32(i), 0)) // the partner misses it
+			// The error is ignored, because the partner then reports that the packet did not arrive.
+			_ = pr.config.Send(spec.packet(req.Number+uint32(i), 0))
 		}
 	}
 	pr.sendMessage(partner, message{Request: req})
@@ -268,8 +279,9 @@ func (pr *Prober) stepsPassed(number uint32) (int, error) {
 	return 0, nil
 }
 
-// handleSilentPartner handles a round without replies. A partner that is slow or dead shows nothing about tunnels.
-// But if a partner lives and no reply ever comes, a firewall stands between the nodes.
+// handleSilentPartner handles a round in which the partner did not reply. A slow or dead partner says nothing about the
+// tunnels. But if the partner is alive and no reply arrives for several rounds, a firewall probably blocks the
+// speakers' UDP port, and that is reported as a failure.
 func (pr *Prober) handleSilentPartner(w *probeInput, f *familyState, partner string, started time.Time) (settled bool) {
 	f.silentRounds++
 	if f.silentRounds == 1 || pr.lastReplyAt.Load().After(f.silentSince) {
