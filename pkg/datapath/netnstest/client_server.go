@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// answerTimeout is how long to wait for an answer on a busy machine.
+	// answerTimeout is how long Ask waits for an answer. It is long, so that tests do not fail on a busy machine.
 	answerTimeout = 15 * time.Second
-	// silenceTimeout is how long to wait if no answer is expected. Packets to closed ports are dropped.
+	// silenceTimeout is how long AskBriefly waits. Packets to closed ports are dropped, so a test that expects no
+	// answer always waits this long.
 	silenceTimeout = time.Second
 )
 
-// connectionCount gives each connection of Ask a source port of its own. The kernel may pick a port twice, and
-// IPVS then takes the backend of the earlier connection without asking its scheduler.
+// connectionCount gives each connection of Ask a source port of its own. The kernel may pick a port twice, and IPVS
+// then reuses the backend of the earlier connection without running its scheduler.
 var connectionCount atomic.Int64
 
 // Serve answers TCP and UDP on a port of the host until the test ends. The answer contains name
@@ -40,7 +41,7 @@ func (s *Space) Serve(port int, name string) {
 				if err != nil {
 					return
 				}
-				// The client may be gone
+				// The error is ignored, because the client may have closed the connection.
 				_, _ = fmt.Fprintf(conn, "%s %s", name, conn.RemoteAddr())
 				_ = conn.Close()
 			}
