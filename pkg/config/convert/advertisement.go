@@ -12,19 +12,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// advertisement allows some nodes to announce some Services, on the LAN or by BGP. A node may do
-// everything that at least one advertisement allows. An empty list means no restriction.
+// advertisement is a rule of the source load balancer that allows some nodes to announce some Services, over Layer 2 or
+// BGP. A node may do whatever at least one advertisement allows. An empty list means no restriction.
 type advertisement struct {
 	nodes       []metav1.LabelSelector
 	services    selectorList
 	interfaces  []string
 	communities []v1alpha1.Community
 	aggregate   v1alpha1.Aggregate
-	// nodeField, serviceField and interfaceField are the fields of the source.
+	// nodeField, serviceField and interfaceField are the input fields for nodes, services and interfaces. Notes refer
+	// to them.
 	nodeField, serviceField, interfaceField *node
-	// limits are all fields that restrict the advertisement.
+	// limits are all input fields that restrict the advertisement. They must be converted completely
+	// (allLimitsConverted).
 	limits []*node
-	// used says that the advertisement applies to a pool.
+	// used is true if the advertisement applies to at least one pool.
 	used bool
 }
 
@@ -42,11 +44,12 @@ func (a *advertisement) includes(other *advertisement) bool {
 // advertisementSet is all layer 2 advertisements of a pool, or all its BGP advertisements.
 type advertisementSet struct {
 	all []*advertisement
-	// services are the Services of the pool that one of the advertisements chooses.
+	// services selects the Services of the pool that at least one of the advertisements selects.
 	services selectorList
 }
 
-// advertisementSetOf returns the advertisements that apply to Services of the pool, without those that others include.
+// advertisementSetOf returns the advertisements that apply to Services of the pool. It omits an advertisement if
+// another one already allows everything that it allows.
 func (d *poolDraft) advertisementSetOf(advertisements []*advertisement) (s advertisementSet) {
 	var chosen selectorList
 	for _, a := range advertisements {
@@ -64,7 +67,7 @@ func (d *poolDraft) advertisementSetOf(advertisements []*advertisement) (s adver
 	return s
 }
 
-// nodes returns the nodes of all advertisements.
+// nodes returns the node selectors of all advertisements, or nil (all nodes) if one of them does not restrict nodes.
 func (s advertisementSet) nodes() (nodes []metav1.LabelSelector) {
 	for _, a := range s.all {
 		if len(a.nodes) == 0 {
@@ -75,9 +78,9 @@ func (s advertisementSet) nodes() (nodes []metav1.LabelSelector) {
 	return nodes
 }
 
-// applyAdvertisements converts the advertisements of a pool, and reports whether it has one. Fairlead announces all
-// addresses of a pool alike, on the LAN, by BGP or both. So the pool gives addresses only to the Services
-// that the source allows to be announced like that.
+// applyAdvertisements converts the advertisements of a pool, and reports whether any applies to it. Fairlead announces
+// all addresses of a pool in the same way: over Layer 2, BGP or both. So the converted pool is restricted to the
+// Services that the source load balancer announces in that way.
 func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	lan, bgp := d.advertisementSetOf(onLAN), d.advertisementSetOf(byBGP)
 	d.routes = slices.DeleteFunc(slices.Clone(byBGP), func(a *advertisement) bool {
@@ -200,7 +203,7 @@ func (d *poolDraft) selectNodes(field *node, selectors []metav1.LabelSelector) {
 	}
 }
 
-// noteUnusedAdvertisements reports the advertisements without a pool.
+// noteUnusedAdvertisements adds a note for each advertisement that does not apply to any pool.
 func noteUnusedAdvertisements(all ...*advertisement) {
 	for _, a := range all {
 		if !a.used {
@@ -211,8 +214,8 @@ func noteUnusedAdvertisements(all ...*advertisement) {
 	}
 }
 
-// communitiesOf reads communities, and replaces their names by numbers. A community that is neither gets
-// a note.
+// communitiesOf parses BGP communities, and resolves community names through named. A value that is neither a valid
+// community nor a known name is omitted, with a note.
 func communitiesOf(named map[string]string, fields ...*node) (out []v1alpha1.Community) {
 	for _, field := range fields {
 		value, isName := named[field.text()]

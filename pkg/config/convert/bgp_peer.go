@@ -19,7 +19,8 @@ const (
 	maxHoldSeconds = 3600
 )
 
-// Remedies for settings of sessions that several load balancers have.
+// These remedies are shared by the notes of several load balancers, for BGP session settings that Fairlead does not
+// have.
 const (
 	remedyPort = "Fairlead always connects to port 179. Configure the router to listen on that port"
 	remedyID   = "each node chooses its own BGP router ID"
@@ -29,16 +30,18 @@ const (
 	remedyPreference = "set spec.communities of the VIPPool, and configure the routers to set the local preference by community"
 )
 
-// peerDraft is a router with the fields of its source. Fields that the source lacks are missing nodes.
+// peerDraft holds the input fields from which a BGPPeer is built. A field that the input does not set is an empty YAML
+// node, not nil.
 type peerDraft struct {
 	name                                             string
 	localASN, asn, router, hold, keepalive, password *node
-	// source is an address, sourceInterface an interface, and graceful switches graceful restart on. They
-	// may be nil.
+	// source is the session's source address, sourceInterface its source interface, and graceful the switch for
+	// graceful restart. They are nil if the source load balancer has no such setting.
 	source, sourceInterface, graceful *node
-	// gateways says that the routers are the default gateways of the nodes.
+	// gateways is true if the routers are the default gateways of the nodes. bfd enables BFD.
 	gateways, bfd bool
-	// nodes select the nodes that open sessions. limits are their fields in the source.
+	// nodes selects the Kubernetes nodes that open sessions. limits are the input fields that these selectors come
+	// from.
 	nodes  []metav1.LabelSelector
 	limits []*node
 }
@@ -49,13 +52,14 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	if d.keepalive.isSet() && !d.keepalive.used && d.keepalive.duration()*3 != hold {
 		d.keepalive.note("has no equivalent in Fairlead", "the keepalive interval is always one third of spec.holdSeconds")
 	}
-	d.password.ignore() // it gets its note below, if the router is converted
+	d.password.ignore() // a password gets its own note below, but only if the peer is converted
 	spec, ok := d.spec()
 	if !ok || !allLimitsConverted(d.limits, "BGP peer "+d.name) {
 		return "", false
 	}
 	d.setSource(&spec)
-	// Graceful restart is off by default in the sources. Beside BFD it may keep the routes of a dead node.
+	// Graceful restart is off by default in the source load balancers, but on in Fairlead. Disable it only if the input
+	// does so explicitly, or uses BFD: with both enabled, a router may keep the routes of a dead node.
 	if d.graceful != nil && !d.graceful.flag() && (d.graceful.isSet() || d.bfd) {
 		spec.GracefulRestart = new(false)
 	}
@@ -88,7 +92,7 @@ func (c *collector) addPeer(d peerDraft) (name string, ok bool) {
 	return name, true
 }
 
-// setSource converts the source of the sessions.
+// setSource converts the source address or source interface of the BGP sessions.
 func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
 	const leftOut = "the source address is not converted, so each node chooses one from its routing table. " +
 		"Correct the value, and convert again"
@@ -113,10 +117,11 @@ func (d peerDraft) setSource(spec *v1alpha1.BGPPeerSpec) {
 	}
 }
 
-// interfaceName is the form of the interfaces of a BGPPeer.
+// interfaceName matches an interface name that a BGPPeer accepts.
 var interfaceName = regexp.MustCompile(`^[^\s/%:]{1,15}$`)
 
-// spec converts the AS numbers and the address. The first invalid one gets a note.
+// spec converts the AS numbers and the router's address. If one is invalid, it adds a note for the first and returns
+// false.
 func (d peerDraft) spec() (spec v1alpha1.BGPPeerSpec, ok bool) {
 	const leftOut = "the BGP peer is not converted. Correct the value, and convert again"
 	local, localProblem := asnOf(d.localASN)

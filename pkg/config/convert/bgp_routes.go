@@ -8,15 +8,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// router is a BGPPeer of the result.
+// router describes a converted BGPPeer, for deciding which pools are announced to it.
 type router struct {
 	name  string
 	nodes selectorList
-	// gets reports whether the source sends an advertisement to the router.
+	// gets reports whether the source load balancer sends an advertisement to this router.
 	gets func(*advertisement) bool
 }
 
-// aggregateOf reads the lengths of routes. 0 stands for single addresses.
+// aggregateOf reads the aggregation prefix lengths for IPv4 and IPv6. In the result, 0 means one host route per
+// address.
 func aggregateOf(ipv4, ipv6 *node) v1alpha1.Aggregate {
 	read := func(field *node, bits int64) int32 {
 		length := field.number()
@@ -33,7 +34,7 @@ func aggregateOf(ipv4, ipv6 *node) v1alpha1.Aggregate {
 func isIPv6(address string) bool { return strings.Contains(address, ":") }
 func isIPv4(address string) bool { return !isIPv6(address) }
 
-// lengthsOf returns the lengths of an advertisement for the families of the pool.
+// lengthsOf returns an advertisement's aggregation lengths, for only those IP families that the pool has.
 func (d *poolDraft) lengthsOf(a *advertisement) (out v1alpha1.Aggregate) {
 	if slices.ContainsFunc(d.addresses, isIPv4) {
 		out.IPv4Length = a.aggregate.IPv4Length
@@ -44,7 +45,8 @@ func (d *poolDraft) lengthsOf(a *advertisement) (out v1alpha1.Aggregate) {
 	return out
 }
 
-// setAggregate gives the pool the narrowest routes of its advertisements, and returns their lengths.
+// setAggregate sets the pool's spec.aggregate to the most specific aggregation lengths among the advertisements, and
+// returns them.
 func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 	narrower := func(a, b int32) int32 {
 		if min(a, b) == 0 {
@@ -68,9 +70,9 @@ func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 	return lengths
 }
 
-// setBGPPeers sets the routes of a pool by BGP, and the routers that learn them. All addresses of a pool have
-// the same routers, so a router that got only a part of the pool does not get the pool. If named is
-// false, the list is left out where it would have all routers.
+// setBGPPeers sets spec.aggregate and spec.bgpPeers of a BGP pool. All addresses of a pool go to the same routers, so a
+// router to which the source sends only part of the pool is omitted, with a note. If named is false and the pool goes
+// to all routers, spec.bgpPeers stays empty.
 func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) {
 		return
@@ -106,8 +108,8 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 	}
 }
 
-// setWithdrawWithoutBackends sets withdrawWithoutBackends for a BGP pool, unless it has an aggregate. Nodes
-// would then announce single addresses beside the aggregate, which the source does not do.
+// setWithdrawWithoutBackends sets withdrawWithoutBackends for a BGP pool. For a pool with an aggregate it only adds a
+// note, because the setting would make nodes announce host routes as well, which the source load balancer does not do.
 func (d *poolDraft) setWithdrawWithoutBackends() {
 	if d.spec.Aggregate != nil {
 		d.from.object().noteObject("withdraws the aggregate route of pool "+d.name+" when no Service has endpoints",
@@ -118,8 +120,8 @@ func (d *poolDraft) setWithdrawWithoutBackends() {
 	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
 }
 
-// isAllowedBy reports whether some advertisements allow all that the pool would send to a router from the
-// nodes that have a session with it.
+// isAllowedBy reports whether the advertisements in own allow every route that the converted pool would send to a
+// router. nodes selects the nodes that have a session with that router.
 func (d *poolDraft) isAllowedBy(own []*advertisement, lengths v1alpha1.Aggregate, nodes selectorList) bool {
 	if selector := d.spec.NodeSelector; selector != nil {
 		var overlap bool
@@ -145,7 +147,7 @@ func (s advertisementSet) communities() (out []v1alpha1.Community) {
 	return unique(out)
 }
 
-// resultSpan has the first and the end index of the pools and of the BGPPeers that come from one load balancer.
+// resultSpan holds the index ranges [start, end) in Result.Pools and Result.Peers that come from one load balancer.
 type resultSpan struct{ pools, peers [2]int }
 
 // restrictPoolsToOwnRouters sets spec.bgpPeers, so that the pools of one load balancer are not announced to the

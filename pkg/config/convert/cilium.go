@@ -23,13 +23,14 @@ func ownsCilium(o *object) bool {
 	}, o.Kind) || o.isConfigMap() && o.Name == "cilium-config"
 }
 
-// cilium converts the objects of Cilium. Its advertisements choose Services, not pools.
+// cilium holds the state of the conversion of Cilium's objects. Unlike MetalLB's, Cilium's advertisements select
+// Services and not pools.
 type cilium struct {
 	*collector
 	lan, bgp []*advertisement
 	routers  []ciliumRouter
 	sources  map[ciliumPeer][]*node
-	// withdraws says that Cilium announces no Service without endpoints.
+	// withdraws is true if Cilium is configured to stop announcing a Service that has no endpoints.
 	withdraws bool
 }
 
@@ -42,7 +43,7 @@ func convertCilium(all *collector, objects []*object) {
 	for _, o := range ofKind(objects, "ConfigMap") {
 		routable := o.get("data.enable-no-service-endpoints-routable")
 		c.withdraws = !routable.flag() && routable.isSet()
-		o.get("data").ignore() // the settings of the network plugin, which stays
+		o.get("data").ignore() // the other keys configure Cilium as the network plugin, which stays installed
 	}
 	c.readBGP(objects)
 	first := len(c.result.Pools)
@@ -53,10 +54,10 @@ func convertCilium(all *collector, objects []*object) {
 	c.noteNodes(c.result.Pools[first:])
 }
 
-// ciliumAll is the value by which the documentation of Cilium selects all Services: NotIn this value.
+// ciliumAll is the placeholder with which Cilium's documentation selects all Services, in a NotIn requirement.
 const ciliumAll = "never-used-value"
 
-// ciliumServices starts an advertisement with its selector of Services.
+// ciliumServices returns a new advertisement for the Service selector in field. It drops the ciliumAll requirement.
 func ciliumServices(field *node) *advertisement {
 	selectors := validSelectors(field)
 	for i := range selectors {
@@ -68,7 +69,7 @@ func ciliumServices(field *node) *advertisement {
 	return &advertisement{services: selectorListOf(selectors), serviceField: field, limits: []*node{field}}
 }
 
-// plainName finds names among the regular expressions for interfaces.
+// plainName matches an interface regular expression that is just a literal name, such as ^eth0$, and captures the name.
 var plainName = regexp.MustCompile(`^\^?([a-zA-Z0-9_-]{1,15})\$?$`)
 
 func (c *cilium) convertL2Policy(spec *node) {
@@ -138,8 +139,9 @@ func (c *cilium) convertPool(o *object) {
 	}
 }
 
-// splitNamespaces converts selectors that name the namespace of a Service like a label. A selector by the
-// name of a Service cannot be converted, and the pool is left out.
+// splitNamespaces moves the requirements on Cilium's pseudo-label for a Service's namespace into
+// spec.namespaceSelectors. It returns false if a selector uses the pseudo-label for the Service's name, because such a
+// pool cannot be converted.
 func (d *poolDraft) splitNamespaces() bool {
 	var services, namespaces selectorList
 	for i, selector := range d.services {

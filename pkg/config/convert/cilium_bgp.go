@@ -8,17 +8,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// ciliumRouter is a converted router.
+// ciliumRouter is a Cilium BGP peer that has been converted to a BGPPeer.
 type ciliumRouter struct {
 	from  *node
 	name  string
 	nodes selectorList
-	// learns are the advertisements that Cilium sends to the router, by family. Without the objects that
-	// say so, learns is nil.
+	// learns holds the advertisements that Cilium sends to the router, by IP family. It is nil if the input does not
+	// show that, and the router then receives all advertisements.
 	learns map[string][]*advertisement
 }
 
-// readBGP converts the routers, and keeps the advertisements that a router gets.
+// readBGP converts Cilium's BGP peers and advertisements. It drops the advertisements that are not sent to any peer.
 func (c *cilium) readBGP(objects []*object) {
 	for _, o := range ofKind(objects, "CiliumBGPAdvertisement") {
 		for _, entry := range o.get("spec.advertisements").items() {
@@ -70,7 +70,8 @@ func notePodRoutes(field *node) {
 			"Keep using Cilium for this router and its pools, or peer Fairlead with a different router")
 }
 
-// announcesLoadBalancers reads a list of kinds of addresses.
+// announcesLoadBalancers reports whether a list of Service address types includes LoadBalancerIP. Other types get a
+// note.
 func announcesLoadBalancers(kinds *node) bool {
 	for _, kind := range kinds.items() {
 		kind.noEquivalent("Fairlead announces only the addresses of its pools", "LoadBalancerIP")
@@ -107,8 +108,8 @@ func (c *cilium) convertAdvertisement(entry *node) {
 	c.bgp = append(c.bgp, a)
 }
 
-// convertPeer converts a router of a CiliumBGPClusterConfig. complete says that the input has advertisements,
-// and families that select them.
+// convertPeer converts a peer of a CiliumBGPClusterConfig. complete is true if the input has CiliumBGPAdvertisements,
+// and a CiliumBGPPeerConfig with spec.families to select them.
 func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, complete bool) {
 	name := peer.get("name").text()
 	reference := peer.get("peerConfigRef")
@@ -148,7 +149,7 @@ func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, c
 			"by default, Fairlead peers with a node's IPv6 default gateway only if the node has no IPv4 gateway. "+
 				"List the routers in spec.addresses of the BGPPeer", "ipv4")
 	}
-	config.get("ebgpMultihop").ignore() // sessions of Fairlead are always multihop
+	config.get("ebgpMultihop").ignore() // Fairlead's sessions always allow multihop
 	d.source = peer.get("localAddress")
 	d.sourceInterface = config.get("transport.sourceInterface")
 	if enabled := config.get("bfd.enabled"); !enabled.flag() && enabled.isSet() {
@@ -184,7 +185,8 @@ func (c *cilium) advertisementsByFamily(families *node) map[string][]*advertisem
 	return out
 }
 
-// ciliumSession reads the settings of a session. Before v1.16 the three arguments are the same object.
+// ciliumSession reads the settings of a BGP session. In the resources before Cilium v1.16, all three arguments are the
+// same YAML node.
 func ciliumSession(session, timers, transport *node) peerDraft {
 	timers.get("connectRetryTimeSeconds").noEquivalent(remedyTime, "120")
 	timers.get("keepAliveTimeSeconds").ignore("30")
@@ -236,7 +238,7 @@ func (c *cilium) convertVirtualRouter(from *node, name string) {
 	}
 }
 
-// noteNodes reports the pools that fewer nodes announce by BGP than with Cilium.
+// noteNodes adds a note for each BGP pool whose spec.nodeSelector excludes nodes that announced it with Cilium.
 func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 	for _, p := range pools {
 		if nodes := p.Spec.NodeSelector; nodes != nil && slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) &&
@@ -250,7 +252,7 @@ func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 	}
 }
 
-// routersFor returns the routers with the advertisements that they get for the family of an address.
+// routersFor returns all routers, each with the advertisements that it receives for the IP family of address.
 func (c *cilium) routersFor(address string) (out []router) {
 	family := "ipv4"
 	if isIPv6(address) {
@@ -264,8 +266,8 @@ func (c *cilium) routersFor(address string) (out []router) {
 	return out
 }
 
-// byFamily returns a pool, or a pool for each family if a router gets other advertisements for IPv6 than
-// for IPv4.
+// byFamily splits a dual-stack pool into an IPv4 and an IPv6 pool if some router receives different advertisements for
+// the two families. Otherwise it returns the pool unchanged.
 func (c *cilium) byFamily(d poolDraft) []poolDraft {
 	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) || !slices.ContainsFunc(d.addresses, isIPv4) ||
 		!slices.ContainsFunc(d.addresses, isIPv6) || !slices.ContainsFunc(c.routers, func(r ciliumRouter) bool {

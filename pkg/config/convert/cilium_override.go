@@ -7,11 +7,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ciliumPeer names a router of a CiliumBGPClusterConfig.
+// ciliumPeer identifies a peer in a CiliumBGPClusterConfig, by the names of the BGP instance and of the peer.
 type ciliumPeer struct{ instance, name string }
 
-// ciliumSources returns the source addresses of CiliumBGPNodeConfigOverrides. Each object is named after
-// its node.
+// ciliumSources returns the source addresses that CiliumBGPNodeConfigOverrides set for each peer. Such an object has
+// the name of the Kubernetes node to which it applies.
 func ciliumSources(objects []*object) map[ciliumPeer][]*node {
 	sources := map[ciliumPeer][]*node{}
 	for _, o := range ofKind(objects, "CiliumBGPNodeConfigOverride") {
@@ -29,14 +29,14 @@ func ciliumSources(objects []*object) map[ciliumPeer][]*node {
 	return sources
 }
 
-// bySource returns a router for the nodes without a source address, and one for each node that has one.
+// bySource splits a peer into one draft for each node that overrides the source address, and one for all other nodes.
 func (d peerDraft) bySource(sources []*node) []peerDraft {
 	if len(sources) == 0 {
 		return []peerDraft{d}
 	}
 	forHostnames := func(operator metav1.LabelSelectorOperator, names ...string) peerDraft {
 		var selector metav1.LabelSelector
-		if len(d.nodes) > 0 { // Cilium has one selector
+		if len(d.nodes) > 0 { // Cilium allows only one node selector
 			selector = *d.nodes[0].DeepCopy()
 		}
 		selector.MatchExpressions = append(selector.MatchExpressions,

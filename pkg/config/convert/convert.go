@@ -24,11 +24,11 @@ type Result struct {
 	Peers []v1alpha1.BGPPeer
 	// Reservations are VIPs that reserve addresses. Their names are not addresses.
 	Reservations []v1alpha1.VIP
-	// Map assigns addresses to Services. It may be nil.
+	// Map is the ConfigMap that assigns addresses to Services, converted from kube-keepalived-vip. It may be nil.
 	Map *corev1.ConfigMap
 	// Notes report omissions and changes.
 	Notes []Note
-	// LacksPools says that the load balancer announces Services, although the input has no address ranges for them.
+	// LacksPools is true if the load balancer announces Services, but the input has no address ranges for them.
 	LacksPools bool
 }
 
@@ -39,7 +39,7 @@ func (r Result) Empty() bool {
 
 // balancer is a supported load balancer.
 type balancer struct {
-	// name is appended to pool names that several load balancers use.
+	// name is the suffix that is appended to the name of a converted object if that name is already in use.
 	name string
 	owns func(*object) bool
 	// convert receives all objects of the load balancer at once, because some objects refer to
@@ -107,20 +107,20 @@ func Convert(inputs ...Input) (Result, error) {
 	return c.result, nil
 }
 
-// collector collects the result.
+// collector holds the result and the shared state of one call of Convert.
 type collector struct {
 	reader yamlfile.Reader
 	result Result
 	notes  map[Note]bool
 	// balancer is the name of the load balancer whose objects are being converted.
 	balancer string
-	// poolNames, reservationNames and peerNames are already in use.
+	// poolNames, reservationNames and peerNames hold the object names that are already in use.
 	poolNames, reservationNames, peerNames names
-	// invalid contains errors of objects that do not match their kind.
+	// invalid holds the errors for malformed input objects, such as a field of the wrong type.
 	invalid []error
 }
 
-// add adds a note once.
+// add adds a note, unless an equal one has already been added.
 func (c *collector) add(note Note) {
 	if !c.notes[note] {
 		c.notes[note] = true
@@ -128,7 +128,7 @@ func (c *collector) add(note Note) {
 	}
 }
 
-// noteUnusedFields reports the unused fields of an object, without those that are no settings.
+// noteUnusedFields adds a note for each field of an object that was not converted, except for metadata and status.
 func (o *object) noteUnusedFields() {
 	ignoreFieldsOf[metav1.TypeMeta](o.node)
 	ignoreFieldsOf[metav1.ObjectMeta](o.peek("metadata"))
@@ -154,8 +154,8 @@ func removeDuplicates(objects []*object) []*object {
 	})
 }
 
-// noteUnknown reports the objects that are not converted: the fields of those that belong to a load
-// balancer, and the names of the others, by kind.
+// noteUnknown adds notes for the objects that no converter handles. An object in the API group of a known load balancer
+// gets a note for each field. All other objects get one note per kind.
 func (c *collector) noteUnknown(objects []*object) {
 	byKind := map[string][]string{}
 	for _, o := range objects {

@@ -16,8 +16,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// testCase is a case of testdata/cases: objects of another load balancer, and the
-// result. An error that ends with … may go on.
+// testCase is a case from testdata/cases: objects of another load balancer, and the expected result. If Error ends with
+// …, it is only a prefix.
 type testCase struct {
 	Name, Input, Want, Error string
 	Notes                    []string

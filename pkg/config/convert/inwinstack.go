@@ -49,13 +49,14 @@ func inwinPool(spec *node, name string) poolDraft {
 			d.addressField = older
 		}
 	}
-	// v1alpha1 assigns addresses to every namespace, later versions only on request.
+	// A v1alpha1 pool (with ipRange) assigns addresses automatically. In later versions that must be enabled
+	// explicitly.
 	assigns := spec.get("assignToNamespace").flag()
 	assigned := spec.get("autoAssignToNamespace").flag()
 	if !assigns && !assigned && !spec.get("ipRange").isSet() {
 		d.spec.AutoAssign = new(bool)
 	}
-	spec.get("ignoreNamespaceAnnotation").ignore() // Fairlead annotates no namespaces
+	spec.get("ignoreNamespaceAnnotation").ignore() // Fairlead does not annotate namespaces
 	if names := unique(ignored.texts()); len(names) > 0 {
 		d.spec.NamespaceSelectors = []metav1.LabelSelector{{MatchExpressions: []metav1.LabelSelectorRequirement{
 			{Key: labelNamespace, Operator: metav1.LabelSelectorOpNotIn, Values: names},

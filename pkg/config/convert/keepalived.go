@@ -21,8 +21,8 @@ const (
 	mapName      = "fairlead-vips"
 )
 
-// keepalivedKey is a key of kube-keepalived-vip: an address with an optional index in front and an
-// optional interface behind. The index distinguishes keys with the same address.
+// keepalivedKey matches a key in kube-keepalived-vip's ConfigMap: [INDEX-]ADDRESS[@INTERFACE]. The index distinguishes
+// keys with the same address.
 var keepalivedKey = regexp.MustCompile(`^(?:\w+-)?([a-fA-F0-9.:]+)(?:@(.+))?$`)
 
 // keepalivedAddress parses a key. IPv6 addresses may contain "-" instead of ":", because keys of a
@@ -72,8 +72,8 @@ func convertKeepalived(c *collector, objects []*object) {
 	}
 }
 
-// noteBalancing names what kube-keepalived-vip does for every Service, without a setting (see
-// rootfs/keepalived.tmpl there).
+// noteBalancing adds notes for the load balancing behavior that kube-keepalived-vip hard-codes for every Service (in
+// its rootfs/keepalived.tmpl), and that Fairlead does not have by default.
 func (c *collector) noteBalancing() {
 	object := "ConfigMap/" + mapNamespace + "/" + mapName
 	c.result.Notes = append(c.result.Notes,
@@ -87,7 +87,7 @@ func (c *collector) noteBalancing() {
 			Remedy: "to run health checks as well, set spec.healthCheck of the VIPPool"})
 }
 
-// keepalivedEntry adds an address and its Services to lines.
+// keepalivedEntry converts one entry of the ConfigMap. It adds the entry's Services to lines, under the VIP's name.
 func keepalivedEntry(field *node, lines map[string][]string) {
 	addr, iface, ok := keepalivedAddress(field.name)
 	if !ok {
@@ -108,7 +108,7 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 		field.note("does not list a Service, so clients can reach every port of the node through this address",
 			"remove the entry unless clients use this address to reach servers that run directly on the nodes")
 		if _, ok := lines[name]; !ok {
-			lines[name] = nil // an address without a Service
+			lines[name] = nil // keep the address although it has no Service
 		}
 		return
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// convertRouters converts the routers of kube-vip.
+// convertRouters converts the BGP peers in kube-vip's environment variables and flags to BGPPeers.
 func (k *kubeVIPPods) convertRouters() {
 	c := k.from.collector
 	d := peerDraft{
@@ -16,7 +16,7 @@ func (k *kubeVIPPods) convertRouters() {
 	}
 	d.keepalive.ignore("10")
 	d.nodes, d.limits = k.nodes()
-	k.setting("bgp_multihop", "multihop").ignore() // sessions of Fairlead are always multihop
+	k.setting("bgp_multihop", "multihop").ignore() // Fairlead's sessions always allow multihop
 	d.source = k.setting("bgp_sourceip", "sourceIP")
 	d.sourceInterface = k.setting("bgp_sourceif", "sourceIF")
 	k.setting("bgp_routerid", "bgpRouterID").noEquivalent(remedyID)
@@ -41,8 +41,8 @@ func (k *kubeVIPPods) convertRouters() {
 	}
 }
 
-// readKubeVIPPeer reads ADDRESS:AS:PASSWORD:MULTIHOP:PORT:MPBGP:BFD, of which the last five may be
-// missing. A password with a comma or a colon spills into other fields, so notes show only numbers.
+// readKubeVIPPeer parses ADDRESS:AS:PASSWORD:MULTIHOP:PORT:MPBGP:BFD, in which the last five fields are optional. Part
+// of a password with a comma or a colon ends up in other fields, so notes quote only numeric values.
 func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 	address, rest, _ := strings.Cut(text, ":")
 	if end := strings.Index(text, "]:"); end > 0 {

@@ -18,9 +18,9 @@ import (
 type kubeVIPPods struct {
 	from *object
 	pod  *node
-	// env and args have the variables and the flags as fields.
+	// env and args are synthetic YAML nodes, with a field for each environment variable and for each command-line flag.
 	env, args *node
-	// hasPool says that the input has addresses for the pods.
+	// hasPool is true once a pool has been converted that these pods announce.
 	hasPool bool
 }
 
@@ -45,7 +45,8 @@ func kubeVIPContainer(o *object) *node {
 	return nil
 }
 
-// readKubeVIPPods reads the settings, and ignores what only makes the pods run.
+// readKubeVIPPods reads kube-vip's settings from a DaemonSet or Pod. It ignores the generic Kubernetes fields, such as
+// image and volumes.
 func readKubeVIPPods(o *object) *kubeVIPPods {
 	container := kubeVIPContainer(o)
 	k := &kubeVIPPods{from: o, pod: container.parent.parent}
@@ -78,7 +79,7 @@ func (k *kubeVIPPods) readVariables(variables []*node) {
 		}
 		last[name] = k.env.add(name, variable.get("value").text())
 		from := variable.get("valueFrom")
-		// Speakers know the name and the address of their node.
+		// valueFrom needs no note for the node's name and router ID, because a speaker finds those itself.
 		from.ignore()
 		if from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
 			last[name].noteValue("", "uses valueFrom, so its value is not in the input",
@@ -111,7 +112,7 @@ func (k *kubeVIPPods) readFlags(words []*node) {
 	}
 }
 
-// setting returns a variable, or else its flag. In kube-vip a variable replaces the flag.
+// setting returns the environment variable if it is set, and otherwise the flag. kube-vip has the same precedence.
 func (k *kubeVIPPods) setting(variable, flag string) *node {
 	n, given := k.env.get(variable), k.args.get("--"+flag)
 	if given.isSet() && !n.isSet() {
@@ -120,21 +121,22 @@ func (k *kubeVIPPods) setting(variable, flag string) *node {
 	return n
 }
 
-// isOn reads a truth value as kube-vip does. Other texts stay unused.
+// isOn parses a boolean as kube-vip does. An invalid value is not marked as used, so it gets a note.
 func isOn(n *node) bool {
 	on, err := strconv.ParseBool(n.value)
 	n.used = n.used || err == nil
 	return on
 }
 
-// kubeVIPIgnored are the settings that concern only kube-vip's own election, logs and metrics, and the
-// defaults of its generated manifests. See node.ignore for the values.
+// kubeVIPIgnored lists the settings that need no note: those for kube-vip's own election, logs and metrics, and the
+// defaults of its generated manifests. A setting with nil is always ignored, and any other only if it has a listed
+// value.
 var kubeVIPIgnored = map[string][]string{
 	"vip_leaderelection": nil, "svc_election": nil, "vip_leasename": nil, "svc_leasename": nil,
 	"cp_namespace": nil, "vip_nodename": nil, "vip_loglevel": nil, "prometheus_server": nil,
 	"--leaderElection": nil, "--servicesElection": nil, "--inCluster": nil,
 	"--prometheusHTTPServer": nil, "--log": nil,
-	// Connections to Services never get egress.
+	// These egress settings are not needed. Fairlead never applies egress to connections to Services.
 	"egress_servicecidr": nil, "egress_withnftables": nil, "egress_clean": nil, "EGRESS_CLEAN": nil,
 
 	"vip_leaseduration": {"5", "15"}, "vip_renewdeadline": {"3", "10"}, "vip_retryperiod": {"1", "2"},
@@ -150,7 +152,7 @@ func (k *kubeVIPPods) convert() bool {
 			setting.ignore(values...)
 		}
 		if !setting.isSecret() {
-			setting.ignore("false") // the default of every switch
+			setting.ignore("false") // all of kube-vip's boolean settings default to false
 		}
 	}
 	services := k.setting("svc_enable", "services")
@@ -193,17 +195,18 @@ func (k *kubeVIPPods) noteControlPlane(enabled *node) {
 	field.note("configures the API server's VIP (cp_enable), which stops working when you remove kube-vip", remedy)
 }
 
-// Labels of control planes. The first one replaced the second in Kubernetes 1.20.
+// These labels mark control plane nodes. labelControlPlane replaced labelMaster in Kubernetes 1.20.
 const (
 	labelControlPlane = "node-role.kubernetes.io/control-plane"
 	labelMaster       = "node-role.kubernetes.io/master"
 )
 
-// nodes returns the selectors of the nodes on which kube-vip runs, and their fields in the source.
+// nodes returns the selectors of the nodes on which kube-vip runs, and the input fields that they come from.
 func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node) {
 	labels := k.pod.get("nodeSelector")
 	required := k.pod.get("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
-	// Label selectors cannot compare numbers. Such terms stay unused, as matchFields does.
+	// Skip terms with Gt or Lt, which label selectors do not support. Like matchFields, they stay unused and get a
+	// note.
 	selectors = validSelectors(slices.DeleteFunc(slices.Clone(required.get("nodeSelectorTerms").items()),
 		func(term *node) bool {
 			return slices.ContainsFunc(term.peek("matchExpressions").children, func(r *node) bool {
@@ -240,7 +243,7 @@ func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node)
 	return selectors, []*node{required, labels}
 }
 
-// applyToPool gives a pool the announcements (LAN, BGP), the nodes and the interface of the pods.
+// applyToPool sets a pool's announcement modes (Layer 2, BGP), node selector and interface from kube-vip's settings.
 func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 	k.hasPool = true
 	selectors, limits := k.nodes()
@@ -256,7 +259,8 @@ func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 	}
 	own := k.setting("vip_servicesinterface", "serviceInterface")
 	common := k.setting("vip_interface", "interface")
-	// Without ARP the interface only carries the addresses, and Fairlead has a device for that.
+	// Convert the interface only if ARP is enabled. Otherwise kube-vip only binds the addresses there, and Fairlead has
+	// its own device for that.
 	if name := cmp.Or(own.text(), common.text()); name != "" && onLAN && d.spec.Interfaces == nil {
 		if !own.isSet() {
 			own = common
@@ -265,7 +269,7 @@ func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 	}
 }
 
-// podNetworks reads a list of CIDRs with commas.
+// podNetworks parses a comma-separated list of CIDRs.
 func podNetworks(list *node) (networks []v1alpha1.Network) {
 	for text := range strings.FieldsSeq(strings.ReplaceAll(list.text(), ",", " ")) {
 		network, err := v1alpha1.Network(text).Parse()
@@ -286,7 +290,7 @@ func (k *kubeVIPPods) noteNoPool() {
 	}
 	k.from.noteObject("announces Services, but the input has no address ranges for them", remedy)
 	for _, field := range []*node{k.pod.get("nodeSelector"), k.pod.get("affinity.nodeAffinity")} {
-		if field.isSet() && !k.byBGP() { // BGPPeers have the nodes
+		if field.isSet() && !k.byBGP() { // with BGP, the selectors were converted into the BGPPeers
 			field.note("selects nodes, but the input has no pool to apply the selector to", "set it in spec.nodeSelector of your VIPPool")
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 const groupMetalLB = "metallb.io"
 
-// kindsMetalLB are the kinds with settings. Other kinds only report states.
+// kindsMetalLB lists the MetalLB kinds that contain configuration. Its other kinds only report status.
 var kindsMetalLB = []string{"IPAddressPool", "AddressPool", "L2Advertisement",
 	"BGPPeer", "BGPAdvertisement", "BFDProfile", "Community"}
 
@@ -24,7 +24,8 @@ type metallb struct {
 	*collector
 	l2, bgp []*metallbAdvertisement
 	routers []router
-	// complete says that the input has more than pools, so a pool without an advertisement gets a note.
+	// complete is true if the input also has advertisements or BGPPeers. Only then does a pool without an advertisement
+	// get a note.
 	complete bool
 	named    map[string]string // BGP communities by name
 	priority map[int64]int32
@@ -33,10 +34,10 @@ type metallb struct {
 // metallbAdvertisement is an L2Advertisement or a BGPAdvertisement (metallb.io/v1beta1).
 type metallbAdvertisement struct {
 	advertisement
-	// pools and poolSelectors choose the pools. Without both the advertisement is for all pools.
+	// pools and poolSelectors select the pools. If both are empty, the advertisement applies to all pools.
 	pools         []*node
 	poolSelectors []metav1.LabelSelector
-	// peers names the routers. Without a name the advertisement is for all routers.
+	// peers lists the names of BGPPeers. If it is empty, the advertisement applies to all peers.
 	peers *node
 }
 
@@ -113,7 +114,8 @@ func advertisementsOf(pool *object, all []*metallbAdvertisement) (out []*adverti
 	return out
 }
 
-// noteMissing reports pools that an advertisement names but the input lacks.
+// noteMissing adds notes for pools that an advertisement names but that are not in the input, and for unused
+// advertisements.
 func (m *metallb) noteMissing(pools []*object) {
 	known := map[string]bool{}
 	for _, o := range pools {
@@ -153,7 +155,7 @@ func convertPriorities(pools []*object) map[int64]int32 {
 // maxPriority is the limit in the schema of VIPPool.
 const maxPriority = 1_000_000
 
-// metallbPool reads what the pools of all versions have.
+// metallbPool reads the fields that the pools of all MetalLB versions have in common.
 func metallbPool(spec *node, name string) poolDraft {
 	addresses := spec.get("addresses")
 	autoAssign := spec.get("autoAssign")

@@ -15,21 +15,21 @@ func (m *metallb) readBGP(spec *node) {
 	m.bgp = append(m.bgp, a)
 }
 
-// readRouteAttributes reads the attributes of routes.
+// readRouteAttributes reads an advertisement's aggregation lengths and communities. localPref only gets a note.
 func (m *metallb) readRouteAttributes(from *node, a *advertisement) {
 	a.aggregate = aggregateOf(from.get("aggregationLength"), from.get("aggregationLengthV6"))
 	from.get("localPref").noEquivalent(remedyPreference, "0")
 	a.communities = communitiesOf(m.named, from.get("communities").items()...)
 }
 
-// reaches reports whether the advertisement is for a BGPPeer.
+// reaches reports whether the advertisement applies to the named BGPPeer.
 func (a *metallbAdvertisement) reaches(peer string) bool {
 	return len(a.peers.children) == 0 ||
 		slices.ContainsFunc(a.peers.children, func(name *node) bool { return name.value == peer })
 }
 
-// convertPeers converts the BGPPeers. A router that learns nothing is left out. Pools keep the names of routers
-// that the result lacks, because their BGPPeers may come later.
+// convertPeers converts MetalLB's BGPPeers, except those that receive no advertisement. If an advertisement names a
+// peer that was not converted, the pools still list it, because the user may create that BGPPeer later.
 func (m *metallb) convertPeers(all []*object) {
 	converted := map[string]bool{}
 	add := func(peer, name string, nodes selectorList) {
@@ -62,7 +62,8 @@ func (m *metallb) convertPeers(all []*object) {
 	}
 }
 
-// setRouters gives a pool its routers. MetalLB announces an address only while it has a ready endpoint.
+// setRouters sets a pool's spec.bgpPeers. It also sets withdrawWithoutBackends, because MetalLB announces an address
+// only while its Service has a ready endpoint.
 func (m *metallb) setRouters(d *poolDraft) {
 	forAll := slices.ContainsFunc(m.bgp, func(a *metallbAdvertisement) bool {
 		return len(a.peers.children) == 0 && slices.Contains(d.routes, &a.advertisement)
@@ -91,7 +92,7 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 		d.asn = d.localASN
 	}
 	dynamic.noEquivalent("the converted BGPPeer accepts any remote ASN. To restrict it, set spec.asn")
-	if local := spec.get("localASN"); local.isSet() { // the number that this router sees
+	if local := spec.get("localASN"); local.isSet() { // overrides myASN as the AS number that this router sees
 		d.localASN.ignore()
 		d.localASN = local
 	}
@@ -105,7 +106,7 @@ func (m *metallb) convertPeer(spec *node, name string) (string, bool) {
 	spec.get("routerID").noEquivalent(remedyID)
 	spec.get("interface").noEquivalent("set spec.addresses of a BGPPeer to the router's link-local address and interface, such " +
 		"as fe80::1%eth0")
-	// Sessions of Fairlead are always multihop, and carry both families.
+	// These fields are not needed, because Fairlead's sessions always allow multihop and carry both IP families.
 	spec.get("ebgpMultiHop").ignore()
 	spec.get("dualStackAddressFamily").ignore()
 	spec.get("disableMP").ignore("false")

@@ -7,11 +7,11 @@ import (
 	goyaml "go.yaml.in/yaml/v3"
 )
 
-// metallbKey is the key of the ConfigMap that MetalLB used before v0.13. Its fields are those of the
-// resources, with dashes: my-asn for myASN.
+// metallbKey is the key of the configuration in the ConfigMap that MetalLB used before v0.13. The configuration has the
+// same fields as the custom resources, but spelled with dashes, such as my-asn for myASN.
 const metallbKey = "config"
 
-// metallbField matches a field of the configuration, also in a text that is invalid.
+// metallbField finds a top-level key of MetalLB's configuration as text, so that it also works for invalid YAML.
 var metallbField = regexp.MustCompile(
 	`(?m)(^|\A[\s{]*)["']?peers["']?\s*:|(address-pools|bfd-profiles|bgp-communities)["']?\s*:`)
 

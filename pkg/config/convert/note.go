@@ -11,7 +11,7 @@ import (
 // appear in the text.
 type Note struct {
 	Object  string // kind/namespace/name, or kind/name
-	Field   string // path in the object
+	Field   string // the path of the field in the object
 	Value   string
 	Problem string
 	Remedy  string

@@ -28,20 +28,20 @@ const (
 // labelNamespace is set on every namespace and contains its name (KEP-2161).
 const labelNamespace = "kubernetes.io/metadata.name"
 
-// poolDraft is a pool with the values of its source.
+// poolDraft is a VIPPool under construction, together with the input fields that it is converted from.
 type poolDraft struct {
-	// from is the part of the source that describes the pool.
+	// from is the YAML node in the input that describes the pool.
 	from *node
 	name string
-	// addresses and exclude have the notation of the source. addressField and excludeField are their
-	// fields there.
+	// addresses and exclude are address ranges as the input writes them. addressField and excludeField are the input
+	// fields that they come from.
 	addresses, exclude         []string
 	addressField, excludeField *node
-	// limits are the fields that restrict the pool. The first one restricts who gets an address.
+	// limits are the input fields that restrict the pool. The first one restricts which Services get an address.
 	limits []*node
-	// services are the Services that get an address.
+	// services selects the Services that may get an address from the pool.
 	services selectorList
-	// routes are the advertisements by BGP that apply to the pool.
+	// routes are the BGP advertisements that apply to the pool.
 	routes []*advertisement
 	// spec contains the settings that are already converted.
 	spec v1alpha1.VIPPoolSpec
@@ -112,8 +112,7 @@ func parseRanges(field *node, texts []string) []v1alpha1.AddressRange {
 	return out
 }
 
-// maskNetwork clears the host bits of a CIDR. Other load balancers accept any address of a
-// network.
+// maskNetwork clears the host bits of a CIDR, because other load balancers accept a CIDR such as 192.0.2.5/24.
 func maskNetwork(text string) string {
 	if prefix, err := netip.ParsePrefix(strings.TrimSpace(text)); err == nil {
 		return prefix.Masked().String()
@@ -130,7 +129,7 @@ func formatRange(text string, r iprange.Range) string {
 	return r.String()
 }
 
-// interfaceNames returns the names of interfaces that a VIPPool accepts.
+// interfaceNames returns the interface names in fields. It omits those that a VIPPool would reject, with a note.
 func interfaceNames(fields ...*node) (out []string) {
 	for _, field := range fields {
 		if name := field.text(); name == "" || len(name) > maxInterfaceName || strings.ContainsAny(name, " \t\r\n\f/,") {
@@ -195,7 +194,7 @@ func unique[T comparable](values []T) (out []T) {
 	return out
 }
 
-// names counts how often each name was wanted.
+// names records the object names that are in use. The counts provide the numeric suffixes for uniqueName.
 type names map[string]int
 
 // uniqueName returns a valid and unused name, and reserves it. If the name differs from want,
@@ -242,16 +241,17 @@ func objectName(name string) string {
 	return name
 }
 
-// noteOverlaps reports common addresses of pools. Fairlead uses only the older pool for them.
+// noteOverlaps adds a note for pools whose addresses overlap. Fairlead allocates such addresses only from the older
+// pool.
 func (c *collector) noteOverlaps() {
 	type part struct {
 		iprange.Range
-		index int // of the pool
+		index int // index in Result.Pools
 	}
 	var parts []part
 	for i, p := range c.result.Pools {
 		for _, entry := range p.Spec.Addresses {
-			r, _ := iprange.ParseRange(string(entry)) // the ranges are valid
+			r, _ := iprange.ParseRange(string(entry)) // cannot fail, because parseRanges has validated the ranges
 			parts = append(parts, part{r, i})
 		}
 	}

@@ -86,7 +86,7 @@ func purelbAddresses(pools *node) (addresses []string) {
 		pools.get("v4pools").items(), pools.get("v6pools").items()) {
 		if text := p.get("pool").text(); text != "" {
 			addresses = append(addresses, rangeFromAddress(text))
-			p.get("subnet").ignore() // Fairlead finds the network at the interfaces
+			p.get("subnet").ignore() // Fairlead reads the subnet from the node's interfaces
 			p.get("aggregation").noEquivalent("Fairlead always adds a VIP as a single address (/32 or /128)",
 				"default", "/32", "/128")
 		}
@@ -119,5 +119,5 @@ func purelbAgent(local *node) {
 	}
 	local.get("extlbint").ignore("kube-lb0")
 	local.get("dummyInterface").ignore("kube-lb0")
-	local.get("sendgarp").ignore() // Fairlead always announces a move
+	local.get("sendgarp").ignore() // Fairlead always sends gratuitous ARP when a VIP moves
 }

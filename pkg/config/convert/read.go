@@ -11,8 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// Limit is the limit of all inputs together, with the files in their ConfigMaps. An object from kubectl
-// get has about 50 values, so the limit has room for 20,000.
+// Limit is the maximum total size of all inputs, including YAML that is embedded in ConfigMaps. An object from kubectl
+// get has about 50 values, so the limit allows 20,000 objects.
 var Limit = yamlfile.Limit{MiB: 16, Values: 1_000_000}
 
 // Input is a text to convert.
@@ -23,7 +23,7 @@ type Input struct {
 	YAML []byte
 }
 
-// object is an object of the input.
+// object is a Kubernetes object in the input, as a tree of YAML nodes.
 type object struct {
 	*node
 	collector *collector
@@ -96,7 +96,7 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 	switch {
 	case !n.exists():
 		return objects, nil
-	case n.kind == goyaml.SequenceNode: // as jq writes the items
+	case n.kind == goyaml.SequenceNode: // a bare list of objects, as jq prints for .items
 		items = n
 	case n.kind != goyaml.MappingNode:
 		return nil, errors.New("not a Kubernetes object. Expected a YAML mapping with apiVersion and kind")
@@ -114,7 +114,8 @@ func (c *collector) appendObjects(objects []*object, n *node, list *object) (_ [
 	return objects, nil
 }
 
-// parseEmbeddedYAML replaces a text in YAML by its content. Several documents become a list.
+// parseEmbeddedYAML parses a node's string value as YAML, and replaces the value with the result. Several documents
+// become a list.
 func (c *collector) parseEmbeddedYAML(n *node) error {
 	documents, err := c.reader.Read([]byte(n.value))
 	if err != nil {

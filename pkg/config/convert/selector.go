@@ -21,7 +21,7 @@ func labelsOf(n *node) map[string]string {
 	return out
 }
 
-// selectorOf reads a label selector. Unknown fields stay unused, see allLimitsConverted.
+// selectorOf reads a label selector. Unknown fields are not marked as used, so that allLimitsConverted reports them.
 func selectorOf(n *node) metav1.LabelSelector {
 	out := metav1.LabelSelector{MatchLabels: labelsOf(n.get("matchLabels"))}
 	for _, r := range n.get("matchExpressions").items() {
@@ -40,7 +40,7 @@ func selectorsOf(list *node) (out []metav1.LabelSelector) {
 	return out
 }
 
-// validSelectors reads selectors. An invalid one fails the conversion, and is missing in the result.
+// validSelectors reads label selectors. An invalid selector is omitted from the result, and makes the conversion fail.
 func validSelectors(nodes ...*node) (out []metav1.LabelSelector) {
 	for _, n := range nodes {
 		selector := selectorOf(n)
@@ -83,7 +83,7 @@ func sortedSet(values []string) []string {
 
 func equalRequirement(a, b metav1.LabelSelectorRequirement) bool { return reflect.DeepEqual(a, b) }
 
-// without returns the requirements that are missing in others.
+// without returns the requirements of t that are not in others.
 func (t requirements) without(others requirements) requirements {
 	return slices.DeleteFunc(slices.Clone(t), func(r metav1.LabelSelectorRequirement) bool {
 		return slices.ContainsFunc(others, func(o metav1.LabelSelectorRequirement) bool {
@@ -120,14 +120,15 @@ func subset(values, of []string) bool {
 	return !slices.ContainsFunc(values, func(v string) bool { return !slices.Contains(of, v) })
 }
 
-// opposites are the operators that select all other objects.
+// opposites maps each selector operator to its negation.
 var opposites = map[metav1.LabelSelectorOperator]metav1.LabelSelectorOperator{
 	metav1.LabelSelectorOpIn: metav1.LabelSelectorOpNotIn, metav1.LabelSelectorOpNotIn: metav1.LabelSelectorOpIn,
 	metav1.LabelSelectorOpExists:       metav1.LabelSelectorOpDoesNotExist,
 	metav1.LabelSelectorOpDoesNotExist: metav1.LabelSelectorOpExists,
 }
 
-// intersect returns the requirements of both. If no object can meet both, ok is false.
+// intersect returns the requirements that select the objects that match both t and other. ok is false if they
+// contradict each other.
 func (t requirements) intersect(other requirements) (both requirements, ok bool) {
 	both = slices.Clone(t)
 	for _, r := range other {
@@ -159,7 +160,7 @@ func (t requirements) union(other requirements) (requirements, bool) {
 		true
 }
 
-// selector returns a label selector in its usual form: single values become labels.
+// selector converts the requirements to a LabelSelector, with matchLabels for an In requirement with a single value.
 func (t requirements) selector() *metav1.LabelSelector {
 	if len(t) == 0 {
 		return nil

@@ -6,7 +6,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// selectorList is a list of label selectors, of which an object must match one. As in the resources, an empty list
+// selectorList is a list of label selectors, of which an object must match at least one. As in a VIPPool, an empty list
 // selects everything.
 type selectorList []requirements
 
@@ -17,7 +17,7 @@ func selectorListOf(selectors []metav1.LabelSelector) (out selectorList) {
 	return out
 }
 
-// orEverything returns the selectors, of which there is at least one.
+// orEverything returns the selectors. For an empty list it returns one selector that matches everything.
 func (c selectorList) orEverything() []requirements {
 	if len(c) == 0 {
 		return []requirements{nil}
@@ -39,8 +39,8 @@ func (c selectorList) varies() bool {
 	return slices.ContainsFunc(c, func(r requirements) bool { return !c[:1].same(selectorList{r}) })
 }
 
-// intersect returns the selectors for the objects that both lists select. If there is no such object, ok is false.
-// The result is cut off once it is too long for a pool.
+// intersect returns the selectors for the objects that both lists select. If there is no such object, ok is false. It
+// stops adding selectors once there are more than maxSelectors, because such a pool is rejected anyway.
 func (c selectorList) intersect(other selectorList) (both selectorList, ok bool) {
 	if other.covers(c) {
 		return c, true
@@ -55,7 +55,7 @@ func (c selectorList) intersect(other selectorList) (both selectorList, ok bool)
 	return both, len(both) > 0
 }
 
-// withoutExceptions returns the list without the requirements that exclude some objects.
+// withoutExceptions returns the list without its NotIn and DoesNotExist requirements.
 func (c selectorList) withoutExceptions() (out selectorList) {
 	for _, selector := range c {
 		out = append(out, slices.DeleteFunc(slices.Clone(selector), func(r metav1.LabelSelectorRequirement) bool {
@@ -73,7 +73,7 @@ func (c selectorList) merged() selectorList {
 	return c
 }
 
-// selectors returns the list as a field of a resource.
+// selectors converts the list to LabelSelectors for a VIPPool. It returns nil if any selector matches everything.
 func (c selectorList) selectors() (out []metav1.LabelSelector) {
 	for _, r := range c {
 		if len(r) == 0 {

@@ -15,8 +15,8 @@ import (
 // note adds a note with the path and the value of the node.
 func (n *node) note(problem, remedy string) { n.noteValue(n.displayValue(), problem, remedy) }
 
-// noteValue is note with another value, which must not be a password. A note about a whole object leaves
-// its fields to noteUnused, and its value is a name.
+// noteValue is like note, but shows the given value, which must not be a password. On the root node of an object, the
+// value is shown as the object's name, and noteUnused still reports the object's unused fields.
 func (n *node) noteValue(value, problem, remedy string) {
 	o := n.object()
 	n.noted = n.parent != nil
@@ -31,7 +31,7 @@ func (n *node) noteValue(value, problem, remedy string) {
 	o.collector.add(Note{o.String(), field, value, problem, remedy})
 }
 
-// noEquivalent adds a note if the node is set, and has none of the usual values.
+// noEquivalent adds the note "has no equivalent in Fairlead" if the node is set, unless its value is one of usual.
 func (n *node) noEquivalent(remedy string, usual ...string) {
 	if len(usual) > 0 {
 		n.ignore(usual...)
@@ -68,7 +68,7 @@ func (n *node) noteUnused() {
 	}
 }
 
-// isTouched reports whether the conversion has looked at a part of the node.
+// isTouched reports whether the conversion has looked up, used or reported any descendant of the node.
 func (n *node) isTouched() bool {
 	return len(n.lookedUp) > 0 && len(n.children) > 0 || slices.ContainsFunc(n.children, func(part *node) bool {
 		return part.used || part.noted || part.isTouched()
@@ -77,7 +77,7 @@ func (n *node) isTouched() bool {
 
 // intendedName returns the name that the conversion looked for, if the name of the node is a misspelling of it.
 func (n *node) intendedName() string {
-	const short = 4 // a name of this length is similar to too many others
+	const short = 4 // names this short are similar to too many others
 	if n.parent == nil || slices.ContainsFunc(n.parent.lookedUp, func(name string) bool {
 		return normalizeName(name) == normalizeName(n.name)
 	}) {
@@ -91,9 +91,9 @@ func (n *node) intendedName() string {
 	return ""
 }
 
-// unconvertedPart is for a field that restricts a pool or a router. It returns a child that the conversion has not
-// used, or a field whose name is a misspelling of this field, or of a missing field above it. If the whole
-// restriction was converted, the result is nil.
+// unconvertedPart checks that a field that restricts a pool or a BGP peer was converted completely, and returns nil if
+// so. Otherwise it returns an unused descendant, or a field whose name is a misspelling of this field or of a missing
+// parent field.
 func (n *node) unconvertedPart() *node {
 	for at := n; at.parent != nil && len(at.parent.lookedUp) > 0; at = at.parent {
 		for _, other := range at.parent.children {
@@ -123,8 +123,8 @@ func (n *node) firstUnused() *node {
 	return nil
 }
 
-// allLimitsConverted reports whether the conversion has used all of these limits. If not, the result would allow
-// too much, and a note says that it is left out.
+// allLimitsConverted reports whether all restricting fields in limits were converted completely. If not, the converted
+// object would allow too much, so the caller must omit it. A note then says so, and result names the object in it.
 func allLimitsConverted(limits []*node, result string) bool {
 	all := true
 	for _, limit := range limits {
@@ -140,8 +140,8 @@ func allLimitsConverted(limits []*node, result string) bool {
 	return all
 }
 
-// ignoreFieldsOf ignores the fields of a Kubernetes type, except the named ones. Fields that the type
-// does not have are misspelt or wrongly indented, and get their notes.
+// ignoreFieldsOf marks the fields of the Kubernetes type T as ignored, apart from those in except. Fields that T does
+// not have stay unused and get a note, because they are misspelt or wrongly indented.
 func ignoreFieldsOf[T any](n *node, except ...string) {
 	for field := range reflect.TypeFor[T]().Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !slices.Contains(except, name) {
@@ -153,13 +153,13 @@ func ignoreFieldsOf[T any](n *node, except ...string) {
 var (
 	// secretName matches the names of fields that may contain a password, also misspelt ones.
 	secretName = regexp.MustCompile(`(?i)pas[sw]|pwd|secre|token|credential|auth|md5|\w[-_]?key|bgp.?peers`)
-	// secretValue matches texts that may contain one: embedded files and commands, URLs with a user, and
-	// the routers of kube-vip (ADDRESS:AS:PASSWORD).
+	// secretValue matches values that may contain a password: embedded files and commands, URLs with user information,
+	// and kube-vip's BGP peers (ADDRESS:AS:PASSWORD).
 	secretValue = regexp.MustCompile(`(?i)\n.|(pass|pwd|secret|token)\w*["']?[\s:=]|://[^/]*@|` +
 		`(\.\d+|\]|unnumbered:[^:]*):\d*:[^:,]`)
 )
 
-// hiddenValue stands for a value that may be a password.
+// hiddenValue replaces a value that may be a password.
 const hiddenValue = "(hidden)"
 
 // displayValue returns the beginning of a value in one line, without passwords.
@@ -199,7 +199,7 @@ func (n *node) write(b *strings.Builder) {
 		before, end = "{", "}"
 	}
 	for _, part := range n.children {
-		if b.Len() > 4*yamlfile.ValueLength { // a character has up to 4 bytes
+		if b.Len() > 4*yamlfile.ValueLength { // stop once the text is too long to show; a character has up to 4 bytes
 			break
 		}
 		if part.isSet() {

@@ -11,8 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// eachChange calls try with the input of every case that converts, once for each place in the settings
-// where a field can be added. The place has the field.
+// eachChange takes every test case that converts, and adds the field name: value to each mapping of its settings in
+// turn. It calls try with the path of that mapping, the expected notes, and the output after the change.
 func eachChange(t *testing.T, name, value string, try func(place, before, after string)) {
 	t.Helper()
 	for _, cases := range readCases(t) {
@@ -38,7 +38,7 @@ func eachChange(t *testing.T, name, value string, try func(place, before, after 
 	}
 }
 
-// noSettings are the fields whose content is no setting of a load balancer, or is labels.
+// noSettings lists the fields that eachChange skips, because they hold labels or are not load balancer settings.
 const noSettings = " status metadata items updateStrategy securityContext tolerations valueFrom matchLabels "
 
 func eachObject(n *goyaml.Node, place string, visit func(*goyaml.Node, string)) {
@@ -57,7 +57,7 @@ func eachObject(n *goyaml.Node, place string, visit func(*goyaml.Node, string)) 
 	}
 }
 
-// outputOf returns all that a conversion says.
+// outputOf returns the whole output of a conversion as text.
 func outputOf(t *testing.T, documents []*goyaml.Node) string {
 	t.Helper()
 	var input strings.Builder
@@ -72,7 +72,7 @@ func outputOf(t *testing.T, documents []*goyaml.Node) string {
 	return fmt.Sprint(err, result.Notes, string(objects))
 }
 
-// wholePart matches the notes about a part that is left out with all its fields.
+// wholePart matches the notes that say that a part of the input is omitted with all its fields.
 var wholePart = regexp.MustCompile(`[Tt]he (BGP peer|policy|advertisement) is not converted|such as pod CIDRs|` +
 	`objects of kind|does not announce Services|appears twice|Services by name|not the kube-vip container`)
 

@@ -12,27 +12,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// node is a YAML node of an object, not a Kubernetes Node: fields, a list, or a single value. It records
-// whether the conversion used it, and noteUnused reports the rest. So read a node only where its value has an
-// effect.
+// node is a YAML node (a mapping, a list or a scalar) of an input object, not a Kubernetes Node. Reading its value
+// marks it as used, and noteUnused reports all unused nodes. So read a value only where it affects the result, or it
+// would be dropped without a note.
 //
-// A missing field is a node, too. It has its path, and reads as empty.
+// A missing field is represented by a node too, which has a path and reads as empty.
 type node struct {
 	parent *node
-	owner  *object // of the node without a parent
+	owner  *object // set only on the root node of an object
 	// name is the name of the field, or the index in brackets.
 	name     string
-	kind     goyaml.Kind // 0 without a value
+	kind     goyaml.Kind // 0 if the field is missing or null
 	value    string
 	children []*node
 
 	// lookedUp are the names of the fields that the conversion looked for.
 	lookedUp []string
-	// used and noted apply to all children.
+	// used is true if the value was converted or ignored, and noted if it has a note. Both also cover all descendants.
 	used, noted bool
 }
 
-// newNode copies a value of a file, with the values of its aliases and merge keys.
+// newNode builds the node tree for a parsed YAML value, with aliases and merge keys expanded.
 func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) {
 	n = &node{parent: parent, name: name}
 	from = yamlfile.Resolve(from)
@@ -59,7 +59,7 @@ func newNode(parent *node, name string, from *goyaml.Node) (n *node, err error) 
 
 func index(i int) string { return "[" + strconv.Itoa(i) + "]" }
 
-// add adds a child that the file has in another syntax, for example in a variable.
+// add adds a synthetic field, for a setting that is not a YAML field in the input, such as an environment variable.
 func (n *node) add(name, value string) *node {
 	part := &node{parent: n, name: name, kind: goyaml.ScalarNode, value: value}
 	n.kind = goyaml.MappingNode
@@ -88,14 +88,15 @@ func (n *node) path() string {
 // isSet reports whether the node or one of its children has a value.
 func (n *node) isSet() bool { return n.value != "" || slices.ContainsFunc(n.children, (*node).isSet) }
 
-// exists reports whether the file has the node. An empty selector exists, and selects everything.
+// exists reports whether the field is present and not null. Unlike isSet, it is true for an empty selector, which
+// selects everything.
 func (n *node) exists() bool { return n.kind != 0 }
 
 // normalizeName returns the same text for all spellings of a name: myASN, myAsn and my-asn.
 func normalizeName(name string) string { return strings.ToLower(strings.ReplaceAll(name, "-", "")) }
 
-// peek returns a field of any node. Unlike get, it does not check the type of n, and does not record that the
-// conversion looked for the field.
+// peek returns the named field, or an empty node if it is missing. Unlike get, it does not check that n is a mapping,
+// and does not record the lookup.
 func (n *node) peek(name string) *node {
 	i := slices.IndexFunc(n.children, func(part *node) bool { return part.name == name })
 	if i < 0 {
@@ -133,8 +134,8 @@ func (n *node) failWrongType(form string) {
 	n.fail(fmt.Errorf("%q has the wrong type. Expected %s", yamlfile.Shorten(n.displayValue()), form))
 }
 
-// fail records an invalid object. The conversion then fails, because a cluster contains no invalid
-// objects.
+// fail records an error for the node, which makes the whole conversion fail. That is acceptable because objects that
+// come from a cluster have passed validation.
 func (n *node) fail(err error) {
 	if o := n.object(); !n.noted && len(o.collector.invalid) < maxErrors {
 		o.collector.invalid = append(o.collector.invalid, fmt.Errorf("read %s: %s: %w", o, n.path(), err))
@@ -142,7 +143,7 @@ func (n *node) fail(err error) {
 	n.noted = true
 }
 
-// maxErrors is as many errors as a person would read.
+// maxErrors limits how many errors are reported, because nobody would read more.
 const maxErrors = 100
 
 func (n *node) items() []*node { return n.expect(goyaml.SequenceNode, "a list") }
@@ -194,8 +195,9 @@ func (n *node) duration() time.Duration {
 	return duration
 }
 
-// ignore is for a setting that Fairlead does not need. With values it applies only to these, which are
-// the defaults of the source or what Fairlead does anyway.
+// ignore marks a setting that Fairlead does not need as used, so that it gets no note. If values are given, it does so
+// only if the setting has one of them. Callers pass the source's default, or the value that matches Fairlead's
+// behavior.
 func (n *node) ignore(values ...string) {
 	n.used = n.used || len(values) == 0 ||
 		slices.ContainsFunc(values, func(value string) bool { return strings.EqualFold(value, n.value) })
