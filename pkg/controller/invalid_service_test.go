@@ -198,7 +198,7 @@ func TestANewAddressWaitsForAnInvalidServiceValue(t *testing.T) {
 }
 
 func TestThePoolRevokesPermissionsOfAnInvalidService(t *testing.T) {
-	forEachServiceTypo(t, func(w *invalidWorld, name string, typo serviceTypo) {
+	forEachServiceTypo(t, func(w *invalidWorld, _ string, typo serviceTypo) {
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendNodes} })
 		w.edit("web", annotated(viprequest.AnnotationBackend, "Nodes"))
 		w.quiet()
@@ -215,11 +215,7 @@ func TestThePoolRevokesPermissionsOfAnInvalidService(t *testing.T) {
 		w.pool("other", 0, "198.51.100.0/28")
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"shop"} })
 		w.settle()
-		if name == "addresses" { // like a Service that requests its address
-			w.wantIngress("web", "192.0.2.0,2001:db8::")
-		} else {
-			w.wantIngress("web", "198.51.100.0,2001:db8::")
-		}
+		w.wantIngress("web", "198.51.100.0,2001:db8::")
 	})
 }
 

@@ -19,8 +19,16 @@ func TestMetricsNameInvalidPoolsAndBGPPeers(t *testing.T) {
 		"valid":    {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonReady}},
 		"overlaps": {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonOverlap}},
 		"invalid":  {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonInvalid}},
+		"retired":  {{Type: v1alpha1.PoolReady, Reason: v1alpha1.PoolReasonInvalid}},
 	} {
 		pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: v1alpha1.VIPPoolStatus{Conditions: conditions}}
+		switch name {
+		case "invalid":
+			pool.Spec.Addresses = []v1alpha1.AddressRange{"192.0.2.1/28"}
+		case "retired":
+			pool.Spec.Addresses = []v1alpha1.AddressRange{"192.0.2.0/28"}
+			pool.Spec.Exclude = pool.Spec.Addresses
+		}
 		if err := pools.Add(pool); err != nil {
 			t.Fatal(err)
 		}

@@ -51,7 +51,7 @@ func (r *Request) readSettings(svc *corev1.Service) {
 	out.Backends, err = parseBackends(svc)
 	r.Reject(AnnotationBackend, err)
 	if err == nil {
-		r.Reject(unusedAnnotation, checkUnusedBackendAnnotations(svc, out.Backends))
+		r.Reject(missingOrMisspelled(svc, AnnotationBackend), checkUnusedBackendAnnotations(svc, out.Backends))
 	}
 	out.Forwarding, err = oneOf(svc, AnnotationForwarding, v1alpha1.ForwardMasquerade,
 		v1alpha1.ForwardDirect, v1alpha1.ForwardTunnel, v1alpha1.ForwardTransparent, v1alpha1.ForwardServiceProxy)
