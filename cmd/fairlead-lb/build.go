@@ -56,7 +56,7 @@ func (b *balancer) build(config Config, registry *prometheus.Registry, logger kl
 		NoConflictDetection: func() bool { return b.file.Load().NoConflictDetection },
 		Wording:             reason.OnHosts,
 		NoOutlierDetection:  func() bool { return b.file.Load().NoOutlierDetection },
-		TakesNodeAddresses:  true,
+		AllowNodeAddresses:  true,
 		KeepVIPs:            func(context.Context, bool) bool { return b.keepsVIPs() },
 		Metrics:             speaker.NewMetrics(registry),
 	})

@@ -26,7 +26,7 @@ func serve(ctx context.Context, config agent.Flags) error {
 	ctx = klog.NewContext(ctx, logger)
 	logger.Info("Starting the speaker", "version", version.String())
 	tick.RelaxTimers()
-	speaker.FitHeap(false)
+	speaker.TuneGC(false)
 	installation := &kube.Installation{}
 	defer config.Host.RecordTunnelFailures(nil)
 	if err := runSpeaker(ctx, config, installation); err != nil || !installation.Removed() {
@@ -71,7 +71,7 @@ func runSpeaker(ctx context.Context, config agent.Flags, installation *kube.Inst
 			Clients: clients, Leases: leaseClients, Recorder: recorder, Address: apiAddress(config.Kube), IsUninstalling: installation.Removed,
 		},
 		Kernel: kernel, Network: realNetwork(layers, &config.Host, logger),
-		Registry: registry, Logger: logger, RestChanged: speaker.FitHeap,
+		Registry: registry, Logger: logger, RestChanged: speaker.TuneGC,
 	})
 	if err != nil {
 		return err

@@ -55,7 +55,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	speaker.FitHeap(false)
+	speaker.TuneGC(false)
 	ctx := tick.Share(context.Background())
 	registry := kube.NewRegistry()
 	clients, leases, err := connect(flags.Kube, registry)
@@ -70,7 +70,7 @@ func run(args []string) error {
 	node, err := agent.New(flags, agent.Machine{
 		API:     agent.API{Clients: clients, Leases: leases, Recorder: recorder},
 		Network: agent.Network{NewAnnouncer: func(config layer2.Config) datapath.Announcer { return layer2.NewFake(config) }},
-		Kernel:  kernel, Registry: registry, RestChanged: speaker.FitHeap,
+		Kernel:  kernel, Registry: registry, RestChanged: speaker.TuneGC,
 	})
 	if err != nil {
 		return err

@@ -20,10 +20,10 @@ type FakeKernel struct {
 	IPVS      *ipvs.Fake
 	Addresses *netif.Fake
 	Announcer *layer2.Fake
-	// PermitLeft and LastHolder stand in for the election: how much longer the node may announce VIPs, and the
+	// RemainingAnnounceTime and LastHolder stand in for the election: how much longer the node may announce VIPs, and the
 	// addresses of the previous holder of every VIP.
-	PermitLeft time.Duration
-	LastHolder []netip.Addr
+	RemainingAnnounceTime time.Duration
+	LastHolder            []netip.Addr
 }
 
 // NewFakeKernel returns a kernel whose interface eth0 is in 10.87.0.0/16, as in the lab.
@@ -31,8 +31,8 @@ func NewFakeKernel(table *nftables.Fake, services ...model.VirtualService) *Fake
 	eth0 := netif.Interface{Name: "eth0", Up: true, Prefixes: []netip.Prefix{netip.MustParsePrefix("10.87.0.0/16")}}
 	return &FakeKernel{
 		Sysctls: sysctl.NewFake(), Table: table, IPVS: ipvs.NewFake(services...), Addresses: netif.NewFake(eth0),
-		Announcer:  layer2.NewFake(layer2.Config{Allowed: func(netip.Addr) bool { return true }}),
-		PermitLeft: 3 * time.Second,
+		Announcer:             layer2.NewFake(layer2.Config{Allowed: func(netip.Addr) bool { return true }}),
+		RemainingAnnounceTime: 3 * time.Second,
 	}
 }
 
@@ -43,7 +43,7 @@ func (f *FakeKernel) Kernel(announcer Announcer) Kernel {
 
 // NewDatapath returns the Datapath of a speaker that has just started.
 func (f *FakeKernel) NewDatapath() *Datapath {
-	return New(f.Kernel(f.Announcer), func() time.Duration { return f.PermitLeft }, func(netip.Addr) []netip.Addr { return f.LastHolder })
+	return New(f.Kernel(f.Announcer), func() time.Duration { return f.RemainingAnnounceTime }, func(netip.Addr) []netip.Addr { return f.LastHolder })
 }
 
 // Bound returns the bound VIPs.

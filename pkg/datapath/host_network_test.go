@@ -34,9 +34,9 @@ type network struct {
 // node is a host with a host datapath.
 type node struct {
 	*datapath.Datapath
-	space      *netnstest.Space
-	table      *nftables.Table
-	permitLeft atomic.Int64 // a time.Duration
+	space                 *netnstest.Space
+	table                 *nftables.Table
+	remainingAnnounceTime atomic.Int64 // a time.Duration
 }
 
 func newNode(t testing.TB, space *netnstest.Space) *node {
@@ -47,10 +47,10 @@ func newNode(t testing.TB, space *netnstest.Space) *node {
 func newNodeOrHost(t testing.TB, space *netnstest.Space, standalone bool) *node {
 	t.Helper()
 	n := &node{space: space}
-	n.permitLeft.Store(int64(time.Hour))
-	permitLeft := func() time.Duration { return time.Duration(n.permitLeft.Load()) }
+	n.remainingAnnounceTime.Store(int64(time.Hour))
+	remainingAnnounceTime := func() time.Duration { return time.Duration(n.remainingAnnounceTime.Load()) }
 	announcer := layer2.New(layer2.Config{
-		Allowed: func(netip.Addr) bool { return permitLeft() > 0 },
+		Allowed: func(netip.Addr) bool { return remainingAnnounceTime() > 0 },
 		OnError: func(b model.Binding, err error) { t.Errorf("announce %v: %v", b, err) },
 	})
 	space.Do(func() error {
@@ -68,7 +68,7 @@ func newNodeOrHost(t testing.TB, space *netnstest.Space, standalone bool) *node 
 		n.table = table
 		n.Datapath = datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: table, IPVS: balancer, Addresses: addresses, Announcer: announcer, Standalone: standalone,
-		}, permitLeft, func(netip.Addr) []netip.Addr { return nil })
+		}, remainingAnnounceTime, func(netip.Addr) []netip.Addr { return nil })
 		return nil
 	})
 	space.Go(func() { announcer.Run(t.Context()) })
@@ -149,9 +149,9 @@ func expectExpiry(t *testing.T, n *network) {
 			t.Errorf("ping %s: %v", vip, err)
 		}
 	}
-	n.node.permitLeft.Store(int64(time.Second))
+	n.node.remainingAnnounceTime.Store(int64(time.Second))
 	n.holder.Do(func() error { _, _, err := n.node.Refresh(); return err })
-	n.node.permitLeft.Store(0)
+	n.node.remainingAnnounceTime.Store(0)
 	for i, vip := range vips {
 		netnstest.Eventually(t, "the kernel removes "+vip, 20*time.Second, func() (gone bool) {
 			n.holder.Do(func() error {

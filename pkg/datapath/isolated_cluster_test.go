@@ -41,7 +41,7 @@ type cluster struct {
 	datapath                             *datapath.Datapath
 	joint                                *isolated.Kernel
 	state                                model.NodeState
-	permitLeft                           time.Duration
+	remainingAnnounceTime                time.Duration
 	// seen receives the address claims of other hosts that the holder's announcer observes.
 	seen chan model.AddressClaim
 }
@@ -60,11 +60,11 @@ func build(t *testing.T) *cluster {
 	netnstest.Require(t)
 	lan := netnstest.NewLAN(t)
 	c := &cluster{
-		t:          t,
-		lan:        lan,
-		permitLeft: time.Hour,
-		path:       filepath.Join(t.TempDir(), "netns"),
-		seen:       make(chan model.AddressClaim, 100),
+		t:                     t,
+		lan:                   lan,
+		remainingAnnounceTime: time.Hour,
+		path:                  filepath.Join(t.TempDir(), "netns"),
+		seen:                  make(chan model.AddressClaim, 100),
 	}
 	c.client = lan.Host("10.0.0.10/24", "fd00::10/64")
 	c.holder = lan.Host("10.0.0.1/24", "fd00::1/64")
@@ -153,7 +153,7 @@ func (c *cluster) open() {
 		})
 		c.holder.Go(func() { announcer.Run(c.t.Context()) })
 		c.datapath = datapath.New(parts.Kernel(announcer),
-			func() time.Duration { return c.permitLeft }, func(netip.Addr) []netip.Addr { return nil })
+			func() time.Duration { return c.remainingAnnounceTime }, func(netip.Addr) []netip.Addr { return nil })
 		return nil
 	})
 }

@@ -31,7 +31,7 @@ const (
 func (d *Datapath) RefreshDue() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return time.Until(d.livesUntil) <= max(refreshBefore, d.permitLeft()-refreshLag)
+	return time.Until(d.livesUntil) <= max(refreshBefore, d.remainingAnnounceTime()-refreshLag)
 }
 
 // SetLongLived sets the VIPs that get LongLifetime from the next Refresh on.
@@ -149,7 +149,7 @@ func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration)
 // But it rounds up below two seconds, so that a busy speaker need not refresh within one second while a renewal of its
 // heartbeat is in flight. That is safe because other nodes wait for the longer LeaseDuration.
 func (d *Datapath) lifetime() time.Duration {
-	switch left := d.permitLeft(); {
+	switch left := d.remainingAnnounceTime(); {
 	case left <= 0:
 		return 0
 	case left <= time.Second:

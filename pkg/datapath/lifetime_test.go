@@ -76,9 +76,9 @@ func TestALongLivedVIPOutlastsASlowImagePull(t *testing.T) {
 	})
 }
 
-func TestNoVIPIsProlongedWithoutAPermit(t *testing.T) {
+func TestNoVIPIsProlongedAfterTheAnnounceTime(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
-		f.PermitLeft = 0
+		f.RemainingAnnounceTime = 0
 		d.SetLongLived(map[netip.Addr]bool{vip4: true})
 		mustRefresh(t, d)
 		f.wantLifetimes(t, 3*time.Second, 3*time.Second)
@@ -94,7 +94,7 @@ func TestAVIPThatCannotBeRestoredCostsNoOtherItsLifetime(t *testing.T) {
 			}
 			return nil
 		})
-		f.PermitLeft = 4 * time.Second
+		f.RemainingAnnounceTime = 4 * time.Second
 		if _, complete, err := d.Refresh(); complete || err == nil {
 			t.Errorf("all VIPs present: %v, error %v", complete, err)
 		}

@@ -281,7 +281,7 @@ func TestForeignSysctlChangesAreReverted(t *testing.T) {
 		d := New(Kernel{
 			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses,
 			Announcer: f.Announcer,
-		}, f.NewDatapath().permitLeft, f.NewDatapath().lastHolders)
+		}, f.NewDatapath().remainingAnnounceTime, f.NewDatapath().lastHolders)
 		if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
 			len(sysctls.wrong) == 0 {
 			t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)

@@ -19,8 +19,11 @@ type BGP struct {
 	APIServer netip.AddrPort
 }
 
-func newRouting(config Config, t *table) *routing.Announcer {
-	out := routing.Config{Node: config.Node, Wording: config.Wording, Rows: t.routeRows, Recorder: config.Recorder, Announced: config.Metrics.recordRoutes}
+func newBGPAnnouncer(config Config, t *vipTable) *routing.Announcer {
+	out := routing.Config{
+		Node: config.Node, Wording: config.Wording, Rows: t.bgpRows,
+		Recorder: config.Recorder, Announced: config.Metrics.recordRoutes,
+	}
 	if config.BGP != nil {
 		out.Network = config.BGP.Network
 	}
@@ -32,19 +35,19 @@ func newRouting(config Config, t *table) *routing.Announcer {
 }
 
 // hasRoute reports whether a VIP is announced by BGP, or was a moment ago.
-func (r *row) hasRoute() bool {
+func (r *vipRow) hasRoute() bool {
 	return r.candidacy != nil && (r.candidacy.Ranks != nil || r.route.Served)
 }
 
-// routeRows is routing.Config.Rows.
-func (t *table) routeRows(yield func(routing.Row) bool) {
-	for _, r := range t.all() {
+// bgpRows is routing.Config.Rows.
+func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
+	for _, r := range t.rowPairs() {
 		if !r.hasRoute() {
 			continue
 		}
 		view := routing.Row{
-			VIP: r.vip, Addr: r.addr, Candidacy: r.candidacy, Plan: r.planned(),
-			Denied: r.routeDenied, Routed: r.routed, Failed: r.failure != "", Route: &r.route,
+			VIP: r.vip, Addr: r.addr, Candidacy: r.candidacy, Plan: r.planOrEmpty(),
+			Denied: r.hasRouteConflict, Routed: r.routedByBGP, Failed: r.kernelError != "", Route: &r.route,
 		}
 		if !yield(view) {
 			return
@@ -54,22 +57,24 @@ func (t *table) routeRows(yield func(routing.Row) bool) {
 
 // planRoutes fills the column route as far as the plan needs it.
 func (s *Speaker) planRoutes(now time.Time) {
-	if !s.routing.Enabled() {
+	if !s.bgp.Enabled() {
 		return
 	}
 	t := &s.table
-	for _, r := range t.all() {
+	for _, r := range t.rowPairs() {
 		if !r.hasRoute() {
 			r.route = routing.Route{}
 		}
 	}
-	changed := s.nodes.changed || t.differs(func(was, now *row) bool { return was.vip != now.vip || was.candidacy != now.candidacy })
-	s.replanIn(s.routing.Plan(routing.Input{Nodes: s.nodes.all, Interfaces: s.network.upInterfaces, Own: s.network.addresses, Changed: changed}, now))
-	if !t.differs(func(was, now *row) bool { return was.route.Served != now.route.Served }) {
+	changed := s.nodes.changed || t.anyRowChanged(func(was, now *vipRow) bool { return was.vip != now.vip || was.candidacy != now.candidacy })
+	s.requeueAfter(s.bgp.Plan(routing.Input{
+		Nodes: s.nodes.all, Interfaces: s.network.upInterfaces, Own: s.network.addresses, Changed: changed,
+	}, now))
+	if !t.anyRowChanged(func(was, now *vipRow) bool { return was.route.Served != now.route.Served }) {
 		return
 	}
 	s.routedVIPs = map[string]bool{}
-	for _, r := range t.all() {
+	for _, r := range t.rowPairs() {
 		if r.route.Served {
 			s.routedVIPs[r.vip.Name] = true
 		}
@@ -78,33 +83,33 @@ func (s *Speaker) planRoutes(now time.Time) {
 
 // withdrawStaleRoutes withdraws the routes that the kernel is about to forget.
 func (s *Speaker) withdrawStaleRoutes(ctx context.Context) {
-	if s.routing.IsOpen() && s.table.differs(func(was, now *row) bool { return was.routed && !now.route.Served }) {
-		s.routing.Announce(ctx, s.peers)
+	if s.bgp.IsOpen() && s.table.anyRowChanged(func(was, now *vipRow) bool { return was.routedByBGP && !now.route.Served }) {
+		s.bgp.Announce(ctx, s.peers)
 	}
 }
 
 // announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
 func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, synced bool) {
-	if !s.routing.Enabled() {
+	if !s.bgp.Enabled() {
 		return
 	}
-	if changed := s.routing.FillBlocked(outcome.RoutedFailures); changed {
+	if changed := s.bgp.FillBlocked(outcome.RoutedFailures); changed {
 		s.Notify()
 	}
 	if synced {
-		s.routing.Announce(ctx, s.peers)
-		s.routing.ScheduleRouteChecks(s.peers)
+		s.bgp.Announce(ctx, s.peers)
+		s.bgp.ScheduleRouteChecks(s.peers)
 	}
-	if s.routing.IsOpen() {
+	if s.bgp.IsOpen() {
 		_, cutOffIn := s.peers.CutOff()
-		s.replanIn(cutOffIn)
+		s.requeueAfter(cutOffIn)
 	}
 }
 
-// reportRouting reports the sessions of all nodes.
-func (s *Speaker) reportRouting() routing.Summary {
+// reportBGPSessions reports the sessions of all nodes.
+func (s *Speaker) reportBGPSessions() routing.Summary {
 	if s.config.Isolated {
 		return routing.Summary{NoRoute: reason.Isolated.For()}
 	}
-	return s.routing.ReportSessions(s.nodes.all, s.peers)
+	return s.bgp.ReportSessions(s.nodes.all, s.peers)
 }

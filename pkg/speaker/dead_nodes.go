@@ -9,32 +9,34 @@ import (
 
 // This file passes the table to package deadnodes.
 
-// reportDeadNodes makes the events about dead nodes. standsIn is peers.Table.ReportsDeadNodes.
-func reportDeadNodes(watcher *deadnodes.Monitor, changed changes, rows []*row, standsIn bool) {
+// reportDeadNodes makes the events about dead nodes. reportsDeadNodes is peers.Table.ReportsDeadNodes.
+func reportDeadNodes(watcher *deadnodes.Monitor, changed rowChanges, rows []*vipRow, reportsDeadNodes bool) {
 	backends := func(yield func(model.DeadBackend) bool) {
 		for _, r := range rows {
-			for _, backend := range r.deadBackends(standsIn) {
+			for _, backend := range r.deadBackendsToReport(reportsDeadNodes) {
 				if !yield(backend) {
 					return
 				}
 			}
 		}
 	}
-	differs := func(was, now *row) bool { return !slices.Equal(was.deadBackends(standsIn), now.deadBackends(standsIn)) }
-	watcher.Report(backends, changed.touch(differs))
+	differs := func(was, now *vipRow) bool {
+		return !slices.Equal(was.deadBackendsToReport(reportsDeadNodes), now.deadBackendsToReport(reportsDeadNodes))
+	}
+	watcher.Report(backends, changed.anyMatch(differs))
 }
 
-// deadBackends returns the VIP's backends on dead nodes, if this node reports the VIP.
-func (r *row) deadBackends(firstLiving bool) []model.DeadBackend {
-	standsIn := firstLiving && r.routed
-	if r.reportsBackends || r.reports || standsIn {
-		return r.planned().Dead
+// deadBackendsToReport returns the VIP's backends on dead nodes, if this node reports the VIP.
+func (r *vipRow) deadBackendsToReport(reportsDeadNodes bool) []model.DeadBackend {
+	reportsForBGP := reportsDeadNodes && r.routedByBGP
+	if r.emitsBackendEvents || r.writesStatus || reportsForBGP {
+		return r.planOrEmpty().Dead
 	}
 	return nil
 }
 
 // findMoveTargets returns deadnodes.Monitor.MoveTarget for each held VIP that must ask again. last is the previous result.
-func findMoveTargets(watcher *deadnodes.Monitor, rows []*row, last map[string]string) map[string]string {
+func findMoveTargets(watcher *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
 	if len(watcher.ByHost()) == 0 {
 		return nil
 	}
@@ -43,7 +45,7 @@ func findMoveTargets(watcher *deadnodes.Monitor, rows []*row, last map[string]st
 		if !r.held || r.candidacy == nil {
 			continue
 		}
-		if node, askAgain := watcher.MoveTarget(r.planned().Hosts, r.candidacy.Nodes, last[r.vip.Name]); askAgain {
+		if node, askAgain := watcher.MoveTarget(r.planOrEmpty().Hosts, r.candidacy.Nodes, last[r.vip.Name]); askAgain {
 			targets[r.vip.Name] = node
 		}
 	}

@@ -16,7 +16,7 @@ type onePodLink struct {
 func (l onePodLink) PodLink(netip.Addr, int) int { return l.index }
 
 func TestEgressEndsWithTheInterfaceOfThePod(t *testing.T) {
-	var pods egressPods
+	var pods egressPodTracker
 	pods.update(datapath.Kernel{}, nil)
 	for _, step := range []struct {
 		what         string
@@ -33,7 +33,7 @@ func TestEgressEndsWithTheInterfaceOfThePod(t *testing.T) {
 	} {
 		kernel := datapath.Kernel{Addresses: onePodLink{index: step.link}}
 		pods.update(kernel, map[netip.Addr]bool{netip.MustParseAddr("10.244.1.7"): step.ready})
-		if stale := len(pods.stale) > 0; stale != step.stale {
+		if stale := len(pods.staleAddresses) > 0; stale != step.stale {
 			t.Errorf("%s: the address is stale: %v", step.what, stale)
 		}
 	}

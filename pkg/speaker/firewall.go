@@ -14,27 +14,27 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
-// firewalls reports chains of the node's own firewall that may drop packets for VIPs. Packets pass
+// firewallChecker reports chains of the node's own firewall that may drop packets for VIPs. Packets pass
 // the chains before IPVS. Each chain causes one event. A chain that stops dropping packets by
 // default and later starts again causes a new event.
-type firewalls struct {
+type firewallChecker struct {
 	// nil: no chain can drop packets before IPVS
-	dropChains func(context.Context) ([]firewall.DropChain, error)
-	reported   []string
+	listDropChains func(context.Context) ([]firewall.DropChain, error)
+	reportedChains []string
 
-	rulesAgainstVIPs func(context.Context) (map[netip.Addr]string, error) // see Config.BlockedVIPs
-	problems         *problems.List
+	listBlockedVIPs func(context.Context) (map[netip.Addr]string, error) // see Config.BlockedVIPs
+	problems        *problems.List
 }
 
-// publishedChains limits the chains in a heartbeat. A firewall has one for each address family.
-const publishedChains = 2
+// maxHeartbeatChains limits the chains in a heartbeat. A firewall has one for each address family.
+const maxHeartbeatChains = 2
 
-// report makes an event for every new chain, and one problem for all.
-func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Recorder) {
-	if f.dropChains == nil {
+// reportDropChains makes an event for every new chain, and one problem for all.
+func (f *firewallChecker) reportDropChains(ctx context.Context, node *corev1.Node, recorder Recorder) {
+	if f.listDropChains == nil {
 		return
 	}
-	chains, err := f.dropChains(ctx)
+	chains, err := f.listDropChains(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the firewall chains of this node")
 		return
@@ -43,17 +43,17 @@ func (f *firewalls) report(ctx context.Context, node *corev1.Node, recorder Reco
 	for _, chain := range chains {
 		name := chain.String()
 		names = append(names, name)
-		if !slices.Contains(f.reported, name) {
+		if !slices.Contains(f.reportedChains, name) {
 			recorder.Event(node, corev1.EventTypeWarning, reason.Firewall.Code, "node "+node.Name+
 				": the firewall in "+name+" drops packets by default. VIPs on this node work only if a rule allows their traffic. "+
 				reason.Sentences(chain.AcceptVIPs()))
 		}
 	}
-	f.reported = names
+	f.reportedChains = names
 	const topic = "firewall"
 	if len(names) == 0 {
 		f.problems.Clear(topic)
 		return
 	}
-	f.problems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", publishedChains, len(names)))})
+	f.problems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", maxHeartbeatChains, len(names)))})
 }

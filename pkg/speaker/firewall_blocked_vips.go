@@ -9,17 +9,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// readBlockedVIPs finds the rules of firewalls against single VIPs that this node serves, or may serve next.
-func (f *firewalls) readBlockedVIPs(ctx context.Context, rows []*row) {
+// reportBlockedVIPs finds the rules of firewalls against single VIPs that this node serves, or may serve next.
+func (f *firewallChecker) reportBlockedVIPs(ctx context.Context, rows []*vipRow) {
 	var vips []netip.Addr
 	for _, r := range rows {
-		if vipPlan := r.planned(); vipPlan.State != nil && !vipPlan.IsBackendOnly() {
+		if vipPlan := r.planOrEmpty(); vipPlan.State != nil && !vipPlan.IsBackendOnly() {
 			vips = append(vips, r.addr)
 		}
 	}
 	var found []reason.Problem
-	if f.rulesAgainstVIPs != nil && len(vips) > 0 {
-		chains, err := f.rulesAgainstVIPs(ctx)
+	if f.listBlockedVIPs != nil && len(vips) > 0 {
+		chains, err := f.listBlockedVIPs(ctx)
 		if err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot read the firewall rules of this node")
 			return

@@ -15,7 +15,7 @@ import (
 
 func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	var found []firewall.DropChain
-	f := firewalls{dropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
+	f := firewallChecker{listDropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
 	f.problems = problems.NewList(func() {})
 	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &eventtest.Recorder{}
 	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
@@ -24,7 +24,7 @@ func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 		events   int
 	}{{nil, 0}, {[]firewall.DropChain{ufw}, 1}, {[]firewall.DropChain{ufw}, 1}, {nil, 1}, {[]firewall.DropChain{ufw}, 2}} {
 		found = step.droppers
-		f.report(t.Context(), node, events)
+		f.reportDropChains(t.Context(), node, events)
 		if len(events.Events) != step.events || len(f.problems.Published()) != len(found) {
 			t.Fatalf("with %v there are events %q, want %d", found, events.Events, step.events)
 		}

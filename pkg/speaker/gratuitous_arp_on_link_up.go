@@ -7,10 +7,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reannounce sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces that
+// reannounceOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces that
 // came up or changed their MAC address. Otherwise the VIPs would wait for the announcer's next refresh, up to 30
 // s.
-func (s *Speaker) reannounce(now []model.Interface) {
+func (s *Speaker) reannounceOnLinkUp(now []model.Interface) {
 	for _, item := range now {
 		known := slices.ContainsFunc(s.network.upInterfaces, func(before model.Interface) bool {
 			return before.Name == item.Name && before.MAC == item.MAC
@@ -18,38 +18,38 @@ func (s *Speaker) reannounce(now []model.Interface) {
 		if known {
 			continue
 		}
-		for _, r := range s.table.all() {
-			if r.bound == item.Name {
-				s.config.Kernel.Announcer.Repeat(model.Binding{Addr: r.addr, Interface: r.bound})
+		for _, r := range s.table.rowPairs() {
+			if r.boundInterface == item.Name {
+				s.config.Kernel.Announcer.Repeat(model.Binding{Addr: r.addr, Interface: r.boundInterface})
 			}
 		}
 	}
 }
 
-// A node that has lost all its peers repeats its gratuitous ARP every aloneRepeatEvery, for aloneRepeatFor. With more than
-// aloneRepeatVIPs that would flood the LAN.
-const aloneRepeatEvery, aloneRepeatFor, aloneRepeatVIPs = 10 * time.Second, 2 * time.Minute, 100
+// A node that has lost all its peers repeats its gratuitous ARP every isolatedReannounceInterval, for isolatedReannounceDuration. With more than
+// maxIsolatedReannounceVIPs that would flood the LAN.
+const isolatedReannounceInterval, isolatedReannounceDuration, maxIsolatedReannounceVIPs = 10 * time.Second, 2 * time.Minute, 100
 
 // reannounceAfterIsolation repeats the gratuitous ARP of a node that hears no other speaker, and once more when it hears
 // one. Its link may have been silent without a loss of carrier.
 func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
 	n := &s.nodes
-	due := !n.aloneSince.IsZero()
-	if !n.peers.Alone(s.heartbeat.lastReconciled.Unheard) {
-		n.aloneSince = time.Time{}
+	due := !n.isolatedSince.IsZero()
+	if !n.peers.Alone(s.heartbeat.reconciledInfo.Unheard) {
+		n.isolatedSince = time.Time{}
 	} else {
-		if n.aloneSince.IsZero() {
-			n.aloneSince = now
+		if n.isolatedSince.IsZero() {
+			n.isolatedSince = now
 		}
-		if len(n.all) < 2 || len(bound) > aloneRepeatVIPs || now.Sub(n.aloneSince) > aloneRepeatFor {
+		if len(n.all) < 2 || len(bound) > maxIsolatedReannounceVIPs || now.Sub(n.isolatedSince) > isolatedReannounceDuration {
 			return
 		}
-		if now.Before(n.repeatAt) {
+		if now.Before(n.nextReannounceAt) {
 			due = false
 		} else {
-			n.repeatAt = now.Add(aloneRepeatEvery)
+			n.nextReannounceAt = now.Add(isolatedReannounceInterval)
 		}
-		s.replanIn(n.repeatAt.Sub(now))
+		s.requeueAfter(n.nextReannounceAt.Sub(now))
 	}
 	if due {
 		for _, binding := range bound {

@@ -36,9 +36,9 @@ func TestVIPsAreAnnouncedAgainAfterAMACAddressChange(t *testing.T) {
 				config:  Config{Kernel: datapath.Kernel{Announcer: announcer}},
 				network: localNetwork{upInterfaces: test.before},
 			}
-			s.table.begin([]*v1alpha1.VIP{routedVIP(vip4), routedVIP(vip6)})
-			s.table.rows[0].bound, s.table.rows[1].bound = "eth0", "eth1"
-			s.reannounce(test.now)
+			s.table.beginUpdate([]*v1alpha1.VIP{routedVIP(vip4), routedVIP(vip6)})
+			s.table.rows[0].boundInterface, s.table.rows[1].boundInterface = "eth0", "eth1"
+			s.reannounceOnLinkUp(test.now)
 			if got := announcer.Repeated(); !slices.Equal(got, test.want) {
 				t.Errorf("announced again are %v, want %v", got, test.want)
 			}

@@ -18,33 +18,37 @@ func (s *Speaker) newHealthMonitor() *health.Monitor {
 	c := s.config
 	config := health.Config{
 		Node: c.Node, Slices: s.cluster.EndpointSlices, Notify: s.Notify, Recorder: c.Recorder, Problems: s.problems, Metrics: c.Metrics.health,
-		Checker: healthcheck.New(healthcheck.Config{Notify: s.Notify, Observe: c.Metrics.recordCheck, Probe: c.Probe}),
-		Find:    func(addr netip.Addr) health.VIP { return s.table.find(viprequest.VIPName(addr)).forHealth() },
+		Checker: healthcheck.New(healthcheck.Config{Notify: s.Notify, Observe: c.Metrics.recordHealthCheck, Probe: c.ProbeBackend}),
+		Find:    func(addr netip.Addr) health.VIP { return s.table.find(viprequest.VIPName(addr)).toHealthVIP() },
 	}
 	if c.Counters != nil {
 		config.Detector = outlier.New(outlier.Config{
-			Traffic: traffic.NewWatcher(c.Counters, s.Ports), Notify: s.Notify, Off: c.NoOutlierDetection, Probe: c.Probe,
+			Traffic: traffic.NewWatcher(c.Counters, s.Ports), Notify: s.Notify, Off: c.NoOutlierDetection, Probe: c.ProbeBackend,
 		})
 	}
 	return health.New(config)
 }
 
-func (r *row) forHealth() health.VIP {
-	return health.VIP{Object: r.vip, Addr: r.addr, Plan: r.planned(), WritesStatus: r.reports, ReportsBackends: r.reportsBackends}
+func (r *vipRow) toHealthVIP() health.VIP {
+	return health.VIP{Object: r.vip, Addr: r.addr, Plan: r.planOrEmpty(), WritesStatus: r.writesStatus, ReportsBackends: r.emitsBackendEvents}
 }
 
-func (c changes) forHealth() []health.Change {
-	return model.Map(c, func(c change) health.Change { return health.Change{Was: c.was.forHealth(), Now: c.now.forHealth()} })
+func (c rowChanges) toHealthChanges() []health.Change {
+	return model.Map(c, func(c rowChange) health.Change {
+		return health.Change{Was: c.before.toHealthVIP(), Now: c.after.toHealthVIP()}
+	})
 }
 
 // Unanswered says which connections to a VIP get no answer. Any goroutine may call it.
-func (s *Speaker) Unanswered(vip string) reason.Finding { return s.table.find(vip).outage.Worst() }
+func (s *Speaker) Unanswered(vip string) reason.Finding {
+	return s.table.find(vip).connectionOutage.Worst()
+}
 
-// reportUnanswered makes an event when connections begin to fail. A host of fairlead-lb has only its own log.
-func (r *reporter) reportUnanswered(c change) {
-	found := c.now.outage.Worst()
-	isNew := found.Found() && found.Reason != c.was.outage.Worst().Reason
-	if isNew && (c.now.reports || r.config.TakesNodeAddresses) {
-		r.config.Recorder.Event(c.now.vip, corev1.EventTypeWarning, found.Reason.Code, found.In(r.config.Wording).String())
+// reportUnansweredConnections makes an event when connections begin to fail. A host of fairlead-lb has only its own log.
+func (r *reporter) reportUnansweredConnections(c rowChange) {
+	found := c.after.connectionOutage.Worst()
+	isNew := found.Found() && found.Reason != c.before.connectionOutage.Worst().Reason
+	if isNew && (c.after.writesStatus || r.config.AllowNodeAddresses) {
+		r.config.Recorder.Event(c.after.vip, corev1.EventTypeWarning, found.Reason.Code, found.In(r.config.Wording).String())
 	}
 }

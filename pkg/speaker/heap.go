@@ -9,9 +9,9 @@ import (
 // node. A speaker makes little garbage while nothing changes, so collecting early costs little.
 const restingGCPercent, candidateGCPercent = 15, 50
 
-// FitHeap sets the garbage collector of the process, unless GOGC is set. A program with one speaker calls it at its start,
-// and passes it as Config.RestChanged.
-func FitHeap(resting bool) {
+// TuneGC sets the garbage collector of the process, unless GOGC is set. A program with one speaker calls it at its start,
+// and passes it as Config.RestingChanged.
+func TuneGC(resting bool) {
 	switch {
 	case os.Getenv("GOGC") != "":
 	case resting:

@@ -14,7 +14,7 @@ func TestTheCollectorFollowsTheRestUnlessGOGCIsSet(t *testing.T) {
 		want    int
 	}{{"77", true, byUser}, {"", true, restingGCPercent}, {"", false, candidateGCPercent}} {
 		t.Setenv("GOGC", c.gogc)
-		FitHeap(c.resting)
+		TuneGC(c.resting)
 		if got := debug.SetGCPercent(byUser); got != c.want {
 			t.Errorf("GOGC=%q, resting %v: the percentage is %d, want %d", c.gogc, c.resting, got, c.want)
 		}

@@ -28,7 +28,7 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 	}
 	add("docker0", "172.17.0.0/16")
 	add("eth0", "192.0.2.0/24")
-	vips := []*row{
+	vips := []*vipRow{
 		{vip: &v1alpha1.VIP{}, addr: netip.MustParseAddr("192.0.2.10")},
 		{vip: &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Interfaces: []string{"eth9", "bond0"}}}},
 	}
@@ -38,7 +38,7 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 		}
 		return out
 	}
-	got := interfacesFor(vips, interfaces)
+	got := interfacesForHeartbeat(vips, interfaces)
 	if want := []string{"bond0", "docker0", "eth0"}; !slices.Equal(names(got), want) {
 		t.Errorf("interfaces %v, want %v", names(got), want)
 	}
@@ -48,16 +48,16 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 		add(fmt.Sprintf("br%03d", i), fmt.Sprintf("10.%d.0.0/16", i))
 	}
 	add("eth0", "192.0.2.0/24")
-	if got := names(interfacesFor(vips, interfaces)); len(got) != publishedInterfaces || got[0] != "eth0" {
+	if got := names(interfacesForHeartbeat(vips, interfaces)); len(got) != maxHeartbeatInterfaces || got[0] != "eth0" {
 		t.Errorf("%d interfaces, the first is %s; want %d with the interface of the VIP first",
-			len(got), got[0], publishedInterfaces)
+			len(got), got[0], maxHeartbeatInterfaces)
 	}
 }
 
 func TestHeartbeatLimitsTheCausesButNamesAllFailedVIPs(t *testing.T) {
-	rows := slices.Repeat([]*row{{vip: routedVIP(vip4), addr: vip4, cannotServe: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
-	unfit, causes, _ := findingsOf(rows)
-	if len(unfit) != 100 || len(causes) != publishedCauses || len(causes[0].Reason) > causeBytes || !utf8.ValidString(causes[0].Reason) {
+	rows := slices.Repeat([]*vipRow{{vip: routedVIP(vip4), addr: vip4, cannotServeReason: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
+	unfit, causes, _ := vipFailuresOf(rows)
+	if len(unfit) != 100 || len(causes) != maxHeartbeatCauses || len(causes[0].Reason) > maxCauseBytes || !utf8.ValidString(causes[0].Reason) {
 		t.Errorf("%d unfit VIPs, and the causes %q", len(unfit), causes)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
-// pluginTimeout limits how long a speaker waits for the settings of the network plugin.
-const pluginTimeout = 2 * time.Second
+// networkPluginTimeout limits how long a speaker waits for the settings of the network plugin.
+const networkPluginTimeout = 2 * time.Second
 
 // hostFacts has the facts about the node that are slow to read, and that no event tells of. The speaker reads them at its
 // start and at each resync. Any goroutine may ask for the last results.
@@ -25,7 +25,7 @@ type hostFacts struct {
 	missingModule  atomic.Pointer[model.MissingModule]
 }
 
-func (h *hostFacts) read(ctx context.Context) {
+func (h *hostFacts) refresh(ctx context.Context) {
 	h.readNetworkPlugin(ctx)
 	h.readMissingModule()
 }
@@ -36,7 +36,7 @@ func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
 	if h.config.Cilium == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, pluginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, networkPluginTimeout)
 	defer cancel()
 	settings, err := h.config.Cilium(ctx)
 	if err != nil {
@@ -51,8 +51,10 @@ func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
 	}
 }
 
-// cilium returns the last result of readNetworkPlugin.
-func (h *hostFacts) cilium() model.Cilium { return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{}) }
+// lastCiliumSettings returns the last result of readNetworkPlugin.
+func (h *hostFacts) lastCiliumSettings() model.Cilium {
+	return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{})
+}
 
 // readMissingModule finds out which module the kernel lacks. Somebody may have loaded a module since the last call.
 func (h *hostFacts) readMissingModule() {

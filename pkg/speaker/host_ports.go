@@ -11,12 +11,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reasonHostPort is the reason of the events of warnOfHostPorts.
+// reasonHostPort is the reason of the events of warnAboutHostPorts.
 const reasonHostPort = "HostPort"
 
-// warnOfHostPorts makes an event for each service proxy frontend that this node serves, if a hostPort of a pod
+// warnAboutHostPorts makes an event for each service proxy frontend that this node serves, if a hostPort of a pod
 // takes its packets and there is no node port to redirect them to.
-func (r *reporter) warnOfHostPorts(outcome datapath.Outcome) {
+func (r *reporter) warnAboutHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {
 		if d.NodePort != 0 || len(d.HostPortPods) == 0 {
@@ -26,12 +26,12 @@ func (r *reporter) warnOfHostPorts(outcome datapath.Outcome) {
 			continue
 		}
 		blocked[d.Frontend] = true
-		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.hostPortBlocked[d.Frontend] {
+		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.warnedHostPorts[d.Frontend] {
 			r.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s, a pod's hostPort redirects port %d/%s on all of the node's addresses to %s, so connections to this VIP are dropped. "+
 					"Set spec.allocateLoadBalancerNodePorts of the Service to true, or set the pool's spec.forwarding and spec.internalTraffic to a "+
 					"value other than ServiceProxy", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
-	r.hostPortBlocked = blocked
+	r.warnedHostPorts = blocked
 }

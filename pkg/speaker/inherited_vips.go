@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// usualJoin is the time in which a speaker joins the election if the API server works.
-	usualJoin = 500 * time.Millisecond
-	// inheritedProbeEvery is the time between two probes for the VIPs of the previous speaker.
-	inheritedProbeEvery = 2 * time.Second
+	// typicalJoinTime is the time in which a speaker joins the election if the API server works.
+	typicalJoinTime = 500 * time.Millisecond
+	// inheritedARPProbeInterval is the time between two probes for the VIPs of the previous speaker.
+	inheritedARPProbeInterval = 2 * time.Second
 )
 
-// inheritVIPs returns the VIPs that the node's previous speaker has left in the kernel, and tells the election of them.
-func (s *Speaker) inheritVIPs(ctx context.Context) []model.Binding {
+// adoptPreviousVIPs returns the VIPs that the node's previous speaker has left in the kernel, and tells the election of them.
+func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	if s.config.Inherit == nil {
 		return nil
 	}
@@ -37,15 +37,15 @@ func (s *Speaker) inheritVIPs(ctx context.Context) []model.Binding {
 	return bound
 }
 
-// keepInheritedVIPs lets the kernel serve on until the speaker has joined the election, which needs the API server. A VIP
-// for which another host answers goes after extraLifetime.
-func (s *Speaker) keepInheritedVIPs(ctx context.Context, kept []model.Binding) {
+// keepPreviousVIPsUntilJoined lets the kernel serve on until the speaker has joined the election, which needs the API server. A VIP
+// for which another host answers goes after restartLifetimeMargin.
+func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {
 		user, found := users[b.Addr]
 		return found && !user.Probing && !user.Unconfirmed
 	}
-	for pause := usualJoin; len(kept) > 0; pause = inheritedProbeEvery {
+	for pause := typicalJoinTime; len(kept) > 0; pause = inheritedARPProbeInterval {
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
@@ -57,7 +57,7 @@ func (s *Speaker) keepInheritedVIPs(ctx context.Context, kept []model.Binding) {
 		users, _ = s.config.Kernel.Announcer.Probe(ctx, kept) // a probe that was not sent is no reason to let go
 		taken := slices.DeleteFunc(slices.Clone(kept), func(b model.Binding) bool { return !isTaken(b) })
 		kept = slices.DeleteFunc(kept, isTaken)
-		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, extraLifetime)); err != nil {
+		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot extend the lifetime of the VIP addresses that the previous speaker left on this node, "+
 				"so they may expire")
 		}

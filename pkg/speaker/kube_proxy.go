@@ -17,7 +17,7 @@ func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
 	if !s.network.proxyUsesIPVS {
 		return nil
 	}
-	for _, r := range s.table.all() {
+	for _, r := range s.table.rowPairs() {
 		for i := range r.vip.Spec.Frontends {
 			if f := &r.vip.Spec.Frontends[i]; f.IsDelegated() {
 				frontends = append(frontends, model.Frontend{Addr: r.addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)})

@@ -12,7 +12,7 @@ import (
 
 // localNetwork caches the interfaces and addresses of this node. Only readInterfaces updates it.
 type localNetwork struct {
-	interfaces    []model.Interface // includes those that have lost their carrier: see linksToPlan
+	interfaces    []model.Interface // includes those that have lost their carrier: see interfacesForPlan
 	upInterfaces  []model.Interface // the interfaces that have a carrier
 	addresses     []netip.Addr      // of the node itself, without the VIPs of this speaker
 	proxyUsesIPVS bool              // kube-proxy runs in ipvs mode
@@ -47,11 +47,11 @@ func (s *Speaker) readInterfaces() (err error) {
 		own = append(own, foreign...)
 		slices.SortFunc(own, netip.Addr.Compare)
 	}
-	links := linksToPlan(found, s.network.interfaces)
-	s.backendLinks.followLinks(s.network.interfaces, links)
+	links := interfacesForPlan(found, s.network.interfaces)
+	s.backendRoutes.invalidateIfInterfacesChanged(s.network.interfaces, links)
 	s.network.interfaces = links
 	interfaces := withCarrier(s.network.interfaces)
-	s.reannounce(interfaces)
+	s.reannounceOnLinkUp(interfaces)
 	s.network.upInterfaces = interfaces
 	if !slices.Equal(s.network.addresses, own) { // as when the network plugin starts
 		s.deadNodes.RoutesChanged()
@@ -62,10 +62,10 @@ func (s *Speaker) readInterfaces() (err error) {
 	return nil
 }
 
-// linksToPlan returns the interfaces with a carrier, and those of the last plan that have lost theirs. A switch that
+// interfacesForPlan returns the interfaces with a carrier, and those of the last plan that have lost theirs. A switch that
 // restarts takes the carrier from all nodes, so the VIPs, backends and routes of such an interface stay. It keeps its last
 // networks, because some network managers remove the addresses meanwhile.
-func linksToPlan(found []netif.Interface, before []model.Interface) []model.Interface {
+func interfacesForPlan(found []netif.Interface, before []model.Interface) []model.Interface {
 	links := []model.Interface{}
 	for _, item := range found {
 		if item.Up {

@@ -11,15 +11,15 @@ import (
 )
 
 func TestOnlyASpeakerWithBGPRoutesToAnnouncers(t *testing.T) {
-	r := &row{
+	r := &vipRow{
 		vip:     &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Announce: []v1alpha1.Announcement{v1alpha1.AnnounceBGP}}},
 		vipPlan: &plan.VIPPlan{State: &model.VIP{}},
 	}
-	hops := &nextHops{routing: routing.New(routing.Config{})}
+	hops := &nextHopPlanner{bgp: routing.New(routing.Config{})}
 	if hops.needsNextHop(r) {
 		t.Error("a speaker without BGP wants a route to an announcer")
 	}
-	hops.routing = routing.New(routing.Config{Router: &bgp.Speaker{}})
+	hops.bgp = routing.New(routing.Config{Router: &bgp.Speaker{}})
 	if !hops.needsNextHop(r) {
 		t.Error("a speaker with BGP wants no route to an announcer")
 	}

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// repairEventEvery is the shortest time between two events about one layer. A program that
+	// repairEventInterval is the shortest time between two events about one layer. A program that
 	// damages a layer often does so all day.
-	repairEventEvery = time.Minute
+	repairEventInterval = time.Minute
 )
 
 // repairReasons has the reason for each layer.
@@ -30,17 +30,17 @@ var repairReasons = map[datapath.Layer]*reason.Reason{
 // makes events. The events are about the Node, because the cause is on the node and the damage
 // affects all VIPs there.
 type repairReporter struct {
-	config   Config
-	nodes    func() []*corev1.Node
-	problems *problems.List
+	config    Config
+	listNodes func() []*corev1.Node
+	problems  *problems.List
 
-	mu        sync.Mutex
-	lastEvent map[datapath.Layer]time.Time
-	damagedAt time.Time // by kube-proxy
+	mu                    sync.Mutex
+	lastEventAt           map[datapath.Layer]time.Time
+	lastKubeProxyRepairAt time.Time // by kube-proxy
 }
 
 func newRepairReporter(config Config, nodes func() []*corev1.Node, list *problems.List) *repairReporter {
-	return &repairReporter{config: config, nodes: nodes, problems: list, lastEvent: map[datapath.Layer]time.Time{}}
+	return &repairReporter{config: config, listNodes: nodes, problems: list, lastEventAt: map[datapath.Layer]time.Time{}}
 }
 
 func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
@@ -49,7 +49,7 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 		if !repaired {
 			continue
 		}
-		r.config.Metrics.repairs.WithLabelValues(string(layer)).Inc()
+		r.config.Metrics.kernelRepairs.WithLabelValues(string(layer)).Inc()
 		found := r.reasonFor(layer)
 		klog.FromContext(ctx).
 			Info("Repaired kernel state that another program changed", "layer", layer,
@@ -57,8 +57,8 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 		if found == reason.RepairedBesideKubeProxy {
 			r.reportKubeProxy()
 		}
-		if r.eventDue(layer) {
-			r.config.Recorder.Event(r.node(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
+		if r.allowEvent(layer) {
+			r.config.Recorder.Event(r.localNode(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
 		}
 	}
 }
@@ -68,28 +68,28 @@ const topicKubeProxy = "kube-proxy"
 func (r *repairReporter) reportKubeProxy() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.damagedAt = time.Now()
+	r.lastKubeProxyRepairAt = time.Now()
 	r.problems.Set(topicKubeProxy, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 }
 
-// expire ends the problem with kube-proxy when its damage has stopped.
-func (r *repairReporter) expire() {
+// expireKubeProxyProblem ends the problem with kube-proxy when its damage has stopped.
+func (r *repairReporter) expireKubeProxyProblem() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.damagedAt) >= reason.DamageCountsFor {
+	if time.Since(r.lastKubeProxyRepairAt) >= reason.DamageCountsFor {
 		r.problems.Clear(topicKubeProxy)
 	}
 }
 
-// eventDue reports whether a new event about a layer is due.
-func (r *repairReporter) eventDue(layer datapath.Layer) bool {
+// allowEvent reports whether a new event about a layer is due.
+func (r *repairReporter) allowEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	if last, reported := r.lastEvent[layer]; reported && now.Sub(last) < repairEventEvery {
+	if last, reported := r.lastEventAt[layer]; reported && now.Sub(last) < repairEventInterval {
 		return false
 	}
-	r.lastEvent[layer] = now
+	r.lastEventAt[layer] = now
 	return true
 }
 
@@ -103,9 +103,9 @@ func (r *repairReporter) reasonFor(layer datapath.Layer) *reason.Reason {
 	return repairReasons[layer]
 }
 
-// node returns the speaker's Node, or an object with only the name if the Node is unknown.
-func (r *repairReporter) node() *corev1.Node {
-	for _, node := range r.nodes() {
+// localNode returns the speaker's Node, or an object with only the name if the Node is unknown.
+func (r *repairReporter) localNode() *corev1.Node {
+	for _, node := range r.listNodes() {
 		if node.Name == r.config.Node {
 			return node
 		}

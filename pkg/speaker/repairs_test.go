@@ -55,7 +55,7 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		}
 		kernel.Addresses = netif.NewFake(netif.Interface{Name: model.KubeProxyDevice})
 		b.config.Kernel.Addresses = kernel.Addresses
-		time.Sleep(repairEventEvery) // synctest advances the clock
+		time.Sleep(repairEventInterval) // synctest advances the clock
 		b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
 		if len(recorder.events) != 3 ||
 			!strings.Contains(recorder.events[2], "--ipvs-exclude-cidrs") {
@@ -64,9 +64,9 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		}
 		for _, want := range []int{1, 0} {
 			time.Sleep(reason.DamageCountsFor / 2)
-			b.expire()
+			b.expireKubeProxyProblem()
 			if got := b.problems.All(); len(got) != want {
-				t.Errorf("%s after the damage the problems are %v, want %d", time.Since(b.damagedAt), got, want)
+				t.Errorf("%s after the damage the problems are %v, want %d", time.Since(b.lastKubeProxyRepairAt), got, want)
 			}
 		}
 	})
@@ -108,12 +108,12 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 		sysctls := &countedSysctls{Sysctls: f.Sysctls}
 		path := datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
-		}, func() time.Duration { return f.PermitLeft }, func(netip.Addr) []netip.Addr { return nil })
-		keeper := newKernelKeeper(path, &repairReporter{}, func() {})
+		}, func() time.Duration { return f.RemainingAnnounceTime }, func(netip.Addr) []netip.Addr { return nil })
+		keeper := newKernelMaintainer(path, &repairReporter{}, func() {})
 		apply(t, path, holder())
 		before := sysctls.applied.Load()
-		go keeper.watchKernel(t.Context())
-		keeper.rpFilterUpdated()
+		go keeper.detectDrift(t.Context())
+		keeper.onRPFilterChanged()
 		synctest.Wait()
 		if sysctls.applied.Load() == before {
 			t.Error("the sysctls wait for the next check")
@@ -138,11 +138,11 @@ func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
 		table := &countedTable{Fake: nftables.NewFake()}
 		path := datapath.New(datapath.Kernel{
 			Sysctls: f.Sysctls, Table: table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
-		}, func() time.Duration { return f.PermitLeft }, func(netip.Addr) []netip.Addr { return nil })
-		keeper := newKernelKeeper(path, &repairReporter{}, func() {})
-		go keeper.watchKernel(t.Context())
+		}, func() time.Duration { return f.RemainingAnnounceTime }, func(netip.Addr) []netip.Addr { return nil })
+		keeper := newKernelMaintainer(path, &repairReporter{}, func() {})
+		go keeper.detectDrift(t.Context())
 		checksInASecond := func(state model.NodeState) int32 {
-			keeper.noteServing(apply(t, path, state))
+			keeper.updateServesClients(apply(t, path, state))
 			synctest.Wait()
 			table.checks.Store(0)
 			time.Sleep(time.Second)

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// rosterEvery is how often a speaker checks whether it leads, and whether the nodes on the roster have joined.
-	// rosterPause is the shortest time between two rosters, because each goes to all nodes.
-	rosterEvery, rosterPause = time.Second, 100 * time.Millisecond
-	// The pause grows by rosterPauseFactor times the work for a roster, up to rosterEvery.
-	rosterPauseFactor = 20
+	// rosterCheckInterval is how often a speaker checks whether it leads, and whether the nodes on the roster have joined.
+	// minRosterInterval is the shortest time between two rosters, because each goes to all nodes.
+	rosterCheckInterval, minRosterInterval = time.Second, 100 * time.Millisecond
+	// The pause grows by rosterWorkFactor times the work for a roster, up to rosterCheckInterval.
+	rosterWorkFactor = 20
 	// joinTimeout is how long a node on the roster may send no heartbeat. After that another node replaces it for
 	// joinBackoff.
 	joinTimeout, joinBackoff = 10 * time.Second, 5 * time.Minute
@@ -51,29 +51,29 @@ type rosterWriter struct {
 	inputs atomic.Pointer[rosterInputs]
 
 	// Only run uses the rest.
-	unheardSince map[string]time.Time // since when each node on the roster is unheard
-	last         rosterKey
+	noHeartbeatSince map[string]time.Time // since when each node on the roster is unheard
+	lastKey          rosterKey
 }
 
 // rosterInputs is the outcome of a reconcile.
 type rosterInputs struct {
 	nodes []plan.NodeInfo
-	rows  []*row
+	rows  []*vipRow
 }
 
 // rosterKey changes whenever the roster may have changed.
 type rosterKey struct {
-	inputs *rosterInputs
-	roster *election.Roster
-	absent int
+	inputs      *rosterInputs
+	roster      *election.Roster
+	absentCount int
 }
 
 func newRosterWriter(config Config) *rosterWriter {
-	return &rosterWriter{config: config, wakeUp: make(chan struct{}, 1), unheardSince: map[string]time.Time{}}
+	return &rosterWriter{config: config, wakeUp: make(chan struct{}, 1), noHeartbeatSince: map[string]time.Time{}}
 }
 
 // setInputs passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
-func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*row, status election.Status, synced bool) {
+func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*vipRow, status election.Status, synced bool) {
 	small := len(nodes) <= plan.MinRosterSize && status.Roster == nil
 	if status.Resting || !synced || small {
 		r.inputs.Store(nil)
@@ -89,11 +89,11 @@ func (r *rosterWriter) run(ctx context.Context) {
 		started := time.Now()
 		if inputs := r.inputs.Load(); inputs != nil {
 			r.updateRoster(ctx, inputs, started)
-			tick = time.After(rosterEvery)
+			tick = time.After(rosterCheckInterval)
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(min(rosterPause+rosterPauseFactor*time.Since(started), rosterEvery)):
+		case <-time.After(min(minRosterInterval+rosterWorkFactor*time.Since(started), rosterCheckInterval)):
 		}
 		select {
 		case <-ctx.Done():
@@ -105,56 +105,56 @@ func (r *rosterWriter) run(ctx context.Context) {
 
 func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, now time.Time) {
 	status := r.config.Elector.Status()
-	absent := r.absentNodes(status, now) // the next leader needs to know
+	absent := r.nodesThatFailedToJoin(status, now) // the next leader needs to know
 	speakers := peers.Build(peers.Input{Self: r.config.Node, Nodes: r.config.Cluster.Nodes(), Status: status}, nil)
 	if !speakers.WritesRoster() {
-		r.last = rosterKey{}
+		r.lastKey = rosterKey{}
 		r.config.Roster.Set(false, nil, status)
 		return
 	}
-	if key := (rosterKey{inputs, status.Roster, len(absent)}); key != r.last {
-		if len(absent) > r.last.absent {
+	if key := (rosterKey{inputs, status.Roster, len(absent)}); key != r.lastKey {
+		if len(absent) > r.lastKey.absentCount {
 			klog.FromContext(ctx).Info("Some standby speakers did not respond to the request to become active, "+
 				"so other speakers are activated instead", "nodes",
 				slices.Sorted(maps.Keys(absent)))
 		}
-		r.last = key
+		r.lastKey = key
 		r.config.Roster.Set(true, r.buildRoster(inputs, status, absent), status)
 	}
 }
 
-// absentNodes returns the nodes that are on the roster and did not join. That is how the death of a resting node
+// nodesThatFailedToJoin returns the nodes that are on the roster and did not join. That is how the death of a resting node
 // shows, because it sends no heartbeats.
-func (r *rosterWriter) absentNodes(status election.Status, now time.Time) map[string]bool {
+func (r *rosterWriter) nodesThatFailedToJoin(status election.Status, now time.Time) map[string]bool {
 	if status.Roster != nil {
 		for node, member := range status.Roster.Members {
-			if _, missed := r.unheardSince[node]; member.OnRoster && !missed {
-				r.unheardSince[node] = now
+			if _, missed := r.noHeartbeatSince[node]; member.OnRoster && !missed {
+				r.noHeartbeatSince[node] = now
 			} else if member.Absent && !missed {
-				r.unheardSince[node] = now.Add(-joinTimeout)
+				r.noHeartbeatSince[node] = now.Add(-joinTimeout)
 			}
 		}
 	}
 	absent := map[string]bool{}
-	for node, since := range r.unheardSince {
+	for node, since := range r.noHeartbeatSince {
 		switch missed := now.Sub(since); {
 		case node == r.config.Node || status.Peers.Find(node).HeardWithin(peers.RenewsWithin):
-			delete(r.unheardSince, node)
+			delete(r.noHeartbeatSince, node)
 		case missed >= joinTimeout+joinBackoff:
 			if status.Roster == nil || !status.Roster.Members[node].Absent || status.Roster.Includes(node) {
-				delete(r.unheardSince, node)
+				delete(r.noHeartbeatSince, node)
 			}
 		case missed >= joinTimeout:
 			absent[node] = true
 		case !status.Roster.Includes(node):
-			delete(r.unheardSince, node)
+			delete(r.noHeartbeatSince, node)
 		}
 	}
 	return absent
 }
 
-// tookPart reports whether a node has had its place in the election so far.
-func tookPart(node *plan.NodeInfo, roster *election.Roster) bool {
+// wasOnRoster reports whether a node has had its place in the election so far.
+func wasOnRoster(node *plan.NodeInfo, roster *election.Roster) bool {
 	if roster == nil {
 		return !node.Resting
 	}
@@ -171,14 +171,14 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 	for _, nodeInfo := range inputs.nodes {
 		if nodeInfo.Interfaces != nil && !absent[nodeInfo.Name] {
 			choice.Nodes = append(choice.Nodes, nodeInfo)
-			choice.Previous[nodeInfo.Name] = tookPart(&nodeInfo, status.Roster)
+			choice.Previous[nodeInfo.Name] = wasOnRoster(&nodeInfo, status.Roster)
 		}
 	}
 	for _, row := range inputs.rows {
-		if row.refusal.Found() || (!row.admitted() && row.conflict.Found()) {
+		if row.addressProblem.Found() || (!row.isProgrammable() && row.addressConflict.Found()) {
 			roster.Withheld = append(roster.Withheld, row.vip.Name)
 		}
-		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.refusal.Found() { // with its latest status
+		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.addressProblem.Found() { // with its latest status
 			choice.VIPs = append(choice.VIPs, vip)
 		}
 	}

@@ -64,7 +64,7 @@ func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 // memberOn returns a speaker with a fake kernel in an empty cluster.
 func memberOn(t *testing.T, f *datapath.FakeKernel, leases *corefake.Clientset) *Speaker {
 	t.Helper()
-	return newMember(t, Config{
+	return newClusterSpeaker(t, Config{
 		Kernel: datapath.Kernel{
 			Sysctls:   f.Sysctls,
 			Table:     f.Table,

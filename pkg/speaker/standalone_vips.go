@@ -22,25 +22,25 @@ type Standalone interface {
 	Yield(context.Context, []netip.Addr) error
 }
 
-// standaloneWatch follows the VIPs of a Standalone. No event tells of them on a standby.
-type standaloneWatch struct {
-	standalone Standalone // may be nil
-	cluster    Cluster
-	notify     func()
-	vips       atomic.Pointer[[]netip.Addr]
+// standalonePoller follows the VIPs of a Standalone. No event tells of them on a standby.
+type standalonePoller struct {
+	standalone       Standalone // may be nil
+	cluster          Cluster
+	requestReconcile func()
+	vips             atomic.Pointer[[]netip.Addr]
 }
 
-func (w *standaloneWatch) run(ctx context.Context) {
+func (w *standalonePoller) run(ctx context.Context) {
 	if w.standalone == nil {
 		return
 	}
-	for range tick.Every(ctx, idleCheckEvery, nil) {
-		w.read(ctx)
+	for range tick.Every(ctx, idleDriftCheckInterval, nil) {
+		w.poll(ctx)
 	}
 }
 
-// read reads the VIPs of fairlead-lb, and tells it of conflicts. After an error the last VIPs count.
-func (w *standaloneWatch) read(ctx context.Context) {
+// poll reads the VIPs of fairlead-lb, and tells it of conflicts. After an error the last VIPs count.
+func (w *standalonePoller) poll(ctx context.Context) {
 	if w.standalone == nil {
 		return
 	}
@@ -49,9 +49,9 @@ func (w *standaloneWatch) read(ctx context.Context) {
 		klog.FromContext(ctx).Error(err, "Cannot read the VIPs of fairlead-lb")
 		return
 	}
-	if !slices.Equal(vips, w.last()) {
+	if !slices.Equal(vips, w.lastVIPs()) {
 		w.vips.Store(&vips)
-		w.notify()
+		w.requestReconcile()
 	}
 	conflicts := slices.DeleteFunc(slices.Clone(vips), func(addr netip.Addr) bool {
 		vip := w.cluster.VIP(viprequest.VIPName(addr))
@@ -63,6 +63,6 @@ func (w *standaloneWatch) read(ctx context.Context) {
 	}
 }
 
-func (w *standaloneWatch) last() []netip.Addr {
+func (w *standalonePoller) lastVIPs() []netip.Addr {
 	return *cmp.Or(w.vips.Load(), new([]netip.Addr))
 }

@@ -13,8 +13,8 @@ import (
 
 // Ports lists the ports of the last plan. Any goroutine may call it, and no reconcile waits for it.
 func (s *Speaker) Ports() (ports []traffic.Port) {
-	rows := slices.DeleteFunc(slices.Clone(s.table.published()), func(r *row) bool { return r.planned().State == nil })
-	slices.SortFunc(rows, func(a, b *row) int { return a.addr.Compare(b.addr) })
+	rows := slices.DeleteFunc(slices.Clone(s.table.published()), func(r *vipRow) bool { return r.planOrEmpty().State == nil })
+	slices.SortFunc(rows, func(a, b *vipRow) int { return a.addr.Compare(b.addr) })
 	states := make(model.VIPs, len(rows))
 	for i, r := range rows {
 		states[i] = r.vipPlan.State
@@ -22,8 +22,8 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	states.SeparateMarks(s.drains.Planned())
 	for i, r := range rows {
 		down := s.health.FailingOwnPods(r.vipPlan)
-		for _, port := range portsOf(r.vip, r.vipPlan, states[i], r.bound != "" && !r.leaving) {
-			port.Routed = r.routed
+		for _, port := range trafficPortsOf(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.leaving) {
+			port.Routed = r.routedByBGP
 			port.Down = down
 			ports = append(ports, port)
 		}
@@ -31,8 +31,8 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	return ports
 }
 
-// portsOf joins the frontends of a VIP with their IPVS services.
-func portsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, held bool) (ports []traffic.Port) {
+// trafficPortsOf joins the frontends of a VIP with their IPVS services.
+func trafficPortsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, held bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := frontendAt(state.Addr, &frontend)
 		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)

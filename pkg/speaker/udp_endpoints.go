@@ -13,34 +13,34 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// udpEndpoints follows the endpoints of all UDP ports. A flow that began before Fairlead served its address keeps the
+// udpEndpointTracker follows the endpoints of all UDP ports. A flow that began before Fairlead served its address keeps the
 // DNAT of kube-proxy for as long as its client sends, and kube-proxy no longer removes it with its pod. Any node may
 // have such flows, also one whose plan lacks the port.
-type udpEndpoints struct {
+type udpEndpointTracker struct {
 	ports map[model.PortRange]udpPort
 }
 
 type udpPort struct {
-	slices  []*discoveryv1.EndpointSlice
-	serving map[netip.AddrPort]bool
+	slices           []*discoveryv1.EndpointSlice
+	servingEndpoints map[netip.AddrPort]bool
 }
 
 // update returns the ports that are new or gone, or have lost an endpoint. A new port may have lost one while no
 // speaker ran.
-func (u *udpEndpoints) update(t *table, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice) (stale []model.UDPEndpoints) {
+func (u *udpEndpointTracker) update(t *vipTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice) (stale []model.UDPEndpoints) {
 	before := u.ports
 	u.ports = make(map[model.PortRange]udpPort, len(before))
-	for _, r := range t.all() {
+	for _, r := range t.rowPairs() {
 		for i := range r.vip.Spec.Frontends {
 			f := &r.vip.Spec.Frontends[i]
-			if f.Protocol != corev1.ProtocolUDP || !r.admitted() {
+			if f.Protocol != corev1.ProtocolUDP || !r.isProgrammable() {
 				continue
 			}
 			key := model.PortRange{Frontend: frontendAt(r.addr, f), Last: uint16(max(f.Port, f.EndPort))}
 			was, known := before[key]
-			now, lost := was.with(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
+			now, lost := was.withSlices(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
 			if lost || !known {
-				stale = append(stale, model.UDPEndpoints{Ports: key, Serving: now.serving})
+				stale = append(stale, model.UDPEndpoints{Ports: key, Serving: now.servingEndpoints})
 			}
 			u.ports[key] = now
 			delete(before, key)
@@ -56,27 +56,27 @@ func frontendAt(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
 	return model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}
 }
 
-// with returns the port with the present EndpointSlices, and whether it has lost an endpoint.
-func (p udpPort) with(all []*discoveryv1.EndpointSlice) (now udpPort, lost bool) {
+// withSlices returns the port with the present EndpointSlices, and whether it has lost an endpoint.
+func (p udpPort) withSlices(all []*discoveryv1.EndpointSlice) (now udpPort, lost bool) {
 	if slices.Equal(p.slices, all) {
 		return p, false
 	}
-	now = udpPort{slices: slices.Clone(all), serving: map[netip.AddrPort]bool{}}
+	now = udpPort{slices: slices.Clone(all), servingEndpoints: map[netip.AddrPort]bool{}}
 	for _, slice := range all {
 		for _, endpoint := range slice.Endpoints {
-			now.add(endpoint, slice.Ports)
+			now.addEndpoint(endpoint, slice.Ports)
 		}
 	}
-	for endpoint := range p.serving {
-		if !now.serving[endpoint] {
+	for endpoint := range p.servingEndpoints {
+		if !now.servingEndpoints[endpoint] {
 			return now, true
 		}
 	}
 	return now, false
 }
 
-// add records an endpoint if it serves.
-func (p udpPort) add(endpoint discoveryv1.Endpoint, ports []discoveryv1.EndpointPort) {
+// addEndpoint records an endpoint if it serves.
+func (p udpPort) addEndpoint(endpoint discoveryv1.Endpoint, ports []discoveryv1.EndpointPort) {
 	if serves := cmp.Or(endpoint.Conditions.Serving, endpoint.Conditions.Ready); serves != nil && !*serves {
 		return
 	}
@@ -84,7 +84,7 @@ func (p udpPort) add(endpoint discoveryv1.Endpoint, ports []discoveryv1.Endpoint
 		addr, _ := netip.ParseAddr(text) // an invalid address matches no flow
 		for _, port := range ports {
 			if port.Port != nil {
-				p.serving[netip.AddrPortFrom(addr, uint16(*port.Port))] = true
+				p.servingEndpoints[netip.AddrPortFrom(addr, uint16(*port.Port))] = true
 			}
 		}
 	}

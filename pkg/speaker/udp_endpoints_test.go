@@ -12,11 +12,11 @@ import (
 )
 
 func TestUDPFlowsAreFlushedWhenAnEndpointLeavesAlsoWithoutAPlan(t *testing.T) {
-	var rows table
-	rows.begin([]*v1alpha1.VIP{{Spec: v1alpha1.VIPSpec{
+	var rows vipTable
+	rows.beginUpdate([]*v1alpha1.VIP{{Spec: v1alpha1.VIPSpec{
 		Address: vip4.String(), Frontends: []v1alpha1.Frontend{{Port: 514, Protocol: "UDP"}, {Port: 514, Protocol: "TCP"}},
 	}}})
-	var endpoints udpEndpoints
+	var endpoints udpEndpointTracker
 	expect := func(what string, wantServing []int, pods ...discoveryv1.Endpoint) {
 		t.Helper()
 		stale := endpoints.update(&rows, func(types.NamespacedName) []*discoveryv1.EndpointSlice {
@@ -34,6 +34,6 @@ func TestUDPFlowsAreFlushedWhenAnEndpointLeavesAlsoWithoutAPlan(t *testing.T) {
 	first.Conditions.Serving = new(false)
 	expect("a pod that stops serving", []int{1}, first, second)
 	expect("the deletion of that pod", nil, second)
-	rows.begin(nil)
+	rows.beginUpdate(nil)
 	expect("a deleted VIP", []int{0})
 }

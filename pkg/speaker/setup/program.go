@@ -66,6 +66,6 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 func (l *Layers) SpeakerHost() speaker.Host {
 	return speaker.Host{
 		Counters: l.Counters(), Gateways: l.Host, InputDropChains: l.InputDropChains(),
-		WatchInterfaces: l.Host.Watch, WatchFilters: l.Host.WatchRPFilters,
+		WatchInterfaces: l.Host.Watch, WatchRPFilters: l.Host.WatchRPFilters,
 	}
 }

@@ -16,7 +16,7 @@ func TestAPlanSeesAllInterfacesExceptThoseOfPods(t *testing.T) {
 	}
 	vips := []*v1alpha1.VIP{{Spec: v1alpha1.VIPSpec{Interfaces: []string{"dmz"}, Gateway: "fe80::1%gateway"}}}
 	routers := []netip.Addr{netip.MustParseAddr("10.87.0.254"), netip.MustParseAddr("fe80::2%unnumbered")}
-	got := model.Map(withoutPodLinks(links, vips, routers), func(link model.Interface) string { return link.Name })
+	got := model.Map(withoutPodInterfaces(links, vips, routers), func(link model.Interface) string { return link.Name })
 	if want := []string{"dmz", "eth0", "gateway", "unnumbered"}; !slices.Equal(got, want) {
 		t.Errorf("the plan sees %v, want %v", got, want)
 	}

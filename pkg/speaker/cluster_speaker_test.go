@@ -11,9 +11,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// newMember returns a speaker of node n1 that uses clients in the same way as the programs in cmd.
+// newClusterSpeaker returns a speaker of node n1 that uses clients in the same way as the programs in cmd.
 // leases is the client for the Leases.
-func newMember(
+func newClusterSpeaker(
 	t testing.TB, config Config, clients *kube.Clients, leases kubernetes.Interface,
 	timing election.Timing,
 ) *Speaker {

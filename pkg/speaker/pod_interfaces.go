@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// withoutPodLinks returns the interfaces that can matter to a plan: those with a subnet, and those that a VIP, its gateway or the
+// withoutPodInterfaces returns the interfaces that can matter to a plan: those with a subnet, and those that a VIP, its gateway or the
 // address of a router names. Otherwise each pod that starts or stops would make the speaker plan all VIPs again.
-func withoutPodLinks(links []model.Interface, vips []*v1alpha1.VIP, routers []netip.Addr) []model.Interface {
+func withoutPodInterfaces(links []model.Interface, vips []*v1alpha1.VIP, routers []netip.Addr) []model.Interface {
 	named := map[string]bool{}
 	for _, vip := range vips {
 		for _, name := range vip.Spec.Interfaces {

@@ -7,7 +7,7 @@ import (
 )
 
 func TestOnlyALastingErrorIsReported(t *testing.T) {
-	var failing lastingError
+	var failing persistentError
 	now := time.Now()
 	for i, step := range []struct {
 		after time.Duration
@@ -19,15 +19,15 @@ func TestOnlyALastingErrorIsReported(t *testing.T) {
 		{0, errors.New("passing"), ""},
 		{time.Second, nil, ""},
 		{time.Minute, errors.New("denied"), ""},
-		{errorLastsAfter, errors.Join(errors.New("denied"), errors.New("again")), "denied"},
+		{errorReportDelay, errors.Join(errors.New("denied"), errors.New("again")), "denied"},
 		{time.Second, errors.New("other words"), "denied"},
-		{errorReportEvery, errors.New("other words"), "other words"},
+		{errorReportInterval, errors.New("other words"), "other words"},
 		{time.Second, nil, ""},
 	} {
 		now = now.Add(step.after)
 		failing.record(step.err, now)
-		if failing.text != step.want || failing.keepsUnbound(&row{held: true}) != (step.want != "") {
-			t.Errorf("step %d: reports %q, want %q", i, failing.text, step.want)
+		if failing.message != step.want || failing.explainsUnboundVIP(&vipRow{held: true}) != (step.want != "") {
+			t.Errorf("step %d: reports %q, want %q", i, failing.message, step.want)
 		}
 	}
 }

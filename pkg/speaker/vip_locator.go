@@ -1,0 +1,44 @@
+package speaker
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+)
+
+// vipLocator tells which nodes serve a VIP. It implements tunnels.Election, and any goroutine may use it.
+type vipLocator struct {
+	localNode string
+	elector   Elector
+	cluster   Cluster
+	table     *vipTable
+}
+
+func (l vipLocator) Holders(vip netip.Addr) []string {
+	name := viprequest.VIPName(vip)
+	if r := l.table.find(name); r.candidacy == noCandidates {
+		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node} // a resting speaker has no Leases
+	}
+	return l.elector.Holders(name)
+}
+
+func (l vipLocator) Announcers(vip netip.Addr) []string {
+	if candidacy := l.table.find(viprequest.VIPName(vip)).candidacy; candidacy != nil {
+		return slices.Collect(maps.Keys(candidacy.Ranks))
+	}
+	return nil
+}
+
+func (l vipLocator) HeardWithin(node string, within time.Duration) bool {
+	return l.elector.Status().Peers.Find(node).HeardWithin(within)
+}
+
+// isServedElsewhere reports whether clients of a VIP now come to another node.
+func (l vipLocator) isServedElsewhere(vip netip.Addr) bool {
+	isOther := func(node string) bool { return node != l.localNode }
+	return slices.ContainsFunc(l.Announcers(vip), isOther) || l.elector.ActingHolder(viprequest.VIPName(vip)).Node != ""
+}
