@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// announceableVIPs holds the VIPs that the node may announce: the held VIPs without the leaving VIPs.
+// announceableVIPs is the set of VIPs that the node may announce: those that it holds and is not handing over.
 type announceableVIPs struct {
 	bindings    []model.Binding
 	leavingVIPs []string
@@ -28,7 +28,7 @@ func (s *Speaker) remainingAnnounceTime() time.Duration {
 	return s.elector.AnnounceUntil().Sub(s.config.Clock())
 }
 
-// publishAnnounceableVIPs allows the announcer to announce the held VIPs, except the leaving VIPs.
+// publishAnnounceableVIPs updates the set that MayAnnounce checks to the held VIPs, except those that are leaving.
 func (s *Speaker) publishAnnounceableVIPs(bindings []model.Binding, leaving []string) {
 	before := cmp.Or(s.announceable.Load(), &announceableVIPs{})
 	if slices.Equal(before.bindings, bindings) && slices.Equal(before.leavingVIPs, leaving) {
@@ -45,7 +45,7 @@ func (s *Speaker) publishAnnounceableVIPs(bindings []model.Binding, leaving []st
 	}
 	s.announceable.Store(&announceableVIPs{bindings: bindings, leavingVIPs: leaving, addrs: addrs})
 	for _, binding := range before.bindings {
-		if addrs[binding.Addr] && !before.addrs[binding.Addr] { // it stays after all
+		if addrs[binding.Addr] && !before.addrs[binding.Addr] { // its handover was cancelled, so announce it again
 			s.config.Kernel.Announcer.Repeat(binding)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// fillArrivals notes when connections begin to come from another node: this node has just got a VIP, or a VIP by BGP has
-// other announcers. It also sets what plan.Snapshot.Arriving gets.
+// fillArrivals records when this node starts to receive connections that another node handled before: it has just taken over a
+// VIP, or the announcers of a BGP VIP have changed. It also computes plan.Snapshot.Arriving.
 func (s *Speaker) fillArrivals(now time.Time) {
 	s.arrivingVIPs = map[string]bool{}
 	for was, r := range s.table.rowPairs() {

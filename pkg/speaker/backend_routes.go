@@ -10,17 +10,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// maxCachedBackendRoutes bounds the memory for backends that are long gone.
+// maxCachedBackendRoutes limits the cache, which would otherwise keep the routes of removed backends forever.
 const maxCachedBackendRoutes = 8192
 
-// backendRouteCache remembers by which interface this node reaches each backend behind a router. So a takeover waits for no lookup
-// of a route.
+// backendRouteCache caches the interface through which this node reaches each backend behind a router, so that a takeover does
+// not wait for route lookups.
 type backendRouteCache struct {
 	lookUpInterface func(netip.Addr) string
 
 	mu                 sync.Mutex
 	interfaceByBackend map[netip.Addr]string
-	generation         int // see plan.Snapshot.RouteGeneration
+	generation         int // see plan.NodeSettings.RouteGeneration
 }
 
 func (b *backendRouteCache) interfaceTo(backend netip.Addr) string {
@@ -51,8 +51,8 @@ func (b *backendRouteCache) invalidate() {
 	b.generation++
 }
 
-// invalidateIfInterfacesChanged forgets the routes after a change of the interfaces that have a subnet. The interfaces of pods have none, and come
-// and go all the time. refresh finds the rare route that uses an interface without a subnet.
+// invalidateIfInterfacesChanged clears the cache if an interface with a subnet has changed. It ignores the other interfaces,
+// because those of pods come and go all the time. In the rare case that a route uses one of them, refresh notices the change.
 func (b *backendRouteCache) invalidateIfInterfacesChanged(before, now []model.Interface) {
 	withSubnets := func(links []model.Interface) []model.Interface {
 		return slices.DeleteFunc(slices.Clone(links), func(link model.Interface) bool { return len(link.Prefixes) == 0 })
@@ -62,7 +62,8 @@ func (b *backendRouteCache) invalidateIfInterfacesChanged(before, now []model.In
 	}
 }
 
-// refresh finds changed routes, of which no event tells. Call it outside the main loop, which then has nothing to look up.
+// refresh looks up all cached routes again, because no event reports a change of a route. Call it outside the reconcile loop,
+// so that the loop does not have to wait for the lookups.
 func (b *backendRouteCache) refresh() {
 	b.mu.Lock()
 	known, generation := maps.Clone(b.interfaceByBackend), b.generation
@@ -79,7 +80,7 @@ func (b *backendRouteCache) refresh() {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(changed) > 0 && b.generation == generation { // otherwise the main loop has newer routes
+	if len(changed) > 0 && b.generation == generation { // otherwise the cache was invalidated meanwhile
 		maps.Copy(b.interfaceByBackend, changed)
 		b.generation++
 	}

@@ -34,12 +34,12 @@ func newBGPAnnouncer(config Config, t *vipTable) *routing.Announcer {
 	return routing.New(out)
 }
 
-// hasRoute reports whether a VIP is announced by BGP, or was a moment ago.
+// hasRoute reports whether a VIP uses BGP, or is still served for a route that was just withdrawn.
 func (r *vipRow) hasRoute() bool {
 	return r.candidacy != nil && (r.candidacy.Ranks != nil || r.route.Served)
 }
 
-// bgpRows is routing.Config.Rows.
+// bgpRows yields the rows of the BGP VIPs in the form that package routing needs. It implements routing.Config.Rows.
 func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
 	for _, r := range t.rowPairs() {
 		if !r.hasRoute() {
@@ -55,7 +55,7 @@ func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
 	}
 }
 
-// planRoutes fills the column route as far as the plan needs it.
+// planRoutes decides for which BGP VIPs this node accepts traffic, and stores that in vipRow.route and in s.routedVIPs.
 func (s *Speaker) planRoutes(now time.Time) {
 	if !s.bgp.Enabled() {
 		return
@@ -81,14 +81,15 @@ func (s *Speaker) planRoutes(now time.Time) {
 	}
 }
 
-// withdrawStaleRoutes withdraws the routes that the kernel is about to forget.
+// withdrawStaleRoutes withdraws the routes of VIPs that the next Apply removes from the kernel, so that routers stop sending
+// their traffic first.
 func (s *Speaker) withdrawStaleRoutes(ctx context.Context) {
 	if s.bgp.IsOpen() && s.table.anyRowChanged(func(was, now *vipRow) bool { return was.routedByBGP && !now.route.Served }) {
 		s.bgp.Announce(ctx, s.peers)
 	}
 }
 
-// announceRoutes announces the VIPs that the kernel serves, after the speaker has seen the cluster.
+// announceRoutes announces the VIPs that the kernel is ready to serve. It announces nothing until the speaker is synced.
 func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, synced bool) {
 	if !s.bgp.Enabled() {
 		return
@@ -106,7 +107,7 @@ func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, 
 	}
 }
 
-// reportBGPSessions reports the sessions of all nodes.
+// reportBGPSessions reports the state of the BGP sessions of all nodes, and returns a summary. Only the status writer calls it.
 func (s *Speaker) reportBGPSessions() routing.Summary {
 	if s.config.Isolated {
 		return routing.Summary{NoRoute: reason.Isolated.For()}

@@ -7,9 +7,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/deadnodes"
 )
 
-// This file passes the table to package deadnodes.
+// This file connects the table of VIPs with package deadnodes.
 
-// reportDeadNodes makes the events about dead nodes. reportsDeadNodes is peers.Table.ReportsDeadNodes.
+// reportDeadNodes emits the events about backends on dead nodes. reportsDeadNodes is true if this node emits them for BGP VIPs:
+// see peers.Table.ReportsDeadNodes.
 func reportDeadNodes(watcher *deadnodes.Monitor, changed rowChanges, rows []*vipRow, reportsDeadNodes bool) {
 	backends := func(yield func(model.DeadBackend) bool) {
 		for _, r := range rows {
@@ -26,7 +27,7 @@ func reportDeadNodes(watcher *deadnodes.Monitor, changed rowChanges, rows []*vip
 	watcher.Report(backends, changed.anyMatch(differs))
 }
 
-// deadBackendsToReport returns the VIP's backends on dead nodes, if this node reports the VIP.
+// deadBackendsToReport returns the VIP's backends on dead nodes, or nil if another node is responsible for reporting them.
 func (r *vipRow) deadBackendsToReport(reportsDeadNodes bool) []model.DeadBackend {
 	reportsForBGP := reportsDeadNodes && r.routedByBGP
 	if r.emitsBackendEvents || r.writesStatus || reportsForBGP {
@@ -35,7 +36,8 @@ func (r *vipRow) deadBackendsToReport(reportsDeadNodes bool) []model.DeadBackend
 	return nil
 }
 
-// findMoveTargets returns deadnodes.Monitor.MoveTarget for each held VIP that must ask again. last is the previous result.
+// findMoveTargets returns, by VIP name, the nodes to which held VIPs should move because this node cannot reach their
+// backends. The node is "" if package deadnodes has not chosen one yet and must be asked again. last is the previous result.
 func findMoveTargets(watcher *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
 	if len(watcher.ByHost()) == 0 {
 		return nil

@@ -7,20 +7,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath"
 )
 
-// egressPodTracker ties the address of each pod with egress to the pod's interface. An EndpointSlice keeps the address of a pod
-// that has lost its sandbox, as in a reboot, while the network plugin may give that address to any other pod. So an address
-// is believed when it appears and when its pod becomes ready, and from then on while it stays behind the same interface.
+// egressPodTracker detects the addresses of local egress pods that may have been reassigned. An EndpointSlice keeps the address
+// of a pod that has lost its sandbox, as in a reboot, while the network plugin may give that address to any other pod. So an
+// address is trusted when it first appears or its pod becomes ready, and only for as long as it stays behind the same
+// interface.
 type egressPodTracker struct {
 	byAddress      map[netip.Addr]egressPod // nil before the first update
-	staleAddresses []netip.Addr             // see plan.Snapshot.StaleEgressPods
+	staleAddresses []netip.Addr             // see plan.NodeSettings.StaleEgressPods
 }
 
 type egressPod struct {
 	ready, addressTrusted bool
-	interfaceIndex        int // 0: unknown
+	interfaceIndex        int // 0 if unknown
 }
 
-// update takes the addresses of this node's pods, and whether each pod is ready.
+// update recomputes staleAddresses. pods maps the address of each local egress pod to whether the pod is ready.
 func (e *egressPodTracker) update(kernel datapath.Kernel, pods map[netip.Addr]bool) {
 	before := e.byAddress
 	*e = egressPodTracker{byAddress: map[netip.Addr]egressPod{}}
@@ -28,7 +29,8 @@ func (e *egressPodTracker) update(kernel datapath.Kernel, pods map[netip.Addr]bo
 		pod, known := before[addr]
 		becameReady := ready && !pod.ready
 		switch {
-		case before == nil && !ready: // the table outlives a speaker, and no reboot
+		// At startup, trust the nftables table: it survives a restart of the speaker, but not a reboot.
+		case before == nil && !ready:
 			pod.addressTrusted, _ = kernel.Table.HasEgress(addr)
 		case !known || becameReady:
 			pod = egressPod{addressTrusted: true}

@@ -14,11 +14,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
-// firewallChecker reports chains of the node's own firewall that may drop packets for VIPs. Packets pass
-// the chains before IPVS. Each chain causes one event. A chain that stops dropping packets by
-// default and later starts again causes a new event.
+// firewallChecker reports the chains of the node's own firewall that may drop packets for VIPs before they reach IPVS. It emits
+// one event for each chain, and another if the chain stops dropping packets by default and later starts again.
 type firewallChecker struct {
-	// nil: no chain can drop packets before IPVS
+	// listDropChains is nil if no chain can drop packets before IPVS.
 	listDropChains func(context.Context) ([]firewall.DropChain, error)
 	reportedChains []string
 
@@ -26,10 +25,11 @@ type firewallChecker struct {
 	problems        *problems.List
 }
 
-// maxHeartbeatChains limits the chains in a heartbeat. A firewall has one for each address family.
+// maxHeartbeatChains limits the number of chains that a heartbeat lists. A firewall usually has one for each IP family.
 const maxHeartbeatChains = 2
 
-// reportDropChains makes an event for every new chain, and one problem for all.
+// reportDropChains emits an event for each new chain that drops packets by default, and records all of them as one problem of
+// the node.
 func (f *firewallChecker) reportDropChains(ctx context.Context, node *corev1.Node, recorder Recorder) {
 	if f.listDropChains == nil {
 		return

@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// reportBlockedVIPs finds the rules of firewalls against single VIPs that this node serves, or may serve next.
+// reportBlockedVIPs records a problem for each VIP that a firewall rule blocks, among the VIPs that this node serves or may
+// take over.
 func (f *firewallChecker) reportBlockedVIPs(ctx context.Context, rows []*vipRow) {
 	var vips []netip.Addr
 	for _, r := range rows {

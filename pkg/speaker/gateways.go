@@ -10,11 +10,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/gateway"
 )
 
-// This file passes the table to package gateway.
+// This file connects the table of VIPs with package gateway.
 
 func (r *vipRow) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
 
-// vipsNeedingGateway returns the VIPs whose gateways the node probes. A backend-only node needs only those of its own pods.
+// vipsNeedingGateway returns the VIPs whose gateways this node must probe. A backend-only node skips the VIPs for which it has
+// nothing in the kernel.
 func vipsNeedingGateway(rows []*vipRow) (vips []*v1alpha1.VIP) {
 	for _, r := range rows {
 		if !r.hasGateway() || r.planOrEmpty().State == nil {
@@ -27,9 +28,10 @@ func vipsNeedingGateway(rows []*vipRow) (vips []*v1alpha1.VIP) {
 	return vips
 }
 
-// fillGatewayOutages fills the column gatewayOutage.
+// fillGatewayOutages updates gatewayOutage in each row. It decides how long this node keeps a VIP whose gateway it cannot
+// reach.
 func (s *Speaker) fillGatewayOutages(status election.Status, now time.Time) {
-	if status.PeersListed { // hosts outside a cluster do not tell each other which gateways they reach
+	if status.PeersListed { // hosts of fairlead-lb do not tell each other which gateways they can reach
 		return
 	}
 	for _, r := range s.table.rowPairs() {
@@ -45,7 +47,7 @@ func (s *Speaker) fillGatewayOutages(status election.Status, now time.Time) {
 	}
 }
 
-// isGatewayTheOnlyProblem reports whether nothing but an unreachable gateway speaks against a node as the holder.
+// isGatewayTheOnlyProblem reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold the VIP.
 func (r *vipRow) isGatewayTheOnlyProblem(node string) bool {
 	if r.candidacy == nil || !r.hasGateway() {
 		return false

@@ -26,12 +26,13 @@ func (s *Speaker) reannounceOnLinkUp(now []model.Interface) {
 	}
 }
 
-// A node that has lost all its peers repeats its gratuitous ARP every isolatedReannounceInterval, for isolatedReannounceDuration. With more than
-// maxIsolatedReannounceVIPs that would flood the LAN.
+// A node that has lost all its peers repeats its gratuitous ARP every isolatedReannounceInterval, for up to
+// isolatedReannounceDuration. It does not do so with more than maxIsolatedReannounceVIPs VIPs, because that would flood the
+// LAN.
 const isolatedReannounceInterval, isolatedReannounceDuration, maxIsolatedReannounceVIPs = 10 * time.Second, 2 * time.Minute, 100
 
-// reannounceAfterIsolation repeats the gratuitous ARP of a node that hears no other speaker, and once more when it hears
-// one. Its link may have been silent without a loss of carrier.
+// reannounceAfterIsolation repeats the gratuitous ARP while this node hears no other speaker, and once more when it hears one
+// again. Its link may have dropped all packets without losing carrier, so no link-up event would trigger an announcement.
 func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
 	n := &s.nodes
 	due := !n.isolatedSince.IsZero()

@@ -39,12 +39,13 @@ func (c rowChanges) toHealthChanges() []health.Change {
 	})
 }
 
-// Unanswered says which connections to a VIP get no answer. Any goroutine may call it.
+// Unanswered describes the connections to a VIP that get no answer from the backends. Any goroutine may call it.
 func (s *Speaker) Unanswered(vip string) reason.Finding {
 	return s.table.find(vip).connectionOutage.Worst()
 }
 
-// reportUnansweredConnections makes an event when connections begin to fail. A host of fairlead-lb has only its own log.
+// reportUnansweredConnections emits an event when connections to a VIP start to fail. In a cluster only the node that writes
+// the status does so. With fairlead-lb every host does, because each has its own log.
 func (r *reporter) reportUnansweredConnections(c rowChange) {
 	found := c.after.connectionOutage.Worst()
 	isNew := found.Found() && found.Reason != c.before.connectionOutage.Worst().Reason

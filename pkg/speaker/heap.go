@@ -5,18 +5,18 @@ import (
 	"runtime/debug"
 )
 
-// The garbage that a speaker tolerates, as a share of its live heap. Go's default of 100 would double the heap on each
-// node. A speaker makes little garbage while nothing changes, so collecting early costs little.
+// These are the values of GOGC for a resting and for an active speaker. With Go's default of 100, the heap on every node would
+// grow to twice the live data. A speaker allocates little while nothing changes, so collecting earlier costs little CPU.
 const restingGCPercent, candidateGCPercent = 15, 50
 
-// TuneGC sets the garbage collector of the process, unless GOGC is set. A program with one speaker calls it at its start,
-// and passes it as Config.RestingChanged.
+// TuneGC configures the garbage collector of the process, unless GOGC is set. A program that runs a single speaker calls it at
+// startup, and also passes it as Config.RestingChanged.
 func TuneGC(resting bool) {
 	switch {
 	case os.Getenv("GOGC") != "":
 	case resting:
 		debug.SetGCPercent(restingGCPercent)
-		debug.FreeOSMemory() // the garbage of the first lists from the API server, or of the election
+		debug.FreeOSMemory() // releases the garbage of the initial lists from the API server, or of the election
 	default:
 		debug.SetGCPercent(candidateGCPercent)
 	}

@@ -16,8 +16,8 @@ import (
 // networkPluginTimeout limits how long a speaker waits for the settings of the network plugin.
 const networkPluginTimeout = 2 * time.Second
 
-// hostFacts has the facts about the node that are slow to read, and that no event tells of. The speaker reads them at its
-// start and at each resync. Any goroutine may ask for the last results.
+// hostFacts caches the facts about the node that are slow to read, and whose changes no event reports. The speaker refreshes
+// them at startup and at each resync. Any goroutine may read the last results.
 type hostFacts struct {
 	config         Host
 	problems       *problems.List
@@ -30,8 +30,8 @@ func (h *hostFacts) refresh(ctx context.Context) {
 	h.readMissingModule()
 }
 
-// readNetworkPlugin finds out whether the network plugin sends packets of pods past netfilter. If that is
-// unknown, the last result counts.
+// readNetworkPlugin reads whether the network plugin makes the packets of pods bypass netfilter. After an error it keeps the
+// last result.
 func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
 	if h.config.Cilium == nil {
 		return
@@ -56,7 +56,7 @@ func (h *hostFacts) lastCiliumSettings() model.Cilium {
 	return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{})
 }
 
-// readMissingModule finds out which module the kernel lacks. Somebody may have loaded a module since the last call.
+// readMissingModule checks again which kernel module is missing, because someone may have loaded it since the last call.
 func (h *hostFacts) readMissingModule() {
 	if h.config.MissingModule != nil {
 		h.missingModule.Store(new(h.config.MissingModule()))

@@ -14,8 +14,8 @@ import (
 // reasonHostPort is the reason of the events of warnAboutHostPorts.
 const reasonHostPort = "HostPort"
 
-// warnAboutHostPorts makes an event for each service proxy frontend that this node serves, if a hostPort of a pod
-// takes its packets and there is no node port to redirect them to.
+// warnAboutHostPorts emits an event for each frontend of the service proxy that this node serves, if the hostPort of a pod
+// intercepts its packets and there is no NodePort to redirect them to.
 func (r *reporter) warnAboutHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {

@@ -15,13 +15,15 @@ import (
 )
 
 const (
-	// typicalJoinTime is the time in which a speaker joins the election if the API server works.
+	// typicalJoinTime is how long a speaker usually needs to join the election while the API server works. A speaker that joins
+	// within this time never probes for the previous speaker's VIPs.
 	typicalJoinTime = 500 * time.Millisecond
-	// inheritedARPProbeInterval is the time between two probes for the VIPs of the previous speaker.
+	// inheritedARPProbeInterval is the time between two ARP or NDP probes for the VIPs of the previous speaker.
 	inheritedARPProbeInterval = 2 * time.Second
 )
 
-// adoptPreviousVIPs returns the VIPs that the node's previous speaker has left in the kernel, and tells the election of them.
+// adoptPreviousVIPs finds the VIPs that the node's previous speaker has left in the kernel, passes them to the election, and
+// returns them.
 func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	if s.config.Inherit == nil {
 		return nil
@@ -29,7 +31,7 @@ func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	owned, errTable := s.config.Kernel.Table.Owned(ctx)
 	bound, errBound := s.config.Kernel.Addresses.Bound()
 	if errors.Join(errTable, errBound) != nil {
-		return nil // the first reconcile reports it
+		return nil // the first reconcile fails in the same way, and reports the error
 	}
 	ours := model.SetOf(owned)
 	bound = slices.DeleteFunc(bound, func(b model.Binding) bool { return !ours[b.Addr] || b.Interface == "" })
@@ -37,8 +39,8 @@ func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	return bound
 }
 
-// keepPreviousVIPsUntilJoined lets the kernel serve on until the speaker has joined the election, which needs the API server. A VIP
-// for which another host answers goes after restartLifetimeMargin.
+// keepPreviousVIPsUntilJoined extends the lifetimes of the previous speaker's VIPs until this speaker has joined the election,
+// which needs the API server. If another host answers for a VIP, the VIP expires after restartLifetimeMargin.
 func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {
@@ -54,7 +56,7 @@ func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.
 			return
 		}
 		err := s.datapath.ExtendLifetimes(kept, election.DefaultTiming().RestartGrace)
-		users, _ = s.config.Kernel.Announcer.Probe(ctx, kept) // a probe that was not sent is no reason to let go
+		users, _ = s.config.Kernel.Announcer.Probe(ctx, kept) // a probe that could not be sent is no reason to give up a VIP
 		taken := slices.DeleteFunc(slices.Clone(kept), func(b model.Binding) bool { return !isTaken(b) })
 		kept = slices.DeleteFunc(kept, isTaken)
 		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {

@@ -7,12 +7,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// hasKubeProxyDevice reports whether kube-proxy runs in ipvs mode.
+// hasKubeProxyDevice reports whether kube-proxy runs in ipvs mode, in which it creates a dummy device.
 func hasKubeProxyDevice(interfaces []netif.Interface) bool {
 	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.KubeProxyDevice })
 }
 
-// kubeProxyIPVSFrontends returns model.Shared.KubeProxyIPVSFrontends. kube-proxy also binds the VIPs that this node does not plan.
+// kubeProxyIPVSFrontends returns the frontends that kube-proxy serves in ipvs mode. It uses all rows instead of the plan,
+// because kube-proxy also binds the VIPs that this node does not program.
 func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
 	if !s.network.proxyUsesIPVS {
 		return nil

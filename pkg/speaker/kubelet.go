@@ -17,12 +17,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// warnAboutKubeletNodeIP makes an event if kubelet or Calico would take a VIP for the node's address. IPv6 VIPs
-// are on lo. Kubelet without --node-ip takes the newest address of lo if the interface with the
-// default route has no address.
+// warnAboutKubeletNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. IPv6 VIPs are
+// bound to lo. Without --node-ip, the kubelet uses the newest address of lo if the interface with the default route has no
+// address.
 func (r *reporter) warnAboutKubeletNodeIP(bound []model.Binding, interfaces []model.Interface) {
 	if r.config.Isolated {
-		return // VIPs of an isolated datapath are on no interface
+		return // the VIPs of an isolated datapath are not on any interface of the host
 	}
 	mistaken := vipMistakenByKubelet(bound, utilnet.ResolveBindAddress)
 	message := fmt.Sprintf("kubelet and kubeadm on node %s may mistake this VIP for the node's own address. "+
@@ -41,8 +41,8 @@ func (r *reporter) warnAboutKubeletNodeIP(bound []model.Binding, interfaces []mo
 	}
 }
 
-// warnAboutCalicoNodeIP makes one event if Calico may take a VIP on a dummy device for the node's address. Its method cidr
-// skips no device, and begins with the newest.
+// warnAboutCalicoNodeIP emits a single event if Calico could mistake a VIP on a dummy device for the node's address. Calico's
+// autodetection method cidr considers every device, starting with the newest.
 func (r *reporter) warnAboutCalicoNodeIP(outcome datapath.Outcome, interfaces []model.Interface) {
 	if r.warnedAboutCalico || !slices.ContainsFunc(interfaces, isCalicoInterface) {
 		return
@@ -64,7 +64,7 @@ func (r *reporter) warnAboutCalicoNodeIP(outcome datapath.Outcome, interfaces []
 
 func isCalicoInterface(item model.Interface) bool { return strings.HasPrefix(item.Name, "cali") }
 
-// firstAddressInLocalSubnet returns the first address in a network of some interfaces, or an invalid one.
+// firstAddressInLocalSubnet returns the first of addresses that is in a subnet of one of the interfaces, or an invalid address.
 func firstAddressInLocalSubnet(interfaces []model.Interface, addresses []netip.Addr) netip.Addr {
 	var networks []netip.Prefix
 	for _, item := range interfaces {
@@ -78,8 +78,8 @@ func firstAddressInLocalSubnet(interfaces []model.Interface, addresses []netip.A
 	return netip.Addr{}
 }
 
-// vipMistakenByCalico returns an IPv4 VIP on an interface without an IPv4 network, if the node has pods of
-// Calico. Calico takes the first address of the newest interface that has one.
+// vipMistakenByCalico returns an IPv4 VIP that is bound to an interface without an IPv4 subnet, if the node runs Calico. Calico
+// uses the first address of the newest interface that has one, which could be this VIP.
 func vipMistakenByCalico(bound []model.Binding, interfaces []model.Interface) model.Binding {
 	calico := false
 	bare := map[string]bool{}
@@ -95,15 +95,15 @@ func vipMistakenByCalico(bound []model.Binding, interfaces []model.Interface) mo
 	return model.Binding{}
 }
 
-// vipMistakenByKubelet returns the VIP that kubelet would take for the node's address, or an invalid
-// address. Kubelet finds the node's address with resolve.
+// vipMistakenByKubelet returns the VIP that the kubelet would mistake for the node's address, or an invalid address. resolve is
+// the function with which the kubelet finds that address.
 func vipMistakenByKubelet(bound []model.Binding, resolve func(net.IP) (net.IP, error)) netip.Addr {
 	if !slices.ContainsFunc(bound, func(b model.Binding) bool { return b.Addr.Is6() }) {
 		return netip.Addr{}
 	}
 	ip, err := resolve(nil)
 	if err != nil {
-		return netip.Addr{} // without a default route kubelet finds no address either
+		return netip.Addr{} // without a default route, the kubelet finds no address either
 	}
 	addr, _ := netip.AddrFromSlice(ip)
 	addr = addr.Unmap()

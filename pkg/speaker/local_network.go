@@ -14,7 +14,7 @@ import (
 type localNetwork struct {
 	interfaces    []model.Interface // includes those that have lost their carrier: see interfacesForPlan
 	upInterfaces  []model.Interface // the interfaces that have a carrier
-	addresses     []netip.Addr      // of the node itself, without the VIPs of this speaker
+	addresses     []netip.Addr      // the node's own addresses, without the VIPs of this speaker
 	proxyUsesIPVS bool              // kube-proxy runs in ipvs mode
 
 	// stale makes the next reconcile read the other fields from the kernel again. Any goroutine may set it.
@@ -53,7 +53,7 @@ func (s *Speaker) readInterfaces() (err error) {
 	interfaces := withCarrier(s.network.interfaces)
 	s.reannounceOnLinkUp(interfaces)
 	s.network.upInterfaces = interfaces
-	if !slices.Equal(s.network.addresses, own) { // as when the network plugin starts
+	if !slices.Equal(s.network.addresses, own) { // for example, the network plugin has started
 		s.deadNodes.RoutesChanged()
 	}
 	s.network.addresses = own
@@ -62,9 +62,9 @@ func (s *Speaker) readInterfaces() (err error) {
 	return nil
 }
 
-// interfacesForPlan returns the interfaces with a carrier, and those of the last plan that have lost theirs. A switch that
-// restarts takes the carrier from all nodes, so the VIPs, backends and routes of such an interface stay. It keeps its last
-// networks, because some network managers remove the addresses meanwhile.
+// interfacesForPlan returns the interfaces that have a carrier, and those from the previous list that have lost it. When a
+// switch restarts, all nodes lose their carrier, so the VIPs, backends and routes of such an interface must stay. It also keeps
+// its last known subnets, because some network managers remove the addresses while there is no carrier.
 func interfacesForPlan(found []netif.Interface, before []model.Interface) []model.Interface {
 	links := []model.Interface{}
 	for _, item := range found {

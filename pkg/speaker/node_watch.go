@@ -10,12 +10,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// nodeWatchIdleTimeout is how long a resting speaker watches all Nodes after it last needed them. Each kubelet writes its Node
-// once in that time (nodeStatusReportFrequency), so a new list would cost as much.
+// nodeWatchIdleTimeout is how long a resting speaker keeps watching all Nodes after it last needed them. Each kubelet updates
+// its Node once in this time (nodeStatusReportFrequency), so watching for longer would cost more than listing the Nodes again.
 const nodeWatchIdleTimeout = 5 * time.Minute
 
-// updateNodeWatch watches only the speaker's own Node while it rests and needs no others. It reports whether the Nodes are
-// recent enough for a plan. A held VIP does not wait for them.
+// updateNodeWatch watches all Nodes, or only the speaker's own Node while it is resting and needs no others. It reports whether
+// the speaker can plan. That normally requires the watch to be synced, but a node that holds a VIP does not wait for it.
 func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (ready bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
 		return plan.NeedsNodesWhileResting(vip, s.config.Node, s.cluster.EndpointSlices)

@@ -12,24 +12,24 @@ import (
 const (
 	// handoverDuration is the time from the successor's first gratuitous ARP to its third, which ends a handover.
 	handoverDuration = 2 * layer2.BurstInterval
-	// Some fabrics pass no gratuitous ARP. After successorARPTimeout the node asks the election for a successor instead, and
-	// repeats that for successorPollTimeout.
+	// Some network fabrics do not forward gratuitous ARP. If the node has not heard its successor within successorARPTimeout,
+	// it asks the election instead, every successorPollInterval until successorPollTimeout has passed.
 	successorARPTimeout, successorPollInterval, successorPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
 )
 
-// outgoingMove is the column of a VIP that the node still has, while its clients change to another node. It is zero for
-// all other VIPs.
+// outgoingMove describes a VIP that is still on this node while its clients are moving to another node. It is the zero value
+// for all other VIPs.
 type outgoingMove struct {
 	startedAt time.Time
-	// byBGP says that routers change the node. Otherwise the VIP is handed over on the LAN.
+	// byBGP is true if routers are switching to another node, and false for a handover in Layer 2 mode.
 	byBGP bool
-	// notifiedDiverted and notifiedMoved say that the tickler has had the calls of Diverted and Moved.
+	// notifiedDiverted and notifiedMoved record that Tickler.Diverted and Tickler.Moved have been called.
 	notifiedDiverted, notifiedMoved bool
 }
 
 func (d outgoingMove) inProgress() bool { return !d.startedAt.IsZero() }
 
-// outgoingMoveOf returns the known or a new departure of a row, or none.
+// outgoingMoveOf returns the move of a row that is in progress or starts now, or the zero value.
 func outgoingMoveOf(was, r *vipRow, now time.Time) outgoingMove {
 	known := r.outgoingMove.inProgress()
 	onLAN := r.leaving && was.boundInterface != ""
@@ -46,12 +46,13 @@ func outgoingMoveOf(was, r *vipRow, now time.Time) outgoingMove {
 	return outgoingMove{}
 }
 
-// keptOnNodeUntil returns until when a departing VIP stays at least. The time is zero while it is too early for resets.
-// heardAt is the successor's gratuitous ARP, or zero.
+// keptOnNodeUntil returns the time until which a moving VIP is certain to stay on this node. It returns the zero time while it
+// is too early to make clients reconnect. heardAt is the time of the successor's gratuitous ARP, or zero.
 func (r *vipRow) keptOnNodeUntil(now, heardAt time.Time, locator vipLocator) time.Time {
 	d := r.outgoingMove
 	switch {
-	case d.byBGP && (r.route.IsEnding() || now.Sub(d.startedAt) >= tickle.SlowReplies): // a cordoned node keeps the VIP
+	// A cordoned node only gets a worse rank, so its route may never end. It waits for tickle.SlowReplies instead.
+	case d.byBGP && (r.route.IsEnding() || now.Sub(d.startedAt) >= tickle.SlowReplies):
 		return now.Add(routing.WithdrawGrace)
 	case d.byBGP:
 	case !heardAt.IsZero():
@@ -62,7 +63,7 @@ func (r *vipRow) keptOnNodeUntil(now, heardAt time.Time, locator vipLocator) tim
 	return time.Time{}
 }
 
-// recheckAfter returns when keptOnNodeUntil may have another answer without an event, or 0.
+// recheckAfter returns the time after which the result of keptOnNodeUntil may change without any event, or 0.
 func (d outgoingMove) recheckAfter(now time.Time) time.Duration {
 	switch waited := now.Sub(d.startedAt); {
 	case d.byBGP:
@@ -73,8 +74,8 @@ func (d outgoingMove) recheckAfter(now time.Time) time.Duration {
 	return 0
 }
 
-// publishOutgoingMoves shows the column to other goroutines before the commit. The commit follows the kernel, and tickles
-// must end before the kernel loses their VIP.
+// publishOutgoingMoves makes the moves visible to other goroutines before the table is committed. The commit comes after the
+// kernel has changed, which is too late: tickles must stop before their VIP is removed.
 func (t *vipTable) publishOutgoingMoves() {
 	departures := map[netip.Addr]outgoingMove{}
 	for _, r := range t.rowPairs() {
@@ -85,7 +86,7 @@ func (t *vipTable) publishOutgoingMoves() {
 	t.outgoingMoves.Store(&departures)
 }
 
-// publishedOutgoingMove returns the departure of a VIP, or none. Any goroutine may call it.
+// publishedOutgoingMove returns the move of a VIP, or the zero value. Any goroutine may call it.
 func (t *vipTable) publishedOutgoingMove(vip netip.Addr) outgoingMove {
 	if departures := t.outgoingMoves.Load(); departures != nil {
 		return (*departures)[vip]

@@ -7,21 +7,24 @@ import (
 )
 
 const (
-	// errorReportDelay is how long reconciles must fail before users hear of it.
+	// errorReportDelay is how long reconciles must keep failing before the error is reported to users, so that brief errors
+	// cause no noise.
 	errorReportDelay = 5 * time.Second
-	// errorReportInterval limits the writes for an error whose text changes with each attempt.
+	// errorReportInterval limits the writes to the API server for an error whose text changes with each attempt.
 	errorReportInterval = 30 * time.Second
 )
 
-// persistentError is the error of reconciles that keep failing, whatever the cause. It only informs, and moves no VIP.
+// persistentError tracks the error of reconciles that keep failing, whatever the cause. It is only reported to users, and never
+// moves a VIP.
 type persistentError struct {
-	message    string    // empty until the error has lasted
-	nextUpdate time.Time // when text takes the next error; zero after a success
-	// hasSucceeded says that a reconcile has succeeded. Until then an error counts at once, or an installation would pass its check.
+	message    string    // empty until the error has persisted for errorReportDelay
+	nextUpdate time.Time // when message is next updated; zero after a success
+	// hasSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that the check
+	// of a broken installation does not pass.
 	hasSucceeded bool
 }
 
-// record takes the result of a reconcile.
+// record updates the state with the result of a reconcile.
 func (l *persistentError) record(err error, now time.Time) {
 	switch {
 	case err == nil:
@@ -29,22 +32,22 @@ func (l *persistentError) record(err error, now time.Time) {
 	case l.nextUpdate.IsZero() && l.hasSucceeded:
 		l.nextUpdate = now.Add(errorReportDelay)
 	case !now.Before(l.nextUpdate):
-		first, _, _ := strings.Cut(err.Error(), "\n") // of joined errors
+		first, _, _ := strings.Cut(err.Error(), "\n") // only the first of several joined errors
 		l.message = strings.ToValidUTF8(first[:min(len(first), maxCauseBytes)], "")
 		l.nextUpdate = now.Add(errorReportInterval)
 	}
 }
 
-// reconcileAndReport reconciles, and passes a lasting error on to the heartbeat and to the next verdicts.
+// reconcileAndReport runs a reconcile, and reports a persistent error in the heartbeat and in the next verdicts.
 func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 	err := s.reconcile(ctx)
 	if !s.heartbeat.started {
-		return err // the pod is not ready
+		return err // there is no heartbeat yet, but the pod's readiness shows the failure
 	}
 	before := s.heartbeat.reconcileError.message
 	unexplained := err
 	if len(s.heartbeat.reconciledInfo.FailedVIPs) > 0 {
-		unexplained = nil // the heartbeat has their causes, which must not be blamed on other VIPs
+		unexplained = nil // the heartbeat already explains these VIPs, and the others are not affected
 	}
 	s.heartbeat.reconcileError.record(unexplained, time.Now())
 	if s.heartbeat.reconcileError.message != before {
@@ -55,7 +58,7 @@ func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 	return err
 }
 
-// explainsUnboundVIP reports whether the error is all that explains why this node has not bound a VIP that it holds.
+// explainsUnboundVIP reports whether the error is the only known reason why this node has not bound a VIP that it holds.
 func (l *persistentError) explainsUnboundVIP(r *vipRow) bool {
 	waits := r.held && !r.leaving && r.boundInterface == ""
 	return waits && l.message != "" && !r.cannotServeReason.Found()

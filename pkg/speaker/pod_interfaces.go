@@ -9,8 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// withoutPodInterfaces returns the interfaces that can matter to a plan: those with a subnet, and those that a VIP, its gateway or the
-// address of a router names. Otherwise each pod that starts or stops would make the speaker plan all VIPs again.
+// withoutPodInterfaces returns only the interfaces that can affect a plan: those with a subnet, and those that are named by a
+// VIP, by its gateway, or by the zone of a router's address. Otherwise every pod that starts or stops would make the speaker
+// plan all VIPs again.
 func withoutPodInterfaces(links []model.Interface, vips []*v1alpha1.VIP, routers []netip.Addr) []model.Interface {
 	named := map[string]bool{}
 	for _, vip := range vips {

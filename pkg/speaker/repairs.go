@@ -15,20 +15,19 @@ import (
 )
 
 const (
-	// repairEventInterval is the shortest time between two events about one layer. A program that
-	// damages a layer often does so all day.
+	// repairEventInterval is the minimum time between two events about the same layer. A program that changes our kernel state
+	// once often keeps doing so, which would flood the events.
 	repairEventInterval = time.Minute
 )
 
-// repairReasons has the reason for each layer.
+// repairReasons maps each layer to the reason of the event about its repair.
 var repairReasons = map[datapath.Layer]*reason.Reason{
 	datapath.LayerSysctls: reason.RepairedSysctls, datapath.LayerNFTables: reason.RepairedNFTables,
 	datapath.LayerIPVS: reason.RepairedIPVS, datapath.LayerAddresses: reason.RepairedAddresses,
 }
 
-// repairReporter counts and logs the repairs of kernel state after changes by other programs, and
-// makes events. The events are about the Node, because the cause is on the node and the damage
-// affects all VIPs there.
+// repairReporter counts and logs the repairs of kernel state that another program has changed, and emits events. The events
+// refer to the Node, because the cause is on the node and affects all its VIPs.
 type repairReporter struct {
 	config    Config
 	listNodes func() []*corev1.Node
@@ -36,7 +35,7 @@ type repairReporter struct {
 
 	mu                    sync.Mutex
 	lastEventAt           map[datapath.Layer]time.Time
-	lastKubeProxyRepairAt time.Time // by kube-proxy
+	lastKubeProxyRepairAt time.Time // the last repair of a change that kube-proxy probably made
 }
 
 func newRepairReporter(config Config, nodes func() []*corev1.Node, list *problems.List) *repairReporter {
@@ -72,7 +71,7 @@ func (r *repairReporter) reportKubeProxy() {
 	r.problems.Set(topicKubeProxy, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 }
 
-// expireKubeProxyProblem ends the problem with kube-proxy when its damage has stopped.
+// expireKubeProxyProblem clears the problem about kube-proxy once no repair has been needed for reason.DamageCountsFor.
 func (r *repairReporter) expireKubeProxyProblem() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,7 +80,7 @@ func (r *repairReporter) expireKubeProxyProblem() {
 	}
 }
 
-// allowEvent reports whether a new event about a layer is due.
+// allowEvent reports whether an event about a layer may be emitted now, and if so, records the time.
 func (r *repairReporter) allowEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

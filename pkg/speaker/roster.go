@@ -17,21 +17,23 @@ import (
 )
 
 const (
-	// rosterCheckInterval is how often a speaker checks whether it leads, and whether the nodes on the roster have joined.
-	// minRosterInterval is the shortest time between two rosters, because each goes to all nodes.
+	// rosterCheckInterval is how often a speaker checks whether it is the roster's writer, and whether the nodes on the roster
+	// have joined. minRosterInterval is the minimum time between two updates of the roster, because each is sent to all nodes.
 	rosterCheckInterval, minRosterInterval = time.Second, 100 * time.Millisecond
-	// The pause grows by rosterWorkFactor times the work for a roster, up to rosterCheckInterval.
+	// The time between two updates grows by rosterWorkFactor times the duration of the last one, up to rosterCheckInterval.
+	// That limits the CPU usage in a large cluster.
 	rosterWorkFactor = 20
-	// joinTimeout is how long a node on the roster may send no heartbeat. After that another node replaces it for
-	// joinBackoff.
+	// joinTimeout is how long a node on the roster may go without a heartbeat. After that, another node replaces it for
+	// joinBackoff. With a shorter timeout, slow nodes would be replaced needlessly. With a longer one, VIPs would wait longer
+	// for a node that is dead.
 	joinTimeout, joinBackoff = 10 * time.Second, 5 * time.Minute
 )
 
 // RosterConfig lets a speaker choose the nodes that take part in the election.
 type RosterConfig struct {
-	// Size is the number of nodes for a pool.
+	// Size is the number of nodes on the roster for each pool.
 	Size int
-	// Set is election.Elector.SetRoster.
+	// Set passes the desired roster to the election: see election.Elector.SetRoster.
 	Set func(leads bool, wanted *election.Roster, from election.Status)
 }
 
@@ -43,25 +45,25 @@ func NewRosterConfig(elector *election.Elector, size int) *RosterConfig {
 	return &RosterConfig{size, elector.SetRoster}
 }
 
-// rosterWriter makes the roster, if this speaker is the first by name of those that take part. It has a goroutine of its
-// own, because it reads all nodes, and no takeover may wait for that.
+// rosterWriter computes the roster if this speaker is the one responsible for it: see peers.Table.WritesRoster. It has its own
+// goroutine, because it reads all nodes, which must not delay a takeover.
 type rosterWriter struct {
 	config Config
 	wakeUp chan struct{}
 	inputs atomic.Pointer[rosterInputs]
 
-	// Only run uses the rest.
-	noHeartbeatSince map[string]time.Time // since when each node on the roster is unheard
+	// Only the goroutine of run uses the following fields.
+	noHeartbeatSince map[string]time.Time // by node on the roster
 	lastKey          rosterKey
 }
 
-// rosterInputs is the outcome of a reconcile.
+// rosterInputs has the results of a reconcile from which the roster is computed.
 type rosterInputs struct {
 	nodes []plan.NodeInfo
 	rows  []*vipRow
 }
 
-// rosterKey changes whenever the roster may have changed.
+// rosterKey identifies the inputs of a roster. The roster is computed again only if the key has changed.
 type rosterKey struct {
 	inputs      *rosterInputs
 	roster      *election.Roster
@@ -72,7 +74,8 @@ func newRosterWriter(config Config) *rosterWriter {
 	return &rosterWriter{config: config, wakeUp: make(chan struct{}, 1), noHeartbeatSince: map[string]time.Time{}}
 }
 
-// setInputs passes the outcome of a reconcile. A speaker that rests, or is in a small cluster, has nothing to do.
+// setInputs passes the results of a reconcile. It disables the writer while the speaker is resting or not synced, and in a
+// cluster that is too small to need a roster.
 func (r *rosterWriter) setInputs(nodes []plan.NodeInfo, rows []*vipRow, status election.Status, synced bool) {
 	small := len(nodes) <= plan.MinRosterSize && status.Roster == nil
 	if status.Resting || !synced || small {
@@ -105,7 +108,8 @@ func (r *rosterWriter) run(ctx context.Context) {
 
 func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, now time.Time) {
 	status := r.config.Elector.Status()
-	absent := r.nodesThatFailedToJoin(status, now) // the next leader needs to know
+	// Every speaker tracks this, because it may become the roster's writer at any time.
+	absent := r.nodesThatFailedToJoin(status, now)
 	speakers := peers.Build(peers.Input{Self: r.config.Node, Nodes: r.config.Cluster.Nodes(), Status: status}, nil)
 	if !speakers.WritesRoster() {
 		r.lastKey = rosterKey{}
@@ -123,8 +127,8 @@ func (r *rosterWriter) updateRoster(ctx context.Context, inputs *rosterInputs, n
 	}
 }
 
-// nodesThatFailedToJoin returns the nodes that are on the roster and did not join. That is how the death of a resting node
-// shows, because it sends no heartbeats.
+// nodesThatFailedToJoin returns the nodes that were put on the roster, but sent no heartbeat within joinTimeout. This is how
+// the death of a resting node is detected, because resting speakers send no heartbeats.
 func (r *rosterWriter) nodesThatFailedToJoin(status election.Status, now time.Time) map[string]bool {
 	if status.Roster != nil {
 		for node, member := range status.Roster.Members {
@@ -153,7 +157,8 @@ func (r *rosterWriter) nodesThatFailedToJoin(status election.Status, now time.Ti
 	return absent
 }
 
-// wasOnRoster reports whether a node has had its place in the election so far.
+// wasOnRoster reports whether a node is on the current roster. Without a roster, that is true for every node that is not
+// resting.
 func wasOnRoster(node *plan.NodeInfo, roster *election.Roster) bool {
 	if roster == nil {
 		return !node.Resting
@@ -161,7 +166,7 @@ func wasOnRoster(node *plan.NodeInfo, roster *election.Roster) bool {
 	return roster.Includes(node.Name)
 }
 
-// buildRoster returns the roster, or nil if all speakers shall take part.
+// buildRoster returns the desired roster, or nil if all speakers should take part in the election.
 func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status, absent map[string]bool) *election.Roster {
 	roster := &election.Roster{Members: map[string]election.Member{}}
 	choice := plan.RosterInput{
@@ -178,7 +183,8 @@ func (r *rosterWriter) buildRoster(inputs *rosterInputs, status election.Status,
 		if row.addressProblem.Found() || (!row.isProgrammable() && row.addressConflict.Found()) {
 			roster.Withheld = append(roster.Withheld, row.vip.Name)
 		}
-		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.addressProblem.Found() { // with its latest status
+		// Read the VIP from the cache, because the row may have an outdated status.
+		if vip := r.config.Cluster.VIP(row.vip.Name); vip != nil && !row.addressProblem.Found() {
 			choice.VIPs = append(choice.VIPs, vip)
 		}
 	}

@@ -13,16 +13,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
-// Standalone is a fairlead-lb that may run on the speaker's node. Its VIPs come first, whichever host holds them,
-// because one of them may be the address of the control plane.
+// Standalone is a fairlead-lb that may run on the speaker's node. Its VIPs take precedence over those of the cluster, no matter
+// which host holds them, because one of them may be the address of the control plane.
 type Standalone interface {
-	// VIPs returns its sorted VIPs.
+	// VIPs returns the VIPs of fairlead-lb, sorted.
 	VIPs(context.Context) ([]netip.Addr, error)
-	// Yield tells it which of them the cluster has, too.
+	// Yield tells fairlead-lb which of its VIPs the cluster also uses.
 	Yield(context.Context, []netip.Addr) error
 }
 
-// standalonePoller follows the VIPs of a Standalone. No event tells of them on a standby.
+// standalonePoller polls the VIPs of a fairlead-lb on this node. It must poll, because no address event occurs while that
+// fairlead-lb is a standby.
 type standalonePoller struct {
 	standalone       Standalone // may be nil
 	cluster          Cluster
@@ -39,7 +40,8 @@ func (w *standalonePoller) run(ctx context.Context) {
 	}
 }
 
-// poll reads the VIPs of fairlead-lb, and tells it of conflicts. After an error the last VIPs count.
+// poll reads the VIPs of fairlead-lb, and tells it which of them conflict with the cluster's. After an error it keeps the last
+// known VIPs.
 func (w *standalonePoller) poll(ctx context.Context) {
 	if w.standalone == nil {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// Ports lists the ports of the last plan. Any goroutine may call it, and no reconcile waits for it.
+// Ports lists the ports of the last plan. Any goroutine may call it, and it never blocks a reconcile.
 func (s *Speaker) Ports() (ports []traffic.Port) {
 	rows := slices.DeleteFunc(slices.Clone(s.table.published()), func(r *vipRow) bool { return r.planOrEmpty().State == nil })
 	slices.SortFunc(rows, func(a, b *vipRow) int { return a.addr.Compare(b.addr) })
@@ -31,7 +31,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	return ports
 }
 
-// trafficPortsOf joins the frontends of a VIP with their IPVS services.
+// trafficPortsOf pairs each frontend of a VIP with its IPVS services.
 func trafficPortsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, held bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := frontendAt(state.Addr, &frontend)

@@ -13,9 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// udpEndpointTracker follows the endpoints of all UDP ports. A flow that began before Fairlead served its address keeps the
-// DNAT of kube-proxy for as long as its client sends, and kube-proxy no longer removes it with its pod. Any node may
-// have such flows, also one whose plan lacks the port.
+// udpEndpointTracker detects when a UDP port loses an endpoint, so that its stale conntrack entries can be deleted. A flow that
+// began before Fairlead served the address keeps kube-proxy's DNAT for as long as its client sends, and kube-proxy no longer
+// cleans it up when the pod goes away. Any node may have such flows, even one whose plan omits the port.
 type udpEndpointTracker struct {
 	ports map[model.PortRange]udpPort
 }
@@ -25,8 +25,8 @@ type udpPort struct {
 	servingEndpoints map[netip.AddrPort]bool
 }
 
-// update returns the ports that are new or gone, or have lost an endpoint. A new port may have lost one while no
-// speaker ran.
+// update returns the ports that are new, were removed, or have lost an endpoint. New ports are included because they may have
+// lost an endpoint while no speaker was running.
 func (u *udpEndpointTracker) update(t *vipTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice) (stale []model.UDPEndpoints) {
 	before := u.ports
 	u.ports = make(map[model.PortRange]udpPort, len(before))
@@ -56,7 +56,7 @@ func frontendAt(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
 	return model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}
 }
 
-// withSlices returns the port with the present EndpointSlices, and whether it has lost an endpoint.
+// withSlices returns the port updated from the current EndpointSlices, and whether it has lost an endpoint.
 func (p udpPort) withSlices(all []*discoveryv1.EndpointSlice) (now udpPort, lost bool) {
 	if slices.Equal(p.slices, all) {
 		return p, false

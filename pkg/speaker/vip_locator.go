@@ -21,7 +21,8 @@ type vipLocator struct {
 func (l vipLocator) Holders(vip netip.Addr) []string {
 	name := viprequest.VIPName(vip)
 	if r := l.table.find(name); r.candidacy == noCandidates {
-		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node} // a resting speaker has no Leases
+		// A resting speaker does not watch the Leases, so it relies on the VIP's status.
+		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node}
 	}
 	return l.elector.Holders(name)
 }
@@ -37,7 +38,7 @@ func (l vipLocator) HeardWithin(node string, within time.Duration) bool {
 	return l.elector.Status().Peers.Find(node).HeardWithin(within)
 }
 
-// isServedElsewhere reports whether clients of a VIP now come to another node.
+// isServedElsewhere reports whether another node announces the VIP, so that clients can reach it there.
 func (l vipLocator) isServedElsewhere(vip netip.Addr) bool {
 	isOther := func(node string) bool { return node != l.localNode }
 	return slices.ContainsFunc(l.Announcers(vip), isOther) || l.elector.ActingHolder(viprequest.VIPName(vip)).Node != ""

@@ -1,0 +1,31 @@
+// Package speaker runs the agent of one node. The agent watches the cluster, takes part in the election of holders, and
+// makes the node's kernel match the plan. It never reads Services or pools: the VIP object has everything that it needs.
+//
+// # Where to start
+//
+// Speaker.reconcile (reconcile.go) has four steps: observe, plan, apply and report. They work on a table with one row for
+// each VIP (table.go). Each method whose name starts with "fill" sets some fields, or columns, of all rows. The last step
+// commits the table, and passes only the changed rows on. Other goroutines read the last committed version.
+//
+// Other packages do most of the work, and none of them knows the Speaker:
+//
+//   - election decides who holds a VIP, plan computes what the node needs, and datapath changes the kernel.
+//   - health decides whether backends are up, drain tracks draining backends, and healthserver serves the
+//     healthCheckNodePort.
+//   - peers has one row for each node, and routing decides when a BGP route is announced and withdrawn.
+//   - conflict finds other hosts that use the address of a VIP.
+//   - deadnodes, gateway and tunnels probe the paths to other hosts.
+//   - vipstatus writes the status of VIPs to the API server.
+//
+// # Terms
+//
+// docs/reference/glossary.md defines the terms that users see, such as holder, announcer, heartbeat and tickle. Package
+// plan defines roster, resting, backend-only, relay and finding. This package also uses these:
+//
+//   - A speaker has joined once it takes part in the election. It is synced once it also knows enough to remove VIPs from
+//     the kernel and to open BGP sessions (Speaker.beginTableUpdate).
+//   - A VIP is held if the election has assigned it to this node, and bound if its address is on an interface. A held VIP
+//     is leaving while it is handed over. A VIP is routed if the kernel accepts the packets that BGP routers send to it.
+//   - The verdict of a VIP says whether it is announced, or why not. It becomes the condition Held (verdict.go).
+//   - The status writer is the one speaker that writes the status of the VIPs without a holder (statusWriterState).
+package speaker
