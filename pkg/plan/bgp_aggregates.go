@@ -34,7 +34,7 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 			continue
 		}
 		if _, known := problems[network]; !known {
-			problems[network] = aggregateProblem(network, nodes, peers)
+			problems[network] = aggregateRouteProblem(network, nodes, peers)
 		}
 		shapes[i].Problem = problems[network]
 		if shapes[i].Problem == nil {
@@ -52,18 +52,18 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 	}
 	for i, vip := range vips {
 		shapes[i].Single = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
-			vip.Spec.WithdrawWithoutBackends || requiresLocalPods(vip)
+			vip.Spec.WithdrawWithoutBackends || isPinnedToPodNodes(vip)
 	}
 	return shapes
 }
 
-func requiresLocalPods(vip *v1alpha1.VIP) bool {
-	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return traitsOf(&f).requiresLocalPods })
+func isPinnedToPodNodes(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return traitsOf(&f).pinnedToPodNodes })
 }
 
-// aggregateProblem returns an error if an aggregate route for network would attract traffic that is meant for a node, a pod or
+// aggregateRouteProblem returns an error if an aggregate route for network would attract traffic that is meant for a node, a pod or
 // a router.
-func aggregateProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) error {
+func aggregateRouteProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) error {
 	problem := func(format string, args ...any) error {
 		return reason.BadAggregate.For(network, fmt.Sprintf(format, args...)).Err()
 	}

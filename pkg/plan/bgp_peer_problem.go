@@ -19,9 +19,9 @@ func (f *sessionFaults) add(session model.BGPSession, ofNode []model.BGPSession)
 	f.bfdDown = f.bfdDown || session.BFDProblem != ""
 }
 
-// worst returns status.problemReason of a BGPPeer that has up of all sessions established. An unused route can make a VIP
+// worstReason returns status.problemReason of a BGPPeer that has up of all sessions established. An unused route can make a VIP
 // unreachable through all nodes, so it ranks above the loss of some sessions.
-func (f *sessionFaults) worst(peer *v1alpha1.BGPPeer, up, all int) string {
+func (f *sessionFaults) worstReason(peer *v1alpha1.BGPPeer, up, all int) string {
 	switch {
 	case len(ValidatePeer(peer)) > 0:
 		return v1alpha1.BGPReasonInvalid

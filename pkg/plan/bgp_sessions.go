@@ -105,7 +105,7 @@ func PeerStatus(
 	}
 	status := v1alpha1.BGPPeerStatus{
 		Sessions: fmt.Sprintf("%d/%d", up, all), Routes: fmt.Sprintf("%d/%d", sent, wanted),
-		Problem: problems.String(), ProblemReason: faults.worst(peer, up, all),
+		Problem: problems.String(), ProblemReason: faults.worstReason(peer, up, all),
 	}
 	if peer.Spec.BFD {
 		status.BFD = fmt.Sprintf("%d/%d", bfd, all)

@@ -56,8 +56,8 @@ func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string
 	if spec.MaxAnnouncers > 0 {
 		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
 	}
-	if hasOwnSelector(vip) {
-		all = append(all, keptHolder(vip))
+	if hasUserDefinedSelector(vip) {
+		all = append(all, holderKeptForInvalidSelector(vip))
 	}
 	key, _ := json.Marshal(append(all, NeedsRelay(vip)))
 	return string(key)

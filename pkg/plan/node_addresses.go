@@ -93,7 +93,7 @@ func (o *AddressOwners) Update(
 	expired := !o.nextExpiry.IsZero() && !now.Before(o.nextExpiry)
 	if o.owners == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.bgpPeers, peers) {
 		o.nodes, o.bgpPeers = nodes, peers
-		changed = o.replaceOwners(ownersOf(nodes, peers), now)
+		changed = o.replaceOwners(addressOwnersOf(nodes, peers), now)
 	}
 	if o.nextExpiry.IsZero() {
 		return changed, 0
@@ -142,9 +142,9 @@ func (o *AddressOwners) Owner(addr netip.Addr) (Owner, bool) {
 // All returns the addresses with their owners. The caller must not change the map.
 func (o *AddressOwners) All() map[netip.Addr]Owner { return o.owners }
 
-// ownersOf lists the owner of each address. If several nodes have one address, the first node is
+// addressOwnersOf lists the owner of each address. If several nodes have one address, the first node is
 // the owner.
-func ownersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
+func addressOwnersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
 	owners := map[netip.Addr]Owner{}
 	record := func(addr netip.Addr, owner Owner) {
 		if _, known := owners[addr]; !known {

@@ -14,7 +14,7 @@ func selectorExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 		return reason.Finding{}
 	}
 	parsed, err := metav1.LabelSelectorAsSelector(vip.Spec.NodeSelector)
-	switch own := hasOwnSelector(vip); {
+	switch own := hasUserDefinedSelector(vip); {
 	case err == nil && parsed.Matches(labels.Set(node.Labels)):
 		return reason.Finding{}
 	case err == nil && own:
@@ -23,22 +23,22 @@ func selectorExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 		return reason.Unselected.For(vip.Spec.Pool)
 	case !own:
 		return reason.BadSelector.For(vip.Spec.Pool, err)
-	case node.Name == keptHolder(vip):
+	case node.Name == holderKeptForInvalidSelector(vip):
 		return reason.Finding{}
 	}
 	return reason.BadVIPSelector.For(err)
 }
 
-// hasOwnSelector reports whether a user created the VIP object and it has a node selector, which the pool does not overwrite.
+// hasUserDefinedSelector reports whether a user created the VIP object and it has a node selector, which the pool does not overwrite.
 // A VIP without a UID is not a stored object: it stands for a pool, or for an entry of lb.yaml.
-func hasOwnSelector(vip *v1alpha1.VIP) bool {
+func hasUserDefinedSelector(vip *v1alpha1.VIP) bool {
 	return vip.Spec.NodeSelector != nil && vip.UID != "" && vip.Labels[v1alpha1.LabelManagedBy] != v1alpha1.ManagedBy
 }
 
-// keptHolder returns the holder of a VIP whose own selector is invalid, and otherwise "". The holder is the only stored result
+// holderKeptForInvalidSelector returns the holder of a VIP whose own selector is invalid, and otherwise "". The holder is the only stored result
 // of the earlier selector, so it is the only candidate until the selector is corrected.
-func keptHolder(vip *v1alpha1.VIP) string {
-	if !hasOwnSelector(vip) {
+func holderKeptForInvalidSelector(vip *v1alpha1.VIP) string {
+	if !hasUserDefinedSelector(vip) {
 		return ""
 	}
 	if _, err := metav1.LabelSelectorAsSelector(vip.Spec.NodeSelector); err == nil {

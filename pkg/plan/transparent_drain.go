@@ -23,7 +23,7 @@ const ArrivalPeriod = 5 * time.Second
 // planSYNService adds the SYN service (model.Frontend.ForSYNs) to a frontend in the forwarding mode Transparent, if it needs
 // one.
 func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
-	t, port := f.transparent, f.virtualService.Frontend
+	t, port := f.transparentMode, f.virtualService.Frontend
 	if t == nil || !f.protocols.tcp || f.protocols.udp { // a new UDP flow has no SYN
 		return
 	}

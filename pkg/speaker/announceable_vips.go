@@ -19,7 +19,7 @@ type announceableVIPs struct {
 
 // MayAnnounce reports whether the node may announce an address now.
 func (s *Speaker) MayAnnounce(addr netip.Addr) bool {
-	held := s.announceable.Load()
+	held := s.announceableVIPs.Load()
 	return held != nil && held.addrs[addr] && s.remainingAnnounceTime() > 0
 }
 
@@ -30,7 +30,7 @@ func (s *Speaker) remainingAnnounceTime() time.Duration {
 
 // publishAnnounceableVIPs updates the set that MayAnnounce checks to the held VIPs, except those that are leaving.
 func (s *Speaker) publishAnnounceableVIPs(bindings []model.Binding, leaving []string) {
-	before := cmp.Or(s.announceable.Load(), &announceableVIPs{})
+	before := cmp.Or(s.announceableVIPs.Load(), &announceableVIPs{})
 	if slices.Equal(before.bindings, bindings) && slices.Equal(before.leavingVIPs, leaving) {
 		return
 	}
@@ -43,7 +43,7 @@ func (s *Speaker) publishAnnounceableVIPs(bindings []model.Binding, leaving []st
 			delete(addrs, addr)
 		}
 	}
-	s.announceable.Store(&announceableVIPs{bindings: bindings, leavingVIPs: leaving, addrs: addrs})
+	s.announceableVIPs.Store(&announceableVIPs{bindings: bindings, leavingVIPs: leaving, addrs: addrs})
 	for _, binding := range before.bindings {
 		if addrs[binding.Addr] && !before.addrs[binding.Addr] { // its handover was cancelled, so announce it again
 			s.config.Kernel.Announcer.Repeat(binding)

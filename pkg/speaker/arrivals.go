@@ -6,17 +6,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// fillArrivals records when this node starts to receive connections that another node handled before: it has just taken over a
+// fillIncomingMoves records when this node starts to receive connections that another node handled before: it has just taken over a
 // VIP, or the announcers of a BGP VIP have changed. It also computes plan.Snapshot.Arriving.
-func (s *Speaker) fillArrivals(now time.Time) {
+func (s *Speaker) fillIncomingMoves(now time.Time) {
 	s.arrivingVIPs = map[string]bool{}
 	for was, r := range s.table.rowPairs() {
 		takesOver := r.held && !was.held
 		getsOtherFlows := r.route.Served && (!was.route.Served || r.candidacy != was.candidacy)
 		if was != noRow && (takesOver || getsOtherFlows) {
-			r.arrivedAt = now
+			r.movedHereAt = now
 		}
-		if !r.arrivedAt.IsZero() && now.Sub(r.arrivedAt) < plan.ArrivalPeriod {
+		if !r.movedHereAt.IsZero() && now.Sub(r.movedHereAt) < plan.ArrivalPeriod {
 			s.arrivingVIPs[r.vip.Name] = true
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // reportDeadNodes emits the events about backends on dead nodes. reportsDeadNodes is true if this node emits them for BGP VIPs:
 // see peers.Table.ReportsDeadNodes.
-func reportDeadNodes(watcher *deadnodes.Monitor, changed rowChanges, rows []*vipRow, reportsDeadNodes bool) {
+func reportDeadNodes(monitor *deadnodes.Monitor, changed rowChanges, rows []*vipRow, reportsDeadNodes bool) {
 	backends := func(yield func(model.DeadBackend) bool) {
 		for _, r := range rows {
 			for _, backend := range r.deadBackendsToReport(reportsDeadNodes) {
@@ -24,7 +24,7 @@ func reportDeadNodes(watcher *deadnodes.Monitor, changed rowChanges, rows []*vip
 	differs := func(was, now *vipRow) bool {
 		return !slices.Equal(was.deadBackendsToReport(reportsDeadNodes), now.deadBackendsToReport(reportsDeadNodes))
 	}
-	watcher.Report(backends, changed.anyMatch(differs))
+	monitor.Report(backends, changed.anyMatch(differs))
 }
 
 // deadBackendsToReport returns the VIP's backends on dead nodes, or nil if another node is responsible for reporting them.
@@ -38,8 +38,8 @@ func (r *vipRow) deadBackendsToReport(reportsDeadNodes bool) []model.DeadBackend
 
 // findMoveTargets returns, by VIP name, the nodes to which held VIPs should move because this node cannot reach their
 // backends. The node is "" if package deadnodes has not chosen one yet and must be asked again. last is the previous result.
-func findMoveTargets(watcher *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
-	if len(watcher.ByHost()) == 0 {
+func findMoveTargets(monitor *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
+	if len(monitor.ByHost()) == 0 {
 		return nil
 	}
 	targets := map[string]string{}
@@ -47,7 +47,7 @@ func findMoveTargets(watcher *deadnodes.Monitor, rows []*vipRow, last map[string
 		if !r.held || r.candidacy == nil {
 			continue
 		}
-		if node, askAgain := watcher.MoveTarget(r.planOrEmpty().Hosts, r.candidacy.Nodes, last[r.vip.Name]); askAgain {
+		if node, askAgain := monitor.MoveTarget(r.planOrEmpty().Hosts, r.candidacy.Nodes, last[r.vip.Name]); askAgain {
 			targets[r.vip.Name] = node
 		}
 	}

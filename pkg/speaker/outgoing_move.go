@@ -77,19 +77,19 @@ func (d outgoingMove) recheckAfter(now time.Time) time.Duration {
 // publishOutgoingMoves makes the moves visible to other goroutines before the table is committed. The commit comes after the
 // kernel has changed, which is too late: tickles must stop before their VIP is removed.
 func (t *vipTable) publishOutgoingMoves() {
-	departures := map[netip.Addr]outgoingMove{}
+	moves := map[netip.Addr]outgoingMove{}
 	for _, r := range t.rowPairs() {
 		if r.outgoingMove.inProgress() {
-			departures[r.addr] = r.outgoingMove
+			moves[r.addr] = r.outgoingMove
 		}
 	}
-	t.outgoingMoves.Store(&departures)
+	t.outgoingMoves.Store(&moves)
 }
 
 // publishedOutgoingMove returns the move of a VIP, or the zero value. Any goroutine may call it.
 func (t *vipTable) publishedOutgoingMove(vip netip.Addr) outgoingMove {
-	if departures := t.outgoingMoves.Load(); departures != nil {
-		return (*departures)[vip]
+	if moves := t.outgoingMoves.Load(); moves != nil {
+		return (*moves)[vip]
 	}
 	return outgoingMove{}
 }

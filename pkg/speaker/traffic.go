@@ -34,7 +34,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 // trafficPortsOf pairs each frontend of a VIP with its IPVS services.
 func trafficPortsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, held bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
-		key := frontendAt(state.Addr, &frontend)
+		key := frontendKey(state.Addr, &frontend)
 		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)
 		if !found {
 			continue

@@ -36,7 +36,7 @@ func (u *udpEndpointTracker) update(t *vipTable, slicesOf func(types.NamespacedN
 			if f.Protocol != corev1.ProtocolUDP || !r.isProgrammable() {
 				continue
 			}
-			key := model.PortRange{Frontend: frontendAt(r.addr, f), Last: uint16(max(f.Port, f.EndPort))}
+			key := model.PortRange{Frontend: frontendKey(r.addr, f), Last: uint16(max(f.Port, f.EndPort))}
 			was, known := before[key]
 			now, lost := was.withSlices(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
 			if lost || !known {
@@ -52,7 +52,7 @@ func (u *udpEndpointTracker) update(t *vipTable, slicesOf func(types.NamespacedN
 	return stale
 }
 
-func frontendAt(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
+func frontendKey(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
 	return model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}
 }
 
