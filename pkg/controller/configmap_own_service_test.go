@@ -100,3 +100,42 @@ func TestALineToListedServersNeedsNoEndpointsOfItsFamily(t *testing.T) {
 		}
 	})
 }
+
+// A new leader may reconcile a Service before the ConfigMap that maps an address to it.
+func TestAWaitingServiceKeepsItsMappedAddressAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.2")
+		_, stop := w.start(mapped)
+		w.create(service("web", "IPv4 IPv6", required))
+		w.configMap("192.0.2.2", "default/web")
+		w.wantMapped("192.0.2.2=web:80")
+		w.quiet()
+		stop()
+
+		w.forbid("configmaps")
+		w.start(mapped)
+		if writes := w.quiet(); len(writes) > 0 {
+			t.Errorf("a restart wrote %v, and the condition is %q", writes, w.condition("web"))
+		}
+		w.pool("b", 0, "2001:db8::2")
+		w.wantIngress("web", "192.0.2.2,2001:db8::2")
+	})
+}
+
+func TestAWaitingServiceGetsAnAddressThatIsMappedToItInsteadOfAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.pool("a", 0, "192.0.2.2")
+		w.start(mapped)
+		w.create(service("old", "IPv4", ofType(corev1.ServiceTypeClusterIP, 81)))
+		w.configMap("192.0.2.2", "default/old")
+		w.wantMapped("192.0.2.2=old:81")
+		w.create(service("web", "IPv4"))
+		w.wantCondition("web", "False", "No IPv4 address is free")
+		w.quiet()
+
+		w.configMap("192.0.2.2", "default/web")
+		w.wantIngress("web", "192.0.2.2")
+	})
+}
