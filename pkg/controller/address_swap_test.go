@@ -17,7 +17,7 @@ func TestServicesExchangeTheirAddresses(t *testing.T) {
 			w.create(service(name, "IPv4", func(svc *corev1.Service) { svc.Spec.LoadBalancerIP = addrs[i] }))
 			w.wantIngress(name, addrs[i])
 		}
-		w.create(service("elsewhere", "IPv4", inNamespace("other"), wantsAddress("192.0.2.1"))) // gets none of them
+		w.create(service("elsewhere", "IPv4", inNamespace("other"), wantsAddress("192.0.2.1"))) // a Service in another namespace must not get a swapped address
 		for i, name := range names {
 			w.edit(name, func(svc *corev1.Service) { svc.Spec.LoadBalancerIP = addrs[(i+1)%3] })
 		}

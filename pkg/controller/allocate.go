@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// allocate creates or joins a VIP object for each address that the allocator finds. After an error,
-// the addresses stay pending until the next attempt.
+// allocate asks the allocator for the missing addresses, and creates or joins the VIP object of each. After an error,
+// the allocator keeps the addresses pending for this requester until the next attempt.
 func (c *Controller) allocate(
 	ctx context.Context, b vipBinding, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {
@@ -33,9 +33,9 @@ func (c *Controller) allocate(
 	return vips, failures, nil
 }
 
-// createOrJoinVIP creates the VIP object of an address: this is the allocation. If the cache has the object, the
-// requester joins the other requesters of the VIP. If only the API server has the object, the creation fails,
-// and the requester tries again after the cache has shown it to the allocator.
+// createOrJoinVIP creates the VIP object of an address, which is the step that allocates the address. If the object is
+// already in the cache, the requester is added to it instead. If the object exists but is not cached yet, the creation
+// fails, and the reconcile is retried after the allocator has learned of the object.
 func (c *Controller) createOrJoinVIP(
 	ctx context.Context, b vipBinding, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {
@@ -58,7 +58,7 @@ func (c *Controller) createOrJoinVIP(
 	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.whyCannotJoin(stored) == "":
 		stored, _, err = c.syncVIP(ctx, b, stored)
 	default:
-		err = errStaleCache // the address looked free
+		err = errStaleCache // the allocator chose the address before it learned of this VIP object
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create VIP %s for %s: %w", name, b.requester, err)

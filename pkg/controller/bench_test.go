@@ -77,7 +77,7 @@ func (b *bench) service(name string) *corev1.Service {
 	return service(name, "IPv4", func(s *corev1.Service) { s.UID = types.UID(name) })
 }
 
-// holds adds a Service with an address to the caches.
+// holds adds a Service that already has an address to the caches.
 func (b *bench) holds(name string, addr netip.Addr) {
 	svc := b.service(name)
 	request, err := b.config.Rules.Request(svc)
@@ -131,7 +131,7 @@ func (b *bench) cycle(name string) {
 	}
 }
 
-// event shows the only VIP object of the API server to the controller.
+// event passes the only VIP object in the fake API server to the controller, as a watch event would.
 func (b *bench) event(ctx context.Context, old *v1alpha1.VIP) *v1alpha1.VIP {
 	list, err := b.fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{})
 	if err != nil || len(list.Items) != 1 {

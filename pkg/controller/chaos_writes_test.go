@@ -37,7 +37,7 @@ func (c *chaos) check(write string) {
 				}
 				pair := fmt.Sprint(vip.Name, vip.UID, min(a.Service.UID, b.Service.UID), max(a.Service.UID, b.Service.UID))
 				together[pair] = true
-				if c.together[pair] { // one may stop sharing later
+				if c.together[pair] { // check a pair only when it forms, because a Service may stop sharing later
 					continue
 				}
 				if c.joinsByLine(vip, a, b) || c.joinsByLine(vip, b, a) {
@@ -66,9 +66,9 @@ func (c *chaos) check(write string) {
 	}
 }
 
-// joinsByLine reports whether a Service is on the address that the ConfigMap maps to it. It needs no share key there, and
-// may come before the controller has removed the frontend of the line's earlier Service. A guest may also leave after the
-// line's next Service has come, and checkGuestsLeft demands that it does leave.
+// joinsByLine reports whether a Service is on an address that the ConfigMap maps to it. It needs no sharing key there,
+// and may join before the controller has removed the frontend of the Service that the line listed before. Likewise, a
+// guest may still be there after the line's next Service has joined. checkGuestsLeft checks that it leaves in the end.
 func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bool {
 	if mapped.ConfigMap == "" || own.Overlaps(&mapped) {
 		return false
@@ -76,7 +76,8 @@ func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bo
 	return time.Since(c.namedAt[own.Service.Name]) <= chaosLag || isGuest(vip, ipam.RequesterOfFrontend(own))
 }
 
-// checkGuestsLeft reports a Service that has settled beside the frontend of a line that names another Service.
+// checkGuestsLeft fails the test if a Service is still on a mapped VIP, although the ConfigMap line lists another
+// Service.
 func (c *chaos) checkGuestsLeft(vip *v1alpha1.VIP) {
 	isMapped := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.ConfigMap != "" })
 	for service := range frontendByService(vip) {
@@ -115,7 +116,7 @@ func (c *chaos) remember(write string, vips []*v1alpha1.VIP, services []*corev1.
 	c.history = append(c.history, write)
 }
 
-// recall returns the last recorded version of objects.
+// recall returns the last recorded writes that mention any of the names, for a failure message.
 func (c *chaos) recall(names ...string) string {
 	var lines []string
 	for i := len(c.history) - 1; i >= 0 && len(lines) < 14; i-- {

@@ -9,10 +9,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// clusterRangesInterval is the time between reads of the cluster's networks, which seldom change.
+// clusterRangesInterval is how often the Service CIDRs and API server addresses are read. They seldom change, so a
+// shorter interval only adds requests. With a longer one, a pool could allocate from a new Service CIDR for longer.
 const clusterRangesInterval = time.Minute
 
-// syncClusterRanges updates the allocator after the networks of the cluster changed.
+// syncClusterRanges reads the Service CIDRs and API server addresses, and queues the task that excludes them from the
+// pools.
 func (c *Controller) syncClusterRanges(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()

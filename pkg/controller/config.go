@@ -43,9 +43,9 @@ type Config struct {
 	Registry prometheus.Registerer
 	// Rules select the Services that Fairlead serves.
 	Rules viprequest.Rules
-	// ConfigMaps map addresses to Services.
+	// ConfigMaps selects the ConfigMaps that map addresses to Services.
 	ConfigMaps []ConfigMapSource
-	// SpeakerNamespace is the namespace of the speakers' heartbeats.
+	// SpeakerNamespace is the namespace of the speakers' heartbeat Leases.
 	SpeakerNamespace string
 	// Workers is the number of Services that the controller reconciles at once.
 	Workers int
@@ -57,7 +57,7 @@ type Config struct {
 	Now func() time.Time
 }
 
-// Election configures the Lease by which replicas elect a leader. Only the leader works.
+// Election configures the Lease that the replicas use to elect a leader. Only the leader reconciles objects.
 type Election struct {
 	// Client should not share a rate limit with Config.Core: a renewal of the Lease must not queue
 	// behind 10,000 allocations.

@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// mappedAddress is an address of a pool, with the key of its line.
+// mappedAddress is an address of a pool, together with its ConfigMap key.
 type mappedAddress struct{ family, addr, key string }
 
 func (m mappedAddress) askedBy(name string) *corev1.Service {

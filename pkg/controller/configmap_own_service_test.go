@@ -39,7 +39,8 @@ func TestALineNeverCompetesWithItsService(t *testing.T) {
 	}
 }
 
-// createInOrder creates a pool, a Service, and a line that maps an address to this Service and to another one.
+// createInOrder creates a pool, a Service, and a ConfigMap line that maps an address to this Service and to another
+// one, in the given order.
 func createInOrder(w *world, order, addr, pool string, web *corev1.Service) {
 	name := viprequest.VIPName(netip.MustParseAddr(addr))
 	w.start(mapped)

@@ -145,7 +145,7 @@ func TestMappedServiceWithoutEndpointsIsReported(t *testing.T) {
 		w.wantVIPCondition("192.0.2.1", v1alpha1.VIPMapped, "False NotAsMapped")
 		w.wantEvent("is of type ExternalName")
 		w.configMap()
-		w.wantVIPs("") // the address does not rest, because no namespace had it
+		w.wantVIPs("") // there is no reuse delay, because no Service was allocated the address
 	})
 }
 
@@ -169,7 +169,8 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 		// The frontends of an invalid line stay until the line is valid again.
 		w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
 		for _, vip := range w.vips() {
-			// Released speakers know no proxyProtocol, and keep a port closed whose source range is no CIDR.
+			// Speakers of older releases ignore proxyProtocol. A source range that is not a CIDR makes them keep the
+			// port closed.
 			if f := vip.Spec.Frontends; vip.Name == "203.0.113.6" &&
 				(f[0].ProxyProtocol != v1alpha1.ProxyV1 || len(f[0].SourceRanges) != 1 || f[0].SourceRanges[0] != v1alpha1.OnlyWithHeader) {
 				t.Errorf("%s is mapped with PROXY, but has the frontend %+v", vip.Name, f[0])
@@ -220,7 +221,7 @@ func TestStaleControllerCannotMapTheAddressOfAService(t *testing.T) {
 			vip.Spec.Address = "192.0.2.0"
 			vip.Spec.Owners = []v1alpha1.Owner{{Kind: v1alpha1.OwnerConfigMap, Namespace: "kube-system", Name: "vips"}}
 			vip.Spec.Frontends = []v1alpha1.Frontend{{Port: 80, Protocol: corev1.ProtocolTCP, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}}}
-			return w.fairlead.Tracker().Add(vip) // the clientset is locked by the creation under way
+			return w.fairlead.Tracker().Add(vip) // use the tracker, because the running Create holds the clientset's lock
 		}
 		together := false
 		w.after = func(string) {

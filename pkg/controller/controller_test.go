@@ -208,7 +208,7 @@ func TestRestartAndResyncWriteNothing(t *testing.T) {
 		w.pool("a", time.Hour, "192.0.2.0/29", "2001:db8::/64")
 		w.pool("overlapping", 0, "192.0.2.1")
 		_, stop := w.start()
-		for i := range 10 { // two of them wait
+		for i := range 10 { // the pool is too small for two of these Services
 			w.create(service(fmt.Sprint("svc", i), "IPv4"))
 		}
 		w.create(service("dual", "IPv6 IPv4"))

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// whyEgressIsDenied says why the pods of a frontend may not use the VIP as source IP, or returns "". If the pool was deleted, a
-// Service keeps what it had.
+// whyEgressIsDenied explains why the pods of a frontend may not use the VIP as their source IP, or returns "" if they
+// may. If the pool was deleted, a Service that already had egress keeps it.
 func whyEgressIsDenied(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
 	conflict := compat.Of(&f).Incompatibility(compat.Egress)

@@ -12,8 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// maxCacheLag is the longest time for which a reconcile waits for events. A watch that is so far behind
-// is broken. Then the API server refuses writes that are based on an old version.
+// maxCacheLag is how long a requester's reconcile is postponed while the watch events of its last writes are missing.
+// If it is too short, a slow watch causes duplicate allocations that must be undone. If it is too long, a lost event
+// blocks the requester. Going on is safe, because the API server rejects writes based on an old version.
 const maxCacheLag = time.Minute
 
 // The resources that the controller writes for requesters.
@@ -22,22 +23,22 @@ const (
 	resourceVIPs     = "vips"
 )
 
-// writeExpectations tracks the controller's writes for each requester until their watch events arrive. A reconcile
-// that does not see what the last one wrote would allocate a second address, or repeat a write. Kubernetes'
-// own controllers wait in the same way (KEP-5647), for the version of an informer's store. This controller
-// waits for its event handlers instead, because they tell the allocator which addresses are in use.
+// writeExpectations tracks the controller's writes for each requester until their watch events arrive. A reconcile that
+// does not see the writes of the previous one would allocate a second address, or repeat a write. Kubernetes' own
+// controllers wait in the same way (KEP-5647), for the resourceVersion of an informer's store. This controller waits
+// for its event handlers instead, because they tell the allocator which addresses are in use.
 type writeExpectations struct {
 	now func() time.Time
 	// stores has the informer's store of each resource. It is filled before the informers start.
 	stores map[string]cache.Store
 
 	mu                  sync.Mutex
-	observedVersions    map[string]string // the newest version of all events, by resource
-	lastVIPWriteVersion string            // the newest version of a VIP object that the controller wrote
+	observedVersions    map[string]string // by resource: the highest resourceVersion that a handler has seen
+	lastVIPWriteVersion string            // the resourceVersion of the controller's last write of a VIP
 	unobservedWrites    map[ipam.Requester][]expectedWrite
-	// vipsWithLostResponse names the VIP objects with a write whose answer was lost. The cached version may be
-	// out of date, so the next reconcile writes the object even if the cached version looks right:
-	// the API server accepts only a change of the newest version.
+	// vipsWithLostResponse has the names of the VIP objects for which a write failed with an unknown outcome. The
+	// cached object may then be outdated, so the next reconcile writes it even if it looks correct. That write fails
+	// with a conflict unless the cached version is the current one.
 	vipsWithLostResponse map[string]bool
 }
 
@@ -62,12 +63,13 @@ func (w *writeExpectations) recordWrite(r ipam.Requester, resource, version stri
 	}
 }
 
-// vipEventsTimeout is the longest time for which a reconcile waits for the events of other requesters.
+// vipEventsTimeout limits waitForVIPEvents. If it is too short, Services with one sharing key may get separate
+// addresses. If it is too long, a missing event stalls all workers.
 const vipEventsTimeout = time.Second
 
-// waitForVIPEvents waits until the allocator knows all VIP objects that the controller wrote so far.
-// Otherwise a Service would not share the address of a Service that got it a moment ago. The events
-// arrive within milliseconds.
+// waitForVIPEvents waits until the allocator has seen all VIP objects that the controller has written so far, which
+// usually takes milliseconds. Otherwise a Service would not find an address to share that another Service got a moment
+// ago.
 func (w *writeExpectations) waitForVIPEvents() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,7 +81,7 @@ func (w *writeExpectations) waitForVIPEvents() {
 		w.mu.Lock()
 	}
 	if w.lastVIPWriteVersion == newest {
-		w.lastVIPWriteVersion = "" // after a restore of etcd the event may never come
+		w.lastVIPWriteVersion = "" // do not wait for this write again: after an etcd restore, its event never comes
 	}
 }
 
@@ -93,8 +95,9 @@ func (w *writeExpectations) observeEvent(resource, version string) {
 	w.rewindAfterEtcdRestore(resource)
 }
 
-// rewindAfterEtcdRestore lets the newest version of a resource go back with its store, which is otherwise ahead of all events.
-// After a restore of etcd, new writes would else count as seen. The caller holds the lock.
+// rewindAfterEtcdRestore lowers the observed resourceVersion if the informer's store has an older one. That happens
+// only when etcd was restored from a backup. Without it, new writes would count as already observed. The caller must
+// hold w.mu.
 func (w *writeExpectations) rewindAfterEtcdRestore(resource string) {
 	store, known := w.stores[resource]
 	if !known {
@@ -118,7 +121,8 @@ func (w *writeExpectations) checkObserved(r ipam.Requester) error {
 	return nil
 }
 
-// isOlderVersion compares resource versions. The empty version stands for the time before the first event.
+// isOlderVersion reports whether the resourceVersion version is older than the resourceVersion than. An empty version
+// is older than any other.
 func isOlderVersion(version, than string) bool {
 	if version == "" {
 		return than != ""
@@ -127,7 +131,8 @@ func isOlderVersion(version, than string) bool {
 	return err == nil && order < 0
 }
 
-// recordResponse records the result of a write of a VIP object. A refusal proves that nothing was written.
+// recordResponse records whether the outcome of a write of a VIP object is known. A 4xx status proves that nothing was
+// written. After any other error, the write may have succeeded.
 func (w *writeExpectations) recordResponse(vip string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

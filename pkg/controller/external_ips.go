@@ -24,9 +24,9 @@ func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
 	return addrs
 }
 
-// externalIPNotices returns a notice if spec.externalIPs of a Service has an address of a pool. The notice says
-// how to request the first such address. There is no notice if the Service already has the VIP of the
-// address, or if a ConfigMap opens all ports of the address for kube-proxy.
+// externalIPNotices returns a warning if spec.externalIPs of a Service contains an address of a pool, because Fairlead
+// does not announce that field. The warning explains how to request the address instead. There is no warning if the
+// Service already has the VIP of the address, or if a ConfigMap opens all ports of the address for kube-proxy.
 func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP) []string {
 	for _, addr := range externalIPs(svc) {
 		pool := c.allocator.PoolFor(svc.Namespace, addr)
@@ -46,8 +46,8 @@ func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP)
 	return nil
 }
 
-// warnOfExternalIPs records the notice about spec.externalIPs as an event. It is for a Service that Fairlead
-// does not serve, which has no condition to carry the notice. svc is nil after the deletion of the Service.
+// warnOfExternalIPs records the warning about spec.externalIPs as an event, once. It is for Services that Fairlead does
+// not serve, which have no Allocated condition to show the warning. svc is nil if the Service was deleted.
 func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Service) {
 	var notices []string
 	if svc != nil {

@@ -6,13 +6,13 @@ import "k8s.io/apimachinery/pkg/types"
 // Services would delay the Services of all others. A fairQueue implements workqueue.Queue.
 type fairQueue struct {
 	items          map[string][]types.NamespacedName // by namespace
-	namespaceOrder []string                          // the namespaces with items, the next first
+	namespaceOrder []string                          // the namespaces that have items, in the order in which Pop serves them
 	count          int
 }
 
 func newFairQueue() *fairQueue { return &fairQueue{items: map[string][]types.NamespacedName{}} }
 
-// Touch implements workqueue.Queue: an item keeps its place.
+// Touch implements workqueue.Queue. Adding an item again does not change its position.
 func (q *fairQueue) Touch(types.NamespacedName) {}
 
 // Len implements workqueue.Queue.

@@ -21,14 +21,14 @@ import (
 // last request.
 type link struct {
 	server *server
-	calls  atomic.Int64 // left until the process is killed
+	calls  atomic.Int64 // the number of writes left until the process is killed
 	dead   chan struct{}
 	once   sync.Once
 
 	mu     sync.Mutex
 	random *rand.Rand
 	faults float64       // share of requests that go wrong
-	lag    time.Duration // at most, of an event of a watch
+	lag    time.Duration // the longest delay of a watch event
 }
 
 var errKilled = errors.New("the process was killed")
@@ -83,7 +83,7 @@ func (l *link) request(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	if last {
 		defer l.once.Do(func() { close(l.dead) })
 	}
-	fault := last || action.GetVerb() != "list" && l.chance(l.faults) // informers wait long before they list again
+	fault := last || action.GetVerb() != "list" && l.chance(l.faults) // lists never fail, because informers back off for long
 	if fault && l.chance(0.5) {
 		return true, nil, apierrors.NewTimeoutError("the request was lost", 0)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// gatewayFor returns the gateway of a pool in the family of a VIP.
+// gatewayFor returns the gateway that has the same IP family as the VIP, or "".
 func gatewayFor(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alpha1.GatewayAddress {
 	addr, _ := netip.ParseAddr(vip.Address) // a reservation may have no address yet
 	for _, gateway := range gateways {
@@ -19,7 +19,8 @@ func gatewayFor(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alp
 	return ""
 }
 
-// gatewayProblems names the ranges that the gateways of a pool leave out. Only speakers know whether a gateway answers.
+// gatewayProblems warns about each IP family for which a pool has addresses but no gateway, if the pool sets
+// spec.gateways. It does not check whether a gateway is reachable, which only speakers can do.
 func gatewayProblems(spec *v1alpha1.VIPPoolSpec) (problems []string) {
 	served := map[iprange.Family]bool{}
 	for _, gateway := range spec.Gateways {

@@ -9,8 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// recordHolderEvents tells the Services of a VIP about its holder, for kubectl describe service. All of them hear of a new
-// holder, and a Service that joins hears of the present one. old may be nil.
+// recordHolderEvents records which node holds a VIP as an event on the VIP's Services, for kubectl describe service.
+// When the holder changes, all Services get an event. Otherwise only newly added Services do. old may be nil.
 func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
 	if old == nil || vip.Status.Node == "" || !c.isLeader.Load() {
 		return

@@ -9,15 +9,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// replaceInvalidPoolSettings replaces the invalid values that a frontend got from its pool with those that are stored for its
-// port. It returns false if the port has no such values, and must wait until the pool is corrected.
+// replaceInvalidPoolSettings replaces the invalid values that a frontend inherited from its pool with the values that
+// the VIP has stored for the same port. It returns false if there are no usable stored values. The port must then stay
+// closed until the pool is corrected.
 func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, stored []v1alpha1.Frontend) bool {
 	if pool == nil {
 		return true
 	}
 	invalid := ipam.ValidateSettings(&v1alpha1.VIPPoolSpec{Backends: f.Backends, HealthCheck: f.HealthCheck})
 	if invalid.ExpectedCodes != nil && ipam.ValidateSettings(&pool.Spec).ExpectedCodes == nil {
-		invalid.ExpectedCodes = nil // the API server rejects the Service's own health check
+		// The invalid codes come from the Service's annotation, not from the pool. The API server will reject them.
+		invalid.ExpectedCodes = nil
 	}
 	if invalid == (ipam.InvalidSettings{}) {
 		return true
@@ -41,7 +43,8 @@ func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, st
 	case old.Backends == nil || old.Backends.Kind == v1alpha1.BackendStatic || allowsBackendKind(pool, old.Backends.Kind):
 		f.Backends = old.Backends
 		f.Forwarding = cmp.Or(f.Forwarding, defaultForwarding(*f, pool))
-	default: // the Service may have chosen these backends, and the pool no longer allows them
+	default:
+		// The stored backends may be the Service's own choice, which the pool no longer allows.
 		return false
 	}
 	return true

@@ -35,7 +35,7 @@ func validPool(s *v1alpha1.VIPPoolSpec) {
 	}
 }
 
-// poolTypos has a typo for each field of validPool, by the start of its error.
+// poolTypos has a typo for each field of validPool. The key is the start of the expected error message.
 var poolTypos = map[string]poolEdit{
 	"spec.addresses":          func(s *v1alpha1.VIPPoolSpec) { s.Addresses[0] = "192.0.2.1/28" },
 	"spec.exclude":            func(s *v1alpha1.VIPPoolSpec) { s.Exclude = []v1alpha1.AddressRange{"192.0.2.0", "192.0.2.9-192.0.2.8"} },

@@ -11,15 +11,15 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// errLeaseLost ends a replica that lost the Lease. The last writes of the replica were safe, because
-// each write names the version that it replaces.
+// errLeaseLost is returned by a replica that lost the leader Lease. Writes that it sent after the loss do no harm,
+// because each one has a resourceVersion precondition.
 var errLeaseLost = errors.New("lost the leader election")
 
-// runLeaderElection waits until this replica is elected, and works while it leads. When ctx ends, it stops the
-// workers before it releases the Lease. So the next leader starts after the last write of this
-// leader.
+// runLeaderElection waits until this replica is elected, and then runs the workers. When ctx is done, it stops the
+// workers before it releases the Lease, so that the next leader starts after the last write of this one.
 func (c *Controller) runLeaderElection(ctx context.Context) error {
-	working := make(chan struct{}, 1) // full while the work runs, and after ctx has ended
+	// working is a semaphore. It is held while the workers run, and again at shutdown so that they cannot start.
+	working := make(chan struct{}, 1)
 	electionCtx, stopLeading := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLeading()
 	elector, err := c.newElector(leaderelection.LeaderCallbacks{
@@ -54,7 +54,7 @@ func (c *Controller) runLeaderElection(ctx context.Context) error {
 	case <-electionEnded:
 		err = errLeaseLost
 	}
-	working <- struct{}{} // waits for the end of the work, or prevents its start
+	working <- struct{}{} // wait until the workers have stopped, or keep them from starting
 	stopLeading()
 	<-electionEnded
 	return err

@@ -8,15 +8,16 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// legacyMessages keeps an upgrade from writing the status of a sound Service only to reword its notes. Releases up to commit
-// 52cfa14e wrote notes after "; ".
+// legacyMessages keeps an upgrade from rewriting the status of every healthy Service only to change the wording of its
+// Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
 type legacyMessages struct {
-	// newWording has, by Service, what this process would have written in the place of the released message.
+	// newWording has, for each Service with a legacy message, the first message that this process would have written
+	// instead. A different message later means that the content has changed.
 	newWording sync.Map
 }
 
-// keepIfOnlyReworded gives a condition the released message that the Service has, until the addresses or the notes change. Both conditions
-// may be nil.
+// keepIfOnlyReworded copies a legacy message from stored to wanted, as long as the addresses and notes of the Service
+// do not change. Both conditions may be nil.
 func (r *legacyMessages) keepIfOnlyReworded(service types.NamespacedName, stored, wanted *metav1.Condition) {
 	if stored == nil || wanted == nil || stored.Reason != ReasonAllocated || wanted.Reason != ReasonAllocated {
 		r.forget(service)

@@ -11,8 +11,8 @@ import (
 )
 
 type metrics struct {
-	allocations       *prometheus.CounterVec   // result, family
-	reconcileDuration *prometheus.HistogramVec // queue
+	allocations       *prometheus.CounterVec   // labels: result, family
+	reconcileDuration *prometheus.HistogramVec // label: queue
 	leader            prometheus.Gauge
 	queues            *kube.QueueMetrics
 }
@@ -57,8 +57,7 @@ func newMetrics(
 	return m, errors.Join(append(errs, err)...)
 }
 
-// poolCollector reads the counts of the pools at every scrape. A replica that does not lead yet has
-// no counts.
+// poolCollector exports the address counts of the pools at every scrape. Only the leader has counts.
 type poolCollector struct {
 	allocator *ipam.Allocator
 	desc      *prometheus.Desc

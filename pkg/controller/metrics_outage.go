@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// reasonUnreported stands for a VIP whose status no speaker has written.
+	// reasonUnreported is the reason label for a VIP whose status no speaker has written yet.
 	reasonUnreported = "Unreported"
-	// reasonUnconfirmed stands for a VIP whose status names a holder, although no living speaker has it bound.
+	// reasonUnconfirmed is the reason label for a VIP whose status names a node, although no running speaker has the
+	// address.
 	reasonUnconfirmed = "Unconfirmed"
 )
 
-// outageCollector exports the VIPs in use that no node announces, and the Services that lack backends. The
-// speakers know them too, but each of a thousand speakers would repeat the series.
+// outageCollector exports the VIPs in use that no node announces, and the Services without ready backends. The
+// controller exports them, because each speaker would otherwise repeat the same series.
 type outageCollector struct {
 	vips                                                           cache.Store
 	isHolderUnconfirmed                                            func(*v1alpha1.VIP) bool

@@ -13,14 +13,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// ReasonReconcileFailed (Warning) has the error with which the controller keeps failing to apply a Service.
+// ReasonReconcileFailed (Warning) reports an error that keeps the controller from reconciling a Service.
 const ReasonReconcileFailed = "ReconcileFailed"
 
-// errorReportInterval limits the writes for an error whose text changes with each attempt.
+// errorReportInterval is the minimum time between two reports of a Service's error. Without it, an error whose text
+// changes would cause a write on every retry. A longer interval leaves an outdated error in the status for longer.
 const errorReportInterval = time.Minute
 
-// reconcileServiceAndReportErrors reconciles a Service. An error that lasts for problemReportDelay goes into its condition Reconciled, and
-// into an event, which also arrives if the status cannot be written.
+// reconcileServiceAndReportErrors reconciles a Service. If the reconcile keeps failing for problemReportDelay, it
+// reports the error in the Service's Reconciled condition. It also records an event, in case the status cannot be
+// written.
 func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key types.NamespacedName) error {
 	err := c.reconcileService(ctx, key)
 	svc, exists := c.cachedService(key.String())
@@ -44,7 +46,7 @@ func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key ty
 }
 
 func (c *Controller) reportPersistentError(ctx context.Context, cached *corev1.Service, cause error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout) // the cause may be a timeout
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout) // ctx may have expired already
 	defer cancel()
 	condition := c.newAllocatedCondition(metav1.ConditionFalse, ReasonReconcileFailed, "the controller keeps failing to reconcile the "+
 		"Service. "+cause.Error())

@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// bgpProblems says which settings for BGP of a pool do not work as they are written.
+// bgpProblems returns a warning for each BGP setting of a pool that does not have the intended effect.
 func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
 	spec, networks := &object.Spec, c.nodeCache.knownSubnets()
 	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
@@ -34,9 +34,9 @@ func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
 
-// enqueuePoolsOf queues the pools that name a BGPPeer that came or went.
+// enqueuePoolsOf queues a status write for the pools whose spec.bgpPeers lists a BGPPeer that was created or deleted.
 func (c *Controller) enqueuePoolsOf(peer *v1alpha1.BGPPeer) {
-	objects, _ := c.poolLister.List(labels.Everything()) // a list from memory: nothing can fail
+	objects, _ := c.poolLister.List(labels.Everything()) // listing a cache does not fail
 	for _, object := range objects {
 		if slices.Contains(object.Spec.BGPPeers, peer.Name) {
 			c.enqueuePoolStatus(object.Name)
@@ -44,7 +44,7 @@ func (c *Controller) enqueuePoolsOf(peer *v1alpha1.BGPPeer) {
 	}
 }
 
-// configuredBGPFields names the fields of a pool that are set, and only concern routes.
+// configuredBGPFields lists the fields that are set in a pool and that only apply to BGP.
 func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
 	var names []string
 	for name, isSet := range map[string]bool{
@@ -61,9 +61,9 @@ func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
 	return strings.Join(names, ", ")
 }
 
-// whyAggregateIsUnused says why some addresses of a pool do not get its aggregate route, or returns "". It is enough
-// to test the first and last address of each range, and the first address of each network of the nodes: if
-// any address gets no aggregate, one of these gets none.
+// whyAggregateIsUnused explains why spec.aggregate does not apply to some addresses of a pool, or returns "". It checks
+// only the first and last address of each range, and the first address of each node subnet. If any address is affected,
+// one of these is too.
 func whyAggregateIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
 	if spec.Aggregate == nil {
 		return ""
@@ -86,8 +86,8 @@ func whyAggregateIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) s
 	return ""
 }
 
-// usableAggregate returns the aggregate of a pool for one of its VIPs. The result is nil if the route would
-// attract packets for other hosts.
+// usableAggregate returns the pool's spec.aggregate for one of its VIPs, or nil if the aggregate route would attract
+// packets for other hosts.
 func usableAggregate(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
 	addr, err := netip.ParseAddr(address)
 	if spec.Aggregate == nil || err != nil ||
@@ -97,7 +97,8 @@ func usableAggregate(spec *v1alpha1.VIPPoolSpec, address string, networks []neti
 	return spec.Aggregate
 }
 
-// whyAggregateIsUnsafe says why nodes must not announce a route for the addresses of a pool, or returns "".
+// whyAggregateIsUnsafe explains why nodes must not announce an aggregate route: it overlaps a node subnet, or includes
+// addresses outside the pool. It returns "" if the route is safe.
 func whyAggregateIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
 	if route.IsSingleIP() {
 		return ""
@@ -114,7 +115,7 @@ func whyAggregateIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []
 	return ""
 }
 
-// validAddressRanges returns the valid entries of spec.addresses. The condition Ready names the others.
+// validAddressRanges returns the valid entries of spec.addresses. The pool's Ready condition reports the invalid ones.
 func validAddressRanges(spec *v1alpha1.VIPPoolSpec) iprange.Set {
 	var ranges []iprange.Range
 	for _, entry := range spec.Addresses {

@@ -13,12 +13,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ineffectiveSettings says which settings of a pool do not work as they are written.
+// ineffectiveSettings returns a warning for each setting of a pool that does not have the intended effect.
 func (c *Controller) ineffectiveSettings(object *v1alpha1.VIPPool) []string {
 	return slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec))
 }
 
-// reportPoolChanges makes an event for each changed verdict on a pool, and logs the warnings.
+// reportPoolChanges records an event when a pool's Ready or Announceable condition changes, and logs the warnings.
 func (c *Controller) reportPoolChanges(ctx context.Context, old, object *v1alpha1.VIPPool) {
 	warn := func(code, message string) {
 		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", object.Name, "reason", code, "message", message)

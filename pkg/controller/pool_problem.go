@@ -7,8 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// worstPoolProblem returns status.problemReason of a pool. It changes only when a condition does, so it needs no write of its own.
-// The condition Remarks is not enough for hasIneffectiveSettings, because a healthy pool may include the addresses of nodes.
+// worstPoolProblem returns status.problemReason of a pool. The value changes only together with a condition, so it
+// causes no extra write. hasIneffectiveSettings cannot be read from the Remarks condition, which is also true for a
+// healthy pool that includes node addresses.
 func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings bool) string {
 	for _, kind := range []string{v1alpha1.PoolReady, v1alpha1.PoolAnnounceable} {
 		if condition := meta.FindStatusCondition(status.Conditions, kind); condition != nil && condition.Status == metav1.ConditionFalse {

@@ -7,7 +7,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// whyPortRangeIsUnsupported says why a port range cannot work with its other settings, or returns "".
+// whyPortRangeIsUnsupported explains why a port range is incompatible with the frontend's other settings, or returns
+// "".
 func whyPortRangeIsUnsupported(f v1alpha1.Frontend) string {
 	cause := compat.Of(&f).Incompatibility(compat.PortRange)
 	if !cause.Found() {
@@ -16,8 +17,8 @@ func whyPortRangeIsUnsupported(f v1alpha1.Frontend) string {
 	return fmt.Sprintf("port range %s is not served, because %s", f.Ports(), cause)
 }
 
-// previouslyServedRanges returns the parts of a refused range that the Service had before, so that a range that grows into the ports of
-// another Service keeps working.
+// previouslyServedRanges returns the parts of a conflicting port range that the Service already had in old. A range
+// that is extended into the ports of another Service therefore keeps working on its old ports.
 func previouslyServedRanges(wanted v1alpha1.Frontend, old, others []v1alpha1.Frontend) (kept []v1alpha1.Frontend) {
 	for _, was := range old {
 		if !was.IsRange() || !was.Overlaps(&wanted) {

@@ -14,8 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// claimedAddresses returns the addresses that a Service had before or requests now. A Service that would take any
-// address gets these only if its pool has no other, even if it is older. svc may be nil.
+// claimedAddresses returns the addresses that a Service had before or requests now. The allocator gives them to other
+// Services, even older ones, only if the pool has no other free address. svc may be nil.
 func (c *Controller) claimedAddresses(svc *corev1.Service) []netip.Addr {
 	if svc == nil || !c.config.Rules.Ours(svc) {
 		return previousAddresses(svc)
@@ -24,8 +24,8 @@ func (c *Controller) claimedAddresses(svc *corev1.Service) []netip.Addr {
 	return slices.AppendSeq(previousAddresses(svc), maps.Values(request.Addresses))
 }
 
-// previousAddresses returns the address that a Service had in each of its families: by its status, or else by its
-// annotation. The Service may be nil.
+// previousAddresses returns at most one address per IP family that a Service had: the address in its status, or else
+// the one in AnnotationAllocated. svc may be nil.
 func previousAddresses(svc *corev1.Service) (previous []netip.Addr) {
 	if svc == nil || svc.Spec.Type != corev1.ServiceTypeLoadBalancer {
 		return nil
@@ -49,8 +49,9 @@ func firstOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr {
 	return netip.Addr{}
 }
 
-// previousAddressesToRemember returns the earlier addresses of the Service's families that a new status lacks. The annotation
-// keeps them, because the pool of one family may come long after that of the other.
+// previousAddressesToRemember returns the Service's previous addresses of the IP families that have no address in the
+// new ingress entries. They stay in AnnotationAllocated, because the pool of one family may be restored long after the
+// pool of the other.
 func previousAddressesToRemember(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (kept []string) {
 	for _, addr := range previousAddresses(svc) {
 		wanted := slices.Contains(svc.Spec.IPFamilies, viprequest.FamilyOf(addr))
@@ -61,7 +62,7 @@ func previousAddressesToRemember(svc *corev1.Service, entries []corev1.LoadBalan
 	return kept
 }
 
-// remainingPoolWait returns how long a Service still waits for the pool of an earlier address, or 0.
+// remainingPoolWait returns how much longer a Service waits for a pool that contains its previous address, or 0.
 func remainingPoolWait(failures []ipam.Failure) (left time.Duration) {
 	for _, failure := range failures {
 		left = max(left, failure.RetryAfter)
@@ -69,8 +70,9 @@ func remainingPoolWait(failures []ipam.Failure) (left time.Duration) {
 	return left
 }
 
-// withOldIngressOfMissingFamilies returns the new entries of a Service that waits for a pool, and the old ones of the other families.
-// Clients and DNS go on using those addresses, and no other Service gets them.
+// withOldIngressOfMissingFamilies adds the old ingress entries of the IP families that entries does not have. It is for
+// a Service that waits for the pool of its previous address. While the address stays in the status, clients and DNS
+// keep using it, and no other Service gets it.
 func withOldIngressOfMissingFamilies(entries, old []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
 	present := ingressAddresses(entries)
 	for _, entry := range old {
@@ -82,7 +84,7 @@ func withOldIngressOfMissingFamilies(entries, old []corev1.LoadBalancerIngress) 
 	return entries
 }
 
-// describeAddressChanges names each earlier address of a Service that a new status replaces.
+// describeAddressChanges returns an event message for each previous address that the new ingress entries replace.
 func describeAddressChanges(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (texts []string) {
 	known := slices.Concat(publishedAddresses(svc), annotatedAddresses(svc))
 	for _, addr := range ingressAddresses(entries) {
@@ -94,7 +96,9 @@ func describeAddressChanges(svc *corev1.Service, entries []corev1.LoadBalancerIn
 	return texts
 }
 
-// onlyRemovesAddress reports whether a new status only leaves out an address that the annotation keeps.
+// onlyRemovesAddress reports whether the controller is about to remove an address from a status that still matches
+// AnnotationAllocated. The annotation keeps that address, so this change would otherwise look like an overwrite by
+// another program.
 func onlyRemovesAddress(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
 	published := publishedAddresses(svc)
 	return len(entries) < len(published) && slices.Equal(published, annotatedAddresses(svc))

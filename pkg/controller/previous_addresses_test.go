@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// showing gives a Service the status that another load balancer has left.
+// showing gives a Service a status with addresses, as another load balancer would have left it.
 func showing(addresses ...string) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
 		for _, addr := range addresses {
@@ -25,7 +25,8 @@ func showing(addresses ...string) func(*corev1.Service) {
 	}
 }
 
-// startWithClock starts a controller, and returns a function that lets the wait for pools end for a Service.
+// startWithClock starts a controller, and returns a function that advances its clock until a Service no longer waits
+// for the pool of its previous address.
 func (w *world) startWithClock() (endWait func(name string)) {
 	var ahead atomic.Int64
 	w.start(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) } })

@@ -17,18 +17,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ServiceReachable is the type of a condition that a Service has only while something keeps clients
-// from it: status False, with the cause and the remedy.
+// ServiceReachable is the type of a condition that a Service has only while clients cannot reach it. Its status is
+// always False, and its message gives the cause and the fix.
 const ServiceReachable = viprequest.ConditionReachable
 
 // ReasonReachable (event) says that clients reach the Service again.
 const ReasonReachable = "Reachable"
 
 const (
-	// problemReportDelay is how long the conditions of VIPs must stay the same before the Service repeats
-	// them: a restarted pod or a VIP that moves causes no write.
+	// problemReportDelay is how long a problem must last before it is reported on a Service or pool. If it is too
+	// short, every pod restart or failover causes status writes. If it is too long, users learn of outages late.
 	problemReportDelay = 10 * time.Second
-	// announceGracePeriod is how long speakers may take to announce a new VIP.
+	// announceGracePeriod is how long speakers may take to announce a new VIP before its Service is reported as
+	// unreachable. If it is too short, new Services get false warnings. If it is too long, missing speakers are
+	// reported late.
 	announceGracePeriod = 30 * time.Second
 )
 
@@ -37,7 +39,7 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	key := keyOf(svc)
 	var code string
 	var faults []string
-	vips := c.vipsByIndex(indexByService, key.String()) // including those of ConfigMaps
+	vips := c.vipsByIndex(indexByService, key.String()) // includes the VIPs that ConfigMaps map to the Service
 	for _, vip := range vips {
 		found, wait := c.whyUnreachable(vip, svc)
 		if wait > 0 {
@@ -84,13 +86,13 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	return nil
 }
 
-// whyUnreachable finds why clients cannot reach a Service at a VIP. If wait > 0, the VIP is too new or its
-// conditions changed too recently, and the caller must ask again after that time.
+// whyUnreachable returns the reason why clients cannot reach a Service at a VIP, if there is one. If wait > 0, the VIP
+// is too new or its conditions changed too recently, and the caller must ask again after that time.
 func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
-		return found, 0 // the status is older than the Service's use of the address
+		return found, 0 // the condition is left over from the reuse delay, before this Service got the address
 	}
 	if left := vip.CreationTimestamp.Add(announceGracePeriod).Sub(now); held == nil && left > 0 {
 		return found, min(left, announceGracePeriod)
@@ -100,7 +102,8 @@ func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (fou
 		if condition == nil {
 			continue
 		}
-		// A node's clock may be wrong: then the condition counts at once.
+		// Wait until the condition has been stable for problemReportDelay. A timestamp in the future means that the
+		// node's clock is wrong, so use the condition without waiting.
 		if left := condition.LastTransitionTime.Add(problemReportDelay).Sub(now); left > 0 &&
 			left <= problemReportDelay {
 			return found, left
@@ -122,7 +125,7 @@ func sameReachability(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) {
 		return false
 	}
-	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) { // the remedies differ
+	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) { // "no pods" and "no ready pods" get different advice
 		return false
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {

@@ -30,8 +30,8 @@ func (c *Controller) reconcileReservation(ctx context.Context, name string) erro
 	})
 }
 
-// serveReservation gives a reservation its address: the address that the reservation names, or the address that
-// the reservation has, or a free address.
+// serveReservation binds a reservation to an address: the one in its spec.address, else the one that it already has,
+// else a free one.
 func (c *Controller) serveReservation(
 	ctx context.Context, reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
 ) error {
@@ -81,8 +81,8 @@ func (c *Controller) serveReservation(
 		v1alpha1.VIPReasonBound, message))
 }
 
-// reservationRequest returns the request of a reservation, which is empty if the reservation has
-// its address. The error names a field that cannot be read.
+// reservationRequest returns the allocator request of a reservation. It has no addresses if the reservation is already
+// bound. The error reports an invalid spec.address.
 func (c *Controller) reservationRequest(
 	reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
 ) (*ipam.Request, error) {

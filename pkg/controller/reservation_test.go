@@ -108,7 +108,7 @@ func TestFailedReservationReportsTheReasonAndWaits(t *testing.T) {
 		w.wantAddress("first", "192.0.2.0")
 		w.vip("second", v1alpha1.VIPSpec{})
 		w.wantVIPCondition("second", v1alpha1.VIPBound, "False AllocationFailed: no IPv4 address is free")
-		time.Sleep(time.Second) // ages count in whole seconds
+		time.Sleep(time.Second) // creationTimestamp has a resolution of one second
 		w.vip("same", v1alpha1.VIPSpec{Address: "192.0.2.0"})
 		w.wantVIPCondition("same", v1alpha1.VIPBound, "False AllocationFailed: spec.address: 192.0.2.0 is already in use by reservation first")
 		w.vip("no-pool", v1alpha1.VIPSpec{Pool: "edge"})

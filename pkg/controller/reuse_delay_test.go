@@ -118,10 +118,10 @@ func TestPoolLimitsTheAddressesOfANamespace(t *testing.T) {
 		w.wantCondition("asks", "False", "fairlead.dev/addresses: 192.0.2.5 cannot be allocated, because namespace default has reached its limit of 2 IPv4 addresses")
 		w.create(service("other", "IPv4", inNamespace("bank")))
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two 192.0.2.2=other")
-		w.edit("two", func(svc *corev1.Service) { wantsAddress("192.0.2.4")(svc) }) // an exchange is no further address
+		w.edit("two", func(svc *corev1.Service) { wantsAddress("192.0.2.4")(svc) }) // replacing an address does not count toward the limit
 		w.wantIngress("two", "192.0.2.4")
 		w.quiet()
-		w.deleteService("one") // its address and that of two still count, and Service three may have one of them
+		w.deleteService("one") // the freed addresses of one and two still count, and Service three may reuse one
 		w.wantVIPs("192.0.2.0= 192.0.2.1=three 192.0.2.2=other 192.0.2.4=two")
 		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxAddressesPerNamespace = 4 })
 		w.wantIngress("asks", "192.0.2.5")

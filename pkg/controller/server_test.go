@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) {
 	watch.DefaultChanSize = 4096 // a fake watch panics when its buffer is full
-	// The second handler sleeps until a time of the real clock.
+	// Drop the second error handler, a rate limiter that sleeps by the real clock and would hang in virtual time.
 	utilruntime.ErrorHandlers = utilruntime.ErrorHandlers[:1]
 	m.Run()
 }
@@ -34,13 +34,14 @@ type server struct {
 	core     *corefake.Clientset
 	fairlead *fairleadfake.Clientset
 
-	// deleted has the versions of deletions by UID, for the events of watches.
+	// deleted has the resourceVersion of each deletion by UID, for watch events.
 	deleted sync.Map
 
 	mu      sync.Mutex
 	version int
 	writes  []string
-	// before is called before a write, as "verb resource name", with the server unlocked; an error is the answer.
+	// before is called before each write, without the server's lock. Its argument is "verb resource name". If it
+	// returns an error, the write fails with that error.
 	before func(write string) error
 	// after is called after a write, with the server locked.
 	after func(write string)
@@ -84,7 +85,8 @@ func (s *server) watch(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	return drainedWatch{copies}, nil
 }
 
-// drainedWatch drops its last events when it stops, because the goroutine of a filter waits until somebody takes them.
+// drainedWatch discards its remaining events when it stops, because the goroutine of watch.Filter would otherwise block
+// forever.
 type drainedWatch struct{ watch.Interface }
 
 func (w drainedWatch) Stop() {
@@ -149,7 +151,7 @@ func (s *server) apply(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	gvr, namespace := action.GetResource(), action.GetNamespace()
 	current, err := tracker.Get(gvr, namespace, name)
 	if err == nil {
-		s.deleted.Store(meta1(current).GetUID(), strconv.Itoa(s.version)) // if this write deletes it
+		s.deleted.Store(meta1(current).GetUID(), strconv.Itoa(s.version)) // used only if this write deletes the object
 	}
 	conflict := func(why string) (bool, runtime.Object, error) {
 		return true, nil, apierrors.NewConflict(gvr.GroupResource(), name, fmt.Errorf("%s", why))

@@ -30,15 +30,15 @@ const ServiceAllocated = viprequest.ConditionAllocated
 const (
 	// ReasonAllocated (Normal) names the addresses and their pools.
 	ReasonAllocated = "Allocated"
-	// ReasonFailed (Warning) names the request, the obstacle and the remedy.
+	// ReasonFailed (Warning) explains why a request failed, and how to fix it.
 	ReasonFailed = "AllocationFailed"
 	// ReasonNotAsWished (Warning) means that a Service has an address, but not as requested: for
 	// example, another Service has one of the ports, or no pool covers the address any more.
 	ReasonNotAsWished = "NotAsWished"
-	// ReasonExternalIP (Warning) tells a Service that Fairlead does not serve how to ask for an address
-	// of a pool in its spec.externalIPs.
+	// ReasonExternalIP (Warning) is for a Service that Fairlead does not serve, and that lists an address of a pool in
+	// spec.externalIPs. The message explains how to request the address.
 	ReasonExternalIP = "ExternalIPInPool"
-	// ReasonAddressChanged (Warning) names an earlier address, and the one that replaces it.
+	// ReasonAddressChanged (Warning) names the previous address of a Service and the new one.
 	ReasonAddressChanged = "AddressChanged"
 	// ReasonNotShared (Warning) says why a Service with a share key got an address of its own.
 	ReasonNotShared = "NotShared"
@@ -57,7 +57,8 @@ func joinAddresses(vips []*v1alpha1.VIP) string {
 	return strings.Join(addrs, ", ")
 }
 
-// invalidRequestCondition reports a Service with invalid values. A misspelled annotation key may be the cause, so the notices follow.
+// invalidRequestCondition returns the Allocated condition for a Service with invalid values. The message also lists the
+// annotations that have no effect, because a misspelled annotation key may be the cause.
 func (c *Controller) invalidRequestCondition(request viprequest.Request, vips []*v1alpha1.VIP) *metav1.Condition {
 	texts := []string{request.Err().Error()}
 	if len(vips) > 0 {
@@ -72,10 +73,11 @@ func truncateMessage(text string) string {
 	return printable.Cut(printable.Line(reason.Continued(text)), maxMessageBytes)
 }
 
-// adminRemedyPattern matches the remedies that need more than the rights to a namespace.
+// adminRemedyPattern matches messages whose advice needs more permissions than the owner of a namespace has.
 var adminRemedyPattern = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
 
-// messageWithAdminHint is truncateMessage for the condition of a Service, which may be all that its team can read.
+// messageWithAdminHint works like truncateMessage, but adds a hint to ask an administrator if the advice needs
+// cluster-wide permissions. The Service's conditions may be all that its owner is allowed to read.
 func messageWithAdminHint(text string) string {
 	const whoMay = " If you do not have permission for this, ask a cluster administrator."
 	if !adminRemedyPattern.MatchString(text) {
@@ -88,16 +90,16 @@ func messageWithAdminHint(text string) string {
 func (c *Controller) newAllocatedCondition(
 	status metav1.ConditionStatus, code, message string,
 ) *metav1.Condition {
-	if code != ReasonAllocated { // the message of a sound Service keeps the words of earlier releases
+	if code != ReasonAllocated {
+		// The message of a healthy Service keeps its exact format, so that an upgrade does not rewrite every Service.
 		message = reason.Sentences(message)
 	}
 	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: code,
 		Message: messageWithAdminHint(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
 
-// allocatedCondition returns the condition of a Service. A missing second family is no problem for a
-// Service with PreferDualStack, so the message only mentions the family. The argument problems is
-// about addresses that the Service has.
+// allocatedCondition returns the Allocated condition of a Service. problems are the warnings about addresses that the
+// Service has. A missing second IP family is not a warning with PreferDualStack, so the message only mentions it.
 func (c *Controller) allocatedCondition(
 	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
@@ -134,8 +136,8 @@ func addNote(condition *metav1.Condition, note string) {
 	}
 }
 
-// isExplicitRequestDenied reports whether a failure concerns what the Service has asked for. An address or a pool
-// of one family is no request for the other family.
+// isExplicitRequestDenied reports whether a failure concerns something that the Service explicitly requested.
+// Requesting an address or a pool of one IP family does not count as a request for the other family.
 func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, vips []*v1alpha1.VIP) bool {
 	family := corev1.IPFamily(failure.Family)
 	if request.RequireAll || request.Addresses[family].IsValid() {
@@ -148,7 +150,8 @@ func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, v
 	return request.Pool != "" && (keepsOldAddress || failure.Result != ipam.ResultNoPool)
 }
 
-// noteNetworkPolicyBypass adds to the condition of a sound Service that the relay passes by NetworkPolicies.
+// noteNetworkPolicyBypass adds a note to the condition of a healthy Service if the PROXY protocol relay bypasses its
+// NetworkPolicies.
 func noteNetworkPolicyBypass(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
@@ -158,14 +161,16 @@ func noteNetworkPolicyBypass(condition *metav1.Condition, service types.Namespac
 	}
 }
 
-// noteMissingBGPPeer adds to the condition of a sound Service that its route is left to other programs.
+// noteMissingBGPPeer adds a note to the condition of a healthy Service if its VIP has no BGPPeer, so that another
+// program must announce the route.
 func noteMissingBGPPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
 		addNote(condition, reason.NoPeer.For().String())
 	}
 }
 
-// noteFeatureLimitations adds to the condition of a sound Service what its settings lose together.
+// noteFeatureLimitations adds a note to the condition of a healthy Service for each combination of its settings that
+// works only with a limitation.
 func noteFeatureLimitations(condition *metav1.Condition, b vipBinding, vips []*v1alpha1.VIP) {
 	noted := map[reason.Finding]bool{}
 	for _, vip := range vips {
@@ -182,12 +187,13 @@ func noteFeatureLimitations(condition *metav1.Condition, b vipBinding, vips []*v
 	}
 }
 
-// forwardingWarnings returns what the speakers of some VIPs remark about the forwarding of a Service.
+// forwardingWarnings returns the problems with a Service's forwarding settings that speakers report in the status of
+// the VIPs.
 func forwardingWarnings(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
 	for _, vip := range vips {
 		out = append(out, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)
 	}
-	return slices.Compact(out) // both families may have the same remark
+	return slices.Compact(out) // both IP families may have the same warning
 }
 
 func sameForwardingProblems(old, vip *v1alpha1.VIP) bool {

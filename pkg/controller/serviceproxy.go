@@ -15,14 +15,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// With forwarding ServiceProxy the status of a Service has ipMode VIP. The service proxy then takes all ports
-// of the Service at this address, for all pods. So the forwarding needs the permission of the pool, and holds
-// for all ports of a Service or for none.
+// With forwarding ServiceProxy, the status of a Service has ipMode VIP. The service proxy (kube-proxy or its
+// replacement) then intercepts all of the Service's ports on this address, for all pods. The pool must therefore allow
+// this mode, and it applies to all ports of a Service or to none.
 
 func wantsServiceProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
 
-// whyServiceProxyIsDenied says why a Service may not choose ServiceProxy, or returns "". If the pool was deleted, a
-// Service keeps what it had.
+// whyServiceProxyIsDenied explains why a Service may not choose forwarding ServiceProxy, or returns "" if it may. If
+// the pool was deleted, a Service that already had this mode keeps it.
 func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
@@ -35,14 +35,15 @@ func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Fronten
 		"Ask the pool's administrator to set spec.allowServiceProxy", annotation, pool.Name)
 }
 
-// applyServiceProxy decides about the frontends of a requester that ask for ServiceProxy, and changes them in
-// place. portConflict says that another Service has a port of the requester. The result names what has no
-// effect.
+// applyServiceProxy finalizes the requester's frontends that request forwarding ServiceProxy, in place. Where that mode
+// cannot work, they fall back to Masquerade. portConflict is true if another Service uses one of the requester's ports.
+// It returns a warning for each setting that has no effect.
 func applyServiceProxy(b vipBinding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
 	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return b.ownsFrontend(f) && f.NeedsHeader()
 	})
-	// Without its pool, a new port of a Service has no forwarding.
+	// If one port of a Service uses ServiceProxy, all must. A port that was added after the pool was deleted would
+	// otherwise not inherit the mode.
 	allPorts := b.ownerEntry == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return b.ownsFrontend(f) && wantsServiceProxy(f)
 	})
@@ -93,8 +94,9 @@ func dropIPVSSettings(f *v1alpha1.Frontend) (names []string) {
 	return names
 }
 
-// ipMode returns the mode of a Service's address (KEP-1860). Proxy keeps the service proxy from answering for
-// the address. It must not answer for an address of another host, nor for a port of another Service.
+// ipMode returns the ipMode for a Service's address (KEP-1860). Mode VIP lets the service proxy intercept traffic to
+// the address. The result is Proxy unless the Service uses ServiceProxy. It is also Proxy if another host has the
+// address, or if another Service has one of the ports, because that traffic must not be intercepted.
 func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && (held.Reason == v1alpha1.VIPReasonConflict || held.Reason == v1alpha1.VIPReasonNodeAddress) {
@@ -115,7 +117,7 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	return mode
 }
 
-// joinIPModeVIPAddresses lists the addresses of a status that the service proxy serves.
+// joinIPModeVIPAddresses returns the addresses of the ingress entries with ipMode VIP, separated by commas.
 func joinIPModeVIPAddresses(entries []corev1.LoadBalancerIngress) string {
 	var addrs []string
 	for _, entry := range entries {

@@ -83,7 +83,7 @@ func TestServiceChoosesOnlyBackendKindsAllowedByItsPool(t *testing.T) {
 	for name, test := range map[string]struct {
 		kind    v1alpha1.BackendKind
 		pool    *v1alpha1.VIPPool
-		want    v1alpha1.BackendKind // "": none
+		want    v1alpha1.BackendKind // empty if the frontend must not have backends
 		problem string
 	}{
 		"Pods":                     {v1alpha1.BackendPods, plain, v1alpha1.BackendPods, ""},
@@ -119,7 +119,7 @@ func TestPoolRestrictsThePortsOfNodeBackends(t *testing.T) {
 	pods := &v1alpha1.Backends{Kind: v1alpha1.BackendPods}
 	for name, test := range map[string]struct {
 		own, chosen *v1alpha1.Backends
-		listed      bool // Nodes in spec.serviceBackends
+		listed      bool // whether spec.serviceBackends lists Nodes
 		port        int32
 		want        *v1alpha1.Backends
 		problem     string

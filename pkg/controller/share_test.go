@@ -67,11 +67,11 @@ func TestSharingAcrossNamespacesNeedsConsentOfBothServices(t *testing.T) {
 		}
 		w.create(with("one", "team-a", "team-b", 80))
 		w.wantVIPs("192.0.2.0=one")
-		w.create(with("two", "team-b", "", 81)) // does not agree
+		w.create(with("two", "team-b", "", 81)) // does not allow the other namespace
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
 		w.create(with("three", "team-b", "*", 82))
 		w.wantVIPs("192.0.2.0=one+three 192.0.2.1=two")
-		w.create(with("four", "team-c", "*", 83)) // one does not agree
+		w.create(with("four", "team-c", "*", 83)) // Service one does not allow this namespace
 		w.wantVIPs("192.0.2.0=one+three 192.0.2.1=two 192.0.2.2=four")
 	})
 }

@@ -14,11 +14,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// annotationJoined on a VIP lists the Services that came to the address after others, in the order of their
-// arrival. When sharing ends, the later Service moves.
+// annotationJoined on a VIP lists the Services that joined an address that was already in use, in the order in which
+// they joined. When two Services can no longer share, the one that joined later moves.
 const annotationJoined = v1alpha1.GroupName + "/joined"
 
-// frontendByService returns one frontend of each Service that asked for a VIP.
+// frontendByService returns one frontend for each Service that requested the VIP itself, rather than through a
+// ConfigMap.
 func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	sharers := map[ipam.Requester]v1alpha1.Frontend{}
 	for _, f := range vip.Spec.Frontends {
@@ -29,8 +30,9 @@ func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	return sharers
 }
 
-// updateJoinAnnotations updates annotationJoined and annotationGuests of a VIP that is about to get the frontends of a requester. A Service
-// whose status shows the address is no newcomer: its VIP object was lost, or another load balancer gave the address.
+// updateJoinAnnotations updates annotationJoined and annotationGuests of a VIP before the requester's frontends are
+// added. A Service whose status already shows the address does not count as joining: its VIP object was lost, or
+// another load balancer allocated the address.
 func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 	present := map[string]bool{}
 	for r := range frontendByService(vip) {
@@ -53,8 +55,8 @@ func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 	update(annotationGuests, isNewcomer && ipam.IsMappedTo(vip, b.request))
 }
 
-// joinedBefore reports whether Service a joined a VIP before Service b. If annotationJoined does not tell, the
-// older Service counts as earlier. A deleted Service is never the earlier one.
+// joinedBefore reports whether Service a joined a VIP before Service b. If annotationJoined lists neither, the older
+// Service comes first. A deleted Service never comes first.
 func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	first, exists := c.cachedService(a.NamespacedName.String())
 	second, existsToo := c.cachedService(b.NamespacedName.String())
@@ -69,18 +71,18 @@ func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	) < 0
 }
 
-// mayShare reports whether the Services of two frontends agree to share an address. If they want the same port, the
-// port stays closed for the later one.
+// mayShare reports whether the Services of two frontends agree to share an address. It ignores port conflicts, which
+// only keep the later Service from getting that port.
 func mayShare(a, b v1alpha1.Frontend) bool { return whyCannotShare(a, b) == "" }
 
-// whyCannotShare tells the Service of frontend a why mayShare is false.
+// whyCannotShare explains to the owner of frontend a why mayShare is false, or returns "".
 func whyCannotShare(a, b v1alpha1.Frontend) string {
 	a.Port, a.EndPort = 0, 0
 	return viprequest.Disagreement(a, b)
 }
 
-// incompatibleSharers returns a frontend of each Service that joined a VIP before the requester, and does not agree to
-// share with it. Services that must leave the VIP themselves do not count.
+// incompatibleSharers returns one frontend of each Service that joined a VIP before the requester and cannot share the
+// address with it. Services that must leave the VIP themselves do not count.
 func (c *Controller) incompatibleSharers(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
@@ -103,9 +105,9 @@ func (c *Controller) incompatibleSharers(vip *v1alpha1.VIP, r *ipam.Request) (ob
 	return objectors
 }
 
-// suspendLocalPolicy returns the binding with externalTrafficPolicy Cluster, and a note, if its Service has the
-// policy Local and must leave a shared VIP. Until the Service has another address, its policy must not keep
-// nodes from holding the VIP for the earlier Services. In all other cases the binding stays as it is.
+// suspendLocalPolicy handles a Service with externalTrafficPolicy Local that must leave a shared VIP. It returns a
+// binding with the policy Cluster, and a warning. Otherwise the location of this Service's pods would restrict which
+// nodes can hold the VIP for the Services that stay. In all other cases it returns the binding unchanged.
 func (c *Controller) suspendLocalPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam.Request) (vipBinding, []string) {
 	isLocal := func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
@@ -126,7 +128,7 @@ func (c *Controller) suspendLocalPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam
 		"which had the address first. Request a separate address for this Service", vip.Spec.Address)}
 }
 
-// warnIfNotShared tells a Service with a share key why it got an address of its own.
+// warnIfNotShared records an event that explains why a Service with a sharing key got a separate address.
 func (c *Controller) warnIfNotShared(r *ipam.Request, allocation ipam.Allocation) {
 	if allocation.NotShared == "" {
 		return

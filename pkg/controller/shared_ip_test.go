@@ -47,7 +47,7 @@ func TestFirstServiceKeepsASharedAddress(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, stop := hostAndGuest(t, "192.0.2.0/29")
-				stop() // another leader knows the order, too
+				stop() // a new leader must also know which Service joined first
 				change(w)
 				w.start()
 				time.Sleep(sharingGracePeriod)
@@ -71,7 +71,7 @@ func TestServiceThatComesBackIsTheLast(t *testing.T) {
 	})
 }
 
-// A guest that asks for the shared address by name cannot move.
+// A Service that joined later and requests the shared address explicitly cannot move to another address.
 func TestLaterSharerThatCannotMoveHarmsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := hostAndGuest(t, "192.0.2.0/29", wantsAddress("192.0.2.0"))

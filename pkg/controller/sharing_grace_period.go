@@ -13,12 +13,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// sharingGracePeriod is how long a Service stays on an address that it may no longer share. kubectl and Helm change one Service
-// after the other, so two Services that get the same change disagree in between. A new leader counts anew.
+// sharingGracePeriod is how long a Service stays on an address that it may no longer share. kubectl and Helm update one
+// Service at a time, so two Services that get the same change disagree in between. If the period is too short, such an
+// update changes an address. If it is too long, a deliberate separation is slow. A new leader restarts the period.
 const sharingGracePeriod = 30 * time.Second
 
-// whySharingEnds returns the disagreement for which a Service would lose an address that its clients know, or "". A Service that
-// names its address or another pool has nothing to wait for.
+// whySharingEnds explains why a Service can no longer share an address that is already in its status. It returns "" if
+// no grace period applies: the Service can still share, or it requests a specific address or another pool.
 func (c *Controller) whySharingEnds(vip *v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest, published []netip.Addr) string {
 	addr, _ := ipam.AddressOf(vip)
 	if want.Address.IsValid() || !c.matchesRequest(vip, want) || !slices.Contains(published, addr) {
@@ -40,7 +41,7 @@ func (c *Controller) sharingDeadline(service types.NamespacedName) time.Time {
 	return c.config.Now().Add(sharingGracePeriod)
 }
 
-// warnOfSharingDeadline tells the Service that it is about to move, once for both families.
+// warnOfSharingDeadline adds the warning that the Service is about to get another address, once for both IP families.
 func (p *allocationPlan) warnOfSharingDeadline(why string) {
 	if !p.inSharingGracePeriod {
 		p.warnings = append(p.warnings, fmt.Sprintf("%s. Unless this is corrected within %v, this Service gets a separate address", why, sharingGracePeriod))
@@ -48,7 +49,8 @@ func (p *allocationPlan) warnOfSharingDeadline(why string) {
 	p.inSharingGracePeriod = true
 }
 
-// trackSharingDeadline remembers or forgets the time at which a Service moves.
+// trackSharingDeadline stores the plan's deadline for leaving a shared address, and queues the Service for that time.
+// If the plan has no deadline, it removes the stored one.
 func (c *Controller) trackSharingDeadline(service types.NamespacedName, p *allocationPlan) {
 	if p.leaveSharedVIPAt.IsZero() {
 		c.sharingDeadlines.Delete(service)

@@ -18,20 +18,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// Another load balancer may write the status of the same Services, for example ServiceLB, which K3s starts by
-// default. Neither program gives up, so the controller restores the status with a growing backoff. The
-// backoff is a fraction of the time that the conflict has lasted: the number of writes grows only with the
-// logarithm of the time, and after the other program stops, the status is right again soon.
+// Another load balancer may write the status of the same Services, for example ServiceLB, which K3s starts by default.
+// Neither program gives up, so the controller restores the status with a growing backoff. The backoff is the duration
+// of the conflict so far, divided by restoreBackoffDivisor. The number of writes therefore grows only logarithmically,
+// and the status is correct again soon after the other program stops.
 const (
 	restoreBackoffDivisor = 8
 	minRestoreBackoff     = time.Second
 	maxRestoreBackoff     = 5 * time.Minute
-	// minAnnotationBackoff is longer, because only a backup needs AnnotationAllocated.
+	// minAnnotationBackoff is the minimum backoff for restoring AnnotationAllocated. It is longer than
+	// minRestoreBackoff, because the annotation matters only for backups.
 	minAnnotationBackoff = 10 * time.Second
-	// overwritesBeforeWarning is the number of overwrites after which the Service names the other
-	// program. A person who edits the status by hand does so once.
+	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
+	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
-	// statusConflictTimeout is how long a status must stay as the controller wrote it to end a conflict.
+	// statusConflictTimeout is how long the status must stay untouched before a conflict counts as over. If it is too
+	// short, the backoff restarts for a slow competitor. If it is too long, the warning outlives its cause.
 	statusConflictTimeout = time.Minute
 )
 
@@ -41,7 +43,7 @@ type statusConflict struct {
 	overwrites       int
 	restoreAt        time.Time // when the controller writes the status back; zero after the write
 	lastRestoredAt   time.Time // when the controller last wrote the status back
-	warning          string    // for the condition of the Service
+	warning          string    // the text for the Service's condition
 }
 
 // statusConflicts holds the statusConflict of each Service for all workers. Only one worker at a time uses the entry
@@ -49,12 +51,14 @@ type statusConflict struct {
 type statusConflicts struct {
 	mu        sync.Mutex
 	byService map[types.NamespacedName]*statusConflict
-	// lastFingerprint has, by Service, the ingressFingerprint of the status that the controller published last, unless that is empty.
+	// lastFingerprint has, for each Service, the ingressFingerprint of the status that the controller last wrote. An
+	// empty fingerprint is not stored.
 	lastFingerprint sync.Map
 }
 
-// ingressFingerprint differs between two statuses of a Service that AnnotationAllocated cannot tell apart. The annotation has no
-// ipMode, and keeps the last addresses while a Service has none.
+// ingressFingerprint captures what AnnotationAllocated does not record about the ingress entries: which addresses have
+// ipMode VIP, and whether there is any address. Without it, the controller would mistake its own changes of these for
+// an overwrite by another program.
 func ingressFingerprint(entries []corev1.LoadBalancerIngress) string {
 	if len(entries) == 0 {
 		return "no address"
@@ -78,8 +82,7 @@ func (s *statusConflicts) isOwnChange(service types.NamespacedName, entries []co
 	return key != ingressFingerprint(entries)
 }
 
-// forService returns the conflict about the status of a Service. If there is no conflict, the result has no
-// overwrites.
+// forService returns the statusConflict of a Service, and creates one with zero overwrites if there is none.
 func (s *statusConflicts) forService(service types.NamespacedName) *statusConflict {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,9 +103,9 @@ func isStatusOverwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngre
 		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
 }
 
-// backOffIfStatusOverwritten backs off if another program has overwritten the status of a Service. The result wait is the
-// time until the controller restores the status. The result report names the other program, for the condition
-// of the Service.
+// backOffIfStatusOverwritten checks whether another program has overwritten the status of a Service. wait is how long
+// the controller must wait before it restores the status. report is a warning for the Service's condition that names
+// the other program, or "".
 func (c *Controller) backOffIfStatusOverwritten(
 	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
 ) (wait time.Duration, report string) {
@@ -118,8 +121,9 @@ func (c *Controller) backOffIfStatusOverwritten(
 	return wait, conflict.warning
 }
 
-// backOffIfAnnotationRemoved backs off if another program has removed AnnotationAllocated, as some operators do with all
-// annotations but their own. It notes that in the condition, and reports whether the annotation must wait.
+// backOffIfAnnotationRemoved checks whether another program has removed AnnotationAllocated, as some operators do with
+// all annotations but their own. If that keeps happening, it adds a note to the condition. It reports whether the
+// controller must wait before it restores the annotation.
 func (c *Controller) backOffIfAnnotationRemoved(
 	svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition,
 ) (waits bool) {
@@ -131,7 +135,9 @@ func (c *Controller) backOffIfAnnotationRemoved(
 			c.serviceQueue.AddAfter(key, wait)
 			waits = true
 		}
-		if conflict.overwrites > overwritesBeforeWarning { // the retry of a failed write counts, too
+		if conflict.overwrites > overwritesBeforeWarning {
+			// The limit is one higher than for the status, because the retry of a failed write also counts as an
+			// overwrite.
 			conflict.warning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
 				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
@@ -143,14 +149,16 @@ func (c *Controller) backOffIfAnnotationRemoved(
 	return waits
 }
 
-// isAnnotationRemoved reports whether a Service lacks AnnotationAllocated, although its addresses are published.
+// isAnnotationRemoved reports whether AnnotationAllocated is missing from a Service whose status already has its
+// addresses.
 func isAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
 	return svc.Annotations[viprequest.AnnotationAllocated] == "" &&
 		allocatedAnnotationValue(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
 		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
 }
 
-// backOff records an overwrite, and returns the time until the controller may undo it. After 0 the caller does so.
+// backOff records an overwrite, and returns how long the controller must wait before undoing it. If the result is 0,
+// the caller must undo it now.
 func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Duration {
 	if s.overwrites == 0 {
 		s.firstOverwriteAt = now
@@ -170,7 +178,8 @@ func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Durati
 	return 0
 }
 
-// expireConflict ends the conflict about an intact Service after statusConflictTimeout. Until then it returns the report.
+// expireConflict is called for a Service that is not currently overwritten. It forgets the conflict once
+// statusConflictTimeout has passed since the last restore, and returns the conflict's warning until then.
 func (c *Controller) expireConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
 	conflict := conflicts.forService(key)
 	conflict.restoreAt = time.Time{}
@@ -182,10 +191,10 @@ func (c *Controller) expireConflict(conflicts *statusConflicts, key types.Namesp
 	return ""
 }
 
-// describeStatusWriter names the program that wrote the addresses in the status last.
+// describeStatusWriter returns a warning that names the program that last wrote status.loadBalancer.ingress.
 func (c *Controller) describeStatusWriter(ctx context.Context, svc *corev1.Service) string {
 	manager := ""
-	// The cache has no managed fields.
+	// Read from the API server, because managedFields are removed from cached objects.
 	live, err := c.config.Core.CoreV1().Services(svc.Namespace).Get(ctx, svc.Name,
 		metav1.GetOptions{})
 	if err != nil {

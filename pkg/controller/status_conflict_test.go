@@ -56,7 +56,7 @@ func TestStatusRewritesBackOffInAConflict(t *testing.T) {
 		svc.Status.Conditions = []metav1.Condition{{Type: ServiceAllocated}}
 		writes, most := 0, time.Duration(0)
 		for end := now.Add(24 * time.Hour); now.Before(end); {
-			wait, _ := c.backOffIfStatusOverwritten(w.ctx, svc, ours) // the other program is faster than the next look
+			wait, _ := c.backOffIfStatusOverwritten(w.ctx, svc, ours) // the other program overwrites the status before the next reconcile
 			if wait == 0 {
 				writes++
 			}

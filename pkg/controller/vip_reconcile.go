@@ -14,8 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// reconcileVIP reconciles the parts of a VIP object that no Service reconciles: reservations, VIPs
-// whose last requester was deleted, and the settings and the coverage of VIPs without a Service.
+// reconcileVIP does the work on a VIP object that the reconcile of a Service does not do. It binds reservations,
+// deletes VIPs without requesters, copies pool settings to VIPs without a Service, and sets the Covered condition.
 func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 	addr, err := viprequest.ParseVIPName(name)
 	if err != nil {
@@ -50,15 +50,16 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 	return err
 }
 
-// hasServiceRequester reports whether a VIP has a Service, whose reconcile updates the VIP.
+// hasServiceRequester reports whether a Service has requested the VIP. The reconcile of that Service then keeps the
+// VIP's spec up to date.
 func hasServiceRequester(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		return ipam.RequesterOfFrontend(f).Kind == ipam.KindService && f.Service.UID != ""
 	})
 }
 
-// coveredCondition returns the condition Covered of a VIP, and whether the controller must write the
-// condition. A VIP that never lost its pool has no such condition.
+// coveredCondition returns the Covered condition of a VIP, which says whether its address is in a pool, and whether the
+// stored condition differs. A VIP that has always been in a pool does not get the condition.
 func (c *Controller) coveredCondition(
 	vip *v1alpha1.VIP, addr netip.Addr,
 ) (condition metav1.Condition, outdated bool) {

@@ -27,7 +27,7 @@ func TestOneChangeCausesFewWritesForWaitingServices(t *testing.T) {
 		if writes := w.quiet(); len(writes) > 20 {
 			t.Errorf("one annotation caused %d writes: %s", len(writes), strings.Join(writes, ", "))
 		}
-		w.edit("holder", annotated(viprequest.AnnotationShareKey, "other")) // now one of them fits
+		w.edit("holder", annotated(viprequest.AnnotationShareKey, "other")) // now one of the waiting Services can share the address
 		w.eventually("users of the address", func() string {
 			if got := w.allocated(); got != "192.0.2.5=waits0+holder" {
 				return fmt.Sprintf("%q", got)
@@ -75,7 +75,7 @@ func TestARequestThatCannotBeMetBlocksNoAddress(t *testing.T) {
 		w.create(service("stuck", "IPv4", wantsAddress("192.0.2.0"), annotated(viprequest.AnnotationPool, "missing")))
 		w.wantCondition("stuck", "False")
 		w.create(service("first", "IPv4"))
-		w.wantIngress("first", "192.0.2.1") // the requested address is the last to go
+		w.wantIngress("first", "192.0.2.1") // an address that another Service requests is allocated last
 		w.create(service("second", "IPv4"))
 		w.wantIngress("second", "192.0.2.0")
 	})

@@ -18,8 +18,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// reconcileTimeout bounds the reconcile of one object, in case requests hang. The reconcile does not
-// stop with the process's context, so that no object is left between two writes.
+// reconcileTimeout limits the reconcile of one object, so that a hanging request does not block a worker or a shutdown
+// for long. A reconcile is not canceled at shutdown, because that could leave an object between two writes. If the
+// timeout is too short, a reconcile never finishes with a slow API server.
 const reconcileTimeout = 10 * time.Second
 
 // runWorkers reconciles all objects until ctx ends, and returns after all workers stopped.
@@ -32,7 +33,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	if err := c.syncNodeAddresses(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the addresses of nodes, will retry")
 	}
-	c.reloadPools(ctx) // before any allocation
+	c.reloadPools(ctx) // the allocator must know the pools before the first allocation
 	c.enqueueAll()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
@@ -49,8 +50,8 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	workers.Wait()
 }
 
-// enqueueAll queues every Service and reservation, the oldest first. Before the first worker
-// starts, enqueueAll passes all requests for addresses to the allocator, in the order of ipam.ComparePriority.
+// enqueueAll queues every Service and reservation. It first passes all requests for missing addresses to the allocator,
+// in the order of ipam.ComparePriority, so that the result does not depend on which worker is faster.
 func (c *Controller) enqueueAll() {
 	var services []*corev1.Service
 	var requests []*ipam.Request
@@ -61,7 +62,7 @@ func (c *Controller) enqueueAll() {
 		}
 		services = append(services, svc)
 		if !c.config.Rules.Ours(svc) {
-			continue // another load balancer reads its annotations
+			continue // Fairlead does not serve this Service
 		}
 		if r := c.requestForMissingAddresses(svc); r != nil {
 			requests = append(requests, r)
@@ -103,7 +104,7 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 		if shutdown {
 			return
 		}
-		if ctx.Err() != nil { // the next leader queues the rest itself
+		if ctx.Err() != nil { // shutting down: drop the item, because the next leader queues everything again
 			queue.Done(item)
 			continue
 		}
@@ -140,7 +141,8 @@ func staleIfNotFound(err error) error {
 	return err
 }
 
-// hasOnlyConflictErrors reports whether an error has no other cause than an old cache.
+// hasOnlyConflictErrors reports whether err, or every error that it joins, was caused by a stale cache. Such errors are
+// expected, and a retry resolves them.
 func hasOnlyConflictErrors(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool {

@@ -26,7 +26,8 @@ import (
 // patience bounds every wait for the controller.
 const patience = 10 * time.Second
 
-// world is a server with controllers on it. Its tests run in virtual time, so a busy machine misses no deadline.
+// world is a fake API server with controllers that use it. Its tests run in virtual time, so they do not time out on a
+// busy machine.
 type world struct {
 	testing.TB
 	*server
@@ -152,7 +153,7 @@ func (w *world) deletePool(name string) {
 	}
 }
 
-// namespace makes a namespace with labels, as "key=value".
+// namespace creates a Namespace with the given labels.
 func (w *world) namespace(name string, labels map[string]string) {
 	w.Helper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
@@ -215,7 +216,7 @@ func labelled(key, value string) func(*corev1.Service) {
 	return func(svc *corev1.Service) { svc.Labels = map[string]string{key: value} }
 }
 
-// port returns the only port of a Service.
+// port returns an option that sets the only port of a Service.
 func port(number int32) func(*corev1.Service) {
 	return func(svc *corev1.Service) { svc.Spec.Ports[0].Port = number }
 }
@@ -345,7 +346,7 @@ func containsAll(text string, parts []string) bool {
 	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }
 
-// quiet waits until the controller writes nothing for a while, and returns the earlier writes.
+// quiet waits until the controller has stopped writing, and returns the writes since the last call.
 func (w *world) quiet() []string {
 	w.Helper()
 	var all []string

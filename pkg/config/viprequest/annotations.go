@@ -24,9 +24,8 @@ const (
 	// AnnotationShareNamespaces lists further namespaces, separated by commas. The Service shares
 	// its addresses with Services in these namespaces. "*" means all namespaces.
 	AnnotationShareNamespaces = v1alpha1.GroupName + "/share-namespaces"
-	// AnnotationAllocated lists the addresses that the controller gave to the Service. A backup
-	// keeps the annotation and loses the status, so a restored Service gets its addresses back if
-	// they are free.
+	// AnnotationAllocated lists the addresses that the controller allocated to the Service. Backups keep annotations
+	// but not the status, so this lets a restored Service get its addresses back if they are free.
 	AnnotationAllocated = v1alpha1.GroupName + "/allocated-addresses"
 )
 
@@ -34,8 +33,8 @@ const (
 const (
 	// ConditionAllocated is True if the Service has all addresses that it requires.
 	ConditionAllocated = v1alpha1.GroupName + "/Allocated"
-	// ConditionReachable exists only while something keeps clients from the Service: status False, with
-	// the cause and the remedy.
+	// ConditionReachable exists only while clients cannot reach the Service. Its status is False, and its message gives
+	// the cause and the fix.
 	ConditionReachable = v1alpha1.GroupName + "/Reachable"
 	// ConditionReconciled exists only while the controller keeps failing to apply the Service: status False, with the error.
 	ConditionReconciled = v1alpha1.GroupName + "/Reconciled"
@@ -76,20 +75,22 @@ var (
 	namespaceFields = []string{AnnotationShareNamespaces, ciliumNamespaces, ciliumOldNamespaces}
 )
 
-// serviceFields has an entry for each annotation that people write on a Service: Fairlead's name, and then those of others.
+// serviceFields has one list for each annotation that users set on a Service. Each list starts with Fairlead's name,
+// followed by the equivalents in other load balancers.
 var serviceFields = [][]string{
 	addressFields, poolFields, shareKeyFields, namespaceFields, {AnnotationBackend}, {AnnotationBackendPort}, {AnnotationBackendNodes},
 	{AnnotationForwarding}, {AnnotationScheduler}, {AnnotationHealthCheck}, {AnnotationProxyProtocol}, {AnnotationPortRanges},
 	{AnnotationEgress, kubeVIPEgress, kubeVIPEgressAllowed, kubeVIPEgressDenied, kubeVIPEgressPorts},
 }
 
-// ownKeys are Fairlead's annotations, and foreignKeys those that Rules.Foreign enables.
+// ownKeys are Fairlead's annotation keys. foreignKeys are the keys of other load balancers, which are read only if
+// Rules.Foreign is set.
 var (
 	ownKeys     = slices.DeleteFunc(slices.Concat(serviceFields...), func(name string) bool { return ownKeyFor(name) != name })
 	foreignKeys = slices.DeleteFunc(slices.Concat(serviceFields...), func(name string) bool { return name == specAddress || ownKeyFor(name) == name })
 )
 
-// ownKeyFor returns Fairlead's annotation for one of serviceFields.
+// ownKeyFor returns Fairlead's annotation key for a name in serviceFields. It panics for any other name.
 func ownKeyFor(name string) string {
 	i := slices.IndexFunc(serviceFields, func(fields []string) bool { return slices.Contains(fields, name) })
 	return serviceFields[i][0]
@@ -106,7 +107,7 @@ func (f fieldValue) from(names ...string) bool {
 // requestFields are the values that a Service requests.
 type requestFields struct {
 	addresses, pool, shareKey, shareNamespaces fieldValue
-	// notices name the values that do not apply.
+	// notices are warnings about values that have no effect.
 	notices []string
 }
 
@@ -195,15 +196,15 @@ func localBackends(svc *corev1.Service) string {
 		return "endpoints of " + svc.Namespace + "/" + svc.Name
 	}
 	selector := labels.FormatLabels(svc.Spec.Selector)
-	if len(selector) > maxSelector { // every frontend repeats the text
+	if len(selector) > maxSelector { // a long selector would bloat the VIP object, which repeats it for every port
 		selector = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(selector)))
 	}
 	return svc.Namespace + ": " + selector
 }
 
-// Disagreement returns the reason why frontends of two different Services cannot use the same
-// address, or an empty string if they can. The text is shown to the owner of a's Service. It must
-// not reveal the name or the key of a Service that does not share with the owner's namespace.
+// Disagreement explains why the frontends of two different Services cannot share an address, or returns "" if they can.
+// The text is shown to the owner of a's Service, so it must not reveal the name or the key of a Service that does not
+// share with that namespace.
 func Disagreement(a, b v1alpha1.Frontend) string {
 	allows := func(share *v1alpha1.Share, namespace string) bool {
 		return slices.Contains(share.Namespaces, namespace) ||

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// adaptCilium reduces the values of Cilium's annotations to what Fairlead can do. Cilium accepts
-// more than Fairlead's own annotations do, so the rest gets a notice and no error.
+// adaptCilium reduces the values of Cilium's annotations to what Fairlead supports. Cilium accepts more than Fairlead's
+// own annotations do, so the unsupported parts cause a notice instead of an error.
 func (f *requestFields) adaptCilium(svc *corev1.Service) {
 	if f.addresses.from(ciliumAddresses, ciliumOldAddresses) {
 		f.chooseAddresses(svc)
@@ -23,9 +23,9 @@ func (f *requestFields) adaptCilium(svc *corev1.Service) {
 	}
 }
 
-// chooseAddresses takes one address for each family of the Service from Cilium's list: the address
-// that the Service has, or else the first. If the list has no such address and the Service has none
-// either, the list stays as it is, and is an error.
+// chooseAddresses picks one address for each IP family of the Service from Cilium's list: the one that is already in
+// the Service's status, or else the first. If the list has no usable address and the status has none either, the list
+// is left unchanged, so that readAddresses reports it as invalid.
 func (f *requestFields) chooseAddresses(svc *corev1.Service) {
 	ingress := svc.Status.LoadBalancer.Ingress
 	listed := splitList(f.addresses.value)

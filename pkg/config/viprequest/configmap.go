@@ -27,15 +27,15 @@ type Mapping struct {
 	Targets []Target
 	// BadLines has the error of each invalid line of the address.
 	BadLines []string
-	// Incomplete says that a line has no valid Service name, so a Service may be missing from Targets.
+	// Incomplete is true if a line has an invalid Service name, so that a Service may be missing from Targets.
 	Incomplete bool
-	// EmptyValue says that the value is empty: the address is for other programs of the nodes.
+	// EmptyValue is true if the entry has no Service. The address is then meant for programs that run directly on the
+	// nodes.
 	EmptyValue bool
 }
 
-// OpensPorts reports whether every port of the address is open to other programs of the holder. A
-// value with only comments opens no ports, because a person may have put a Service aside in a
-// comment.
+// OpensPorts reports whether all ports of the address are open to programs on the node that holds it. A value that
+// contains only comments does not open them, because a user may just have commented out a Service.
 func (m *Mapping) OpensPorts() bool {
 	return m.EmptyValue && len(m.Targets) == 0 && len(m.BadLines) == 0
 }
@@ -45,12 +45,13 @@ type Target struct {
 	Key     string // data key of the line
 	Service types.NamespacedName
 	Method  Method
-	// invalid says that the line is invalid, so its method is unknown.
+	// invalid is true if the line has an error, so that Method cannot be relied on.
 	invalid bool
 }
 
-// AddStoredTargets adds the Services that a ConfigMap has on the VIP, if a line has no valid Service name. That line
-// keeps what it produced, and the VIP does not record which Service came from which line.
+// AddStoredTargets adds the Services that the ConfigMap already has on the VIP, if a line has an invalid Service name.
+// A typo must not remove a Service. All of them are kept, because the VIP does not record which Service came from which
+// line.
 func (m *Mapping) AddStoredTargets(vip *v1alpha1.VIP, configMap string) {
 	for _, f := range vip.Spec.Frontends {
 		if m.Incomplete && f.ConfigMap == configMap {
@@ -59,7 +60,7 @@ func (m *Mapping) AddStoredTargets(vip *v1alpha1.VIP, configMap string) {
 	}
 }
 
-// addTarget adds a Service once. Its first valid line applies.
+// addTarget adds a Service to Targets. If several lines list the same Service, the first valid one applies.
 func (m *Mapping) addTarget(target Target) {
 	switch at := slices.IndexFunc(m.Targets, func(t Target) bool { return t.Service == target.Service }); {
 	case at < 0:
@@ -74,9 +75,9 @@ type Method string
 
 // The forwarding methods. TUN exists in keepalived, but not in kube-keepalived-vip.
 const (
-	MethodDefault Method = ""      // the setting of the Service or the pool
+	MethodDefault Method = ""      // use the forwarding mode of the Service or the pool
 	MethodNAT     Method = "NAT"   // masquerading (SNAT), for all endpoints
-	MethodDR      Method = "DR"    // direct server return (DSR), for endpoints with the address
+	MethodDR      Method = "DR"    // direct server return (DSR): the endpoints must have the VIP configured
 	MethodTUN     Method = "TUN"   // DSR through a tunnel
 	MethodPROXY   Method = "PROXY" // version 1 of the PROXY protocol
 )
@@ -219,8 +220,9 @@ func parseTarget(key, line, text string) (Target, error) {
 	return t, &LineError{key, line, fmt.Sprintf("has the unknown forwarding method %q", method), lineForm}
 }
 
-// Request reads the target's Service for an address of the given family. configMap is the "namespace/name" of the
-// ConfigMap with the mapping. The error of the Request does not repeat that of the line.
+// Request reads the target's Service for an address of the given IP family. configMap is the "namespace/name" of the
+// ConfigMap. An error in the ConfigMap line is not included in the Request's Err, because FromConfigMap already returns
+// it.
 func (t Target) Request(svc *corev1.Service, family corev1.IPFamily, configMap string) Request {
 	r, _ := readPorts(svc)
 	r.Families, r.configMap, r.method = []corev1.IPFamily{family}, configMap, t.Method

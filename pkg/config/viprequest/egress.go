@@ -18,8 +18,8 @@ const maxDestinations = 256
 
 var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 
-// parseEgress returns the destinations to which the pods of a Service get its VIP as source IP. A value of kube-vip that
-// Fairlead cannot follow is only a notice, so that the Service keeps working without egress.
+// parseEgress returns the destinations for which the pods of a Service use its VIP as their source IP. A kube-vip
+// annotation that Fairlead cannot apply causes only a notice, so that the Service keeps working without egress.
 func (r Rules) parseEgress(svc *corev1.Service) (destinations []netip.Prefix, notices []string, err error) {
 	text := annotation(svc, AnnotationEgress)
 	if text == "" && r.Foreign {
@@ -68,7 +68,7 @@ func parseKubeVIPEgress(svc *corev1.Service) ([]netip.Prefix, error) {
 	return rest, nil
 }
 
-// parseNetworks reads an annotation with a list of networks and addresses.
+// parseNetworks parses an annotation that lists CIDRs or single addresses.
 func parseNetworks(svc *corev1.Service, name string) (networks []netip.Prefix, err error) {
 	text := annotation(svc, name)
 	for _, item := range splitList(strings.ReplaceAll(text, "\n", ",")) {
@@ -89,7 +89,7 @@ func parseNetworks(svc *corev1.Service, name string) (networks []netip.Prefix, e
 	return networks, nil
 }
 
-// withoutNetworks returns the parts of a network that are outside some others.
+// withoutNetworks returns the prefixes that remain when the subnets in others are removed from network.
 func withoutNetworks(network netip.Prefix, others []netip.Prefix) []netip.Prefix {
 	others = slices.DeleteFunc(slices.Clone(others), func(other netip.Prefix) bool { return !other.Overlaps(network) })
 	if len(others) == 0 {
@@ -106,7 +106,7 @@ func withoutNetworks(network netip.Prefix, others []netip.Prefix) []netip.Prefix
 		withoutNetworks(netip.PrefixFrom(start, bits+1), others)...)
 }
 
-// egressFor returns the egress at an address of a family, or nil if no destination has the family.
+// egressFor returns the Egress for a VIP of the given IP family, or nil if no destination is in that family.
 func egressFor(destinations []netip.Prefix, family corev1.IPFamily) *v1alpha1.Egress {
 	var texts []string
 	for _, network := range model.Merge(destinations, family == corev1.IPv4Protocol) {
@@ -118,7 +118,7 @@ func egressFor(destinations []netip.Prefix, family corev1.IPFamily) *v1alpha1.Eg
 	return &v1alpha1.Egress{Destinations: texts}
 }
 
-// checkEgressFamily returns an error if all destinations of egress are of a family that the Service lacks.
+// checkEgressFamily returns an error if none of the egress destinations is in an IP family of the Service.
 func (r *Request) checkEgressFamily() error {
 	applies := func(family corev1.IPFamily) bool { return egressFor(r.egress, family) != nil }
 	if len(r.egress) == 0 || slices.ContainsFunc(r.Families, applies) {

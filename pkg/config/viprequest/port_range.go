@@ -19,8 +19,8 @@ const maxPortRanges = 32
 // portRangePattern matches "10000-20000/UDP" and "UDP:10000-20000" in upper case. The protocol and the last port are optional.
 var portRangePattern = regexp.MustCompile(`^(?:([A-Z]+)\s*[:/ ]\s*)?(\d+)(?:\s*-\s*(\d+))?(?:\s*/\s*([A-Z]+))?$`)
 
-// parsePortRanges returns the ranges of a Service as frontends with only ports and protocol. A port of spec.ports splits a
-// range, because it keeps its targetPort.
+// parsePortRanges parses AnnotationPortRanges into frontends that have only ports and a protocol. A port that is also
+// in spec.ports is cut out of its range, so that it keeps its targetPort.
 func parsePortRanges(svc *corev1.Service) (ranges []v1alpha1.Frontend, err error) {
 	text := annotation(svc, AnnotationPortRanges)
 	fail := func(problem, remedy string) ([]v1alpha1.Frontend, error) {

@@ -11,14 +11,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// NoProxyProtocol is the proxyProtocol of a frontend whose Service turns the PROXY protocol off, whatever its pool
-// says. No VIP object has the value.
+// NoProxyProtocol marks a frontend whose Service turns the PROXY protocol off, overriding its pool. The value is never
+// stored in a VIP object.
 const NoProxyProtocol v1alpha1.ProxyProtocol = "none"
 
 // proxyProtocolRequest is the parsed AnnotationProxyProtocol. The zero value leaves all ports to the pool.
 type proxyProtocolRequest struct {
 	version v1alpha1.ProxyProtocol
-	ports   []int32 // nil: all
+	ports   []int32 // nil means all TCP ports
 }
 
 func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {

@@ -7,10 +7,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// DeadlockedFamilies lists the families in which a Service is part of a cycle of waiting Services. A Service keeps
-// its old address until it has the new address. So Services of one namespace block each other if they swap
-// addresses: A asks for the address of B, and B for the address of A. The other Services can move after this
-// Service gives up its old address.
+// DeadlockedFamilies lists the IP families in which a Service is part of a cycle of waiting Services. A Service keeps
+// its old address until it has the new one, so Services of one namespace block each other if they swap addresses: A
+// requests the address of B, and B the address of A. The caller breaks the cycle by releasing this Service's old
+// address.
 func (a *Allocator) DeadlockedFamilies(service Requester) (families []iprange.Family) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -24,8 +24,9 @@ func (a *Allocator) DeadlockedFamilies(service Requester) (families []iprange.Fa
 	return families
 }
 
-// isInWaitCycle follows a chain: a Service waits for an address, and the user of that address waits for the
-// next address. The chain counts only if the pools would give each Service the address that the Service wants.
+// isInWaitCycle follows the chain in which a Service waits for an address whose user waits for another address, and
+// reports whether the chain leads back to the first Service. A chain counts only if the pools would allow each Service
+// to have the address that it requests.
 func (a *Allocator) isInWaitCycle(r *Request, want *AddressRequest) bool {
 	service, seen := r.Requester, map[netip.Addr]bool{}
 	for want != nil && want.Replaces && want.Address.IsValid() && !seen[want.Address] {
@@ -34,7 +35,8 @@ func (a *Allocator) isInWaitCycle(r *Request, want *AddressRequest) bool {
 		if vip == nil {
 			return false
 		}
-		// A Service that must leave the very address that it asks for waits for nobody else.
+		// The pool check is skipped for a Service that requests the address that it already has. That case is decided
+		// below.
 		users := RequestersOf(vip)
 		if _, failure := a.poolOfRequested(r, want); failure != nil && !slices.Contains(users, r.Requester) {
 			return false
@@ -43,7 +45,9 @@ func (a *Allocator) isInWaitCycle(r *Request, want *AddressRequest) bool {
 			users[0].Namespace != service.Namespace {
 			return false
 		}
-		if users[0] == service { // a Service that requests its own address from a misspelt pool keeps the address
+		if users[0] == service {
+			// If the Service only waits for its own address, for example because it misspelled the pool, it keeps the
+			// address unless the reclaim policy says Reassign.
 			return len(seen) > 1 || a.coverageOf(want.Address, vip.Spec.Pool, r).Reassign
 		}
 		family := want.Family

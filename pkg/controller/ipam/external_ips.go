@@ -9,17 +9,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// kube-proxy takes the connections to an address in spec.externalIPs of a Service, so another Service would
-// not work there. But every tenant may write any addresses into this field. Therefore the field never takes
-// an address away from the Service that has it, and a pool keeps only a few listed addresses for each
-// namespace. The pool allocates the other listed addresses last.
+// kube-proxy intercepts connections to an address in spec.externalIPs of a Service, so another Service would not work
+// on that address. But any tenant can put any addresses into this field. The field therefore never takes an address
+// away from a Service, and a pool holds back only a few listed addresses for each namespace. The other listed addresses
+// are allocated last.
 
 const (
-	// MaxExternalIPs is the number of externalIPs of one Service that count.
+	// MaxExternalIPs is the number of entries in a Service's spec.externalIPs that are considered. The rest are
+	// ignored.
 	MaxExternalIPs = 64
-	// maxHeldExternalIPs is the number of addresses of a family that a pool keeps for the externalIPs of one namespace.
+	// maxHeldExternalIPs is the number of addresses per IP family that a pool holds back for the spec.externalIPs of
+	// one namespace.
 	maxHeldExternalIPs = 16
-	// maxSkippedAddresses limits the listed addresses that one search for a free address passes over.
+	// maxSkippedAddresses limits how many addresses lowestFree tries while it looks for one that no Service lists or
+	// claims.
 	maxSkippedAddresses = 1024
 )
 
@@ -27,7 +30,7 @@ const (
 type externalIPIndex struct {
 	byAddress   map[netip.Addr][]Requester // sorted
 	byService   map[Requester][]netip.Addr
-	byNamespace map[string][]netip.Addr // sorted, with an entry for each Service
+	byNamespace map[string][]netip.Addr // sorted, and an address appears once for each Service that lists it
 }
 
 func (e *externalIPIndex) add(service Requester, addr netip.Addr) {
@@ -89,16 +92,16 @@ func (a *Allocator) poolFor(namespace string, addr netip.Addr) *vipPool {
 	return nil
 }
 
-// isHeldForExternalIPs reports whether a pool keeps an address for the externalIPs of a namespace. A pool
-// keeps the lowest addresses without a VIP: at most maxHeldExternalIPs, half of its addresses, and what the namespace
-// could still get.
+// isHeldForExternalIPs reports whether a pool holds an address back, because a Service in the namespace lists it in
+// spec.externalIPs. Only the lowest listed addresses without a VIP are held back. Their number is limited by
+// maxHeldExternalIPs, by half of the pool's size, and by what remains of the namespace's maxAddressesPerNamespace.
 func (a *Allocator) isHeldForExternalIPs(namespace string, addr netip.Addr) bool {
 	p := a.poolFor(namespace, addr)
 	family := iprange.FamilyOf(addr)
 	if p == nil {
 		return false
 	}
-	if vip := a.vips[addr]; vip != nil { // a freed address is the namespace's own
+	if vip := a.vips[addr]; vip != nil { // of the addresses with a VIP, only the namespace's own freed ones are held
 		return vip.Spec.FreedAt != nil && vip.Spec.Namespace == namespace
 	}
 	inPool := func(other netip.Addr) bool { return iprange.FamilyOf(other) == family && p.allocatable.Contains(other) }
@@ -124,8 +127,8 @@ func (a *Allocator) isHeldForExternalIPs(namespace string, addr netip.Addr) bool
 	return left > 0
 }
 
-// externalIPBlocker returns a Service whose externalIPs keep an address from a requester. Services of one namespace
-// that list the same address do not block each other. A Service whose status shows the address is never
+// externalIPBlocker returns a Service whose spec.externalIPs keeps the requester from getting an address. Services in
+// one namespace that list the same address do not block each other. A Service whose status shows the address is never
 // blocked.
 func (a *Allocator) externalIPBlocker(r Requester, addr netip.Addr) (service Requester, kept bool) {
 	services := a.externalIPs.byAddress[addr]
@@ -142,14 +145,14 @@ func (a *Allocator) externalIPBlocker(r Requester, addr netip.Addr) (service Req
 	return Requester{}, false
 }
 
-// isBlockedByExternalIP is externalIPBlocker without the Service.
+// isBlockedByExternalIP reports whether another Service's spec.externalIPs keeps the requester from getting an address.
 func (a *Allocator) isBlockedByExternalIP(r Requester, addr netip.Addr) bool {
 	_, kept := a.externalIPBlocker(r, addr)
 	return kept
 }
 
-// describeExternalIPConflict says whose externalIPs keep an address from a requester, or returns "". An administrator may
-// reserve any address.
+// describeExternalIPConflict returns a message that names the Service whose spec.externalIPs blocks an address, or "".
+// Reservations are never blocked, because only administrators create them.
 func (a *Allocator) describeExternalIPConflict(addr netip.Addr, r *Request) string {
 	service, kept := a.externalIPBlocker(r.Requester, addr)
 	if !kept || r.Requester.isReservation() {

@@ -8,15 +8,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// Mapping is a line of a ConfigMap that maps an address to a Service. A line never competes with the Service that it
-// names. Otherwise a restore that creates the ConfigMap first would take the Service's own address away.
+// Mapping is a ConfigMap entry that maps an address to a Service. The entry never keeps that Service from being
+// allocated the address. Otherwise a restore that creates the ConfigMap first would take the Service's own address
+// away.
 type Mapping struct {
 	ConfigMap Requester
 	Address   netip.Addr
 }
 
-// competingFrontends returns the frontends of a VIP that may keep a Service from joining it. A ConfigMap that names the Service
-// lets it share the address with the other Services of the line, so only their ports count.
+// competingFrontends returns the frontends of a VIP that could keep a Service from joining it. If a ConfigMap maps the
+// address to the Service, no sharing key is needed, so that ConfigMap's frontends count only if another Service uses
+// one of the requested ports.
 func competingFrontends(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
 	naming := configMapsThatMap(vip, r)
 	if len(naming) == 0 {
@@ -29,13 +31,13 @@ func competingFrontends(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
 	})
 }
 
-// IsMappedTo reports whether a ConfigMap has a VIP, and maps it to a Service.
+// IsMappedTo reports whether a ConfigMap owns the VIP and maps it to the requesting Service.
 func IsMappedTo(vip *v1alpha1.VIP, r *Request) bool {
 	return hasConfigMapOwner(vip) && len(configMapsThatMap(vip, r)) > 0
 }
 
-// isMappedToAbsentServices reports whether a line keeps a VIP for other Services, which have no frontend on it. Otherwise a waiting
-// Service would take the address while they are created anew.
+// isMappedToAbsentServices reports whether a ConfigMap maps a VIP to other Services that currently have no frontend on
+// it. The address stays theirs, or a waiting Service would take it while they are being recreated.
 func isMappedToAbsentServices(vip *v1alpha1.VIP, r *Request) bool {
 	servesOther := func(f v1alpha1.Frontend) bool { return !r.isServiceOf(f) }
 	return hasConfigMapOwner(vip) && !IsMappedTo(vip, r) && !slices.ContainsFunc(vip.Spec.Frontends, servesOther)
@@ -45,8 +47,8 @@ func hasConfigMapOwner(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.Kind == v1alpha1.OwnerConfigMap })
 }
 
-// configMapsThatMap returns the ConfigMaps that map a VIP to a Service. It needs both sources: a new Service has no
-// frontend yet, and a new controller may not have read the ConfigMaps yet.
+// configMapsThatMap returns the ConfigMaps that map a VIP to the requesting Service. It checks both r.Mappings and the
+// VIP's frontends: a new Service has no frontend yet, and a new controller may not have read the ConfigMaps yet.
 func configMapsThatMap(vip *v1alpha1.VIP, r *Request) (naming []Requester) {
 	for _, m := range r.Mappings {
 		if addr, _ := AddressOf(vip); addr == m.Address {
@@ -65,8 +67,8 @@ func (r *Request) isServiceOf(f v1alpha1.Frontend) bool {
 	return f.Service.Namespace == r.Requester.Namespace && f.Service.Name == r.Requester.Name
 }
 
-// findMapped finds an address of the pools that a ConfigMap maps to the Service. It is for a Service whose pools have
-// no other address left, and which would have got this one if it had come before the ConfigMap.
+// findMapped finds an address in the pools that a ConfigMap maps to the Service. It is the last resort when the pools
+// are full. The Service would have been allocated this address if it had been created before the ConfigMap.
 func (a *Allocator) findMapped(r *Request, want *AddressRequest, pools []*vipPool) (Allocation, bool) {
 	for _, m := range r.Mappings {
 		inPools := slices.ContainsFunc(pools, func(p *vipPool) bool { return p.allocatable.Contains(m.Address) })

@@ -13,11 +13,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// maxItemsInMessage is the number of pools that a message names. The message of an event has 1024 characters
-// (k8s.io/apimachinery/pkg/apis/meta/v1 and core/v1 validation of events).
+// maxItemsInMessage is the number of pools, ranges or addresses that a message lists, because the message of an event
+// is limited to 1024 characters.
 const maxItemsInMessage = 5
 
-// newFailure returns the failure of a request that names an address.
+// newFailure returns the Failure for a request that specifies an address. The message starts with the field and the
+// address.
 func (want *AddressRequest) newFailure(result, format string, args ...any) *Failure {
 	text := fmt.Sprintf("%s: %s ", want.AddressField, want.Address) + fmt.Sprintf(format, args...)
 	return &Failure{Family: want.Family, Result: result, Message: text}
@@ -43,7 +44,7 @@ func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Fa
 		model.JoinFew(counts, ", ", maxItemsInMessage, len(pools)))}
 }
 
-// describeNoAutoAssign says why no pool serves a request that names neither a pool nor an address.
+// describeNoAutoAssign explains why no pool is available for a request that specifies neither a pool nor an address.
 func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) string {
 	if len(a.pools) == 0 {
 		return "no VIPPool exists. Create one"
@@ -57,7 +58,7 @@ func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) stri
 	return cause + ". " + remedy + ". " + a.describePools(r)
 }
 
-// describeInvalidPool is DescribeInvalidPool for a locked Allocator.
+// describeInvalidPool is DescribeInvalidPool for callers that hold a.mu.
 func (a *Allocator) describeInvalidPool(pool string) string {
 	if !slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.name() == pool && p.hasInvalidField }) {
 		return ""
@@ -65,13 +66,13 @@ func (a *Allocator) describeInvalidPool(pool string) string {
 	return InvalidPoolMessage(pool)
 }
 
-// InvalidPoolMessage says that a new address or port waits for an invalid pool. It leaves out the invalid value, which may name
-// the namespaces of other teams.
+// InvalidPoolMessage returns the message for a new address or port that waits until an invalid pool is corrected. It
+// does not quote the invalid value, which may reveal the namespaces of other teams.
 func InvalidPoolMessage(pool string) string {
 	return fmt.Sprintf("waiting for VIPPool %q, which is invalid. Correct the field that the pool's Ready condition names", pool)
 }
 
-// describeProblem says why the pool gives no address.
+// describeProblem explains why the pool cannot allocate addresses.
 func (p *vipPool) describeProblem() string {
 	if p.notReadyReason != "" {
 		return "the pool has the status " + p.notReadyReason + ". " + p.notReadyMessage
@@ -79,8 +80,8 @@ func (p *vipPool) describeProblem() string {
 	return "the pool is being deleted"
 }
 
-// describePools describes the pools. A Service reads only about pools for its namespace. If r is
-// nil, the text describes all pools.
+// describePools lists the existing pools for a message. For a Service, pools that are restricted to other namespaces
+// are only counted, so that their names are not revealed. If r is nil, all pools are listed.
 func (a *Allocator) describePools(r *Request) string {
 	if len(a.pools) == 0 {
 		return "No VIPPool exists"
@@ -105,7 +106,7 @@ func (a *Allocator) describePools(r *Request) string {
 	return "Existing pools: " + strings.Join(names, ", ")
 }
 
-// describePool names a pool, the first ranges of the pool, and the limits that keep Services out.
+// describePool returns a pool's name, its first ranges and its restrictions, for a message.
 func (a *Allocator) describePool(p *vipPool, r *Request) string {
 	var facts []string
 	for i, r := range p.allocatable.Ranges() {
@@ -130,8 +131,8 @@ func (a *Allocator) describePool(p *vipPool, r *Request) string {
 	return fmt.Sprintf("%q (%s)", p.name(), strings.Join(facts, ", "))
 }
 
-// describeRestrictions says which Services a pool is for; "" if the pool is for all. A Service does not
-// read the names of other namespaces.
+// describeRestrictions says which Services a pool is restricted to, or returns "" if it allows all. A message for a
+// Service does not reveal the names of other namespaces.
 func (a *Allocator) describeRestrictions(p *vipPool, r *Request) string {
 	var namespaces, services []string
 	for _, s := range p.serviceSelectors {
@@ -154,8 +155,8 @@ func (a *Allocator) describeRestrictions(p *vipPool, r *Request) string {
 		func(s string) bool { return s == "" }), " and ")
 }
 
-// describeUser names the requester that has an address or is about to get the address. A Service
-// reads only names of its own namespace.
+// describeUser names the requester that has an address, or has a pending allocation of it. A message for a Service does
+// not reveal names in other namespaces.
 func (a *Allocator) describeUser(addr netip.Addr, r *Request) string {
 	if vip := a.vips[addr]; vip != nil {
 		ofOtherNamespace := func(f v1alpha1.Frontend) bool {
@@ -174,7 +175,7 @@ func (a *Allocator) describeUser(addr netip.Addr, r *Request) string {
 	return "another Service"
 }
 
-// describeRequester names a requester in a message for another requester.
+// describeRequester names other in a message for the requester of r, without revealing names in other namespaces.
 func (a *Allocator) describeRequester(other Requester, r *Request) string {
 	if !r.Requester.isReservation() && !other.isReservation() &&
 		other.Namespace != r.Requester.Namespace {

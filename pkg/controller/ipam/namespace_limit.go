@@ -10,7 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// namespacesOf lists the namespaces whose Services have a VIP: as users, or during the reuse delay.
+// namespacesOf lists the namespaces whose address limit a VIP counts toward: those of its Services or, during the reuse
+// delay, that of its last Service.
 func namespacesOf(vip *v1alpha1.VIP) (namespaces []string) {
 	if vip.Spec.FreedAt != nil && vip.Spec.Namespace != "" {
 		return []string{vip.Spec.Namespace}
@@ -26,7 +27,7 @@ func namespacesOf(vip *v1alpha1.VIP) (namespaces []string) {
 	return namespaces
 }
 
-// sameUsers reports whether two versions of a VIP admit the same requesters.
+// sameUsers reports whether two versions of a VIP are equal in all fields that decide who may join it.
 func sameUsers(a, b *v1alpha1.VIP) bool {
 	return a.Spec.Namespace == b.Spec.Namespace &&
 		(a.Spec.FreedAt == nil) == (b.Spec.FreedAt == nil) &&
@@ -53,9 +54,8 @@ func (a *Allocator) adjustNamespaceCount(namespace string, addr netip.Addr, n in
 	}
 }
 
-// atNamespaceLimit reports whether the namespace of a requester has as many addresses of a pool as the pool
-// allows. An address that the namespace has already is no further address, and an address that the
-// requester replaces does not count.
+// atNamespaceLimit reports whether allocating addr would exceed the pool's maxAddressesPerNamespace. It is false for an
+// address that the namespace already has. An address that the requester is about to replace is not counted.
 func (a *Allocator) atNamespaceLimit(p *vipPool, r *Request, want *AddressRequest, addr netip.Addr) bool {
 	limit := int(p.object.Spec.MaxAddressesPerNamespace)
 	held := a.addressesByNamespace[r.Requester.Namespace]

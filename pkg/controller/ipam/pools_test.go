@@ -18,7 +18,7 @@ func TestOverlappingPoolsAreOrderedByAgeThenName(t *testing.T) {
 	states := resolvePools([]*v1alpha1.VIPPool{
 		object("c", made, "192.0.2.0/30"),
 		object("b", made, "192.0.2.3-192.0.2.8"),
-		object("a", metav1.NewTime(made.Add(time.Second)), "192.0.2.8-192.0.2.9"), // overlaps b alone, which is older
+		object("a", metav1.NewTime(made.Add(time.Second)), "192.0.2.8-192.0.2.9"), // overlaps only pool b, which is older
 		object("d", metav1.NewTime(made.Add(-time.Second)), "198.51.100.0/30"),
 	})
 	var got []string

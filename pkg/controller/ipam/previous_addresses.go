@@ -10,13 +10,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// PoolWaitTimeout is how long a Service waits for the pool of its earlier address, from its own creation and from the last
-// change of any pool. In a migration or a restore, pools and Services arrive one by one. The wait is well below the five
-// minutes after which Helm gives up, because a Service may also come from a cluster with other addresses.
+// PoolWaitTimeout is how long a Service waits for a pool that contains its previous address. It counts from the
+// Service's creation or the last change of any pool, whichever is later, because in a migration or restore the objects
+// arrive one by one. If it is too short, restored Services get new addresses. It must stay well below Helm's timeout of
+// five minutes, because a Service may come from a cluster with other addresses.
 const PoolWaitTimeout = 2 * time.Minute
 
-// findPrevious finds the earlier address of the Service, unless the status of another Service shows
-// the address.
+// findPrevious allocates the Service's previous address again, if a pool allows that and the address is free or can be
+// shared.
 func (a *Allocator) findPrevious(r *Request, want *AddressRequest) (Allocation, bool) {
 	addr := want.Previous
 	_, published := a.publishedByOther(addr, r)
@@ -38,7 +39,7 @@ func (a *Allocator) findPrevious(r *Request, want *AddressRequest) (Allocation, 
 	return Allocation{}, false
 }
 
-// remainingPoolWait returns how long a Service that did not get its earlier address still waits for it, or 0.
+// remainingPoolWait returns how much longer a Service waits for a pool with its previous address, or 0.
 func (a *Allocator) remainingPoolWait(r *Request, want *AddressRequest) time.Duration {
 	if !want.Previous.IsValid() || want.Replaces || a.isPreviousAddressLost(r, want) {
 		return 0
@@ -48,8 +49,8 @@ func (a *Allocator) remainingPoolWait(r *Request, want *AddressRequest) time.Dur
 	return max(0, PoolWaitTimeout-age)
 }
 
-// isPreviousAddressLost reports whether no further object would bring the earlier address back: somebody else has the address,
-// or a person has decided against it.
+// isPreviousAddressLost reports whether waiting for a pool is pointless: something else has the previous address, or
+// the Service requests an existing pool that does not contain it.
 func (a *Allocator) isPreviousAddressLost(r *Request, want *AddressRequest) bool {
 	addr := want.Previous
 	_, published := a.publishedByOther(addr, r)
@@ -65,7 +66,8 @@ func (a *Allocator) isPreviousAddressLost(r *Request, want *AddressRequest) bool
 	return false
 }
 
-// waitingForPoolFailure says that a Service waits for its earlier address. other says why it can get no other one, or is nil.
+// waitingForPoolFailure returns the failure for a Service that waits for a pool with its previous address. other is the
+// reason why the Service could not get any other address either, or nil.
 func (a *Allocator) waitingForPoolFailure(r *Request, want *AddressRequest, other *Failure) *Failure {
 	text := fmt.Sprintf("waiting for a VIPPool that can allocate the Service's previous address %s", want.Previous)
 	if owner, owned := a.addressOwners[want.Previous]; owned {
@@ -81,7 +83,7 @@ func (a *Allocator) waitingForPoolFailure(r *Request, want *AddressRequest, othe
 	return &Failure{Family: want.Family, Result: ResultNoPool, Message: text}
 }
 
-// recordPoolChanges records the time if a pool is new, changed or gone.
+// recordPoolChanges updates poolsChangedAt and poolsVersion if a pool was created, changed or deleted.
 func (a *Allocator) recordPoolChanges(pools []*vipPool) {
 	same := func(p, q *vipPool) bool {
 		return p.object.UID == q.object.UID && reflect.DeepEqual(&p.object.Spec, &q.object.Spec)
@@ -92,7 +94,8 @@ func (a *Allocator) recordPoolChanges(pools []*vipPool) {
 	}
 }
 
-// ReplaceClaimed replaces the addresses that one Service had before or requests. Other Services get such addresses last.
+// ReplaceClaimed updates the addresses that one Service claims, which are those that it previously had or now requests.
+// Other Services get claimed addresses last.
 func (a *Allocator) ReplaceClaimed(before, now []netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -22,7 +22,7 @@ const (
 	KindReservation Kind = "reservation"
 )
 
-// Requester names an object that asks for an address.
+// Requester identifies an object that requests an address: a Service, a ConfigMap or a reservation.
 type Requester struct {
 	Kind Kind
 	types.NamespacedName
@@ -56,8 +56,8 @@ func RequesterOfOwner(o v1alpha1.Owner) Requester {
 	return ConfigMap(types.NamespacedName{Namespace: o.Namespace, Name: o.Name})
 }
 
-// RequestersOf lists the requesters of a VIP: first the Services with frontends of their own, then
-// the owners. A mapped VIP always has the ConfigMap as an owner.
+// RequestersOf lists the requesters of a VIP: first the Services that requested it themselves, then the ConfigMaps and
+// reservations in spec.owners. Services that a ConfigMap maps to the VIP are not listed.
 func RequestersOf(vip *v1alpha1.VIP) []Requester {
 	var requesters []Requester
 	add := func(r Requester) {

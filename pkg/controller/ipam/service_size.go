@@ -14,8 +14,8 @@ type Size struct{ ports, sourceRanges int }
 // SizeOf returns the size of a Service with these numbers of ports and source ranges.
 func SizeOf(ports, sourceRanges int) Size { return Size{ports, sourceRanges} }
 
-// DescribeExcess names the limit of a pool that a Service exceeds, and the remedy; "" if the Service fits.
-// An address in no pool (nil) has the default limits.
+// DescribeExcess explains which limit of a pool the Service exceeds and how to fix that, or returns "" if the Service
+// is within the limits. If p is nil, the default limits apply.
 func (s Size) DescribeExcess(p *v1alpha1.VIPPool) string {
 	describe := func(count int, what string, limit int32, field string) string {
 		if p.Name == "" {
@@ -41,8 +41,7 @@ func (s Size) DescribeExcess(p *v1alpha1.VIPPool) string {
 	return ""
 }
 
-// exceedsAnyPoolLimit reports whether a request exceeds a limit of any pool. The failure of such a request
-// says nothing about smaller requests.
+// exceedsAnyPoolLimit reports whether a request has more ports or source ranges than at least one pool allows.
 func (a *Allocator) exceedsAnyPoolLimit(r *Request) bool {
 	return slices.ContainsFunc(a.pools, func(p *vipPool) bool {
 		return r.Size.DescribeExcess(p.object) != ""

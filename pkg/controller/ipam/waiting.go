@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// maxMessageUpdates limits the writes after one change. Many requesters may wait for the same address, and
-// the change gives all of them a new reason for waiting. Only the first ones report the new reason at
-// once. The other requesters report it when they ask again.
+// maxMessageUpdates limits how many waiting requesters are woken after one change only to update their failure message.
+// Many requesters may wait for the same address, and each update is a status write. The others update their message at
+// their next reconcile.
 const maxMessageUpdates = 10
 
 // addWaiting inserts a request in the order of ComparePriority. The requester must not have a waiting request.
@@ -39,14 +39,13 @@ func (a *Allocator) WaitingCount() int {
 	return len(a.waitingRequests)
 }
 
-// retryAllWaiting allocates free addresses to waiting requesters after pools changed. Every requester with
-// a new reason for waiting reports the reason.
+// retryAllWaiting retries all waiting requests after the pools changed, without a limit on message updates.
 func (a *Allocator) retryAllWaiting() {
 	a.retryWaiting(len(a.waitingRequests), func(*Request) bool { return true })
 }
 
-// retryWaitingFor allocates an address to waiting requesters after the users of the address changed. releasedBy are
-// the namespaces that gave the address back: their Services may have reached the limit of a pool before.
+// retryWaitingFor retries the waiting requests that could get addr, after the users of that address changed. releasedBy
+// are the namespaces that released the address. Their requests are also retried if they had hit the namespace limit.
 func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 	if len(a.waitingRequests) == 0 {
 		return
@@ -63,7 +62,9 @@ func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 			return true
 		case vip != nil && vip.Spec.FreedAt != nil:
 			return vip.Spec.Namespace == r.Requester.Namespace
-		default: // a request for all or nothing reports each family that has no free address
+		default:
+			// The address is in use, but may be shared. An AllOrNothing request is retried too, because its message
+			// must list each IP family without a free address.
 			return r.AllOrNothing || a.addressesByShareKey[r.shareKey()][addr] > 0
 		}
 	}
@@ -77,11 +78,10 @@ func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 	})
 }
 
-// retryWaiting allocates free addresses to the waiting requesters that may get one, in the order of
-// ComparePriority, and wakes the requesters. The allocation happens before the requester wakes, so that no other
-// requester can take the address first. After a failure, retryWaiting skips all requests with the same
-// failureKey, so that a long queue costs little. At most newReasons requesters wake because they
-// wait for a new reason.
+// retryWaiting tries to allocate addresses for the waiting requests that isCandidate selects, in the order of
+// ComparePriority. It allocates before it wakes a requester, so that nobody else can take the address in between. After
+// a failure it skips the requests with the same failureKey, which keeps a long queue cheap. It wakes at most newReasons
+// requesters only because their failure message changed.
 func (a *Allocator) retryWaiting(newReasons int, isCandidate func(*Request) bool) {
 	failed := map[failureKey]Failure{}
 	var served []Requester
@@ -116,8 +116,8 @@ func (a *Allocator) retryWaiting(newReasons int, isCandidate func(*Request) bool
 	}
 }
 
-// failureKey has the parts of a request that decide whether an address is available. Requests
-// with the same key fail for the same reason.
+// failureKey has the parts of a request that decide whether an address is available. Requests with the same key fail
+// for the same reason, so retryWaiting caches failures by this key.
 type failureKey struct {
 	family                  iprange.Family
 	addr                    netip.Addr
