@@ -77,3 +77,17 @@ func TestAMisspelledShareKeyKeepsTheAddress(t *testing.T) {
 		w.wantIngress("guest", "192.0.2.1")
 	})
 }
+
+func TestAnInvalidPoolStillBlocksAYoungerPoolThatOverlapsIt(t *testing.T) {
+	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
+		w.pool("bank", time.Hour, "192.0.2.0/28")
+		w.editPool("bank", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"bank"} })
+		w.pool("younger", 0, "192.0.2.0/28")
+		w.settle()
+		w.create(service("web", "IPv4"))
+		w.editPool("bank", poolTypos["spec.nodeSelector"])
+		w.settle()
+		w.wantCondition("web", "False")
+		w.wantVIPs("")
+	})
+}
