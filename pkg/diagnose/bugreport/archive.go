@@ -29,10 +29,10 @@ type Node struct {
 	Files map[string]string `json:"files"`
 }
 
-// directory holds all files of an archive.
+// directory is the top-level directory inside the archive.
 const directory = "fairlead-report"
 
-// Contents lists what an archive has, and what it lacks.
+// Contents lists the files in an archive, and what could not be read.
 type Contents struct {
 	Files  []string `json:"files"`
 	Unread []string `json:"unread,omitempty"`
@@ -46,7 +46,7 @@ type Archive struct {
 	now      time.Time
 	secrets  *secrets
 	contents Contents
-	err      error // the first of writing
+	err      error // the first write error
 }
 
 // New begins an archive.
@@ -55,15 +55,16 @@ func New(w io.Writer, now time.Time) *Archive {
 	return &Archive{zipper: zipper, files: tar.NewWriter(zipper), now: now, secrets: newSecrets()}
 }
 
-// AddList adds a list of objects as objects/RESOURCE.yaml. Later files lack the passwords of these objects and
-// keep their names, so add objects before events and logs.
+// AddList adds a list of objects as objects/RESOURCE.yaml. The passwords found in these objects are also redacted from
+// files that are added later, and the objects' names are protected from redaction. So add objects before events and
+// logs.
 func (a *Archive) AddList(resource string, list runtime.Object) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var documents []string
 	objects, err := a.secrets.redactList(list)
 	for _, object := range objects {
-		replaceTexts(object.Object, printable.Text) // the encoder refuses some control characters
+		replaceTexts(object.Object, printable.Text) // the YAML encoder rejects some control characters
 		text, errText := yaml.Marshal(object.Object)
 		documents = append(documents, string(text))
 		err = errors.Join(err, errText)
@@ -93,7 +94,8 @@ func (a *Archive) addUnread(what string, err error) {
 }
 
 func (a *Archive) add(name, text string) {
-	name = path.Clean("/" + printable.Line(name))[1:] // a node names its files
+	// A speaker chooses the names of its files, so make sure that the name stays inside the directory.
+	name = path.Clean("/" + printable.Line(name))[1:]
 	safe := printable.Text(text)
 	if a.err == nil {
 		a.err = a.files.WriteHeader(&tar.Header{

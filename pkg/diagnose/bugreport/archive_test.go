@@ -18,7 +18,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// written returns the files of an archive by name.
+// written calls fill on a new archive, and returns the archive's files by name.
 func written(t *testing.T, fill func(*Archive)) map[string]string {
 	t.Helper()
 	var buffer bytes.Buffer

@@ -12,15 +12,16 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// shortestSecret is the length from which a removed value is searched in other texts.
+// shortestSecret is the minimum length of a secret value that is also redacted from other texts. Shorter values would
+// match too much by accident.
 const shortestSecret = 6
 
-// secrets has the values that were removed from objects, and hides them in other texts. It spares names and
-// addresses: many an annotation with the word "secret" has only the name of a Secret.
+// secrets remembers the values that were removed from objects, and redacts them from other texts too. It never redacts
+// object names or IP addresses, because many annotations with "secret" in their key hold only the name of a Secret.
 type secrets struct {
-	// values are by namespace. Those of "" are hidden everywhere.
+	// values has the secret values by namespace. Those under the key "" are redacted in all namespaces and files.
 	values map[string]map[string]bool
-	names  map[string]bool // of all objects and their namespaces
+	names  map[string]bool // the names of all objects and of their namespaces
 }
 
 func newSecrets() *secrets {
@@ -39,9 +40,12 @@ func (s *secrets) redactList(list runtime.Object) (objects []unstructured.Unstru
 		s.names[object.GetName()], s.names[object.GetNamespace()] = true, true
 		found := removeFields(fields)
 		switch item.(type) {
-		case *corev1.Pod, *appsv1.DaemonSet, *appsv1.Deployment: // of Fairlead, whose logs may have these values
+		case *corev1.Pod, *appsv1.DaemonSet, *appsv1.Deployment:
+			// These workloads are Fairlead's own, and its logs may repeat their values. So redact them everywhere.
 			s.remember("", found)
-		default: // so that a tenant cannot choose a word that is then redacted from the files of others
+		default:
+			// Redact only within the namespace, so that a tenant cannot choose a word that then disappears from the
+			// objects of other tenants.
 			s.remember(object.GetNamespace(), found)
 		}
 		return nil
@@ -65,7 +69,7 @@ func (s *secrets) remember(namespace string, values []string) {
 	}
 }
 
-// redact removes the secrets from a text of a namespace, or of none ("").
+// redact removes secrets from a text that belongs to the given namespace, or to no namespace if that is "".
 func (s *secrets) redact(text, namespace string) string {
 	var values []string
 	for _, scope := range slices.Compact([]string{"", namespace}) {
@@ -75,7 +79,8 @@ func (s *secrets) redact(text, namespace string) string {
 			}
 		}
 	}
-	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) }) // one may be a part of another
+	// Redact the longest value first, because it may contain a shorter one.
+	slices.SortFunc(values, func(a, b string) int { return len(b) - len(a) })
 	for _, value := range values {
 		text = s.redactValue(text, value)
 	}
@@ -85,7 +90,7 @@ func (s *secrets) redact(text, namespace string) string {
 	return s.redactAssignments(text)
 }
 
-// redactValue removes a value wherever it is no part of a name or of an address.
+// redactValue replaces each occurrence of a value, except inside an object name or an IP address.
 func (s *secrets) redactValue(text, value string) string {
 	var b strings.Builder
 	for from := 0; ; {
@@ -104,8 +109,8 @@ func (s *secrets) redactValue(text, value string) string {
 	}
 }
 
-// redactAssignments removes the values behind words such as "password=". The end of "shop/token-service: no backend" is no
-// value.
+// redactAssignments removes the values after words such as "password=". It skips an object name that only contains such
+// a word, as in "shop/token-service: no backend".
 func (s *secrets) redactAssignments(text string) string {
 	var b strings.Builder
 	from := 0
@@ -129,7 +134,8 @@ const (
 	longestName = 253
 )
 
-// wordAround widens a part of a text for as long as it finds some letters.
+// wordAround extends text[start:end] in both directions over all characters that are in letters, and returns the
+// result.
 func wordAround(text string, start, end int, letters string) string {
 	before, after := text[max(0, start-longestName):start], text[end:min(len(text), end+longestName)]
 	start -= len(before) - len(strings.TrimRight(before, letters))
@@ -137,7 +143,7 @@ func wordAround(text string, start, end int, letters string) string {
 	return text[start:end]
 }
 
-// inName reports whether a part of a text is in the name of an object, or in NAMESPACE/NAME.
+// inName reports whether text[start:end] is part of a known object name, or of NAMESPACE/NAME.
 func (s *secrets) inName(text string, start, end int) bool {
 	for name := range strings.SplitSeq(wordAround(text, start, end, nameLetters), "/") {
 		if !s.names[strings.TrimRight(name, ".")] {
@@ -147,7 +153,7 @@ func (s *secrets) inName(text string, start, end int) bool {
 	return true
 }
 
-// inAddress reports whether a part of a text is in an IP address.
+// inAddress reports whether text[start:end] is part of an IP address.
 func inAddress(text string, start, end int) bool {
 	four, six := wordAround(text, start, end, ipv4Letters), wordAround(text, start, end, ipv6Letters)
 	return slices.ContainsFunc([]string{strings.TrimSuffix(four, "."), six, strings.TrimSuffix(six, ":")}, func(word string) bool {

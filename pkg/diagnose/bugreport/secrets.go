@@ -7,27 +7,28 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// removed stands in the place of what may be a password.
+// removed replaces each value that may be a password.
 const removed = "REMOVED"
 
-// secretWords are parts of the names of things that may be secret.
+// secretWords is a regular expression for the words that mark a field, variable or annotation as possibly secret.
 const secretWords = `passw|passphrase|secret|token|credential|(?:api|access|private)[_-]?key|authoriz|cookie|payload|` +
 	`expectedReply|bodyContains`
 
 var (
 	secretName = regexp.MustCompile(`(?i)` + secretWords + `|pass$|pwd|key$|auth$`)
-	// harmlessName matches the fields and annotations that secretName matches, and that hold only a name.
+	// harmlessName matches the fields and annotations that hold only a name, although secretName matches them.
 	harmlessName = regexp.MustCompile(`^(key|topologyKey|secretName)$|(/share|[/-]sharing)-key$`)
-	// mapping matches a value of a ConfigMap that maps an address to a Service, under any key.
+	// mapping matches a ConfigMap value that maps an address to a Service. Such a value is kept whatever its key is.
 	mapping = regexp.MustCompile(`^\s*[0-9a-fA-F]*[.:][0-9a-fA-F.:]+\s*=`)
-	// keptAnnotation matches the annotations that Fairlead reads or writes. Others may repeat a whole object,
-	// as last-applied-configuration does, or the command line of a node with its token.
+	// keptAnnotation matches the annotations that Fairlead reads or writes. The values of all others are removed,
+	// because they may contain a whole object (last-applied-configuration), or a node's command line with its token.
 	keptAnnotation = regexp.MustCompile(
 		`^(fairlead\.dev/|metallb\.(io|universe\.tf)/|lbipam\.cilium\.io/|io\.cilium/lb-ipam-|kube-vip\.io/|` +
 			`service\.(beta\.)?kubernetes\.io/(load-balancer-source-ranges|topology-mode)$)`)
-	// patterns match secrets in any text. The first group stays.
+	// patterns match secrets in any text. The first capture group is kept, and the rest of the match is replaced.
 	patterns = []*regexp.Regexp{
-		// A key without its last line ends with its base64, so that it does not take the rest of a log.
+		// A PEM private key. If the END line is missing, the match stops after the base64 data, so that it does not
+		// swallow the rest of a log.
 		regexp.MustCompile(`()-----BEGIN [A-Z ]*PRIVATE KEY-----(?:(?:\s|\\+[nr])*(?:(?:Proc-Type|DEK-Info): [\w,-]+|[\w+/=]+))*` +
 			`(?:(?:\s|\\+[nr])*-----END [A-Z ]*-----)?`),
 		regexp.MustCompile(`()\beyJ[\w-]+\.[\w-]+\.[\w-]*`),         // JSON Web Tokens
@@ -35,13 +36,14 @@ var (
 		regexp.MustCompile(`(://)[^\s/@]+@`),                        // user and password in a URL
 		regexp.MustCompile(`(/[^\s?"']*\?)[^\s"'}\\]*[^\s"'}\\:,]`), // the query of a URL or a path
 	}
-	// assignment matches the name of something secret with its value. The first group stays.
+	// assignment matches a secret's name followed by its value, as in password=VALUE. The first capture group is the
+	// name with the separator, and is kept.
 	assignment = regexp.MustCompile(`(?i)((?:(?:` + secretWords + `)[\w-]*|\b(?:pass|pwd))(?:\\?["']\s*:\s*| ?= ?|: +))` +
 		`(?:\\?"[^"\n]*"|'[^'\n]*'|[^\s,}]+)`)
 )
 
-// removeFields removes the values of those fields of an object in which people keep passwords. It returns the values
-// that other texts may repeat.
+// removeFields walks a JSON value, and redacts the fields that commonly hold passwords. It returns the removed values,
+// so that they can be redacted from other texts too.
 func removeFields(value any) (found []string) {
 	switch value := value.(type) {
 	case []any:
@@ -49,7 +51,8 @@ func removeFields(value any) (found []string) {
 			found = append(found, removeFields(item)...)
 		}
 	case map[string]any:
-		delete(value, "managedFields") // these two are only long
+		// managedFields and images are not secret, but are long and of no use in a report.
+		delete(value, "managedFields")
 		delete(value, "images")
 		for key := range value {
 			found = append(found, removeField(value, key)...)
@@ -68,17 +71,20 @@ func removeField(object map[string]any, key string) (found []string) {
 				annotations[name] = removed
 			}
 		}
-	case "labels", "matchLabels", "data": // people choose the keys
+	case "labels", "matchLabels", "data":
+		// Users choose the keys of these maps, so redact each entry by its key alone.
 		entries, _ := object[key].(map[string]any)
 		for name := range entries {
 			found = append(found, removeIfSecret(entries, name)...)
 		}
 	case "env", "httpHeaders":
 		return removeValues(object[key])
-	case "payload", "expectedReply", "bodyContains", "binaryData": // the first three are of health checks
+	case "payload", "expectedReply", "bodyContains", "binaryData":
+		// The first three are health check fields, which may contain credentials.
 		object[key] = removed
 	case "command", "args":
-		command, _, _ := unstructured.NestedStringSlice(object, "command") // anything else is no command of Fairlead
+		// A missing or malformed command counts as another program's.
+		command, _, _ := unstructured.NestedStringSlice(object, "command")
 		if !IsOwnCommand(command) {
 			object[key] = removed
 		}
@@ -88,7 +94,7 @@ func removeField(object map[string]any, key string) (found []string) {
 	return found
 }
 
-// removeIfSecret removes a text under a key that names something secret, and returns the text.
+// removeIfSecret redacts object[key] if the key's name suggests a secret, and returns the removed value.
 func removeIfSecret(object map[string]any, key string) []string {
 	text, _ := object[key].(string)
 	if text == "" || !secretName.MatchString(key) || harmlessName.MatchString(key) || mapping.MatchString(text) {
@@ -98,7 +104,8 @@ func removeIfSecret(object map[string]any, key string) []string {
 	return []string{text}
 }
 
-// removeValues removes the values from a list of names and values, except the settings of Go's runtime.
+// removeValues redacts all values in a list of name and value pairs, such as env, except the Go runtime's settings. It
+// returns the values whose names suggest a secret.
 func removeValues(list any) (found []string) {
 	items, _ := list.([]any)
 	for _, item := range items {
@@ -116,7 +123,7 @@ func removeValues(list any) (found []string) {
 	return found
 }
 
-// replaceTexts changes all texts of a value of JSON.
+// replaceTexts applies replace to every string value in a decoded JSON value.
 func replaceTexts(value any, replace func(string) string) any {
 	switch value := value.(type) {
 	case string:
@@ -133,8 +140,8 @@ func replaceTexts(value any, replace func(string) string) any {
 	return value
 }
 
-// IsOwnCommand reports whether the command of a container is a program of Fairlead. No flag of these programs
-// takes a password. Nothing is known about the arguments and logs of other containers.
+// IsOwnCommand reports whether a container runs one of Fairlead's programs. None of their flags takes a password, so a
+// report may include their arguments and logs. Those of other containers may contain anything.
 func IsOwnCommand(command []string) bool {
 	return len(command) > 0 && slices.Contains([]string{"fairlead-speaker", "fairlead-controller"}, command[0])
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Subjects lists what a user may mean by the start of an argument of FindVIPs. Objects that cannot be read are left out.
+// Subjects returns shell completions for an argument of FindVIPs, of which the user has typed start. Objects that
+// cannot be read are left out.
 func (r *Reader) Subjects(ctx context.Context, start string) (names []string) {
 	resource, _, qualified := strings.Cut(start, "/")
 	add := func(namespace, name string) {
@@ -36,7 +37,7 @@ func (r *Reader) Subjects(ctx context.Context, start string) (names []string) {
 		namespace = resource
 	}
 	if services, err := r.Clients.Core.CoreV1().Services(namespace).List(ctx, metav1.ListOptions{}); err == nil {
-		for _, service := range services.Items { // some have no VIP
+		for _, service := range services.Items { // also offer Services that have no VIP yet
 			if service.Spec.Type == corev1.ServiceTypeLoadBalancer {
 				add(namespace, service.Name)
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// BGPCluster reads what the configuration of a router depends on.
+// BGPCluster reads the Nodes, BGPPeers and VIPPools from which a router's configuration is generated.
 func (r *Reader) BGPCluster(ctx context.Context) (routerconfig.Cluster, error) {
 	var facts explain.Facts
 	if err := r.readNodes(ctx, &facts); err != nil {

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// maxEgressPolicies limits the policies whose pods a test reads.
+	// maxEgressPolicies limits the number of NetworkPolicies whose pods a test lists.
 	maxEgressPolicies = 8
-	// askedClientNodes is how many nodes of these pods trace their packets.
+	// askedClientNodes limits how many nodes of client pods are queried, so that they trace those pods' packets.
 	askedClientNodes = 8
 )
 
-// readClientPods reads the pods of the NetworkPolicies that admit egress to only one of a VIP and its backends.
+// readClientPods lists the pods of the NetworkPolicies that allow egress either to a VIP or to its backends, but not to
+// both.
 func (t *tester) readClientPods(ctx context.Context) {
 	requested := map[string]bool{}
 	pods := map[string][]connectivity.ClientPod{}
@@ -34,7 +35,8 @@ func (t *tester) readClientPods(ctx context.Context) {
 					continue
 				}
 				requested[name] = true
-				// The right to list pods may be missing. The test then names the policy, and no pod.
+				// Ignore errors, because the user may not be allowed to list pods. The result then names only the
+				// policy.
 				if selected, err := t.readPodsOf(ctx, policy); err == nil {
 					pods[name] = selected
 				}
@@ -55,7 +57,8 @@ func (t *tester) readPodsOf(ctx context.Context, policy *networkingv1.NetworkPol
 		return nil, err
 	}
 	for _, pod := range list.Items {
-		if pod.Status.Phase != corev1.PodRunning || pod.Spec.HostNetwork { // no policy applies to the host's network
+		// NetworkPolicies do not apply to pods on the host network.
+		if pod.Status.Phase != corev1.PodRunning || pod.Spec.HostNetwork {
 			continue
 		}
 		client := connectivity.ClientPod{Name: pod.Name, Node: pod.Spec.NodeName, Labels: pod.Labels}
@@ -69,8 +72,8 @@ func (t *tester) readPodsOf(ctx context.Context, policy *networkingv1.NetworkPol
 	return pods, nil
 }
 
-// nodesOfClientPods returns some nodes that have such pods, and a speaker. Only a pod's own node sees its egress
-// policy drop a packet.
+// nodesOfClientPods returns up to askedClientNodes nodes that run a speaker and a pod found by readClientPods. These
+// nodes must be queried, because only a pod's own node sees its egress policy drop a packet.
 func (t *tester) nodesOfClientPods() (nodes []string) {
 	for _, service := range t.facts.Services {
 		for _, pods := range service.ClientPods {

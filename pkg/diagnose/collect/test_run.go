@@ -18,9 +18,9 @@ const speakerPort = 7473
 
 // TestOptions are the flags of kubectl fairlead test.
 type TestOptions struct {
-	// Nodes are the nodes to ask, of those that announce the VIP by BGP. If it is empty, some are chosen.
+	// Nodes are the nodes to query if the VIP is announced by BGP. If it is empty, a random sample is queried.
 	Nodes []string
-	// NoConnect says that this machine is no client.
+	// NoConnect disables the connections from this machine to the VIP.
 	NoConnect bool
 	Request   connectivity.Request
 	// Startup is how long the program has taken to start. It counts against connectivity.Timeout.
@@ -35,12 +35,14 @@ type tester struct {
 	facts    connectivity.Facts
 }
 
-// Test reads the cluster, and tests the connectivity of the VIPs that arg stands for: see FindVIPs.
+// Test reads the cluster, and tests the connectivity of the VIPs that arg refers to. FindVIPs describes the forms of
+// arg.
 func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (connectivity.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectivity.Timeout-options.Startup)
 	defer cancel()
 	t := &tester{Reader: r, options: options, facts: connectivity.Facts{Request: options.Request}}
-	// Not all of the reading heeds the context: a credential plugin does not, nor does decoding a long list.
+	// Read in a goroutine, so that the deadline holds even for work that ignores the context, such as a credential
+	// plugin or the decoding of a long list.
 	var test connectivity.Test
 	prepared := make(chan error, 1)
 	go func() { prepared <- t.prepare(ctx, arg, &test) }()
@@ -60,7 +62,7 @@ func (r *Reader) Test(ctx context.Context, arg string, options TestOptions) (con
 	return test.Run(ctx), nil
 }
 
-// prepare reads the cluster, and fills in the test of what arg names.
+// prepare reads the cluster, and fills in test for the Service or VIP that arg refers to.
 func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Test) error {
 	read, err := t.Facts(ctx)
 	if err != nil {
@@ -89,7 +91,7 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	}
 	*test = t.planTest(ctx, cluster, read, names)
 	_, port := connectivity.CutPort(arg)
-	return port.Apply(test.Targets[0]) // an address is one target
+	return port.Apply(test.Targets[0]) // only an address can have a port, and it has one target
 }
 
 // planTest chooses the nodes to ask about the VIPs with the given names.
@@ -99,7 +101,7 @@ func (t *tester) planTest(ctx context.Context, cluster *explain.Cluster, read ex
 	for _, name := range names {
 		way, asked := t.planVIP(cluster, cluster.VIP(name))
 		way.RoutesUnread = way.VIP.Spec.ByBGP() && !cluster.KnowsNodes(way.VIP)
-		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has checked it
+		addr, _ := netip.ParseAddr(way.VIP.Spec.Address) // the API server has validated the address
 		way.NodeAddr = speakerAddress(read, asked, addr)
 		t.facts.Targets = append(t.facts.Targets, way)
 		nodes = append(nodes, asked...)
@@ -109,7 +111,8 @@ func (t *tester) planTest(ctx context.Context, cluster *explain.Cluster, read ex
 	return connectivity.Test{Facts: t.facts, Question: t.question, Nodes: nodes, Ask: t.askNodes, Connect: !t.options.NoConnect}
 }
 
-// speakerAddress returns the speaker's port on the first node, in the family of a VIP, or an invalid one.
+// speakerAddress returns the address of the speaker's metrics port on nodes[0], in the VIP's IP family. The result is
+// invalid if the node has no such address.
 func speakerAddress(read explain.Facts, nodes []string, vip netip.Addr) netip.AddrPort {
 	for _, node := range read.Nodes {
 		for _, addr := range kube.NodeAddresses(node) {
@@ -121,7 +124,7 @@ func speakerAddress(read explain.Facts, nodes []string, vip netip.Addr) netip.Ad
 	return netip.AddrPort{}
 }
 
-// askNodes returns the findings of some nodes.
+// askNodes sends a question to the speakers of the given nodes, and returns their findings.
 func (t *tester) askNodes(ctx context.Context, nodes []string, question connectivity.Question) connectivity.Replies {
 	replies, err := kube.Ask[connectivity.Findings](ctx, t.Clients, nodes, connectivity.Topic, question)
 	found := connectivity.Replies{Findings: map[string]connectivity.Findings{}, Failures: map[string]error{}, Err: err}

@@ -11,8 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Top asks the speakers for the traffic of the Service or VIP in args. Without args it asks for all Services of a
-// namespace, or with "" of the cluster.
+// Top queries the speakers for the traffic of the Service or VIP in args. Without args it covers all Services in
+// namespace, or in the whole cluster if namespace is "".
 func (r *Reader) Top(ctx context.Context, args []string, namespace string, timeout time.Duration) (*explain.Top, error) {
 	facts, err := r.Facts(ctx)
 	if err != nil {

@@ -9,9 +9,9 @@ import (
 // Versions names the releases of Fairlead's programs. Programs read it as JSON.
 type Versions struct {
 	Plugin string `json:"plugin"`
-	// Controllers has their images.
+	// Controllers has the container image of each controller Deployment.
 	Controllers []string `json:"controllers,omitempty"`
-	// Speakers counts the living speakers by release.
+	// Speakers counts the running speakers by version.
 	Speakers map[string]int `json:"speakers,omitempty"`
 }
 

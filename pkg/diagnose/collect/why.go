@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 )
 
-// Why explains each VIP that arg stands for: see FindVIPs.
+// Why explains each VIP that arg refers to. FindVIPs describes the forms of arg.
 func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) {
 	facts, err := r.Facts(ctx)
 	if err != nil {
@@ -35,7 +35,8 @@ func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) 
 // WhyAll explains each VIP that has a Service, and each Service that is waiting for a VIP. It reads no events, which would
 // cost a request for each VIP.
 func (r *Reader) WhyAll(ctx context.Context) (explain.Answers, error) {
-	// Services come first. Otherwise one that was created in between would seem to have no VIP.
+	// List Services before VIPs. Otherwise a Service that is created between the two requests would seem to have no
+	// VIP.
 	services, errServices := r.Clients.Core.CoreV1().Services(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	facts, err := r.Facts(ctx)
 	if err != nil {
@@ -55,13 +56,15 @@ func (r *Reader) WhyAll(ctx context.Context) (explain.Answers, error) {
 		s.readDeployments(ctx)
 		s.readLeader(ctx)
 		answers.Pending = explain.PendingServices(facts, s.installation)
-	} else if len(answers.VIPs) == 0 { // no answer would say that the Services were not read
+	} else if len(answers.VIPs) == 0 {
+		// The error is normally shown in each VIP's answer. Without any answer it would be lost, so return it.
 		return answers, fmt.Errorf("read Services: %w", errServices)
 	}
 	return answers, nil
 }
 
-// readService returns nil for an empty name. A Service that cannot be read has only its name.
+// readService reads a Service, or returns nil for an empty name. If the request fails, it records the error and returns
+// a Service that has only its name.
 func (r *Reader) readService(ctx context.Context, facts *explain.Facts, name types.NamespacedName) *corev1.Service {
 	if name.Name == "" {
 		return nil

@@ -25,14 +25,14 @@ func (s *fixture) tracedOn(nodes ...string) {
 	}
 }
 
-// losesACK lets the caller's requests stall after the handshake. The holder answers it by a route.
+// losesACK makes the caller's requests stall after the handshake. back is the holder's route to the caller.
 func (s *fixture) losesACK(back ReturnRoute) {
 	s.call.Outcome, s.call.Symptom = Unhealthy, Stalled
 	s.holder.ReturnRoutes = map[netip.Addr]ReturnRoute{s.call.From: back}
 	s.port.Traces = []TracedFlow{{Stage: model.StageLeft, Client: s.call.From, Reply: true, Retransmitted: true}}
 }
 
-// probedBy sets the outcomes of the two pods for the holder, and for the next holder.
+// probedBy sets the outcomes of probing the two pods from the holder, and from the node that would take over.
 func (s *fixture) probedBy(holder, next [2]Outcome) {
 	s.silent()
 	s.way.Client, s.way.ClientIsNextHolder = "n2", true

@@ -10,10 +10,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// A failed probe has many causes. The probe from the pod's own node tells the pod from the path to it, the trace shows
-// where the path ends, and other pods and the other family tell one pod from all.
+// This file finds out why a backend probe failed. A probe from the pod's own node separates a broken pod from a broken
+// path, the packet trace shows where the path ends, and the other pods and the other IP family show whether one pod is
+// affected or all.
 
-// whyExcluded says why a backend fails the health check or the probe that keeps it out.
+// whyExcluded explains why a backend that is excluded from new connections fails its health check or outlier probe.
 func (j *judge) whyExcluded(t *probedBackend) reason.Finding {
 	if j.frontend.HealthCheck == nil {
 		return j.whyFails(t, t.fails[0], t.worst)
@@ -32,7 +33,8 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	drops := j.flows(func(p nodeFlow) bool {
 		return p.isForeignDrop() && p.Server == t.addr && (p.node == from || p.node == t.node)
 	})
-	// The pod's node may also drop its own clients of the VIP. A drop of the probe itself explains its failure better.
+	// The pod's node may also drop unrelated connections to the VIP. Prefer a drop of the probe's own packets, because
+	// that explains the failure better.
 	if i := slices.IndexFunc(drops, func(drop nodeFlow) bool { return j.hasLeft(from, drop) }); i > 0 {
 		drops[0], drops[i] = drops[i], drops[0]
 	}
@@ -68,7 +70,8 @@ func (j *judge) hasLeft(node string, flow nodeFlow) bool {
 	})) > 0
 }
 
-// sentByOwnNode returns a filter for the packets that the node of a pod has made itself.
+// sentByOwnNode returns a filter that matches packets which originate on the pod's node: they were traced there, but
+// not as arriving from outside.
 func (j *judge) sentByOwnNode(t *probedBackend) func(nodeFlow) bool {
 	return func(drop nodeFlow) bool {
 		return drop.node == t.node && len(j.flows(func(p nodeFlow) bool {
@@ -77,8 +80,8 @@ func (j *judge) sentByOwnNode(t *probedBackend) func(nodeFlow) bool {
 	}
 }
 
-// whyNotListening explains a pod that refuses its own node. It compares the pod with its address of the other family,
-// and with the other pods.
+// whyNotListening explains a pod that refuses connections even from its own node. The pod may listen on only one IP
+// family. Otherwise, if no other pod answers either, the targetPort is probably wrong.
 func (j *judge) whyNotListening(t *probedBackend) reason.Finding {
 	for _, way := range j.Targets {
 		i := slices.IndexFunc(way.Frontends, func(f *v1alpha1.Frontend) bool {
@@ -123,7 +126,8 @@ func (j *judge) whyNoReply(t *probedBackend, from string, symptom Symptom, ownPa
 	return reason.NoReply.For()
 }
 
-// whyUnreachable says where the path ends to a pod that answers its own node, if no traced rule has dropped a packet.
+// whyUnreachable explains a pod that answers its own node but not the node from, when no traced rule has dropped a
+// packet. It uses the traces of both nodes to say where the packets are lost.
 func (j *judge) whyUnreachable(t *probedBackend, from string) reason.Finding {
 	sent := j.flows(func(p nodeFlow) bool {
 		return p.node == from && p.Server == t.addr && p.Stage == model.StageLeft && !p.Reply
@@ -153,7 +157,8 @@ func (j *judge) whyUnreachable(t *probedBackend, from string) reason.Finding {
 	return reason.BetweenNodes.For(t.name(), from, where+j.describeOtherNodes(t, from)+j.describeDropCounters(t.node, from), t.node, j.policies.asPossibleCause())
 }
 
-// describeOtherNodes names further nodes that the backend answers, as the end of a sentence.
+// describeOtherNodes returns a sentence to append to a message, which lists the other nodes that can reach the backend.
+// It returns "" if there are none.
 func (j *judge) describeOtherNodes(t *probedBackend, from string) string {
 	nodes := slices.DeleteFunc(slices.Sorted(maps.Keys(t.byNode)), func(node string) bool {
 		return node == from || node == t.node || t.byNode[node].Outcome != Answered
@@ -164,7 +169,8 @@ func (j *judge) describeOtherNodes(t *probedBackend, from string) string {
 	return ". It does respond to " + listNames(nodes)
 }
 
-// nextHolderSteps judges the path that clients would take after a failover, as far as it is worse than today's.
+// nextHolderSteps judges the path through the node that would hold the VIP after a failover. It reports only the
+// problems that the current holder does not have.
 func (j *judge) nextHolderSteps() []Step {
 	port := j.ports[j.Client]
 	if !j.ClientIsNextHolder || port == nil || len(j.serving) == 0 || slices.Contains(j.serving, j.Client) {
@@ -177,13 +183,14 @@ func (j *judge) nextHolderSteps() []Step {
 		return warn(rules.Seen, rules.found)
 	}
 	if len(j.nodesWithFullConntrack(j.Client)) > 0 {
-		return nil // step conntrack tells it
+		return nil // conntrackSteps already reports the full table
 	}
 	reached := 0
 	for _, t := range j.backends {
 		probe := t.byNode[j.Client]
 		switch {
-		case t.worst.OnlyAnswersNode: // the next holder has not tried the VIP as source IP
+		case t.worst.OnlyAnswersNode:
+			// Skip the backend: it fails only with the VIP as source IP, which the next holder could not try.
 		case probe.Outcome == Answered, probe.Tunnel && !probe.Excluded && t.byNode[t.node].Outcome == Answered:
 			reached++
 		case probe.Outcome == NotTried, len(t.answers) == 0, probe.DSR, probe.Tunnel && !probe.Excluded:
@@ -191,7 +198,9 @@ func (j *judge) nextHolderSteps() []Step {
 			steps := warn(t.name()+": "+probe.Detail, j.whyFails(t, j.Client, probe))
 			if probe.Symptom == LargeFails && t.node == j.Holder &&
 				slices.ContainsFunc(j.backends, func(other *probedBackend) bool { return other.node == j.Client }) {
-				steps[0].State = Broken // large answers of that node's backends take the same way to the holder today
+				// Clients are affected already: large replies from the backends on the next holder cross the same path
+				// to the current holder.
+				steps[0].State = Broken
 			}
 			return steps
 		}

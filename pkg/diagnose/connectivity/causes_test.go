@@ -34,7 +34,7 @@ func (s *fixture) onNode(node string, change func(*Findings)) {
 	s.Findings[node] = found
 }
 
-// trace lets both nodes trace.
+// trace marks both nodes as having traced packets, with the given flows.
 func (s *fixture) trace(n1, n2 []TracedFlow) {
 	s.port.Traces, s.n2().Traces = n1, n2
 	for node := range s.Findings {
@@ -62,7 +62,7 @@ func selecting(key, value string) *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: map[string]string{key: value}}
 }
 
-// onlyClients lets web-2 get its clients by tunnel, and refuse other nodes.
+// onlyClients makes pod web-2 receive client traffic through a tunnel, but refuse direct probes from other nodes.
 func (s *fixture) onlyClients() {
 	s.frontend.Forwarding, s.way.Client = v1alpha1.ForwardTransparent, "n2"
 	s.port.Backends[1].Outcome, s.port.Backends[1].Tunnel = Refused, true

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	// From these shares of its limit, in percent, the conntrack table is full, and nearly full.
+	// The conntrack table counts as full, or as nearly full, from these percentages of nf_conntrack_max.
 	fullConntrack, nearlyFullConntrack = 98, 90
-	// minHalfOpen half-open connections are no accident. Each of their clients must have two, which the forged
-	// addresses of a SYN flood have not.
+	// minHalfOpen is the number of half-open connections from which the test reports a problem. Only clients with at
+	// least two count, because a SYN flood uses each forged address once.
 	minHalfOpen = 5
-	// They break a port if they are more than one of brokenShare connections.
+	// Half-open connections mark a port as Broken if they are more than 1/brokenShare of its connections.
 	brokenShare = 5
 )
 
@@ -24,13 +24,13 @@ func (f Findings) conntrackAbove(percent int) bool {
 	return f.ConntrackMax > 0 && 100*f.Conntrack >= percent*f.ConntrackMax
 }
 
-// nodesWithFullConntrack returns those of some nodes whose table of conntrack is full.
+// nodesWithFullConntrack returns the given nodes whose conntrack table is full.
 func (j *judge) nodesWithFullConntrack(nodes ...string) []string {
 	return slices.DeleteFunc(nodes, func(node string) bool { return !j.Findings[node].conntrackAbove(fullConntrack) })
 }
 
-// conntrackSteps judges the conntrack tables of the nodes that were asked. A full one is broken if a probe through it
-// has failed.
+// conntrackSteps warns about queried nodes whose conntrack table is nearly full. The step is Broken if the table is
+// full, the node serves the VIP or runs a backend, and a connection of the test has failed.
 func (j *judge) conntrackSteps() (steps []Step) {
 	for _, node := range slices.Sorted(maps.Keys(j.ports)) {
 		found := j.Findings[node]
@@ -52,8 +52,9 @@ func (j *judge) conntrackSteps() (steps []Step) {
 	return steps
 }
 
-// flowtableSteps warns of flowtables on the nodes that were asked, if replies pass IPVS. The connections of a test are too short
-// to be offloaded, so they prove nothing.
+// flowtableSteps warns if a queried node has another program's nftables flowtable, which can take packets past IPVS.
+// That matters only if replies must pass IPVS. The test's own connections are too short to be offloaded, so their
+// success does not rule out the problem.
 func (j *judge) flowtableSteps() []Step {
 	if j.frontend.IsDelegated() || !isMasqueraded(j.frontend) {
 		return nil
@@ -72,10 +73,11 @@ func (j *judge) flowtableSteps() []Step {
 	return []Step{s.because(reason.Flowtable.For(listNames(model.Distinct(names))))}
 }
 
-// unknownBackendsOf returns the addresses that have got connections, and that no EndpointSlice lists.
+// unknownBackendsOf returns the addresses that received connections for the frontend according to conntrack, although
+// they are neither planned backends nor pods in the Service's EndpointSlices.
 func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	if !isMasqueraded(j.frontend) || j.mayUseHostPort(port) {
-		return nil // a backend may hand the VIP to a host port
+		return nil // a backend may legitimately DNAT the connection to the pod behind a hostPort
 	}
 	if len(port.UnknownBackends) == 0 || len(port.Backends) == 0 || j.frontend.IsDelegated() && len(j.endpointSlices()) == 0 {
 		return nil
@@ -90,7 +92,8 @@ func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	return unknown
 }
 
-// mayUseHostPort reports whether a port of a node is the only backend. If that is the holder's host port, conntrack shows its pod.
+// mayUseHostPort reports whether the frontend's only backend is a port on a node. If that is a hostPort on the holder,
+// conntrack shows the pod behind it, which must not be reported as an unknown backend.
 func (j *judge) mayUseHostPort(port *PortFindings) bool {
 	backends := j.frontend.Backends
 	if backends == nil || port.Active != 1 {
@@ -101,8 +104,8 @@ func (j *judge) mayUseHostPort(port *PortFindings) bool {
 	return backends.Kind == v1alpha1.BackendNodes || listsNode
 }
 
-// returnRouteSteps judges the half-open connections of real clients, as after asymmetric routing. They tell of
-// clients in places from which the test cannot connect.
+// returnRouteSteps reports real clients whose TCP connections stay half-open, which is typical of asymmetric routing.
+// This reveals problems of clients in networks from which the test itself cannot connect.
 func (j *judge) returnRouteSteps() []Step {
 	var nodes, clients []string
 	var example netip.Addr
@@ -111,7 +114,8 @@ func (j *judge) returnRouteSteps() []Step {
 		port := j.ports[node]
 		completed += port.Completed
 		for _, client := range slices.SortedFunc(maps.Keys(port.HalfOpen), netip.Addr.Compare) {
-			// The handshakes of the test pass even if their ACKs get lost, so other connections of this machine count.
+			// This machine's half-open connections are skipped if its own Call already tells the result. A Call of bare
+			// handshakes does not: it passes even if a router drops the final ACK.
 			toldByCall := client == j.call.From && (j.fails(j.call) || j.call.check.Path != "" || !j.replyPastRouter(client).Found())
 			if port.HalfOpen[client] < 2 || toldByCall || j.isNodeAddress(client) {
 				continue
@@ -138,8 +142,8 @@ func (j *judge) returnRouteSteps() []Step {
 	return []Step{s.because(found)}
 }
 
-// whyHalfOpen says why a client of some nodes does not finish its handshakes, and whether there is evidence of a
-// fault.
+// whyHalfOpen explains why a client does not complete its handshakes with the given nodes. sure is true if there is
+// evidence of a fault, and false for a guess.
 func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Finding, sure bool) {
 	saw := j.vipByNode[nodes[0]]
 	route := j.describeRoute(nodes[0], client)
@@ -163,7 +167,7 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 	return reason.HalfOpen.For(listNames(nodes), client, route), false
 }
 
-// nodeWithoutReturnRoute returns a node that has got packets of a client and has no route to it, or "".
+// nodeWithoutReturnRoute returns a node that received packets from a client but has no route back to it, or "".
 func (j *judge) nodeWithoutReturnRoute(client netip.Addr) string {
 	for _, node := range nodesOf(j.flows(func(p nodeFlow) bool { return p.Client == client })) {
 		if j.vipByNode[node].ReturnRoutes[client].Problem != "" {
@@ -173,7 +177,7 @@ func (j *judge) nodeWithoutReturnRoute(client netip.Addr) string {
 	return ""
 }
 
-// describeRoute names the route from a node to a client, as the end of a sentence.
+// describeRoute returns the route from a node to a client as a suffix for a message, such as " (on eth0)".
 func (j *judge) describeRoute(node string, client netip.Addr) string {
 	return j.vipByNode[node].ReturnRoutes[client].String()
 }

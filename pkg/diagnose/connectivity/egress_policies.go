@@ -15,12 +15,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// With ipMode Proxy the network plugin sees the VIP as the destination of a pod's connection, and on a node that
-// serves the VIP it may also see the backend. So an egress policy that admits only one of the two can cut off a pod
-// that is meant to be a client. The policy alone is no proof: most pods that may reach the backends use the cluster
-// IP, and plugins differ. Only a traced drop of such a pod's packet makes the step broken.
+// With ipMode Proxy, the network plugin sees the VIP as the destination of a pod's connection, and on a node that
+// serves the VIP it may also see the backend. So an egress NetworkPolicy that allows only one of the two can block a
+// pod that is meant to be a client. The policy alone does not prove a fault, because most pods use the ClusterIP and
+// plugins differ. The step is only Broken if the trace shows that such a pod's packet was dropped.
 
-// egressGap says which half an egress policy lacks.
+// egressGap says which of the two destinations, the VIP or its pods, an egress policy does not allow. Its values
+// complete the sentence "the policy allows egress to ...".
 type egressGap string
 
 const (
@@ -41,7 +42,8 @@ func PolicyName(policy *networkingv1.NetworkPolicy) string {
 	return policy.Namespace + "/" + policy.Name
 }
 
-// IncompleteEgressPolicies returns the NetworkPolicies that admit egress to only one of a frontend's VIP and its pods.
+// IncompleteEgressPolicies returns the NetworkPolicies that allow egress either to a frontend's VIP or to its pods, but
+// not to both.
 func (s Service) IncompleteEgressPolicies(vip *v1alpha1.VIP, f *v1alpha1.Frontend) (found []*networkingv1.NetworkPolicy) {
 	if s.Object == nil || !slices.ContainsFunc(s.Object.Status.LoadBalancer.Ingress, func(i corev1.LoadBalancerIngress) bool {
 		return i.IPMode != nil && *i.IPMode == corev1.LoadBalancerIPModeProxy
@@ -59,7 +61,8 @@ func (s Service) IncompleteEgressPolicies(vip *v1alpha1.VIP, f *v1alpha1.Fronten
 	return found
 }
 
-// gapFor returns the gap for a pod of a policy. Policies add up, so all that select the pod's labels count.
+// gapFor returns the egressGap of a pod that policy selects. NetworkPolicies are additive, so the rules of all other
+// policies that select podLabels count too.
 func (s Service) gapFor(frontend model.Frontend, policy *networkingv1.NetworkPolicy, podLabels map[string]string) egressGap {
 	rules := slices.Clone(policy.Spec.Egress)
 	for i := range s.Policies {
@@ -75,7 +78,8 @@ func (s Service) gapFor(frontend model.Frontend, policy *networkingv1.NetworkPol
 	return s.gapOf(frontend, policy.Namespace, rules)
 }
 
-// gapOf returns the gap of some egress rules of a namespace. Rules that name neither the VIP nor the pods have none.
+// gapOf returns the egressGap of a list of egress rules in a namespace. Rules that allow neither the VIP nor the pods
+// have no gap.
 func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networkingv1.NetworkPolicyEgressRule) egressGap {
 	var namesPods, mayAdmitPods, admitsVIP bool
 	backend := s.firstBackend(frontend.Addr)
@@ -102,7 +106,7 @@ func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networ
 	return noGap
 }
 
-// firstBackend returns the address of a pod in the family of a VIP, or an invalid address.
+// firstBackend returns the address of the Service's first endpoint in the VIP's IP family, or an invalid address.
 func (s Service) firstBackend(vip netip.Addr) netip.Addr {
 	for _, slice := range s.Slices {
 		for _, endpoint := range slice.Endpoints {
@@ -114,7 +118,7 @@ func (s Service) firstBackend(vip netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// admitsPort reports whether the ports of a rule include a number. A named port never does.
+// admitsPort reports whether the ports of a NetworkPolicy rule allow a port number. Named ports never match.
 func admitsPort(ports []networkingv1.NetworkPolicyPort, number int32) bool {
 	return len(ports) == 0 || slices.ContainsFunc(ports, func(p networkingv1.NetworkPolicyPort) bool {
 		return p.Port == nil || p.Port.IntVal == number || p.EndPort != nil && p.Port.IntVal < number && number <= *p.EndPort
@@ -135,7 +139,8 @@ func (s Service) admitsPodPort(ports []networkingv1.NetworkPolicyPort) bool {
 	})
 }
 
-// egressPolicySteps judges the pods whose egress policies admit only one of the VIP and its pods.
+// egressPolicySteps reports client pods whose egress NetworkPolicies allow either the VIP or the pods behind it, but
+// not both.
 func (j *judge) egressPolicySteps() []Step {
 	service := j.Services[ServiceOf(j.frontend)]
 	var forVIP, others []string
@@ -174,7 +179,8 @@ func (j *judge) egressPolicySteps() []Step {
 	return nil
 }
 
-// egressDropsOf returns the drops of a pod's connections to the VIP, on its own node, that a gap explains.
+// egressDropsOf returns the traced drops of a pod's connections to the VIP that happened on the pod's own node, and
+// that the gap in its egress policies explains.
 func (j *judge) egressDropsOf(pod ClientPod, gap egressGap) []nodeFlow {
 	port := j.ports[pod.Node]
 	if port == nil {
@@ -192,7 +198,7 @@ func (j *judge) egressDropsOf(pod ClientPod, gap egressGap) []nodeFlow {
 	return drops
 }
 
-// isEgressDrop reports whether the step of the egress policies tells of a drop.
+// isEgressDrop reports whether an egress NetworkPolicy explains a drop, so that egressPolicySteps reports it.
 func (j *judge) isEgressDrop(drop nodeFlow) bool {
 	service := j.Services[ServiceOf(j.frontend)]
 	for i := range service.Policies {
@@ -207,8 +213,8 @@ func (j *judge) isEgressDrop(drop nodeFlow) bool {
 	return false
 }
 
-// namesAddress reports whether a policy admits a VIP by a network so small that the VIP or its pool is meant, unlike
-// 0.0.0.0/0.
+// namesAddress reports whether a policy allows a VIP with an ipBlock of at most /24 (/64 for IPv6) in size. The author
+// then meant the VIP or its pool, which is not so with a block such as 0.0.0.0/0.
 func namesAddress(policy *networkingv1.NetworkPolicy, vip netip.Addr) bool {
 	minBits := 64
 	if vip.Is4() {
@@ -227,8 +233,8 @@ func namesAddress(policy *networkingv1.NetworkPolicy, vip netip.Addr) bool {
 	return false
 }
 
-// mayBePeer reports whether a rule of a policy in a namespace may select the pods of the Service. The labels of their
-// namespace are unknown, and those of the pods may be.
+// mayBePeer reports whether a peer of a NetworkPolicy in the given namespace may select the Service's pods. It assumes
+// a match where labels are unknown: always for those of the Service's namespace, and sometimes for those of the pods.
 func (s Service) mayBePeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
 	if peer.PodSelector == nil || peer.NamespaceSelector == nil && namespace != s.Object.Namespace {
 		return false
@@ -237,7 +243,8 @@ func (s Service) mayBePeer(peer networkingv1.NetworkPolicyPeer, namespace string
 	return may
 }
 
-// isPeer reports whether a rule of a policy in a namespace names the pods of the Service by their labels.
+// isPeer reports whether a peer of a NetworkPolicy in the given namespace certainly selects the Service's pods by their
+// labels.
 func (s Service) isPeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
 	if peer.PodSelector == nil {
 		return false

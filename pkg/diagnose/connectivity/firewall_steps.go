@@ -39,11 +39,12 @@ func nodesOf(flows []nodeFlow) []string {
 	return model.Distinct(model.Map(flows, func(p nodeFlow) string { return p.node }))
 }
 
-// firewallSteps judges the rules that have dropped traced packets. If no drop matters, it judges by reading the
-// rules. Drops on the way to a broken backend are left to the step of that backend.
+// firewallSteps reports the firewall rules that dropped traced packets. Unless such a drop makes a step Broken, it also
+// evaluates the rules themselves. Drops on the way to a broken backend are reported by that backend's step instead.
 func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 	if backendBroken && len(j.backends) == 0 {
-		return nil // kube-proxy rejects the clients of such a Service, and its rule is no firewall
+		// kube-proxy rejects connections to a Service without endpoints. Do not report that rule as a firewall.
+		return nil
 	}
 	reported := map[string]bool{}
 	for _, state := range []State{Broken, Warning} {
@@ -64,7 +65,8 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 	return append(steps, read...)
 }
 
-// dropStep names a drop. A warning also names the other clients that the node drops, and allows for a ban on purpose.
+// dropStep reports a traced drop. A warning also lists the other clients that the node drops, and notes that the client
+// may be blocked on purpose.
 func (j *judge) dropStep(p nodeFlow, state State) Step {
 	s := j.newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p))
 	if state != Warning || j.isNodeAddress(p.Client) {
@@ -101,21 +103,24 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 		return OK
 	case backend != nil && !j.isBanAfterDNAT(p, backend):
 		return OK
-	case j.callerFails() && !j.hasArrived(j.call.From): // it may be the caller, behind NAT
+	case j.callerFails() && !j.hasArrived(j.call.From):
+		// No packet with this machine's source IP has arrived, so the dropped client may be this machine behind NAT.
 		return Broken
 	}
 	return Warning
 }
 
-// isBanAfterDNAT reports whether a client of the VIP was dropped on its way to a backend, and not by the backend's
-// NetworkPolicy, which chooses its clients on purpose.
+// isBanAfterDNAT reports whether a firewall dropped a real client of the VIP after DNAT, on the way to a backend. Drops
+// on the backend's own node do not count if a NetworkPolicy may select the backend, because such a policy blocks
+// clients on purpose.
 func (j *judge) isBanAfterDNAT(p nodeFlow, backend *probedBackend) bool {
 	return slices.Contains(j.ports[p.node].DroppedClients, p.TracedFlow) &&
 		(backend.node != p.node || len(j.policies.names) == 0 && !j.policies.unread)
 }
 
-// isProbeOfNextHolder reports whether a packet went straight from the next holder to a backend that it does not reach.
-// The node's connections to the VIP may look the same.
+// isProbeOfNextHolder reports whether a dropped packet belongs to a direct backend probe from the node that would hold
+// the VIP after a failover. That node's connections to the VIP can look the same in a trace, so a packet that may
+// belong to such a failed connection does not count, unless this machine fails too.
 func (j *judge) isProbeOfNextHolder(p nodeFlow) bool {
 	return !slices.Contains(j.serving, j.Client) && (p.Client != j.nodeCall().From || !j.fails(j.nodeCall()) || j.callerFails()) &&
 		j.hasLeft(j.Client, p) && p.node != j.Client
@@ -165,8 +170,8 @@ func (j *judge) whyDropped(p nodeFlow) reason.Finding {
 		p.node, p.Rule.Family, p.Rule.Table, p.Rule.Chain)))
 }
 
-// firewallRulesStep judges the rules of a node by reading them. Only that tells of clients from whose addresses the
-// test cannot connect.
+// firewallRulesStep judges a node's firewall by evaluating its rules instead of sending packets. This is the only way
+// to check client addresses from which the test cannot connect.
 func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	firewall := port.Firewall
 	drops := func(client netip.Addr) bool { return slices.Contains(firewall.Dropped, client) }
@@ -198,8 +203,9 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	return found(Warning, "some clients")
 }
 
-// droppedRepliesStep only warns if the caller got an answer through the node. A caller with the VIP as its own
-// address is on that node, and its answers are not forwarded.
+// droppedRepliesStep reports a chain that drops the replies of backends. It is only a warning if this machine got a
+// response anyway. That does not count if this machine's source IP is the VIP: the test then runs on the node itself,
+// and its replies do not pass the forward chains.
 func (j *judge) droppedRepliesStep(node string, firewall Firewall) Step {
 	state := Broken
 	if j.call.reached() && j.call.From != j.addr {

@@ -9,7 +9,8 @@ import (
 
 const stepGateway = "gateway"
 
-// remoteClient returns a documentation address (RFC 5737, RFC 3849) in the place of a client behind routers. It gets no packet.
+// remoteClient returns a documentation address (RFC 5737, RFC 3849) that represents a client outside the node's
+// subnets. It is only used for route lookups, and no packet is sent to it.
 func remoteClient(vip netip.Addr) netip.Addr {
 	if vip.Is4() {
 		return netip.MustParseAddr("203.0.113.251")
@@ -17,7 +18,7 @@ func remoteClient(vip netip.Addr) netip.Addr {
 	return netip.MustParseAddr("2001:db8:ffff:ffff::fb")
 }
 
-// gatewaySteps judges the route of answers to remote clients on each node that serves.
+// gatewaySteps judges the route that replies to remote clients take on each node that serves the VIP.
 func (j *judge) gatewaySteps() []Step {
 	if j.VIP.Spec.Gateway != "" {
 		return j.stepsPerNode(stepGateway, j.ownGatewayStep)
@@ -37,10 +38,10 @@ func (j *judge) gatewaySteps() []Step {
 	return nil
 }
 
-// ownGatewayStep judges whether a node answers through the gateway of the VIP.
+// ownGatewayStep checks that a node sends replies to remote clients through the VIP's spec.gateway.
 func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
 	gateway := j.VIP.Spec.Gateway
-	want, _, _ := gateway.Parse() // the API server has checked it
+	want, _, _ := gateway.Parse() // the API server has validated the gateway
 	route := j.vipByNode[node].RemoteRoute
 	switch {
 	case slices.Contains(j.Speakers[node].UnreachableGateways, string(gateway)):
@@ -55,13 +56,15 @@ func (j *judge) ownGatewayStep(node string, _ *PortFindings) Step {
 	return j.newStep("", OK, "replies to remote clients leave through %s on %s", route.Gateway, route.Link)
 }
 
-// leavesByAnotherLink reports whether a route to a router leads away from the link on which a node has the VIP.
+// leavesByAnotherLink reports whether a route uses a gateway on a different interface than the one on which the node
+// has the VIP. Replies then leave by another path than the requests came.
 func (j *judge) leavesByAnotherLink(node string, route ReturnRoute) bool {
 	saw := j.vipByNode[node]
 	return j.VIP.Spec.Gateway == "" && j.VIP.Spec.OnLAN() && saw.Interface != "" && route.Gateway.IsValid() && route.Link != saw.Interface
 }
 
-// asymmetricRouteTo finds a node that serves, and answers a client on another link than that of the VIP.
+// asymmetricRouteTo returns a finding if a serving node routes its replies to a client through a different interface
+// than the VIP's, and otherwise the zero value.
 func (j *judge) asymmetricRouteTo(client netip.Addr) reason.Finding {
 	for _, node := range j.serving {
 		if saw := j.vipByNode[node]; j.leavesByAnotherLink(node, saw.ReturnRoutes[client]) {
@@ -71,8 +74,9 @@ func (j *judge) asymmetricRouteTo(client netip.Addr) reason.Finding {
 	return reason.Finding{}
 }
 
-// replyPastRouter finds a node whose answers go straight to a client on its link, although the VIP is outside that link's
-// network, so that the requests pass a router.
+// replyPastRouter returns a finding if a client's requests pass a router but the replies do not. That happens if the
+// client is on a serving node's link, and the VIP is outside that link's subnet. A stateful router then sees only one
+// direction of each connection, and may drop it.
 func (j *judge) replyPastRouter(client netip.Addr) reason.Finding {
 	if client == j.addr || j.isNodeAddress(client) {
 		return reason.Finding{}

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// judge makes the steps of one Path.
+// judge turns the findings about one frontend of a VIP into the steps of a Path.
 type judge struct {
 	*Facts
 	*Target
@@ -19,12 +19,12 @@ type judge struct {
 
 	vipByNode map[string]*VIPFindings  // what each node saw of the VIP
 	ports     map[string]*PortFindings // what each node saw of the frontend
-	serving   []string                 // the nodes that have answered, and serve the VIP
+	serving   []string                 // the nodes that answered the query and serve the VIP
 
 	// backends has the probed backends, and policies the NetworkPolicies that select them.
 	backends    []*probedBackend
 	policies    policies
-	otherFamily *judge // see answersAt
+	otherFamily *judge // the same port in the other IP family, cached by answersAt
 }
 
 func newJudge(facts *Facts, way *Target, frontend *v1alpha1.Frontend) *judge {
@@ -61,7 +61,7 @@ func (j *judge) path() Path {
 		path.Steps = append(path.Steps, j.routersStep())
 	}
 	if f := j.frontend; f != nil {
-		if j.Wording == reason.InCluster { // a file has no Services
+		if j.Wording == reason.InCluster { // fairlead-lb has no Services
 			path.Service = ServiceOf(f)
 		}
 		path.Port = f.Port
@@ -90,7 +90,7 @@ func (j *judge) isAnnounced() bool {
 	return byFairlead || j.RoutesUnread || mayHaveOtherRoute
 }
 
-// whyUnseen says why no node that serves has answered.
+// whyUnseen explains why there are no findings from a node that serves the VIP.
 func (j *judge) whyUnseen() string {
 	for _, node := range append([]string{j.Holder}, j.Announcers...) {
 		if err := j.Failures[node]; err != nil {
@@ -107,16 +107,16 @@ func isMasqueraded(f *v1alpha1.Frontend) bool {
 	return f.Forwarding != v1alpha1.ForwardDirect && f.Forwarding != v1alpha1.ForwardTunnel
 }
 
-// anyBroken reports whether a step keeps all kinds of clients away. A broken tunnel does not, and egress concerns only
-// pods.
+// anyBroken reports whether a Broken step affects all kinds of clients. The tunnel step does not count, because only
+// some clients use tunnels, and neither do the steps about the outgoing traffic of pods.
 func anyBroken(steps []Step) bool {
 	return slices.ContainsFunc(steps, func(s Step) bool {
 		return s.State == Broken && !slices.Contains([]string{stepTunnel, stepPods, stepEgress}, s.Name)
 	})
 }
 
-// brokenUnlessCallerPasses returns the state of a fault that should keep clients away. If the caller got all its
-// answers, the fault is only a warning.
+// brokenUnlessCallerPasses returns the state for a fault that is expected to block clients: Broken, or only Warning if
+// all connections of this machine succeeded anyway.
 func (j *judge) brokenUnlessCallerPasses() State {
 	if j.callerPassesAsClient() {
 		return Warning
@@ -124,7 +124,8 @@ func (j *judge) brokenUnlessCallerPasses() State {
 	return Broken
 }
 
-// stepsPerNode makes one step for all nodes that serve and see the same, and one for those that were not seen.
+// stepsPerNode calls of for each node that serves the VIP, and merges equal results into one step that lists the nodes.
+// For stepTables it adds a step for the holder and the announcers from which there are no findings.
 func (j *judge) stepsPerNode(name string, of func(node string, port *PortFindings) Step) (steps []Step) {
 	if len(j.serving) == 0 {
 		return []Step{j.newStep(name, Untried, "%s", j.whyUnseen())}
@@ -180,8 +181,8 @@ func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	return j.newStep("", OK, "the port is open, and IPVS has %d backends", port.Active)
 }
 
-// livenessSteps judges whether the nodes that were asked get the liveness messages of the other speakers, and whether
-// all get those of the holder.
+// livenessSteps warns if a queried node does not receive the keepalives of other speakers, or if any node does not
+// receive those of the VIP's holder.
 func (j *judge) livenessSteps() []Step {
 	for _, node := range slices.Sorted(maps.Keys(j.Speakers)) {
 		info := j.Speakers[node]

@@ -5,13 +5,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ConnectionLimit has the connections that IPVS remembers for the emptiest backend, and maxConnections.
+// ConnectionLimit has the number of IPVS connections of the least loaded backend (Count), and its maxConnections (Max).
 type ConnectionLimit struct {
 	Count int `json:"count"`
 	Max   int `json:"max"`
 }
 
-// connectionLimit returns the limit of a frontend if it may refuse some kind of client.
+// connectionLimit returns the limit of the first IPVS virtual service of a frontend in which all backends may be full,
+// or zero. A frontend can have several virtual services, for different kinds of clients.
 func (v *vipProbe) connectionLimit(state *model.VIP, key model.Frontend) ConnectionLimit {
 	leader := state.LeaderOf(key)
 	for _, service := range state.VirtualServices {
@@ -25,8 +26,9 @@ func (v *vipProbe) connectionLimit(state *model.VIP, key model.Frontend) Connect
 	return ConnectionLimit{}
 }
 
-// reachedLimit returns zero if a backend surely has room. One that has reached its limit stays closed down to three
-// quarters of it, and the kernel does not tell whether it has.
+// reachedLimit returns the least loaded backend's count and limit, or zero if some backend certainly accepts
+// connections. IPVS keeps a backend that has reached its limit closed until the count falls below three quarters of the
+// limit, and does not report this state. So any count from three quarters up may mean "full".
 func (v *vipProbe) reachedLimit(service model.VirtualService) (emptiest ConnectionLimit) {
 	counts := v.kernel.Connections(service.Frontend)
 	for _, backend := range service.Backends {

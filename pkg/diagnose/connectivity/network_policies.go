@@ -9,12 +9,12 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// policies are the NetworkPolicies for ingress that select the pods of a Service. The test does not apply their
-// rules: packets tell what the network plugin makes of them.
+// policies describes the ingress NetworkPolicies that select a Service's pods. The test does not evaluate their rules,
+// because only real packets show how the network plugin applies them.
 type policies struct {
 	names []string
-	// unsure says that one selects by a label that is unknown, admitNobody that none has a rule, and unread that the
-	// user may not list them.
+	// unsure is true if a policy selects by a label whose value on the pods is unknown. admitNobody is true if no
+	// policy has a rule, so that all ingress is denied. unread is true if the user may not list NetworkPolicies.
 	unsure, admitNobody, unread bool
 }
 
@@ -36,8 +36,8 @@ func (s Service) ingressPolicies() policies {
 	return found
 }
 
-// isSelected compares a selector with the labels of a pod. Without the right to read pods, only the labels in the
-// selector of the Service are known.
+// isSelected reports whether a label selector may match the Service's pods, and whether it certainly does. If the user
+// may not read pods, only the labels in the Service's selector are known.
 func (s Service) isSelected(by *metav1.LabelSelector) (may, sure bool) {
 	selector, err := metav1.LabelSelectorAsSelector(by)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s Service) isSelected(by *metav1.LabelSelector) (may, sure bool) {
 	return true, sure
 }
 
-// describe says which policies select something.
+// describe returns a clause that names the policies that select what, such as "the pod".
 func (p policies) describe(what string) string {
 	switch {
 	case len(p.names) == 0:
@@ -71,7 +71,8 @@ func (p policies) describe(what string) string {
 	return "NetworkPolicy " + listNames(p.names) + " selects " + what
 }
 
-// asPossibleCause adds the policies to a list of what remains possible.
+// asPossibleCause returns a sentence to append to a message, which mentions the policies as a possible cause. It
+// returns "" if there are certainly none.
 func (p policies) asPossibleCause() string {
 	if len(p.names) == 0 && !p.unread {
 		return ""
@@ -79,7 +80,7 @@ func (p policies) asPossibleCause() string {
 	return ". Also note that " + p.describe("the pods")
 }
 
-// ingressRemedy says whom a NetworkPolicy must admit.
+// ingressRemedy returns advice on which source addresses to allow in the NetworkPolicy.
 func (j *judge) ingressRemedy(source string) string {
 	if j.keepsSourceIP() {
 		return "if " + source + " should reach the pods, allow it with an ipBlock in the NetworkPolicy. If this machine is not meant " +

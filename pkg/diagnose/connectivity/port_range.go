@@ -6,27 +6,31 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A test tries the first port of a range. Servers open such ports only when they need them, so a refusal shows that packets
-// get there and back. Silence does not, as with a NetworkPolicy that admits only spec.ports.
+// A test connects only to the first port of a port range. Servers open such ports on demand, so a refused connection
+// counts as success: it shows that packets get there and back. A timeout does not, because it also results from a
+// NetworkPolicy that allows only spec.ports.
 
 const (
 	depthRange         = "with the first port of the range only (a refused connection counts as a response)"
 	refusesRangeDetail = "refuses the first port of the range, which is normal if the server opens ports on demand"
 )
 
-// excuseRefusal takes a refusal at a port range for an answer.
+// excuseRefusal turns a refused connection into a success if the frontend is a port range.
 func (r attemptResult) excuseRefusal(isRange bool) attemptResult {
 	switch {
 	case !isRange:
 	case r.outcome == Refused:
 		return attemptResult{outcome: Answered, detail: refusesRangeDetail}
-	case r.quiet: // kernels limit the rate of ICMP errors, so other datagrams may be refused
+	case r.quiet:
+		// Kernels rate-limit ICMP errors, so a datagram may get no error while others are refused. Clear quiet, so that
+		// summarizeAttempts does not count it as a failure.
 		return attemptResult{reply: NoDatagram, detail: quietDetail}
 	}
 	return r
 }
 
-// checkPortRange returns an error if the kernel lacks the last port of a range, or the marked virtual service that takes it.
+// checkPortRange returns an error if the last port of a port range is not open, or if the IPVS firewall-mark service of
+// the range is missing. It returns nil for a single port.
 func (v *vipProbe) checkPortRange(state *model.VIP, key model.Frontend) error {
 	r, isRange := state.PortRange(key)
 	if !isRange {
@@ -35,7 +39,7 @@ func (v *vipProbe) checkPortRange(state *model.VIP, key model.Frontend) error {
 	marked := r.Leader.Range()
 	for _, service := range state.VirtualServices {
 		if service.Mark.IsRange() && service.ByAddress() == r.Leader {
-			marked = service.Frontend // see model.VIPs.SeparateMarks
+			marked = service.Frontend // use the planned mark, which model.VIPs.SeparateMarks may have changed
 		}
 	}
 	_, err := v.kernel.VirtualService(marked)

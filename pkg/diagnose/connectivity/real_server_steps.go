@@ -11,8 +11,8 @@ import (
 
 const stepDSR = "DSR"
 
-// callerBypassesDSR reports whether this machine has the VIP of a DSR frontend. Its connections then go to the own
-// address of one backend, and say nothing about the path of clients.
+// callerBypassesDSR reports whether this machine itself has the VIP of a DSR frontend. Its connections then go to one
+// backend's own address instead of taking the DSR path, so they say nothing about real clients.
 func (j *judge) callerBypassesDSR() bool {
 	if j.frontend == nil || j.call.From != j.addr {
 		return false
@@ -30,7 +30,8 @@ func (j *judge) masqueradesAll() bool {
 	return len(j.backends) > 0
 }
 
-// callerPassesAsClient reports whether this machine got its answers on the path of clients.
+// callerPassesAsClient reports whether this machine's connections succeeded, and took the same path as those of real
+// clients.
 func (j *judge) callerPassesAsClient() bool { return j.passes(j.call) && !j.callerBypassesDSR() }
 
 // acceptsAtVIP reports whether a real server has accepted a SYN for the VIP.
@@ -38,8 +39,8 @@ func (b Backend) acceptsAtVIP() bool {
 	return b.RealServer != nil && b.RealServer.Reply == model.SYNAccepted
 }
 
-// realServerSteps judges the DSR path to each Static backend. A backend that fails at its own address already has a step
-// with a cause.
+// realServerSteps judges the DSR path to each Static backend. It skips a backend that fails at its own address, because
+// backendSteps already reports that with a cause.
 func (j *judge) realServerSteps() (steps []Step) {
 	if !reason.HasRealServers(j.frontend) {
 		return nil
@@ -58,8 +59,8 @@ func (j *judge) realServerSteps() (steps []Step) {
 	return steps
 }
 
-// realServerStep returns the worst result of the nodes that serve the VIP, or else of a standby. There is no step if the server
-// is that node itself.
+// realServerStep returns the worst DSR result for a server among the nodes that serve the VIP, or among the standbys if
+// no serving node has answered. It returns a zero Step if the server is the probing node itself.
 func (j *judge) realServerStep(t *probedBackend) (worst Step) {
 	severity := map[State]int{Untried: 1, OK: 2, Warning: 3, Broken: 4}
 	for _, node := range slices.Sorted(maps.Keys(t.byNode)) {
@@ -106,8 +107,9 @@ func (j *judge) judgeRealServer(t *probedBackend, node string, found *RealServer
 	return seen(Broken, "no reply to a SYN for the VIP").because(j.whyNoDSR(t, found))
 }
 
-// stuckClientsStep only warns if the clients have stopped trying, because IPVS keeps their entries for a minute after a repair.
-// It also only warns while other clients are served, because the stuck address may be forged.
+// stuckClientsStep reports clients whose handshakes with a DSR server never complete. The step is only a warning if the
+// clients have stopped trying, because IPVS keeps their entries for a minute after the server is fixed. It is also only
+// a warning while other clients succeed, because the stuck source IP may be forged.
 func (j *judge) stuckClientsStep(server netip.Addr, node string, found *RealServer) Step {
 	s := j.newStep(stepDSR, Warning, "%d client connections through %s never completed their handshake in the last minute", found.Stuck, node)
 	s = s.because(reason.RealServerRepliesLost.For(server, found.StuckClient))
@@ -127,7 +129,8 @@ func (j *judge) clientReachesAllBackends() bool {
 		call = j.nodeCall()
 	}
 	spreads := slices.Contains([]string{"", "mh", "rr"}, string(j.frontend.Scheduler)) && j.frontend.AffinitySeconds == 0
-	const callsPerBackend = 5 // then a backend is left out in less than one of 100 tests
+	// With this many connections per backend, a given backend gets none in less than 1% of the tests.
+	const callsPerBackend = 5
 	return j.passes(call) && (len(j.backends) == 1 || spreads && call.Tried >= callsPerBackend*len(j.backends))
 }
 

@@ -8,7 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Speakers up to commit 6adc55a wrote these facts only as sentences. No other file of the package reads a sentence.
+// Speakers up to commit 6adc55a do not set the structured fields, and report these facts only as text. This file
+// recovers the facts from that text. No other file of the package parses a message.
 
 func (c Call) reply() Reply    { return cmp.Or(c.Reply, releasedReply(c.Detail)) }
 func (b Backend) reply() Reply { return cmp.Or(b.Reply, releasedReply(b.Detail)) }
@@ -25,7 +26,8 @@ func releasedReply(detail string) Reply {
 	return ""
 }
 
-// skipsNetfilter reports whether the network plugin of a node rules out forwarding Transparent.
+// skipsNetfilter reports whether a node's network plugin bypasses netfilter, so that forwarding mode Transparent cannot
+// work there.
 func skipsNetfilter(info election.Info) bool {
 	return info.Cilium.MaySkipNetfilter() || info.OmitsProblems && strings.HasPrefix(info.TunnelError, "network plugin Cilium sends")
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// run tests the VIP of a node, which is also the caller. It returns the text and the number of rounds.
+// run tests the fake node's VIP, with the same node acting as the caller. It returns the text output and the number of
+// rounds.
 func (f *fakeNode) run(t *testing.T, request Request) (text string, rounds int32) {
 	t.Helper()
 	var asked atomic.Int32

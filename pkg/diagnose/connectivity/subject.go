@@ -15,10 +15,11 @@ import (
 // PortFilter is the port that a user has named after an address. The zero value selects all ports.
 type PortFilter struct {
 	port     int32
-	protocol string // empty: any
+	protocol string // empty matches any protocol
 }
 
-// CutPort divides a subject such as 192.0.2.1:80 or [2001:db8::1]:53/UDP. It returns any other subject as it is.
+// CutPort splits a command argument such as 192.0.2.1:80 or [2001:db8::1]:53/UDP into address and port. It returns any
+// other argument unchanged.
 func CutPort(subject string) (rest string, filter PortFilter) {
 	text, protocol, _ := strings.Cut(subject, "/")
 	addr, err := netip.ParseAddrPort(text)
@@ -28,7 +29,7 @@ func CutPort(subject string) (rest string, filter PortFilter) {
 	return addr.Addr().String(), PortFilter{int32(addr.Port()), protocol}
 }
 
-// Apply removes the other frontends from a target.
+// Apply removes the frontends that do not match the filter from a target. It returns an error if none is left.
 func (p PortFilter) Apply(target *Target) error {
 	if p.port == 0 {
 		return nil

@@ -13,11 +13,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// shownBackends is how many lines the backends of one state get.
+// shownBackends limits the lines that are printed for backends in the same State.
 const shownBackends = 8
 
-// Write prints the verdict with its cause and remedy, the steps, and how far the proof goes. Ports and backends
-// with equal results share their lines. The first broken step of a path has its cause, and so has each warning.
+// Write prints the summary with its cause and remedy, the steps, and how thorough the test was. Ports and backends with
+// equal results share a line. The cause is printed for the first Broken step of each path, and for each warning.
 func (r Result) Write(w io.Writer) error {
 	p := &printer{explained: map[string]bool{}}
 	p.printLine(r.Summary)
@@ -46,7 +46,7 @@ func (r Result) Write(w io.Writer) error {
 
 type printer struct {
 	strings.Builder
-	explained map[string]bool // causes, and remedies of warnings
+	explained map[string]bool // the causes and remedies that have been printed, so that they are not repeated
 }
 
 func (p *printer) printLine(text string) { p.WriteString(printable.Line(text) + "\n") }
@@ -55,7 +55,7 @@ func (p *printer) printStep(state State, name, seen string) {
 	fmt.Fprintf(p, "  %-8s %-13s %s\n", state, name, printable.Line(seen))
 }
 
-// titleOf returns what the text calls a step. JSON has the released name.
+// titleOf returns the name of a step in text output. JSON output keeps the name in Step.Name, which must not change.
 func titleOf(name string) string {
 	if name == stepLiveness {
 		return "keepalives"
@@ -63,7 +63,7 @@ func titleOf(name string) string {
 	return name
 }
 
-// printPaths prints the steps of the first of some equal paths.
+// printPaths prints a group of paths with equal results: one title for all ports, and the steps of the first path.
 func (p *printer) printPaths(paths []Path) {
 	path := paths[0]
 	title := paths[0].name()
@@ -110,7 +110,7 @@ func groupEqualPaths(paths []Path) [][]Path {
 	})
 }
 
-// backendKey is equal for the steps of backends with equal results.
+// backendKey returns a key for grouping steps. Backends with equal results have the same key.
 func backendKey(s Step) string {
 	return fmt.Sprint(s.Name, "\n", s.State, "\n", cmp.Or(s.Result, s.Seen))
 }
@@ -123,7 +123,8 @@ func hostOf(s Step) string {
 	return s.Pod
 }
 
-// seenOf returns the line of equal steps. For several ports it names no port of a backend.
+// seenOf returns one line for a group of steps with equal results. If the line covers several frontend ports, it leaves
+// out the port numbers of the backends.
 func seenOf(steps []Step, severalPorts bool) string {
 	if steps[0].Result == "" || len(steps) == 1 && !severalPorts {
 		return steps[0].Seen

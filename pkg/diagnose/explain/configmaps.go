@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// notMapped finds that a VIP has no port because of its lines in a ConfigMap.
+// notMapped returns a finding if a VIP has no ports because its entries in a ConfigMap could not be applied.
 func notMapped(vip *v1alpha1.VIP) reason.Finding {
 	mapped := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPMapped)
 	if mapped == nil || mapped.Status == metav1.ConditionTrue || len(vip.Spec.Frontends) > 0 {
@@ -25,7 +25,8 @@ func notMapped(vip *v1alpha1.VIP) reason.Finding {
 	return reason.NotMapped.For(mapped.Message)
 }
 
-// checkConfigMaps notes the entries of ConfigMaps that led to no VIP, so that no condition has their problem.
+// checkConfigMaps reports the ConfigMap entries for which no VIP was created. No condition shows their problem, because
+// there is no VIP to carry it.
 func (c *Cluster) checkConfigMaps(p *Part, in *Installation) {
 	for i := range in.ConfigMaps {
 		cm := &in.ConfigMaps[i]
@@ -60,7 +61,7 @@ func (c *Cluster) isMappedBy(addr netip.Addr, cm *corev1.ConfigMap) bool {
 	})
 }
 
-// mapsAddresses reports whether the controllers read a ConfigMap of their namespace.
+// mapsAddresses reports whether the controllers' flags select a ConfigMap as a source of address mappings.
 func (in *Installation) mapsAddresses(cm *corev1.ConfigMap) bool {
 	for _, list := range in.controllerFlags("--vip-configmap") {
 		names := strings.Split(strings.ReplaceAll(list, "$(NAMESPACE)", in.Namespace), ",")

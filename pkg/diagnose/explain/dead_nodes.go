@@ -9,8 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// A speaker calls a node dead if its pings get no answer. If a node is only cut off from the pod network, both sides still
-// reach the API server, and call each other dead. These reports become one finding about the node in the middle.
+// A speaker reports a node as dead if it does not respond to pings. If a node is only cut off from the pod network,
+// both sides still reach the API server, and report each other as dead. This file turns such mutual reports into one
+// finding about the node that is cut off.
 
 // cutOffNode is a running node that does not reach the pods of other running nodes.
 type cutOffNode struct {
@@ -19,7 +20,7 @@ type cutOffNode struct {
 	finding reason.Finding
 }
 
-// nodePairs has each pair of nodes in both directions.
+// nodePairs is a symmetric relation between nodes: each pair is stored in both directions.
 type nodePairs map[string]map[string]bool
 
 func (p nodePairs) add(a, b string) {
@@ -31,7 +32,8 @@ func (p nodePairs) add(a, b string) {
 	}
 }
 
-// judgeDeadNodes divides the reports of dead nodes into the nodes that are dead, and those that are cut off.
+// judgeDeadNodes divides the nodes that speakers report as dead into those that really are, and those that are running
+// but cut off from the pod network.
 func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	dead = map[string]bool{}
 	silent := c.silentNodes()
@@ -46,7 +48,9 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	}
 	for node := range c.live {
 		for _, other := range c.facts.Heartbeats[node].Info.DeadNodes {
-			// No heartbeat shows that a resting node runs, but a node that misses several running nodes is itself cut off.
+			// A resting (inactive) speaker does not renew its heartbeat, so nothing shows whether its node is running.
+			// Assume that it is, if the reporting node also cannot reach several running nodes and so is itself cut
+			// off.
 			excused := c.live[other] && c.facts.Heartbeats[other].Info.Resting && len(unreached[node]) > 1
 			if unreached[node][other] || excused {
 				reported.add(node, other)
@@ -58,8 +62,9 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	return dead, nameCutOffNodes(reported, unreached)
 }
 
-// runsBehindCut reports whether a node runs although it does not answer the pings of an observer. Its heartbeat alone
-// does not show that, because it outlives the node by seconds.
+// runsBehindCut reports whether a node is running although it does not respond to the observer's pings. A valid
+// heartbeat is not enough evidence, because it stays valid for seconds after a node dies. The node must also report
+// that it cannot reach the observer, or still answer keepalives.
 func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) bool {
 	info := c.facts.Heartbeats[node].Info
 	if !c.live[node] || info.Resting || info.ShuttingDown {
@@ -70,7 +75,8 @@ func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) b
 	return missesObserver || answersKeepalives && slices.Contains(c.facts.Heartbeats[observer].Info.PodsUnreached, node)
 }
 
-// nameCutOffNodes blames each reported pair on the node that misses more of the others.
+// nameCutOffNodes decides which node of each reported pair is the one that is cut off: the one that fails to reach more
+// nodes.
 func nameCutOffNodes(reported, unreached nodePairs) (all []cutOffNode) {
 	nodes := slices.Sorted(maps.Keys(reported))
 	slices.SortStableFunc(nodes, func(a, b string) int { return len(unreached[b]) - len(unreached[a]) })
@@ -96,7 +102,7 @@ func (c *Cluster) silentNodes() map[string]bool {
 	return silent
 }
 
-// CutOff returns the finding about each node that runs although another node may take it for dead.
+// CutOff returns a finding for each node that is running although another node may consider it dead.
 func (c *Cluster) CutOff() map[string]reason.Finding {
 	byNode := map[string]reason.Finding{}
 	for _, cut := range c.cutOff {

@@ -10,8 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// forecastExternalIPs warns of the addresses in spec.externalIPs of a Service of any type. Cilium can announce them, and
-// kube-proxy serves them on an address that any load balancer announces for another Service.
+// forecastExternalIPs warns about the addresses in spec.externalIPs of a Service of any type, which Fairlead does not
+// announce. They may work today because Cilium announces them, or because the old load balancer announces the same
+// address for another Service and kube-proxy forwards it.
 func (m *migration) forecastExternalIPs(service *corev1.Service) (texts []string) {
 	if service.DeletionTimestamp != nil {
 		return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// whyOtherClass says why the controllers leave a Service of type LoadBalancer alone, and how Fairlead can take it over.
+// whyOtherClass says why the controllers ignore a Service of type LoadBalancer, and how Fairlead can take it over.
 func (in *Installation) whyOtherClass(service *corev1.Service, pools map[string]*v1alpha1.VIPPool) string {
 	class := in.serviceRules().Class
 	cause := "it has no spec.loadBalancerClass, and the controllers run with --classless=false"
@@ -42,7 +42,7 @@ func (in *Installation) whyOtherClass(service *corev1.Service, pools map[string]
 		cause, howToHandleClass(service, class), recreate)
 }
 
-// howToHandleClass names the setting with which the controllers take over a Service in place.
+// howToHandleClass returns advice on which controller setting makes Fairlead take over a Service without recreating it.
 func howToHandleClass(service *corev1.Service, current string) string {
 	if service.Spec.LoadBalancerClass == nil {
 		return "stop the other load balancer, and set the Helm value classless to true (the controller's flag --classless)"
@@ -61,8 +61,8 @@ func ingressAddresses(service *corev1.Service) (addresses []netip.Addr) {
 	return addresses
 }
 
-// hasAddressInPool reports whether a pool contains an address of a Service. For a Service of another class, that
-// suggests a migration which has left it behind.
+// hasAddressInPool reports whether a pool contains one of a Service's addresses. If the Service has another
+// loadBalancerClass, that suggests that it was missed in a migration to Fairlead.
 func hasAddressInPool(service *corev1.Service, pools map[string]*v1alpha1.VIPPool) bool {
 	for pool := range maps.Values(pools) {
 		if slices.ContainsFunc(ingressAddresses(service), iprange.NewSet(rangesOf(pool)...).Contains) {

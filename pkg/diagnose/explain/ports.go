@@ -22,21 +22,23 @@ type Port struct {
 	EndPort  int32  `json:"endPort,omitempty"`
 	Protocol string `json:"protocol"`
 	Service  string `json:"service"`
-	// TargetPort is known if the Service was asked for, and its pods are the backends.
+	// TargetPort is only set if the user asked about this Service, and its pods are the backends.
 	TargetPort string `json:"targetPort,omitempty"`
 	// Backends is the kind of the backends.
 	Backends v1alpha1.BackendKind `json:"backends"`
-	// Forwarding is in force. Wanted is the setting, if that differs.
+	// Forwarding is the forwarding mode in use. Wanted is the configured mode, and is only set if it differs.
 	Forwarding v1alpha1.Forwarding `json:"forwarding"`
 	Wanted     v1alpha1.Forwarding `json:"wantedForwarding,omitempty"`
-	// MasqueradedOn lists nodes that take no packets in tunnels. Connections to their backends are masqueraded.
+	// MasqueradedOn lists the nodes that cannot receive tunnelled packets. Connections to backends on these nodes fall
+	// back to Masquerade.
 	MasqueradedOn []string `json:"masqueradedOn,omitempty"`
-	// Uncertain says that an earlier port of the Service is masqueraded. Speakers report only the first.
+	// Uncertain is true if this port may have fallen back to Masquerade. An earlier port of the Service has, and
+	// speakers report only the first such port.
 	Uncertain bool `json:"uncertain,omitempty"`
-	// Local is externalTrafficPolicy Local.
+	// Local is true if the Service has externalTrafficPolicy Local.
 	Local        bool     `json:"local,omitempty"`
 	SourceRanges []string `json:"sourceRanges,omitempty"`
-	// ProxyProtocol is the version of the header that the backends get.
+	// ProxyProtocol is the version of the PROXY protocol header that the backends receive, or empty.
 	ProxyProtocol v1alpha1.ProxyProtocol `json:"proxyProtocol,omitempty"`
 	// InternalTraffic is ServiceProxy if kube-proxy takes the connections of pods and nodes.
 	InternalTraffic v1alpha1.InternalTraffic `json:"internalTraffic,omitempty"`
@@ -98,7 +100,8 @@ func (p Port) describeForwarding() (text string) {
 
 // ports describes the frontends of a VIP. service may be nil.
 func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port) {
-	unserved := map[string][]string{} // ports by Service; none: all
+	// unserved has the ports without a ready backend, by Service. An empty list means all ports of that Service.
+	unserved := map[string][]string{}
 	for entry := range strings.SplitSeq(vip.Status.Unserved, ",") {
 		name, ports, _ := strings.Cut(entry, " ")
 		unserved[name] = strings.Fields(ports)
@@ -145,8 +148,9 @@ func egressLines(vip *v1alpha1.VIP) (lines []string) {
 	return lines
 }
 
-// resolveForwarding finds the forwarding in force. named says that the holder reports a problem with the forwarding of
-// the port, and earlier that it masquerades an earlier port of the Service.
+// resolveForwarding works out the forwarding mode that the port really uses. named is true if the holder reports a
+// fallback to Masquerade for this port, and earlier if it does so for an earlier port of the Service. nodes is the
+// number of running speakers.
 func (p *Port) resolveForwarding(named, earlier bool, nodes int) {
 	closed := len(p.MasqueradedOn)
 	allPorts := p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy
@@ -157,11 +161,13 @@ func (p *Port) resolveForwarding(named, earlier bool, nodes int) {
 		p.Forwarding = v1alpha1.ForwardMasquerade
 		p.MasqueradedOn = nil
 	default:
-		p.Uncertain = earlier // Direct and Tunnel depend on the number of the port
+		// Whether Direct or Tunnel works depends on the port number, so the fallback of an earlier port may or may not
+		// apply to this one.
+		p.Uncertain = earlier
 	}
 }
 
-// tunnelFailure returns why a node takes no packets in tunnels for a frontend that needs them, or "".
+// tunnelFailure returns why a node cannot receive tunnelled packets for a frontend that needs them, or "".
 func (c *Cluster) tunnelFailure(node string, vip *v1alpha1.VIP, f *v1alpha1.Frontend) string {
 	addr, _ := netip.ParseAddr(vip.Spec.Address) // an invalid address matches no tunnel failure
 	info := c.facts.Heartbeats[node].Info
@@ -189,7 +195,8 @@ func targetPort(service *corev1.Service, f *v1alpha1.Frontend) string {
 	return ""
 }
 
-// missingPort finds a port of a Service that its VIP lacks. The ports of ConfigMaps are not judged.
+// missingPort returns a finding if a port of a Service is missing from its VIP. It skips VIPs that are mapped by a
+// ConfigMap.
 func missingPort(vip *v1alpha1.VIP, service *corev1.Service) reason.Finding {
 	if service == nil || slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.ConfigMap != "" }) {
 		return reason.Finding{}

@@ -6,18 +6,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// Releases up to commit 6adc55a wrote these facts only as sentences. No other file of the package reads a sentence.
+// Releases up to commit 6adc55a do not set the structured fields, and report these facts only as text. This file
+// recovers the facts from that text. No other file of the package parses a message.
 
-// releasedPoolHasRemarks reads the condition Ready of a pool, which has its remarks after the first clause.
+// releasedPoolHasRemarks reports whether the message of a pool's Ready condition contains warnings, which follow the
+// first "; ".
 func releasedPoolHasRemarks(message string) bool { return strings.Contains(message, "; ") }
 
-// releasedDamageByKubeProxy reports whether an event of a speaker that publishes no problems blames kube-proxy.
+// releasedDamageByKubeProxy reports whether an Event says that kube-proxy has damaged Fairlead's kernel state. It only
+// considers older speakers, which do not report this problem in their heartbeats.
 func releasedDamageByKubeProxy(speaker election.Info, event Event) bool {
 	return speaker.OmitsProblems && event.Reason == eventRepaired && strings.Contains(event.Message, "kube-ipvs0")
 }
 
-// withoutNode returns the message of a Node's event without the name with which all releases begin it, so that nodes
-// can share a line.
+// withoutNode returns the message of a Node's Event without the prefix "node NAME: " that all releases add, so that
+// equal messages of several nodes can be merged into one line.
 func withoutNode(node string, event Event) string {
 	return strings.TrimPrefix(event.Message, "node "+node+": ")
 }

@@ -7,23 +7,25 @@ type screen struct{ printed strings.Builder }
 
 const seeAbove = " (see above)"
 
-// shortestRepeat keeps short texts, which may be part of an unrelated sentence.
+// shortestRepeat is the minimum length of a text that is replaced by "see above". A shorter text may match part of an
+// unrelated sentence.
 const shortestRepeat = 24
 
-// has reports whether a text was printed, at the start of a sentence or within one.
+// has reports whether a text has already been printed, as a whole sentence or as the end of one.
 func (s *screen) has(text string) bool {
 	text = strings.ToLower(strings.TrimSuffix(text, "."))
 	printed := s.printed.String()
 	return len(text) >= shortestRepeat && (strings.Contains(printed, text+".") || strings.Contains(printed, text+"\n"))
 }
 
-// remember returns a line that is printed as it is.
+// remember records a line as printed, and returns it unchanged.
 func (s *screen) remember(line string) string {
 	s.printed.WriteString(strings.ToLower(line) + "\n")
 	return line
 }
 
-// once returns a line without the end that was printed before. The end begins after a period or a colon.
+// once returns a line for printing. If the text after one of its periods or colons has already been printed, that text
+// is replaced by "(see above)".
 func (s *screen) once(line string) string {
 	for at := 1; at+1 < len(line); at++ {
 		if (line[at] == '.' || line[at] == ':') && line[at+1] == ' ' && s.has(line[at+2:]) {

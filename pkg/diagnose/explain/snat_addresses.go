@@ -10,21 +10,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// SourceIPs are the addresses that pods see in the place of their clients.
+// SourceIPs are the node addresses that pods see as the source IP, instead of the client's, when traffic is
+// masqueraded.
 type SourceIPs struct {
-	// Addresses are those of the nodes that may serve the VIP now, sorted.
+	// Addresses are the sorted source addresses of the nodes that may currently serve the VIP.
 	Addresses []netip.Addr `json:"addresses"`
-	// Unknown names the nodes that report no address: their speakers are older, or have no pod to reach yet.
+	// Unknown names the nodes that do not report a source address, because their speaker is older or has no pod to
+	// reach yet.
 	Unknown []string `json:"unknown,omitempty"`
 }
 
-// seesNodes reports whether the pods of a port see a node in the place of clients outside the cluster.
+// seesNodes reports whether the pods of a port see a node's address as the source IP of clients outside the cluster.
 func (p Port) seesNodes() bool {
 	masqueraded := p.Forwarding == v1alpha1.ForwardMasquerade || len(p.MasqueradedOn) > 0
 	return p.Backends == v1alpha1.BackendPods && (p.ProxyProtocol != "" || masqueraded && !p.Local)
 }
 
-// sourceIPs returns the addresses that the pods of a VIP see. The result is nil if they see clients, or no node reports any.
+// sourceIPs returns the node addresses that a VIP's pods see as source IPs. The result is nil if the pods see the real
+// client IPs, or if no node reports an address.
 func (c *Cluster) sourceIPs(a *Answer, vip *v1alpha1.VIP) *SourceIPs {
 	addr, err := netip.ParseAddr(a.Address)
 	if err != nil || !slices.ContainsFunc(a.Ports, Port.seesNodes) {

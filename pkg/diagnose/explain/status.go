@@ -14,24 +14,26 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Installation holds what a Status needs beside the Facts. A nil list could not be read.
+// Installation holds the objects that NewStatus needs in addition to the Facts. A list is nil if it could not be read.
 type Installation struct {
 	Namespace string
-	// Undefined lists the resources of Fairlead that the API server does not know.
+	// Undefined lists Fairlead's resources whose CustomResourceDefinition is not installed.
 	Undefined []string
 	// Deployments, DaemonSets and Pods are those of Fairlead.
 	Deployments []appsv1.Deployment
 	DaemonSets  []appsv1.DaemonSet
 	Pods        []corev1.Pod
-	// Leader is the Lease of the controllers. It is empty if there is none.
+	// Leader is the controllers' leader election Lease. It is an empty Lease if none exists, and nil if it could not be
+	// read.
 	Leader   *coordinationv1.Lease
 	Peers    []v1alpha1.BGPPeer
 	Services []corev1.Service
 	// ConfigMaps are those of Fairlead's namespace.
 	ConfigMaps []corev1.ConfigMap
-	// Plugin is the version of the asking program.
+	// Plugin is the version of the kubectl plugin.
 	Plugin string
-	// IgnoreServices judges only Fairlead itself, so that no tenant can fail an installation or an upgrade.
+	// IgnoreServices makes problems of Services not count as unhealthy, so that a tenant's broken Service cannot fail
+	// an installation or upgrade that waits for the status.
 	IgnoreServices bool
 }
 
@@ -47,8 +49,8 @@ type Status struct {
 // State is the verdict on a Part.
 type State string
 
-// The states. A part is unknown if something could not be read, and no problem was found. It is ignored
-// if it has a problem, and Installation.IgnoreServices excuses that.
+// The states of a Part. It is unknown if something could not be read and no problem was found. It is ignored if it has
+// problems that do not count because of Installation.IgnoreServices.
 const (
 	StateOK      State = "ok"
 	StateProblem State = "problem"
@@ -66,7 +68,7 @@ type Part struct {
 	Notes    Notes `json:"notes,omitempty"`
 }
 
-// Programs select parts by these names.
+// These part names appear in the JSON output, where scripts rely on them.
 const (
 	partServices = "Services"
 	partLiveness = "Signs of life"
@@ -108,7 +110,8 @@ func NewStatus(facts Facts, in Installation) Status {
 
 // setState sets the state of a part that was read.
 func (in *Installation) setState(part *Part) {
-	// The relay is optional. Where it is not installed, it is missing only for a Service that asks for it.
+	// The PROXY protocol relay is optional. If it is not installed, that is a problem of the Services that need it, not
+	// of Fairlead itself.
 	ofServices := part.Name == partServices || part.Name == partRelays && !slices.ContainsFunc(in.DaemonSets, isRelay)
 	switch {
 	case len(part.Problems) == 0:
@@ -153,7 +156,8 @@ func (s *Status) summarize(in *Installation) {
 	}
 }
 
-// notesMissingPeer reports whether a part has the one note that may mean an outage: the only BGPPeer may be lost.
+// notesMissingPeer reports whether a part has the note that no BGPPeer exists. That is the only note that may mean an
+// outage, for example if the only BGPPeer was deleted.
 func notesMissingPeer(p Part) bool {
 	return slices.ContainsFunc(p.Notes, func(n Note) bool { return n.Code == reason.NoPeer.Code })
 }

@@ -12,19 +12,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Limits of the text, so that it fits on a screen.
+// These limits on the lines for each part keep the text output on one screen.
 const (
 	partLines    = 3
 	serviceLines = 10
 )
 
-// notTestedHint follows a verdict without a problem, because no object shows a firewall rule that drops one VIP.
+// notTestedHint is printed after a healthy verdict. The verdict is based only on API objects, which do not show
+// problems such as a firewall rule that drops a VIP's packets.
 const notTestedHint = "Connectivity was not tested. To test it, run: kubectl fairlead test %s"
 
 // worstFirst is the order of the parts in the text.
 var worstFirst = []State{StateProblem, StateUnknown, StateIgnored, StateOK}
 
-// titleOf returns what the text calls a part.
+// titleOf returns the name of a part in text output. JSON output keeps the name in Part.Name, which must not change.
 func titleOf(name string) string {
 	if name == partLiveness {
 		return "Keepalives"

@@ -5,7 +5,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// unwatchedPorts says for which ports speakers cannot see whether clients are answered.
+// unwatchedPorts returns a note for each port on which speakers cannot monitor whether clients get replies.
 func unwatchedPorts(ports []Port) (notes Notes) {
 	for _, port := range ports {
 		notes.add(port.name(), "Unwatched", port.whyUnwatched())

@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// Answers is the output of why.
+// Answers is the output of kubectl fairlead why.
 type Answers struct {
-	// Pending is set only if all Services were requested.
+	// Pending lists the Services without a VIP. It is only set with --all-namespaces.
 	Pending []PendingService `json:"pending,omitempty"`
 	VIPs    []Answer         `json:"vips"`
 }
@@ -21,7 +21,7 @@ type PendingService struct {
 	Summary string `json:"summary"`
 }
 
-// PendingServices explains the Services of an installation that are waiting for a VIP: see Pending.
+// PendingServices returns the Services that are waiting for a VIP, each with the reason from Pending.
 func PendingServices(facts Facts, in Installation) (pending []PendingService) {
 	hasVIP := map[string]bool{}
 	for _, vip := range facts.VIPs {
@@ -34,7 +34,8 @@ func PendingServices(facts Facts, in Installation) (pending []PendingService) {
 		service := &in.Services[i]
 		name := service.Namespace + "/" + service.Name
 		isMeant := rules.Ours(service) || meansFairlead(service) && service.DeletionTimestamp == nil
-		// If the Deployments could not be read, the default rules may include the Services of another load balancer.
+		// If the Deployments could not be read, the controller's flags are unknown, and their defaults may match
+		// Services of another load balancer. So skip a Service that has an address but no condition from Fairlead.
 		isServedByOther := in.Deployments == nil && len(service.Status.LoadBalancer.Ingress) > 0 &&
 			meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionAllocated) == nil
 		if isMeant && !hasVIP[name] && !isServedByOther {

@@ -69,15 +69,16 @@ func (a Answer) Write(w io.Writer) error {
 
 func (p Problem) sentences() string { return reason.Sentences(p.Message) }
 
-// problemLines has a line for each condition. Unanswered connections are no matter of settings, so they get their own
-// lines, unless the summary has them.
+// problemLines returns a line for each condition that reports a problem. Warnings about unanswered connections are
+// split off from the warnings about settings and get their own lines, unless the summary already shows them.
 func (a Answer) problemLines() (lines []string) {
 	onSettings := a.remarks.OnSettings()
 	for _, p := range a.Problems {
 		if p.Condition == v1alpha1.VIPForwarded && len(a.remarks) > 0 {
 			p.Message = onSettings.String()
 		}
-		if p.Condition == v1alpha1.VIPServed && p.Reason == a.Code && len(a.Services) == 1 { // the summary says more
+		// The summary already explains this condition in more detail, so only refer to it.
+		if p.Condition == v1alpha1.VIPServed && p.Reason == a.Code && len(a.Services) == 1 {
 			lines = append(lines, fmt.Sprintf("%s, for %s%s", p.Reason, a.ago(p.Since), seeAbove))
 		} else if p.Message != "" {
 			lines = append(lines, fmt.Sprintf("%s, for %s: %s", p.Reason, a.ago(p.Since), p.Message))
@@ -92,7 +93,7 @@ func (a Answer) problemLines() (lines []string) {
 	return lines
 }
 
-// eventLines does not repeat the message of the summary.
+// eventLines returns a line for each recent Event. It leaves out a message that the summary already shows.
 func (a Answer) eventLines() []string {
 	return model.Map(a.Events, func(e Event) string {
 		line := a.ago(e.At) + " ago  " + e.Reason
@@ -106,7 +107,8 @@ func (a Answer) eventLines() []string {
 	})
 }
 
-// sectionLines limits the lines of a topic, which may have one for each of a thousand nodes.
+// sectionLines limits the lines of one section of the output, which could otherwise have a line for each of a thousand
+// nodes.
 const sectionLines = 20
 
 // shorten replaces the end of a long list by a line that names the flag for the whole list.
