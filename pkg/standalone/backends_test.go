@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// planningSpeaker has the real plan of one VIP.
+// planningSpeaker is a fake Speaker that computes the real plan for one VIP.
 type planningSpeaker struct {
 	Speaker
 	snapshot plan.Snapshot

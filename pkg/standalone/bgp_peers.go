@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// Peers presents the routers of a file to a speaker as BGPPeers.
+// Peers presents the routers in the configuration file to the speaker as if they were BGPPeer objects.
 type Peers struct {
 	mu        sync.Mutex
 	peers     []*v1alpha1.BGPPeer
@@ -27,7 +27,7 @@ func (p *Peers) Set(file *lbyaml.HostFile) (changed bool) {
 	return true
 }
 
-// Run waits for the end of the context, because Set has the content.
+// Run blocks until the context ends. There is nothing to watch, because Set provides the routers.
 func (p *Peers) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
@@ -47,8 +47,8 @@ func (p *Peers) Password(peer string) string {
 	return p.passwords[peer]
 }
 
-// WriteStatus does nothing. fairlead-lb status shows the sessions of its host, and a host does not
-// know those of others.
+// WriteStatus does nothing, because there is no object to write to. "fairlead-lb status" shows this host's sessions
+// instead.
 func (p *Peers) WriteStatus(context.Context, *v1alpha1.BGPPeer, v1alpha1.BGPPeerStatus) error {
 	return nil
 }

@@ -65,8 +65,8 @@ func (c *Content) CheckCertificates(ctx context.Context) []sysctl.Finding {
 	return []sysctl.Finding{finding}
 }
 
-// apiServers returns the backends that are API servers. The certificates of other HTTPS servers, such as an ingress
-// controller, usually have host names and no addresses.
+// apiServers returns the backends that look like Kubernetes API servers. Other HTTPS servers, such as an ingress
+// controller, are left out because their certificates usually have host names and no IP addresses.
 func (c *Content) apiServers() (servers []apiServer) {
 	for _, vip := range c.VIPs {
 		addr := netip.MustParseAddr(vip.Spec.Address)
@@ -92,7 +92,8 @@ func readCertificate(ctx context.Context, server netip.AddrPort) (*x509.Certific
 	ctx, cancel := context.WithTimeout(ctx, certificateTimeout)
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{
-		InsecureSkipVerify: true, // the authority is unknown here, and nothing is sent
+		// The CA is not known here. The certificate is only inspected, and no data is sent.
+		InsecureSkipVerify: true,
 	}}
 	conn, err := dialer.DialContext(ctx, "tcp", server.String())
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestCertificatesAreOKOnlyIfTheyWereRead(t *testing.T) {
-	const inCertificate, other = "127.0.0.1", "192.0.2.9" // see httptest.NewTLSServer
+	const inCertificate, other = "127.0.0.1", "192.0.2.9" // the certificate of httptest.NewTLSServer includes 127.0.0.1
 	for name, test := range map[string]struct {
 		vip, frontend string
 		isDown        bool
@@ -30,7 +30,8 @@ func TestCertificatesAreOKOnlyIfTheyWereRead(t *testing.T) {
 			at := netip.MustParseAddrPort(server.Listener.Addr().String())
 			frontend := strings.ReplaceAll(test.frontend, "PORT", fmt.Sprint(at.Port()))
 			file := fileWithVIP(t, "address: 192.0.2.9, frontends: [{"+frontend+", healthCheck: {type: HTTPS, path: /readyz}}]")
-			file.Hosts = []lbyaml.Host{{Addresses: []netip.Addr{at.Addr()}}} // a file cannot have loopback addresses
+			// Set the host after parsing, because the parser rejects loopback addresses.
+			file.Hosts = []lbyaml.Host{{Addresses: []netip.Addr{at.Addr()}}}
 			file.VIPs[0].Spec.Address = test.vip
 			if test.isDown {
 				server.Close()

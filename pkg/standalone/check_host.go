@@ -14,22 +14,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// CheckOtherPrograms returns a finding for each thing that another set-up has on this host, and that keeps a VIP from working.
+// CheckOtherPrograms returns findings for what other programs have set up on this host that stops a VIP from working:
+// leftover VIP addresses, and backends that are NodePorts or hostPorts.
 func (c *Content) CheckOtherPrograms(ctx context.Context) []sysctl.Finding {
 	interfaces, err := netif.New(nil)
 	if err != nil {
-		return nil // CheckHostListed reports it
+		return nil // CheckHostListed reports this error
 	}
 	defer interfaces.Close()
 	own, errOwn := interfaces.Own()
 	unannounced, err := interfaces.Unannounced()
 	if errors.Join(errOwn, err) != nil {
-		return nil // the same
+		return nil // without the host's addresses there is nothing to check
 	}
 	return append(c.findLeftoverVIPs(own, unannounced), c.findNodePorts(ctx, own, probeOwnPort)...)
 }
 
-// findLeftoverVIPs finds the VIPs that this host may hold, and has as a real server of keepalived's DR or TUN.
+// findLeftoverVIPs finds the VIPs that this host may hold, but that are already configured on one of its devices. That
+// is typically left over from being a real server for keepalived's DR or TUN mode.
 func (c *Content) findLeftoverVIPs(own []netip.Addr, unannounced map[string][]netip.Prefix) (findings []sysctl.Finding) {
 	isOwn := func(addr netip.Addr) bool { return slices.Contains(own, addr) }
 	var found, commands []string

@@ -18,8 +18,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// IPVS hands a connection for the host's own address straight to a socket, past the DNAT of NodePorts and host
-// ports. Health checks do pass that DNAT, so they call such a backend up.
+// IPVS delivers a connection for one of the host's own addresses directly to a local socket, which skips the DNAT rules
+// of NodePorts and hostPorts. Such a backend fails for clients while this host holds the VIP. Health checks do pass the
+// DNAT rules, so they still report it as up.
 
 // The default of the API server's --service-node-port-range.
 const firstNodePort, lastNodePort = 30000, 32767
@@ -33,7 +34,7 @@ type portState int
 const (
 	portSilent portState = iota
 	portListens
-	portTranslated // it answers without a socket
+	portTranslated // the port accepts connections without a listening socket, so it must be DNAT
 )
 
 // findNodePorts finds the backends on this host that are NodePorts or host ports, or look like NodePorts.
@@ -48,7 +49,8 @@ func (c *Content) findNodePorts(
 		for _, frontend := range vip.Spec.Frontends {
 			backends := c.backendsOf(frontend)
 			i := slices.IndexFunc(backends, func(b netip.AddrPort) bool { return b.Addr().Is4() == addr.Is4() && slices.Contains(own, b.Addr()) })
-			if i < 0 || asksForDSR(frontend) { // with DSR, the DNAT of other programs comes before IPVS
+			// Skip DSR frontends: their packets pass the DNAT rules of other programs before they reach IPVS.
+			if i < 0 || asksForDSR(frontend) {
 				continue
 			}
 			backend, name := backends[i], netip.AddrPortFrom(addr, uint16(frontend.Port))
@@ -99,15 +101,18 @@ func (c *Content) backendsOf(f v1alpha1.Frontend) (backends []netip.AddrPort) {
 	return backends
 }
 
-// probeOwnPort looks for a socket at a port of this host. If there is none for TCP, it connects.
+// probeOwnPort checks whether a socket listens on a port of this host. If no TCP socket does, it connects to the port
+// to find out whether a DNAT rule serves it.
 func probeOwnPort(ctx context.Context, protocol corev1.Protocol, at netip.AddrPort) portState {
 	table := "/proc/net/tcp"
 	if protocol == corev1.ProtocolUDP {
 		table = "/proc/net/udp"
 	}
-	withoutPeer := regexp.MustCompile(fmt.Sprintf(`:%04X 0+:0000 `, at.Port())) // see proc_net(5)
+	// Match a line of /proc/net/tcp or udp with this local port and no remote address. See proc_net(5).
+	withoutPeer := regexp.MustCompile(fmt.Sprintf(`:%04X 0+:0000 `, at.Port()))
 	for _, file := range []string{table, table + "6"} {
-		if sockets, _ := os.ReadFile(file); withoutPeer.Match(sockets) { // IPv6 may be off
+		// Ignore read errors, because the IPv6 table does not exist if IPv6 is disabled.
+		if sockets, _ := os.ReadFile(file); withoutPeer.Match(sockets) {
 			return portListens
 		}
 	}

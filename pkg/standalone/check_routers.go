@@ -13,11 +13,12 @@ import (
 // routeLookup finds the route between two addresses, as netif.Kernel.WayBack does.
 type routeLookup func(from, to netip.Addr) (link string, gateway netip.Addr, err error)
 
-// CheckRouters returns a finding for each host that shares an election with this one, and is behind a router.
+// CheckRouters returns a finding for each host that may hold the same VIPs as this host, but is behind a router. The
+// hosts ignore election messages that have crossed a router.
 func (c *Content) CheckRouters() []sysctl.Finding {
 	kernel, err := netif.New(nil)
 	if err != nil {
-		return nil // CheckHostListed reports it, and the error below
+		return nil // CheckHostListed reports this error, and the one ignored below
 	}
 	defer kernel.Close()
 	own, _ := kernel.Own()
@@ -55,7 +56,8 @@ func (c *Content) shareElection(a, b lbyaml.Host) bool {
 	return false
 }
 
-// routerBetween returns an invalid address if any pair of addresses needs no router, because messages go between all pairs.
+// routerBetween returns a router on the path between two hosts. It returns an invalid address if any pair of their
+// addresses is directly connected, because election messages are sent between all pairs.
 func routerBetween(this, peer lbyaml.Host, route routeLookup) (router netip.Addr) {
 	for _, from := range this.Addresses {
 		for _, to := range peer.Addresses {

@@ -18,8 +18,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// Cluster presents the content of a file to a speaker as objects of a cluster. The hosts of the
-// file are Nodes.
+// Cluster presents the configuration file to the speaker as if it were a Kubernetes cluster, in which each host is a
+// Node.
 type Cluster struct {
 	host string // name of this host
 
@@ -33,8 +33,8 @@ func NewCluster(host string) *Cluster {
 	return &Cluster{host: host}
 }
 
-// Set replaces the content. own are the addresses of this host. Set reports whether anything
-// changed. Unchanged objects stay the same.
+// Set replaces the VIPs and hosts, and reports whether anything changed. own are the addresses of this host. Unchanged
+// objects keep their pointers, because the speaker detects changes by comparing pointers.
 func (c *Cluster) Set(file *lbyaml.HostFile, own []netip.Addr) (changed bool) {
 	nodes := nodesOf(file.Hosts, c.host, own)
 	c.mu.Lock()
@@ -81,13 +81,13 @@ func nodesOf(hosts []lbyaml.Host, self string, own []netip.Addr) []*corev1.Node 
 	return nodes
 }
 
-// IsHost reports whether an entry of the file means the host with some addresses.
+// IsHost reports whether an entry in the file's hosts refers to the host that has the addresses own.
 func IsHost(host lbyaml.Host, own []netip.Addr) bool {
 	return slices.ContainsFunc(host.Addresses,
 		func(addr netip.Addr) bool { return slices.Contains(own, addr) })
 }
 
-// Start returns at once, because Set has the content.
+// Start returns immediately. There is no cache to fill, because Set provides the objects.
 func (c *Cluster) Start(context.Context) error { return nil }
 
 // Wait returns at once.

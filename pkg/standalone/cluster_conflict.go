@@ -6,7 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// WithConflicts marks the VIPs that the cluster of a speaker on this host has, too.
+// WithConflicts sets Conflict for each VIP whose address is also a VIP in the Kubernetes cluster that this host belongs
+// to.
 func (s Status) WithConflicts(clusterVIPs []netip.Addr) Status {
 	inCluster := model.SetOf(model.Map(clusterVIPs, netip.Addr.String))
 	s.VIPs = model.Map(s.VIPs, func(vip VIPStatus) VIPStatus {

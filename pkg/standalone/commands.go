@@ -12,16 +12,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
-// CheckCommands returns an error for each command that this host must not or cannot run, and one if others may write
-// the file. A workstation runs no command.
+// CheckCommands returns an error for each check or notify command that is unsafe or cannot run on this host, and one if
+// other users can write the file. On a host that the file does not list, there are no commands to check.
 func (c *Content) CheckCommands() error { return c.checkCommandsBeyond(&lbyaml.HostFile{}) }
 
-// CheckPermissions returns an error if the file has commands for this host, and others may write it. Only that ends a
-// start. A bad command fails only itself, or the mode of one script would take all VIPs from the host.
+// CheckPermissions returns an error if the file has commands for this host, and other users can write it. This is the
+// only problem with commands that stops fairlead-lb from starting. A bad command only fails when it runs, because
+// otherwise wrong permissions on one script would take all VIPs from the host.
 func (c *Content) CheckPermissions() error { return c.checkCommandsBeyond(c.HostFile) }
 
-// checkCommandsBeyond is CheckCommands without the commands that another file has, too. So a reload refuses a misspelt
-// program, which would fail on all hosts, and a script that is broken already blocks no other change.
+// checkCommandsBeyond is like CheckCommands, but skips the commands that are also in the file known. A reload therefore
+// rejects a newly misspelled program, which would fail on all hosts, while a script that was already broken does not
+// block other changes.
 func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 	if len(c.Failovers) == 0 {
 		return nil
@@ -40,8 +42,8 @@ func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 	return errors.Join(track.CheckFile(c.Path, commands), track.CheckCommands(added))
 }
 
-// CheckScripts finds the scripts of this host that run, but cannot have their intended effect. Each gets a note, and a
-// certain failure also gets a finding.
+// CheckScripts finds this host's scripts that try to stop keepalived. They still run, but that does not move a VIP of
+// fairlead-lb. Each gets a note, and also a finding if it is certain that failover would not work.
 func (c *Content) CheckScripts() (notes []string, failures []sysctl.Finding) {
 	const remedy = "make the script exit with status 1 instead of stopping keepalived, and list it in \"hostChecks\" without a weight"
 	own, _ := localAddresses() // CheckCommands reports the error

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// notifying returns a file in which this machine tells some programs about a VIP.
+// notifying returns a file in which this machine runs the given programs as notify commands for a VIP.
 func notifying(t *testing.T, programs ...string) *Content {
 	t.Helper()
 	file := read(t, "hosts: [192.0.2.1]\nvips: [{address: 192.0.2.10, notify: [{command: ["+strings.Join(programs, "]}, {command: [")+"]}]}]")

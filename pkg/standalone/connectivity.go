@@ -51,7 +51,8 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 	return result, nil
 }
 
-// errMoved says that a failed test proves nothing. For example, the new holder of a VIP looks like an address conflict.
+// errMoved means that a failed test is unreliable, because a VIP moved during it. For example, the new holder then
+// looks like an address conflict.
 var errMoved = errors.New("a VIP moved to another host during the test, so the result is not reliable. Run the test again")
 
 // findMoved returns errMoved if the holder of a VIP is not the one that the test assumed.
@@ -64,7 +65,7 @@ func findMoved(tested []*connectivity.Target, current func(*v1alpha1.VIP) *conne
 	return nil
 }
 
-// wayTo returns who announces a VIP, as far as this host knows.
+// wayTo returns the test target for a VIP: which host announces it and any known problem, as far as this host knows.
 func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
 	way := &connectivity.Target{VIP: vip}
 	verdict, refused := h.Speaker.Verdict(vip.Name)

@@ -17,7 +17,7 @@ import (
 // serveControl answers commands until the test ends, and returns the state directory.
 func serveControl(t *testing.T, control Control) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "lb") // a short path, for a socket
+	dir, err := os.MkdirTemp("", "lb") // t.TempDir is too long for the path of a Unix socket
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,3 @@
-// Package standalone takes the place of a Kubernetes cluster for fairlead-lb. A file describes the
-// VIPs, and every host reads a copy of the file. Package leaseless finds the holder of each VIP.
+// Package standalone replaces the Kubernetes cluster for fairlead-lb. A configuration file describes the VIPs, and
+// every host reads its own copy. Package leaseless elects the holder of each VIP.
 package standalone

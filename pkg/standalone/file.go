@@ -17,18 +17,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// DefaultFiles are the default paths for Find. Users of the soft data-centre load balancer mount
-// the second path.
+// DefaultFiles are the paths at which fairlead-lb looks for its configuration file by default. The second is where
+// users of the soft data-centre load balancer already mount their alive.yaml.
 var DefaultFiles = []string{"/etc/fairlead/lb.yaml", "/live/cfg/alive.yaml"}
 
-// Content is a file that was read.
+// Content is a parsed configuration file.
 type Content struct {
 	*lbyaml.HostFile
 	Path string
-	// Notes name the settings without effect, or with another than people may expect.
+	// Notes are warnings about settings that have no effect, or a different effect than users may expect.
 	Notes []string
-	// Digest is equal on two hosts if their files mean the same. Interfaces and the sources of sessions
-	// do not count, because each host has its own.
+	// Digest is a hash that is equal on two hosts if their files are equivalent. It leaves out interface names and the
+	// source addresses of BGP sessions, because these may differ between hosts.
 	Digest string
 
 	raw []byte
@@ -45,7 +45,7 @@ func Find(paths []string) (string, error) {
 		"path with --config", strings.Join(paths, " or "))
 }
 
-// Read reads an lb.yaml or an alive.yaml. The error lists all mistakes.
+// Read reads an lb.yaml or an alive.yaml. If the file is invalid, the error lists all of its problems.
 func Read(path string) (*Content, error) {
 	raw, err := load(path)
 	if err != nil {
@@ -54,7 +54,8 @@ func Read(path string) (*Content, error) {
 	return parse(path, raw)
 }
 
-// load reads a file, but no more than is needed to refuse it for its size.
+// load reads a file. It stops just beyond the size limit, so that an oversized file is rejected without being read
+// completely.
 func load(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -81,7 +82,8 @@ func parse(path string, raw []byte) (*Content, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !isAlive { // Alive has these notes, with the lines of its file
+	// keepalived.Alive has already returned these notes, with the line numbers of the original file.
+	if !isAlive {
 		content.Notes = content.HostFile.Notes
 	}
 	content.Digest, err = digest(*content.HostFile)

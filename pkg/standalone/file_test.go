@@ -32,7 +32,8 @@ func read(t *testing.T, text string) *Content {
 	return content
 }
 
-// TestHostsMayNameTheirInterfacesDifferently compares the files of two hosts as the status does.
+// TestHostsMayNameTheirInterfacesDifferently checks that interface names do not affect the digest, by which the status
+// compares the hosts' files.
 func TestHostsMayNameTheirInterfacesDifferently(t *testing.T) {
 	first := read(t, alive)
 	if other := read(t, strings.Replace(alive, "eth0", "ens3", 1)); other.Digest != first.Digest {

@@ -23,19 +23,21 @@ const checkFileEvery = time.Second
 // written can be valid, and would remove the VIPs of the second half.
 const settleTime = 250 * time.Millisecond
 
-// Reloader follows the configuration file of a running program. It accepts or rejects a file as a whole. After a rejection,
-// the last accepted file stays in use.
+// Reloader applies changes of the configuration file to a running fairlead-lb. It accepts or rejects a file as a whole.
+// After a rejection, the last accepted file stays in use.
 type Reloader struct {
 	apply     func(context.Context, *Content) error
 	read      func(path string) ([]byte, error)
 	requests  chan chan<- error
 	stopped   chan struct{}
-	rejection atomic.Value // a verdict
+	rejection atomic.Value // holds the result of the last reload, as a verdict
 
 	// Only Run uses these fields.
 	running *Content
-	seen    []byte   // see textOrError
-	refused *Content // checkReplaces may accept it later, for example when a missing script is installed
+	seen    []byte // the result of textOrError at the last reload, to detect changes
+	// refused is the last file if checkReplaces rejected it. It is checked again at each poll, because it may become
+	// acceptable without changing, for example when a missing script is installed.
+	refused *Content
 }
 
 type verdict struct{ err error }
@@ -85,7 +87,7 @@ func (r *Reloader) Reload(ctx context.Context) error {
 
 // Err returns the reason why the last reload was rejected, or nil if it was accepted.
 func (r *Reloader) Err() error {
-	last, _ := r.rejection.Load().(verdict) // there is none before the first reload
+	last, _ := r.rejection.Load().(verdict) // nothing is stored before the first reload
 	return last.err
 }
 
@@ -133,7 +135,8 @@ func (r *Reloader) accept(ctx context.Context, raw []byte) error {
 	return nil
 }
 
-// textOrError lets a file that cannot be read count as changed only once. An editor may be replacing it.
+// textOrError returns the file's content, or the text of the read error instead. Comparing these makes an unreadable
+// file count as changed only once. That may happen while an editor replaces the file.
 func textOrError(raw []byte, err error) []byte {
 	if err != nil {
 		return []byte(err.Error())
@@ -143,7 +146,7 @@ func textOrError(raw []byte, err error) []byte {
 
 // readSettled reads the file until two reads in a row are equal.
 func (r *Reloader) readSettled(ctx context.Context) ([]byte, error) {
-	previous, _ := r.read(r.running.Path) // the error of the last read counts
+	previous, _ := r.read(r.running.Path) // only the error of the last read matters
 	for {
 		select {
 		case <-ctx.Done():
@@ -158,10 +161,11 @@ func (r *Reloader) readSettled(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// checkReplaces returns an error if a valid file must not replace the one in force. A file may leave this host out, which
-// hands its VIPs to the other hosts. If it has none of these either, a typo in hosts would leave the VIPs without a holder.
+// checkReplaces returns an error if a valid file must not replace the one in use. A file may leave out this host, which
+// hands its VIPs to the other hosts. But it is rejected if it lists none of the previous hosts either, because a typo
+// in "hosts" would then leave the VIPs without a holder. It is also rejected if a new command cannot run.
 func (c *Content) checkReplaces(last *Content) error {
-	known, _ := localAddresses() // without them, the hosts of the last file decide
+	known, _ := localAddresses() // on an error, rely on the hosts of the previous file alone
 	for _, host := range last.Hosts {
 		known = append(known, host.Addresses...)
 	}

@@ -27,8 +27,8 @@ vips:
 // missing stands for a file that does not exist.
 const missing = "missing"
 
-// reloaded returns the first content that a host with the file before uses, or nil if the host keeps that file.
-// Each read returns the next of the texts, and the last one stays.
+// reloaded starts a Reloader with the file before, and returns the first new content that it applies, or nil if it
+// keeps the old file. Each read of the file returns the next of the texts, and the last one repeats.
 func reloaded(t *testing.T, before string, texts ...string) *Content {
 	t.Helper()
 	next := func(string) ([]byte, error) {

@@ -17,7 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// failoversOf returns what a file asks of the host with some addresses, by the name of the VIP.
+// failoversOf returns the checks and notify commands that apply to the host with the addresses own, by VIP name.
 func failoversOf(file *lbyaml.HostFile, own []netip.Addr) map[string]lbyaml.Failover {
 	out := map[string]lbyaml.Failover{}
 	for vip, failover := range file.Failovers {
@@ -40,11 +40,11 @@ type Checks struct {
 
 	mu      sync.Mutex
 	vips    map[string]checkedVIP
-	runners map[string]*runner // by the JSON of the probe
+	runners map[string]*runner // keyed by the JSON encoding of the lbyaml.Probe
 }
 
 type checkedVIP struct {
-	priority int // without weights
+	priority int // the configured priority, before the checks' weights are applied
 	required bool
 	checks   []usedCheck
 }
@@ -59,12 +59,12 @@ func (c usedCheck) hasFoundFault() bool {
 	return c.weight == 0 && c.runner.verdict.fails() && !c.runner.verdict.notStarted
 }
 
-// runner repeats one probe.
+// runner runs one host check periodically. Checks with the same lbyaml.Probe share a runner.
 type runner struct {
-	name    string // of the first check with the probe
+	name    string // the name of the first check that uses this runner, for the log
 	probe   lbyaml.Probe
 	verdict Verdict
-	stop    context.CancelFunc // nil before the start
+	stop    context.CancelFunc // nil until Run has started the runner
 }
 
 // NewChecks returns Checks that pass each change of their results to report, by the name of the VIP.
@@ -72,7 +72,8 @@ func NewChecks(report func(map[string]leaseless.Report)) *Checks {
 	return &Checks{report: report, changed: make(chan struct{}, 1)}
 }
 
-// Set passes the file, and the addresses of this host. Unchanged checks keep their verdicts.
+// Set replaces the checks with those that the file has for the host with the addresses own. Unchanged checks keep
+// running, and keep their results.
 func (c *Checks) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,9 +105,10 @@ func priorityOf(failover lbyaml.Failover, own []netip.Addr) int {
 	return leaseless.DefaultPriority
 }
 
-// ensureRunner adds the runner of a check unless an equal check has one. The caller holds the lock.
+// ensureRunner returns the runner for a check. It reuses the runner of an equal check, also from the previous
+// configuration (before). The caller holds the lock.
 func (c *Checks) ensureRunner(check lbyaml.HostCheck, before map[string]*runner) *runner {
-	text, _ := json.Marshal(check.Probe) // a probe has only texts and numbers
+	text, _ := json.Marshal(check.Probe) // cannot fail: a Probe has only strings and numbers
 	key := string(text)
 	if before[key] != nil {
 		c.runners[key] = before[key]
@@ -177,7 +179,7 @@ func (c *Checks) record(logger klog.Logger, r *runner, output string, err error)
 	}
 }
 
-// publish reports on all VIPs. The caller holds the lock.
+// publish passes the current results of all VIPs to c.report. The caller holds the lock.
 func (c *Checks) publish() {
 	reports := make(map[string]leaseless.Report, len(c.vips))
 	for name, vip := range c.vips {
@@ -186,7 +188,8 @@ func (c *Checks) publish() {
 	c.report(reports)
 }
 
-// report applies the weights as keepalived.conf(5) describes for vrrp_script.
+// report computes the host's priority and fault state for a VIP. It applies the checks' weights as keepalived.conf(5)
+// describes for vrrp_script.
 func (v checkedVIP) report() leaseless.Report {
 	out := leaseless.Report{Priority: v.priority, Required: v.required}
 	for _, check := range v.checks {

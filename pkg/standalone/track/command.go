@@ -1,8 +1,9 @@
-// Package track runs the checks of a host itself, and the commands that are told of its state: keepalived's
-// track_script and notify.
+// Package track runs a host's own health checks, and the commands that are notified when its state changes. They
+// correspond to keepalived's track_script and notify.
 //
-// It owns the processes that it starts, and nothing in the election waits for them. Only fairlead-lb uses the package,
-// so no object of Kubernetes can name a command. It does not confine a command beyond its user and its timeout.
+// The package manages the processes that it starts, and the election never waits for them. Only fairlead-lb uses the
+// package, so no Kubernetes object can cause a command to run. A command is restricted only by its user and its
+// timeout.
 package track
 
 import (
@@ -21,7 +22,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// searchPath is the PATH of commands, as systemd sets it. So fairlead-lb check finds the same programs as the unit.
+// searchPath is the PATH for commands, and equals systemd's default. It is fixed so that "fairlead-lb check" in a shell
+// finds the same programs as the service does.
 const searchPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // interpreter matches the programs that run one of their arguments.
@@ -30,11 +32,12 @@ var interpreter = regexp.MustCompile(`^((ba|da|k|z)?sh|perl|python[\d.]*|ruby|en
 // program is a command that may run on this host.
 type program struct {
 	path       string
-	credential *syscall.Credential // nil: the user of this process
+	credential *syscall.Credential // nil to run as the user of this process
 	env        []string
 }
 
-// prepare finds the user and the program of a command. It refuses a program that others could replace.
+// prepare looks up the user and the program of a command. It rejects a program or script that other users could
+// replace.
 func prepare(command lbyaml.Command) (program, error) {
 	out, err := asUser(command.User)
 	if err != nil {
@@ -59,8 +62,9 @@ func prepare(command lbyaml.Command) (program, error) {
 	return out, nil
 }
 
-// scriptsOf returns the files that a command runs through interpreters, as in timeout 2 bash -e /etc/check.sh. The arguments
-// of the first other program are its data.
+// scriptsOf returns the files that a command runs through interpreters, such as bash and /etc/check.sh in "timeout 2
+// bash -e /etc/check.sh". It stops at the first program that is not an interpreter, because the arguments of that
+// program are only data.
 func scriptsOf(args []string) (scripts []string) {
 	isInterpreter := func(name string) bool { return interpreter.MatchString(filepath.Base(name)) }
 	if !isInterpreter(args[0]) {
@@ -72,7 +76,8 @@ func scriptsOf(args []string) (scripts []string) {
 			arg = arg[:strings.IndexAny(arg+" ", " \t\n;|&<>")]
 		}
 		path, err := findProgram(arg)
-		if filepath.IsAbs(arg) { // a script need not be executable
+		// Accept an absolute path even if findProgram fails, because a script does not have to be executable.
+		if filepath.IsAbs(arg) {
 			path, err = arg, nil
 		}
 		if err == nil {
@@ -129,7 +134,8 @@ func asUser(text string) (program, error) {
 	return out, nil
 }
 
-// findUser finds a user by name or number. A number needs no entry in /etc/passwd, which the image lacks.
+// findUser looks up a user by name or numeric ID. A numeric ID does not need an entry in /etc/passwd, because the
+// container image does not have that file.
 func findUser(name string) (*user.User, error) {
 	if account, err := user.Lookup(name); err == nil {
 		return account, nil
@@ -143,10 +149,11 @@ func findUser(name string) (*user.User, error) {
 	return &user.User{Uid: name, Gid: name, Username: name, HomeDir: "/"}, nil
 }
 
-// startError says that a command has not run, and so has found out nothing.
+// startError means that a command could not be started, so its failure says nothing about what it checks.
 type startError struct{ error }
 
-// run runs a command until it exits. At its timeout, and when the context ends, it is killed with its children.
+// run runs a command and waits for it. The command and its child processes are killed when its timeout expires or the
+// context ends.
 func run(ctx context.Context, command lbyaml.Command, output *os.File) error {
 	found, err := prepare(command)
 	if err != nil {
@@ -177,7 +184,7 @@ func run(ctx context.Context, command lbyaml.Command, output *os.File) error {
 	}
 }
 
-// withRemedy explains why the kernel has not started the program.
+// withRemedy adds the likely fix to an error from starting the program.
 func (p program) withRemedy(err error) error {
 	switch {
 	case errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ENOENT):

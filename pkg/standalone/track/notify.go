@@ -20,23 +20,29 @@ import (
 )
 
 const (
-	// lookEvery is how often the states are read. The hosts exchange their keepalives as often.
+	// lookEvery is how often the Notifier polls the VIPs' states, and so the maximum delay of a notify command. It
+	// equals the interval of the hosts' keepalives.
 	lookEvery = 100 * time.Millisecond
-	// maxWaiting limits the changes of a VIP that wait for a slow command. The oldest is dropped.
+	// maxWaiting limits how many state changes of a VIP may queue behind a slow command. Beyond that, the oldest is
+	// dropped.
 	maxWaiting = 16
-	// headStart is how long a demotion waits for the commands of Master in the background. Quick commands so keep their order.
+	// headStart is how long the next state change waits for the background commands of the state Master. If it is too
+	// short, a command for Backup may overtake a quick command for Master. If it is too long, a slow command delays the
+	// demotion.
 	headStart = 500 * time.Millisecond
-	// exitGrace is how long an exiting process waits for its commands. With a handover it fits into the 30 s of the unit.
+	// exitGrace is how long an exiting process waits for its notify commands before it kills them. Together with the
+	// handover of the VIPs, it must fit into the systemd unit's stop timeout of 30 s.
 	exitGrace = 10 * time.Second
 )
 
-// Notifier tells commands of each change of this host's state. The commands of one VIP run one after the other, except
-// those in the background.
+// Notifier runs the configured notify commands whenever this host's state for a VIP changes. The commands of one VIP
+// run one after the other, except those that are configured to run in the background.
 type Notifier struct {
 	// State returns the state for a VIP, or "" while it is undecided. Priority returns the host's priority.
 	State    func(vip string) lbyaml.State
 	Priority func(vip string) int
-	// SetPromoted is called with true at the state Master, and with false once the commands of a later state have run.
+	// SetPromoted tells the election whether this host's servers may be acting as the master. It is called with true on
+	// entering the state Master, and with false once the commands of a later state have run.
 	SetPromoted func(vip string, promoted bool)
 
 	mu   sync.Mutex
@@ -47,12 +53,12 @@ type Notifier struct {
 type notifiedVIP struct {
 	address       string
 	notifications []lbyaml.Notification
-	removed       bool // from the file, or from this host
+	removed       bool // the VIP is no longer in the file, or this host may no longer hold it
 	state         lbyaml.State
 	waiting       []change
-	promoted      bool   // see Notifier.SetPromoted
-	busy          bool   // a goroutine works through waiting
-	failure       string // of the last change that had a command
+	promoted      bool   // the last value passed to Notifier.SetPromoted
+	busy          bool   // a goroutine is running the commands in waiting
+	failure       string // the error of a command at the last state change that had commands
 }
 
 // change is a new state with its commands.
@@ -61,7 +67,8 @@ type change struct {
 	commands []lbyaml.Notification
 }
 
-// Set passes the file, and the addresses of this host. The commands of a VIP that has left the file are told Stop.
+// Set replaces the notify commands with those that the file has for the host with the addresses own. A VIP that was
+// removed from the file gets a last notification with the state Stop.
 func (n *Notifier) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -71,7 +78,7 @@ func (n *Notifier) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	failovers := failoversOf(file, own)
 	for name, failover := range failovers {
 		if n.vips[name] == nil && len(failover.Notify) > 0 {
-			addr, _ := viprequest.ParseVIPName(name) // the file has only addresses
+			addr, _ := viprequest.ParseVIPName(name) // each VIP of the file is named after its address
 			n.vips[name] = &notifiedVIP{address: addr.String()}
 		}
 	}
@@ -84,7 +91,7 @@ func (n *Notifier) Set(file *lbyaml.HostFile, own []netip.Addr) {
 	}
 }
 
-// Run follows the states until the context ends, and then tells all commands Stop.
+// Run polls the states until the context ends, and then runs the commands for the state Stop.
 func (n *Notifier) Run(ctx context.Context) {
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
@@ -100,7 +107,8 @@ func (n *Notifier) Run(ctx context.Context) {
 	n.work.Wait()
 }
 
-// period spares a host without commands the wake-ups: it reads its file every second anyway.
+// period returns the polling interval. Without notify commands it is one second, to avoid needless wake-ups: the
+// process wakes up that often anyway to read its file.
 func (n *Notifier) period() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -134,7 +142,8 @@ func (n *Notifier) look(ctx context.Context, stateOf func(vip string) lbyaml.Sta
 	}
 }
 
-// updatePromoted passes on whether the servers of this host may still act as the master. The caller holds the lock.
+// updatePromoted calls SetPromoted if the answer has changed to whether this host's servers may still be acting as the
+// master. The caller holds the lock.
 func (n *Notifier) updatePromoted(name string, vip *notifiedVIP) {
 	isMaster := vip.state == lbyaml.Master && len(vip.notifications) > 0
 	hasWork := vip.busy || len(vip.waiting) > 0
@@ -171,7 +180,7 @@ func (v *notifiedVIP) enter(logger klog.Logger, state lbyaml.State, priority int
 	}
 }
 
-// runWaiting runs the commands of a VIP until no change waits.
+// runWaiting runs the commands of a VIP's queued state changes until the queue is empty.
 func (n *Notifier) runWaiting(ctx context.Context, vip *notifiedVIP) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -186,7 +195,8 @@ func (n *Notifier) runWaiting(ctx context.Context, vip *notifiedVIP) {
 	vip.busy = false
 }
 
-// runChange runs the commands of one change, and gives those in the background a head start before the next change.
+// runChange runs the commands of one state change. It waits a limited time for the background commands, so that the
+// commands of the next change do not normally overtake them.
 func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
 	ended := make(chan struct{}, len(c.commands))
 	for _, notification := range c.commands {
@@ -200,7 +210,8 @@ func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
 			tell()
 		}
 	}
-	// After a start, Master follows Backup within a second. A script that stops a server must not overtake the one that starts it.
+	// Wait longer in the states other than Master. After a start, Master follows Backup within a second, and a Backup
+	// script that stops a server must not finish after the Master script that starts it.
 	wait := leaseless.MasterDownInterval
 	if c.state == lbyaml.Master {
 		wait = headStart
@@ -215,7 +226,8 @@ func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
 	}
 }
 
-// runCommand runs a command, and records its failure. It prints into the log, which stays open for a server that it starts.
+// runCommand runs a notify command, and records its failure. The command writes directly to this process's standard
+// error instead of a pipe, so that a server that it starts can keep writing after the command has exited.
 func (n *Notifier) runCommand(ctx context.Context, vip *notifiedVIP, state lbyaml.State, command lbyaml.Command) {
 	logger := klog.FromContext(ctx).WithValues("vip", vip.address, "state", state, "program", command.Args[0])
 	logger.Info("Running a notify command")

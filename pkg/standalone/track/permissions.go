@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// Commands lists the commands of a file for the host with some addresses.
+// Commands lists the check and notify commands that a file has for the host with the addresses own.
 func Commands(file *lbyaml.HostFile, own []netip.Addr) (commands []lbyaml.Command) {
 	failovers := failoversOf(file, own)
 	for _, vip := range slices.Sorted(maps.Keys(failovers)) {
@@ -31,7 +31,8 @@ func Commands(file *lbyaml.HostFile, own []netip.Addr) (commands []lbyaml.Comman
 	return commands
 }
 
-// CheckFile returns an error if others could change the commands of a file. A file without commands may have any permissions.
+// CheckFile returns an error if other users could modify a configuration file that contains commands. A file without
+// commands may have any permissions.
 func CheckFile(path string, commands []lbyaml.Command) error {
 	if len(commands) == 0 {
 		return nil
@@ -42,7 +43,7 @@ func CheckFile(path string, commands []lbyaml.Command) error {
 	return nil
 }
 
-// CheckCommands returns an error for each command that this host must not or cannot run.
+// CheckCommands returns an error for each command that is unsafe or cannot run on this host.
 func CheckCommands(commands []lbyaml.Command) error {
 	var errs []error
 	for _, command := range commands {
@@ -56,8 +57,8 @@ func CheckCommands(commands []lbyaml.Command) error {
 // maxSymlinks is the kernel's limit for one path (path_resolution(7)).
 const maxSymlinks = 40
 
-// checkPermissions returns an error if anybody but root and one user could change what a path leads to. It visits each
-// directory and symbolic link that the kernel would.
+// checkPermissions returns an error if anybody except root and the user uid could modify or replace the file at path.
+// It checks each directory and symbolic link that the kernel would traverse.
 func checkPermissions(path string, uid uint32) error {
 	if !filepath.IsAbs(path) {
 		dir, err := os.Getwd()
@@ -102,8 +103,9 @@ func checkEntry(path string, info fs.FileInfo, uid uint32) error {
 	}
 	writers := info.Mode() & 0o022
 	switch {
-	case info.Mode()&fs.ModeSymlink != 0: // its mode has no meaning
-	case info.IsDir() && info.Mode()&fs.ModeSticky != 0: // only the owner can replace an entry
+	case info.Mode()&fs.ModeSymlink != 0: // the permission bits of a symbolic link are ignored
+	case info.IsDir() && info.Mode()&fs.ModeSticky != 0:
+		// In a sticky directory such as /tmp, only an entry's owner can replace it, and the owner is checked next.
 	case info.IsDir() && writers == 0o020 && stat.Gid == 0:
 	case writers != 0:
 		return fmt.Errorf("%s is writable by other users. Run chmod go-w %[1]s, or use a different path", path)

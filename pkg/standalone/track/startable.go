@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// checkCommand finds, without running a command, what would make each run fail.
+// checkCommand looks for problems that would make every run of a command fail. It does not run the command.
 func checkCommand(command lbyaml.Command) error {
 	found, err := prepare(command)
 	if err != nil {
@@ -32,7 +32,8 @@ func checkCommand(command lbyaml.Command) error {
 	return checkProcessName(command.Args)
 }
 
-// deniesExecution reports whether the mode of a program or directory is certain to keep a user out.
+// deniesExecution reports whether the permission bits of a program or directory certainly deny a user execute
+// permission.
 func deniesExecution(path string, user *syscall.Credential) bool {
 	if user == nil || user.Uid == 0 {
 		return false
@@ -42,7 +43,7 @@ func deniesExecution(path string, user *syscall.Credential) bool {
 		return false
 	}
 	if _, err := syscall.Getxattr(path, "system.posix_acl_access", nil); err == nil {
-		return false // the ACL may admit the user
+		return false // an ACL may allow the user, whatever the permission bits say
 	}
 	needed := fs.FileMode(0o001)
 	switch stat := info.Sys().(*syscall.Stat_t); {
@@ -54,10 +55,11 @@ func deniesExecution(path string, user *syscall.Credential) bool {
 	return info.Mode()&needed == 0
 }
 
-// maxScript is how much of a program is read.
+// maxScript is how many bytes of a script are read for the checks.
 const maxScript = 64 << 10
 
-// readScript returns the beginning of a program, unless it is compiled, or only another user may read it.
+// readScript returns the beginning of a script. isScript is false for an ELF binary, and for a file that cannot be
+// read.
 func readScript(path string) (text string, isScript bool) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -84,7 +86,8 @@ func checkFirstLine(path string) error {
 	if strings.HasSuffix(line, "\r") {
 		return fmt.Errorf("%s has Windows line endings. Run dos2unix %[1]s", path)
 	}
-	name := filepath.Join("/", words[0]) // commands run in that directory
+	// A relative interpreter path is resolved from /, which is the working directory of commands.
+	name := filepath.Join("/", words[0])
 	searchesPath := filepath.Base(name) == "env" && len(words) == 2
 	if searchesPath && !strings.HasPrefix(words[1], "-") {
 		name = words[1]
@@ -99,9 +102,9 @@ func checkFirstLine(path string) error {
 const maxProcessName = 15
 
 var (
-	// literalName matches a pattern of pgrep that stands for one name.
+	// literalName matches a pgrep pattern that is a plain name, without regular expression operators.
 	literalName = regexp.MustCompile(`^(\w|[-./]|\\\.)+$`)
-	// nameOptions are the options with which pgrep and pkill compare their pattern with the name of a process.
+	// nameOptions are the options that leave pgrep and pkill matching the process name, unlike for example -f.
 	nameOptions = []string{"-x", "--exact", "-0", "-c", "-n", "-o"}
 )
 

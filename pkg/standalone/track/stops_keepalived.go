@@ -12,7 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// The parts of a shell command that stops keepalived.
+// These are parts of the regular expressions that recognize a shell command which stops keepalived.
 const (
 	commandStart = `(?m)(^|[;&|(){])[ \t]*((then|else|do|sudo|exec)[ \t]+)*([\w./-]*/)?`
 	fatalOptions = `( +-(9|15|(SIG)?(KILL|TERM)|[fqwx]))*`
@@ -20,7 +20,8 @@ const (
 	killsByName  = `(killall|pkill)` + fatalOptions + ` +keepalived`
 	killsByPID   = `kill` + fatalOptions + ` +"?(\$\(|\x60)((pidof|pgrep) +keepalived|cat +\S*/keepalived\.pid)`
 	wordEnd      = `($|[\s;&|)>\x60])`
-	// scriptEnd is the rest of a command, after which only blocks end. An underscore stands for a comment.
+	// scriptEnd matches the rest of a command that is the last one to run, because only the ends of blocks follow it.
+	// It accepts underscores, with which findStop replaces comments and quoted text.
 	scriptEnd = `[^\n;|]*([\s;_})]|fi\b|el(se|if)\b(?s:.*)\bfi\b)*\z`
 )
 
@@ -32,22 +33,25 @@ var (
 	nameOrPath = regexp.MustCompile(`[A-Za-z/][\w./-]+`)
 	// exitCommand finds the status with which a script or a function ends.
 	exitCommand = regexp.MustCompile(`\b(?:exit|return)[ \t]+([^\s;]+)`)
-	// finalKill matches a kill whose status is that of the script. Unlike systemctl stop, it fails once keepalived is gone.
+	// finalKill matches a kill command that runs last, so that its exit status is the script's. Unlike "systemctl
+	// stop", it fails when keepalived is not running, so the script then does report a failure.
 	finalKill = regexp.MustCompile(`\A` + commandStart + "(" + killsByName + "|" + killsByPID + ")" + scriptEnd)
 )
 
-// Stop is a script that was written to stop keepalived. It still runs, and so nothing else would tell.
+// Stop describes a script that was written to stop keepalived. Such a script still runs without an error, so the user
+// would not otherwise notice that it no longer moves the VIP.
 type Stop struct {
-	// Script names the line of lb.yaml, and the path.
+	// Script has the position of the command in lb.yaml, and the script's path.
 	Script string
-	// Certain says that the script is a check, and has no other way to move the VIP.
+	// Certain is true if the script is a host check, and nothing else would move the VIP when it finds a failure.
 	Certain bool
 }
 
 // FindStops returns the scripts of this host that stop keepalived, or seem to.
 func FindStops(file *lbyaml.HostFile, own []netip.Addr) (stops []Stop) {
-	movesByFailing := map[string]bool{}      // by the place of a check
-	vipsOf := map[string][]lbyaml.Failover{} // likewise
+	// Both maps are keyed by Command.Place, the position of a check in the file.
+	movesByFailing := map[string]bool{}
+	vipsOf := map[string][]lbyaml.Failover{}
 	for _, failover := range failoversOf(file, own) {
 		for _, check := range failover.Checks {
 			if command := check.Probe.Command; command != nil {
@@ -94,8 +98,9 @@ func findStop(script string) (runsStop, thenFails bool) {
 	return true, exit != nil && exit[1] != "0"
 }
 
-// hasCheckOfSameServer reports whether a plain command, such as "pidof nginx", moves the VIP for something that a script
-// names, too. A check of anything else would leave the VIP with the script's dead server.
+// hasCheckOfSameServer reports whether the VIP has another check that covers the same server as a script: a plain
+// command such as "pidof nginx", whose last argument also appears in the script. A check of anything else would not
+// move the VIP when the script's server fails.
 func hasCheckOfSameServer(failover lbyaml.Failover, script string) bool {
 	names := nameOrPath.FindAllString(mereText.ReplaceAllString(script, " "), -1)
 	for _, check := range failover.Checks {
@@ -113,8 +118,9 @@ func hasCheckOfSameServer(failover lbyaml.Failover, script string) bool {
 	return false
 }
 
-// mayMove reports whether the failure of a check with a weight, or with none, can take the VIP from its preferred host.
-// With equal priorities the holder keeps the VIP.
+// mayMove reports whether the failure of a check with the given weight (0 for none) can move the VIP away from its
+// preferred host. A weight must exceed the gap between the two highest priorities, because with equal priorities the
+// holder keeps the VIP.
 func mayMove(failover lbyaml.Failover, weight int) bool {
 	if weight == 0 {
 		return true

@@ -177,7 +177,7 @@ func TestCommandsThatOthersCouldChangeAreRefused(t *testing.T) {
 	}
 }
 
-// failingNotifier returns a Notifier that finds the state Fault when it runs.
+// failingNotifier returns a Notifier whose State function reports Fault.
 func failingNotifier() (notifier *Notifier, promoted *atomic.Bool) {
 	promoted = &atomic.Bool{}
 	return &Notifier{
