@@ -21,12 +21,13 @@ import (
 )
 
 const (
-	// A silent server gets this many SYNs, one in each interval.
+	// A server that does not reply is sent up to attempts SYNs, one every interval. Together they must stay below the
+	// two seconds that Probe promises.
 	attempts = 4
 	interval = 400 * time.Millisecond
 )
 
-// Routes looks up the way to a server. netif.Kernel implements it.
+// Routes looks up the route to a server. netif.Kernel implements it.
 type Routes interface {
 	SourceTo(netip.Addr) netip.Addr
 	GatewayTo(netip.Addr) netip.Addr
@@ -39,7 +40,8 @@ type target struct {
 	model.RealServer
 	result *model.RealServerProbe
 	syn    segment
-	// neighbor is the link-layer address of a server without a tunnel, once it is known.
+	// neighbor is the server's MAC address, once the kernel has resolved it. It is not used for a server behind a
+	// tunnel.
 	neighbor *unix.SockaddrLinklayer
 }
 
@@ -73,7 +75,8 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 		}
 		targets, err = awaitReplies(sockets, targets)
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			for _, t := range targets { // their silence proves nothing
+			// The probe was cut short, so report the remaining servers as skipped instead of unresponsive.
+			for _, t := range targets {
 				*t.result = model.RealServerProbe{Gateway: t.result.Gateway, Skipped: err.Error()}
 			}
 			break
@@ -100,7 +103,7 @@ func (t *target) prepare(routes Routes, sockets *sockets) error {
 	return err
 }
 
-// sendSYN records an error only if no earlier SYN was sent.
+// sendSYN sends one SYN to the server. An error marks the server as skipped only if no earlier SYN could be sent.
 func (t *target) sendSYN(routes Routes, sockets *sockets) {
 	var err error
 	if !t.Tunnel && t.neighbor == nil {
@@ -145,7 +148,8 @@ func awaitReplies(sockets *sockets, targets []*target) ([]*target, error) {
 	return targets, nil
 }
 
-// record resets an accepted connection, so that the server does not repeat its SYN-ACK.
+// record stores the result of a reply. It resets an accepted connection, so that the server does not retransmit its
+// SYN-ACK.
 func (t *target) record(sockets *sockets, reply segment) {
 	switch {
 	case reply.flags&flagRST != 0:
@@ -153,6 +157,6 @@ func (t *target) record(sockets *sockets, reply segment) {
 	case reply.flags&flagSYN != 0:
 		t.result.Reply = model.SYNAccepted
 		reset := segment{from: t.syn.from, to: t.syn.to, sequence: reply.acknowledged, flags: flagRST}
-		_ = t.send(sockets, reset) // without it, the server gives up after a minute
+		_ = t.send(sockets, reset) // if the RST is lost, the server drops the half-open connection after a minute
 	}
 }

@@ -28,7 +28,8 @@ func (s segment) answers(syn segment) bool {
 	return s.from == syn.to && s.to == syn.from && s.flags&flagACK != 0 && s.acknowledged == syn.sequence+1
 }
 
-// packet returns the segment with its IP header. A SYN has the option MSS, because filters against SYN floods drop others.
+// packet returns the segment with its IP header. A SYN includes the MSS option, because SYN flood filters drop SYNs
+// without it.
 func (s segment) packet() []byte {
 	const window = 64240
 	tcp := make([]byte, tcpHeader)
@@ -48,7 +49,7 @@ func (s segment) packet() []byte {
 	return withIPHeader(s.from.Addr(), s.to.Addr(), unix.IPPROTO_TCP, tcp)
 }
 
-// encapsulate puts a packet into a tunnel of its own IP family.
+// encapsulate wraps a packet in an outer IP header of the same IP family (IPIP, or IPv6 in IPv6).
 func encapsulate(from, to netip.Addr, packet []byte) []byte {
 	if to.Is4() {
 		return withIPHeader(from, to, unix.IPPROTO_IPIP, packet)
@@ -56,7 +57,8 @@ func encapsulate(from, to netip.Addr, packet []byte) []byte {
 	return withIPHeader(from, to, unix.IPPROTO_IPV6, packet)
 }
 
-// withIPHeader takes a payload of less than 200 bytes.
+// withIPHeader prepends an IPv4 or IPv6 header. The payload must be shorter than 200 bytes, because only the low byte
+// of the length field is set.
 func withIPHeader(from, to netip.Addr, protocol byte, payload []byte) []byte {
 	const ttl, dontFragment = 64, 0x40
 	addresses := slices.Concat(from.AsSlice(), to.AsSlice())

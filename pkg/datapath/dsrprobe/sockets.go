@@ -14,9 +14,10 @@ import (
 // sockets are the sockets of one call of Probe.
 type sockets struct {
 	is4 bool
-	// packets is a packet socket on all interfaces. It sees replies before the kernel drops them.
+	// packets is an AF_PACKET socket on all interfaces. It receives the replies before the kernel drops them for having
+	// a local source address, the VIP.
 	packets *os.File
-	// others are the raw socket for tunnels, and the sockets that reserve ports.
+	// others has the descriptors to close: the raw socket for tunnelled packets, and the sockets that reserve ports.
 	others []int
 	raw    int
 }
@@ -43,7 +44,9 @@ func openSockets(is4 bool, token uint16) (*sockets, error) {
 		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
 	}
 	err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
-	if err == nil { // ETH_P_ALL comes before the eBPF programs of network plugins, which may drop the replies
+	// Bind to ETH_P_ALL, because such sockets receive a packet before the eBPF programs of network plugins, which may
+	// drop the replies.
+	if err == nil {
 		err = unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL)})
 	}
 	if err == nil {
@@ -111,7 +114,8 @@ func (s *sockets) sendRouted(to netip.Addr, packet []byte) error {
 	return os.NewSyscallError("sendto", unix.Sendto(s.raw, packet, 0, sockaddrOf(to)))
 }
 
-// sendToNeighbor bypasses routing and NAT, which would keep a packet for the VIP on this node.
+// sendToNeighbor sends a packet directly to a MAC address. That bypasses routing and NAT, which would deliver a packet
+// for the VIP to this node itself.
 func (s *sockets) sendToNeighbor(to unix.SockaddrLinklayer, packet []byte) error {
 	to.Protocol = networkOrder(unix.ETH_P_IPV6)
 	if s.is4 {
