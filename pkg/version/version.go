@@ -1,4 +1,4 @@
-// Package version knows which release of Fairlead a program is.
+// Package version reports which release of Fairlead the running program belongs to.
 package version
 
 import (
