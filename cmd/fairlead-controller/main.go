@@ -1,5 +1,5 @@
-// Command fairlead-controller gives Services of type LoadBalancer their addresses. The command
-// connects pkg/controller to a cluster.
+// Command fairlead-controller allocates addresses for Services of type LoadBalancer. It connects pkg/controller to a
+// cluster.
 package main
 
 import (

@@ -26,7 +26,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
-// build makes the elector and the speaker.
+// build creates the elector, the speaker and the standalone.Host, and connects them.
 func (b *balancer) build(config Config, registry *prometheus.Registry, logger klog.Logger) {
 	announcing := setup.AnnouncerConfig(logger, &b.speaker, config.host().Isolated())
 	announcing.FastSearch = func() bool { return leaseless.NeedsFastProbes(b.file.Load().FailoverTimeout) }
@@ -91,8 +91,9 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 	}))
 }
 
-// keepsVIPs reports whether a stopping host leaves its VIPs to its next process, because no other host
-// can take them. Other hosts announce VIPs by BGP already.
+// keepsVIPs reports whether a stopping fairlead-lb leaves its VIPs in the kernel for its next process, which it does if
+// no other host can take them. If it holds no Layer 2 VIP and there are other hosts, it keeps nothing, because those
+// hosts already announce the BGP VIPs.
 func (b *balancer) keepsVIPs() bool {
 	if len(b.elector.Status().Hold) == 0 && len(b.file.Load().Hosts) > 1 {
 		return false
@@ -125,7 +126,7 @@ type recorder struct{ klog.Logger }
 
 func (r recorder) Event(object runtime.Object, kind, code, message string) {
 	if code == v1alpha1.VIPReasonAnnounced {
-		return // the elector says why this host has the VIP
+		return // the elector already logs this, with the reason
 	}
 	name := ""
 	if accessor, err := meta.Accessor(object); err == nil {

@@ -30,7 +30,8 @@ On a listed host, the programs, users and permissions of the file's commands are
 			if err != nil {
 				return err
 			}
-			defer func() { err = errors.Join(content.CheckCommands(), err) }() // a bad command hides no other finding
+			// Check the commands last, so that a bad command does not stop the other checks from being printed.
+			defer func() { err = errors.Join(content.CheckCommands(), err) }()
 			w := cmd.OutOrStdout()
 			notes, failingScripts := content.CheckScripts()
 			for _, note := range append(notes, content.Notes...) {

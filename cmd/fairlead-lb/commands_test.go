@@ -22,8 +22,8 @@ func run(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// TestCheckOfAFileAlone checks files as on a workstation. No host has an address of 203.0.113.0/24
-// (RFC 5737).
+// TestCheckOfAFileAlone runs the check command on a machine that the file does not list, like a workstation. The file
+// uses the documentation range 203.0.113.0/24 (RFC 5737), which no real host has.
 func TestCheckOfAFileAlone(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lb.yaml")
 	const file = "hosts: [203.0.113.1, 203.0.113.2]\nvips:\n- address: 203.0.113.100\n  frontends:\n"
@@ -52,7 +52,7 @@ func TestCheckOfAFileAlone(t *testing.T) {
 }
 
 func TestStatusAsJSON(t *testing.T) {
-	dir, err := os.MkdirTemp("", "lb") // a short path, for a socket
+	dir, err := os.MkdirTemp("", "lb") // t.TempDir is too long for the path of a Unix socket
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,8 @@ func TestStatusAsJSON(t *testing.T) {
 	control := standalone.Control{Status: func() standalone.Status { return want }}
 	served := make(chan error)
 	go func() { served <- control.Serve(t.Context(), dir) }()
-	for { // the file exists a moment before the socket listens
+	// Retry until the connection succeeds, because the socket file exists a moment before the server listens.
+	for {
 		if conn, err := net.Dial("unix", dir+"/socket"); err == nil {
 			conn.Close()
 			break

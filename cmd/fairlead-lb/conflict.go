@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
-// statusWithConflicts answers the command status.
+// statusWithConflicts returns the data for "fairlead-lb status", including conflicts with the VIPs of a Kubernetes
+// speaker on this host.
 func (b *balancer) statusWithConflicts() standalone.Status {
 	clusterVIPs, err := setup.ClusterVIPs(context.Background())
 	if err != nil {
@@ -18,7 +19,7 @@ func (b *balancer) statusWithConflicts() standalone.Status {
 	return b.host.StatusWithTraffic().WithConflicts(clusterVIPs)
 }
 
-// checkNoConflicts returns an error for each VIP that the cluster has, too.
+// checkNoConflicts returns an error for each VIP whose address is also used in this host's Kubernetes cluster.
 func checkNoConflicts(status standalone.Status) error {
 	var errs []error
 	for _, vip := range status.VIPs {

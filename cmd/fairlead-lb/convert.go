@@ -87,7 +87,8 @@ func readWithinLimit(path string) ([]byte, error) {
 // keepalivedPattern matches a line that begins a block of keepalived.conf, or includes one.
 var keepalivedPattern = regexp.MustCompile(`(?m)^\s*(global_defs|vrrp_instance|virtual_server|include[rmwba]?)[\s{]`)
 
-// isYAML decides by the content where it can, because a file may come from a pipe.
+// isYAML reports whether a file is YAML rather than a keepalived.conf. It looks at the content as well as the
+// extension, because a file that comes from a pipe has no extension.
 func isYAML(file keepalived.File) bool {
 	if keepalived.IsAlive(file.Text) {
 		return true
@@ -141,7 +142,7 @@ func printConverted(cmd *cobra.Command, converted []byte, notes []string) error 
 	return err
 }
 
-// localFiles gives include statements the files of this machine.
+// localFiles resolves the include statements of keepalived.conf against the local file system.
 type localFiles struct{}
 
 func (localFiles) Glob(pattern string) ([]string, error) { return filepath.Glob(pattern) }

@@ -11,8 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
-// checkAllHealthy returns an error if the holder of a VIP fails a check, or all backends of a port do, or a
-// command cannot run.
+// checkAllHealthy returns an error if a configured command cannot run, if the holder of a VIP fails a host check, or if
+// all backends of a port fail their health checks.
 func checkAllHealthy(status standalone.Status) error {
 	if len(status.CommandErrors) > 0 {
 		return errors.New(status.CommandErrors[0])

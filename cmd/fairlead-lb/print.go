@@ -11,22 +11,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-// staticPod runs fairlead-lb on control-plane nodes before there is a cluster.
+// staticPod is the manifest that runs fairlead-lb on control plane nodes before the cluster exists.
 //
 //go:embed pod.yaml
 var staticPod string
 
-// unit runs fairlead-lb on hosts without a container runtime.
+// unit is the systemd unit that runs fairlead-lb on hosts without a container runtime.
 //
 //go:embed fairlead-lb.service
 var unit string
 
-// relayUnit runs the relay for the PROXY protocol.
+// relayUnit is the systemd unit that runs the PROXY protocol relay.
 //
 //go:embed fairlead-relay.service
 var relayUnit string
 
-// placeholder is the image in staticPod.
+// placeholder is the image name in staticPod, which the manifest command replaces with the value of --image.
 const placeholder = "registry.invalid/fairlead:devel"
 
 func manifestCommand() *cobra.Command {

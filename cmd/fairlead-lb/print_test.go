@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestPrintedManifestIsAPodWithTheGivenImage reads the printed manifest as strictly as kubelet can.
+// TestPrintedManifestIsAPodWithTheGivenImage parses the printed manifest strictly, so that unknown fields fail.
 func TestPrintedManifestIsAPodWithTheGivenImage(t *testing.T) {
 	const image = "registry.example/fairlead:v1"
 	var out strings.Builder

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
-// checkNoFault returns an error for each problem of this host that is more than a note.
+// checkNoFault returns an error for each problem of this host that has the severity Fault.
 func checkNoFault(status standalone.Status) error {
 	var errs []error
 	for _, problem := range status.Problems {
@@ -20,7 +20,7 @@ func checkNoFault(status standalone.Status) error {
 	return errors.Join(errs...)
 }
 
-// writeNotes prints the other problems.
+// writeNotes prints the problems of this host that have the severity Note.
 func writeNotes(w io.Writer, status standalone.Status) {
 	gap := "\n"
 	for _, problem := range status.Problems {

@@ -6,7 +6,7 @@ import (
 	"github.com/fairlead/fairlead/cmd/internal/reference"
 )
 
-// The top of the page names the flags that an earlier section describes.
+// The flags that are left out here are described in an earlier section of the page.
 func TestReferenceHasAllFlags(t *testing.T) {
 	reference.CheckProgram(t, command(), "v", "vmodule", "pprof-address", "drain-timeout", "max-connections",
 		"no-tickle", "tcp-idle-timeout", "traffic-metrics")

@@ -45,14 +45,14 @@ func (c *Config) addFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&c.Port, "port", 7476, "UDP port that the hosts use to elect which host holds each VIP. Must be the same on all hosts")
 }
 
-// host returns the part of the configuration about the kernel.
+// host returns the settings for package setup, which manages this host's kernel.
 func (c *Config) host() *setup.Node {
 	host := c.Node
 	host.Table = setup.StandaloneTable
 	return &host
 }
 
-// read reads the file with the VIPs.
+// read finds and reads the configuration file, and checks its permissions.
 func (c *Config) read() (*standalone.Content, error) {
 	path := c.File
 	if path == "" {
@@ -71,7 +71,7 @@ func (c *Config) read() (*standalone.Content, error) {
 
 // balancer is a running fairlead-lb.
 type balancer struct {
-	name     string // of this host
+	name     string // the name of this host
 	logger   klog.Logger
 	layers   *setup.Layers
 	cluster  *standalone.Cluster
@@ -79,18 +79,19 @@ type balancer struct {
 	speaker  *speaker.Speaker
 	host     *standalone.Host
 	peers    standalone.Peers
-	file     atomic.Pointer[standalone.Content] // in force
+	file     atomic.Pointer[standalone.Content] // the configuration in use
 	reloader *standalone.Reloader
 	own      []netip.Addr
 }
 
-// serve balances until the context ends.
+// serve runs the load balancer until the context ends.
 func serve(ctx context.Context, config Config) error {
 	reload := make(chan os.Signal, 1)
-	signal.Notify(reload, syscall.SIGHUP) // SIGHUP would end the program otherwise
+	// Catch SIGHUP from the start, because it would otherwise terminate the process.
+	signal.Notify(reload, syscall.SIGHUP)
 	content, err := config.read()
 	if err != nil {
-		return err // before anything of this host is touched
+		return err // nothing on this host has been changed yet
 	}
 	name, err := os.Hostname()
 	if err != nil {
@@ -133,7 +134,7 @@ func serve(ctx context.Context, config Config) error {
 	return b.run(ctx, config, registry, reload)
 }
 
-// listedAddresses returns the addresses of this host in the file.
+// listedAddresses returns those addresses of this host that the configuration file lists.
 func (b *balancer) listedAddresses() (addresses []string) {
 	for _, host := range b.file.Load().Hosts {
 		for _, addr := range host.Addresses {
@@ -145,7 +146,7 @@ func (b *balancer) listedAddresses() (addresses []string) {
 	return addresses
 }
 
-// reload applies a changed file, unless the kernel lacks something for it.
+// reload applies a changed file. It returns an error instead if the file needs a kernel feature that is not available.
 func (b *balancer) reload(ctx context.Context, content *standalone.Content) error {
 	if err := b.layers.Provide(ctx, content.Needs()); err != nil {
 		return err
@@ -159,7 +160,7 @@ func (b *balancer) reload(ctx context.Context, content *standalone.Content) erro
 	return nil
 }
 
-// applyFile puts a new content into force.
+// applyFile passes a new configuration to the checks, the notifier, the elector and the speaker.
 func (b *balancer) applyFile(content *standalone.Content) {
 	b.file.Store(content)
 	b.host.Checks.Set(content.HostFile, b.own)
@@ -172,7 +173,8 @@ func (b *balancer) applyFile(content *standalone.Content) {
 	}
 }
 
-// chooseControlPlaneScheduler lets controlPlane work on a kernel without the default scheduler.
+// chooseControlPlaneScheduler switches the control plane VIPs to another IPVS scheduler if the kernel does not have the
+// default one (ip_vs_mh).
 func (b *balancer) chooseControlPlaneScheduler(content *standalone.Content) {
 	if len(content.ControlPlane) == 0 {
 		return
@@ -197,7 +199,9 @@ func (b *balancer) run(
 	}
 	file := b.file.Load()
 	group, ctx := errgroup.WithContext(ctx)
-	working, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the VIPs are handed over
+	// working outlives ctx until the speaker has handed over its VIPs, so that the other parts keep running during the
+	// handover.
+	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })
 	control := standalone.Control{Status: b.statusWithConflicts, Move: b.host.Move, Reload: b.reloader.Reload, Test: b.host.Test}

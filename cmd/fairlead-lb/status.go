@@ -55,7 +55,7 @@ with "note".`,
 	return command
 }
 
-// withoutHolder returns the VIPs that no host has, or that this host announces to no router.
+// withoutHolder returns the VIPs that no host holds, and the BGP VIPs that this host does not announce to any router.
 func withoutHolder(status standalone.Status) []standalone.VIPStatus {
 	return slices.DeleteFunc(slices.Clone(status.VIPs),
 		func(vip standalone.VIPStatus) bool { return vip.Holder != "" && !vip.Unrouted })
@@ -135,16 +135,19 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	return nil
 }
 
-// unheardSeconds is much longer than the time between two messages of a host.
+// unheardSeconds is the time without a message from a host after which the status prints advice. It is much longer than
+// the interval between messages, so that a few lost ones do not trigger it.
 const unheardSeconds = 3
 
-// writeUnheard names the causes if messages do not arrive. That is no error, because the other host may be switched off.
+// writeUnheard prints the likely causes if some hosts do not receive each other's messages. That does not affect the
+// exit status, because the other host may be switched off on purpose.
 func writeUnheard(w io.Writer, status standalone.Status) {
 	isCutOff := func(host standalone.HostStatus) bool {
 		unheard := !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
 		return unheard && !host.SameName
 	}
-	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) { // an older program tells no port
+	// Port is 0 if the running fairlead-lb is an older version, and the advice needs the port.
+	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) {
 		fmt.Fprintf(w, "\nSome hosts are not receiving each other's heartbeats, so a VIP may stay on a host whose health checks fail. "+
 			"Check that fairlead-lb is running on all hosts, and that UDP port %d is open between them. "+
 			"The hosts must also be on the same LAN, or each one becomes MASTER. To verify that, run fairlead-lb check.\n", status.Port)

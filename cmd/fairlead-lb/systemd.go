@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
-// reportReadiness tells systemd at a socket as soon as ready returns nil (sd_notify(3)). Without systemd the socket is "".
+// reportReadiness notifies systemd (sd_notify(3)) as soon as ready returns nil. socket is the value of NOTIFY_SOCKET,
+// and is empty when not running under systemd.
 func reportReadiness(ctx context.Context, socket string, ready func() error) error {
 	if socket == "" {
 		return nil

@@ -25,7 +25,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/setup"
 )
 
-// realKernel returns the kernel of this node, without the relay.
+// realKernel returns the speaker's access to this node's kernel. The caller adds the PROXY protocol relay.
 func realKernel(layers *setup.Layers, clients *kube.Clients) agent.Kernel {
 	host := layers.SpeakerHost()
 	host.Cilium = ciliumReader(clients)
@@ -37,7 +37,7 @@ func realKernel(layers *setup.Layers, clients *kube.Clients) agent.Kernel {
 	return agent.Kernel{Clock: election.BootTime, Datapath: layers.Kernel, Host: host}
 }
 
-// realNetwork returns the sockets of this node.
+// realNetwork returns the speaker's access to the network: ARP and NDP, pings, tunnel probes and BGP.
 func realNetwork(layers *setup.Layers, node *setup.Node, logger klog.Logger) agent.Network {
 	return agent.Network{
 		NewAnnouncer: func(config layer2.Config) datapath.Announcer { return layer2.New(config) },
@@ -79,7 +79,8 @@ func newClients(config kube.ClientConfig) (all, leases *kube.Clients, err error)
 	return all, leases, err
 }
 
-// apiAddress returns where the speaker reaches the API server. The result is invalid for a host name.
+// apiAddress returns the IP address and port at which the speaker reaches the API server. The result is invalid if the
+// kubeconfig has a host name instead.
 func apiAddress(client kube.ClientConfig) (address netip.AddrPort) {
 	config, err := client.RESTConfig()
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-// newTopics returns the answers to the questions of kubectl fairlead.
+// newTopics returns the handlers for the NodeQueries that kubectl fairlead sends: traffic, test and report.
 func newTopics(config agent.Flags, node *speaker.Speaker, meter *traffic.Meter, prober *connectivity.Node) kube.Topics {
 	return kube.Topics{
 		model.TopicTraffic: kube.Topic(func(ctx context.Context, _ struct{}) ([]model.Rate, error) {

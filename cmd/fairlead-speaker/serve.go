@@ -15,8 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-// cleanupTimeout limits the removal of all state. The release of the VIPs and the removal together
-// take less than the pod's termination grace period.
+// cleanupTimeout limits the removal of all state from the node. Together with the release of the VIPs, it must fit into
+// the pod's termination grace period.
 const cleanupTimeout = 10 * time.Second
 
 // serve runs a speaker until the context ends. If Fairlead is being uninstalled, serve then

@@ -19,7 +19,8 @@ const completionProgram = "kubectl_complete-fairlead"
 // completionTimeout limits how long a shell waits for names.
 const completionTimeout = 5 * time.Second
 
-// argumentsOf returns the arguments of a command line. Called by a link named completionProgram, the plugin completes them.
+// argumentsOf returns the arguments to pass to cobra. If the plugin was called through a link named completionProgram,
+// it prepends cobra's hidden command for shell completion.
 func argumentsOf(commandLine []string) []string {
 	if strings.TrimSuffix(filepath.Base(commandLine[0]), ".exe") == completionProgram {
 		return append([]string{cobra.ShellCompRequestCmd}, commandLine[1:]...)
@@ -27,10 +28,10 @@ func argumentsOf(commandLine []string) []string {
 	return commandLine[1:]
 }
 
-// nameLister lists names for the start of an argument. It may list more.
+// nameLister lists completions for an argument that begins with start. It may also return names that do not match.
 type nameLister func(reader *collect.Reader, ctx context.Context, start string) []string
 
-// complete completes each argument of a command by one of the listers.
+// complete returns a shell completion function that uses the nth lister for the nth argument.
 func (c *connection) complete(listers ...nameLister) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, start string) ([]string, cobra.ShellCompDirective) {
 		reader, err := c.connect()
@@ -51,7 +52,7 @@ func (c *connection) completeNamespace(cmd *cobra.Command, _ []string, start str
 	return c.complete((*collect.Reader).NamespaceNames)(cmd, nil, start)
 }
 
-// exactArgs is cobra.ExactArgs with an error that shows what to write.
+// exactArgs is like cobra.ExactArgs, but its error shows the usage and an example.
 func exactArgs(count int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == count {
@@ -62,7 +63,7 @@ func exactArgs(count int) cobra.PositionalArgs {
 	}
 }
 
-// addAllNamespacesFlag adds kubectl's -A to a command. As there, the flag excludes a name.
+// addAllNamespacesFlag adds kubectl's -A to a command. As in kubectl, the flag cannot be combined with a name.
 func addAllNamespacesFlag(cmd *cobra.Command, all *bool, usage string) {
 	cmd.Flags().BoolVarP(all, "all-namespaces", "A", false, usage)
 	otherwise := cmd.Args

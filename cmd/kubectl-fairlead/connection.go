@@ -84,8 +84,8 @@ func (c *connection) createClients() error {
 	return err
 }
 
-// now returns the time on the API server's clock, to the second. Recorded times cannot be compared
-// with the local clock.
+// now returns the time on the API server's clock, accurate to a second. Timestamps in the cluster must not be compared
+// with the local clock, which may be wrong.
 func (c *connection) now() time.Time { return time.Now().Add(time.Duration(c.clockOffset.Load())) }
 
 // clockTransport reads the API server's clock from its responses (RFC 9110 section 6.6.1).

@@ -84,7 +84,7 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	size := 0
 	for _, file := range files {
 		if size > convert.Limit.MiB<<20 {
-			break // Convert refuses what was read
+			break // the input is already over the size limit, which Convert reports
 		}
 		input, err := readInput(cmd.InOrStdin(), file)
 		if err != nil {
@@ -102,7 +102,9 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	}
 	if result.Empty() {
 		if result.LacksPools {
-			_ = fitToCluster(cmd, conn, result) // the forecast lists the addresses that need a pool; the error below matters more
+			// Print the forecast, which lists the addresses that need a pool. Ignore its error, because the one
+			// returned below matters more.
+			_ = fitToCluster(cmd, conn, result)
 		}
 		names := model.Map(inputs, func(input convert.Input) string { return input.Name })
 		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
@@ -121,7 +123,8 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	return nil
 }
 
-// fitToCluster adapts the pools to the mode of kube-proxy, and prints what status would say about them.
+// fitToCluster adapts the converted pools to kube-proxy's mode, and prints the warnings that "kubectl fairlead status"
+// would show for them.
 func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) error {
 	reader, err := conn.connect()
 	if err != nil {
@@ -134,7 +137,8 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	var pools []*v1alpha1.VIPPool
 	for i := range result.Pools {
 		pool := &result.Pools[i]
-		// Such a pool comes from a load balancer that left all balancing to kube-proxy.
+		// internalTraffic ServiceProxy marks a pool from a load balancer that left all balancing to kube-proxy. If
+		// kube-proxy uses IPVS itself, let it keep forwarding all traffic.
 		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.SharesIPVS() {
 			pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
 			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: spec.forwarding was set to ServiceProxy, because kube-proxy runs in ipvs "+
@@ -162,7 +166,7 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	return nil
 }
 
-// printForecast says what becomes of each present Service.
+// printForecast prints what will happen to each existing Service once the pools are applied.
 func printForecast(cmd *cobra.Command, reader *collect.Reader, pools []*v1alpha1.VIPPool) {
 	lines, err := reader.ForecastMigration(cmd.Context(), pools)
 	if err != nil {

@@ -43,7 +43,7 @@ func jsonKeys(prefix string, typ reflect.Type) (keys []string) {
 }
 
 // Plugins and speakers of different releases exchange the queries, and scripts read the output of -o json. So a key
-// never leaves testdata/json_keys.txt, and a new key is added to it.
+// must never be removed from testdata/json_keys.txt, and each new key must be added to that file.
 func TestJSONKeysOfQueriesAndOutputStay(t *testing.T) {
 	var keys []string
 	for name, value := range map[string]any{

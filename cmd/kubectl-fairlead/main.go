@@ -80,7 +80,8 @@ func command(conn *connection) *cobra.Command {
 	root.AddCommand(testCommand(conn), reportCommand(conn), versionCommand(conn))
 	for _, cmd := range root.Commands() {
 		conn.addFlags(cmd.Flags())
-		_ = cmd.RegisterFlagCompletionFunc("namespace", conn.completeNamespace) // the flag exists, and is new
+		// This cannot fail, because the flag exists and has no completion function yet.
+		_ = cmd.RegisterFlagCompletionFunc("namespace", conn.completeNamespace)
 	}
 	return root
 }

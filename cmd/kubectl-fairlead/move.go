@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/move"
 )
 
-// connectionsInAMove is a paragraph of the help of move and rebalance.
+// connectionsInAMove is a paragraph that the help texts of move and rebalance share.
 const connectionsInAMove = `New connections keep working during a move. Open connections to pods break with forwarding
 Masquerade (the default) or ServiceProxy, and with externalTrafficPolicy Local. They survive with
 forwarding Transparent, Direct or Tunnel, provided that the scheduler is mh (the default) and the

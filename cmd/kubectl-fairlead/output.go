@@ -22,7 +22,7 @@ func addOutputFlag(cmd *cobra.Command, output *string, usage string) {
 	}
 }
 
-// printResult prints a value as json or yaml, or without --output by writeText.
+// printResult prints value as JSON or YAML, according to --output. Without that flag it calls writeText.
 func printResult(w io.Writer, output string, value any, writeText func(io.Writer) error) error {
 	if output == "" {
 		return writeText(w)

@@ -31,7 +31,8 @@ const routerExample = `  kubectl fairlead router-config --asn 64513
 // routerOptions are the argument and the flags of router-config.
 type routerOptions struct {
 	routerconfig.Options
-	// router and runningFile are the flags from which Router and Running come.
+	// router and runningFile are the values of --router and --running, from which Options.Router and Options.Running
+	// are set.
 	router, runningFile string
 }
 
@@ -89,7 +90,7 @@ func (o *routerOptions) run(cmd *cobra.Command, reader *collect.Reader, args []s
 	return nil
 }
 
-// maxRunningSize limits the configuration of a router.
+// maxRunningSize limits how many bytes of a router's running configuration are read.
 const maxRunningSize = 64 << 20
 
 // readRunning reads the file of the flag --running.

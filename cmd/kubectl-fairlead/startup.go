@@ -6,18 +6,20 @@ import (
 	"time"
 )
 
-// maxStartup limits what the start of the program takes from a test, which needs the rest for its probes.
+// maxStartup limits how much of the connectivity test's time budget is charged to the program's startup. The test needs
+// the rest for its probes.
 const maxStartup = 3 * time.Second
 
-// startupTime returns how long this process has run or waited for a processor. On a loaded machine, kubectl and the
-// plugin take seconds to reach main. The age of the process would not do, because it includes the life of a shell
-// that has replaced itself by kubectl. Without Linux's /proc the result is 0.
+// startupTime returns how long this process has run or waited for a CPU. On a loaded machine, kubectl and the plugin
+// take seconds to reach main. The age of the process cannot be used instead, because it includes the lifetime of a
+// shell that has called exec to run kubectl. Without Linux's /proc the result is 0.
 func startupTime() time.Duration {
-	text, _ := os.ReadFile("/proc/self/schedstat") // then the text is empty
+	text, _ := os.ReadFile("/proc/self/schedstat") // on an error the text is empty, which yields 0
 	return parseSchedstat(string(text))
 }
 
-// parseSchedstat adds the first two fields, which are nanoseconds: see Documentation/scheduler/sched-stats.rst.
+// parseSchedstat returns the sum of the first two fields of /proc/self/schedstat, at most maxStartup. They are the
+// nanoseconds spent running and waiting for a CPU (Documentation/scheduler/sched-stats.rst).
 func parseSchedstat(text string) time.Duration {
 	var running, waiting int64
 	if _, err := fmt.Sscan(text, &running, &waiting); err != nil {

@@ -34,8 +34,8 @@ const statusExample = `  kubectl fairlead status
   kubectl fairlead status --wait --ignore-services --timeout 2m
   kubectl fairlead status -o json | jq '.parts[] | select(.state != "ok")'`
 
-// pollInterval is the least pause of --wait. Each poll lists all Nodes and Services, so a slow one gets a longer
-// pause.
+// pollInterval is the minimum pause between two polls of --wait. Each poll lists all Nodes and Services, so the pause
+// grows if a poll is slow.
 const pollInterval = time.Second
 
 type statusOptions struct {
@@ -84,7 +84,8 @@ func (o *statusOptions) run(cmd *cobra.Command, reader *collect.Reader, _ []stri
 	return &exitError{status: statusError}
 }
 
-// await reads the status once, or with --wait until all is well. It does not wait for a right that the user lacks.
+// await reads the status once, or with --wait until it is healthy or the timeout expires. It stops waiting if the user
+// is missing a permission, because retrying would not help.
 func (o *statusOptions) await(cmd *cobra.Command, reader *collect.Reader) (explain.Status, error) {
 	end := time.Now().Add(o.timeout)
 	printed := ""

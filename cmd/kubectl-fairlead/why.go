@@ -66,7 +66,7 @@ func whyCommand(conn *connection) *cobra.Command {
 	return cmd
 }
 
-// explainArgs explains the one argument, or without it all VIPs.
+// explainArgs explains the VIPs that the argument refers to, or all VIPs if there is no argument.
 func explainArgs(ctx context.Context, reader *collect.Reader, args []string) (explain.Answers, error) {
 	if len(args) == 0 {
 		return reader.WhyAll(ctx)

@@ -15,7 +15,8 @@ const (
 	runbooksURL  = "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md"
 )
 
-// writtenParts matches the parts of a runbook that alerts.yaml does not have, up to the end of the section.
+// writtenParts matches the hand-written part of a runbook, which does not come from alerts.yaml, up to the end of the
+// section.
 var writtenParts = regexp.MustCompile("(?s)\n\\*\\*First command:\\*\\* `.+\n\n\\| .+")
 
 // alert is a rule of alerts.yaml.
@@ -64,7 +65,8 @@ func readAlerts(t *testing.T) (alerts []alert) {
 	return alerts
 }
 
-// TestReferenceHasARunbookForEachAlert generates the beginning of each section, and wants the rest from the page.
+// TestReferenceHasARunbookForEachAlert generates the beginning of each alert's section, and requires the page to have
+// the hand-written rest.
 func TestReferenceHasARunbookForEachAlert(t *testing.T) {
 	parts := strings.Split(read(t, runbooksPage), "\n## ")
 	page, written := parts[0], map[string]string{}
@@ -86,7 +88,8 @@ func TestReferenceHasARunbookForEachAlert(t *testing.T) {
 	for name := range written {
 		t.Errorf("%s has a section for %s, which is no alert", runbooksPage, name)
 	}
-	if !t.Failed() { // generating would delete what people wrote
+	// After a failure, do not regenerate the page, because that would delete hand-written text.
+	if !t.Failed() {
 		checkFile(t, runbooksPage, page)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 var codeName = regexp.MustCompile(`^[A-Z]\w+$`)
 
-// codeSubjects groups the codes by the path of their files. A file belongs to the first subject that fits.
+// codeSubjects groups the reason codes by the path of the file that declares them. The first matching path applies.
 var codeSubjects = []struct{ path, subject string }{
 	{"model/reason/connectivity", "steps of `test`"},
 	{"model/reason/unanswered", "[unanswered connections](../concepts/outlier-detection.md)"},
@@ -61,8 +61,8 @@ func subjectOf(file string) string {
 	return ""
 }
 
-// codeIn returns the expression that may be a code, or nil. It knows "Code: CODE", fault(CODE, …), note(CODE, …),
-// Effect{CODE, …}, add(object, CODE, message) and "return CODE, message".
+// codeIn returns the expression in a node that may be a reason code, or nil. It recognizes "Code: CODE", fault(CODE,
+// …), note(CODE, …), Effect{CODE, …}, add(object, CODE, message) and "return CODE, message".
 func codeIn(node ast.Node) ast.Expr {
 	switch n := node.(type) {
 	case *ast.KeyValueExpr:

@@ -35,7 +35,7 @@ var settingNames = map[compat.Settings]string{
 	compat.Isolated:        "the isolated datapath",
 }
 
-// withoutValues rewrites the places where a message names a value of the Service.
+// withoutValues replaces the placeholders for a Service's values in a message with general words.
 var withoutValues = strings.NewReplacer(
 	"backends of kind %s", "such backends", "the backends are of kind %s, but ", "", ", but the scheduler is %s", "",
 	"forwarding mode %s", "this forwarding mode", "Service %s", "the Service",
@@ -62,7 +62,7 @@ func TestReferenceHasAllCombinations(t *testing.T) {
 	if i := slices.Index(namesOf(compat.All), ""); i >= 0 {
 		t.Fatalf("add setting %#x to settingNames", 1<<i)
 	}
-	all := namesOf(compat.All &^ compat.NodePorts) // NodeBackends has them
+	all := namesOf(compat.All &^ compat.NodePorts) // NodeBackends already includes NodePorts
 	page := "# Which settings work together\n\n<!-- make reference generates this page from pkg/model/compat. -->\n\n" +
 		"Any two of these settings work together, unless a table below names them: " + strings.Join(all, ", ") + ".\n"
 	for verdict, heading := range []string{

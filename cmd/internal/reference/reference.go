@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// CheckProgram checks the section with the commands and flags of a program. The test must run in
-// the directory of the program. The flags in leftOut are documented elsewhere.
+// CheckProgram checks a program's section in docs/reference/commands.md against its commands and flags. The test must
+// run in the program's directory. The flags in leftOut are documented elsewhere.
 func CheckProgram(t *testing.T, root *cobra.Command, leftOut ...string) {
 	t.Helper()
 	commands := table("command", "effect")
-	var flags []string              // as rows of a table
-	takers := map[string][]string{} // the commands that take each of them
+	var flags []string              // the table row of each flag
+	takers := map[string][]string{} // for each row, the commands that accept the flag
 	var visit func(*cobra.Command)
 	visit = func(c *cobra.Command) {
 		if c.Runnable() {
@@ -52,7 +52,8 @@ func CheckProgram(t *testing.T, root *cobra.Command, leftOut ...string) {
 	checkSection(t, "../../docs/reference/commands.md", root.DisplayName(), text)
 }
 
-// flagTable returns the table of a program's flags. takers has the commands of each row. The most special flags come first.
+// flagTable returns the table of a program's flags. takers has the commands that accept each flag. The flags that the
+// fewest commands accept come first.
 func flagTable(rows []string, takers map[string][]string, hasCommands bool) string {
 	if !hasCommands {
 		return table("flag", "default", "meaning") + strings.Join(rows, "")

@@ -60,8 +60,8 @@ func TestReferenceHasAllFields(t *testing.T) {
 	checkPage(t, "resources.md", "Fields of the resources (API reference)", page)
 }
 
-// sections returns a table with the fields of an object, followed by the tables of the objects in it. printed has
-// the headings of the earlier tables by their content, so that a field with the same type links there.
+// sections returns a table with the fields of an object, followed by the tables of its nested objects. printed maps the
+// content of earlier tables to their headings, so that a field of the same type links to the existing table.
 func sections(path string, object *schema, printed map[string]string) string {
 	fields, inner := fieldTable(path, object, slices.Sorted(maps.Keys(object.Properties)), printed)
 	return "\n### " + path + "\n" + fields + inner

@@ -83,7 +83,7 @@ func checkAnnotationPages(t *testing.T, blocks, keys map[string]string) {
 			section += "\n" + more + ".\n"
 		}
 		section += table("name", "meaning") + mergeEqualRows(blocks[title])
-		// Comments call a key by the name of its constant.
+		// The comments refer to a key by the name of its Go constant. Replace that with the key itself.
 		section = word.ReplaceAllStringFunc(section, func(name string) string { return cmp.Or(keys[name], name) })
 		if strings.HasSuffix(heading, "Leases") || strings.HasSuffix(heading, "NodeQuery") {
 			internal += section
@@ -112,8 +112,8 @@ func mergeEqualRows(rows string) (merged string) {
 	return merged
 }
 
-// TestReferenceHasAllMetrics lists the calls of Prometheus' constructors. The texts in the
-// arguments of each are the name, the help and the labels.
+// TestReferenceHasAllMetrics builds the list of metrics from the calls of Prometheus constructors in the source. The
+// string literals in the arguments are the name, the help text and the labels.
 func TestReferenceHasAllMetrics(t *testing.T) {
 	var rows []string
 	variables := map[string]ast.Expr{}
@@ -170,7 +170,8 @@ func checkPage(t *testing.T, name, title, body string) {
 }
 
 func metricRow(kind, name, help string, labels []string) string {
-	if kind == "desc" { // the collector has the type, and by convention the name tells it
+	// A Desc does not have a metric type, so derive it from the conventional suffix of the name.
+	if kind == "desc" {
 		kind = "gauge"
 		if strings.HasSuffix(name, "_total") {
 			kind = "counter"
@@ -182,7 +183,7 @@ func metricRow(kind, name, help string, labels []string) string {
 	return row("`"+name+"`", kind, help)
 }
 
-// inspect visits the syntax of the product, without tests.
+// inspect walks the syntax trees of all non-test Go files of the product.
 func inspect(t *testing.T, visit func(ast.Node, token.Position) bool) {
 	t.Helper()
 	files := token.NewFileSet()
@@ -203,7 +204,7 @@ func inspect(t *testing.T, visit func(ast.Node, token.Position) bool) {
 	}
 }
 
-// text returns the value of a sum of string literals and GroupName. Other parts count as "?".
+// text returns the value of a concatenation of string literals and GroupName. Any other operand becomes "?".
 func text(expr ast.Expr) string {
 	switch e := expr.(type) {
 	case *ast.BasicLit:

@@ -66,7 +66,8 @@ func TestReferenceHasAllSysctls(t *testing.T) {
 
 const sysctlPackage = "/pkg/datapath/sysctl/"
 
-// TestSysctlsAreDeclared fails for a setting that package sysctl makes or changes without declare, so that List would miss it.
+// TestSysctlsAreDeclared fails if package sysctl creates or changes a setting without calling declare, because List
+// would then miss it.
 func TestSysctlsAreDeclared(t *testing.T) {
 	declared := 0
 	inspect(t, func(node ast.Node, at token.Position) bool {
@@ -75,7 +76,7 @@ func TestSysctlsAreDeclared(t *testing.T) {
 		}
 		switch n := node.(type) {
 		case *ast.FuncDecl:
-			return n.Name.Name != "on" // it only fills in an interface
+			return n.Name.Name != "on" // skip the method "on", which only fills in an interface name
 		case *ast.CallExpr:
 			if types.ExprString(n.Fun) == "declare" {
 				declared++
@@ -99,7 +100,7 @@ func TestSysctlsAreDeclared(t *testing.T) {
 	}
 }
 
-// makesSetting reports whether a literal is a setting, or has one whose type is implied.
+// makesSetting reports whether a composite literal is a setting, or contains one whose type is elided.
 func makesSetting(literal *ast.CompositeLit) bool {
 	name := types.ExprString(literal.Type)
 	return name == "setting" || strings.HasSuffix(name, "]setting") && slices.ContainsFunc(literal.Elts, func(element ast.Expr) bool {
@@ -121,8 +122,8 @@ var (
 // TestOnlyOnePlaceWritesSysctls fails for a program, manifest or package that sets a sysctl without package sysctl.
 func TestOnlyOnePlaceWritesSysctls(t *testing.T) {
 	allowedWrites := map[string]int{
-		sysctlPackage + "sysctls.go":     1, // set
-		sysctlPackage + "undo.go":        2, // the record, and restore
+		sysctlPackage + "sysctls.go":     1, // the function that sets a sysctl
+		sysctlPackage + "undo.go":        2, // writing the undo record, and restoring a value
 		"/pkg/datapath/netnstest/lan.go": 1, // only tests import it
 	}
 	for _, dir := range []string{"/cmd", "/pkg", "/manifests", "/charts/fairlead/templates", "/charts/fairlead/values.yaml", "/packaging", "/Dockerfile"} {
