@@ -22,17 +22,17 @@ type Config struct {
 	Recorder  Recorder
 	// Found counts the conflicting hosts.
 	Found prometheus.Counter
-	// Notify asks for a reconcile. It must not block.
+	// Notify requests a reconcile. It must not block.
 	Notify func()
 
-	// Only LANDetector uses the rest.
+	// Only LANDetector uses the fields below.
 	Addresses datapath.Addresses
-	// Holders returns the holder and the last holder of a VIP, and Status the state of the election.
+	// Holders returns the current and the previous holder of a VIP. Status returns the state of the election.
 	Holders func(vip string) []string
 	Status  func() election.Status
 }
 
-// Recorder makes events, as record.EventRecorder of client-go does.
+// Recorder records Kubernetes events, like client-go's record.EventRecorder.
 type Recorder interface {
 	Event(object runtime.Object, kind, reason, message string)
 }

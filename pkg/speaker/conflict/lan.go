@@ -18,53 +18,53 @@ import (
 )
 
 const (
-	// probeInterval is the time between two probes of an address with a conflict. Two clusters that want
-	// the same address may probe at the same time. The random addition of up to probeJitter
-	// separates the next probes, and one cluster finds the address free.
+	// probeInterval is the time between two ARP or NDP probes for an address that has a conflict. A longer one delays
+	// the VIP after the conflict has ended. Two clusters that want the same address may probe at the same moment, so a
+	// random delay of up to probeJitter is added. One cluster then probes first, and finds the address free.
 	probeInterval = 10 * time.Second
 	probeJitter   = 2 * time.Second
-	// probesToClearConflict is how many probes in a row must find an address with a conflict free. The other host
-	// may be a node of another cluster with the same pool. During a failover there, the address
-	// only seems to be free.
+	// probesToClearConflict is how many consecutive probes must go unanswered before a conflict ends. One is not
+	// enough: the other host may be a node of another cluster with the same pool, and the address looks free while that
+	// cluster fails over.
 	probesToClearConflict = 2
-	// recentlyHeldWindow is how long a VIP may be bound without a probe after the last heartbeat of its
-	// holder. No other cluster takes the address so fast: see probesToClearConflict.
+	// recentlyHeldWindow is how long after its holder's last heartbeat a VIP may be bound without a probe. If it is too
+	// short, probes delay failovers. If it is longer than probeInterval, another cluster may have taken the address
+	// meanwhile (see probesToClearConflict).
 	recentlyHeldWindow = probeInterval
-	// yieldPeriod is how long after a successful probe the node still gives up an address to another
-	// host. The probe may have missed the host: both hosts may have probed at the same time, or an
-	// answer may have been lost. The first announcements reveal the conflict. The announcements
-	// take half of yieldPeriod (package layer2), and a busy node may start late. After yieldPeriod the
-	// node defends the address.
+	// yieldPeriod is how long after a probe found an address free the node still gives the address up to another host.
+	// Afterwards the node defends it. A probe can miss a host if both probe at the same time, or if the reply is lost,
+	// and the first gratuitous ARPs then reveal the conflict. Package layer2 sends those during half of yieldPeriod,
+	// and a busy node may start late. If the period is too long, a host that appears later can take a working VIP.
 	yieldPeriod = 10 * time.Second
-	// conflictExpiry is how long a VIP has a conflict after the last packet of the other
-	// host. The announcer probes for silent hosts with each refresh, every 30 s, and one answer
-	// may get lost.
+	// conflictExpiry is how long a conflict is reported after the other host's last packet. The announcer probes for
+	// the address every 30 s, so this tolerates one lost reply. A shorter time would make the report flap, and a longer
+	// one would keep a resolved conflict.
 	conflictExpiry = time.Minute
-	// conflictCheckEvery is how often the speaker looks for due probes and expired conflicts.
+	// conflictCheckEvery is how often the detectors check for due probes and expired conflicts.
 	conflictCheckEvery = time.Second
 )
 
-// LANDetector keeps the speaker from binding addresses of other hosts, and reports these hosts. If no node held a
-// VIP recently, it sends ARP or NDP probes in the background before the VIP is bound. A VIP that moves within the
-// cluster is bound without a probe, because a probe would delay the failover. The holder of a VIP defends the
-// address.
+// LANDetector prevents the speaker from binding a Layer 2 VIP that another host already uses, and reports such hosts.
+// If no node has held a VIP recently, the detector sends ARP or NDP probes in the background before the VIP is bound. A
+// VIP that moves within the cluster is bound without a probe, because a probe would delay the failover. Once the VIP is
+// bound, its holder defends the address.
 type LANDetector struct {
 	config Config
-	wakeUp chan struct{} // buffered: a probe is due
-	// foundFree has an element after a probe has found an address free.
+	wakeUp chan struct{} // wakes up Run when a probe is due
+	// foundFree is signaled when a probe has found an address free.
 	foundFree chan struct{}
 
 	mu                   sync.Mutex
 	addresses            map[netip.Addr]*lanAddress
 	nodeMACs             map[string][]string        // last known MAC addresses of each node of the cluster
-	lastHeartbeatAt      map[string]time.Time       // last heartbeat of each other node
-	releasedAt           map[netip.Addr]time.Time   // when this node last released an address
-	awaitingStandbyProbe map[netip.Addr]*lanAddress // no standby was heard on their link since they were added
-	electorProbes        bool                       // the elector sends ARP or NDP probes before it takes a VIP
-	provisionalVIPs      map[string]bool            // the elector has probed these VIPs
+	lastHeartbeatAt      map[string]time.Time       // when each other node last renewed its heartbeat
+	releasedAt           map[netip.Addr]time.Time   // when this node last gave up each address
+	awaitingStandbyProbe map[netip.Addr]*lanAddress // new VIPs on whose link no standby has probed yet
+	electorProbes        bool                       // the elector probes VIPs itself before it takes them
+	provisionalVIPs      map[string]bool            // VIPs held without a Lease, which the elector has probed
 }
 
-// NewLANDetector returns a detector that probes nothing before Run.
+// NewLANDetector returns a detector. It sends no probes until Run is called.
 func NewLANDetector(config Config) *LANDetector {
 	return &LANDetector{
 		config: config,
@@ -74,12 +74,11 @@ func NewLANDetector(config Config) *LANDetector {
 	}
 }
 
-// FoundFree receives after a probe has found an address free.
+// FoundFree returns a channel that is signaled when a probe has found an address free.
 func (c *LANDetector) FoundFree() <-chan struct{} { return c.foundFree }
 
-// UpdateNodes records the last heartbeats of other nodes and the MAC addresses of the cluster.
-// MAC addresses of a node without a speaker stay known, because the node's kernel may answer for
-// a while.
+// UpdateNodes records when other nodes last renewed their heartbeats, and the MAC addresses of all nodes. It keeps the
+// MAC addresses of a node whose speaker has stopped, because that node's kernel may still answer ARP for a while.
 func (c *LANDetector) UpdateNodes(status election.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,12 +92,15 @@ func (c *LANDetector) UpdateNodes(status election.Status) {
 		if peer.Heard {
 			c.lastHeartbeatAt[peer.Node] = time.Now().Add(-peer.UnheardFor)
 		}
-		if peer.Alive || starts { // a peer that was revoked before this speaker started may still serve
+		if peer.Alive || starts {
+			// At startup, include dead peers: one that was declared dead before this speaker started may still answer for
+			// VIPs.
 			c.recordMACs(peer)
 		}
 	}
 	maps.DeleteFunc(c.lastHeartbeatAt, func(_ string, at time.Time) bool { return time.Since(at) >= recentlyHeldWindow })
-	if status.Joined && len(c.nodeMACs) > len(status.Peers) { // the election has forgotten a removed node
+	if status.Joined && len(c.nodeMACs) > len(status.Peers) {
+		// The election has dropped a node that was removed from the cluster, so forget its MAC addresses too.
 		maps.DeleteFunc(c.nodeMACs, func(node string, _ []string) bool {
 			return node != c.config.Node && status.Peers.Find(node).Heartbeat == nil
 		})
@@ -106,13 +108,12 @@ func (c *LANDetector) UpdateNodes(status election.Status) {
 }
 
 func (c *LANDetector) recordMACs(peer election.PeerStatus) {
-	if macs := peer.Info().MACs(); len(macs) > 0 { // otherwise the speaker has just started
+	if macs := peer.Info().MACs(); len(macs) > 0 { // a speaker that has just started lists none yet, so keep the old ones
 		c.nodeMACs[peer.Node] = macs
 	}
 }
 
-// isForeignLocked reports whether a MAC address belongs to no node of the cluster. The caller holds the
-// lock.
+// isForeignLocked reports whether a MAC address belongs to a host outside the cluster. The caller holds the lock.
 func (c *LANDetector) isForeignLocked(mac string) bool {
 	for _, macs := range c.nodeMACs {
 		if slices.Contains(macs, mac) {
@@ -122,16 +123,17 @@ func (c *LANDetector) isForeignLocked(mac string) bool {
 	return true
 }
 
-// IsForeign reports whether a MAC address belongs to no node of the cluster.
+// IsForeign reports whether a MAC address belongs to a host outside the cluster.
 func (c *LANDetector) IsForeign(mac string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.isForeignLocked(mac)
 }
 
-// blocksBinding reports whether a host that answers for an address prevents the binding of the VIP. A node of the cluster
-// does so only before the VIP's first holder, because it then uses the address for another purpose. Later it is a former
-// or a provisional holder, which lets go by itself. The caller holds the lock.
+// blocksBinding reports whether the VIP must not be bound because the host in claim answers for its address. A host
+// outside the cluster always blocks it. Another node blocks it only if the VIP has never had a holder, because that
+// node must then be using the address for something else. Otherwise the node is a former or provisional holder, and
+// will release the address by itself. The caller holds the lock.
 func (c *LANDetector) blocksBinding(state *lanAddress, claim model.AddressClaim) bool {
 	switch {
 	case claim.Probing, slices.Contains(c.nodeMACs[c.config.Node], claim.MAC):
@@ -143,8 +145,8 @@ func (c *LANDetector) blocksBinding(state *lanAddress, claim model.AddressClaim)
 	return state.vip.Status.Node == "" && !slices.ContainsFunc(c.config.Holders(state.vip.Name), isPeer)
 }
 
-// Admit returns the bindings that are allowed now, and starts probes for the rest. When a probe
-// has ended, the detector calls Config.Notify.
+// Admit returns the bindings that may be bound now, and starts ARP or NDP probes for the others. When a probe has
+// completed, the detector calls Config.Notify.
 func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]model.Binding, error) {
 	added, err := c.newAddresses(vips, bindings)
 	if err != nil {
@@ -159,7 +161,8 @@ func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]m
 	for _, b := range bindings {
 		state := c.addresses[b.Addr]
 		state.earlyProbeAt = time.Time{}
-		if state.binding != b { // the VIP moved to another interface, with other hosts
+		if state.binding != b {
+			// The VIP has moved to another interface, so a pending probe no longer applies.
 			state.binding = b
 			state.probing, state.nextProbeAt = false, time.Time{}
 		}
@@ -177,7 +180,7 @@ func (c *LANDetector) Admit(vips []*v1alpha1.VIP, bindings []model.Binding) ([]m
 	return admitted, nil
 }
 
-// dropUnwanted forgets unwanted addresses, and records the time of their release. The caller holds
+// dropUnwanted forgets the addresses that are not in wanted, and records when this node released them. The caller holds
 // the lock.
 func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 	now := time.Now()
@@ -198,15 +201,15 @@ func (c *LANDetector) dropUnwanted(wanted []model.Binding) {
 	}
 }
 
-// heldRecently reports whether this node or the node in the VIP's status held the address a moment
-// ago. Otherwise another host may have taken the address during a long outage of the cluster. The
-// caller holds the lock.
+// heldRecently reports whether this node, or the given node from the VIP's status, held the address within
+// recentlyHeldWindow. If not, the address needs a probe, because another host may have taken it during a long outage of
+// the cluster. The caller holds the lock.
 func (c *LANDetector) heldRecently(addr netip.Addr, node string) bool {
 	return time.Since(c.releasedAt[addr]) < recentlyHeldWindow ||
 		time.Since(c.lastHeartbeatAt[node]) < recentlyHeldWindow
 }
 
-// newAddresses returns the state of each newly wanted address. An address is free at once if
+// newAddresses returns the initial state of each binding that is not tracked yet. An address needs no probe if it is
 // already bound, if a node held the VIP recently, or if the elector has probed it.
 func (c *LANDetector) newAddresses(
 	vips []*v1alpha1.VIP,
@@ -246,8 +249,8 @@ func (c *LANDetector) newAddresses(
 	return added, nil
 }
 
-// Run probes all due addresses at once until the context ends. A new probe does not wait for a
-// running probe.
+// Run sends the scheduled ARP and NDP probes until the context is canceled. Probes that are due together are sent as
+// one batch, and a batch does not wait for earlier ones.
 func (c *LANDetector) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -280,8 +283,8 @@ func (c *LANDetector) dueProbes(now time.Time) (due []model.Binding) {
 	return due
 }
 
-// probe looks for other hosts that use the addresses. If a probe cannot be sent, the VIP is bound
-// nevertheless: the node cannot send announcements either, so the VIP disturbs no host.
+// probe checks with ARP or NDP whether other hosts use the addresses. If a probe cannot be sent, the VIP is bound
+// anyway: the node cannot send gratuitous ARP either, so the VIP does not disturb another host.
 func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 	found, err := c.config.Announcer.Probe(ctx, bindings)
 	if ctx.Err() != nil {
@@ -291,7 +294,7 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 		klog.FromContext(ctx).Error(err, "Cannot check for IP address conflicts, announcing VIPs anyway")
 	}
 	if len(found) > 0 {
-		c.UpdateNodes(c.config.Status()) // a node may have joined during the probe
+		c.UpdateNodes(c.config.Status()) // the reply may be from a node that joined during the probe
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -299,7 +302,7 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 	for _, b := range bindings {
 		state := c.addresses[b.Addr]
 		if state == nil || state.binding != b || !state.probing {
-			continue // not wanted any more, or moved
+			continue // the VIP was released or changed its interface during the probe
 		}
 		state.probing, state.nextProbeAt = false, time.Time{}
 		if found[b.Addr].Unconfirmed {
@@ -309,7 +312,8 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 		}
 		if claim, used := found[b.Addr]; used && c.blocksBinding(state, claim) {
 			c.addHost(state, claim)
-			if state.freeProbesNeeded == 0 && !c.isForeignLocked(claim.MAC) { // a node of the cluster may be about to let go
+			if state.freeProbesNeeded == 0 && !c.isForeignLocked(claim.MAC) {
+				// The reply is from a cluster node, which may be about to release the address, so probe again soon.
 				state.nextProbeAt = time.Now().Add(conflictCheckEvery)
 				continue
 			}
@@ -331,8 +335,8 @@ func (c *LANDetector) probe(ctx context.Context, bindings []model.Binding) {
 
 func nextProbeTime() time.Time { return time.Now().Add(probeInterval + rand.N(probeJitter)) }
 
-// HandleAddressClaim handles an ARP or NDP packet in which another host uses or probes a VIP. Several goroutines
-// may call it.
+// HandleAddressClaim handles an ARP or NDP packet in which another host claims a VIP or probes for it. It is safe for
+// concurrent use.
 func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -341,25 +345,24 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 		return
 	}
 	if !state.mayBind {
-		return // only probes decide whether the address can be bound
+		return // the VIP is not bound yet, and only this node's own probes decide whether it may be
 	}
 	if !c.isForeignLocked(claim.MAC) {
-		// The old holder answers for the VIP until it unbinds the VIP. This node sends a probe
-		// after its first announcement (RFC 4862, section 5.4.3), and the old holder's kernel
-		// answers the probe to all neighbours. After unbinding, the old holder sends a probe. In
-		// both cases neighbours may know the old MAC address, so this node announces the VIP
-		// again. The same applies to a second holder: the node that keeps the VIP announces the
-		// VIP when the other lets go.
+		// The packet is from another node, so neighbours may have cached that node's MAC address. Repeat the gratuitous
+		// ARP. This happens in three cases. First, this node probes after its first announcement (RFC 4862, section
+		// 5.4.3), and an old holder that still has the VIP replies to all neighbours. Second, the old holder sends a
+		// probe after it has unbound the VIP. Third, one of two simultaneous holders gives the VIP up.
 		if !state.isLinkProbe(claim) {
 			c.config.Announcer.Repeat(state.binding)
 		}
-		if time.Since(state.probeSeriesByMAC[claim.MAC].first) >= time.Second { // longer than the probes of a handover
+		if time.Since(state.probeSeriesByMAC[claim.MAC].first) >= time.Second {
+			// Probes that continue for a second come from a standby that monitors the link, and not from a handover.
 			c.reannounceNewVIPsOnLink(claim)
 		}
 		return
 	}
 	if claim.Probing {
-		return // a question is no claim: switches that track devices ask for every address
+		return // a probe is not a conflict: switches with device tracking probe for every address
 	}
 	yields := time.Since(state.foundFreeAt) < yieldPeriod
 	if yields {

@@ -18,32 +18,35 @@ const (
 	// maxConflictingHosts limits how many hosts are remembered for one address. Without the limit, a host
 	// that makes up MAC addresses could fill the memory.
 	maxConflictingHosts = 16
-	// maxNamedHosts limits how many hosts a message names.
+	// maxNamedHosts is the maximum number of conflicting hosts that a message lists.
 	maxNamedHosts = 3
 )
 
-// lanAddress is the conflict state of a VIP on the LAN that this node holds or wants.
+// lanAddress is the conflict state of a Layer 2 VIP that this node holds or is about to hold.
 type lanAddress struct {
 	binding          model.Binding
 	vip              *v1alpha1.VIP
-	earlyProbeAt     time.Time               // when the node began to acquire the VIP; zero after it has got the VIP
-	mayBind          bool                    // this node may bind the address
-	foundFreeAt      time.Time               // when a probe found the address free; zero: never probed
-	probing          bool                    // a probe is running
-	nextProbeAt      time.Time               // when to probe again; zero: not planned
-	freeProbesNeeded int                     // successful probes that are still needed
-	conflictingHosts map[string]*foreignHost // foreign hosts heard recently, by MAC address
-	probeSeriesByMAC map[string]probeSeries  // of the cluster's nodes, by MAC address
+	earlyProbeAt     time.Time // when the node began to acquire the VIP, or zero once it holds the VIP
+	mayBind          bool
+	foundFreeAt      time.Time               // when a probe found the address free, or zero if none has
+	probing          bool                    // an ARP or NDP probe is in progress
+	nextProbeAt      time.Time               // zero if no probe is scheduled
+	freeProbesNeeded int                     // how many more probes must go unanswered before the conflict ends
+	conflictingHosts map[string]*foreignHost // other hosts that recently used the address, by MAC address
+	probeSeriesByMAC map[string]probeSeries  // the recent probes that other nodes sent for this VIP
 }
 
-// probeSeries has the first and the last of a node's probes that are less than maxProbeSeriesGap apart.
+// probeSeries holds the times of the first and the last probe in a series of ARP or NDP probes from one node. A gap of
+// maxProbeSeriesGap starts a new series.
 type probeSeries struct{ first, last time.Time }
 
-// A series is a watch after linkProbeSeriesAfter, which is longer than a handover or a split brain.
+// A series of probes that lasts linkProbeSeriesAfter comes from a standby that monitors the holder's link, because no
+// handover or split brain takes that long. If it is too short, the holder does not repeat its gratuitous ARP after a
+// handover. If it is too long, the holder sends needless gratuitous ARP.
 const maxProbeSeriesGap, linkProbeSeriesAfter = 3 * time.Second, 10 * time.Second
 
-// isLinkProbe records a packet of another node, and reports whether that node only watches the holder. A standby does so
-// all the time, which is no reason for gratuitous ARP.
+// isLinkProbe records an ARP or NDP packet from another node, and reports whether it is one of the periodic probes with
+// which a standby monitors the holder. Those probes do not call for gratuitous ARP.
 func (state *lanAddress) isLinkProbe(claim model.AddressClaim) bool {
 	if state.probeSeriesByMAC == nil {
 		state.probeSeriesByMAC = map[string]probeSeries{}
@@ -57,8 +60,9 @@ func (state *lanAddress) isLinkProbe(claim model.AddressClaim) bool {
 	return time.Since(series.first) >= linkProbeSeriesAfter
 }
 
-// reannounceNewVIPsOnLink announces the other new VIPs of a link once more, when a standby is first heard there. The link may have
-// been silent until now, and a standby probes for only one VIP. The caller holds the lock.
+// reannounceNewVIPsOnLink repeats the gratuitous ARP for the other new VIPs on a link, when the first probe from a
+// standby arrives on that link. The link may have dropped all packets until now, and a standby probes for only one VIP.
+// The caller holds the lock.
 func (c *LANDetector) reannounceNewVIPsOnLink(claim model.AddressClaim) {
 	delete(c.awaitingStandbyProbe, claim.Addr)
 	for addr, state := range c.awaitingStandbyProbe {
@@ -87,7 +91,7 @@ func (state *lanAddress) finding(node string) reason.Finding {
 	return kind.For(state.binding.Addr, reason.Join(hosts, ", ", maxNamedHosts)).AtVIP(state.vip)
 }
 
-// Findings describes the conflicting hosts of each address that has any.
+// Findings returns a description of the conflicting hosts for each address that has a conflict.
 func (c *LANDetector) Findings() (all map[netip.Addr]reason.Finding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,8 +106,8 @@ func (c *LANDetector) Findings() (all map[netip.Addr]reason.Finding) {
 	return all
 }
 
-// addHost remembers a foreign host and makes an event if the host is new. changed says that the
-// message about the address changes. The caller holds the lock.
+// addHost records a conflicting host. If the host is new, addHost emits an event and returns true. The caller holds the
+// lock.
 func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (changed bool) {
 	if host := state.conflictingHosts[claim.MAC]; host != nil {
 		host.iface, host.lastSeen = claim.Interface, claim.At
@@ -122,7 +126,7 @@ func (c *LANDetector) addHost(state *lanAddress, claim model.AddressClaim) (chan
 	return true
 }
 
-// removeHost forgets a foreign host and makes an event. The caller holds the lock.
+// removeHost forgets a conflicting host, and emits an event. The caller holds the lock.
 func (c *LANDetector) removeHost(state *lanAddress, mac string) {
 	delete(state.conflictingHosts, mac)
 	c.recordEvent(state, corev1.EventTypeNormal, v1alpha1.VIPReasonNoConflict,
@@ -135,14 +139,15 @@ func (c *LANDetector) recordEvent(state *lanAddress, kind, code, message string)
 	}
 }
 
-// expireHosts forgets the foreign hosts that were silent for conflictExpiry. expired says that at
-// least one host was forgotten.
+// expireHosts forgets the conflicting hosts that have not been seen for conflictExpiry, or have turned out to be nodes.
+// It reports whether it forgot any host.
 func (c *LANDetector) expireHosts(now time.Time) (expired bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, state := range c.addresses {
 		for mac, host := range state.conflictingHosts {
-			// The heartbeat with the MAC address of a peer may have come after the peer's packet.
+			// A node can be mistaken for a foreign host if its ARP packet arrives before the heartbeat that lists its
+			// MAC address.
 			isPeer := !c.isForeignLocked(mac) && (state.mayBind || !c.blocksBinding(state, model.AddressClaim{MAC: mac}))
 			if isPeer || now.Sub(host.lastSeen) >= conflictExpiry {
 				c.removeHost(state, mac)

@@ -7,12 +7,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// earlyProbeTTL is how long after its start a probe counts for a VIP that the node does not hold yet.
-// RFC 5227 lets 2 s pass between the last probe and the use of an address (ANNOUNCE_WAIT).
+// earlyProbeTTL is how long after its start the result of ProbeEarly stays valid while the node does not hold the VIP
+// yet. If it is too short, the node has to probe again. It must not exceed the 2 s that RFC 5227 allows between the
+// last probe and the use of an address (ANNOUNCE_WAIT).
 const earlyProbeTTL = time.Second
 
-// ProbeEarly starts the probe for a VIP while the elector still writes its holder Lease, so that Admit need not
-// wait for the probe.
+// ProbeEarly starts the ARP or NDP probe for a VIP while the elector is still writing the VIP's holder Lease, so that
+// Admit does not have to wait for the probe afterwards.
 func (c *LANDetector) ProbeEarly(vip *v1alpha1.VIP, b model.Binding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -26,7 +27,8 @@ func (c *LANDetector) ProbeEarly(vip *v1alpha1.VIP, b model.Binding) {
 	model.Wake(c.wakeUp)
 }
 
-// dropStaleEarlyProbes forgets the probes for VIPs that the node did not get in time. The caller holds the lock.
+// dropStaleEarlyProbes forgets the early probes for VIPs that the node did not acquire within earlyProbeTTL. The caller
+// holds the lock.
 func (c *LANDetector) dropStaleEarlyProbes(now time.Time) {
 	for addr, state := range c.addresses {
 		if state.isEarlyProbe() && now.Sub(state.earlyProbeAt) >= earlyProbeTTL {

@@ -1,6 +1,6 @@
-// Package drain tracks connection draining: backends that get no new connections but keep their established ones.
-// It counts their connections in IPVS, and probes pods that no EndpointSlice lists any more. Package plan decides
-// from that when a backend is removed.
+// Package drain tracks connection draining: backends that get no new connections but keep their established ones. It
+// counts their connections in IPVS, and probes pods that are no longer in any EndpointSlice. Package plan uses the
+// results to decide when to remove a backend.
 package drain
 
 import (
@@ -24,16 +24,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// connectionCountEvery is how often the speaker counts the connections of draining backends. No client
-// waits for the end of a drain.
+// connectionCountEvery is how often the speaker counts the connections of draining backends. A longer interval only
+// removes drained backends later, which does not affect clients. A shorter one costs more IPVS requests.
 const connectionCountEvery = time.Second
 
-// Tracker records the backends of the last plan, and since when a backend drains or is down. It
-// also notices the end of a draining backend's last connection. After a restart, the speaker reads
-// the backends from the kernel, and the drain times start again.
+// Tracker records the backends of the last plan, and since when each has been draining or down. It also detects when
+// the last connection of a draining backend has closed. After a restart, the speaker reads the backends from the
+// kernel, and all drain timers start again.
 type Tracker struct {
 	ipvs          datapath.IPVS
-	podAnswers    func(context.Context, model.Target) bool // whether a pod is alive: see podAnswers
+	podAnswers    func(context.Context, model.Target) bool // reports whether a pod is alive; tests replace it
 	notify        func()
 	recorder      Recorder
 	drainingGauge prometheus.Gauge
@@ -41,14 +41,14 @@ type Tracker struct {
 	loaded bool
 
 	mu                 sync.Mutex
-	planned            model.VIPs // of the last plan; at first the kernel's virtual services
+	planned            model.VIPs // the VIPs of the last plan, or those in the kernel before the first plan
 	draining           map[backendKey]*backendState
 	synServices        synServices
-	drainEnded         bool // a drain ended since the last round
+	drainEnded         bool // a drain has finished since planRound last changed
 	planRound          int
 	planRoundStartedAt time.Time
 
-	lastDrains   []plan.Drain // of the last plan, as is bound
+	lastDrains   []plan.Drain // lastDrains and lastBindings are the arguments of the last Update
 	lastBindings []model.Binding
 }
 
@@ -58,19 +58,20 @@ type backendKey struct {
 	backend  netip.AddrPort
 }
 
-// backendState is the state of a backend that drains or is down.
+// backendState is the state of a backend that is draining or down.
 type backendState struct {
 	since time.Time
-	// the backend drains, and the node announces the VIP, so the node can count the connections
+	// canCountConnections is true if the backend is draining and all its connections pass through this node, which
+	// holds the VIP.
 	canCountConnections bool
-	connections         int // result of the last count
+	connections         int // open connections at the last count
 	drained             bool
 	podPhase            plan.PodPhase
-	proxyProtocol       model.ProxyProtocol // that the backend expects
-	failedProbes        int                 // attempts in a row without an answer from the pod
+	proxyProtocol       model.ProxyProtocol // the PROXY protocol version that the backend expects
+	failedProbes        int                 // consecutive TCP probes that the pod did not answer
 }
 
-// Recorder makes events, as record.EventRecorder of client-go does.
+// Recorder records Kubernetes events, like client-go's record.EventRecorder.
 type Recorder interface {
 	Event(object runtime.Object, kind, reason, message string)
 }
@@ -83,11 +84,11 @@ type Config struct {
 	Draining prometheus.Gauge
 	// Notify is called when a drain has ended. It must not block.
 	Notify func()
-	// Probe replaces the connections to draining pods. Nil outside tests.
+	// Probe replaces the real TCP connections to draining pods. Only tests set it.
 	Probe func(context.Context, model.Target) error
 }
 
-// NewTracker returns a Tracker that counts nothing before Run.
+// NewTracker returns a Tracker. It does not count connections until Run is called.
 func NewTracker(config Config) *Tracker {
 	d := &Tracker{
 		ipvs: config.IPVS, podAnswers: podAnswers, notify: config.Notify,
@@ -100,8 +101,8 @@ func NewTracker(config Config) *Tracker {
 	return d
 }
 
-// Load reads the backends that an earlier speaker left in the kernel. Only the reconcile
-// goroutine calls Load, Progress and Update.
+// Load reads the backends that the previous speaker process left in the kernel. Only the reconcile goroutine may call
+// Load, Progress and Update.
 func (d *Tracker) Load() error {
 	if d.loaded {
 		return nil
@@ -117,14 +118,14 @@ func (d *Tracker) Load() error {
 	return nil
 }
 
-// Planned returns the VIPs of the last plan, or at first those in the kernel.
+// Planned returns the VIPs of the last plan. Before the first plan, it returns the VIPs that Load found in the kernel.
 func (d *Tracker) Planned() model.VIPs {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.planned
 }
 
-// Progress returns for how long a backend has drained, and whether its connections have ended: see
+// Progress returns how long a backend has been draining, and whether its last connection has closed. It implements
 // plan.Snapshot.DrainProgress.
 func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 	d.mu.Lock()
@@ -140,7 +141,9 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 	return time.Since(known.since), known.drained || gone
 }
 
-// LongTerminating returns the pods that have been terminating for too long to be found after a move: see plan.ArrivalPeriod.
+// LongTerminating returns the pods that have been terminating for at least plan.ArrivalPeriod. When a VIP moves to this
+// node, the plan does not look for existing connections on these pods, because too many newer connections would hash to
+// them by mistake.
 func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -153,8 +156,9 @@ func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	return pods
 }
 
-// NextRound returns a number that changes when a drain has ended, and once in connectionCountEvery. A rolling
-// update leaves thousands of draining backends, and the speaker must not plan them at every event.
+// NextRound returns a counter that tells the planner when to reconsider draining backends. It increases when a drain
+// has finished, and otherwise at most once per connectionCountEvery. A rolling update leaves thousands of draining
+// backends, which is too many to plan again at every event.
 func (d *Tracker) NextRound() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -165,8 +169,8 @@ func (d *Tracker) NextRound() int {
 	return d.planRound
 }
 
-// Update takes over the draining backends of an applied plan. It reports backends with open
-// connections at the deadline.
+// Update records the draining backends of a plan that has been applied. It emits an event for each backend that still
+// had open connections when its drain timed out.
 func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result plan.Result) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -203,7 +207,7 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 	}
 }
 
-// reportDrainTimeout makes an event about a backend that was removed with open connections.
+// reportDrainTimeout emits an event for a backend that was removed while it had open connections.
 func (d *Tracker) reportDrainTimeout(vips []*v1alpha1.VIP, item plan.Drain, connections int) {
 	address := item.Frontend.Addr.String()
 	i := slices.IndexFunc(vips, func(vip *v1alpha1.VIP) bool { return vip.Spec.Address == address })
@@ -225,8 +229,8 @@ func (d *Tracker) reportDrainTimeout(vips []*v1alpha1.VIP, item plan.Drain, conn
 	)
 }
 
-// countPauseFactor limits the time for counting. If a count takes a second, the next count follows ten
-// seconds later. Each count reads all backends of a frontend, and IPVS answers one request at a time.
+// countPauseFactor limits the share of time spent counting connections: after a count that took one second, Run pauses
+// for ten. Each count reads all backends of a frontend, and IPVS handles only one request at a time.
 const countPauseFactor = 10
 
 // Run counts connections until the context ends.
@@ -245,7 +249,7 @@ func (d *Tracker) Run(ctx context.Context) {
 	}
 }
 
-// countConnections reads the connections of frontends with draining backends. Other frontends cost nothing.
+// countConnections reads the connection counts from IPVS, but only for frontends that have draining backends.
 func (d *Tracker) countConnections() error {
 	d.mu.Lock()
 	frontends := map[model.Frontend]bool{}
@@ -267,8 +271,8 @@ func (d *Tracker) countConnections() error {
 	return nil
 }
 
-// setCounts stores the connection counts of a frontend. ended says that the last connection of a
-// backend has ended.
+// setCounts stores the connection counts of a frontend's backends, and reports whether a backend's last connection has
+// closed.
 func (d *Tracker) setCounts(frontend model.Frontend, counts map[netip.AddrPort]int) (ended bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -16,13 +16,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// A relabelled pod lives on, although no EndpointSlice lists the pod any more. A pod that was
-// deleted by force is not listed either, and its connections would hang until the drain's
-// deadline. To tell the two apart, the speaker connects to unlisted pods while the pods drain.
+// A pod can disappear from all EndpointSlices ("unlisted") for two reasons. If its labels were changed, it keeps
+// running, and its connections should drain. If it was force-deleted, its connections would hang until the drain times
+// out. To tell the two cases apart, the speaker opens TCP connections to unlisted pods while they drain.
 const (
-	// probePodsEvery is how often the speaker connects to unlisted pods that drain.
+	// probePodsEvery is how often the speaker connects to each unlisted, draining pod. A longer interval leaves the
+	// connections of a dead pod hanging for longer.
 	probePodsEvery = 3 * time.Second
-	// podProbeTimeout is how long a pod may take to answer.
+	// podProbeTimeout is how long a pod may take to accept or refuse the connection. If it is too short, a slow pod
+	// counts as dead and loses its connections.
 	podProbeTimeout = 2 * time.Second
 	// failedProbesUntilDead is how many attempts in a row must fail before a pod counts as dead.
 	failedProbesUntilDead = 2
@@ -30,23 +32,22 @@ const (
 	maxConcurrentPodProbes = 64
 )
 
-// podAnswers reports whether a pod lives. A pod that refuses the connection also lives: many
-// servers close their port before their established connections end.
+// podAnswers reports whether a pod is alive. A refused connection counts as alive, because many servers close their
+// listening socket before their established connections end.
 func podAnswers(ctx context.Context, pod model.Target) bool {
 	pod.Check.Type, pod.Check.Timeout = model.CheckTCP, podProbeTimeout
 	err := healthcheck.Once(ctx, pod)
 	return err == nil || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// RunPodProbes regularly looks for dead pods among the unlisted pods that drain, until the context
-// ends.
+// RunPodProbes periodically checks whether the unlisted, draining pods are still alive, until the context is canceled.
 func (d *Tracker) RunPodProbes(ctx context.Context) {
 	for range tick.Every(ctx, probePodsEvery, nil) {
 		d.probePods(ctx)
 	}
 }
 
-// probePods connects once to every unlisted pod that drains, whatever the number of its ports.
+// probePods connects once to each draining pod that is in no EndpointSlice, even if the pod has several ports.
 func (d *Tracker) probePods(ctx context.Context) {
 	ports := d.unlistedPods()
 	for pods := range slices.Chunk(slices.Collect(maps.Keys(ports)), maxConcurrentPodProbes) {
@@ -69,7 +70,7 @@ func (d *Tracker) probePods(ctx context.Context) {
 	}
 }
 
-// unlistedPods returns one port of each unlisted pod that drains.
+// unlistedPods returns one port to probe for each draining pod that is in no EndpointSlice.
 func (d *Tracker) unlistedPods() map[netip.Addr]model.Target {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -82,9 +83,9 @@ func (d *Tracker) unlistedPods() map[netip.Addr]model.Target {
 	return pods
 }
 
-// recordPodProbes records which pods answered. dead says that one of them now counts as dead. The drain of
-// a dead pod ends. recordPodProbes looks at all drains once for many pods, because the plan waits meanwhile:
-// with thousands of drains, a look for each pod kept the speaker busy for half a minute.
+// recordPodProbes records which pods answered, ends the drains of dead pods, and reports whether it found one. It
+// handles a whole batch of pods in one pass over the drains, because the planner waits for the lock: with thousands of
+// drains, one pass per pod takes half a minute.
 func (d *Tracker) recordPodProbes(alive map[netip.Addr]bool) (dead bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,11 +10,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// synServices are the virtual services of model.Frontend.ForSYNs that may have connections, by port. The kernel does not
-// know the port of such a service, so one of an earlier speaker is listed by ipvs.Key until the first plan.
+// synServices tracks, by port, the extra IPVS services for new connections (see model.Frontend.ForSYNs) that may still
+// have connections. The kernel stores only the mark of such a service and not its port. So services that the previous
+// speaker process left are keyed by ipvs.Key until the first plan.
 type synServices map[model.Frontend]*synService
 
-// synService is replaced whenever it may have got a new connection.
+// synService is the state of one extra IPVS service for new connections. The pointer is replaced whenever the service
+// may have received a connection, which tells forgetSYNService that its count is out of date.
 type synService struct {
 	frontend model.Frontend
 	getsSYNs bool
@@ -30,7 +32,8 @@ func synServicesIn(kernel []model.VirtualService) synServices {
 	return found
 }
 
-// updatedFor returns the services of an applied plan.
+// updatedFor returns the SYN services that exist after the given plan has been applied. Unchanged entries keep their
+// pointers.
 func (l synServices) updatedFor(result plan.Result) synServices {
 	if len(result.WithSYNService) == 0 {
 		return nil
@@ -39,7 +42,7 @@ func (l synServices) updatedFor(result plan.Result) synServices {
 	for _, port := range result.WithSYNService {
 		vip := result.State.VIPs.Find(port.Addr)
 		service, exists := vip.MarkedService(port, model.Mark.IsForSYNs)
-		if !exists { // a port range takes the port's packets
+		if !exists { // the port's packets go to the service of a port range instead
 			continue
 		}
 		now := synService{frontend: service.Frontend, getsSYNs: slices.Contains(vip.DivertedSYNs, port)}
@@ -51,14 +54,16 @@ func (l synServices) updatedFor(result plan.Result) synServices {
 	return next
 }
 
-// KeepsSYNService implements plan.Snapshot.KeepsSYNService.
+// KeepsSYNService reports whether a port's extra IPVS service for new connections may still have connections, so that
+// the plan must keep it. It implements plan.Snapshot.KeepsSYNService.
 func (d *Tracker) KeepsSYNService(port model.Frontend) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.synServices) > 0 && (d.synServices[port] != nil || d.synServices[ipvs.Key(port.ForSYNs())] != nil)
 }
 
-// pruneIdleSYNServices gives up the services that have neither open connections nor get new ones.
+// pruneIdleSYNServices forgets the SYN services that have no open connections and receive no new ones. The next plan
+// removes them.
 func (d *Tracker) pruneIdleSYNServices() error {
 	d.mu.Lock()
 	services := maps.Clone(d.synServices)
@@ -79,7 +84,7 @@ func (d *Tracker) pruneIdleSYNServices() error {
 	return nil
 }
 
-// forgetSYNService forgets a service, unless it may have got a connection since it was counted.
+// forgetSYNService forgets a SYN service, unless it may have received a connection after it was counted.
 func (d *Tracker) forgetSYNService(port model.Frontend, counted *synService) {
 	d.mu.Lock()
 	if d.synServices[port] == counted {

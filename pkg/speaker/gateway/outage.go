@@ -4,16 +4,18 @@ import (
 	"time"
 )
 
-// Outage keeps a VIP on a holder that does not reach the gateway, while no other candidate does. Each node
-// notices at another moment that a router has failed or returned, and a move would only break connections.
+// Outage keeps a VIP on its holder while no candidate can reach the VIP's gateway. Nodes notice at slightly different
+// times that a router has failed or recovered, so without it the VIP would move for nothing and break connections.
 type Outage struct {
-	// Keeps says that the holder stays a candidate.
+	// Keeps is true if the holder remains a candidate although it cannot reach the gateway.
 	Keeps bool
-	// Until is when the holder should have an answer, too. It is zero while no other candidate has one.
+	// Until is the deadline for the holder to reach the gateway again, after another candidate has reached it. It is
+	// zero while no candidate reaches the gateway.
 	Until time.Time
 }
 
-// Next returns the state for a holder without an answer. elsewhere says that another candidate has one.
+// Next returns the new state for a holder that cannot reach the gateway. elsewhere is true if another candidate can.
+// interval is the time between two probes.
 func (o Outage) Next(elsewhere bool, now time.Time, interval time.Duration) Outage {
 	switch {
 	case !elsewhere:

@@ -1,5 +1,5 @@
-// Package gateway probes the gateways of VIPs by ARP and NDP, and decides whether a holder that does not reach its gateway
-// keeps the VIP. It changes no route.
+// Package gateway probes the gateways of VIPs with ARP and NDP, and decides whether a holder that cannot reach its
+// gateway keeps the VIP. It does not change any routes.
 package gateway
 
 import (
@@ -18,41 +18,42 @@ import (
 )
 
 const (
-	// probeEvery is the time between two ARP or NDP probes of a gateway. It grows with the number of nodes, so that a
-	// router gets maxProbesPerSecond at most.
+	// probeEvery is the minimum time between two ARP or NDP probes for a gateway. A longer interval detects failures
+	// later. In a large cluster the interval grows, so that all nodes together send a router at most
+	// maxProbesPerSecond.
 	probeEvery         = time.Second
 	maxProbesPerSecond = 50
-	// A gateway is unreachable after missesUntilUnreachable probes in a row without an answer.
+	// A gateway is reported as unreachable after missesUntilUnreachable consecutive unanswered probes.
 	missesUntilUnreachable = 4
-	// After missesUntilUncertain of them the node no longer says that it reaches the gateway.
+	// After missesUntilUncertain consecutive unanswered probes, Reached no longer lists the gateway.
 	missesUntilUncertain = 2
 )
 
-// Neighbours probes the gateways of VIPs: see netif.Kernel.
+// Neighbours sends ARP and NDP requests to the gateways of VIPs. netif.Kernel implements it.
 type Neighbours interface {
 	ProbeGateway(model.VIPGateway) (answered bool, err error)
 	AskGateway(gateway model.VIPGateway, sender netip.Addr) error
 	FirstGatewaySlot() int
 }
 
-// probeTarget is a gateway as this node reaches it.
+// probeTarget is a gateway together with the interface through which this node reaches it.
 type probeTarget struct {
 	model.VIPGateway
-	// unnumbered says that the gateway has an IPv4 address, and the node has none in its network.
+	// unnumbered is true for an IPv4 gateway in whose subnet this node has no address.
 	unnumbered bool
 }
 
-// Prober finds the gateways of VIPs that this node does not reach.
+// Prober finds out which gateways of VIPs this node cannot reach.
 type Prober struct {
-	neighbours Neighbours // nil: all gateways answer
+	neighbours Neighbours // if nil, no probes are sent
 	notify     func()
 	wakeUp     chan struct{}
 
 	mu       sync.Mutex
-	targets  map[string]probeTarget // by spec.gateway
+	targets  map[string]probeTarget // keyed by the VIP's spec.gateway
 	interval time.Duration
 	misses   map[probeTarget]int
-	// recentlyAnswered has the gateways that have answered one of the last missesUntilUncertain probes.
+	// recentlyAnswered is true for the gateways that answered at least one of the last missesUntilUncertain probes.
 	recentlyAnswered map[probeTarget]bool
 }
 
@@ -62,7 +63,8 @@ func NewProber(neighbours Neighbours, notify func()) *Prober {
 	return &Prober{neighbours: neighbours, notify: notify, wakeUp: make(chan struct{}, 1)}
 }
 
-// SetTargets passes the VIPs whose gateways this node needs, and the size of the cluster.
+// SetTargets sets the VIPs whose gateways to probe. nodes is the size of the cluster, which determines the probe
+// interval.
 func (p *Prober) SetTargets(vips []*v1alpha1.VIP, interfaces []model.Interface, nodes int) {
 	targets := map[string]probeTarget{}
 	for _, vip := range vips {
@@ -93,7 +95,8 @@ func (p *Prober) SetTargets(vips []*v1alpha1.VIP, interfaces []model.Interface, 
 	}
 }
 
-// Unreachable returns spec.gateway of the VIPs whose gateway does not answer, or to which no interface leads. It is sorted.
+// Unreachable returns the sorted spec.gateway values of the gateways that do not answer, or for which this node has no
+// interface.
 func (p *Prober) Unreachable() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +109,7 @@ func (p *Prober) Unreachable() (names []string) {
 	return names[:min(len(names), model.GatewaySlots)]
 }
 
-// Reached returns spec.gateway of the VIPs whose gateway has lately answered. It is sorted.
+// Reached returns the sorted spec.gateway values of the gateways that have answered recently.
 func (p *Prober) Reached() (names []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -126,7 +129,8 @@ func (p *Prober) Interval() time.Duration {
 	return p.interval
 }
 
-// FirstSlot returns the first of this program's gateway slots.
+// FirstSlot returns the first gateway slot (routing table and packet mark) that this program may use. A speaker and
+// fairlead-lb use separate ranges: see model.GatewaySlots.
 func (p *Prober) FirstSlot() int {
 	if p.neighbours == nil {
 		return 0
@@ -134,7 +138,7 @@ func (p *Prober) FirstSlot() int {
 	return p.neighbours.FirstGatewaySlot()
 }
 
-// Run probes until the context ends. Without gateways it has no timer.
+// Run probes the gateways until the context is canceled. While there are no gateways, it sleeps without a timer.
 func (p *Prober) Run(ctx context.Context) {
 	for p.neighbours != nil {
 		p.mu.Lock()
@@ -166,7 +170,7 @@ func (p *Prober) probeAll(ctx context.Context, targets map[string]probeTarget) {
 		switch {
 		case answered:
 			misses[target] = 0
-		case err != nil: // a probe that was not sent proves nothing
+		case err != nil: // the probe was not sent, so it does not count as a miss
 			klog.FromContext(ctx).V(1).Info("Cannot probe a gateway", "err", err)
 			misses[target] = p.misses[target]
 		default:
@@ -188,12 +192,14 @@ func (p *Prober) probeAll(ctx context.Context, targets map[string]probeTarget) {
 	}
 }
 
-// probe lets the kernel probe a gateway. A node without an address in the gateway's network first asks from the network's
-// own address, which no host has. The sender 0.0.0.0 would be a conflict for a router that checks its address (RFC 5227,
-// section 2.1.1), and a VIP as sender would draw the VIP's packets to this node.
+// probe checks with ARP or NDP whether a gateway answers. If the node has no address in the gateway's subnet, it first
+// uses the subnet's network address as the ARP sender, because no host has that address. The alternatives do harm: a
+// router that is checking its own address treats the sender 0.0.0.0 as a conflict (RFC 5227, section 2.1.1), and a VIP
+// as sender would attract the VIP's traffic to this node.
 func (p *Prober) probe(target probeTarget) (answered bool, err error) {
 	sender := target.Network.Addr()
-	isFree := sender.IsValid() && sender != target.Addr && target.Network.Bits() < 31 // RFC 3021
+	// A /31 has no network address: both of its addresses belong to hosts (RFC 3021).
+	isFree := sender.IsValid() && sender != target.Addr && target.Network.Bits() < 31
 	if target.unnumbered && isFree && p.neighbours.AskGateway(target.VIPGateway, sender) == nil {
 		return true, nil
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// MakeEvents reports on the VIPs that the node announces: a backend went down or came back, or a frontend lost or regained
-// its quorum. A new holder reports all backends that are down, because the last holder may have failed before reporting.
+// MakeEvents emits events for the VIPs whose backends this node reports: a backend went down or recovered, or a
+// frontend lost or regained its quorum of healthy backends. A new holder reports all backends that are down, because
+// the previous holder may have failed before it could.
 func (m *Monitor) MakeEvents(changed []Change) {
 	for _, c := range changed {
 		before, now := c.Was.Plan, c.Now.Plan
@@ -63,8 +64,8 @@ func (m *Monitor) reportCheckChanges(vip *v1alpha1.VIP, before, now []plan.Check
 	}
 }
 
-// downBackends returns the backends that are down for any frontend. Frontends with tunnels may still use a pod
-// that is up on its own node.
+// downBackends returns the backends that are down for at least one frontend. Frontends can disagree, because those that
+// use tunnels keep a pod that passes the health check on its own node.
 func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
 	down := map[plan.CheckedBackend]bool{}
 	for _, item := range checked {
@@ -100,7 +101,7 @@ func fallbacksByFrontend(all []plan.QuorumShortfall) map[model.Frontend]plan.Fal
 	return out
 }
 
-// DescribeBackend names a backend, and the port of its health check if that port differs.
+// DescribeBackend returns a backend's address for messages, with the health check port if that is a different one.
 func DescribeBackend(item plan.CheckedBackend) string {
 	if item.Backend == item.Target.Addr {
 		return item.Backend.String()

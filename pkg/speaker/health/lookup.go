@@ -28,7 +28,7 @@ func (v VIP) frontends() iter.Seq2[model.Frontend, *v1alpha1.Frontend] {
 	}
 }
 
-// frontend returns the settings of a port, or nil if it is gone.
+// frontend returns the spec of one of the VIP's ports, or nil if the VIP no longer has that port.
 func (v VIP) frontend(port model.Frontend) *v1alpha1.Frontend {
 	for key, f := range v.frontends() {
 		if key == port {
@@ -38,7 +38,7 @@ func (v VIP) frontend(port model.Frontend) *v1alpha1.Frontend {
 	return nil
 }
 
-// virtualServices returns the virtual services of a port: up to four, see model.Mark.
+// virtualServices returns the IPVS services of a port. There can be up to four, which differ in their model.Mark.
 func (v VIP) virtualServices(port model.Frontend) (services []model.VirtualService) {
 	for _, service := range v.Plan.State.VirtualServices {
 		if service.ByAddress() == port {
@@ -48,7 +48,7 @@ func (v VIP) virtualServices(port model.Frontend) (services []model.VirtualServi
 	return services
 }
 
-// sendsTo reports whether one of some backends gets new connections of a port.
+// sendsTo reports whether the port sends new connections to at least one of the given backends.
 func (v VIP) sendsTo(port model.Frontend, backends ...netip.Addr) bool {
 	service, _ := v.Plan.State.VirtualService(port)
 	return slices.ContainsFunc(service.Backends, func(b model.Backend) bool {
@@ -56,7 +56,8 @@ func (v VIP) sendsTo(port model.Frontend, backends ...netip.Addr) bool {
 	})
 }
 
-// unhealthyBackends returns the backends of a port that are ejected, and those that fail their health check.
+// unhealthyBackends returns the backends of a port that outlier detection has ejected, and those that fail their health
+// check.
 func (v VIP) unhealthyBackends(port model.Frontend) (ejected, down []netip.Addr) {
 	for _, out := range v.Plan.Unhealthy {
 		switch {
@@ -81,7 +82,8 @@ func hasPods(f *v1alpha1.Frontend) bool {
 	return f.Backends == nil || f.Backends.Kind == "" || f.Backends.Kind == v1alpha1.BackendPods
 }
 
-// nameBackends returns a text such as "pod web-2 on n2" for the first of some backends. count includes those that the list lacks.
+// nameBackends lists the first few backends for a message, such as "pod web-2 on n2". count is the total number, which
+// may exceed len(backends).
 func (m *Monitor) nameBackends(f *v1alpha1.Frontend, backends []netip.Addr, count int) string {
 	named := backends[:min(len(backends), model.NamedBackends)]
 	names := model.Map(named, func(addr netip.Addr) string { return m.nameBackend(f, addr.String()) })
@@ -110,7 +112,7 @@ func (m *Monitor) nameBackend(f *v1alpha1.Frontend, address string) string {
 	return name
 }
 
-// countReadyPods counts the ready endpoints of a Service in the family of a VIP.
+// countReadyPods counts the ready endpoints of the frontend's Service that are in the VIP's IP family.
 func (m *Monitor) countReadyPods(f *v1alpha1.Frontend, vip netip.Addr) (count int) {
 	for _, slice := range m.config.Slices(serviceOf(f)) {
 		if (slice.AddressType == discoveryv1.AddressTypeIPv4) != vip.Is4() {

@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// Metrics has the series of the last reconcile. They are replaced at once, because a scrape that missed one would restart the
-// delay of its alert.
+// Metrics exports the backend health of the last reconcile. All series are replaced atomically, because a scrape that
+// missed a series would reset the "for" timer of its alert.
 type Metrics struct {
 	unanswered, ejected, quorumLost *prometheus.Desc
 	series                          atomic.Pointer[[]prometheus.Metric]
@@ -59,7 +59,8 @@ func gauge(desc *prometheus.Desc, value int, port model.Frontend, f *v1alpha1.Fr
 	return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), append(labels, more...)...)
 }
 
-// updateMetrics exports what this node has seen. Only the node that writes the status knows what all nodes have seen together.
+// updateMetrics exports the failures that this node has seen itself. The node that writes a VIP's status also exports
+// the failures that other nodes report for that VIP.
 func (m *Monitor) updateMetrics() {
 	var series []prometheus.Metric
 	metrics := m.config.Metrics
@@ -85,7 +86,8 @@ func (m *Monitor) updateMetrics() {
 	metrics.series.Store(&series)
 }
 
-// quorumLostMetrics has no series on a standby, whose checks concern no client.
+// quorumLostMetrics returns a series for each port of the VIP that has lost its quorum. A standby exports none, because
+// its health checks do not affect any client.
 func (m *Monitor) quorumLostMetrics(vip VIP) (series []prometheus.Metric) {
 	if !vip.Plan.Serves() {
 		return nil
@@ -111,8 +113,8 @@ func (m *Monitor) quorumLostMetrics(vip VIP) (series []prometheus.Metric) {
 	return series
 }
 
-// detectsUnansweredClients reports whether outlier detection would notice that the clients of a port get no answer. A silent UDP server
-// looks like one that has nothing to say.
+// detectsUnansweredClients reports whether outlier detection would notice that the clients of a port get no response.
+// It cannot for UDP, where a broken server looks the same as one that does not need to reply.
 func (m *Monitor) detectsUnansweredClients(port traffic.Port, proto model.Protocol) bool {
 	if proto != model.TCP || m.config.Detector == nil || m.config.Detector.IsOff() {
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// listProblems returns what is worth a line in status, although the Service works.
+// listProblems returns the backend problems that "kubectl fairlead status" should show even though the Service works.
 func (m *Monitor) listProblems() (all []reason.Problem) {
 	add := func(port model.Frontend, f *v1alpha1.Frontend, found reason.Finding) {
 		all = append(all, reason.Problem{Finding: found, VIP: port.Addr, Service: serviceOf(f).String()})

@@ -23,12 +23,12 @@ import (
 )
 
 const (
-	// kubeProxyHealthzPort is the port of kube-proxy's own health (--healthz-bind-address). If the
-	// port is open, the speaker leaves all healthCheckNodePorts to kube-proxy, also ports that
-	// kube-proxy has not opened yet.
+	// kubeProxyHealthzPort is the port of kube-proxy's own health endpoint (--healthz-bind-address). If it is open, the
+	// speaker leaves all healthCheckNodePorts to kube-proxy, including those that kube-proxy has not opened yet.
 	kubeProxyHealthzPort = 10256
-	// takeoverDelay is how long a port must be unserved before the speaker serves it. Another
-	// program may still be starting.
+	// takeoverDelay is how long a port must stay closed before the speaker serves it. If it is too short, the speaker
+	// takes the port from a service proxy that is still starting. If it is too long, external load balancers do not use
+	// the node for longer.
 	takeoverDelay = 30 * time.Second
 	// portCheckEvery is how often the speaker checks the ports. While the speaker serves a port,
 	// the interval is portCheckEveryServing, to free the port for kube-proxy in time. kube-proxy
@@ -48,11 +48,11 @@ type Server struct {
 	mu          sync.Mutex
 	wantedPorts map[int32]plan.HealthCheckNodePort
 
-	servers       map[int32]*http.Server // used only by Run, as is unservedSince
-	unservedSince map[int32]time.Time    // when a port was first found unserved
+	servers       map[int32]*http.Server // only Run uses servers and unservedSince, so they need no lock
+	unservedSince map[int32]time.Time    // when each port was first found closed
 }
 
-// New returns a Server that opens no port before Run.
+// New returns a Server. It opens no ports until Run is called.
 func New() *Server {
 	return &Server{
 		isOpen:        isOpen,
@@ -62,7 +62,7 @@ func New() *Server {
 	}
 }
 
-// Update takes the ports and pod counts from the plan.
+// Update sets the ports to serve, and their pod counts, from the plans of all VIPs.
 func (h *Server) Update(plans iter.Seq[*plan.VIPPlan]) {
 	want := map[int32]plan.HealthCheckNodePort{}
 	for vipPlan := range plans {
@@ -102,7 +102,8 @@ func (h *Server) Run(ctx context.Context) {
 	}
 }
 
-// checkPorts opens and closes ports.
+// checkPorts starts serving the wanted ports that have been closed for takeoverDelay. It stops serving ports that are
+// no longer wanted, and all ports if kube-proxy is running.
 func (h *Server) checkPorts(ctx context.Context) {
 	h.mu.Lock()
 	ports := make([]int32, 0, len(h.wantedPorts))
@@ -139,7 +140,7 @@ func (h *Server) serve(ctx context.Context, port int32) {
 	if err != nil {
 		logger.V(2).
 			Info("Cannot listen on the healthCheckNodePort", "error", err)
-		delete(h.unservedSince, port) // another program opened the port
+		delete(h.unservedSince, port) // another program has probably just opened the port, so restart the delay
 		return
 	}
 	server := kube.NewServer(h.handler(port))
@@ -155,7 +156,7 @@ func (h *Server) serve(ctx context.Context, port int32) {
 func (h *Server) closeUnless(stays func(port int32) bool) {
 	for port, server := range h.servers {
 		if !stays(port) {
-			_ = server.Close() // a health server has no state to save
+			_ = server.Close() // ignore the error: the server has no state to lose
 			delete(h.servers, port)
 		}
 	}
@@ -178,7 +179,7 @@ func (h *Server) handler(port int32) http.Handler {
 			pods.Service.Namespace,
 			pods.Service.Name,
 			pods.Pods,
-		) // the client may be gone
+		) // ignore the error: the client may have disconnected
 	})
 }
 
@@ -188,7 +189,7 @@ func isOpen(port int32) bool {
 		conn, err := net.DialTimeout("tcp", net.JoinHostPort(host, strconv.Itoa(int(port))),
 			time.Second)
 		if err == nil {
-			_ = conn.Close() // the port is open, and nothing was sent
+			_ = conn.Close() // ignore the error: no data was sent
 			return true
 		}
 	}

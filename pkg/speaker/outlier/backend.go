@@ -8,15 +8,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reportAfter is how long probes must fail before a report. That outlasts a failover and the restart of most pods.
+// reportAfter is how long the probes of a backend must fail before the failure is reported to users. If it is too
+// short, failovers and ordinary pod restarts are reported. If it is too long, real outages are reported late.
 const reportAfter = 8 * time.Second
 
 // backend is what a Detector knows about one backend of a port.
 type backend struct {
 	addr                 netip.AddrPort
 	connectFailure, hang suspicion
-	// These faults have evidence of their own, and no probe could add to it. rejects counts the ICMP errors of a UDP
-	// backend to which all clients look alike.
+	// These two faults are confirmed by the traffic counters alone, because a probe could not add anything. icmpErrors
+	// tracks the ICMP errors of a masqueraded UDP backend. lostReplies tracks connections that the backend accepts
+	// while their clients keep resending the SYN.
 	icmpErrors, lostReplies traffic.Streak
 	ejected                 bool
 }
@@ -26,12 +28,13 @@ func (b *backend) isBroken() bool {
 	return b.connectFailure.isConfirmed() || b.hang.isConfirmed() || b.icmpErrors.Lasts() || b.lostReplies.Lasts()
 }
 
-// failsClientsAndProbe reports whether both clients and a probe get no connection.
+// failsClientsAndProbe reports whether connections to the backend fail both for clients and for this node's probe.
 func (b *backend) failsClientsAndProbe() bool {
 	return b.connectFailure.isConfirmed() && b.connectFailure.raisedByClients
 }
 
-// symptom returns how clients fail at the backend, and whether that has lasted long enough for a report.
+// symptom returns the way in which clients fail at the backend, and whether the failure has lasted long enough to be
+// reported. An empty symptom means that connections cannot be opened.
 func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 	switch {
 	case b.failsClientsAndProbe() && now.Sub(b.connectFailure.failedAt) >= reportAfter, b.icmpErrors.Lasts():
@@ -42,26 +45,30 @@ func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 	return model.RepliesLost, b.lostReplies.Lasts()
 }
 
-// recordClientAnswer ends all verdicts that an answered client disproves. The answer came at some time after since.
+// recordClientAnswer records that the backend answered a client at some time after since, and clears the failures that
+// this disproves.
 func (b *backend) recordClientAnswer(since time.Time, seesClients bool) {
 	b.icmpErrors, b.lostReplies = traffic.Streak{}, traffic.Streak{}
 	b.connectFailure.passedAt = latest(b.connectFailure.passedAt, since)
 	if !b.connectFailure.isConfirmed() {
 		return
 	}
-	if seesClients { // it may refuse the node for good
+	if seesClients {
+		// A backend that sees client IPs may allow clients and always deny this node, so the failed probe was a false
+		// alarm.
 		b.connectFailure.recordFalseAlarm(since)
 	}
 	b.connectFailure.recordProbeSuccess(since)
 }
 
-// countAbandonedConnections counts the connections that clients have given up.
+// countAbandonedConnections counts the connections that clients gave up and the backend never closed. They suggest that
+// the backend hangs, unless it has also sent data.
 func (b *backend) countAbandonedConnections(found traffic.Evidence, now time.Time) {
 	if !found.SentData {
 		b.hang.countConnections(found.Abandoned, 0, now)
 		return
 	}
-	if b.hang.isConfirmed() { // it may only be slow
+	if b.hang.isConfirmed() { // the backend has sent data, so it is slow and not hung
 		b.hang.recordFalseAlarm(now)
 		b.hang.stopProbing()
 	}

@@ -1,7 +1,8 @@
-// Package outlier finds broken backends without any setting: the failures of clients raise a suspicion, and a probe decides.
+// Package outlier finds broken backends without any configuration. Failing client connections make a backend suspect,
+// and a probe from this node then confirms or clears the suspicion.
 //
-// The package owns its probes, and sends none while no client fails. It changes no kernel state and moves no VIP: the
-// caller plans and reports with the Findings. It does not see lost packets, a wrong MTU or wrong answers.
+// The package sends no probes while no client fails. It does not change kernel state or move VIPs: the caller uses the
+// Findings for planning and reporting. It cannot detect packet loss, MTU problems or incorrect responses.
 package outlier
 
 import (
@@ -24,13 +25,14 @@ import (
 )
 
 const (
-	// clientLookupEvery is how often a port looks for its failing clients.
+	// clientLookupEvery is the minimum time between two lookups of a failing client's address for one port.
 	clientLookupEvery = time.Minute
-	// maxConcurrentProbes leaves most file descriptors to the health checks of users.
+	// maxConcurrentProbes limits the outlier probes, so that most file descriptors remain for the health checks that
+	// users configure.
 	maxConcurrentProbes = 256
 )
 
-// TrafficObserver counts the connections of backends, as traffic.Watcher does.
+// TrafficObserver counts the answered and failed connections of each backend. traffic.Watcher implements it.
 type TrafficObserver interface {
 	Interval() time.Duration
 	IsIdle() bool
@@ -43,13 +45,14 @@ type Config struct {
 	Traffic TrafficObserver
 	// Notify is called after the Findings have changed. It must not block.
 	Notify func()
-	// Off reports whether the user forbids probes. Only faults with evidence of their own are confirmed then. Optional.
+	// Off reports whether the user has disabled outlier probes. The Detector then finds only the faults that the
+	// traffic counters prove by themselves. Optional.
 	Off func() bool
-	// Probe is that of healthcheck.Config.
+	// Probe replaces the real connections to backends. Only tests set it.
 	Probe func(context.Context, model.Target) error
 }
 
-// Detector watches the ports of one node.
+// Detector finds broken backends among the ports that one node forwards.
 type Detector struct {
 	config   Config
 	findings atomic.Pointer[Findings]
@@ -57,26 +60,27 @@ type Detector struct {
 	// Only Run uses these fields.
 	checker          *healthcheck.Checker
 	ports            map[model.Frontend]*port
-	activePorts      []*port // see port.isActive
+	activePorts      []*port // the ports with recent failures or running probes
 	probes           map[model.Target][]probedBackend
 	lastSampleAt     time.Time
-	lastSampleFailed bool // the last look had an error
+	lastSampleFailed bool // avoids logging the same error for every sample
 }
 
-// New returns a Detector, which does nothing before Run.
+// New returns a Detector. It does nothing until Run is called.
 func New(config Config) *Detector {
 	d := &Detector{config: config}
 	d.findings.Store(&Findings{})
 	return d
 }
 
-// IsOff reports whether the user forbids probes.
+// IsOff reports whether the user has disabled outlier probes.
 func (d *Detector) IsOff() bool { return d.config.Off != nil && d.config.Off() }
 
-// Findings returns the same pointer for as long as nothing changes. Any goroutine may call it.
+// Findings returns the latest results. The pointer changes only when the content does. It is safe for concurrent use.
 func (d *Detector) Findings() *Findings { return d.findings.Load() }
 
-// Run works until the context ends, and waits for its probes.
+// Run samples traffic and probes suspect backends until the context is canceled. It returns after its probes have
+// ended.
 func (d *Detector) Run(ctx context.Context) {
 	results := make(chan probeResult)
 	observe := func(target model.Target, _ time.Duration, err error) {
@@ -120,7 +124,7 @@ func (d *Detector) recordProbeResult(ctx context.Context, r probeResult) {
 	}
 }
 
-// sampleTraffic reads the evidence of an interval.
+// sampleTraffic reads the connection counts since the previous sample, and updates the state of each port.
 func (d *Detector) sampleTraffic(ctx context.Context) {
 	if len(d.activePorts) == 0 && d.config.Traffic.IsIdle() {
 		return
@@ -176,8 +180,8 @@ func (d *Detector) findSiblingPorts() {
 
 func comparePorts(a, b *port) int { return a.Frontend().Compare(b.Frontend()) }
 
-// findFailingClients finds a client for each port with unexplained failures. A name stays while it is true, because each change is
-// a write to the API server.
+// findFailingClients picks one example client for each port on which clients fail although no backend is broken. It
+// keeps the same client for as long as that client fails, because each change causes a write to the API server.
 func (d *Detector) findFailingClients(now time.Time) error {
 	failingClients := sync.OnceValues(d.config.Traffic.FailingClients)
 	for _, p := range d.activePorts {
@@ -200,7 +204,7 @@ func (d *Detector) findFailingClients(now time.Time) error {
 	return nil
 }
 
-// decide applies the rule to the open ports, starts and ends their probes, and publishes the findings.
+// decide updates the ejections of the active ports, starts and stops their probes, and publishes the findings.
 func (d *Detector) decide(now time.Time) {
 	d.probeSiblingPorts()
 	slices.SortFunc(d.activePorts, comparePorts)
@@ -223,7 +227,8 @@ func (d *Detector) decide(now time.Time) {
 	}
 }
 
-// probeSiblingPorts probes the ports that could show a failing port to be unused.
+// probeSiblingPorts probes other ports of a Service that has a failing port. If one of those works and the failing port
+// has never worked, the failing port is reported as unused instead of as an outage.
 func (d *Detector) probeSiblingPorts() {
 	for _, p := range d.activePorts {
 		other := p.unprobedSibling()

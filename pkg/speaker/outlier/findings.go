@@ -8,19 +8,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Findings are the results of a Detector. The lists are sorted by port. Nobody may change them.
+// Findings are the results of a Detector. The lists are sorted by port. Callers must not modify them.
 type Findings struct {
-	// Ejected has the backends that shall get no new connections.
+	// Ejected holds the backends that must not get new connections.
 	Ejected map[model.PortBackend]bool
-	// Unanswered has the ports whose clients keep failing for a confirmed reason.
+	// Unanswered lists the ports on which clients keep failing because of a confirmed fault.
 	Unanswered []model.Unanswered
-	// Unused has the ports that have never answered, beside one that does.
+	// Unused lists the ports that have never answered a client, while another port of the same Service works.
 	Unused []model.Frontend
-	// Refused has a client of each port at which some clients fail although no backend is known to be broken.
+	// Refused lists one example client for each port on which some clients fail although no backend is known to be
+	// broken.
 	Refused []RefusedClient
 }
 
-// RefusedClient is a client that gets no connection to a port.
+// RefusedClient is a client that cannot connect to a port.
 type RefusedClient struct {
 	Frontend model.Frontend
 	Client   netip.Addr
@@ -46,7 +47,8 @@ func (f *Findings) add(p *port, now time.Time) {
 	}
 }
 
-// unanswered describes the broken backends that still get connections, if there are any.
+// unanswered describes the port's outage. fails is true if the conntrack table is full, or if a broken backend still
+// gets connections.
 func (p *port) unanswered(now time.Time) (found model.Unanswered, fails bool) {
 	frontend := p.Frontend()
 	found = model.Unanswered{VIP: frontend.Addr, Port: frontend.Port, Proto: frontend.Proto, ConntrackFull: p.conntrackFull}

@@ -10,31 +10,38 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// forgetAfter ends the probes and the report of a port whose clients have given up. Only ejected backends are probed for longer.
+// forgetAfter is how long after the last client failure a port's probes and report end. Only ejected backends are
+// probed for longer. If it is too short, the report flaps while clients are rare. If it is too long, probes continue
+// although no client is affected.
 const forgetAfter = 70 * time.Second
 
 // port is what a Detector knows about a port.
 type port struct {
 	traffic.Port
-	backends      []*backend // the visible ones, sorted; only after traffic
-	totalBackends int        // with the others
-	// siblings are all ports of the same Service at this VIP. They are set only while the port is open.
+	backends      []*backend // sorted; only those whose replies pass this node, and empty until the port has traffic
+	totalBackends int        // includes the backends whose replies do not pass this node
+	// siblings are all ports of the same Service on this VIP, including this one. They are set only while the port is
+	// active.
 	siblings []*port
 
 	conntrackFull bool
-	// hasAnsweredClient says that a client has ever got an answer, and hasPassedProbe that a probe has.
+	// hasAnsweredClient is true if any backend has ever answered a client. hasPassedProbe is true if any has accepted a
+	// TCP probe.
 	hasAnsweredClient, hasPassedProbe bool
-	lastClientFailureAt               time.Time // when a client last failed
-	// allWereBroken says that all backends failed at the last decision, and allBrokenAt is when that was last true.
+	lastClientFailureAt               time.Time
+	// allWereBroken is true if all backends were broken at the last updateEjections. allBrokenAt is when that was last
+	// the case.
 	allWereBroken bool
 	allBrokenAt   time.Time
-	// unexplainedFailures has the intervals in which clients failed at backends that work. client is one of them, as of clientLookedUpAt.
+	// unexplainedFailures tracks the samples in which clients failed although no backend is broken. failingClient is
+	// one such client, as of clientLookedUpAt.
 	unexplainedFailures traffic.Streak
 	failingClient       netip.Addr
 	clientLookedUpAt    time.Time
 }
 
-// isActive reports whether there is something to probe, to report or to end.
+// isActive reports whether the port needs attention: it has recent client failures, running probes, or a full conntrack
+// table.
 func (p *port) isActive(now time.Time) bool {
 	isProbed := func(b *backend) bool { return b.connectFailure.probing || b.hang.probing }
 	return p.conntrackFull || now.Sub(p.lastClientFailureAt) <= forgetAfter || slices.ContainsFunc(p.backends, isProbed)
@@ -50,7 +57,7 @@ func (p *port) syncBackends() {
 	p.backends = model.Map(visible, func(addr netip.AddrPort) *backend { return cmp.Or(before[addr], &backend{addr: addr}) })
 }
 
-// observe takes the evidence of the interval from since to now.
+// observe updates the port with the connection counts for the interval from since to now.
 func (p *port) observe(seen traffic.Observation, since, now time.Time) {
 	p.Port = seen.Port
 	p.conntrackFull = seen.ConntrackFull
@@ -91,10 +98,11 @@ func (p *port) observeBackend(b *backend, found traffic.Evidence, since, now tim
 	b.countAbandonedConnections(found, now)
 }
 
-// canProbe is false for UDP with SNAT. A host limits its ICMP errors for each source, so clients would use up those for the probe.
+// canProbe reports whether a probe can tell anything about the port's backends. It cannot for masqueraded UDP: a host
+// rate-limits ICMP errors per source IP, and the clients share the probe's source IP, so they would use up the limit.
 func (p *port) canProbe() bool { return p.Frontend().Proto == model.TCP || p.Outliers.OwnPods }
 
-// dropSuspicions ends the probes of all backends that get connections.
+// dropSuspicions stops the probes of all backends, except the connection probes of ejected ones.
 func (p *port) dropSuspicions() {
 	for _, b := range p.backends {
 		b.hang.stopProbing()
@@ -104,7 +112,7 @@ func (p *port) dropSuspicions() {
 	}
 }
 
-// restoreAll gives connections to all backends.
+// restoreAll ends all ejections, so that every backend gets new connections again.
 func (p *port) restoreAll() {
 	for _, b := range p.backends {
 		b.ejected = false
@@ -119,7 +127,8 @@ func (p *port) allBackendsBroken() bool {
 	return len(p.backends) > 0 && len(p.backendsThat((*backend).isBroken)) == len(p.backends)
 }
 
-// updateEjections is the rule: a backend that fails clients and its probe is ejected, if another one has worked since.
+// updateEjections applies the main rule of outlier detection: a backend that fails both for clients and for the probe
+// is ejected, but only if another backend has worked since that failure began.
 func (p *port) updateEjections(now time.Time) {
 	isDead := p.allBackendsBroken()
 	if isDead || p.allWereBroken {
@@ -136,7 +145,8 @@ func (p *port) updateEjections(now time.Time) {
 	case len(broken) == 0 || isDead:
 		p.restoreAll()
 	case now.Sub(p.allBrokenAt) < connectProbeEvery+connectTimeout:
-		// The others may have recovered, too. Until their next probes, the first backend would get all waiting clients.
+		// All backends were broken a moment ago, and the rest may have recovered too. Wait for their next probes, or
+		// the first backend to recover would get all waiting clients.
 		p.restoreAll()
 	case slices.ContainsFunc(p.backends, hasWorked):
 		p.restoreAll()
@@ -146,13 +156,16 @@ func (p *port) updateEjections(now time.Time) {
 	}
 }
 
-// eject takes backends out. Under overload each ejection adds load to the others, so half of all backends stay then.
+// eject stops new connections to broken backends. Backends that refuse connections or are unreachable are always
+// ejected. Those that only time out may be overloaded, and each ejection would add load to the rest, so they are
+// ejected only while at least half of all backends remain.
 func (p *port) eject(broken []*backend) {
 	if !p.Outliers.MayEject || p.IsRange() {
 		return
 	}
-	// A NetworkPolicy may close the port to all clients, and a pod of this node still admits the probe. Servers may also
-	// admit the VIP and no probe, so that they would never return.
+	// Eject only if both a client and a probe have succeeded on this port before. Otherwise a NetworkPolicy may be
+	// denying all clients, while a pod on this node still accepts the probe. Or the servers may allow clients and deny
+	// probes, so that an ejected server would never be restored.
 	if !p.hasAnsweredClient || !p.hasPassedProbe {
 		return
 	}
@@ -175,8 +188,9 @@ func (p *port) eject(broken []*backend) {
 	}
 }
 
-// probeHealthyBackends looks for a backend that works. It asks as many at once as have failed: one if a pod is broken, and soon all
-// if the port is dead.
+// probeHealthyBackends probes backends that are not known to be broken, in order to find one that works. It probes as
+// many as are broken, and at least one. So one broken pod costs one extra probe, and a total outage is soon confirmed
+// for all backends.
 func (p *port) probeHealthyBackends() {
 	others := p.backendsThat(func(b *backend) bool { return !b.isBroken() })
 	slices.SortStableFunc(others, func(a, b *backend) int { return a.connectFailure.passedAt.Compare(b.connectFailure.passedAt) })
@@ -186,7 +200,7 @@ func (p *port) probeHealthyBackends() {
 	}
 }
 
-// isUnused reports whether the port has never answered, beside one that does.
+// isUnused reports whether the port has never answered a client, while another port of the same Service works.
 func (p *port) isUnused() bool {
 	return !p.hasAnsweredClient && slices.ContainsFunc(p.siblings, func(other *port) bool { return other != p && other.works() })
 }
@@ -198,7 +212,8 @@ func (p *port) works() bool {
 	return p.hasPassedProbe && !slices.ContainsFunc(p.backends, (*backend).failsClientsAndProbe)
 }
 
-// unprobedSibling returns a port that could show this one to be unused, or nil. The Service may have no clients at night.
+// unprobedSibling returns another TCP port of the Service whose probe could show that this failing port is merely
+// unused, or nil. The probe is needed because the other port may have no clients, for example at night.
 func (p *port) unprobedSibling() *port {
 	if p.hasAnsweredClient || p.isUnused() || !slices.ContainsFunc(p.backends, (*backend).isBroken) {
 		return nil

@@ -7,37 +7,44 @@ import (
 )
 
 const (
-	// toleranceHalfLife is the time after which a backend's tolerance of failures halves.
+	// toleranceHalfLife is how often suspicion.toleratedFailures is halved. If it is too short, needless probes resume
+	// soon. If it is too long, old false alarms delay the detection of a real fault.
 	toleranceHalfLife = 6 * time.Hour
-	// answersPerFailure is how many answered connections make one failure in the same interval mere noise.
+	// answersPerFailure is the ratio of answered to failed connections in one sample above which the failures are
+	// ignored as noise.
 	answersPerFailure = 4
-	// counterLag is how long the counters may still show the failures of a backend that has recovered.
+	// counterLag is how long after a backend's recovery the traffic counters may still show its failures. A probe that
+	// passes during this time does not count as a false alarm.
 	counterLag = 8 * time.Second
 )
 
-// suspicion decides when the failures of clients earn a probe, and keeps its result.
+// suspicion decides when failing client connections justify a probe of a backend, and stores the probe's result.
 //
-// MySQL blocks a host after 100 aborted handshakes, so a client that is refused all day must not cause probes all day. A
-// pause between probes would hide a real fault for as long. Instead each needless probe doubles the number of connections
-// that must fail in a row, which the clients of a broken backend soon reach.
+// Probes are not harmless: MySQL blocks a host after 100 aborted handshakes. So a client that is refused all day must
+// not cause probes all day. A fixed pause between probes would hide a real fault for the length of the pause. Instead,
+// each false alarm (a probe that passes) doubles the number of consecutive client failures that trigger the next probe.
+// The clients of a broken backend soon reach that number.
 type suspicion struct {
-	// consecutiveFailures counts the failures since the last answer. A probe needs more than tolerance, and more than twice of excused,
-	// which is the length of the same run at its last needless probe.
+	// consecutiveFailures counts the failed client connections since the last answered one. A probe starts when it
+	// exceeds both toleratedFailures and twice failuresAtFalseAlarm, which is its value at the last needless probe.
 	consecutiveFailures, failuresAtFalseAlarm, toleratedFailures uint64
 	toleranceChangedAt                                           time.Time
-	// peakFailuresPerInterval is the most failures of the run in one interval.
+	// peakFailuresPerInterval is the largest number of failures in one sample since the last answered connection.
 	peakFailuresPerInterval uint64
 
-	// probing lasts until a probe passes. raisedByClients says that clients have failed, and not only a sibling.
+	// probing stays true until a probe passes. raisedByClients is true if failing clients caused the probe, and false
+	// if the backend is only probed for comparison with another backend or port.
 	probing, raisedByClients bool
-	// probeError is the clearest one of the probes that have failed in a row, and failedAt the time of the first.
+	// probeError is the most conclusive error among the consecutive failed probes, and failedAt is when the first of
+	// them failed.
 	probeError                      error
 	failedAt, passedAt, recoveredAt time.Time
 }
 
 func (s *suspicion) isConfirmed() bool { return s.probeError != nil }
 
-// mayBeOverload reports whether the failure of the probe looks like a full backlog, unlike a closed port or a lost route.
+// mayBeOverload reports whether the probe's error could be caused by a full accept queue. A closed port or a missing
+// route cannot.
 func (s *suspicion) mayBeOverload() bool {
 	errno, _ := errors.AsType[syscall.Errno](s.probeError)
 	switch errno {
@@ -48,7 +55,8 @@ func (s *suspicion) mayBeOverload() bool {
 	}
 }
 
-// countConnections adds the connections of an interval.
+// countConnections adds the failed and answered client connections of one sample, and starts probing if there are too
+// many failures.
 func (s *suspicion) countConnections(failed, answered uint64, now time.Time) {
 	if halvings := now.Sub(s.toleranceChangedAt) / toleranceHalfLife; halvings > 0 {
 		s.toleratedFailures >>= halvings
@@ -57,7 +65,8 @@ func (s *suspicion) countConnections(failed, answered uint64, now time.Time) {
 	if answered > 0 {
 		s.consecutiveFailures, s.failuresAtFalseAlarm = 0, 0
 	}
-	// The interval in which a backend breaks has both. So has each interval of one that refuses some clients.
+	// A sample with both answers and failures may be the one in which the backend broke. But it is normal for a backend
+	// that refuses some clients, so ignore it after an earlier false alarm, or if failures are rare.
 	isUsual := answered > 0 && (s.toleratedFailures > 0 || answered > answersPerFailure*failed)
 	if failed == 0 || isUsual {
 		return
@@ -65,7 +74,9 @@ func (s *suspicion) countConnections(failed, answered uint64, now time.Time) {
 	if s.consecutiveFailures == 0 {
 		s.peakFailuresPerInterval = 0
 	}
-	surges := s.failuresAtFalseAlarm > 0 && failed > 2*s.peakFailuresPerInterval // the morning's clients have joined one that was refused all night
+	// A sudden rise triggers a probe despite the false alarms, for example when the morning's clients start to fail
+	// after a single client was refused all night.
+	surges := s.failuresAtFalseAlarm > 0 && failed > 2*s.peakFailuresPerInterval
 	s.consecutiveFailures += failed
 	s.peakFailuresPerInterval = max(s.peakFailuresPerInterval, failed)
 	if s.isConfirmed() || surges || s.consecutiveFailures > max(s.toleratedFailures, 2*s.failuresAtFalseAlarm) {
@@ -77,7 +88,8 @@ func (s *suspicion) recordProbeFailure(err error, now time.Time) {
 	if !s.isConfirmed() {
 		s.failedAt = now
 	}
-	// Probes of a host without power alternate between "no route" and a timeout, which must not end its ejection.
+	// Never replace a conclusive error. Probes of a powered-off host alternate between "no route to host" and a
+	// timeout, and the timeout must not end the ejection.
 	if s.mayBeOverload() {
 		s.probeError = err
 	}
@@ -95,7 +107,8 @@ func (s *suspicion) recordProbeSuccess(now time.Time) {
 	s.stopProbing()
 }
 
-// recordFalseAlarm notes that the failures of clients were not the backend's fault.
+// recordFalseAlarm records that the client failures were not the backend's fault, and raises the threshold for the next
+// probe.
 func (s *suspicion) recordFalseAlarm(now time.Time) {
 	if s.failuresAtFalseAlarm == 0 {
 		s.toleratedFailures = 2*s.toleratedFailures + 1
@@ -104,7 +117,7 @@ func (s *suspicion) recordFalseAlarm(now time.Time) {
 	s.failuresAtFalseAlarm = s.consecutiveFailures
 }
 
-// stopProbing ends the probes.
+// stopProbing ends the probes, and clears the confirmed failure.
 func (s *suspicion) stopProbing() {
 	s.probing, s.raisedByClients = false, false
 	s.probeError = nil

@@ -7,11 +7,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// CutOff reports whether this node may be cut off from the cluster: it has not heard most other speakers for RenewsWithin.
-// Otherwise in says when that would be so if nobody were heard meanwhile. It is 0 for a node without peers.
+// CutOff reports whether this node may be cut off from the cluster, because it has not heard from most other speakers
+// for RenewsWithin. If it is not, in is the time until it would be if no speaker were heard from again. in is 0 for a
+// node without peers.
 //
-// Removed nodes do not count, nor do those that said they shut down. A speaker that starts later never hears them, so it
-// would come to another result, and routers would prefer it.
+// Nodes that were removed or have announced their shutdown are ignored. A speaker that starts later never hears from
+// them, so it would reach a different result than older speakers, and routers would prefer its routes.
 func (t *Table) CutOff() (now bool, in time.Duration) {
 	var unheard []time.Duration
 	for _, speaker := range t.speakers {
@@ -27,7 +28,8 @@ func (t *Table) CutOff() (now bool, in time.Duration) {
 	return ofMost >= RenewsWithin, max(0, RenewsWithin-ofMost)
 }
 
-// Alone reports whether no other speaker's keepalives arrive. blocked are the peers that only renew their heartbeats.
+// Alone reports whether no keepalives arrive from any other speaker. blocked lists the peers that renew their
+// heartbeats, but whose keepalives do not arrive.
 func (t *Table) Alone(blocked []string) bool {
 	return !slices.ContainsFunc(t.speakers, func(p election.PeerStatus) bool {
 		return p.Responds() && p.Node != t.input.Self && !slices.Contains(blocked, p.Node)

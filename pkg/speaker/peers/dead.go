@@ -7,26 +7,28 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// Dead reports whether the node counts as dead, so that its backends get no new connections. That is so if the path to
-// the node or the path to its pods is dead. The pinger counts the times (nodeping, pathState.judge), and calls a path dead:
+// Dead reports whether the node counts as dead, so that its backends get no new connections. A node is dead if the
+// network path to the node or to its pods is dead. Package nodeping does the timing, and declares a path dead in these
+// cases:
 //
-//   - if it has answered pings before, and now neither a ping nor a check is answered for 0.9 s. The time is 3 s if most
-//     nodes stop at once, because then the fault may be here. A short failover timeout halves only the 0.9 s;
-//   - if the node's speaker has said that the node shuts down: see SpeakerState;
-//   - if the speaker is gone, and no backend accepts a connection for 1.8 s: see SpeakerState;
-//   - if it is new, and the node was dead before: see ReportedDead.
+//   - The path has answered pings before, and now neither pings nor other checks get an answer for 0.9 s. A short
+//     failover timeout halves that time. It is always 3 s if most nodes stop answering at once, because the fault may
+//     then be on this node.
+//   - The node's speaker has announced that the node is shutting down (see SpeakerState).
+//   - The node's speaker is gone, and no backend accepts a connection for 1.8 s (see SpeakerState).
+//   - This speaker has just started to ping the path, and the node was already known to be dead (see ReportedDead).
 //
-// The node is back when its speaker or a backend answers, or two minutes after its kernel began to.
+// The node recovers when its speaker or a backend answers, or two minutes after its kernel has started to answer.
 //
-// The end of a speaker alone never makes a node dead, because its pods still serve. It only moves the node's VIPs: see
-// failure_detection.go in package election.
+// A stopped speaker alone never makes a node dead, because the node's pods still work. It only makes the node's VIPs
+// move: see failure_detection.go in package election.
 func (p Peer) Dead() bool {
 	return p.AtNode == nodeping.Dead || p.AtPods == nodeping.Dead || p.inheritedDead
 }
 
-// SpeakerState says whether an answer of a node's kernel is enough. askable says that the node has a backend which
-// must accept connections of this node. A NetworkPolicy may keep nodes from pods that see their clients, so it proves
-// nothing if these pods do not answer.
+// SpeakerState returns the state of a node's speaker, which tells the pinger whether a ping reply is enough to consider
+// the node alive. askable is true if the node has a backend that is known to allow connections from this node. Without
+// one, failed connections prove nothing, because a NetworkPolicy may deny nodes access to pods that see client IPs.
 func (t *Table) SpeakerState(node string, askable bool) nodeping.SpeakerState {
 	switch {
 	case t.LastHeartbeat(node).ShuttingDown:
@@ -46,13 +48,15 @@ func (t *Table) speakerIsGone(node string) bool {
 	return t.input.Status.Joined && shouldRespond && !speaker.Responds()
 }
 
-// TakesTunnels is false for a node that only the pod network reaches, as when its management link fails.
+// TakesTunnels reports whether traffic for the node's pods may be sent through tunnels. It is false if the node is
+// reachable only through the pod network, for example after its management link has failed.
 func (p Peer) TakesTunnels() bool {
 	switch p.AtTunnels {
 	case nodeping.Dead:
-		return p.AtPods == nodeping.Dead // SNAT would not reach its pods either
+		return p.AtPods == nodeping.Dead // if the pods are unreachable too, falling back to SNAT would not help
 	case nodeping.Unknown:
-		// A firewall may drop the pings, so the heartbeat must have ended, too.
+		// The tunnel address has never answered, but a firewall may just drop pings. So give up tunnels only if the
+		// speaker's heartbeat has ended too.
 		hasSpeaker := p.Alive || p.Info().Resting
 		return hasSpeaker || p.AtPods != nodeping.NoFault
 	default:
@@ -60,15 +64,17 @@ func (p Peer) TakesTunnels() bool {
 	}
 }
 
-// nodesWithoutTunnels returns the nodes for which TakesTunnels is false, in order.
+// nodesWithoutTunnels returns the sorted names of the nodes for which TakesTunnels is false.
 func (t *Table) nodesWithoutTunnels() []string {
 	nodes := slices.DeleteFunc(t.Unanswered(nodeping.ToTunnels), func(node string) bool { return t.Find(node).TakesTunnels() })
 	slices.Sort(nodes)
 	return nodes
 }
 
-// findMaybeRebooted returns the nodes that may have booted, and whose speakers have not returned. Their pods may be ready first,
-// so their last heartbeats promise no tunnels. The pings find a boot, unless Kubernetes has given the dead node up.
+// findMaybeRebooted returns the nodes that may have rebooted, and whose speakers are not running yet. Their pods can
+// become ready before the speaker sets up the tunnels again, so the tunnels in their last heartbeats must not be used.
+// The pinger detects most reboots. A dead node that is NotReady is included too, because the pings may end before it
+// boots.
 func (t *Table) findMaybeRebooted(last *Table) []string {
 	if last == nil {
 		return nil
@@ -86,12 +92,13 @@ func (t *Table) findMaybeRebooted(last *Table) []string {
 	slices.Sort(nodes)
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool {
 		speaker := t.speakers.Find(node)
-		rests := speaker.Info().Resting && !slices.Contains(booted, node) // its heartbeat outlasts a boot
+		// An inactive (resting) speaker never responds, so assume that it runs unless the pings have shown a reboot.
+		rests := speaker.Info().Resting && !slices.Contains(booted, node)
 		return speaker.Responds() || rests || !t.nodeExists(node)
 	})
 }
 
-// Dead returns the dead nodes, in order.
+// Dead returns the sorted names of the dead nodes.
 func (t *Table) Dead() []string {
 	if len(t.inheritedDead) > 0 {
 		return t.inheritedDead
@@ -99,7 +106,7 @@ func (t *Table) Dead() []string {
 	return t.FoundDead()
 }
 
-// FoundDead returns the nodes that are dead by this speaker's own pings, in order.
+// FoundDead returns the sorted names of the nodes that this speaker's own pings have found dead.
 func (t *Table) FoundDead() []string {
 	if t.input.Pings == nil {
 		return nil
@@ -107,7 +114,7 @@ func (t *Table) FoundDead() []string {
 	return nodesOf(t.input.Pings.Dead, nodeping.ToNode, nodeping.ToPods)
 }
 
-// WithoutPing returns the nodes whose first addresses answer no ping although they may live.
+// WithoutPing returns the nodes whose primary addresses do not answer pings, but which are not known to be dead.
 func (t *Table) WithoutPing() []string {
 	if t.input.Pings == nil {
 		return nil
@@ -115,7 +122,7 @@ func (t *Table) WithoutPing() []string {
 	return nodesOf(t.input.Pings.Unknown, nodeping.ToNode)
 }
 
-// Unanswered returns the nodes that answer no ping at a destination. Those with a dead path come first.
+// Unanswered returns the nodes that do not answer pings on the given kind of path. Nodes whose path is dead come first.
 func (t *Table) Unanswered(to nodeping.Destination) []string {
 	if t.input.Pings == nil {
 		return nil
@@ -132,7 +139,8 @@ func nodesOf(paths []nodeping.Path, to ...nodeping.Destination) (nodes []string)
 	return slices.Compact(nodes)
 }
 
-// ReportedDead returns the nodes that a living speaker calls dead. This one may have rested, or had no backends there.
+// ReportedDead returns the nodes that any live speaker lists as dead in its heartbeat. This speaker may have missed
+// their death, because it was inactive or had no backends on them.
 func (t *Table) ReportedDead() map[string]bool {
 	dead := map[string]bool{}
 	for _, speaker := range t.speakers {
@@ -143,7 +151,8 @@ func (t *Table) ReportedDead() map[string]bool {
 	return dead
 }
 
-// inheritDeadNodes lets a new speaker begin with the dead nodes in the heartbeats. They count until its own pings have named a dead node.
+// inheritDeadNodes returns the dead nodes that the heartbeats listed when this speaker started. The speaker treats them
+// as dead until its own pings have found a dead node.
 func (t *Table) inheritDeadNodes(last *Table) []string {
 	if t.input.Pings == nil || t.input.Pings.Revived || len(t.FoundDead()) > 0 {
 		return nil
@@ -156,6 +165,7 @@ func (t *Table) inheritDeadNodes(last *Table) []string {
 		dead = append(dead, speaker.Info().DeadNodes...)
 	}
 	slices.Sort(dead)
-	neverPinged := func(node string) bool { return node == t.input.Self || !t.nodeExists(node) } // so nothing could bring it back
+	// Leave out nodes that are never pinged, because nothing would ever mark them as alive again.
+	neverPinged := func(node string) bool { return node == t.input.Self || !t.nodeExists(node) }
 	return slices.DeleteFunc(slices.Compact(dead), neverPinged)
 }

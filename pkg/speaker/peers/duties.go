@@ -9,14 +9,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// One speaker does each duty for the whole cluster: the first by name of those that are able to. No message tells who
-// that is, so speakers of all releases must follow the same rules.
+// Some tasks are done by one speaker for the whole cluster: the first, by node name, that is able to. Each speaker
+// works this out by itself without exchanging messages, so all releases must apply the same rules.
 
-// rosterWriterTimeout is how lately the writer of the roster must have been heard. Without peer keepalives several speakers lead
-// at times, and agree.
+// rosterWriterTimeout is how recently a speaker must have been heard from to count as a possible writer of the roster
+// (the list of active speakers). If it is too long, a dead writer is replaced late. If it is too short, or keepalives
+// are disabled, several speakers write at times. That is harmless, because they compute the same roster.
 const rosterWriterTimeout = 3 * time.Second
 
-// isFirstByName reports whether no living speaker with an earlier name is able to do a duty.
+// isFirstByName reports whether this speaker is responsible for a task, because no live speaker whose node name sorts
+// earlier is able to do it.
 func (t *Table) isFirstByName(able func(election.PeerStatus) bool) bool {
 	for _, speaker := range t.speakers {
 		if speaker.Alive && speaker.Node < t.input.Self && able(speaker) {
@@ -28,20 +30,21 @@ func (t *Table) isFirstByName(able func(election.PeerStatus) bool) bool {
 
 func (t *Table) isActiveInElection() bool { return t.input.Status.Joined && !t.input.Status.Resting }
 
-// WritesStatuses reports whether this speaker writes the status of BGPPeers, and of VIPs without a holder. A speaker that
-// lacks the API server itself stands in for nobody.
+// WritesStatuses reports whether this speaker writes the status of BGPPeers, and of VIPs without a holder. It takes
+// that over from speakers that cannot write to the API server, unless it cannot write either.
 func (t *Table) WritesStatuses() bool {
 	able := func(p election.PeerStatus) bool { return t.input.Status.LacksAPI || !p.CannotWrite }
 	return t.isActiveInElection() && t.Self().Alive && t.isFirstByName(able)
 }
 
-// ReportsDeadNodes reports whether some node is dead, and this speaker says so for the VIPs by BGP. The speaker of a dead
-// node may count as alive for half a minute.
+// ReportsDeadNodes reports whether a node is dead and this speaker is the one to report it for BGP VIPs. Speakers on
+// dead nodes are skipped, because their heartbeats may count as alive for another 30 seconds.
 func (t *Table) ReportsDeadNodes() bool {
 	return len(t.Dead()) > 0 && t.isFirstByName(func(p election.PeerStatus) bool { return !t.Find(p.Node).Dead() })
 }
 
-// SilentToReport returns the living speakers that are silent, in order, if this speaker names them in its heartbeat.
+// SilentToReport returns the speakers that have a valid heartbeat but do not answer keepalives, sorted by name. Only
+// the first responding speaker lists them in its heartbeat, so the result is nil on all others.
 func (t *Table) SilentToReport() (nodes []string) {
 	if !t.isFirstByName(election.PeerStatus.Responds) {
 		return nil
@@ -54,14 +57,15 @@ func (t *Table) SilentToReport() (nodes []string) {
 	return nodes
 }
 
-// ChecksRoutesOf reports whether this speaker finds out which routes a router does not use.
+// ChecksRoutesOf reports whether this speaker is the one that probes a router for BGP routes that the router received
+// but does not use.
 func (t *Table) ChecksRoutesOf(router netip.Addr) bool {
 	hasRoutes := func(s model.BGPSession) bool { return s.Router == router && s.Sent > 0 }
 	return t.isFirstByName(func(p election.PeerStatus) bool { return slices.ContainsFunc(p.Info().Sessions, hasRoutes) })
 }
 
-// WritesRoster reports whether this speaker chooses the nodes that take part. Spare speakers come last, because they may
-// rest soon.
+// WritesRoster reports whether this speaker writes the roster, the list of speakers that stay active. Speakers that are
+// not on the roster (spare) are the last choice, because they may soon become inactive.
 func (t *Table) WritesRoster() bool {
 	spare := t.Self().Info().Spare
 	precedes := func(p election.PeerStatus) bool {

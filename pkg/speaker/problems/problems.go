@@ -1,5 +1,6 @@
-// Package problems collects what the parts of a speaker report about their node. The heartbeat carries the list to
-// kubectl fairlead status and why, and fairlead-lb status prints it. It only informs: it moves no VIP, and sets no condition.
+// Package problems collects the problems that a speaker's components report about their node. "kubectl fairlead status"
+// and "why" read the list from the heartbeat Lease, and "fairlead-lb status" prints it. The list is only informational:
+// it does not move VIPs or set conditions.
 package problems
 
 import (
@@ -10,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// List has the problems of a node by topic. Any goroutine may use it.
+// List holds the problems of a node, grouped by topic. It is safe for concurrent use.
 type List struct {
 	notify func()
 
@@ -23,8 +24,8 @@ func NewList(notify func()) *List {
 	return &List{notify: notify, byTopic: map[string][]reason.Problem{}}
 }
 
-// Set replaces the problems of a topic. Each change costs a write of the heartbeat, so their order must be stable,
-// and arguments must not count or tell the time.
+// Set replaces the problems of a topic. Each change causes a write of the heartbeat Lease, so callers must keep the
+// order stable, and must not put counters or timestamps into the arguments.
 func (l *List) Set(topic string, problems ...reason.Problem) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -51,10 +52,11 @@ func (l *List) All() (all []reason.Problem) {
 	return all
 }
 
-// maxPublishedPerCode limits a heartbeat to some 2 kB for each code, so that a frequent problem hides no other.
+// maxPublishedPerCode limits the problems with one reason code to about 2 kB of a heartbeat, so that a frequent problem
+// does not crowd out the others.
 const maxPublishedPerCode = 16
 
-// Published returns the problems for the heartbeat.
+// Published returns the problems to list in the heartbeat, at most maxPublishedPerCode for each reason code.
 func (l *List) Published() (published []reason.Problem) {
 	counts := map[string]int{}
 	for _, problem := range l.All() {

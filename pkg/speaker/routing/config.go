@@ -1,8 +1,9 @@
-// Package routing decides which BGP sessions a node has, and when the route of a VIP begins and ends. All nodes that may
-// serve a VIP announce it, so no election is necessary. Package bgp speaks the protocol, and package plan ranks the nodes.
+// Package routing decides which BGP sessions a node has, and when it announces and withdraws the route of each VIP. All
+// nodes that can serve a VIP announce it, so no election is necessary. Package bgp implements the protocol, and package
+// plan ranks the nodes.
 //
-// A reconcile calls Plan before it changes the kernel, and FillBlocked and Announce afterwards. So a route comes after the
-// kernel serves its VIP. The package never binds a VIP.
+// A reconcile calls Plan before it changes the kernel, and FillBlocked and Announce afterwards. So a route is announced
+// only after the kernel serves its VIP. This package never binds a VIP itself.
 package routing
 
 import (
@@ -22,9 +23,9 @@ import (
 type Config struct {
 	Node    string
 	Wording reason.Wording
-	// Rows yields the VIPs that are announced by BGP, or were a moment ago.
+	// Rows yields the VIPs that use BGP, including those whose routes were just withdrawn.
 	Rows iter.Seq[Row]
-	// Without Peers and Router no VIP is announced by BGP. Without a Network the node has no default gateways either.
+	// Peers and Router are nil if BGP is not available. If Network is nil too, the node reports no default gateways.
 	Peers    BGPPeers
 	Router   Router
 	Network  Network
@@ -33,15 +34,15 @@ type Config struct {
 	Announced func(routes int, sessions []model.BGPSession)
 }
 
-// Recorder makes events, as record.EventRecorder of client-go does.
+// Recorder records Kubernetes events, like client-go's record.EventRecorder.
 type Recorder interface {
 	Event(object runtime.Object, kind, reason, message string)
 }
 
-// BGPPeers describes the routers. kube.BGPPeers reads them from the API server, and standalone.Cluster
-// from a file.
+// BGPPeers is the source of BGPPeer objects. kube.BGPPeers reads them from the API server, and standalone.Cluster from
+// a file.
 type BGPPeers interface {
-	// Run watches until the context ends.
+	// Run keeps the list up to date until the context is canceled.
 	Run(ctx context.Context) error
 	// List returns the BGPPeers, sorted by name. While nothing changes, List returns the same slice.
 	List() []*v1alpha1.BGPPeer
@@ -50,7 +51,7 @@ type BGPPeers interface {
 	WriteStatus(ctx context.Context, peer *v1alpha1.BGPPeer, status v1alpha1.BGPPeerStatus) error
 }
 
-// Router announces VIPs to routers: see bgp.Speaker.
+// Router is the BGP implementation that announces routes to the routers. bgp.Speaker implements it.
 type Router interface {
 	Set(bgp.Node, []bgp.Peer, []bgp.Route) error
 	Sessions() []bgp.Session
@@ -58,7 +59,7 @@ type Router interface {
 	ShortenRestartTime(context.Context) error
 }
 
-// Network is what routes need of the node's kernel: see netif.Kernel.
+// Network provides the kernel operations that this package needs. netif.Kernel implements it.
 type Network interface {
 	DefaultGateways() ([]model.Gateway, error)
 	AddressesOf(name string) ([]netip.Addr, error)

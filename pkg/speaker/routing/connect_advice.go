@@ -20,7 +20,7 @@ type connectAdviser struct {
 	links    map[netip.Addr]string // the interface of each directly connected router
 }
 
-// explain is a bgp.Explainer.
+// explain returns the message for a failed connection to a router, with the likeliest fix first. It is a bgp.Explainer.
 func (a connectAdviser) explain(failure bgp.ConnectFailure) string {
 	var request sessionRequest
 	for _, other := range a.requests {
@@ -35,7 +35,8 @@ func (a connectAdviser) explain(failure bgp.ConnectFailure) string {
 		switch responds, err := a.network.HasNeighbour(link, failure.Peer.Router); {
 		case err != nil:
 		case !responds:
-			// Such connections sometimes time out and sometimes fail. One text for both keeps the status stable.
+			// Connections to an absent host sometimes time out and sometimes fail at once. Use the same text for both,
+			// so that the status does not flap.
 			return a.wording.Sprintf("no host responds at this address on %s. "+
 				"Check the router's address in "+addressesField+", and that the router is up and in the {node}'s VLAN", link)
 		case time.Since(failure.LostAt) > neighbourTimeout:
@@ -52,7 +53,8 @@ func (a connectAdviser) explain(failure bgp.ConnectFailure) string {
 
 const (
 	addressesField = `{spec.addresses|the field "addresses"}`
-	// gatewayAdvice is for a router that the user has not chosen.
+	// gatewayAdvice is added if the BGPPeer lists no addresses, so that the router is simply the node's default
+	// gateway.
 	gatewayAdvice = "This address is the {node}'s default gateway. If your BGP router has a different address, set " + addressesField
 )
 
@@ -64,8 +66,9 @@ func (a connectAdviser) explainConnectionRefused(request sessionRequest) string 
 	return a.wording.Sprintf("%s. Enable "+start+". If BGP is running, check the router's address and its firewall", bgp.Refused)
 }
 
-// explainReachableRouter is for a router that answers ARP or NDP. A host silently drops TCP segments if only one end has a password, or
-// if the passwords differ (RFC 2385).
+// explainReachableRouter returns the advice for a router that answers ARP or NDP, but not on the BGP port. After a
+// timeout it suggests the password first, because a host silently drops TCP segments if the passwords differ or only
+// one side has one (RFC 2385).
 func (a connectAdviser) explainReachableRouter(failure bgp.ConnectFailure, request sessionRequest) string {
 	fix := a.passwordAdvice(request) + ". Otherwise allow TCP port 179 in the firewalls of the router and the " + a.wording.Choose("{node}")
 	if failure.Error == bgp.Unreachable {

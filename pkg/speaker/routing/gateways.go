@@ -11,25 +11,26 @@ import (
 )
 
 const (
-	// gatewayReadEvery is how often the speaker reads the default gateways. It reads all routes for that,
-	// so a host with very many routes pauses for gatewayReadPauseFactor times as long as a reading takes.
+	// gatewayReadEvery is how often the speaker reads the default gateways. A longer interval notices a new gateway
+	// later. Each read lists all routes, so on a host with very many routes the interval grows to
+	// gatewayReadPauseFactor times the duration of a read.
 	gatewayReadEvery       = 10 * time.Second
 	gatewayReadPauseFactor = 100
-	// maxPublishedGateways limits the gateways in a heartbeat.
+	// maxPublishedGateways is the maximum number of gateways that a heartbeat Lease lists.
 	maxPublishedGateways = 16
 )
 
-// gatewayCache follows the node's default gateways.
+// gatewayCache caches the node's default gateways, and refreshes them periodically.
 type gatewayCache struct {
-	read func() ([]model.Gateway, error) // nil: there are none
+	read func() ([]model.Gateway, error) // if nil, the node has no gateways
 
 	mu     sync.Mutex
 	loaded bool
 	all    []model.Gateway
-	err    error // of the last reading, if none has worked yet
+	err    error // set only if no read has succeeded yet
 }
 
-// list returns the gateways of both families, sorted. Only the first call asks the kernel.
+// list returns the sorted default gateways of both IP families. Only the first call reads them from the kernel.
 func (g *gatewayCache) list() ([]model.Gateway, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -40,7 +41,8 @@ func (g *gatewayCache) list() ([]model.Gateway, error) {
 	return g.all, g.err
 }
 
-// defaultRouters returns the gateways for IPv4, or those for IPv6 if there are none. A backup is no router.
+// defaultRouters returns the routers for a BGPPeer that lists no addresses: the IPv4 default gateways, or the IPv6 ones
+// if there are none for IPv4. Backup gateways (with a higher metric) are left out.
 func (g *gatewayCache) defaultRouters() ([]netip.Addr, error) {
 	all, err := g.list()
 	ipv4 := slices.ContainsFunc(all, func(g model.Gateway) bool { return !g.Backup && !g.ForIPv6 })
@@ -48,9 +50,10 @@ func (g *gatewayCache) defaultRouters() ([]netip.Addr, error) {
 		func(g model.Gateway) bool { return g.Backup || g.ForIPv6 == ipv4 })), err
 }
 
-// forHeartbeat returns the gateways that a pool could contain.
+// forHeartbeat returns the gateways to list in the heartbeat. It leaves out link-local ones, because those cannot
+// conflict with a pool's addresses.
 func (g *gatewayCache) forHeartbeat() []netip.Addr {
-	gateways, _ := g.list() // a BGPPeer that needs the gateways reports the error
+	gateways, _ := g.list() // the error is reported in the status of any BGPPeer that needs the gateways
 	all := slices.DeleteFunc(model.GatewayAddrs(gateways), netip.Addr.IsLinkLocalUnicast)
 	return all[:min(len(all), maxPublishedGateways)]
 }
@@ -78,9 +81,10 @@ func (g *gatewayCache) run(ctx context.Context, notify func()) {
 // Gateways returns the node's default gateways for its heartbeat.
 func (r *Announcer) Gateways() []netip.Addr { return r.gateways.forHeartbeat() }
 
-// RouterNetworks returns addresses in the networks where the node meets its routers, sorted.
+// RouterNetworks returns the sorted addresses of the default gateways and of both ends of each BGP session. They
+// identify the subnets that connect the node to its routers.
 func (r *Announcer) RouterNetworks() []netip.Addr {
-	gateways, _ := r.gateways.list() // a BGPPeer that needs the gateways reports the error
+	gateways, _ := r.gateways.list() // the error is reported in the status of any BGPPeer that needs the gateways
 	routers := model.GatewayAddrs(gateways)
 	for _, session := range r.Sessions() {
 		routers = append(routers, session.Router, session.Local)
@@ -91,7 +95,7 @@ func (r *Announcer) RouterNetworks() []netip.Addr {
 
 // Uplinks returns the interfaces with a default gateway or a BGP router.
 func (r *Announcer) Uplinks(interfaces []model.Interface) []model.Interface {
-	gateways, _ := r.gateways.list() // a BGPPeer that needs the gateways reports the error
+	gateways, _ := r.gateways.list() // the error is reported in the status of any BGPPeer that needs the gateways
 	return slices.DeleteFunc(slices.Clone(interfaces), func(item model.Interface) bool {
 		hasGateway := slices.ContainsFunc(gateways, func(g model.Gateway) bool { return g.Interface == item.Name })
 		return !hasGateway && !slices.Contains(r.ingressLinks, item.Name)

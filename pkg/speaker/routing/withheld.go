@@ -8,12 +8,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// maxPublishedWithheld limits the withheld routes of each family in a heartbeat. If more are withheld, the
-// cause is mostly the family, and one entry stands for all.
+// maxPublishedWithheld is the maximum number of withheld (wanted but not announced) routes per IP family that a
+// heartbeat lists. If there are more and no route of the family is announced, one entry stands for the whole family,
+// because the cause is usually the same.
 const maxPublishedWithheld = 32
 
-// FillBlocked marks the routes whose VIPs the kernel refused, or that lack backends. The result says whether
-// other VIPs than before lack backends.
+// FillBlocked marks the routes that must not be announced, because the kernel rejected the VIP or the VIP has no
+// backends. It reports whether the set of VIPs without backends has changed.
 func (r *Announcer) FillBlocked(refused model.Failures) (changed bool) {
 	for v := range r.wantedRoutes() {
 		idle := v.VIP.Spec.WithdrawWithoutBackends && !v.Plan.HasBackends()
@@ -23,7 +24,7 @@ func (r *Announcer) FillBlocked(refused model.Failures) (changed bool) {
 		if err := refused[v.Addr]; err != nil {
 			v.Route.blockedReason = err.Error()
 		} else if v.Failed {
-			v.Route.blockedReason = reason.Unfit.For().String() // the error may be too long for a heartbeat
+			v.Route.blockedReason = reason.Unfit.For().String() // use a fixed text: the error may be too long for a heartbeat
 		} else if idle {
 			v.Route.blockedReason = reason.Idle.Sentence
 		}
@@ -31,7 +32,7 @@ func (r *Announcer) FillBlocked(refused model.Failures) (changed bool) {
 	return changed
 }
 
-// fillWithheld marks the routes that the node should announce, and does not.
+// fillWithheld sets Route.Withheld for each route that the node should announce but does not.
 func (r *Announcer) fillWithheld() {
 	unsent := r.config.Router.Withheld()
 	for v := range r.wantedRoutes() {
@@ -42,11 +43,11 @@ func (r *Announcer) fillWithheld() {
 	}
 }
 
-// Withheld lists the withheld routes for the heartbeat.
+// Withheld returns the routes that the node should announce but does not, with the reasons, for its heartbeat.
 func (r *Announcer) Withheld() (all []model.VIPProblem) {
 	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
 		var list []model.VIPProblem
-		announcesAny := false // routes are announced
+		announcesAny := false
 		for v := range r.wantedRoutes() {
 			if v.Addr.Is4() != family.Is4() {
 				continue

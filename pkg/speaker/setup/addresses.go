@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// addresses returns the interfaces for a host datapath.
+// addresses returns the datapath.Addresses implementation for --placement=host.
 func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 	switch {
 	case n.standalone():
@@ -21,8 +21,8 @@ func (n *Node) addresses(kernel *netif.Kernel) datapath.Addresses {
 	return kernel
 }
 
-// standaloneAddresses leaves the devices and routes for pods alone. fairlead-lb needs none of them,
-// and they may belong to a speaker on the same host.
+// standaloneAddresses is the datapath.Addresses of fairlead-lb. It does not touch the tunnel devices and the routes for
+// pods: fairlead-lb does not need them, and they may belong to a speaker on the same host.
 type standaloneAddresses struct{ *netif.Kernel }
 
 func (standaloneAddresses) ConfigureDecap(_, _ []netip.Addr) (int, error) { return 0, nil }

@@ -13,8 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// checkNoAdoptedServices returns an error if a cleanup might delete the virtual services of another program. IPVS records no
-// owner, and a site may have gone back to keepalived without a cleanup. keepalived would not add its services again.
+// checkNoAdoptedServices returns an error if a cleanup might delete IPVS services that another program now uses. IPVS
+// does not record an owner, and a site may have switched back to keepalived without running cleanup. keepalived would
+// not recreate the deleted services.
 func (l *Layers) checkNoAdoptedServices(ctx context.Context, addresses *netif.Kernel) error {
 	vips, errTable := l.table.Owned(ctx)
 	frontends, errIPVS := l.balancer().Frontends()
@@ -30,8 +31,9 @@ func (l *Layers) checkNoAdoptedServices(ctx context.Context, addresses *netif.Ke
 	return nil
 }
 
-// findAdoptedVIP returns a VIP with a virtual service that another program may serve, or an invalid address. own has the
-// addresses that others have bound. A standby of keepalived has the services without the address.
+// findAdoptedVIP returns a VIP whose IPVS service another program may be using, or an invalid address. own lists the
+// host's addresses that Fairlead did not bind. If keepalived is running, the address need not be bound, because a
+// keepalived standby has the services without the address.
 func findAdoptedVIP(frontends []model.Frontend, vips, own []netip.Addr, hasKeepalived bool) netip.Addr {
 	for _, f := range frontends {
 		if slices.Contains(vips, f.Addr) && (hasKeepalived || slices.Contains(own, f.Addr)) {

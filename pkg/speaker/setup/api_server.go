@@ -19,11 +19,12 @@ import (
 // apiServerTimeout limits the name lookup and the requests of CheckAPIServer.
 const apiServerTimeout = 3 * time.Second
 
-// CheckAPIServer finds speakers that reach the API server by a VIP of their own. After all speakers
-// stop at once, no node has the VIP, and no speaker can learn that it should hold the VIP.
+// CheckAPIServer reports a problem if the speakers reach the API server through one of Fairlead's own VIPs. If all
+// speakers then stop at once, no node announces that VIP, and no speaker can reach the API server to learn that it
+// should.
 func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) sysctl.Finding {
 	finding := sysctl.Finding{What: "API server", State: sysctl.OK, Why: "speakers must be able to reach the API server without using a VIP"}
-	owned, _ := l.Owned(ctx) // without this list, the API server is asked
+	owned, _ := l.Owned(ctx) // after an error, findAPIServerVIP still asks the API server
 	switch vip, err := findAPIServerVIP(ctx, client, owned); {
 	case err != nil:
 		finding.State, finding.Detail = sysctl.Note, "not checked: "+err.Error()
@@ -36,8 +37,9 @@ func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) s
 	return finding
 }
 
-// findAPIServerVIP returns an address of the API server that is a VIP, or an invalid address if there is none. The VIPs that
-// this node owns are known even if the API server is down, but a node does not own the VIPs that it cannot hold.
+// findAPIServerVIP returns an address of the API server that is a VIP, or an invalid address if there is none. It first
+// checks the VIPs programmed on this node (owned), which works even if the API server is down. It then asks the API
+// server, because a node does not program the VIPs that it cannot hold.
 func findAPIServerVIP(ctx context.Context, client kube.ClientConfig, owned []netip.Addr) (netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiServerTimeout)
 	defer cancel()
@@ -50,7 +52,7 @@ func findAPIServerVIP(ctx context.Context, client kube.ClientConfig, owned []net
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	server := clients.Fairlead.FairleadV1alpha1().RESTClient().Get().URL() // config.Host may have no scheme
+	server := clients.Fairlead.FairleadV1alpha1().RESTClient().Get().URL() // not config.Host, which may have no scheme
 	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", server.Hostname())
 	if err != nil {
 		return netip.Addr{}, err
@@ -64,7 +66,7 @@ func findAPIServerVIP(ctx context.Context, client kube.ClientConfig, owned []net
 	return findVIPInUse(ctx, clients, addresses)
 }
 
-// findVIPInUse returns the first address that the speakers of a cluster announce, or an invalid address if there is none.
+// findVIPInUse returns the first of the addresses that has a VIP object in use, or an invalid address if there is none.
 func findVIPInUse(ctx context.Context, clients *kube.Clients, addresses []netip.Addr) (netip.Addr, error) {
 	for _, addr := range addresses {
 		switch vip, err := clients.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, viprequest.VIPName(addr), metav1.GetOptions{}); {

@@ -51,7 +51,7 @@ func (s hostChecker) checkSysctls() []sysctl.Finding {
 		return append(host.Survey(), host.SurveyTimeouts()...)
 	}
 	if s.namespace == nil {
-		return nil // nothing to look at; that is a finding of its own
+		return nil // the missing network namespace is reported separately
 	}
 	if _, err := net.InterfaceByName(isolated.HostLink); err != nil {
 		return []sysctl.Finding{{
@@ -81,7 +81,8 @@ func (s hostChecker) checkSysctls() []sysctl.Finding {
 	return findings
 }
 
-// checkOtherPrograms checks other programs on this node. It puts returnPaths at its place in the table.
+// checkOtherPrograms checks for firewalls and other programs on this node that interfere with Fairlead. The finding
+// returnPaths is only passed in to be listed at the right position.
 func (s hostChecker) checkOtherPrograms(ctx context.Context, returnPaths sysctl.Finding) []sysctl.Finding {
 	findings := s.checkForwardFirewalls(ctx)
 	if !s.node.Isolated() {
@@ -95,30 +96,33 @@ func (s hostChecker) checkOtherPrograms(ctx context.Context, returnPaths sysctl.
 	return append(findings, returnPaths, s.checkKubeProxy())
 }
 
-// lacksNFTables reports whether a request for rules would load nf_tables, or fail.
+// lacksNFTables reports whether the module nf_tables is not known to be loaded, so that reading rules would either load
+// it or fail.
 func (s hostChecker) lacksNFTables() bool {
 	return s.table == nil && (s.modules.mayLoad("nf_tables") || s.modules.state("nf_tables") == moduleMissing)
 }
 
-// findDropChains lists the firewalls of a hook. There are none before nf_tables is loaded.
+// findDropChains lists the nftables chains on a hook that drop packets by default. There are none if nf_tables is not
+// loaded.
 func (s hostChecker) findDropChains(ctx context.Context, hook string) ([]firewall.DropChain, error) {
 	switch {
 	case !s.lacksNFTables():
 		return firewall.DropChains(ctx, hook)
-	case s.modules.state("nf_tables") == moduleUnknown: // it may be built in, and have rules
+	case s.modules.state("nf_tables") == moduleUnknown: // the module may be built in, so rules may exist
 		return nil, errors.New("not checked, because reading the rules could load the kernel module nf_tables")
 	}
 	return nil, nil
 }
 
-// noteLegacyRules turns ok into a note if iptables-legacy has a filter table, whose rules netlink cannot read.
+// noteLegacyRules downgrades an OK finding to a note if iptables-legacy has a filter table, because Fairlead cannot
+// read those rules through netlink.
 func (s hostChecker) noteLegacyRules(finding sysctl.Finding, chain string) sysctl.Finding {
 	for _, legacy := range []struct{ program, file string }{
 		{"iptables-legacy", "ip_tables_names"}, {"ip6tables-legacy", "ip6_tables_names"},
 	} {
 		tables, err := fs.ReadFile(s.modules.root, "proc/net/"+legacy.file)
 		switch {
-		case finding.State != sysctl.OK, errors.Is(err, fs.ErrNotExist): // the file is missing without the module
+		case finding.State != sysctl.OK, errors.Is(err, fs.ErrNotExist): // the file exists only if the module is loaded
 		case err != nil:
 			finding.State, finding.Detail = sysctl.Note, fmt.Sprintf("cannot check for %s rules: %v", legacy.program, err)
 		case strings.Contains(string(tables), "filter"):
@@ -129,8 +133,8 @@ func (s hostChecker) noteLegacyRules(finding sysctl.Finding, chain string) sysct
 	return finding
 }
 
-// checkForwardFirewalls looks for firewalls that drop forwarded packets. All chains of a hook must accept a
-// packet, so Fairlead's own table cannot override another chain.
+// checkForwardFirewalls looks for firewalls that drop forwarded packets. A packet must be accepted by every chain on a
+// hook, so Fairlead's own table cannot override such a firewall.
 func (s hostChecker) checkForwardFirewalls(ctx context.Context) []sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "forwarding firewalls",
@@ -165,13 +169,14 @@ func (s hostChecker) checkForwardFirewalls(ctx context.Context) []sysctl.Finding
 	return []sysctl.Finding{s.noteLegacyRules(finding, "FORWARD")}
 }
 
-// checkFlowtables notes the flowtables of other programs. IPVS does not tell conntrack that it translates the destination, so a
-// flowtable would restore only the source. Most flowtables never get such a connection, so they are no fault.
+// checkFlowtables reports the nftables flowtables of other programs. IPVS does not record its destination NAT in
+// conntrack, so a flowtable would apply only the source NAT, and break the connection. This is only a note, because
+// most flowtables never handle IPVS connections.
 func (s hostChecker) checkFlowtables() []sysctl.Finding {
 	if s.lacksNFTables() {
 		return nil
 	}
-	names, _ := firewall.Flowtables() // checkForwardFirewalls reports rules that cannot be read
+	names, _ := firewall.Flowtables() // checkForwardFirewalls reports the error if rules cannot be read
 	if len(names) == 0 {
 		return nil
 	}
@@ -182,7 +187,7 @@ func (s hostChecker) checkFlowtables() []sysctl.Finding {
 	}}
 }
 
-// checkInputFirewall looks for firewalls in the input hook. Packets pass the firewalls before IPVS.
+// checkInputFirewall looks for firewalls on the input hook. They can drop client packets, because they run before IPVS.
 func (s hostChecker) checkInputFirewall(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "input firewalls",
@@ -200,7 +205,8 @@ func (s hostChecker) checkInputFirewall(ctx context.Context) sysctl.Finding {
 	return s.noteLegacyRules(finding, "INPUT")
 }
 
-// checkTunnels looks for what keeps pods of this node from seeing their clients.
+// checkTunnels checks what the pods on this node need in order to see client IPs: the tunnel modules, and no eBPF host
+// routing by Cilium.
 func (s hostChecker) checkTunnels() sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "tunnels",
@@ -231,7 +237,7 @@ func (s hostChecker) checkTunnels() sysctl.Finding {
 	return finding
 }
 
-// checkKubeProxy looks for the device of kube-proxy in ipvs mode.
+// checkKubeProxy checks whether kube-proxy has run in ipvs mode, by looking for its network interface.
 func (s hostChecker) checkKubeProxy() sysctl.Finding {
 	const device = model.KubeProxyDevice
 	finding := sysctl.Finding{

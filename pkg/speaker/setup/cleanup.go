@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
 )
 
-// removeFromHost removes the state of speakers in host placement.
+// removeFromHost removes the kernel state that a speaker with --placement=host, or fairlead-lb, has created.
 func removeFromHost(ctx context.Context, node *Node) (removed []string, err error) {
 	addresses, err := netif.New(nil)
 	if err != nil {
@@ -29,7 +29,9 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	if err != nil {
 		return nil, err
 	}
-	if !hasTable { // without the record no other state is known to be Fairlead's
+	if !hasTable {
+		// The nftables table records which VIPs and IPVS services are Fairlead's. Without it, only the devices can be
+		// removed safely.
 		return datapath.RemoveDevices(node.addresses(addresses))
 	}
 	l := &Layers{node: node}
@@ -61,9 +63,9 @@ func removeFromHost(ctx context.Context, node *Node) (removed []string, err erro
 	return removed, errors.Join(err, errShared)
 }
 
-// removeIsolated removes the state of speakers in isolated placement. The table goes last, because
-// the table records the rest. A table without a datapath would stop the host from answering for
-// IPv6 VIPs.
+// removeIsolated removes the kernel state that a speaker with --placement=isolated has created. It removes the nftables
+// table last, because the table records what else to remove. The table must not be left behind: it would stop the host
+// from answering for IPv6 VIPs.
 func removeIsolated(ctx context.Context, node *Node) (removed []string, err error) {
 	recorded, err := nftables.Exists(ctx, nftables.OutsideTable)
 	if err != nil {
@@ -115,8 +117,9 @@ func Cleanup(ctx context.Context, node *Node) error {
 	return errors.Join(append(failures, err)...)
 }
 
-// restoreSysctls returns a line for each sysctl. A program that started after fairlead-lb has found the values that it
-// needs, and would lose connections without them.
+// restoreSysctls restores the original sysctl values, and returns a line of output for each. It restores nothing if
+// other programs may depend on the current values: a program that started after fairlead-lb found them already set, and
+// would lose connections if they were reverted.
 func restoreSysctls(ctx context.Context, node *Node) (lines []string, err error) {
 	if node.Cautious {
 		return []string{"did not restore the sysctls, because other programs may need them. The next reboot resets them"}, nil

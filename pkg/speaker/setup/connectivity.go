@@ -45,7 +45,7 @@ func (p connectivityKernel) Trace(servers, clients []netip.Addr) (func(context.C
 const maxConntrackEntries = 50_000
 
 func (p connectivityKernel) Conntrack(vips []netip.Addr) ([]model.ConntrackEntry, bool) {
-	tracked, all, _ := nftables.ConntrackEntries(vips, maxConntrackEntries) // without entries no step is made of them
+	tracked, all, _ := nftables.ConntrackEntries(vips, maxConntrackEntries) // after an error, the test skips its conntrack checks
 	return tracked, all
 }
 
@@ -60,9 +60,9 @@ func (p connectivityKernel) Gauges() connectivity.Gauges {
 
 func (p connectivityKernel) Flowtables() []string {
 	if p.node.Isolated() {
-		return nil // the host only routes and masquerades, which a flowtable can repeat
+		return nil // the host then only routes and masquerades, which flowtables handle correctly
 	}
-	names, _ := firewall.Flowtables() // CheckFirewalls reports rules that cannot be read
+	names, _ := firewall.Flowtables() // CheckFirewalls reports the error if rules cannot be read
 	return names
 }
 
@@ -92,17 +92,17 @@ func (p connectivityKernel) ProbeAddresses(ctx context.Context, bindings []model
 }
 
 func (p connectivityKernel) Gateways() []model.Gateway {
-	gateways, _ := p.Host.DefaultGateways() // then none is asked
+	gateways, _ := p.Host.DefaultGateways() // after an error, the test probes no gateway
 	return gateways
 }
 
 func (p connectivityKernel) LacksRoute(link string, router, vip netip.Addr) bool {
-	own, _ := p.Host.AddressesOf(link) // without an address the router cannot answer
+	own, _ := p.Host.AddressesOf(link) // after an error there is no source address, so no probe is sent
 	i := slices.IndexFunc(own, func(a netip.Addr) bool { return a.Is4() == vip.Is4() && a.IsGlobalUnicast() && a != vip })
 	if i < 0 {
 		return false
 	}
-	lacks, _ := p.Host.LacksRoute(link, router, own[i], vip) // an error proves as little as silence
+	lacks, _ := p.Host.LacksRoute(link, router, own[i], vip) // an error does not prove that the route is missing
 	return lacks
 }
 
@@ -118,7 +118,7 @@ func (p connectivityKernel) VirtualService(frontend model.Frontend) (model.Virtu
 }
 
 func (p connectivityKernel) Connections(frontend model.Frontend) map[netip.AddrPort]int {
-	counts, _ := p.balancer().Connections(frontend) // VirtualService reports a table that cannot be read
+	counts, _ := p.balancer().Connections(frontend) // VirtualService reports the error if IPVS cannot be read
 	return counts
 }
 
@@ -127,7 +127,7 @@ func (p connectivityKernel) ProbeRealServers(ctx context.Context, frontend netip
 }
 
 func (p connectivityKernel) Handshakes() []model.Handshake {
-	handshakes, _ := ipvs.Handshakes() // without them, only the probes count
+	handshakes, _ := ipvs.Handshakes() // after an error, the test relies on its own probes alone
 	return handshakes
 }
 
@@ -146,15 +146,15 @@ func (p connectivityKernel) CheckOpen(frontend model.Frontend) error {
 }
 
 func (p connectivityKernel) HasEgress(pod netip.Addr) bool {
-	found, _ := p.table.HasEgress(pod) // step tables reports a table that cannot be read
+	found, _ := p.table.HasEgress(pod) // the test's step "tables" reports the error if nftables cannot be read
 	return found
 }
 
-// lacksAddress reports whether the kernel refuses a socket at an address.
+// lacksAddress reports whether addr is not configured on this host, by trying to bind a socket to it.
 func lacksAddress(addr netip.Addr) bool {
 	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: addr.AsSlice()})
 	if err == nil {
-		_ = socket.Close() // nothing was sent
+		_ = socket.Close() // ignore the error: no data was sent
 	}
 	return errors.Is(err, syscall.EADDRNOTAVAIL)
 }
@@ -193,17 +193,17 @@ func (p connectivityKernel) CheckFirewalls(link string, vip *model.VIP, clients 
 
 func (p connectivityKernel) CheckReplyFirewalls(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
 	if p.node.Isolated() {
-		return connectivity.Firewall{} // the host forwards both directions, and Screen has seen the chains
+		return connectivity.Firewall{} // the host forwards both directions, and CheckFirewalls has checked those chains
 	}
 	firewalls, err := firewall.Open(p.node.Table)
 	if err != nil {
-		return connectivity.Firewall{} // Screen reports the error
+		return connectivity.Firewall{} // CheckFirewalls reports the error
 	}
 	defer firewalls.Close()
 	for _, backend := range backends {
 		packet := firewall.Packet{To: to, In: p.Host.LinkTo(backend.Addr()), Out: link, AnswerOf: backend}
 		if packet.In == "" {
-			continue // the node does not forward its own answers
+			continue // the backend is this node itself, so its replies do not pass the forward hook
 		}
 		if found, err := firewalls.Evaluate(packet, clients); err == nil && len(found.Dropped) == len(clients) {
 			remedy := found.Chain.AcceptAnswers()
@@ -216,7 +216,7 @@ func (p connectivityKernel) CheckReplyFirewalls(link string, to model.Frontend, 
 	return connectivity.Firewall{}
 }
 
-// firewallRemedy says which rule makes a chain accept a packet.
+// firewallRemedy tells the user which rule to add so that a firewall chain accepts the packet.
 func firewallRemedy(chain firewall.DropChain, packet firewall.Packet) string {
 	if packet.Out != "" {
 		return fmt.Sprintf("allow packets from and to interface %s in that chain. To get the exact rules, run fairlead-speaker check "+

@@ -11,8 +11,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// LogDSRFirewall logs what check would say about the firewall and the frontends with DSR. Call it after Provide: a new
-// masqueraded port changes the state in which the firewall sees the packets of all other ports.
+// LogDSRFirewall logs the findings that "fairlead-lb check" would print about firewalls that break direct server return
+// (DSR). Call it after Provide, because adding a masqueraded port changes the conntrack state in which the firewall
+// sees the packets of all other ports.
 func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 	for _, finding := range l.checkDSRFirewall(syns) {
 		logger := klog.FromContext(ctx).WithValues("reason", finding.Detail, "remedy", finding.Remedy)
@@ -24,8 +25,8 @@ func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 	}
 }
 
-// checkDSRFirewall finds the frontends with DSR of which a firewall would admit only the SYNs.
-// checkInputFirewall reports rules that cannot be read.
+// checkDSRFirewall finds the DSR frontends for which a firewall would allow the client's SYN but drop its later
+// packets. If the rules cannot be read, it returns nothing, because checkInputFirewall reports that.
 func (l *Layers) checkDSRFirewall(syns []firewall.Packet) (findings []sysctl.Finding) {
 	if len(syns) == 0 {
 		return nil
@@ -52,7 +53,8 @@ func (l *Layers) checkDSRFirewall(syns []firewall.Packet) (findings []sysctl.Fin
 		if !forAll {
 			finding.Detail += ", unless a rule allows the client's address"
 		}
-		// keepalived has the same state, so a site that has worked with it has only trusted clients.
+		// The packets have the same conntrack state under keepalived. If the site worked with keepalived, the firewall
+		// already allows its clients by address, so this is only a note.
 		if !forAll && later == firewall.LaterNew {
 			finding.State = sysctl.Note
 		}
@@ -61,8 +63,8 @@ func (l *Layers) checkDSRFirewall(syns []firewall.Packet) (findings []sysctl.Fin
 	return findings
 }
 
-// conntrackStateAfterSYN returns the state of a client's packets after the SYN: see model.Needs.IPVSConntrack. If conntrack calls
-// them invalid, Fairlead's rules make them untracked.
+// conntrackStateAfterSYN returns the conntrack state in which a firewall sees a DSR client's packets after the SYN (see
+// model.Needs.IPVSConntrack). Packets that conntrack would classify as invalid are made untracked by Fairlead's rules.
 func (l *Layers) conntrackStateAfterSYN() firewall.LaterState {
 	sysctls := l.neededSysctls()
 	if sysctls.HasIPVSConntrack() || !sysctls.HasLooseConntrack() {

@@ -12,7 +12,8 @@ import (
 // IdleTimeout is the value of --tcp-idle-timeout, or 0 without the flag.
 type IdleTimeout time.Duration
 
-// maxIdleTimeout is the kernel's default for conntrack, which would forget a connection first.
+// maxIdleTimeout is conntrack's default timeout for established TCP connections. A longer IPVS timeout would be
+// useless, because conntrack would drop the connection first.
 const maxIdleTimeout = 120 * time.Hour
 
 // AddFlag adds the flag.

@@ -11,9 +11,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// IPVS looks up each packet in one hash table of connections. The module's parameter sets the number of
-// buckets as a power of two (net/netfilter/ipvs/ip_vs_conn.c). The kernel's default is 12, and long chains
-// then slow down new connections. 2^20 buckets take 8 MB, and older kernels accept no more.
+// IPVS looks up each packet in one hash table of connections. The module parameter conn_tab_bits sets the number of
+// buckets as a power of two (net/netfilter/ipvs/ip_vs_conn.c). With the kernel's default of 12, long hash chains slow
+// down new connections. 2^20 buckets take 8 MB, and are the maximum on older kernels.
 const (
 	bucketParameter          = "conn_tab_bits"
 	bucketFile               = "/sys/module/ip_vs/parameters/" + bucketParameter
@@ -21,8 +21,8 @@ const (
 	minRecommendedBucketBits = 18
 )
 
-// loadIPVS loads the module with a large table, unless the host's configuration sets a size. A module
-// that is loaded stays as it is.
+// loadIPVS loads the module ip_vs with a large connection table, unless the host's configuration sets a size. It has no
+// effect if the module is already loaded.
 func loadIPVS(ctx context.Context) {
 	args := []string{"--quiet", "ip_vs"}
 	// The output has the options from modprobe.d and from the kernel's command line.
@@ -33,7 +33,8 @@ func loadIPVS(ctx context.Context) {
 	_ = exec.CommandContext(ctx, "modprobe", args...).Run()
 }
 
-// connTableFindings checks the size of the IPVS connection table. It finds nothing if the kernel does not tell the size.
+// connTableFindings checks the size of the IPVS connection table. It returns nothing if the kernel does not expose the
+// size.
 func connTableFindings(file string) []sysctl.Finding {
 	text, _ := os.ReadFile(file)
 	bits, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 5)

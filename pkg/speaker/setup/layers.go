@@ -20,26 +20,26 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Layers holds the opened parts of the kernel, in either placement.
+// Layers holds the open handles to the kernel subsystems (interfaces, IPVS, nftables), for either value of --placement.
 type Layers struct {
 	node            *Node
 	Host            *netif.Kernel   // the node's own interfaces
-	ipvs            *ipvs.Kernel    // in the datapath's namespace; nil if the kernel has no IPVS
-	table           *nftables.Table // in the datapath's namespace
-	Shared          SharedHost      // only for a speaker
-	standaloneNeeds model.Needs     // only for fairlead-lb: see Provide
+	ipvs            *ipvs.Kernel    // in the datapath's network namespace; nil if the kernel has no IPVS
+	table           *nftables.Table // in the datapath's network namespace
+	Shared          SharedHost      // used only by a speaker, to coexist with fairlead-lb
+	standaloneNeeds model.Needs     // used only by fairlead-lb: the kernel features that its lb.yaml needs
 	noIPVS          bool
-	lock            *os.File // see Node.lock
+	lock            *os.File // tells the cleanup command that this program is running
 
 	tickleSender tickle.Sender
-	// Only in isolated placement:
+	// These fields are set only with --placement=isolated.
 	namespace    *isolated.Namespace
 	isolatedLink *isolated.Kernel
 	outside      *nftables.Outside
 }
 
-// Open checks that this node meets the requirements of the datapath and opens the layers. The error
-// lists all missing requirements. For fairlead-lb these are the requirements of mere addresses: see Provide.
+// Open checks that this node meets the datapath's requirements, and opens the kernel subsystems. The error lists all
+// unmet requirements. For fairlead-lb, Open checks only what VIPs without frontends need, and Provide checks the rest.
 func Open(node *Node) (*Layers, error) {
 	out := &Layers{node: node}
 	if err := errorIfRequirementsMissing(out.checkRequirements()); err != nil {
@@ -54,7 +54,7 @@ func Open(node *Node) (*Layers, error) {
 	return out, nil
 }
 
-// errorIfRequirementsMissing returns an error that lists the findings which need a person.
+// errorIfRequirementsMissing returns an error that lists the findings that an administrator has to fix, or nil.
 func errorIfRequirementsMissing(findings []sysctl.Finding) error {
 	if missing := sysctl.Missing(findings); len(missing) > 0 {
 		return errors.New("this host does not meet Fairlead's requirements:\n" + sysctl.Render(missing))
@@ -62,7 +62,8 @@ func errorIfRequirementsMissing(findings []sysctl.Finding) error {
 	return nil
 }
 
-// checks returns checks that also open the layers.
+// checks returns the requirement checks. As a side effect, each check opens its kernel subsystem and stores the handle
+// in l.
 func (l *Layers) checks() sysctl.Config {
 	if !l.node.Isolated() {
 		return sysctl.Config{
@@ -89,7 +90,7 @@ func (l *Layers) checks() sysctl.Config {
 				return err
 			}
 			if l.namespace == nil {
-				return nil // that is a finding of its own
+				return nil // the missing network namespace is reported separately
 			}
 			return l.namespace.Do(l.openTable)
 		},
@@ -139,7 +140,7 @@ func (l *Layers) outsideSysctls() *sysctl.Sysctls {
 	return l.sysctlsOf(sysctl.Outside, isolated.HostLink)
 }
 
-// Kernel returns the layers of the datapath.
+// Kernel returns the kernel interfaces through which package datapath programs this node.
 func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 	if l.namespace == nil {
 		return datapath.Kernel{
@@ -158,7 +159,7 @@ func (l *Layers) Kernel(announcer datapath.Announcer) datapath.Kernel {
 	return kernel
 }
 
-// Owned lists the VIPs that Fairlead owns on this node.
+// Owned returns the VIPs that Fairlead has programmed on this node, as recorded in its nftables table.
 func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
 	if l.table == nil {
 		return nil, nil
@@ -173,8 +174,9 @@ func (l *Layers) Owned(ctx context.Context) (vips []netip.Addr, err error) {
 	return vips, read()
 }
 
-// InputDropChains returns a function that finds firewalls between clients and IPVS. For an isolated
-// datapath the function is nil: the host forwards the packets, past its input hook.
+// InputDropChains returns a function that finds the firewall chains on the input hook that can drop client packets
+// before IPVS. It returns nil with --placement=isolated, because the host then forwards those packets and they skip its
+// input hook.
 func (l *Layers) InputDropChains() func(context.Context) ([]firewall.DropChain, error) {
 	if l.node.Isolated() {
 		return nil
@@ -182,7 +184,7 @@ func (l *Layers) InputDropChains() func(context.Context) ([]firewall.DropChain, 
 	return func(ctx context.Context) ([]firewall.DropChain, error) { return firewall.DropChains(ctx, "input") }
 }
 
-// LeaveOther removes the state of a speaker in the other placement.
+// LeaveOther removes the kernel state that a speaker with the other --placement value has left behind.
 func (l *Layers) LeaveOther(ctx context.Context) error {
 	leave := removeIsolated
 	if l.node.Isolated() {
@@ -221,6 +223,6 @@ func (l *Layers) Close() {
 		l.Host.Close()
 	}
 	if l.lock != nil {
-		_ = l.lock.Close() // opened only for reading
+		_ = l.lock.Close() // ignore the error: the file was opened read-only
 	}
 }

@@ -22,24 +22,25 @@ func (l *Layers) nftModules() []string {
 	return []string{"nf_tables", "nft_fib_ipv4", "nft_fib_ipv6", "nft_fib_inet"}
 }
 
-// moduleState says what is known of a kernel module without asking the kernel for it.
+// moduleState is the state of a kernel module, as far as it can be determined without triggering a module load.
 type moduleState int
 
 const (
-	// moduleUnknown is not loaded, and no index tells more: a container may lack /lib/modules.
+	// moduleUnknown means that the module is not loaded, and that there is no /lib/modules to tell more, as in many
+	// containers.
 	moduleUnknown moduleState = iota
 	moduleActive              // loaded or built in
 	moduleLoadable
 	moduleMissing
 )
 
-// modules knows the kernel's modules from files. Any request to the kernel could load one.
+// modules determines the state of kernel modules from files alone, because a request to the kernel could load a module.
 type modules struct {
 	root    fs.FS
 	release string
-	// canLoad is false for a kernel that was built without modules, or loads no further ones.
+	// canLoad is false if the kernel was built without module support, or module loading is disabled.
 	canLoad bool
-	// index has the modules of /lib/modules. It is nil without that directory.
+	// index holds the state of the modules listed in /lib/modules. It is nil if that directory does not exist.
 	index map[string]moduleState
 }
 
@@ -47,7 +48,7 @@ func hostModules() *modules { return readModules(os.DirFS("/")) }
 
 func readModules(root fs.FS) *modules {
 	read := func(name string) string {
-		text, _ := fs.ReadFile(root, name) // each file may be absent
+		text, _ := fs.ReadFile(root, name) // a missing file counts as empty
 		return strings.TrimSpace(string(text))
 	}
 	m := &modules{
@@ -71,7 +72,8 @@ func readModules(root fs.FS) *modules {
 	return m
 }
 
-// add records the modules of a list whose lines begin like kernel/net/ipv4/ipip.ko.xz (modules.dep(5)).
+// add sets the state of each module in a list. Each line starts with a path such as kernel/net/ipv4/ipip.ko.xz (see
+// modules.dep(5)).
 func (m *modules) add(list string, state moduleState) {
 	for line := range strings.Lines(list) {
 		file, _, _ := strings.Cut(strings.TrimSpace(line), ".ko")
@@ -102,7 +104,7 @@ func (m *modules) mayLoad(names ...string) bool {
 	return m.canLoad && len(m.filterByState(names, moduleLoadable, moduleUnknown)) > 0
 }
 
-// modprobeRemedy returns the remedy for modules that the kernel lacks.
+// modprobeRemedy tells the user how to load missing kernel modules.
 func modprobeRemedy(names []string) string {
 	return "run modprobe -a " + strings.Join(names, " ") + " on the host. If that fails, install the kernel's extra modules package, " +
 		"or boot a kernel that has these modules"

@@ -8,14 +8,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// checkNetworkPolicies finds out whether packets to pods of this node can pass the forward hook.
+// checkNetworkPolicies checks that packets from IPVS to pods on this node can be sent through netfilter's forward hook,
+// where network plugins enforce NetworkPolicies.
 func (s hostChecker) checkNetworkPolicies(ctx context.Context) sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "NetworkPolicies", State: sysctl.OK,
 		Why: "network plugins such as Calico only enforce NetworkPolicies for packets that pass through netfilter's forward hook",
 	}
 	if s.node.Isolated() {
-		return finding // the host forwards all packets
+		return finding // with --placement=isolated, all packets pass the host's forward hook anyway
 	}
 	if s.table == nil {
 		finding.State, finding.Detail = sysctl.Note, "not checked, because this check needs nftables (see the \"nftables\" row)"

@@ -1,6 +1,6 @@
-// Package setup prepares the kernel of a node for fairlead-speaker and fairlead-lb. It loads kernel modules,
-// checks the requirements (the command check), opens IPVS, nftables and the interfaces, and removes all state
-// again (the command cleanup). It also has what both programs share around the speaker: signals, the watchdog, and
+// Package setup prepares the kernel of a node for fairlead-speaker and fairlead-lb. It loads kernel modules, checks the
+// requirements (the "check" command), opens IPVS, nftables and the interfaces, and removes all state again (the
+// "cleanup" command). It also contains the other code that both programs share: signal handling, the watchdog, and the
 // ARP and NDP probes for the election.
 package setup
 
@@ -13,19 +13,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// Node says where and how a datapath works on this node.
+// Node holds the settings that determine where and how the datapath runs on this node.
 type Node struct {
 	Placement   string
 	ProcSysNet  string
 	StateDir    string
 	IdleTimeout IdleTimeout
-	// NoPolicyLoop sends packets to pods of this node directly, without the policy loop: see model.LoopOut.
+	// NoPolicyLoop sends packets directly to pods on this node, without the detour through a veth pair that makes
+	// NetworkPolicies apply (see model.LoopOut).
 	NoPolicyLoop bool
-	// NoTickle turns package tickle off.
+	// NoTickle disables the TCP ACKs that prompt idle clients to reconnect after a VIP has moved (see package tickle).
 	NoTickle bool
-	// Table is the name of the nftables table. Empty: the name for speakers.
+	// Table is the name of the nftables table. If it is empty, the speaker's default name is used.
 	Table string
-	// Cautious makes Cleanup leave what other programs may have come to use.
+	// Cautious makes Cleanup keep the sysctls and IPVS state on which other programs may now depend.
 	Cautious bool
 }
 
@@ -34,7 +35,7 @@ const StandaloneTable = "fairlead-lb"
 
 func (n *Node) standalone() bool { return n.Table == StandaloneTable }
 
-// Placements of the datapath.
+// Values of --placement.
 const (
 	placementHost     = "host"
 	placementIsolated = "isolated"
@@ -74,14 +75,16 @@ func (n *Node) Validate() error {
 // Isolated reports whether the datapath has a network namespace of its own.
 func (n *Node) Isolated() bool { return n.Placement == placementIsolated }
 
-// namespacePath returns the mount path of the isolated datapath's namespace.
+// namespacePath returns the path at which the network namespace for --placement=isolated is mounted.
 func (n *Node) namespacePath() string { return filepath.Join(n.StateDir, "netns") }
 
-// sysctls returns the sysctls of one side. An empty side means the host's sysctls in host
-// placement.
+// sysctls returns the sysctls inside or outside the isolated network namespace. For --placement=host, pass an empty
+// side.
 func (n *Node) sysctls(side sysctl.Side, link string) *sysctl.Sysctls {
 	s := &sysctl.Sysctls{Root: n.ProcSysNet, Side: side, Link: link}
-	if side != sysctl.Inside { // those go with their namespace
+	if side != sysctl.Inside {
+		// Record the original values for cleanup. Sysctls inside the namespace need no record, because they disappear with
+		// it.
 		s.Record = filepath.Join(n.StateDir, "sysctls.json")
 	}
 	return s

@@ -13,23 +13,24 @@ import (
 )
 
 // preparedModules lists the kernel modules that Prepare loads after ip_vs. The kernel would load most of them on
-// demand, but see ipvs.DeadlockingSchedulers. And in a container without /lib/modules, Check can tell a
-// missing module only by its absence. Modules that create devices are left to the kernel.
+// demand, but that can deadlock (see ipvs.DeadlockingSchedulers). Also, in a container without /lib/modules, Check can
+// only recognize a missing module by the fact that it is not loaded. Modules that create network devices are still
+// loaded on demand.
 var preparedModules = slices.Concat(schedulerModules(v1alpha1.Schedulers), nftModules, []string{"veth", "nft_limit"})
 
-// Prepare loads kernel modules and, for an isolated datapath, creates its namespace. Prepare never
-// fails: the speaker reports missing requirements, with the remedy.
+// Prepare loads kernel modules and, for --placement=isolated, creates the network namespace. It never fails, because
+// the speaker later reports each unmet requirement with a remedy.
 func Prepare(ctx context.Context, node *Node) {
 	loadIPVS(ctx)
-	// modprobe also fails for built-in modules, on nodes without a list of built-in modules.
+	// Ignore the error: on a node without modules.builtin, modprobe also fails for modules that are built in.
 	_ = exec.CommandContext(ctx, "modprobe", append([]string{"--quiet", "--all"}, preparedModules...)...).Run()
 	if node.Isolated() {
 		l := &Layers{node: node}
 		defer l.Close()
-		fmt.Print(sysctl.Render(l.checkRequirements())) // creates the namespace
+		fmt.Print(sysctl.Render(l.checkRequirements())) // the checks create the namespace as a side effect
 		return
 	}
-	// A speaker with a host datapath may not remove the namespace of an isolated datapath.
+	// Remove any namespace left by --placement=isolated now, because a speaker with --placement=host is not allowed to.
 	if err := isolated.Unmount(node.namespacePath()); err != nil {
 		fmt.Fprintln(os.Stderr, "fairlead-speaker prepare:", err)
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker"
 )
 
-// Run executes the command of a program until a signal ends it or the kernel blocks it, and returns the exit
-// status.
+// Run executes a program's root command, and returns the exit status. A signal cancels the command's context. Run
+// returns early if the watchdog finds a thread that is stuck in the kernel.
 func Run(command *cobra.Command) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -32,7 +32,8 @@ func Run(command *cobra.Command) int {
 	command.SetOut(printable.Writer(os.Stdout))
 	command.AddCommand(loadCommand())
 	ended := make(chan error, 2)
-	watching, stopWatching := context.WithCancel(context.Background()) // also after a signal
+	// The watchdog does not use ctx, because it must keep running during the shutdown after a signal.
+	watching, stopWatching := context.WithCancel(context.Background())
 	defer stopWatching()
 	go func() { ended <- runWatchdog(watching, os.DirFS("/proc/self/task")) }()
 	go func() { ended <- command.ExecuteContext(tick.Share(ctx)) }()
@@ -43,8 +44,8 @@ func Run(command *cobra.Command) int {
 	return 0
 }
 
-// AnnouncerConfig configures the sender of gratuitous ARP and unsolicited neighbor advertisements. The agent may be made
-// later, but before the first announcement.
+// AnnouncerConfig configures the sender of gratuitous ARP and unsolicited neighbor advertisements. *agent may still be
+// nil, but must be set before the first announcement.
 func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool) layer2.Config {
 	return layer2.Config{
 		Allowed:       func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
@@ -62,7 +63,8 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 	}
 }
 
-// SpeakerHost returns what both programs read from the machine.
+// SpeakerHost returns the functions through which the speaker reads host state, in both fairlead-speaker and
+// fairlead-lb.
 func (l *Layers) SpeakerHost() speaker.Host {
 	return speaker.Host{
 		Counters: l.Counters(), Gateways: l.Host, InputDropChains: l.InputDropChains(),

@@ -49,7 +49,8 @@ func RelayCommand() *cobra.Command {
 	return command
 }
 
-// switchToRelayUser gives up the rights of root. systemd starts no program as a user without a name.
+// switchToRelayUser drops root privileges. The relay has to do that itself, because systemd cannot start a program as a
+// user ID that has no account.
 func switchToRelayUser() error {
 	if os.Geteuid() != 0 {
 		return nil

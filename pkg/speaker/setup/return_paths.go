@@ -11,9 +11,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// A host with several subnets replies to clients behind routers through its default route, unless a routing rule says otherwise.
+// A host with several subnets sends its replies to remote clients through its default route, unless a routing rule says
+// otherwise. The checks in this file find the subnets for which replies would then leave through the wrong interface.
 
-// checkNodeReturnPaths checks all subnets of a speaker's node, because the command does not know the VIPs.
+// checkNodeReturnPaths checks the return path of all subnets of a speaker's node, because the "check" command does not
+// know which subnets have VIPs.
 func checkNodeReturnPaths() sysctl.Finding {
 	routes, err := findAsymmetricRoutes()
 	return describeReturnPaths(routes, err,
@@ -21,7 +23,7 @@ func checkNodeReturnPaths() sysctl.Finding {
 			"subnet, ignore this note")
 }
 
-// checkFileReturnPaths checks the subnets that have a VIP of fairlead-lb without a gateway.
+// checkFileReturnPaths checks the return path of the subnets in which lb.yaml has a VIP without a gateway.
 func checkFileReturnPaths(find func() ([]netif.AsymmetricRoute, error), vips []*v1alpha1.VIP) sysctl.Finding {
 	routes, err := find()
 	routes = slices.DeleteFunc(routes, func(route netif.AsymmetricRoute) bool {
@@ -30,14 +32,14 @@ func checkFileReturnPaths(find func() ([]netif.AsymmetricRoute, error), vips []*
 	return describeReturnPaths(routes, err, "in the configuration file, set the field \"gateway\" of these VIPs to the router of %s")
 }
 
-// repliesUseRoute reports whether the replies from a VIP take an asymmetric route.
+// repliesUseRoute reports whether replies from the VIP would take the given asymmetric route.
 func repliesUseRoute(vip *v1alpha1.VIP, route netif.AsymmetricRoute) bool {
-	addr, _ := netip.ParseAddr(vip.Spec.Address) // the file is valid
+	addr, _ := netip.ParseAddr(vip.Spec.Address) // cannot fail: lb.yaml has been validated
 	isOnInterface := slices.Contains(vip.Spec.Interfaces, route.Interface) && addr.Is4() == route.Network.Addr().Is4()
 	return vip.Spec.Gateway == "" && (route.Network.Contains(addr) || isOnInterface)
 }
 
-// describeReturnPaths returns the row of the table. remedy is a format for the subnet.
+// describeReturnPaths returns the "return paths" finding. remedy is a format string that takes the subnet.
 func describeReturnPaths(routes []netif.AsymmetricRoute, err error, remedy string) sysctl.Finding {
 	finding := sysctl.Finding{
 		What:  "return paths",

@@ -24,9 +24,9 @@ const (
 	StandaloneMetricsPort uint16 = 7474
 )
 
-// lock tells other processes that a program serves this node, until the file is closed or the process ends.
-// The lock is shared, so nobody can keep the program from starting. The result is nil after a failure: the
-// sysctls need the directory too, and report it.
+// lock locks the state directory, to show other processes that this program is running. The lock lasts until the
+// returned file is closed or the process exits. It is a shared lock, so another holder cannot prevent the program from
+// starting. lock returns nil after an error, which is reported later because the sysctls need the same directory.
 func (n *Node) lock() *os.File {
 	_ = os.MkdirAll(n.StateDir, 0o755)
 	directory, err := os.Open(n.StateDir)
@@ -37,20 +37,21 @@ func (n *Node) lock() *os.File {
 	return directory
 }
 
-// isLocked reports whether a program has called lock.
+// isLocked reports whether a running program holds the lock on the state directory.
 func (n *Node) isLocked() bool {
 	directory, err := os.Open(n.StateDir)
 	if err != nil {
 		return false
 	}
-	defer func() { _ = directory.Close() }() // opened only for reading
+	defer func() { _ = directory.Close() }() // ignore the error: opened read-only
 	conflict := unix.Flock_t{Type: unix.F_WRLCK}
 	err = unix.FcntlFlock(directory.Fd(), unix.F_OFD_GETLK, &conflict)
 	return err == nil && conflict.Type != unix.F_UNLCK
 }
 
-// RefuseWhileRunning returns an error if the program of a command serves this node. Released programs take no
-// lock, and a container may see neither their processes nor their files. So several checks look for them.
+// RefuseWhileRunning returns an error if the given program is running on this node. It checks processes, the lock, the
+// control socket and the metrics port, because no single check is enough: older releases take no lock, and a container
+// may not see their processes or files.
 func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
 	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
 	remedy := "Remove the node from DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). You do not need " +
@@ -72,12 +73,13 @@ func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command)
 		"requests. %s", evidence, remedy)
 }
 
-// findProcess looks for the program without a subcommand, in the network namespace of this process.
+// findProcess looks for a process that runs the program without a subcommand, in this process's network namespace. It
+// returns a description of that process, or "".
 func findProcess(proc string, program *cobra.Command) string {
 	own, _ := os.Readlink(filepath.Join(proc, "self/ns/net"))
-	lines, _ := filepath.Glob(filepath.Join(proc, "[0-9]*/cmdline")) // the pattern is valid
+	lines, _ := filepath.Glob(filepath.Join(proc, "[0-9]*/cmdline")) // cannot fail: the pattern is valid
 	for _, file := range lines {
-		line, _ := os.ReadFile(file) // the process may have ended
+		line, _ := os.ReadFile(file) // fails if the process has just exited
 		args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
 		if filepath.Base(args[0]) != program.Name() {
 			continue
@@ -93,10 +95,11 @@ func findProcess(proc string, program *cobra.Command) string {
 	return ""
 }
 
-// runningCheckTimeout limits the wait for a running program.
+// runningCheckTimeout is how long to wait for a response when checking whether the program is running.
 const runningCheckTimeout = 3 * time.Second
 
-// findLockOrSocket looks for the lock, and for the socket on which fairlead-lb answers its commands.
+// findLockOrSocket checks for the lock on the state directory, and for fairlead-lb's control socket. It returns a
+// description of what it found, or "".
 func (n *Node) findLockOrSocket() string {
 	if n.isLocked() {
 		return "it holds a lock on " + n.StateDir
@@ -106,22 +109,23 @@ func (n *Node) findLockOrSocket() string {
 	if err != nil {
 		return ""
 	}
-	_ = conn.Close() // nothing was sent
+	_ = conn.Close() // ignore the error: no data was sent
 	return "it listens on " + socket
 }
 
-// findMetrics asks for metrics with a prefix. Other programs use the same ports. One that
-// accepts the connection and stays silent may be a frozen speaker.
+// findMetrics checks whether the program serves metrics at an address, and returns a description or "". Other programs
+// may use the same port, so the metric names must start with prefix. A server that accepts the connection but does not
+// respond also counts, because it may be a frozen speaker.
 func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) string {
 	client := http.Client{
-		Timeout: runningCheckTimeout, Transport: &http.Transport{DisableKeepAlives: true}, // without a proxy
+		Timeout: runningCheckTimeout, Transport: &http.Transport{DisableKeepAlives: true}, // a new Transport ignores HTTP_PROXY
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	conn, err := net.DialTimeout("tcp", address.String(), runningCheckTimeout)
 	if err != nil {
 		return "" // nothing listens, or a firewall drops the packets
 	}
-	_ = conn.Close() // nothing was sent
+	_ = conn.Close() // ignore the error: no data was sent
 	metrics, err := fetchPage(ctx, &client, "http://"+address.String()+"/metrics")
 	switch {
 	case strings.Contains(metrics, "\n"+prefix):
@@ -132,7 +136,7 @@ func findMetrics(ctx context.Context, address netip.AddrPort, prefix string) str
 	return ""
 }
 
-// fetchPage returns the beginning of a page.
+// fetchPage sends a GET request, and returns up to 1 MiB of the response body.
 func fetchPage(ctx context.Context, client *http.Client, url string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -142,7 +146,7 @@ func fetchPage(ctx context.Context, client *http.Client, url string) (string, er
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = response.Body.Close() }() // only read
+	defer func() { _ = response.Body.Close() }() // ignore the error: the body was only read
 	page, err := io.ReadAll(io.LimitReader(response.Body, 1<<20))
 	return string(page), err
 }

@@ -20,7 +20,7 @@ import (
 
 const schedulerPrefix = "ip_vs_"
 
-// schedulerModules returns the modules of schedulers.
+// schedulerModules returns the kernel module names of the given IPVS schedulers.
 func schedulerModules[S ~string](schedulers []S) (names []string) {
 	for _, scheduler := range schedulers {
 		names = append(names, schedulerPrefix+string(scheduler))
@@ -28,8 +28,8 @@ func schedulerModules[S ~string](schedulers []S) (names []string) {
 	return names
 }
 
-// missingSchedulers returns the scheduler modules that the kernel neither has nor can load, and those of which
-// that is unknown.
+// missingSchedulers returns the scheduler modules that the kernel does not have and cannot load, and separately those
+// for which that cannot be determined.
 func (s hostChecker) missingSchedulers(names []string) (missing, unknown []string) {
 	missing = s.modules.filterByState(names, moduleMissing)
 	for _, name := range s.modules.filterByState(names, moduleUnknown) {
@@ -47,7 +47,8 @@ func (s hostChecker) missingSchedulers(names []string) (missing, unknown []strin
 	return missing, unknown
 }
 
-// schedulerFinding looks for the modules of schedulers. ifMissing is the state without one of them.
+// schedulerFinding completes a finding with the state of the given scheduler modules. ifMissing is the finding's state
+// if a module is missing.
 func (s hostChecker) schedulerFinding(finding sysctl.Finding, names []string, ifMissing sysctl.State) sysctl.Finding {
 	missing, unknown := s.missingSchedulers(names)
 	switch {
@@ -63,12 +64,13 @@ func (s hostChecker) schedulerFinding(finding sysctl.Finding, names []string, if
 	return finding
 }
 
-// hasIPVS reports whether the kernel has IPVS or can load it. Otherwise that is a finding of its own.
+// hasIPVS reports whether the kernel has IPVS or can load it. If not, another finding reports that, and the scheduler
+// checks are skipped.
 func (s hostChecker) hasIPVS() bool {
 	return s.ipvs != nil || s.modules.state("ip_vs") == moduleLoadable
 }
 
-// checkPoolSchedulers looks for all schedulers that pools may name.
+// checkPoolSchedulers checks for the modules of all IPVS schedulers that a VIPPool can specify.
 func (s hostChecker) checkPoolSchedulers() []sysctl.Finding {
 	if !s.hasIPVS() {
 		return nil
@@ -83,7 +85,7 @@ func (s hostChecker) checkPoolSchedulers() []sysctl.Finding {
 	}
 }
 
-// checkFileSchedulers looks for the schedulers that the file of fairlead-lb names.
+// checkFileSchedulers checks for the modules of the IPVS schedulers that lb.yaml uses.
 func (s hostChecker) checkFileSchedulers(schedulers []string) []sysctl.Finding {
 	if !s.hasIPVS() || len(schedulers) == 0 {
 		return nil
@@ -92,7 +94,7 @@ func (s hostChecker) checkFileSchedulers(schedulers []string) []sysctl.Finding {
 	return []sysctl.Finding{s.schedulerFinding(finding, schedulerModules(schedulers), sysctl.NeedsYou)}
 }
 
-// loadCommandName is the command of the process in which schedulerLoader loads a scheduler.
+// loadCommandName is the hidden subcommand that schedulerLoader runs in a child process to load a scheduler module.
 const loadCommandName = "load-scheduler"
 
 func loadCommand() *cobra.Command {
@@ -103,15 +105,16 @@ func loadCommand() *cobra.Command {
 }
 
 const (
-	// loadAttempts gives a slow node time: the kernel goes on loading after an attempt has ended.
+	// loadAttempts allows retries on a slow node, where the kernel keeps loading the module after the child process has
+	// exited.
 	loadAttempts = 3
 	loadTimeout  = 20 * time.Second
 )
 
-// schedulerLoader loads ipvs.DeadlockingSchedulers on nodes where Prepare has not. Only the end of a
-// process ends the deadlock, so another process asks the kernel.
+// schedulerLoader loads ipvs.DeadlockingSchedulers on nodes where Prepare has not loaded them. It does so in a child
+// process, because the deadlock that loading can cause ends only when the requesting process exits.
 type schedulerLoader struct {
-	noModule sync.Map // schedulers that are built in or missing
+	noModule sync.Map // schedulers that are built in or missing, so that loading need not be tried again
 }
 
 func (l *schedulerLoader) load(scheduler string) (err error) {
@@ -137,7 +140,7 @@ func (l *schedulerLoader) load(scheduler string) (err error) {
 	return err
 }
 
-// moduleIsLive reports whether a module is loaded and has finished its start.
+// moduleIsLive reports whether a kernel module is loaded and has finished initializing.
 func moduleIsLive(module string) bool {
 	state, _ := os.ReadFile("/sys/module/" + module + "/initstate") // only loaded modules have the file
 	return strings.TrimSpace(string(state)) == "live"

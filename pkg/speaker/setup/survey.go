@@ -19,14 +19,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// hostChecker checks a node. It changes nothing, and makes no request for which the kernel could load a
-// module: a node may deadlock on that (see ipvs.DeadlockingSchedulers), and modules stay.
+// hostChecker implements the "check" command. It changes nothing, and avoids all requests that could make the kernel
+// load a module: loading can deadlock the node (see ipvs.DeadlockingSchedulers), and the module would stay loaded.
 type hostChecker struct {
-	*Layers // only those that exist already
+	*Layers // opens only the kernel subsystems that are already loaded
 	modules *modules
 }
 
-// Check prints the findings about a speaker's node. more adds findings of the program.
+// Check checks a speaker's node and prints the findings. Each function in more adds one further finding.
 func Check(ctx context.Context, node *Node, more ...func(*Layers) sysctl.Finding) error {
 	return Report(os.Stdout, Findings(ctx, node, more...))
 }
@@ -48,11 +48,12 @@ type File struct {
 	VIPs       []*v1alpha1.VIP
 	Needs      model.Needs
 	Schedulers []string
-	// DSRPackets has a client's SYN for each frontend that the host may forward by DSR.
+	// DSRPackets holds an example client SYN for each frontend that may use direct server return (DSR), to test against
+	// the firewall rules.
 	DSRPackets []firewall.Packet
 }
 
-// Survey returns the findings about a host of fairlead-lb.
+// Survey checks a host that runs fairlead-lb, and returns the findings.
 func Survey(ctx context.Context, node *Node, file File) []sysctl.Finding {
 	s := hostChecker{&Layers{node: node, standaloneNeeds: file.Needs}, hostModules()}
 	defer s.Close()
@@ -69,7 +70,7 @@ func Survey(ctx context.Context, node *Node, file File) []sysctl.Finding {
 	return append(findings, s.checkDSRFirewall(file.DSRPackets)...)
 }
 
-// Report writes findings. The error says how many need a person.
+// Report prints the findings as a table. It returns an error if an administrator has to fix any of them.
 func Report(w io.Writer, findings []sysctl.Finding) error {
 	fmt.Fprint(w, sysctl.Render(findings))
 	if missing := sysctl.Missing(findings); len(missing) > 0 {
@@ -78,11 +79,13 @@ func Report(w io.Writer, findings []sysctl.Finding) error {
 	return nil
 }
 
-// inspectRequirements finds what Layers.checkRequirements finds, and opens the layers that exist.
+// inspectRequirements returns the same findings as Layers.checkRequirements, but does not load modules or create the
+// network namespace.
 func (s hostChecker) inspectRequirements() []sysctl.Finding {
 	checks := s.checks()
 	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
-	// A running speaker has loaded the modules of its rules. fairlead-lb may run with a file that needs fewer.
+	// Try the nftables rules only if that cannot load a module. A running speaker has already loaded all of them, but a
+	// running fairlead-lb may use a configuration that needs fewer.
 	tried := !s.modules.mayLoad(s.nftModules()...) || (s.node.isLocked() && s.hasLoadedRules())
 	if !tried {
 		checks.NFTables = nil
@@ -136,8 +139,8 @@ func (s hostChecker) findIPVS() error {
 	return nil
 }
 
-// addNFTModuleState adds what the modules tell to a finding without a problem. tried says that the kernel
-// has accepted the basic rules.
+// addNFTModuleState updates an OK "nftables" finding with the state of the nftables modules. tried is true if the
+// kernel has accepted Fairlead's basic rules in a test.
 func (s hostChecker) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 	missing, unknown := s.modules.filterByState(s.nftModules(), moduleMissing), s.modules.filterByState(s.nftModules(), moduleUnknown)
 	switch {
@@ -157,7 +160,8 @@ func (s hostChecker) addNFTModuleState(finding *sysctl.Finding, tried bool) {
 	}
 }
 
-// explainByMissingModules names the modules for whose lack the kernel may have refused the rules.
+// explainByMissingModules adds to a finding the missing modules that may explain why the kernel rejected the nftables
+// rules.
 func explainByMissingModules(finding *sysctl.Finding, refusal error, m *modules, names []string) {
 	if refusal == nil || errors.Is(refusal, unix.EPERM) {
 		return
@@ -179,7 +183,8 @@ func describeNotLoaded(modules []string) string {
 	return "kernel modules are not loaded (they may be built in): " + strings.Join(modules, ", ")
 }
 
-// Older kernels cannot change the port of an SCTP packet, and refuse the basic rules.
+// The oldest supported Linux version. Older kernels cannot rewrite the port of an SCTP packet, and therefore reject
+// Fairlead's basic nftables rules.
 const oldestMajor, oldestMinor = 5, 10
 
 func checkKernelVersion(release string) sysctl.Finding {
@@ -198,7 +203,7 @@ func checkKernelVersion(release string) sysctl.Finding {
 	return finding
 }
 
-// checkDeviceModules looks for the modules of the devices that some VIPs need.
+// checkDeviceModules checks for the modules dummy, sit and veth, which only some features need.
 func (s hostChecker) checkDeviceModules() sysctl.Finding {
 	finding := sysctl.Finding{
 		What: "devices", State: sysctl.OK,
@@ -227,7 +232,7 @@ func (s hostChecker) checkDeviceModules() sysctl.Finding {
 	return finding
 }
 
-// HasCilium reports whether Cilium connects the pods of this node.
+// HasCilium reports whether this node's network plugin is Cilium.
 func HasCilium() bool { return exists("/sys/class/net/cilium_host") }
 
 func exists(path string) bool {

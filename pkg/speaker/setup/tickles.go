@@ -13,7 +13,8 @@ func (n *Node) AddTickleFlag(flags *pflag.FlagSet) {
 			"Clients that are waiting for data then hang instead of reconnecting")
 }
 
-// tickles returns datapath.Kernel.Tickles.
+// tickles returns the kernel access for tickle ACKs, which prompt idle TCP clients to reconnect. It returns nil with
+// --no-tickle.
 func (l *Layers) tickles() tickle.Kernel {
 	if l.node.NoTickle {
 		return nil

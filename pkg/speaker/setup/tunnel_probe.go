@@ -11,18 +11,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// ProbePassed reports whether the kernel has seen the packet of a tunnel probe at a step: see package tunnelprobe.
+// ProbePassed reports whether the tunnel probe with the given number has reached a step of its path through nftables
+// (see package tunnelprobe).
 func (l *Layers) ProbePassed(step model.ProbeStep, number uint32) (bool, error) {
 	return l.table.ProbePassed(step, number)
 }
 
-// tunnelFailuresFile returns the file in which the speaker tells Check why tunnel probes fail.
+// tunnelFailuresFile returns the path of the file in which the speaker stores its failed tunnel probes for the "check"
+// command.
 func (n *Node) tunnelFailuresFile() string { return filepath.Join(n.StateDir, "tunnels") }
 
-// RecordTunnelFailures stores the failures of the speaker's tunnel probes for Check. The heartbeat has them too, so a
-// failure to store them does no harm.
+// RecordTunnelFailures stores the speaker's failed tunnel probes for the "check" command. It ignores write errors,
+// because the heartbeat also lists the failures.
 func (n *Node) RecordTunnelFailures(failures model.TunnelFailures) {
-	text, _ := json.Marshal(failures) // strings always have a JSON form
+	text, _ := json.Marshal(failures) // cannot fail for this type
 	if len(failures) == 0 {
 		_ = os.Remove(n.tunnelFailuresFile())
 	} else if os.MkdirAll(n.StateDir, 0o755) == nil {
@@ -32,9 +34,9 @@ func (n *Node) RecordTunnelFailures(failures model.TunnelFailures) {
 
 // tunnelProbeFindings returns a finding for each failure of the speaker's tunnel probes.
 func (n *Node) tunnelProbeFindings() (findings []sysctl.Finding) {
-	recorded, _ := os.ReadFile(n.tunnelFailuresFile()) // there is no file without a failure
+	recorded, _ := os.ReadFile(n.tunnelFailuresFile()) // the file exists only while a tunnel probe fails
 	var failures model.TunnelFailures
-	_ = json.Unmarshal(recorded, &failures) // the heartbeat has what cannot be read here
+	_ = json.Unmarshal(recorded, &failures) // ignore a corrupt file: the heartbeat also lists the failures
 	for _, failure := range failures {
 		which := strings.Join(failure.Frontends, ", ")
 		if which == "" {

@@ -1,5 +1,5 @@
-// Package vipstatus writes the status of VIPs in the background, so that the datapath never waits for the API server.
-// The speaker decides what a status says.
+// Package vipstatus writes the status of VIP objects in the background, so that the datapath never waits for the API
+// server. Package speaker decides the content of each status.
 package vipstatus
 
 import (
@@ -18,25 +18,24 @@ import (
 )
 
 const (
-	// statusWriters is how many statuses are written at the same time. After the first
-	// statusBurst, at most statusRate statuses are written each second. Statuses inform people.
-	// While a node takes over hundreds of VIPs, the API server and the processors have more urgent
-	// work, such as the heartbeats.
+	// At most statusWriters statuses are written concurrently, at statusRate per second after a burst of statusBurst.
+	// Statuses are only informational. While a node takes over hundreds of VIPs, they must not take API server and CPU
+	// time from urgent work such as heartbeats.
 	statusWriters = 8
 	statusRate    = 50
 	statusBurst   = 50
-	// maxElectorWait is how long statuses wait while the elector is busy, and electorPollInterval is how often
-	// the Writer checks the elector. While a node takes over hundreds of VIPs, the node has more
-	// urgent requests than statuses, and the watchers have more urgent events.
+	// maxElectorWait limits how long status writes are postponed while the elector is busy, which the Writer checks
+	// every electorPollInterval. If it is too short, status writes and their watch events compete with a failover of
+	// hundreds of VIPs. If it is too long, statuses stay out of date.
 	maxElectorWait      = 5 * time.Second
 	electorPollInterval = 20 * time.Millisecond
-	// failureLogEvery limits how often the log says that statuses cannot be written.
+	// failureLogEvery is the minimum time between two log messages about failed status writes.
 	failureLogEvery = time.Minute
 	// retryAfter is the wait before failed writes are tried again.
 	retryAfter = time.Second
 )
 
-// Cluster has the VIP objects: see speaker.Cluster.
+// Cluster reads VIP objects and writes their status. It is a subset of speaker.Cluster.
 type Cluster interface {
 	VIP(name string) *v1alpha1.VIP
 	WriteVIPStatus(ctx context.Context, vip *v1alpha1.VIP, report kube.VIPReport) error
@@ -45,7 +44,7 @@ type Cluster interface {
 // Config configures a Writer.
 type Config struct {
 	Cluster Cluster
-	// Report returns the latest status of a VIP. It is empty if another node writes it.
+	// Report returns the status to write for a VIP. The report is empty if another node is responsible for that status.
 	Report func(vip string) kube.VIPReport
 	// Busy reports whether the elector has urgent work.
 	Busy     func() bool
@@ -54,16 +53,16 @@ type Config struct {
 	}
 }
 
-// Writer is a queue of VIPs whose status is out of date.
+// Writer queues the VIPs whose status is out of date, and writes their status.
 type Writer struct {
 	config      Config
 	rateLimiter kube.Pace
 	wakeUp      chan struct{}
 
-	failureLoggedAt time.Time // when the log last said that statuses cannot be written; used by Run
+	failureLoggedAt time.Time // when a failed write was last logged; only Run uses it
 
 	mu      sync.Mutex
-	pending map[string]bool // VIPs whose status to write
+	pending map[string]bool // names of the VIPs whose status must be written
 }
 
 // NewWriter returns a Writer with an empty queue.
@@ -73,7 +72,7 @@ func NewWriter(config Config) *Writer {
 	}
 }
 
-// Queue asks for a write of a VIP's status. It does not block, and any goroutine may call it.
+// Queue schedules a write of a VIP's status. It does not block, and is safe for concurrent use.
 func (w *Writer) Queue(vip string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,7 +100,7 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
-// waitWhileElectorIsBusy waits while the elector is busy.
+// waitWhileElectorIsBusy returns when the elector has no urgent work, or after maxElectorWait.
 func (w *Writer) waitWhileElectorIsBusy(ctx context.Context) {
 	for until := time.Now().Add(maxElectorWait); w.config.Busy() && time.Now().Before(until) &&
 		ctx.Err() == nil; {
@@ -116,7 +115,7 @@ func (w *Writer) writeAll(ctx context.Context) bool {
 	w.pending = map[string]bool{}
 	w.mu.Unlock()
 	var work sync.WaitGroup
-	var failure error // any one of the failures; guarded by mu
+	var failure error // the last error of any write; guarded by mu
 	slots := make(chan struct{}, statusWriters)
 	for name := range pending {
 		if w.rateLimiter.Wait(ctx) != nil {
@@ -140,7 +139,7 @@ func (w *Writer) writeAll(ctx context.Context) bool {
 	return len(w.pending) == 0
 }
 
-// logFailure logs that statuses cannot be written, at most once in failureLogEvery.
+// logFailure logs a failed status write, at most once per failureLogEvery.
 func (w *Writer) logFailure(ctx context.Context, failure error) {
 	if failure == nil {
 		w.failureLoggedAt = time.Time{}
@@ -153,11 +152,11 @@ func (w *Writer) logFailure(ctx context.Context, failure error) {
 	}
 }
 
-// write writes the status of a VIP. It also makes an event if the holder has changed.
+// write writes the status of a VIP, and emits an event if the holder has changed.
 func (w *Writer) write(ctx context.Context, name string) error {
 	report := w.config.Report(name)
 	if report.Reason == "" {
-		return nil // another node reports the VIP now
+		return nil // another node has become responsible for this status
 	}
 	vip := w.config.Cluster.VIP(name)
 	if vip == nil {
@@ -166,7 +165,8 @@ func (w *Writer) write(ctx context.Context, name string) error {
 	if err := w.config.Cluster.WriteVIPStatus(ctx, vip, report); err != nil {
 		return err
 	}
-	// The first holder of a new VIP is in the status and in an event of the Service, so a third write would add nothing.
+	// Emit no event for the first holder of a new VIP, because the VIP's status and an event on the Service already
+	// name it.
 	isNew := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld) == nil
 	if !isNew && report.Node != "" && vip.Status.Node != report.Node {
 		w.config.Recorder.Event(vip, corev1.EventTypeNormal, report.Reason, report.Message)

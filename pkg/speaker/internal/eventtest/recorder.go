@@ -1,4 +1,4 @@
-// Package eventtest keeps the events of a speaker's parts for their tests.
+// Package eventtest provides a fake event recorder for the tests of the speaker's subpackages.
 package eventtest
 
 import (
@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Recorder has a line for each event.
+// Recorder stores each event as one line of text.
 type Recorder struct{ Events []string }
 
 // Event implements speaker.Recorder.
