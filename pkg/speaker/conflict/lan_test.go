@@ -60,12 +60,12 @@ func TestVIPProbedByTheElectorIsNotProbedAgain(t *testing.T) {
 	})
 }
 
-// TestVIPWithoutARecentHolderIsProbed has VIPs whose status still names the last holder.
-// Another cluster may have taken the addresses meanwhile.
+// TestVIPWithoutARecentHolderIsProbed uses VIPs whose status still names their last holder. They need a probe anyway,
+// because another cluster may have taken the addresses meanwhile.
 func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 	for name, c := range map[string]struct {
 		holder  string
-		unheard time.Duration // of n2
+		unheard time.Duration // the time since n2 last renewed its heartbeat
 	}{
 		"VIP released by this node":    {"n1", 0},
 		"holder without any heartbeat": {"n3", 0},
@@ -89,7 +89,8 @@ func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 	}
 }
 
-// TestVIPReleasedAMomentAgoIsNotProbed releases VIPs as during a short outage of the API server.
+// TestVIPReleasedAMomentAgoIsNotProbed releases VIPs and takes them again, as happens during a short outage of the API
+// server.
 func TestVIPReleasedAMomentAgoIsNotProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
@@ -113,7 +114,8 @@ func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
-		// n2 held the VIP and has not unbound the VIP yet. The election chooses the next holder.
+		// n2 is the previous holder, and has not unbound the VIP yet. That is not a conflict, because the election has
+		// chosen the new holder.
 		l.kernel.Announcer.Use(addressClaim(vip6, peerMAC))
 		l.vips[1].Status.Node = "n2"
 		l.admits(vip6)
@@ -156,7 +158,8 @@ func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 	})
 }
 
-// TestASearchingPeerCausesNoConflict: n2 asks for the VIPs, because this speaker was slow to answer.
+// In TestASearchingPeerCausesNoConflict, n2 sends ARP probes for the VIPs because this speaker was slow to answer its
+// keepalives.
 func TestASearchingPeerCausesNoConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
@@ -206,7 +209,7 @@ func TestSpeakerYieldsANewVIPToAForeignHost(t *testing.T) {
 		if text, refused := l.message(vip4); !refused || !strings.Contains(text, foreignMAC) {
 			t.Errorf("refused: %v, the message is %q", refused, text)
 		}
-		// the foreign host released the address, too
+		// The foreign host has released the address too.
 		later(probesToClearConflict * (probeInterval + probeJitter + conflictCheckEvery))
 		l.admits(vip4, vip6)
 	})
@@ -257,8 +260,8 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 	})
 }
 
-// TestHolderAnnouncesAVIPWhenASecondHolderLetsGo passes the probe that a node sends after it
-// unbound a VIP. Both kinds of electors need the announcement.
+// TestHolderAnnouncesAVIPWhenASecondHolderLetsGo delivers the probe that a node sends after it has unbound a VIP. The
+// holder must repeat its gratuitous ARP, with either kind of elector.
 func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
 	for _, probed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -141,9 +141,8 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 	return time.Since(known.since), known.drained || gone
 }
 
-// LongTerminating returns the pods that have been terminating for at least plan.ArrivalPeriod. When a VIP moves to this
-// node, the plan does not look for existing connections on these pods, because too many newer connections would hash to
-// them by mistake.
+// LongTerminating returns the pods that have been terminating for at least plan.ArrivalPeriod. If their VIP moves, its
+// new node sends no connections to them, so their clients get no tickle ACK.
 func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

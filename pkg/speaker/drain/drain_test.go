@@ -24,7 +24,7 @@ var (
 	node2Ended = []string{"10.87.0.1:8080 1"}
 )
 
-// drained returns node n3 after the removal of a backend with connections. One backend is left.
+// drained returns node n3 just after one of its two backends was removed while it had connections.
 func drained(t *testing.T, holds bool, connections int) *node {
 	n := ingress(t)
 	n.vip.Spec.Frontends[0].HealthCheck = nil
@@ -35,7 +35,7 @@ func drained(t *testing.T, holds bool, connections int) *node {
 	return n
 }
 
-// want reconciles and compares the weights.
+// want runs a reconcile, and fails the test unless the backends have the expected weights.
 func (n *node) want(holds bool, want []string) {
 	n.Helper()
 	if got := n.reconcile(holds); !slices.Equal(got, want) {
@@ -50,7 +50,7 @@ func (n *node) count() {
 	}
 }
 
-// pass lets time pass for draining backends.
+// pass advances the drain timers.
 func (n *node) pass(time time.Duration) {
 	for _, drain := range n.drains.draining {
 		drain.since = drain.since.Add(-time)
@@ -83,7 +83,7 @@ func TestReturningBackendStopsDraining(t *testing.T) {
 		n.want(true, bothServe)
 		n.pass(time.Hour)
 		n.nodes = gone
-		n.want(true, node2Ends) // a new drain with its full time
+		n.want(true, node2Ends) // a new drain starts with the full timeout
 	})
 }
 
@@ -91,7 +91,7 @@ func TestStandbyDrainsBackendsUntilTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := drained(t, false, 0)
 		n.count()
-		n.want(false, node2Ends) // another node has the connections
+		n.want(false, node2Ends) // a standby cannot count the connections, so it keeps the backend
 		n.pass(300 * time.Second)
 		n.want(false, node2Ended)
 		if len(n.events.Events) != 0 {
@@ -117,8 +117,8 @@ func TestRestartedSpeakerContinuesDrains(t *testing.T) {
 	})
 }
 
-// While all backends are down, all get connections. The drain time of a backend starts when another
-// backend is up again.
+// While all backends are down, they all get connections. So a backend starts to drain only when another backend has
+// recovered.
 func TestDrainStartsWhenAnotherBackendRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := ingress(t)
@@ -131,7 +131,7 @@ func TestDrainStartsWhenAnotherBackendRecovers(t *testing.T) {
 		n.checker.Fail(n.target("10.87.0.1:1936"), "")
 		n.want(true, node2Ends)
 		n.count()
-		// a backend that is down may return, so it stays without connections, too
+		// A backend that is down may recover, so it stays in IPVS even when it has no connections.
 		n.want(true, node2Ends)
 		if draining := n.draining.value; draining != 0 {
 			t.Errorf("the metric says that %v backends drain", draining)

@@ -12,12 +12,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// podDrain is a drain of a pod in a phase of the pod's life.
+// podDrain returns the drain of a pod in the given phase.
 func podDrain(pod string, phase plan.PodPhase) plan.Drain {
 	return plan.Drain{Frontend: web80, Backend: netip.MustParseAddrPort(pod), Pod: phase}
 }
 
-// drainPods makes the drains of a speaker whose last plan drains some pods.
+// drainPods returns a Tracker whose last plan has the given drains.
 func drainPods(t *testing.T, draining ...plan.Drain) *Tracker {
 	d := ingress(t).drains
 	d.Update(nil, nil, plan.Result{Draining: draining})
@@ -52,7 +52,7 @@ func TestUnlistedPodDrainsWhileItAnswers(t *testing.T) {
 			}
 			return pod.Addr == alive.Backend || !silent
 		}
-		for _, silent = range []bool{true, false, true} { // one answer between two silences
+		for _, silent = range []bool{true, false, true} { // one answered probe between two unanswered ones
 			d.probePods(t.Context())
 		}
 		if _, gone := d.Progress(dead); gone {
@@ -125,7 +125,8 @@ func TestUnlistedPodIsProbedAtOnePort(t *testing.T) {
 	})
 }
 
-// BenchmarkProbePods probes a thousand pods with ten ports each. The plan waits while they are recorded.
+// BenchmarkProbePods probes a thousand pods with ten ports each. The time matters, because the planner is blocked while
+// the results are recorded.
 func BenchmarkProbePods(b *testing.B) {
 	d := &Tracker{notify: func() {}, draining: map[backendKey]*backendState{}}
 	d.podAnswers = func(context.Context, model.Target) bool { return true }

@@ -14,7 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/outlier"
 )
 
-// failingChecker finds every backend down.
+// failingChecker reports every backend as down.
 type failingChecker struct{ Checker }
 
 func (failingChecker) Verdict(model.Target) healthcheck.Verdict {

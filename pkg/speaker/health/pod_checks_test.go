@@ -8,7 +8,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// The script backend-policy has the exchange between nodes.
+// The script backend-policy in e2e/scripts tests how nodes exchange these results.
 
 func TestAHeartbeatNamesEveryFailedPodInLimitedSpace(t *testing.T) {
 	sound := netip.MustParseAddrPort("10.1.1.1:80")

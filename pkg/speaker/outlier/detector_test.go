@@ -8,7 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// ejectedWithin leaves the kernel's counters their part of the 10 s that the manual promises.
+// The manual promises an ejection within 10 s. ejectedWithin is shorter, because the kernel's counters take the rest of
+// that time.
 const ejectedWithin, reportedWithin = 6 * time.Second, 20 * time.Second
 
 const refusedNote = "refused 203.0.113.9"
@@ -51,7 +52,7 @@ func TestWhatFollowsFromTheProbes(t *testing.T) {
 	}
 }
 
-// An ejected server would never return, because no probe of it can pass.
+// A server that denies all probes must not be ejected, because it could never pass a probe and be restored.
 func TestServersThatAdmitNoProbeAreNeverEjected(t *testing.T) {
 	inSite(t, func(s *site) {
 		s.web.pods = []habit{dropsProbesAndIsSilent, dropsProbes}

@@ -26,7 +26,7 @@ var (
 	outsider = netip.MustParseAddr("203.0.113.9")
 )
 
-// habit is what a pod does with connections to a port.
+// habit is how a simulated pod responds to connections on a port.
 type habit int
 
 const (
@@ -41,28 +41,28 @@ const (
 	limitsTheVIP
 )
 
-// testPort is a port of the only Service. clients and outsiders are the connections to each pod in an interval. All pods
-// refuse the outsiders.
+// testPort is a port of the test's only Service. clients and outsiders are the numbers of connections to each pod per
+// interval. All pods refuse the connections of outsiders.
 type testPort struct {
 	pods               []habit
 	clients, outsiders uint64
 	udp                bool
 }
 
-// site is a holder with its pods and its clients.
+// site simulates a VIP holder with its pods and clients.
 type site struct {
 	*testing.T
 	detector *Detector
 
-	mu     sync.Mutex // the test holds it, except while it waits
+	mu     sync.Mutex // held by the test, except while it waits
 	ports  map[uint16]*testPort
 	web    *testPort // port 80
 	policy model.OutlierPolicy
 	off    bool
-	probes map[int]int // by pod
+	probes map[int]int // the number of probes that each pod has received
 }
 
-// inSite runs a test in virtual time, after a minute in which three sound pods have had clients.
+// inSite runs a test in virtual time. Before it starts, three healthy pods have served clients for a minute.
 func inSite(t *testing.T, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &site{T: t, web: &testPort{pods: make([]habit, 3), clients: 2}, policy: model.OutlierPolicy{MayEject: true}, probes: map[int]int{}}

@@ -12,7 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// kernelFiles returns the files of a kernel that has loaded no module. Its index has all modules but some.
+// kernelFiles returns the files of a kernel that has no module loaded. Its modules.dep lists all modules except those
+// in without.
 func kernelFiles(without ...string) fstest.MapFS {
 	var index strings.Builder
 	for _, name := range slices.Concat(preparedModules, []string{"ip_vs", "dummy", "sit"}) {
@@ -113,7 +114,7 @@ func TestAReloadIsRejectedForAMissingModule(t *testing.T) {
 	for module, want := range map[string]string{
 		"ip_vs_rr": "<nil>",
 		"sit":      "<nil>",
-		"ip_vs_mh": "modprobe -a ip_vs_mh ", // the index has it, but the kernel cannot load it
+		"ip_vs_mh": "modprobe -a ip_vs_mh ", // listed in modules.dep, but the kernel cannot load it
 		"dummy":    "modprobe -a dummy ",
 		"ip_vs_lc": "cannot check",
 	} {

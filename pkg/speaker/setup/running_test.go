@@ -63,7 +63,7 @@ func TestTheStateDirectoryShowsOnlyALivingProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	want("it listens on")
-	listener.SetUnlinkOnClose(false) // as after a kill
+	listener.SetUnlinkOnClose(false) // leave the socket file behind, as a killed process would
 	_ = listener.Close()
 	want("")
 }

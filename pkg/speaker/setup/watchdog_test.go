@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// thread is /proc/self/task with one thread.
+// thread simulates /proc/self/task for a process with one thread.
 type thread struct {
 	state    string
 	call     int

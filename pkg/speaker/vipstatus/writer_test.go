@@ -17,7 +17,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// TestAPIServerOutageLogsOneError expects one log line for all VIPs and attempts.
+// TestAPIServerOutageLogsOneError expects a single log line, however many VIPs and attempts fail.
 func TestAPIServerOutageLogsOneError(t *testing.T) {
 	logger := ktesting.NewLogger(t, ktesting.NewConfig(ktesting.BufferLogs(true)))
 	ctx := klog.NewContext(t.Context(), logger)
