@@ -2,18 +2,19 @@ package model
 
 import "net/netip"
 
-// Connection is an established TCP connection that passes a node.
+// Connection is an established TCP connection that passes through a node.
 type Connection struct {
-	// Client has connected to To, and reaches Backend. Without NAT, Backend is To for conntrack.
+	// Client has connected to the address To, and is forwarded to Backend. If the connection was read from conntrack
+	// and has no NAT, Backend equals To.
 	Client, To, Backend netip.AddrPort
 
-	// Only conntrack knows the other fields.
+	// The remaining fields are set only if the connection was read from conntrack.
 
 	// SourceIP is the address that the backend sees.
 	SourceIP netip.Addr
-	// Replied says that this node has seen a packet of the backend.
+	// Replied is true if this node has seen a packet from the backend.
 	Replied bool
-	// DNAT says that a rule has chosen the backend, and not IPVS.
+	// DNAT is true if a netfilter DNAT rule, rather than IPVS, has chosen the backend.
 	DNAT bool
 }
 

@@ -5,7 +5,8 @@ import (
 	"net/netip"
 )
 
-// Egress is the SNAT of a pod of this node: its connections to some networks outside the cluster get a VIP as source IP.
+// Egress is the SNAT for one pod on this node: its connections to Destinations outside the cluster use the VIP as
+// source IP.
 type Egress struct {
 	Pod, VIP     netip.Addr
 	Destinations Networks

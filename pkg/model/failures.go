@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Failures is the error of an operation that failed for some addresses, and worked for all others.
+// Failures is the error of an operation that failed for some addresses and succeeded for all others.
 type Failures map[netip.Addr]error
 
 // Err returns the failures as an error, or nil if there are none.
@@ -20,7 +20,7 @@ func (f Failures) Err() error {
 
 func (f Failures) Error() string { return errors.Join(f.Unwrap()...).Error() }
 
-// Unwrap returns the errors in the order of their addresses. Consecutive errors with one text count once.
+// Unwrap returns the errors sorted by address. Consecutive errors with the same text are returned only once.
 func (f Failures) Unwrap() (all []error) {
 	for _, addr := range slices.SortedFunc(maps.Keys(f), netip.Addr.Compare) {
 		all = append(all, f[addr])
@@ -28,8 +28,8 @@ func (f Failures) Unwrap() (all []error) {
 	return slices.CompactFunc(all, func(a, b error) bool { return a.Error() == b.Error() })
 }
 
-// FailureOf returns the part of an error that concerns an address: its entry if the error has
-// Failures, and otherwise the whole error.
+// FailureOf returns the error for one address. If err wraps a Failures, that is the address's entry, which may be nil.
+// Otherwise it is err itself.
 func FailureOf(err error, addr netip.Addr) error {
 	if failures, some := errors.AsType[Failures](err); some {
 		return failures[addr]

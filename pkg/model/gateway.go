@@ -9,18 +9,19 @@ import (
 
 // Gateway is a next hop of a default route.
 type Gateway struct {
-	// Addr has its interface as zone if it is a link-local IPv6 address.
+	// Addr includes the interface as its zone if it is a link-local IPv6 address.
 	Addr      netip.Addr
 	Interface string
-	// ForIPv6 is the family of the route. Backup says that a default route has a lower metric.
+	// ForIPv6 is true for the gateway of an IPv6 route. Backup is true if another default route has a lower metric.
 	ForIPv6, Backup bool
 }
 
-// VIPGateway is the router through which packets with certain VIPs as source leave the node.
+// VIPGateway is the router for the packets that leave the node with certain VIPs as source IP.
 type VIPGateway struct {
 	Addr      netip.Addr // without a zone
 	Interface string
-	// Network is on the link of Interface. It may be invalid, and is needed if the node has no address there.
+	// Network is the gateway's subnet on Interface. It may be the zero value, unless the node has no address in that
+	// subnet.
 	Network netip.Prefix
 }
 
@@ -29,32 +30,36 @@ func (g VIPGateway) Compare(other VIPGateway) int {
 	return cmp.Or(g.Addr.Compare(other.Addr), cmp.Compare(g.Interface, other.Interface), g.Network.Compare(other.Network))
 }
 
-// GatewayRoute is a gateway with its VIPs.
+// GatewayRoute is a gateway together with the VIPs that use it.
 type GatewayRoute struct {
 	VIPGateway
-	// Slot selects the routing table and the marks of the gateway: see AssignGatewaySlots.
+	// Slot is a small number from which the gateway's routing table and packet marks are derived (see
+	// AssignGatewaySlots).
 	Slot int
 	VIPs []netip.Addr // sorted
 }
 
-// GatewaySlots is the largest number of gateways of one program. A speaker has the first slots, and fairlead-lb the next.
+// GatewaySlots is the maximum number of gateways per program. A speaker uses the first GatewaySlots slots, and
+// fairlead-lb the next, so that both can run on one host.
 const GatewaySlots = 32
 
-// Packets that the node forwards get the VIP as source only after routing. So nftables marks them, and a routing rule
-// finds the gateway by the mark: see pkg/datapath/nftables/rules/gateway.nft.
+// A forwarded packet gets the VIP as its source IP only after routing, so a routing rule cannot match on that address.
+// Instead nftables marks the packet, and the rule selects the gateway by the mark (see
+// pkg/datapath/nftables/rules/gateway.nft).
 const (
 	gatewayOutbound Mark = 0xfa000080
 	gatewayInbound  Mark = 0xfa0000c0
 )
 
-// OutboundMark is the mark of packets that will have a VIP of the gateway as source.
+// OutboundMark returns the mark for packets that will get one of the gateway's VIPs as source IP.
 func (r GatewayRoute) OutboundMark() Mark { return gatewayOutbound | Mark(r.Slot) }
 
-// InboundMark is the mark of packets that had a VIP of the gateway as destination. Reverse path filters need it.
+// InboundMark returns the mark for packets that were addressed to one of the gateway's VIPs. The reverse path filter
+// needs it to find the gateway's route.
 func (r GatewayRoute) InboundMark() Mark { return gatewayInbound | Mark(r.Slot) }
 
-// AssignGatewaySlots gives each of some sorted gateways a slot from first on, and drops the gateways for which none is
-// left. The slot is a hash of the gateway, so it rarely changes when another gateway comes or goes.
+// AssignGatewaySlots assigns each of the sorted routes a slot number, starting at first. Routes beyond GatewaySlots are
+// dropped. The slot is a hash of the gateway's address, so it rarely changes when another gateway is added or removed.
 func AssignGatewaySlots(routes []GatewayRoute, first int) []GatewayRoute {
 	routes = routes[:min(len(routes), GatewaySlots)]
 	var taken [GatewaySlots]bool

@@ -31,14 +31,14 @@ func (t CheckType) Transport() Protocol {
 // Check configures the health check of a backend. Equal values mean the same check.
 type Check struct {
 	Type CheckType
-	// Path, Host and Codes belong to HTTP and HTTPS. Host is the Host header and the TLS server
-	// name. If Host is empty, the header contains the address, and TLS sends no server name.
+	// Path, Host and Codes apply to HTTP and HTTPS checks. Host is used as the Host header and the TLS server name. If
+	// it is empty, the header contains the backend's address, and TLS sends no server name.
 	Path, Host string
 	Codes      StatusCodes
 	// Body must appear in the HTTP response.
 	Body string
-	// Verify enables checking of the HTTPS certificate with the authorities in CAs (PEM). If CAs
-	// is empty, the authorities of the system count.
+	// Verify enables verification of the HTTPS certificate against the CA certificates in CAs (PEM). If CAs is empty,
+	// the system's CAs are used.
 	Verify bool
 	CAs    string
 	// Payload is the UDP datagram to send. Reply must appear in the answer. If Reply is empty, no
@@ -46,19 +46,19 @@ type Check struct {
 	Payload, Reply string
 	// Service is the service name in a gRPC check.
 	Service string
-	// AwaitClose makes a TCP check close its side, and wait for any reaction. The kernel accepts connections for a
-	// program that hangs, but only the program closes them.
+	// AwaitClose makes a TCP check close its side of the connection, and wait for any reaction. That detects a hung
+	// server: the kernel still accepts connections for it, but only the server itself can close them.
 	AwaitClose bool
-	// ProxyProtocol begins each connection.
+	// ProxyProtocol is the version of the PROXY protocol header that the check sends first, or 0 for none.
 	ProxyProtocol ProxyProtocol
 	// Interval is the time between the starts of two checks. Timeout bounds each check.
 	Interval, Timeout time.Duration
-	// Retry is the time after a check whose result contradicts the verdict. 0 means Interval.
+	// Retry replaces Interval after a result that contradicts the backend's current state. 0 means Interval.
 	Retry time.Duration
 	// Rise and Fall are the numbers of consecutive results that turn a backend healthy and
 	// unhealthy.
 	Rise, Fall int
-	// MustPass says that a new backend gets no connections before the first result.
+	// MustPass is true if a new backend gets no connections until its first check has a result.
 	MustPass bool
 }
 
@@ -66,22 +66,23 @@ type Check struct {
 type Target struct {
 	Addr  netip.AddrPort
 	Check Check
-	// Source is the source IP of a check over TCP. By default the kernel chooses it. The tag keeps the digest of released files.
+	// Source is the source IP for checks that use TCP. If it is the zero value, the kernel chooses one. The JSON tag
+	// omits that value, so that a configuration keeps the digest that older releases compute for it.
 	Source netip.Addr `json:",omitzero"`
 }
 
-// PodChecks are the verdicts of a node on its own pods, if other nodes reach them through tunnels.
+// PodChecks holds a node's health check results for those of its own pods that other nodes reach through tunnels.
 type PodChecks struct {
-	// Starting says that a new speaker has not checked all pods yet.
+	// Starting is true if the speaker has just started, and has not checked all pods yet.
 	Starting bool `json:"starting,omitempty"`
 	// Failed are the addresses whose checks fail. Port 0 stands for all ports of a pod.
 	Failed []netip.AddrPort `json:"failed,omitempty"`
 }
 
-// AllPods replaces a list PodChecks.Failed that is too long.
+// AllPods is an entry of PodChecks.Failed that stands for every pod. It is used if the list would be too long.
 var AllPods = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 
-// Fails reports whether a check of an address may fail.
+// Fails reports whether Failed includes addr, either exactly or through a wildcard entry.
 func (c *PodChecks) Fails(addr netip.AddrPort) bool {
 	return slices.ContainsFunc(c.Failed, func(failed netip.AddrPort) bool {
 		return failed == addr || failed == netip.AddrPortFrom(addr.Addr(), 0) || failed == AllPods

@@ -2,9 +2,9 @@ package model
 
 import "net/netip"
 
-// IsolatedHosts are the source addresses of a host's own connections to its isolated datapath (see
-// package isolated). Pods also use the addresses if the network plugin translates pod addresses.
-// The IPv4 network is link-local; the IPv6 network is unique local with a random prefix.
+// IsolatedHosts are the subnets from which a host connects to its own datapath with --placement=isolated (see package
+// isolated). Connections from pods also come from these subnets if the network plugin masquerades them. The IPv4 subnet
+// is link-local, and the IPv6 subnet is a unique local one with a random prefix.
 var IsolatedHosts = []netip.Prefix{
 	netip.MustParsePrefix("169.254.74.72/29"),
 	netip.MustParsePrefix("fd5b:27e6:74d3::/126"),

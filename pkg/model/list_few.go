@@ -5,10 +5,11 @@ import (
 	"strings"
 )
 
-// ListFew names the first items and counts the others, as in "n1, n2, n3 and 7 more".
+// ListFew joins the first limit items and counts the rest, as in "n1, n2, n3 and 7 more".
 func ListFew(items []string, limit int) string { return JoinFew(items, ", ", limit, len(items)) }
 
-// JoinFew is like ListFew with another separator, or for the start of a list that has total items.
+// JoinFew is like ListFew, but takes a separator and the total number of items, so items may be just the start of the
+// list.
 func JoinFew(items []string, separator string, limit, total int) string {
 	items = items[:min(len(items), limit)]
 	text := strings.Join(items, separator)

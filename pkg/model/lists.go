@@ -7,12 +7,12 @@ import (
 	"slices"
 )
 
-// Pairs compares two sorted lists without duplicates. Each pair has an item of a and the equal item
-// of b, as slices with one element. If the other list has no such item, the other slice is empty.
+// Pairs walks two sorted, duplicate-free lists in step. It yields each item of a together with the equal item of b,
+// each as a slice with one element. If an item is in only one list, the other slice is empty.
 func Pairs[T any](a, b []T, compare func(a, b T) int) iter.Seq2[[]T, []T] {
 	return func(yield func([]T, []T) bool) {
 		for a, b := a, b; len(a)+len(b) > 0; {
-			order := len(b) - len(a) // the sign matters only if one list has ended
+			order := len(b) - len(a) // once one list is exhausted, this selects the other
 			if len(a) > 0 && len(b) > 0 {
 				order = compare(a[0], b[0])
 			}
@@ -49,7 +49,7 @@ func firstOrZero[T any](list []T) (first T) {
 	return first
 }
 
-// Sorted returns a list in order. It does not change the argument.
+// Sorted returns the list in sorted order without modifying it. A list that is already sorted is not copied.
 func Sorted[T any](list []T, compare func(a, b T) int) []T {
 	if slices.IsSortedFunc(list, compare) {
 		return list
@@ -57,13 +57,13 @@ func Sorted[T any](list []T, compare func(a, b T) int) []T {
 	return slices.SortedFunc(slices.Values(list), compare)
 }
 
-// Has reports whether a sorted list has an address.
+// Has reports whether a sorted list contains addr.
 func Has(list []netip.Addr, addr netip.Addr) bool {
 	_, found := slices.BinarySearchFunc(list, addr, netip.Addr.Compare)
 	return found
 }
 
-// Binds reports whether a sorted list of bindings has an address.
+// Binds reports whether a sorted list of bindings contains one for addr.
 func Binds(list []Binding, addr netip.Addr) bool {
 	_, found := slices.BinarySearchFunc(list, addr,
 		func(b Binding, addr netip.Addr) int { return b.Addr.Compare(addr) })
@@ -79,11 +79,10 @@ func SetOf[T comparable](items []T) map[T]bool {
 	return set
 }
 
-// Same reports whether a and b are the same slice. The check is fast. Equal lists in different
-// slices return false.
+// Same reports in constant time whether a and b are the same slice in memory. It returns false for equal copies.
 func Same[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
-// GroupBy divides a list by a key, in the order of the first item of each group.
+// GroupBy splits a list into groups of items with the same key. The groups are ordered by their first item.
 func GroupBy[T any](all []T, key func(T) string) (groups [][]T) {
 	index := map[string]int{}
 	for _, item := range all {
@@ -105,14 +104,14 @@ func Map[T, R any](all []T, of func(T) R) (results []R) {
 	return results
 }
 
-// Distinct returns the items of some lists, sorted and without duplicates.
+// Distinct returns the items of all lists, sorted and without duplicates.
 func Distinct[T cmp.Ordered](lists ...[]T) []T {
 	all := slices.Concat(lists...)
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
-// IndexBy returns the items of a list by a key.
+// IndexBy groups the items of a list into a map by their key.
 func IndexBy[T any, K comparable](all []T, key func(T) K) map[K][]T {
 	index := map[K][]T{}
 	for _, item := range all {

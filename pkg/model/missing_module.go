@@ -1,10 +1,11 @@
 package model
 
-// MissingModule is what a node's kernel lacks for frontends with default settings. The zero value lacks nothing.
+// MissingModule names a kernel module that frontends with default settings need, and that a node does not have. The
+// zero value means that nothing is missing.
 type MissingModule struct {
 	// Module is ModuleIPVS or ModuleMaglev.
 	Module string `json:"module"`
-	// Instead is a scheduler that the kernel has, if it has any.
+	// Instead is another IPVS scheduler that the kernel does have, or "".
 	Instead string `json:"instead,omitempty"`
 }
 

@@ -5,15 +5,17 @@ import (
 	"slices"
 )
 
-// Needs are the features of the kernel that VIPs need beyond their addresses. Each changes how the whole host behaves.
+// Needs lists the kernel features that a set of VIPs requires. Each feature affects the whole host, so fairlead-lb
+// enables only those that are needed.
 type Needs struct {
-	// Conntrack is for the rules that close ports, translate addresses, or choose a gateway.
+	// Conntrack is needed by the nftables rules that close ports, do NAT, or select a gateway.
 	Conntrack bool
 	IPVS      bool
-	// IPVSConntrack keeps the conntrack entries of balanced connections, for backends whose answers pass this host. Without
-	// it a firewall sees the packets of DSR as new, as under keepalived. With it only the first one is.
+	// IPVSConntrack makes IPVS keep the conntrack entries of its connections, which is needed if replies pass through
+	// this host. Without it, a firewall sees every packet of a direct server return (DSR) connection in state NEW, as
+	// with keepalived. With it, only the first packet is NEW.
 	IPVSConntrack bool
-	// Forward4 and Forward6 are for the answers of masqueraded backends.
+	// Forward4 and Forward6 enable IP forwarding, which the replies of masqueraded backends need.
 	Forward4, Forward6 bool
 }
 
@@ -22,7 +24,7 @@ func AllNeeds() Needs {
 	return Needs{Conntrack: true, IPVS: true, IPVSConntrack: true, Forward4: true, Forward6: true}
 }
 
-// AddFrontend adds what a frontend of a VIP needs.
+// AddFrontend adds the features that one frontend of a VIP needs.
 func (n *Needs) AddFrontend(vip netip.Addr, masquerades bool) {
 	n.Conntrack, n.IPVS = true, true
 	n.IPVSConntrack = n.IPVSConntrack || masquerades
@@ -30,7 +32,8 @@ func (n *Needs) AddFrontend(vip netip.Addr, masquerades bool) {
 	n.Forward6 = n.Forward6 || (masquerades && vip.Is6())
 }
 
-// StandaloneNeeds returns what a state of fairlead-lb needs, which has neither pods nor a service proxy.
+// StandaloneNeeds returns the kernel features that fairlead-lb needs for this state. It assumes that there are no pods
+// and no service proxy.
 func (s NodeState) StandaloneNeeds() Needs {
 	needs := Needs{Conntrack: len(s.Gateways) > 0}
 	isMasqueraded := func(b Backend) bool { return b.Forwarding == Masquerade }
@@ -47,5 +50,5 @@ func (s NodeState) StandaloneNeeds() Needs {
 	return needs
 }
 
-// HasIPv6 reports whether a VIP has an IPv6 address. These sort last.
+// HasIPv6 reports whether any VIP is an IPv6 address. It checks only the last one, because IPv6 addresses sort last.
 func (l VIPs) HasIPv6() bool { return len(l) > 0 && l[len(l)-1].Addr.Is6() }

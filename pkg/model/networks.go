@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// Networks is a set of networks of one address family: "10.0.0.0/8, 192.0.2.0/24". The text lists
-// the fewest prefixes that cover the set, in order. So two sets of the same addresses are equal.
+// Networks is a set of subnets of one IP family in text form, such as "10.0.0.0/8, 192.0.2.0/24". The text is canonical
+// (the fewest prefixes, sorted), so sets can be compared with ==.
 type Networks string
 
-// NetworksOf returns the set of the IPv4 prefixes in a list, or of the IPv6 prefixes.
+// NetworksOf returns the set of the IPv4 prefixes in a list if ipv4 is true, and otherwise the set of its IPv6
+// prefixes.
 func NetworksOf(prefixes []netip.Prefix, ipv4 bool) Networks {
 	merged := Merge(prefixes, ipv4)
 	list := make([]string, 0, len(merged))
@@ -20,18 +21,18 @@ func NetworksOf(prefixes []netip.Prefix, ipv4 bool) Networks {
 	return Networks(strings.Join(list, ", "))
 }
 
-// Prefixes returns the networks in order.
+// Prefixes returns the subnets in sorted order.
 func (n Networks) Prefixes() (prefixes []netip.Prefix) {
 	for text := range strings.SplitSeq(string(n), ", ") {
-		if prefix, err := netip.ParsePrefix(text); err == nil { // an empty set has one empty text
+		if prefix, err := netip.ParsePrefix(text); err == nil { // splitting an empty set yields one empty string
 			prefixes = append(prefixes, prefix)
 		}
 	}
 	return prefixes
 }
 
-// Merge returns the fewest prefixes of one address family that cover the same addresses. No
-// prefixes overlap, because nft would refuse an overlap. Two halves of a prefix become one.
+// Merge returns the fewest prefixes that cover the same addresses as the given prefixes of one IP family. It joins the
+// two halves of a prefix, and removes overlaps, which nftables would reject.
 func Merge(prefixes []netip.Prefix, ipv4 bool) []netip.Prefix {
 	var sorted []netip.Prefix
 	for _, p := range prefixes {
@@ -39,7 +40,7 @@ func Merge(prefixes []netip.Prefix, ipv4 bool) []netip.Prefix {
 			sorted = append(sorted, p.Masked())
 		}
 	}
-	slices.SortFunc(sorted, netip.Prefix.Compare) // a prefix before what it contains
+	slices.SortFunc(sorted, netip.Prefix.Compare) // a prefix sorts before the prefixes that it contains
 	var merged []netip.Prefix
 	for _, p := range sorted {
 		if n := len(merged); n > 0 && merged[n-1].Overlaps(p) {

@@ -1,19 +1,22 @@
 package model
 
-// NodeFacts say what a node cannot do, as its speaker has found. A heartbeat carries them to the plans of the other
-// nodes, where they count only while the speaker runs. Released speakers read the JSON keys.
+// NodeFacts lists what a node cannot do, as found by its speaker. The speaker publishes them in its heartbeat, and
+// other nodes use them for planning for as long as that speaker runs. The JSON keys must not change, because older
+// speakers read them.
 type NodeFacts struct {
-	// TunnelError says why the node cannot decapsulate packets, if a VIP needs that.
+	// TunnelError explains why the node cannot decapsulate tunneled packets. It is set only if a VIP needs that.
 	TunnelError string `json:"obstacle,omitempty"`
-	// PolicyBypass says why packets to pods of the node do not pass the forward hook.
+	// PolicyBypass explains why packets to the node's pods skip netfilter's forward hook, where NetworkPolicies are
+	// enforced.
 	PolicyBypass string `json:"bypass,omitempty"`
 	// NoRelay says why the node's PROXY protocol relay does not work.
 	NoRelay RelayProblem `json:"noRelay,omitempty"`
-	// FailedVIPs names the VIPs that the node cannot serve, in order. FailureCauses says why, for the first few.
+	// FailedVIPs lists the sorted names of the VIPs that the node cannot serve. FailureCauses explains the first few of
+	// them.
 	FailedVIPs    []string     `json:"unfit,omitempty"`
 	FailureCauses []VIPProblem `json:"causes,omitempty"`
-	// MissingModule is the module that the kernel lacks. The node is no candidate for the VIPs that need it.
+	// MissingModule is a kernel module that the node does not have. The node cannot hold the VIPs that need it.
 	MissingModule MissingModule `json:"lack,omitzero"`
-	// UnreachableGateways has spec.gateway of the VIPs whose gateway the node does not reach, in order.
+	// UnreachableGateways lists the sorted spec.gateway values of the gateways that the node cannot reach.
 	UnreachableGateways []string `json:"unreachableGateways,omitempty"`
 }

@@ -5,17 +5,19 @@ import (
 	"slices"
 )
 
-// OwnBackend is the backend of a frontend at an address of this node.
+// OwnBackend is a backend of a frontend that uses one of this node's own addresses.
 type OwnBackend struct {
 	Frontend
 	Backend netip.AddrPort
-	// MayBeHostPort says that the DNAT of another program may serve the port, instead of a socket.
+	// MayBeHostPort is true if the port may be a pod's hostPort, which is served by another program's DNAT rule instead
+	// of a socket.
 	MayBeHostPort bool
-	// GetsForwarded says that other nodes send it packets by DSR while this node balances, too.
+	// GetsForwarded is true if other nodes forward packets to this backend by direct server return (DSR), while this
+	// node also load-balances the VIP.
 	GetsForwarded bool
 }
 
-// OwnBackend returns this node's backend of a frontend, or an invalid address.
+// OwnBackend returns the address of the frontend's backend on this node, or the zero value if there is none.
 func (v *VIP) OwnBackend(frontend Frontend) netip.AddrPort {
 	if i, found := slices.BinarySearchFunc(v.OwnBackends, frontend, OwnBackend.Compare); found {
 		return v.OwnBackends[i].Backend

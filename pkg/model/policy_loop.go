@@ -2,27 +2,30 @@ package model
 
 import "net/netip"
 
-// Network plugins enforce NetworkPolicies in the forward hook, and IPVS sends packets by the output hook.
-// So the first packets of a connection to a pod of this node take the policy loop through a veth pair, and are
-// then forwarded to the pod. pkg/datapath/nftables/rules/loop.nft has the rules, with the same names and marks.
+// Network plugins enforce NetworkPolicies in netfilter's forward hook, but IPVS sends its packets through the output
+// hook. So the first packets of a connection to a pod on this node take a detour through a veth pair, the "policy
+// loop", and are then forwarded to the pod. The rules in pkg/datapath/nftables/rules/loop.nft use the same names and
+// marks as this file.
 
-// The ends of the loop. Network plugins and network managers ignore names that begin with veth.
+// The two ends of the policy loop's veth pair. Network plugins and network managers ignore interfaces whose names start
+// with veth.
 const (
 	LoopOut = "veth-fl-out"
 	LoopIn  = "veth-fl-in"
 )
 
-// Marks by which the kernel finds routes, and the bits that count. The other bits belong to kube-proxy and
-// to network plugins.
+// The packet marks that routing rules match for the policy loop. Only the bits in RouteMask are compared, because
+// kube-proxy and network plugins use the others.
 const (
-	LoopLeaves  Mark = 0xfa000071 // leads into the loop
-	LoopReturns Mark = 0xfa000073 // a packet from the loop
+	LoopLeaves  Mark = 0xfa000071 // routes a packet into the loop
+	LoopReturns Mark = 0xfa000073 // marks a packet that has come back from the loop
 	RouteMask   Mark = 0xff0000ff
 )
 
-// PolicyLoop describes the pods whose first packets take the loop.
+// PolicyLoop lists the local pods whose connections start with the detour that makes NetworkPolicies apply (see
+// LoopOut).
 type PolicyLoop struct {
 	Pods []netip.Addr
-	// SourceIPs has the address from which the node reaches a pod, if there is a route.
+	// SourceIPs maps each pod to the source IP that the node uses to reach it. Pods without a route have no entry.
 	SourceIPs map[netip.Addr]netip.Addr
 }

@@ -2,20 +2,22 @@ package model
 
 import "slices"
 
-// IPVS knows no port ranges. So a range is a frontend at its first port, and nftables marks the packets to all its ports.
-// A further virtual service has this mark (Frontend.Range), and backends with port 0, which get the port unchanged.
+// IPVS does not support port ranges. So a range is represented by a frontend at its first port, and nftables marks the
+// packets for all its ports. An additional IPVS service matches that mark (Frontend.Range). Its backends have port 0,
+// which leaves the destination port unchanged.
 
-// PortRange extends a frontend to the ports up to Last.
+// PortRange is the range of ports from Frontend.Port to Last.
 type PortRange struct {
 	Frontend
 	Last uint16
-	// Leader is the frontend whose marked virtual services take the packets. With session affinity all ranges and
-	// ports of a Service have one leader, so that they share its record of clients. Otherwise a range leads itself.
+	// Leader is the frontend whose marked IPVS services handle the range's packets. Normally that is the range itself.
+	// With session affinity, all ranges and ports of a Service have the same leader, so that a client reaches the same
+	// backend on all of them.
 	Leader Frontend
 }
 
-// PortRange returns the range that begins with a frontend. An ordinary frontend is a range of one port, and the result
-// is false. The VIP may be nil.
+// PortRange returns the range that starts at a frontend. For an ordinary frontend, it returns a range of one port and
+// false. v may be nil.
 func (v *VIP) PortRange(frontend Frontend) (PortRange, bool) {
 	frontend = frontend.ByAddress()
 	if v != nil {
@@ -32,7 +34,8 @@ func (r PortRange) Contains(frontend Frontend) bool {
 	return r.Addr == frontend.Addr && r.Proto == frontend.Proto && r.Port <= frontend.Port && frontend.Port <= r.Last
 }
 
-// LeaderOf returns the frontend whose marked virtual services take the packets to any port of the VIP.
+// LeaderOf returns the frontend whose marked IPVS services handle the packets for a port. For a port outside all
+// ranges, that is the port itself.
 func (v *VIP) LeaderOf(port Frontend) Frontend {
 	for _, r := range v.PortRanges {
 		if r.Contains(port) {

@@ -5,20 +5,20 @@ import "fmt"
 // TopicTraffic is the topic of the NodeQuery that speakers answer with a list of Rates.
 const TopicTraffic = "Traffic"
 
-// Rate is the traffic of a frontend in one second. In is from clients, and Out is to clients.
+// Rate is the traffic of a frontend per second. "In" is from clients, and "Out" is to clients.
 type Rate struct {
-	// Frontend is the Name of the frontend.
+	// Frontend is the result of Frontend.Name, such as 192.0.2.1:80/TCP.
 	Frontend    string  `json:"frontend"`
 	Connections float64 `json:"connectionsPerSecond"`
 	PacketsIn   float64 `json:"packetsInPerSecond"`
 	PacketsOut  float64 `json:"packetsOutPerSecond"`
 	BytesIn     float64 `json:"bytesInPerSecond"`
 	BytesOut    float64 `json:"bytesOutPerSecond"`
-	// DSRFrontends says that backends answer the clients directly, so that Out is unknown.
+	// OneWay is true if the backends reply directly to the clients, so that the Out rates are unknown.
 	OneWay bool `json:"oneWay,omitempty"`
 }
 
-// Amount returns a number with three digits and the prefix of its unit, as in 1.25k.
+// Amount formats a number with three significant digits and an SI prefix, as in 1.25k.
 func Amount(value float64) string {
 	const prefixes = "kMGTPE"
 	prefix := ""

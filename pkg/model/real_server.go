@@ -2,17 +2,19 @@ package model
 
 import "net/netip"
 
-// RealServer is a DSR backend that its owner has to configure, because Fairlead does not run there.
+// RealServer is a backend with direct server return (DSR) on which Fairlead does not run, so its owner has to configure
+// the VIP on it.
 type RealServer struct {
 	Addr netip.Addr
-	// Tunnel says that the packets are encapsulated. Otherwise they are sent to the server's MAC address.
+	// Tunnel is true if packets are encapsulated. Otherwise they are sent to the server's MAC address.
 	Tunnel bool
 }
 
-// SYNReply is how a real server responds to a SYN for the VIP. Programs of different versions exchange the values.
+// SYNReply is how a real server responds to a SYN for the VIP. The values must not change, because programs of
+// different versions exchange them.
 type SYNReply string
 
-// The replies. An empty one means that no SYN was sent.
+// The possible replies. An empty SYNReply means that no SYN was sent.
 const (
 	SYNAccepted   SYNReply = "accepted"
 	SYNRefused    SYNReply = "refused"
@@ -22,15 +24,17 @@ const (
 // RealServerProbe is the result of sending a SYN for the VIP to a real server.
 type RealServerProbe struct {
 	Reply SYNReply `json:"reply,omitempty"`
-	// Gateway is the router on the way to the server. It is invalid for a server on a link of the node.
+	// Gateway is the next-hop router for the server. It is the zero value if the server is directly connected to the
+	// node.
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	// Skipped says why no SYN was sent.
 	Skipped string `json:"skipped,omitempty"`
 }
 
-// Handshake is a TCP connection in the table of IPVS. With DSR, IPVS sees only the client's packets.
+// Handshake is the state of a TCP connection in the IPVS connection table. With direct server return (DSR), IPVS sees
+// only the client's packets.
 type Handshake struct {
 	Connection
-	// Answered says that the client has sent more than SYNs, so it has received a reply.
+	// Answered is true if the client has sent packets other than SYNs, which shows that it has received a reply.
 	Answered bool
 }

@@ -5,12 +5,13 @@ import (
 	"slices"
 )
 
-// KubeProxyDevice exists only if kube-proxy runs in ipvs mode (pkg/proxy/ipvs/proxier.go, defaultDummyDevice).
-// It has the addresses of Services.
+// KubeProxyDevice is the dummy interface to which kube-proxy in ipvs mode adds the addresses of Services
+// (defaultDummyDevice in kube-proxy's pkg/proxy/ipvs/proxier.go). The other modes do not create it.
 const KubeProxyDevice = "kube-ipvs0"
 
-// HostPortRedirect is how a frontend with forwarding ServiceProxy reaches the service proxy if a pod has a hostPort
-// with the same number: by its NodePort. For an OwnBackend that is a host port, Node and NodePort name that backend.
+// HostPortRedirect redirects a frontend in forwarding mode ServiceProxy to the Service's NodePort. That is needed if a
+// pod has a hostPort with the frontend's port number, which would otherwise capture the connections. For an OwnBackend
+// that is a host port, Node and NodePort hold that backend's address and port.
 type HostPortRedirect struct {
 	Frontend
 	// NodePort is 0 if the Service has none.
@@ -18,13 +19,13 @@ type HostPortRedirect struct {
 
 	// The datapath fills in the remaining fields.
 
-	// Node is the address for the NodePort.
+	// Node is the node address at which the NodePort is reached.
 	Node netip.Addr
-	// HostPortPods are the pods behind the host ports, unless they serve the VIP, too.
+	// HostPortPods are the pods behind the colliding host ports, except those that are also endpoints of the VIP.
 	HostPortPods []netip.Addr
 }
 
-// UsesServiceProxy reports whether the service proxy takes the connections of a frontend. The VIP may be nil.
+// UsesServiceProxy reports whether kube-proxy or its replacement handles the connections of a frontend. v may be nil.
 func (v *VIP) UsesServiceProxy(frontend Frontend) bool {
 	if v == nil {
 		return false
@@ -41,8 +42,8 @@ func (l VIPs) ServiceProxyFrontends() (frontends []Frontend) {
 	return frontends
 }
 
-// AwaitingServiceProxy returns those of ServiceProxyFrontends that still have a virtual service, because
-// the service proxy may not be ready.
+// AwaitingServiceProxy returns the frontends in forwarding mode ServiceProxy that still have their own IPVS service,
+// because kube-proxy or its replacement may not be ready for them yet.
 func (l VIPs) AwaitingServiceProxy() []Frontend {
 	return slices.DeleteFunc(l.ServiceProxyFrontends(), func(f Frontend) bool {
 		_, served := l.Find(f.Addr).VirtualService(f)

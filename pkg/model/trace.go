@@ -5,44 +5,45 @@ import (
 	"time"
 )
 
-// Stage is a point on the way of a packet through a node.
+// Stage is a point on a packet's path through a node.
 type Stage string
 
-// The stages. StageArrived is before all firewalls of the node, and StageLeft behind them.
+// The stages. StageArrived comes before all firewall rules of the node, and StageLeft after them.
 const (
 	StageArrived Stage = "arrived"
 	StageLeft    Stage = "left"
 	StageDropped Stage = "dropped"
 )
 
-// TraceEvent is what the kernel tells about a packet at one stage.
+// TraceEvent is the kernel's report of a traced packet at one stage.
 type TraceEvent struct {
 	At       time.Time
 	Stage    Stage
 	Proto    Protocol
 	From, To netip.AddrPort
-	// First marks a SYN or SYN-ACK.
+	// First is true for a SYN or SYN-ACK.
 	First bool
-	// RouteProbe marks a packet with RouteProbeProtocol, which has neither Proto nor ports.
+	// RouteProbe is true for a packet with the IP protocol RouteProbeProtocol. Proto and the ports are then not set.
 	RouteProbe bool
-	// Rule has dropped or rejected the packet.
+	// Rule is the rule that dropped or rejected the packet, if any.
 	Rule Rule
 }
 
-// Rule is a rule of nftables. Handle 0 stands for the policy of the chain.
+// Rule identifies an nftables rule. Handle 0 stands for the chain's default policy.
 type Rule struct {
 	Family string `json:"family"`
 	Table  string `json:"table"`
 	Chain  string `json:"chain"`
 	Handle uint64 `json:"handle,omitempty"`
-	// Own has the comment if the rule is Fairlead's.
+	// Own is the rule's comment. It is set only for Fairlead's own rules.
 	Own string `json:"own,omitempty"`
 }
 
-// Progress says how far a connection has come.
+// Progress is how far the TCP handshake of a connection has come.
 type Progress int
 
-// ProgressHalfOpen is a SYN-ACK without an acknowledgement. ProgressOther is a reset, or no TCP.
+// ProgressUnanswered means that the SYN got no reply, and ProgressHalfOpen that the SYN-ACK was not acknowledged.
+// ProgressOther is for connections that were reset, and for protocols other than TCP.
 const (
 	ProgressOther Progress = iota
 	ProgressUnanswered
@@ -50,10 +51,10 @@ const (
 	ProgressCompleted
 )
 
-// Ending says how far a TCP connection has been closed.
+// Ending is how far the closing of a TCP connection has come.
 type Ending uint8
 
-// ClosedByClient is a FIN of the client that the server has acknowledged, and not followed by its own.
+// ClosedByClient means that the server has acknowledged the client's FIN, but has not sent its own.
 const (
 	NotClosed Ending = iota
 	ClosedByClient
@@ -65,10 +66,10 @@ const (
 type ConntrackEntry struct {
 	Client netip.AddrPort
 	To     Frontend
-	// Server is the destination after all translations.
+	// Server is the destination address after all NAT.
 	Server   netip.Addr
 	Progress Progress
-	// Replied says that the server has sent a packet. ICMP errors do not count.
+	// Replied is true if the server has sent a packet. ICMP errors do not count.
 	Replied bool
 	Ending  Ending
 	// SecondsLeft is the time until the entry expires.

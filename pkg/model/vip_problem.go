@@ -2,9 +2,10 @@ package model
 
 import "net/netip"
 
-// VIPProblem says why a node does not serve or announce a VIP, or what harms the VIP there.
+// VIPProblem explains why a node does not serve or announce a VIP, or describes another problem of the VIP on that
+// node.
 type VIPProblem struct {
-	// VIP is unspecified if the node announces no route of this family.
+	// VIP is 0.0.0.0 or :: if the problem applies to all BGP routes of that IP family.
 	VIP    netip.Addr `json:"vip"`
 	Reason string     `json:"reason"`
 }
@@ -19,7 +20,7 @@ func ProblemOf(list []VIPProblem, vip netip.Addr) string {
 	return ""
 }
 
-// AddressConflict is a machine on a link of a node that answers for the address of a VIP by BGP.
+// AddressConflict is a host on one of a node's links that answers ARP or NDP for the address of a BGP VIP.
 type AddressConflict struct {
 	VIP       netip.Addr `json:"vip"`
 	MAC       string     `json:"mac"`

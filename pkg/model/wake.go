@@ -1,7 +1,7 @@
 package model
 
-// Wake wakes the goroutine that reads a buffered channel. It never blocks: a signal that is still waiting stands for
-// this one, too.
+// Wake signals the goroutine that reads a buffered channel. It never blocks: if a signal is already pending, that one
+// is enough.
 func Wake(signal chan<- struct{}) {
 	select {
 	case signal <- struct{}{}:

@@ -1,5 +1,6 @@
-// Package compat says which settings of a port work together. The controller, the plan, lb.yaml and the manual read its
-// table. What depends on a pool's permission, on endpoints or on a kernel is decided elsewhere.
+// Package compat defines which settings of a port can be combined. The controller, the planner, the lb.yaml parser and
+// the documentation all use its Table. Restrictions that depend on a pool's permissions, on endpoints or on the kernel
+// are checked elsewhere.
 package compat
 
 import (
@@ -13,19 +14,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Settings is a set of settings.
+// Settings is a bit set of the settings that a port uses.
 type Settings uint32
 
-// The settings. A new one needs a verdict with each of the others: see TestEachPairIsJudged.
+// The settings. When you add one, decide how it combines with each of the others, or TestEachPairIsJudged fails.
 const (
 	Masquerade Settings = 1 << iota
 	Transparent
-	DSR // forwarding Direct or Tunnel
+	DSR // direct server return: forwarding mode Direct or Tunnel
 	ServiceProxy
-	NodeBackends // of kind Nodes or NodePort
+	NodeBackends // backends of kind Nodes or NodePort
 	StaticBackends
 	SourceHash     // scheduler sh
-	OtherScheduler // neither mh nor sh
+	OtherScheduler // a scheduler other than mh and sh
 	PortRange
 	UDP
 	Affinity
@@ -37,11 +38,11 @@ const (
 	Egress
 	Gateway
 	ECMP   // several nodes may announce the VIP by BGP
-	Shared // by several namespaces
+	Shared // the VIP is shared by several namespaces
 	ConfigMap
 	Isolated
-	NodePorts // narrows NodeBackends
-	Aggregate // BGP announces a prefix around the VIP
+	NodePorts // backends of kind NodePort, which also sets NodeBackends
+	Aggregate // BGP announces a prefix that contains the VIP
 	All       = 1<<iota - 1
 )
 
@@ -51,7 +52,7 @@ type Port struct {
 	settings Settings
 }
 
-// Of returns the settings that a frontend has by itself.
+// Of returns a Port with the settings of the frontend itself. At adds those of its VIP.
 func Of(f *v1alpha1.Frontend) Port {
 	kind := cmp.Or(f.Backends, &v1alpha1.Backends{}).Kind
 	isOther := func(namespace string) bool { return namespace != f.Service.Namespace }
@@ -78,13 +79,13 @@ func Of(f *v1alpha1.Frontend) Port {
 		With(ConfigMap, f.ConfigMap != "")
 }
 
-// At adds the settings of the port's VIP.
+// At returns the port with the settings of its VIP added.
 func (p Port) At(vip *v1alpha1.VIPSpec) Port {
 	oneAnnouncer := p.settings&Egress != 0 || vip.MaxAnnouncers == 1 && p.settings&Local == 0
 	return p.With(Gateway, vip.Gateway != "").With(ECMP, vip.ByBGP() && !oneAnnouncer)
 }
 
-// With adds a setting if it is on.
+// With returns the port with the setting added if on is true, and otherwise unchanged.
 func (p Port) With(setting Settings, on bool) Port {
 	if on {
 		p.settings |= setting
@@ -92,7 +93,7 @@ func (p Port) With(setting Settings, on bool) Port {
 	return p
 }
 
-// Incompatibility finds why one of some settings of the port cannot apply.
+// Incompatibility returns the reason why one of the given settings cannot be used on this port, or a zero Finding.
 func (p Port) Incompatibility(settings Settings) reason.Finding {
 	for i := range Table {
 		if rule := &Table[i]; rule.Verdict == Refused && rule.Setting&settings&p.settings != 0 && p.meets(rule) {
@@ -102,7 +103,7 @@ func (p Port) Incompatibility(settings Settings) reason.Finding {
 	return reason.Finding{}
 }
 
-// Rules returns the rules with a verdict that apply to the port.
+// Rules returns the rules that match the port and have the given verdict.
 func (p Port) Rules(verdict Verdict) (rules []*Rule) {
 	for i := range Table {
 		if rule := &Table[i]; rule.Verdict == verdict && p.meets(rule) {
@@ -117,7 +118,8 @@ func (p Port) meets(rule *Rule) bool {
 	return has&rule.Setting != 0 && has&rule.With != 0 && has&rule.If == rule.If && has&rule.Unless == 0
 }
 
-// Explain returns the reason of a rule, with the port's value if the sentence names one.
+// Explain returns the rule's reason as a Finding. If the message has a placeholder, it is filled with the port's
+// conflicting value.
 func (p Port) Explain(rule *Rule) reason.Finding {
 	switch {
 	case !strings.Contains(rule.Why.Sentence+rule.Why.Remedy, "%s"):

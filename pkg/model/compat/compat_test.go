@@ -12,7 +12,8 @@ const (
 	balancing   = forwardings | backends | schedulers
 )
 
-// works has, for each setting, the earlier ones that need no rule beside it. Values of one field never meet.
+// works lists, for each setting, the earlier settings with which it can be combined without a rule in Table. That
+// includes other values of the same field, which never occur together.
 var works = map[Settings]Settings{
 	Transparent:     forwardings,
 	DSR:             forwardings,

@@ -2,36 +2,41 @@ package compat
 
 import "github.com/fairlead/fairlead/pkg/model/reason"
 
-// Verdict says what becomes of a setting beside another.
+// Verdict is the outcome of combining two settings.
 type Verdict uint8
 
 const (
-	// Refused means that the setting does not apply.
+	// Refused means that Rule.Setting is rejected, and has no effect.
 	Refused Verdict = iota
-	// Warned means that both apply and break a promise. The Service's condition has the reason NotAsWished.
+	// Warned means that both settings apply, but one of them does not work as documented. The Service's condition gets
+	// the reason NotAsWished.
 	Warned
-	// Noted means that both apply with a loss that many Services do not mind. The message of the condition names it.
+	// Noted means that both settings apply, with a limitation that does not matter for many Services. Only the
+	// condition's message mentions it.
 	Noted
 )
 
-// Rule judges the ports that have one of Setting, one of With, all of If and none of Unless.
+// Rule gives a verdict for the ports that have at least one setting of Setting, at least one of With, all of If, and
+// none of Unless.
 type Rule struct {
 	Setting, With, If, Unless Settings
 	Verdict                   Verdict
-	Effect                    reason.Effect // if the verdict is Warned
+	Effect                    reason.Effect // set only if the verdict is Warned
 	Why                       *reason.Reason
-	// InFile words a refusal for lb.yaml, whose fields are not those of a Service.
+	// InFile is the error to report for lb.yaml, whose field names differ from those of a Service.
 	InFile FileError
 }
 
-// FileError has the field of a frontend at which lb.yaml reports a refusal, and the remedy there.
+// FileError names the lb.yaml frontend field at which a rejected combination is reported, and the remedy in lb.yaml's
+// terms.
 type FileError struct{ Field, Remedy string }
 
 func why(sentence, remedy string) *reason.Reason {
 	return &reason.Reason{Sentence: sentence, Remedy: remedy}
 }
 
-// Table has all pairs that do not simply work. The first refusal of a setting is reported.
+// Table lists every combination of settings that has a restriction. If several rules reject a setting, the first one is
+// reported.
 var Table = []Rule{
 	{Setting: PortRange, With: ServiceProxy,
 		Why: why("the service proxy does not support port ranges", "use a forwarding mode other than ServiceProxy")},
@@ -76,10 +81,12 @@ var Table = []Rule{
 	{Setting: InternalTraffic, With: ProxyProtocol, Why: why("kube-proxy does not support the PROXY protocol", "")},
 	{Setting: InternalTraffic, With: NodeBackends | StaticBackends, Why: why("the backends are of kind %s, but kube-proxy supports only pods", "")},
 	{Setting: InternalTraffic, With: DSR, Why: why("kube-proxy would intercept the packets that forwarding mode %s sends to a node", "")},
-	// In iptables mode its chain KUBE-PROXY-FIREWALL drops each new connection that it has not translated.
+	// In iptables mode, kube-proxy's chain KUBE-PROXY-FIREWALL drops every new connection that kube-proxy has not
+	// translated.
 	{Setting: InternalTraffic, With: SourceRanges,
 		Why: why("the Service has spec.loadBalancerSourceRanges, so kube-proxy would drop clients from outside the cluster", "")},
-	// Every node announces the aggregate, and routers may be configured to accept nothing else.
+	// Nodes without a pod cannot be avoided: every node announces the aggregate, and routers may be configured to
+	// accept no other route.
 	{Setting: InternalTraffic, With: Aggregate, If: Local,
 		Why: why("the Service has externalTrafficPolicy Local, so kube-proxy would drop the clients that the route of "+
 			"spec.aggregate brings to a node without a pod", "")},

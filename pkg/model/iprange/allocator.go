@@ -24,7 +24,7 @@ type Allocator struct {
 type familySpace struct {
 	capacity   *big.Int
 	taken      map[netip.Addr]bool
-	searchFrom netip.Addr // no lower address is free
+	searchFrom netip.Addr // all lower addresses are taken, so Allocate starts here
 }
 
 // NewAllocator returns an allocator with all addresses free.
@@ -36,8 +36,8 @@ func NewAllocator(set Set) *Allocator {
 	return a
 }
 
-// Allocate takes the lowest free address of a family. The result is false if no address is free. After a Release it may
-// pass all allocated addresses once.
+// Allocate takes the lowest free address of a family. It returns false if no address is free. The first calls after a
+// Release may have to scan all allocated addresses once.
 func (a *Allocator) Allocate(family Family) (netip.Addr, bool) {
 	s := a.families[family]
 	for _, r := range a.set.ranges {
@@ -99,8 +99,7 @@ type Usage struct {
 	Capacity, Allocated, Available *big.Int
 }
 
-// Usage returns new counts for a family. The caller may change the counts. The String method of a
-// count gives the text for a status.
+// Usage returns the counts for a family. They are copies, which the caller may modify.
 func (a *Allocator) Usage(family Family) Usage {
 	s := a.families[family]
 	used := big.NewInt(int64(len(s.taken)))

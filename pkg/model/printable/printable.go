@@ -1,9 +1,9 @@
-// Package printable escapes control characters, against terminal and log injection. Tenants write names,
-// annotations and addresses, and messages repeat them. Escape sequences in such text would move the cursor of
-// a terminal or change its colours, and a line break would forge a line of a log or a table.
+// Package printable escapes control characters to prevent terminal and log injection. Messages quote names, annotations
+// and addresses that tenants control. An escape sequence in such text could move a terminal's cursor or change its
+// colors, and a line break could forge a line in a log or a table.
 //
-// Text for people passes this package once, on its way out: kube.EventRecorder, the writers of conditions,
-// kube.AddLogFlags, and the standard output of the programs. Code that makes a message need not think of it.
+// Text is escaped once, at the point of output: in kube.EventRecorder, in the code that writes conditions, in
+// kube.AddLogFlags, and on the programs' standard output. Code that builds a message does not need to escape it.
 package printable
 
 import (
@@ -23,7 +23,7 @@ func Line(text string) string {
 	return escape(strings.Join(lines, "; "), "")
 }
 
-// Cut returns at most limit bytes of a text. An ellipsis ends a text that was longer.
+// Cut truncates text to at most limit bytes. A truncated text ends with an ellipsis.
 func Cut(text string, limit int) string {
 	if len(text) <= limit {
 		return text
@@ -31,10 +31,11 @@ func Cut(text string, limit int) string {
 	return strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
 }
 
-// maxName is the longest name of a pod.
+// maxName is the maximum length of a pod name.
 const maxName = 253
 
-// Name is like Line, for a name that the API server does not validate, such as that of an endpoint's target.
+// Name is like Line, but also limits the length. Use it for names that the API server does not validate, such as an
+// endpoint's targetRef.name.
 func Name(name string) string { return Cut(Line(name), maxName) }
 
 // Text is like Line, but keeps line breaks and tabs.
@@ -42,11 +43,11 @@ func Text(text string) string { return escape(text, "\n\t") }
 
 var queryPattern = regexp.MustCompile(`(/[^\s?]*)\?[^\s"]*[^\s"':;,)}\\]`)
 
-// WithoutQueries hides the queries of the URLs and paths in a text, because they may have tokens.
+// WithoutQueries hides the query strings of the URLs and paths in a text, because they may contain tokens.
 func WithoutQueries(text string) string { return queryPattern.ReplaceAllString(text, "$1?…") }
 
-// Writer returns a writer that escapes what is not printable, except line breaks and tabs. JSON
-// keeps its meaning. Each Write must end at the end of a character.
+// Writer returns a writer that escapes unprintable characters, except line breaks and tabs. JSON output keeps its
+// meaning. A UTF-8 character must not be split across two calls of Write.
 func Writer(to io.Writer) io.Writer { return writer{to} }
 
 type writer struct{ to io.Writer }

@@ -7,13 +7,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// arguments is a linked list of values. Unlike a slice it can be compared by ==, which the speaker does with its rows.
+// arguments is a linked list of a Finding's arguments. It is not a slice, because the speaker compares Findings with
+// ==.
 type arguments struct {
 	first any // a word or a Finding
 	rest  any // nil or arguments
 }
 
-// word is an argument as text. It fits any verb, because a number that comes from a heartbeat is text, too.
+// word is an argument that has been converted to text. It can be printed with any format verb, including %d, because
+// numbers also arrive as text in heartbeats.
 type word string
 
 // Format implements fmt.Formatter.
@@ -48,7 +50,7 @@ func unpack(list any) (args []any) {
 	return args
 }
 
-// Arguments returns the arguments of For as text.
+// Arguments returns the arguments that were passed to Reason.For, as text.
 func (f Finding) Arguments() (texts []string) {
 	for _, arg := range unpack(f.details) {
 		texts = append(texts, f.wording.Sprintf("%s", arg))
@@ -58,11 +60,13 @@ func (f Finding) Arguments() (texts []string) {
 
 var (
 	joined = &Reason{Sentence: "%s%s%s"}
-	// Quoted is for a text that has no reason in the list, such as an error of the kernel.
+	// Quoted is the reason for a text that has no declared reason of its own, such as a kernel error. Use it with
+	// Reason.As.
 	Quoted = &Reason{}
 )
 
-// Join makes one finding of several, in the form of model.JoinFew. A single finding stays as it is.
+// Join combines several findings into one that lists the first limit of them and counts the rest, like model.JoinFew. A
+// single finding is returned unchanged.
 func Join(all []Finding, separator string, limit int) (one Finding) {
 	for i, found := range all {
 		switch i {

@@ -1,6 +1,6 @@
 package reason
 
-// Why a port is masqueraded although its settings ask for another forwarding.
+// Reasons why a port is masqueraded although it is configured with another forwarding mode.
 var (
 	UnknownForwarding = &Reason{Code: "UnknownForwarding",
 		Sentence: "forwarding %q is not one of Masquerade, Direct, Tunnel, Transparent, ServiceProxy",
@@ -19,7 +19,7 @@ var (
 	WrongEndpointNode = &Reason{Code: "WrongEndpointNode",
 		Sentence: "backend %s does not see client IPs. EndpointSlice %s places it on node %s, but its address belongs to another node or host",
 		Remedy:   "correct the endpoint's nodeName, or remove the endpoint"}
-	// The last detail of these three is the tunnel failure, which has its remedy.
+	// The last argument of the next three reasons is the tunnel failure, which includes its own remedy.
 	NoTunnelToNode = &Reason{Code: "NoTunnelToNode",
 		Sentence: "node %s does not see client IPs, because the IP-in-IP tunnels to it do not work. %s"}
 	NoTunnelToPods = &Reason{Code: "NoTunnelToPods",
@@ -29,7 +29,7 @@ var (
 			"because the IP-in-IP tunnels to that node do not work. %s"}
 )
 
-// Why a port does not work as its other settings say.
+// Reasons why a port's other settings do not take effect as configured.
 var (
 	UntrustedSlice = &Reason{Code: "UntrustedSlice",
 		Sentence: "kube-proxy or its replacement would use the custom EndpointSlice %s, but the pool's spec.untrustedTenants only allows " +
@@ -39,13 +39,14 @@ var (
 		Sentence: "another Service on this address uses forwarding mode ServiceProxy, so kube-proxy in ipvs mode rejects the address's " +
 			"other ports",
 		Remedy: "use the same forwarding mode for both Services, or separate addresses"}
-	// The last detail says why the policy loop is missing, with a remedy.
+	// The last argument of NoPolicyLoop explains why the policy loop (see model.LoopOut) is not set up, and includes a
+	// remedy.
 	NoPolicyLoop = &Reason{Code: "NoPolicyLoop",
 		Sentence: "traffic from node %s to its own pods bypasses netfilter's forward hook, " +
 			"where plugins such as Calico enforce NetworkPolicies. %s"}
 )
 
-// Why a port range does not work.
+// Reasons why a port range does not work.
 var (
 	RangeToNodes = &Reason{Code: "RangeToNodes", Sentence: "a port range with backends of kind %s would expose every server that runs on " +
 		"the {node}s",
@@ -58,7 +59,7 @@ var (
 		Remedy:   "set targetPort to %d"}
 )
 
-// Why a node cannot answer through the gateway of a VIP.
+// Reasons why a node cannot send replies through the gateway of a VIP.
 var (
 	GatewayUnreachable = &Reason{Code: "GatewayUnreachable", Sentence: "the node cannot reach gateway %s",
 		Remedy: "check the node's link to the gateway. If the node has no address in the gateway's subnet, set spec.interfaces of the VIPPool"}
@@ -67,7 +68,7 @@ var (
 	NoGatewayThere = &Reason{Code: "NoGatewayThere", Sentence: "backends on node %s do not see client IPs, because %s"}
 )
 
-// Why pods do not get the VIP as source IP.
+// Reasons why the outgoing connections of pods do not use the VIP as source IP.
 var (
 	NoEgressPod = &Reason{Code: "NoEgressPod",
 		Sentence: "Service %s has no ready pod on the node, and a VIP that is used as an egress IP must be on the same node as a pod"}

@@ -6,11 +6,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// releasedNoPeer is the message of the condition Held by which released speakers report NoPeer.
+// releasedNoPeer is the message of the Held condition with which speakers of older releases report NoPeer.
 const releasedNoPeer = "no router knows it: create a BGPPeer (see docs/tasks/bgp.md)"
 
-// parseReleasedForwardingProblems reads the condition Forwarded of a released speaker, which writes no values. No other code reads
-// the words of this message.
+// parseReleasedForwardingProblems parses the message of the Forwarded condition. It is needed for speakers of older
+// releases, which do not write status.forwardingProblems. No other code may depend on the wording of that message.
 func parseReleasedForwardingProblems(message string) (problems ForwardingProblems) {
 	for entry := range strings.SplitSeq("; "+message, "; Service ") {
 		service, text, found := strings.Cut(entry, ": ")
@@ -20,7 +20,8 @@ func parseReleasedForwardingProblems(message string) (problems ForwardingProblem
 		problem := v1alpha1.ForwardingProblem{Service: service, Message: text}
 		effect, _, _ := strings.Cut(text, ": ")
 		problem.Reason, problem.Port = parseReleasedEffect(effect)
-		// A speaker that does not know ServiceProxy advises another forwarding.
+		// A speaker that is too old for ServiceProxy advises another forwarding mode. Replace that with the advice to
+		// upgrade.
 		if start, _, older := strings.Cut(text, `forwarding "ServiceProxy" is not one of`); older {
 			problem.Message = start + "the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
 		}

@@ -6,10 +6,10 @@ const (
 	forFloatingIP = "if the address is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
 )
 
-// ExternalIPsDeprecated ends any advice that names spec.externalIPs.
+// ExternalIPsDeprecated must be appended to any advice that recommends spec.externalIPs.
 const ExternalIPsDeprecated = " (Kubernetes 1.36 deprecates externalIPs)"
 
-// What platforms do to pools and VIPs.
+// Problems of pools and VIPs that are specific to a platform, such as Talos or a hosting provider with floating IPs.
 var (
 	TalosMayTake = &Reason{Code: "TalosMayTake", Severity: Note,
 		Sentence: "Talos uses a node's lowest IP address for kubelet and etcd, and %s is lower than the address of node %s",
@@ -22,7 +22,7 @@ var (
 			"spec.externalIPs" + ExternalIPsDeprecated}
 	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is outside the subnets of all nodes",
 		Remedy: "correct spec.addresses. If it is a floating IP, set spec.forwarding to ServiceProxy and set spec.interfaces"}
-	// MaybeFloating follows UnusableRange, which has the cause.
+	// MaybeFloating is additional advice that is printed after UnusableRange, which states the cause.
 	MaybeFloating = &Reason{Code: OutsideNetworks.Code,
 		Sentence: "if %s is a floating IP that a provider routes to one node, set spec.forwarding to ServiceProxy and set spec.interfaces"}
 	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Severity: Note,
@@ -34,7 +34,8 @@ var (
 		Remedy:   forFloatingIP + ". Otherwise check the VLAN and the switch"}
 )
 
-// CiliumUnread is also why Transparent uses SNAT on such a node.
+// CiliumUnread reports that Cilium's configuration cannot be read. Forwarding mode Transparent falls back to SNAT on
+// such a node.
 var CiliumUnread = note("CiliumUnread",
 	"ConfigMap kube-system/cilium-config is missing or cannot be read, so Fairlead cannot tell whether Cilium's settings make replies from "+
 		"pods bypass Fairlead's NAT",

@@ -8,18 +8,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Severity says whether a reason makes a status unhealthy.
+// Severity determines whether a reason makes the "status" command report the system as unhealthy.
 type Severity uint8
 
 // The severities.
 const (
-	// Fault is confirmed, and makes a status unhealthy.
+	// Fault is a confirmed problem, which makes the status unhealthy.
 	Fault Severity = iota
-	// Note may do harm, or may be intended.
+	// Note is something that may be harmful, but may also be intended.
 	Note
 )
 
-// MarshalText returns the word that status has for the severity.
+// MarshalText returns the word that the "status" command uses for the severity.
 func (s Severity) MarshalText() ([]byte, error) {
 	if s == Note {
 		return []byte("note"), nil
@@ -27,7 +27,7 @@ func (s Severity) MarshalText() ([]byte, error) {
 	return []byte("problem"), nil
 }
 
-// UnmarshalText takes an unknown severity of a later release for a note.
+// UnmarshalText parses a severity. An unknown value, such as one from a newer release, becomes Note.
 func (s *Severity) UnmarshalText(text []byte) error {
 	*s = Note
 	if string(text) == "problem" {
@@ -36,18 +36,22 @@ func (s *Severity) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Problem is a finding that a speaker reports about its node. Its reason must be declared by fault or note.
+// Problem is a finding that a speaker reports about its node. Its Reason must be created with the function fault or
+// note, so that other programs can decode it from the heartbeat.
 type Problem struct {
 	Finding
-	// VIP and Service ("namespace/name") are set unless the problem concerns all of them.
+	// VIP and Service ("namespace/name") identify what the problem affects. They are empty if it affects the whole
+	// node.
 	VIP     netip.Addr
 	Service string
 }
 
-// declared has the reasons of problems by code. Only declarations write it.
+// declared maps each code to the reason that fault or note has registered. It is written only during package
+// initialization.
 var declared = map[string]*Reason{}
 
-// fault declares the reason of a Problem. Other releases read its arguments, so other arguments need a new code.
+// fault creates and registers the reason for a Problem. Programs of other releases decode its arguments from
+// heartbeats, so changing the arguments requires a new code.
 func fault(code, sentence, remedy string) *Reason {
 	declared[code] = &Reason{Code: code, Sentence: sentence, Remedy: remedy}
 	return declared[code]
@@ -60,10 +64,10 @@ func note(code, sentence, remedy string) *Reason {
 	return r
 }
 
-// Unlisted stands for the problems for which a heartbeat has no room.
+// Unlisted replaces the problems that do not fit into a heartbeat.
 var Unlisted = note("Unlisted", "the speaker has too many problems with the reason %s to list them all, so only the first %d are shown", "")
 
-// wireProblem is a Problem in a heartbeat.
+// wireProblem is the JSON form of a Problem in a heartbeat.
 type wireProblem struct {
 	Code      string     `json:"code"`
 	Severity  Severity   `json:"severity"`
@@ -72,16 +76,17 @@ type wireProblem struct {
 	Arguments []string   `json:"arguments,omitempty"`
 }
 
-// maxArgument limits an argument in a heartbeat, in bytes. An error of the kernel may be of any length.
+// maxArgument is the maximum length of one argument in a heartbeat, in bytes. Kernel errors can be arbitrarily long.
 const maxArgument = 400
 
-// MarshalJSON writes the values of the problem, and no sentence.
+// MarshalJSON encodes the problem's code, severity and arguments, but not its message text.
 func (p Problem) MarshalJSON() ([]byte, error) {
 	cut := func(arg string) string { return strings.ToValidUTF8(arg[:min(len(arg), maxArgument)], "") }
 	return json.Marshal(wireProblem{p.Reason.Code, p.Reason.Severity, p.VIP, p.Service, model.Map(p.Arguments(), cut)})
 }
 
-// UnmarshalJSON also reads a problem of a later release, which keeps its code, its severity and its arguments.
+// UnmarshalJSON decodes a problem. If the code is unknown because it is from a newer release, the problem keeps its
+// code, severity and arguments, and gets a generic message.
 func (p *Problem) UnmarshalJSON(text []byte) error {
 	var wire wireProblem
 	if err := json.Unmarshal(text, &wire); err != nil {

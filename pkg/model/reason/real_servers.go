@@ -13,7 +13,8 @@ import (
 
 const arpSysctls = "sysctl -w net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2"
 
-// What the command test finds at real servers. The first argument is the server.
+// Problems that the "test" command finds on real servers (Static backends with direct server return). The first
+// argument is the server.
 var (
 	DirectUnanswered = &Reason{Code: "RealServerUnanswered",
 		Sentence: "real server %[1]s responds at its own address, but not at the VIP %[2]s. Forwarding mode Direct needs the VIP on " +
@@ -42,8 +43,8 @@ var (
 			"return path. If %[2]s is not a real client, ignore this"}
 )
 
-// CheckVIPPrefix is advice for a real server that does not respond at its own address. A shorter prefix on lo makes the whole
-// subnet local there.
+// CheckVIPPrefix is advice for a real server that does not respond at its own address. If the VIP is on lo with a
+// shorter prefix, the server treats the whole subnet as local, and its replies never leave it.
 const CheckVIPPrefix = "if the server has the VIP on lo, check that the prefix length is /32"
 
 // The remedies for an address conflict that a real server may cause. The arguments are the servers and the VIP.
@@ -76,8 +77,8 @@ func HasRealServers(f *v1alpha1.Frontend) bool {
 	return f.Backends != nil && f.Backends.Kind == v1alpha1.BackendStatic && slices.Contains(dsr, f.Forwarding)
 }
 
-// RealServerConflict returns the remedy for an address conflict of a VIP with real servers, which must keep the address.
-// For other VIPs, and for nil, it returns "".
+// RealServerConflict returns the remedy for an address conflict of a VIP that has real servers. The usual advice would
+// be wrong, because those servers must keep the address. For other VIPs, and for nil, it returns "".
 func RealServerConflict(vip *v1alpha1.VIP) string {
 	if vip == nil {
 		return ""
@@ -100,7 +101,7 @@ func RealServerConflict(vip *v1alpha1.VIP) string {
 	return remedy.For(model.ListFew(model.Distinct(servers), maxNamed), addr).Remedy()
 }
 
-// AtVIP adapts the remedy of an address conflict to the forwarding modes of a VIP.
+// AtVIP returns an address conflict finding whose remedy suits the VIP's real servers, if it has any.
 func (f Finding) AtVIP(vip *v1alpha1.VIP) Finding {
 	f.remedy = RealServerConflict(vip)
 	return f

@@ -1,7 +1,7 @@
-// Package reason lists why an address does not answer, and why a node does not serve it. Each reason is
-// declared once, with its code, its severity, its sentence and its remedy. A Finding is a reason with its arguments, and
-// becomes text only when it is printed. Speakers, the controller, the plugin of kubectl and fairlead-lb take their
-// words from the list, and Judge gives all of them the same verdict.
+// Package reason defines the reasons why a VIP is unreachable, or why a node does not serve it. Each Reason is declared
+// once, with its code, severity, description and remedy. A Finding is a Reason with arguments, and is converted to text
+// only when it is printed. The speakers, the controller, "kubectl fairlead" and fairlead-lb all use these messages, and
+// Judge makes sure that they reach the same verdict.
 package reason
 
 import (
@@ -10,15 +10,17 @@ import (
 	"strings"
 )
 
-// Reason is an entry of the list.
+// Reason is the message template for one kind of problem or state.
 type Reason struct {
-	// Code names the reason in JSON, conditions and events. Entries for one reason of a condition share their code.
+	// Code identifies the reason in JSON output, conditions and events. Several Reasons can share a code, if they are
+	// variants of the same condition reason.
 	Code     string
 	Severity Severity
-	// Effect follows the address in a verdict, as in "192.0.2.1 is unreachable".
+	// Effect describes what clients experience. It is printed after the address, as in "192.0.2.1 is unreachable".
 	Effect string
-	// Sentence and Remedy are formats for Wording.Sprintf, and share the arguments of For. They say the cause and the fix,
-	// the likeliest fix first. Both begin in lower case and have no final period, and may have several sentences.
+	// Sentence describes the cause, and Remedy the fix, starting with the likeliest one. Both are formats for
+	// Wording.Sprintf, and share the arguments of For. Both start in lower case, have no final period, and may consist
+	// of several sentences.
 	Sentence, Remedy string
 }
 
@@ -27,28 +29,28 @@ type Finding struct {
 	Reason  *Reason
 	details any // nil, arguments or quotation
 	wording Wording
-	remedy  string // replaces the remedy of the reason: see AtVIP
+	remedy  string // if set, overrides the Reason's remedy (see AtVIP)
 }
 
-// quotation is a text that another program has written.
+// quotation is a finished message from another program, which is used instead of the Reason's formats.
 type quotation struct{ sentence, remedy string }
 
 // For returns a finding with arguments. An argument may be another Finding.
 func (r *Reason) For(args ...any) Finding { return Finding{Reason: r, details: pack(args)} }
 
-// As returns a finding whose text comes from elsewhere, and has its remedy: from the kernel, a
-// heartbeat or a condition.
+// As returns a finding with a finished text that already includes any remedy, such as a kernel error or a message from
+// a heartbeat or a condition.
 func (r *Reason) As(text string) Finding { return r.Quoting(text, "") }
 
-// Quoting is like As, for a text whose remedy is known.
+// Quoting is like As, for a text whose remedy is available separately.
 func (r *Reason) Quoting(sentence, remedy string) Finding {
 	return Finding{Reason: r, details: quotation{sentence, remedy}}
 }
 
-// Found reports whether the finding has a reason.
+// Found reports whether f is not the zero Finding.
 func (f Finding) Found() bool { return f.Reason != nil }
 
-// IsFault reports whether something was found that is more than a note.
+// IsFault reports whether the finding has the severity Fault, rather than being a note or empty.
 func (f Finding) IsFault() bool { return f.Found() && f.Reason.Severity == Fault }
 
 // Code returns the code of the reason, or "".
@@ -59,25 +61,26 @@ func (f Finding) Code() string {
 	return f.Reason.Code
 }
 
-// In returns a finding that prints itself in a wording.
+// In returns a copy of the finding that is printed with the terms for a cluster or for fairlead-lb.
 func (f Finding) In(wording Wording) Finding {
 	f.wording = wording
 	return f
 }
 
-// Sentence says what was found.
+// Sentence returns the description of the problem, without the remedy.
 func (f Finding) Sentence() string {
 	sentence, _ := f.print()
 	return sentence
 }
 
-// Remedy says what to do. It may be empty.
+// Remedy returns the advice for fixing the problem. It may be empty.
 func (f Finding) Remedy() string {
 	_, remedy := f.print()
 	return remedy
 }
 
-// String returns the sentence and the remedy. Like an error, it may follow other words: Sentences makes a whole message of it.
+// String returns the description followed by the remedy. Like an error string, it starts in lower case so that it can
+// be embedded. Use Sentences to turn it into a complete message.
 func (f Finding) String() string {
 	sentence, remedy := f.print()
 	if remedy == "" {
@@ -101,7 +104,9 @@ func (f Finding) format() (sentence, remedy string) {
 	case quotation:
 		return strings.TrimSuffix(details.sentence, "."), strings.TrimSuffix(details.remedy, ".")
 	}
-	const between = "\x00\x00" // one format, because the remedy takes the arguments that the sentence leaves
+	// Format the sentence and the remedy in one call, because the remedy consumes the arguments that the sentence has
+	// not used. The separator splits them again.
+	const between = "\x00\x00"
 	text := f.wording.Sprintf(f.Reason.Sentence+between+f.Reason.Remedy, unpack(f.details)...)
 	at := strings.LastIndex(text, between)
 	return Continued(text[:at]), Continued(text[at+len(between):])
@@ -126,7 +131,7 @@ func (r *Reason) Is(err error) bool {
 	return ok && found.Reason == r
 }
 
-// About returns the verdict on an address: the effect, the sentence and the remedy.
+// About returns the complete message about an address: the effect on clients, the cause and the remedy.
 func (f Finding) About(address string) string {
 	return Sentences(address+" "+f.Reason.Effect, f.String())
 }

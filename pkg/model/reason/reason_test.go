@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// The scripts in e2e/scripts have the verdicts on what today's speakers write.
+// The scripts in e2e/scripts test Judge with the statuses that current speakers write.
 
 func TestDetailsStayInTheirPart(t *testing.T) {
 	found := NoPod.For(" 100%s\x00\x00", "app=web")

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Sentences makes a sentence of each part that is not empty, and joins them. A command at the end gets no period, so that it
-// can be copied.
+// Sentences turns each non-empty part into a capitalized sentence, and joins them. If the text ends with a command, it
+// gets no final period, so that the command can be copied.
 func Sentences(parts ...string) string {
 	var all []string
 	for _, part := range parts {
@@ -24,7 +24,7 @@ func Sentences(parts ...string) string {
 	return text + "."
 }
 
-// Continued begins each sentence of a text but the first with a capital letter.
+// Continued capitalizes every sentence of a text except the first.
 func Continued(text string) string {
 	sentences := strings.Split(text, ". ")
 	for i := 1; i < len(sentences); i++ {
@@ -33,13 +33,14 @@ func Continued(text string) string {
 	return strings.Join(sentences, ". ")
 }
 
-// programs are written in lower case, also at the start of a sentence.
+// programs lists the names that stay in lower case even at the start of a sentence.
 var programs = []string{
 	"conntrack", "etcd", "firewalld", "ip", "iptables", "ipvsadm", "keepalived", "kubeadm", "kubectl", "kubelet", "modprobe", "nft",
 	"nftables", "systemd", "ufw",
 }
 
-// capitalize changes only an ordinary word, and no identifier such as spec.addresses, kube-proxy or n1.
+// capitalize capitalizes the first word of a sentence, unless it is a program name or an identifier such as
+// spec.addresses, kube-proxy or n1.
 func capitalize(sentence string) string {
 	word, _, _ := strings.Cut(sentence, " ")
 	if word == "" || strings.ContainsFunc(word, func(r rune) bool { return r < 'a' || r > 'z' }) || slices.Contains(programs, word) {
@@ -48,12 +49,13 @@ func capitalize(sentence string) string {
 	return strings.ToUpper(sentence[:1]) + sentence[1:]
 }
 
-// firstAdvice matches the start of a sentence that gives an order.
+// firstAdvice matches the start of a sentence that gives advice, which is where a remedy begins.
 var firstAdvice = regexp.MustCompile(`\. (Add|Allow|Check|Correct|Create|Enable|Finish|If|Install|Label|Load|On the router,|` +
 	`Recreate|Remove|Run|Set|Start|To|Uncordon|Use) `)
 
-// WithRemedyApart is for a finding whose remedy ends its sentence, as in the message of a condition. It only divides the text,
-// so nothing is lost, and no verdict depends on the words.
+// WithRemedyApart splits a finding whose text contains both cause and remedy, such as a condition's message, into
+// Sentence and Remedy. The split is a heuristic, which is safe because no text is lost and no decision depends on the
+// result.
 func (f Finding) WithRemedyApart() Finding {
 	sentence, remedy := f.print()
 	at := firstAdvice.FindStringIndex(sentence)

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// Wording chooses between the words for a cluster and those for the hosts of fairlead-lb. A format offers both as
-// {kubectl fairlead|fairlead-lb}, and {node} is short for {node|host}. Arguments, such as names, are never changed.
+// Wording selects the terms used in messages: those for a Kubernetes cluster, or those for fairlead-lb. A format offers
+// both alternatives as in {kubectl fairlead|fairlead-lb}, and {node} is short for {node|host}. Arguments, such as
+// names, are never changed.
 type Wording uint8
 
 // The wordings.
@@ -19,7 +20,7 @@ const (
 
 var alternatives = regexp.MustCompile(`\{([^{|}]*)\|([^{|}]*)\}`)
 
-// Choose returns a format with one of each pair of alternatives.
+// Choose replaces each {cluster|fairlead-lb} pair in a format with the alternative for this wording.
 func (w Wording) Choose(format string) string {
 	if !strings.Contains(format, "{") {
 		return format
@@ -31,7 +32,7 @@ func (w Wording) Choose(format string) string {
 	return alternatives.ReplaceAllString(format, "$1")
 }
 
-// Sprintf is like fmt.Sprintf. The format and the findings among the arguments get the wording.
+// Sprintf is like fmt.Sprintf, but first applies the wording to the format and to any Finding among the arguments.
 func (w Wording) Sprintf(format string, args ...any) string {
 	worded := slices.Clone(args)
 	for i, arg := range args {

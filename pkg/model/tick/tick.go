@@ -1,8 +1,9 @@
-// Package tick lets all regular work of a process share its wake-ups, which cost an idle process more than the work.
+// Package tick aligns the periodic work of a process, so that one wake-up serves several tasks. In an idle process,
+// waking up costs more CPU than the work itself.
 //
-// A tick comes when the time of day is a multiple of its period. So the ticks of 100 ms include those of a second, and
-// nodes with synchronized clocks get each other's messages while they are awake. Nothing depends on the right time of
-// day: a wait never exceeds its period, even if somebody sets the clock.
+// A tick occurs whenever the wall clock time is a multiple of its period. So a 1 s tick coincides with a 100 ms tick,
+// and nodes with synchronized clocks receive each other's messages while they are awake anyway. Correctness does not
+// depend on the wall clock: a wait never exceeds its period, even if the clock is changed.
 package tick
 
 import (
@@ -12,7 +13,7 @@ import (
 	"time"
 )
 
-// Clock serves all periods with one timer. The timer stops when nobody waits.
+// Clock delivers the ticks of all periods from a single timer. The timer stops while no goroutine is waiting.
 type Clock struct {
 	mu      sync.Mutex
 	timer   *time.Timer
@@ -27,12 +28,12 @@ type nextTick struct {
 
 type clockKey struct{}
 
-// Share returns a context whose users have one Clock.
+// Share returns a context that carries a Clock, so that all goroutines that use the context share one timer.
 func Share(ctx context.Context) context.Context {
 	return context.WithValue(ctx, clockKey{}, From(ctx))
 }
 
-// From returns the Clock of a context from Share, or else a new one.
+// From returns the Clock that Share has stored in the context, or a new Clock if there is none.
 func From(ctx context.Context) *Clock {
 	if c, shared := ctx.Value(clockKey{}).(*Clock); shared {
 		return c
@@ -53,7 +54,7 @@ func (c *Clock) Next(period time.Duration) <-chan struct{} {
 	return c.periods[period].comes
 }
 
-// strike closes the channels that are due. A period that nobody has waited for ends.
+// strike closes the channels of the ticks that are due, and drops the periods for which no goroutine was waiting.
 func (c *Clock) strike() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,13 +92,13 @@ func after(now time.Time, period time.Duration) *nextTick {
 	return &nextTick{at: now.Add(period - time.Duration(now.UnixNano())%period), comes: make(chan struct{})}
 }
 
-// Until returns the time until the next tick of a period. It is more than 0, and the period at most.
+// Until returns the time until the next tick of a period. The result is greater than 0, and at most period.
 func Until(period time.Duration) time.Duration {
 	return period - time.Duration(time.Now().UnixNano())%period
 }
 
-// Every yields true at each tick of a period, and false after each signal, until the context ends. All ticks during
-// a stall or a slow loop count as one. signal may be nil.
+// Every yields true at each tick of a period, and false whenever signal receives, until the context is canceled. Ticks
+// that are missed during a stall or a slow iteration are merged into one. signal may be nil.
 func Every(ctx context.Context, period time.Duration, signal <-chan struct{}) iter.Seq[bool] {
 	return func(yield func(bool) bool) {
 		clock := From(ctx)
