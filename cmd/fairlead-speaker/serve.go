@@ -71,7 +71,7 @@ func runSpeaker(ctx context.Context, config agent.Flags, installation *kube.Inst
 			Clients: clients, Leases: leaseClients, Recorder: recorder, Address: apiAddress(config.Kube), IsUninstalling: installation.Removed,
 		},
 		Kernel: kernel, Network: realNetwork(layers, &config.Host, logger),
-		Registry: registry, Logger: logger, RestChanged: speaker.TuneGC,
+		Registry: registry, Logger: logger, ActivityChanged: speaker.TuneGC,
 	})
 	if err != nil {
 		return err

@@ -152,16 +152,16 @@ func await(b *testing.B, check func() error) {
 
 // checkRoster returns nil if exactly the candidates take part.
 func (c *largeCluster) checkRoster(ctx context.Context) error {
-	lease, err := c.Core.CoordinationV1().Leases(scenario.SystemNamespace).Get(ctx, election.RosterName, metav1.GetOptions{})
+	lease, err := c.Core.CoordinationV1().Leases(scenario.SystemNamespace).Get(ctx, election.ActiveListName, metav1.GetOptions{})
 	if err != nil {
 		return err
 	}
 	want := slices.Concat(failoverNodes, kinds()["candidate"])
 	var have []string
-	for node, member := range cmp.Or(election.ReadRoster(lease), &election.Roster{}).Members {
-		if member.OnRoster != member.Lives {
+	for node, member := range cmp.Or(election.ReadActiveList(lease), &election.ActiveList{}).Members {
+		if member.OnActiveList != member.Lives {
 			return fmt.Errorf("node %s comes or goes: %+v", node, member)
-		} else if member.OnRoster {
+		} else if member.OnActiveList {
 			have = append(have, node)
 		}
 	}

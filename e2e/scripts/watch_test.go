@@ -123,7 +123,7 @@ func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
 			next++
 			if event := c.eventFor(k, excludes); event != nil {
 				s.Write(event)
-				if k.resource == "leases" && c.name != election.RosterName {
+				if k.resource == "leases" && c.name != election.ActiveListName {
 					p.locked(func() { p.count("events of other Leases than the roster") })
 				}
 			}

@@ -70,7 +70,7 @@ func run(args []string) error {
 	node, err := agent.New(flags, agent.Machine{
 		API:     agent.API{Clients: clients, Leases: leases, Recorder: recorder},
 		Network: agent.Network{NewAnnouncer: func(config layer2.Config) datapath.Announcer { return layer2.NewFake(config) }},
-		Kernel:  kernel, Registry: registry, RestChanged: speaker.TuneGC,
+		Kernel:  kernel, Registry: registry, ActivityChanged: speaker.TuneGC,
 	})
 	if err != nil {
 		return err

@@ -35,8 +35,8 @@ const (
 	annotationAuthor = v1alpha1.GroupName + "/written-by"
 	// annotationGrace is how long peers should wait for a restarting speaker, as a Go duration.
 	annotationGrace = v1alpha1.GroupName + "/restarts-within"
-	// annotationRoster names the speakers that take part in the election.
-	annotationRoster = v1alpha1.GroupName + "/roster"
+	// annotationActiveList names the speakers that take part in the election.
+	annotationActiveList = v1alpha1.GroupName + "/roster"
 
 	heartbeatPrefix = "speaker-"
 	holderPrefix    = "vip-"
@@ -126,7 +126,7 @@ func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	lease.Spec.HolderIdentity = nil
 }
 
-// readHolderLease returns a holder Lease as it is stored. The caller must still apply any Succession that has replaced
+// readHolderLease returns a holder Lease as it is stored. The caller must still apply any SuccessorRecord that has replaced
 // the holder.
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)

@@ -85,7 +85,7 @@ type Holding struct {
 
 // ReadHolder reads the holder Lease of a VIP. The Lease may be nil. If the recorded epoch was
 // revoked, the holder is the successor.
-func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
+func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) Holding {
 	if lease == nil {
 		return Holding{}
 	}
@@ -99,13 +99,13 @@ func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
 	if at := lease.Spec.AcquireTime; at != nil {
 		out.Since = at.Time
 	}
-	for _, revoked := range successions.revokedHolderChain(vip, recorded) {
-		succession := successions[revoked]
-		out.Holder = succession.Successors[vip]
+	for _, revoked := range successorRecords.revokedHolderChain(vip, recorded) {
+		successorRecord := successorRecords[revoked]
+		out.Holder = successorRecord.Successors[vip]
 		if out.Holder.Node != revoked.Node {
 			// The VIP moved. Otherwise the same node kept it under a new epoch, and the time and reason stay the same.
-			out.Since = succession.WrittenAt
-			out.Reason = succession.Reason
+			out.Since = successorRecord.WrittenAt
+			out.Reason = successorRecord.Reason
 			out.Previous = revoked.Node
 		}
 	}
@@ -113,8 +113,8 @@ func ReadHolder(lease *coordinationv1.Lease, successions Successions) Holding {
 }
 
 // Read adds the successions that are stored in a node's heartbeat Lease to s.
-func (s Successions) Read(node string, heartbeat *coordinationv1.Lease) error {
-	successions, err := decodeSuccessions(node, heartbeat)
-	maps.Copy(s, successions)
+func (s SuccessorRecords) Read(node string, heartbeat *coordinationv1.Lease) error {
+	successorRecords, err := decodeSuccessorRecords(node, heartbeat)
+	maps.Copy(s, successorRecords)
 	return err
 }

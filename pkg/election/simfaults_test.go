@@ -129,7 +129,7 @@ func (s *sim) strike(f fault) {
 		}
 		s.learnCandidates()
 	case isCalled:
-		s.toggleOnRoster(n)
+		s.toggleOnActiveList(n)
 	case isFirewalled:
 		s.firewall = true
 	case apiAway:

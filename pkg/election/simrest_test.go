@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// toggleOnRoster puts a node on the roster, or takes it off. One node stays on the roster.
-func (s *sim) toggleOnRoster(n *simNode) {
-	next, anyCalled := &Roster{Members: map[string]Member{}}, false
+// toggleOnActiveList puts a node on the roster, or takes it off. One node stays on the roster.
+func (s *sim) toggleOnActiveList(n *simNode) {
+	next, anyCalled := &ActiveList{Members: map[string]Member{}}, false
 	for _, node := range s.nodes {
-		called := s.roster.Includes(node.name) != (node == n)
-		next.Members[node.name], anyCalled = Member{OnRoster: called}, anyCalled || called
+		called := s.activeList.Includes(node.name) != (node == n)
+		next.Members[node.name], anyCalled = Member{OnActiveList: called}, anyCalled || called
 	}
 	if anyCalled {
-		s.roster = next
+		s.activeList = next
 		s.learnCandidates()
 	}
 }
@@ -23,18 +23,18 @@ func (s *sim) toggleOnRoster(n *simNode) {
 func (s *sim) spareWeights() map[string]int {
 	weights := map[string]int{}
 	for _, node := range s.nodes {
-		if !node.old && !s.roster.Includes(node.name) {
+		if !node.old && !s.activeList.Includes(node.name) {
 			weights[node.name] = -1
 		}
 	}
 	return weights
 }
 
-// changeRest does what Elector does when a rest begins or ends.
-func (s *sim) changeRest(n *simNode) {
+// changeActivity does what Elector does when a rest begins or ends.
+func (s *sim) changeActivity(n *simNode) {
 	n.hold, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
 	if n.state.Rests() {
-		s.rests++
+		s.inactive++
 		return
 	}
 	n.synced, n.inbox = false, nil
@@ -42,20 +42,20 @@ func (s *sim) changeRest(n *simNode) {
 	s.learnCandidates()
 }
 
-// playRosters runs fault schedules in which the roster changes. It fails if no speaker ever rested.
-func playRosters(t *testing.T, with setup, check func(*sim) func() error, kinds ...faultKind) {
+// playActiveLists runs fault schedules in which the roster changes. It fails if no speaker ever rested.
+func playActiveLists(t *testing.T, with setup, check func(*sim) func() error, kinds ...faultKind) {
 	t.Helper()
-	rests := 0
-	with.rosters = true
+	inactive := 0
+	with.activeLists = true
 	largest := seeds(t)
 	for i := range largest {
 		largest[i] += 2 // so that a short run has four and five nodes
 	}
 	playSeeds(t, largest, with, check, func(s *sim) error {
-		rests += s.rests
+		inactive += s.inactive
 		return allHeld(s)
 	}, append(kinds, isCalled, isCalled, isCalled)...)
-	if rests == 0 {
+	if inactive == 0 {
 		t.Error("no speaker rested")
 	}
 }
@@ -64,33 +64,33 @@ func TestSimulatedRostersNeverGiveTwoHolders(t *testing.T) {
 	t.Parallel()
 	kinds := []faultKind{freezes, isKilled, losesAPI, isSlow, heals, isCordoned, isWanted, apiAway}
 	for old := range 2 {
-		playRosters(t, setup{policy: Release, old: old, slow: 20}, oneAnnounces, kinds...)
-		playRosters(t, setup{policy: Release, old: old, liveness: true}, oneUnrevokedNodeAnnounces, append(kinds, losesLAN)...)
+		playActiveLists(t, setup{policy: Release, old: old, slow: 20}, oneAnnounces, kinds...)
+		playActiveLists(t, setup{policy: Release, old: old, liveness: true}, oneUnrevokedNodeAnnounces, append(kinds, losesLAN)...)
 	}
 }
 
 func TestSimulatedRostersMoveNothing(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playRosters(t, setup{policy: Hold, old: old, liveness: true},
+		playActiveLists(t, setup{policy: Hold, old: old, liveness: true},
 			func(s *sim) func() error { return both(alwaysServed(s), unmoved(s)) })
 	}
 }
 
-// restingFour returns a cluster of seven whose last four nodes rest, after a quiet start.
-func restingFour(t *testing.T) *sim {
+// inactiveFour returns a cluster of seven whose last four nodes rest, after a quiet start.
+func inactiveFour(t *testing.T) *sim {
 	t.Helper()
 	const called = 3
-	s := newSim(2, setup{nodes: 7, vips: 4, policy: Hold, liveness: true, rosters: true})
+	s := newSim(2, setup{nodes: 7, vips: 4, policy: Hold, liveness: true, activeLists: true})
 	for _, n := range s.nodes[called:] {
 		n.cordoned = true // so that it keeps no VIP from the start
-		s.toggleOnRoster(n)
+		s.toggleOnActiveList(n)
 	}
 	if err := s.run(40*time.Second, alwaysServed(s)); err != nil {
 		t.Fatal(err)
 	}
-	if s.rests != len(s.nodes)-called {
-		t.Fatalf("%d speakers rest, want %d", s.rests, len(s.nodes)-called)
+	if s.inactive != len(s.nodes)-called {
+		t.Fatalf("%d speakers rest, want %d", s.inactive, len(s.nodes)-called)
 	}
 	s.takeovers = 0
 	s.strike(fault{kind: allAreWell})
@@ -99,7 +99,7 @@ func restingFour(t *testing.T) *sim {
 
 func TestSimulatedRestingSpeakersCountInNoMajority(t *testing.T) {
 	t.Parallel()
-	s := restingFour(t)
+	s := inactiveFour(t)
 	s.apiOut = true
 	if err := s.run(3*time.Minute, alwaysServed(s)); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestSimulatedRestingSpeakersCountInNoMajority(t *testing.T) {
 
 func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
 	t.Parallel()
-	s := restingFour(t)
+	s := inactiveFour(t)
 	for _, n := range s.nodes[:3] {
 		n.down, n.ended = true, true
 	}
@@ -125,15 +125,15 @@ func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
 // that waits for the peer would release its VIP.
 func TestAWakingPeerNeverSeemsToHaveNoSpeaker(t *testing.T) {
 	t.Parallel()
-	s := restingFour(t)
+	s := inactiveFour(t)
 	observer, waking := s.nodes[0], s.nodes[6]
-	s.toggleOnRoster(waking)
+	s.toggleOnActiveList(waking)
 	lives := false
 	s.playFor(t, 10*time.Second, func() error {
 		status := observer.state.Status(s.clock(observer))
 		peer := status.Peers.Find(waking.name)
 		lives = peer.Alive
-		if !lives && !peer.Info().Resting {
+		if !lives && !peer.Info().Inactive {
 			return errors.New("the peer neither rests nor lives")
 		}
 		return nil

@@ -34,7 +34,7 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 		"the right counts from the answer to a renewal":                 {leases, broken{countFromResponse: true}, usual, oneAnnounces, 4},
 		"clocks of different machines are compared":                     {leases, broken{wallClocks: true}, usual, oneAnnounces, 0},
 		"writes of a revoked epoch count":                               {signs, broken{heedRevoked: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 17},
-		"a succession counts before the watch brings it":                {signs, broken{successionsUnwatched: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 55},
+		"a succession counts before the watch brings it":                {signs, broken{successorRecordsUnwatched: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 55},
 		"a renewal that is answered after its revocation gives a right": {signs, broken{renewRevoked: true}, usual, epochsEndOnce, 3},
 		"silence counts although a host answers for the VIPs":           {hold, broken{lanSilent: true}, atRandom(isStarved), unmoved, 0},
 		"silence counts although all peers are silent":                  {hold, broken{neverCutOff: true}, atRandom(losesLAN, heals), soundUnrevoked, 0},

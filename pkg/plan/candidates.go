@@ -49,9 +49,9 @@ type NodeInfo struct {
 	Interfaces []model.Interface
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// Spare and Resting say that the node is not on the roster: see RosterInput. A spare node still takes part in the
+	// Spare and Inactive say that the node is not on the roster: see ActiveListInput. A spare node still takes part in the
 	// election, as the last choice for a VIP. A resting node is no candidate until it joins the roster.
-	Spare, Resting bool
+	Spare, Inactive bool
 	// Revoked is true if the node's VIPs were taken over while its speaker was not responding. The node has then not been
 	// configured as a DSR backend of these VIPs, so it must not get DSR traffic.
 	Revoked bool
@@ -159,8 +159,8 @@ func baseCandidacy(
 		} else if service := firstServiceWithoutPodOn(localNodes, node.Name); service != "" {
 			out.Excluded[node.Name] = reason.NoPodThere.For(service)
 			out.LacksPods = true
-		} else if node.Resting {
-			out.Excluded[node.Name] = restingNodeReason(node)
+		} else if node.Inactive {
+			out.Excluded[node.Name] = inactiveNodeReason(node)
 		} else if !node.Ready {
 			notReadyNodes = append(notReadyNodes, node.Name)
 			out.Excluded[node.Name] = reason.NotReady.For()
@@ -209,9 +209,9 @@ func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
 	}
 }
 
-// restingNodeReason returns why a resting node is not a candidate. It returns reason.Rests only if the node has no other
+// inactiveNodeReason returns why a resting node is not a candidate. It returns reason.Rests only if the node has no other
 // problem, so that joining the roster would make it a candidate.
-func restingNodeReason(node NodeInfo) reason.Finding {
+func inactiveNodeReason(node NodeInfo) reason.Finding {
 	if !node.Ready {
 		return reason.NotReady.For()
 	}

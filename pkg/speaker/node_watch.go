@@ -18,12 +18,12 @@ const nodeWatchIdleTimeout = 5 * time.Minute
 // the speaker can plan. That normally requires the watch to be synced, but a node that holds a VIP does not wait for it.
 func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (ready bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
-		return plan.NeedsNodesWhileResting(vip, s.config.Node, s.cluster.EndpointSlices)
+		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.cluster.EndpointSlices)
 	}
-	if status.Resting && (len(s.heartbeat.reconciledInfo.TunnelEndpoints) > 0 || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
+	if status.Inactive && (len(s.heartbeat.reconciledInfo.TunnelEndpoints) > 0 || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
 		s.nodes.allNodesNeededAt = time.Now()
 	}
-	if status.Resting && time.Since(s.nodes.allNodesNeededAt) >= nodeWatchIdleTimeout {
+	if status.Inactive && time.Since(s.nodes.allNodesNeededAt) >= nodeWatchIdleTimeout {
 		s.cluster.WatchNodes(ctx, s.config.Node)
 		return true
 	}

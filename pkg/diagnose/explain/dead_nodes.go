@@ -51,7 +51,7 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 			// A resting (inactive) speaker does not renew its heartbeat, so nothing shows whether its node is running.
 			// Assume that it is, if the reporting node also cannot reach several running nodes and so is itself cut
 			// off.
-			excused := c.live[other] && c.facts.Heartbeats[other].Info.Resting && len(unreached[node]) > 1
+			excused := c.live[other] && c.facts.Heartbeats[other].Info.Inactive && len(unreached[node]) > 1
 			if unreached[node][other] || excused {
 				reported.add(node, other)
 			} else {
@@ -67,7 +67,7 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 // that it cannot reach the observer, or still answer keepalives.
 func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) bool {
 	info := c.facts.Heartbeats[node].Info
-	if !c.live[node] || info.Resting || info.ShuttingDown {
+	if !c.live[node] || info.Inactive || info.ShuttingDown {
 		return false
 	}
 	missesObserver := slices.Contains(info.DeadNodes, observer) || slices.Contains(info.PodsUnreached, observer)

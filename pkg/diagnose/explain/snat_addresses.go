@@ -67,7 +67,7 @@ func (a Answer) sourceIPLines() []string {
 	if slices.ContainsFunc(a.Ports, func(p Port) bool { return p.seesNodes() && p.ProxyProtocol == "" }) {
 		lines = append(lines, "NetworkPolicies must allow these addresses, and also the client IPs")
 	}
-	if a.Resting > 0 {
+	if a.Inactive > 0 {
 		lines = append(lines, "nodes whose speaker is on standby are not listed, and will use their own corresponding addresses when they "+
 			"become active")
 	}

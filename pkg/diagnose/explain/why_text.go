@@ -50,7 +50,7 @@ func (a Answer) Write(w io.Writer) error {
 		{"Moved", singleLine(a.moved())},
 		{"Move to", singleLine(a.moveTo())},
 		{a.nextTitle(), singleLine(a.next())},
-		{"Inactive", singleLine(a.resting())},
+		{"Inactive", singleLine(a.inactive())},
 		{"Preferred", singleLine(a.preferred())},
 		{"Excluded", exclusionLines(a.Excluded)},
 		{"Speakers", exclusionLines(a.failingSpeakers())},
@@ -229,11 +229,11 @@ func (a Answer) next() string {
 	}), sectionLines, "-o json"), ", then ")
 }
 
-func (a Answer) resting() string {
-	if a.Resting == 0 {
+func (a Answer) inactive() string {
+	if a.Inactive == 0 {
 		return ""
 	}
-	return countNoun(a.Resting, "more node") + " with an inactive speaker (it becomes active when other nodes fail, " +
+	return countNoun(a.Inactive, "more node") + " with an inactive speaker (it becomes active when other nodes fail, " +
 		"or when you move a VIP to it with kubectl fairlead move)"
 }
 

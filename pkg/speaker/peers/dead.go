@@ -44,7 +44,7 @@ func (t *Table) speakerIsGone(node string) bool {
 		return true
 	}
 	speaker := t.speakers.Find(node)
-	shouldRespond := speaker.Heartbeat != nil && !speaker.Heartbeat.Resting
+	shouldRespond := speaker.Heartbeat != nil && !speaker.Heartbeat.Inactive
 	return t.input.Status.Joined && shouldRespond && !speaker.Responds()
 }
 
@@ -57,7 +57,7 @@ func (p Peer) TakesTunnels() bool {
 	case nodeping.Unknown:
 		// The tunnel address has never answered, but a firewall may just drop pings. So give up tunnels only if the
 		// speaker's heartbeat has ended too.
-		hasSpeaker := p.Alive || p.Info().Resting
+		hasSpeaker := p.Alive || p.Info().Inactive
 		return hasSpeaker || p.AtPods != nodeping.NoFault
 	default:
 		return true
@@ -93,8 +93,8 @@ func (t *Table) findMaybeRebooted(last *Table) []string {
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool {
 		speaker := t.speakers.Find(node)
 		// An inactive (resting) speaker never responds, so assume that it runs unless the pings have shown a reboot.
-		rests := speaker.Info().Resting && !slices.Contains(booted, node)
-		return speaker.Responds() || rests || !t.nodeExists(node)
+		inactive := speaker.Info().Inactive && !slices.Contains(booted, node)
+		return speaker.Responds() || inactive || !t.nodeExists(node)
 	})
 }
 

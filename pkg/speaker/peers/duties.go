@@ -12,10 +12,10 @@ import (
 // Some tasks are done by one speaker for the whole cluster: the first, by node name, that is able to. Each speaker
 // works this out by itself without exchanging messages, so all releases must apply the same rules.
 
-// rosterWriterTimeout is how recently a speaker must have been heard from to count as a possible writer of the roster
+// activeListWriterTimeout is how recently a speaker must have been heard from to count as a possible writer of the roster
 // (the list of active speakers). If it is too long, a dead writer is replaced late. If it is too short, or keepalives
 // are disabled, several speakers write at times. That is harmless, because they compute the same roster.
-const rosterWriterTimeout = 3 * time.Second
+const activeListWriterTimeout = 3 * time.Second
 
 // isFirstByName reports whether this speaker is responsible for a task, because no live speaker whose node name sorts
 // earlier is able to do it.
@@ -28,7 +28,7 @@ func (t *Table) isFirstByName(able func(election.PeerStatus) bool) bool {
 	return true
 }
 
-func (t *Table) isActiveInElection() bool { return t.input.Status.Joined && !t.input.Status.Resting }
+func (t *Table) isActiveInElection() bool { return t.input.Status.Joined && !t.input.Status.Inactive }
 
 // WritesStatuses reports whether this speaker writes the status of BGPPeers, and of VIPs without a holder. It takes
 // that over from speakers that cannot write to the API server, unless it cannot write either.
@@ -64,12 +64,12 @@ func (t *Table) ChecksRoutesOf(router netip.Addr) bool {
 	return t.isFirstByName(func(p election.PeerStatus) bool { return slices.ContainsFunc(p.Info().Sessions, hasRoutes) })
 }
 
-// WritesRoster reports whether this speaker writes the roster, the list of speakers that stay active. Speakers that are
+// WritesActiveList reports whether this speaker writes the roster, the list of speakers that stay active. Speakers that are
 // not on the roster (spare) are the last choice, because they may soon become inactive.
-func (t *Table) WritesRoster() bool {
+func (t *Table) WritesActiveList() bool {
 	spare := t.Self().Info().Spare
 	precedes := func(p election.PeerStatus) bool {
-		if !p.LiveInfo().FollowsRoster || !p.HeardWithin(rosterWriterTimeout) {
+		if !p.LiveInfo().FollowsActiveList || !p.HeardWithin(activeListWriterTimeout) {
 			return false
 		}
 		if p.Info().Spare != spare {

@@ -14,14 +14,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// MinRosterSize is the minimum number of speakers in the election, even if fewer nodes may hold a VIP. With three, a speaker
+// MinActiveListSize is the minimum number of speakers in the election, even if fewer nodes may hold a VIP. With three, a speaker
 // can tell a dead peer from its own isolation. Where possible, the roster also includes this many zones, and this many nodes
 // with pods of each Service with externalTrafficPolicy Local.
-const MinRosterSize = 3
+const MinActiveListSize = 3
 
-// RosterInput is the input for choosing the roster: the nodes whose speakers take part in the election. All other speakers are
+// ActiveListInput is the input for choosing the roster: the nodes whose speakers take part in the election. All other speakers are
 // resting.
-type RosterInput struct {
+type ActiveListInput struct {
 	VIPs   []*v1alpha1.VIP
 	Slices func(types.NamespacedName) []*discoveryv1.EndpointSlice
 	// Nodes are the nodes with a speaker, resting or not.
@@ -32,9 +32,9 @@ type RosterInput struct {
 	Previous map[string]bool
 }
 
-// rosterBuilder holds the roster while RosterInput.Choose builds it.
-type rosterBuilder struct {
-	RosterInput
+// activeListBuilder holds the roster while ActiveListInput.Choose builds it.
+type activeListBuilder struct {
+	ActiveListInput
 	nodeChooser
 	candidatesCache candidatesCache
 	links           Links
@@ -52,12 +52,12 @@ type nodeGroup struct {
 
 // Choose returns the nodes for the roster. For each pool it includes up to Size nodes that can hold its VIPs, and the nodes
 // that announce them by BGP. It prefers nodes that it has already chosen for another pool.
-func (input RosterInput) Choose() map[string]bool {
-	c := &rosterBuilder{
-		RosterInput: input, links: LinksOf(input.Nodes, ""), groupsBySettings: map[string]*nodeGroup{},
+func (input ActiveListInput) Choose() map[string]bool {
+	c := &activeListBuilder{
+		ActiveListInput: input, links: LinksOf(input.Nodes, ""), groupsBySettings: map[string]*nodeGroup{},
 		nodeIndex: indexNodes(input.Nodes), chosen: map[string]bool{},
 	}
-	c.nodeChooser = nodeChooser{vipHolders: map[string]bool{}, isOnRoster: func(node string) bool { return c.chosen[node] || input.Previous[node] }}
+	c.nodeChooser = nodeChooser{vipHolders: map[string]bool{}, isOnActiveList: func(node string) bool { return c.chosen[node] || input.Previous[node] }}
 	c.candidatesCache.reset(input.Nodes)
 	for _, vip := range input.VIPs {
 		c.vipHolders[vip.Status.Node] = true
@@ -70,22 +70,22 @@ func (input RosterInput) Choose() map[string]bool {
 	}
 	others := maps.Clone(c.byName)
 	maps.DeleteFunc(others, func(node string, _ *NodeInfo) bool { return c.chosen[node] })
-	c.add(c.choose(others, nil, MinRosterSize-len(c.chosen)))
+	c.add(c.choose(others, nil, MinActiveListSize-len(c.chosen)))
 	for _, node := range input.Nodes {
-		if !node.Resting && !node.Spare && len(node.Interfaces) == 0 {
+		if !node.Inactive && !node.Spare && len(node.Interfaces) == 0 {
 			c.chosen[node.Name] = true // its speaker is starting, and has not reported its interfaces yet
 		}
 	}
 	return c.chosen
 }
 
-func (c *rosterBuilder) add(nodes []string) {
+func (c *activeListBuilder) add(nodes []string) {
 	for _, node := range nodes {
 		c.chosen[node] = true
 	}
 }
 
-func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
+func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 	addr, err := addressOf(vip)
 	if err != nil {
 		return
@@ -107,13 +107,13 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		if vip.Spec.ByBGP() {
 			c.add(slices.Collect(maps.Keys(able)))
 		}
-		c.add(c.choose(able, g.weights, MinRosterSize))
+		c.add(c.choose(able, g.weights, MinActiveListSize))
 	}
 	if HasEgress(vip) {
 		for _, withPods := range egressNodesByPreference(egressPods(vip, &c.nodeIndex, c.Slices)) {
 			onlyPods := maps.Clone(able)
 			maps.DeleteFunc(onlyPods, func(node string, _ *NodeInfo) bool { return !withPods[node] })
-			c.add(c.choose(onlyPods, g.weights, MinRosterSize))
+			c.add(c.choose(onlyPods, g.weights, MinActiveListSize))
 		}
 	}
 	// A resting node cannot know whether its kernel would accept the VIP, so it would look eligible again. Nodes that failed to
@@ -121,14 +121,14 @@ func (c *rosterBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 	if c.candidatesCache.failedVIPs[vip.Name] {
 		first := c.choose(able, g.weights, c.Size)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
-		if len(fit) < MinRosterSize {
+		if len(fit) < MinActiveListSize {
 			c.add(c.choose(able, g.weights, 2*c.Size))
 		}
 	}
 }
 
 // addNodesForGroup adds the nodes for all VIPs that have the same settings as vip.
-func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
+func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
 	g, routing := &nodeGroup{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
 		fit := *node
@@ -146,12 +146,12 @@ func (c *rosterBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
 		c.add(c.choose(g.eligible, g.weights, c.Size))
 	}
 	if NeedsRelay(vip) {
-		c.add(c.choose(nodesWithRelay(g.eligible), g.weights, MinRosterSize))
+		c.add(c.choose(nodesWithRelay(g.eligible), g.weights, MinActiveListSize))
 	}
 	if vip.Spec.Gateway != "" {
 		reaching := maps.Clone(g.eligible)
 		maps.DeleteFunc(reaching, func(_ string, node *NodeInfo) bool { return node.gatewayProblem(vip.Spec.Gateway).Found() })
-		c.add(c.choose(reaching, g.weights, min(MinRosterSize, c.Size)))
+		c.add(c.choose(reaching, g.weights, min(MinActiveListSize, c.Size)))
 	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
 		c.add(c.choose(routing, weightsByBGPSession(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
@@ -174,12 +174,12 @@ func (g *nodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[s
 
 // nodeChooser selects a limited number of nodes. The zero value is deterministic, so every speaker gets the same result.
 type nodeChooser struct {
-	vipHolders map[string]bool
-	isOnRoster func(node string) bool // may be nil
+	vipHolders     map[string]bool
+	isOnActiveList func(node string) bool // may be nil
 }
 
 // choose returns up to most nodes. The criteria are, in order of priority: the node is Ready and not cordoned, it adds a zone
-// while fewer than MinRosterSize are covered, it has a higher weight, it holds a VIP, its zone has fewer chosen nodes, and it
+// while fewer than MinActiveListSize are covered, it has a higher weight, it holds a VIP, its zone has fewer chosen nodes, and it
 // is already on the roster. A hash of the name breaks ties.
 func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, most int) (chosen []string) {
 	if most >= len(nodes) {
@@ -195,14 +195,14 @@ func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, 
 		hash.Write([]byte(name)) // never fails
 		entries = append(entries, entry{name, node.Labels[corev1.LabelTopologyZone], [7]int{
 			0: bgpRankOf(node), 2: -weights[name], 3: sortKeyTrueFirst(c.vipHolders[name]),
-			5: sortKeyTrueFirst(c.isOnRoster != nil && c.isOnRoster(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
+			5: sortKeyTrueFirst(c.isOnActiveList != nil && c.isOnActiveList(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
 		}})
 	}
 	for zones := map[string]int{}; len(chosen) < most; {
 		best := 0
 		for i := range entries {
 			e := &entries[i]
-			e.order[1] = sortKeyTrueFirst(zones[e.zone] == 0 && len(zones) < MinRosterSize)
+			e.order[1] = sortKeyTrueFirst(zones[e.zone] == 0 && len(zones) < MinActiveListSize)
 			e.order[4] = zones[e.zone]
 			if cmp.Or(slices.Compare(e.order[:], entries[best].order[:]), cmp.Compare(e.name, entries[best].name)) < 0 {
 				best = i

@@ -11,7 +11,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// Succession names a successor for each VIP of a revoked epoch. It is stored in the heartbeat Lease by the same write
+// SuccessorRecord names a successor for each VIP of a revoked epoch. It is stored in the heartbeat Lease by the same write
 // that revokes the epoch, so all VIPs of a dead node move at once, however many there are. The successors update the
 // holder Leases later.
 //
@@ -19,7 +19,7 @@ import (
 // result. They do, because the watch delivers writes in order, and a speaker uses a peer's succession only after the
 // watch has delivered it. The speaker then knows all earlier writes, even those that the author of the succession did
 // not know. Later writes by the revoked epoch are ignored.
-type Succession struct {
+type SuccessorRecord struct {
 	// Successors maps the name of each VIP to its next holder.
 	Successors map[string]Identity
 	// Reason is why the epoch was revoked. WrittenAt is the time of the revocation by the author's clock. Both are for
@@ -30,12 +30,12 @@ type Succession struct {
 	Version uint64
 }
 
-// Successions maps each revoked epoch to the Succession that names the next holders of its VIPs.
-type Successions map[Identity]Succession
+// SuccessorRecords maps each revoked epoch to the SuccessorRecord that names the next holders of its VIPs.
+type SuccessorRecords map[Identity]SuccessorRecord
 
 // resolveHolder returns the holder of a VIP: the identity in its Lease or, if that epoch was revoked, the last
 // successor.
-func (s Successions) resolveHolder(vip string, lease HolderLease) Identity {
+func (s SuccessorRecords) resolveHolder(vip string, lease HolderLease) Identity {
 	if revoked := s.revokedHolderChain(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
 	}
@@ -45,12 +45,12 @@ func (s Successions) resolveHolder(vip string, lease HolderLease) Identity {
 // revokedHolderChain returns the revoked epochs through which a VIP has passed, in order: the epoch in the holder
 // Lease, and then each successor that was revoked in turn. If a revoked epoch wrote the holder Lease after its
 // revocation, that write was still in flight and is ignored: the chain starts at the author.
-func (s Successions) revokedHolderChain(vip string, lease HolderLease) (revoked []Identity) {
+func (s SuccessorRecords) revokedHolderChain(vip string, lease HolderLease) (revoked []Identity) {
 	if len(s) == 0 {
 		return nil
 	}
 	holder := lease.InLease
-	if succession, ok := s[lease.Author]; ok && parseResourceVersion(lease.Version) > succession.Version {
+	if successorRecord, ok := s[lease.Author]; ok && parseResourceVersion(lease.Version) > successorRecord.Version {
 		holder = lease.Author
 	}
 	for range len(s) {
@@ -64,9 +64,9 @@ func (s Successions) revokedHolderChain(vip string, lease HolderLease) (revoked 
 	return revoked
 }
 
-// wireSuccession is a Succession in the annotation of a heartbeat. The annotation lists
+// wireSuccessorRecord is a SuccessorRecord in the annotation of a heartbeat. The annotation lists
 // successions by epoch.
-type wireSuccession struct {
+type wireSuccessorRecord struct {
 	Successors map[string][]string `json:"successors"` // VIPs by identity of the successor
 	Reason     string              `json:"reason,omitempty"`
 	WrittenAt  time.Time           `json:"written"`
@@ -75,19 +75,19 @@ type wireSuccession struct {
 	Version string `json:"version,omitempty"`
 }
 
-// decodeSuccessions reads the successions of a node's epochs from its heartbeat.
-func decodeSuccessions(node string, heartbeat *coordinationv1.Lease) (Successions, error) {
+// decodeSuccessorRecords reads the successions of a node's epochs from its heartbeat.
+func decodeSuccessorRecords(node string, heartbeat *coordinationv1.Lease) (SuccessorRecords, error) {
 	text := heartbeat.Annotations[annotationSuccessors]
 	if text == "" {
 		return nil, nil
 	}
-	var wire map[string]wireSuccession
+	var wire map[string]wireSuccessorRecord
 	if err := json.Unmarshal([]byte(text), &wire); err != nil {
 		return nil, fmt.Errorf("read annotation %s: %w", annotationSuccessors, err)
 	}
-	successions := Successions{}
+	successorRecords := SuccessorRecords{}
 	for epoch, in := range wire {
-		out := Succession{
+		out := SuccessorRecord{
 			Successors: map[string]Identity{}, Reason: in.Reason, WrittenAt: in.WrittenAt,
 			Version: parseResourceVersion(in.Version),
 		}
@@ -99,36 +99,36 @@ func decodeSuccessions(node string, heartbeat *coordinationv1.Lease) (Succession
 				out.Successors[vip] = parseIdentity(&identity)
 			}
 		}
-		successions[Identity{Node: node, Epoch: epoch}] = out
+		successorRecords[Identity{Node: node, Epoch: epoch}] = out
 	}
-	return successions, nil
+	return successorRecords, nil
 }
 
-// maxSuccessionSize limits a succession, in bytes, to about 4,000 VIPs. Two successions of this size fit into the
+// maxSuccessorRecordSize limits a succession, in bytes, to about 4,000 VIPs. Two successions of this size fit into the
 // 256 KiB that Kubernetes allows for the annotations of an object. Any further VIPs become free, and candidates acquire
 // them one by one.
-const maxSuccessionSize = 80 << 10
+const maxSuccessorRecordSize = 80 << 10
 
-// successionEntrySize returns the size of a VIP in a succession, in bytes.
-func successionEntrySize(vip string) int { return len(vip) + len(`"",`) }
+// successorRecordEntrySize returns the size of a VIP in a succession, in bytes.
+func successorRecordEntrySize(vip string) int { return len(vip) + len(`"",`) }
 
 // fitInHeartbeat reports whether there is room for all successions in one heartbeat.
-func (s Successions) fitInHeartbeat() bool {
+func (s SuccessorRecords) fitInHeartbeat() bool {
 	size := 0
-	for _, succession := range s {
-		for vip := range succession.Successors {
-			size += successionEntrySize(vip)
+	for _, successorRecord := range s {
+		for vip := range successorRecord.Successors {
+			size += successorRecordEntrySize(vip)
 		}
 	}
-	return size <= 2*maxSuccessionSize
+	return size <= 2*maxSuccessorRecordSize
 }
 
-// writeSuccessions replaces the successions in a heartbeat.
-func writeSuccessions(heartbeat *coordinationv1.Lease, successions Successions) {
+// writeSuccessorRecords replaces the successions in a heartbeat.
+func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords SuccessorRecords) {
 	delete(heartbeat.Annotations, annotationSuccessors)
-	wire := map[string]wireSuccession{}
-	for revoked, in := range successions {
-		out := wireSuccession{
+	wire := map[string]wireSuccessorRecord{}
+	for revoked, in := range successorRecords {
+		out := wireSuccessorRecord{
 			Successors: map[string][]string{}, Reason: in.Reason, WrittenAt: in.WrittenAt,
 		}
 		if in.Version > 0 {
@@ -150,8 +150,8 @@ func writeSuccessions(heartbeat *coordinationv1.Lease, successions Successions) 
 
 // stillNeeded returns the successions of a node's epochs that still determine the holder of some VIP, because the
 // holder Lease has not been updated yet.
-func (s Successions) stillNeeded(node string, leases map[string]HolderLease) Successions {
-	out := Successions{}
+func (s SuccessorRecords) stillNeeded(node string, leases map[string]HolderLease) SuccessorRecords {
+	out := SuccessorRecords{}
 	for vip, lease := range leases {
 		for _, revoked := range s.revokedHolderChain(vip, lease) {
 			if revoked.Node == node {
