@@ -30,8 +30,7 @@ func stripUnusedFields(object any) (any, error) {
 	case *discoveryv1.EndpointSlice:
 		stripSlice(object)
 	case *v1alpha1.VIP:
-		object.Labels = nil
-		object.OwnerReferences = nil
+		stripVIP(object)
 	}
 	return StripManagedFields(object)
 }
@@ -39,6 +38,19 @@ func stripUnusedFields(object any) (any, error) {
 func minimalMeta(of *metav1.ObjectMeta) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Name: of.Name, Namespace: of.Namespace, UID: of.UID, ResourceVersion: of.ResourceVersion, Labels: of.Labels,
+	}
+}
+
+// managedLabels are the cached labels of every VIP that the controller created. The VIPs share the map, because nothing
+// modifies a cached object.
+var managedLabels = map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}
+
+// stripVIP keeps only the label that tells whether the VIP's node selector comes from its pool or from a user.
+func stripVIP(vip *v1alpha1.VIP) {
+	isManaged := vip.Labels[v1alpha1.LabelManagedBy] == v1alpha1.ManagedBy
+	vip.Labels, vip.OwnerReferences = nil, nil
+	if isManaged {
+		vip.Labels = managedLabels
 	}
 }
 
