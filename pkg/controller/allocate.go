@@ -12,9 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// allocate asks the allocator for the missing addresses, and creates or joins the VIP object of each. After an error,
+// allocateMissingAddresses asks the allocator for the missing addresses, and creates or joins the VIP object of each. After an error,
 // the allocator keeps the addresses pending for this requester until the next attempt.
-func (c *Controller) allocate(
+func (c *Controller) allocateMissingAddresses(
 	ctx context.Context, b vipBinding, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {
 	allocations, failures := c.allocator.Allocate(r)
@@ -51,11 +51,11 @@ func (c *Controller) createOrJoinVIP(
 		vip.Spec, _ = c.desiredVIPSpec(b, vip, allocation.Address)
 		stored, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
 			metav1.CreateOptions{})
-		c.expectations.recordResponse(name, err)
+		c.expectations.recordVIPWriteOutcome(name, err)
 		if err == nil {
 			c.expectations.recordWrite(b.requester, resourceVIPs, stored.ResourceVersion)
 		}
-	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.whyCannotJoin(stored) == "":
+	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.whyCannotJoinVIP(stored) == "":
 		stored, _, err = c.syncVIP(ctx, b, stored)
 	default:
 		err = errStaleCache // the allocator chose the address before it learned of this VIP object

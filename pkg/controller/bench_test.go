@@ -86,7 +86,7 @@ func (b *bench) holds(name string, addr netip.Addr) {
 	}
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
 		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}}
-	vip.Spec, _ = b.desiredVIPSpec(serviceBinding(request, &ipam.Request{Requester: ipam.Service(keyOf(svc))}), vip, addr)
+	vip.Spec, _ = b.desiredVIPSpec(serviceBinding(request, &ipam.Request{Requester: ipam.Service(serviceKey(svc))}), vip, addr)
 	svc.Status.LoadBalancer.Ingress = b.ingressForVIPs(svc, []*v1alpha1.VIP{vip})
 	_ = b.services.Add(svc)
 	_ = b.vipIndex.Add(vip)
@@ -97,7 +97,7 @@ func (b *bench) holds(name string, addr netip.Addr) {
 func (b *bench) cycle(name string) {
 	ctx := context.Background()
 	svc := b.service(name)
-	key := keyOf(svc)
+	key := serviceKey(svc)
 	if err := b.core.Tracker().Add(svc); err != nil {
 		b.Fatal(err)
 	}

@@ -54,9 +54,9 @@ func (c *chaos) check(write string) {
 		return
 	}
 	for _, svc := range services {
-		for _, addr := range publishedAddresses(svc) {
+		for _, addr := range addressesInStatus(svc) {
 			has := slices.ContainsFunc(vips, func(vip *v1alpha1.VIP) bool {
-				now, _ := usesVIP(vip, ipam.Service(keyOf(svc)), svc.UID)
+				now, _ := vipRefersToRequester(vip, ipam.Service(serviceKey(svc)), svc.UID)
 				return vip.Name == viprequest.VIPName(addr) && now
 			})
 			if !has {
@@ -73,7 +73,7 @@ func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bo
 	if mapped.ConfigMap == "" || own.Overlaps(&mapped) {
 		return false
 	}
-	return time.Since(c.namedAt[own.Service.Name]) <= chaosLag || isGuest(vip, ipam.RequesterOfFrontend(own))
+	return time.Since(c.namedAt[own.Service.Name]) <= chaosLag || wasAllocatedViaConfigMap(vip, ipam.RequesterOfFrontend(own))
 }
 
 // checkGuestsLeft fails the test if a Service is still on a mapped VIP, although the ConfigMap line lists another
@@ -109,7 +109,7 @@ func (c *chaos) remember(write string, vips []*v1alpha1.VIP, services []*corev1.
 	for _, svc := range services {
 		if svc.Name == name {
 			condition := meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated)
-			write += fmt.Sprint(" ", svc.UID, " rv", svc.ResourceVersion, publishedAddresses(svc), svc.Spec.Type, svc.Spec.Ports[0].Port, svc.Spec.IPFamilies,
+			write += fmt.Sprint(" ", svc.UID, " rv", svc.ResourceVersion, addressesInStatus(svc), svc.Spec.Type, svc.Spec.Ports[0].Port, svc.Spec.IPFamilies,
 				*svc.Spec.IPFamilyPolicy, svc.Annotations, condition)
 		}
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// clusterRangesInterval is how often the Service CIDRs and API server addresses are read. They seldom change, so a
+// serviceCIDRPollInterval is how often the Service CIDRs and API server addresses are read. They seldom change, so a
 // shorter interval only adds requests. With a longer one, a pool could allocate from a new Service CIDR for longer.
-const clusterRangesInterval = time.Minute
+const serviceCIDRPollInterval = time.Minute
 
-// syncClusterRanges reads the Service CIDRs and API server addresses, and queues the task that excludes them from the
+// syncServiceCIDRsAndAPIAddresses reads the Service CIDRs and API server addresses, and queues the task that excludes them from the
 // pools.
-func (c *Controller) syncClusterRanges(ctx context.Context) {
+func (c *Controller) syncServiceCIDRsAndAPIAddresses(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
 	c.nodeCache.waitForBGPPeers(ctx)

@@ -29,17 +29,17 @@ const (
 // for its event handlers instead, because they tell the allocator which addresses are in use.
 type writeExpectations struct {
 	now func() time.Time
-	// stores has the informer's store of each resource. It is filled before the informers start.
-	stores map[string]cache.Store
+	// storeByResource has the informer's store of each resource. It is filled before the informers start.
+	storeByResource map[string]cache.Store
 
-	mu                  sync.Mutex
-	observedVersions    map[string]string // by resource: the highest resourceVersion that a handler has seen
-	lastVIPWriteVersion string            // the resourceVersion of the controller's last write of a VIP
-	unobservedWrites    map[ipam.Requester][]expectedWrite
-	// vipsWithLostResponse has the names of the VIP objects for which a write failed with an unknown outcome. The
+	mu                          sync.Mutex
+	observedVersionByResource   map[string]string // by resource: the highest resourceVersion that a handler has seen
+	lastVIPWriteVersion         string            // the resourceVersion of the controller's last write of a VIP
+	unobservedWritesByRequester map[ipam.Requester][]expectedWrite
+	// vipsWithUnknownWriteOutcome has the names of the VIP objects for which a write failed with an unknown outcome. The
 	// cached object may then be outdated, so the next reconcile writes it even if it looks correct. That write fails
 	// with a conflict unless the cached version is the current one.
-	vipsWithLostResponse map[string]bool
+	vipsWithUnknownWriteOutcome map[string]bool
 }
 
 type expectedWrite struct {
@@ -48,8 +48,8 @@ type expectedWrite struct {
 }
 
 func newWriteExpectations(now func() time.Time) *writeExpectations {
-	return &writeExpectations{now: now, observedVersions: map[string]string{}, unobservedWrites: map[ipam.Requester][]expectedWrite{},
-		vipsWithLostResponse: map[string]bool{}}
+	return &writeExpectations{now: now, observedVersionByResource: map[string]string{}, unobservedWritesByRequester: map[ipam.Requester][]expectedWrite{},
+		vipsWithUnknownWriteOutcome: map[string]bool{}}
 }
 
 // recordWrite records the version of an object that the controller wrote for a requester.
@@ -57,7 +57,7 @@ func (w *writeExpectations) recordWrite(r ipam.Requester, resource, version stri
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.rewindAfterEtcdRestore(resource)
-	w.unobservedWrites[r] = append(w.unobservedWrites[r], expectedWrite{resource, version, w.now()})
+	w.unobservedWritesByRequester[r] = append(w.unobservedWritesByRequester[r], expectedWrite{resource, version, w.now()})
 	if resource == resourceVIPs && isOlderVersion(w.lastVIPWriteVersion, version) {
 		w.lastVIPWriteVersion = version
 	}
@@ -75,7 +75,7 @@ func (w *writeExpectations) waitForVIPEvents() {
 	defer w.mu.Unlock()
 	newest := w.lastVIPWriteVersion
 	began := time.Now()
-	for isOlderVersion(w.observedVersions[resourceVIPs], newest) && time.Since(began) < vipEventsTimeout {
+	for isOlderVersion(w.observedVersionByResource[resourceVIPs], newest) && time.Since(began) < vipEventsTimeout {
 		w.mu.Unlock()
 		time.Sleep(time.Millisecond)
 		w.mu.Lock()
@@ -89,8 +89,8 @@ func (w *writeExpectations) waitForVIPEvents() {
 func (w *writeExpectations) observeEvent(resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if isOlderVersion(w.observedVersions[resource], version) {
-		w.observedVersions[resource] = version
+	if isOlderVersion(w.observedVersionByResource[resource], version) {
+		w.observedVersionByResource[resource] = version
 	}
 	w.rewindAfterEtcdRestore(resource)
 }
@@ -99,25 +99,25 @@ func (w *writeExpectations) observeEvent(resource, version string) {
 // only when etcd was restored from a backup. Without it, new writes would count as already observed. The caller must
 // hold w.mu.
 func (w *writeExpectations) rewindAfterEtcdRestore(resource string) {
-	store, known := w.stores[resource]
+	store, known := w.storeByResource[resource]
 	if !known {
 		return
 	}
-	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlderVersion(listed, w.observedVersions[resource]) {
-		w.observedVersions[resource] = listed
+	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlderVersion(listed, w.observedVersionByResource[resource]) {
+		w.observedVersionByResource[resource] = listed
 	}
 }
 
-// checkObserved returns errStaleCache until the events of all writes for a requester have arrived.
-func (w *writeExpectations) checkObserved(r ipam.Requester) error {
+// checkWritesObserved returns errStaleCache until the events of all writes for a requester have arrived.
+func (w *writeExpectations) checkWritesObserved(r ipam.Requester) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, write := range w.unobservedWrites[r] {
-		if isOlderVersion(w.observedVersions[write.resource], write.version) && w.now().Sub(write.writtenAt) < maxCacheLag {
+	for _, write := range w.unobservedWritesByRequester[r] {
+		if isOlderVersion(w.observedVersionByResource[write.resource], write.version) && w.now().Sub(write.writtenAt) < maxCacheLag {
 			return errStaleCache
 		}
 	}
-	delete(w.unobservedWrites, r)
+	delete(w.unobservedWritesByRequester, r)
 	return nil
 }
 
@@ -131,22 +131,22 @@ func isOlderVersion(version, than string) bool {
 	return err == nil && order < 0
 }
 
-// recordResponse records whether the outcome of a write of a VIP object is known. A 4xx status proves that nothing was
+// recordVIPWriteOutcome records whether the outcome of a write of a VIP object is known. A 4xx status proves that nothing was
 // written. After any other error, the write may have succeeded.
-func (w *writeExpectations) recordResponse(vip string, err error) {
+func (w *writeExpectations) recordVIPWriteOutcome(vip string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var status apierrors.APIStatus
 	switch {
 	case err == nil, apierrors.IsNotFound(err):
-		delete(w.vipsWithLostResponse, vip)
+		delete(w.vipsWithUnknownWriteOutcome, vip)
 	case !errors.As(err, &status) || status.Status().Code/100 != 4:
-		w.vipsWithLostResponse[vip] = true
+		w.vipsWithUnknownWriteOutcome[vip] = true
 	}
 }
 
-func (w *writeExpectations) hasLostResponse(vip string) bool {
+func (w *writeExpectations) hasUnknownWriteOutcome(vip string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.vipsWithLostResponse[vip]
+	return w.vipsWithUnknownWriteOutcome[vip]
 }

@@ -39,11 +39,11 @@ func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
 func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
 	writes, r := newWriteExpectations(time.Now), ipam.Reservation("first")
 	writes.recordWrite(r, resourceVIPs, "7")
-	if err := writes.checkObserved(r); !errors.Is(err, errStaleCache) {
+	if err := writes.checkWritesObserved(r); !errors.Is(err, errStaleCache) {
 		t.Errorf("before any event: %v, want %v", err, errStaleCache)
 	}
 	writes.observeEvent(resourceVIPs, "7")
-	if err := writes.checkObserved(r); err != nil {
+	if err := writes.checkWritesObserved(r); err != nil {
 		t.Errorf("after the event: %v", err)
 	}
 }
@@ -51,19 +51,19 @@ func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
 func TestWritesAreAwaitedAfterVersionsWentBack(t *testing.T) {
 	store := cache.NewStore(cache.MetaNamespaceKeyFunc)
 	w := newWriteExpectations(time.Now)
-	w.stores = map[string]cache.Store{resourceVIPs: store}
+	w.storeByResource = map[string]cache.Store{resourceVIPs: store}
 	r := ipam.Reservation("a")
 	store.Replace(nil, "900")
 	w.observeEvent(resourceVIPs, "900")
 	store.Replace(nil, "100")
 	w.observeEvent(resourceVIPs, "900") // the deletion of an object that is younger than the backup
 	w.recordWrite(r, resourceVIPs, "101")
-	if w.checkObserved(r) == nil {
+	if w.checkWritesObserved(r) == nil {
 		t.Error("a write counts as seen before its event")
 	}
 	store.Bookmark("101")
 	w.observeEvent(resourceVIPs, "101")
-	if err := w.checkObserved(r); err != nil {
+	if err := w.checkWritesObserved(r); err != nil {
 		t.Errorf("after its event: %v", err)
 	}
 }

@@ -24,10 +24,10 @@ func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
 	return addrs
 }
 
-// externalIPNotices returns a warning if spec.externalIPs of a Service contains an address of a pool, because Fairlead
+// externalIPWarnings returns a warning if spec.externalIPs of a Service contains an address of a pool, because Fairlead
 // does not announce that field. The warning explains how to request the address instead. There is no warning if the
 // Service already has the VIP of the address, or if a ConfigMap opens all ports of the address for kube-proxy.
-func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP) []string {
+func (c *Controller) externalIPWarnings(svc *corev1.Service, own []*v1alpha1.VIP) []string {
 	for _, addr := range externalIPs(svc) {
 		pool := c.allocator.PoolFor(svc.Namespace, addr)
 		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(addr) })
@@ -51,13 +51,13 @@ func (c *Controller) externalIPNotices(svc *corev1.Service, own []*v1alpha1.VIP)
 func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Service) {
 	var notices []string
 	if svc != nil {
-		notices = c.externalIPNotices(svc, nil)
+		notices = c.externalIPWarnings(svc, nil)
 	}
 	if len(notices) == 0 {
-		c.lastExternalIPWarning.Delete(key)
+		c.externalIPWarningByService.Delete(key)
 		return
 	}
-	if last, _ := c.lastExternalIPWarning.Swap(key, notices[0]); last != notices[0] {
+	if last, _ := c.externalIPWarningByService.Swap(key, notices[0]); last != notices[0] {
 		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonExternalIP, notices[0])
 	}
 }
@@ -66,7 +66,7 @@ func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Ser
 func (c *Controller) enqueueServicesWithExternalIPs() {
 	for _, object := range c.serviceIndex.List() {
 		if svc, ok := object.(*corev1.Service); ok && len(svc.Spec.ExternalIPs) > 0 {
-			c.serviceQueue.Add(keyOf(svc))
+			c.serviceQueue.Add(serviceKey(svc))
 		}
 	}
 }

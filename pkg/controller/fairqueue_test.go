@@ -17,7 +17,7 @@ func TestNamespacesTakeTurns(t *testing.T) {
 	for q.Len() > 0 {
 		order = append(order, q.Pop().Name)
 	}
-	if want := []string{"1", "4", "6", "2", "5", "3"}; !slices.Equal(order, want) || len(q.items) > 0 || len(q.namespaceOrder) > 0 {
-		t.Errorf("the order is %v, want %v; left %v", order, want, q.items)
+	if want := []string{"1", "4", "6", "2", "5", "3"}; !slices.Equal(order, want) || len(q.itemsByNamespace) > 0 || len(q.namespaceOrder) > 0 {
+		t.Errorf("the order is %v, want %v; left %v", order, want, q.itemsByNamespace)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// gatewayFor returns the gateway that has the same IP family as the VIP, or "".
-func gatewayFor(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alpha1.GatewayAddress {
+// gatewayForFamilyOf returns the gateway that has the same IP family as the VIP, or "".
+func gatewayForFamilyOf(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alpha1.GatewayAddress {
 	addr, _ := netip.ParseAddr(vip.Address) // a reservation may have no address yet
 	for _, gateway := range gateways {
 		if router, _, err := gateway.Parse(); err == nil && addr.IsValid() && router.Is4() == addr.Is4() {
@@ -19,9 +19,9 @@ func gatewayFor(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alp
 	return ""
 }
 
-// gatewayProblems warns about each IP family for which a pool has addresses but no gateway, if the pool sets
+// missingGatewayWarnings warns about each IP family for which a pool has addresses but no gateway, if the pool sets
 // spec.gateways. It does not check whether a gateway is reachable, which only speakers can do.
-func gatewayProblems(spec *v1alpha1.VIPPoolSpec) (problems []string) {
+func missingGatewayWarnings(spec *v1alpha1.VIPPoolSpec) (problems []string) {
 	served := map[iprange.Family]bool{}
 	for _, gateway := range spec.Gateways {
 		router, _, err := gateway.Parse()

@@ -18,11 +18,11 @@ func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
 	told := map[types.NamespacedName]bool{}
 	if old.Status.Node == vip.Status.Node {
 		for _, f := range old.Spec.Frontends {
-			told[keyOfReference(f.Service)] = true
+			told[serviceRefKey(f.Service)] = true
 		}
 	}
 	for _, f := range vip.Spec.Frontends {
-		key := keyOfReference(f.Service)
+		key := serviceRefKey(f.Service)
 		if told[key] {
 			continue
 		}

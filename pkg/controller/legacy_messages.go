@@ -11,9 +11,9 @@ import (
 // legacyMessages keeps an upgrade from rewriting the status of every healthy Service only to change the wording of its
 // Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
 type legacyMessages struct {
-	// newWording has, for each Service with a legacy message, the first message that this process would have written
+	// newWordingByService has, for each Service with a legacy message, the first message that this process would have written
 	// instead. A different message later means that the content has changed.
-	newWording sync.Map
+	newWordingByService sync.Map
 }
 
 // keepIfOnlyReworded copies a legacy message from stored to wanted, as long as the addresses and notes of the Service
@@ -28,9 +28,9 @@ func (r *legacyMessages) keepIfOnlyReworded(service types.NamespacedName, stored
 		r.forget(service)
 		return
 	}
-	if first, _ := r.newWording.LoadOrStore(service, wanted.Message); first == wanted.Message {
+	if first, _ := r.newWordingByService.LoadOrStore(service, wanted.Message); first == wanted.Message {
 		wanted.Message = stored.Message
 	}
 }
 
-func (r *legacyMessages) forget(service types.NamespacedName) { r.newWording.Delete(service) }
+func (r *legacyMessages) forget(service types.NamespacedName) { r.newWordingByService.Delete(service) }

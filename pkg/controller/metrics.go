@@ -13,7 +13,7 @@ import (
 type metrics struct {
 	allocations       *prometheus.CounterVec   // labels: result, family
 	reconcileDuration *prometheus.HistogramVec // label: queue
-	leader            prometheus.Gauge
+	isLeader          prometheus.Gauge
 	queues            *kube.QueueMetrics
 }
 
@@ -33,7 +33,7 @@ func newMetrics(
 			Help:    "Time in seconds to reconcile one object, including requests to the API server.",
 			Buckets: prometheus.ExponentialBuckets(1e-4, 2, 18),
 		}, []string{"queue"}),
-		leader: prometheus.NewGauge(prometheus.GaugeOpts{
+		isLeader: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "fairlead_controller_leader",
 			Help: "1 while this replica is the leader.",
 		}),
@@ -48,7 +48,7 @@ func newMetrics(
 	}, problems)
 	var errs []error
 	for _, c := range []prometheus.Collector{
-		m.allocations, m.reconcileDuration, m.leader, waiting, configMapProblems, newPoolCollector(a),
+		m.allocations, m.reconcileDuration, m.isLeader, waiting, configMapProblems, newPoolCollector(a),
 	} {
 		errs = append(errs, registry.Register(c))
 	}

@@ -13,32 +13,32 @@ import (
 )
 
 const (
-	// reasonUnreported is the reason label for a VIP whose status no speaker has written yet.
-	reasonUnreported = "Unreported"
-	// reasonUnconfirmed is the reason label for a VIP whose status names a node, although no running speaker has the
+	// reasonNoVIPStatusYet is the reason label for a VIP whose status no speaker has written yet.
+	reasonNoVIPStatusYet = "Unreported"
+	// reasonVIPMissingFromHolder is the reason label for a VIP whose status names a node, although no running speaker has the
 	// address.
-	reasonUnconfirmed = "Unconfirmed"
+	reasonVIPMissingFromHolder = "Unconfirmed"
 )
 
 // outageCollector exports the VIPs in use that no node announces, and the Services without ready backends. The
 // controller exports them, because each speaker would otherwise repeat the same series.
 type outageCollector struct {
-	vips                                                           cache.Store
-	isHolderUnconfirmed                                            func(*v1alpha1.VIP) bool
-	vipWithoutHolder, serviceWithoutHolder, serviceWithoutBackends *prometheus.Desc
+	vips                                                                       cache.Store
+	isVIPMissingFromHolder                                                     func(*v1alpha1.VIP) bool
+	vipWithoutHolderDesc, serviceWithoutHolderDesc, serviceWithoutBackendsDesc *prometheus.Desc
 }
 
 func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool) *outageCollector {
 	return &outageCollector{
-		vips: vips, isHolderUnconfirmed: isUnconfirmed,
-		vipWithoutHolder: prometheus.NewDesc("fairlead_vip_without_holder",
+		vips: vips, isVIPMissingFromHolder: isUnconfirmed,
+		vipWithoutHolderDesc: prometheus.NewDesc("fairlead_vip_without_holder",
 			"1 for each VIP that is in use but not announced by any node. The reason label is taken from the VIP's Held condition. "+
 				"The reason Unconfirmed means that the VIP's status names a node, but no running speaker has the address.",
 			[]string{"vip", "reason"}, nil),
-		serviceWithoutHolder: prometheus.NewDesc("fairlead_vip_without_holder_service",
+		serviceWithoutHolderDesc: prometheus.NewDesc("fairlead_vip_without_holder_service",
 			"1 for each Service whose VIP is not announced by any node.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
-		serviceWithoutBackends: prometheus.NewDesc("fairlead_vip_without_backends",
+		serviceWithoutBackendsDesc: prometheus.NewDesc("fairlead_vip_without_backends",
 			"1 for each Service and VIP with a port that has no ready backend.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
 	}
@@ -46,9 +46,9 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 
 // Describe implements prometheus.Collector.
 func (c *outageCollector) Describe(ch chan<- *prometheus.Desc) {
-	ch <- c.vipWithoutHolder
-	ch <- c.serviceWithoutHolder
-	ch <- c.serviceWithoutBackends
+	ch <- c.vipWithoutHolderDesc
+	ch <- c.serviceWithoutHolderDesc
+	ch <- c.serviceWithoutBackendsDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -61,29 +61,29 @@ func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
 		for entry := range strings.SplitSeq(vip.Status.Unserved, ",") {
 			service, _, _ := strings.Cut(entry, " ")
 			if namespace, name, found := strings.Cut(service, "/"); found {
-				ch <- prometheus.MustNewConstMetric(c.serviceWithoutBackends, prometheus.GaugeValue, 1, vip.Spec.Address, namespace, name)
+				ch <- prometheus.MustNewConstMetric(c.serviceWithoutBackendsDesc, prometheus.GaugeValue, 1, vip.Spec.Address, namespace, name)
 			}
 		}
 		if reason, lacks := c.noHolderReason(vip); lacks {
-			ch <- prometheus.MustNewConstMetric(c.vipWithoutHolder, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
-			c.collectServices(ch, vip)
+			ch <- prometheus.MustNewConstMetric(c.vipWithoutHolderDesc, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
+			c.collectServicesWithoutHolder(ch, vip)
 		}
 	}
 }
 
-func (c *outageCollector) collectServices(ch chan<- prometheus.Metric, vip *v1alpha1.VIP) {
-	services := model.Map(vip.Spec.Frontends, func(f v1alpha1.Frontend) types.NamespacedName { return keyOfReference(f.Service) })
+func (c *outageCollector) collectServicesWithoutHolder(ch chan<- prometheus.Metric, vip *v1alpha1.VIP) {
+	services := model.Map(vip.Spec.Frontends, func(f v1alpha1.Frontend) types.NamespacedName { return serviceRefKey(f.Service) })
 	for service := range model.SetOf(services) {
-		ch <- prometheus.MustNewConstMetric(c.serviceWithoutHolder, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
+		ch <- prometheus.MustNewConstMetric(c.serviceWithoutHolderDesc, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
 	}
 }
 
 func (c *outageCollector) noHolderReason(vip *v1alpha1.VIP) (reason string, lacks bool) {
 	if vip.Status.Node != "" {
-		return reasonUnconfirmed, c.isHolderUnconfirmed(vip)
+		return reasonVIPMissingFromHolder, c.isVIPMissingFromHolder(vip)
 	}
 	if held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld); held != nil {
 		return held.Reason, true
 	}
-	return reasonUnreported, true
+	return reasonNoVIPStatusYet, true
 }

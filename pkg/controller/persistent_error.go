@@ -28,20 +28,20 @@ func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key ty
 	svc, exists := c.cachedService(key.String())
 	switch {
 	case !exists:
-		c.nextErrorReportAt.Delete(key)
+		c.nextErrorReportTimeByService.Delete(key)
 		return err
 	case err == nil:
-		c.nextErrorReportAt.Delete(key)
+		c.nextErrorReportTimeByService.Delete(key)
 		return c.clearPersistentError(ctx, svc)
 	case hasOnlyConflictErrors(err):
 		return err
 	}
 	now := c.config.Now()
-	stored, _ := c.nextErrorReportAt.LoadOrStore(key, now.Add(problemReportDelay))
+	stored, _ := c.nextErrorReportTimeByService.LoadOrStore(key, now.Add(problemReportDelay))
 	if due, _ := stored.(time.Time); now.Before(due) {
 		return err
 	}
-	c.nextErrorReportAt.Store(key, now.Add(errorReportInterval))
+	c.nextErrorReportTimeByService.Store(key, now.Add(errorReportInterval))
 	return errors.Join(err, c.reportPersistentError(ctx, svc, err))
 }
 
@@ -56,7 +56,7 @@ func (c *Controller) reportPersistentError(ctx context.Context, cached *corev1.S
 		return nil
 	}
 	c.config.Recorder.Event(svc, corev1.EventTypeWarning, condition.Reason, condition.Message)
-	return c.patchStatus(ctx, svc, nil, map[string]any{"conditions": svc.Status.Conditions})
+	return c.patchServiceStatus(ctx, svc, nil, map[string]any{"conditions": svc.Status.Conditions})
 }
 
 func (c *Controller) clearPersistentError(ctx context.Context, cached *corev1.Service) error {
@@ -65,5 +65,5 @@ func (c *Controller) clearPersistentError(ctx context.Context, cached *corev1.Se
 	}
 	svc := cached.DeepCopy()
 	meta.RemoveStatusCondition(&svc.Status.Conditions, viprequest.ConditionReconciled)
-	return c.patchStatus(ctx, svc, nil, map[string]any{"conditions": nilIfEmpty(svc.Status.Conditions)})
+	return c.patchServiceStatus(ctx, svc, nil, map[string]any{"conditions": nilIfEmpty(svc.Status.Conditions)})
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// bgpProblems returns a warning for each BGP setting of a pool that does not have the intended effect.
-func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
+// poolBGPWarnings returns a warning for each BGP setting of a pool that does not have the intended effect.
+func (c *Controller) poolBGPWarnings(object *v1alpha1.VIPPool) (problems []string) {
 	spec, networks := &object.Spec, c.nodeCache.knownSubnets()
 	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
 		if unused := configuredBGPFields(spec); unused != "" {
@@ -30,12 +30,12 @@ func (c *Controller) bgpProblems(object *v1alpha1.VIPPool) (problems []string) {
 		problems = append(problems, fmt.Sprintf("BGPPeer %s in spec.bgpPeers does not exist. Correct the name, or create the BGPPeer",
 			strings.Join(missing, ", ")))
 	}
-	problems = append(problems, onLinkWarning(object, networks), whyAggregateIsUnused(spec, networks))
+	problems = append(problems, bgpPoolInNodeSubnetWarning(object, networks), whyAggregateRouteIsUnused(spec, networks))
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
 
-// enqueuePoolsOf queues a status write for the pools whose spec.bgpPeers lists a BGPPeer that was created or deleted.
-func (c *Controller) enqueuePoolsOf(peer *v1alpha1.BGPPeer) {
+// enqueuePoolsUsingBGPPeer queues a status write for the pools whose spec.bgpPeers lists a BGPPeer that was created or deleted.
+func (c *Controller) enqueuePoolsUsingBGPPeer(peer *v1alpha1.BGPPeer) {
 	objects, _ := c.poolLister.List(labels.Everything()) // listing a cache does not fail
 	for _, object := range objects {
 		if slices.Contains(object.Spec.BGPPeers, peer.Name) {
@@ -61,10 +61,10 @@ func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
 	return strings.Join(names, ", ")
 }
 
-// whyAggregateIsUnused explains why spec.aggregate does not apply to some addresses of a pool, or returns "". It checks
+// whyAggregateRouteIsUnused explains why spec.aggregate does not apply to some addresses of a pool, or returns "". It checks
 // only the first and last address of each range, and the first address of each node subnet. If any address is affected,
 // one of these is too.
-func whyAggregateIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
+func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
 	if spec.Aggregate == nil {
 		return ""
 	}
@@ -79,27 +79,27 @@ func whyAggregateIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) s
 		}
 	}
 	for _, addr := range edges {
-		if problem := whyAggregateIsUnsafe(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
+		if problem := whyAggregateRouteIsUnsafe(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
 			return "spec.aggregate is not used, because " + problem + ". Until this is fixed, each VIP is announced as a host route"
 		}
 	}
 	return ""
 }
 
-// usableAggregate returns the pool's spec.aggregate for one of its VIPs, or nil if the aggregate route would attract
+// aggregateRouteIfSafe returns the pool's spec.aggregate for one of its VIPs, or nil if the aggregate route would attract
 // packets for other hosts.
-func usableAggregate(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
+func aggregateRouteIfSafe(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
 	addr, err := netip.ParseAddr(address)
 	if spec.Aggregate == nil || err != nil ||
-		whyAggregateIsUnsafe(spec.Aggregate.Around(addr), validAddressRanges(spec), networks) != "" {
+		whyAggregateRouteIsUnsafe(spec.Aggregate.Around(addr), validAddressRanges(spec), networks) != "" {
 		return nil
 	}
 	return spec.Aggregate
 }
 
-// whyAggregateIsUnsafe explains why nodes must not announce an aggregate route: it overlaps a node subnet, or includes
+// whyAggregateRouteIsUnsafe explains why nodes must not announce an aggregate route: it overlaps a node subnet, or includes
 // addresses outside the pool. It returns "" if the route is safe.
-func whyAggregateIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
+func whyAggregateRouteIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
 	if route.IsSingleIP() {
 		return ""
 	}

@@ -71,10 +71,10 @@ func TestAnAggregateHasOnlyAddressesOfItsPool(t *testing.T) {
 		spec := &v1alpha1.VIPPoolSpec{
 			Addresses: test.addresses, Aggregate: &v1alpha1.Aggregate{IPv4Length: 24, IPv6Length: 64},
 		}
-		if got := usableAggregate(spec, test.vip, networks).Around(netip.MustParseAddr(test.vip)); got.String() != test.route {
+		if got := aggregateRouteIfSafe(spec, test.vip, networks).Around(netip.MustParseAddr(test.vip)); got.String() != test.route {
 			t.Errorf("%s of %v has the route %s, want %s", test.vip, test.addresses, got, test.route)
 		}
-		if got := whyAggregateIsUnused(spec, networks); !strings.Contains(got, test.problem) || test.problem == "" && got != "" {
+		if got := whyAggregateRouteIsUnused(spec, networks); !strings.Contains(got, test.problem) || test.problem == "" && got != "" {
 			t.Errorf("%v: problem %q, want %q", test.addresses, got, test.problem)
 		}
 	}

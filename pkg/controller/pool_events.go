@@ -13,9 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ineffectiveSettings returns a warning for each setting of a pool that does not have the intended effect.
-func (c *Controller) ineffectiveSettings(object *v1alpha1.VIPPool) []string {
-	return slices.Concat(c.bgpProblems(object), gatewayProblems(&object.Spec))
+// ineffectivePoolSettingWarnings returns a warning for each setting of a pool that does not have the intended effect.
+func (c *Controller) ineffectivePoolSettingWarnings(object *v1alpha1.VIPPool) []string {
+	return slices.Concat(c.poolBGPWarnings(object), missingGatewayWarnings(&object.Spec))
 }
 
 // reportPoolChanges records an event when a pool's Ready or Announceable condition changes, and logs the warnings.
@@ -24,7 +24,7 @@ func (c *Controller) reportPoolChanges(ctx context.Context, old, object *v1alpha
 		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", object.Name, "reason", code, "message", message)
 		c.config.Recorder.Event(object, corev1.EventTypeWarning, code, truncateMessage(message))
 	}
-	switch ready, ineffective := changedCondition(old, object, v1alpha1.PoolReady), c.ineffectiveSettings(object); {
+	switch ready, ineffective := poolConditionIfChanged(old, object, v1alpha1.PoolReady), c.ineffectivePoolSettingWarnings(object); {
 	case ready == nil:
 	case ready.Reason != v1alpha1.PoolReasonReady:
 		warn(ready.Reason, reason.Sentences(ready.Message))
@@ -33,13 +33,13 @@ func (c *Controller) reportPoolChanges(ctx context.Context, old, object *v1alpha
 	default:
 		c.config.Recorder.Event(object, corev1.EventTypeNormal, ready.Reason, truncateMessage(ready.Message))
 	}
-	if failed := changedCondition(old, object, v1alpha1.PoolAnnounceable); failed != nil {
+	if failed := poolConditionIfChanged(old, object, v1alpha1.PoolAnnounceable); failed != nil {
 		warn(failed.Reason, failed.Message)
 	}
 }
 
-// changedCondition returns a condition of a pool if it is new, or has another reason or message.
-func changedCondition(old, object *v1alpha1.VIPPool, kind string) *metav1.Condition {
+// poolConditionIfChanged returns a condition of a pool if it is new, or has another reason or message.
+func poolConditionIfChanged(old, object *v1alpha1.VIPPool, kind string) *metav1.Condition {
 	before := meta.FindStatusCondition(old.Status.Conditions, kind)
 	after := meta.FindStatusCondition(object.Status.Conditions, kind)
 	if before != nil && after != nil && before.Reason == after.Reason && before.Message == after.Message {

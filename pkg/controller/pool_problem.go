@@ -17,7 +17,7 @@ func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings boo
 		}
 	}
 	switch {
-	case isExhausted(status.IPv4) || isExhausted(status.IPv6):
+	case isFamilyExhausted(status.IPv4) || isFamilyExhausted(status.IPv6):
 		return v1alpha1.PoolReasonExhausted
 	case hasIneffectiveSettings:
 		return v1alpha1.PoolReasonRemarks
@@ -25,7 +25,7 @@ func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings boo
 	return ""
 }
 
-// isExhausted reports whether an IP family has run out of addresses. A pool with a single address is meant to be full.
-func isExhausted(usage *v1alpha1.FamilyUsage) bool {
+// isFamilyExhausted reports whether an IP family has run out of addresses. A pool with a single address is meant to be full.
+func isFamilyExhausted(usage *v1alpha1.FamilyUsage) bool {
 	return usage != nil && usage.Available == "0" && usage.Capacity != "1"
 }

@@ -100,17 +100,17 @@ func TestAFamilyWithoutAGatewayIsNamed(t *testing.T) {
 	spec := &v1alpha1.VIPPoolSpec{
 		Addresses: []v1alpha1.AddressRange{"192.0.2.16/28"}, Gateways: []v1alpha1.GatewayAddress{"2001:db8::1"},
 	}
-	if got := gatewayProblems(spec); len(got) != 1 || !strings.Contains(got[0], "no IPv4 gateway") {
+	if got := missingGatewayWarnings(spec); len(got) != 1 || !strings.Contains(got[0], "no IPv4 gateway") {
 		t.Errorf("with a gateway of the other family: %q", got)
 	}
 	spec.Gateways[0] = "192.0.2.1"
-	if got := gatewayProblems(spec); len(got) > 0 {
+	if got := missingGatewayWarnings(spec); len(got) > 0 {
 		t.Errorf("with a gateway: %q", got)
 	}
 }
 
 func TestAPoolWithoutAUsableAddressIsNotReady(t *testing.T) {
-	status, reason, _ := readyCondition(ipam.PoolStatus{Excluded: "192.0.2.1 (an address of node n1)"})
+	status, reason, _ := poolReadyCondition(ipam.PoolStatus{Excluded: "192.0.2.1 (an address of node n1)"})
 	if status != metav1.ConditionFalse || reason != v1alpha1.PoolReasonExhausted {
 		t.Errorf("Ready is %s with the reason %s, want False and Exhausted", status, reason)
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// claimedAddresses returns the addresses that a Service had before or requests now. The allocator gives them to other
+// previousAndRequestedAddresses returns the addresses that a Service had before or requests now. The allocator gives them to other
 // Services, even older ones, only if the pool has no other free address. svc may be nil.
-func (c *Controller) claimedAddresses(svc *corev1.Service) []netip.Addr {
+func (c *Controller) previousAndRequestedAddresses(svc *corev1.Service) []netip.Addr {
 	if svc == nil || !c.config.Rules.Ours(svc) {
 		return previousAddresses(svc)
 	}
@@ -30,17 +30,17 @@ func previousAddresses(svc *corev1.Service) (previous []netip.Addr) {
 	if svc == nil || svc.Spec.Type != corev1.ServiceTypeLoadBalancer {
 		return nil
 	}
-	known := slices.Concat(publishedAddresses(svc), annotatedAddresses(svc))
+	known := slices.Concat(addressesInStatus(svc), addressesInAllocatedAnnotation(svc))
 	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
-		if addr := firstOfFamily(known, family); addr.IsValid() {
+		if addr := firstAddressOfFamily(known, family); addr.IsValid() {
 			previous = append(previous, addr)
 		}
 	}
 	return previous
 }
 
-// firstOfFamily returns the first address of a family, or an invalid address.
-func firstOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr {
+// firstAddressOfFamily returns the first address of a family, or an invalid address.
+func firstAddressOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr {
 	for _, addr := range addrs {
 		if iprange.FamilyOf(addr) == family {
 			return addr
@@ -55,15 +55,15 @@ func firstOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr {
 func previousAddressesToRemember(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (kept []string) {
 	for _, addr := range previousAddresses(svc) {
 		wanted := slices.Contains(svc.Spec.IPFamilies, viprequest.FamilyOf(addr))
-		if wanted && !firstOfFamily(ingressAddresses(entries), iprange.FamilyOf(addr)).IsValid() {
+		if wanted && !firstAddressOfFamily(ingressAddresses(entries), iprange.FamilyOf(addr)).IsValid() {
 			kept = append(kept, addr.String())
 		}
 	}
 	return kept
 }
 
-// remainingPoolWait returns how much longer a Service waits for a pool that contains its previous address, or 0.
-func remainingPoolWait(failures []ipam.Failure) (left time.Duration) {
+// remainingWaitForPreviousPool returns how much longer a Service waits for a pool that contains its previous address, or 0.
+func remainingWaitForPreviousPool(failures []ipam.Failure) (left time.Duration) {
 	for _, failure := range failures {
 		left = max(left, failure.RetryAfter)
 	}
@@ -77,7 +77,7 @@ func withOldIngressOfMissingFamilies(entries, old []corev1.LoadBalancerIngress) 
 	present := ingressAddresses(entries)
 	for _, entry := range old {
 		addr, err := netip.ParseAddr(entry.IP)
-		if err == nil && !firstOfFamily(present, iprange.FamilyOf(addr)).IsValid() {
+		if err == nil && !firstAddressOfFamily(present, iprange.FamilyOf(addr)).IsValid() {
 			entries = append(entries, entry)
 		}
 	}
@@ -86,9 +86,9 @@ func withOldIngressOfMissingFamilies(entries, old []corev1.LoadBalancerIngress) 
 
 // describeAddressChanges returns an event message for each previous address that the new ingress entries replace.
 func describeAddressChanges(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (texts []string) {
-	known := slices.Concat(publishedAddresses(svc), annotatedAddresses(svc))
+	known := slices.Concat(addressesInStatus(svc), addressesInAllocatedAnnotation(svc))
 	for _, addr := range ingressAddresses(entries) {
-		if old := firstOfFamily(known, iprange.FamilyOf(addr)); old.IsValid() && !slices.Contains(known, addr) {
+		if old := firstAddressOfFamily(known, iprange.FamilyOf(addr)); old.IsValid() && !slices.Contains(known, addr) {
 			texts = append(texts, fmt.Sprintf("the Service's address changed to %s from %s. Update DNS records and firewalls, or request "+
 				"the previous address with the annotation %s", addr, old, viprequest.AnnotationAddresses))
 		}
@@ -96,10 +96,10 @@ func describeAddressChanges(svc *corev1.Service, entries []corev1.LoadBalancerIn
 	return texts
 }
 
-// onlyRemovesAddress reports whether the controller is about to remove an address from a status that still matches
+// isOwnAddressRemoval reports whether the controller is about to remove an address from a status that still matches
 // AnnotationAllocated. The annotation keeps that address, so this change would otherwise look like an overwrite by
 // another program.
-func onlyRemovesAddress(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
-	published := publishedAddresses(svc)
-	return len(entries) < len(published) && slices.Equal(published, annotatedAddresses(svc))
+func isOwnAddressRemoval(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
+	published := addressesInStatus(svc)
+	return len(entries) < len(published) && slices.Equal(published, addressesInAllocatedAnnotation(svc))
 }

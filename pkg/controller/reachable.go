@@ -28,15 +28,15 @@ const (
 	// problemReportDelay is how long a problem must last before it is reported on a Service or pool. If it is too
 	// short, every pod restart or failover causes status writes. If it is too long, users learn of outages late.
 	problemReportDelay = 10 * time.Second
-	// announceGracePeriod is how long speakers may take to announce a new VIP before its Service is reported as
+	// newVIPAnnounceTimeout is how long speakers may take to announce a new VIP before its Service is reported as
 	// unreachable. If it is too short, new Services get false warnings. If it is too long, missing speakers are
 	// reported late.
-	announceGracePeriod = 30 * time.Second
+	newVIPAnnounceTimeout = 30 * time.Second
 )
 
 // syncReachableCondition makes the condition Reachable of a Service match its VIPs.
 func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Service) error {
-	key := keyOf(svc)
+	key := serviceKey(svc)
 	var code string
 	var faults []string
 	vips := c.vipsByIndex(indexByService, key.String()) // includes the VIPs that ConfigMaps map to the Service
@@ -58,12 +58,12 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 		}
 		conditions := slices.Clone(svc.Status.Conditions)
 		meta.RemoveStatusCondition(&conditions, ServiceReachable)
-		if err := c.patchStatus(ctx, svc, nil,
+		if err := c.patchServiceStatus(ctx, svc, nil,
 			map[string]any{"conditions": nilIfEmpty(conditions)}); err != nil {
 			return err
 		}
 		if len(vips) > 0 {
-			klog.FromContext(ctx).Info("Service is reachable again", "service", klog.KObj(svc), "vip", joinAddresses(vips))
+			klog.FromContext(ctx).Info("Service is reachable again", "service", klog.KObj(svc), "vip", joinVIPAddresses(vips))
 			c.config.Recorder.Event(svc, corev1.EventTypeNormal, ReasonReachable,
 				"the Service is reachable again")
 		}
@@ -78,10 +78,10 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	if !meta.SetStatusCondition(&conditions, condition) {
 		return nil
 	}
-	if err := c.patchStatus(ctx, svc, nil, map[string]any{"conditions": conditions}); err != nil {
+	if err := c.patchServiceStatus(ctx, svc, nil, map[string]any{"conditions": conditions}); err != nil {
 		return err
 	}
-	klog.FromContext(ctx).Info("Service is not reachable", "service", klog.KObj(svc), "vip", joinAddresses(vips), "reason", code)
+	klog.FromContext(ctx).Info("Service is not reachable", "service", klog.KObj(svc), "vip", joinVIPAddresses(vips), "reason", code)
 	c.config.Recorder.Event(svc, corev1.EventTypeWarning, condition.Reason, condition.Message)
 	return nil
 }
@@ -94,8 +94,8 @@ func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (fou
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
 		return found, 0 // the condition is left over from the reuse delay, before this Service got the address
 	}
-	if left := vip.CreationTimestamp.Add(announceGracePeriod).Sub(now); held == nil && left > 0 {
-		return found, min(left, announceGracePeriod)
+	if left := vip.CreationTimestamp.Add(newVIPAnnounceTimeout).Sub(now); held == nil && left > 0 {
+		return found, min(left, newVIPAnnounceTimeout)
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {
 		condition := meta.FindStatusCondition(vip.Status.Conditions, kind)
@@ -109,7 +109,7 @@ func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (fou
 			return found, left
 		}
 	}
-	if c.isHolderUnconfirmed(vip) {
+	if c.isVIPMissingFromHolder(vip) {
 		return reason.BoundNowhere.For(vip.Status.Node), 0
 	}
 	return reason.Judge(vip, svc), 0

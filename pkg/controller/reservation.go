@@ -19,35 +19,35 @@ import (
 
 // reconcileReservation reconciles a reservation: a VIP object whose name is not an address.
 func (c *Controller) reconcileReservation(ctx context.Context, name string) error {
-	return reconcile(ctx, c, ipam.Reservation(name), requesterOps[*v1alpha1.VIP]{
+	return reconcileRequester(ctx, c, ipam.Reservation(name), requesterReconcileSteps[*v1alpha1.VIP]{
 		getCached: func() (*v1alpha1.VIP, bool) { return c.cachedVIP(name) },
 		getLive: func(ctx context.Context) (*v1alpha1.VIP, error) {
 			return c.config.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name, metav1.GetOptions{})
 		},
-		wantsAddresses: func(vip *v1alpha1.VIP) bool { return vip.DeletionTimestamp == nil },
-		serve:          c.serveReservation,
-		stopServing:    func(context.Context, *v1alpha1.VIP, []*v1alpha1.VIP) error { return nil },
+		wantsAddresses:     func(vip *v1alpha1.VIP) bool { return vip.DeletionTimestamp == nil },
+		syncAddresses:      c.bindReservationToAddress,
+		beforeReleasingAll: func(context.Context, *v1alpha1.VIP, []*v1alpha1.VIP) error { return nil },
 	})
 }
 
-// serveReservation binds a reservation to an address: the one in its spec.address, else the one that it already has,
+// bindReservationToAddress binds a reservation to an address: the one in its spec.address, else the one that it already has,
 // else a free one.
-func (c *Controller) serveReservation(
+func (c *Controller) bindReservationToAddress(
 	ctx context.Context, reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
 ) error {
 	r, err := c.reservationRequest(reservation, own)
 	if err != nil {
 		c.allocator.Withdraw(ipam.Reservation(reservation.Name))
-		return c.setBoundCondition(ctx, reservation, metav1.ConditionFalse,
+		return c.setReservationBoundCondition(ctx, reservation, metav1.ConditionFalse,
 			v1alpha1.VIPReasonUnbound, err.Error())
 	}
 	b := reservationBinding(reservation, r)
-	vips, failures, err := c.allocate(ctx, b, r)
+	vips, failures, err := c.allocateMissingAddresses(ctx, b, r)
 	if err != nil {
 		return err
 	}
 	if len(failures) > 0 {
-		return c.setBoundCondition(ctx, reservation, metav1.ConditionFalse,
+		return c.setReservationBoundCondition(ctx, reservation, metav1.ConditionFalse,
 			v1alpha1.VIPReasonUnbound, failures[0].Message)
 	}
 	if len(vips) == 0 {
@@ -77,7 +77,7 @@ func (c *Controller) serveReservation(
 		message += ". This VIP only reserves the address, so its spec.frontends is ignored. " +
 			"To use the address, request it in a Service with the annotation " + viprequest.AnnotationAddresses
 	}
-	return errors.Join(err, c.setBoundCondition(ctx, reservation, metav1.ConditionTrue,
+	return errors.Join(err, c.setReservationBoundCondition(ctx, reservation, metav1.ConditionTrue,
 		v1alpha1.VIPReasonBound, message))
 }
 
@@ -115,9 +115,9 @@ func (c *Controller) reservationRequest(
 	return r, nil
 }
 
-// setBoundCondition writes the condition Bound of a reservation, and records an event if the
+// setReservationBoundCondition writes the condition Bound of a reservation, and records an event if the
 // condition changed.
-func (c *Controller) setBoundCondition(
+func (c *Controller) setReservationBoundCondition(
 	ctx context.Context, reservation *v1alpha1.VIP, status metav1.ConditionStatus,
 	reason, message string,
 ) error {

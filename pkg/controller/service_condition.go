@@ -49,7 +49,7 @@ const (
 // maxMessageBytes is the length that the API server allows for the message of an event, in bytes.
 const maxMessageBytes = 1024
 
-func joinAddresses(vips []*v1alpha1.VIP) string {
+func joinVIPAddresses(vips []*v1alpha1.VIP) string {
 	addrs := make([]string, len(vips))
 	for i, vip := range vips {
 		addrs[i] = vip.Spec.Address
@@ -62,7 +62,7 @@ func joinAddresses(vips []*v1alpha1.VIP) string {
 func (c *Controller) invalidRequestCondition(request viprequest.Request, vips []*v1alpha1.VIP) *metav1.Condition {
 	texts := []string{request.Err().Error()}
 	if len(vips) > 0 {
-		texts = append(texts, "the Service keeps "+joinAddresses(vips)+", but edits that depend on this value wait until it is corrected")
+		texts = append(texts, "the Service keeps "+joinVIPAddresses(vips)+", but edits that depend on this value wait until it is corrected")
 	}
 	notices := slices.DeleteFunc(slices.Clone(request.Notices), func(notice string) bool { return strings.Contains(texts[0], notice) })
 	return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed, reason.Sentences(append(texts, notices...)...))
@@ -73,14 +73,14 @@ func truncateMessage(text string) string {
 	return printable.Cut(printable.Line(reason.Continued(text)), maxMessageBytes)
 }
 
-// adminRemedyPattern matches messages whose advice needs more permissions than the owner of a namespace has.
-var adminRemedyPattern = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
+// adminOnlyAdvicePattern matches messages whose advice needs more permissions than the owner of a namespace has.
+var adminOnlyAdvicePattern = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
 
 // messageWithAdminHint works like truncateMessage, but adds a hint to ask an administrator if the advice needs
 // cluster-wide permissions. The Service's conditions may be all that its owner is allowed to read.
 func messageWithAdminHint(text string) string {
 	const whoMay = " If you do not have permission for this, ask a cluster administrator."
-	if !adminRemedyPattern.MatchString(text) {
+	if !adminOnlyAdvicePattern.MatchString(text) {
 		return truncateMessage(text)
 	}
 	text = strings.TrimSuffix(printable.Line(text), ".") + "."
@@ -117,20 +117,20 @@ func (c *Controller) allocatedCondition(
 			"the Service has ipFamilyPolicy RequireDualStack, so it needs an address of each IP family. "+failed)
 	case len(vips) == 0:
 		return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed, failed)
-	case asked, remainingPoolWait(failures) > 0:
-		problems = slices.Concat([]string{text}, problems, []string{"the Service keeps " + joinAddresses(vips)})
+	case asked, remainingWaitForPreviousPool(failures) > 0:
+		problems = slices.Concat([]string{text}, problems, []string{"the Service keeps " + joinVIPAddresses(vips)})
 		return c.newAllocatedCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
 	case len(problems) > 0:
-		problems = slices.Insert(problems, 0, "the Service keeps "+joinAddresses(vips)+" despite a problem")
+		problems = slices.Insert(problems, 0, "the Service keeps "+joinVIPAddresses(vips)+" despite a problem")
 		return c.newAllocatedCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
 	}
 	condition := c.newAllocatedCondition(metav1.ConditionTrue, ReasonAllocated, allocated)
-	addNote(condition, text)
+	appendToConditionMessage(condition, text)
 	return condition
 }
 
-// addNote adds sentences to the message of a condition. The note may be empty.
-func addNote(condition *metav1.Condition, note string) {
+// appendToConditionMessage adds sentences to the message of a condition. The note may be empty.
+func appendToConditionMessage(condition *metav1.Condition, note string) {
 	if note != "" {
 		condition.Message = truncateMessage(strings.TrimSuffix(condition.Message, ".") + ". " + reason.Sentences(note))
 	}
@@ -155,7 +155,7 @@ func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, v
 func noteNetworkPolicyBypass(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
-			addNote(condition, found.String())
+			appendToConditionMessage(condition, found.String())
 			return
 		}
 	}
@@ -165,7 +165,7 @@ func noteNetworkPolicyBypass(condition *metav1.Condition, service types.Namespac
 // program must announce the route.
 func noteMissingBGPPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
-		addNote(condition, reason.NoPeer.For().String())
+		appendToConditionMessage(condition, reason.NoPeer.For().String())
 	}
 }
 
@@ -180,7 +180,7 @@ func noteFeatureLimitations(condition *metav1.Condition, b vipBinding, vips []*v
 				note := port.Explain(rule)
 				if b.ownsFrontend(f) && condition.Reason == ReasonAllocated && !noted[note] {
 					noted[note] = true
-					addNote(condition, note.String())
+					appendToConditionMessage(condition, note.String())
 				}
 			}
 		}
@@ -202,12 +202,12 @@ func sameForwardingProblems(old, vip *v1alpha1.VIP) bool {
 
 // logCondition logs a condition of a Service that has just changed.
 func logCondition(ctx context.Context, summary string, svc *corev1.Service, condition *metav1.Condition) {
-	klog.FromContext(ctx).Info(summary, "service", klog.KObj(svc), "vip", joinPublishedAddresses(svc), "reason", condition.Reason, "message",
+	klog.FromContext(ctx).Info(summary, "service", klog.KObj(svc), "vip", joinAddressesInStatus(svc), "reason", condition.Reason, "message",
 		condition.Message)
 }
 
-func joinPublishedAddresses(svc *corev1.Service) string {
-	return strings.Join(model.Map(publishedAddresses(svc), netip.Addr.String), ",")
+func joinAddressesInStatus(svc *corev1.Service) string {
+	return strings.Join(model.Map(addressesInStatus(svc), netip.Addr.String), ",")
 }
 
 func describeAllocations(vips []*v1alpha1.VIP) string {
@@ -240,9 +240,9 @@ func (c *Controller) recordServiceEvents(
 	case condition == nil:
 		c.config.Recorder.Eventf(svc, corev1.EventTypeNormal, ReasonReleased,
 			"released %s, because the Service is no longer a LoadBalancer Service that Fairlead handles",
-			joinAddresses(released))
+			joinVIPAddresses(released))
 	default:
 		c.config.Recorder.Event(svc, corev1.EventTypeNormal, ReasonReleased,
-			"released "+joinAddresses(released))
+			"released "+joinVIPAddresses(released))
 	}
 }

@@ -35,10 +35,10 @@ func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Fronten
 		"Ask the pool's administrator to set spec.allowServiceProxy", annotation, pool.Name)
 }
 
-// applyServiceProxy finalizes the requester's frontends that request forwarding ServiceProxy, in place. Where that mode
+// applyServiceProxyForwarding finalizes the requester's frontends that request forwarding ServiceProxy, in place. Where that mode
 // cannot work, they fall back to Masquerade. portConflict is true if another Service uses one of the requester's ports.
 // It returns a warning for each setting that has no effect.
-func applyServiceProxy(b vipBinding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
+func applyServiceProxyForwarding(b vipBinding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
 	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return b.ownsFrontend(f) && f.NeedsHeader()
 	})
@@ -104,8 +104,8 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	}
 	mode := corev1.LoadBalancerIPModeProxy
 	for _, f := range vip.Spec.Frontends {
-		own := ipam.RequesterOfFrontend(f) == ipam.Service(keyOf(svc))
-		if own && (f.IsDelegated() || usesServiceProxyInternally(f)) {
+		own := ipam.RequesterOfFrontend(f) == ipam.Service(serviceKey(svc))
+		if own && (f.IsDelegated() || usesServiceProxyForInternalTraffic(f)) {
 			mode = corev1.LoadBalancerIPModeVIP
 		} else if slices.ContainsFunc(svc.Spec.Ports,
 			func(p corev1.ServicePort) bool {

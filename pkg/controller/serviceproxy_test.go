@@ -19,7 +19,7 @@ func TestOnePortWithProxyProtocolKeepsAllPortsFromTheServiceProxy(t *testing.T) 
 		{Service: own, Port: 80, Protocol: corev1.ProtocolTCP, Forwarding: v1alpha1.ForwardServiceProxy},
 	}
 	frontends[1].ProxyProtocol = v1alpha1.ProxyV2
-	problems := applyServiceProxy(vipBinding{requester: ipam.Service(keyOf(svc))}, frontends, false)
+	problems := applyServiceProxyForwarding(vipBinding{requester: ipam.Service(serviceKey(svc))}, frontends, false)
 	if len(problems) != 1 || !strings.Contains(problems[0], "PROXY protocol") {
 		t.Errorf("problems %q, want one about the header", problems)
 	}

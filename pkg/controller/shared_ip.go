@@ -14,9 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// annotationJoined on a VIP lists the Services that joined an address that was already in use, in the order in which
+// annotationServiceJoinOrder on a VIP lists the Services that joined an address that was already in use, in the order in which
 // they joined. When two Services can no longer share, the one that joined later moves.
-const annotationJoined = v1alpha1.GroupName + "/joined"
+const annotationServiceJoinOrder = v1alpha1.GroupName + "/joined"
 
 // frontendByService returns one frontend for each Service that requested the VIP itself, rather than through a
 // ConfigMap.
@@ -30,7 +30,7 @@ func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	return sharers
 }
 
-// updateJoinAnnotations updates annotationJoined and annotationGuests of a VIP before the requester's frontends are
+// updateJoinAnnotations updates annotationServiceJoinOrder and annotationAllocatedViaConfigMap of a VIP before the requester's frontends are
 // added. A Service whose status already shows the address does not count as joining: its VIP object was lost, or
 // another load balancer allocated the address.
 func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
@@ -50,20 +50,20 @@ func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 		}
 	}
 	addr, _ := ipam.AddressOf(vip)
-	isNewcomer := b.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(b.publishedAddresses, addr)
-	update(annotationJoined, isNewcomer && len(present) > 0)
-	update(annotationGuests, isNewcomer && ipam.IsMappedTo(vip, b.request))
+	isNewcomer := b.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(b.addressesInStatus, addr)
+	update(annotationServiceJoinOrder, isNewcomer && len(present) > 0)
+	update(annotationAllocatedViaConfigMap, isNewcomer && ipam.IsMappedTo(vip, b.request))
 }
 
-// joinedBefore reports whether Service a joined a VIP before Service b. If annotationJoined lists neither, the older
+// joinedVIPBefore reports whether Service a joined a VIP before Service b. If annotationServiceJoinOrder lists neither, the older
 // Service comes first. A deleted Service never comes first.
-func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
+func (c *Controller) joinedVIPBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	first, exists := c.cachedService(a.NamespacedName.String())
 	second, existsToo := c.cachedService(b.NamespacedName.String())
 	if !exists || !existsToo {
 		return exists
 	}
-	joined := strings.Split(vip.Annotations[annotationJoined], ",")
+	joined := strings.Split(vip.Annotations[annotationServiceJoinOrder], ",")
 	return cmp.Or(
 		slices.Index(joined, a.NamespacedName.String())-slices.Index(joined, b.NamespacedName.String()),
 		ipam.CompareAge(&ipam.Request{Requester: a, Created: first.CreationTimestamp.Time},
@@ -71,19 +71,19 @@ func (c *Controller) joinedBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	) < 0
 }
 
-// mayShare reports whether the Services of two frontends agree to share an address. It ignores port conflicts, which
+// mayShareAddress reports whether the Services of two frontends agree to share an address. It ignores port conflicts, which
 // only keep the later Service from getting that port.
-func mayShare(a, b v1alpha1.Frontend) bool { return whyCannotShare(a, b) == "" }
+func mayShareAddress(a, b v1alpha1.Frontend) bool { return whyCannotShareAddress(a, b) == "" }
 
-// whyCannotShare explains to the owner of frontend a why mayShare is false, or returns "".
-func whyCannotShare(a, b v1alpha1.Frontend) string {
+// whyCannotShareAddress explains to the owner of frontend a why mayShareAddress is false, or returns "".
+func whyCannotShareAddress(a, b v1alpha1.Frontend) string {
 	a.Port, a.EndPort = 0, 0
 	return viprequest.Disagreement(a, b)
 }
 
-// incompatibleSharers returns one frontend of each Service that joined a VIP before the requester and cannot share the
+// conflictingEarlierFrontends returns one frontend of each Service that joined a VIP before the requester and cannot share the
 // address with it. Services that must leave the VIP themselves do not count.
-func (c *Controller) incompatibleSharers(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
+func (c *Controller) conflictingEarlierFrontends(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
 	}
@@ -91,32 +91,32 @@ func (c *Controller) incompatibleSharers(vip *v1alpha1.VIP, r *ipam.Request) (ob
 	delete(sharers, r.Requester)
 	mustLeave := func(service ipam.Requester) bool {
 		for other, f := range sharers {
-			if other != service && !mayShare(sharers[service], f) && c.joinedBefore(vip, other, service) {
+			if other != service && !mayShareAddress(sharers[service], f) && c.joinedVIPBefore(vip, other, service) {
 				return true
 			}
 		}
 		return false
 	}
 	for other, f := range sharers {
-		if !mayShare(r.Frontends[0], f) && c.joinedBefore(vip, other, r.Requester) && !mustLeave(other) {
+		if !mayShareAddress(r.Frontends[0], f) && c.joinedVIPBefore(vip, other, r.Requester) && !mustLeave(other) {
 			objectors = append(objectors, f)
 		}
 	}
 	return objectors
 }
 
-// suspendLocalPolicy handles a Service with externalTrafficPolicy Local that must leave a shared VIP. It returns a
+// suspendLocalTrafficPolicy handles a Service with externalTrafficPolicy Local that must leave a shared VIP. It returns a
 // binding with the policy Cluster, and a warning. Otherwise the location of this Service's pods would restrict which
 // nodes can hold the VIP for the Services that stay. In all other cases it returns the binding unchanged.
-func (c *Controller) suspendLocalPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam.Request) (vipBinding, []string) {
+func (c *Controller) suspendLocalTrafficPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam.Request) (vipBinding, []string) {
 	isLocal := func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	}
-	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.incompatibleSharers(vip, r)) == 0 {
+	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.conflictingEarlierFrontends(vip, r)) == 0 {
 		return b, nil
 	}
-	wanted := b.frontends
-	b.frontends = func(family corev1.IPFamily) []v1alpha1.Frontend {
+	wanted := b.frontendsForFamily
+	b.frontendsForFamily = func(family corev1.IPFamily) []v1alpha1.Frontend {
 		frontends := slices.Clone(wanted(family))
 		for i := range frontends {
 			frontends[i].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyCluster

@@ -18,23 +18,23 @@ import (
 // update changes an address. If it is too long, a deliberate separation is slow. A new leader restarts the period.
 const sharingGracePeriod = 30 * time.Second
 
-// whySharingEnds explains why a Service can no longer share an address that is already in its status. It returns "" if
+// whyMustLeaveSharedVIP explains why a Service can no longer share an address that is already in its status. It returns "" if
 // no grace period applies: the Service can still share, or it requests a specific address or another pool.
-func (c *Controller) whySharingEnds(vip *v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest, published []netip.Addr) string {
+func (c *Controller) whyMustLeaveSharedVIP(vip *v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest, published []netip.Addr) string {
 	addr, _ := ipam.AddressOf(vip)
-	if want.Address.IsValid() || !c.matchesRequest(vip, want) || !slices.Contains(published, addr) {
+	if want.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, want) || !slices.Contains(published, addr) {
 		return ""
 	}
-	objectors := c.incompatibleSharers(vip, r)
+	objectors := c.conflictingEarlierFrontends(vip, r)
 	if len(objectors) == 0 {
 		return ""
 	}
-	return whyCannotShare(r.Frontends[0], slices.MinFunc(objectors, viprequest.CompareFrontends))
+	return whyCannotShareAddress(r.Frontends[0], slices.MinFunc(objectors, viprequest.CompareFrontends))
 }
 
-// sharingDeadline returns when a Service must leave the address that it may no longer share.
-func (c *Controller) sharingDeadline(service types.NamespacedName) time.Time {
-	stored, _ := c.sharingDeadlines.Load(service)
+// deadlineToLeaveSharedVIP returns when a Service must leave the address that it may no longer share.
+func (c *Controller) deadlineToLeaveSharedVIP(service types.NamespacedName) time.Time {
+	stored, _ := c.leaveSharedVIPAtByService.Load(service)
 	if at, known := stored.(time.Time); known {
 		return at
 	}
@@ -53,10 +53,10 @@ func (p *allocationPlan) warnOfSharingDeadline(why string) {
 // If the plan has no deadline, it removes the stored one.
 func (c *Controller) trackSharingDeadline(service types.NamespacedName, p *allocationPlan) {
 	if p.leaveSharedVIPAt.IsZero() {
-		c.sharingDeadlines.Delete(service)
+		c.leaveSharedVIPAtByService.Delete(service)
 		return
 	}
-	c.sharingDeadlines.Store(service, p.leaveSharedVIPAt)
+	c.leaveSharedVIPAtByService.Store(service, p.leaveSharedVIPAt)
 	if p.inSharingGracePeriod {
 		c.serviceQueue.AddAfter(service, p.leaveSharedVIPAt.Sub(c.config.Now()))
 	}

@@ -26,9 +26,9 @@ const (
 	restoreBackoffDivisor = 8
 	minRestoreBackoff     = time.Second
 	maxRestoreBackoff     = 5 * time.Minute
-	// minAnnotationBackoff is the minimum backoff for restoring AnnotationAllocated. It is longer than
+	// minAnnotationRestoreBackoff is the minimum backoff for restoring AnnotationAllocated. It is longer than
 	// minRestoreBackoff, because the annotation matters only for backups.
-	minAnnotationBackoff = 10 * time.Second
+	minAnnotationRestoreBackoff = 10 * time.Second
 	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
 	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
@@ -40,7 +40,7 @@ const (
 // statusConflict records that another program overwrites the status of a Service, or AnnotationAllocated.
 type statusConflict struct {
 	firstOverwriteAt time.Time
-	overwrites       int
+	overwriteCount   int
 	restoreAt        time.Time // when the controller writes the status back; zero after the write
 	lastRestoredAt   time.Time // when the controller last wrote the status back
 	warning          string    // the text for the Service's condition
@@ -51,9 +51,9 @@ type statusConflict struct {
 type statusConflicts struct {
 	mu        sync.Mutex
 	byService map[types.NamespacedName]*statusConflict
-	// lastFingerprint has, for each Service, the ingressFingerprint of the status that the controller last wrote. An
+	// ingressFingerprintByService has, for each Service, the ingressFingerprint of the status that the controller last wrote. An
 	// empty fingerprint is not stored.
-	lastFingerprint sync.Map
+	ingressFingerprintByService sync.Map
 }
 
 // ingressFingerprint captures what AnnotationAllocated does not record about the ingress entries: which addresses have
@@ -66,18 +66,18 @@ func ingressFingerprint(entries []corev1.LoadBalancerIngress) string {
 	return joinIPModeVIPAddresses(entries)
 }
 
-// recordPublished records the status of a Service, to tell the controller's own changes from an overwrite.
-func (s *statusConflicts) recordPublished(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
+// recordWrittenIngress records the status of a Service, to tell the controller's own changes from an overwrite.
+func (s *statusConflicts) recordWrittenIngress(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
 	if key := ingressFingerprint(entries); key != "" {
-		s.lastFingerprint.Store(service, key)
+		s.ingressFingerprintByService.Store(service, key)
 	} else {
-		s.lastFingerprint.Delete(service)
+		s.ingressFingerprintByService.Delete(service)
 	}
 }
 
-// isOwnChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an address again.
-func (s *statusConflicts) isOwnChange(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
-	last, _ := s.lastFingerprint.Load(service)
+// isOwnIngressChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an address again.
+func (s *statusConflicts) isOwnIngressChange(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
+	last, _ := s.ingressFingerprintByService.Load(service)
 	key, _ := last.(string)
 	return key != ingressFingerprint(entries)
 }
@@ -109,33 +109,33 @@ func isStatusOverwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngre
 func (c *Controller) backOffIfStatusOverwritten(
 	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
 ) (wait time.Duration, report string) {
-	key := keyOf(svc)
-	if !isStatusOverwritten(svc, entries) || onlyRemovesAddress(svc, entries) || c.statusConflicts.isOwnChange(key, entries) {
-		return 0, c.expireConflict(&c.statusConflicts, key)
+	key := serviceKey(svc)
+	if !isStatusOverwritten(svc, entries) || isOwnAddressRemoval(svc, entries) || c.statusConflicts.isOwnIngressChange(key, entries) {
+		return 0, c.expireOverwriteConflict(&c.statusConflicts, key)
 	}
 	conflict := c.statusConflicts.forService(key)
 	wait = conflict.backOff(c.config.Now(), minRestoreBackoff)
-	if wait == 0 && conflict.overwrites >= overwritesBeforeWarning && conflict.warning == "" {
+	if wait == 0 && conflict.overwriteCount >= overwritesBeforeWarning && conflict.warning == "" {
 		conflict.warning = c.describeStatusWriter(ctx, svc)
 	}
 	return wait, conflict.warning
 }
 
-// backOffIfAnnotationRemoved checks whether another program has removed AnnotationAllocated, as some operators do with
+// backOffIfAllocatedAnnotationRemoved checks whether another program has removed AnnotationAllocated, as some operators do with
 // all annotations but their own. If that keeps happening, it adds a note to the condition. It reports whether the
 // controller must wait before it restores the annotation.
-func (c *Controller) backOffIfAnnotationRemoved(
+func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 	svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition,
 ) (waits bool) {
-	key := keyOf(svc)
+	key := serviceKey(svc)
 	var report string
-	if isAnnotationRemoved(svc, entries, condition) {
+	if isAllocatedAnnotationRemoved(svc, entries, condition) {
 		conflict := c.annotationConflicts.forService(key)
-		if wait := conflict.backOff(c.config.Now(), minAnnotationBackoff); wait > 0 {
+		if wait := conflict.backOff(c.config.Now(), minAnnotationRestoreBackoff); wait > 0 {
 			c.serviceQueue.AddAfter(key, wait)
 			waits = true
 		}
-		if conflict.overwrites > overwritesBeforeWarning {
+		if conflict.overwriteCount > overwritesBeforeWarning {
 			// The limit is one higher than for the status, because the retry of a failed write also counts as an
 			// overwrite.
 			conflict.warning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
@@ -143,15 +143,15 @@ func (c *Controller) backOffIfAnnotationRemoved(
 		}
 		report = conflict.warning
 	} else {
-		report = c.expireConflict(&c.annotationConflicts, key)
+		report = c.expireOverwriteConflict(&c.annotationConflicts, key)
 	}
-	addNote(condition, report)
+	appendToConditionMessage(condition, report)
 	return waits
 }
 
-// isAnnotationRemoved reports whether AnnotationAllocated is missing from a Service whose status already has its
+// isAllocatedAnnotationRemoved reports whether AnnotationAllocated is missing from a Service whose status already has its
 // addresses.
-func isAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
+func isAllocatedAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
 	return svc.Annotations[viprequest.AnnotationAllocated] == "" &&
 		allocatedAnnotationValue(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
 		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
@@ -160,13 +160,13 @@ func isAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngre
 // backOff records an overwrite, and returns how long the controller must wait before undoing it. If the result is 0,
 // the caller must undo it now.
 func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Duration {
-	if s.overwrites == 0 {
+	if s.overwriteCount == 0 {
 		s.firstOverwriteAt = now
 	}
 	if s.restoreAt.IsZero() {
-		s.overwrites++
+		s.overwriteCount++
 		s.restoreAt = now
-		if s.overwrites > 1 {
+		if s.overwriteCount > 1 {
 			backoff := now.Sub(s.firstOverwriteAt) / restoreBackoffDivisor
 			s.restoreAt = now.Add(min(max(backoff, least), maxRestoreBackoff))
 		}
@@ -178,9 +178,9 @@ func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Durati
 	return 0
 }
 
-// expireConflict is called for a Service that is not currently overwritten. It forgets the conflict once
+// expireOverwriteConflict is called for a Service that is not currently overwritten. It forgets the conflict once
 // statusConflictTimeout has passed since the last restore, and returns the conflict's warning until then.
-func (c *Controller) expireConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
+func (c *Controller) expireOverwriteConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
 	conflict := conflicts.forService(key)
 	conflict.restoreAt = time.Time{}
 	if left := conflict.lastRestoredAt.Add(statusConflictTimeout).Sub(c.config.Now()); left > 0 {

@@ -107,7 +107,7 @@ func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
 		if isAnnotated() {
 			t.Error("a change of the condition has waited for the backoff, or has ended it")
 		}
-		time.Sleep(minAnnotationBackoff + statusConflictTimeout)
+		time.Sleep(minAnnotationRestoreBackoff + statusConflictTimeout)
 		if got := w.condition("web"); !isAnnotated() || strings.Contains(got, note) {
 			t.Errorf("after the last removal the annotation is back: %t, and the condition is %q", isAnnotated(), got)
 		}

@@ -22,7 +22,7 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 		return c.reconcileReservation(ctx, name)
 	}
 	r := ipam.Reservation(name)
-	if err := c.expectations.checkObserved(r); err != nil {
+	if err := c.expectations.checkWritesObserved(r); err != nil {
 		return err
 	}
 	vip, exists := c.cachedVIP(name)
@@ -44,7 +44,7 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 			}
 		}
 	}
-	if condition, outdated := c.coveredCondition(vip, addr); outdated {
+	if condition, outdated := c.addressInPoolCondition(vip, addr); outdated {
 		_, err = c.writeVIPCondition(ctx, r, vip, condition)
 	}
 	return err
@@ -58,9 +58,9 @@ func hasServiceRequester(vip *v1alpha1.VIP) bool {
 	})
 }
 
-// coveredCondition returns the Covered condition of a VIP, which says whether its address is in a pool, and whether the
+// addressInPoolCondition returns the Covered condition of a VIP, which says whether its address is in a pool, and whether the
 // stored condition differs. A VIP that has always been in a pool does not get the condition.
-func (c *Controller) coveredCondition(
+func (c *Controller) addressInPoolCondition(
 	vip *v1alpha1.VIP, addr netip.Addr,
 ) (condition metav1.Condition, outdated bool) {
 	condition = metav1.Condition{Type: v1alpha1.VIPCovered, Status: metav1.ConditionTrue,

@@ -25,16 +25,16 @@ const reconcileTimeout = 10 * time.Second
 
 // runWorkers reconciles all objects until ctx ends, and returns after all workers stopped.
 func (c *Controller) runWorkers(ctx context.Context) {
-	c.metrics.leader.Set(1)
-	defer c.metrics.leader.Set(0)
+	c.metrics.isLeader.Set(1)
+	defer c.metrics.isLeader.Set(0)
 	c.isLeader.Store(true)
 	defer c.isLeader.Store(false)
-	c.syncClusterRanges(ctx)
+	c.syncServiceCIDRsAndAPIAddresses(ctx)
 	if err := c.syncNodeAddresses(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the addresses of nodes, will retry")
 	}
 	c.reloadPools(ctx) // the allocator must know the pools before the first allocation
-	c.enqueueAll()
+	c.enqueueAllServicesAndReservations()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
 		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileServiceAndReportErrors) })
@@ -42,17 +42,17 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	}
 	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.reconcilePool) })
 	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
-	workers.Go(func() { wait.UntilWithContext(ctx, c.syncClusterRanges, clusterRangesInterval) })
+	workers.Go(func() { wait.UntilWithContext(ctx, c.syncServiceCIDRsAndAPIAddresses, serviceCIDRPollInterval) })
 	workers.Go(func() { c.runHeartbeatCleanup(ctx) })
-	workers.Go(func() { c.runHolderConfirmation(ctx) })
+	workers.Go(func() { c.runVIPHolderChecks(ctx) })
 	<-ctx.Done()
-	c.shutDown()
+	c.shutDownQueues()
 	workers.Wait()
 }
 
-// enqueueAll queues every Service and reservation. It first passes all requests for missing addresses to the allocator,
+// enqueueAllServicesAndReservations queues every Service and reservation. It first passes all requests for missing addresses to the allocator,
 // in the order of ipam.ComparePriority, so that the result does not depend on which worker is faster.
-func (c *Controller) enqueueAll() {
+func (c *Controller) enqueueAllServicesAndReservations() {
 	var services []*corev1.Service
 	var requests []*ipam.Request
 	for _, object := range c.serviceIndex.List() {
@@ -73,9 +73,9 @@ func (c *Controller) enqueueAll() {
 		if !ok {
 			continue
 		}
-		c.enqueueRequestersOf(vip)
+		c.enqueueRequestersOfVIP(vip)
 		if _, isAddress := ipam.AddressOf(vip); !isAddress && vip.DeletionTimestamp == nil {
-			own := c.vipsOf(ipam.Reservation(vip.Name))
+			own := c.vipsOfRequester(ipam.Reservation(vip.Name))
 			if r, err := c.reservationRequest(vip, own); err == nil && len(r.Addresses) > 0 {
 				requests = append(requests, r)
 			}
@@ -90,7 +90,7 @@ func (c *Controller) enqueueAll() {
 			cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	for _, svc := range services {
-		c.serviceQueue.Add(keyOf(svc))
+		c.serviceQueue.Add(serviceKey(svc))
 	}
 }
 
@@ -133,8 +133,8 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 // retried.
 var errStaleCache = errors.New("the cache is behind the API server")
 
-// staleIfNotFound returns errStaleCache if a write failed because the object is gone.
-func staleIfNotFound(err error) error {
+// notFoundAsStaleCacheError returns errStaleCache if a write failed because the object is gone.
+func notFoundAsStaleCacheError(err error) error {
 	if apierrors.IsNotFound(err) {
 		return errStaleCache
 	}

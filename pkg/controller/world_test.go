@@ -54,7 +54,7 @@ func (w *world) newController(change ...func(*Config)) *Controller {
 	if err != nil {
 		w.Fatal(err)
 	}
-	w.Cleanup(c.shutDown)
+	w.Cleanup(c.shutDownQueues)
 	return c
 }
 
