@@ -102,7 +102,7 @@ func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		c.chosen[first] = true // this node sends the ARP or NDP probes that detect address conflicts
 	}
 	able := g.eligible
-	if localNodes := podNodesOfLocalServices(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
+	if localNodes := podNodesByLocalPolicyService(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
 		able = g.nodesWithLocalPods(localNodes)
 		if vip.Spec.ByBGP() {
 			c.add(slices.Collect(maps.Keys(able)))
@@ -146,7 +146,7 @@ func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
 		c.add(c.choose(g.eligible, g.weights, c.Size))
 	}
 	if NeedsRelay(vip) {
-		c.add(c.choose(nodesWithRelay(g.eligible), g.weights, MinActiveListSize))
+		c.add(c.choose(nodesWithProxyProtocolRelay(g.eligible), g.weights, MinActiveListSize))
 	}
 	if vip.Spec.Gateway != "" {
 		reaching := maps.Clone(g.eligible)

@@ -58,7 +58,7 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 }
 
 func isPinnedToPodNodes(vip *v1alpha1.VIP) bool {
-	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return traitsOf(&f).pinnedToPodNodes })
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return frontendTraitsOf(&f).pinnedToPodNodes })
 }
 
 // aggregateRouteProblem returns an error if an aggregate route for network would attract traffic that is meant for a node, a pod or

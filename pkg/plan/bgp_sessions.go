@@ -203,7 +203,7 @@ func RoutersFor(
 			reasons = append(reasons, reason.FamilyInactive.For(session.Router))
 		}
 	}
-	return routers, reason.Join(slices.Compact(reasons), ". ", maxListedItems)
+	return routers, reason.Join(slices.Compact(reasons), ". ", maxItemsInMessage)
 }
 
 // otherFamilyHasOwnSession reports whether a session carries only routes of its own IP family because the router has a second

@@ -121,7 +121,7 @@ func computeCandidacy(
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	eligible := func(some []NodeInfo) Candidacy { return baseCandidacy(vip, some, subnets, slicesOf) }
-	withRelay := func(some []NodeInfo) Candidacy { return preferNodesWithRelay(vip, some, eligible) }
+	withRelay := func(some []NodeInfo) Candidacy { return preferNodesWithProxyProtocolRelay(vip, some, eligible) }
 	withGateway := func(some []NodeInfo) Candidacy { return restrictToNodesReachingGateway(vip, some, withRelay) }
 	if !HasEgress(vip) {
 		return withGateway(nodes)
@@ -144,7 +144,7 @@ func baseCandidacy(
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
-	localNodes := podNodesOfLocalServices(vip, trustedSliceLookup(vip, slicesOf))
+	localNodes := podNodesByLocalPolicyService(vip, trustedSliceLookup(vip, slicesOf))
 	if vip.Spec.ByBGP() {
 		routed := bgpAnnouncers(vip, nodes, localNodes, isWithdrawnWithoutBackends(vip, trustedSliceLookup(vip, slicesOf)))
 		if !vip.Spec.OnLAN() {

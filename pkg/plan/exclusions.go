@@ -34,7 +34,7 @@ func (c Candidacy) Causes() reason.Finding {
 		default:
 			return reason.OnNodes.For(joinTruncated(names, ", "), found)
 		}
-	}), ". ", maxListedItems)
+	}), ". ", maxItemsInMessage)
 }
 
 func concernsAllNodes(found reason.Finding) bool {

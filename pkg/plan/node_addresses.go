@@ -11,11 +11,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ownershipGracePeriod is how long an address still belongs to a node after its speaker has stopped reporting it. keepalived
+// addressOwnershipGracePeriod is how long an address still belongs to a node after its speaker has stopped reporting it. keepalived
 // and kube-vip can take 15 seconds to move the control plane's address between nodes. With a shorter period, a Service could
 // get that address in between. With a longer one, a released address stays blocked for longer. A node that is down keeps its
 // addresses, because its last report remains.
-const ownershipGracePeriod = 20 * time.Second
+const addressOwnershipGracePeriod = 20 * time.Second
 
 // Owner is the node, the network or the router that an address belongs to. No Service may get an
 // owned address.
@@ -78,11 +78,11 @@ func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 // AddressOwners lists the addresses that belong to nodes, to their networks and to their routers.
 // The zero value is an empty list.
 type AddressOwners struct {
-	nodes        []NodeInfo
-	bgpPeers     []*v1alpha1.BGPPeer
-	owners       map[netip.Addr]Owner
-	missingSince map[netip.Addr]time.Time // when each address in its grace period was first missed
-	nextExpiry   time.Time                // when the next grace period ends, or zero
+	nodes                 []NodeInfo
+	bgpPeers              []*v1alpha1.BGPPeer
+	ownerByAddress        map[netip.Addr]Owner
+	missingSinceByAddress map[netip.Addr]time.Time // when each address in its grace period was first missed
+	nextGracePeriodEnd    time.Time                // when the next grace period ends, or zero
 }
 
 // Update recomputes the owners, and reports whether the owner of any address has changed. If again is not 0, a grace period
@@ -90,21 +90,21 @@ type AddressOwners struct {
 func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (changed bool, again time.Duration) {
-	expired := !o.nextExpiry.IsZero() && !now.Before(o.nextExpiry)
-	if o.owners == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.bgpPeers, peers) {
+	expired := !o.nextGracePeriodEnd.IsZero() && !now.Before(o.nextGracePeriodEnd)
+	if o.ownerByAddress == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.bgpPeers, peers) {
 		o.nodes, o.bgpPeers = nodes, peers
 		changed = o.replaceOwners(addressOwnersOf(nodes, peers), now)
 	}
-	if o.nextExpiry.IsZero() {
+	if o.nextGracePeriodEnd.IsZero() {
 		return changed, 0
 	}
-	return changed, o.nextExpiry.Sub(now)
+	return changed, o.nextGracePeriodEnd.Sub(now)
 }
 
 func (o *AddressOwners) replaceOwners(found map[netip.Addr]Owner, now time.Time) (changed bool) {
 	lost := map[netip.Addr]time.Time{}
-	o.nextExpiry = time.Time{}
-	for addr, owner := range o.owners {
+	o.nextGracePeriodEnd = time.Time{}
+	for addr, owner := range o.ownerByAddress {
 		if _, there := found[addr]; there {
 			continue
 		}
@@ -112,35 +112,35 @@ func (o *AddressOwners) replaceOwners(found map[netip.Addr]Owner, now time.Time)
 			changed = true
 			continue
 		}
-		since, missed := o.missingSince[addr]
+		since, missed := o.missingSinceByAddress[addr]
 		if !missed {
 			since = now
 		}
-		end := since.Add(ownershipGracePeriod)
+		end := since.Add(addressOwnershipGracePeriod)
 		if !now.Before(end) {
 			changed = true
 			continue
 		}
 		found[addr], lost[addr] = owner, since
-		if o.nextExpiry.IsZero() || end.Before(o.nextExpiry) {
-			o.nextExpiry = end
+		if o.nextGracePeriodEnd.IsZero() || end.Before(o.nextGracePeriodEnd) {
+			o.nextGracePeriodEnd = end
 		}
 	}
 	for addr, owner := range found {
-		changed = changed || o.owners[addr] != owner
+		changed = changed || o.ownerByAddress[addr] != owner
 	}
-	o.owners, o.missingSince = found, lost
+	o.ownerByAddress, o.missingSinceByAddress = found, lost
 	return changed
 }
 
 // Owner returns the owner of an address, and false if the address has no owner.
 func (o *AddressOwners) Owner(addr netip.Addr) (Owner, bool) {
-	owner, owned := o.owners[addr]
+	owner, owned := o.ownerByAddress[addr]
 	return owner, owned
 }
 
 // All returns the addresses with their owners. The caller must not change the map.
-func (o *AddressOwners) All() map[netip.Addr]Owner { return o.owners }
+func (o *AddressOwners) All() map[netip.Addr]Owner { return o.ownerByAddress }
 
 // addressOwnersOf lists the owner of each address. If several nodes have one address, the first node is
 // the owner.

@@ -8,15 +8,15 @@ func (c *Candidacy) IsOnlyCandidate(node string) bool {
 		return false
 	}
 	for other, found := range c.Excluded {
-		if other != node && !isHardExclusion(found) {
+		if other != node && !isUnconditionalExclusion(found) {
 			return false
 		}
 	}
 	return true
 }
 
-// isHardExclusion reports whether a reason excludes a node even if no other candidate is left. A cordon, for example, does not.
-func isHardExclusion(found reason.Finding) bool {
+// isUnconditionalExclusion reports whether a reason excludes a node even if no other candidate is left. A cordon, for example, does not.
+func isUnconditionalExclusion(found reason.Finding) bool {
 	switch found.Reason {
 	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.UnselectedByVIP, reason.BadVIPSelector, reason.Unfit:
 		return true

@@ -31,7 +31,7 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	syns := *outside
 	syns.Frontend = port.ForSYNs()
 	if s.Arriving[vip] && outside.TakesConnections() {
-		outside.Backends = f.withTerminatingPods(s, outside.Backends)
+		outside.Backends = f.withWeightForTerminatingPods(s, outside.Backends)
 		t.divertsSYNs = !slices.Equal(outside.Backends, syns.Backends)
 	}
 	if t.divertsSYNs || s.KeepsSYNService != nil && s.KeepsSYNService(port) {
@@ -40,10 +40,10 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	}
 }
 
-// withTerminatingPods returns a copy of backends in which pods that began to terminate within ArrivalPeriod have weight 1. Only
+// withWeightForTerminatingPods returns a copy of backends in which pods that began to terminate within ArrivalPeriod have weight 1. Only
 // pods behind a tunnel need this: the node already knows the connections of its local pods, and masqueraded connections break
 // in a move anyway.
-func (f *frontendPlan) withTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
+func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
 	backends = slices.Clone(backends)
 	for _, drain := range f.activeDrains {
 		i, found := slices.BinarySearchFunc(backends, model.Backend{Addr: drain.Backend}, model.Backend.Compare)
