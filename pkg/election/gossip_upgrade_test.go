@@ -30,7 +30,7 @@ func TestAStartingSpeakerWaitsForTheVerdictOfGossip(t *testing.T) {
 				return lease
 			}
 			peer, own := heartbeat("b"), heartbeat("a")
-			peer.Annotations[annotationSpeaker] = test.peer
+			peer.Annotations[annotationSpeakerInfo] = test.peer
 			s.LeaseChanged(start, peer)
 			markRestarting(own, time.Minute)
 			if test.ended != 0 {

@@ -23,18 +23,18 @@ const (
 	// AnnotationPrevious is the node that held a VIP before.
 	AnnotationPrevious = v1alpha1.GroupName + "/previous-holder"
 
-	// annotationSpeaker describes the speaker's node to the other speakers, as JSON.
-	annotationSpeaker = v1alpha1.GroupName + "/speaker"
+	// annotationSpeakerInfo describes the speaker's node to the other speakers, as JSON.
+	annotationSpeakerInfo = v1alpha1.GroupName + "/speaker"
 	// annotationRevokedBy names the speaker that last revoked this heartbeat.
 	annotationRevokedBy = v1alpha1.GroupName + "/revoked-by"
-	// annotationRevoked is the epoch that was revoked last.
-	annotationRevoked = v1alpha1.GroupName + "/revoked-epoch"
+	// annotationRevokedEpoch is the epoch that was revoked last.
+	annotationRevokedEpoch = v1alpha1.GroupName + "/revoked-epoch"
 	// annotationSuccessors names the successors for the VIPs of revoked epochs.
 	annotationSuccessors = v1alpha1.GroupName + "/successors"
-	// annotationAuthor is the identity of the speaker that wrote a holder Lease.
-	annotationAuthor = v1alpha1.GroupName + "/written-by"
-	// annotationGrace is how long peers should wait for a restarting speaker, as a Go duration.
-	annotationGrace = v1alpha1.GroupName + "/restarts-within"
+	// annotationWrittenBy is the identity of the speaker that wrote a holder Lease.
+	annotationWrittenBy = v1alpha1.GroupName + "/written-by"
+	// annotationRestartGrace is how long peers should wait for a restarting speaker, as a Go duration.
+	annotationRestartGrace = v1alpha1.GroupName + "/restarts-within"
 	// annotationActiveList names the speakers that take part in the election.
 	annotationActiveList = v1alpha1.GroupName + "/roster"
 
@@ -75,8 +75,8 @@ func fillHeartbeat(
 ) {
 	lease.Name = HeartbeatName(self.Node)
 	setKindLabel(lease, KindHeartbeat)
-	lease.Annotations[annotationSpeaker] = info.encode()
-	delete(lease.Annotations, annotationGrace)
+	lease.Annotations[annotationSpeakerInfo] = info.encode()
+	delete(lease.Annotations, annotationRestartGrace)
 	lease.Spec.LeaseDurationSeconds = new(int32(lifetime / time.Second))
 	lease.Spec.RenewTime = &now
 	setHolder(lease, self, now)
@@ -85,14 +85,14 @@ func fillHeartbeat(
 // markRestarting marks a heartbeat Lease as restarting, which asks peers to wait up to grace for the node's next
 // speaker process.
 func markRestarting(lease *coordinationv1.Lease, grace time.Duration) {
-	lease.Annotations[annotationGrace] = grace.String()
+	lease.Annotations[annotationRestartGrace] = grace.String()
 	lease.Spec.LeaseDurationSeconds = new(int32(grace / time.Second))
 }
 
 // RestartGraceOf returns how long peers should wait for the speaker of a heartbeat Lease, or 0 if
 // the speaker does not restart.
 func RestartGraceOf(lease *coordinationv1.Lease) time.Duration {
-	grace, err := time.ParseDuration(lease.Annotations[annotationGrace])
+	grace, err := time.ParseDuration(lease.Annotations[annotationRestartGrace])
 	if err != nil || lease.Spec.HolderIdentity == nil {
 		return 0
 	}
@@ -110,7 +110,7 @@ func fillHolderLease(
 		lease.Annotations[AnnotationPrevious] = previous
 		lease.Annotations[AnnotationReason] = move.Reason
 	}
-	lease.Annotations[annotationAuthor] = *author.holderIdentity()
+	lease.Annotations[annotationWrittenBy] = *author.holderIdentity()
 	setHolder(lease, move.To, now)
 }
 
@@ -122,7 +122,7 @@ func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	}
 	lease.Annotations[annotationRevokedBy] = by
 	lease.Annotations[AnnotationReason] = reason
-	lease.Annotations[annotationRevoked] = parseIdentity(lease.Spec.HolderIdentity).Epoch
+	lease.Annotations[annotationRevokedEpoch] = parseIdentity(lease.Spec.HolderIdentity).Epoch
 	lease.Spec.HolderIdentity = nil
 }
 
@@ -131,7 +131,7 @@ func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)
 	out := HolderLease{Holder: recorded, InLease: recorded, Version: lease.ResourceVersion}
-	if author, signed := lease.Annotations[annotationAuthor]; signed {
+	if author, signed := lease.Annotations[annotationWrittenBy]; signed {
 		out.Author = parseIdentity(&author)
 	}
 	return out

@@ -13,16 +13,16 @@ import (
 // Speakers with the same view compute the same placement. See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with
 // Bounded Loads (2017).
 type placement struct {
-	vips            []VIP
-	alive           map[string]bool
-	unreachable     map[string]bool
-	preferredNodeOf func(vip string) string // returns the node that already serves a VIP and so comes first, or ""
-	vipCountByNode  map[string]int
-	vipsPerNode     func() int // an even share, rounded down; nodes early in a VIP's order get one more
+	vips             []VIP
+	aliveNodes       map[string]bool
+	unreachableNodes map[string]bool
+	preferredNodeOf  func(vip string) string // returns the node that already serves a VIP and so comes first, or ""
+	vipCountByNode   map[string]int
+	vipsPerNode      func() int // an even share, rounded down; nodes early in a VIP's order get one more
 }
 
 func newPlacement(vips []VIP, alive, unreachable map[string]bool) *placement {
-	p := &placement{vips: vips, alive: alive, unreachable: unreachable, vipCountByNode: map[string]int{}}
+	p := &placement{vips: vips, aliveNodes: alive, unreachableNodes: unreachable, vipCountByNode: map[string]int{}}
 	p.preferredNodeOf = func(string) string { return "" }
 	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode) // computed lazily, because most decisions assign no VIP
 	return p
@@ -33,11 +33,11 @@ func (p *placement) computeVIPsPerNode() int {
 	nodes := map[string]bool{}
 	for _, vip := range p.vips {
 		for _, node := range vip.Candidates {
-			if p.alive[node] && !p.unreachable[node] {
+			if p.aliveNodes[node] && !p.unreachableNodes[node] {
 				nodes[node] = true
 			}
 		}
-		if len(nodes) == len(p.alive) {
+		if len(nodes) == len(p.aliveNodes) {
 			break
 		}
 	}
@@ -52,7 +52,7 @@ func (p *placement) countHeldVIP(node string) { p.vipCountByNode[node]++ }
 func (p *placement) assign(vip VIP) []string {
 	var living []string
 	for _, node := range vip.Candidates {
-		if p.alive[node] {
+		if p.aliveNodes[node] {
 			living = append(living, node)
 		}
 	}
@@ -61,10 +61,10 @@ func (p *placement) assign(vip VIP) []string {
 	}
 	order := sortByRendezvousHash(vip.Name, living)
 	best := order // narrowed below to the nodes that tie for the best reachability and weight
-	if len(vip.Weights) > 0 || len(p.unreachable) > 0 {
+	if len(vip.Weights) > 0 || len(p.unreachableNodes) > 0 {
 		prefer := func(a, b string) int {
-			if p.unreachable[a] != p.unreachable[b] {
-				if p.unreachable[a] {
+			if p.unreachableNodes[a] != p.unreachableNodes[b] {
+				if p.unreachableNodes[a] {
 					return 1
 				}
 				return -1

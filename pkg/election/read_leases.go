@@ -24,18 +24,18 @@ type Heartbeat struct {
 	RevokedBy, RevokedReason string
 }
 
-// readSlack is added to a Lease's lifetime before it is displayed as overdue. The API server's write timestamp and its
+// timestampRoundingMargin is added to a Lease's lifetime before it is displayed as overdue. The API server's write timestamp and its
 // Date header are both rounded to whole seconds, so a punctual Lease could otherwise look late.
-const readSlack = 2 * time.Second
+const timestampRoundingMargin = 2 * time.Second
 
 // Overdue reports whether a speaker missed its renewals, and since when.
 func (h Heartbeat) Overdue(now time.Time) (since time.Time, overdue bool) {
-	return h.Renewed, now.After(h.Renewed.Add(h.Lifetime + readSlack))
+	return h.Renewed, now.After(h.Renewed.Add(h.Lifetime + timestampRoundingMargin))
 }
 
 // ReadHeartbeat reads the heartbeat Lease of a node's speaker.
 func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) {
-	info, err := decodeInfo(lease.Annotations[annotationSpeaker])
+	info, err := decodeInfo(lease.Annotations[annotationSpeakerInfo])
 	out := Heartbeat{
 		Identity:   Identity{Node: node, Epoch: parseIdentity(lease.Spec.HolderIdentity).Epoch},
 		Info:       info,
@@ -53,7 +53,7 @@ func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) 
 // if the Lease has no holder or has expired.
 func LivingHolder(lease *coordinationv1.Lease, now time.Time) string {
 	holder, seconds := lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds
-	if holder == nil || seconds == nil || now.After(lastWriteTime(lease).Add(time.Duration(*seconds)*time.Second+readSlack)) {
+	if holder == nil || seconds == nil || now.After(lastWriteTime(lease).Add(time.Duration(*seconds)*time.Second+timestampRoundingMargin)) {
 		return ""
 	}
 	return *holder

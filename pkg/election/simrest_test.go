@@ -33,7 +33,7 @@ func (s *sim) spareWeights() map[string]int {
 // changeActivity does what Elector does when a rest begins or ends.
 func (s *sim) changeActivity(n *simNode) {
 	n.hold, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
-	if n.state.Rests() {
+	if n.state.IsInactive() {
 		s.inactive++
 		return
 	}

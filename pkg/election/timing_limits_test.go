@@ -92,7 +92,7 @@ func TestTimeLimitsOnASecondLink(t *testing.T) {
 	joinedAt := func(at float64) change { return inView(func(v *View) { v.JoinedAt = sec(at) }) }
 	drained := given(onSecondLink, holding, candidates("b"))
 	offLinkAt := func(at float64) change {
-		return inView(func(v *View) { v.OffLinkAt[NodeLink{"b", theLink}] = sec(at) })
+		return inView(func(v *View) { v.UnreachableOnLinkAt[NodeLink{"b", theLink}] = sec(at) })
 	}
 	checkSituations(t, []situation{
 		// macPropagationTime
