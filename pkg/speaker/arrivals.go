@@ -6,9 +6,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// fillIncomingMoves records when this node starts to receive connections that another node handled before: it has just taken over a
+// fillVIPArrivalTimes records when this node starts to receive connections that another node handled before: it has just taken over a
 // VIP, or the announcers of a BGP VIP have changed. It also computes plan.Snapshot.Arriving.
-func (s *Speaker) fillIncomingMoves(now time.Time) {
+func (s *Speaker) fillVIPArrivalTimes(now time.Time) {
 	s.arrivingVIPs = map[string]bool{}
 	for was, r := range s.table.rowPairs() {
 		takesOver := r.held && !was.held

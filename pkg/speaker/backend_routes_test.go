@@ -58,7 +58,7 @@ func TestAResyncFindsAChangedRouteToABackend(t *testing.T) {
 		t.Fatalf("the route takes %q, want eth0", link)
 	}
 	f.Addresses.SetOwn(backend) // no interface leads to it now
-	speaker.resync(t.Context())
+	speaker.resyncKernelState(t.Context())
 	if link := speaker.backendRoutes.interfaceTo(backend); link != "" || speaker.backendRoutes.currentGeneration() == 0 {
 		t.Errorf("the route takes %q in round %d, want no interface and a new plan", link, speaker.backendRoutes.currentGeneration())
 	}

@@ -34,20 +34,20 @@ func newBGPAnnouncer(config Config, t *vipTable) *routing.Announcer {
 	return routing.New(out)
 }
 
-// hasRoute reports whether a VIP uses BGP, or is still served for a route that was just withdrawn.
-func (r *vipRow) hasRoute() bool {
+// usesOrJustUsedBGP reports whether a VIP uses BGP, or is still served for a route that was just withdrawn.
+func (r *vipRow) usesOrJustUsedBGP() bool {
 	return r.candidacy != nil && (r.candidacy.Ranks != nil || r.route.Served)
 }
 
 // bgpRows yields the rows of the BGP VIPs in the form that package routing needs. It implements routing.Config.Rows.
 func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
 	for _, r := range t.rowPairs() {
-		if !r.hasRoute() {
+		if !r.usesOrJustUsedBGP() {
 			continue
 		}
 		view := routing.Row{
 			VIP: r.vip, Addr: r.addr, Candidacy: r.candidacy, Plan: r.planOrEmpty(),
-			Denied: r.hasRouteConflict, Routed: r.routedByBGP, Failed: r.kernelError != "", Route: &r.route,
+			Denied: r.hasBGPAddressConflict, Routed: r.routedByBGP, Failed: r.kernelError != "", Route: &r.route,
 		}
 		if !yield(view) {
 			return
@@ -55,14 +55,14 @@ func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
 	}
 }
 
-// planRoutes decides for which BGP VIPs this node accepts traffic, and stores that in vipRow.route and in s.routedVIPs.
-func (s *Speaker) planRoutes(now time.Time) {
+// planBGPRoutes decides for which BGP VIPs this node accepts traffic, and stores that in vipRow.route and in s.routedVIPs.
+func (s *Speaker) planBGPRoutes(now time.Time) {
 	if !s.bgp.Enabled() {
 		return
 	}
 	t := &s.table
 	for _, r := range t.rowPairs() {
-		if !r.hasRoute() {
+		if !r.usesOrJustUsedBGP() {
 			r.route = routing.Route{}
 		}
 	}

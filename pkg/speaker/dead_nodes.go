@@ -36,9 +36,9 @@ func (r *vipRow) deadBackendsToReport(reportsDeadNodes bool) []model.DeadBackend
 	return nil
 }
 
-// findMoveTargets returns, by VIP name, the nodes to which held VIPs should move because this node cannot reach their
+// findMoveTargetNodes returns, by VIP name, the nodes to which held VIPs should move because this node cannot reach their
 // backends. The node is "" if package deadnodes has not chosen one yet and must be asked again. last is the previous result.
-func findMoveTargets(monitor *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
+func findMoveTargetNodes(monitor *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
 	if len(monitor.ByHost()) == 0 {
 		return nil
 	}

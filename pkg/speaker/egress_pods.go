@@ -12,7 +12,7 @@ import (
 // address is trusted when it first appears or its pod becomes ready, and only for as long as it stays behind the same
 // interface.
 type egressPodTracker struct {
-	byAddress      map[netip.Addr]egressPod // nil before the first update
+	podsByAddress  map[netip.Addr]egressPod // nil before the first update
 	staleAddresses []netip.Addr             // see plan.NodeSettings.StaleEgressPods
 }
 
@@ -23,8 +23,8 @@ type egressPod struct {
 
 // update recomputes staleAddresses. pods maps the address of each local egress pod to whether the pod is ready.
 func (e *egressPodTracker) update(kernel datapath.Kernel, pods map[netip.Addr]bool) {
-	before := e.byAddress
-	*e = egressPodTracker{byAddress: map[netip.Addr]egressPod{}}
+	before := e.podsByAddress
+	*e = egressPodTracker{podsByAddress: map[netip.Addr]egressPod{}}
 	for addr, ready := range pods {
 		pod, known := before[addr]
 		becameReady := ready && !pod.ready
@@ -40,7 +40,7 @@ func (e *egressPodTracker) update(kernel datapath.Kernel, pods map[netip.Addr]bo
 		if pod.interfaceIndex == 0 {
 			pod.interfaceIndex = link
 		}
-		e.byAddress[addr] = pod
+		e.podsByAddress[addr] = pod
 		if !pod.addressTrusted || pod.interfaceIndex != link {
 			e.staleAddresses = append(e.staleAddresses, addr)
 		}

@@ -25,8 +25,8 @@ type firewallChecker struct {
 	problems        *problems.List
 }
 
-// maxHeartbeatChains limits the number of chains that a heartbeat lists. A firewall usually has one for each IP family.
-const maxHeartbeatChains = 2
+// maxHeartbeatFirewallChains limits the number of chains that a heartbeat lists. A firewall usually has one for each IP family.
+const maxHeartbeatFirewallChains = 2
 
 // reportDropChains emits an event for each new chain that drops packets by default, and records all of them as one problem of
 // the node.
@@ -55,5 +55,5 @@ func (f *firewallChecker) reportDropChains(ctx context.Context, node *corev1.Nod
 		f.problems.Clear(topic)
 		return
 	}
-	f.problems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", maxHeartbeatChains, len(names)))})
+	f.problems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", maxHeartbeatFirewallChains, len(names)))})
 }

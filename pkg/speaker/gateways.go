@@ -14,9 +14,9 @@ import (
 
 func (r *vipRow) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
 
-// vipsNeedingGateway returns the VIPs whose gateways this node must probe. A backend-only node skips the VIPs for which it has
+// vipsNeedingGatewayProbe returns the VIPs whose gateways this node must probe. A backend-only node skips the VIPs for which it has
 // nothing in the kernel.
-func vipsNeedingGateway(rows []*vipRow) (vips []*v1alpha1.VIP) {
+func vipsNeedingGatewayProbe(rows []*vipRow) (vips []*v1alpha1.VIP) {
 	for _, r := range rows {
 		if !r.hasGateway() || r.planOrEmpty().State == nil {
 			continue

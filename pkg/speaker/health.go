@@ -19,7 +19,9 @@ func (s *Speaker) newHealthMonitor() *health.Monitor {
 	config := health.Config{
 		Node: c.Node, Slices: s.cluster.EndpointSlices, Notify: s.Notify, Recorder: c.Recorder, Problems: s.problems, Metrics: c.Metrics.health,
 		Checker: healthcheck.New(healthcheck.Config{Notify: s.Notify, Observe: c.Metrics.recordHealthCheck, Probe: c.ProbeBackend}),
-		Find:    func(addr netip.Addr) health.VIP { return s.table.find(viprequest.VIPName(addr)).toHealthVIP() },
+		Find: func(addr netip.Addr) health.VIP {
+			return s.table.findPublishedRow(viprequest.VIPName(addr)).toHealthVIP()
+		},
 	}
 	if c.Counters != nil {
 		config.Detector = outlier.New(outlier.Config{
@@ -41,7 +43,7 @@ func (c rowChanges) toHealthChanges() []health.Change {
 
 // Unanswered describes the connections to a VIP that get no answer from the backends. Any goroutine may call it.
 func (s *Speaker) Unanswered(vip string) reason.Finding {
-	return s.table.find(vip).connectionOutage.Worst()
+	return s.table.findPublishedRow(vip).connectionOutage.Worst()
 }
 
 // reportUnansweredConnections emits an event when connections to a VIP start to fail. In a cluster only the node that writes

@@ -7,10 +7,10 @@ import (
 
 // These are the values of GOGC for a resting and for an active speaker. With Go's default of 100, the heap on every node would
 // grow to twice the live data. A speaker allocates little while nothing changes, so collecting earlier costs little CPU.
-const inactiveGCPercent, candidateGCPercent = 15, 50
+const inactiveGCPercent, activeGCPercent = 15, 50
 
 // TuneGC configures the garbage collector of the process, unless GOGC is set. A program that runs a single speaker calls it at
-// startup, and also passes it as Config.InactivePeersChanged.
+// startup, and also passes it as Config.OnInactiveChanged.
 func TuneGC(inactive bool) {
 	switch {
 	case os.Getenv("GOGC") != "":
@@ -18,6 +18,6 @@ func TuneGC(inactive bool) {
 		debug.SetGCPercent(inactiveGCPercent)
 		debug.FreeOSMemory() // releases the garbage of the initial lists from the API server, or of the election
 	default:
-		debug.SetGCPercent(candidateGCPercent)
+		debug.SetGCPercent(activeGCPercent)
 	}
 }

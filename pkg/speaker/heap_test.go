@@ -12,7 +12,7 @@ func TestTheCollectorFollowsTheRestUnlessGOGCIsSet(t *testing.T) {
 		gogc     string
 		inactive bool
 		want     int
-	}{{"77", true, byUser}, {"", true, inactiveGCPercent}, {"", false, candidateGCPercent}} {
+	}{{"77", true, byUser}, {"", true, inactiveGCPercent}, {"", false, activeGCPercent}} {
 		t.Setenv("GOGC", c.gogc)
 		TuneGC(c.inactive)
 		if got := debug.SetGCPercent(byUser); got != c.want {

@@ -57,7 +57,7 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 func TestHeartbeatLimitsTheCausesButNamesAllFailedVIPs(t *testing.T) {
 	rows := slices.Repeat([]*vipRow{{vip: routedVIP(vip4), addr: vip4, cannotServeReason: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
 	unfit, causes, _ := vipFailuresOf(rows)
-	if len(unfit) != 100 || len(causes) != maxHeartbeatCauses || len(causes[0].Reason) > maxCauseBytes || !utf8.ValidString(causes[0].Reason) {
+	if len(unfit) != 100 || len(causes) != maxHeartbeatFailureCauses || len(causes[0].Reason) > maxFailureCauseBytes || !utf8.ValidString(causes[0].Reason) {
 		t.Errorf("%d unfit VIPs, and the causes %q", len(unfit), causes)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
-// networkPluginTimeout limits how long a speaker waits for the settings of the network plugin.
-const networkPluginTimeout = 2 * time.Second
+// ciliumSettingsTimeout limits how long a speaker waits for the settings of the network plugin.
+const ciliumSettingsTimeout = 2 * time.Second
 
 // hostFacts caches the facts about the node that are slow to read, and whose changes no event reports. The speaker refreshes
 // them at startup and at each resync. Any goroutine may read the last results.
@@ -26,17 +26,17 @@ type hostFacts struct {
 }
 
 func (h *hostFacts) refresh(ctx context.Context) {
-	h.readNetworkPlugin(ctx)
+	h.readCiliumSettings(ctx)
 	h.readMissingModule()
 }
 
-// readNetworkPlugin reads whether the network plugin makes the packets of pods bypass netfilter. After an error it keeps the
+// readCiliumSettings reads whether the network plugin makes the packets of pods bypass netfilter. After an error it keeps the
 // last result.
-func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
+func (h *hostFacts) readCiliumSettings(ctx context.Context) {
 	if h.config.Cilium == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, networkPluginTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ciliumSettingsTimeout)
 	defer cancel()
 	settings, err := h.config.Cilium(ctx)
 	if err != nil {
@@ -51,7 +51,7 @@ func (h *hostFacts) readNetworkPlugin(ctx context.Context) {
 	}
 }
 
-// lastCiliumSettings returns the last result of readNetworkPlugin.
+// lastCiliumSettings returns the last result of readCiliumSettings.
 func (h *hostFacts) lastCiliumSettings() model.Cilium {
 	return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{})
 }

@@ -32,10 +32,10 @@ func (r *reporter) warnAboutKubeletNodeIP(bound []model.Binding, interfaces []mo
 		message = fmt.Sprintf("Calico on node %s may mistake this VIP for the node's own address, because interface %s has no IPv4 subnet. "+
 			"Add an address to the interface, or set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip", r.config.Node, alone.Interface)
 	}
-	if mistaken == r.warnedNodeIPVIP {
+	if mistaken == r.lastVIPMistakenForNodeIP {
 		return
 	}
-	r.warnedNodeIPVIP = mistaken
+	r.lastVIPMistakenForNodeIP = mistaken
 	if vip := r.config.Cluster.VIP(viprequest.VIPName(mistaken)); mistaken.IsValid() && vip != nil {
 		r.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken, message)
 	}

@@ -50,7 +50,7 @@ func (s *Speaker) readInterfaces() (err error) {
 	links := interfacesForPlan(found, s.network.interfaces)
 	s.backendRoutes.invalidateIfInterfacesChanged(s.network.interfaces, links)
 	s.network.interfaces = links
-	interfaces := withCarrier(s.network.interfaces)
+	interfaces := interfacesWithCarrier(s.network.interfaces)
 	s.reannounceOnLinkUp(interfaces)
 	s.network.upInterfaces = interfaces
 	if !slices.Equal(s.network.addresses, own) { // for example, the network plugin has started
@@ -82,7 +82,7 @@ func interfacesForPlan(found []netif.Interface, before []model.Interface) []mode
 	return links
 }
 
-func withCarrier(links []model.Interface) []model.Interface {
+func interfacesWithCarrier(links []model.Interface) []model.Interface {
 	return slices.DeleteFunc(slices.Clone(links), func(link model.Interface) bool { return link.NoCarrier })
 }
 

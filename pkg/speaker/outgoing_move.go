@@ -12,9 +12,9 @@ import (
 const (
 	// handoverDuration is the time from the successor's first gratuitous ARP to its third, which ends a handover.
 	handoverDuration = 2 * layer2.BurstInterval
-	// Some network fabrics do not forward gratuitous ARP. If the node has not heard its successor within successorARPTimeout,
-	// it asks the election instead, every successorPollInterval until successorPollTimeout has passed.
-	successorARPTimeout, successorPollInterval, successorPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
+	// Some network fabrics do not forward gratuitous ARP. If the node has not heard its successor within newHolderARPTimeout,
+	// it asks the election instead, every newHolderPollInterval until newHolderPollTimeout has passed.
+	newHolderARPTimeout, newHolderPollInterval, newHolderPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
 )
 
 // outgoingMove describes a VIP that is still on this node while its clients are moving to another node. It is the zero value
@@ -23,8 +23,8 @@ type outgoingMove struct {
 	startedAt time.Time
 	// byBGP is true if routers are switching to another node, and false for a handover in Layer 2 mode.
 	byBGP bool
-	// notifiedDiverted and notifiedMoved record that Tickler.Diverted and Tickler.Moved have been called.
-	notifiedDiverted, notifiedMoved bool
+	// ticklerKnowsTrafficDiverted and ticklerKnowsVIPMoved record that Tickler.Diverted and Tickler.Moved have been called.
+	ticklerKnowsTrafficDiverted, ticklerKnowsVIPMoved bool
 }
 
 func (d outgoingMove) inProgress() bool { return !d.startedAt.IsZero() }
@@ -46,9 +46,9 @@ func outgoingMoveOf(was, r *vipRow, now time.Time) outgoingMove {
 	return outgoingMove{}
 }
 
-// keptOnNodeUntil returns the time until which a moving VIP is certain to stay on this node. It returns the zero time while it
+// expectedRemovalTime returns the time until which a moving VIP is certain to stay on this node. It returns the zero time while it
 // is too early to make clients reconnect. heardAt is the time of the successor's gratuitous ARP, or zero.
-func (r *vipRow) keptOnNodeUntil(now, heardAt time.Time, locator vipLocator) time.Time {
+func (r *vipRow) expectedRemovalTime(now, heardAt time.Time, locator vipLocator) time.Time {
 	d := r.outgoingMove
 	switch {
 	// A cordoned node only gets a worse rank, so its route may never end. It waits for tickle.SlowReplies instead.
@@ -57,19 +57,19 @@ func (r *vipRow) keptOnNodeUntil(now, heardAt time.Time, locator vipLocator) tim
 	case d.byBGP:
 	case !heardAt.IsZero():
 		return heardAt.Add(handoverDuration)
-	case now.Sub(d.startedAt) >= successorARPTimeout && locator.isServedElsewhere(r.addr):
+	case now.Sub(d.startedAt) >= newHolderARPTimeout && locator.isServedElsewhere(r.addr):
 		return now.Add(handoverDuration)
 	}
 	return time.Time{}
 }
 
-// recheckAfter returns the time after which the result of keptOnNodeUntil may change without any event, or 0.
+// recheckAfter returns the time after which the result of expectedRemovalTime may change without any event, or 0.
 func (d outgoingMove) recheckAfter(now time.Time) time.Duration {
 	switch waited := now.Sub(d.startedAt); {
 	case d.byBGP:
 		return tickle.SlowReplies - waited
-	case waited < successorPollTimeout:
-		return successorPollInterval
+	case waited < newHolderPollTimeout:
+		return newHolderPollInterval
 	}
 	return 0
 }

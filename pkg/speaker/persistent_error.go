@@ -14,9 +14,9 @@ const (
 	errorReportInterval = 30 * time.Second
 )
 
-// persistentError tracks the error of reconciles that keep failing, whatever the cause. It is only reported to users, and never
+// persistentReconcileError tracks the error of reconciles that keep failing, whatever the cause. It is only reported to users, and never
 // moves a VIP.
-type persistentError struct {
+type persistentReconcileError struct {
 	message    string    // empty until the error has persisted for errorReportDelay
 	nextUpdate time.Time // when message is next updated; zero after a success
 	// hasSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that the check
@@ -25,15 +25,15 @@ type persistentError struct {
 }
 
 // record updates the state with the result of a reconcile.
-func (l *persistentError) record(err error, now time.Time) {
+func (l *persistentReconcileError) record(err error, now time.Time) {
 	switch {
 	case err == nil:
-		*l = persistentError{hasSucceeded: true}
+		*l = persistentReconcileError{hasSucceeded: true}
 	case l.nextUpdate.IsZero() && l.hasSucceeded:
 		l.nextUpdate = now.Add(errorReportDelay)
 	case !now.Before(l.nextUpdate):
 		first, _, _ := strings.Cut(err.Error(), "\n") // only the first of several joined errors
-		l.message = strings.ToValidUTF8(first[:min(len(first), maxCauseBytes)], "")
+		l.message = strings.ToValidUTF8(first[:min(len(first), maxFailureCauseBytes)], "")
 		l.nextUpdate = now.Add(errorReportInterval)
 	}
 }
@@ -59,7 +59,7 @@ func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 }
 
 // explainsUnboundVIP reports whether the error is the only known reason why this node has not bound a VIP that it holds.
-func (l *persistentError) explainsUnboundVIP(r *vipRow) bool {
+func (l *persistentReconcileError) explainsUnboundVIP(r *vipRow) bool {
 	waits := r.held && !r.leaving && r.boundInterface == ""
 	return waits && l.message != "" && !r.cannotServeReason.Found()
 }

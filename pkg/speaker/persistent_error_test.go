@@ -7,7 +7,7 @@ import (
 )
 
 func TestOnlyALastingErrorIsReported(t *testing.T) {
-	var failing persistentError
+	var failing persistentReconcileError
 	now := time.Now()
 	for i, step := range []struct {
 		after time.Duration

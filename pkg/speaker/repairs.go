@@ -34,12 +34,12 @@ type repairReporter struct {
 	problems  *problems.List
 
 	mu                    sync.Mutex
-	lastEventAt           map[datapath.Layer]time.Time
+	lastEventTimeByLayer  map[datapath.Layer]time.Time
 	lastKubeProxyRepairAt time.Time // the last repair of a change that kube-proxy probably made
 }
 
 func newRepairReporter(config Config, nodes func() []*corev1.Node, list *problems.List) *repairReporter {
-	return &repairReporter{config: config, listNodes: nodes, problems: list, lastEventAt: map[datapath.Layer]time.Time{}}
+	return &repairReporter{config: config, listNodes: nodes, problems: list, lastEventTimeByLayer: map[datapath.Layer]time.Time{}}
 }
 
 func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
@@ -54,7 +54,7 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 			Info("Repaired kernel state that another program changed", "layer", layer,
 				"repairs", repair.Count, "first", repair.Example, "remedy", found.Sentence)
 		if found == reason.RepairedBesideKubeProxy {
-			r.reportKubeProxy()
+			r.recordKubeProxyProblem()
 		}
 		if r.allowEvent(layer) {
 			r.config.Recorder.Event(r.localNode(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
@@ -62,13 +62,13 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 	}
 }
 
-const topicKubeProxy = "kube-proxy"
+const kubeProxyProblemKey = "kube-proxy"
 
-func (r *repairReporter) reportKubeProxy() {
+func (r *repairReporter) recordKubeProxyProblem() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lastKubeProxyRepairAt = time.Now()
-	r.problems.Set(topicKubeProxy, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
+	r.problems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 }
 
 // expireKubeProxyProblem clears the problem about kube-proxy once no repair has been needed for reason.DamageCountsFor.
@@ -76,7 +76,7 @@ func (r *repairReporter) expireKubeProxyProblem() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.lastKubeProxyRepairAt) >= reason.DamageCountsFor {
-		r.problems.Clear(topicKubeProxy)
+		r.problems.Clear(kubeProxyProblemKey)
 	}
 }
 
@@ -85,10 +85,10 @@ func (r *repairReporter) allowEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	if last, reported := r.lastEventAt[layer]; reported && now.Sub(last) < repairEventInterval {
+	if last, reported := r.lastEventTimeByLayer[layer]; reported && now.Sub(last) < repairEventInterval {
 		return false
 	}
-	r.lastEventAt[layer] = now
+	r.lastEventTimeByLayer[layer] = now
 	return true
 }
 

@@ -22,16 +22,16 @@ type Standalone interface {
 	Yield(context.Context, []netip.Addr) error
 }
 
-// standalonePoller polls the VIPs of a fairlead-lb on this node. It must poll, because no address event occurs while that
+// standaloneLBPoller polls the VIPs of a fairlead-lb on this node. It must poll, because no address event occurs while that
 // fairlead-lb is a standby.
-type standalonePoller struct {
+type standaloneLBPoller struct {
 	standalone       Standalone // may be nil
 	cluster          Cluster
 	requestReconcile func()
 	vips             atomic.Pointer[[]netip.Addr]
 }
 
-func (w *standalonePoller) run(ctx context.Context) {
+func (w *standaloneLBPoller) run(ctx context.Context) {
 	if w.standalone == nil {
 		return
 	}
@@ -42,7 +42,7 @@ func (w *standalonePoller) run(ctx context.Context) {
 
 // poll reads the VIPs of fairlead-lb, and tells it which of them conflict with the cluster's. After an error it keeps the last
 // known VIPs.
-func (w *standalonePoller) poll(ctx context.Context) {
+func (w *standaloneLBPoller) poll(ctx context.Context) {
 	if w.standalone == nil {
 		return
 	}
@@ -65,6 +65,6 @@ func (w *standalonePoller) poll(ctx context.Context) {
 	}
 }
 
-func (w *standalonePoller) lastVIPs() []netip.Addr {
+func (w *standaloneLBPoller) lastVIPs() []netip.Addr {
 	return *cmp.Or(w.vips.Load(), new([]netip.Addr))
 }

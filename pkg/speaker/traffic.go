@@ -19,7 +19,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	for i, r := range rows {
 		states[i] = r.vipPlan.State
 	}
-	states.SeparateMarks(s.drains.Planned())
+	states.SeparateMarks(s.drainTracker.Planned())
 	for i, r := range rows {
 		down := s.health.FailingOwnPods(r.vipPlan)
 		for _, port := range trafficPortsOf(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.leaving) {

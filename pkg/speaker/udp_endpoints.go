@@ -38,7 +38,7 @@ func (u *udpEndpointTracker) update(t *vipTable, slicesOf func(types.NamespacedN
 			}
 			key := model.PortRange{Frontend: frontendKey(r.addr, f), Last: uint16(max(f.Port, f.EndPort))}
 			was, known := before[key]
-			now, lost := was.withSlices(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
+			now, lost := was.updatedFromSlices(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
 			if lost || !known {
 				stale = append(stale, model.UDPEndpoints{Ports: key, Serving: now.servingEndpoints})
 			}
@@ -56,8 +56,8 @@ func frontendKey(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
 	return model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}
 }
 
-// withSlices returns the port updated from the current EndpointSlices, and whether it has lost an endpoint.
-func (p udpPort) withSlices(all []*discoveryv1.EndpointSlice) (now udpPort, lost bool) {
+// updatedFromSlices returns the port updated from the current EndpointSlices, and whether it has lost an endpoint.
+func (p udpPort) updatedFromSlices(all []*discoveryv1.EndpointSlice) (now udpPort, lost bool) {
 	if slices.Equal(p.slices, all) {
 		return p, false
 	}

@@ -20,7 +20,7 @@ type vipLocator struct {
 
 func (l vipLocator) Holders(vip netip.Addr) []string {
 	name := viprequest.VIPName(vip)
-	if r := l.table.find(name); r.candidacy == noCandidates {
+	if r := l.table.findPublishedRow(name); r.candidacy == candidacyWhileInactive {
 		// A resting speaker does not watch the Leases, so it relies on the VIP's status.
 		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node}
 	}
@@ -28,7 +28,7 @@ func (l vipLocator) Holders(vip netip.Addr) []string {
 }
 
 func (l vipLocator) Announcers(vip netip.Addr) []string {
-	if candidacy := l.table.find(viprequest.VIPName(vip)).candidacy; candidacy != nil {
+	if candidacy := l.table.findPublishedRow(viprequest.VIPName(vip)).candidacy; candidacy != nil {
 		return slices.Collect(maps.Keys(candidacy.Ranks))
 	}
 	return nil
