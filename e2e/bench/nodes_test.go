@@ -159,7 +159,7 @@ func (c *largeCluster) checkRoster(ctx context.Context) error {
 	want := slices.Concat(failoverNodes, kinds()["candidate"])
 	var have []string
 	for node, member := range cmp.Or(election.ReadActiveList(lease), &election.ActiveList{}).Members {
-		if member.OnActiveList != member.Lives {
+		if member.OnActiveList != member.SpeakerAlive {
 			return fmt.Errorf("node %s comes or goes: %+v", node, member)
 		} else if member.OnActiveList {
 			have = append(have, node)

@@ -39,7 +39,7 @@ func factsOf(s *State) facts {
 		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLived) > 0,
 		"hurry": d.Wake <= sec(100.03), "busy loop": d.Wake < sec(100.02),
 		"new decision": s.pendingSignals.Decide, "two witnesses": len(d.WitnessProbes) > 1, "two claims": len(d.Acquire) > 1,
-		"broadcast": !holder.Certain, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
+		"broadcast": !holder.NoOtherHolderExpected, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
 		"fast keepalives to a stranger": slices.Contains(d.MonitoredPeers, ""),
 	}
 	for _, phase := range []Phase{Standby, Vacant, Elsewhere, Announcing, Defending, Doubting, Yielding, Leaving} {

@@ -120,7 +120,7 @@ func TestTimeLimitsOfAMoveToAFallbackNode(t *testing.T) {
 		// minPingFailureTime
 		{"a probe 0.5 s before the request came while pings failed, so the link works", given(probeFrom("b", 96.5), requestedAt(97)), "handover"},
 		{"a probe 0.7 s before the request may be older than the fault", given(probeFrom("b", 96.3), requestedAt(97)), "no handover"},
-		// fallbackProbeWindow
+		// maxFallbackProbeDelay
 		{"a node that is heard 0.3 s after the request never left the link", given(heardLongAgo, requestedAt(99), probeFrom("b", 99.3)), "handover"},
 		{"after 0.5 s its link has just returned", given(heardLongAgo, requestedAt(99), probeFrom("b", 99.5)), "no handover"},
 		// pingRecoveryTime
