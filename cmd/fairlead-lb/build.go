@@ -95,7 +95,7 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 // no other host can take them. If it holds no Layer 2 VIP and there are other hosts, it keeps nothing, because those
 // hosts already announce the BGP VIPs.
 func (b *balancer) keepsVIPs() bool {
-	if len(b.elector.Status().Hold) == 0 && len(b.file.Load().Hosts) > 1 {
+	if len(b.elector.Status().VIPsToBind) == 0 && len(b.file.Load().Hosts) > 1 {
 		return false
 	}
 	return !b.elector.CanHandOver()

@@ -130,7 +130,7 @@ func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 // the holder.
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)
-	out := HolderLease{Holder: recorded, InLease: recorded, Version: lease.ResourceVersion}
+	out := HolderLease{Holder: recorded, StoredHolder: recorded, Version: lease.ResourceVersion}
 	if author, signed := lease.Annotations[annotationWrittenBy]; signed {
 		out.Author = parseIdentity(&author)
 	}

@@ -36,9 +36,9 @@ func factsOf(s *State) facts {
 	f := facts{
 		"probe": len(d.VIPProbes) > 0, "holder probe": len(d.HolderProbes) > 0, "link probe": len(d.LinkProbes) > 0, "witness": len(d.WitnessProbes) > 0,
 		"keepalives": d.SendKeepalives, "claim": len(d.Acquire) > 0, "handover": len(d.HandOver) > 0, "revocation": len(d.Revoke) > 0,
-		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLived) > 0,
+		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLivedVIPs) > 0,
 		"hurry": d.Wake <= sec(100.03), "busy loop": d.Wake < sec(100.02),
-		"new decision": s.pendingSignals.Decide, "two witnesses": len(d.WitnessProbes) > 1, "two claims": len(d.Acquire) > 1,
+		"new decision": s.pendingSignals.NeedsDecision, "two witnesses": len(d.WitnessProbes) > 1, "two claims": len(d.Acquire) > 1,
 		"broadcast": !holder.NoOtherHolderExpected, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
 		"fast keepalives to a stranger": slices.Contains(d.MonitoredPeers, ""),
 	}
@@ -46,11 +46,11 @@ func factsOf(s *State) facts {
 		f[string(cmp.Or(phase, "standby"))] = state.Phase == phase
 	}
 	for _, node := range append(slices.Collect(maps.Keys(s.view.Peers)), "a") {
-		f["follows "+node] = state.Other == node
+		f["follows "+node] = state.OtherNode == node
 		f["asks "+node] = holder.Node == node
 		f["fast keepalives to "+node] = slices.Contains(d.MonitoredPeers, node)
 	}
-	for _, c := range d.Changes {
+	for _, c := range d.PhaseChanges {
 		f["because "+c.Reason] = true
 	}
 	for _, move := range slices.Concat(d.Acquire, d.HandOver) {

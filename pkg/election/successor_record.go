@@ -39,7 +39,7 @@ func (s SuccessorRecords) resolveHolder(vip string, lease HolderLease) Identity 
 	if revoked := s.revokedHolderChain(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
 	}
-	return lease.InLease
+	return lease.StoredHolder
 }
 
 // revokedHolderChain returns the revoked epochs through which a VIP has passed, in order: the epoch in the holder
@@ -49,7 +49,7 @@ func (s SuccessorRecords) revokedHolderChain(vip string, lease HolderLease) (rev
 	if len(s) == 0 {
 		return nil
 	}
-	holder := lease.InLease
+	holder := lease.StoredHolder
 	if successorRecord, ok := s[lease.Author]; ok && parseResourceVersion(lease.Version) > successorRecord.Version {
 		holder = lease.Author
 	}
@@ -148,9 +148,9 @@ func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords Suc
 	}
 }
 
-// stillNeeded returns the successions of a node's epochs that still determine the holder of some VIP, because the
+// stillNeededForNode returns the successions of a node's epochs that still determine the holder of some VIP, because the
 // holder Lease has not been updated yet.
-func (s SuccessorRecords) stillNeeded(node string, leases map[string]HolderLease) SuccessorRecords {
+func (s SuccessorRecords) stillNeededForNode(node string, leases map[string]HolderLease) SuccessorRecords {
 	out := SuccessorRecords{}
 	for vip, lease := range leases {
 		for _, revoked := range s.revokedHolderChain(vip, lease) {

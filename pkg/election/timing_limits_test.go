@@ -53,7 +53,7 @@ func TestTimeLimitsOfATakeover(t *testing.T) {
 		return given(noCandidate, silentSince("b", silentAt), holderProbed("b", 99.76))
 	}
 	successor := func(rank int, turnsFrom float64) change {
-		return given(inOutage, vanished("b"), inPhase(Vacant, "b", 99.4), inState(func(s *VIPState) { s.Rank, s.TurnsFrom = rank, sec(turnsFrom) }))
+		return given(inOutage, vanished("b"), inPhase(Vacant, "b", 99.4), inState(func(s *VIPState) { s.TakeoverRank, s.TakeoverTurnsStartAt = rank, sec(turnsFrom) }))
 	}
 	aloneLacksAPI := given(holding, inOutage, canWrite("b"))
 	checkSituations(t, []situation{
@@ -111,8 +111,8 @@ func TestTimeLimitsOfAMoveToAFallbackNode(t *testing.T) {
 	requestedAt := func(at float64) change {
 		return given(holding, func(s *State) {
 			s.nodeInfo.DeadNodes = []string{"b"}
-			s.view.VIPs[0].MoveSeen = sec(at)
-			s.view.VIPs[0].Inputs = Inputs{Link: theLink, MoveTo: "b", MoveReason: "it reached no backend", MoveToUnreached: true}
+			s.view.VIPs[0].MoveToChangedAt = sec(at)
+			s.view.VIPs[0].Inputs = Inputs{Link: theLink, MoveTo: "b", MoveReason: "it reached no backend", MoveTargetUnreachable: true}
 		}, onSecondLink)
 	}
 	heardLongAgo := probeFrom("b", 90)
@@ -136,7 +136,7 @@ func TestTimeLimitOfAStartWithoutAHeartbeat(t *testing.T) {
 			s.view.Registered, s.view.Joined = false, false
 			s.view.RenewedAt, s.view.WriteFailedAt = 0, sec(100)
 			s.firstDecisionAt = sec(at)
-			s.Inherit(Inheritance{VIPs: []string{theVIP}})
+			s.Inherit(InheritedVIPs{VIPs: []string{theVIP}})
 			s.joinIfReady(sec(100))
 		})
 	}

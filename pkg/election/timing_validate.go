@@ -8,8 +8,8 @@ import (
 // clockTolerancePercent is how much faster than a holder's clock the clock of a peer may run.
 const clockTolerancePercent = 10
 
-// timingRule is the lower bound that the other durations set for one field of Timing.
-type timingRule struct {
+// timingLowerBound is the lower bound that the other durations set for one field of Timing.
+type timingLowerBound struct {
 	field           string
 	actual, minimum time.Duration
 	riskIfShorter   string
@@ -18,7 +18,7 @@ type timingRule struct {
 // Validate returns an error if the durations contradict each other, so that a VIP could get two holders, lose a
 // healthy holder, or fail over later than configured.
 func (t Timing) Validate() error {
-	for _, rule := range t.rules() {
+	for _, rule := range t.lowerBounds() {
 		if rule.actual <= 0 || rule.actual < rule.minimum {
 			return fmt.Errorf("%s is %v, but must be positive and at least %v. Otherwise %s",
 				rule.field, rule.actual, rule.minimum, rule.riskIfShorter)
@@ -27,13 +27,13 @@ func (t Timing) Validate() error {
 	return nil
 }
 
-func (t Timing) rules() []timingRule {
+func (t Timing) lowerBounds() []timingLowerBound {
 	probeTime := t.HolderProbeEvery
 	if NeedsFastProbes(t.KeepaliveTimeout) {
 		probeTime /= 2
 	}
 	clockDrift := t.RenewDeadline * clockTolerancePercent / 100
-	return []timingRule{
+	return []timingLowerBound{
 		{"RenewEvery", t.RenewEvery, t.RetryEvery, "a retry is slower than a regular renewal"},
 		{"RenewDeadline", t.RenewDeadline, 2*t.RenewEvery + t.RetryEvery, "one lost renewal makes a holder release its VIPs"},
 		{"LeaseDuration", t.LeaseDuration, t.RenewDeadline + clockDrift, "a peer can take a VIP that its holder still announces"},

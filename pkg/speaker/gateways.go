@@ -31,7 +31,7 @@ func vipsNeedingGatewayProbe(rows []*vipRow) (vips []*v1alpha1.VIP) {
 // fillGatewayOutages updates gatewayOutage in each row. It decides how long this node keeps a VIP whose gateway it cannot
 // reach.
 func (s *Speaker) fillGatewayOutages(status election.Status, now time.Time) {
-	if status.PeersListed { // hosts of fairlead-lb do not tell each other which gateways they can reach
+	if status.PeersNotFromHeartbeats { // hosts of fairlead-lb do not tell each other which gateways they can reach
 		return
 	}
 	for _, r := range s.table.rowPairs() {

@@ -35,7 +35,7 @@ func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	}
 	ours := model.SetOf(owned)
 	bound = slices.DeleteFunc(bound, func(b model.Binding) bool { return !ours[b.Addr] || b.Interface == "" })
-	s.config.Inherit(election.Inheritance{VIPs: model.Map(bound, vipNameOf)})
+	s.config.Inherit(election.InheritedVIPs{VIPs: model.Map(bound, vipNameOf)})
 	return bound
 }
 
@@ -63,7 +63,7 @@ func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.
 			klog.FromContext(ctx).Error(err, "Cannot extend the lifetime of the VIP addresses that the previous speaker left on this node, "+
 				"so they may expire")
 		}
-		s.config.Inherit(election.Inheritance{VIPs: model.Map(kept, vipNameOf), Probed: true})
+		s.config.Inherit(election.InheritedVIPs{VIPs: model.Map(kept, vipNameOf), NoOtherHostAnswers: true})
 	}
 }
 

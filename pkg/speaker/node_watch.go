@@ -27,5 +27,5 @@ func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (
 		s.cluster.WatchNodes(ctx, s.config.Node)
 		return true
 	}
-	return s.cluster.WatchNodes(ctx, "") || len(status.Hold) > 0
+	return s.cluster.WatchNodes(ctx, "") || len(status.VIPsToBind) > 0
 }

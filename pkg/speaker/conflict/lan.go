@@ -82,11 +82,11 @@ func (c *LANDetector) FoundFree() <-chan struct{} { return c.foundFree }
 func (c *LANDetector) UpdateNodes(status election.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.electorProbes = status.Probed
-	c.provisionalVIPs = model.SetOf(status.Provisional)
+	c.electorProbes = status.ProbedBeforeTakeover
+	c.provisionalVIPs = model.SetOf(status.ServedWithoutLease)
 	starts := len(c.nodeMACs) == 0
 	if starts {
-		c.recordMACs(status.Predecessor)
+		c.recordMACs(status.PreviousProcess)
 	}
 	for _, peer := range status.Peers {
 		if peer.Heard {

@@ -49,7 +49,7 @@ func TestFailoverSkipsTheProbe(t *testing.T) {
 func TestVIPProbedByTheElectorIsNotProbedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.UpdateNodes(election.Status{Probed: true})
+		l.UpdateNodes(election.Status{ProbedBeforeTakeover: true})
 		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
 			t.Fatalf("admitted %v, error %v", admitted, err)
 		}
@@ -266,7 +266,7 @@ func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
 	for _, probed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLAN(t)
-			l.UpdateNodes(election.Status{Probed: probed})
+			l.UpdateNodes(election.Status{ProbedBeforeTakeover: probed})
 			l.admits(vip4, vip6)
 			l.kernel.Announcer.Set(both)
 			for _, mac := range []string{peerMAC, foreignMAC} {

@@ -160,7 +160,7 @@ func (t *Table) inheritDeadNodes(last *Table) []string {
 	if last != nil && last.input.Pings != nil {
 		return last.inheritedDead
 	}
-	dead := slices.Clone(t.input.Status.Predecessor.Info().DeadNodes)
+	dead := slices.Clone(t.input.Status.PreviousProcess.Info().DeadNodes)
 	for _, speaker := range t.speakers {
 		dead = append(dead, speaker.Info().DeadNodes...)
 	}
