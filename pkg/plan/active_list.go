@@ -26,10 +26,10 @@ type ActiveListInput struct {
 	Slices func(types.NamespacedName) []*discoveryv1.EndpointSlice
 	// Nodes are the nodes with a speaker, resting or not.
 	Nodes []NodeInfo
-	// Size is the number of nodes on the roster for each pool.
-	Size int
-	// Previous are the nodes of the last roster.
-	Previous map[string]bool
+	// NodesPerPool is the number of nodes on the roster for each pool.
+	NodesPerPool int
+	// PreviousActiveNodes are the nodes of the last roster.
+	PreviousActiveNodes map[string]bool
 }
 
 // activeListBuilder holds the roster while ActiveListInput.Choose builds it.
@@ -37,27 +37,27 @@ type activeListBuilder struct {
 	ActiveListInput
 	nodeChooser
 	candidatesCache candidatesCache
-	links           Links
+	probeLinks      Links
 	nodeIndex
-	groupsBySettings map[string]*nodeGroup
-	chosen           map[string]bool
+	nodeGroupsByVIPSettings map[string]*eligibleNodeGroup
+	chosenNodes             map[string]bool
 }
 
-// nodeGroup has the nodes that are eligible for all VIPs with the same settings. It does not consider where pods run, or which
+// eligibleNodeGroup has the nodes that are eligible for all VIPs with the same settings. It does not consider where pods run, or which
 // VIPs a node has failed to program.
-type nodeGroup struct {
-	eligible map[string]*NodeInfo
-	weights  map[string]int
+type eligibleNodeGroup struct {
+	nodesByName   map[string]*NodeInfo
+	weightsByNode map[string]int
 }
 
 // Choose returns the nodes for the roster. For each pool it includes up to Size nodes that can hold its VIPs, and the nodes
 // that announce them by BGP. It prefers nodes that it has already chosen for another pool.
 func (input ActiveListInput) Choose() map[string]bool {
 	c := &activeListBuilder{
-		ActiveListInput: input, links: LinksOf(input.Nodes, ""), groupsBySettings: map[string]*nodeGroup{},
-		nodeIndex: indexNodes(input.Nodes), chosen: map[string]bool{},
+		ActiveListInput: input, probeLinks: LinksOf(input.Nodes, ""), nodeGroupsByVIPSettings: map[string]*eligibleNodeGroup{},
+		nodeIndex: indexNodes(input.Nodes), chosenNodes: map[string]bool{},
 	}
-	c.nodeChooser = nodeChooser{vipHolders: map[string]bool{}, isOnActiveList: func(node string) bool { return c.chosen[node] || input.Previous[node] }}
+	c.nodeChooser = nodeChooser{vipHolders: map[string]bool{}, isOnActiveList: func(node string) bool { return c.chosenNodes[node] || input.PreviousActiveNodes[node] }}
 	c.candidatesCache.reset(input.Nodes)
 	for _, vip := range input.VIPs {
 		c.vipHolders[vip.Status.Node] = true
@@ -66,70 +66,70 @@ func (input ActiveListInput) Choose() map[string]bool {
 		c.addNodesForVIP(vip)
 	}
 	if len(input.VIPs) == 0 {
-		c.add(c.choose(c.byName, nil, input.Size))
+		c.addNodes(c.choose(c.byName, nil, input.NodesPerPool))
 	}
 	others := maps.Clone(c.byName)
-	maps.DeleteFunc(others, func(node string, _ *NodeInfo) bool { return c.chosen[node] })
-	c.add(c.choose(others, nil, MinActiveListSize-len(c.chosen)))
+	maps.DeleteFunc(others, func(node string, _ *NodeInfo) bool { return c.chosenNodes[node] })
+	c.addNodes(c.choose(others, nil, MinActiveListSize-len(c.chosenNodes)))
 	for _, node := range input.Nodes {
 		if !node.Inactive && !node.Spare && len(node.Interfaces) == 0 {
-			c.chosen[node.Name] = true // its speaker is starting, and has not reported its interfaces yet
+			c.chosenNodes[node.Name] = true // its speaker is starting, and has not reported its interfaces yet
 		}
 	}
-	return c.chosen
+	return c.chosenNodes
 }
 
-func (c *activeListBuilder) add(nodes []string) {
+func (c *activeListBuilder) addNodes(nodes []string) {
 	for _, node := range nodes {
-		c.chosen[node] = true
+		c.chosenNodes[node] = true
 	}
 }
 
 func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
-	addr, err := addressOf(vip)
+	addr, err := parseVIPAddress(vip)
 	if err != nil {
 		return
 	}
 	key := c.candidatesCache.settingsKey(vip, addr)
-	if c.groupsBySettings[key] == nil {
-		c.groupsBySettings[key] = c.addNodesForGroup(vip)
+	if c.nodeGroupsByVIPSettings[key] == nil {
+		c.nodeGroupsByVIPSettings[key] = c.addNodesForGroup(vip)
 	}
-	g := c.groupsBySettings[key]
-	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.eligible[to] != nil {
-		c.chosen[to] = true
+	g := c.nodeGroupsByVIPSettings[key]
+	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.nodesByName[to] != nil {
+		c.chosenNodes[to] = true
 	}
-	if _, first := c.links.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
-		c.chosen[first] = true // this node sends the ARP or NDP probes that detect address conflicts
+	if _, first := c.probeLinks.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
+		c.chosenNodes[first] = true // this node sends the ARP or NDP probes that detect address conflicts
 	}
-	able := g.eligible
+	able := g.nodesByName
 	if localNodes := podNodesByLocalPolicyService(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
 		able = g.nodesWithLocalPods(localNodes)
 		if vip.Spec.ByBGP() {
-			c.add(slices.Collect(maps.Keys(able)))
+			c.addNodes(slices.Collect(maps.Keys(able)))
 		}
-		c.add(c.choose(able, g.weights, MinActiveListSize))
+		c.addNodes(c.choose(able, g.weightsByNode, MinActiveListSize))
 	}
 	if HasEgress(vip) {
 		for _, withPods := range egressNodesByPreference(egressPods(vip, &c.nodeIndex, c.Slices)) {
 			onlyPods := maps.Clone(able)
 			maps.DeleteFunc(onlyPods, func(node string, _ *NodeInfo) bool { return !withPods[node] })
-			c.add(c.choose(onlyPods, g.weights, MinActiveListSize))
+			c.addNodes(c.choose(onlyPods, g.weightsByNode, MinActiveListSize))
 		}
 	}
 	// A resting node cannot know whether its kernel would accept the VIP, so it would look eligible again. Nodes that failed to
 	// program the VIP therefore stay on the roster. If too few others remain, the roster is doubled in size.
-	if c.candidatesCache.failedVIPs[vip.Name] {
-		first := c.choose(able, g.weights, c.Size)
+	if c.candidatesCache.vipsFailedOnAnyNode[vip.Name] {
+		first := c.choose(able, g.weightsByNode, c.NodesPerPool)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
 		if len(fit) < MinActiveListSize {
-			c.add(c.choose(able, g.weights, 2*c.Size))
+			c.addNodes(c.choose(able, g.weightsByNode, 2*c.NodesPerPool))
 		}
 	}
 }
 
 // addNodesForGroup adds the nodes for all VIPs that have the same settings as vip.
-func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
-	g, routing := &nodeGroup{eligible: map[string]*NodeInfo{}, weights: map[string]int{}}, map[string]*NodeInfo{}
+func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodeGroup {
+	g, routing := &eligibleNodeGroup{nodesByName: map[string]*NodeInfo{}, weightsByNode: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
 		fit := *node
 		fit.FailedVIPs = nil
@@ -137,34 +137,34 @@ func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *nodeGroup {
 			continue
 		}
 		routing[name] = node
-		if !vip.Spec.OnLAN() || !exclusionReason(vip, fit, c.candidatesCache.subnets).Found() {
-			g.eligible[name] = node
+		if !vip.Spec.OnLAN() || !layer2ExclusionReason(vip, fit, c.candidatesCache.subnets).Found() {
+			g.nodesByName[name] = node
 		}
 	}
-	maps.Copy(g.weights, preferenceWeights(vip, c.Nodes))
+	maps.Copy(g.weightsByNode, preferenceWeights(vip, c.Nodes))
 	if vip.Spec.OnLAN() {
-		c.add(c.choose(g.eligible, g.weights, c.Size))
+		c.addNodes(c.choose(g.nodesByName, g.weightsByNode, c.NodesPerPool))
 	}
 	if NeedsRelay(vip) {
-		c.add(c.choose(nodesWithProxyProtocolRelay(g.eligible), g.weights, MinActiveListSize))
+		c.addNodes(c.choose(nodesWithProxyProtocolRelay(g.nodesByName), g.weightsByNode, MinActiveListSize))
 	}
 	if vip.Spec.Gateway != "" {
-		reaching := maps.Clone(g.eligible)
+		reaching := maps.Clone(g.nodesByName)
 		maps.DeleteFunc(reaching, func(_ string, node *NodeInfo) bool { return node.gatewayProblem(vip.Spec.Gateway).Found() })
-		c.add(c.choose(reaching, g.weights, min(MinActiveListSize, c.Size)))
+		c.addNodes(c.choose(reaching, g.weightsByNode, min(MinActiveListSize, c.NodesPerPool)))
 	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
-		c.add(c.choose(routing, weightsByBGPSession(vip, routing), max(c.Size, cmp.Or(most, math.MaxInt))))
+		c.addNodes(c.choose(routing, weightsByBGPSession(vip, routing), max(c.NodesPerPool, cmp.Or(most, math.MaxInt))))
 	}
 	return g
 }
 
 // nodesWithLocalPods returns the nodes of the group that have a pod of every Service in localNodes.
-func (g *nodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
+func (g *eligibleNodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
 	able := map[string]*NodeInfo{}
 	for _, nodes := range localNodes {
 		for name := range nodes {
-			if node := g.eligible[name]; node != nil && firstServiceWithoutPodOn(localNodes, name) == "" {
+			if node := g.nodesByName[name]; node != nil && firstServiceWithoutPodOn(localNodes, name) == "" {
 				able[name] = node
 			}
 		}

@@ -13,8 +13,8 @@ import (
 type RouteShape struct {
 	// Aggregate is the aggregate route that covers the VIP, or the zero Prefix if there is none.
 	Aggregate netip.Prefix
-	// Single is true if the VIP also has a host route, which routers prefer to the aggregate.
-	Single bool
+	// HasHostRoute is true if the VIP also has a host route, which routers prefer to the aggregate.
+	HasHostRoute bool
 	// Problem explains why the VIP does not get the aggregate that its pool requests.
 	Problem error
 }
@@ -28,7 +28,7 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 		if vip.Spec.Aggregate == nil || !vip.Spec.ByBGP() {
 			continue
 		}
-		addr, err := addressOf(vip)
+		addr, err := parseVIPAddress(vip)
 		network := vip.Spec.Aggregate.Around(addr)
 		if err != nil || network.IsSingleIP() {
 			continue
@@ -51,7 +51,7 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 		}
 	}
 	for i, vip := range vips {
-		shapes[i].Single = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
+		shapes[i].HasHostRoute = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
 			vip.Spec.WithdrawWithoutBackends || isPinnedToPodNodes(vip)
 	}
 	return shapes

@@ -6,28 +6,28 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// sessionFaults collects the problems of the established sessions of a BGPPeer.
-type sessionFaults struct{ routeUnused, routesNotSent, bfdDown bool }
+// bgpSessionProblems collects the problems of the established sessions of a BGPPeer.
+type bgpSessionProblems struct{ routerIgnoresRoute, routesNotSent, bfdDown bool }
 
-// add records the problems of one of a node's sessions.
-func (f *sessionFaults) add(session model.BGPSession, ofNode []model.BGPSession) {
+// addSession records the problems of one of a node's sessions.
+func (f *bgpSessionProblems) addSession(session model.BGPSession, ofNode []model.BGPSession) {
 	if session.Problem != "" {
 		return
 	}
-	f.routeUnused = f.routeUnused || len(session.Unused) > 0
+	f.routerIgnoresRoute = f.routerIgnoresRoute || len(session.Unused) > 0
 	f.routesNotSent = f.routesNotSent || !session.Pending && session.Sent < wantedRouteCount(session, ofNode)
 	f.bfdDown = f.bfdDown || session.BFDProblem != ""
 }
 
 // worstReason returns status.problemReason of a BGPPeer that has up of all sessions established. An unused route can make a VIP
 // unreachable through all nodes, so it ranks above the loss of some sessions.
-func (f *sessionFaults) worstReason(peer *v1alpha1.BGPPeer, up, all int) string {
+func (f *bgpSessionProblems) worstReason(peer *v1alpha1.BGPPeer, up, all int) string {
 	switch {
 	case len(ValidatePeer(peer)) > 0:
 		return v1alpha1.BGPReasonInvalid
 	case all == 0:
 		return reason.PeerSelectsNoNode.Code
-	case f.routeUnused:
+	case f.routerIgnoresRoute:
 		return v1alpha1.ProblemRouteUnused
 	case up < all:
 		return v1alpha1.BGPReasonDown

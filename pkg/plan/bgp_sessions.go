@@ -66,8 +66,8 @@ func PeerStatus(
 	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessions map[string][]model.BGPSession,
 ) v1alpha1.BGPPeerStatus {
 	var up, all, bfd, sent, wanted int
-	var faults sessionFaults
-	problems := nodesByProblem{nodes: map[string][]string{}}
+	var faults bgpSessionProblems
+	problems := nodesByProblem{nodeNamesByProblem: map[string][]string{}}
 	for _, node := range nodes {
 		applies, err := PeersWith(peer, node.Labels)
 		if err != nil {
@@ -90,7 +90,7 @@ func PeerStatus(
 				bfd++
 			}
 			sent, wanted = sent+session.Sent, wanted+wantedRouteCount(session, sessions[node.Name])
-			faults.add(session, sessions[node.Name])
+			faults.addSession(session, sessions[node.Name])
 			if problem := DescribeSessionProblem(session); problem != "" {
 				problems.add(node.Name, problem)
 			}
@@ -145,22 +145,22 @@ func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPP
 
 // nodesByProblem groups nodes by their problem. Problems keep the order in which they were first added.
 type nodesByProblem struct {
-	problems []string
-	nodes    map[string][]string
+	orderedProblems    []string
+	nodeNamesByProblem map[string][]string
 }
 
 func (g *nodesByProblem) add(node, problem string) {
-	if g.nodes[problem] == nil {
-		g.problems = append(g.problems, problem)
+	if g.nodeNamesByProblem[problem] == nil {
+		g.orderedProblems = append(g.orderedProblems, problem)
 	}
-	g.nodes[problem] = append(g.nodes[problem], node)
+	g.nodeNamesByProblem[problem] = append(g.nodeNamesByProblem[problem], node)
 }
 
 // String returns "n1, n2: PROBLEM. n3: PROBLEM".
 func (g *nodesByProblem) String() string {
-	texts := make([]string, len(g.problems))
-	for i, problem := range g.problems {
-		texts[i] = joinTruncated(g.nodes[problem], ", ") + ": " + problem
+	texts := make([]string, len(g.orderedProblems))
+	for i, problem := range g.orderedProblems {
+		texts[i] = joinTruncated(g.nodeNamesByProblem[problem], ", ") + ": " + problem
 	}
 	return joinTruncated(texts, ". ")
 }

@@ -74,8 +74,8 @@ type Candidacy struct {
 	// NonAnnouncers accept the traffic of a BGP VIP, but do not announce it: they have no local pod, cannot reach the gateway,
 	// or exceed maxAnnouncers.
 	NonAnnouncers []string
-	// fallbackNodes are cordoned or in maintenance, and become candidates when the only candidate dies.
-	fallbackNodes []string
+	// cordonedBackupNodes are cordoned or in maintenance, and become candidates when the only candidate dies.
+	cordonedBackupNodes []string
 	// NoRelay is set if the VIP needs the PROXY protocol relay, and no candidate or announcer has one.
 	NoRelay reason.Finding
 	// NoGateway is set if the VIP has a gateway, and no candidate or announcer can reach it.
@@ -120,7 +120,7 @@ func computeCandidacy(
 	vip *v1alpha1.VIP, nodes []NodeInfo, subnets nodeSubnets,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	eligible := func(some []NodeInfo) Candidacy { return baseCandidacy(vip, some, subnets, slicesOf) }
+	eligible := func(some []NodeInfo) Candidacy { return candidacyByNodeState(vip, some, subnets, slicesOf) }
 	withRelay := func(some []NodeInfo) Candidacy { return preferNodesWithProxyProtocolRelay(vip, some, eligible) }
 	withGateway := func(some []NodeInfo) Candidacy { return restrictToNodesReachingGateway(vip, some, withRelay) }
 	if !HasEgress(vip) {
@@ -139,7 +139,7 @@ func computeCandidacy(
 	})
 }
 
-func baseCandidacy(
+func candidacyByNodeState(
 	vip *v1alpha1.VIP, nodes []NodeInfo, subnets nodeSubnets,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
@@ -154,7 +154,7 @@ func baseCandidacy(
 	}
 	var ready, cordoned, notReadyNodes []string
 	for _, node := range nodes {
-		if found := exclusionReason(vip, node, subnets); found.Found() {
+		if found := layer2ExclusionReason(vip, node, subnets); found.Found() {
 			out.Excluded[node.Name] = found
 		} else if service := firstServiceWithoutPodOn(localNodes, node.Name); service != "" {
 			out.Excluded[node.Name] = reason.NoPodThere.For(service)
@@ -175,7 +175,7 @@ func baseCandidacy(
 	case len(ready) > 0:
 		out.Nodes = ready
 		if len(ready) == 1 {
-			out.fallbackNodes = cordoned
+			out.cordonedBackupNodes = cordoned
 		}
 	case len(cordoned) > 0:
 		out.Nodes = cordoned
@@ -251,12 +251,12 @@ func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 	return out
 }
 
-// exclusionReason returns why a node cannot hold a VIP in Layer 2 mode, or an empty finding if it can.
-func exclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets) reason.Finding {
+// layer2ExclusionReason returns why a node cannot hold a VIP in Layer 2 mode, or an empty finding if it can.
+func layer2ExclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets) reason.Finding {
 	if found := cannotServeReason(vip, node); found.Found() {
 		return found
 	}
-	addr, err := addressOf(vip)
+	addr, err := parseVIPAddress(vip)
 	if err == nil {
 		_, err = Interface(node.Interfaces, addr, vip.Spec.Interfaces)
 	}
@@ -283,7 +283,7 @@ func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if !slices.Contains(node.FailedVIPs, vip.Name) {
 		return reason.Finding{}
 	}
-	addr, _ := addressOf(vip) // an invalid address matches no entry of FailureCauses
+	addr, _ := parseVIPAddress(vip) // an invalid address matches no entry of FailureCauses
 	if cause := model.ProblemOf(node.FailureCauses, addr); cause != "" {
 		return reason.Unfit.As(cause)
 	}
@@ -298,9 +298,9 @@ func labelExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 	return selectorExclusionReason(vip, node)
 }
 
-// addressOf parses the address of a VIP object. If the object's name is an address, it must equal spec.address: only names are
+// parseVIPAddress parses the address of a VIP object. If the object's name is an address, it must equal spec.address: only names are
 // unique, so two objects could otherwise claim one address. The API server validates this only for IPv4.
-func addressOf(vip *v1alpha1.VIP) (netip.Addr, error) {
+func parseVIPAddress(vip *v1alpha1.VIP) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(vip.Spec.Address)
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("spec.address %q is not an IP address", vip.Spec.Address)

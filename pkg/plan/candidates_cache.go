@@ -17,8 +17,8 @@ import (
 // candidatesCache shares one Candidacy among all VIPs with the same settings in the same subnet. A change of a node then costs
 // one pass over the nodes for each pool, instead of one for each VIP.
 type candidatesCache struct {
-	subnets    nodeSubnets
-	failedVIPs map[string]bool
+	subnets             nodeSubnets
+	vipsFailedOnAnyNode map[string]bool
 	// results are valid for the current nodes, and previousResults are from before the last reset. Both are indexed by
 	// cacheKey.
 	results, previousResults map[string]*Candidacy
@@ -29,7 +29,7 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 	*a = candidatesCache{nodeSubnetsOf(nodes), map[string]bool{}, map[string]*Candidacy{}, a.results}
 	for _, node := range nodes {
 		for _, vip := range node.FailedVIPs {
-			a.failedVIPs[vip] = true
+			a.vipsFailedOnAnyNode[vip] = true
 		}
 	}
 }
@@ -37,11 +37,11 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 // cacheKey returns the cache key of a VIP, or "" if its Candidacy cannot be shared with other VIPs. The caller must also bypass
 // the cache if the candidates depend on pods.
 func (a *candidatesCache) cacheKey(vip *v1alpha1.VIP) string {
-	addr, err := addressOf(vip)
+	addr, err := parseVIPAddress(vip)
 	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
 	// The message for a VIP outside all subnets depends on its IP family, which the key would not include.
 	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN()
-	if err != nil || a.failedVIPs[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
+	if err != nil || a.vipsFailedOnAnyNode[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
 	}
 	return a.settingsKey(vip, addr)
@@ -82,21 +82,21 @@ func reuseIfEqual[T any](last, now *T) *T {
 
 // nodeSubnets is the set of subnets on the interfaces of all nodes.
 type nodeSubnets struct {
-	all           map[netip.Prefix]bool
+	prefixes      map[netip.Prefix]bool
 	prefixLengths []int // sorted
-	// describeFamilyOf lists the subnets in the IP family of an address, for a message.
-	describeFamilyOf func(netip.Addr) string
-	// hasBGPSession says that some node has an established session, so an address outside the subnets is probably meant for BGP.
-	hasBGPSession bool
+	// describeSubnetsInFamilyOf lists the subnets in the IP family of an address, for a message.
+	describeSubnetsInFamilyOf func(netip.Addr) string
+	// anyNodeHasBGPSession says that some node has an established session, so an address outside the subnets is probably meant for BGP.
+	anyNodeHasBGPSession bool
 }
 
 func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
-	n := nodeSubnets{all: map[netip.Prefix]bool{}}
+	n := nodeSubnets{prefixes: map[netip.Prefix]bool{}}
 	for i := range nodes {
-		n.hasBGPSession = n.hasBGPSession || len(nodes[i].Sessions) > 0
+		n.anyNodeHasBGPSession = n.anyNodeHasBGPSession || len(nodes[i].Sessions) > 0
 		for _, item := range nodes[i].Interfaces {
 			for _, network := range item.Prefixes {
-				n.all[network.Masked()] = true
+				n.prefixes[network.Masked()] = true
 				if !slices.Contains(n.prefixLengths, network.Bits()) {
 					n.prefixLengths = append(n.prefixLengths, network.Bits())
 				}
@@ -106,7 +106,7 @@ func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
 	slices.Sort(n.prefixLengths)
 	ipv4 := sync.OnceValue(func() string { return describeSubnets(nodes, iprange.IPv4) })
 	ipv6 := sync.OnceValue(func() string { return describeSubnets(nodes, iprange.IPv6) })
-	n.describeFamilyOf = func(addr netip.Addr) string {
+	n.describeSubnetsInFamilyOf = func(addr netip.Addr) string {
 		if addr.Is4() {
 			return ipv4()
 		}
@@ -138,7 +138,7 @@ func describeSubnets(nodes []NodeInfo, family iprange.Family) string {
 // smallestContaining returns the longest prefix that contains an address, or an invalid prefix.
 func (n nodeSubnets) smallestContaining(addr netip.Addr) netip.Prefix {
 	for _, bits := range slices.Backward(n.prefixLengths) {
-		if network, err := addr.Prefix(bits); err == nil && n.all[network] {
+		if network, err := addr.Prefix(bits); err == nil && n.prefixes[network] {
 			return network
 		}
 	}

@@ -27,7 +27,7 @@ func (c Candidacy) Causes() reason.Finding {
 	return reason.Join(model.Map(causes, func(found reason.Finding) reason.Finding {
 		switch names := nodes[found]; {
 		// These reasons apply to all nodes, so the message names none.
-		case concernsAllNodes(found):
+		case reasonAppliesToAllNodes(found):
 			return found
 		case len(names) == 1:
 			return reason.OnNode.For(names[0], found)
@@ -37,7 +37,7 @@ func (c Candidacy) Causes() reason.Finding {
 	}), ". ", maxItemsInMessage)
 }
 
-func concernsAllNodes(found reason.Finding) bool {
+func reasonAppliesToAllNodes(found reason.Finding) bool {
 	switch found.Reason {
 	case reason.OutsideSubnets, reason.MappedOutsideSubnets, reason.MeantForBGP, reason.MappedMeantForBGP:
 		return true

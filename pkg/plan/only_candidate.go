@@ -4,7 +4,7 @@ import "github.com/fairlead/fairlead/pkg/model/reason"
 
 // IsOnlyCandidate reports whether a node is the only candidate, and no other node would become one if it died.
 func (c *Candidacy) IsOnlyCandidate(node string) bool {
-	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.fallbackNodes) > 0 {
+	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.cordonedBackupNodes) > 0 {
 		return false
 	}
 	for other, found := range c.Excluded {

@@ -50,7 +50,7 @@ func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []m
 		if !found || drain.Pod != PodTerminating || backends[i].Forwarding != model.Tunnel {
 			continue
 		}
-		isDead := slices.ContainsFunc(f.deadBackends, func(dead model.DeadBackend) bool { return dead.Backend == drain.Backend })
+		isDead := slices.ContainsFunc(f.backendsOnDeadNodes, func(dead model.DeadBackend) bool { return dead.Backend == drain.Backend })
 		if left := ArrivalPeriod - s.timeSinceDrainStart(drain); left > 0 && !isDead {
 			backends[i].Weight = 1
 			f.replanAfter = minNonZero(f.replanAfter, left)
@@ -61,7 +61,7 @@ func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []m
 
 // timeSinceDrainStart returns how long a backend has been draining.
 func (s *Snapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
-	drain.WhilePodLives = false // otherwise DrainProgress would always return 0
+	drain.LastsWhilePodExists = false // otherwise DrainProgress would always return 0
 	if s.DrainProgress != nil {
 		since, _ = s.DrainProgress(drain)
 	}

@@ -135,7 +135,7 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 		return 0, false
 	}
 	gone := item.Pod == plan.PodUnlisted && known.podPhase == plan.PodTerminating
-	if item.WhilePodLives && (known.canCountConnections || item.EntersAnywhere) {
+	if item.LastsWhilePodExists && (known.canCountConnections || item.TrafficEntersAtAnyNode) {
 		return 0, known.drained || gone
 	}
 	return time.Since(known.since), known.drained || gone
@@ -189,11 +189,11 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 		if known == nil {
 			known = &backendState{since: time.Now()}
 		}
-		known.canCountConnections = model.Binds(bound, item.Frontend.Addr) && !item.Down && !item.EntersAnywhere
+		known.canCountConnections = model.Binds(bound, item.Frontend.Addr) && !item.FailedHealthCheck && !item.TrafficEntersAtAnyNode
 		known.podPhase = item.Pod
 		known.proxyProtocol = d.planned.Find(item.Frontend.Addr).ProxyProtocolOf(item.Frontend)
 		d.draining[key] = known
-		if !item.Down {
+		if !item.FailedHealthCheck {
 			draining++
 		}
 	}

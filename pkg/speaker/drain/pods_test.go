@@ -94,7 +94,7 @@ func TestHolderDrainsAPodWhileThePodLives(t *testing.T) {
 			for _, known := range d.draining {
 				known.canCountConnections, known.since = test.held, known.since.Add(-time.Hour)
 			}
-			drain.WhilePodLives = test.whilePodLives
+			drain.LastsWhilePodExists = test.whilePodLives
 			if since, _ := d.Progress(drain); since >= time.Hour != test.ends {
 				t.Errorf("%+v: the drain counts as %v old", test, since)
 			}
