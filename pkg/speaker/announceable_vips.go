@@ -10,7 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// announceableVIPs is the set of VIPs that the node may announce: those that it holds and is not handing over.
+// announceableVIPs is the set of VIPs for which this node may send gratuitous ARP. It has the VIPs that the node holds,
+// except those that another node has or may have too (election.Status.Leaving).
 type announceableVIPs struct {
 	bindings    []model.Binding
 	leavingVIPs []string
@@ -28,7 +29,9 @@ func (s *Speaker) remainingAnnounceTime() time.Duration {
 	return s.elector.AnnounceUntil().Sub(s.config.Clock())
 }
 
-// publishAnnounceableVIPs updates the set that MayAnnounce checks to the held VIPs, except those that are leaving.
+// publishAnnounceableVIPs stores the set of VIPs that MayAnnounce allows. The set has the addresses of all bindings,
+// except the VIPs that the parameter leaving names. The node still serves those VIPs, but is handing them over, is
+// yielding them to another node, or is unsure whether another node has taken them.
 func (s *Speaker) publishAnnounceableVIPs(bindings []model.Binding, leaving []string) {
 	before := cmp.Or(s.announceableVIPs.Load(), &announceableVIPs{})
 	if slices.Equal(before.bindings, bindings) && slices.Equal(before.leavingVIPs, leaving) {
@@ -45,7 +48,9 @@ func (s *Speaker) publishAnnounceableVIPs(bindings []model.Binding, leaving []st
 	}
 	s.announceableVIPs.Store(&announceableVIPs{bindings: bindings, leavingVIPs: leaving, addrs: addrs})
 	for _, binding := range before.bindings {
-		if addrs[binding.Addr] && !before.addrs[binding.Addr] { // its handover was cancelled, so announce it again
+		// The node was about to give this VIP up, but keeps it after all. Neighbours may have learned another node's
+		// MAC address meanwhile, so announce the VIP again.
+		if addrs[binding.Addr] && !before.addrs[binding.Addr] {
 			s.config.Kernel.Announcer.Repeat(binding)
 		}
 	}

@@ -6,8 +6,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// fillVIPArrivalTimes records when this node starts to receive connections that another node handled before: it has just taken over a
-// VIP, or the announcers of a BGP VIP have changed. It also computes plan.Snapshot.Arriving.
+// fillVIPArrivalTimes records for each VIP when this node started to receive connections that another node handled
+// before. That happens when the node takes a VIP over, or when the set of nodes that announce a BGP VIP changes. It
+// also collects the VIPs that arrived within plan.ArrivalPeriod in s.arrivingVIPs.
 func (s *Speaker) fillVIPArrivalTimes(now time.Time) {
 	s.arrivingVIPs = map[string]bool{}
 	for was, r := range s.table.rowPairs() {

@@ -20,7 +20,9 @@ type backendRouteCache struct {
 
 	mu                 sync.Mutex
 	interfaceByBackend map[netip.Addr]string
-	generation         int // see plan.NodeSettings.RouteGeneration
+	// generation increases whenever the cached routes change, so that plans that used the old routes are computed
+	// again.
+	generation int
 }
 
 func (b *backendRouteCache) interfaceTo(backend netip.Addr) string {
@@ -51,8 +53,9 @@ func (b *backendRouteCache) invalidate() {
 	b.generation++
 }
 
-// invalidateIfInterfacesChanged clears the cache if an interface with a subnet has changed. It ignores the other interfaces,
-// because those of pods come and go all the time. In the rare case that a route uses one of them, refresh notices the change.
+// invalidateIfInterfacesChanged clears the cache if an interface with a subnet has changed. It ignores the other
+// interfaces, because those of pods come and go all the time. In the rare case that a route uses one of them, the
+// method refresh notices the change.
 func (b *backendRouteCache) invalidateIfInterfacesChanged(before, now []model.Interface) {
 	withSubnets := func(links []model.Interface) []model.Interface {
 		return slices.DeleteFunc(slices.Clone(links), func(link model.Interface) bool { return len(link.Prefixes) == 0 })
@@ -80,7 +83,8 @@ func (b *backendRouteCache) refresh() {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(changed) > 0 && b.generation == generation { // otherwise the cache was invalidated meanwhile
+	// Discard the results if the cache was invalidated during the lookups.
+	if len(changed) > 0 && b.generation == generation {
 		maps.Copy(b.interfaceByBackend, changed)
 		b.generation++
 	}

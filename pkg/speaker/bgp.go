@@ -34,7 +34,8 @@ func newBGPAnnouncer(config Config, t *vipTable) *routing.Announcer {
 	return routing.New(out)
 }
 
-// usesOrJustUsedBGP reports whether a VIP uses BGP, or is still served for a route that was just withdrawn.
+// usesOrJustUsedBGP reports whether a VIP uses BGP. It is also true shortly after the VIP's route was withdrawn, while
+// this node still accepts the traffic that routers send.
 func (r *vipRow) usesOrJustUsedBGP() bool {
 	return r.candidacy != nil && (r.candidacy.Ranks != nil || r.route.Served)
 }
@@ -89,7 +90,8 @@ func (s *Speaker) withdrawStaleRoutes(ctx context.Context) {
 	}
 }
 
-// announceRoutes announces the VIPs that the kernel is ready to serve. It announces nothing until the speaker is synced.
+// announceRoutes announces BGP routes for the VIPs that the kernel is ready to serve. It announces nothing while the
+// parameter synced is false, which means that the speaker is still starting.
 func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, synced bool) {
 	if !s.bgp.Enabled() {
 		return
@@ -107,7 +109,8 @@ func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, 
 	}
 }
 
-// reportBGPSessions reports the state of the BGP sessions of all nodes, and returns a summary. Only the status writer calls it.
+// reportBGPSessions reports the state of the BGP sessions of all nodes, and returns a summary. Only the status writer
+// (the one speaker that writes the status of VIPs without a holder) calls it.
 func (s *Speaker) reportBGPSessions() routing.Summary {
 	if s.config.Isolated {
 		return routing.Summary{NoRoute: reason.Isolated.For()}

@@ -9,8 +9,8 @@ import (
 
 // This file connects the table of VIPs with package deadnodes.
 
-// reportDeadNodes emits the events about backends on dead nodes. reportsDeadNodes is true if this node emits them for BGP VIPs:
-// see peers.Table.ReportsDeadNodes.
+// reportDeadNodes emits the events about backends on dead nodes. Several nodes announce a BGP VIP, but only one should
+// emit its events. The parameter reportsDeadNodes is true on that node.
 func reportDeadNodes(monitor *deadnodes.Monitor, changed rowChanges, rows []*vipRow, reportsDeadNodes bool) {
 	backends := func(yield func(model.DeadBackend) bool) {
 		for _, r := range rows {
@@ -36,8 +36,9 @@ func (r *vipRow) deadBackendsToReport(reportsDeadNodes bool) []model.DeadBackend
 	return nil
 }
 
-// findMoveTargetNodes returns, by VIP name, the nodes to which held VIPs should move because this node cannot reach their
-// backends. The node is "" if package deadnodes has not chosen one yet and must be asked again. last is the previous result.
+// findMoveTargetNodes finds the VIPs that this node holds but whose backends it cannot reach. It returns a map from VIP
+// name to the node to which the VIP should move. The node is "" if none has been chosen yet, and the caller must then
+// call again later. The parameter last is the result of the previous call.
 func findMoveTargetNodes(monitor *deadnodes.Monitor, rows []*vipRow, last map[string]string) map[string]string {
 	if len(monitor.ByHost()) == 0 {
 		return nil

@@ -20,12 +20,17 @@
 // # Terms
 //
 // docs/reference/glossary.md defines the terms that users see, such as holder, announcer, heartbeat and tickle. Package
-// plan defines roster, resting, backend-only, relay and finding. This package also uses these:
+// plan defines backend-only, relay and finding. This package also uses these:
 //
+//   - In a large cluster, only the speakers on the active list take part in the election. The others are inactive. JSON,
+//     metrics and the name of the list's Lease use the words "roster" for the list and "resting" for inactive.
 //   - A speaker has joined once it takes part in the election. It is synced once it also knows enough to remove VIPs from
 //     the kernel and to open BGP sessions (Speaker.beginTableUpdate).
-//   - A VIP is held if the election has assigned it to this node, and bound if its address is on an interface. A held VIP
-//     is leaving while it is handed over. A VIP is routed if the kernel accepts the packets that BGP routers send to it.
+//   - A VIP is held if the election has assigned it to this node, and bound if its address is on an interface. A VIP is
+//     routed if the kernel accepts the packets that BGP routers send to it.
+//   - A held VIP is leaving while the node serves it without gratuitous ARP, because another node has or may have it too.
+//     That covers three phases of the election: Leaving (a planned handover), Yielding (another node has the better
+//     claim) and Doubting (another node may have taken over while this node was cut off).
 //   - The verdict of a VIP says whether it is announced, or why not. It becomes the condition Held (verdict.go).
 //   - The status writer is the one speaker that writes the status of the VIPs without a holder (statusWriterState).
 package speaker

@@ -21,11 +21,14 @@ type firewallChecker struct {
 	listDropChains func(context.Context) ([]firewall.DropChain, error)
 	reportedChains []string
 
-	listBlockedVIPs func(context.Context) (map[netip.Addr]string, error) // see Config.BlockedVIPs
+	// listBlockedVIPs returns the addresses that a firewall rule blocks, each with the name of the chain. It may be
+	// nil.
+	listBlockedVIPs func(context.Context) (map[netip.Addr]string, error)
 	problems        *problems.List
 }
 
-// maxHeartbeatFirewallChains limits the number of chains that a heartbeat lists. A firewall usually has one for each IP family.
+// maxHeartbeatFirewallChains limits how many packet-dropping firewall chains a speaker names in its heartbeat Lease. A
+// firewall usually has one such chain for each IP family.
 const maxHeartbeatFirewallChains = 2
 
 // reportDropChains emits an event for each new chain that drops packets by default, and records all of them as one problem of

@@ -14,8 +14,8 @@ import (
 
 func (r *vipRow) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
 
-// vipsNeedingGatewayProbe returns the VIPs whose gateways this node must probe. A backend-only node skips the VIPs for which it has
-// nothing in the kernel.
+// vipsNeedingGatewayProbe returns the VIPs whose gateways this node must probe. It skips a VIP if this node can neither
+// hold nor announce it, and has no kernel state for it either. The node then sends nothing to that gateway.
 func vipsNeedingGatewayProbe(rows []*vipRow) (vips []*v1alpha1.VIP) {
 	for _, r := range rows {
 		if !r.hasGateway() || r.planOrEmpty().State == nil {
@@ -28,10 +28,12 @@ func vipsNeedingGatewayProbe(rows []*vipRow) (vips []*v1alpha1.VIP) {
 	return vips
 }
 
-// fillGatewayOutages updates gatewayOutage in each row. It decides how long this node keeps a VIP whose gateway it cannot
-// reach.
+// fillGatewayOutages decides how long this node keeps each VIP whose gateway it cannot reach, and stores the result in
+// the VIP's row.
 func (s *Speaker) fillGatewayOutages(status election.Status, now time.Time) {
-	if status.PeersNotFromHeartbeats { // hosts of fairlead-lb do not tell each other which gateways they can reach
+	// The decision needs to know which gateways the other nodes can reach. Hosts of fairlead-lb (the load balancer that
+	// runs without Kubernetes) do not tell each other that.
+	if status.PeersNotFromHeartbeats {
 		return
 	}
 	for _, r := range s.table.rowPairs() {

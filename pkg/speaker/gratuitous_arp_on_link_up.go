@@ -7,9 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reannounceOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces that
-// came up or changed their MAC address. Otherwise the VIPs would wait for the announcer's next refresh, up to 30
-// s.
+// reannounceOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces
+// that came up or changed their MAC address. Otherwise neighbours would have to wait up to 30 s for the next periodic
+// announcement.
 func (s *Speaker) reannounceOnLinkUp(now []model.Interface) {
 	for _, item := range now {
 		known := slices.ContainsFunc(s.network.upInterfaces, func(before model.Interface) bool {
@@ -26,13 +26,14 @@ func (s *Speaker) reannounceOnLinkUp(now []model.Interface) {
 	}
 }
 
-// A node that has lost all its peers repeats its gratuitous ARP every isolatedReannounceInterval, for up to
-// isolatedReannounceDuration. It does not do so with more than maxIsolatedReannounceVIPs VIPs, because that would flood the
+// A node that hears no other speaker repeats its gratuitous ARP every isolatedReannounceInterval, for up to
+// isolatedReannounceDuration. A node with more than maxIsolatedReannounceVIPs VIPs does not, because it would flood the
 // LAN.
 const isolatedReannounceInterval, isolatedReannounceDuration, maxIsolatedReannounceVIPs = 10 * time.Second, 2 * time.Minute, 100
 
-// reannounceAfterIsolation repeats the gratuitous ARP while this node hears no other speaker, and once more when it hears one
-// again. Its link may have dropped all packets without losing carrier, so no link-up event would trigger an announcement.
+// reannounceAfterIsolation repeats the gratuitous ARP while this node hears no other speaker, and once more when it
+// hears one again. The node's link may have dropped all packets without losing carrier, so no link-up event would
+// trigger an announcement.
 func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
 	n := &s.nodes
 	due := !n.isolatedSince.IsZero()

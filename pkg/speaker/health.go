@@ -46,8 +46,9 @@ func (s *Speaker) Unanswered(vip string) reason.Finding {
 	return s.table.findPublishedRow(vip).connectionOutage.Worst()
 }
 
-// reportUnansweredConnections emits an event when connections to a VIP start to fail. In a cluster only the node that writes
-// the status does so. With fairlead-lb every host does, because each has its own log.
+// reportUnansweredConnections emits an event when connections to a VIP start to fail. In a cluster, only the node that
+// writes the VIP's status emits the event. With fairlead-lb (the load balancer that runs without Kubernetes) every host
+// emits it, because each host has its own log.
 func (r *reporter) reportUnansweredConnections(c rowChange) {
 	found := c.after.connectionOutage.Worst()
 	isNew := found.Found() && found.Reason != c.before.connectionOutage.Worst().Reason

@@ -16,8 +16,8 @@ import (
 // ciliumSettingsTimeout limits how long a speaker waits for the settings of the network plugin.
 const ciliumSettingsTimeout = 2 * time.Second
 
-// hostFacts caches the facts about the node that are slow to read, and whose changes no event reports. The speaker refreshes
-// them at startup and at each resync. Any goroutine may read the last results.
+// hostFacts caches facts about the node that are slow to read and that cannot be watched. The speaker reads them at
+// startup, and then about every resyncPeriod. Any goroutine may read the last results.
 type hostFacts struct {
 	config         Host
 	problems       *problems.List
@@ -30,8 +30,8 @@ func (h *hostFacts) refresh(ctx context.Context) {
 	h.readMissingModule()
 }
 
-// readCiliumSettings reads whether the network plugin makes the packets of pods bypass netfilter. After an error it keeps the
-// last result.
+// readCiliumSettings reads the settings of Cilium, which tell whether the packets of pods bypass netfilter. After an
+// error it keeps the last result.
 func (h *hostFacts) readCiliumSettings(ctx context.Context) {
 	if h.config.Cilium == nil {
 		return

@@ -14,8 +14,11 @@ import (
 // reasonHostPort is the reason of the events of warnAboutHostPorts.
 const reasonHostPort = "HostPort"
 
-// warnAboutHostPorts emits an event for each frontend of the service proxy that this node serves, if the hostPort of a pod
-// intercepts its packets and there is no NodePort to redirect them to.
+// warnAboutHostPorts emits an event for each VIP port whose connections are dropped because of a pod's hostPort. That
+// happens if all of these are true:
+//   - This node serves the VIP, and leaves the forwarding of the port to the service proxy, such as kube-proxy.
+//   - The hostPort of a pod intercepts the packets for the port.
+//   - The Service has no NodePort to which the packets could be redirected.
 func (r *reporter) warnAboutHostPorts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// typicalJoinTime is how long a speaker usually needs to join the election while the API server works. A speaker that joins
-	// within this time never probes for the previous speaker's VIPs.
+	// typicalJoinTime is how long a speaker usually needs to join the election while the API server works. A speaker
+	// that takes longer starts to send ARP or NDP probes, to check that no other node has taken the VIPs that the
+	// previous speaker left.
 	typicalJoinTime = 500 * time.Millisecond
 	// inheritedARPProbeInterval is the time between two ARP or NDP probes for the VIPs of the previous speaker.
 	inheritedARPProbeInterval = 2 * time.Second
@@ -31,7 +32,8 @@ func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	owned, errTable := s.config.Kernel.Table.Owned(ctx)
 	bound, errBound := s.config.Kernel.Addresses.Bound()
 	if errors.Join(errTable, errBound) != nil {
-		return nil // the first reconcile fails in the same way, and reports the error
+		// The error can be ignored, because the first reconcile fails in the same way and reports it.
+		return nil
 	}
 	ours := model.SetOf(owned)
 	bound = slices.DeleteFunc(bound, func(b model.Binding) bool { return !ours[b.Addr] || b.Interface == "" })
@@ -39,8 +41,9 @@ func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	return bound
 }
 
-// keepPreviousVIPsUntilJoined extends the lifetimes of the previous speaker's VIPs until this speaker has joined the election,
-// which needs the API server. If another host answers for a VIP, the VIP expires after restartLifetimeMargin.
+// keepPreviousVIPsUntilJoined keeps the VIPs that the previous speaker left on the node until this speaker has joined
+// the election. Joining needs the API server and can take long, so the method keeps extending the address lifetimes. If
+// another host answers ARP or NDP for a VIP, the method lets that VIP expire after restartLifetimeMargin.
 func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {
@@ -56,7 +59,8 @@ func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.
 			return
 		}
 		err := s.datapath.ExtendLifetimes(kept, election.DefaultTiming().RestartGrace)
-		users, _ = s.config.Kernel.Announcer.Probe(ctx, kept) // a probe that could not be sent is no reason to give up a VIP
+		// Ignore the error, because a probe that could not be sent is no reason to give up a VIP.
+		users, _ = s.config.Kernel.Announcer.Probe(ctx, kept)
 		taken := slices.DeleteFunc(slices.Clone(kept), func(b model.Binding) bool { return !isTaken(b) })
 		kept = slices.DeleteFunc(kept, isTaken)
 		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {

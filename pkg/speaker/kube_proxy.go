@@ -12,8 +12,8 @@ func hasKubeProxyDevice(interfaces []netif.Interface) bool {
 	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.KubeProxyDevice })
 }
 
-// kubeProxyIPVSFrontends returns the frontends that kube-proxy serves in ipvs mode. It uses all rows instead of the plan,
-// because kube-proxy also binds the VIPs that this node does not program.
+// kubeProxyIPVSFrontends returns the frontends that kube-proxy serves in ipvs mode. It looks at all VIPs and not only
+// at those in this node's plan, because kube-proxy also binds the VIPs that this node does not program.
 func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
 	if !s.network.proxyUsesIPVS {
 		return nil

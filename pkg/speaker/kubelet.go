@@ -17,12 +17,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// warnAboutKubeletNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. IPv6 VIPs are
-// bound to lo. Without --node-ip, the kubelet uses the newest address of lo if the interface with the default route has no
-// address.
+// warnAboutKubeletNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. The
+// kubelet can do so because IPv6 VIPs are bound to lo. Without --node-ip, it uses the newest address of lo if the
+// interface with the default route has no address.
 func (r *reporter) warnAboutKubeletNodeIP(bound []model.Binding, interfaces []model.Interface) {
 	if r.config.Isolated {
-		return // the VIPs of an isolated datapath are not on any interface of the host
+		// The VIPs are in a separate network namespace, where the kubelet and Calico cannot see them.
+		return
 	}
 	mistaken := vipMistakenByKubelet(bound, utilnet.ResolveBindAddress)
 	message := fmt.Sprintf("kubelet and kubeadm on node %s may mistake this VIP for the node's own address. "+
@@ -64,7 +65,8 @@ func (r *reporter) warnAboutCalicoNodeIP(outcome datapath.Outcome, interfaces []
 
 func isCalicoInterface(item model.Interface) bool { return strings.HasPrefix(item.Name, "cali") }
 
-// firstAddressInLocalSubnet returns the first of addresses that is in a subnet of one of the interfaces, or an invalid address.
+// firstAddressInLocalSubnet returns the first of the given addresses that is in the subnet of any given interface. It
+// returns an invalid address if there is none.
 func firstAddressInLocalSubnet(interfaces []model.Interface, addresses []netip.Addr) netip.Addr {
 	var networks []netip.Prefix
 	for _, item := range interfaces {
@@ -95,15 +97,16 @@ func vipMistakenByCalico(bound []model.Binding, interfaces []model.Interface) mo
 	return model.Binding{}
 }
 
-// vipMistakenByKubelet returns the VIP that the kubelet would mistake for the node's address, or an invalid address. resolve is
-// the function with which the kubelet finds that address.
+// vipMistakenByKubelet returns the VIP that the kubelet would mistake for the node's address, or an invalid address.
+// The parameter resolve is the function with which the kubelet finds the node's address.
 func vipMistakenByKubelet(bound []model.Binding, resolve func(net.IP) (net.IP, error)) netip.Addr {
 	if !slices.ContainsFunc(bound, func(b model.Binding) bool { return b.Addr.Is6() }) {
 		return netip.Addr{}
 	}
 	ip, err := resolve(nil)
 	if err != nil {
-		return netip.Addr{} // without a default route, the kubelet finds no address either
+		// The node has no default route, so the kubelet finds no address either.
+		return netip.Addr{}
 	}
 	addr, _ := netip.AddrFromSlice(ip)
 	addr = addr.Unmap()

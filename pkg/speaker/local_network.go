@@ -12,12 +12,16 @@ import (
 
 // localNetwork caches the interfaces and addresses of this node. Only readInterfaces updates it.
 type localNetwork struct {
-	interfaces    []model.Interface // includes those that have lost their carrier: see interfacesForPlan
-	upInterfaces  []model.Interface // the interfaces that have a carrier
-	addresses     []netip.Addr      // the node's own addresses, without the VIPs of this speaker
-	proxyUsesIPVS bool              // kube-proxy runs in ipvs mode
+	// interfaces has the interfaces that are up, and those that were up but have lost their carrier.
+	interfaces []model.Interface
+	// upInterfaces has only the interfaces that have a carrier.
+	upInterfaces []model.Interface
+	// addresses has the node's own addresses, without the VIPs of this speaker.
+	addresses []netip.Addr
+	// proxyUsesIPVS is true if kube-proxy runs in ipvs mode.
+	proxyUsesIPVS bool
 
-	// stale makes the next reconcile read the other fields from the kernel again. Any goroutine may set it.
+	// stale is true if the next reconcile must read the other fields from the kernel again. Any goroutine may set it.
 	stale atomic.Bool
 }
 
@@ -53,7 +57,8 @@ func (s *Speaker) readInterfaces() (err error) {
 	interfaces := interfacesWithCarrier(s.network.interfaces)
 	s.reannounceOnLinkUp(interfaces)
 	s.network.upInterfaces = interfaces
-	if !slices.Equal(s.network.addresses, own) { // for example, the network plugin has started
+	// When the node's addresses change, as when the network plugin starts, its routes may have changed too.
+	if !slices.Equal(s.network.addresses, own) {
 		s.deadNodes.RoutesChanged()
 	}
 	s.network.addresses = own
@@ -62,9 +67,10 @@ func (s *Speaker) readInterfaces() (err error) {
 	return nil
 }
 
-// interfacesForPlan returns the interfaces that have a carrier, and those from the previous list that have lost it. When a
-// switch restarts, all nodes lose their carrier, so the VIPs, backends and routes of such an interface must stay. It also keeps
-// its last known subnets, because some network managers remove the addresses while there is no carrier.
+// interfacesForPlan returns the interfaces that have a carrier, and the previously known interfaces that have lost it.
+// The latter are included so that their VIPs, backends and routes stay: when a switch restarts, all nodes lose their
+// carrier at once. Such an interface keeps its last known subnets, because some network managers remove the addresses
+// while there is no carrier.
 func interfacesForPlan(found []netif.Interface, before []model.Interface) []model.Interface {
 	links := []model.Interface{}
 	for _, item := range found {

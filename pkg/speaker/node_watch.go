@@ -10,12 +10,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// nodeWatchIdleTimeout is how long a resting speaker keeps watching all Nodes after it last needed them. Each kubelet updates
-// its Node once in this time (nodeStatusReportFrequency), so watching for longer would cost more than listing the Nodes again.
+// nodeWatchIdleTimeout is how long an inactive speaker (one that stays out of the election in a large cluster) keeps
+// watching all Nodes after it last needed them. Each kubelet updates its Node once in this time
+// (nodeStatusReportFrequency), so watching for longer would cost more than listing the Nodes again.
 const nodeWatchIdleTimeout = 5 * time.Minute
 
-// updateNodeWatch watches all Nodes, or only the speaker's own Node while it is resting and needs no others. It reports whether
-// the speaker can plan. That normally requires the watch to be synced, but a node that holds a VIP does not wait for it.
+// updateNodeWatch chooses which Nodes the speaker watches. Normally it watches all of them. An inactive speaker (one
+// that stays out of the election in a large cluster) watches only its own Node, unless it needs the others.
+//
+// The result is true if the speaker may go on to plan. That requires the watch to be synced, except on a node that
+// holds a VIP.
 func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (ready bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
 		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.cluster.EndpointSlices)

@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	// handoverDuration is the time from the successor's first gratuitous ARP to its third, which ends a handover.
+	// handoverDuration is the time from the first to the third gratuitous ARP of a VIP's new holder. The third one ends
+	// a planned handover.
 	handoverDuration = 2 * layer2.BurstInterval
-	// Some network fabrics do not forward gratuitous ARP. If the node has not heard its successor within newHolderARPTimeout,
-	// it asks the election instead, every newHolderPollInterval until newHolderPollTimeout has passed.
+	// A node that gives up a VIP waits for the gratuitous ARP of the new holder, but some network fabrics do not
+	// forward it. So after newHolderARPTimeout, the node asks the election whether another node serves the VIP. It asks
+	// again every newHolderPollInterval, until newHolderPollTimeout has passed.
 	newHolderARPTimeout, newHolderPollInterval, newHolderPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
 )
 
@@ -23,13 +25,15 @@ type outgoingMove struct {
 	startedAt time.Time
 	// byBGP is true if routers are switching to another node, and false for a handover in Layer 2 mode.
 	byBGP bool
-	// ticklerKnowsTrafficDiverted and ticklerKnowsVIPMoved record that Tickler.Diverted and Tickler.Moved have been called.
+	// These fields are true once Tickler.Diverted and Tickler.Moved have been called for this move, so that each is
+	// called only once. The tickler prompts the idle TCP clients of a moved VIP to reconnect.
 	ticklerKnowsTrafficDiverted, ticklerKnowsVIPMoved bool
 }
 
 func (d outgoingMove) inProgress() bool { return !d.startedAt.IsZero() }
 
-// outgoingMoveOf returns the move of a row that is in progress or starts now, or the zero value.
+// outgoingMoveOf returns the move of a VIP away from this node, whether it is already in progress or starts now. It
+// returns the zero value if the VIP is not moving. The parameter was is the VIP's row as of the previous reconcile.
 func outgoingMoveOf(was, r *vipRow, now time.Time) outgoingMove {
 	known := r.outgoingMove.inProgress()
 	onLAN := r.leaving && was.boundInterface != ""
@@ -46,12 +50,18 @@ func outgoingMoveOf(was, r *vipRow, now time.Time) outgoingMove {
 	return outgoingMove{}
 }
 
-// expectedRemovalTime returns the time until which a moving VIP is certain to stay on this node. It returns the zero time while it
-// is too early to make clients reconnect. heardAt is the time of the successor's gratuitous ARP, or zero.
+// expectedRemovalTime returns when this node expects to remove a VIP that is moving to another node. It returns the
+// zero time while it is too early to make clients reconnect. The parameter heardAt is when the new holder's gratuitous
+// ARP arrived, or zero.
+//
+// The result is an estimate. A node that yields a VIP to another node, instead of handing it over, removes the VIP
+// after election.Timing.HandOverMin and one probe. That is slightly sooner than handoverDuration.
 func (r *vipRow) expectedRemovalTime(now, heardAt time.Time, locator vipLocator) time.Time {
 	d := r.outgoingMove
 	switch {
-	// A cordoned node only gets a worse rank, so its route may never end. It waits for tickle.SlowReplies instead.
+	// With BGP, clients may reconnect once the route is withdrawn. But a cordoned node only makes its route less
+	// preferred, and may never withdraw it. So also stop waiting after tickle.SlowReplies, when pending replies have
+	// had time to leave.
 	case d.byBGP && (r.route.IsEnding() || now.Sub(d.startedAt) >= tickle.SlowReplies):
 		return now.Add(routing.WithdrawGrace)
 	case d.byBGP:
@@ -74,8 +84,9 @@ func (d outgoingMove) recheckAfter(now time.Time) time.Duration {
 	return 0
 }
 
-// publishOutgoingMoves makes the moves visible to other goroutines before the table is committed. The commit comes after the
-// kernel has changed, which is too late: tickles must stop before their VIP is removed.
+// publishOutgoingMoves lets other goroutines see which VIPs are moving away from this node. The goroutine that sends
+// tickle ACKs (TCP segments that prompt idle clients to reconnect) must stop before the VIP is removed from the kernel.
+// It cannot wait for the commit of the table, which happens after the kernel has changed.
 func (t *vipTable) publishOutgoingMoves() {
 	moves := map[netip.Addr]outgoingMove{}
 	for _, r := range t.rowPairs() {

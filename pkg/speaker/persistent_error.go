@@ -17,10 +17,12 @@ const (
 // persistentReconcileError tracks the error of reconciles that keep failing, whatever the cause. It is only reported to users, and never
 // moves a VIP.
 type persistentReconcileError struct {
-	message    string    // empty until the error has persisted for errorReportDelay
-	nextUpdate time.Time // when message is next updated; zero after a success
-	// hasSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that the check
-	// of a broken installation does not pass.
+	// message is the text of the error. It is empty until the error has persisted for errorReportDelay.
+	message string
+	// nextUpdate is the earliest time at which the message may change. It is zero after a successful reconcile.
+	nextUpdate time.Time
+	// hasSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that a
+	// new installation that is broken never looks healthy.
 	hasSucceeded bool
 }
 
@@ -32,22 +34,28 @@ func (l *persistentReconcileError) record(err error, now time.Time) {
 	case l.nextUpdate.IsZero() && l.hasSucceeded:
 		l.nextUpdate = now.Add(errorReportDelay)
 	case !now.Before(l.nextUpdate):
-		first, _, _ := strings.Cut(err.Error(), "\n") // only the first of several joined errors
+		// Keep only the first of several joined errors.
+		first, _, _ := strings.Cut(err.Error(), "\n")
 		l.message = strings.ToValidUTF8(first[:min(len(first), maxFailureCauseBytes)], "")
 		l.nextUpdate = now.Add(errorReportInterval)
 	}
 }
 
-// reconcileAndReport runs a reconcile, and reports a persistent error in the heartbeat and in the next verdicts.
+// reconcileAndReport runs a reconcile. If reconciles keep failing, it publishes the error in the node's heartbeat
+// Lease, and the next reconcile adds it to the status of the affected VIPs.
 func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 	err := s.reconcile(ctx)
 	if !s.heartbeat.started {
-		return err // there is no heartbeat yet, but the pod's readiness shows the failure
+		// The error cannot be published, because the heartbeat Lease is not written yet. The pod's readiness shows the
+		// failure.
+		return err
 	}
 	before := s.heartbeat.reconcileError.message
 	unexplained := err
 	if len(s.heartbeat.reconciledInfo.FailedVIPs) > 0 {
-		unexplained = nil // the heartbeat already explains these VIPs, and the others are not affected
+		// Do not report an error of the whole node. The heartbeat Lease already lists the failed VIPs with their
+		// causes, and the other VIPs are not affected.
+		unexplained = nil
 	}
 	s.heartbeat.reconcileError.record(unexplained, time.Now())
 	if s.heartbeat.reconcileError.message != before {

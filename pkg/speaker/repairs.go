@@ -15,12 +15,13 @@ import (
 )
 
 const (
-	// repairEventInterval is the minimum time between two events about the same layer. A program that changes our kernel state
-	// once often keeps doing so, which would flood the events.
+	// repairEventInterval is the minimum time between two events about repairs of the same kernel layer, such as IPVS.
+	// Another program that has changed the speaker's kernel state usually keeps doing so, and an event for each repair
+	// would be too many.
 	repairEventInterval = time.Minute
 )
 
-// repairReasons maps each layer to the reason of the event about its repair.
+// repairReasons maps each layer of the kernel state to the reason of the event about its repair.
 var repairReasons = map[datapath.Layer]*reason.Reason{
 	datapath.LayerSysctls: reason.RepairedSysctls, datapath.LayerNFTables: reason.RepairedNFTables,
 	datapath.LayerIPVS: reason.RepairedIPVS, datapath.LayerAddresses: reason.RepairedAddresses,
@@ -33,9 +34,10 @@ type repairReporter struct {
 	listNodes func() []*corev1.Node
 	problems  *problems.List
 
-	mu                    sync.Mutex
-	lastEventTimeByLayer  map[datapath.Layer]time.Time
-	lastKubeProxyRepairAt time.Time // the last repair of a change that kube-proxy probably made
+	mu                   sync.Mutex
+	lastEventTimeByLayer map[datapath.Layer]time.Time
+	// lastKubeProxyRepairAt is when the speaker last repaired a change that kube-proxy probably made.
+	lastKubeProxyRepairAt time.Time
 }
 
 func newRepairReporter(config Config, nodes func() []*corev1.Node, list *problems.List) *repairReporter {
@@ -71,7 +73,8 @@ func (r *repairReporter) recordKubeProxyProblem() {
 	r.problems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 }
 
-// expireKubeProxyProblem clears the problem about kube-proxy once no repair has been needed for reason.DamageCountsFor.
+// expireKubeProxyProblem stops reporting that kube-proxy changes the speaker's IPVS state, once the last such repair is
+// older than reason.DamageCountsFor.
 func (r *repairReporter) expireKubeProxyProblem() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,7 +83,8 @@ func (r *repairReporter) expireKubeProxyProblem() {
 	}
 }
 
-// allowEvent reports whether an event about a layer may be emitted now, and if so, records the time.
+// allowEvent reports whether an event about the repair of a kernel layer may be emitted now, and if so, records the
+// time.
 func (r *repairReporter) allowEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,19 +13,22 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
-// Standalone is a fairlead-lb that may run on the speaker's node. Its VIPs take precedence over those of the cluster, no matter
-// which host holds them, because one of them may be the address of the control plane.
+// Standalone gives access to a fairlead-lb (the load balancer that runs without Kubernetes) that may run on the
+// speaker's node. If both have the same VIP, fairlead-lb wins, no matter which of its hosts holds the VIP. The reason
+// is that one of its VIPs may be the address of the control plane.
 type Standalone interface {
-	// VIPs returns the VIPs of fairlead-lb, sorted.
+	// VIPs returns the sorted VIPs of the standalone load balancer.
 	VIPs(context.Context) ([]netip.Addr, error)
-	// Yield tells fairlead-lb which of its VIPs the cluster also uses.
+	// Yield tells the standalone load balancer which of its VIPs the cluster also uses. The speaker leaves these VIPs
+	// to it.
 	Yield(context.Context, []netip.Addr) error
 }
 
-// standaloneLBPoller polls the VIPs of a fairlead-lb on this node. It must poll, because no address event occurs while that
-// fairlead-lb is a standby.
+// standaloneLBPoller polls the VIPs of a fairlead-lb (the load balancer that runs without Kubernetes) on this node.
+// Watching the node's addresses is not enough, because a VIP does not appear among them while another host holds it.
 type standaloneLBPoller struct {
-	standalone       Standalone // may be nil
+	// standalone is nil if the speaker does not look for a standalone load balancer.
+	standalone       Standalone
 	cluster          Cluster
 	requestReconcile func()
 	vips             atomic.Pointer[[]netip.Addr]
@@ -40,8 +43,8 @@ func (w *standaloneLBPoller) run(ctx context.Context) {
 	}
 }
 
-// poll reads the VIPs of fairlead-lb, and tells it which of them conflict with the cluster's. After an error it keeps the last
-// known VIPs.
+// poll reads the VIPs of the standalone load balancer on this node, and tells it which of them the cluster also uses.
+// After an error it keeps the last known VIPs.
 func (w *standaloneLBPoller) poll(ctx context.Context) {
 	if w.standalone == nil {
 		return

@@ -11,7 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// Ports lists the ports of the last plan. Any goroutine may call it, and it never blocks a reconcile.
+// Ports lists the ports of all VIPs with their IPVS services, as of the last reconcile. Any goroutine may call it, and
+// it never blocks a reconcile.
 func (s *Speaker) Ports() (ports []traffic.Port) {
 	rows := slices.DeleteFunc(slices.Clone(s.table.published()), func(r *vipRow) bool { return r.planOrEmpty().State == nil })
 	slices.SortFunc(rows, func(a, b *vipRow) int { return a.addr.Compare(b.addr) })

@@ -13,9 +13,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// udpEndpointTracker detects when a UDP port loses an endpoint, so that its stale conntrack entries can be deleted. A flow that
-// began before Fairlead served the address keeps kube-proxy's DNAT for as long as its client sends, and kube-proxy no longer
-// cleans it up when the pod goes away. Any node may have such flows, even one whose plan omits the port.
+// udpEndpointTracker detects when a UDP port loses an endpoint, so that its stale conntrack entries can be deleted.
+// Such entries come from flows that kube-proxy translated before Fairlead served the address. An entry lives for as
+// long as its client sends, and kube-proxy no longer deletes it when the pod goes away. Any node may have such entries,
+// even a node that does not serve the port.
 type udpEndpointTracker struct {
 	ports map[model.PortRange]udpPort
 }
@@ -75,13 +76,14 @@ func (p udpPort) updatedFromSlices(all []*discoveryv1.EndpointSlice) (now udpPor
 	return now, false
 }
 
-// addEndpoint records an endpoint if it serves.
+// addEndpoint adds the addresses of an endpoint to servingEndpoints, unless its conditions say that it is not serving.
 func (p udpPort) addEndpoint(endpoint discoveryv1.Endpoint, ports []discoveryv1.EndpointPort) {
 	if serves := cmp.Or(endpoint.Conditions.Serving, endpoint.Conditions.Ready); serves != nil && !*serves {
 		return
 	}
 	for _, text := range endpoint.Addresses {
-		addr, _ := netip.ParseAddr(text) // an invalid address matches no flow
+		// Ignore the error, because an invalid address matches no conntrack entry and so does no harm.
+		addr, _ := netip.ParseAddr(text)
 		for _, port := range ports {
 			if port.Port != nil {
 				p.servingEndpoints[netip.AddrPortFrom(addr, uint16(*port.Port))] = true

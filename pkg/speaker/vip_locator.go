@@ -21,7 +21,8 @@ type vipLocator struct {
 func (l vipLocator) Holders(vip netip.Addr) []string {
 	name := viprequest.VIPName(vip)
 	if r := l.table.findPublishedRow(name); r.candidacy == candidacyWhileInactive {
-		// A resting speaker does not watch the Leases, so it relies on the VIP's status.
+		// An inactive speaker (one that stays out of the election in a large cluster) does not watch the Leases, so it
+		// relies on the VIP's status.
 		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node}
 	}
 	return l.elector.Holders(name)

@@ -349,9 +349,11 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 	}
 	if !c.isForeignLocked(claim.MAC) {
 		// The packet is from another node, so neighbours may have cached that node's MAC address. Repeat the gratuitous
-		// ARP. This happens in three cases. First, this node probes after its first announcement (RFC 4862, section
-		// 5.4.3), and an old holder that still has the VIP replies to all neighbours. Second, the old holder sends a
-		// probe after it has unbound the VIP. Third, one of two simultaneous holders gives the VIP up.
+		// ARP. Such a packet arrives in three cases:
+		//   - This node sends a probe after the last announcement of a burst, and after each periodic refresh. An old
+		//     holder that still has the VIP replies to all neighbours (RFC 4862, section 5.4.3).
+		//   - The old holder sends a probe after it has unbound the VIP.
+		//   - One of two simultaneous holders gives the VIP up.
 		if !state.isLinkProbe(claim) {
 			c.config.Announcer.Repeat(state.binding)
 		}

@@ -92,7 +92,8 @@ func (t *Table) findMaybeRebooted(last *Table) []string {
 	slices.Sort(nodes)
 	return slices.DeleteFunc(slices.Compact(nodes), func(node string) bool {
 		speaker := t.speakers.Find(node)
-		// An inactive (resting) speaker never responds, so assume that it runs unless the pings have shown a reboot.
+		// An inactive speaker (one that stays out of the election in a large cluster) never responds, so assume that it
+		// runs unless the pings have shown a reboot.
 		inactive := speaker.Info().Inactive && !slices.Contains(booted, node)
 		return speaker.Responds() || inactive || !t.nodeExists(node)
 	})

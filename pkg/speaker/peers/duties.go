@@ -12,9 +12,10 @@ import (
 // Some tasks are done by one speaker for the whole cluster: the first, by node name, that is able to. Each speaker
 // works this out by itself without exchanging messages, so all releases must apply the same rules.
 
-// activeListWriterTimeout is how recently a speaker must have been heard from to count as a possible writer of the roster
-// (the list of active speakers). If it is too long, a dead writer is replaced late. If it is too short, or keepalives
-// are disabled, several speakers write at times. That is harmless, because they compute the same roster.
+// activeListWriterTimeout is how recently a speaker must have been heard from to count as a possible writer of the
+// active list (the list of speakers that take part in the election). If it is too long, a dead writer is replaced late.
+// If it is too short, or keepalives are disabled, several speakers write at times. That is harmless, because they
+// compute the same list.
 const activeListWriterTimeout = 3 * time.Second
 
 // isFirstByName reports whether this speaker is responsible for a task, because no live speaker whose node name sorts
@@ -64,8 +65,8 @@ func (t *Table) ChecksRoutesOf(router netip.Addr) bool {
 	return t.isFirstByName(func(p election.PeerStatus) bool { return slices.ContainsFunc(p.Info().Sessions, hasRoutes) })
 }
 
-// WritesActiveList reports whether this speaker writes the roster, the list of speakers that stay active. Speakers that are
-// not on the roster (spare) are the last choice, because they may soon become inactive.
+// WritesActiveList reports whether this speaker writes the active list (the list of speakers that take part in the
+// election). Speakers that are not on the list are the last choice, because they may soon leave the election.
 func (t *Table) WritesActiveList() bool {
 	spare := t.Self().Info().Spare
 	precedes := func(p election.PeerStatus) bool {
