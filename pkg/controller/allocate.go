@@ -12,8 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// allocateMissingAddresses asks the allocator for the missing addresses, and creates or joins the VIP object of each. After an error,
-// the allocator keeps the addresses pending for this requester until the next attempt.
+// allocateMissingAddresses asks the allocator for the addresses in the request r. For each address, it creates the VIP
+// object or adds the requester to the existing object. If a write fails, the allocator keeps the addresses reserved for
+// this requester until the next attempt.
 func (c *Controller) allocateMissingAddresses(
 	ctx context.Context, b vipBinding, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {

@@ -9,12 +9,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/kube"
 )
 
-// serviceCIDRPollInterval is how often the Service CIDRs and API server addresses are read. They seldom change, so a
-// shorter interval only adds requests. With a longer one, a pool could allocate from a new Service CIDR for longer.
+// serviceCIDRPollInterval is how often the controller reads the Service CIDRs and API server addresses, to exclude them
+// from the pools. They seldom change, so a shorter interval only adds requests. A longer interval extends the time in
+// which a pool can allocate an address from a new Service CIDR.
 const serviceCIDRPollInterval = time.Minute
 
-// syncServiceCIDRsAndAPIAddresses reads the Service CIDRs and API server addresses, and queues the task that excludes them from the
-// pools.
+// syncServiceCIDRsAndAPIAddresses reads the Service CIDRs and API server addresses, and queues the task that excludes
+// them from the pools.
 func (c *Controller) syncServiceCIDRsAndAPIAddresses(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()

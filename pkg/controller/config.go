@@ -13,31 +13,31 @@ import (
 	"github.com/fairlead/fairlead/pkg/generated/clientset/versioned"
 )
 
-// Defaults of Config.
+// These are the default values for the fields of Config.
 const (
-	// DefaultWorkers is the number of Services that the controller reconciles at once. Eight
-	// workers keep 200 requests a second under way if the API server answers in 40 ms.
+	// DefaultWorkers is the number of Services that the controller reconciles at once. Eight workers can send 200
+	// requests per second if the API server answers each in 40 ms.
 	DefaultWorkers = 8
 	// DefaultResync is the time after which the controller reconciles every Service again, in case
 	// it missed an event. If nothing changed, the reconcile writes nothing.
 	DefaultResync = 10 * time.Minute
 )
 
-// Durations of the leader election: client-go's defaults for components (k8s.io/component-base
-// config v1alpha1 RecommendedDefaultLeaderElectionConfiguration). If a leader is killed, another
-// replica takes over after leaseDuration and at most 1.2 times retryPeriod.
+// The leader election uses the default durations of Kubernetes components
+// (RecommendedDefaultLeaderElectionConfiguration in k8s.io/component-base). If a leader is killed, another replica
+// takes over within leaseDuration plus 1.2 times retryPeriod.
 const (
 	leaseDuration = 15 * time.Second
 	renewDeadline = 10 * time.Second
 	retryPeriod   = 2 * time.Second
 )
 
-// Config of a Controller.
+// Config holds the clients and settings of a Controller.
 type Config struct {
-	// Core and Fairlead are the clients of the API server.
+	// Core is the client for built-in resources, and Fairlead is the client for Fairlead's custom resources.
 	Core     kubernetes.Interface
 	Fairlead versioned.Interface
-	// Recorder records events about Services, VIPPools, ConfigMaps and reservations.
+	// Recorder records events about Services, VIPPools, ConfigMaps and the VIP objects that reserve an address.
 	Recorder record.EventRecorder
 	// Registry registers the metrics.
 	Registry prometheus.Registerer
@@ -45,7 +45,8 @@ type Config struct {
 	Rules viprequest.Rules
 	// ConfigMaps selects the ConfigMaps that map addresses to Services.
 	ConfigMaps []ConfigMapSource
-	// SpeakerNamespace is the namespace of the speakers' heartbeat Leases.
+	// SpeakerNamespace is the namespace of the heartbeat Leases, which the speakers renew to show that they are
+	// running.
 	SpeakerNamespace string
 	// Workers is the number of Services that the controller reconciles at once.
 	Workers int
@@ -59,17 +60,17 @@ type Config struct {
 
 // Election configures the Lease that the replicas use to elect a leader. Only the leader reconciles objects.
 type Election struct {
-	// Client should not share a rate limit with Config.Core: a renewal of the Lease must not queue
-	// behind 10,000 allocations.
+	// Client reads and writes the Lease. It should not share a rate limiter with Config.Core, because a renewal of the
+	// Lease must not queue behind thousands of allocations.
 	Client kubernetes.Interface
-	// Namespace and Name of the Lease.
+	// Namespace and Name identify the Lease.
 	Namespace, Name string
-	// Identity of this replica. Every start of a replica needs a new identity, also on the same
+	// Identity is the name of this replica in the Lease. It must be different after every restart, even on the same
 	// host.
 	Identity string
 }
 
-// Defaults sets the fields that are zero.
+// Defaults sets the unset fields to their default values.
 func (c *Config) Defaults() {
 	if c.Workers == 0 {
 		c.Workers = DefaultWorkers

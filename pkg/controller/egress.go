@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// whyEgressIsDenied explains why the pods of a frontend may not use the VIP as their source IP, or returns "" if they
-// may. If the pool was deleted, a Service that already had egress keeps it.
+// whyEgressIsDenied explains why the pods of a frontend may not use the VIP as the source IP of outgoing connections.
+// It returns "" if they may. If the pool was deleted, a Service that already used the VIP in this way may go on.
 func whyEgressIsDenied(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
 	conflict := compat.Of(&f).Incompatibility(compat.Egress)

@@ -12,29 +12,34 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// maxCacheLag is how long a requester's reconcile is postponed while the watch events of its last writes are missing.
-// If it is too short, a slow watch causes duplicate allocations that must be undone. If it is too long, a lost event
-// blocks the requester. Going on is safe, because the API server rejects writes based on an old version.
+// maxCacheLag is how long the reconcile of an object waits for the watch events of the controller's last writes for
+// that object. If it is too short, a slow watch causes duplicate allocations that must be undone. If it is too long, a
+// lost event blocks the object. Reconciling after this time is safe, because the API server rejects writes that are
+// based on an old version.
 const maxCacheLag = time.Minute
 
-// The resources that the controller writes for requesters.
+// These are the resources whose writes writeExpectations tracks.
 const (
 	resourceServices = "services"
 	resourceVIPs     = "vips"
 )
 
-// writeExpectations tracks the controller's writes for each requester until their watch events arrive. A reconcile that
-// does not see the writes of the previous one would allocate a second address, or repeat a write. Kubernetes' own
-// controllers wait in the same way (KEP-5647), for the resourceVersion of an informer's store. This controller waits
-// for its event handlers instead, because they tell the allocator which addresses are in use.
+// writeExpectations tracks the controller's writes until their watch events arrive. The writes are grouped by
+// requester: the Service, ConfigMap or reservation that was being reconciled. Without this, a reconcile could miss the
+// writes of the previous one, and allocate a second address or repeat a write.
+//
+// Kubernetes' own controllers wait until the informer's store has the write (KEP-5647). This controller waits until its
+// event handlers have run, because they tell the allocator which addresses are in use.
 type writeExpectations struct {
 	now func() time.Time
 	// storeByResource has the informer's store of each resource. It is filled before the informers start.
 	storeByResource map[string]cache.Store
 
-	mu                          sync.Mutex
-	observedVersionByResource   map[string]string // by resource: the highest resourceVersion that a handler has seen
-	lastVIPWriteVersion         string            // the resourceVersion of the controller's last write of a VIP
+	mu sync.Mutex
+	// observedVersionByResource holds the highest resourceVersion that an event handler has seen for each resource.
+	observedVersionByResource map[string]string
+	// lastVIPWriteVersion is the resourceVersion of the controller's last write of a VIP.
+	lastVIPWriteVersion         string
 	unobservedWritesByRequester map[ipam.Requester][]expectedWrite
 	// vipsWithUnknownWriteOutcome has the names of the VIP objects for which a write failed with an unknown outcome. The
 	// cached object may then be outdated, so the next reconcile writes it even if it looks correct. That write fails
@@ -52,7 +57,8 @@ func newWriteExpectations(now func() time.Time) *writeExpectations {
 		vipsWithUnknownWriteOutcome: map[string]bool{}}
 }
 
-// recordWrite records the version of an object that the controller wrote for a requester.
+// recordWrite records the resourceVersion of an object that the controller has just written. The next reconcile of r
+// waits until the watch has delivered that version.
 func (w *writeExpectations) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -63,13 +69,14 @@ func (w *writeExpectations) recordWrite(r ipam.Requester, resource, version stri
 	}
 }
 
-// vipEventsTimeout limits waitForVIPEvents. If it is too short, Services with one sharing key may get separate
-// addresses. If it is too long, a missing event stalls all workers.
+// vipEventsTimeout is how long a reconcile waits for the watch events of recently written VIPs. If it is too short, a
+// Service may not see a VIP that it should share, and get a separate address. If it is too long, a missing event stalls
+// all workers.
 const vipEventsTimeout = time.Second
 
 // waitForVIPEvents waits until the allocator has seen all VIP objects that the controller has written so far, which
-// usually takes milliseconds. Otherwise a Service would not find an address to share that another Service got a moment
-// ago.
+// usually takes milliseconds. Without the wait, a Service that should share the address of another Service could miss
+// that Service's new VIP.
 func (w *writeExpectations) waitForVIPEvents() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,11 +88,12 @@ func (w *writeExpectations) waitForVIPEvents() {
 		w.mu.Lock()
 	}
 	if w.lastVIPWriteVersion == newest {
-		w.lastVIPWriteVersion = "" // do not wait for this write again: after an etcd restore, its event never comes
+		// Do not wait for this write a second time. If etcd was restored from a backup, its event never comes.
+		w.lastVIPWriteVersion = ""
 	}
 }
 
-// observeEvent records the version of an object in an event.
+// observeEvent records that an event handler has seen an object with the given resourceVersion.
 func (w *writeExpectations) observeEvent(resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -95,9 +103,9 @@ func (w *writeExpectations) observeEvent(resource, version string) {
 	w.rewindAfterEtcdRestore(resource)
 }
 
-// rewindAfterEtcdRestore lowers the observed resourceVersion if the informer's store has an older one. That happens
-// only when etcd was restored from a backup. Without it, new writes would count as already observed. The caller must
-// hold w.mu.
+// rewindAfterEtcdRestore lowers the observed resourceVersion to that of the informer's store, if the store's is older.
+// That happens only when etcd was restored from a backup. New writes then get low resourceVersions, and would wrongly
+// count as already observed. The caller must hold w.mu.
 func (w *writeExpectations) rewindAfterEtcdRestore(resource string) {
 	store, known := w.storeByResource[resource]
 	if !known {
@@ -108,7 +116,8 @@ func (w *writeExpectations) rewindAfterEtcdRestore(resource string) {
 	}
 }
 
-// checkWritesObserved returns errStaleCache until the events of all writes for a requester have arrived.
+// checkWritesObserved returns errStaleCache until the watch has delivered all writes that the controller made for r, or
+// until those writes are older than maxCacheLag.
 func (w *writeExpectations) checkWritesObserved(r ipam.Requester) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -121,8 +130,8 @@ func (w *writeExpectations) checkWritesObserved(r ipam.Requester) error {
 	return nil
 }
 
-// isOlderVersion reports whether the resourceVersion version is older than the resourceVersion than. An empty version
-// is older than any other.
+// isOlderVersion reports whether the first resourceVersion is older than the second. An empty version is older than any
+// other.
 func isOlderVersion(version, than string) bool {
 	if version == "" {
 		return than != ""
@@ -131,8 +140,8 @@ func isOlderVersion(version, than string) bool {
 	return err == nil && order < 0
 }
 
-// recordVIPWriteOutcome records whether the outcome of a write of a VIP object is known. A 4xx status proves that nothing was
-// written. After any other error, the write may have succeeded.
+// recordVIPWriteOutcome records whether the outcome of a write of a VIP object is known. A 4xx status proves that
+// nothing was written. After any other error, the write may have succeeded.
 func (w *writeExpectations) recordVIPWriteOutcome(vip string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

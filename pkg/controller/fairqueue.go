@@ -5,9 +5,10 @@ import "k8s.io/apimachinery/pkg/types"
 // fairQueue is a queue in which namespaces take turns. Otherwise a tenant with thousands of changed
 // Services would delay the Services of all others. A fairQueue implements workqueue.Queue.
 type fairQueue struct {
-	itemsByNamespace map[string][]types.NamespacedName // by namespace
-	namespaceOrder   []string                          // the namespaces that have items, in the order in which Pop serves them
-	count            int
+	itemsByNamespace map[string][]types.NamespacedName
+	// namespaceOrder lists the namespaces that have items, in the order in which Pop serves them.
+	namespaceOrder []string
+	count          int
 }
 
 func newFairQueue() *fairQueue {

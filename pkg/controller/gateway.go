@@ -8,9 +8,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// gatewayForFamilyOf returns the gateway that has the same IP family as the VIP, or "".
+// gatewayForFamilyOf picks, from a pool's spec.gateways, the router that has the same IP family as the VIP. It returns
+// "" if there is none.
 func gatewayForFamilyOf(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alpha1.GatewayAddress {
-	addr, _ := netip.ParseAddr(vip.Address) // a reservation may have no address yet
+	// Ignore the error: a VIP object that reserves an address may not have one yet.
+	addr, _ := netip.ParseAddr(vip.Address)
 	for _, gateway := range gateways {
 		if router, _, err := gateway.Parse(); err == nil && addr.IsValid() && router.Is4() == addr.Is4() {
 			return gateway
@@ -19,18 +21,20 @@ func gatewayForFamilyOf(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddres
 	return ""
 }
 
-// missingGatewayWarnings warns about each IP family for which a pool has addresses but no gateway, if the pool sets
-// spec.gateways. It does not check whether a gateway is reachable, which only speakers can do.
+// missingGatewayWarnings returns a warning for each IP family that has addresses in a pool but no router in the pool's
+// spec.gateways. A pool without spec.gateways gets no warning. Only speakers can check whether a router is reachable.
 func missingGatewayWarnings(spec *v1alpha1.VIPPoolSpec) (problems []string) {
 	served := map[iprange.Family]bool{}
 	for _, gateway := range spec.Gateways {
 		router, _, err := gateway.Parse()
 		if err != nil {
-			return nil // the condition Ready has the error
+			// The pool's Ready condition already reports the invalid gateway.
+			return nil
 		}
 		served[iprange.FamilyOf(router)] = true
 	}
-	addresses, _ := iprange.Parse(spec.Addresses) // the condition Ready has the error
+	// Ignore the error, because the pool's Ready condition reports invalid addresses.
+	addresses, _ := iprange.Parse(spec.Addresses)
 	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
 		if len(served) > 0 && !served[family] && addresses.Capacity(family).Sign() > 0 {
 			problems = append(problems, fmt.Sprintf("spec.gateways has no %s gateway, so replies from these VIPs use the nodes' normal routing "+

@@ -9,8 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// recordHolderEvents records which node holds a VIP as an event on the VIP's Services, for kubectl describe service.
-// When the holder changes, all Services get an event. Otherwise only newly added Services do. old may be nil.
+// recordHolderEvents records an event on the VIP's Services that names the node that holds the VIP, so that kubectl
+// describe service shows the node. If the VIP moved to another node, all its Services get the event. If it did not
+// move, only newly added Services do. old may be nil.
 func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
 	if old == nil || vip.Status.Node == "" || !c.isLeader.Load() {
 		return

@@ -9,16 +9,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// replaceInvalidPoolSettings replaces the invalid values that a frontend inherited from its pool with the values that
-// the VIP has stored for the same port. It returns false if there are no usable stored values. The port must then stay
-// closed until the pool is corrected.
+// replaceInvalidPoolSettings keeps a port working while its pool has invalid settings. It replaces each invalid value
+// that the frontend inherited from the pool with the value that the VIP has stored for the same port. It returns false
+// if there are no usable stored values. The caller must then keep the port closed until the pool is corrected.
 func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, stored []v1alpha1.Frontend) bool {
 	if pool == nil {
 		return true
 	}
 	invalid := ipam.ValidateSettings(&v1alpha1.VIPPoolSpec{Backends: f.Backends, HealthCheck: f.HealthCheck})
 	if invalid.ExpectedCodes != nil && ipam.ValidateSettings(&pool.Spec).ExpectedCodes == nil {
-		// The invalid codes come from the Service's annotation, not from the pool. The API server will reject them.
+		// The invalid health check status codes come from the Service's annotation, not from the pool. Leave them in
+		// place, so that the API server rejects them.
 		invalid.ExpectedCodes = nil
 	}
 	if invalid == (ipam.InvalidSettings{}) {
@@ -44,7 +45,8 @@ func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, st
 		f.Backends = old.Backends
 		f.Forwarding = cmp.Or(f.Forwarding, defaultForwarding(*f, pool))
 	default:
-		// The stored backends may be the Service's own choice, which the pool no longer allows.
+		// Do not reuse the stored backends. The Service may have chosen them itself, and the pool no longer allows that
+		// kind of backend.
 		return false
 	}
 	return true

@@ -54,7 +54,8 @@ func (c *Controller) runLeaderElection(ctx context.Context) error {
 	case <-electionEnded:
 		err = errLeaseLost
 	}
-	working <- struct{}{} // wait until the workers have stopped, or keep them from starting
+	// Take the semaphore. This waits until the workers have stopped, or keeps them from starting.
+	working <- struct{}{}
 	stopLeading()
 	<-electionEnded
 	return err

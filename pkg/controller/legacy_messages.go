@@ -11,13 +11,14 @@ import (
 // legacyMessages keeps an upgrade from rewriting the status of every healthy Service only to change the wording of its
 // Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
 type legacyMessages struct {
-	// newWordingByService has, for each Service with a legacy message, the first message that this process would have written
-	// instead. A different message later means that the content has changed.
+	// newWordingByService holds, for each Service whose condition has the old wording, the first message that this
+	// process computed in the new wording. If a later message differs from it, the content has changed, and the
+	// condition must be rewritten.
 	newWordingByService sync.Map
 }
 
-// keepIfOnlyReworded copies a legacy message from stored to wanted, as long as the addresses and notes of the Service
-// do not change. Both conditions may be nil.
+// keepIfOnlyReworded avoids a status write that would only change the wording. If the stored condition has a message in
+// the old format with the same content, that message is copied to the wanted condition. Both conditions may be nil.
 func (r *legacyMessages) keepIfOnlyReworded(service types.NamespacedName, stored, wanted *metav1.Condition) {
 	if stored == nil || wanted == nil || stored.Reason != ReasonAllocated || wanted.Reason != ReasonAllocated {
 		r.forget(service)

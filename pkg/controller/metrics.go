@@ -11,14 +11,16 @@ import (
 )
 
 type metrics struct {
-	allocations       *prometheus.CounterVec   // labels: result, family
-	reconcileDuration *prometheus.HistogramVec // label: queue
+	// allocations counts the attempts to allocate an address, by result and IP family.
+	allocations *prometheus.CounterVec
+	// reconcileDuration measures how long one reconcile takes, by work queue.
+	reconcileDuration *prometheus.HistogramVec
 	isLeader          prometheus.Gauge
 	queues            *kube.QueueMetrics
 }
 
-// newMetrics registers the metrics. The buckets of the duration reach from 100 µs (nothing to do)
-// to 13 s.
+// newMetrics creates and registers the metrics. The buckets of the reconcile duration range from 100 µs (a reconcile
+// with nothing to do) to 13 s.
 func newMetrics(
 	registry prometheus.Registerer, a *ipam.Allocator, problems func() float64,
 ) (*metrics, error) {

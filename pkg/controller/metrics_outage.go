@@ -15,8 +15,8 @@ import (
 const (
 	// reasonNoVIPStatusYet is the reason label for a VIP whose status no speaker has written yet.
 	reasonNoVIPStatusYet = "Unreported"
-	// reasonVIPMissingFromHolder is the reason label for a VIP whose status names a node, although no running speaker has the
-	// address.
+	// reasonVIPMissingFromHolder is the reason label for a VIP whose status names a node, although no running speaker
+	// has the address.
 	reasonVIPMissingFromHolder = "Unconfirmed"
 )
 

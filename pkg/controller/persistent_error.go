@@ -13,7 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// ReasonReconcileFailed (Warning) reports an error that keeps the controller from reconciling a Service.
+// ReasonReconcileFailed is the reason of the Warning event and of the condition that report an error that keeps the
+// controller from reconciling a Service.
 const ReasonReconcileFailed = "ReconcileFailed"
 
 // errorReportInterval is the minimum time between two reports of a Service's error. Without it, an error whose text
@@ -46,7 +47,8 @@ func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key ty
 }
 
 func (c *Controller) reportPersistentError(ctx context.Context, cached *corev1.Service, cause error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout) // ctx may have expired already
+	// Use a new timeout, because the failed reconcile may have used up the deadline of ctx.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout)
 	defer cancel()
 	condition := c.newAllocatedCondition(metav1.ConditionFalse, ReasonReconcileFailed, "the controller keeps failing to reconcile the "+
 		"Service. "+cause.Error())

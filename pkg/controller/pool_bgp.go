@@ -34,9 +34,11 @@ func (c *Controller) poolBGPWarnings(object *v1alpha1.VIPPool) (problems []strin
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
 
-// enqueuePoolsUsingBGPPeer queues a status write for the pools whose spec.bgpPeers lists a BGPPeer that was created or deleted.
+// enqueuePoolsUsingBGPPeer queues a status write for the pools whose spec.bgpPeers lists a BGPPeer that was created or
+// deleted.
 func (c *Controller) enqueuePoolsUsingBGPPeer(peer *v1alpha1.BGPPeer) {
-	objects, _ := c.poolLister.List(labels.Everything()) // listing a cache does not fail
+	// Ignore the error, because listing from an informer's cache cannot fail.
+	objects, _ := c.poolLister.List(labels.Everything())
 	for _, object := range objects {
 		if slices.Contains(object.Spec.BGPPeers, peer.Name) {
 			c.enqueuePoolStatus(object.Name)
@@ -61,9 +63,10 @@ func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
 	return strings.Join(names, ", ")
 }
 
-// whyAggregateRouteIsUnused explains why spec.aggregate does not apply to some addresses of a pool, or returns "". It checks
-// only the first and last address of each range, and the first address of each node subnet. If any address is affected,
-// one of these is too.
+// whyAggregateRouteIsUnused explains why some addresses of a pool are announced as host routes although the pool sets
+// spec.aggregate. It returns "" if there are no such addresses. It checks only the first and last address of each
+// range, and the first address of each node subnet. That is enough: if any address of the pool is affected, at least
+// one of the checked addresses is affected too.
 func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
 	if spec.Aggregate == nil {
 		return ""
@@ -86,8 +89,8 @@ func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Pref
 	return ""
 }
 
-// aggregateRouteIfSafe returns the pool's spec.aggregate for one of its VIPs, or nil if the aggregate route would attract
-// packets for other hosts.
+// aggregateRouteIfSafe returns the pool's spec.aggregate, which makes BGP announce a larger prefix instead of the VIP's
+// host route. It returns nil if that prefix would attract packets that are meant for other hosts.
 func aggregateRouteIfSafe(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
 	addr, err := netip.ParseAddr(address)
 	if spec.Aggregate == nil || err != nil ||
@@ -97,8 +100,8 @@ func aggregateRouteIfSafe(spec *v1alpha1.VIPPoolSpec, address string, networks [
 	return spec.Aggregate
 }
 
-// whyAggregateRouteIsUnsafe explains why nodes must not announce an aggregate route: it overlaps a node subnet, or includes
-// addresses outside the pool. It returns "" if the route is safe.
+// whyAggregateRouteIsUnsafe explains why nodes must not announce an aggregate route: it overlaps a node subnet, or
+// includes addresses outside the pool. It returns "" if the route is safe.
 func whyAggregateRouteIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
 	if route.IsSingleIP() {
 		return ""

@@ -7,9 +7,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// worstPoolProblem returns status.problemReason of a pool. The value changes only together with a condition, so it
-// causes no extra write. hasIneffectiveSettings cannot be read from the Remarks condition, which is also true for a
-// healthy pool that includes node addresses.
+// worstPoolProblem returns the most severe problem of a pool, for status.problemReason. The value changes only when a
+// condition changes, so it causes no extra write.
+//
+// hasIneffectiveSettings is true if a setting of the pool has no effect. It is a parameter because the pool's Remarks
+// condition does not tell: that condition is also True for a healthy pool whose range includes node addresses.
 func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings bool) string {
 	for _, kind := range []string{v1alpha1.PoolReady, v1alpha1.PoolAnnounceable} {
 		if condition := meta.FindStatusCondition(status.Conditions, kind); condition != nil && condition.Status == metav1.ConditionFalse {
@@ -25,7 +27,8 @@ func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings boo
 	return ""
 }
 
-// isFamilyExhausted reports whether an IP family has run out of addresses. A pool with a single address is meant to be full.
+// isFamilyExhausted reports whether a pool has run out of addresses of one IP family. It is false for a pool with a
+// single address, because such a pool is meant to be full.
 func isFamilyExhausted(usage *v1alpha1.FamilyUsage) bool {
 	return usage != nil && usage.Available == "0" && usage.Capacity != "1"
 }

@@ -17,8 +17,9 @@ func whyPortRangeIsUnsupported(f v1alpha1.Frontend) string {
 	return fmt.Sprintf("port range %s is not served, because %s", f.Ports(), cause)
 }
 
-// previouslyServedPortRanges returns the parts of a conflicting port range that the Service already had in old. A range
-// that is extended into the ports of another Service therefore keeps working on its old ports.
+// previouslyServedPortRanges handles a requested port range that overlaps the ports of another Service. It returns the
+// parts of that range that the Service's stored frontends (old) already had. So a Service that extends its range too
+// far keeps working on its old ports.
 func previouslyServedPortRanges(wanted v1alpha1.Frontend, old, others []v1alpha1.Frontend) (kept []v1alpha1.Frontend) {
 	for _, was := range old {
 		if !was.IsRange() || !was.Overlaps(&wanted) {

@@ -14,13 +14,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// previousAndRequestedAddresses returns the addresses that a Service had before or requests now. The allocator gives them to other
-// Services, even older ones, only if the pool has no other free address. svc may be nil.
+// previousAndRequestedAddresses returns the addresses that a Service had before or requests now. The allocator gives
+// them to other Services, even older ones, only if the pool has no other free address. svc may be nil.
 func (c *Controller) previousAndRequestedAddresses(svc *corev1.Service) []netip.Addr {
 	if svc == nil || !c.config.Rules.Ours(svc) {
 		return previousAddresses(svc)
 	}
-	request, _ := c.config.Rules.Request(svc) // a valid address is claimed even if another value is invalid
+	// Ignore the error: a valid requested address counts even if another value of the Service is invalid.
+	request, _ := c.config.Rules.Request(svc)
 	return slices.AppendSeq(previousAddresses(svc), maps.Values(request.Addresses))
 }
 
@@ -39,7 +40,7 @@ func previousAddresses(svc *corev1.Service) (previous []netip.Addr) {
 	return previous
 }
 
-// firstAddressOfFamily returns the first address of a family, or an invalid address.
+// firstAddressOfFamily returns the first address of the given IP family, or the zero Addr if there is none.
 func firstAddressOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr {
 	for _, addr := range addrs {
 		if iprange.FamilyOf(addr) == family {
@@ -49,9 +50,9 @@ func firstAddressOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr 
 	return netip.Addr{}
 }
 
-// previousAddressesToRemember returns the Service's previous addresses of the IP families that have no address in the
-// new ingress entries. They stay in AnnotationAllocated, because the pool of one family may be restored long after the
-// pool of the other.
+// previousAddressesToRemember returns the addresses that a Service had before and that the new ingress entries do not
+// replace with an address of the same IP family. They stay in the annotation AnnotationAllocated, so that the Service
+// can get them back. For example, the IPv6 pool may be restored from a backup long after the IPv4 pool.
 func previousAddressesToRemember(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (kept []string) {
 	for _, addr := range previousAddresses(svc) {
 		wanted := slices.Contains(svc.Spec.IPFamilies, viprequest.FamilyOf(addr))
@@ -62,7 +63,8 @@ func previousAddressesToRemember(svc *corev1.Service, entries []corev1.LoadBalan
 	return kept
 }
 
-// remainingWaitForPreviousPool returns how much longer a Service waits for a pool that contains its previous address, or 0.
+// remainingWaitForPreviousPool returns how much longer a Service waits for a pool that contains its previous address,
+// or 0.
 func remainingWaitForPreviousPool(failures []ipam.Failure) (left time.Duration) {
 	for _, failure := range failures {
 		left = max(left, failure.RetryAfter)
@@ -70,9 +72,9 @@ func remainingWaitForPreviousPool(failures []ipam.Failure) (left time.Duration) 
 	return left
 }
 
-// withOldIngressOfMissingFamilies adds the old ingress entries of the IP families that entries does not have. It is for
-// a Service that waits for the pool of its previous address. While the address stays in the status, clients and DNS
-// keep using it, and no other Service gets it.
+// withOldIngressOfMissingFamilies returns the new ingress entries, plus the old entries of each IP family that has no
+// new entry. It is used while a Service waits for the pool of its previous address to be restored. As long as that
+// address stays in the status, clients and DNS keep using it, and no other Service gets it.
 func withOldIngressOfMissingFamilies(entries, old []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
 	present := ingressAddresses(entries)
 	for _, entry := range old {
@@ -96,9 +98,9 @@ func describeAddressChanges(svc *corev1.Service, entries []corev1.LoadBalancerIn
 	return texts
 }
 
-// isOwnAddressRemoval reports whether the controller is about to remove an address from a status that still matches
-// AnnotationAllocated. The annotation keeps that address, so this change would otherwise look like an overwrite by
-// another program.
+// isOwnAddressRemoval reports whether the controller itself is about to remove an address from a Service's status,
+// which nobody else has edited. The annotation AnnotationAllocated keeps the removed address. Without this check, the
+// unchanged annotation would suggest that another program had changed the status.
 func isOwnAddressRemoval(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
 	published := addressesInStatus(svc)
 	return len(entries) < len(published) && slices.Equal(published, addressesInAllocatedAnnotation(svc))

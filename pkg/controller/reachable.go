@@ -21,7 +21,7 @@ import (
 // always False, and its message gives the cause and the fix.
 const ServiceReachable = viprequest.ConditionReachable
 
-// ReasonReachable (event) says that clients reach the Service again.
+// ReasonReachable is the reason of the Normal event that says that clients can reach the Service again.
 const ReasonReachable = "Reachable"
 
 const (
@@ -34,12 +34,14 @@ const (
 	newVIPAnnounceTimeout = 30 * time.Second
 )
 
-// syncReachableCondition makes the condition Reachable of a Service match its VIPs.
+// syncReachableCondition sets Reachable=False on a Service if clients cannot reach one of its VIPs, and removes the
+// condition otherwise.
 func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Service) error {
 	key := serviceKey(svc)
 	var code string
 	var faults []string
-	vips := c.vipsByIndex(indexByService, key.String()) // includes the VIPs that ConfigMaps map to the Service
+	// This index also finds the VIPs that a ConfigMap maps to the Service.
+	vips := c.vipsByIndex(indexByService, key.String())
 	for _, vip := range vips {
 		found, wait := c.whyUnreachable(vip, svc)
 		if wait > 0 {
@@ -92,7 +94,8 @@ func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (fou
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
-		return found, 0 // the condition is left over from the reuse delay, before this Service got the address
+		// Ignore the Held condition. It dates from the time when the address was unused, before this Service got it.
+		return found, 0
 	}
 	if left := vip.CreationTimestamp.Add(newVIPAnnounceTimeout).Sub(now); held == nil && left > 0 {
 		return found, min(left, newVIPAnnounceTimeout)
@@ -125,7 +128,8 @@ func sameReachability(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) {
 		return false
 	}
-	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) { // "no pods" and "no ready pods" get different advice
+	// Having no pods and having no ready pods lead to different messages, so a change between the two counts.
+	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) {
 		return false
 	}
 	for _, kind := range []string{v1alpha1.VIPHeld, v1alpha1.VIPConflict, v1alpha1.VIPServed} {

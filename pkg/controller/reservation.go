@@ -17,7 +17,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// reconcileReservation reconciles a reservation: a VIP object whose name is not an address.
+// reconcileReservation reconciles a reservation. A reservation is a VIP object that a user created to keep an address
+// allocated. Unlike other VIP objects, it is not named after an address.
 func (c *Controller) reconcileReservation(ctx context.Context, name string) error {
 	return reconcileRequester(ctx, c, ipam.Reservation(name), requesterReconcileSteps[*v1alpha1.VIP]{
 		getCached: func() (*v1alpha1.VIP, bool) { return c.cachedVIP(name) },
@@ -30,8 +31,8 @@ func (c *Controller) reconcileReservation(ctx context.Context, name string) erro
 	})
 }
 
-// bindReservationToAddress binds a reservation to an address: the one in its spec.address, else the one that it already has,
-// else a free one.
+// bindReservationToAddress gives a reservation its address. It prefers, in this order: the address in spec.address, the
+// address that the reservation already has, and any free address.
 func (c *Controller) bindReservationToAddress(
 	ctx context.Context, reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
 ) error {
@@ -81,8 +82,8 @@ func (c *Controller) bindReservationToAddress(
 		v1alpha1.VIPReasonBound, message))
 }
 
-// reservationRequest returns the allocator request of a reservation. It has no addresses if the reservation is already
-// bound. The error reports an invalid spec.address.
+// reservationRequest returns what an address reservation requests from the allocator. The request lists no addresses if
+// the reservation already has its address. The function returns an error if spec.address is invalid.
 func (c *Controller) reservationRequest(
 	reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
 ) (*ipam.Request, error) {
@@ -141,7 +142,8 @@ func (c *Controller) writeVIPCondition(
 	ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP, condition metav1.Condition,
 ) (bool, error) {
 	status := vip.Status.DeepCopy()
-	condition.ObservedGeneration = 0 // the condition depends on other objects too
+	// Leave observedGeneration unset, because the condition depends on other objects as well as on the VIP's spec.
+	condition.ObservedGeneration = 0
 	condition.LastTransitionTime = metav1.NewTime(c.config.Now())
 	condition.Message = printable.Line(condition.Message)
 	meta.SetStatusCondition(&status.Conditions, condition)

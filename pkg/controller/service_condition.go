@@ -26,23 +26,24 @@ import (
 // it requires.
 const ServiceAllocated = viprequest.ConditionAllocated
 
-// Reasons of events and of the conditions of Services and reservations.
+// These are the reasons of events and of the conditions of Services and address reservations. Events with
+// ReasonAllocated or ReasonReleased have the type Normal. The others have the type Warning.
 const (
-	// ReasonAllocated (Normal) names the addresses and their pools.
+	// ReasonAllocated means that the Service has its addresses. The message names them and their pools.
 	ReasonAllocated = "Allocated"
-	// ReasonFailed (Warning) explains why a request failed, and how to fix it.
+	// ReasonFailed means that an address could not be allocated. The message gives the cause and the fix.
 	ReasonFailed = "AllocationFailed"
-	// ReasonNotAsWished (Warning) means that a Service has an address, but not as requested: for
-	// example, another Service has one of the ports, or no pool covers the address any more.
+	// ReasonNotAsWished means that a Service has an address, but not as requested. For example, another Service has one
+	// of the ports, or no pool contains the address any more.
 	ReasonNotAsWished = "NotAsWished"
-	// ReasonExternalIP (Warning) is for a Service that Fairlead does not serve, and that lists an address of a pool in
-	// spec.externalIPs. The message explains how to request the address.
+	// ReasonExternalIP means that a Service that Fairlead does not serve lists a pool's address in spec.externalIPs.
+	// The message explains how to request the address.
 	ReasonExternalIP = "ExternalIPInPool"
-	// ReasonAddressChanged (Warning) names the previous address of a Service and the new one.
+	// ReasonAddressChanged means that a Service's address was replaced. The message names the old and the new address.
 	ReasonAddressChanged = "AddressChanged"
-	// ReasonNotShared (Warning) says why a Service with a share key got an address of its own.
+	// ReasonNotShared means that a Service asked to share an address, but got a separate one. The message says why.
 	ReasonNotShared = "NotShared"
-	// ReasonReleased (Normal) names the addresses that a Service no longer has.
+	// ReasonReleased means that a Service gave up addresses. The message names them.
 	ReasonReleased = "Released"
 )
 
@@ -91,7 +92,8 @@ func (c *Controller) newAllocatedCondition(
 	status metav1.ConditionStatus, code, message string,
 ) *metav1.Condition {
 	if code != ReasonAllocated {
-		// The message of a healthy Service keeps its exact format, so that an upgrade does not rewrite every Service.
+		// Reformat only the messages that report a problem. The message of a healthy Service must stay exactly the
+		// same, so that an upgrade does not rewrite the status of every Service.
 		message = reason.Sentences(message)
 	}
 	return &metav1.Condition{Type: ServiceAllocated, Status: status, Reason: code,
@@ -99,7 +101,8 @@ func (c *Controller) newAllocatedCondition(
 }
 
 // allocatedCondition returns the Allocated condition of a Service. problems are the warnings about addresses that the
-// Service has. A missing second IP family is not a warning with PreferDualStack, so the message only mentions it.
+// Service has. If a PreferDualStack Service gets only one IP family, the message says so, but the condition is not a
+// warning.
 func (c *Controller) allocatedCondition(
 	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
@@ -136,8 +139,9 @@ func appendToConditionMessage(condition *metav1.Condition, note string) {
 	}
 }
 
-// isExplicitRequestDenied reports whether a failure concerns something that the Service explicitly requested.
-// Requesting an address or a pool of one IP family does not count as a request for the other family.
+// isExplicitRequestDenied reports whether an allocation failure concerns an address, pool or IP family that the Service
+// explicitly requested. For example, a failure to get an IPv6 address does not count if the Service only named an IPv4
+// address or an IPv4 pool.
 func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, vips []*v1alpha1.VIP) bool {
 	family := corev1.IPFamily(failure.Family)
 	if request.RequireAll || request.Addresses[family].IsValid() {
@@ -150,8 +154,8 @@ func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, v
 	return request.Pool != "" && (keepsOldAddress || failure.Result != ipam.ResultNoPool)
 }
 
-// noteNetworkPolicyBypass adds a note to the condition of a healthy Service if the PROXY protocol relay bypasses its
-// NetworkPolicies.
+// noteNetworkPolicyBypass adds a note to the condition of a healthy Service if its traffic bypasses its
+// NetworkPolicies. That can happen when the traffic passes through the TCP proxy that adds PROXY protocol headers.
 func noteNetworkPolicyBypass(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
@@ -161,8 +165,8 @@ func noteNetworkPolicyBypass(condition *metav1.Condition, service types.Namespac
 	}
 }
 
-// noteMissingBGPPeer adds a note to the condition of a healthy Service if its VIP has no BGPPeer, so that another
-// program must announce the route.
+// noteMissingBGPPeer adds a note to the condition of a healthy Service if its VIP uses BGP but has no BGPPeer. In that
+// case, another program must announce the route.
 func noteMissingBGPPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
 		appendToConditionMessage(condition, reason.NoPeer.For().String())
@@ -193,7 +197,8 @@ func forwardingWarnings(service types.NamespacedName, vips ...*v1alpha1.VIP) (ou
 	for _, vip := range vips {
 		out = append(out, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)
 	}
-	return slices.Compact(out) // both IP families may have the same warning
+	// Remove duplicates, because the VIPs of both IP families may have the same warning.
+	return slices.Compact(out)
 }
 
 func sameForwardingProblems(old, vip *v1alpha1.VIP) bool {

@@ -15,14 +15,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// With forwarding ServiceProxy, the status of a Service has ipMode VIP. The service proxy (kube-proxy or its
-// replacement) then intercepts all of the Service's ports on this address, for all pods. The pool must therefore allow
-// this mode, and it applies to all ports of a Service or to none.
+// This file handles the forwarding mode ServiceProxy, in which kube-proxy (or its replacement) forwards the traffic
+// instead of IPVS. The Service's status has ipMode VIP, so kube-proxy intercepts all of the Service's ports on this
+// address, for all pods. That is why the pool must allow the mode, and why it applies to all ports of a Service or to
+// none.
 
 func wantsServiceProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
 
-// whyServiceProxyIsDenied explains why a Service may not choose forwarding ServiceProxy, or returns "" if it may. If
-// the pool was deleted, a Service that already had this mode keeps it.
+// whyServiceProxyIsDenied explains why a Service may not choose the forwarding mode ServiceProxy, in which kube-proxy
+// forwards its traffic. It returns "" if the Service may. If the pool was deleted, a Service that already had this mode
+// keeps it.
 func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
@@ -35,15 +37,15 @@ func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Fronten
 		"Ask the pool's administrator to set spec.allowServiceProxy", annotation, pool.Name)
 }
 
-// applyServiceProxyForwarding finalizes the requester's frontends that request forwarding ServiceProxy, in place. Where that mode
-// cannot work, they fall back to Masquerade. portConflict is true if another Service uses one of the requester's ports.
-// It returns a warning for each setting that has no effect.
+// applyServiceProxyForwarding adjusts, in place, the requester's frontends that have the forwarding mode ServiceProxy
+// (forwarding by kube-proxy). Where that mode cannot work, they get the mode Masquerade instead. portConflict is true
+// if another Service uses one of the requester's ports. The result has a warning for each setting that has no effect.
 func applyServiceProxyForwarding(b vipBinding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
 	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return b.ownsFrontend(f) && f.NeedsHeader()
 	})
-	// If one port of a Service uses ServiceProxy, all must. A port that was added after the pool was deleted would
-	// otherwise not inherit the mode.
+	// If one port of a Service has the forwarding mode ServiceProxy, give that mode to all its ports. A port that was
+	// added after the pool was deleted cannot inherit the mode from the pool.
 	allPorts := b.ownerEntry == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return b.ownsFrontend(f) && wantsServiceProxy(f)
 	})
@@ -94,9 +96,10 @@ func dropIPVSSettings(f *v1alpha1.Frontend) (names []string) {
 	return names
 }
 
-// ipMode returns the ipMode for a Service's address (KEP-1860). Mode VIP lets the service proxy intercept traffic to
-// the address. The result is Proxy unless the Service uses ServiceProxy. It is also Proxy if another host has the
-// address, or if another Service has one of the ports, because that traffic must not be intercepted.
+// ipMode returns the ipMode for a Service's address (KEP-1860). The result is VIP if the Service leaves traffic to
+// kube-proxy, because that mode lets kube-proxy intercept traffic to the address. The result is Proxy for other
+// Services. It is also Proxy if another host has the address or another Service has one of the ports, because their
+// traffic must not be intercepted.
 func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && (held.Reason == v1alpha1.VIPReasonConflict || held.Reason == v1alpha1.VIPReasonNodeAddress) {

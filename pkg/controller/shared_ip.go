@@ -14,8 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// annotationServiceJoinOrder on a VIP lists the Services that joined an address that was already in use, in the order in which
-// they joined. When two Services can no longer share, the one that joined later moves.
+// annotationServiceJoinOrder is an annotation on a VIP. It lists the Services that started to share the address when it
+// was already in use, in the order in which they came. When two Services can no longer share, the later one gets
+// another address.
 const annotationServiceJoinOrder = v1alpha1.GroupName + "/joined"
 
 // frontendByService returns one frontend for each Service that requested the VIP itself, rather than through a
@@ -30,9 +31,10 @@ func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	return sharers
 }
 
-// updateJoinAnnotations updates annotationServiceJoinOrder and annotationAllocatedViaConfigMap of a VIP before the requester's frontends are
-// added. A Service whose status already shows the address does not count as joining: its VIP object was lost, or
-// another load balancer allocated the address.
+// updateJoinAnnotations records in a VIP's annotations when and how a Service came to share the address. The caller
+// must call it before adding the Service's frontends. A Service whose status already shows the address is not recorded
+// as new, because it had the address before: either its VIP object was lost, or another load balancer allocated the
+// address.
 func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 	present := map[string]bool{}
 	for r := range frontendByService(vip) {
@@ -55,8 +57,8 @@ func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 	update(annotationAllocatedViaConfigMap, isNewcomer && ipam.IsMappedTo(vip, b.request))
 }
 
-// joinedVIPBefore reports whether Service a joined a VIP before Service b. If annotationServiceJoinOrder lists neither, the older
-// Service comes first. A deleted Service never comes first.
+// joinedVIPBefore reports whether the first Service (a) started to use a VIP before the second (b). If the VIP's
+// annotation records the order of neither, the older Service comes first. A deleted Service never comes first.
 func (c *Controller) joinedVIPBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	first, exists := c.cachedService(a.NamespacedName.String())
 	second, existsToo := c.cachedService(b.NamespacedName.String())
@@ -71,18 +73,20 @@ func (c *Controller) joinedVIPBefore(vip *v1alpha1.VIP, a, b ipam.Requester) boo
 	) < 0
 }
 
-// mayShareAddress reports whether the Services of two frontends agree to share an address. It ignores port conflicts, which
-// only keep the later Service from getting that port.
+// mayShareAddress reports whether the Services of two frontends agree to share an address. Port conflicts do not
+// prevent sharing: the later Service just does not get the conflicting port.
 func mayShareAddress(a, b v1alpha1.Frontend) bool { return whyCannotShareAddress(a, b) == "" }
 
-// whyCannotShareAddress explains to the owner of frontend a why mayShareAddress is false, or returns "".
+// whyCannotShareAddress explains why the Services of two frontends cannot share an address, or returns "" if they can.
+// The text is written for the owner of the first frontend's Service.
 func whyCannotShareAddress(a, b v1alpha1.Frontend) string {
 	a.Port, a.EndPort = 0, 0
 	return viprequest.Disagreement(a, b)
 }
 
-// conflictingEarlierFrontends returns one frontend of each Service that joined a VIP before the requester and cannot share the
-// address with it. Services that must leave the VIP themselves do not count.
+// conflictingEarlierFrontends finds the Services that force the requesting Service off a shared VIP, and returns one
+// frontend of each. These Services used the VIP first, and cannot share it with the requesting Service. A Service that
+// must itself leave the VIP does not count.
 func (c *Controller) conflictingEarlierFrontends(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
@@ -105,9 +109,9 @@ func (c *Controller) conflictingEarlierFrontends(vip *v1alpha1.VIP, r *ipam.Requ
 	return objectors
 }
 
-// suspendLocalTrafficPolicy handles a Service with externalTrafficPolicy Local that must leave a shared VIP. It returns a
-// binding with the policy Cluster, and a warning. Otherwise the location of this Service's pods would restrict which
-// nodes can hold the VIP for the Services that stay. In all other cases it returns the binding unchanged.
+// suspendLocalTrafficPolicy changes externalTrafficPolicy from Local to Cluster for a Service that must leave a shared
+// VIP, and returns a warning about it. With Local, only the nodes that run this Service's pods could hold the VIP,
+// which would harm the Services that stay. For any other Service, it returns the binding unchanged.
 func (c *Controller) suspendLocalTrafficPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam.Request) (vipBinding, []string) {
 	isLocal := func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal

@@ -14,12 +14,14 @@ import (
 )
 
 // sharingGracePeriod is how long a Service stays on an address that it may no longer share. kubectl and Helm update one
-// Service at a time, so two Services that get the same change disagree in between. If the period is too short, such an
-// update changes an address. If it is too long, a deliberate separation is slow. A new leader restarts the period.
+// Service at a time, so two Services that get the same change are briefly incompatible. If the period is too short,
+// such an update changes an address. If it is too long, a deliberate separation is slow. The period starts again when
+// the leader changes.
 const sharingGracePeriod = 30 * time.Second
 
-// whyMustLeaveSharedVIP explains why a Service can no longer share an address that is already in its status. It returns "" if
-// no grace period applies: the Service can still share, or it requests a specific address or another pool.
+// whyMustLeaveSharedVIP explains why a Service can no longer share an address that is already in its status. The
+// Service then gets a grace period before it moves. The result is "" if the Service can still share. It is also "" if
+// the Service requests a specific address or another pool, because no grace period applies then.
 func (c *Controller) whyMustLeaveSharedVIP(vip *v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest, published []netip.Addr) string {
 	addr, _ := ipam.AddressOf(vip)
 	if want.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, want) || !slices.Contains(published, addr) {
@@ -41,7 +43,8 @@ func (c *Controller) deadlineToLeaveSharedVIP(service types.NamespacedName) time
 	return c.config.Now().Add(sharingGracePeriod)
 }
 
-// warnOfSharingDeadline adds the warning that the Service is about to get another address, once for both IP families.
+// warnOfSharingDeadline adds a warning that the Service is about to get another address. A dual-stack Service gets the
+// warning only once.
 func (p *allocationPlan) warnOfSharingDeadline(why string) {
 	if !p.inSharingGracePeriod {
 		p.warnings = append(p.warnings, fmt.Sprintf("%s. Unless this is corrected within %v, this Service gets a separate address", why, sharingGracePeriod))

@@ -32,18 +32,23 @@ const (
 	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
 	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
-	// statusConflictTimeout is how long the status must stay untouched before a conflict counts as over. If it is too
-	// short, the backoff restarts for a slow competitor. If it is too long, the warning outlives its cause.
+	// statusConflictTimeout is how long the other program must leave the status alone before a conflict counts as over.
+	// If it is too short, the backoff starts from the minimum again whenever a slow program overwrites the status. If
+	// it is too long, the warning stays long after the program has stopped.
 	statusConflictTimeout = time.Minute
 )
 
-// statusConflict records that another program overwrites the status of a Service, or AnnotationAllocated.
+// statusConflict records that another program keeps overwriting the status of a Service, or keeps removing its
+// annotation AnnotationAllocated.
 type statusConflict struct {
 	firstOverwriteAt time.Time
 	overwriteCount   int
-	restoreAt        time.Time // when the controller writes the status back; zero after the write
-	lastRestoredAt   time.Time // when the controller last wrote the status back
-	warning          string    // the text for the Service's condition
+	// restoreAt is when the controller will undo the overwrite. It is zero if no overwrite is waiting to be undone.
+	restoreAt time.Time
+	// lastRestoredAt is when the controller last undid an overwrite.
+	lastRestoredAt time.Time
+	// warning is the text about this conflict for the Service's condition.
+	warning string
 }
 
 // statusConflicts holds the statusConflict of each Service for all workers. Only one worker at a time uses the entry
@@ -51,14 +56,14 @@ type statusConflict struct {
 type statusConflicts struct {
 	mu        sync.Mutex
 	byService map[types.NamespacedName]*statusConflict
-	// ingressFingerprintByService has, for each Service, the ingressFingerprint of the status that the controller last wrote. An
-	// empty fingerprint is not stored.
+	// ingressFingerprintByService holds, for each Service, a summary of the ingress entries that the controller last
+	// wrote (the result of ingressFingerprint). Empty summaries are not stored.
 	ingressFingerprintByService sync.Map
 }
 
-// ingressFingerprint captures what AnnotationAllocated does not record about the ingress entries: which addresses have
-// ipMode VIP, and whether there is any address. Without it, the controller would mistake its own changes of these for
-// an overwrite by another program.
+// ingressFingerprint summarizes two facts about ingress entries: which addresses have ipMode VIP, and whether there is
+// any address at all. The annotation AnnotationAllocated records neither. Without the summary, the controller would
+// mistake its own change of these facts for an overwrite by another program.
 func ingressFingerprint(entries []corev1.LoadBalancerIngress) string {
 	if len(entries) == 0 {
 		return "no address"
@@ -66,7 +71,8 @@ func ingressFingerprint(entries []corev1.LoadBalancerIngress) string {
 	return joinIPModeVIPAddresses(entries)
 }
 
-// recordWrittenIngress records the status of a Service, to tell the controller's own changes from an overwrite.
+// recordWrittenIngress remembers the ingress entries that the controller wrote to a Service's status. They are used
+// later to distinguish the controller's own changes from an overwrite by another program.
 func (s *statusConflicts) recordWrittenIngress(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
 	if key := ingressFingerprint(entries); key != "" {
 		s.ingressFingerprintByService.Store(service, key)
@@ -75,7 +81,8 @@ func (s *statusConflicts) recordWrittenIngress(service types.NamespacedName, ent
 	}
 }
 
-// isOwnIngressChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an address again.
+// isOwnIngressChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an
+// address again.
 func (s *statusConflicts) isOwnIngressChange(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
 	last, _ := s.ingressFingerprintByService.Load(service)
 	key, _ := last.(string)
@@ -121,9 +128,9 @@ func (c *Controller) backOffIfStatusOverwritten(
 	return wait, conflict.warning
 }
 
-// backOffIfAllocatedAnnotationRemoved checks whether another program has removed AnnotationAllocated, as some operators do with
-// all annotations but their own. If that keeps happening, it adds a note to the condition. It reports whether the
-// controller must wait before it restores the annotation.
+// backOffIfAllocatedAnnotationRemoved checks whether another program has removed AnnotationAllocated, as some operators
+// do with all annotations but their own. If that keeps happening, it adds a note to the condition. It reports whether
+// the controller must wait before it restores the annotation.
 func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 	svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition,
 ) (waits bool) {
@@ -136,8 +143,8 @@ func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 			waits = true
 		}
 		if conflict.overwriteCount > overwritesBeforeWarning {
-			// The limit is one higher than for the status, because the retry of a failed write also counts as an
-			// overwrite.
+			// Warn one overwrite later than for the status, because the retry of a failed write of the annotation is
+			// also counted as an overwrite.
 			conflict.warning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
 				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
@@ -149,8 +156,8 @@ func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 	return waits
 }
 
-// isAllocatedAnnotationRemoved reports whether AnnotationAllocated is missing from a Service whose status already has its
-// addresses.
+// isAllocatedAnnotationRemoved reports whether AnnotationAllocated is missing from a Service whose status already has
+// its addresses.
 func isAllocatedAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
 	return svc.Annotations[viprequest.AnnotationAllocated] == "" &&
 		allocatedAnnotationValue(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
@@ -178,8 +185,9 @@ func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Durati
 	return 0
 }
 
-// expireOverwriteConflict is called for a Service that is not currently overwritten. It forgets the conflict once
-// statusConflictTimeout has passed since the last restore, and returns the conflict's warning until then.
+// expireOverwriteConflict ends a conflict with another program once that program has stopped overwriting the Service
+// for statusConflictTimeout. Until then, it returns the conflict's warning. The caller must ensure that the Service is
+// not overwritten at the moment.
 func (c *Controller) expireOverwriteConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
 	conflict := conflicts.forService(key)
 	conflict.restoreAt = time.Time{}
@@ -225,7 +233,7 @@ func ingressFieldManager(fields []metav1.ManagedFieldsEntry) (manager string) {
 	return manager
 }
 
-// forget ends the conflict about a Service.
+// forget deletes the record that another program overwrites a Service.
 func (s *statusConflicts) forget(service types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

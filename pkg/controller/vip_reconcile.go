@@ -14,8 +14,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// reconcileVIP does the work on a VIP object that the reconcile of a Service does not do. It binds reservations,
-// deletes VIPs without requesters, copies pool settings to VIPs without a Service, and sets the Covered condition.
+// reconcileVIP does the work on a VIP object that the reconcile of a Service does not do:
+//   - It allocates an address for a VIP object that a user created as a reservation.
+//   - It deletes VIPs that nothing uses any more.
+//   - It copies pool settings to VIPs that no Service requested.
+//   - It sets the Covered condition, which says whether a pool contains the address.
 func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 	addr, err := viprequest.ParseVIPName(name)
 	if err != nil {
@@ -58,8 +61,9 @@ func hasServiceRequester(vip *v1alpha1.VIP) bool {
 	})
 }
 
-// addressInPoolCondition returns the Covered condition of a VIP, which says whether its address is in a pool, and whether the
-// stored condition differs. A VIP that has always been in a pool does not get the condition.
+// addressInPoolCondition returns the Covered condition of a VIP, which says whether a pool contains its address.
+// outdated is true if the stored condition must be updated. A VIP that has always been in a pool does not get the
+// condition.
 func (c *Controller) addressInPoolCondition(
 	vip *v1alpha1.VIP, addr netip.Addr,
 ) (condition metav1.Condition, outdated bool) {

@@ -33,7 +33,8 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	if err := c.syncNodeAddresses(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the addresses of nodes, will retry")
 	}
-	c.reloadPools(ctx) // the allocator must know the pools before the first allocation
+	// Load the pools now, because the allocator must know them before the first allocation.
+	c.reloadPools(ctx)
 	c.enqueueAllServicesAndReservations()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
@@ -50,8 +51,9 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	workers.Wait()
 }
 
-// enqueueAllServicesAndReservations queues every Service and reservation. It first passes all requests for missing addresses to the allocator,
-// in the order of ipam.ComparePriority, so that the result does not depend on which worker is faster.
+// enqueueAllServicesAndReservations queues every Service and address reservation. Before the workers start, it also
+// passes all requests for missing addresses to the allocator in priority order. That way, which Service gets an address
+// does not depend on which worker is faster.
 func (c *Controller) enqueueAllServicesAndReservations() {
 	var services []*corev1.Service
 	var requests []*ipam.Request
@@ -104,7 +106,8 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 		if shutdown {
 			return
 		}
-		if ctx.Err() != nil { // shutting down: drop the item, because the next leader queues everything again
+		// Drop the item during shutdown. The next leader queues everything again.
+		if ctx.Err() != nil {
 			queue.Done(item)
 			continue
 		}
@@ -129,7 +132,7 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 	}
 }
 
-// errStaleCache says that the cache is older than an answer of the API server. The reconcile is
+// errStaleCache means that a reconcile worked with outdated objects from the informer's cache. The reconcile is
 // retried.
 var errStaleCache = errors.New("the cache is behind the API server")
 
@@ -141,8 +144,8 @@ func notFoundAsStaleCacheError(err error) error {
 	return err
 }
 
-// hasOnlyConflictErrors reports whether err, or every error that it joins, was caused by a stale cache. Such errors are
-// expected, and a retry resolves them.
+// hasOnlyConflictErrors reports whether err was caused by a stale cache. For a joined error, this must be true of every
+// part. Such errors are expected, and a retry resolves them.
 func hasOnlyConflictErrors(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(e error) bool {
