@@ -10,19 +10,23 @@ import (
 
 // Links indexes the subnets in which nodes can send ARP or NDP probes for an address.
 type Links struct {
-	localNode         string
-	localInterfaces   []model.Interface       // the interfaces of localNode
-	firstNodeBySubnet map[netip.Prefix]string // for each subnet, the node on it whose name sorts first
-	prefixLengths     []int                   // the distinct prefix lengths of the subnets
+	localNode string
+	// localInterfaces lists the interfaces of localNode that have a MAC address.
+	localInterfaces []model.Interface
+	// firstNodeBySubnet maps each subnet to the alphabetically first node that has an interface in it.
+	firstNodeBySubnet map[netip.Prefix]string
+	// prefixLengths lists the distinct prefix lengths of the subnets.
+	prefixLengths []int
 }
 
-// LinksOf indexes the interfaces of all nodes that have a live speaker. self is the name of this node.
+// LinksOf indexes the subnets of the interfaces that the running speakers have reported. self is the name of this node.
 func LinksOf(nodes []NodeInfo, self string) Links {
 	l := Links{localNode: self, firstNodeBySubnet: map[netip.Prefix]string{}}
 	for _, node := range nodes {
 		for _, item := range node.Interfaces {
 			if item.MAC == "" {
-				continue // a device without a MAC address, such as a tunnel, cannot use ARP or NDP
+				// A device without a MAC address, such as a tunnel, cannot use ARP or NDP.
+				continue
 			}
 			if node.Name == self {
 				l.localInterfaces = append(l.localInterfaces, item)
@@ -40,11 +44,12 @@ func LinksOf(nodes []NodeInfo, self string) Links {
 	return l
 }
 
-// Lookup returns this node's interface on the link of a VIP, and the node on that link whose name sorts first. Each result is
-// empty if there is none.
+// Lookup finds the Layer 2 network that a VIP belongs to. It returns this node's interface in that network, and the
+// alphabetically first node in that network. A result is "" if there is no such interface or node.
 func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) {
 	for _, bits := range l.prefixLengths {
-		network, _ := addr.Prefix(bits) // a length from the other IP family matches no subnet
+		// The error can be ignored, because a prefix length from the other IP family matches no subnet.
+		network, _ := addr.Prefix(bits)
 		if node, known := l.firstNodeBySubnet[network]; known && (first == "" || node < first) {
 			first = node
 		}
@@ -54,7 +59,8 @@ func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) 
 		named = vip.Spec.Interfaces
 	}
 	if first != "" || len(named) > 0 {
-		iface, _ = Interface(l.localInterfaces, addr, named) // "" if this node is not on the link
+		// The error only means that this node is not in the VIP's network, and iface is then "".
+		iface, _ = Interface(l.localInterfaces, addr, named)
 	}
 	if first == "" && iface != "" {
 		first = l.localNode

@@ -11,38 +11,41 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// addressOwnershipGracePeriod is how long an address still belongs to a node after its speaker has stopped reporting it. keepalived
-// and kube-vip can take 15 seconds to move the control plane's address between nodes. With a shorter period, a Service could
-// get that address in between. With a longer one, a released address stays blocked for longer. A node that is down keeps its
-// addresses, because its last report remains.
+// addressOwnershipGracePeriod is how long an address still belongs to a node after the node's speaker has stopped
+// reporting it. keepalived and kube-vip can take 15 seconds to move the control plane's address between nodes, and no
+// Service must get that address during the move. A longer period would delay the reuse of addresses that were really
+// released. A node that is down keeps its addresses, because its last report remains stored.
 const addressOwnershipGracePeriod = 20 * time.Second
 
 // Owner is the node, the network or the router that an address belongs to. No Service may get an
 // owned address.
 type Owner struct {
-	// Node is the node that has the address, that has an interface in Network, or that uses the address as its gateway.
+	// Node is the name of the node on which the address was found: as the node's own address, as a reserved address of
+	// one of its subnets, or as its gateway.
 	Node string
-	// Network is set if the address is reserved in a subnet as its network, broadcast or anycast address.
+	// Network is set only if the address is the network, broadcast or anycast address of a subnet. It is that subnet.
 	Network netip.Prefix
-	// Gateway says that the address is a default gateway.
+	// Gateway is true if the address is a default gateway.
 	Gateway bool
-	// Standalone says that the address is a VIP of a fairlead-lb on the node.
+	// Standalone is true if the address is a VIP of fairlead-lb, the standalone load balancer, running on the node.
 	Standalone bool
-	// Peer is the BGPPeer that names the address as a router.
+	// Peer is the name of the BGPPeer object that lists the address as a router, or "".
 	Peer string
 
-	notReportedBySpeaker bool // only a Node object or a BGPPeer lists the address, so it has no grace period
+	// notReportedBySpeaker is true if only a Node object or a BGPPeer lists the address. Such an address is free as
+	// soon as it is no longer listed, without a grace period.
+	notReportedBySpeaker bool
 }
 
-// IsNode reports whether a node itself has the address.
+// IsNode reports whether the address is assigned to a node, as opposed to a router or a subnet's reserved address.
 func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
 
 // IsRouter reports whether the address belongs to a default gateway or to a BGP router.
 func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
 
-// AllowsVIP reports whether a VIP may use the address although it has an owner. A Layer 2 VIP with all ports open may itself be
-// the default gateway of other nodes. If the gateway is really another host, the holder's ARP or NDP probe detects the
-// conflict.
+// AllowsVIP reports whether a VIP may use the address although the address has an owner. The only such case is a Layer
+// 2 VIP that is itself the default gateway of other nodes, which requires HasAllPortsOpen. If the gateway is really
+// another host, the VIP's holder detects the conflict with an ARP or NDP probe.
 func (o Owner) AllowsVIP(vip *v1alpha1.VIP) bool {
 	return o.Gateway && !vip.Spec.ByBGP() && HasAllPortsOpen(vip)
 }
@@ -55,7 +58,8 @@ func HasAllPortsOpen(vip *v1alpha1.VIP) bool {
 // Describe returns a phrase for messages, such as "the default gateway of node n1".
 func (o Owner) Describe(addr netip.Addr) string { return o.DescribeIn(reason.InCluster, addr) }
 
-// DescribeIn is like Describe, but uses the given wording (for a cluster or for fairlead-lb).
+// DescribeIn is like Describe, but the caller chooses the terms: those of Kubernetes, or those of the standalone load
+// balancer fairlead-lb.
 func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	switch {
 	case o.Peer != "":
@@ -78,15 +82,18 @@ func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 // AddressOwners lists the addresses that belong to nodes, to their networks and to their routers.
 // The zero value is an empty list.
 type AddressOwners struct {
-	nodes                 []NodeInfo
-	bgpPeers              []*v1alpha1.BGPPeer
-	ownerByAddress        map[netip.Addr]Owner
-	missingSinceByAddress map[netip.Addr]time.Time // when each address in its grace period was first missed
-	nextGracePeriodEnd    time.Time                // when the next grace period ends, or zero
+	nodes          []NodeInfo
+	bgpPeers       []*v1alpha1.BGPPeer
+	ownerByAddress map[netip.Addr]Owner
+	// missingSinceByAddress records when each address in its grace period disappeared from the speakers' reports.
+	missingSinceByAddress map[netip.Addr]time.Time
+	// nextGracePeriodEnd is the time at which the next grace period ends. It is zero if none is running.
+	nextGracePeriodEnd time.Time
 }
 
-// Update recomputes the owners, and reports whether the owner of any address has changed. If again is not 0, a grace period
-// ends after that time, and the caller must call Update then even if no node has changed.
+// Update recomputes the owners, and reports whether the owner of any address has changed. If the result again is not 0,
+// the caller must call Update after that duration even if no node has changed. At that time an address that is no
+// longer reported loses its owner.
 func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
 ) (changed bool, again time.Duration) {
@@ -142,8 +149,8 @@ func (o *AddressOwners) Owner(addr netip.Addr) (Owner, bool) {
 // All returns the addresses with their owners. The caller must not change the map.
 func (o *AddressOwners) All() map[netip.Addr]Owner { return o.ownerByAddress }
 
-// addressOwnersOf lists the owner of each address. If several nodes have one address, the first node is
-// the owner.
+// addressOwnersOf returns the owner of each address. If several nodes have the same address, the first of them is the
+// owner.
 func addressOwnersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr]Owner {
 	owners := map[netip.Addr]Owner{}
 	record := func(addr netip.Addr, owner Owner) {

@@ -2,7 +2,8 @@ package plan
 
 import "github.com/fairlead/fairlead/pkg/model/reason"
 
-// IsOnlyCandidate reports whether a node is the only candidate, and no other node would become one if it died.
+// IsOnlyCandidate reports whether the given node is the only one that can hold the VIP, both now and after its own
+// failure. It returns false if another node is excluded only for as long as a better node exists.
 func (c *Candidacy) IsOnlyCandidate(node string) bool {
 	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.cordonedBackupNodes) > 0 {
 		return false
@@ -15,7 +16,8 @@ func (c *Candidacy) IsOnlyCandidate(node string) bool {
 	return true
 }
 
-// isUnconditionalExclusion reports whether a reason excludes a node even if no other candidate is left. A cordon, for example, does not.
+// isUnconditionalExclusion reports whether the given reason prevents a node from holding a VIP even if no other node
+// can hold it. For example, it returns false for a cordon, because a cordoned node is used if no other node is left.
 func isUnconditionalExclusion(found reason.Finding) bool {
 	switch found.Reason {
 	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.UnselectedByVIP, reason.BadVIPSelector, reason.Unfit:

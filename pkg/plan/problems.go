@@ -12,10 +12,13 @@ import (
 type portProblems []portProblem
 
 type portProblem struct {
-	effectFormat   string // describes the effect on the port, with %s for the port
-	firstPort      string // the first port with this problem
-	cause          error
-	otherPortCount int // the number of other ports with this problem
+	// effectFormat is a format string that describes what happens to the port. Its %s stands for the port.
+	effectFormat string
+	// firstPort is the first port that has this problem.
+	firstPort string
+	cause     error
+	// otherPortCount is the number of other ports that have this problem.
+	otherPortCount int
 }
 
 // add records a problem of a frontend. It does nothing if cause is nil.
@@ -34,7 +37,7 @@ func (p *portProblems) add(effect string, frontend *v1alpha1.Frontend, cause err
 	*p = append(*p, portProblem{effectFormat: effect, firstPort: port, cause: cause})
 }
 
-// errors returns an error for each entry.
+// errors returns one error for each distinct problem. The messages start with the given VIP name.
 func (p portProblems) errors(vip string) (out []error) {
 	for _, problem := range p {
 		ports := problem.firstPort

@@ -9,14 +9,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// schedulersWithoutFlags lists the IPVS schedulers without flags (ipvsadm(8)).
+// schedulersWithoutFlags lists the IPVS schedulers that take no scheduler flags, according to ipvsadm(8).
 var schedulersWithoutFlags = []v1alpha1.Scheduler{
 	"rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sed", "nq", "fo", "ovf",
 }
 
-// schedulerOf returns the IPVS scheduler of a frontend. With session affinity, mh (Maglev hashing) hashes only the client's
-// address, without the port. A new holder then sends each client to the same backend, even though it lacks the old holder's
-// persistence entries.
+// schedulerOf returns the IPVS scheduler of a frontend. The default is mh (Maglev hashing). With session affinity, mh
+// hashes only the client's address, without the port. So after the VIP has moved, the new node sends each client to the
+// same backend as before, even though it lacks the old node's IPVS persistence entries.
 func schedulerOf(frontend *v1alpha1.Frontend) (model.Scheduler, error) {
 	name := frontend.Scheduler
 	switch {

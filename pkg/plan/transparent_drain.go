@@ -7,24 +7,30 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// kubectl drain can move a VIP and terminate a pod in the same second. The new node does not know the established connections,
-// so it schedules each of them again when its next packet arrives. The scheduler mh would skip the terminating pod, which has
-// weight 0, and break its connections. So that pod keeps its weight for ArrivalPeriod. Meanwhile an extra virtual service
-// without that pod, the SYN service, handles new connections.
+// This file keeps connections alive when kubectl drain moves a VIP and terminates a pod in the same second. IPVS on the
+// new node does not know the established connections, so it chooses a backend for each of them again when the next
+// packet arrives. A terminating pod normally has weight 0, so the Maglev scheduler would choose another pod and break
+// the connection. To prevent that, the terminating pod keeps its weight for ArrivalPeriod. Meanwhile a temporary IPVS
+// service without that pod handles new connections. It is called the SYN service.
 //
-// Deleting a virtual service ends its connections. That is why the temporary service gets the few new connections instead of
-// all the old ones, and why it stays until the last of them has closed.
+// Deleting an IPVS service ends its connections, so the SYN service stays until its last connection has closed. For the
+// same reason it gets the few new connections, while the many old ones use the permanent service.
 
-// ArrivalPeriod is how long a terminating pod keeps its weight after a VIP has moved to this node. It must outlast the tickles
-// of the move, after which this node has seen every connection. If it is too long, more connections exist that started after
-// the pod began to terminate. They may hash to that pod although another pod serves them.
+// ArrivalPeriod is how long a terminating pod keeps its IPVS weight after a VIP has moved to this node, so that the
+// pod's established connections still hash to it.
+//
+// The period must be long enough for this node to see a packet of every connection. Idle clients send one when the
+// speaker prompts them with a TCP segment after the move. The period must also be short, because of the connections
+// that start after the pod began to terminate. Other pods serve them, but they may hash to the terminating pod and
+// break.
 const ArrivalPeriod = 5 * time.Second
 
-// planSYNService adds the SYN service (model.Frontend.ForSYNs) to a frontend in the forwarding mode Transparent, if it needs
-// one.
+// planSYNService adds a temporary IPVS service that handles only new TCP connections, so that a terminating pod can
+// keep its old connections after the VIP has moved to this node. It applies only to the forwarding mode Transparent.
 func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	t, port := f.transparentMode, f.virtualService.Frontend
-	if t == nil || !f.protocols.tcp || f.protocols.udp { // a new UDP flow has no SYN
+	// New connections are recognized by their SYN, so this cannot work for a virtual service that carries UDP.
+	if t == nil || !f.protocols.tcp || f.protocols.udp {
 		return
 	}
 	outside := &t.virtualServices[0]
@@ -40,9 +46,11 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	}
 }
 
-// withWeightForTerminatingPods returns a copy of backends in which pods that began to terminate within ArrivalPeriod have weight 1. Only
-// pods behind a tunnel need this: the node already knows the connections of its local pods, and masqueraded connections break
-// in a move anyway.
+// withWeightForTerminatingPods returns a copy of backends in which the pods that began to terminate within the last
+// ArrivalPeriod have weight 1. Their established connections then still hash to them after the VIP has moved.
+//
+// Only pods that are reached through a tunnel need this. This node already knows the connections of its local pods, and
+// masqueraded connections break in a move anyway.
 func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []model.Backend) []model.Backend {
 	backends = slices.Clone(backends)
 	for _, drain := range f.activeDrains {
@@ -61,7 +69,8 @@ func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []m
 
 // timeSinceDrainStart returns how long a backend has been draining.
 func (s *Snapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
-	drain.LastsWhilePodExists = false // otherwise DrainProgress would always return 0
+	// DrainProgress always returns 0 for a drain that has no time limit, so ask as if this drain had one.
+	drain.LastsWhilePodExists = false
 	if s.DrainProgress != nil {
 		since, _ = s.DrainProgress(drain)
 	}
