@@ -11,25 +11,31 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// Labels and annotations of Leases. The spec.holderIdentity of these Leases has the form NODE/EPOCH.
+// These are the labels and annotations of the speakers' Leases. The spec.holderIdentity of such a Lease has the form
+// NODE/EPOCH. The epoch is a random ID that a speaker picks when it joins the election.
 const (
-	// LabelLease marks the Leases of speakers. The value is heartbeat, holder or roster.
+	// LabelLease marks the Leases of speakers. Its value is the kind of the Lease: "heartbeat" (one per speaker),
+	// "holder" (one per VIP) or "roster" (the list of active speakers).
 	LabelLease    = v1alpha1.GroupName + "/lease"
 	KindHeartbeat = "heartbeat"
 	KindHolder    = "holder"
 
-	// AnnotationReason is the reason why a VIP last moved, or why a heartbeat was revoked.
+	// AnnotationReason says, on a holder Lease, why the VIP last moved. On a heartbeat Lease, it says why the speaker
+	// was marked as failed or stopped.
 	AnnotationReason = v1alpha1.GroupName + "/reason"
 	// AnnotationPrevious is the node that held a VIP before.
 	AnnotationPrevious = v1alpha1.GroupName + "/previous-holder"
 
 	// annotationSpeakerInfo describes the speaker's node to the other speakers, as JSON.
 	annotationSpeakerInfo = v1alpha1.GroupName + "/speaker"
-	// annotationRevokedBy names the speaker that last revoked this heartbeat.
+	// annotationRevokedBy names the node that last cleared the holderIdentity of this heartbeat Lease, usually to mark
+	// the Lease's speaker as failed.
 	annotationRevokedBy = v1alpha1.GroupName + "/revoked-by"
-	// annotationRevokedEpoch is the epoch that was revoked last.
+	// annotationRevokedEpoch is the epoch (the random ID in holderIdentity) that was last cleared from this heartbeat
+	// Lease.
 	annotationRevokedEpoch = v1alpha1.GroupName + "/revoked-epoch"
-	// annotationSuccessors names the successors for the VIPs of revoked epochs.
+	// annotationSuccessors is set on a heartbeat Lease. It names the new holders of the VIPs that the speaker lost when
+	// it was marked as failed, or that it handed over.
 	annotationSuccessors = v1alpha1.GroupName + "/successors"
 	// annotationWrittenBy is the identity of the speaker that wrote a holder Lease.
 	annotationWrittenBy = v1alpha1.GroupName + "/written-by"
@@ -50,7 +56,8 @@ func HolderLeaseName(vip string) string { return holderPrefix + vip }
 
 func isHolderLease(name string) bool { return strings.HasPrefix(name, holderPrefix) }
 
-// holderIdentity returns the value for a Lease's spec.holderIdentity, NODE/EPOCH. It returns nil if the epoch is empty.
+// holderIdentity returns the value for a Lease's spec.holderIdentity, which is Node and Epoch joined by a slash. It
+// returns nil if Epoch is empty.
 func (i Identity) holderIdentity() *string {
 	if i.Epoch == "" {
 		return nil
@@ -67,8 +74,9 @@ func parseIdentity(text *string) Identity {
 	return Identity{Node: node, Epoch: epoch}
 }
 
-// fillHeartbeat writes a renewal into a heartbeat Lease. It keeps the annotations of the last revocation, so that peers
-// still know that the VIPs of the revoked epoch are free after a new epoch has begun.
+// fillHeartbeat writes a renewal into a heartbeat Lease. It keeps the annotations from the last time that the speaker
+// was marked as failed. Peers need them to know that the VIPs held before that failure are free, even after the speaker
+// has rejoined the election.
 func fillHeartbeat(
 	lease *coordinationv1.Lease, self Identity, info Info, lifetime time.Duration,
 	now metav1.MicroTime,
@@ -82,15 +90,15 @@ func fillHeartbeat(
 	setHolder(lease, self, now)
 }
 
-// markRestarting marks a heartbeat Lease as restarting, which asks peers to wait up to grace for the node's next
-// speaker process.
+// markRestarting marks a heartbeat Lease as restarting. This asks peers to wait for the node's next speaker process,
+// for at most the duration grace.
 func markRestarting(lease *coordinationv1.Lease, grace time.Duration) {
 	lease.Annotations[annotationRestartGrace] = grace.String()
 	lease.Spec.LeaseDurationSeconds = new(int32(grace / time.Second))
 }
 
-// RestartGraceOf returns how long peers should wait for the speaker of a heartbeat Lease, or 0 if
-// the speaker does not restart.
+// RestartGraceOf returns how long peers should wait for a restarting speaker, according to its heartbeat Lease. It
+// returns 0 if the speaker is not restarting.
 func RestartGraceOf(lease *coordinationv1.Lease) time.Duration {
 	grace, err := time.ParseDuration(lease.Annotations[annotationRestartGrace])
 	if err != nil || lease.Spec.HolderIdentity == nil {
@@ -99,8 +107,8 @@ func RestartGraceOf(lease *coordinationv1.Lease) time.Duration {
 	return max(grace, 0)
 }
 
-// fillHolderLease records the holder of a VIP in a holder Lease. If the node changes, the Lease
-// also gets the previous node and the reason.
+// fillHolderLease records the holder of a VIP in a holder Lease. If the VIP moves to another node, it also records the
+// previous node and the reason for the move.
 func fillHolderLease(
 	lease *coordinationv1.Lease, author Identity, previous string, move Move, now metav1.MicroTime,
 ) {
@@ -114,8 +122,8 @@ func fillHolderLease(
 	setHolder(lease, move.To, now)
 }
 
-// markRevoked clears the holderIdentity of a heartbeat Lease, and records which epoch was revoked, by which node and
-// why.
+// markRevoked clears the holderIdentity of a heartbeat Lease, which makes its speaker lose its VIPs. It records in
+// annotations the cleared epoch (the random ID in holderIdentity), the node that cleared it, and the reason.
 func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	if lease.Annotations == nil {
 		lease.Annotations = map[string]string{}
@@ -126,8 +134,8 @@ func markRevoked(lease *coordinationv1.Lease, by, reason string) {
 	lease.Spec.HolderIdentity = nil
 }
 
-// readHolderLease returns a holder Lease as it is stored. The caller must still apply any SuccessorRecord that has replaced
-// the holder.
+// readHolderLease returns a holder Lease as it is stored. After a failover, the stored Lease still names the failed
+// node for a while. So the caller must apply any SuccessorRecord that names a new holder.
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)
 	out := HolderLease{Holder: recorded, StoredHolder: recorded, Version: lease.ResourceVersion}
@@ -160,9 +168,9 @@ func setKindLabel(lease *coordinationv1.Lease, kind string) {
 	lease.Labels[LabelLease] = kind
 }
 
-// parseResourceVersion returns a resourceVersion as a number. Kubernetes orders the versions of one
-// resource since 1.35 (KEP-5504). Earlier releases used the versions of etcd, which are also
-// ordered.
+// parseResourceVersion returns a resourceVersion as a number, so that versions can be compared. Since 1.35, Kubernetes
+// guarantees that the versions of one resource increase (KEP-5504). Earlier releases used etcd revisions, which also
+// increase.
 func parseResourceVersion(resourceVersion string) uint64 {
 	number, err := strconv.ParseUint(resourceVersion, 10, 64)
 	if err != nil {

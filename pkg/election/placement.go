@@ -7,24 +7,31 @@ import (
 	"sync"
 )
 
-// placement spreads VIPs over live nodes by rendezvous hashing with bounded load. Each VIP has its own order of nodes
-// and goes to the first node with less than its share, so that equal nodes differ by one VIP at most. While a node of
-// the highest weight is alive, no node of a lower weight is chosen. Unreachable nodes come last, whatever their weight.
-// Speakers with the same view compute the same placement. See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with
-// Bounded Loads (2017).
+// placement spreads VIPs over live nodes by rendezvous hashing with bounded load. A hash gives each VIP its own order
+// of nodes. The VIP goes to the first node in that order that has less than an even share of the VIPs. So the VIP
+// counts of equivalent nodes differ by at most one, and speakers with the same input compute the same placement.
+//
+// While a node of the highest weight is alive, no node of a lower weight is chosen. Unreachable nodes come last,
+// whatever their weight.
+//
+// See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with Bounded Loads (2017).
 type placement struct {
 	vips             []VIP
 	aliveNodes       map[string]bool
 	unreachableNodes map[string]bool
-	preferredNodeOf  func(vip string) string // returns the node that already serves a VIP and so comes first, or ""
-	vipCountByNode   map[string]int
-	vipsPerNode      func() int // an even share, rounded down; nodes early in a VIP's order get one more
+	// preferredNodeOf returns the node that already serves a VIP, or "". That node is the first choice for the VIP.
+	preferredNodeOf func(vip string) string
+	vipCountByNode  map[string]int
+	// vipsPerNode returns the number of VIPs divided by the number of nodes, rounded down. Once all candidates of a VIP
+	// have that many, the first of them in the VIP's hash order gets one more.
+	vipsPerNode func() int
 }
 
 func newPlacement(vips []VIP, alive, unreachable map[string]bool) *placement {
 	p := &placement{vips: vips, aliveNodes: alive, unreachableNodes: unreachable, vipCountByNode: map[string]int{}}
 	p.preferredNodeOf = func(string) string { return "" }
-	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode) // computed lazily, because most decisions assign no VIP
+	// The share is computed lazily, because most decisions assign no VIP.
+	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode)
 	return p
 }
 
@@ -44,7 +51,7 @@ func (p *placement) computeVIPsPerNode() int {
 	return len(p.vips) / max(len(nodes), 1)
 }
 
-// countHeldVIP counts a VIP that a node already holds.
+// countHeldVIP adds one to a node's load, for a VIP that the node already holds.
 func (p *placement) countHeldVIP(node string) { p.vipCountByNode[node]++ }
 
 // assign places a VIP on a node, and returns the order in which candidates may acquire the VIP,
@@ -60,7 +67,9 @@ func (p *placement) assign(vip VIP) []string {
 		return nil
 	}
 	order := sortByRendezvousHash(vip.Name, living)
-	best := order // narrowed below to the nodes that tie for the best reachability and weight
+	// The variable best starts with all nodes. The code below keeps only those that tie for first place by reachability
+	// and weight.
+	best := order
 	if len(vip.Weights) > 0 || len(p.unreachableNodes) > 0 {
 		prefer := func(a, b string) int {
 			if p.unreachableNodes[a] != p.unreachableNodes[b] {
@@ -98,9 +107,9 @@ func (p *placement) assign(vip VIP) []string {
 	return slices.Insert(slices.Delete(order, first, first+1), 0, node)
 }
 
-// TakeoverOrder lists the live candidates of a VIP in the order in which they would take the VIP
-// if its holder failed now. The holder's other VIPs are placed as well, in the order of vips.
-// owners has the holder's node for each VIP.
+// TakeoverOrder lists the live candidates of the named VIP, in the order in which they would take the VIP if its holder
+// failed now. The holder's other VIPs would move too and add load, so they are placed as well, in the order of the
+// slice vips. The map owners has the holder's node for each VIP.
 func TakeoverOrder(
 	vips []VIP, owners map[string]string, alive map[string]bool, name string,
 ) []string {

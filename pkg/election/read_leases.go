@@ -10,7 +10,8 @@ import (
 
 // Heartbeat is the content of a heartbeat Lease, for programs that display it. The election never uses its timestamps.
 type Heartbeat struct {
-	// Identity is the speaker's node and epoch. The epoch is empty after a revocation.
+	// Identity is the speaker's node and its epoch (the random ID in the Lease's holderIdentity). The epoch is empty
+	// after the speaker was marked as failed.
 	Identity Identity
 	Info     Info
 	// Renewed is when the Lease was last written. The time is by the API server's clock if the API
@@ -18,9 +19,10 @@ type Heartbeat struct {
 	Renewed time.Time
 	// Lifetime is how long the heartbeat is valid without a renewal.
 	Lifetime time.Duration
-	// Restarting says that the speaker is being replaced and asked peers to wait.
+	// Restarting is true if the speaker's process is being replaced, and has asked its peers to wait for the new
+	// process.
 	Restarting bool
-	// RevokedBy is the node whose speaker revoked the epoch.
+	// RevokedBy is the node that last marked this speaker as failed, and RevokedReason is the reason that it gave.
 	RevokedBy, RevokedReason string
 }
 
@@ -73,7 +75,7 @@ func lastWriteTime(lease *coordinationv1.Lease) (last time.Time) {
 	return last
 }
 
-// Holding is the content of the holder Lease of a VIP, for display.
+// Holding describes which node holds a VIP, since when and why. It is read from the VIP's holder Lease, for display.
 type Holding struct {
 	Holder Identity
 	// Since is when the holder got the VIP, by the clock of the speaker that decided the move.
@@ -83,8 +85,8 @@ type Holding struct {
 	Previous, Reason string
 }
 
-// ReadHolder reads the holder Lease of a VIP. The Lease may be nil. If the recorded epoch was
-// revoked, the holder is the successor.
+// ReadHolder reads the holder Lease of a VIP. The Lease may be nil. After a failover, the Lease still names the failed
+// node for a while. ReadHolder then takes the new holder from successorRecords.
 func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) Holding {
 	if lease == nil {
 		return Holding{}
@@ -103,7 +105,8 @@ func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) 
 		successorRecord := successorRecords[revoked]
 		out.Holder = successorRecord.Successors[vip]
 		if out.Holder.Node != revoked.Node {
-			// The VIP moved. Otherwise the same node kept it under a new epoch, and the time and reason stay the same.
+			// The VIP moved to another node. If the record names the same node under a new identity, the time and the
+			// reason of the last real move are kept.
 			out.Since = successorRecord.WrittenAt
 			out.Reason = successorRecord.Reason
 			out.Previous = revoked.Node
@@ -112,7 +115,8 @@ func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) 
 	return out
 }
 
-// Read adds the successions that are stored in a node's heartbeat Lease to s.
+// Read adds to s the successor records that are stored in a node's heartbeat Lease. These records name the new holders
+// of VIPs that the node held before.
 func (s SuccessorRecords) Read(node string, heartbeat *coordinationv1.Lease) error {
 	successorRecords, err := decodeSuccessorRecords(node, heartbeat)
 	maps.Copy(s, successorRecords)
