@@ -2,18 +2,18 @@ package election
 
 import "time"
 
-// gossipDetectionTime is the longest time that speakers of the first release, which use a gossip protocol, need to
-// notice that a speaker has exited: several gossip probes of 500 ms, plus a suspicion timeout that grows with the
-// cluster. If it is too short, they revoke the upgraded speaker. If it is too long, the upgraded speaker joins late.
+// gossipDetectionTime is the longest time that speakers of Fairlead's first release need to notice that a speaker has
+// exited. They use a gossip protocol, which takes several probes of 500 ms, plus a suspicion timeout that grows with
+// the cluster. An upgraded speaker waits for this time before it joins the election. If the time is too short, the old
+// speakers declare the upgraded speaker dead. If it is too long, the upgraded speaker joins late.
 const gossipDetectionTime = 8 * time.Second
 
-// earliestJoinTime returns when a starting speaker may write its first heartbeat. The time is in the future only during
-// an upgrade from the first release.
+// earliestJoinTime returns when a starting speaker may join the election by writing its heartbeat Lease. The time is in
+// the future only during an upgrade from Fairlead's first release.
 //
 // Speakers of that release declare a node dead when it leaves their gossip protocol, which current speakers never join.
-// But they do not apply that verdict to an epoch that is started or continued afterwards. So the new speaker waits
-// until the old speakers have reached their verdict. Meanwhile the kernel serves the VIPs that the previous process
-// left bound.
+// But they ignore that verdict if the node's speaker joins the election afterwards. So the new speaker waits until the
+// old speakers have reached their verdict. Meanwhile the kernel serves the VIPs that the previous process left bound.
 func (s *State) earliestJoinTime(now Instant) Instant {
 	if s.view.Joined {
 		return 0
@@ -21,8 +21,9 @@ func (s *State) earliestJoinTime(now Instant) Instant {
 	if s.previousProcessEndedAt == 0 {
 		s.previousProcessEndedAt = now
 		if own := s.ownHeartbeat(); own != nil && RestartGraceOf(own) > 0 && own.Spec.RenewTime != nil {
-			// Count from the previous process's restart notice, so that a slow pod replacement plus this wait does not
-			// exceed RestartGrace. The wall clock is safe to use here, because this same node wrote the timestamp.
+			// Count from the time at which the previous process announced its restart. Peers wait only RestartGrace
+			// from that time, and a slow pod replacement plus the full wait could exceed it. The wall clock is safe to
+			// use here, because this same node wrote the timestamp.
 			s.previousProcessEndedAt = now.Add(-max(s.wallClock().Sub(own.Spec.RenewTime.Time), 0))
 		}
 	}
