@@ -14,25 +14,28 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// MinActiveListSize is the minimum number of speakers in the election, even if fewer nodes may hold a VIP. With three, a speaker
-// can tell a dead peer from its own isolation. Where possible, the roster also includes this many zones, and this many nodes
-// with pods of each Service with externalTrafficPolicy Local.
+// MinActiveListSize is the minimum number of speakers that take part in the election, even if fewer nodes may hold a
+// VIP. A speaker needs two peers to tell whether one peer has died or its own node is disconnected.
+//
+// Where possible, the chosen nodes also cover this many zones. For each Service with externalTrafficPolicy Local, they
+// also include this many nodes that run its pods.
 const MinActiveListSize = 3
 
-// ActiveListInput is the input for choosing the roster: the nodes whose speakers take part in the election. All other speakers are
-// resting.
+// ActiveListInput is the input for choosing the active list. The active list names the nodes whose speakers take part
+// in the election. In a large cluster, all other speakers are inactive and stay out of the election.
 type ActiveListInput struct {
 	VIPs   []*v1alpha1.VIP
 	Slices func(types.NamespacedName) []*discoveryv1.EndpointSlice
-	// Nodes are the nodes with a speaker, resting or not.
+	// Nodes are all nodes that run a speaker, whether or not it takes part in the election.
 	Nodes []NodeInfo
-	// NodesPerPool is the number of nodes on the roster for each pool.
+	// NodesPerPool is the number of nodes to choose for each VIPPool.
 	NodesPerPool int
-	// PreviousActiveNodes are the nodes of the last roster.
+	// PreviousActiveNodes is the set of node names that were chosen last time.
 	PreviousActiveNodes map[string]bool
 }
 
-// activeListBuilder holds the roster while ActiveListInput.Choose builds it.
+// activeListBuilder holds the working state of ActiveListInput.Choose, which selects the nodes that take part in the
+// election.
 type activeListBuilder struct {
 	ActiveListInput
 	nodeChooser
@@ -43,15 +46,17 @@ type activeListBuilder struct {
 	chosenNodes             map[string]bool
 }
 
-// eligibleNodeGroup has the nodes that are eligible for all VIPs with the same settings. It does not consider where pods run, or which
-// VIPs a node has failed to program.
+// eligibleNodeGroup is the set of nodes that are eligible for a VIP. VIPs with the same settings share one group. The
+// group therefore ignores what differs between these VIPs: where their pods run, and which nodes failed to program
+// them.
 type eligibleNodeGroup struct {
 	nodesByName   map[string]*NodeInfo
 	weightsByNode map[string]int
 }
 
-// Choose returns the nodes for the roster. For each pool it includes up to Size nodes that can hold its VIPs, and the nodes
-// that announce them by BGP. It prefers nodes that it has already chosen for another pool.
+// Choose returns the names of the nodes whose speakers should take part in the election. For each pool, it includes up
+// to NodesPerPool nodes that can hold the pool's VIPs. It also includes the nodes that announce these VIPs by BGP. It
+// prefers nodes that it has already chosen for another pool.
 func (input ActiveListInput) Choose() map[string]bool {
 	c := &activeListBuilder{
 		ActiveListInput: input, probeLinks: LinksOf(input.Nodes, ""), nodeGroupsByVIPSettings: map[string]*eligibleNodeGroup{},
@@ -73,7 +78,8 @@ func (input ActiveListInput) Choose() map[string]bool {
 	c.addNodes(c.choose(others, nil, MinActiveListSize-len(c.chosenNodes)))
 	for _, node := range input.Nodes {
 		if !node.Inactive && !node.Spare && len(node.Interfaces) == 0 {
-			c.chosenNodes[node.Name] = true // its speaker is starting, and has not reported its interfaces yet
+			// Keep the node, because its speaker is still starting and has not reported its interfaces yet.
+			c.chosenNodes[node.Name] = true
 		}
 	}
 	return c.chosenNodes
@@ -99,7 +105,9 @@ func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 		c.chosenNodes[to] = true
 	}
 	if _, first := c.probeLinks.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
-		c.chosenNodes[first] = true // this node sends the ARP or NDP probes that detect address conflicts
+		// The first node in the VIP's subnet is needed, because it sends the ARP or NDP probes that detect address
+		// conflicts.
+		c.chosenNodes[first] = true
 	}
 	able := g.nodesByName
 	if localNodes := podNodesByLocalPolicyService(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
@@ -116,8 +124,9 @@ func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 			c.addNodes(c.choose(onlyPods, g.weightsByNode, MinActiveListSize))
 		}
 	}
-	// A resting node cannot know whether its kernel would accept the VIP, so it would look eligible again. Nodes that failed to
-	// program the VIP therefore stay on the roster. If too few others remain, the roster is doubled in size.
+	// A node that failed to program the VIP stays in the election. Outside the election it would stop trying to program
+	// the VIP, so it would report no failure and look eligible again. If too few of the chosen nodes work, choose twice
+	// as many nodes.
 	if c.candidatesCache.vipsFailedOnAnyNode[vip.Name] {
 		first := c.choose(able, g.weightsByNode, c.NodesPerPool)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
@@ -127,7 +136,8 @@ func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
 	}
 }
 
-// addNodesForGroup adds the nodes for all VIPs that have the same settings as vip.
+// addNodesForGroup chooses the nodes for vip and for all VIPs with the same settings. It returns the nodes that are
+// eligible for these VIPs.
 func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodeGroup {
 	g, routing := &eligibleNodeGroup{nodesByName: map[string]*NodeInfo{}, weightsByNode: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
@@ -172,15 +182,24 @@ func (g *eligibleNodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedNa
 	return able
 }
 
-// nodeChooser selects a limited number of nodes. The zero value is deterministic, so every speaker gets the same result.
+// nodeChooser selects a limited number of nodes from a larger set. A zero nodeChooser uses only its arguments, so every
+// speaker gets the same result from it.
 type nodeChooser struct {
-	vipHolders     map[string]bool
-	isOnActiveList func(node string) bool // may be nil
+	vipHolders map[string]bool
+	// isOnActiveList reports whether a node is already selected to take part in the election. It may be nil.
+	isOnActiveList func(node string) bool
 }
 
-// choose returns up to most nodes. The criteria are, in order of priority: the node is Ready and not cordoned, it adds a zone
-// while fewer than MinActiveListSize are covered, it has a higher weight, it holds a VIP, its zone has fewer chosen nodes, and it
-// is already on the roster. A hash of the name breaks ties.
+// choose returns the names of the best nodes. The parameter most limits their number. In order of priority, it prefers
+// a node that:
+//   - is Ready and not cordoned;
+//   - is in a new zone, as long as fewer than MinActiveListSize zones are covered;
+//   - has a higher weight;
+//   - holds a VIP;
+//   - is in a zone with fewer chosen nodes;
+//   - is already selected to take part in the election.
+//
+// A hash of the node name breaks ties.
 func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, most int) (chosen []string) {
 	if most >= len(nodes) {
 		return slices.Collect(maps.Keys(nodes))
@@ -192,7 +211,8 @@ func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, 
 	entries := make([]entry, 0, len(nodes))
 	for name, node := range nodes {
 		hash := fnv.New32a()
-		hash.Write([]byte(name)) // never fails
+		// Writing to a hash never returns an error.
+		hash.Write([]byte(name))
 		entries = append(entries, entry{name, node.Labels[corev1.LabelTopologyZone], [7]int{
 			0: bgpRankOf(node), 2: -weights[name], 3: sortKeyTrueFirst(c.vipHolders[name]),
 			5: sortKeyTrueFirst(c.isOnActiveList != nil && c.isOnActiveList(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
@@ -215,7 +235,7 @@ func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, 
 	return chosen
 }
 
-// sortKeyTrueFirst returns a sort key that is smaller for true.
+// sortKeyTrueFirst returns 0 for true and 1 for false, so that true comes first in ascending order.
 func sortKeyTrueFirst(condition bool) int {
 	if condition {
 		return 0

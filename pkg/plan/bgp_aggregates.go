@@ -19,8 +19,9 @@ type RouteShape struct {
 	Problem error
 }
 
-// RouteShapes returns the RouteShape of each VIP. A node that announces an aggregate attracts the traffic of all VIPs in it. So
-// a VIP also gets a host route if some of these nodes may be unable to serve it, as with externalTrafficPolicy Local.
+// RouteShapes decides for each VIP whether BGP announces it by an aggregate route, a host route, or both. A node that
+// announces an aggregate attracts the traffic of all VIPs in that prefix. If some of the announcing nodes may be unable
+// to serve a VIP, as with externalTrafficPolicy Local, the VIP also gets a host route.
 func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) []RouteShape {
 	shapes, pools := make([]RouteShape, len(vips)), map[netip.Prefix][]string{}
 	problems := map[netip.Prefix]error{}

@@ -9,7 +9,7 @@ import (
 // bgpSessionProblems collects the problems of the established sessions of a BGPPeer.
 type bgpSessionProblems struct{ routerIgnoresRoute, routesNotSent, bfdDown bool }
 
-// addSession records the problems of one of a node's sessions.
+// addSession records the problems of one established session. ofNode lists all sessions of the same node.
 func (f *bgpSessionProblems) addSession(session model.BGPSession, ofNode []model.BGPSession) {
 	if session.Problem != "" {
 		return
@@ -19,8 +19,9 @@ func (f *bgpSessionProblems) addSession(session model.BGPSession, ofNode []model
 	f.bfdDown = f.bfdDown || session.BFDProblem != ""
 }
 
-// worstReason returns status.problemReason of a BGPPeer that has up of all sessions established. An unused route can make a VIP
-// unreachable through all nodes, so it ranks above the loss of some sessions.
+// worstReason returns the value for status.problemReason of a BGPPeer. The parameter up is the number of established
+// sessions, and all is the total number. A route that the router ignores can make a VIP completely unreachable, so that
+// problem has priority over sessions that are down.
 func (f *bgpSessionProblems) worstReason(peer *v1alpha1.BGPPeer, up, all int) string {
 	switch {
 	case len(ValidatePeer(peer)) > 0:

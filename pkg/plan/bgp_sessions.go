@@ -125,8 +125,9 @@ func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerSt
 	return status
 }
 
-// withEstablishedCondition adds the condition Established, without a transition time. The message contains only the session
-// counts, which the status has anyway, so the condition causes no extra writes to the API server.
+// withEstablishedCondition returns status with the condition Established added. It leaves lastTransitionTime unset. The
+// condition's message contains only session counts that are already in the status. The message therefore changes only
+// when the status changes anyway, and causes no extra writes to the API server.
 func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, up, all int) v1alpha1.BGPPeerStatus {
 	condition := metav1.Condition{
 		Type: v1alpha1.BGPEstablished, Status: metav1.ConditionFalse, Reason: v1alpha1.BGPReasonDown, ObservedGeneration: peer.Generation,
@@ -156,7 +157,7 @@ func (g *nodesByProblem) add(node, problem string) {
 	g.nodeNamesByProblem[problem] = append(g.nodeNamesByProblem[problem], node)
 }
 
-// String returns "n1, n2: PROBLEM. n3: PROBLEM".
+// String lists each problem after the nodes that have it, as in "n1, n2: PROBLEM. n3: PROBLEM".
 func (g *nodesByProblem) String() string {
 	texts := make([]string, len(g.orderedProblems))
 	for i, problem := range g.orderedProblems {
@@ -174,8 +175,8 @@ func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession 
 		func(s model.BGPSession) bool { return !slices.Contains(peers, s.Peer) })
 }
 
-// RoutersFor returns the routers that have received the route of a VIP from a node. peers is spec.bgpPeers of the VIP. why
-// explains why other routers with an established session have not received it.
+// RoutersFor returns the routers to which a node has sent the route of a VIP. The parameter peers is spec.bgpPeers of
+// the VIP. If a router has an established session but did not get the route, the result why gives the reason.
 func RoutersFor(
 	vip netip.Addr, peers []string, sessions []model.BGPSession, withheld []model.VIPProblem,
 ) (routers []string, why reason.Finding) {
@@ -206,9 +207,12 @@ func RoutersFor(
 	return routers, reason.Join(slices.Compact(reasons), ". ", maxItemsInMessage)
 }
 
-// otherFamilyHasOwnSession reports whether a session carries only routes of its own IP family because the router has a second
-// session for the other family. That is a normal dual-stack setup, and must not be reported as a problem. A node cannot tell
-// which two addresses belong to one router, so it compares the number of sessions in each family.
+// otherFamilyHasOwnSession reports whether a session is one half of a normal dual-stack setup. In that setup a router
+// has one session for IPv4 routes and one for IPv6 routes. It is then not a problem that each session carries only one
+// IP family.
+//
+// A node cannot tell which two addresses belong to the same router, so this function compares the number of sessions in
+// each family.
 func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) bool {
 	is4 := session.Router.Is4()
 	takesOnlyOwn := func(s model.BGPSession) bool { return s.Takes(is4) && !s.Takes(!is4) }
@@ -224,7 +228,8 @@ func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) 
 	return takesOnlyOwn(session) && unpaired <= 0
 }
 
-// wantedRouteCount returns how many routes a session should carry. all are the sessions of the same node.
+// wantedRouteCount returns how many routes a session should carry. The parameter all lists all sessions of the same
+// node.
 func wantedRouteCount(session model.BGPSession, all []model.BGPSession) int {
 	if !session.Pending && otherFamilyHasOwnSession(session, all) {
 		return session.Sent

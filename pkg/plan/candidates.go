@@ -23,12 +23,13 @@ import (
 type NodeInfo struct {
 	Name   string
 	Labels map[string]string
-	// Addresses of the node, of both families, preferred addresses first.
+	// Addresses are the node's IPv4 and IPv6 addresses, with the preferred addresses first.
 	Addresses []netip.Addr
 	// ReportedAddresses are the addresses that the node's speaker found on the node, without VIPs. ObjectOnlyAddresses appear
 	// in the Node object, but the speaker has not reported them.
 	ReportedAddresses, ObjectOnlyAddresses []netip.Addr
-	// StandaloneVIPs are the VIPs of a fairlead-lb that runs on the node, including those that another host currently holds.
+	// StandaloneVIPs are the VIPs of fairlead-lb (the standalone load balancer daemon), if it runs on the node. The
+	// list includes the VIPs that another host currently holds.
 	StandaloneVIPs []netip.Addr
 	// Gateways are the default gateways that the node's speaker found.
 	Gateways []netip.Addr
@@ -36,60 +37,70 @@ type NodeInfo struct {
 	// for each address family.
 	TunnelEndpoints []netip.Addr
 	model.NodeFacts
-	// TunnelFailures say for which frontends the tunnel probes to the node fail.
+	// TunnelFailures lists the frontends for which test packets sent through an IPIP tunnel to the node fail.
 	TunnelFailures model.TunnelFailures
-	// PodNetworks of the node, if Kubernetes assigns the addresses of pods.
+	// PodNetworks are the node's pod CIDRs. The list is empty unless Kubernetes assigns them.
 	PodNetworks []netip.Prefix
 	// Ready is true if the node's condition Ready is True.
 	Ready bool
 	// Cordoned is true if Kubernetes schedules no new pods on the node, mostly because an operator
 	// is going to drain the node.
 	Cordoned bool
-	// Interfaces that the node's speaker reported. Nil if no speaker reports.
+	// Interfaces are the network interfaces that the node's speaker reported. The field is nil if there is no report.
 	Interfaces []model.Interface
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// Spare and Inactive say that the node is not on the roster: see ActiveListInput. A spare node still takes part in the
-	// election, as the last choice for a VIP. A resting node is no candidate until it joins the roster.
+	// In a large cluster, only selected nodes take part in the election. Spare is true if the node is no longer
+	// selected, but has not left the election yet. It is then the last choice for a VIP. Inactive is true if the node
+	// is outside the election, and so cannot hold a VIP until it is selected.
 	Spare, Inactive bool
-	// Revoked is true if the node's VIPs were taken over while its speaker was not responding. The node has then not been
-	// configured as a DSR backend of these VIPs, so it must not get DSR traffic.
+	// Revoked is true if other nodes took over this node's VIPs while its speaker was not responding. The speaker had
+	// no chance to configure the node as a direct server return (DSR) backend of these VIPs. The node must therefore
+	// not get DSR traffic.
 	Revoked bool
 }
 
 // Candidacy tells which nodes may hold a VIP, and why the other nodes may not.
 type Candidacy struct {
-	// Nodes lists the candidates, sorted by name.
+	// Nodes lists the sorted names of the candidates, which are the nodes that may hold the VIP.
 	Nodes []string
-	// Excluded has the reason for each node that is not a candidate.
+	// Excluded maps the name of each node that may not hold the VIP to the reason.
 	Excluded map[string]reason.Finding
 	// LacksPods is true if some node is excluded only because it has no ready pod of a Service with externalTrafficPolicy
 	// Local.
 	LacksPods bool
-	// Weights has the weight of each node that the pool prefers.
+	// Weights maps node names to their weights from the pool's preferredNodes. A higher weight is preferred.
 	Weights map[string]int
-	// Ranks has the rank of each node that announces the VIP by BGP, and is nil for a VIP without BGP. Routers use only the
-	// nodes with the lowest rank. If the VIP uses only BGP, Nodes is empty, and Excluded also explains each rank above 0.
+	// Ranks maps each node that announces the VIP by BGP to its rank. Routers use only the nodes with the lowest rank.
+	// Ranks is nil if the VIP does not use BGP.
+	//
+	// If the VIP uses only BGP, the field Nodes is empty, and the field Excluded also says why a node has a rank above
+	// 0.
 	Ranks map[string]int
-	// NonAnnouncers accept the traffic of a BGP VIP, but do not announce it: they have no local pod, cannot reach the gateway,
-	// or exceed maxAnnouncers.
+	// NonAnnouncers are the nodes that accept the traffic of a BGP VIP, but do not announce its route. Such a node has
+	// no local pod, cannot reach the VIP's gateway, or is left out because of maxAnnouncers.
 	NonAnnouncers []string
-	// cordonedBackupNodes are cordoned or in maintenance, and become candidates when the only candidate dies.
+	// cordonedBackupNodes are the nodes that are cordoned or in maintenance, but could otherwise hold the VIP. The
+	// field is set only if Nodes has a single entry. They become eligible if that node dies.
 	cordonedBackupNodes []string
-	// NoRelay is set if the VIP needs the PROXY protocol relay, and no candidate or announcer has one.
+	// NoRelay is set if the VIP uses the PROXY protocol, but no eligible node runs the relay (the program that writes
+	// the PROXY header).
 	NoRelay reason.Finding
-	// NoGateway is set if the VIP has a gateway, and no candidate or announcer can reach it.
+	// NoGateway is set if the VIP has spec.gateway, but no node that may hold or announce the VIP can reach that
+	// gateway.
 	NoGateway reason.Finding
 
 	egressPods []egressPod
 }
 
-// HasNodes reports whether a Layer 2 VIP has a candidate, or a VIP that only uses BGP has an announcer.
+// HasNodes reports whether any node may hold the VIP. For a VIP that uses only BGP, it reports whether any node
+// announces the VIP.
 func (c Candidacy) HasNodes(vip *v1alpha1.VIP) bool {
 	return len(c.Nodes) > 0 || !vip.Spec.OnLAN() && len(c.Ranks) > 0
 }
 
-// IsBetterThan reports whether c has nodes for the VIP, and other has either none or only nodes with lower weights.
+// IsBetterThan reports whether c offers better nodes for the VIP than the parameter other does. That is the case if
+// only c has eligible nodes, or if the best node of c has a higher weight.
 func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 	best := func(c *Candidacy) (weight int) {
 		for _, node := range c.Nodes {
@@ -100,7 +111,8 @@ func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 	return c.HasNodes(vip) && (!other.HasNodes(vip) || best(&c) > best(other))
 }
 
-// SpareWeight is the weight of a spare node. It is below the default weight 0, so that other candidates get the VIP first.
+// SpareWeight is the weight of a node that is about to leave the election (NodeInfo.Spare). It is below the default
+// weight 0, so that other nodes get the VIP first.
 const SpareWeight = -1
 
 // labelExcludeFromLoadBalancers is the label that keeps a node out of every external load balancer (KEP-1143).
@@ -126,8 +138,9 @@ func computeCandidacy(
 	if !HasEgress(vip) {
 		return withGateway(nodes)
 	}
-	// Inbound traffic has priority over egress. So the VIP does not follow its pods to nodes that lack the relay or the
-	// gateway, unless all other nodes lack them too.
+	// A VIP with egress normally moves to a node that runs its pods, but inbound traffic has priority. So the VIP does
+	// not move to a node that lacks the PROXY protocol relay or cannot reach the VIP's gateway. The exception is if all
+	// nodes have the same problem.
 	all := withGateway(nodes)
 	index := indexNodes(nodes)
 	return restrictToEgressNodes(vip, nodes, egressPods(vip, &index, slicesOf), func(some []NodeInfo) Candidacy {
@@ -188,7 +201,8 @@ func candidacyByNodeState(
 	return out
 }
 
-// deprioritizeSpareNodes makes spare nodes the last choice, unless the pool prefers them to all others.
+// deprioritizeSpareNodes gives the lowest weight to the nodes that are about to leave the election (NodeInfo.Spare).
+// Such a node keeps its weight if the pool prefers it to all eligible nodes that stay in the election.
 func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
 	var spares []string
 	best := 0
@@ -209,8 +223,9 @@ func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
 	}
 }
 
-// inactiveNodeReason returns why a resting node is not a candidate. It returns reason.Rests only if the node has no other
-// problem, so that joining the roster would make it a candidate.
+// inactiveNodeReason returns why a node that stays out of the election (NodeInfo.Inactive) may not hold a VIP. Other
+// problems, such as a cordon, have priority. The result reason.Rests therefore means that the node only needs to join
+// the election.
 func inactiveNodeReason(node NodeInfo) reason.Finding {
 	if !node.Ready {
 		return reason.NotReady.For()
@@ -218,7 +233,8 @@ func inactiveNodeReason(node NodeInfo) reason.Finding {
 	return cmp.Or(cordonOrMaintenanceReason(node), reason.Rests.For())
 }
 
-// cordonOrMaintenanceReason returns a finding if the node is cordoned or has the maintenance label.
+// cordonOrMaintenanceReason returns the reason to avoid a node that is cordoned or has the maintenance label. For any
+// other node it returns the zero value.
 func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	if _, maintenance := node.Labels[v1alpha1.LabelMaintenance]; maintenance {
 		return reason.Excluded.For(v1alpha1.LabelMaintenance)
@@ -229,8 +245,8 @@ func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	return reason.Finding{}
 }
 
-// preferenceWeights returns the weights from the VIP's spec.preferredNodes, or nil if no node matches. An invalid selector is
-// ignored, because a mistake in a preference must not leave the VIP without a holder.
+// preferenceWeights returns the weight of each node that matches the VIP's spec.preferredNodes, or nil if none matches.
+// It ignores an invalid selector, because a mistake in a preference must not take the VIP offline.
 func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 	var out map[string]int
 	for _, preferred := range vip.Spec.PreferredNodes {
@@ -251,7 +267,8 @@ func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
 	return out
 }
 
-// layer2ExclusionReason returns why a node cannot hold a VIP in Layer 2 mode, or an empty finding if it can.
+// layer2ExclusionReason returns why a node cannot hold a VIP in Layer 2 mode. It returns the zero value if the node can
+// hold the VIP.
 func layer2ExclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets) reason.Finding {
 	if found := cannotServeReason(vip, node); found.Found() {
 		return found
@@ -283,14 +300,16 @@ func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if !slices.Contains(node.FailedVIPs, vip.Name) {
 		return reason.Finding{}
 	}
-	addr, _ := parseVIPAddress(vip) // an invalid address matches no entry of FailureCauses
+	// The error is ignored, because an invalid address matches no entry of FailureCauses.
+	addr, _ := parseVIPAddress(vip)
 	if cause := model.ProblemOf(node.FailureCauses, addr); cause != "" {
 		return reason.Unfit.As(cause)
 	}
 	return reason.Unfit.For()
 }
 
-// labelExclusionReason returns why the labels of a node exclude it from serving a VIP, or an empty finding.
+// labelExclusionReason returns why the labels of a node exclude it from serving a VIP. It returns the zero value if
+// they do not.
 func labelExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 	if _, excluded := node.Labels[labelExcludeFromLoadBalancers]; excluded {
 		return reason.Excluded.For(labelExcludeFromLoadBalancers)
@@ -298,8 +317,9 @@ func labelExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 	return selectorExclusionReason(vip, node)
 }
 
-// parseVIPAddress parses the address of a VIP object. If the object's name is an address, it must equal spec.address: only names are
-// unique, so two objects could otherwise claim one address. The API server validates this only for IPv4.
+// parseVIPAddress parses spec.address of a VIP object. If the object's name is an address too, the two must be equal.
+// Kubernetes keeps only names unique, so without this rule two objects could claim one address. The API server enforces
+// the rule only for IPv4.
 func parseVIPAddress(vip *v1alpha1.VIP) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(vip.Spec.Address)
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// candidatesCache shares one Candidacy among all VIPs with the same settings in the same subnet. A change of a node then costs
-// one pass over the nodes for each pool, instead of one for each VIP.
+// candidatesCache caches which nodes may hold a VIP. All VIPs with the same settings and the same subnet share one
+// entry. When a node changes, the result is therefore recomputed once for each pool instead of once for each VIP.
 type candidatesCache struct {
 	subnets             nodeSubnets
 	vipsFailedOnAnyNode map[string]bool
@@ -34,12 +34,13 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 	}
 }
 
-// cacheKey returns the cache key of a VIP, or "" if its Candidacy cannot be shared with other VIPs. The caller must also bypass
-// the cache if the candidates depend on pods.
+// cacheKey returns the cache key of a VIP, or "" if the VIP cannot share a cache entry with other VIPs. If the eligible
+// nodes depend on where pods run, the caller must bypass the cache, because the key does not cover pods.
 func (a *candidatesCache) cacheKey(vip *v1alpha1.VIP) string {
 	addr, err := parseVIPAddress(vip)
 	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
-	// The message for a VIP outside all subnets depends on its IP family, which the key would not include.
+	// Do not cache a VIP that is outside the subnets of all nodes. Its error message depends on its IP family, and the
+	// key would not include the family.
 	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN()
 	if err != nil || a.vipsFailedOnAnyNode[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
@@ -63,7 +64,8 @@ func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string
 	return string(key)
 }
 
-// getOrCompute returns the result for a key. A result that has not changed is the same pointer as before.
+// getOrCompute returns the cached result for a key, and calls the function compute if there is none. If the new result
+// equals the one from before the last reset, it returns the old pointer.
 func (a *candidatesCache) getOrCompute(key string, compute func() Candidacy) *Candidacy {
 	if a.results[key] == nil {
 		a.results[key] = reuseIfEqual(a.previousResults[key], new(compute()))
@@ -71,8 +73,8 @@ func (a *candidatesCache) getOrCompute(key string, compute func() Candidacy) *Ca
 	return a.results[key]
 }
 
-// reuseIfEqual returns last if it has the same content as now, and otherwise now. Callers can then detect changes by comparing
-// pointers.
+// reuseIfEqual returns the old pointer (last) if the new value (now) is deeply equal to it. Otherwise it returns the
+// new pointer. Callers can then detect changes by comparing pointers.
 func reuseIfEqual[T any](last, now *T) *T {
 	if reflect.DeepEqual(last, now) {
 		return last
@@ -82,11 +84,14 @@ func reuseIfEqual[T any](last, now *T) *T {
 
 // nodeSubnets is the set of subnets on the interfaces of all nodes.
 type nodeSubnets struct {
-	prefixes      map[netip.Prefix]bool
-	prefixLengths []int // sorted
-	// describeSubnetsInFamilyOf lists the subnets in the IP family of an address, for a message.
+	prefixes map[netip.Prefix]bool
+	// prefixLengths are the distinct lengths of the prefixes, in ascending order.
+	prefixLengths []int
+	// describeSubnetsInFamilyOf returns text for an error message. The text lists the subnets that have the same IP
+	// family as the given address.
 	describeSubnetsInFamilyOf func(netip.Addr) string
-	// anyNodeHasBGPSession says that some node has an established session, so an address outside the subnets is probably meant for BGP.
+	// anyNodeHasBGPSession is true if some node has an established BGP session. In that case, the user probably meant
+	// to announce a VIP outside all subnets by BGP, and the error message says so.
 	anyNodeHasBGPSession bool
 }
 
@@ -135,7 +140,7 @@ func describeSubnets(nodes []NodeInfo, family iprange.Family) string {
 	return cmp.Or(model.ListFew(model.Map(sorted, netip.Prefix.String), maxListedSubnets), "they have no "+string(family)+" subnet")
 }
 
-// smallestContaining returns the longest prefix that contains an address, or an invalid prefix.
+// smallestContaining returns the smallest subnet that contains an address. It returns the zero Prefix if there is none.
 func (n nodeSubnets) smallestContaining(addr netip.Addr) netip.Prefix {
 	for _, bits := range slices.Backward(n.prefixLengths) {
 		if network, err := addr.Prefix(bits); err == nil && n.prefixes[network] {

@@ -7,9 +7,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// IsDirectlyConnected reports whether a router is on a link of a node that has the given interfaces and default gateways.
+// IsDirectlyConnected reports whether a node reaches a router without an intermediate hop. The parameters interfaces
+// and gateways are the node's network interfaces and default gateways.
 func IsDirectlyConnected(router string, interfaces []model.Interface, gateways []netip.Addr) bool {
-	addr, _ := netip.ParseAddr(router) // an invalid address is on no link
+	// The error is ignored, because an invalid address fails all the checks below.
+	addr, _ := netip.ParseAddr(router)
 	_, err := Interface(interfaces, addr, nil)
 	return err == nil || addr.IsLinkLocalUnicast() || slices.Contains(gateways, addr)
 }

@@ -18,8 +18,9 @@
 //   - An endpoint is a possible backend as Kubernetes or the pool lists it: a pod, a node or a static address. Readiness,
 //     health checks and drains turn endpoints into backends.
 //   - A node is backend-only for a VIP if it may neither hold nor announce it, but may run its pods (backend_only.go).
-//   - The roster lists the nodes whose speakers take part in the election. The other speakers are resting. A spare
-//     speaker has been removed from the roster, but has not left the election yet (active_list.go).
+//   - The active list names the nodes whose speakers take part in the election. The other speakers are inactive. A spare
+//     speaker has been removed from the list, but has not left the election yet (active_list.go). JSON, metrics and the
+//     name of the Lease use the words "roster" for the active list and "resting" for inactive.
 //   - The rank of an announcer orders the BGP routes to a VIP. Routers use only the lowest rank (bgp_announcers.go).
 //   - The relay is the program that writes the header of the PROXY protocol (proxy_protocol.go).
 //   - The policy loop sends packets for local pods through the forward hook, so that NetworkPolicies apply

@@ -9,18 +9,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// EgressOverlap describes a pod of a Service that gets another Service's VIP as source IP. The zero value means that there is
-// no such pod.
+// EgressOverlap describes a pod that belongs to two Services which both request their VIP as the pod's source IP. It
+// names the Service that loses, the pod, and the VIP that the pod gets. The zero value means that there is no such pod.
 type EgressOverlap struct {
 	service  types.NamespacedName
 	pod, vip netip.Addr
 }
 
-// EgressSources maps each egress pod to the VIP that it gets as source IP. As in mergeEgress, the lowest address wins.
+// EgressSources maps the address of a pod to the VIP that is the source IP of its outgoing connections. If several VIPs
+// apply to a pod, the lowest address wins.
 type EgressSources map[netip.Addr]netip.Addr
 
-// Add records the egress pods of a VIP. If one of them already belongs to another VIP, Add returns that overlap. Add the VIPs
-// in ascending order of address. candidacy may be nil.
+// Add records the pods that use a VIP as source IP. If one of these pods already uses another VIP, Add returns that
+// overlap. The caller must add the VIPs in ascending order of address. The parameter candidacy may be nil.
 func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap EgressOverlap) {
 	if candidacy == nil {
 		return overlap

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Causes explains why nodes are not candidates, and how to fix that. Nodes with the same reason share a sentence, and the
-// likeliest cause of an outage comes first.
+// Causes returns a message that explains why nodes may not hold the VIP, and how to fix that. Nodes with the same
+// reason share a sentence, and the likeliest cause of an outage comes first.
 func (c Candidacy) Causes() reason.Finding {
 	nodes := map[reason.Finding][]string{}
 	var causes []reason.Finding
@@ -26,7 +26,7 @@ func (c Candidacy) Causes() reason.Finding {
 	slices.SortStableFunc(causes, func(a, b reason.Finding) int { return reasonSortOrder(a) - reasonSortOrder(b) })
 	return reason.Join(model.Map(causes, func(found reason.Finding) reason.Finding {
 		switch names := nodes[found]; {
-		// These reasons apply to all nodes, so the message names none.
+		// This reason applies to all nodes, so the message does not list node names.
 		case reasonAppliesToAllNodes(found):
 			return found
 		case len(names) == 1:
@@ -45,11 +45,12 @@ func reasonAppliesToAllNodes(found reason.Finding) bool {
 	return false
 }
 
-// String returns the text of Causes.
+// String returns a message that explains why nodes may not hold the VIP.
 func (c Candidacy) String() string { return c.Causes().String() }
 
-// reasonSortOrder returns a sort key that puts likely mistakes first. An exclusion by label is usually intended, and so is a
-// node without a speaker in some clusters.
+// reasonSortOrder returns a sort key for the reasons why nodes are excluded, so that likely mistakes come first. An
+// exclusion by label comes last, because it is usually intended. A missing speaker comes just before it, because some
+// clusters run speakers on only some nodes.
 func reasonSortOrder(found reason.Finding) int {
 	switch found.Reason {
 	case reason.Excluded, reason.Unselected, reason.UnselectedByVIP:
