@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// toggleOnActiveList puts a node on the roster, or takes it off. One node stays on the roster.
+// toggleOnActiveList puts a node on the active list, or takes it off. One node stays on the active list.
 func (s *sim) toggleOnActiveList(n *simNode) {
 	next, anyCalled := &ActiveList{Members: map[string]Member{}}, false
 	for _, node := range s.nodes {
@@ -19,7 +19,7 @@ func (s *sim) toggleOnActiveList(n *simNode) {
 	}
 }
 
-// spareWeights returns the weights that package plan gives to the nodes that are not on the roster.
+// spareWeights returns the weights that package plan gives to the nodes that are not on the active list.
 func (s *sim) spareWeights() map[string]int {
 	weights := map[string]int{}
 	for _, node := range s.nodes {
@@ -30,7 +30,7 @@ func (s *sim) spareWeights() map[string]int {
 	return weights
 }
 
-// changeActivity does what Elector does when a rest begins or ends.
+// changeActivity does what Elector does when a speaker becomes inactive or active again.
 func (s *sim) changeActivity(n *simNode) {
 	n.hold, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
 	if n.state.IsInactive() {
@@ -42,7 +42,7 @@ func (s *sim) changeActivity(n *simNode) {
 	s.learnCandidates()
 }
 
-// playActiveLists runs fault schedules in which the roster changes. It fails if no speaker ever rested.
+// playActiveLists runs fault schedules in which the active list changes. It fails if no speaker ever became inactive.
 func playActiveLists(t *testing.T, with setup, check func(*sim) func() error, kinds ...faultKind) {
 	t.Helper()
 	inactive := 0
@@ -77,7 +77,7 @@ func TestSimulatedRostersMoveNothing(t *testing.T) {
 	}
 }
 
-// inactiveFour returns a cluster of seven whose last four nodes rest, after a quiet start.
+// inactiveFour returns a cluster of seven whose last four nodes are inactive, after a quiet start.
 func inactiveFour(t *testing.T) *sim {
 	t.Helper()
 	const called = 3
@@ -121,8 +121,8 @@ func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
 	}
 }
 
-// A node that seems to have no speaker is not a candidate. If a peer looked like that while it ends its rest, a holder
-// that waits for the peer would release its VIP.
+// A node that seems to have no speaker is not a candidate. If a peer looked like that while it becomes active again, a
+// holder that waits for the peer would release its VIP.
 func TestAWakingPeerNeverSeemsToHaveNoSpeaker(t *testing.T) {
 	t.Parallel()
 	s := inactiveFour(t)

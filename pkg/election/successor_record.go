@@ -11,30 +11,31 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// SuccessorRecord names a successor for each VIP of a revoked epoch. It is stored in the heartbeat Lease by the same write
-// that revokes the epoch, so all VIPs of a dead node move at once, however many there are. The successors update the
-// holder Leases later.
+// SuccessorRecord names the next holder (successor) for each VIP of a speaker that was declared dead. A peer declares a
+// speaker dead by revoking its epoch, the random ID in its heartbeat Lease. The same write stores the record in that
+// Lease, so all VIPs move at once, however many there are. The successors update the holder Leases later.
 //
-// So the holder of a VIP depends on several Leases (Successions.resolveHolder), and all speakers must reach the same
-// result. They do, because the watch delivers writes in order, and a speaker uses a peer's succession only after the
-// watch has delivered it. The speaker then knows all earlier writes, even those that the author of the succession did
-// not know. Later writes by the revoked epoch are ignored.
+// The holder of a VIP therefore depends on several Leases, and all speakers must compute the same holder. They do,
+// because the watch delivers writes in order, and a speaker uses a peer's record only after the watch has delivered it.
+// By then the speaker knows all earlier writes, even those that the record's author did not know. Later writes by the
+// revoked epoch are ignored.
 type SuccessorRecord struct {
 	// Successors maps the name of each VIP to its next holder.
 	Successors map[string]Identity
-	// Reason is why the epoch was revoked. WrittenAt is the time of the revocation by the author's clock. Both are for
-	// display.
+	// Reason is why the VIPs were taken from their old holder. WrittenAt is when the record was written, by the
+	// writer's clock. Both fields are only for display.
 	Reason    string
 	WrittenAt time.Time
-	// Version is the resourceVersion of the heartbeat when the succession was written.
+	// Version is the resourceVersion that the heartbeat Lease had when this record was written into it.
 	Version uint64
 }
 
-// SuccessorRecords maps each revoked epoch to the SuccessorRecord that names the next holders of its VIPs.
+// SuccessorRecords maps the identity of each revoked speaker (one that was declared dead) to the record that names the
+// next holders of its VIPs.
 type SuccessorRecords map[Identity]SuccessorRecord
 
-// resolveHolder returns the holder of a VIP: the identity in its Lease or, if that epoch was revoked, the last
-// successor.
+// resolveHolder returns the current holder of a VIP. That is normally the identity in the VIP's Lease. If a record
+// passes the VIP on from that identity, the function follows the records and returns the last successor.
 func (s SuccessorRecords) resolveHolder(vip string, lease HolderLease) Identity {
 	if revoked := s.revokedHolderChain(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
@@ -42,9 +43,11 @@ func (s SuccessorRecords) resolveHolder(vip string, lease HolderLease) Identity 
 	return lease.StoredHolder
 }
 
-// revokedHolderChain returns the revoked epochs through which a VIP has passed, in order: the epoch in the holder
-// Lease, and then each successor that was revoked in turn. If a revoked epoch wrote the holder Lease after its
-// revocation, that write was still in flight and is ignored: the chain starts at the author.
+// revokedHolderChain returns the revoked (declared dead) holders through which a VIP has passed, oldest first. The
+// chain starts with the identity in the VIP's Lease, and continues with each successor that was revoked too.
+//
+// A speaker's write of the Lease may still be in flight when the speaker is revoked. Such a late write is ignored, so
+// the chain then starts with the speaker that wrote the Lease.
 func (s SuccessorRecords) revokedHolderChain(vip string, lease HolderLease) (revoked []Identity) {
 	if len(s) == 0 {
 		return nil
@@ -64,18 +67,20 @@ func (s SuccessorRecords) revokedHolderChain(vip string, lease HolderLease) (rev
 	return revoked
 }
 
-// wireSuccessorRecord is a SuccessorRecord in the annotation of a heartbeat. The annotation lists
-// successions by epoch.
+// wireSuccessorRecord is the JSON form of a SuccessorRecord, in an annotation of the heartbeat Lease. The annotation is
+// a map of these records, keyed by the epoch (random ID) of the old holder.
 type wireSuccessorRecord struct {
-	Successors map[string][]string `json:"successors"` // VIPs by identity of the successor
+	// Successors maps the identity of each new holder to the VIPs that it gets.
+	Successors map[string][]string `json:"successors"`
 	Reason     string              `json:"reason,omitempty"`
 	WrittenAt  time.Time           `json:"written"`
-	// Version is the resourceVersion of the write that added the succession. That write cannot know its own version and
-	// leaves the field empty, so readers then use the version of the heartbeat.
+	// Version is the resourceVersion of the write that added this record. That write cannot know its own version, so it
+	// leaves the field empty. If the field is empty, readers use the version of the heartbeat Lease.
 	Version string `json:"version,omitempty"`
 }
 
-// decodeSuccessorRecords reads the successions of a node's epochs from its heartbeat.
+// decodeSuccessorRecords parses the annotation of a node's heartbeat Lease that names the next holders of the node's
+// VIPs.
 func decodeSuccessorRecords(node string, heartbeat *coordinationv1.Lease) (SuccessorRecords, error) {
 	text := heartbeat.Annotations[annotationSuccessors]
 	if text == "" {
@@ -104,15 +109,15 @@ func decodeSuccessorRecords(node string, heartbeat *coordinationv1.Lease) (Succe
 	return successorRecords, nil
 }
 
-// maxSuccessorRecordSize limits a succession, in bytes, to about 4,000 VIPs. Two successions of this size fit into the
-// 256 KiB that Kubernetes allows for the annotations of an object. Any further VIPs become free, and candidates acquire
-// them one by one.
+// maxSuccessorRecordSize is the maximum size of a SuccessorRecord in bytes, enough for about 4,000 VIPs. Two records of
+// this size fit into the 256 KiB that Kubernetes allows for the annotations of an object. VIPs that do not fit get no
+// successor, so other nodes acquire them one by one.
 const maxSuccessorRecordSize = 80 << 10
 
-// successorRecordEntrySize returns the size of a VIP in a succession, in bytes.
+// successorRecordEntrySize returns how many bytes one VIP adds to the JSON of a SuccessorRecord.
 func successorRecordEntrySize(vip string) int { return len(vip) + len(`"",`) }
 
-// fitInHeartbeat reports whether there is room for all successions in one heartbeat.
+// fitInHeartbeat reports whether all these records together fit into the annotations of one heartbeat Lease.
 func (s SuccessorRecords) fitInHeartbeat() bool {
 	size := 0
 	for _, successorRecord := range s {
@@ -123,7 +128,7 @@ func (s SuccessorRecords) fitInHeartbeat() bool {
 	return size <= 2*maxSuccessorRecordSize
 }
 
-// writeSuccessorRecords replaces the successions in a heartbeat.
+// writeSuccessorRecords stores the given records in an annotation of a heartbeat Lease, and replaces any older ones.
 func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords SuccessorRecords) {
 	delete(heartbeat.Annotations, annotationSuccessors)
 	wire := map[string]wireSuccessorRecord{}
@@ -148,8 +153,8 @@ func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords Suc
 	}
 }
 
-// stillNeededForNode returns the successions of a node's epochs that still determine the holder of some VIP, because the
-// holder Lease has not been updated yet.
+// stillNeededForNode returns the records from a node's heartbeat Lease that must not be deleted yet. A record is needed
+// until the holder Leases of its VIPs have been updated to name the new holders.
 func (s SuccessorRecords) stillNeededForNode(node string, leases map[string]HolderLease) SuccessorRecords {
 	out := SuccessorRecords{}
 	for vip, lease := range leases {

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// clockTolerancePercent is how much faster than a holder's clock the clock of a peer may run.
+// clockTolerancePercent is how much faster a peer's clock may run than the holder's clock, in percent.
 const clockTolerancePercent = 10
 
-// timingLowerBound is the lower bound that the other durations set for one field of Timing.
+// timingLowerBound is the minimum for one field of Timing, computed from the other fields.
 type timingLowerBound struct {
 	field           string
 	actual, minimum time.Duration
 	riskIfShorter   string
 }
 
-// Validate returns an error if the durations contradict each other, so that a VIP could get two holders, lose a
-// healthy holder, or fail over later than configured.
+// Validate returns an error if the durations contradict each other. Such durations could give a VIP two holders, take
+// it from a healthy holder, or make the failover slower than configured.
 func (t Timing) Validate() error {
 	for _, rule := range t.lowerBounds() {
 		if rule.actual <= 0 || rule.actual < rule.minimum {
