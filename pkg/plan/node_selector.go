@@ -8,7 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// selectorExclusionReason finds why spec.nodeSelector of a VIP excludes a node.
+// selectorExclusionReason returns the reason why spec.nodeSelector of a VIP excludes a node. It returns the zero value
+// if the node is not excluded.
 func selectorExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 	if vip.Spec.NodeSelector == nil {
 		return reason.Finding{}
@@ -29,14 +30,18 @@ func selectorExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 	return reason.BadVIPSelector.For(err)
 }
 
-// hasUserDefinedSelector reports whether a user created the VIP object and it has a node selector, which the pool does not overwrite.
-// A VIP without a UID is not a stored object: it stands for a pool, or for an entry of lb.yaml.
+// hasUserDefinedSelector reports whether a user created the VIP object and set its node selector. Such a selector is
+// not overwritten with the pool's selector.
+//
+// The result is false for a VIP without a UID. Such a VIP exists only in memory, where it represents a pool or an entry
+// in the configuration file of the standalone load balancer.
 func hasUserDefinedSelector(vip *v1alpha1.VIP) bool {
 	return vip.Spec.NodeSelector != nil && vip.UID != "" && vip.Labels[v1alpha1.LabelManagedBy] != v1alpha1.ManagedBy
 }
 
-// holderKeptForInvalidSelector returns the holder of a VIP whose own selector is invalid, and otherwise "". The holder is the only stored result
-// of the earlier selector, so it is the only candidate until the selector is corrected.
+// holderKeptForInvalidSelector returns the node that currently holds a VIP, if a user has set an invalid node selector
+// on the VIP object. Otherwise it returns "". The earlier valid selector is not stored, so the holder is the only node
+// that is known to have matched it. Therefore only that node may hold the VIP until the selector is corrected.
 func holderKeptForInvalidSelector(vip *v1alpha1.VIP) string {
 	if !hasUserDefinedSelector(vip) {
 		return ""
