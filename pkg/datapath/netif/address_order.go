@@ -54,6 +54,7 @@ func (k *Kernel) removeVIPsInFront(vips []indexedBinding) {
 	others := slices.DeleteFunc(*front, func(b model.Binding) bool {
 		return slices.ContainsFunc(vips, func(a indexedBinding) bool { return a.Binding == b })
 	})
-	// Remember the remaining VIPs. They have a different lifetime, so a separate call of Refresh handles them.
+	// Remember the misplaced VIPs that the caller did not pass in. They are refreshed with a different lifetime, so a
+	// separate call of Refresh will move them to the end of the list.
 	k.front.CompareAndSwap(nil, &others)
 }

@@ -22,8 +22,9 @@ func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 	local := rule{priority: discardPriority - 1, origin: discardProtocol, table: unix.RT_TABLE_LOCAL}
 	if k.RoutedName == StandaloneRouted {
 		blackhole.priority++
-		// Use a different protocol number instead of the next priority, which has the speaker's blackhole rules.
-		// Otherwise a speaker would mistake this rule for its own.
+		// fairlead-lb's rule for the local table must differ from a speaker's, or a speaker on the same host would
+		// mistake the rule for its own. It gets a different protocol number, because the next priority is taken by the
+		// speaker's blackhole rules.
 		local.origin++
 	}
 	want := map[int][]rule{}
@@ -36,8 +37,8 @@ func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 	ours := func(r rule) bool { return r == local.between(r.iif, r.to) || r == blackhole.between(r.iif, r.to) }
 	var failures []error
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
-		// The error is ignored: a kernel that cannot list rules does not have any, and syncRules fails if it has to add
-		// one.
+		// The error is ignored, because a kernel that cannot list routing rules does not have any. If a rule must be
+		// added on such a kernel, syncRules reports the failure.
 		have, _ := k.listRules(ipFamily)
 		_, err := k.syncRules(ipFamily, have, want[ipFamily], ours)
 		failures = append(failures, err)

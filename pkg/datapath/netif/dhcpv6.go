@@ -16,8 +16,8 @@ func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
 	if !ok || own.Bits() != 128 || !isLeased {
 		return netip.Prefix{}, false
 	}
-	// A node may have thousands of routes, so do not list them. Look up only the route to an address in the other half
-	// of the same /64.
+	// A node may have thousands of routes, so do not list them to find the subnet's route. Instead, flip the first host
+	// bit of the node's address to get another address in the same /64, and ask the kernel which route matches it.
 	neighbour := own.Addr().As16()
 	neighbour[8] ^= 0x80
 	routes, err := k.handle.RouteGetWithOptions(neighbour[:], &netlink.RouteGetOptions{FIBMatch: true, OifIndex: a.LinkIndex})

@@ -329,7 +329,7 @@ func (f *Fake) Route(vips []netip.Addr, lifetime time.Duration) (changed int, er
 	return 1, nil
 }
 
-// Routed returns the VIPs that routers may send to the node.
+// Routed returns the VIPs that Route has set, which are those that routers may send to the node.
 func (f *Fake) Routed() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()

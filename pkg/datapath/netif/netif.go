@@ -34,9 +34,9 @@ type Interface struct {
 	Prefixes []netip.Prefix
 }
 
-// Diff returns the bindings to add and to remove so that the existing bindings become the wanted
-// bindings. An unwanted address is removed only if it is owned. A wanted address on the wrong
-// interface is removed there.
+// Diff returns the bindings to add and to remove in order to get from have to want. An address that is not wanted at
+// all is removed only if the function owned returns true for it. A wanted address that is on the wrong interface is
+// always removed from that interface.
 func Diff(want, have []model.Binding, owned func(netip.Addr) bool) (bind, unbind []model.Binding) {
 	want = model.Sorted(want, model.Binding.Compare)
 	for w, h := range model.Pairs(want, model.Sorted(have, model.Binding.Compare), model.Binding.Compare) {

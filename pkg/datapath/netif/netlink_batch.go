@@ -86,9 +86,10 @@ func (k *Kernel) write(addresses []indexedBinding, op operation) map[netip.Addr]
 	return failed
 }
 
-// writeChunk sends a message for each address in one datagram. The kernel processes the messages
-// in order. The kernel answers failed messages and the last message, because the last message
-// requests an acknowledgement. If writeChunk returns an error, the results are unknown.
+// writeChunk sends one netlink message for each address, all in one datagram, and records the kernel's errors in
+// failed. The kernel processes the messages in order and responds only to those that fail. So the last message requests
+// an acknowledgement, which shows that the kernel has finished. If writeChunk itself returns an error, it is unknown
+// which messages took effect.
 func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map[netip.Addr]error) error {
 	messages := make([][]byte, len(addresses))
 	numbers := make([]uint32, len(addresses))
@@ -126,8 +127,8 @@ func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map
 	}
 }
 
-// addAddressRequest returns the message that adds an address (rtnetlink(7)). existing is NLM_F_EXCL or NLM_F_REPLACE,
-// and decides what happens if the address exists.
+// addAddressRequest returns the netlink message that adds an address (rtnetlink(7)). The parameter existing decides
+// what happens if the address already exists: NLM_F_EXCL makes the request fail, and NLM_F_REPLACE updates the address.
 func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *nl.NetlinkRequest {
 	// The preferred lifetime stays 0, so that the kernel does not choose an IPv6 VIP as source address.
 	life := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Valid: uint32(seconds(lifetime))}}

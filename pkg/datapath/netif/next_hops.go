@@ -14,7 +14,8 @@ import (
 // packets (decapPriority), and before the rules for VIP gateways.
 const nextHopTable, nextHopPriority = 7564, firstGatewayPriority - 1
 
-// SyncNextHops sets the routes to VIPs of other nodes. The result is the number of changes.
+// SyncNextHops sets the routes that send connections from this node and its pods to a VIP through another node, which
+// serves that VIP. The result is the number of changes.
 func (k *Kernel) SyncNextHops(hops []model.NextHop) (changed int, err error) {
 	table := nextHopTable + k.FirstGatewaySlot()/model.GatewaySlots
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
@@ -35,7 +36,7 @@ func (k *Kernel) nextHopRoutes(ipFamily int, hops []model.NextHop) (routes []net
 	for _, hop := range hops {
 		if _, known := indexes[hop.Interface]; !known {
 			indexes[hop.Interface] = 0
-			// A missing interface is not an error, because the next plan will not contain the route.
+			// A missing interface is not an error, because the caller will no longer ask for this route the next time.
 			if link, err := k.link(hop.Interface); err == nil {
 				indexes[hop.Interface] = link.Attrs().Index
 			}

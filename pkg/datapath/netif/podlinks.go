@@ -76,9 +76,9 @@ func (k *Kernel) withoutRouters(links map[int]string) (names []string, err error
 	return names, nil
 }
 
-// PodLink returns the index of the interface or bridge port that leads to a pod, or 0 if it is unknown. last is the
-// previous result. A bridge forgets the MAC address of an idle pod, so for a pod behind a bridge PodLink keeps
-// returning last while that port has a carrier.
+// PodLink returns the index of the interface or bridge port that leads to a pod, or 0 if it is unknown. The caller
+// passes the previous result for the pod as last. For a pod behind a bridge, PodLink keeps returning that port while it
+// has a carrier, because the bridge forgets which port an idle pod is on.
 func (k *Kernel) PodLink(pod netip.Addr, last int) int {
 	routes, err := k.handle.RouteGet(pod.AsSlice())
 	if err != nil || len(routes) == 0 || routes[0].Gw != nil {

@@ -17,8 +17,10 @@ import (
 // which connections from IPVS to this node's pods re-enter the node, so that NetworkPolicies apply to them.
 const loopPriority = 76
 
-// loopRoutes maps each firewall mark of the policy loop to a routing table and a veth. No packet takes the second
-// route. It exists for firewalls that do a reverse path check on packets that come out of the loop.
+// loopRoutes lists the routing table and the outgoing veth for each firewall mark of the policy loop, which is the veth
+// pair that makes NetworkPolicies apply to connections from IPVS. The first entry routes packets into the loop. No
+// packet is routed by the second entry. It exists so that packets that come out of the loop pass the reverse path
+// checks of firewalls.
 var loopRoutes = []struct {
 	mark   model.Mark
 	table  int
@@ -61,8 +63,9 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 	return loop, changed, err
 }
 
-// AddLoopPlaceholder gives the veth model.LoopIn the link-local IPv4 address that the reverse path filter requires (see
-// placeholder). This makes the address local, so the nftables table must already drop traffic to it.
+// AddLoopPlaceholder gives the veth model.LoopIn a link-local IPv4 address, because the reverse path filter drops
+// packets from a device without one. The node then accepts packets for that address, so call this method only after the
+// nftables rules that drop such packets are in place.
 func (k *Kernel) AddLoopPlaceholder() (changed int, err error) {
 	link, err := k.link(model.LoopIn)
 	if err != nil {
@@ -147,7 +150,8 @@ func (k *Kernel) addLoopRoutes(family int) (changed int, err error) {
 	return changed, nil
 }
 
-// checkLoopRoute returns an error if another routing rule makes the marked packets for a pod bypass the policy loop.
+// checkLoopRoute asks the kernel how it would route a packet for the pod that has the firewall mark model.LoopLeaves.
+// It returns an error if another routing rule keeps the packet from entering the veth model.LoopOut.
 func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 	if pod.IsUnspecified() {
 		return nil
@@ -161,7 +165,8 @@ func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 	return nil
 }
 
-// removePolicyLoop removes the rules, and the devices with their routes.
+// removePolicyLoop removes the routing rules and the veth pair that EnsurePolicyLoop has set up. The routes disappear
+// with the veths.
 func (k *Kernel) removePolicyLoop() (changed int, err error) {
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		for _, r := range loopRoutes {

@@ -104,8 +104,9 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 	return hop, nil
 }
 
-// routeProbePacket returns the packet that LacksRoute sends, with the 8 bytes of payload that an ICMP error quotes.
-// addresses has the source and destination, by which the caller recognizes that error.
+// routeProbePacket returns the packet that LacksRoute sends. The packet has 8 bytes of payload, which is as much as an
+// ICMP error must quote. The result addresses is the packet's source and destination address. The caller looks for
+// these bytes in ICMP errors, to recognize the error that this packet caused.
 func routeProbePacket(from, to netip.Addr) (packet, addresses []byte) {
 	addresses = append(from.AsSlice(), to.AsSlice()...)
 	data := make([]byte, 8)

@@ -13,9 +13,9 @@ import (
 // holderRoutesPriority is the priority of the routing rules of SyncRoutesToHolders.
 const holderRoutesPriority = 78
 
-// SyncRoutesToHolders sets routes so that a packet for a VIP that arrives on the VIP's interface is forwarded through
-// the same interface to the node that holds the VIP. Otherwise the packet would go back to the router. It returns the
-// number of changes.
+// SyncRoutesToHolders sets routes for VIPs that other nodes hold. If a packet for such a VIP arrives on the VIP's
+// interface, this node forwards it through the same interface directly to the holder. Without these routes the packet
+// would go back to the router. The result is the number of changes.
 func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err error) {
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		var routes []netlink.Route

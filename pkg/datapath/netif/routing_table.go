@@ -24,8 +24,8 @@ func (k *Kernel) setRoutingTable(family, table, priority int, from []string, rou
 	return changed + made, errors.Join(err, failure)
 }
 
-// setRoutes sets the routes of a table. Rules and routes use the protocol RTPROT_KERNEL, because systemd-networkd
-// removes foreign ones with any other protocol.
+// setRoutes sets the routes of a table. Fairlead's rules and routes use the protocol RTPROT_KERNEL, because
+// systemd-networkd removes other programs' rules and routes unless they have that protocol.
 func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed int, err error) {
 	have, err := dump(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)

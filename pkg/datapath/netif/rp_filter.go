@@ -16,8 +16,9 @@ const (
 	netconfHeader     = 4
 )
 
-// strictAgainAfter is the pause after each notification. It limits the CPU use if another program keeps setting
-// rp_filter=1. A longer pause would leave the strict filter dropping packets for longer.
+// strictAgainAfter is how long WatchRPFilters pauses after it has reported a strict reverse path filter. The pause
+// limits the CPU use if another program keeps setting rp_filter=1. With a longer pause, the filter would stay strict
+// and drop packets for longer.
 const strictAgainAfter = 10 * time.Millisecond
 
 // WatchRPFilters calls notify as soon as a program makes the reverse path filter of a device strict (rp_filter=1),

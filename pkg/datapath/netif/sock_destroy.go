@@ -14,9 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Offsets in struct inet_diag_msg (linux/inet_diag.h). This file builds the requests itself, because
-// netlink.SocketDestroy supports only IPv4, and does not pass the socket's cookie, so it could destroy a listening
-// socket instead.
+// Offsets in struct inet_diag_msg (linux/inet_diag.h). This file builds its own requests instead of calling
+// netlink.SocketDestroy. That function supports only IPv4, and does not pass the cookie that identifies a socket, so it
+// could destroy a listening socket by mistake.
 const (
 	diagID, diagIDEnd             = 4, 52
 	diagLocalPort, diagRemotePort = 4, 6
@@ -44,8 +44,8 @@ func DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 			switch {
 			case err == nil:
 				destroyed++
-			// EOPNOTSUPP counts only if no socket can be destroyed, because Linux 5.10 also returns it for a socket
-			// that was closed meanwhile.
+			// EOPNOTSUPP usually means that the kernel cannot destroy sockets, but Linux 5.10 also returns it for a
+			// socket that was closed meanwhile. So this error is returned only if no socket was destroyed at all.
 			case errors.Is(err, unix.EOPNOTSUPP):
 				refusal = err
 			// ENOENT is not an error, because the socket's owner may have closed it meanwhile.

@@ -6,7 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// listing is a cached result of Bound. changes is the number of changes that Watch had seen when Bound was called.
+// listing is a cached result of Kernel.Bound. Its field changes is the number of changes that Kernel.Watch had seen at
+// that time. If the number has grown since, the listing is out of date.
 type listing struct {
 	changes int64
 	bound   []model.Binding

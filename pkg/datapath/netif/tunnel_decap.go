@@ -10,8 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// decapTable is the routing table for packets that arrived through a tunnel. decapPriority is the
-// usual priority of its routing rules, which come after the rule for the node's own addresses (0).
+// decapTable is the routing table for packets that arrived through a tunnel. decapPriority is the default priority of
+// the routing rules that select this table. They are evaluated after the kernel's rule for local addresses, which has
+// priority 0.
 const (
 	decapTable    = 7475
 	decapPriority = 75

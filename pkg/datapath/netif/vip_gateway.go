@@ -27,19 +27,20 @@ import (
 // are evaluated right before the main table, after the rules of other programs.
 
 const (
-	// firstGatewayTable is the number of the first gateway's routing table. Each gateway adds its
-	// model.GatewayRoute.Slot.
+	// firstGatewayTable is the lowest number of the routing tables for VIP gateways. A gateway's table has this number
+	// plus its model.GatewayRoute.Slot.
 	firstGatewayTable = 7500
-	// The speaker's routing rules for gateways use gatewayPriorities priorities, starting at firstGatewayPriority.
-	// fairlead-lb uses the next range of the same size.
+	// The speaker's routing rules for VIP gateways use a range of priorities that starts at firstGatewayPriority and
+	// has the size gatewayPriorities. fairlead-lb uses the next range of the same size.
 	firstGatewayPriority, gatewayPriorities = 32000, 300
-	// maxReplacedRoutes limits how many routes to other routers are overridden by rules. Any further routes of the main
-	// table also apply to packets from VIPs.
+	// maxReplacedRoutes limits how many of the main table's routes to other routers are overridden, so that packets
+	// from a VIP use the VIP's gateway instead. Routes beyond this limit are not overridden, so packets from VIPs still
+	// follow them.
 	maxReplacedRoutes = 16
 )
 
-// SyncGatewayRoutes sets the routing tables and rules for VIPs with their own gateway. Packets to the subnets in
-// cluster keep the node's routes. The result is the number of changes.
+// SyncGatewayRoutes sets the routing tables and rules for VIPs with their own gateway. The parameter cluster lists the
+// cluster's subnets. Packets to them keep using the node's normal routes. The result is the number of changes.
 func (k *Kernel) SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (changed int, err error) {
 	k.hasGateways.Store(len(gateways) > 0)
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
@@ -105,8 +106,9 @@ func (k *Kernel) firstGatewayPriority() int {
 }
 
 // routesToOtherRouters returns the destinations that the main table reaches through a router outside the cluster,
-// shortest prefix first. The first one is always the default route, as an invalid prefix. Next hops with the flag
-// onlink are skipped, because the overlays of network plugins use that flag. links has the interfaces of these routes.
+// shortest prefix first. The first destination is always the zero Prefix, which stands for the default route. Next hops
+// with the flag onlink do not count as routers, because the overlays of network plugins use that flag. The result links
+// is the set of interface indexes that these routes use.
 func routesToOtherRouters(routes []netlink.Route, cluster []netip.Prefix) (networks []netip.Prefix, links map[int]bool) {
 	links = map[int]bool{}
 	leadsOutside := func(hop net.IP, flags int) bool {
@@ -163,7 +165,8 @@ func otherSubnets(gateway model.GatewayRoute, routes []netlink.Route, outward ma
 	return subnets
 }
 
-// prefixFromNet returns an invalid prefix for nil and for a default route.
+// prefixFromNet converts the destination of a route or rule to a netip.Prefix. It returns the zero Prefix for nil and
+// for the destination of a default route.
 func prefixFromNet(network *net.IPNet) netip.Prefix {
 	if network == nil {
 		return netip.Prefix{}
@@ -211,8 +214,8 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 // rulesFor returns the rules of a gateway. Rules for longer prefixes come first.
 func (k *Kernel) rulesFor(gateway model.GatewayRoute, replaced []netip.Prefix) []rule {
 	first := k.firstGatewayPriority()
-	// Packets that arrive from the gateway are marked only for the reverse path filter, so route them by the main
-	// table.
+	// Packets that arrive from the gateway carry a firewall mark only so that they pass the reverse path filter. The
+	// mark must not change where they go, so the first rule routes them by the main table.
 	rules := []rule{{priority: first, mark: gateway.InboundMark(), iif: gateway.Interface, table: unix.RT_TABLE_MAIN, origin: unix.RTPROT_KERNEL}}
 	selectors := []rule{{mark: gateway.OutboundMark()}, {mark: gateway.InboundMark()}}
 	var vips []netip.Prefix
@@ -249,7 +252,8 @@ func (k *Kernel) setGatewayRoutes(all, want []netlink.Route) (changed int, err e
 			others[key{route.Table, prefixFromNet(route.Dst)}] = route
 		}
 	}
-	// Iterate backwards, so that the default route is added after its exceptions.
+	// Iterate backwards, so that a gateway's default route is added only after the throw routes that exempt cluster
+	// traffic from it.
 	for _, route := range slices.Backward(want) {
 		at := key{route.Table, prefixFromNet(route.Dst)}
 		old := others[at]

@@ -29,9 +29,9 @@ func (k *Kernel) ProbeGateway(gateway model.VIPGateway) (answered bool, err erro
 	return entry.State == netlink.NUD_REACHABLE, nil
 }
 
-// AskGateway sends an ARP request from the given sender address, and stores the reply in the kernel's neighbour table.
-// If the node does not have an IPv4 address on the link, the kernel's own requests use a sender from another subnet,
-// and many routers ignore them.
+// AskGateway sends an ARP request to a gateway from the given sender address, and stores the reply in the kernel's
+// neighbour table. It is for a node without an IPv4 address on the gateway's link. On such a node the kernel's own ARP
+// requests have a sender address from another subnet, and many routers ignore them.
 func (k *Kernel) AskGateway(gateway model.VIPGateway, sender netip.Addr) error {
 	link, entry, err := k.neighbourEntry(gateway)
 	if err != nil || isStatic(entry) {

@@ -67,7 +67,7 @@ func (k *Kernel) vipNetworkRoutes(networks map[model.Binding]netip.Prefix) (map[
 		routes[network] = netlink.Route{
 			Dst:       &net.IPNet{IP: network.Addr().AsSlice(), Mask: net.CIDRMask(network.Bits(), vip.Addr.BitLen())},
 			LinkIndex: interfaces[i].Index, Src: vip.Addr.AsSlice(), Scope: unix.RT_SCOPE_LINK,
-			Protocol: unix.RTPROT_KERNEL, Priority: vipNetworkMetric, // systemd-networkd removes routes of other protocols
+			Protocol: unix.RTPROT_KERNEL, Priority: vipNetworkMetric, // systemd-networkd would remove the route if it had another protocol
 		}
 	}
 	return routes, err

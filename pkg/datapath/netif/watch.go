@@ -82,7 +82,8 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 			}
 			k.changes.Add(1)
 			at := time.Now().Add(debounce)
-			// Route changes get the longer delay too, because every failover changes routes.
+			// Report route changes after the longer delay too, like Fairlead's own changes, because every failover
+			// changes routes.
 			if isRoute || looksLikeOwnWork(m) {
 				at = time.Now().Add(debounceOwn)
 			}
@@ -110,8 +111,9 @@ func looksLikeOwnWork(m netlink.Message) bool {
 	switch kind := m.Header.Type; {
 	case kind == unix.RTM_NEWADDR && len(m.Data) >= unix.SizeofIfAddrmsg:
 		addr, _ := netip.AddrFromSlice(attributeOf(m.Data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS))
-		// A placeholder address of fairlead-lb is urgent, because the speaker must stop filtering the packets of that
-		// tunnel device.
+		// fairlead-lb adds its link-local placeholder address to a tunnel device when it starts to use the device. That
+		// change must be reported quickly, because a speaker on the same host must then stop filtering the device's
+		// packets.
 		return addr.IsLinkLocalUnicast() && !standaloneMarks.has(addr)
 	case kind == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg:
 		name := unix.ByteSliceToString(attributeOf(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME))
