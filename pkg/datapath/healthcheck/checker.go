@@ -30,8 +30,8 @@ const (
 	// start at once. If it is too long, a dead backend gets connections meanwhile, because a new target counts as up
 	// until its first check.
 	startWithin = time.Second
-	// startGap separates the first checks of targets with one address. Otherwise a tenant could
-	// make every node open thousands of connections to one pod at once, again and again.
+	// startGap is the delay between the first checks of new targets that have the same IP address. Without it, a tenant
+	// could make every node open thousands of connections to one pod at once, again and again.
 	startGap = 50 * time.Millisecond
 	// jitter is the fraction by which the interval varies randomly, so that the checks of many
 	// targets and many nodes do not synchronise.
@@ -66,8 +66,8 @@ type Verdict struct {
 	Reason string
 }
 
-// Checker checks targets periodically. Change, Down and Verdict may be called at any time. Run may
-// be called once.
+// Checker runs periodic health checks of targets. Its methods Change, Down and Verdict may be called at any time. Run
+// may be called only once.
 type Checker struct {
 	config Config
 	probe  func(context.Context, model.Target) error
@@ -255,8 +255,8 @@ func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 	}
 }
 
-// logNotMade logs that this node cannot run checks, at most once per logInterval. All checks fail
-// at the same time then, and the verdicts do not change.
+// logNotMade logs that this node cannot run checks, at most once per logInterval. The limit is needed because such a
+// problem affects all checks at the same time. The targets keep their verdicts meanwhile.
 func (c *Checker) logNotMade(ctx context.Context, err error) {
 	if now := time.Now(); now.Sub(c.lastLogged) >= logInterval {
 		c.lastLogged = now

@@ -67,7 +67,7 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 	if err != nil {
 		return err
 	}
-	// The trailers contain the status of the call. Without a message, the headers contain it.
+	// The gRPC status is normally in the HTTP trailers. If the response has no message, the status is in the headers.
 	code := cmp.Or(response.Trailer.Get("Grpc-Status"), response.Header.Get("Grpc-Status"))
 	if code != "0" {
 		return callFailure(code)

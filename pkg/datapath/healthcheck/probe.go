@@ -39,7 +39,7 @@ func (p *prober) probe(ctx context.Context, target model.Target) error {
 	case model.CheckTCP:
 		return describeFailure(ctx, target, "TCP connect", checkTCP(ctx, target))
 	}
-	// There is no default case, so that the linter reports a type without a check.
+	// The switch has no default case, so that the linter reports any health check type that it does not handle.
 	return fmt.Errorf("%w: health check type %q is unknown", ErrNotMade, target.Check.Type)
 }
 
@@ -63,7 +63,8 @@ func checkTCP(ctx context.Context, target model.Target) error {
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	// CloseWrite fails if the backend has reset the connection. A reset also shows that the backend does not hang.
+	// The error is ignored. CloseWrite fails if the backend has reset the connection, and a reset shows as well as a
+	// normal close that the backend does not hang.
 	_ = conn.CloseWrite()
 	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
 		return ErrHangs

@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// writeProxyHeader writes the PROXY protocol header, if the backend expects one. Version 2 has the command LOCAL for
-// health checks. With version 1 the header contains the addresses of the check's own connection, as in HAProxy's
-// checks.
+// writeProxyHeader writes the PROXY protocol header, if the backend expects one. A version 2 header uses the command
+// LOCAL, which is meant for health checks. A version 1 header contains the addresses of the check's own connection, as
+// in HAProxy's checks.
 func writeProxyHeader(conn net.Conn, version model.ProxyProtocol) error {
 	header := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL}
 	switch version {

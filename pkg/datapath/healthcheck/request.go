@@ -32,9 +32,10 @@ type Reply struct {
 	Status int
 }
 
-// Request sends one GET request with a header of padding extra bytes, and reads up to 64 KiB of the response. For a
-// check of type TCP it sends nothing, and waits briefly for a reset. For UDP it sends the payload, and a missing reply
-// is not an error. The error is ErrClosed, ErrStalled, or one that Once could return.
+// Request sends one HTTP GET request to the target, and reads up to 64 KiB of the response. padding is the number of
+// filler bytes that it adds to the request in an extra header. For a check of type TCP it sends nothing, and waits
+// briefly for a reset. For UDP it sends the payload, and a missing reply is not an error. The error is ErrClosed,
+// ErrStalled, or one that Once could return.
 func Request(ctx context.Context, target model.Target, padding int) (Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Check.Timeout)
 	defer cancel()
@@ -64,8 +65,9 @@ func Request(ctx context.Context, target model.Target, padding int) (Reply, erro
 	return reply, ErrClosed
 }
 
-// resetWithin is how long a TCP request waits for a reset, which the PROXY protocol relay sends if it cannot serve a
-// connection. A shorter wait could miss the reset, and a longer one would delay every successful request.
+// resetWithin is how long Request waits for a reset after it has opened a plain TCP connection. Fairlead's PROXY
+// protocol relay accepts every connection, and then resets those that it cannot serve. A shorter wait could miss the
+// reset, and a longer one would delay every successful request.
 const resetWithin = 200 * time.Millisecond
 
 func awaitReset(conn net.Conn) error {
@@ -93,8 +95,8 @@ func sendDatagram(ctx context.Context, target model.Target) (Reply, error) {
 	return Reply{Any: err == nil}, err
 }
 
-// sendGET sends the request. Any bytes count as a reply, because the port may speak another protocol, or want a client
-// certificate.
+// sendGET sends an HTTP GET request and reads the response. A response that is not HTTP also counts as a reply, because
+// the port may speak another protocol, or require a client certificate.
 func sendGET(conn net.Conn, target model.Target, padding int) (Reply, error) {
 	tracked := &readTrackingConn{Conn: conn}
 	conn = tracked

@@ -6,8 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// targetSet is a set of targets. It is copied only if it changes after a caller received it. The zero
-// value is an empty set.
+// targetSet is a copy-on-write set of targets: after its map has been handed to a caller, the next change works on a
+// copy. The zero value is an empty set.
 type targetSet struct {
 	targets map[model.Target]bool
 	shared  bool

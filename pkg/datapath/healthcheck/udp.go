@@ -34,7 +34,7 @@ func checkUDP(ctx context.Context, target model.Target) error {
 			return err
 		}
 	}
-	// A deadline in the past ends the Read.
+	// When the context ends, interrupt the Read below by setting its deadline to a time in the past.
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if _, err := conn.Write([]byte(target.Check.Payload)); err != nil {
