@@ -18,12 +18,13 @@ type Destination int
 
 // The destinations of a Path.
 const (
-	// ToNode leads to the node's first addresses.
+	// ToNode leads to the node's primary IP addresses.
 	ToNode Destination = iota
 	// ToPods leads to the next hop of the route to the node's pods: an address in a second network, or in an overlay.
 	ToPods
-	// ToTunnels leads to the same addresses as ToNode. The difference is that a backend which answers through the pod
-	// network does not prove that this path works.
+	// ToTunnels stands for the path of tunneled packets, and leads to the same addresses as ToNode. Unlike for ToNode,
+	// an answer from one of the node's backends does not prove that this path works, because the backend answers
+	// through the pod network.
 	ToTunnels
 )
 
@@ -32,12 +33,13 @@ func (p Path) Compare(other Path) int {
 	return cmp.Or(strings.Compare(p.Node, other.Node), cmp.Compare(p.To, other.To))
 }
 
-// Result lists the paths that do not answer, sorted by Path.Compare. All other paths answer, or are not pinged.
+// Result lists the network paths to other nodes that do not answer pings, sorted by Path.Compare. All other paths
+// answer, or are not pinged.
 type Result struct {
-	// Dead paths have stopped answering, or their node shuts down or boots.
+	// Dead lists the paths that have stopped answering, or whose node is shutting down or booting.
 	Dead []Path
-	// Unknown paths may work: they have never answered, a firewall drops the pings, or the
-	// neighbour table has no room for them.
+	// Unknown lists the paths for which pings cannot tell whether they work: they have never answered, a firewall drops
+	// the pings, or they are not pinged because the kernel's neighbour table is too small.
 	Unknown []Path
 	// Booted names the nodes that seem to have rebooted: after a time without answers their kernel responds again, but
 	// reports that the speaker's port is closed.

@@ -11,7 +11,8 @@ type Target struct {
 	// Addresses has at least one address. An answer from any of them counts.
 	Addresses []netip.Addr
 	Speaker   SpeakerState
-	// WasDead makes a new target dead until it is known to be back.
+	// WasDead is true if the node was already considered dead before it became a target. The path then starts as dead,
+	// and stays dead until the node is known to be back.
 	WasDead bool
 }
 
@@ -21,8 +22,8 @@ type SpeakerState int
 
 // The states of a target's speaker.
 const (
-	// SpeakerRuns means that a ping reply is enough. It is also used for a node without a speaker, and for a node whose
-	// backends cannot be checked.
+	// SpeakerRuns means that the node's speaker is running, so a ping reply is enough to count the node as alive. It is
+	// also used for a node without a speaker, and for a node whose backends cannot be checked.
 	SpeakerRuns SpeakerState = iota
 	// SpeakerGone means that the speaker has crashed, or has stopped together with all pods. The node is dead unless
 	// its speaker or one of its backends answers a Check.
@@ -56,8 +57,8 @@ type pathState struct {
 	// doubtUntil is the tick until which a ping reply does not prove that the node's pods work, because a kernel also
 	// answers while its node boots or shuts down. It is set when the path dies, and when the speaker's state changes.
 	doubtUntil int
-	// endsBy is the tick until which Check results are ignored, because the pods of a node that shuts down may still
-	// answer.
+	// endsBy is the tick by which the pods of a node that is shutting down should have stopped. Until then Check
+	// results are ignored, because these pods may still answer.
 	endsBy int
 	boot   bootState
 	// servedAt is the tick at which the node's speaker or one of its backends last answered a Check.
@@ -83,8 +84,9 @@ func (s *pathState) setSpeaker(state SpeakerState, tick int) {
 	}
 }
 
-// suspectBoot records that the node has stopped answering, and so may be rebooting. This applies only to ToNode paths.
-// A closed port in the pod network would prove nothing, because the speaker does not listen there.
+// suspectBoot records that the node has stopped answering, and so may be rebooting. The Pinger later recognizes a
+// reboot by the speaker's port being closed. This works only on ToNode paths, because the speaker does not listen in
+// the pod network, so its port is always closed there.
 func (s *pathState) suspectBoot() {
 	if s.path.To == ToNode {
 		s.boot = wasSilent
@@ -112,7 +114,8 @@ func (s *pathState) readChecks(tick int) {
 		s.boot = booted
 	}
 	if s.boot == wasSilent {
-		// Wait for a second answer, because the node may have come back just after this Check tried its speaker.
+		// A backend has answered, but the speaker has not. Wait for a second answer before the node counts as alive,
+		// because the node may have come back just after this Check tried the speaker.
 		s.boot = backendAnswered
 	} else if evidence&(Program|Backend) != 0 {
 		s.dead = false
@@ -146,8 +149,9 @@ func (s *pathState) judge(tick, patience int) {
 // isSuspect reports whether a path that is not dead yet has missed its pings for at least suspectTicks ticks.
 func (s *pathState) isSuspect() bool { return s.answersPings && !s.dead && s.missed >= suspectTicks }
 
-// pathToCheck returns the path for the next Check. If the pod network answers pings, the only question is whether the
-// node's speaker or backends run, so the Check may use the path ToNode.
+// pathToCheck returns the path that the next Check should test, which is normally this path. The exception is a path to
+// the pod network that answers pings. The only open question is then whether the node's speaker or backends run, so the
+// Check may use the path to the node's own addresses.
 func (s *pathState) pathToCheck() Path {
 	answers := s.answersPings && s.sent <= 1
 	if s.path.To == ToPods && answers {
