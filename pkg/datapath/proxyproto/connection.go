@@ -28,7 +28,7 @@ const (
 type connection struct {
 	client, backend side
 	share           *share
-	slots           int       // how many slots of the Service's share it uses
+	slots           int       // the units of slotSize bytes that it adds to its Service's usage
 	lastBacklog     int       // the result of backlog at the last sweep
 	lastActive      time.Time // when data was last forwarded, or the connection was accepted
 	connected       bool
@@ -90,8 +90,8 @@ func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 	}
 	up := c.copy(&c.client, &c.backend, buffer, now)
 	down := c.copy(&c.backend, &c.client, buffer, now)
-	// If the backend's response and a reset arrive in the first event, its socket is never seen as writable. Data that
-	// was sent to the client also proves that the backend was connected.
+	// The backend's socket is never seen as writable if its first epoll event already brings both the response and a
+	// reset. So also count the backend as connected once any of its data has been forwarded to the client.
 	c.connected = c.connected || c.client.sent > 0
 	if c.client.sent+c.backend.sent > unsentLimit {
 		c.setLongLivedOptions()
@@ -113,9 +113,10 @@ func (c *connection) copied() bool {
 // written, or this socket's peer has disconnected.
 func (s *side) hasAllOf(from *side) bool { return s.gone || from.eof && len(s.unsent) == 0 }
 
-// kernelCanFinish reports whether the sockets can be closed before the peers have acknowledged all data. That is only
-// safe for little data and two connected peers. The kernel drops a closed socket if the peer's receive window stays
-// zero for some minutes (tcp_orphan_retries), and a reset discards the socket's unsent data.
+// kernelCanFinish reports whether the relay can close both sockets now, and leave it to the kernel to deliver the data
+// that is not acknowledged yet. That is safe only if little data was sent and both peers are still connected. With more
+// data, a peer's receive window could stay zero, and the kernel would drop the closed socket after some minutes
+// (tcp_orphan_retries). A disconnected peer can lead to a reset, which discards the socket's unsent data.
 func (c *connection) kernelCanFinish() bool {
 	return !c.client.gone && !c.backend.gone && max(c.client.sent, c.backend.sent) <= smallestWindow
 }
@@ -137,7 +138,7 @@ func (s *side) closesGracefully(other *side) bool {
 // sendsToGonePeer reports whether the client or the backend keeps sending although the other one has disconnected.
 func (c *connection) sendsToGonePeer() bool { return c.client.discarded+c.backend.discarded > slotSize }
 
-// forwardFIN sends a FIN to the other side, once this side has sent one and all its bytes are copied.
+// forwardFIN sends a FIN on the socket to, once the peer of s has sent a FIN and all its data has been forwarded.
 func (s *side) forwardFIN(to *side) {
 	if s.aborted || to.gone || to.finSent || !to.hasAllOf(s) {
 		return

@@ -130,7 +130,8 @@ func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 		}
 	}
 	turn := l.waiting
-	// Reusing the slice is safe, because each connection in turn is appended again at most once.
+	// Reusing the slice's array while the loop below reads it is safe. Each iteration appends at most one connection,
+	// so it never overwrites an element that has not been read yet.
 	l.waiting = l.waiting[:0]
 	for _, c := range turn {
 		c.queued = false
@@ -248,8 +249,8 @@ func (l *epollLoop) close(c *connection, failure Failure) {
 	l.shares.release(c.share, c.slots, failure)
 }
 
-// sweep resets connections that have timed out, and counts the buffered data of slow connections against their
-// Service's share of the relay.
+// sweep resets connections that have timed out. It also adds the data that is buffered for slow receivers to the memory
+// usage of their Service, which is limited to a fair share of the relay's capacity.
 func (l *epollLoop) sweep() {
 	l.now = time.Now()
 	for _, s := range l.sides {

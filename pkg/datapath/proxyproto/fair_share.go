@@ -52,8 +52,8 @@ func (c Counts) equal(other Counts) bool {
 type shares struct {
 	mu   sync.Mutex
 	free int
-	// reservedSlots is the number of slots that always count as free. Without it, open connections whose buffers grow
-	// could use up all slots, and block new connections for every Service.
+	// reservedSlots is the number of slots (units of slotSize bytes of memory) that always count as free. Without this
+	// reserve, open connections whose buffers grow could use up all slots, and block new connections for every Service.
 	reservedSlots int
 	// freeConnections is the number of further connections for which the process has file descriptors. It is divided
 	// among Services by the same rule as the slots.
@@ -88,8 +88,9 @@ func newShares(slots int, room int64) *shares {
 	}
 }
 
-// shareOf returns the share of a frontend's Service. If no speaker has named the Service yet, the VIP is used as its
-// name, and all such VIPs count as one namespace. The caller holds mu.
+// shareOf returns the usage record of the Service that a frontend belongs to. If no speaker has told the relay which
+// Service that is, the VIP is used as the Service's name, and all such VIPs count as one namespace. The caller holds
+// mu.
 func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	name := ""
 	for _, services := range s.services {
@@ -99,8 +100,8 @@ func (s *shares) shareOf(frontend netip.AddrPort) *share {
 	if name == "" {
 		name = frontend.Addr().String()
 	} else if strings.Contains(namespace, ".") {
-		// The name comes from fairlead-lb's configuration file, which has no namespaces, so each entry counts
-		// separately.
+		// A name with a dot is not a Kubernetes namespace, so it comes from fairlead-lb's configuration file. That file
+		// has no namespaces, so each of its entries counts as a namespace of its own.
 		namespace = name
 	}
 	if s.byName[name] == nil {
@@ -139,8 +140,8 @@ func (s *shares) admit(frontend netip.AddrPort) *share {
 	return own
 }
 
-// charge adds slots (which may be negative) to a Service's usage, and reports whether the Service is now over its
-// limit.
+// charge adds memory, in units of slotSize bytes, to a Service's usage, and reports whether the Service is now over its
+// limit. slots may be negative.
 func (s *shares) charge(own *share, slots int) (exceeds bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

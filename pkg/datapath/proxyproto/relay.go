@@ -46,7 +46,8 @@ const (
 
 // Config configures a relay.
 type Config struct {
-	// MaxConnections limits the connections of all Services together. The type shares divides this capacity among them.
+	// MaxConnections limits the connections of all Services together. The relay divides this capacity fairly among the
+	// Services (see the type shares).
 	MaxConnections int
 	// DrainTimeout is how long a stopping relay waits for its open connections to finish.
 	DrainTimeout time.Duration
@@ -58,7 +59,7 @@ type Relay struct {
 	control   controlSockets
 	listeners map[int]model.ProxyProtocol // by descriptor
 	shares    *shares
-	maxOpen   int64 // the connections that the limit of open files allows
+	maxOpen   int64 // the most connections that fit within the process's limit of open files
 	// frontendOf returns the address and port that the client of a socket asked for.
 	frontendOf func(fd int, is4 bool) (netip.AddrPort, error)
 

@@ -9,8 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// System calls are most of the cost of a short connection. Package net makes twice as many as this file, and Go's
-// scheduler adds more for each call that might block. No call here blocks, so the frequent ones are raw system calls.
+// System calls are most of the cost of a short connection, so this file uses sockets directly. Package net would make
+// twice as many calls, and Go's scheduler adds more for each call that might block. No call in this file blocks, so the
+// frequent ones use RawSyscall, which bypasses the scheduler.
 
 const (
 	// unsentLimit limits the unsent data in a socket whose peer does not read (TCP_NOTSENT_LOWAT). Without it the
@@ -114,9 +115,10 @@ func accept(listener int) (int, netip.AddrPort, error) {
 
 var errNoFrontend = errors.New("the connection was not addressed to a VIP port that uses the PROXY protocol")
 
-// originalDestination asks conntrack for the VIP and port that a client connected to. Fairlead's DNAT rule changes only
-// the port, so any other connection is rejected: it was addressed to the relay's own port, or to a Service that has
-// this port as an endpoint. Relaying it would make the relay connect to itself.
+// originalDestination asks conntrack for the VIP and port that a client connected to. Fairlead's DNAT rule changes the
+// destination port and keeps the address, so originalDestination returns an error for a connection that was not
+// translated in that way. Such a connection was addressed directly to the relay's port, or to a Service that has this
+// port as an endpoint. Relaying it would make the relay connect to itself.
 func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 	level := unix.SOL_IPV6 // IP6T_SO_ORIGINAL_DST has the same number
 	if is4 {

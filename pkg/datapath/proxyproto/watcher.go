@@ -16,8 +16,8 @@ const (
 	// pollInterval is how often a Watcher checks for new relays, and requests a report from the known ones. A relay
 	// that exits is noticed immediately, because its control connection closes.
 	pollInterval = time.Second
-	// maxUnanswered is the number of unanswered requests after which a relay counts as frozen. With a timeout instead
-	// of a count, a stall of the speaker itself would make the relay look frozen.
+	// maxUnanswered is the number of unanswered requests after which the speaker considers a relay process frozen. It
+	// is a count instead of a timeout, because a timeout would also expire if the speaker itself stalled.
 	maxUnanswered = 5
 	// successorTimeout is how long the speaker waits for a new relay to replace a stopping one, before it reports a
 	// problem that moves the VIPs. If it is too short, an upgrade of the relay moves VIPs needlessly. If it is too
@@ -25,7 +25,8 @@ const (
 	successorTimeout = 3 * time.Second
 )
 
-// Watcher is the speaker's view of the relays of its node. It does nothing while no frontend needs a relay.
+// Watcher runs in the speaker and monitors the PROXY protocol relay processes on the same node. It does nothing while
+// no frontend needs a relay.
 type Watcher struct {
 	speaker string
 	control controlSockets
@@ -58,9 +59,9 @@ func NewWatcher(program string, notify func()) *Watcher {
 		totals: map[string]Counts{}}
 }
 
-// SetServices sets the frontends that need a relay. It connects to running relays before it returns, so that Problem is
-// up to date, and a restarted speaker does not briefly change the nftables rules. It does not wait for a relay's
-// response.
+// SetServices sets the frontends that need a PROXY protocol relay. It connects to the running relays before it returns,
+// but does not wait for their responses. Without these connections, Problem would report a missing relay right after a
+// restart of the speaker, and the speaker would briefly change the nftables rules.
 func (w *Watcher) SetServices(services model.RelayServices) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -230,7 +231,7 @@ func (w *Watcher) readReport(l *link, reports *json.Decoder) bool {
 	return true
 }
 
-// plus returns c increased by the difference between two reports of a relay.
+// plus returns c plus the amounts by which a relay's counters have grown from its report before to its report now.
 func (c Counts) plus(now, before Counts) Counts {
 	c.Accepted += max(0, now.Accepted-before.Accepted)
 	if c.Failed == nil {
