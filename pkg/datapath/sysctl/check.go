@@ -107,7 +107,7 @@ func runCheck(f func() error, finding Finding) Finding {
 	return runFix(func() (bool, error) { return false, f() }, finding)
 }
 
-// runFix runs a check that may correct the problem.
+// runFix calls f, which checks one requirement and may correct it, and returns finding with the resulting state.
 func runFix(f func() (changed bool, err error), finding Finding) Finding {
 	changed, err := f()
 	switch {

@@ -18,16 +18,17 @@ var tunnelSettings = []setting{tunnelFilter4, tunnelFilter6}
 // NetworkPolicies apply to connections from IPVS to local pods (see model.LoopOut).
 var policyLoopSettings = []setting{loopFilter, loopAcceptLocal}
 
-// ConfigureDSR sets strict ARP and loose reverse path filters on tunnel devices, for a backend with direct
-// server return (DSR). Clients' packets reach the node through the holder or a tunnel, and replies go directly
-// to the client. ConfigureDSR returns the names of changed sysctls, like Apply.
+// ConfigureDSR prepares the node to be a backend with direct server return (DSR): it turns on strict ARP, and makes the
+// reverse path filters of the tunnel devices loose. With DSR, the packets of clients arrive from the node that holds
+// the VIP or through a tunnel, and replies go directly to the clients. Like Apply, ConfigureDSR returns the names of
+// the changed sysctls.
 func (s *Sysctls) ConfigureDSR() (changed []string, err error) {
 	return s.setAll(slices.Concat(strictARPSettings, s.ofExistingDevices(tunnelSettings)))
 }
 
-// ConfigureDecap sets the sysctls for pods that see the source IP of their clients, and returns the changes like
-// Apply. tunnels says that the node decapsulates packets for its pods. sctp says that such a pod has an SCTP
-// port.
+// ConfigureDecap sets the sysctls for pods that see the source IP of their clients, and returns the changes like Apply.
+// The parameter tunnels is true if the node decapsulates packets for its pods, and sctp is true if such a pod has an
+// SCTP port.
 //
 // If sctp is true, SCTP associations survive a move of the VIP (sloppy_sctp=1). The drawback is that a masqueraded
 // association times out when its pod stops. If sctp is false, such an association is aborted immediately.

@@ -9,7 +9,8 @@ import (
 // HasIPVSConntrack reports whether net.ipv4.vs.conntrack is on, or will be after Apply. It may be on although this
 // program does not need it, because a speaker on the same host may have set it.
 func (s *Sysctls) HasIPVSConntrack() bool {
-	// If ip_vs is not loaded yet, the read fails, and the sysctl will start as off.
+	// The error is ignored. The read fails if the module ip_vs is not loaded yet, and the sysctl will then be off once
+	// the module is loaded.
 	value, _ := s.read(ipvsConntrack.path)
 	return value == ipvsConntrack.value || s.isNeeded(ipvsConntrack)
 }
@@ -17,7 +18,8 @@ func (s *Sysctls) HasIPVSConntrack() bool {
 // HasLooseConntrack reports whether conntrack treats a TCP packet of an unknown connection as NEW even if it is not a
 // SYN. That is the kernel's default.
 func (s *Sysctls) HasLooseConntrack() bool {
-	// If nf_conntrack is not loaded yet, the read fails, and the sysctl will start as on.
+	// The error is ignored. The read fails if the module nf_conntrack is not loaded yet, and the sysctl will then be on
+	// once the module is loaded.
 	value, _ := s.read("netfilter/nf_conntrack_tcp_loose")
 	return value != "0"
 }

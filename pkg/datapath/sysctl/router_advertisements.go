@@ -35,8 +35,9 @@ func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
 	return s.keepAdvertisements(names)
 }
 
-// keepAdvertisementsOn sets accept_ra=2 before forwarding is turned on for one interface. It also covers all other
-// interfaces that have routes from router advertisements, because the kernel would delete those routes too
+// keepAdvertisementsOn sets accept_ra=2 on an interface, so that it still accepts router advertisements after
+// forwarding is turned on for it. It does the same for all other interfaces that have routes from router
+// advertisements, because turning on forwarding for one interface makes the kernel delete their routes too
 // (rt6_purge_dflt_routers in net/ipv6/route.c).
 func (s *Sysctls) keepAdvertisementsOn(name string) error {
 	others, err := s.advertisedInterfaces()

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// openStates are the conntrack TCP states in which a connection is still open, with the value that each state's timeout
-// must exceed. nftables/rules/port-reuse.nft recognizes a closed connection by its short timeout, so it would mistake
-// an open connection with a lower timeout for a closed one.
+// openStates are the conntrack TCP states in which a connection is still open, each with the number of seconds that its
+// timeout must exceed. The rules in nftables/rules/port-reuse.nft recognize a closed connection by its short conntrack
+// timeout. If one of these timeouts were too short, the rules would mistake open connections for closed ones.
 var openStates = []struct {
 	name    string
 	seconds int
@@ -18,9 +18,9 @@ var openStates = []struct {
 func (s *Sysctls) ShortTimeouts() (short []string) {
 	for _, state := range openStates {
 		path := "netfilter/nf_conntrack_tcp_timeout_" + state.name
-		text, _ := s.read(path) // Apply reports a kernel without conntrack
+		text, _ := s.read(path) // the error is ignored, because Apply reports a kernel without conntrack
 		if path == halfClosed.path && text == halfClosedDefault {
-			continue // Apply raises it
+			continue // Apply will raise this timeout
 		}
 		if seconds, err := strconv.Atoi(text); err == nil && seconds <= state.seconds {
 			short = append(short, fmt.Sprintf("%s above %d", sysctlName(path), state.seconds))

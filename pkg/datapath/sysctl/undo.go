@@ -91,9 +91,9 @@ func isShared(path string) bool {
 	return routes || forwards || path == "ipv4/ip_forward" || path == halfClosed.path
 }
 
-// Undo restores recorded sysctls that still have the value that Fairlead set. It returns a line
-// for each sysctl that was restored or left. A sysctl that was left is removed from the record,
-// because it now belongs to the administrator.
+// Undo restores the original values of the sysctls that Fairlead has changed. If a sysctl no longer has the value that
+// Fairlead set, it now belongs to the administrator, so Undo leaves it unchanged and removes it from the record. The
+// result has a line of text for each sysctl that was restored or left unchanged.
 func (s *Sysctls) Undo() (lines []string, err error) {
 	if s.Record == "" {
 		return nil, nil
