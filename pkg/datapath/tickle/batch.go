@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// Each connection gets up to rounds tickle ACKs, roundEvery apart. A shorter interval would be useless, because
-	// Linux answers such a packet only once in 500 ms (net.ipv4.tcp_invalid_ratelimit). With a longer interval, fewer
-	// rounds would fit into a handover.
+	// rounds is the most tickle ACKs that one connection gets, and roundEvery is the interval between them. A shorter
+	// interval would be useless, because Linux answers such an invalid packet only once in 500 ms
+	// (net.ipv4.tcp_invalid_ratelimit). With a longer interval, fewer of them would fit into a VIP's handover.
 	rounds     = 3
 	roundEvery = 550 * time.Millisecond
 	// packetsPerSecond limits the rate of tickle ACKs. It is enough for 20,000 connections in the two seconds of a VIP
@@ -28,8 +28,9 @@ const (
 	// trackedWithin limits the time for reading the conntrack table, which may have millions of entries. If it is too
 	// short, some clients get no tickle ACK. If it is too long, the VIP may be gone before any is sent.
 	trackedWithin = time.Second
-	// patience is how long a batch waits for a node or backend that can answer its clients, checking every lookEvery.
-	// It must exceed the five minutes after which Kubernetes replaces the pods of a dead node.
+	// patience is how long tickle ACKs are held back while no node or backend exists that could answer the clients'
+	// responses. lookEvery is how often that is checked. patience must exceed the five minutes after which Kubernetes
+	// replaces the pods of a dead node.
 	patience  = 10 * time.Minute
 	lookEvery = time.Second
 )
@@ -64,14 +65,15 @@ func (b *batch) add(c model.Connection) {
 	}
 }
 
-// drop removes the clients that need no tickle.
+// drop removes the clients for which needless returns true, so that they get no tickle ACK and are not counted.
 func (b *batch) drop(needless func(client) bool) {
 	before := len(b.clients)
 	b.clients = slices.DeleteFunc(b.clients, needless)
 	b.found -= before - len(b.clients)
 }
 
-// start runs tell in the background, unless the batch has no clients, and then logs the outcome.
+// start calls the function tell, which sends the batch's tickle ACKs, in a new goroutine, and then logs the outcome.
+// tell is not called if the batch has no clients.
 func (b *batch) start(ctx context.Context, tell func()) {
 	b.work.Go(func() {
 		if len(b.clients) > 0 {
@@ -128,8 +130,9 @@ func (b *batch) count(told int) {
 	b.Count(told)
 }
 
-// destroySockets aborts the local sockets whose source IP is the VIP, and removes these clients from the batch. A
-// tickle ACK could not reach them, because nftables closes their port on the VIP, or the node no longer has the VIP.
+// destroySockets handles the clients that are processes on this node and use the VIP as source IP. It aborts their
+// sockets, except those for which spared returns true, and removes these clients from the batch. A tickle ACK could not
+// reach them, because nftables blocks their port on the VIP, or the node no longer has the VIP.
 func (b *batch) destroySockets(ctx context.Context, spared func(model.Socket) bool) {
 	own := map[client]bool{}
 	for _, c := range b.clients {

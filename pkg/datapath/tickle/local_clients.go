@@ -22,8 +22,9 @@ const (
 	// reset connections before the takeover is complete and the replies in flight have arrived. A longer delay leaves
 	// idle clients hanging.
 	afterArrival = 1500 * time.Millisecond
-	// establishedTimeout is conntrack's default timeout for an established TCP connection. The entry does not really
-	// live that long, because IPVS deletes it when the IPVS connection expires.
+	// establishedTimeout is the conntrack timeout that keepIdleConnections sets. It is the kernel's default for an
+	// established TCP connection. An entry does not really live that long, because IPVS deletes it when the IPVS
+	// connection expires.
 	establishedTimeout = 120 * time.Hour
 )
 
@@ -46,12 +47,12 @@ func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
 	b.start(ctx, func() {
 		sleep(ctx, t.LateReplies)
 		await(ctx, func() bool { return t.anyHasNode(used) })
-		// Skip the VIPs that are local: they may have moved back, and a DSR backend or kube-proxy in ipvs mode keeps
-		// the address on the node anyway.
+		// Skip the VIPs that are still local addresses of this node. Such a VIP may have moved back, or the node may
+		// keep the address because it is a DSR backend or runs kube-proxy in ipvs mode.
 		isGone := cached(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
 		b.drop(func(c client) bool { return !isGone(c.frontend.Addr()) })
-		// Leave the sockets of the PROXY protocol relay alone. Its clients have already had their tickle ACKs, and the
-		// relay would send them resets from a VIP that this node no longer has.
+		// Do not destroy the sockets of Fairlead's PROXY protocol relay. The relay would react by sending its clients
+		// resets from a VIP that this node no longer has, and these clients have already been prompted to reconnect.
 		b.destroySockets(ctx, func(s model.Socket) bool { return s.User == model.RelayUser })
 		b.forgetNAT()
 		b.send(ctx, isGone)
@@ -91,9 +92,9 @@ type arrival struct {
 	connections []model.Connection
 }
 
-// Arrived reports that VIPs have moved to this node, so that their clients on this node get tickle ACKs. Those clients
-// were connected through the previous holder. Its tickle ACKs cannot reach them, because the kernel drops incoming
-// packets whose source is now a local address.
+// Arrived reports that VIPs have moved to this node. Processes and pods on this node that were connected to them
+// through the previous node then get tickle ACKs from this node. The previous node's tickle ACKs cannot reach these
+// clients, because the kernel drops incoming packets whose source, the VIP, is now a local address.
 func (t *Tickler) Arrived(vips []netip.Addr, connections []model.Connection) {
 	t.arrivals.add(arrival{time.Now(), vips, connections})
 }
@@ -126,8 +127,8 @@ func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
 	}
 }
 
-// reroute invalidates the cached routes of this node's IPv6 sockets, which would otherwise answer the tickle ACKs
-// through the previous holder.
+// reroute makes this node's IPv6 sockets look up their route to the VIP again. With their cached route, they would send
+// their responses to the tickle ACKs to the node that had the VIP before.
 func (b *batch) reroute() {
 	isProgram, done := cached(b.Kernel.IsLocal), map[netip.Addr]bool{}
 	for _, c := range b.clients {
@@ -143,9 +144,10 @@ func isSourceIP(vip *model.VIP) bool {
 	return vip != nil && slices.ContainsFunc(vip.SNATs, func(s model.SNAT) bool { return s.Proto == model.TCP && s.Source == model.FromVIP })
 }
 
-// keepIdleConnections extends the conntrack timeout of idle connections that moved here when their clients answered the
-// previous holder's tickle ACKs. An idle backend does not reply to the client's ACK, so conntrack would drop the entry
-// after five minutes (nf_conntrack_tcp_timeout_unacknowledged). The backend's next message would then be lost.
+// keepIdleConnections extends the conntrack timeout of idle connections that have moved to this node with their VIP.
+// This node has seen only one packet of such a connection: the ACK with which the client responded to the previous
+// node's tickle ACK. An idle backend does not reply to that, so conntrack would drop the entry after five minutes
+// (nf_conntrack_tcp_timeout_unacknowledged). The backend's next message would then be lost.
 func (t *Tickler) keepIdleConnections(ctx context.Context, vips map[netip.Addr]bool) {
 	sleep(ctx, t.LongestHandover)
 	if ctx.Err() != nil {
