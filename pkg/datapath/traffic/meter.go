@@ -24,7 +24,8 @@ import (
 // Port is a frontend that this node has in IPVS.
 type Port struct {
 	Service types.NamespacedName
-	// VirtualServices are the IPVS virtual services of the frontend: up to four, see model.Mark.
+	// VirtualServices are the IPVS virtual services of the frontend. There are up to four, and the documentation of
+	// model.Mark explains what each is for.
 	VirtualServices []model.VirtualService
 	// Held says that this node is the holder of the VIP.
 	Held bool
@@ -32,8 +33,8 @@ type Port struct {
 	Routed bool
 	// DSR says that backends answer the clients directly (DSR).
 	DSR bool
-	// Down lists the pods on this node that fail their health check. They may keep their IPVS weight on this node,
-	// while other nodes avoid them.
+	// Down lists the pods on this node that fail their health check. Their IPVS weight does not show that, because they
+	// may keep their weight on this node while other nodes avoid them.
 	Down []netip.AddrPort
 	// Outliers is the port's outlier detection policy, for the code that acts on a Watcher's observations.
 	Outliers model.OutlierPolicy
@@ -163,7 +164,8 @@ func (r *reader) tally(key tallyKey, service types.NamespacedName) *tally {
 func (r *reader) readPort(port Port, backends bool) error {
 	row := Row{Service: port.Service, Frontend: port.VirtualServices[0].ByAddress()}
 	portTally := r.tally(tallyKey{frontend: row.Frontend}, port.Service)
-	// The kernel may update the counters of backends a moment after those of their service.
+	// Treat the port as having traffic if it had some shortly before this reading, because the kernel may update the
+	// counters of backends a moment after those of their virtual service.
 	recentTraffic := portTally.unsettled
 	for _, virtualService := range port.VirtualServices {
 		now, found := r.services[ipvs.Key(virtualService.Frontend)]

@@ -28,9 +28,9 @@ func (c connection) replaces(old connection) bool {
 	return wasOver && (c.ending != old.ending || c.secondsLeft >= old.secondsLeft)
 }
 
-// isAbandonedSince reports whether the client has given up on the connection since the sample old. A reset counts only
-// if the connection was already established in that sample, because monitoring tools reset their connections right
-// after the handshake.
+// isAbandonedSince reports whether the client has closed or reset the connection since old, which is the connection's
+// state at the previous reading of conntrack. A reset counts only if the connection was already established at that
+// reading, because monitoring tools reset their connections right after the handshake.
 func (c connection) isAbandonedSince(old connection) bool {
 	hasWaited := old.completed && c.ending == model.ClosedByReset
 	return old.ending == model.NotClosed && (c.ending == model.ClosedByClient || hasWaited)

@@ -3,8 +3,9 @@ package traffic
 import "time"
 
 const (
-	// Failures are reported only after they occur in minIntervals intervals that span at least minSpan. That is longer
-	// than a failover and the start of most pods, which would otherwise cause false reports.
+	// Failures are reported only if they occur in at least minIntervals measuring intervals, and the first and the last
+	// of these are at least minSpan apart. minSpan is longer than a failover and than the start of most pods, which
+	// would otherwise cause false reports.
 	minIntervals = 3
 	minSpan      = 10 * time.Second
 	// forgetAfter is the time without failures after which a Streak starts over, for example because the clients have
@@ -12,13 +13,13 @@ const (
 	forgetAfter = 30 * time.Second
 )
 
-// Streak is a series of intervals with failures.
+// Streak tracks in how many measuring intervals, and for how long, a failure has kept occurring.
 type Streak struct {
 	first, last time.Time
 	intervals   int
 }
 
-// Record adds an interval.
+// Record notes whether the failure occurred in the interval that ends at now.
 func (s *Streak) Record(failed bool, now time.Time) {
 	if now.Sub(s.last) > forgetAfter {
 		*s = Streak{}

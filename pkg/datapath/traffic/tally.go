@@ -18,7 +18,7 @@ type tally struct {
 	roseAt  time.Time
 	// unsettled is true shortly after traffic, while the kernel may not have updated the backends' counters yet.
 	unsettled bool
-	// The last counters of each IPVS service.
+	// These fields hold the last counters of each IPVS virtual service that a port can have.
 	byAddress, outside, syns, decap, portRange ipvs.Counters
 }
 
@@ -49,8 +49,8 @@ func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
 	return more != ipvs.Counters{}
 }
 
-// counterDelta returns what was counted between two readings. If any counter fell, the counters were reset, so the
-// result is now.
+// counterDelta returns how much the counters have grown between the readings last and now. If any counter fell, the
+// counters were reset in between, so it returns the values of the newer reading unchanged.
 func counterDelta(last, now ipvs.Counters) ipvs.Counters {
 	if now.Connections < last.Connections || now.PacketsIn < last.PacketsIn || now.PacketsOut < last.PacketsOut ||
 		now.BytesIn < last.BytesIn || now.BytesOut < last.BytesOut {

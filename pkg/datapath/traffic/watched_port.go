@@ -27,7 +27,9 @@ func (p Port) isWatched() bool {
 	return p.Frontend().Proto != model.SCTP && (p.serves() || p.hasMark(model.Mark.IsDecap))
 }
 
-// VisibleBackends returns the backends in use whose answers pass this node, and the number of all backends in use.
+// VisibleBackends returns the backends whose replies pass through this node, and the total number of backends. Both
+// results leave out draining backends, but include those that outlier detection has ejected. visible also leaves out
+// the pods in p.Down.
 func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
 	isHidden := map[netip.AddrPort]bool{}
 	for _, service := range p.VirtualServices {
@@ -51,7 +53,7 @@ func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
 type watchedPort struct {
 	Port
 	packets  uint64 // packets from clients, at the last reading
-	changed  bool   // packets has changed in the last reading
+	changed  bool   // true if the field packets changed at the last reading
 	counted  map[destination]ipvs.Counters
 	backends map[netip.Addr]*watchedBackend // the backends whose replies pass this node
 	whole    bool                           // the last sample covered the whole conntrack table
@@ -70,8 +72,8 @@ type watchedBackend struct {
 }
 
 // read counts the port's traffic in one interval. It reads the backends' counters only if the port had traffic in this
-// interval or the previous one. The previous one counts because the kernel may update the backends' counters shortly
-// after those of their service.
+// interval or the previous one. Traffic in the previous interval matters, because the kernel may update the backends'
+// counters shortly after those of their service.
 func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Counters) error {
 	var packets uint64
 	for _, service := range p.VirtualServices {
@@ -112,8 +114,8 @@ func (p *watchedPort) addCounters(mark model.Mark, before map[destination]ipvs.C
 		key := destination{mark, addr}
 		p.counted[key] = now.Counters
 		last, known := before[key]
-		// Without a previous reading, use the counters only if all counted connections are still in the IPVS table.
-		// Otherwise they may include traffic from days ago.
+		// Without a previous reading to subtract, the backend's counters may include traffic from days ago. So use them
+		// only if every connection that they count is still in the IPVS table, which shows that the traffic is recent.
 		isAllRecent := now.Connections <= now.Active+now.Inactive
 		if backend := p.backends[addr.Addr()]; backend != nil && (known || isAllRecent) {
 			backend.counters = backend.counters.Plus(counterDelta(last, now.Counters))
@@ -151,8 +153,8 @@ func (p *watchedPort) samples(entries []model.ConntrackEntry) map[netip.Addr]sam
 	return samples
 }
 
-// endInterval compares the interval's IPVS counters with the VIP's conntrack entries, returns the Evidence for each
-// backend, and starts a new interval. share is the fraction of the conntrack table that was read.
+// endInterval compares the interval's IPVS counters with the VIP's conntrack entries, returns how each backend's
+// connections fared, and starts a new interval. share is the fraction of the conntrack table that was read.
 func (p *watchedPort) endInterval(entries []model.ConntrackEntry, share float64) map[netip.Addr]Evidence {
 	if len(p.backends) == 0 {
 		return nil

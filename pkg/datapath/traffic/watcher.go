@@ -10,15 +10,16 @@ import (
 
 const (
 	// The time to list the IPVS virtual services grows with the square of their number. So the interval between two
-	// calls of Look grows by one window for every portsPerWindow ports, up to maxWindows windows.
+	// calls of Watcher.Look, which is a multiple of the constant window, grows by one window for every portsPerWindow
+	// ports. maxWindows is the largest multiple.
 	portsPerWindow, maxWindows = 2000, 5
 	// fullConntrack is the fill level of the conntrack table, in percent, from which it may drop new connections.
 	fullConntrack = 98
 )
 
-// Watcher counts the new connections of each backend that are answered, and those that are not. It cannot know whether
-// a client was meant to be served, so it leaves it to the caller to decide whether a backend is broken. It does not see
-// packets that a firewall drops before IPVS. Only one goroutine may use it.
+// Watcher counts, for each backend, how many new connections are answered and how many are not. The caller decides
+// whether a backend is broken, because the Watcher cannot know whether an unanswered client was meant to be served. The
+// Watcher does not see packets that a firewall drops before IPVS. Only one goroutine may use it.
 type Watcher struct {
 	kernel Kernel
 	list   func() []Port
@@ -35,9 +36,11 @@ type Watcher struct {
 // Observation is what has happened at a port between two calls of Look.
 type Observation struct {
 	Port
-	// Backends has the Evidence for each backend. Backends without traffic may be missing.
+	// Backends says how the connections of each backend fared, such as how many were answered and how many failed.
+	// Backends without traffic may be missing.
 	Backends map[netip.Addr]Evidence
-	// ConntrackFull says that the node keeps dropping new connections before they get a backend.
+	// ConntrackFull is true if the node's conntrack table is so full that the node keeps dropping new connections
+	// before they get a backend.
 	ConntrackFull bool
 }
 
@@ -128,8 +131,8 @@ func (w *Watcher) readCounters() error {
 	return nil
 }
 
-// readConntrack returns the entries by VIP, and the fraction of the table that was read. Without new connections it
-// reads nothing.
+// readConntrack returns the conntrack entries, grouped by VIP, and the fraction of the table that was read. It reads
+// nothing if there were no new connections.
 func (w *Watcher) readConntrack() (byVIP map[netip.Addr][]model.ConntrackEntry, share float64, err error) {
 	vips := make([]netip.Addr, 0, len(w.ports))
 	isNeeded := false
