@@ -50,7 +50,8 @@ func (s *fragmenter) sync(ctx context.Context) {
 			from = fragmentThreshold(mtu)
 		}
 		pods++
-		// A few pods are enough, because all pods of a node have the same MTU.
+		// Checking the routes to a few pods is enough, because all pods of a node have the same MTU. The limit
+		// frontendsPerRound only serves as a small number here.
 		if pods == frontendsPerRound {
 			break
 		}

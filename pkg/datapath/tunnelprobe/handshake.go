@@ -16,15 +16,17 @@ import (
 type handshake struct {
 	// entry is true if client traffic for the frontend enters the cluster at the partner node.
 	entry bool
-	// failedBefore is true if the frontend failed in its last round. It then needs more attempts to pass without proof,
-	// so that one lost SYN does not hide the failure.
+	// failedBefore is true if the frontend's previous tunnel probe failed. Normally a handshake counts as working as
+	// soon as nothing shows that it is blocked. After a failure that takes several attempts, so that one lost SYN does
+	// not hide the failure.
 	failedBefore bool
 	answer       leg // the SYN-ACK, from this node to the partner
 	client       leg // the ACK, through the partner's firewalls
 }
 
-// leg records whether a handshake packet (the SYN-ACK or the ACK) has arrived. control records whether a SYN has
-// arrived on the same path, for comparison.
+// leg is the result for one handshake packet of a tunnel probe (the SYN-ACK or the ACK). passed is true if that packet
+// has arrived. control is true if a SYN has arrived on the same path, which shows that the path is open to TCP in
+// general.
 type leg struct{ passed, control bool }
 
 func (l leg) blocked() bool { return l.control && !l.passed }
@@ -34,16 +36,16 @@ func (l *leg) record(passed, control bool) {
 	l.control = l.control || control
 }
 
-// works reports whether the TCP handshake counts as working after made attempts: its packets have arrived, or nothing
-// shows that a stateful firewall blocks them.
+// works reports whether the TCP handshake counts as working: its packets have arrived, or nothing shows that a stateful
+// firewall blocks them. made is the number of attempts so far.
 func (h handshake) works(made int) bool {
 	proven := h.answer.passed && (h.client.passed || !h.entry)
 	return proven || !h.answer.blocked() && !h.client.blocked() && (!h.failedBefore || made >= maxAttempts/2)
 }
 
-// toPartner returns a packet from the VIP to the partner node. If the source port is probePort, the partner records the
-// packet's arrival. If it is the frontend's port, the partner rewrites the packet to look like a client's, to test its
-// own firewalls.
+// toPartner returns a probe packet from the VIP to the partner node. The source port tells the partner what to do with
+// it. With probePort, the partner records the packet's arrival. With the frontend's port, the partner rewrites the
+// packet to look like a client's, to test whether the partner's own firewalls let it through.
 func (p *probe) toPartner(port uint16, partner netip.Addr, proto model.Protocol, flags byte) packetSpec {
 	return packetSpec{netip.AddrPortFrom(p.Addr, port), netip.AddrPortFrom(partner, probePort), proto, flags}
 }

@@ -29,12 +29,13 @@ import (
 )
 
 const (
-	// probeInterval is the pause between two rounds on a node with backends. A shorter pause loads the partner nodes,
-	// and a longer one detects a broken tunnel later. A node without backends probes every idleInterval, so that a
-	// result is ready when it gets its first backend.
+	// probeInterval is the pause between two rounds of tunnel probes on a node with backends. A shorter pause puts more
+	// load on the nodes that send the probe packets, and a longer one detects a broken tunnel later. A node without
+	// backends probes every idleInterval, so that a result is ready when it gets its first backend.
 	probeInterval, idleInterval = 2 * time.Second, 30 * time.Second
-	// idleStartDelay is the pause before the first round of a node without backends. An earlier round would be wasted,
-	// because the other nodes are still programming the VIP, and a partner without the VIP sends nothing.
+	// idleStartDelay is the pause before a node without backends first probes its tunnels. An earlier probe would be
+	// wasted, because the other nodes are still programming the VIP, and they send no probe packets for a VIP that they
+	// do not know.
 	idleStartDelay = 500 * time.Millisecond
 	// retryInterval is the pause between two rounds while an IP family does not have a result yet, or the partner nodes
 	// do not reply.
@@ -90,14 +91,16 @@ func (r *Result) Probed(addr netip.Addr) bool {
 	return addr.Is4() && r.Probed4 || addr.Is6() && r.Probed6
 }
 
-// Open reports whether a tunnel endpoint of this node works for some frontend.
+// Open reports whether tunneled packets reach this node at the given tunnel endpoint: its IP family has been probed,
+// and no failure affects all frontends of that family.
 func (r *Result) Open(endpoint netip.Addr) bool {
 	return r.Probed(endpoint) && !slices.ContainsFunc(r.TunnelFailures, func(c model.TunnelFailure) bool {
 		return c.IPv6 == endpoint.Is6() && len(c.Frontends) == 0
 	})
 }
 
-// Prober probes the tunnels to this node, and is a partner in the probes of other nodes.
+// Prober tests whether tunneled packets from other nodes reach this node. It also sends such packets when other nodes
+// ask for them, to test their tunnels.
 type Prober struct {
 	config      Config
 	input       atomic.Pointer[probeInput]
@@ -134,8 +137,8 @@ func (pr *Prober) lane(is6 bool) lane {
 	return pr.lanes[0]
 }
 
-// Set gives the Prober the state that the node's nftables table currently implements, from which it takes the frontends
-// to probe. It does not block.
+// Set tells the Prober which frontends to probe. table is the node state that is currently programmed in nftables. Set
+// does not block.
 func (pr *Prober) Set(table model.NodeState, cluster Cluster) {
 	pr.input.Store(&probeInput{table, cluster})
 	for _, l := range pr.lanes {

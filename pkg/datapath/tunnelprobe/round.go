@@ -13,18 +13,21 @@ import (
 )
 
 const (
-	// maxAttempts is how often the packet for a frontend is sent before the frontend fails. The last attempt uses a
-	// small packet, to distinguish an MTU problem from a blocked tunnel. The pause between attempts doubles from
-	// firstPause to lastPause.
+	// maxAttempts is how many times the probe packet for a frontend is sent before its tunnel counts as broken. The
+	// last attempt uses a small packet, to distinguish an MTU problem from a blocked tunnel. The pause between attempts
+	// doubles from firstPause to lastPause.
 	maxAttempts           = 6
 	firstPause, lastPause = 100 * time.Millisecond, 800 * time.Millisecond
-	// replyTimeout is how long a node waits for the partner's reply. If it is too short, a slow partner looks
-	// unreachable. If it is too long, a dead partner delays the result.
+	// replyTimeout is how long a node waits for a reply from the partner, which is the node that it has asked to send
+	// probe packets. If it is too short, a slow partner looks unreachable. If it is too long, a dead partner delays the
+	// result.
 	replyTimeout = time.Second
-	// attemptTimeout is the age after which an attempt is ignored, for example after a stall of this process. It must
-	// be shorter than the time for which nftables keeps its probe records, or a packet that arrived would look lost.
+	// attemptTimeout is the longest time that one attempt of a tunnel probe may take. The result of a slower attempt,
+	// for example after a stall of this process, is ignored. The timeout must be shorter than the time for which
+	// nftables remembers that a probe packet arrived, or such a packet would look lost.
 	attemptTimeout = 10 * time.Second
-	// maxLostReplies is the number of lost replies after which a round ends without a result.
+	// maxLostReplies is how many requests to the partner node may go unanswered before a round of tunnel probes ends
+	// without a result.
 	maxLostReplies = 2
 	// maxSilentRounds is the number of consecutive rounds without a reply after which a live partner is reported as
 	// unreachable.
@@ -108,8 +111,8 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 		return pr.handleSilentPartner(w, f, partner, started)
 	}
 	f.silentRounds = 0
-	// Ignore the failure of a frontend that was removed during the round, or that did not get all its attempts because
-	// the partner does not know it yet.
+	// Ignore the failure of a frontend that was removed while it was being probed. Also ignore it if some attempts were
+	// skipped, because the node that should send the probe packets does not know the frontend yet.
 	current := pr.input.Load().targets(is6)
 	probes = slices.DeleteFunc(probes, func(p *probe) bool {
 		return !p.passed() && (p.attempts < maxAttempts ||
@@ -121,8 +124,8 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	return f.probed
 }
 
-// measureMTU records the MTU of this node's routes to the partner and to one other node. It serves as an estimate for
-// their routes to this node, which usually have the same MTU.
+// measureMTU estimates the MTU of other nodes' routes to this node. It records the MTU of this node's own routes to the
+// partner node and to one other node, because both directions usually have the same MTU.
 func (pr *Prober) measureMTU(w *probeInput, f *familyState, partner netip.Addr) {
 	for _, addr := range []netip.Addr{partner, firstOfFamily(w.TunnelPeers, f.endpoint.Is6())} {
 		if addr.IsValid() {
@@ -161,7 +164,8 @@ func (pr *Prober) sendUntilPassed(
 	return false
 }
 
-// attempt sends the packets of each probe in both directions. It reports whether the partner has replied.
+// attempt tries each probe once: this node sends its packets to the partner node, and the partner sends encapsulated
+// packets to this node. attempt records which of them arrived, and reports whether the partner has replied.
 func (pr *Prober) attempt(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, small bool,
 ) bool {
@@ -203,8 +207,9 @@ func (pr *Prober) attempt(
 	return replied
 }
 
-// sendSubstitute sends a different packet for the probes whose SYN-ACK was lost, to find out what is being filtered. It
-// splits the probes by whether that packet arrived.
+// sendSubstitute is called for the probes whose SYN-ACK did not reach the partner node. To find out what is being
+// filtered, it sends another kind of packet for each, which the function instead builds. It returns the probes whose
+// packet arrived, those whose packet was lost, and whether the partner has replied.
 func (pr *Prober) sendSubstitute(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, instead packetsFunc,
 ) (arrived, lost []*probe, replied bool) {
@@ -229,8 +234,8 @@ func (pr *Prober) sendSubstitute(
 // packetsFunc returns the packets that a probe sends to the partner.
 type packetsFunc func(p *probe, partner netip.Addr) []packetSpec
 
-// exchange sends the packets from the function own to the partner node, and asks the partner to send its encapsulated
-// packets to this node. It returns the partner's reply, or nil.
+// exchange calls the function own to build this node's packets for each probe, and sends them to the partner node. It
+// then asks the partner to send its encapsulated packets to this node. It returns the partner's reply, or nil.
 func (pr *Prober) exchange(
 	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, small bool, own packetsFunc,
 ) *reply {
