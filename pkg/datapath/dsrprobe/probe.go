@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// A server that does not reply is sent up to attempts SYNs, one every interval. Together they must stay below the
-	// two seconds that Probe promises.
+	// attempts is the most SYNs that are sent to a server that does not reply, and interval is the time between them.
+	// Their product must stay below two seconds, within which Probe promises to return.
 	attempts = 4
 	interval = 400 * time.Millisecond
 )

@@ -26,7 +26,8 @@ func networkOrder(value uint16) uint16 {
 	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, value))
 }
 
-// openSockets returns sockets that receive only the packets whose acknowledgment number starts with the token.
+// openSockets opens the sockets for one call of Probe. They receive only TCP packets whose acknowledgment number has
+// token in its upper 16 bits. Probe starts the sequence number of each SYN with token, so these are the replies.
 func openSockets(is4 bool, token uint16) (*sockets, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
