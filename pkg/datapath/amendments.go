@@ -8,22 +8,23 @@ import (
 
 // Apply does not always program the plan exactly as it is given. These amendments modify its VIPs, in this order:
 //
-//  1. A removed backend stays until its clients have been listed, so that they can be notified. The speaker does that
-//     before Apply: tickle.Tickler.KeepUntilListed.
+//  1. A removed backend stays in IPVS with weight 0 until its clients have been listed, so that they can be told that
+//     their connections have ended. The speaker makes this amendment before it calls Apply
+//     (tickle.Tickler.KeepUntilListed).
 //  2. A VIP that the kernel rejected keeps its current kernel state: excludeRejectedVIPs.
 //  3. IPVS keeps serving a frontend until the service proxy is ready for it: keepIPVSUntilServiceProxyReady.
 //  4. The backends of a released VIP are removed briefly, so that IPVS forgets their connections: removeBackendsToFlush.
 //  5. Backends that are host ports of this node are left out, because IPVS cannot reach them: withoutOwnHostPorts.
 //  6. IPVS changes that exceed the time budget wait for the next Apply: postponeChanges.
 //
-// The last two need results of the same Apply, so they come later in step.run. All other changes to step.want only add
-// facts that were read from the kernel, and do not modify the VIPs.
+// Amendments 5 and 6 depend on what the running Apply finds out, so step.run makes them later than the others. All
+// other changes to step.want only add facts that were read from the kernel, and do not modify the VIPs.
 
 // amendment returns a modified copy of the wanted state, and the time at which Apply must run again even if the plan is
 // unchanged. The time is zero if no further Apply is needed.
 type amendment func(model.NodeState) (model.NodeState, time.Time)
 
-// amendPlan makes the amendments that do not depend on the results of this Apply, so they run before any kernel write.
+// amendPlan makes those amendments to the wanted state that can be decided before this Apply writes to the kernel.
 func (s *step) amendPlan() {
 	s.amend(s.excludeRejectedVIPs)
 	s.amend(s.keepIPVSUntilServiceProxyReady)

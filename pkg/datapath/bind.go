@@ -55,8 +55,8 @@ func (s *step) unbindUnwantedVIPs(have []model.Binding) {
 	)
 }
 
-// boundAtOnce is how many VIPs are bound in one batch before they are announced. Binding holds mu, so the value also
-// limits how long Refresh has to wait.
+// boundAtOnce is how many VIPs are bound in one batch before they are announced. The mutex Datapath.mu is held during a
+// batch, so the value also limits how long Refresh has to wait before it can extend the address lifetimes.
 const boundAtOnce = 64
 
 // bindAndAnnounceVIPs binds and announces the wanted VIPs. It skips VIPs whose nftables rules or IPVS services have
@@ -87,8 +87,8 @@ func (s *step) bindChunk(bound, missing []model.Binding) []model.Binding {
 	defer s.mu.Unlock()
 	lifetime := s.lifetime()
 	if lifetime <= 0 {
-		// This node may no longer announce VIPs (AnnounceUntil has passed), so bind nothing. The next plan will not
-		// contain these VIPs.
+		// The time for which the election allows this node to announce VIPs (AnnounceUntil) has passed, so bind
+		// nothing. The next plan will not contain these VIPs.
 		return bound
 	}
 	if taken := s.lastHoldersOfSNATVIPs(missing); len(taken) > 0 {
@@ -113,9 +113,10 @@ func (s *step) bindChunk(bound, missing []model.Binding) []model.Binding {
 	return bound
 }
 
-// queueReturnedVIPs queues the restored VIPs for FlushLocalConnections. Connections that began while a VIP was missing
-// have conntrack entries without SNAT, and would hang. If Refresh ran late, the prolonged VIPs are queued too, because
-// they may have expired just before Refresh added them again. The caller holds mu.
+// queueReturnedVIPs makes the next FlushLocalConnections delete the stale conntrack entries of the VIPs that Refresh
+// has bound again (restored). Connections that began while a VIP was missing have conntrack entries without SNAT, and
+// would hang. If Refresh ran after the address lifetimes had ended, the VIPs whose lifetimes it extended (prolonged)
+// are included too, because they may have been missing for a moment. The caller holds mu.
 func (d *Datapath) queueReturnedVIPs(prolonged, restored []model.Binding) {
 	if late := !d.livesUntil.IsZero() && time.Now().After(d.livesUntil); late {
 		restored = slices.Concat(restored, prolonged)
@@ -140,8 +141,8 @@ func (s *step) lastHoldersOfSNATVIPs(bindings []model.Binding) map[netip.Addr][]
 	return taken
 }
 
-// reportAlreadyBound sets Outcome.Bound to the wanted VIPs that were bound before this Apply. These VIPs stay announced
-// although the write to nftables has failed.
+// reportAlreadyBound sets Outcome.Bound to the wanted VIPs that were bound before this Apply. It is called after a
+// failed write of the nftables table, because these VIPs stay announced despite the failure.
 func (s *step) reportAlreadyBound(have []model.Binding) {
 	s.outcome.Bound = intersect(s.want.Bindings, have)
 }

@@ -16,7 +16,7 @@ const (
 // runs, and then takes effect in the following Apply.
 func (d *Datapath) Invalidate(layers ...Layer) { d.lowerValidity(cacheStale, layers...) }
 
-// lowerValidity lowers the cache validity of some layers to at most limit.
+// lowerValidity sets the cache validity of the given layers to limit, unless it is already lower.
 func (d *Datapath) lowerValidity(limit cacheValidity, layers ...Layer) {
 	d.knownMu.Lock()
 	defer d.knownMu.Unlock()
@@ -25,8 +25,8 @@ func (d *Datapath) lowerValidity(limit cacheValidity, layers ...Layer) {
 	}
 }
 
-// takeValidity returns the cache validity of each layer for an Apply that begins. The caches count as valid
-// afterwards, unless the Apply fails or Invalidate is called meanwhile.
+// takeValidity is called at the start of an Apply, and returns the cache validity of each layer. It then marks all
+// caches as valid for the following Apply. They stay valid unless this Apply fails or Invalidate is called.
 func (d *Datapath) takeValidity() map[Layer]cacheValidity {
 	d.knownMu.Lock()
 	defer d.knownMu.Unlock()

@@ -2,9 +2,9 @@ package datapath
 
 import "slices"
 
-// queueDeadBackends queues the backends that are newly marked as dead, so that FlushLocalConnections deletes their
-// unanswered conntrack entries. It skips VIPs that this node does not serve, because the node has no connections for
-// them.
+// queueDeadBackends queues the backends whose node has newly been found dead, so that FlushLocalConnections deletes the
+// conntrack entries of the connections that they never answered. It skips VIPs that this node does not serve, because
+// the node has no connections for them.
 func (s *step) queueDeadBackends() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

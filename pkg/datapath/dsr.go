@@ -11,9 +11,10 @@ import (
 // answers the client directly. So it needs the VIP as a local address, on a dummy device that answers no ARP or
 // NDP.
 
-// addDSRAddresses adds the VIPs for which this node becomes a DSR backend to the dummy device. It runs before an old
-// holder unbinds a VIP, so that the node accepts packets from the next holder without a gap. A VIP that is not in the
-// nftables table yet is added later, because all ports of the node would be reachable at that address.
+// addDSRAddresses adds the VIPs for which this node becomes a DSR backend to the dummy device. It runs before this node
+// unbinds the VIPs that it no longer holds, so that the node accepts packets from the next holder without a gap. A VIP
+// that is not in the nftables table yet is left for syncDSRAddresses, because without the table's rules all ports of
+// the node would be reachable at that address.
 func (s *step) addDSRAddresses() {
 	if s.applied == nil {
 		return
@@ -39,9 +40,10 @@ func (s *step) syncDSRAddresses() {
 	}
 }
 
-// awaitsOwnVIP reports whether this node must keep the DSR address of a backend for now. That is the case if the node
-// has become the VIP's holder or a BGP announcer but has not bound the VIP yet, for example because IPVS used up its
-// time budget. Without the address, the node would send the previous holder's packets back until their TTL expires.
+// awaitsOwnVIP reports whether a VIP must stay on the dummy device for DSR although the plan no longer puts it there.
+// That is the case if this node is to hold the VIP or announce it by BGP, but has not bound the VIP yet, for example
+// because this Apply ran out of time for IPVS changes. The previous holder still forwards packets to this node. Without
+// the address, the node would send them back, and they would circle until their TTL expires.
 func (s *step) awaitsOwnVIP(backend model.DSRBackend) bool {
 	vip := s.want.VIPs.Find(backend.Addr)
 	if vip == nil || !vip.HasOwnDSRBackend || len(vip.DSRBackends) > 0 {

@@ -12,7 +12,8 @@ import (
 )
 
 // The holder sees only one direction of a DSR connection, so conntrack only costs time and memory for the frontends in
-// model.VIP.DSRFrontends. Such a frontend skips conntrack (notrack) once UpdateNotrack has ruled out both of these:
+// model.VIP.DSRFrontends. Such a frontend skips conntrack (notrack) once UpdateNotrack has found that neither of the
+// following exists:
 //   - Connections that IPVS masqueraded before the frontend switched to DSR. They need conntrack until they end.
 //   - A firewall with rules that match new connections, which would miss untracked packets.
 //
@@ -27,7 +28,7 @@ type notrackState struct {
 // notrackDecision says whether a frontend may skip conntrack. The decision is discarded as soon as the frontend stops
 // using DSR, even briefly.
 type notrackDecision struct {
-	vip     *model.VIP // as the last Apply wanted it
+	vip     *model.VIP // the frontend's VIP in the wanted state of the last Apply
 	allowed bool
 }
 
@@ -66,7 +67,7 @@ func (d *Datapath) UpdateNotrack() error {
 	}
 	firewallNeedsIt, err := d.kernel.Table.FirewallUsesConntrack()
 	// applied has the VIPs as they are in the kernel. IPVS may lag behind the wanted state and still masquerade, so a
-	// frontend may start to skip conntrack only once its wanted VIP is applied.
+	// frontend may start to skip conntrack only once the kernel has the wanted state of its VIP.
 	var applied model.VIPs
 	var nated map[netip.AddrPort]bool
 	if expected := d.expectation(); pending && expected != nil && !firewallNeedsIt && err == nil {

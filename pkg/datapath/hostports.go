@@ -12,16 +12,18 @@ import (
 
 // A bound VIP is a local address. So if a pod has a hostPort with the same number as a VIP port that the service proxy
 // serves, the hostPort's DNAT rule could take that port's connections (see nftables/rules/hostports.nft). The node
-// detects host ports by sending itself probe packets, before it binds a VIP and in Check.
+// detects host ports by sending itself probe packets. It does so before it binds a VIP, and repeatedly in
+// Datapath.Check.
 
 // hostPorts is the result of the last probe for host ports.
 type hostPorts struct {
-	probes []model.Frontend // the probed ports: this node's own backends, and service proxy ports at its addresses
+	probes []model.Frontend // the addresses and ports that were probed, as returned by hostPortProbes
 	found  []model.Frontend // the host ports that were found, each with the DNAT target as its address
 }
 
-// possibleRedirects yields every redirect to a NodePort that a VIP would need if a host port collided with one of its
-// frontends. It yields one for each of this node's NodePort addresses in the VIP's family.
+// possibleRedirects yields the redirects that the VIPs may need. If a host port has the same number as a frontend of
+// the service proxy, a redirect sends the frontend's connections to its NodePort, so that the host port cannot capture
+// them. Each redirect is yielded once for each of this node's NodePort addresses in the VIP's family.
 func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
 	return func(yield func(*model.VIP, model.HostPortRedirect) bool) {
 		for _, node := range state.NodePortAddresses {
@@ -60,7 +62,8 @@ func (s *step) addKnownHostPortRedirects() {
 	s.withOwnHostPorts = s.want.VIPs
 	s.want.VIPs = s.withoutOwnHostPorts(s.withOwnHostPorts)
 	s.setHostPortRedirects()
-	// IPVS has not been changed yet, so also keep the redirects that the previous backend weights need.
+	// IPVS still has the backend weights of the last Apply. So also keep the redirects to those host ports of this node
+	// that get connections under the old weights.
 	s.redirectToOwnHostPorts(s.before)
 }
 
@@ -110,8 +113,9 @@ func portOf(f model.Frontend) model.Frontend {
 	return f
 }
 
-// unrelatedPods returns those pods behind host ports that are not endpoints of the VIP, and so must not get its
-// connections. It returns none if this node is a DSR backend of the VIP, because any host port may then serve the VIP.
+// unrelatedPods gets the addresses of pods that have a host port, and returns those that are not endpoints of the VIP.
+// These pods must not get the VIP's connections. It returns none if this node is a DSR backend of the VIP, because any
+// host port may then serve the VIP.
 func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 	if len(vip.DSRBackends) > 0 {
 		return nil

@@ -11,26 +11,31 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// A Service with many ports and pods can keep IPVS busy all the time. Take 10 ports and 1,000 pods that change
-// every 15 s. They need more than 1,000 writes a second. The scheduler mh computes its hash table again for each write.
+// A Service with many ports and pods can keep IPVS busy all the time. For example, a Service with 10 ports and 1,000
+// pods that change every 15 s needs more than 1,000 writes a second, and the mh scheduler recomputes its hash table for
+// each write.
 //
-// Other VIPs must not wait for such a Service. So each Apply has a time budget for IPVS. The next Apply follows at
-// once. VIPs that used the least time in the last minute go first. Among equal VIPs, takeovers go first. During a
+// Other VIPs must not wait for such a Service. So each Apply may spend only a limited time, its budget, on IPVS
+// changes. The remaining changes are left to the next Apply, which follows at once. The VIPs whose changes took the
+// least time in the last minute go first. If the times are equal, VIPs that this node is taking over go first. During a
 // takeover, the other VIPs have a smaller budget.
 
 const (
 	// ipvsBudget is how long one Apply may spend changing IPVS services. If it is too long, a large Service delays the
 	// changes of other VIPs. If it is too short, a large change needs many calls of Apply.
 	ipvsBudget = 100 * time.Millisecond
-	// budgetBesideTakeover replaces ipvsBudget for other VIPs while a VIP waits to be bound.
+	// budgetBesideTakeover is how long one Apply may spend on the IPVS changes of other VIPs while this node is taking
+	// over a VIP. It is shorter than ipvsBudget, so that the new VIP is bound soon.
 	budgetBesideTakeover = 10 * time.Millisecond
-	// maxBudget is the upper limit for the budget, which budgetDeadlines raises above ipvsBudget on a busy node.
+	// maxBudget is the longest time that one Apply may spend changing IPVS services. On a busy node, the function
+	// budgetDeadlines allows more than ipvsBudget, up to this limit.
 	maxBudget = time.Second
-	// writesPerClockCheck is the number of writes between two checks of the clock. A write takes up to a
-	// millisecond.
+	// writesPerClockCheck is the number of IPVS writes after which Apply checks again whether its time for IPVS changes
+	// is used up. A write takes up to a millisecond.
 	writesPerClockCheck = 8
-	// writesOfNewService replaces writesPerClockCheck for the first writes of a new virtual service. These writes are
-	// faster, and take effect together (see ipvs.AddsHashedService).
+	// writesOfNewService is how many of the first writes for a new virtual service are made before Apply checks whether
+	// its time is used up. It is larger than writesPerClockCheck, because these writes are faster, and take effect
+	// together (see ipvs.AddsHashedService).
 	writesOfNewService = 64
 	// usageWindow is how often the IPVS time that each VIP has used (ipvsProgress.spent) is reset. VIPs that used less
 	// time in the window are programmed first.
@@ -51,7 +56,7 @@ type ipvsProgress struct {
 type vipChanges struct {
 	addr     netip.Addr
 	changes  []serviceChange
-	takeover bool // the VIP waits to be bound
+	takeover bool // true if this node is taking over the VIP and has not bound it yet
 	backends int
 }
 
@@ -83,7 +88,7 @@ func (s *step) groupByVIP(changes []serviceChange, have []model.Binding) (out []
 	return out
 }
 
-// rank is 0 for takeovers, which come first.
+// rank returns the sort key that puts VIPs that this node is taking over (0) before other VIPs (1).
 func (c vipChanges) rank() int {
 	if c.takeover {
 		return 0
@@ -93,8 +98,9 @@ func (c vipChanges) rank() int {
 
 func anyAddress(netip.Addr) bool { return true }
 
-// takeovers returns the VIPs that this Apply is going to bind. It omits a VIP that an earlier Apply failed to bind. The
-// kernel may reject that VIP forever, and it must not keep shrinking the budget of the other VIPs.
+// takeovers returns the VIPs that this Apply is going to bind. It omits a VIP that an earlier Apply failed to bind.
+// During a takeover, the other VIPs get less time for their IPVS changes, and a VIP that the kernel rejects forever
+// must not slow them down forever.
 func (s *step) takeovers(have []model.Binding) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	if s.bindingsUnchanged {
@@ -134,7 +140,7 @@ func (s *step) syncIPVS(have []model.Binding) {
 	var postponed model.VIPs
 	for _, vip := range queue {
 		until := untilOthers
-		if !s.synced { // there is no time budget until the holders are known
+		if !s.synced { // IPVS changes have no time limit until it is known which node holds each VIP
 			until = time.Time{}
 		} else if vip.takeover {
 			until = untilTakeovers
@@ -152,9 +158,10 @@ func (s *step) syncIPVS(have []model.Binding) {
 	s.amend(s.excludeRejectedVIPs)
 }
 
-// budgetDeadlines returns when this Apply must stop changing IPVS, for VIPs that are being taken over and for the other
-// VIPs. If the last Apply postponed changes, the budget grows to the time that has passed since then. IPVS thus gets
-// half of the time, so that even a busy node eventually finishes the changes.
+// budgetDeadlines returns two times at which this Apply must stop changing IPVS: one for the VIPs that this node is
+// taking over, and one for the other VIPs. If the last Apply postponed changes, this Apply may spend as much time on
+// IPVS as has passed since then, up to maxBudget. IPVS changes thus get half of the total time, so that even a busy
+// node eventually finishes them.
 func (s *step) budgetDeadlines(have []model.Binding) (takeovers, others time.Time) {
 	now := time.Now()
 	budget := ipvsBudget
@@ -169,8 +176,8 @@ func (s *step) budgetDeadlines(have []model.Binding) (takeovers, others time.Tim
 	return takeovers, others
 }
 
-// splitRemovals returns the removals of virtual services and the other changes. The budget never postpones a
-// removal, which takes one write.
+// splitRemovals returns the removals of virtual services and the other changes. A removal takes only one write, so it
+// is made even if this Apply has no time left for IPVS changes.
 func splitRemovals(changes []serviceChange) (removed, rest []serviceChange) {
 	for _, change := range changes {
 		if len(change.want) == 0 {
@@ -216,7 +223,7 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 }
 
 // isOver reports whether the deadline until is set and has passed. Once it has passed, isOver no longer reads the
-// clock, because thousands of VIPs may still follow.
+// clock, because it may still be called for thousands of VIPs.
 func (d *ipvsProgress) isOver(until time.Time) bool {
 	if d.checkedAt.Before(until) {
 		d.checkedAt = time.Now()
@@ -227,7 +234,8 @@ func (d *ipvsProgress) isOver(until time.Time) bool {
 // writeIPVS applies changes until the deadline has passed, and returns how many of them it attempted.
 func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err error) {
 	if slices.ContainsFunc(changes, func(c ipvs.Change) bool { return c.Op == ipvs.DeleteBackend || c.Op == ipvs.DeleteService }) {
-		// Enable expire_nodest_conn here too, because a repair can delete backends although the plan is unchanged.
+		// Set the sysctl expire_nodest_conn, so that the kernel ends the connections of deleted backends. syncIPVS does
+		// that only if the plan has changed, but a repair can also delete backends.
 		s.expireConnections()
 	}
 	for tried < len(changes) {

@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// changedVirtualServices lists the frontends whose IPVS virtual services must change. Without a valid cache it
-// reads and compares all virtual services. Otherwise it compares with the last Apply, so that one change costs
-// the same at any size of the IPVS table.
+// changedVirtualServices lists the frontends whose IPVS virtual services must change. Without a valid cache it reads
+// and compares all virtual services. Otherwise it compares the wanted state with the state that the last Apply left, so
+// that the cost of a change does not depend on the size of the IPVS table.
 func (s *step) changedVirtualServices() ([]serviceChange, error) {
 	if s.cache[LayerIPVS] == cacheValid {
 		changes := diffVirtualServices(s.applied.VIPs, s.want.VIPs)
@@ -38,9 +38,9 @@ func (s *step) changedVirtualServices() ([]serviceChange, error) {
 	}), nil
 }
 
-// ipvsWritesFor returns the IPVS writes that a frontend needs. It reads the frontend's virtual service first,
-// unless the last Apply ran out of time in the middle of this frontend. Reading a thousand backends takes as
-// long as a hundred writes.
+// ipvsWritesFor returns the IPVS writes that a frontend needs. It first reads the frontend's virtual service from the
+// kernel. If the last Apply ran out of time in the middle of this frontend, it skips the read and continues from the
+// remembered state, because reading a thousand backends takes as long as a hundred writes.
 func (s *step) ipvsWritesFor(change *serviceChange) ([]ipvs.Change, error) {
 	if s.cache[LayerIPVS] != cacheValid {
 		writes := ipvs.Diff(change.want, change.have, anyAddress)

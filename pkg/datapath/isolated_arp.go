@@ -21,7 +21,8 @@ type arpAddresses struct {
 	mu     sync.Mutex
 	wanted map[netip.Addr]bool
 	// stillServed are the wanted VIPs whose ports IPVS in the datapath's namespace still serves. Binding such a VIP on
-	// the host would divert its packets before kube-proxy is ready, so bind skips it until kube-proxy has bound it.
+	// the host would divert its packets before kube-proxy is ready, so the method bind skips the VIP until kube-proxy
+	// has bound it.
 	stillServed map[netip.Addr]bool
 	bound       map[netip.Addr]model.Binding
 }

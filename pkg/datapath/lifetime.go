@@ -11,19 +11,25 @@ import (
 )
 
 const (
-	// Refresh is due when at most refreshBefore is left of the VIPs' address lifetimes. If that is too short, the
-	// addresses expire when the speaker is briefly busy. If the node may announce VIPs for much longer, Refresh is
-	// already due when the lifetimes end refreshLag before that deadline, so that the VIPs survive an equally long
-	// stall of the speaker. A larger refreshBefore or a smaller refreshLag costs more netlink writes.
+	// refreshBefore and refreshLag decide when Refresh must extend the address lifetimes of the VIPs.
+	//
+	// A refresh is due when at most refreshBefore is left of the lifetimes. If refreshBefore is too short, the
+	// addresses expire when the speaker is briefly busy.
+	//
+	// A refresh is also due when the election allows this node to announce VIPs for at least refreshLag beyond the end
+	// of the lifetimes. The VIPs thus survive a stall of the speaker for almost as long as the election allows.
+	//
+	// A larger refreshBefore or a smaller refreshLag costs more netlink writes.
 	refreshBefore, refreshLag = 2 * time.Second, 1500 * time.Millisecond
 	// LongLifetime is the address lifetime of a VIP that no other node could take over. If it is too short, the VIP
-	// disappears during a stall or a crash of the speaker (script fault-only-candidate-stalls). If it is too long and
-	// the only pod moves to another node meanwhile, this node keeps answering for a VIP without a backend (script
-	// fault-only-pod-leaves).
+	// disappears during a stall or a crash of the speaker (see the e2e script fault-only-candidate-stalls). If it is
+	// too long and the only pod moves to another node meanwhile, this node keeps answering for a VIP without a backend
+	// (see the e2e script fault-only-pod-leaves).
 	LongLifetime = 30 * time.Second
-	// longestLifetime replaces LongLifetime where the VIP is unlikely to move to another node. After a graceful stop
-	// the node is healthy, and may need this long to pull the next speaker's image (TestOrdinaryDays). With
-	// fairlead-lb, only an edit of lb.yaml can add a second host.
+	// longestLifetime is used instead of LongLifetime in two cases in which the VIP is unlikely to move to another
+	// node. The first is a graceful stop of the speaker: the node is healthy, and may need this long to pull the next
+	// speaker's image (see TestOrdinaryDays). The second is fairlead-lb, where a second host can appear only through an
+	// edit of lb.yaml.
 	longestLifetime = 2 * time.Minute
 )
 
@@ -49,9 +55,10 @@ func (d *Datapath) longLifetime() time.Duration {
 	return LongLifetime
 }
 
-// prolong sets the lifetime of bound VIPs. The VIPs in d.longLived get at least longLifetime. An isolated datapath has
-// one lifetime for all VIPs, and uses the short one unless all are long-lived, because a standby cannot take over until
-// this node stops answering for the VIP (TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
+// prolong sets the lifetime of bound VIPs. The VIPs in d.longLived get at least longLifetime. In an isolated datapath
+// all VIPs share one lifetime, so they get longLifetime only if all of them are in d.longLived. Otherwise the long
+// lifetime would delay a failover, because another node cannot take over a VIP until this node stops answering for it
+// (see TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
 func (d *Datapath) prolong(bindings []model.Binding, lifetime, longLifetime time.Duration) error {
 	isLong := func(b model.Binding) bool { return d.longLived[b.Addr] }
 	isShort := func(b model.Binding) bool { return !isLong(b) }
@@ -78,8 +85,9 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	if err != nil {
 		return nil, true, err
 	}
-	// Reset livesUntil while no VIP is bound. Otherwise the first Refresh of the next VIP would count as late, and
-	// flush its connections again (TestAReturningHolderFlushesItsConnectionsOnlyOnce).
+	// Reset livesUntil while no VIP is bound. Otherwise the first Refresh after the next VIP is bound would see a time
+	// in the past, assume that the VIP had expired, and delete its conntrack entries a second time (see
+	// TestAReturningHolderFlushesItsConnectionsOnlyOnce).
 	if len(d.bound) == 0 {
 		d.livesUntil = time.Time{}
 	}
@@ -145,9 +153,10 @@ func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration)
 }
 
 // lifetime returns the address lifetime for VIPs: the time for which this node may still announce them, in whole
-// seconds because the kernel counts seconds. It rounds down, because the kernel may remove an address a second late.
-// But it rounds up below two seconds, so that a busy speaker need not refresh within one second while a renewal of its
-// heartbeat is in flight. That is safe because other nodes wait for the longer LeaseDuration.
+// seconds because the kernel counts seconds. It rounds down, because the kernel may remove an address a second late. If
+// less than two seconds are left, it rounds up instead. Otherwise a busy speaker would have to refresh the addresses
+// within one second while it waits for the renewal of its heartbeat. Rounding up is safe, because other nodes wait for
+// LeaseDuration, which is longer, before they take over.
 func (d *Datapath) lifetime() time.Duration {
 	switch left := d.remainingAnnounceTime(); {
 	case left <= 0:

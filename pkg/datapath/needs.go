@@ -23,7 +23,8 @@ func (s *step) limitToNeeds() {
 		return
 	}
 	s.needs = &needs
-	// Apply the sysctls again. With cacheUnknown instead of cacheStale, the changes are not reported as repairs.
+	// The needed features have changed, so make this Apply set the sysctls again. Use cacheUnknown, because with
+	// cacheStale the writes would be reported as repairs of another program's changes.
 	s.cache[LayerSysctls] = cacheUnknown
 	s.sysctls.Lock()
 	defer s.sysctls.Unlock()

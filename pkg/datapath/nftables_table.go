@@ -48,16 +48,16 @@ func (s *step) dropObsoleteVIPs(ctx context.Context) {
 
 // transitionTable returns the content that the nftables table has while this Apply changes IPVS. Obsolete VIPs stay in
 // the table until their virtual services are gone. A new port of a bound VIP stays closed until its virtual service
-// exists, because the host itself may listen on the port. A port whose virtual service the last Apply postponed stays
-// closed, too. Otherwise each Apply would open and close the port.
+// exists, because the host itself may listen on the port. A port also stays closed if the last Apply ran out of time
+// before it could add the port's virtual service. Otherwise each Apply would open the port and close it again.
 func (s *step) transitionTable(have []model.Binding) model.NodeState {
 	var changing model.VIPs
 	for old, vip := range s.want.VIPs.Since(s.table.VIPs) {
 		if vip == nil {
 			continue
 		}
-		// In the first Apply after a restart (applied is nil), no port is held back, because the previous speaker has
-		// already opened the ports.
+		// A new port is kept closed only if clients can reach the VIP. In the first Apply after a restart (s.applied is
+		// nil), all ports are left open, because the previous speaker has already opened them.
 		reachable := s.applied != nil &&
 			(model.Binds(have, vip.Addr) || s.waiting[vip.Addr] || s.hasRoutedVIP(vip.Addr))
 		var services []model.VirtualService
@@ -65,13 +65,14 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 		for _, service := range vip.VirtualServices {
 			was, exists := old.VirtualService(service.Frontend)
 			if service.Mark != 0 && len(s.table.VIPs) > 0 && !was.TakesConnections() {
-				// Set no firewall mark until the marked service has backends in the kernel. Until then, IPVS uses the
-				// virtual service with the VIP's address.
+				// This virtual service is selected by a firewall mark, and has no backends in the kernel yet. Leave its
+				// backends out, so that nftables does not mark packets for it. IPVS meanwhile handles the packets with
+				// the virtual service that has the VIP's address.
 				service.Backends = nil
 			}
 			// If this node was a DSR backend, the previous holder still sends it packets although the VIP is not bound
-			// here. Close the new port in that case too, because IPVS would reject them until the virtual service is
-			// complete.
+			// here. Keep the new port closed in that case too, because IPVS would reject these packets until the
+			// virtual service is complete.
 			getsPackets := reachable || old.IsDSRBackend(service.Frontend)
 			if exists || !getsPackets || service.Mark != 0 {
 				services = append(services, service)
@@ -80,7 +81,9 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 			}
 		}
 		vip = vip.WithVirtualServices(services)
-		// Keep diverting SYNs for the old frontends too, until IPVS has set the weight of the terminating pods to 0.
+		// During a drain, the SYNs for the frontends in DivertedSYNs go to a separate virtual service. Keep that in
+		// place for the frontends that are leaving the list, until IPVS has set the weight of the terminating pods to
+		// 0.
 		if old != nil {
 			both := slices.Concat(vip.DivertedSYNs, old.DivertedSYNs)
 			vip.DivertedSYNs = slices.Compact(model.Sorted(both, model.Frontend.Compare))
@@ -97,8 +100,8 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 	return state
 }
 
-// tableState returns the content of the nftables table for the wanted state, plus the leaving VIPs with all ports
-// closed.
+// tableState returns the content of the nftables table for the wanted state, and adds the VIPs in the list leaving,
+// with all their ports closed.
 func (s *step) tableState(leaving []netip.Addr) model.NodeState {
 	return model.NodeState{VIPs: s.want.VIPs.With(model.Closed(leaving...)...), Shared: s.want.Shared}
 }
@@ -135,8 +138,9 @@ func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
 	return nil
 }
 
-// sameForIsolatedHost reports whether state leaves the host side of an isolated datapath unchanged. nftables.Equal
-// compares only what the inner table contains, and so misses these fields.
+// sameForIsolatedHost reports whether an isolated datapath needs the same setup in the host's network namespace for
+// state as for the current table. The function nftables.Equal does not cover this, because it compares only the content
+// of the table in the datapath's namespace.
 func (s *step) sameForIsolatedHost(state model.NodeState) bool {
 	return slices.Equal(s.table.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) &&
 		(!s.kernel.Isolated || slices.Equal(s.table.VIPs.AwaitingServiceProxy(), state.VIPs.AwaitingServiceProxy()))

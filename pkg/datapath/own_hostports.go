@@ -10,9 +10,10 @@ import (
 )
 
 // IPVS delivers a packet for an address of this node straight to a socket, bypassing the DNAT rules of host ports. So
-// IPVS cannot reach a backend that is a host port of the same node. While another backend takes connections, the node
-// leaves its own host port out, as it does with its own NodePort. Otherwise an nftables rule redirects all new
-// connections to the host port before IPVS sees them. Neither method needs the address of the pod.
+// IPVS cannot reach a backend that is a host port of the same node. If the virtual service has another backend that
+// takes connections, the node sends no connections to its own host port, just as it sends none to its own NodePort. If
+// there is no other backend, an nftables rule redirects all new connections to the host port before IPVS sees them.
+// Neither method needs the address of the pod.
 
 // possibleOwnHostPorts yields the backends on this node that must be probed because they may be host ports. It yields
 // none for fairlead-lb: on its hosts such ports mostly belong to Docker, and IPVS reaches them through the socket of
@@ -54,9 +55,10 @@ func (s *step) isActiveHostPort(vip *model.VIP, own model.OwnBackend) bool {
 	return slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Addr == own.Backend && b.Weight > 0 })
 }
 
-// withoutOwnHostPorts takes this node's host ports out of each virtual service in which another backend takes
-// connections, because IPVS cannot reach them. A backend to which other nodes forward packets by DSR stays, because two
-// nodes would otherwise pass these packets back and forth.
+// withoutOwnHostPorts stops IPVS from sending connections to backends that are host ports of this node, because IPVS
+// cannot reach them. It changes only virtual services in which another backend takes connections. It keeps a backend to
+// which other nodes forward packets by DSR, because this node would otherwise forward these packets again, and two
+// nodes would pass them back and forth.
 func (s *step) withoutOwnHostPorts(vips model.VIPs) model.VIPs {
 	var changed model.VIPs
 	for vip, own := range s.possibleOwnHostPorts(vips) {
@@ -74,7 +76,8 @@ func (s *step) withoutOwnHostPorts(vips model.VIPs) model.VIPs {
 	}
 	for i, vip := range changed {
 		if last := s.before.Find(vip.Addr); reflect.DeepEqual(last, vip) {
-			// Reuse the previous pointer, because each layer skips a VIP whose pointer is unchanged.
+			// The VIP is the same as in the last Apply. Reuse the previous pointer, because the code for nftables and
+			// IPVS compares pointers to skip unchanged VIPs.
 			changed[i] = last
 		}
 	}

@@ -9,14 +9,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// localPods caches the state of the policy loop (see ensurePolicyLoop) and the interfaces of this node's pods.
+// localPods caches the interfaces of this node's pods, and the state of the policy loop. The policy loop is a detour
+// through a veth pair that makes NetworkPolicies apply to connections from IPVS to these pods.
 type localPods struct {
-	wanted   []netip.Addr // the argument of the last EnsurePolicyLoop
+	wanted   []netip.Addr // the pods that were passed to the last call of EnsurePolicyLoop
 	loop     model.PolicyLoop
 	bypass   error // why some of the wanted pods are not in the policy loop, and so bypass NetworkPolicies
-	rejected bool  // the kernel rejected the nftables rules of the policy loop
+	rejected bool  // true if the kernel rejected the nftables rules of the policy loop
 
-	hasPlaceholder bool // AddLoopPlaceholder has succeeded since the last EnsurePolicyLoop
+	hasPlaceholder bool // true if AddLoopPlaceholder has succeeded since the last EnsurePolicyLoop
 
 	links      []string
 	linksKnown bool
@@ -52,9 +53,10 @@ func (s *step) ensurePolicyLoop(ctx context.Context) {
 	}
 }
 
-// addLoopPlaceholder adds the placeholder address that the policy loop's device needs. It must run after the nftables
-// table is written, because the table drops packets to that address. If it fails, the policy loop is turned off, and
-// IPVS sends to the pods directly.
+// addLoopPlaceholder adds a link-local IPv4 address to the veth of the policy loop (the detour that makes
+// NetworkPolicies apply), because the reverse path filter requires the device to have an address. It must run after the
+// nftables table is written, because only the table's rules keep that address from being reachable. If it fails, the
+// policy loop is turned off, and IPVS sends to the pods directly.
 func (s *step) addLoopPlaceholder() {
 	known := &s.localPods
 	if len(known.loop.Pods) == 0 || known.hasPlaceholder {
@@ -97,8 +99,9 @@ func (s *step) podLinks(needed bool) []string {
 	return links
 }
 
-// configurePolicyLoop programs the devices, routes and sysctls of the policy loop. If the kernel has rejected the
-// loop's nftables rules before, it validates them again, and leaves the loop off if they still fail.
+// configurePolicyLoop programs the devices, routes and sysctls of the policy loop, the detour that makes
+// NetworkPolicies apply to connections from IPVS to local pods. If the kernel has rejected the loop's nftables rules
+// before, it validates them again, and leaves the loop off if they still fail.
 func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (model.PolicyLoop, error) {
 	var rejected error
 	if len(pods) > 0 && s.localPods.rejected {
@@ -123,9 +126,10 @@ func (s *step) configurePolicyLoop(ctx context.Context, pods []netip.Addr) (mode
 	return loop, err
 }
 
-// disableRejectedPolicyLoop runs after a failed write of the nftables table. If the rules of the policy loop are the
-// cause, it turns the policy loop off and returns true. The rules are not validated before the first write, because
-// that would delay the first pod on every node.
+// disableRejectedPolicyLoop runs after a failed write of the nftables table. If the kernel rejects the rules of the
+// policy loop (the detour that makes NetworkPolicies apply), it turns the policy loop off and returns true. The rules
+// are validated only after a failure, because validating them in advance would delay the traffic to the first pod on
+// every node.
 func (s *step) disableRejectedPolicyLoop(ctx context.Context) bool {
 	known := &s.localPods
 	if len(s.want.Pods) == 0 || known.rejected || CheckPolicyLoop(ctx, s.kernel.Table) == nil ||
@@ -137,9 +141,11 @@ func (s *step) disableRejectedPolicyLoop(ctx context.Context) bool {
 	return true
 }
 
-// queueLoopFlush makes FlushLocalConnections delete the entries in the policy loop's conntrack zones after IPVS was
-// repaired. A connection that IPVS has forgotten passes through the loop again. The loop's zone has seen only the SYN
-// of that connection, so conntrack would treat its packets as invalid.
+// queueLoopFlush makes FlushLocalConnections delete the conntrack entries of the policy loop if this Apply has repaired
+// IPVS. The policy loop is a detour that the first packets of a connection to a local pod take, so that NetworkPolicies
+// apply, and it has its own conntrack zones. If IPVS has forgotten an established connection, its packets take the
+// detour again. The loop's entry has seen only the SYN of that connection, so conntrack would treat these packets as
+// invalid.
 func (s *step) queueLoopFlush() {
 	if len(s.want.Pods) > 0 && s.outcome.Repairs[LayerIPVS].Count > 0 {
 		s.mu.Lock()
@@ -148,7 +154,8 @@ func (s *step) queueLoopFlush() {
 	}
 }
 
-// CheckPolicyLoop reports an error if the kernel rejects the rules of the policy loop: see model.LoopOut.
+// CheckPolicyLoop returns an error if the kernel rejects the nftables rules of the policy loop, the detour that makes
+// NetworkPolicies apply to connections from IPVS to local pods (see model.LoopOut).
 func CheckPolicyLoop(ctx context.Context, table Table) error {
 	sample := model.NodeState{Shared: model.Shared{Pods: []netip.Addr{netip.IPv4Unspecified()}}}
 	if err := table.Check(ctx, sample); err != nil {

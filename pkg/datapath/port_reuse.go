@@ -6,9 +6,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// readConntrackTimeouts sets want.ShortTimeouts. If the node's conntrack timeouts are too short to tell closed TCP
-// connections from open ones, the rules of nftables/rules/port-reuse.nft are left out. The sysctls are read whenever
-// the addresses are read, which includes each resync.
+// readConntrackTimeouts sets want.ShortTimeouts to true if the node's conntrack timeouts are so short that an open TCP
+// connection can look closed. The rules of nftables/rules/port-reuse.nft recognise a closed connection by its timeout,
+// so they are then left out. The timeout sysctls are read again whenever the cache of the addresses is not valid, which
+// is the case at each resync.
 func (s *step) readConntrackTimeouts() {
 	s.want.ShortTimeouts = s.table.ShortTimeouts
 	if s.cache[LayerAddresses] != cacheValid {

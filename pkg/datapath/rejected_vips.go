@@ -13,12 +13,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// The kernel may reject the state of one VIP, for example an IPVS scheduler without its module, or
-// an element that nftables does not accept. The datapath then excludes only the rejected VIP, and
-// the changes of other VIPs go on in the same Apply. After a rejection by IPVS, the VIP keeps the
-// IPVS services in the kernel, and only their ports are open. After a rejection by nftables, the VIP
-// is closed and not announced. The datapath tries the VIP again when the wanted state changes, or
-// after a wait. The wait doubles each time.
+// The kernel may reject the state of one VIP, for example an IPVS scheduler without its module, or an element that
+// nftables does not accept. The datapath then excludes only the rejected VIP, and the changes of other VIPs go on in
+// the same Apply. After a rejection by IPVS, the VIP keeps the IPVS services that the kernel already has, and only
+// their ports are open. After a rejection by nftables, all ports of the VIP are closed, and the VIP is not announced.
+// The datapath tries the VIP again when the wanted state changes, or after a wait. The wait doubles each time.
 
 // firstWait and longestWait are the limits of the exponential backoff for a rejected VIP. Each attempt costs a few
 // netlink messages, and perhaps a search for a kernel module. A longer wait delays the recovery after the cause is
@@ -32,7 +31,7 @@ const (
 type rejection struct {
 	wanted *model.VIP
 	kept   *model.VIP // the state that the kernel has instead of wanted
-	closed bool       // the VIP has no open port, and this node does not announce it
+	closed bool       // true if the VIP has no open port and this node does not announce it
 	err    error
 	wait   time.Duration
 	due    time.Time

@@ -13,7 +13,7 @@ import (
 type step struct {
 	*Datapath
 	want       model.NodeState
-	synced     bool // the holders are known; until then no bound VIP is removed
+	synced     bool // true once it is known which node holds each VIP; until then no bound VIP is removed
 	outcome    Outcome
 	obsolete   []netip.Addr            // VIPs in the nftables table that are no longer wanted
 	cache      map[Layer]cacheValidity // validity of each layer before this Apply
@@ -25,15 +25,15 @@ type step struct {
 	requested model.NodeState              // the argument of Apply
 	lastWait  map[netip.Addr]time.Duration // the previous backoff of each rejected VIP that this Apply retries
 
-	tableRead         bool         // this Apply has read the whole nftables table, and it is now as wanted
-	bindingsUnchanged bool         // exactly the wanted VIPs are bound and announced
+	tableRead         bool         // true if this Apply has read the whole nftables table and made it match the plan
+	bindingsUnchanged bool         // true if exactly the wanted VIPs are already bound and announced
 	withOwnHostPorts  model.VIPs   // want.VIPs before withoutOwnHostPorts was applied
 	flushing          []netip.Addr // released VIPs whose backends this Apply removes to flush connections
 }
 
 // run changes the kernel in an order that keeps traffic flowing: a VIP's address is removed before its nftables rules
-// and virtual services, and is added after them. If nftables rejects a VIP or the policy loop, run starts over without
-// the rejected part.
+// and virtual services, and is added after them. If nftables rejects a VIP, or the rules that make NetworkPolicies
+// apply (the policy loop), run starts over without the rejected part.
 func (s *step) run(ctx context.Context) error {
 	s.want = s.requested
 	s.limitToNeeds()
@@ -109,8 +109,9 @@ func (s *step) run(ctx context.Context) error {
 // readKernelState returns the VIPs that are bound now. If the cache of the sysctls is not valid, it first reads which
 // VIPs are Fairlead's, and sets the sysctls.
 func (s *step) readKernelState(ctx context.Context) ([]model.Binding, error) {
-	// Until the addresses are read, the last known VIPs count as bound: the speaker may release a
-	// holder Lease only after the VIP is unbound.
+	// Report the last known VIPs as bound in case this Apply fails before it has read the addresses. The speaker
+	// releases a VIP's holder Lease once the VIP is reported as unbound, and must not do so while the VIP is still on
+	// the node.
 	s.outcome.Bound = s.lastBound()
 	if s.cache[LayerSysctls] != cacheValid {
 		if err := s.readRecordAndApplySysctls(ctx); err != nil {

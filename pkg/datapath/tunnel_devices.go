@@ -10,8 +10,10 @@ import (
 // the senders. The devices and the rules exist while the node has tunnel endpoints. The rules are written before the
 // devices come up, and are removed after the devices go down.
 
-// tunnelDevices caches the tunnel devices of this node. own, shared and others become OwnTunnelDevices,
-// SharedTunnelDevices and OtherTunnels in model.Shared.
+// tunnelDevices caches the tunnel devices of this node. own lists the devices that no other program uses, and shared
+// those that both a speaker and fairlead-lb use. others is true if other programs have tunnel devices that could
+// receive packets for VIPs. The values are copied to OwnTunnelDevices, SharedTunnelDevices and OtherTunnels in
+// model.Shared.
 type tunnelDevices struct {
 	known       bool
 	own, shared []string
@@ -54,8 +56,9 @@ func (s *step) releaseTunnelDevices() {
 	}
 }
 
-// bringUpTunnelDevices brings up the devices for the forwarding mode Tunnel. An error marks only those VIPs as failed
-// for which this node is just a backend, because a holder can balance without a tunnel device.
+// bringUpTunnelDevices brings up the devices for the forwarding mode Tunnel. After an error, a VIP is marked as failed
+// only if this node is its backend and not its holder, because a holder can balance connections without a tunnel
+// device.
 func (s *step) bringUpTunnelDevices() {
 	if s.cache[LayerAddresses] == cacheValid && slices.Equal(s.applied.TunnelDevices, s.want.TunnelDevices) &&
 		slices.Equal(s.applied.VIPs.DSRBackends(), s.want.VIPs.DSRBackends()) {

@@ -76,8 +76,9 @@ func isKubernetesRule(rule []byte) bool {
 	})
 }
 
-// ruleUsesConntrack reports whether a rule needs the packet's conntrack entry. The iptables matches and targets that do
-// have names such as conntrack, connlimit and CONNMARK. A meter (dynset) is included, because it may count connections.
+// ruleUsesConntrack reports whether a rule needs the packet's conntrack entry. It recognises iptables matches and
+// targets by their names, such as conntrack, connlimit and CONNMARK. A rule with an nftables meter (dynset) also
+// counts, because a meter may count connections.
 func ruleUsesConntrack(rule []byte) bool {
 	return slices.ContainsFunc(nfnetlink.Expressions(rule), func(e nfnetlink.Expression) bool {
 		name := e.Name

@@ -11,12 +11,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// DropChain is a chain of another program that drops or rejects a packet unless a rule of the chain
-// accepts the packet. Fairlead's rules cannot override the chain, because a packet needs the approval
-// of every chain of a hook.
+// DropChain is a chain of another program that drops or rejects a packet unless a rule of the chain accepts the packet.
+// Fairlead's rules cannot override the chain, because a packet passes a netfilter hook only if every base chain of that
+// hook accepts it.
 type DropChain struct {
 	Family, Table, Chain string
-	rules                string // the raw netlink expressions of all its rules, which Names searches
+	rules                string // the raw netlink expressions of all rules of the chain, for the method Names
 }
 
 func (d DropChain) String() string {

@@ -28,8 +28,9 @@ func (s LaterState) String() string {
 // It returns the zero DropChain if there is none. forAll is false if the chain may accept all packets of some trusted
 // clients.
 func (r *Ruleset) AdmitsOnlySYN(syn Packet, later LaterState) (found DropChain, forAll bool, err error) {
-	// Evaluate two clients. An unknown one (the zero address) finds chains that open the port only to some subnets.
-	// Stranger, which no rule matches, finds chains that accept everything from some trusted hosts.
+	// Evaluate the rules for two clients. The first has an unknown address (the zero value), and reveals chains that
+	// open the port only to some subnets. The second has an address that no rule mentions (see the function Stranger).
+	// It reveals chains that accept everything from some trusted hosts, but drop the later packets of other clients.
 	for _, client := range []netip.Addr{{}, Stranger(syn.To.Addr)} {
 		isAnyClient := !client.IsValid()
 		syn.client = client
@@ -50,7 +51,8 @@ func (r *Ruleset) AdmitsOnlySYN(syn Packet, later LaterState) (found DropChain, 
 }
 
 // dropsLater reports whether a chain certainly drops a client's packets after the SYN. Many sites with DSR exempt their
-// VIPs from conntrack, so if a notrack rule may match, the chain must also drop the packet in the state untracked.
+// VIPs from conntrack. So if a notrack rule may match the packet, the result is true only if the chain also drops it in
+// the state untracked.
 func (r *Ruleset) dropsLater(chain chainInfo, ack Packet) bool {
 	if r.evaluateBaseChain(chain, ack) != dropped {
 		return false

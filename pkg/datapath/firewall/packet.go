@@ -12,7 +12,8 @@ import (
 // Packet is the first packet of a client's connection to a frontend, or the answer to it.
 type Packet struct {
 	To model.Frontend
-	// ProxyProtocol is set if the packet goes to the PROXY protocol relay. Chains after prerouting see the relay's port.
+	// ProxyProtocol is set if the packet is DNATed to the relay, the local proxy that adds PROXY protocol headers.
+	// Chains that run after the DNAT see the relay's port as the destination.
 	ProxyProtocol model.ProxyProtocol
 	// In and Index are the name and index of the interface on which the packet arrives. They are zero if unknown.
 	In    string
@@ -25,16 +26,17 @@ type Packet struct {
 
 	client  netip.Addr // the source address; the zero value stands for any client
 	later   LaterState // if set, this packet follows the SYN of a DSR connection and has this state
-	relayed bool       // DNAT has changed the port to that of the PROXY protocol relay
+	relayed bool       // true if DNAT has changed the port to that of the PROXY protocol relay
 }
 
 const (
-	// ipvsPriority is where IPVS takes packets from the input hook. It takes answers from the forward hook at
-	// the next priority (ip_vs_ops4).
+	// ipvsPriority is the netfilter priority at which IPVS takes clients' packets from the input hook. IPVS takes the
+	// answers of backends from the forward hook at ipvsPriority+1 (ip_vs_ops4 in the kernel).
 	ipvsPriority = 99
-	// dnatPriority is where the kernel runs all DNAT chains (NF_IP_PRI_NAT_DST).
+	// dnatPriority is the netfilter priority at which the kernel runs all DNAT chains (NF_IP_PRI_NAT_DST).
 	dnatPriority = -100
-	// conntrackPriority is where a packet gets its state in prerouting (NF_IP_PRI_CONNTRACK).
+	// conntrackPriority is the netfilter priority at which a packet gets its conntrack state in the prerouting hook
+	// (NF_IP_PRI_CONNTRACK).
 	conntrackPriority = -200
 )
 

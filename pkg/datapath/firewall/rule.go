@@ -30,7 +30,7 @@ const (
 type cell struct {
 	value       byte
 	known       bool
-	destination bool // the byte belongs to the frontend's address or port, or in a reply to the backend's
+	destination bool // true if the byte is part of the frontend's address or port (in a reply, the backend's)
 }
 
 func cells(destination bool, values ...byte) (out []cell) {
@@ -45,9 +45,9 @@ type ruleState struct {
 	*traversal
 	chain              chainID
 	registers          [80]cell
-	mismatch           bool // a condition is false
-	unsure             bool // a condition may be false
-	matchedDestination bool // a condition has matched the destination address or port
+	mismatch           bool // true if a condition of the rule does not match the packet
+	unsure             bool // true if it is unknown whether a condition matches
+	matchedDestination bool // true if a condition has matched the destination address or port
 	verdict            int32
 	target             string // the chain to which a jump or goto leads
 }
@@ -163,8 +163,8 @@ func (r *ruleState) store(register uint64, value []cell) {
 	copy(r.load(register, len(value)), value)
 }
 
-// applyCondition tests the first size bytes of a register with holds. It sets r.mismatch if the condition is false, and
-// r.unsure if any of the bytes is unknown.
+// applyCondition evaluates a condition by passing the first size bytes of a register to the function holds. It sets
+// r.mismatch if the condition is false, and r.unsure if any of the bytes is unknown.
 func (r *ruleState) applyCondition(register uint64, size int, inverted bool, holds func([]byte) bool) {
 	have := make([]byte, size)
 	destination := false

@@ -25,9 +25,9 @@ var forwardings = map[model.Forwarding]uint32{
 	model.Tunnel: ipvs.ConnectionFlagTunnel,
 }
 
-// Netmasks of a service. A persistent service groups clients by netmask. Fairlead always uses the
-// whole client address. IPv4 needs a mask. IPv6 needs a prefix length, and the kernel accepts only
-// 1 to 128.
+// These are the netmasks of a virtual service. With session persistence, IPVS treats all clients within the netmask as
+// one client. Fairlead always uses the whole client address. For IPv4 the value is a mask. For IPv6 it is a prefix
+// length, and the kernel accepts only 1 to 128.
 const (
 	netmask4 uint32 = 0xffffffff
 	netmask6 uint32 = 128
@@ -89,7 +89,7 @@ func toDestination(b model.Backend) *ipvs.Destination {
 
 // fromService converts a service that was read from the kernel. It returns false for a service with another program's
 // firewall mark, and for unknown protocols. The kernel does not store a VIP for a service with a firewall mark, so the
-// result has the unspecified address until Named fills it in.
+// result has the unspecified address until the function Named fills in the VIP.
 func fromService(s *ipvs.Service) (model.VirtualService, bool) {
 	addr, valid := netip.AddrFromSlice(s.Address)
 	proto, supported := protocolNames[s.Protocol]
@@ -149,12 +149,11 @@ func fromConnectionFlags(flags uint32) model.Forwarding {
 	return otherForwarding
 }
 
-// otherForwarding stands for forwarding methods that Fairlead never uses: to a proxy (bypass) or to
-// this node.
+// otherForwarding stands for the IPVS forwarding methods that Fairlead never uses: bypass and local node.
 const otherForwarding model.Forwarding = 255
 
-// fromDestinations converts the destinations of a service to sorted backends. The library reads
-// only 16 bits of the weight, which is the size of a Backend's weight.
+// fromDestinations converts the destinations of a service to sorted backends. Converting the weight to uint16 loses
+// nothing, because the moby/ipvs library reads only 16 bits of it.
 func fromDestinations(destinations []*ipvs.Destination) []model.Backend {
 	if len(destinations) == 0 {
 		return nil

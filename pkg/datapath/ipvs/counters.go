@@ -14,8 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Counters is what IPVS has counted for a service or a backend since it was added. In is from clients,
-// and Out is from backends. Bytes include the IP headers.
+// Counters is what IPVS has counted for a service or a backend since it was added. The In fields count traffic from
+// clients, and the Out fields count traffic from backends. Bytes include the IP headers.
 type Counters struct{ Connections, PacketsIn, PacketsOut, BytesIn, BytesOut uint64 }
 
 // Plus returns the sum of two counts.
@@ -138,7 +138,8 @@ func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]BackendCounters
 	return all, nil
 }
 
-// dump calls each with the attributes of every service or destination in the answer to a command.
+// dump sends a dump command to IPVS, and calls the function each with the attributes of every service or destination in
+// the answer.
 func (c *Counter) dump(command uint8, about *nl.RtAttr, each func(attributes)) error {
 	request := nl.NewNetlinkRequest(int(c.family), unix.NLM_F_DUMP)
 	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: c.socket}

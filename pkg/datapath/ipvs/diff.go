@@ -9,12 +9,12 @@ import (
 )
 
 // Diff returns the changes that turn the existing virtual services into the wanted virtual services. An unwanted
-// virtual service is deleted only if its address is owned. A wanted virtual service is updated even if another
-// program created the virtual service.
+// virtual service is deleted only if the function owned returns true for its address. A wanted virtual service is
+// updated even if another program created the virtual service.
 //
-// The order of the changes depends only on the contents of the arguments. Frontends are in
-// ascending order. Within a frontend, changes that add capacity come before changes that remove
-// capacity, unless the scheduler's table is too small for both. Deletions of whole virtual services come last.
+// The order of the changes depends only on the contents of the arguments. Frontends are in ascending order. Within a
+// frontend, changes that add capacity come before changes that remove capacity, unless the scheduler's hash table is
+// too small for the old and the new backends together. Deletions of whole virtual services come last.
 func Diff(want, have []model.VirtualService, owned func(netip.Addr) bool) []Change {
 	want = model.Sorted(want, model.CompareVirtualServices)
 	have = model.Sorted(have, model.CompareVirtualServices)
@@ -47,14 +47,13 @@ func addVirtualService(changes []Change, s model.VirtualService) []Change {
 	return changes
 }
 
-// addBackend adds a backend. The scheduler mh computes a table from the last weight above 0 of
-// each destination (ip_vs_mh.c, last_weight). A draining destination therefore keeps its place in
-// the table, and the other destinations keep their flows.
+// addBackend appends the changes that add a backend. With the mh scheduler, a draining backend (weight 0) is added with
+// weight 1 and then set to 0, although the scheduler may choose it in between.
 //
-// A new destination with weight 0 never had a weight above 0. A node with the new destination
-// would get a different table than a node on which the destination had drained (166 of 1500 flows
-// moved). Therefore addBackend adds a draining backend with weight 1 and then sets the weight to
-// 0. For a moment the scheduler may choose the backend.
+// The reason is that mh computes its hash table from the last non-zero weight of each backend (ip_vs_mh.c,
+// last_weight). A backend that drains thus keeps its place in the table, and the other backends keep their flows. A
+// backend that is added with weight 0 would get no place. This node's table would then differ from that of a node that
+// already had the backend before it drained. In a test, that moved 166 of 1500 flows.
 func addBackend(changes []Change, s model.VirtualService, b model.Backend) []Change {
 	if b.Weight == 0 && s.Scheduler.Name == model.MaglevByPort.Name {
 		weighted := b

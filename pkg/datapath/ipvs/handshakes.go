@@ -8,8 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Handshakes returns the TCP connections of the calling thread's network namespace, including recently closed ones.
-// It reads only the beginning of a large table.
+// Handshakes returns the TCP connections in the IPVS connection table of the calling thread's network namespace,
+// including recently closed ones. Each result says whether the connection got past the client's SYN. Only the beginning
+// of a large table is read.
 func Handshakes() ([]model.Handshake, error) {
 	table, err := os.Open(connectionTable)
 	if err != nil {

@@ -9,9 +9,8 @@
 // the order of the list. In a test with the reverse order, 15 of 1500 flows moved to another
 // backend.
 //
-// A Kernel works in the network namespace that Config names. Without a name, a Kernel works in the
-// namespace of the thread that calls New. The caller must then be in the same namespace for every
-// call of a method.
+// A Kernel works in the network namespace at the path Config.Namespace. If the path is empty, it works in the namespace
+// of the thread that calls New. The caller must then be in the same namespace for every call of a method.
 package ipvs
 
 import (

@@ -16,9 +16,9 @@ import (
 )
 
 // defaultDeadline limits the duration of one call to the kernel. The timeouts of the moby/ipvs library are not enough,
-// because it keeps waiting again for a reply that was lost. A call normally takes microseconds, and listing 10,000
-// services takes well under a second. A shorter deadline could fail on a busy node, and a longer one blocks all other
-// IPVS calls for longer.
+// because after each timeout the library waits again, even if the reply was lost. A call normally takes microseconds,
+// and listing 10,000 services takes well under a second. A shorter deadline could fail on a busy node, and a longer one
+// blocks all other IPVS calls for longer.
 const defaultDeadline = 5 * time.Second
 
 // Config configures a Kernel. The zero value is valid.
@@ -46,10 +46,9 @@ type Kernel struct {
 	abandoned *session // the last session that missed a deadline
 }
 
-// New opens the IPVS of a network namespace and checks that IPVS works. The check is necessary
-// because almost all calls of the library report success if the kernel has no IPVS. The errors wrap
-// ErrNoIPVS or ErrNotPermitted. The library looks for IPVS only once per process: after ErrNoIPVS,
-// load the module and restart the process.
+// New opens the IPVS of a network namespace and checks that IPVS works. The check is necessary because almost all calls
+// of the moby/ipvs library report success if the kernel has no IPVS. The errors wrap ErrNoIPVS or ErrNotPermitted. The
+// library looks for IPVS only once per process: after ErrNoIPVS, load the module and restart the process.
 func New(cfg Config) (*Kernel, error) {
 	k := Unchecked(cfg)
 	if err := k.probe(); err != nil {

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mixedFamilyHandle extends the library's handle. The library cannot write a destination with a
-// different address family than the service, for example an IPv6 service with a tunnel over IPv4.
-// Without the family, the kernel reads 10.0.0.1 as a00:1::.
+// mixedFamilyHandle extends the handle of the moby/ipvs library so that it can write a destination whose address family
+// differs from the service's, for example for an IPv6 service with a tunnel over IPv4. The library does not send the
+// destination's family, so the kernel would read 10.0.0.1 as the IPv6 address a00:1::.
 type mixedFamilyHandle struct {
 	*ipvs.Handle
 	family uint16 // generic netlink family of IPVS; 0 until the first write

@@ -7,7 +7,8 @@ import (
 	"github.com/moby/ipvs"
 )
 
-// handle contains the methods of *ipvs.Handle for this package. A handle is one netlink socket.
+// handle is the subset of the methods of *ipvs.Handle (library moby/ipvs) that this package uses. A handle is one
+// netlink socket.
 type handle interface {
 	NewService(*ipvs.Service) error
 	UpdateService(*ipvs.Service) error
@@ -23,8 +24,8 @@ type handle interface {
 	Close()
 }
 
-// session is a handle and the only goroutine that uses the handle. If two goroutines share a
-// handle, both hang forever: each reads the other's answer and drops it.
+// session pairs a netlink handle with the only goroutine that may use it. If two goroutines shared a handle, both could
+// hang forever, because each would read the other's answer and drop it.
 type session struct {
 	handle handle
 	calls  chan func(handle)
@@ -42,8 +43,8 @@ func newSession(h handle) *session {
 	return s
 }
 
-// run calls f on the goroutine of the session and waits for the result until the deadline. After
-// ErrDeadline the session is closed.
+// run calls f on the goroutine of the session and waits for the result until the deadline. If the deadline passes, it
+// closes the session and returns ErrDeadline.
 func (s *session) run(deadline time.Duration, f func(handle) error) error {
 	done := make(chan error, 1)
 	s.calls <- func(h handle) { done <- f(h) }

@@ -14,8 +14,9 @@ import (
 )
 
 // Bound returns all bound VIPs, sorted by address, including those of other programs, which the caller must filter out.
-// Some VIPs are returned without an interface, so that Unbind removes them completely: VIPs with a missing route or
-// proxy entry, VIPs on several interfaces, and IPv6 VIPs whose lifetime has expired.
+// A VIP is returned with an empty Interface if one of its routes or its proxy neighbour entry is missing, if it is on
+// several interfaces, or if it is an IPv6 VIP whose lifetime has expired. Passing such a binding to Unbind removes the
+// VIP completely.
 func (k *Kernel) Bound() ([]model.Binding, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -39,8 +40,9 @@ func (k *Kernel) bound() ([]model.Binding, error) {
 		return nil, err
 	}
 	bound := combineBindings(routed, local, proxies)
-	// The previous speaker may have refreshed the IPv6 VIPs more recently than this process. That state cannot be read,
-	// so check the IPv4 address Fence instead, which has the same lifetime.
+	// Find out whether the IPv6 VIPs have expired. The previous speaker may have extended their lifetime more recently
+	// than this process, and that lifetime cannot be read from the kernel. So check whether the host still has the IPv4
+	// address in the variable Fence, which is always given the same lifetime.
 	if k.keepalive.expired() && slices.ContainsFunc(bound, isIPv6) {
 		fenced, err := k.hasFence()
 		if err != nil {
@@ -101,8 +103,9 @@ func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[neti
 	return failed
 }
 
-// ensureFences sets the shared lifetime of the IPv4 VIPs and of the IPv6 VIPs, if it has expired. The IPv4 address
-// Fence is needed even without IPv4 VIPs, because the next speaker infers the state of both families from it.
+// ensureFences renews the lifetime that all IPv4 VIPs share and the one that all IPv6 VIPs share, each only if it has
+// expired. For IPv4 this is the lifetime of a host address, Fence. That address is needed even without IPv4 VIPs,
+// because the next speaker also infers from it whether the IPv6 VIPs have expired.
 func (k *Kernel) ensureFences(bindings []model.Binding, lifetime time.Duration) error {
 	if err := k.repairLink(); err != nil {
 		return err
@@ -166,8 +169,8 @@ func (k *Kernel) deleteNeighbour(addr netip.Addr, link int) error {
 }
 
 // Refresh extends the lifetime that all VIPs share. bindings must list all VIPs. If the lifetime has expired or the
-// link was rebuilt, they are bound again. VIPs of an earlier speaker that are not in the list are removed, because the
-// shared lifetime would keep them alive too.
+// veth pair was rebuilt, Refresh binds the VIPs again. VIPs of an earlier speaker that are not in the list are removed,
+// because the shared lifetime would keep them alive too.
 func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error {
 	if len(bindings) == 0 {
 		return nil
@@ -237,7 +240,8 @@ func (k *Kernel) hasFence() (bool, error) {
 	}), nil
 }
 
-// setFence adds or refreshes the address Fence, and so sets the lifetime of all IPv4 VIPs.
+// setFence adds the host address Fence or extends its lifetime. That sets the lifetime of all IPv4 VIPs, because the
+// kernel removes their routes when the address expires.
 func (k *Kernel) setFence(lifetime time.Duration) error {
 	addr := &netlink.Addr{
 		IPNet: ipNet(Fence), LinkIndex: k.links.host, Scope: unix.RT_SCOPE_LINK,

@@ -11,11 +11,12 @@ import (
 )
 
 // keepalive allows the host to keep answering NDP for IPv6 VIPs, and is unrelated to the keepalives between speakers.
-// It sends local datagrams that a rule of nftables.Outside records and drops. The drop makes the send fail with EPERM,
-// which proves that the rule exists.
+// The host's nftables table (nftables.Outside) blocks neighbour solicitations for the VIPs unless it has recently seen
+// one of the local datagrams that keepalive sends. A rule of that table records each datagram and drops it. The drop
+// makes the send fail with EPERM, which proves that the rule exists.
 type keepalive struct {
 	conn    *net.UDPConn
-	expires time.Time // when the effect of the last datagram ends
+	expires time.Time // when the last datagram stops allowing the host to answer NDP
 }
 
 // send allows the host to answer NDP for IPv6 VIPs for lifetime, rounded up to whole seconds. It returns an error if
@@ -41,8 +42,8 @@ func (k *keepalive) send(lifetime time.Duration) error {
 	return fmt.Errorf("keep IPv6 VIPs answering: %w", err)
 }
 
-// expired reports whether the last datagram of this process has lost its effect. An earlier
-// speaker may have sent a newer one.
+// expired reports whether the time for which this process last allowed the host to answer NDP has passed. The host may
+// still be answering, because an earlier speaker may have sent a more recent keepalive datagram.
 func (k *keepalive) expired() bool { return !time.Now().Before(k.expires) }
 
 func (k *keepalive) close() {

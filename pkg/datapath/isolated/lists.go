@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// protocol marks our routes (rtm_protocol in rtnetlink(7)). The kernel and routing daemons use
-// lower numbers.
+// protocol is the routing protocol number that identifies the routes of this package (rtm_protocol in rtnetlink(7)).
+// The kernel and routing daemons use lower numbers.
 const protocol netlink.RouteProtocol = 214
 
 // maxDumpAttempts bounds how often a list is read again because it changed while it was read.
@@ -30,7 +30,7 @@ func dump[T any](list func() ([]T, error)) (all []T, err error) {
 	return nil, err
 }
 
-// repairLink rebuilds the link if another program removed it.
+// repairLink rebuilds the veth pair between the host and the namespace if another program removed it or took it down.
 func (k *Kernel) repairLink() error {
 	host, err := findLink(k.host, HostLink)
 	if err != nil {

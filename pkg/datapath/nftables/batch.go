@@ -63,7 +63,7 @@ type batch struct {
 	data         []byte
 	starts       []int           // the offset of each message in data, indexed by its sequence number
 	lastSet      uint32          // the ID that was last assigned to a new set
-	portRanges   bool            // the table has port ranges, so the sets in frontendSets hold intervals
+	portRanges   bool            // true if the table has port ranges, so that the sets in frontendSets hold intervals
 	intervalSets map[string]bool // the sets whose keys are concatenations with intervals
 	err          error
 }
@@ -143,8 +143,8 @@ func (b *batch) addDifference(l *layout, d difference) {
 }
 
 // addParts rewrites all rules if a part (a file in the directory rules) is added or removed, because parts share
-// chains. The chains that stay keep their hooks, so no packet bypasses them. It returns the chains that are left
-// without rules.
+// chains. Chains that are still needed are emptied and refilled instead of deleted, so they stay attached to their
+// hooks and no packet bypasses them. It returns the chains that are left without rules.
 func (b *batch) addParts(l *layout, d difference) (unused []string) {
 	if len(d.newParts)+len(d.oldParts) == 0 {
 		return nil

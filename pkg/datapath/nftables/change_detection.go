@@ -21,7 +21,7 @@ type fingerprint struct {
 	useCounts  []useCount
 }
 
-// useCount is a table or a chain with the number of objects that use it, such as rules and jumps. The kernel never
+// useCount identifies a table or a chain, and counts the objects that use it, such as rules and jumps. The kernel never
 // reuses a handle, so a chain that was deleted and created again has a different useCount.
 type useCount struct {
 	name   string
@@ -44,10 +44,10 @@ type changeDetector struct {
 	last *fingerprint // state after the last Sync; nil if unknown
 }
 
-// Intact reports whether the table still has the chains that Sync left, with the same numbers of
-// rules. Before the first Sync the result is true. If no program has changed a rule of the
-// namespace, Intact needs only one message to the kernel. Verify checks the elements of the sets,
-// Intact does not. Intact may run in any thread, at the same time as other methods.
+// Intact reports whether the table still has the chains that Sync left, with the same numbers of rules. Before the
+// first Sync the result is true. If no program has changed nftables in this network namespace, Intact needs only one
+// message to the kernel. Unlike Verify, it does not check the elements of the sets. Intact may run in any thread, at
+// the same time as other methods.
 func (d *changeDetector) Intact() (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,10 +73,10 @@ func (d *changeDetector) intact() (bool, error) {
 	return true, nil
 }
 
-// verify reports whether the whole table is correct. Before the first Sync the result is true.
-// verify reads the table only if a program changed a rule of the namespace since the last
-// successful verification. Reading takes long, so verify does not hold mu meanwhile. If another
-// method changes the table at the same time, the result is meaningless.
+// verify reports whether the whole table is correct. Before the first Sync the result is true. verify reads the table
+// only if a program has changed nftables in this network namespace since the last successful verification. Reading
+// takes long, so verify does not hold mu meanwhile. If another method changes the table at the same time, the result is
+// meaningless.
 func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, error) {
 	d.mu.Lock()
 	last := d.last
@@ -102,9 +102,10 @@ func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, e
 	return true, nil
 }
 
-// change calls run, which changes the table, and then updates the fingerprint, because map elements that jump to chains
-// alter the use counts. If another program has already changed the table, the old fingerprint is kept, so that Intact
-// still reports that change.
+// change calls the function run, which changes the table. It then records the table's new fingerprint, so that Intact
+// does not take this change for another program's. Even a change of map elements alters the fingerprint, because jumps
+// count as uses of a chain. If another program has already changed the table, the old fingerprint is kept, so that
+// Intact still reports that change.
 func (d *changeDetector) change(run func() (changed bool, err error)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -125,9 +126,10 @@ func (d *changeDetector) change(run func() (changed bool, err error)) error {
 	return nil
 }
 
-// confirmElements records that all set elements are correct, so that verify can skip reading them. before is the
-// generation at which they were read or known to be correct, and changed says whether this package has made a
-// transaction since. If another program has made one too, nothing is recorded. The caller holds mu.
+// confirmElements records that all set elements are correct, so that the method verify can skip reading them. The
+// kernel counts all nftables transactions in a generation number. before is the generation at which the elements were
+// read or known to be correct, and changed is true if this package has made one transaction since. If the generation
+// shows that another program has made one too, nothing is recorded. The caller holds mu.
 func (d *changeDetector) confirmElements(before uint32, changed bool) {
 	if changed {
 		before++

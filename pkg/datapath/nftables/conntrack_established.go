@@ -51,8 +51,9 @@ func established(match func(model.Connection) bool) func(flow) bool {
 	return func(f flow) bool { return f.isEstablished() && match(f.toConnection()) }
 }
 
-// isEstablished reports whether a TCP connection is established, or the client has closed only its sending side. It is
-// false for the duplicate entries in the policy loop's conntrack zones.
+// isEstablished reports whether a TCP connection is established, or the client has closed only its sending side. A
+// connection to a local pod has a second entry in another conntrack zone, for the detour that makes NetworkPolicies
+// apply (rules/loop.nft). The result is false for that duplicate.
 func (f flow) isEstablished() bool {
 	return !f.isSecondPass() && (f.tcpState == nl.TCP_CONNTRACK_ESTABLISHED || f.ending() == model.ClosedByClient)
 }

@@ -26,7 +26,8 @@ func contentOf(s model.NodeState) (content, error) {
 // source ranges differ, it returns the ranges of all VIPs, because an unchanged VIP may share a chain with a changed
 // one.
 func changedContents(from, to model.NodeState) (old, wanted content, err error) {
-	// these settings affect every VIP, so compare everything
+	// Multipath and UsesPortRanges affect the elements of every VIP. If one of them changes, return the complete
+	// contents.
 	if from.Multipath != to.Multipath || from.UsesPortRanges != to.UsesPortRanges {
 		old, err = contentOf(from)
 		if err == nil {
@@ -89,9 +90,8 @@ func rangesOf(s model.NodeState) map[string]sourceRanges {
 	return chains
 }
 
-// difference contains the changes of a transaction. The order of the fields matters: nftables
-// needs a chain before the elements that jump to the chain, and deletes a chain only after the
-// elements.
+// difference contains the changes of a transaction. The fields are listed in the order in which they are applied. A
+// chain must be added before the map elements that jump to it, and can be deleted only after those elements are gone.
 type difference struct {
 	remove    bool // delete the table
 	replace   bool // begin with a table that has only empty sets

@@ -40,8 +40,8 @@ func (t *Table) NATedFrontends(s model.Shared) (map[netip.AddrPort]bool, error) 
 	return found, err
 }
 
-// FirewallUsesConntrack reports whether a firewall would miss untracked packets: see firewall.UsesConntrack. It
-// may run at the same time as the other methods.
+// FirewallUsesConntrack reports whether a firewall on this node may have rules that depend on conntrack, and so would
+// not match packets that skip conntrack (see firewall.UsesConntrack). It may run at the same time as the other methods.
 func (t *Table) FirewallUsesConntrack() (bool, error) {
 	return firewall.UsesConntrack(t.name)
 }

@@ -56,8 +56,9 @@ func (t *Table) HasEgress(pod netip.Addr) (bool, error) {
 }
 
 // restartableFlowsOf matches the flows from the given pods that can safely start over with a new source IP. It excludes
-// flows with DNAT, SCTP associations, and TCP connections that got a reply. Without the deletion, a UDP flow would keep
-// its first source IP as long as the pod sends, and a TCP connection as long as it retransmits its SYN.
+// flows with DNAT, SCTP associations, and TCP connections that got a reply. The matching conntrack entries are deleted
+// when a pod's egress SNAT changes. Otherwise a UDP flow would keep its first source IP as long as the pod sends, and a
+// TCP connection as long as it retransmits its SYN.
 func restartableFlowsOf(pods []netip.Addr) func(flow) bool {
 	isPod := model.SetOf(pods)
 	return func(f flow) bool {

@@ -223,7 +223,7 @@ func (f *Fake) HasEgress(pod netip.Addr) (bool, error) {
 	return f.exists && slices.Contains(f.have, addressElement(pod, egressPods4, egressPods6)), nil
 }
 
-// Flush only records which flows it was asked to delete, for Flushed.
+// Flush deletes nothing. It records which flows it was asked to delete, and the method Flushed returns them.
 func (f *Fake) Flush(stale model.StaleFlows) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -28,9 +28,9 @@ const (
 	strangers4, strangers6 = "strangers4", "strangers6"
 )
 
-// HostPorts sends a probe packet to each given address and port of this node. It returns, sorted, the ports whose
-// probes another program's rules have recently DNATed, each with the DNAT target as its address. The result of a probe
-// may appear only in the next call.
+// HostPorts sends a probe packet to each given address and port of this node. If another program's rules DNAT a probe,
+// its port is a host port. HostPorts returns the host ports that were recently found, sorted, each with the DNAT target
+// as its address. The result of a probe may appear only in the next call.
 //
 // The table must have the rules of hostport-probe.nft. The first call with probes must be made in a thread of the
 // table's network namespace. HostPorts may run at the same time as the other methods.

@@ -43,7 +43,8 @@ type layout struct {
 }
 
 // part is one .nft file in the directory rules: a group of rules that are added and removed together. Parts may share
-// chains, but each has at least one chain of its own, by which recognize detects it.
+// chains, but each has at least one chain of its own, by which the method recognize detects that the kernel has the
+// part.
 type part struct {
 	name          string
 	chainMessages []message // its chains
@@ -56,7 +57,7 @@ type part struct {
 type message struct {
 	kind       uint16
 	attributes []byte
-	noop       bool // write a rule that does nothing instead of this one (see withoutWrites)
+	noop       bool // if true, a rule that does nothing is written instead of this one (see withoutWrites)
 }
 
 // readLayout parses a .compiled file, which the command in rules/compile generates. It does not report errors, because
@@ -164,8 +165,8 @@ type setInfo struct {
 	name     string
 	fields   []field // the types of the key's fields
 	values   field   // the type of the values, if this is a map
-	networks bool    // the keys are subnets
-	timed    bool    // the kernel removes the elements after some time
+	networks bool    // true if the keys are subnets
+	timed    bool    // true if the kernel removes the elements after some time
 }
 
 // field is a data type of nft (include/datatype.h, enum datatypes). The type of a concatenated key packs the types of

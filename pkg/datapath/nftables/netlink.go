@@ -20,7 +20,7 @@ type kernel struct {
 	table    string
 	queries  *nfnetlink.Conn
 	writes   *netlink.Conn
-	capacity int // the size of the send buffer of the socket writes, in bytes
+	capacity int // the send buffer size of the socket in the field writes, in bytes
 }
 
 // openKernel opens sockets for an inet table in the calling thread's namespace.
@@ -202,9 +202,9 @@ func verdictOf(attributes []byte) (verdict string) {
 	return verdict + chain
 }
 
-// networkFrom returns the subnet that begins at start and ends just before the next higher address in borders. For each
-// subnet the kernel stores its first address and the first address after it, unless another subnet begins there. ok is
-// false if the range is not a subnet.
+// networkFrom returns the subnet that begins at start and ends just before the next higher address in borders. The
+// kernel stores a subnet as two borders: its first address, and the first address after it. The second border is left
+// out if another subnet begins at that address. ok is false if the range is not a subnet.
 func networkFrom(start netip.Addr, borders []netip.Addr) (network netip.Prefix, ok bool) {
 	last, _ := netip.AddrFromSlice(bytes.Repeat([]byte{0xff}, start.BitLen()/8))
 	for _, border := range borders {

@@ -26,7 +26,8 @@ type Outside struct {
 	inside []netip.Addr
 }
 
-// NewOutside opens the table. inside are the addresses of the namespace: see package isolated.
+// NewOutside opens the host's table for an isolated datapath. inside lists the addresses of the veth in the datapath's
+// network namespace (see package isolated).
 func NewOutside(inside ...netip.Addr) (*Outside, error) {
 	opened, err := open(OutsideTable, outsideLayout)
 	if err != nil {
@@ -52,9 +53,9 @@ func (o *Outside) Sync(_ context.Context, want model.VIPs) (changed bool, err er
 	return o.syncTo(outsideContentOf(want), o.lacksMasquerade)
 }
 
-// Guard writes the rules that block access to the addresses of the veth pair, and must be called before the pair is
-// created. It does not touch a table that has VIPs, because that table records what the previous speaker owned. The
-// next Sync updates it.
+// Guard writes the rules that block access to the addresses of the veth pair between the host and the isolated
+// datapath, and must be called before the pair is created. It does not touch a table that has VIPs, because that table
+// records what the previous speaker owned. The next Sync updates such a table.
 func (o *Outside) Guard(ctx context.Context) error {
 	owned, err := o.Owned(ctx)
 	if err == nil && len(owned) == 0 {

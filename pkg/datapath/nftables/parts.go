@@ -11,8 +11,8 @@ import (
 var optionalParts = []struct {
 	name   string
 	needed func(model.NodeState) bool
-	// elements, if set, adds the part's set elements that do not belong to a single VIP. It is called even if the part
-	// is not needed, because sets exist without their rules.
+	// elements, if set, adds the part's set elements that do not belong to a single VIP. It is called even if the node
+	// does not need the part's rules, because the table always has the sets of all parts.
 	elements func([]element, model.Shared) []element
 }{
 	{"port-reuse", func(s model.NodeState) bool { return len(s.VIPs) > 0 && !s.ShortTimeouts }, nil},
@@ -55,8 +55,9 @@ func hasTunnels(s model.NodeState) bool {
 	return len(s.TunnelEndpoints)+len(s.PodTunnels)+len(s.OwnTunnelDevices) > 0
 }
 
-// hasHairpins reports whether the node needs hairpin.nft. It also requires a working policy loop (s.Pods), because that
-// proves that the kernel supports the conntrack zones that hairpin.nft uses.
+// hasHairpins reports whether the node needs hairpin.nft, the rules for connections of local pods that the VIP's holder
+// sends back to this node. Those rules use conntrack zones. So the result is true only if s.Pods is not empty, which
+// means that the kernel has accepted the rules of loop.nft, and thus supports zones.
 func hasHairpins(s model.NodeState) bool {
 	return len(s.PodTunnels) > 0 && len(s.Pods) > 0 &&
 		slices.ContainsFunc(s.VIPs, func(vip *model.VIP) bool { return len(vip.DeniedLocally) > 0 })

@@ -30,8 +30,9 @@ var frontendSets = model.SetOf([]string{
 	nearest4, nearest6,
 })
 
-// leaderSets are the sets that steer a frontend's packets to fwmark virtual services. Frontends that share the services
-// of another frontend (model.PortRange.Leader) get copies of its elements in these sets.
+// leaderSets are the sets that steer a frontend's packets to fwmark virtual services. With session affinity, all
+// frontends of a Service use the virtual services of one frontend, their leader (model.PortRange.Leader). In these
+// sets, the leader's elements are copied for each of the other frontends.
 var leaderSets = model.SetOf([]string{
 	onesided4, onesided6, tunnelled4, tunnelled6, outside4, outside6, unwrapped4, unwrapped6, portRanges4, portRanges6,
 })
@@ -84,10 +85,11 @@ func withIntervals(sets []message) ([]message, error) {
 	return sets, nil
 }
 
-// withProtocolFromHeader returns the expressions of a rule, with "ip protocol" or "ip6 nexthdr" replacing each "meta
-// l4proto" that is looked up in one of the frontendSets. nft 1.0.6 cannot load a rule that looks up "meta l4proto" in a
-// set of intervals, so a host that restores a saved ruleset would boot without its firewall. The drawback is that IPv6
-// packets with extension headers match no frontend.
+// withProtocolFromHeader rewrites a rule so that it reads the protocol from the IP header ("ip protocol" or "ip6
+// nexthdr") instead of using "meta l4proto", wherever the protocol is looked up in one of the frontendSets. It returns
+// the rule's new expressions. nft 1.0.6 cannot load a rule that looks up "meta l4proto" in a set of intervals. Without
+// the rewrite, a host that restores a saved ruleset with such a rule would boot without its firewall. The drawback is
+// that IPv6 packets with extension headers match no frontend.
 func withProtocolFromHeader(rule []byte) ([]byte, error) {
 	expressions := nfnetlink.Expressions(rule)
 	replaced := map[int]*expr.Payload{}
@@ -145,8 +147,8 @@ func (e element) endKey() []byte {
 	return e.key()
 }
 
-// extendTo makes e an interval that ends at the key end. It returns false if element cannot represent that interval,
-// which means that another program wrote it.
+// extendTo turns e into an interval whose last key is the argument end. It returns false if the type element cannot
+// represent that interval, which means that another program wrote it.
 func (e *element) extendTo(end element) bool {
 	e.morePorts = end.port - e.port
 	for e.backend.IsValid() && int(e.hostBits) < e.backend.BitLen() && !e.backendNetwork().Contains(end.backend) {
@@ -171,8 +173,9 @@ func appendRangeMark(elements []element, vip *model.VIP, service model.VirtualSe
 	return append(elements, mark)
 }
 
-// extendPortRanges widens each element for the first port of a port range to the whole range. It also copies the
-// elements of a range's Leader to the ranges that share its virtual services. It may modify elements in place.
+// extendPortRanges widens each element for the first port of a port range to the whole range. If a range uses the
+// virtual services of another frontend (model.PortRange.Leader), it also gets copies of that frontend's elements. It
+// may modify elements in place.
 func extendPortRanges(elements []element, vip *model.VIP) []element {
 	keyOf := func(f model.Frontend) [2]uint16 { return [2]uint16{uint16(protocols[f.Proto]), f.Port} }
 	ranges, followers := map[[2]uint16]model.PortRange{}, map[[2]uint16][]model.Frontend{}
@@ -199,8 +202,8 @@ func extendPortRanges(elements []element, vip *model.VIP) []element {
 			extended[e] = true
 		}
 	}
-	// Drop the element of a single port whose targetPort lies inside a range with the same backend, because the kernel
-	// rejects overlapping elements.
+	// A single port's targetPort may lie inside a port range that has the same backend. Drop the element of the single
+	// port in that case, because the range covers it and the kernel rejects overlapping elements.
 	return slices.DeleteFunc(elements, func(e element) bool {
 		return e.backend.IsValid() && slices.ContainsFunc(vip.PortRanges, func(r model.PortRange) bool {
 			first := element{set: e.set, addr: e.addr, backend: e.backend, proto: protocols[r.Proto], port: r.Port}

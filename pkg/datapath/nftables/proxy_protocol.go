@@ -12,7 +12,8 @@ const (
 	relays4, relays6 = "relays4", "relays6"
 )
 
-// appendRelayed adds the elements that send the clients of frontends to the PROXY protocol relay.
+// appendRelayed adds the elements that redirect connections to the relay, the proxy that adds PROXY protocol headers,
+// for those frontends of a VIP that use it.
 func appendRelayed(elements []element, vip *model.VIP) []element {
 	for _, r := range vip.Relayed {
 		to := frontendElement(r.Frontend, relays4, relays6)

@@ -7,9 +7,9 @@ import "golang.org/x/sys/unix"
 // another program by now, and perhaps no speaker will ever replace it. So a restored table drops and translates
 // nothing, and its VIPs do not count as Fairlead's.
 //
-// Each field of a concatenated key is padded to four bytes, and in a key that is built from a packet the padding is 0.
-// Fairlead writes the elements of this set with non-zero padding, so they match no packet. A listing omits the padding,
-// so nft restores the elements with zeros, and they then match every packet.
+// The detection works as follows. Each field of a concatenated key is padded to four bytes, and in a key that is built
+// from a packet the padding is 0. Fairlead writes the elements of this set with non-zero padding, so they match no
+// packet. A listing omits the padding, so nft restores the elements with zeros, and they then match every packet.
 
 const savedSet = "saved"
 

@@ -7,8 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// By default, chains snat4 and snat6 of rules/base.nft masquerade what IPVS forwards, so a backend sees this node.
-// The maps translations4 and translations6 have the exceptions, and jump to these chains.
+// These are the chains for backends that must see the VIP or the client as the source address. By default, the chains
+// snat4 and snat6 of rules/base.nft masquerade what IPVS forwards, so that a backend sees this node's address. The maps
+// translations4 and translations6 list the exceptions, and jump to the chains named here.
 var (
 	snatToVIPChains    = [2]string{"snat-to-vip4", "snat-to-vip6"}
 	keepSourceIPChains = [2]string{"keep-source-ip4", "keep-source-ip6"}
@@ -46,9 +47,9 @@ func appendSNATs(elements []element, vip *model.VIP) []element {
 }
 
 // RecordTakeovers records the VIPs that this node takes over, with the addresses of their previous holders. A previous
-// holder may still have the VIP as a local address, so replies from its backends to the VIP would never leave that
-// node. For four seconds, new connections to these backends therefore use this node's address as the source instead of
-// the VIP.
+// holder may still have the VIP as a local address, so a backend on that node could not reply to a connection that is
+// SNATed to the VIP: the reply would never leave the node. For four seconds, new connections to these backends
+// therefore use this node's address as the source instead of the VIP.
 func (t *Table) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
 	var elements []element
 	for vip, holders := range from {

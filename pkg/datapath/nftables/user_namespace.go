@@ -30,7 +30,8 @@ func (t *table) validateOrAdapt(parts []string) error {
 }
 
 // withoutWrites returns a copy of the layout in which each rule that modifies a packet header is replaced by a no-op.
-// The no-op has the same comment, so recognize still accepts the table. A replaced rule must not use an anonymous set.
+// The no-op has the same comment, so the method recognize still considers the table intact. A replaced rule must not
+// use an anonymous set.
 func (l *layout) withoutWrites() *layout {
 	reduced := *l
 	reduced.readOnly = true

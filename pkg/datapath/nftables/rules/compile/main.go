@@ -1,9 +1,9 @@
 // Command compile turns the rules of Fairlead's nftables tables from text into netlink messages. make
 // generate runs the command in the directory of the .nft files.
 //
-// Only the program nft can parse the rules. Before nft writes a table, nft reads the tables of all programs.
-// An older nft crashes on sets that a newer nft has made. So nft runs at build time, and not on the nodes.
-// The messages come from an old nft. Every version of nft on a host can read the resulting tables.
+// Only the program nft can parse the rules. But nft reads the tables of all programs before it writes one, and an older
+// nft crashes on sets that a newer nft has created. So nft runs at build time, and not on the nodes. The build uses an
+// old version of nft, so that every version on a host can read the resulting tables.
 package main
 
 import (
@@ -113,7 +113,8 @@ func captureMessages(source []byte) ([][]byte, error) {
 	return batch, nil
 }
 
-// The lines of libmnl's dump (mnl_nlmsg_fprintf). Each stands for four bytes, or for a header.
+// These patterns parse the output of nft --debug=mnl, which libmnl prints (mnl_nlmsg_fprintf). Each matching line
+// stands for a message header or for four bytes of a message.
 var (
 	colour    = regexp.MustCompile("\x1b\\[[0-9;]*m")
 	header    = regexp.MustCompile(`^\| (\d{5}) \| [-A-Z]{4} \|`)
