@@ -35,8 +35,8 @@ func (a *Allocator) isInWaitCycle(r *Request, want *AddressRequest) bool {
 		if vip == nil {
 			return false
 		}
-		// The pool check is skipped for a Service that requests the address that it already has. That case is decided
-		// below.
+		// A Service that may not have the requested address from any pool is not part of a cycle. The exception is a
+		// Service that already has the address: whether that one must release it is decided below.
 		users := RequestersOf(vip)
 		if _, failure := a.poolOfRequested(r, want); failure != nil && !slices.Contains(users, r.Requester) {
 			return false
@@ -46,8 +46,9 @@ func (a *Allocator) isInWaitCycle(r *Request, want *AddressRequest) bool {
 			return false
 		}
 		if users[0] == service {
-			// If the Service only waits for its own address, for example because it misspelled the pool, it keeps the
-			// address unless the reclaim policy says Reassign.
+			// The chain has led back to the first Service. If it has only one address, the Service is waiting for the
+			// address that it already has, for example because it misspelled the pool. That counts as a cycle only if
+			// the Service must give the address up anyway (Coverage.Reassign).
 			return len(seen) > 1 || a.coverageOf(want.Address, vip.Spec.Pool, r).Reassign
 		}
 		family := want.Family

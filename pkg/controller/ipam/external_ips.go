@@ -21,8 +21,8 @@ const (
 	// maxHeldExternalIPs is the number of addresses per IP family that a pool holds back for the spec.externalIPs of
 	// one namespace.
 	maxHeldExternalIPs = 16
-	// maxSkippedAddresses limits how many addresses lowestFree tries while it looks for one that no Service lists or
-	// claims.
+	// maxSkippedAddresses limits the search of the function lowestFree, which prefers a free address that no Service
+	// previously had, now requests, or lists in spec.externalIPs. After this many addresses it accepts one of those.
 	maxSkippedAddresses = 1024
 )
 
@@ -92,9 +92,10 @@ func (a *Allocator) poolFor(namespace string, addr netip.Addr) *vipPool {
 	return nil
 }
 
-// isHeldForExternalIPs reports whether a pool holds an address back, because a Service in the namespace lists it in
-// spec.externalIPs. Only the lowest listed addresses without a VIP are held back. Their number is limited by
-// maxHeldExternalIPs, by half of the pool's size, and by what remains of the namespace's maxAddressesPerNamespace.
+// isHeldForExternalIPs reports whether a pool keeps addr from other Services, because a Service in the namespace lists
+// it in spec.externalIPs. Of the addresses that a namespace lists and that have no VIP object, a pool holds back only
+// the lowest few: at most maxHeldExternalIPs, at most half of the pool, and no more than the namespace could still get
+// under maxAddressesPerNamespace.
 func (a *Allocator) isHeldForExternalIPs(namespace string, addr netip.Addr) bool {
 	p := a.poolFor(namespace, addr)
 	family := iprange.FamilyOf(addr)

@@ -8,17 +8,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// Mapping is a ConfigMap entry that maps an address to a Service. The entry never keeps that Service from being
-// allocated the address. Otherwise a restore that creates the ConfigMap first would take the Service's own address
-// away.
+// Mapping is a ConfigMap entry that maps an address to a Service. Although the ConfigMap uses the address, that Service
+// may still be allocated it. Otherwise, if a restore from a backup created the ConfigMap first, the Service could not
+// get its own address back.
 type Mapping struct {
 	ConfigMap Requester
 	Address   netip.Addr
 }
 
-// competingFrontends returns the frontends of a VIP that could keep a Service from joining it. If a ConfigMap maps the
-// address to the Service, no sharing key is needed, so that ConfigMap's frontends count only if another Service uses
-// one of the requested ports.
+// competingFrontends returns the frontends of a VIP that could conflict with a Service that wants to use the VIP too. A
+// Service needs no sharing key to share with a ConfigMap that maps the address to it. So the frontends of such a
+// ConfigMap are left out, except those that give one of the requested ports to another Service.
 func competingFrontends(vip *v1alpha1.VIP, r *Request) []v1alpha1.Frontend {
 	naming := configMapsThatMap(vip, r)
 	if len(naming) == 0 {
@@ -36,8 +36,9 @@ func IsMappedTo(vip *v1alpha1.VIP, r *Request) bool {
 	return hasConfigMapOwner(vip) && len(configMapsThatMap(vip, r)) > 0
 }
 
-// isMappedToAbsentServices reports whether a ConfigMap maps a VIP to other Services that currently have no frontend on
-// it. The address stays theirs, or a waiting Service would take it while they are being recreated.
+// isMappedToAbsentServices reports whether a ConfigMap maps a VIP only to other Services than the requester, and none
+// of them currently has a frontend on the VIP. The address stays reserved for those Services, because a waiting Service
+// would otherwise take it while they are being recreated.
 func isMappedToAbsentServices(vip *v1alpha1.VIP, r *Request) bool {
 	servesOther := func(f v1alpha1.Frontend) bool { return !r.isServiceOf(f) }
 	return hasConfigMapOwner(vip) && !IsMappedTo(vip, r) && !slices.ContainsFunc(vip.Spec.Frontends, servesOther)

@@ -10,10 +10,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// PoolWaitTimeout is how long a Service waits for a pool that contains its previous address. It counts from the
-// Service's creation or the last change of any pool, whichever is later, because in a migration or restore the objects
-// arrive one by one. If it is too short, restored Services get new addresses. It must stay well below Helm's timeout of
-// five minutes, because a Service may come from a cluster with other addresses.
+// PoolWaitTimeout is how long a Service waits for a pool that contains its previous address, before it gets a new
+// address. The time counts from the Service's creation or the last change of any pool, whichever is later, because in a
+// migration or restore the objects arrive one by one. If it is too short, restored Services get new addresses. It must
+// stay well below Helm's timeout of five minutes, because the pool may never appear: the Service may have been copied
+// from a cluster with other addresses.
 const PoolWaitTimeout = 2 * time.Minute
 
 // findPrevious allocates the Service's previous address again, if a pool allows that and the address is free or can be

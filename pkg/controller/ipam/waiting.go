@@ -45,7 +45,8 @@ func (a *Allocator) retryAllWaiting() {
 }
 
 // retryWaitingFor retries the waiting requests that could get addr, after the users of that address changed. releasedBy
-// are the namespaces that released the address. Their requests are also retried if they had hit the namespace limit.
+// are the namespaces that released the address. A request from one of them is also retried if it waits because of
+// maxAddressesPerNamespace, since the namespace may now be below that limit.
 func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 	if len(a.waitingRequests) == 0 {
 		return
@@ -79,9 +80,10 @@ func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 }
 
 // retryWaiting tries to allocate addresses for the waiting requests that isCandidate selects, in the order of
-// ComparePriority. It allocates before it wakes a requester, so that nobody else can take the address in between. After
-// a failure it skips the requests with the same failureKey, which keeps a long queue cheap. It wakes at most newReasons
-// requesters only because their failure message changed.
+// ComparePriority. It allocates before it wakes a requester, so that nobody else can take the address in between. Once
+// a request has failed, equivalent requests (those with the same failureKey) are not tried, which keeps a long queue
+// cheap. A requester that still gets no address is woken if its failure message has changed, but newReasons limits the
+// number of such requesters.
 func (a *Allocator) retryWaiting(newReasons int, isCandidate func(*Request) bool) {
 	failed := map[failureKey]Failure{}
 	var served []Requester
@@ -137,7 +139,8 @@ func (a *Allocator) failureKeyFor(r *Request, want *AddressRequest) failureKey {
 	return key
 }
 
-// cachedFailures returns the failures of a request if requests with the same keys just failed.
+// cachedFailures looks up the addresses of a request in failed, which holds the failures of equivalent requests that
+// were just tried. known is true if all addresses are found there, so that the request need not be tried.
 func (a *Allocator) cachedFailures(
 	r *Request, failed map[failureKey]Failure,
 ) (failures []Failure, known bool) {
