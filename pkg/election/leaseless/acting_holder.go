@@ -2,8 +2,9 @@ package leaseless
 
 import "github.com/fairlead/fairlead/pkg/election"
 
-// ActingHolder returns the other host that holds a VIP, or that held it when its heartbeats stopped. Certain is always
-// false, because keepalived or a host whose heartbeats do not arrive may have taken over.
+// ActingHolder returns the other host that holds a VIP, or that held it when its heartbeats stopped. The result's
+// NoOtherHolderExpected is always false, because keepalived or a host whose heartbeats do not arrive may have taken the
+// VIP over.
 func (e *Elector) ActingHolder(vip string) election.ActingHolder {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -39,29 +39,29 @@ const (
 	// heartbeatInterval is the time between two heartbeats of a host. If it is too short, idle hosts waste CPU time. If
 	// it is too long, a few lost packets exceed peerTimeout.
 	heartbeatInterval = 100 * time.Millisecond
-	// endedFor is how long a standby waits for a killed fairlead-lb to restart before it takes that host's VIPs. It
-	// does not probe, because the dead process's kernel answers until the addresses expire, after 2 s at the earliest.
-	// If it is too short, a quick restart moves the VIPs. If it is too long, nobody serves them after they have
-	// expired.
+	// endedFor is how long a standby waits for a killed fairlead-lb to restart before it takes that host's VIPs. The
+	// standby sends no ARP or NDP probe in this case, because the other host's kernel keeps answering until the
+	// addresses expire, after 2 s at the earliest. If endedFor is too short, a quick restart moves the VIPs. If it is
+	// too long, nobody serves them after they have expired.
 	endedFor = 2200 * time.Millisecond
 	// peerTimeout is how long after its last heartbeat a peer counts as dead. If it is too long, the failover is slow.
 	// If it is too short, packet loss looks like a failure. At 20 % loss, five heartbeats in a row are lost every five
 	// minutes, and the ARP or NDP probe then prevents a takeover.
 	peerTimeout = 500 * time.Millisecond
-	// heardWindow is how long after a peer's last heartbeat this host still lists the peer in heartbeat.Hears. It is
-	// less than peerTimeout, because this host's report about a dead holder would otherwise delay another host's
-	// takeover. If it is too short, one lost heartbeat makes the link look one-way.
+	// heardWindow is how long after a peer's last heartbeat this host still tells the other hosts that it hears that
+	// peer (heartbeat.Hears). They do not take the peer's VIPs during that time, so it is less than peerTimeout in
+	// order not to delay a takeover. If it is too short, one lost heartbeat makes the link look one-way.
 	heardWindow = 300 * time.Millisecond
 	// listenFor is how long a host waits after its start before it takes a free VIP. If it is too short, the host acts
 	// before it has received the holder's heartbeat. If it is too long, the first start is slow.
 	listenFor = time.Second
-	// rankDelay is how much longer each standby waits than the one before it, so that the earlier one can probe the VIP
-	// and send a heartbeat. If it is too short, two hosts take the VIP. If it is too long, the failover is slow when
-	// the first standby does not act.
+	// rankDelay staggers the standbys of a free VIP: each waits this much longer than the next more preferred one,
+	// which can thus probe the VIP, take it and say so in a heartbeat. If the delay is too short, two hosts take the
+	// VIP. If it is too long, the failover is slow when the first standby does not act.
 	rankDelay = 300 * time.Millisecond
-	// probeTime is how long before a takeover is due its ARP or NDP probe starts. The probe takes 140 ms, or 70 ms with
-	// NeedsFastProbes. If it is too short, the probe delays the takeover. If it is too long, a few lost heartbeats
-	// cause probes.
+	// probeTime is the head start of the ARP or NDP probe that checks whether a VIP is free: the probe begins this long
+	// before the takeover is due. It takes 140 ms, or 70 ms with NeedsFastProbes. If probeTime is too short, the probe
+	// delays the takeover. If it is too long, a few lost heartbeats cause probes.
 	probeTime = 200 * time.Millisecond
 	// reprobeAfter is the pause between two probes for a VIP that another machine answers for. Each later host in the
 	// VIP's list waits probeStagger longer, so that two hosts that do not receive each other's heartbeats do not probe
@@ -97,12 +97,12 @@ const (
 	// whether probes reach it. If it is too short, the probes count against the switch's ARP limit. If it is too long,
 	// a one-way link to that peer may go undetected.
 	baselineInterval = 30 * time.Second
-	// announceTTL is how long after its last step the host may keep its VIPs. The kernel counts address lifetimes in
-	// whole seconds, so it removes them after 3 s. If it is too short, a brief stall of the process drops the VIPs. If
-	// it is too long, a hung process blocks the failover for longer.
+	// announceTTL is how long the host may keep its VIPs after the elector last ran, so that a hung process loses them.
+	// The kernel counts address lifetimes in whole seconds, so it removes the VIPs after 3 s. If the time is too short,
+	// a brief stall of the process drops the VIPs. If it is too long, a hung process blocks the failover for longer.
 	announceTTL = 3500 * time.Millisecond
-	// If two steps are maxStall apart, the process was paused. The host then ignores heartbeats for drainFor, because
-	// the socket still holds old ones from the time of the pause.
+	// If two runs of the elector's loop are maxStall apart, the process must have been paused. The host then ignores
+	// heartbeats for drainFor, because the socket still holds old ones from the time of the pause.
 	maxStall = time.Second
 	drainFor = 50 * time.Millisecond
 	// degradedFor is how long a degraded holder, such as one that reaches no backend, waits before it hands a VIP to a
@@ -116,17 +116,20 @@ const (
 	// acceptWithin is how long a holder waits for its named successor to report the takeover, before it keeps the VIP.
 	// If it is too short, a handover to a slow host fails. If it is too long, nobody sends gratuitous ARP for longer.
 	acceptWithin = time.Second
-	// After a handover, the old holder stops serving at the first gratuitous ARP of the successor that comes at least
-	// handOverMin after the first one, because neighbours ignore a second announcement within a second (package
-	// layer2). Without announcements it stops after handOverMax. If they are too short, neighbours still send to the
-	// old holder. If they are too long, two hosts answer for longer.
+	// During a handover, the old holder keeps serving the VIP until the neighbours have learned the successor's MAC
+	// address. They ignore a second gratuitous ARP within a second (package layer2), so the old holder waits for one
+	// that the successor sends at least handOverMin after its first. If none arrives, the old holder stops after
+	// handOverMax. If these times are too short, neighbours still send to the old holder. If they are too long, two
+	// hosts answer for longer.
 	handOverMin = 2 * time.Second
 	handOverMax = 5 * time.Second
-	// demoteWithin replaces handOverMax if the old holder's notify commands were told MASTER. It is short, because the
-	// successor must not start its server before the old holder has released the VIP and stopped its own.
+	// demoteWithin is how long an old holder keeps serving after a handover if its notify commands last ran for the
+	// state MASTER. It is much shorter than the usual handOverMax, because the successor must not start its server
+	// before the old holder has released the VIP and stopped its own server.
 	demoteWithin = 500 * time.Millisecond
-	// promoteWithin is how long a new holder waits for the old holder's notify commands before its own are told MASTER.
-	// If it is too short, two servers are primaries at once. If it is too long, a hanging command delays the failover.
+	// promoteWithin is how long a new holder delays its notify commands for the state MASTER while the old holder's
+	// commands have not left that state yet. If it is too short, two servers are primaries at once. If it is too long,
+	// a hanging command delays the failover.
 	promoteWithin = 2 * time.Second
 	// Two gratuitous ARPs from another host within conflictWindow prove that a VIP has a second holder. A single one is
 	// not enough, because it may come from a switch that answers for a dead host.
