@@ -37,7 +37,7 @@ type Datagram struct {
 	From netip.Addr
 	// PortUnreachable says that no program listens on the port at From. Hops and Data are not valid then.
 	PortUnreachable bool
-	// Hops is the TTL or hop limit on arrival: see OnLinkTTL.
+	// Hops is the TTL or hop limit on arrival. It equals OnLinkTTL if the datagram has passed no router.
 	Hops int
 	// Data is valid until the handler returns.
 	Data []byte

@@ -18,9 +18,9 @@ const (
 	maxJump = math.MaxUint8
 )
 
-// Admit makes the kernel drop all datagrams that do not come from hosts, so that other senders use no CPU time or
-// buffer space. The filter has room for a few thousand hosts. After an error the socket has no filter, and accepts
-// everything.
+// Admit makes the kernel drop all datagrams whose source address is not in the list hosts, so that other senders use no
+// CPU time or buffer space. The filter has room for a few thousand addresses. After an error the socket has no filter,
+// and accepts everything.
 func (s *Socket) Admit(hosts []netip.Addr) (err error) {
 	program := sourceFilter(hosts)
 	failed := s.raw.Control(func(fd uintptr) {
