@@ -27,14 +27,15 @@ const (
 	// enough: the other host may be a node of another cluster with the same pool, and the address looks free while that
 	// cluster fails over.
 	probesToClearConflict = 2
-	// recentlyHeldWindow is how long after its holder's last heartbeat a VIP may be bound without a probe. If it is too
-	// short, probes delay failovers. If it is longer than probeInterval, another cluster may have taken the address
-	// meanwhile (see probesToClearConflict).
+	// recentlyHeldWindow is how long after the last heartbeat of a VIP's previous holder this node may bind the VIP
+	// without an ARP or NDP probe. If it is too short, probes delay failovers. It must not exceed probeInterval,
+	// because another cluster that waits for the same address could then have found it free twice, and taken it.
 	recentlyHeldWindow = probeInterval
-	// yieldPeriod is how long after a probe found an address free the node still gives the address up to another host.
-	// Afterwards the node defends it. A probe can miss a host if both probe at the same time, or if the reply is lost,
-	// and the first gratuitous ARPs then reveal the conflict. Package layer2 sends those during half of yieldPeriod,
-	// and a busy node may start late. If the period is too long, a host that appears later can take a working VIP.
+	// yieldPeriod is how long a node still gives up a newly bound address if another host turns out to use it. It
+	// counts from the probe that found the address free, and afterwards the node defends the address. A probe can miss
+	// a host if both probe at the same time, or if the reply is lost. The first gratuitous ARPs then reveal the
+	// conflict. Package layer2 sends those during half of yieldPeriod, which leaves a margin for a busy node. If the
+	// period is too long, a host that appears later can take a working VIP.
 	yieldPeriod = 10 * time.Second
 	// conflictExpiry is how long a conflict is reported after the other host's last packet. The announcer probes for
 	// the address every 30 s, so this tolerates one lost reply. A shorter time would make the report flap, and a longer
@@ -59,7 +60,7 @@ type LANDetector struct {
 	nodeMACs             map[string][]string        // last known MAC addresses of each node of the cluster
 	lastHeartbeatAt      map[string]time.Time       // when each other node last renewed its heartbeat
 	releasedAt           map[netip.Addr]time.Time   // when this node last gave up each address
-	awaitingStandbyProbe map[netip.Addr]*lanAddress // new VIPs on whose link no standby has probed yet
+	awaitingStandbyProbe map[netip.Addr]*lanAddress // new VIPs to announce again once a standby's probe arrives
 	electorProbes        bool                       // the elector probes VIPs itself before it takes them
 	provisionalVIPs      map[string]bool            // VIPs held without a Lease, which the elector has probed
 }
@@ -131,9 +132,9 @@ func (c *LANDetector) IsForeign(mac string) bool {
 }
 
 // blocksBinding reports whether the VIP must not be bound because the host in claim answers for its address. A host
-// outside the cluster always blocks it. Another node blocks it only if the VIP has never had a holder, because that
-// node must then be using the address for something else. Otherwise the node is a former or provisional holder, and
-// will release the address by itself. The caller holds the lock.
+// outside the cluster always blocks the VIP. Another node blocks it only if the VIP has never had a holder, because
+// that node must then be using the address for something else. If the VIP has had a holder, the node is a former holder
+// or one that serves without the Lease, and will release the address by itself. The caller holds the lock.
 func (c *LANDetector) blocksBinding(state *lanAddress, claim model.AddressClaim) bool {
 	switch {
 	case claim.Probing, slices.Contains(c.nodeMACs[c.config.Node], claim.MAC):
@@ -358,7 +359,9 @@ func (c *LANDetector) HandleAddressClaim(claim model.AddressClaim) {
 			c.config.Announcer.Repeat(state.binding)
 		}
 		if time.Since(state.probeSeriesByMAC[claim.MAC].first) >= time.Second {
-			// Probes that continue for a second come from a standby that monitors the link, and not from a handover.
+			// The node has been probing for a second, so it is a standby that monitors this link, and not an old holder
+			// after a handover. The link thus delivers packets now, which it may not have done at the first
+			// announcements.
 			c.reannounceNewVIPsOnLink(claim)
 		}
 		return

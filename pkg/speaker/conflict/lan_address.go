@@ -40,9 +40,10 @@ type lanAddress struct {
 // maxProbeSeriesGap starts a new series.
 type probeSeries struct{ first, last time.Time }
 
-// A series of probes that lasts linkProbeSeriesAfter comes from a standby that monitors the holder's link, because no
-// handover or split brain takes that long. If it is too short, the holder does not repeat its gratuitous ARP after a
-// handover. If it is too long, the holder sends needless gratuitous ARP.
+// Probes from one node form a series while they are less than maxProbeSeriesGap apart. A series that has lasted
+// linkProbeSeriesAfter must come from a standby that monitors the holder's link, because no handover or split brain
+// takes that long. The holder then stops answering these probes with gratuitous ARP. If linkProbeSeriesAfter is too
+// short, the holder does not repeat its gratuitous ARP after a handover. If it is too long, it sends needless ones.
 const maxProbeSeriesGap, linkProbeSeriesAfter = 3 * time.Second, 10 * time.Second
 
 // isLinkProbe records an ARP or NDP packet from another node, and reports whether it is one of the periodic probes with
@@ -60,9 +61,9 @@ func (state *lanAddress) isLinkProbe(claim model.AddressClaim) bool {
 	return time.Since(series.first) >= linkProbeSeriesAfter
 }
 
-// reannounceNewVIPsOnLink repeats the gratuitous ARP for the other new VIPs on a link, when the first probe from a
-// standby arrives on that link. The link may have dropped all packets until now, and a standby probes for only one VIP.
-// The caller holds the lock.
+// reannounceNewVIPsOnLink is called when a standby's probe for one VIP arrives. It repeats, once, the gratuitous ARP
+// for the other newly bound VIPs on the same link, because the link may have dropped all packets until now. These VIPs
+// get no probe of their own, because a standby probes for only one VIP. The caller holds the lock.
 func (c *LANDetector) reannounceNewVIPsOnLink(claim model.AddressClaim) {
 	delete(c.awaitingStandbyProbe, claim.Addr)
 	for addr, state := range c.awaitingStandbyProbe {

@@ -141,8 +141,9 @@ func (d *Tracker) Progress(item plan.Drain) (since time.Duration, empty bool) {
 	return time.Since(known.since), known.drained || gone
 }
 
-// LongTerminating returns the pods that have been terminating for at least plan.ArrivalPeriod. If their VIP moves, its
-// new node sends no connections to them, so their clients get no tickle ACK.
+// LongTerminating returns the pods that have been terminating for at least plan.ArrivalPeriod. After a VIP has moved,
+// idle clients are sent a TCP ACK that prompts them to send a packet (package tickle). The clients of these pods get no
+// such ACK, because the VIP's new node would not forward their connections to the pods.
 func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,9 +156,9 @@ func (d *Tracker) LongTerminating() map[netip.Addr]bool {
 	return pods
 }
 
-// NextRound returns a counter that tells the planner when to reconsider draining backends. It increases when a drain
-// has finished, and otherwise at most once per connectionCountEvery. A rolling update leaves thousands of draining
-// backends, which is too many to plan again at every event.
+// NextRound returns a counter, and the planner reconsiders the draining backends only when the counter has changed. It
+// increases when a drain has finished, and otherwise at most once per connectionCountEvery. The limit is needed because
+// a rolling update leaves thousands of draining backends, too many to plan again at every event.
 func (d *Tracker) NextRound() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -10,13 +10,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// synServices tracks, by port, the extra IPVS services for new connections (see model.Frontend.ForSYNs) that may still
-// have connections. The kernel stores only the mark of such a service and not its port. So services that the previous
-// speaker process left are keyed by ipvs.Key until the first plan.
+// synServices tracks, by port, the SYN services that may still have connections. A SYN service is an extra IPVS service
+// that receives a port's new connections (see model.Frontend.ForSYNs). The kernel identifies it only by its firewall
+// mark and does not store its port. So the services that the previous speaker process left are keyed by ipvs.Key until
+// the first plan.
 type synServices map[model.Frontend]*synService
 
-// synService is the state of one extra IPVS service for new connections. The pointer is replaced whenever the service
-// may have received a connection, which tells forgetSYNService that its count is out of date.
+// synService is the state of one extra IPVS service for a port's new connections. Whenever the service may have
+// received a connection, its *synService is replaced by a new one. By comparing pointers, the function forgetSYNService
+// can thus tell that an earlier count of the connections is out of date.
 type synService struct {
 	frontend model.Frontend
 	getsSYNs bool
@@ -62,8 +64,8 @@ func (d *Tracker) KeepsSYNService(port model.Frontend) bool {
 	return len(d.synServices) > 0 && (d.synServices[port] != nil || d.synServices[ipvs.Key(port.ForSYNs())] != nil)
 }
 
-// pruneIdleSYNServices forgets the SYN services that have no open connections and receive no new ones. The next plan
-// removes them.
+// pruneIdleSYNServices forgets the extra IPVS services for new connections (SYN services) that are no longer used: they
+// have no open connections and receive no new ones. The next plan removes them from the kernel.
 func (d *Tracker) pruneIdleSYNServices() error {
 	d.mu.Lock()
 	services := maps.Clone(d.synServices)
@@ -84,7 +86,8 @@ func (d *Tracker) pruneIdleSYNServices() error {
 	return nil
 }
 
-// forgetSYNService forgets a SYN service, unless it may have received a connection after it was counted.
+// forgetSYNService forgets a port's extra IPVS service for new connections, after the caller has counted no connections
+// on it. If the port's entry is no longer the pointer counted, a connection may have arrived since, so the entry stays.
 func (d *Tracker) forgetSYNService(port model.Frontend, counted *synService) {
 	d.mu.Lock()
 	if d.synServices[port] == counted {

@@ -9,8 +9,8 @@ import (
 type Outage struct {
 	// Keeps is true if the holder remains a candidate although it cannot reach the gateway.
 	Keeps bool
-	// Until is the deadline for the holder to reach the gateway again, after another candidate has reached it. It is
-	// zero while no candidate reaches the gateway.
+	// Until is set once another candidate reaches the gateway again. The holder must reach the gateway too by that
+	// time, or it loses the VIP. Until is zero while no candidate reaches the gateway.
 	Until time.Time
 }
 

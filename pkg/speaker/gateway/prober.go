@@ -129,8 +129,9 @@ func (p *Prober) Interval() time.Duration {
 	return p.interval
 }
 
-// FirstSlot returns the first gateway slot (routing table and packet mark) that this program may use. A speaker and
-// fairlead-lb use separate ranges: see model.GatewaySlots.
+// FirstSlot returns the first gateway slot that this program may use. Each gateway gets a slot, which is a number that
+// selects its routing table and packet mark. A speaker and fairlead-lb use separate ranges of model.GatewaySlots slots
+// each, so that both can run on one host.
 func (p *Prober) FirstSlot() int {
 	if p.neighbours == nil {
 		return 0

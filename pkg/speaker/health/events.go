@@ -12,9 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
-// MakeEvents emits events for the VIPs whose backends this node reports: a backend went down or recovered, or a
-// frontend lost or regained its quorum of healthy backends. A new holder reports all backends that are down, because
-// the previous holder may have failed before it could.
+// MakeEvents emits an event when a backend goes down or recovers, and when a frontend loses or regains its quorum of
+// healthy backends. It does so only for the VIPs whose backends this node reports on behalf of all nodes. A new holder
+// reports all backends that are down, because the previous holder may have failed before it could report them.
 func (m *Monitor) MakeEvents(changed []Change) {
 	for _, c := range changed {
 		before, now := c.Was.Plan, c.Now.Plan
@@ -64,8 +64,9 @@ func (m *Monitor) reportCheckChanges(vip *v1alpha1.VIP, before, now []plan.Check
 	}
 }
 
-// downBackends returns the backends that are down for at least one frontend. Frontends can disagree, because those that
-// use tunnels keep a pod that passes the health check on its own node.
+// downBackends returns the backends that are down for at least one frontend. A pod that fails this node's check can be
+// down for one frontend and up for another: a frontend that uses tunnels keeps the pod as long as it passes the check
+// on the pod's own node.
 func downBackends(checked []plan.CheckedBackend) map[plan.CheckedBackend]bool {
 	down := map[plan.CheckedBackend]bool{}
 	for _, item := range checked {

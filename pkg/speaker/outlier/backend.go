@@ -16,9 +16,9 @@ const reportAfter = 8 * time.Second
 type backend struct {
 	addr                 netip.AddrPort
 	connectFailure, hang suspicion
-	// These two faults are confirmed by the traffic counters alone, because a probe could not add anything. icmpErrors
+	// icmpErrors and lostReplies track the two faults that the traffic counters prove without a probe. icmpErrors
 	// tracks the ICMP errors of a masqueraded UDP backend. lostReplies tracks connections that the backend accepts
-	// while their clients keep resending the SYN.
+	// while their clients keep resending the SYN, which means that the replies do not reach the clients.
 	icmpErrors, lostReplies traffic.Streak
 	ejected                 bool
 }
@@ -45,8 +45,8 @@ func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 	return model.RepliesLost, b.lostReplies.Lasts()
 }
 
-// recordClientAnswer records that the backend answered a client at some time after since, and clears the failures that
-// this disproves.
+// recordClientAnswer records that the backend answered a client at some time after since. The backend thus works, so
+// its recorded connection failures are cleared. seesClients is true if the backend sees the real client IPs.
 func (b *backend) recordClientAnswer(since time.Time, seesClients bool) {
 	b.icmpErrors, b.lostReplies = traffic.Streak{}, traffic.Streak{}
 	b.connectFailure.passedAt = latest(b.connectFailure.passedAt, since)
@@ -54,8 +54,8 @@ func (b *backend) recordClientAnswer(since time.Time, seesClients bool) {
 		return
 	}
 	if seesClients {
-		// A backend that sees client IPs may allow clients and always deny this node, so the failed probe was a false
-		// alarm.
+		// The backend answers clients although this node's probe failed. Because it sees client IPs, it may allow
+		// clients and always deny this node. So treat the failed probe as a false alarm.
 		b.connectFailure.recordFalseAlarm(since)
 	}
 	b.connectFailure.recordProbeSuccess(since)

@@ -47,8 +47,8 @@ func (f *Findings) add(p *port, now time.Time) {
 	}
 }
 
-// unanswered describes the port's outage. fails is true if the conntrack table is full, or if a broken backend still
-// gets connections.
+// unanswered describes how clients fail on the port, for the report to users. fails is true if there is something to
+// report: the conntrack table is full, or a broken backend still gets connections.
 func (p *port) unanswered(now time.Time) (found model.Unanswered, fails bool) {
 	frontend := p.Frontend()
 	found = model.Unanswered{VIP: frontend.Addr, Port: frontend.Port, Proto: frontend.Proto, ConntrackFull: p.conntrackFull}

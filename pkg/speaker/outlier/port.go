@@ -10,9 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// forgetAfter is how long after the last client failure a port's probes and report end. Only ejected backends are
-// probed for longer. If it is too short, the report flaps while clients are rare. If it is too long, probes continue
-// although no client is affected.
+// forgetAfter is how long a port is still probed and reported as failing after the last client has failed on it. Only
+// ejected backends (those that get no new connections) are probed for longer. If it is too short, the report flaps
+// while clients are rare. If it is too long, probes continue although no client is affected.
 const forgetAfter = 70 * time.Second
 
 // port is what a Detector knows about a port.
@@ -98,11 +98,13 @@ func (p *port) observeBackend(b *backend, found traffic.Evidence, since, now tim
 	b.countAbandonedConnections(found, now)
 }
 
-// canProbe reports whether a probe can tell anything about the port's backends. It cannot for masqueraded UDP: a host
-// rate-limits ICMP errors per source IP, and the clients share the probe's source IP, so they would use up the limit.
+// canProbe reports whether a probe can tell anything about the port's backends. It cannot for masqueraded UDP. A UDP
+// probe detects a failure only through an ICMP error, and a host rate-limits these errors per source IP. Masqueraded
+// clients have the same source IP as the probe, so they would use up the limit.
 func (p *port) canProbe() bool { return p.Frontend().Proto == model.TCP || p.Outliers.OwnPods }
 
-// dropSuspicions stops the probes of all backends, except the connection probes of ejected ones.
+// dropSuspicions stops probing the port's backends. Only ejected backends keep their connection probes, which detect
+// when they recover.
 func (p *port) dropSuspicions() {
 	for _, b := range p.backends {
 		b.hang.stopProbing()
@@ -145,8 +147,8 @@ func (p *port) updateEjections(now time.Time) {
 	case len(broken) == 0 || isDead:
 		p.restoreAll()
 	case now.Sub(p.allBrokenAt) < connectProbeEvery+connectTimeout:
-		// All backends were broken a moment ago, and the rest may have recovered too. Wait for their next probes, or
-		// the first backend to recover would get all waiting clients.
+		// All backends were broken a moment ago. Some have recovered, and the others may have too. Eject none until
+		// their next probes have finished, or the first backend to recover would get all waiting clients.
 		p.restoreAll()
 	case slices.ContainsFunc(p.backends, hasWorked):
 		p.restoreAll()
@@ -163,9 +165,9 @@ func (p *port) eject(broken []*backend) {
 	if !p.Outliers.MayEject || p.IsRange() {
 		return
 	}
-	// Eject only if both a client and a probe have succeeded on this port before. Otherwise a NetworkPolicy may be
-	// denying all clients, while a pod on this node still accepts the probe. Or the servers may allow clients and deny
-	// probes, so that an ejected server would never be restored.
+	// Eject only if both a client and a probe have succeeded on this port before. If no client has, a NetworkPolicy may
+	// be denying all clients, while a pod on this node still accepts the probe. If no probe has, the servers may allow
+	// clients and deny probes, so that an ejected server would never be restored.
 	if !p.hasAnsweredClient || !p.hasPassedProbe {
 		return
 	}

@@ -25,8 +25,9 @@ const (
 // each false alarm (a probe that passes) doubles the number of consecutive client failures that trigger the next probe.
 // The clients of a broken backend soon reach that number.
 type suspicion struct {
-	// consecutiveFailures counts the failed client connections since the last answered one. A probe starts when it
-	// exceeds both toleratedFailures and twice failuresAtFalseAlarm, which is its value at the last needless probe.
+	// consecutiveFailures counts the failed client connections since the last answered one. A probe starts when that
+	// count exceeds both toleratedFailures and twice failuresAtFalseAlarm. toleratedFailures grows with false alarms
+	// (probes that pass), and decays over time. failuresAtFalseAlarm is the count at the last false alarm.
 	consecutiveFailures, failuresAtFalseAlarm, toleratedFailures uint64
 	toleranceChangedAt                                           time.Time
 	// peakFailuresPerInterval is the largest number of failures in one sample since the last answered connection.
@@ -65,8 +66,9 @@ func (s *suspicion) countConnections(failed, answered uint64, now time.Time) {
 	if answered > 0 {
 		s.consecutiveFailures, s.failuresAtFalseAlarm = 0, 0
 	}
-	// A sample with both answers and failures may be the one in which the backend broke. But it is normal for a backend
-	// that refuses some clients, so ignore it after an earlier false alarm, or if failures are rare.
+	// A sample with both answered and failed connections may mean that the backend has just broken. But such samples
+	// are also normal for a backend that refuses some clients. So ignore the sample if an earlier probe of this backend
+	// was a false alarm, or if the failures are rare.
 	isUsual := answered > 0 && (s.toleratedFailures > 0 || answered > answersPerFailure*failed)
 	if failed == 0 || isUsual {
 		return

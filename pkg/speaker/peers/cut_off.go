@@ -8,8 +8,8 @@ import (
 )
 
 // CutOff reports whether this node may be cut off from the cluster, because it has not heard from most other speakers
-// for RenewsWithin. If it is not, in is the time until it would be if no speaker were heard from again. in is 0 for a
-// node without peers.
+// for RenewsWithin. If the node is not cut off, the result named in is how soon it would be if it heard from no speaker
+// again. That duration is 0 for a node without peers.
 //
 // Nodes that were removed or have announced their shutdown are ignored. A speaker that starts later never hears from
 // them, so it would reach a different result than older speakers, and routers would prefer its routes.
@@ -28,8 +28,8 @@ func (t *Table) CutOff() (now bool, in time.Duration) {
 	return ofMost >= RenewsWithin, max(0, RenewsWithin-ofMost)
 }
 
-// Alone reports whether no keepalives arrive from any other speaker. blocked lists the peers that renew their
-// heartbeats, but whose keepalives do not arrive.
+// Alone reports whether no other speaker answers keepalives. The caller passes in blocked the peers that renew their
+// heartbeats but whose keepalives do not arrive. These peers count as not answering.
 func (t *Table) Alone(blocked []string) bool {
 	return !slices.ContainsFunc(t.speakers, func(p election.PeerStatus) bool {
 		return p.Responds() && p.Node != t.input.Self && !slices.Contains(blocked, p.Node)

@@ -27,8 +27,9 @@ func (p Peer) Dead() bool {
 }
 
 // SpeakerState returns the state of a node's speaker, which tells the pinger whether a ping reply is enough to consider
-// the node alive. askable is true if the node has a backend that is known to allow connections from this node. Without
-// one, failed connections prove nothing, because a NetworkPolicy may deny nodes access to pods that see client IPs.
+// the node alive. If the speaker is gone, a backend must also accept a connection. That state is returned only if
+// askable is true, which means that the node has a backend that is known to allow connections from this node. Failed
+// connections to other backends prove nothing, because a NetworkPolicy may allow only the clients' IPs.
 func (t *Table) SpeakerState(node string, askable bool) nodeping.SpeakerState {
 	switch {
 	case t.LastHeartbeat(node).ShuttingDown:
@@ -55,8 +56,8 @@ func (p Peer) TakesTunnels() bool {
 	case nodeping.Dead:
 		return p.AtPods == nodeping.Dead // if the pods are unreachable too, falling back to SNAT would not help
 	case nodeping.Unknown:
-		// The tunnel address has never answered, but a firewall may just drop pings. So give up tunnels only if the
-		// speaker's heartbeat has ended too.
+		// The tunnel address has never answered pings, but a firewall may just be dropping them. So stop using the
+		// tunnels only if the node's pods are reachable and its speaker's heartbeat has expired.
 		hasSpeaker := p.Alive || p.Info().Inactive
 		return hasSpeaker || p.AtPods != nodeping.NoFault
 	default:
@@ -71,10 +72,10 @@ func (t *Table) nodesWithoutTunnels() []string {
 	return nodes
 }
 
-// findMaybeRebooted returns the nodes that may have rebooted, and whose speakers are not running yet. Their pods can
-// become ready before the speaker sets up the tunnels again, so the tunnels in their last heartbeats must not be used.
-// The pinger detects most reboots. A dead node that is NotReady is included too, because the pings may end before it
-// boots.
+// findMaybeRebooted returns the nodes that may have rebooted, and whose speakers are not running yet. The tunnels that
+// their last heartbeats list must not be used, because their pods can become ready before the speaker has set up the
+// tunnels again. The pinger detects most reboots. A node that was found dead and is NotReady is included too, because
+// this speaker may stop pinging it before it boots, and so miss the reboot.
 func (t *Table) findMaybeRebooted(last *Table) []string {
 	if last == nil {
 		return nil
@@ -152,8 +153,8 @@ func (t *Table) ReportedDead() map[string]bool {
 	return dead
 }
 
-// inheritDeadNodes returns the dead nodes that the heartbeats listed when this speaker started. The speaker treats them
-// as dead until its own pings have found a dead node.
+// inheritDeadNodes returns the dead nodes that the heartbeats listed when this speaker started. The speaker relies on
+// this list only until its own pings find any node dead or see one recover. From then on the result is nil.
 func (t *Table) inheritDeadNodes(last *Table) []string {
 	if t.input.Pings == nil || t.input.Pings.Revived || len(t.FoundDead()) > 0 {
 		return nil

@@ -38,8 +38,9 @@ func (t *Table) WritesStatuses() bool {
 	return t.isActiveInElection() && t.Self().Alive && t.isFirstByName(able)
 }
 
-// ReportsDeadNodes reports whether a node is dead and this speaker is the one to report it for BGP VIPs. Speakers on
-// dead nodes are skipped, because their heartbeats may count as alive for another 30 seconds.
+// ReportsDeadNodes reports whether some node is dead, and this speaker is the one that reports dead nodes for the BGP
+// VIPs. That task goes to the first speaker by node name. Speakers on dead nodes are skipped, because their heartbeats
+// may count as alive for another 30 seconds.
 func (t *Table) ReportsDeadNodes() bool {
 	return len(t.Dead()) > 0 && t.isFirstByName(func(p election.PeerStatus) bool { return !t.Find(p.Node).Dead() })
 }

@@ -32,8 +32,8 @@ func (l *Layers) checkNoAdoptedServices(ctx context.Context, addresses *netif.Ke
 }
 
 // findAdoptedVIP returns a VIP whose IPVS service another program may be using, or an invalid address. own lists the
-// host's addresses that Fairlead did not bind. If keepalived is running, the address need not be bound, because a
-// keepalived standby has the services without the address.
+// host's addresses that Fairlead did not bind, and a VIP in that list counts as used. If keepalived is running, every
+// VIP with an IPVS service counts, because a keepalived standby has the services without the address.
 func findAdoptedVIP(frontends []model.Frontend, vips, own []netip.Addr, hasKeepalived bool) netip.Addr {
 	for _, f := range frontends {
 		if slices.Contains(vips, f.Addr) && (hasKeepalived || slices.Contains(own, f.Addr)) {

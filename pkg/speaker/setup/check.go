@@ -81,8 +81,9 @@ func (s hostChecker) checkSysctls() []sysctl.Finding {
 	return findings
 }
 
-// checkOtherPrograms checks for firewalls and other programs on this node that interfere with Fairlead. The finding
-// returnPaths is only passed in to be listed at the right position.
+// checkOtherPrograms checks for firewalls and other programs on this node that interfere with Fairlead. returnPaths is
+// the result of a check that the caller has run. It is passed in only so that it appears at the right position in the
+// output.
 func (s hostChecker) checkOtherPrograms(ctx context.Context, returnPaths sysctl.Finding) []sysctl.Finding {
 	findings := s.checkForwardFirewalls(ctx)
 	if !s.node.Isolated() {

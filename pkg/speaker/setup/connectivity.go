@@ -193,7 +193,7 @@ func (p connectivityKernel) CheckFirewalls(link string, vip *model.VIP, clients 
 
 func (p connectivityKernel) CheckReplyFirewalls(link string, to model.Frontend, backends []netip.AddrPort, clients []netip.Addr) connectivity.Firewall {
 	if p.node.Isolated() {
-		return connectivity.Firewall{} // the host forwards both directions, and CheckFirewalls has checked those chains
+		return connectivity.Firewall{} // the host only forwards, and CheckFirewalls has checked its forward chains
 	}
 	firewalls, err := firewall.Open(p.node.Table)
 	if err != nil {

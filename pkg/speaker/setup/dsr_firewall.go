@@ -12,8 +12,8 @@ import (
 )
 
 // LogDSRFirewall logs the findings that "fairlead-lb check" would print about firewalls that break direct server return
-// (DSR). Call it after Provide, because adding a masqueraded port changes the conntrack state in which the firewall
-// sees the packets of all other ports.
+// (DSR). Call it after each call of the method Provide, because the result depends on the configuration: adding one
+// masqueraded port changes the conntrack state in which the firewall sees the packets of all other ports.
 func (l *Layers) LogDSRFirewall(ctx context.Context, syns []firewall.Packet) {
 	for _, finding := range l.checkDSRFirewall(syns) {
 		logger := klog.FromContext(ctx).WithValues("reason", finding.Detail, "remedy", finding.Remedy)
@@ -53,8 +53,8 @@ func (l *Layers) checkDSRFirewall(syns []firewall.Packet) (findings []sysctl.Fin
 		if !forAll {
 			finding.Detail += ", unless a rule allows the client's address"
 		}
-		// The packets have the same conntrack state under keepalived. If the site worked with keepalived, the firewall
-		// already allows its clients by address, so this is only a note.
+		// A rule may allow the clients by address, which this check cannot tell. With keepalived the packets have the
+		// same conntrack state, so a site that worked with keepalived already has such a rule. So report only a note.
 		if !forAll && later == firewall.LaterNew {
 			finding.State = sysctl.Note
 		}

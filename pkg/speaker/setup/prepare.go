@@ -30,7 +30,8 @@ func Prepare(ctx context.Context, node *Node) {
 		fmt.Print(sysctl.Render(l.checkRequirements())) // the checks create the namespace as a side effect
 		return
 	}
-	// Remove any namespace left by --placement=isolated now, because a speaker with --placement=host is not allowed to.
+	// Remove any network namespace that an earlier speaker with --placement=isolated left behind. That must happen
+	// here, because a speaker with --placement=host lacks the privileges to unmount it.
 	if err := isolated.Unmount(node.namespacePath()); err != nil {
 		fmt.Fprintln(os.Stderr, "fairlead-speaker prepare:", err)
 	}

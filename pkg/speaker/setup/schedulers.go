@@ -105,8 +105,8 @@ func loadCommand() *cobra.Command {
 }
 
 const (
-	// loadAttempts allows retries on a slow node, where the kernel keeps loading the module after the child process has
-	// exited.
+	// loadAttempts is how often a child process is started to load a scheduler module. A slow node may need several
+	// attempts, because its kernel is still loading the module after the child process has exited.
 	loadAttempts = 3
 	loadTimeout  = 20 * time.Second
 )

@@ -84,8 +84,9 @@ func Report(w io.Writer, findings []sysctl.Finding) error {
 func (s hostChecker) inspectRequirements() []sysctl.Finding {
 	checks := s.checks()
 	checks.Namespace, checks.IPVS = s.findNamespace, s.findIPVS
-	// Try the nftables rules only if that cannot load a module. A running speaker has already loaded all of them, but a
-	// running fairlead-lb may use a configuration that needs fewer.
+	// Test whether the kernel accepts the nftables rules only if the test cannot load a module. It cannot if a running
+	// program has already loaded the modules. A running speaker always has, but a running fairlead-lb may use a
+	// configuration that needs fewer of them.
 	tried := !s.modules.mayLoad(s.nftModules()...) || (s.node.isLocked() && s.hasLoadedRules())
 	if !tried {
 		checks.NFTables = nil
