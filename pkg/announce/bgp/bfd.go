@@ -106,8 +106,9 @@ func foreignSocket(ports ...uint16) bool {
 	return anyForeign(func() []string { return udpSockets(ports) })
 }
 
-// anyForeign reports whether any socket that list returns belongs to another process. It calls list a second time to
-// confirm, because a socket that this process has just closed is missing from /proc/self/fd and would look foreign.
+// anyForeign reports whether any of the sockets returned by the function list belongs to another process, that is, does
+// not appear in /proc/self/fd. A socket that this process has just closed does not appear there either. So anyForeign
+// calls list a second time, and counts only the sockets that still exist.
 func anyForeign(list func() []string) bool {
 	sockets := list()
 	if len(sockets) == 0 {

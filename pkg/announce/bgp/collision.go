@@ -22,8 +22,8 @@ const collision = "the router already has another BGP connection from this node.
 // If it is too short, duplicate peers are missed. If it is too long, an unrelated failure marks a peer as a duplicate.
 const collisionWindow = time.Second
 
-// findDuplicateRouters updates s.duplicates with the peers that are a second address of a router earlier in the list.
-// The speaker opens no session with such a duplicate until one of the two peers is changed or removed.
+// findDuplicateRouters finds the peers that lead to the same router as an earlier peer in the list, and records them in
+// s.duplicates. The speaker opens no session with a duplicate until it or the earlier peer is changed or removed.
 func (s *Speaker) findDuplicateRouters(peers []Peer) {
 	maps.DeleteFunc(s.duplicates, func(duplicate, first Peer) bool {
 		gone := !slices.Contains(peers, duplicate) || !slices.Contains(peers, first)

@@ -31,7 +31,8 @@ type ConnectFailure struct {
 // called from other goroutines, and must not call the Speaker.
 type Explainer func(ConnectFailure) string
 
-// explainConnectError explains an error of connect(2), or of a socket option that was set before. explain may be nil.
+// explainConnectError turns the error text of a failed TCP connection into a message for the user. The error comes from
+// connect(2), or from setting a socket option before connecting. explain adds advice, and may be nil.
 func (s *session) explainConnectError(text string, explain Explainer) string {
 	// The router no longer accepts connections, so its reason for closing the last session is out of date.
 	s.closedBecause = ""

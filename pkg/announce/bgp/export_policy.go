@@ -10,9 +10,10 @@ import (
 	"github.com/osrg/gobgp/v4/api"
 )
 
-// gobgp stores one path for each route, and an export policy derives the path for each router from it. The stored path
-// encodes the route's rank in its local preference, and has no next hop. It also carries a tag (an extended community)
-// for each router that must not receive the route.
+// Different routers may need different versions of a route. gobgp stores only one version (a "path"), and its export
+// policy adapts that path for each router. The stored path has no next hop, and its local preference encodes the
+// route's rank (its priority among the nodes). It also carries a tag (an extended community) for each router that must
+// not receive the route.
 
 const (
 	// preference is the BGP local preference of a route with rank 0, and the usual default of routers. Only iBGP
@@ -117,7 +118,8 @@ func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
 		sets = append(sets, &api.DefinedSet{DefinedType: kind, Name: item, List: []string{item}})
 		return &api.MatchSet{Type: api.MatchSet_TYPE_ANY, Name: item}
 	}
-	// Prepend the node's AS number once per rank. This does not affect iBGP routers, whose AS path is empty.
+	// Make routes with a worse (higher) rank less attractive to routers, by prepending the node's AS number to the AS
+	// path rank times. This does not affect iBGP routers, because they receive an empty AS path.
 	for rank := uint32(1); rank <= maxRank; rank++ {
 		add(&api.Conditions{LocalPrefEq: &api.LocalPrefEq{Value: preference - rank}},
 			&api.Actions{AsPrepend: &api.AsPrependAction{UseLeftMost: true, Repeat: rank}})

@@ -15,9 +15,9 @@ import (
 // too long, routers keep sending traffic to a node whose process does not come back.
 const RestartTime = 30 * time.Second
 
-// endOfRIBTime limits how long a new process waits for the routes of its routers before it
-// announces its own (RFC 4724, section 4.1). During this time an OPEN message says that the node
-// still forwards packets. The first attempt to connect starts within a second.
+// endOfRIBTime limits how long a restarted process waits for its routers to send their routes, before it announces its
+// own (RFC 4724, section 4.1). During this time, the node's OPEN messages tell the routers that the node has kept
+// forwarding packets through the restart. The time covers the first attempt to connect, which starts within a second.
 const endOfRIBTime = 5 * time.Second
 
 // ShortenRestartTime makes the routers keep this node's routes only for the hold time after the process exits, instead

@@ -96,7 +96,7 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 	return peer
 }
 
-// families lists IPv4 and IPv6, as values for the parameters named is4.
+// families is for looping over both IP families: true stands for IPv4 and false for IPv6, as in parameters named is4.
 var families = [...]bool{true, false}
 
 func familyOf(is4 bool) *api.Family {

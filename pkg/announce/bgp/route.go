@@ -18,7 +18,8 @@ type Route struct {
 	VIP netip.Addr
 	// Bits is the prefix length of the subnet that begins at VIP. 0 means a host route for the VIP alone.
 	Bits int
-	// Rank lowers the priority of this node's route, and 0 is best. Routers use only the nodes with the lowest rank.
+	// Rank is the priority of this node's route among the nodes that announce the same VIP. 0 is the best rank. Routers
+	// send traffic only to the nodes with the lowest number.
 	Rank int
 	// Communities are the route's BGP communities, separated by commas, as in "64512:100,64512:1:100".
 	Communities string
@@ -66,7 +67,8 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 			gone = append(gone, path)
 		}
 	}
-	// New routes come first, because they may replace others, as an aggregate replaces the host routes of its VIPs.
+	// Announce new routes before withdrawing old ones, because a new route may be the replacement of old ones. For
+	// example, the route for a whole subnet (an aggregate) replaces the host routes of the VIPs in it.
 	if len(changed) > 0 {
 		if _, err := s.server.AddPath(apiutil.AddPathRequest{Paths: changed}); err != nil {
 			return fmt.Errorf("announce %d routes: %w", len(changed), err)

@@ -119,7 +119,8 @@ func (s *sessions) recordNotification(router netip.Addr, code, subcode uint8) {
 	s.recordFailure(router, func(known *session) string { return known.explainReceivedNotification(code, subcode) })
 }
 
-// recordAccepted clears closedBecause, because the router has sent its OPEN message and so accepts the node again.
+// recordAccepted records that a router has sent its OPEN message. The router accepts the node again, so the stored
+// reason why it closed an earlier session no longer applies and is cleared.
 func (s *sessions) recordAccepted(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// openTime is how long a router may leave the node's OPEN message unanswered before that is reported as the
-	// session's problem. After hangTime the node closes the connection and tries again, because gobgp would wait for
-	// four minutes. Shorter times would report or interrupt a router that is merely slow.
+	// These timeouts apply if a router does not answer the node's OPEN message. After openTime, the silence is reported
+	// as the session's problem. After hangTime, the node closes the connection and tries again, because gobgp alone
+	// would wait for four minutes. Shorter times would report or interrupt a router that is merely slow.
 	openTime = 3 * time.Second
 	hangTime = 15 * time.Second
 	// maxRetryPause is the longest wait after a failed attempt before the speaker restarts the session. gobgp doubles

@@ -24,9 +24,9 @@ const maxPrefixes = 10_000
 type Node struct {
 	// ID is the BGP identifier, an IPv4 address that is unique among the nodes (RFC 6286).
 	ID netip.Addr
-	// Near maps each router to the node's addresses on the link to that router, best first. They are the next hops for
-	// routes whose IP family differs from the session's. IPv4 and IPv6 are the fallback next hops if that link has no
-	// address of the family.
+	// Near maps each router to the node's addresses on the link to that router, best first. They serve as next hops if
+	// a route's IP family differs from the session's, such as an IPv6 route in an IPv4 session. If the node has no
+	// address of the route's family on that link, the field IPv4 or IPv6 is the next hop instead.
 	Near       map[netip.Addr][]netip.Addr
 	IPv4, IPv6 netip.Addr
 	// Explain adds advice to the errors of failed connections. It may be nil.

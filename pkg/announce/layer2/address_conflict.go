@@ -49,7 +49,8 @@ type monitor struct {
 	mu      sync.RWMutex
 	watched map[model.Binding]int // reference count of each monitored binding
 	pending map[claimKey]time.Time
-	// Until overhearUntil, announcements and probes are collected for all addresses, not only for those in watched.
+	// overhearUntil is the end of a period in which the monitor collects other hosts' announcements and probes for any
+	// address. At other times, it collects them only for the addresses in the map watched.
 	overhearUntil time.Time
 }
 
@@ -78,21 +79,22 @@ func (m *monitor) unwatch(bindings []model.Binding) {
 	}
 }
 
-// overhearFor is how long overhear lasts. It must cover the first two announcements of a VIP's new holder, which are
-// BurstInterval apart. A longer time would process more packets about unrelated addresses.
+// overhearFor is how long the monitor collects packets about all addresses after a call of the method overhear. The
+// time must cover the first two announcements of a node that takes over a VIP, which are BurstInterval apart. With a
+// longer time, the monitor would process more packets about unrelated addresses.
 const overhearFor = 2 * time.Second
 
-// overhear collects the announcements and probes for all addresses during the next overhearFor. A standby that sees the
-// announcements of a new holder does not have to probe those VIPs. A standby that sees another standby's probe learns
-// that the link delivers probes.
+// overhear makes the monitor collect other hosts' announcements and probes for any address, not just the monitored
+// ones, for the duration overhearFor. That helps a standby node in two ways. If it sees another node announce VIPs, it
+// does not have to probe them. If it sees another standby's probe, it knows that the network delivers probes.
 func (m *monitor) overhear() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.overhearUntil = time.Now().Add(overhearFor)
 }
 
-// isAnnouncement reports whether a frame is a gratuitous ARP, or a neighbor advertisement with the Override flag.
-// subjectAddr must have accepted the frame, which checks its length.
+// isAnnouncement reports whether a frame is a gratuitous ARP, or a neighbor advertisement with the Override flag. It
+// does not check the frame's length, so call it only for frames that the function subjectAddr has accepted.
 func isAnnouncement(frame []byte) bool {
 	if isARP(frame) {
 		return [4]byte(frame[atARPSender:]) == [4]byte(frame[atARPTarget:])
@@ -101,8 +103,9 @@ func isAnnouncement(frame []byte) bool {
 	return frame[atICMP] == advertisementType && frame[atFlags]&override != 0
 }
 
-// isProbe reports whether a frame is an ARP or NDP probe, which is a request from the unspecified address. subjectAddr
-// must have accepted the frame. For NDP the type is enough, because ndpFilter drops all other solicitations.
+// isProbe reports whether a frame is an ARP or NDP probe, which is a request from the unspecified address. Call it only
+// for frames whose length the function subjectAddr has checked. For NDP, isProbe does not look at the source address,
+// because the socket filter lets only solicitations from the unspecified address through.
 func isProbe(frame []byte) bool {
 	if isARP(frame) {
 		return [4]byte(frame[atARPSender:]) == [4]byte{}
@@ -198,9 +201,10 @@ func senderOf(frame []byte) (mac macAddr, probing bool) {
 	return mac, false
 }
 
-// claimReportInterval is the minimum time between two calls of Config.Seen for the same host and address.
-// probeReportInterval applies instead if the host only probes. It must be shorter than the interval at which a standby
-// probes a holder, so that each of those probes is reported.
+// claimReportInterval is the minimum time between two reports (calls of Config.Seen) that the same host uses the same
+// address. probeReportInterval applies instead if the host only probes the address. A standby node regularly probes the
+// node that holds a VIP. Each of those probes must be reported, so probeReportInterval must be shorter than the time
+// between them.
 const claimReportInterval, probeReportInterval = time.Second, 500 * time.Millisecond
 
 // processClaims reports new address claims to Config.Seen, and ends the probe sessions whose time is over.
@@ -237,9 +241,10 @@ func (a *Announcer) catchUp(now time.Time) {
 	}
 }
 
-// dispatchClaims passes the address claims to the probe sessions, and answers ARP probes for announced addresses if
-// Config.AnswersProbes is set. It deletes the claims that must not reach Config.Seen from pending: this host's own
-// packets, and answers that a probe session has yet to confirm.
+// dispatchClaims passes the received address claims (other hosts' ARP and NDP packets) to the running probe sessions.
+// If Config.AnswersProbes is set, it also answers ARP probes for the announced addresses. It removes two kinds of
+// claims from the map pending, so that they are not reported to Config.Seen: this host's own packets, and answers that
+// a probe session has not confirmed yet.
 func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 	if len(pending) == 0 {
 		return

@@ -54,10 +54,12 @@ type Config struct {
 	// IsForeign reports whether a MAC address belongs to a host outside the cluster. It must not block. If it is nil,
 	// all hosts count as foreign.
 	IsForeign func(mac string) bool
-	// AnswersProbes makes the Announcer answer ARP probes for its addresses. The kernel does so for its own addresses and
-	// for proxy NDP, but not for proxy ARP, which an isolated datapath uses (net/ipv4/arp.c, arp_process).
+	// AnswersProbes is true if the Announcer itself must answer ARP probes for its addresses. That is needed for an
+	// isolated datapath (one in a separate network namespace), whose VIPs rely on proxy ARP. The kernel answers probes
+	// for local addresses and for proxy NDP, but not for proxy ARP (net/ipv4/arp.c, arp_process).
 	AnswersProbes bool
-	// FastSearch reports whether Search should halve its waits. It sends the same packets either way. Optional.
+	// FastSearch reports whether Announcer.Search should wait only half as long for answers to its probes. The number
+	// of packets stays the same. Optional.
 	FastSearch func() bool
 
 	link link // set by tests and simulations; nil selects the kernel's packet sockets
@@ -137,11 +139,13 @@ func (a *Announcer) Set(bindings []model.Binding) {
 // DEFEND_INTERVAL).
 const defendInterval = 10 * time.Second
 
-// Defend announces a binding once, immediately, because another host claims its address. Nothing
-// happens if the binding is not announced, or was defended less than 10 s ago: two defending hosts
-// must not flood the LAN. Defence continues for as long as the binding is announced. RFC 5227,
-// section 2.4 (c), allows this for hosts with a well-known address. The regular schedule is not
-// affected.
+// Defend announces a binding once, immediately, because another host claims its address. Nothing happens if the binding
+// is not announced, or was defended less than 10 s ago: two defending hosts must not flood the LAN. The Announcer never
+// gives up defending an address, which RFC 5227, section 2.4 (c), allows for hosts with a well-known address.
+//
+// The defence takes the place of the binding's next scheduled announcement, and the wait for the following one starts
+// from the defence. If the replaced announcement would have been followed by a probe for conflicts, that probe is
+// skipped.
 func (a *Announcer) Defend(b model.Binding) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -161,9 +165,10 @@ func (a *Announcer) Repeat(b model.Binding) {
 	}
 }
 
-// Ask sends one ARP or NDP probe for each address that this node has just released, without waiting for answers. The
-// probe tells the new holder about the release, so that it announces the address again (see Repeat). Otherwise a
-// neighbour that this node answered just before the release could keep the old MAC address for half a minute.
+// Ask sends one ARP or NDP probe for each address that this node has just released, without waiting for answers. When
+// the node that has taken over the address sees the probe, it announces the address again (see Repeat). That corrects
+// any neighbour that got an answer from this node just before the release, and could otherwise keep using this node's
+// MAC address for half a minute.
 func (a *Announcer) Ask(gone []model.Binding) {
 	if len(gone) == 0 {
 		return
@@ -199,11 +204,14 @@ func (a *Announcer) Run(ctx context.Context) {
 	}
 }
 
-// After each batch of packets, Run sleeps for pauseFactor times the duration of the batch, but at most for maxPause.
-// Each batch has to read the state of the interfaces, and while hundreds of VIPs move, every packet from the other
-// holder would otherwise start a batch. After maxBatchTime a batch sends no more repeated announcements or probes.
-// Without that limit, a batch on a busy node might never end, and would delay address claims and the speaker's
-// heartbeat.
+// Run sends packets in batches, and these constants limit the time that it spends on them.
+//
+// After each batch, Run sleeps for pauseFactor times the duration of the batch, but at most for maxPause. Without the
+// pause, every packet from another node would start a new batch while hundreds of VIPs move between nodes. That would
+// be expensive, because each batch reads the state of the interfaces.
+//
+// Once a batch has lasted maxBatchTime, it sends only the first announcements of new VIPs. Otherwise a batch on a busy
+// node might never end, which would delay the handling of received packets and the speaker's heartbeat.
 const (
 	maxBatchTime = 5 * time.Millisecond
 	pauseFactor  = 20
@@ -232,9 +240,9 @@ func (a *Announcer) sendDue(ctx context.Context) (next time.Time, scheduled bool
 	return time.Time{}, false
 }
 
-// sendOne sends the next due announcement, or else the next due probe. Once the time until has passed, it sends only
-// the first announcements of new bindings. If it sent nothing, it returns false and the time of the next packet (zero
-// if there is none).
+// sendOne sends the next announcement that is due or, if there is none, the next probe that is due. The parameter until
+// is the deadline of the current batch of packets. After it, sendOne sends only the first announcements of new
+// bindings. If there is nothing to send now, it returns false and the time of the next packet (zero if there is none).
 func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next time.Time, more bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -267,8 +275,9 @@ func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next tim
 	return time.Time{}, true
 }
 
-// ensureSocket checks the sockets of an interface, once per batch of packets. If it had to open
-// new sockets, it reports a change and restarts the bursts of all bindings on the interface.
+// ensureSocket makes sure that an interface has working sockets. The map checked caches the result, so that each
+// interface is checked only once per batch of packets. If the sockets had to be replaced, neighbours may have missed
+// announcements. ensureSocket then schedules all bindings on the interface to be announced again, and returns true.
 func (a *Announcer) ensureSocket(
 	name string, now time.Time, checked map[string]error,
 ) (changed bool, err error) {

@@ -39,8 +39,9 @@ func (p *packetLink) listenFor(s *socket, b model.Binding) (err error) {
 	return nil
 }
 
-// listener returns the current socket if it works, otherwise a new one. The socket is bound to one
-// protocol, so it does not receive the host's own packets and does not slow down other traffic.
+// listener returns current if its socket still works, and otherwise opens a new listening socket. The socket is bound
+// to one Ethernet protocol (ARP or IPv6), so it does not receive the host's own packets and does not slow down other
+// traffic.
 func (p *packetLink) listener(
 	s *socket, current *listener, name string, protocol int, filter []bpf.Instruction,
 ) (*listener, error) {
@@ -130,8 +131,8 @@ func (l *listener) close() {
 	}
 }
 
-// macCacheTime is how long the list of this host's MAC addresses is trusted before an unknown
-// address causes the list to be read again.
+// macCacheTime is how long the list of this host's MAC addresses is cached. After this time, looking up a MAC address
+// that is not in the list reads the list again.
 const macCacheTime = 200 * time.Millisecond
 
 func (p *packetLink) isOwnMAC(mac macAddr) bool {

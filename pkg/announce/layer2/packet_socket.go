@@ -184,10 +184,10 @@ func (p *packetLink) socket(b model.Binding) (*socket, error) {
 	return s, nil
 }
 
-// write sends a frame. After an error such as ENETDOWN or ENXIO, the next ensureSocket opens a new
-// socket. An expired deadline is different: earlier frames may have used up the time, or the
-// process did not get a processor. In that case write sets a new deadline and tries again, at most
-// twice. Setting a deadline for every frame would cost more than sending.
+// write sends a frame. After an error such as ENETDOWN or ENXIO it closes the socket, so that the next call of
+// ensureSocket opens a new one. A timeout does not mean that the socket is broken: the write deadline is not renewed
+// for every frame, because that would cost more than sending. The deadline may also expire while the process waits for
+// a CPU. So after a timeout, write sets a new deadline and tries again, at most twice.
 func (s *socket) write(frame []byte) (err error) {
 	to := &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:len(broadcast)])}
 	_, err = s.conn.WriteTo(frame, to)

@@ -26,8 +26,8 @@ type question struct {
 type probeSession struct {
 	bindings []model.Binding
 	targets  map[model.Binding]*target
-	// sparing saves packets for the addresses without a known holder: each is probed in the first round, but at most
-	// one of them in each later round. Search sets it.
+	// sparing is true if the session sends fewer packets for the addresses whose holder is unknown. It probes all of
+	// them in the first round, but at most one of them in each later round. The method Search sets it.
 	sparing bool
 	fast    bool // halves the waits between rounds (Config.FastSearch)
 	round   int
@@ -47,21 +47,24 @@ type target struct {
 	// counts the requests sent directly to that MAC address to confirm the answer.
 	unconfirmed macAddr
 	unicasts    int
-	// confirmBy is the deadline for unconfirmed to answer a unicast. It is set only for hosts outside the cluster.
+	// confirmBy is the time by which the host with the MAC address in the field unconfirmed must answer a unicast
+	// request. It is set only for hosts outside the cluster.
 	confirmBy time.Time
 }
 
-// holder is a node that is expected to have some of a session's addresses. If the node is down, none of them answers,
-// so each round probes only one as a sample. As soon as any host answers, all of them are probed.
+// holder is a node that is expected to have some of the addresses that a session probes. If the node is down, none of
+// its addresses answers, so each round of probes asks for only one of them as a sample. As soon as any host answers for
+// one of these addresses, the session probes all of them.
 type holder struct {
 	holderKey
 	bindings []model.Binding
-	// doubted is true once an answer with the holder's MAC address has needed confirmation, because a switch may have
-	// sent it. lives is true once the holder itself has answered.
+	// doubted is true if an answer with the holder's MAC address has arrived that a switch may have sent from its
+	// cache. lives is true if an answer has arrived that certainly came from the holder itself.
 	doubted, lives bool
 	anyAnswer      bool
-	// onlyOrdinary is true if the holder answered an ordinary request, but not the preceding probe. Probes are then
-	// assumed to be dropped, and only ordinary requests are sent.
+	// onlyOrdinary is true if the holder answered an ordinary request (one from this host's IP address), but not the
+	// preceding probe (a request from the unspecified address). The session then assumes that the network drops probes,
+	// and sends only ordinary requests to this holder.
 	onlyOrdinary bool
 }
 
@@ -113,7 +116,8 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 		return question{}, false
 	}
 	if t.unconfirmed != (macAddr{}) {
-		// The second unicast is an ordinary request, because ARP inspection may drop probes.
+		// Ask the host that seemed to answer again, by unicast. The first unicast is a probe. The second is an ordinary
+		// request from this host's IP address, because a switch with ARP inspection may drop probes.
 		return question{b, t.unconfirmed, t.unicasts%2 == 1}, t.unicasts < probeCount-1
 	}
 	isRegular := s.round < probeCount
@@ -122,9 +126,10 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 		isSpared := s.sparing && t.isAsked() && s.bindings[s.round%len(s.bindings)] != b
 		return question{Binding: b}, isRegular && !isSpared
 	}
-	// Once a host has answered, one sample no longer stands for all of the holder's VIPs: some may have moved or be
-	// unbound. A standby would take over every VIP that is not found, so probe each of them, even after the last
-	// regular round (TestASearchFindsAHolderThatLacksItsFirstVIPs).
+	// Until a host answers, each round probes only one of the holder's VIPs as a sample. After an answer, a sample is
+	// not enough, because some of the VIPs may have moved or be unbound, and a standby node would take over every VIP
+	// that is not found. So probe each VIP at least once, even if that needs an extra round
+	// (TestASearchFindsAHolderThatLacksItsFirstVIPs).
 	if h.anyAnswer {
 		return h.question(b, t.isAsked() && s.round == 1), isRegular || !t.isAsked()
 	}
@@ -134,8 +139,9 @@ func (s *probeSession) questionFor(b model.Binding) (q question, needed bool) {
 
 func (t *target) isAsked() bool { return t.last.Addr.IsValid() }
 
-// question returns the packet to send for one of the holder's addresses. An ordinary request is always a unicast to the
-// holder. A probe is a unicast only if the holder is certain, and otherwise goes to all hosts.
+// question returns the packet to send for one of the holder's addresses. An ordinary request (from this host's IP
+// address) is always a unicast to the holder. A probe (from the unspecified address) is a unicast only if Config.Holder
+// was certain which node has the address, and otherwise goes to all hosts.
 func (h *holder) question(b model.Binding, ordinary bool) question {
 	if h.onlyOrdinary || ordinary {
 		return question{b, h.mac, true}
@@ -224,8 +230,8 @@ func (s *probeSession) addUnconfirmed(now time.Time) {
 	}
 }
 
-// fail records that a packet could not be sent. If the packet was the sample for all addresses of a holder, they all
-// fail.
+// fail records that a packet could not be sent. Until a host has answered, one packet is sent on behalf of all
+// addresses that are expected on the same node, so in that case the error is recorded for all of them.
 func (s *probeSession) fail(q question, err error) {
 	s.failed[q.Addr] = err
 	if h := s.targets[q.Binding].holder; h != nil && !h.anyAnswer {
@@ -290,8 +296,9 @@ func (s *probeSession) doubts(key claimKey) bool {
 	if t == nil || key.probing || t.last.to == key.mac {
 		return false
 	}
-	// If another MAC answers than the holder's, the VIP has moved, even if the reply comes from a switch's ARP cache
-	// (TestASearchBelievesASwitchThatNamesASuccessor). A cache also answers for a dead holder, so an answer with the
-	// holder's MAC counts only after the holder has answered a unicast (TestADeadHolderCostsThreePacketsAndNoWait).
+	// An answer with a MAC address other than the holder's shows that the VIP has moved, even if it comes from a
+	// switch's ARP cache (TestASearchBelievesASwitchThatNamesASuccessor). An answer with the holder's MAC address
+	// proves nothing, because a cache also answers for a dead holder. It counts only after the holder has answered a
+	// unicast (TestADeadHolderCostsThreePacketsAndNoWait).
 	return t.holder == nil || (key.mac == t.holder.mac && !t.holder.lives)
 }

@@ -37,7 +37,8 @@ func (w simulatedLink) send(b model.Binding, form form, allowed func(netip.Addr)
 	return true, nil
 }
 
-// ask sends ordinary requests from a link-local address.
+// ask sends an ARP or NDP request on the simulated LAN. If the request needs a source IP, it uses a link-local address
+// that is derived from the host's MAC address.
 func (w simulatedLink) ask(q question) error {
 	sender := netip.AddrFrom16([16]byte{0xfe, 0x80, 15: w.mac[5]})
 	if q.Addr.Is4() {

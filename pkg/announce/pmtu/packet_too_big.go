@@ -49,7 +49,7 @@ type Forwarder struct {
 // New returns a Forwarder that opens no socket before Set.
 func New() *Forwarder { return NewOnSockets(listen) }
 
-// NewOnSockets is New for a simulated network.
+// NewOnSockets is like New, but opens its sockets with the given function, so that it can run on a simulated network.
 func NewOnSockets(listen func(ctx context.Context, network string) (net.PacketConn, error)) *Forwarder {
 	f := &Forwarder{needed: make(chan struct{}), listen: listen}
 	f.need = sync.OnceFunc(func() { close(f.needed) })
