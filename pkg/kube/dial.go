@@ -24,7 +24,8 @@ const (
 	// Unlike a TCP keepalive, the ping passes through a proxy in front of the API servers.
 	pingAfter   = time.Second
 	pingTimeout = 3 * time.Second
-	// dialTimeout bounds all attempts to open one connection. A Lease renewal would be too late after this time anyway.
+	// dialTimeout is the total time for opening one connection, including all parallel attempts. Waiting longer would
+	// not help, because a Lease renewal that needs the connection would already be too late.
 	dialTimeout = 5 * time.Second
 	// dialAgainAfter is how long to wait for a TCP connection before starting another attempt in parallel, as in RFC
 	// 8305. Each attempt has a new source port, so the service proxy may choose another API server. A short time is
@@ -98,9 +99,9 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 	}
 }
 
-// limitHandshake sets a timeout for the first byte of the TLS handshake, because a proxy also accepts connections for a
-// dead API server. The timeout doubles after each failure, up to maxHandshakeTime. Otherwise no handshake with an
-// overloaded server would ever finish.
+// limitHandshake sets a timeout for the server's first byte in the TLS handshake. An established TCP connection is no
+// proof that the API server is alive, because a proxy in front of it may have accepted the connection. The timeout
+// doubles after each failure, up to maxHandshakeTime, so that a handshake with an overloaded server can still finish.
 func (d *dialer) limitHandshake(conn net.Conn) net.Conn {
 	limit := min(pingTimeout<<min(d.unanswered.Load(), 2), maxHandshakeTime)
 	return &handshakeConn{Conn: conn, dialer: d, limit: limit}

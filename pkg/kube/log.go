@@ -19,8 +19,8 @@ func AddLogFlags(flags *pflag.FlagSet) {
 		f := pflag.PFlagFromGoFlag(all.Lookup(name))
 		flags.AddFlag(f)
 	}
-	// klog does not escape line breaks in values, and its direct output to standard error cannot be filtered. So select
-	// file output, and replace the files with a filtering writer.
+	// klog does not escape line breaks in values, and offers no way to filter what it writes directly to standard
+	// error. So configure klog as if it logged to files, and then give it a filtering writer in place of those files.
 	for name, value := range map[string]string{
 		"logtostderr": "false", "stderrthreshold": "FATAL", "one_output": "true",
 	} {

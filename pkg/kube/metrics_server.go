@@ -72,7 +72,8 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		ops.endpoints = append(ops.endpoints, endpoint{Bounded(listener), NewServer(mux)})
 	}
 	if config.PprofAddress == "" {
-		// Nobody can read memory profiles, so disable their sampling. That saves more than a megabyte.
+		// Without a pprof endpoint nobody can read memory profiles, so stop collecting them. That saves more than a
+		// megabyte.
 		runtime.MemProfileRate = 0
 		return ops, nil
 	}

@@ -11,9 +11,10 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// WatchNodes restricts the Node watch to the Node named only, or watches all Nodes if only is "". Nodes that are no
-// longer watched keep their last known state. It reports whether the watched Nodes have been listed. If not, notify is
-// called once they have. Only the goroutine that called Start may call WatchNodes, with the same context.
+// WatchNodes selects which Nodes are watched: all of them if the parameter only is "", and otherwise just the Node with
+// that name. Nodes that are no longer watched keep their last known state. The result is true if the watched Nodes have
+// already been listed. Otherwise the Cluster's notify callback is called once they have been. WatchNodes must be called
+// from the goroutine that called Start, and with the same context.
 func (c *Cluster) WatchNodes(ctx context.Context, only string) (synced bool) {
 	last := c.nodeWatch
 	if last != nil && last.only == only {
@@ -64,7 +65,8 @@ func (w *nodeWatch) Transformer() cache.TransformFunc { return stripUnusedFields
 func (w *nodeWatch) Resync() error                    { return nil }
 func (w *nodeWatch) Add(object any) error             { return w.Update(object) }
 
-// Update ignores irrelevant changes, so that the list of Nodes stays the same slice.
+// Update stores a changed Node. It ignores changes that cannot affect a speaker, so that Cluster.Nodes keeps returning
+// the same slice and callers can skip their work.
 func (w *nodeWatch) Update(object any) error {
 	node := object.(*corev1.Node) // the reflector checks the type
 	if old := w.cluster.nodes.get(node.Name); old == nil || isRelevant(old, node) {
@@ -81,7 +83,8 @@ func (w *nodeWatch) Delete(object any) error {
 	return nil
 }
 
-// Replace also removes the Nodes that were deleted while they were not watched.
+// Replace stores the result of listing the Nodes. It removes the stored Nodes that the list should contain but does
+// not, because they were deleted while no watch was running.
 func (w *nodeWatch) Replace(objects []any, _ string) error {
 	listed := make(map[string]bool, len(objects))
 	for _, object := range objects {

@@ -41,11 +41,12 @@ func minimalMeta(of *metav1.ObjectMeta) metav1.ObjectMeta {
 	}
 }
 
-// managedLabels are the cached labels of every VIP that the controller created. The VIPs share the map, because nothing
-// modifies a cached object.
+// managedLabels replaces the labels of every cached VIP that the controller created. All these VIPs can share one map,
+// because nothing modifies a cached object.
 var managedLabels = map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}
 
-// stripVIP keeps only the label that tells whether the VIP's node selector comes from its pool or from a user.
+// stripVIP removes the owner references and labels of a VIP to save memory. It keeps only the managed-by label, which
+// tells whether the VIP's node selector was copied from its pool or written by a user.
 func stripVIP(vip *v1alpha1.VIP) {
 	isManaged := vip.Labels[v1alpha1.LabelManagedBy] == v1alpha1.ManagedBy
 	vip.Labels, vip.OwnerReferences = nil, nil
