@@ -20,8 +20,8 @@ type Gateway struct {
 type VIPGateway struct {
 	Addr      netip.Addr // without a zone
 	Interface string
-	// Network is the gateway's subnet on Interface. It may be the zero value, unless the node has no address in that
-	// subnet.
+	// Network is the gateway's subnet on Interface. It is required only if the node has no address in that subnet, and
+	// may otherwise be the zero value.
 	Network netip.Prefix
 }
 
@@ -39,8 +39,9 @@ type GatewayRoute struct {
 	VIPs []netip.Addr // sorted
 }
 
-// GatewaySlots is the maximum number of gateways per program. A speaker uses the first GatewaySlots slots, and
-// fairlead-lb the next, so that both can run on one host.
+// GatewaySlots is the maximum number of gateways per program. Each gateway gets a slot, a number that selects its
+// routing table and packet marks. A speaker and fairlead-lb can run on the same host, so the speaker uses the first
+// GatewaySlots numbers, and fairlead-lb uses the next GatewaySlots numbers.
 const GatewaySlots = 32
 
 // A forwarded packet gets the VIP as its source IP only after routing, so a routing rule cannot match on that address.

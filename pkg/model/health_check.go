@@ -46,14 +46,16 @@ type Check struct {
 	Payload, Reply string
 	// Service is the service name in a gRPC check.
 	Service string
-	// AwaitClose makes a TCP check close its side of the connection, and wait for any reaction. That detects a hung
-	// server: the kernel still accepts connections for it, but only the server itself can close them.
+	// AwaitClose is true if a TCP check must close its side of the connection, and then wait for the server to react in
+	// any way. That detects a hung server: its kernel still accepts connections, but only the server process can close
+	// them.
 	AwaitClose bool
 	// ProxyProtocol is the version of the PROXY protocol header that the check sends first, or 0 for none.
 	ProxyProtocol ProxyProtocol
 	// Interval is the time between the starts of two checks. Timeout bounds each check.
 	Interval, Timeout time.Duration
-	// Retry replaces Interval after a result that contradicts the backend's current state. 0 means Interval.
+	// Retry is the time until the next check after a healthy backend has failed a check, or an unhealthy one has
+	// passed. If it is 0, Interval is used.
 	Retry time.Duration
 	// Rise and Fall are the numbers of consecutive results that turn a backend healthy and
 	// unhealthy.
@@ -66,8 +68,9 @@ type Check struct {
 type Target struct {
 	Addr  netip.AddrPort
 	Check Check
-	// Source is the source IP for checks that use TCP. If it is the zero value, the kernel chooses one. The JSON tag
-	// omits that value, so that a configuration keeps the digest that older releases compute for it.
+	// Source is the source IP for checks that use TCP. If it is the zero value, the kernel chooses one. The zero value
+	// is left out of the JSON form, so that the digest of a configuration without a source IP is the same as in older
+	// releases.
 	Source netip.Addr `json:",omitzero"`
 }
 

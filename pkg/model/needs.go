@@ -11,9 +11,9 @@ type Needs struct {
 	// Conntrack is needed by the nftables rules that close ports, do NAT, or select a gateway.
 	Conntrack bool
 	IPVS      bool
-	// IPVSConntrack makes IPVS keep the conntrack entries of its connections, which is needed if replies pass through
-	// this host. Without it, a firewall sees every packet of a direct server return (DSR) connection in state NEW, as
-	// with keepalived. With it, only the first packet is NEW.
+	// IPVSConntrack is true if IPVS must keep the conntrack entries of its connections, which is needed if replies pass
+	// through this host. The setting also changes what a firewall sees of connections with direct server return (DSR).
+	// If it is off, all of their packets are in state NEW, as with keepalived. If it is on, only the first packet is.
 	IPVSConntrack bool
 	// Forward4 and Forward6 enable IP forwarding, which the replies of masqueraded backends need.
 	Forward4, Forward6 bool

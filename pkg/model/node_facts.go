@@ -9,7 +9,7 @@ type NodeFacts struct {
 	// PolicyBypass explains why packets to the node's pods skip netfilter's forward hook, where NetworkPolicies are
 	// enforced.
 	PolicyBypass string `json:"bypass,omitempty"`
-	// NoRelay says why the node's PROXY protocol relay does not work.
+	// NoRelay says why the node's relay, the proxy that adds PROXY protocol headers to connections, does not work.
 	NoRelay RelayProblem `json:"noRelay,omitempty"`
 	// FailedVIPs lists the sorted names of the VIPs that the node cannot serve. FailureCauses explains the first few of
 	// them.

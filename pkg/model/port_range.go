@@ -10,9 +10,9 @@ import "slices"
 type PortRange struct {
 	Frontend
 	Last uint16
-	// Leader is the frontend whose marked IPVS services handle the range's packets. Normally that is the range itself.
-	// With session affinity, all ranges and ports of a Service have the same leader, so that a client reaches the same
-	// backend on all of them.
+	// Leader is the frontend whose IPVS services handle the packets for this range, which they select by firewall mark.
+	// Normally that is the range's own frontend. With session affinity, all ranges and ports of a Service have the same
+	// leader, so that a client reaches the same backend on all of them.
 	Leader Frontend
 }
 
@@ -34,8 +34,8 @@ func (r PortRange) Contains(frontend Frontend) bool {
 	return r.Addr == frontend.Addr && r.Proto == frontend.Proto && r.Port <= frontend.Port && frontend.Port <= r.Last
 }
 
-// LeaderOf returns the frontend whose marked IPVS services handle the packets for a port. For a port outside all
-// ranges, that is the port itself.
+// LeaderOf returns the frontend whose IPVS services handle the packets for a port. If the port is part of a port range,
+// that is the range's Leader. Otherwise it is the port itself.
 func (v *VIP) LeaderOf(port Frontend) Frontend {
 	for _, r := range v.PortRanges {
 		if r.Contains(port) {

@@ -9,9 +9,13 @@ import (
 // (defaultDummyDevice in kube-proxy's pkg/proxy/ipvs/proxier.go). The other modes do not create it.
 const KubeProxyDevice = "kube-ipvs0"
 
-// HostPortRedirect redirects a frontend in forwarding mode ServiceProxy to the Service's NodePort. That is needed if a
-// pod has a hostPort with the frontend's port number, which would otherwise capture the connections. For an OwnBackend
-// that is a host port, Node and NodePort hold that backend's address and port.
+// HostPortRedirect redirects the connections of a frontend to a port on one of the node's addresses. It has two uses:
+//
+// In forwarding mode ServiceProxy, a pod's hostPort with the frontend's port number would capture the connections, so
+// they are redirected to the Service's NodePort.
+//
+// If the frontend's backend on this node (OwnBackend) is itself a host port, the connections are redirected to that
+// backend. The fields Node and NodePort then hold its address and port.
 type HostPortRedirect struct {
 	Frontend
 	// NodePort is 0 if the Service has none.

@@ -54,7 +54,8 @@ const (
 // Ending is how far the closing of a TCP connection has come.
 type Ending uint8
 
-// ClosedByClient means that the server has acknowledged the client's FIN, but has not sent its own.
+// The values of Ending. ClosedByClient means that the server has acknowledged the client's FIN, but has not sent its
+// own FIN yet.
 const (
 	NotClosed Ending = iota
 	ClosedByClient

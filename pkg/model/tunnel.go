@@ -26,7 +26,8 @@ type TunnelFailure struct {
 	// Frontends lists the failing frontends by Frontend.Name. If it is empty, all frontends of the IP family fail.
 	Frontends []string `json:"frontends,omitempty"`
 	Why       string   `json:"why"`
-	// Cause and Remedy are the two parts of the message Why. Both are empty if Why is a kernel error.
+	// Cause and Remedy split the message in the field Why into the problem and its fix. Both are empty if the message
+	// is a kernel error.
 	Cause  string `json:"cause,omitempty"`
 	Remedy string `json:"remedy,omitempty"`
 }

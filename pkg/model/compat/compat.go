@@ -52,7 +52,8 @@ type Port struct {
 	settings Settings
 }
 
-// Of returns a Port with the settings of the frontend itself. At adds those of its VIP.
+// Of returns a Port with the settings that the frontend itself specifies. Call the method At on the result to add the
+// settings that come from the VIP.
 func Of(f *v1alpha1.Frontend) Port {
 	kind := cmp.Or(f.Backends, &v1alpha1.Backends{}).Kind
 	isOther := func(namespace string) bool { return namespace != f.Service.Namespace }
@@ -118,8 +119,8 @@ func (p Port) meets(rule *Rule) bool {
 	return has&rule.Setting != 0 && has&rule.With != 0 && has&rule.If == rule.If && has&rule.Unless == 0
 }
 
-// Explain returns the rule's reason as a Finding. If the message has a placeholder, it is filled with the port's
-// conflicting value.
+// Explain returns the message that says why a rule applies to the port. If the message has a placeholder, Explain fills
+// in the value that causes the conflict, such as the port's scheduler or forwarding mode.
 func (p Port) Explain(rule *Rule) reason.Finding {
 	switch {
 	case !strings.Contains(rule.Why.Sentence+rule.Why.Remedy, "%s"):

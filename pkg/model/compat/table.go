@@ -16,8 +16,9 @@ const (
 	Noted
 )
 
-// Rule gives a verdict for the ports that have at least one setting of Setting, at least one of With, all of If, and
-// none of Unless.
+// Rule describes a combination of settings that has a restriction. Its first four fields are sets of settings. The rule
+// applies to a port that uses at least one of the settings in Setting, at least one of those in With, all of those in
+// If, and none of those in Unless.
 type Rule struct {
 	Setting, With, If, Unless Settings
 	Verdict                   Verdict
@@ -85,8 +86,9 @@ var Table = []Rule{
 	// translated.
 	{Setting: InternalTraffic, With: SourceRanges,
 		Why: why("the Service has spec.loadBalancerSourceRanges, so kube-proxy would drop clients from outside the cluster", "")},
-	// Nodes without a pod cannot be avoided: every node announces the aggregate, and routers may be configured to
-	// accept no other route.
+	// With an aggregate (one BGP route for a subnet of VIPs), traffic also reaches nodes that have no pod of the
+	// Service. That cannot be avoided: every node announces the aggregate, and routers may be configured to accept no
+	// other route.
 	{Setting: InternalTraffic, With: Aggregate, If: Local,
 		Why: why("the Service has externalTrafficPolicy Local, so kube-proxy would drop the clients that the route of "+
 			"spec.aggregate brings to a node without a pod", "")},

@@ -14,8 +14,8 @@ type arguments struct {
 	rest  any // nil or arguments
 }
 
-// word is an argument that has been converted to text. It can be printed with any format verb, including %d, because
-// numbers also arrive as text in heartbeats.
+// word is an argument of a Finding that has been converted to text. It can be printed with any format verb, including
+// %d. That is needed because a speaker's heartbeat carries all arguments as text, even numbers.
 type word string
 
 // Format implements fmt.Formatter.

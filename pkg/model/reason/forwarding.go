@@ -39,8 +39,8 @@ var (
 		Sentence: "another Service on this address uses forwarding mode ServiceProxy, so kube-proxy in ipvs mode rejects the address's " +
 			"other ports",
 		Remedy: "use the same forwarding mode for both Services, or separate addresses"}
-	// The last argument of NoPolicyLoop explains why the policy loop (see model.LoopOut) is not set up, and includes a
-	// remedy.
+	// NoPolicyLoop is reported if a node has not set up the policy loop, the veth pair that makes NetworkPolicies apply
+	// to its pods (see model.LoopOut). The last argument says why, and includes a remedy.
 	NoPolicyLoop = &Reason{Code: "NoPolicyLoop",
 		Sentence: "traffic from node %s to its own pods bypasses netfilter's forward hook, " +
 			"where plugins such as Calico enforce NetworkPolicies. %s"}

@@ -6,7 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// releasedNoPeer is the message of the Held condition with which speakers of older releases report NoPeer.
+// releasedNoPeer is the message that speakers of older releases write into a VIP's Held condition if there is no
+// BGPPeer. Current speakers report the reason NoPeer instead.
 const releasedNoPeer = "no router knows it: create a BGPPeer (see docs/tasks/bgp.md)"
 
 // parseReleasedForwardingProblems parses the message of the Forwarded condition. It is needed for speakers of older
@@ -20,8 +21,8 @@ func parseReleasedForwardingProblems(message string) (problems ForwardingProblem
 		problem := v1alpha1.ForwardingProblem{Service: service, Message: text}
 		effect, _, _ := strings.Cut(text, ": ")
 		problem.Reason, problem.Port = parseReleasedEffect(effect)
-		// A speaker that is too old for ServiceProxy advises another forwarding mode. Replace that with the advice to
-		// upgrade.
+		// A speaker that does not know forwarding mode ServiceProxy tells the user to choose another mode. Replace that
+		// advice with the advice to upgrade the speaker.
 		if start, _, older := strings.Cut(text, `forwarding "ServiceProxy" is not one of`); older {
 			problem.Message = start + "the speaker of the holder is too old for forwarding ServiceProxy: upgrade it"
 		}

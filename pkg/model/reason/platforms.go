@@ -22,7 +22,8 @@ var (
 			"spec.externalIPs" + ExternalIPsDeprecated}
 	OutsideNetworks = &Reason{Code: "OutsideNetworks", Sentence: "%s is outside the subnets of all nodes",
 		Remedy: "correct spec.addresses. If it is a floating IP, set spec.forwarding to ServiceProxy and set spec.interfaces"}
-	// MaybeFloating is additional advice that is printed after UnusableRange, which states the cause.
+	// MaybeFloating is advice for an address range that may be a hosting provider's floating IP. It states no cause,
+	// because it is printed after the reason UnusableRange, which does.
 	MaybeFloating = &Reason{Code: OutsideNetworks.Code,
 		Sentence: "if %s is a floating IP that a provider routes to one node, set spec.forwarding to ServiceProxy and set spec.interfaces"}
 	UnreportedInterfaces = &Reason{Code: "UnreportedInterfaces", Severity: Note,
