@@ -62,8 +62,9 @@ func serve(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
-	// Events and the leader election have clients with a separate rate limit. So a renewal of the
-	// Lease never waits for allocations, and allocations never wait for events.
+	// Events and the leader election use a second set of clients, which has its own rate limit. That way a renewal of
+	// the leader's Lease never queues behind the requests that allocate addresses, and those requests never queue
+	// behind events.
 	separate, err := kube.NewClients(config)
 	if err != nil {
 		return err

@@ -91,9 +91,10 @@ func (b *balancer) addMetrics(registry *prometheus.Registry) {
 	}))
 }
 
-// keepsVIPs reports whether a stopping fairlead-lb leaves its VIPs in the kernel for its next process, which it does if
-// no other host can take them. If it holds no Layer 2 VIP and there are other hosts, it keeps nothing, because those
-// hosts already announce the BGP VIPs.
+// keepsVIPs reports whether fairlead-lb should leave its VIPs configured in the kernel when it stops, so that the next
+// fairlead-lb process on this host finds them there. The result is true if no other host can take the VIPs over. A host
+// that holds no Layer 2 VIP and is not the only host keeps nothing, because the other hosts already announce the BGP
+// VIPs.
 func (b *balancer) keepsVIPs() bool {
 	if len(b.elector.Status().VIPsToBind) == 0 && len(b.file.Load().Hosts) > 1 {
 		return false

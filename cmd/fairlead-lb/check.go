@@ -30,7 +30,8 @@ On a listed host, the programs, users and permissions of the file's commands are
 			if err != nil {
 				return err
 			}
-			// Check the commands last, so that a bad command does not stop the other checks from being printed.
+			// Check the external commands that the configuration file names last, so that the results of the other
+			// checks are printed even if such a command is invalid.
 			defer func() { err = errors.Join(content.CheckCommands(), err) }()
 			w := cmd.OutOrStdout()
 			notes, failingScripts := content.CheckScripts()

@@ -80,7 +80,7 @@ func readWithinLimit(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = file.Close() }() // nothing was written
+	defer func() { _ = file.Close() }() // the file is only read, so an error from Close loses no data
 	return lbyaml.FileLimit.Load(file)
 }
 

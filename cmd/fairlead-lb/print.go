@@ -1,7 +1,7 @@
 package main
 
 import (
-	_ "embed" // for the printed files
+	_ "embed" // needed for the embedded manifest and systemd units
 	"errors"
 	"io"
 	"strings"

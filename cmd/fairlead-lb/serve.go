@@ -199,8 +199,8 @@ func (b *balancer) run(
 	}
 	file := b.file.Load()
 	group, ctx := errgroup.WithContext(ctx)
-	// working outlives ctx until the speaker has handed over its VIPs, so that the other parts keep running during the
-	// handover.
+	// The context named working is not cancelled together with ctx, but only after the speaker has handed its VIPs over
+	// to other hosts. The parts that use it therefore keep running during the handover.
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	group.Go(func() error { return ops.Run(working) })

@@ -146,7 +146,8 @@ func writeUnheard(w io.Writer, status standalone.Status) {
 		unheard := !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
 		return unheard && !host.SameName
 	}
-	// Port is 0 if the running fairlead-lb is an older version, and the advice needs the port.
+	// The advice names the UDP port of the heartbeats. An older fairlead-lb does not report that port (Port is 0), so
+	// the advice is skipped for it.
 	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) {
 		fmt.Fprintf(w, "\nSome hosts are not receiving each other's heartbeats, so a VIP may stay on a host whose health checks fail. "+
 			"Check that fairlead-lb is running on all hosts, and that UDP port %d is open between them. "+

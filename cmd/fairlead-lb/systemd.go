@@ -28,7 +28,7 @@ func sendReady(socket string) error {
 	if err != nil {
 		return fmt.Errorf("connect to NOTIFY_SOCKET: %w", err)
 	}
-	defer func() { _ = conn.Close() }() // a datagram is not buffered
+	defer func() { _ = conn.Close() }() // Write sends the datagram at once, so an error from Close loses no data
 	_, err = conn.Write([]byte("READY=1"))
 	return err
 }

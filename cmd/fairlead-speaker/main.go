@@ -1,5 +1,6 @@
-// Command fairlead-speaker is the agent of a node. The speakers of all nodes elect the holders of
-// VIPs. The holder of a VIP binds and announces the VIP, and balances the connections with IPVS.
+// Command fairlead-speaker is Fairlead's agent on each node. The speakers of all nodes together elect one node to hold
+// each virtual IP (VIP). That node adds the VIP to an interface, announces it to the network, and balances the
+// connections with IPVS.
 package main
 
 import (

@@ -16,7 +16,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/version"
 )
 
-// newTopics returns the handlers for the NodeQueries that kubectl fairlead sends: traffic, test and report.
+// newTopics returns a handler for each kind of question that kubectl fairlead can ask this speaker through a NodeQuery
+// object: traffic rates, a connectivity test, and data for a bug report.
 func newTopics(config agent.Flags, node *speaker.Speaker, meter *traffic.Meter, prober *connectivity.Node) kube.Topics {
 	return kube.Topics{
 		model.TopicTraffic: kube.Topic(func(ctx context.Context, _ struct{}) ([]model.Rate, error) {

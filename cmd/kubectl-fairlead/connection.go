@@ -50,7 +50,8 @@ func (c *connection) connect() (*collect.Reader, error) {
 	return &collect.Reader{Clients: c.clients, SystemNamespace: c.systemNamespace, DefaultNamespace: c.namespace, Now: c.now}, nil
 }
 
-// withReader makes the RunE of a command that needs the cluster.
+// withReader returns a function for cobra's RunE that connects to the cluster, and then calls run with a reader of that
+// cluster.
 func (c *connection) withReader(run func(*cobra.Command, *collect.Reader, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		reader, err := c.connect()

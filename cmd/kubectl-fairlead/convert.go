@@ -102,8 +102,8 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	}
 	if result.Empty() {
 		if result.LacksPools {
-			// Print the forecast, which lists the addresses that need a pool. Ignore its error, because the one
-			// returned below matters more.
+			// No pool was found. Call fitToCluster anyway, because it prints the addresses of the existing Services
+			// that need a pool. Ignore its error, because the error that is returned below matters more.
 			_ = fitToCluster(cmd, conn, result)
 		}
 		names := model.Map(inputs, func(input convert.Input) string { return input.Name })
@@ -137,8 +137,8 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	var pools []*v1alpha1.VIPPool
 	for i := range result.Pools {
 		pool := &result.Pools[i]
-		// internalTraffic ServiceProxy marks a pool from a load balancer that left all balancing to kube-proxy. If
-		// kube-proxy uses IPVS itself, let it keep forwarding all traffic.
+		// The converter sets internalTraffic to ServiceProxy if the old load balancer left all balancing to kube-proxy.
+		// If kube-proxy also runs in ipvs mode, let kube-proxy keep forwarding all traffic of such a pool.
 		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.SharesIPVS() {
 			pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
 			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: spec.forwarding was set to ServiceProxy, because kube-proxy runs in ipvs "+
@@ -184,7 +184,7 @@ func readInput(in io.Reader, file string) (convert.Input, error) {
 		if err != nil {
 			return convert.Input{}, err // the error names the file
 		}
-		defer func() { _ = opened.Close() }() // nothing was written
+		defer func() { _ = opened.Close() }() // the file is only read, so an error from Close loses no data
 		name, in = file, opened
 	}
 	text, err := convert.Limit.Load(in)

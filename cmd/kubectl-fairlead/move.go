@@ -51,8 +51,8 @@ func moveCommand(conn *connection) *cobra.Command {
 	return cmd
 }
 
-// runWithMover gives a command its RunE and the flag --timeout. The context ends when the user interrupts the program,
-// so that run can clean up.
+// runWithMover adds the flag --timeout to a command, and makes the command call run with a new Mover. The context that
+// run receives is cancelled when the user interrupts the program, so that run can clean up before the exit.
 func runWithMover(cmd *cobra.Command, conn *connection, run func(context.Context, *move.Mover, []string) error) {
 	timeout := cmd.Flags().Duration("timeout", moveTimeout, "how long to wait for each VIP to move")
 	cmd.RunE = conn.withReader(func(cmd *cobra.Command, reader *collect.Reader, args []string) error {

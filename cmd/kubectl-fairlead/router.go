@@ -31,8 +31,8 @@ const routerExample = `  kubectl fairlead router-config --asn 64513
 // routerOptions are the argument and the flags of router-config.
 type routerOptions struct {
 	routerconfig.Options
-	// router and runningFile are the values of --router and --running, from which Options.Router and Options.Running
-	// are set.
+	// router and runningFile are the raw values of the flags --router and --running. The command uses them to fill in
+	// Options.Router and Options.Running.
 	router, runningFile string
 }
 

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// maxStartup limits how much of the connectivity test's time budget is charged to the program's startup. The test needs
-// the rest for its probes.
+// maxStartup is the most that is subtracted from the connectivity test's timeout to make up for a slow start of this
+// program. The limit leaves the test enough time for its probes.
 const maxStartup = 3 * time.Second
 
 // startupTime returns how long this process has run or waited for a CPU. On a loaded machine, kubectl and the plugin

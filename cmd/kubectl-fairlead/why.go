@@ -77,8 +77,9 @@ func explainArgs(ctx context.Context, reader *collect.Reader, args []string) (ex
 
 func isUnhealthy(answer explain.Answer) bool { return !answer.Healthy }
 
-// writeAnswers prints answers, separated by empty lines. The unhealthy ones come first, so that the verdict on one
-// address of a Service does not hide a problem of the other.
+// writeAnswers prints the pending Services and then the explanation of each VIP, separated by empty lines. Unhealthy
+// VIPs come before healthy ones, so that a user whose Service has two addresses does not see the healthy one first and
+// overlook the other.
 func writeAnswers(w io.Writer, answers explain.Answers) error {
 	for _, pending := range answers.Pending {
 		if _, err := fmt.Fprintln(w, printable.Line(pending.Summary)); err != nil {
