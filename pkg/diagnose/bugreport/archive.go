@@ -20,12 +20,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/printable"
 )
 
-// Topic is the topic of the NodeQuery that a speaker answers with a Node.
+// Topic is the topic of the NodeQuery that asks a speaker for its part of a bug report. The answer has the type Node.
 const Topic = "Report"
 
 // Node is what a speaker knows about its node.
 type Node struct {
-	// Files has texts by name, such as the table of VIPs.
+	// Files maps a file name to the text to store under that name in the report, such as the node's table of VIPs.
 	Files map[string]string `json:"files"`
 }
 

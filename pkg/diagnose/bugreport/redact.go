@@ -41,7 +41,8 @@ func (s *secrets) redactList(list runtime.Object) (objects []unstructured.Unstru
 		found := removeFields(fields)
 		switch item.(type) {
 		case *corev1.Pod, *appsv1.DaemonSet, *appsv1.Deployment:
-			// These workloads are Fairlead's own, and its logs may repeat their values. So redact them everywhere.
+			// The only workloads in a report are Fairlead's own. Secret values from their specs may also appear in
+			// Fairlead's logs, so redact these values in all namespaces and files.
 			s.remember("", found)
 		default:
 			// Redact only within the namespace, so that a tenant cannot choose a word that then disappears from the
@@ -126,7 +127,8 @@ func (s *secrets) redactAssignments(text string) string {
 	return b.String() + text[from:]
 }
 
-// The letters of names and addresses, and the length of the longest name in Kubernetes.
+// These constants are the characters that can occur in an object name, an IPv4 address and an IPv6 address, and the
+// maximum length of a name in Kubernetes.
 const (
 	nameLetters = "abcdefghijklmnopqrstuvwxyz0123456789.-"
 	ipv4Letters = "0123456789."
@@ -134,8 +136,8 @@ const (
 	longestName = 253
 )
 
-// wordAround extends text[start:end] in both directions over all characters that are in letters, and returns the
-// result.
+// wordAround returns the whole word that contains text[start:end]. A word is a run of the characters that the argument
+// letters lists.
 func wordAround(text string, start, end int, letters string) string {
 	before, after := text[max(0, start-longestName):start], text[end:min(len(text), end+longestName)]
 	start -= len(before) - len(strings.TrimRight(before, letters))

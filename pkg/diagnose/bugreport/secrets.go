@@ -16,7 +16,8 @@ const secretWords = `passw|passphrase|secret|token|credential|(?:api|access|priv
 
 var (
 	secretName = regexp.MustCompile(`(?i)` + secretWords + `|pass$|pwd|key$|auth$`)
-	// harmlessName matches the fields and annotations that hold only a name, although secretName matches them.
+	// harmlessName matches the keys of fields and annotations that look secret to the pattern secretName but whose
+	// value is only a name, such as topologyKey. Their values are not redacted.
 	harmlessName = regexp.MustCompile(`^(key|topologyKey|secretName)$|(/share|[/-]sharing)-key$`)
 	// mapping matches a ConfigMap value that maps an address to a Service. Such a value is kept whatever its key is.
 	mapping = regexp.MustCompile(`^\s*[0-9a-fA-F]*[.:][0-9a-fA-F.:]+\s*=`)
@@ -72,7 +73,8 @@ func removeField(object map[string]any, key string) (found []string) {
 			}
 		}
 	case "labels", "matchLabels", "data":
-		// Users choose the keys of these maps, so redact each entry by its key alone.
+		// The keys of these maps are chosen by users and are not API field names. So redact an entry only if its key
+		// suggests a secret, and do not apply the other cases of this switch to it.
 		entries, _ := object[key].(map[string]any)
 		for name := range entries {
 			found = append(found, removeIfSecret(entries, name)...)
@@ -80,10 +82,11 @@ func removeField(object map[string]any, key string) (found []string) {
 	case "env", "httpHeaders":
 		return removeValues(object[key])
 	case "payload", "expectedReply", "bodyContains", "binaryData":
-		// The first three are health check fields, which may contain credentials.
+		// payload, expectedReply and bodyContains are health check fields, which may contain credentials.
 		object[key] = removed
 	case "command", "args":
-		// A missing or malformed command counts as another program's.
+		// Keep the command line only if it runs one of Fairlead's programs. If the field command is missing or
+		// malformed, assume that the container runs another program.
 		command, _, _ := unstructured.NestedStringSlice(object, "command")
 		if !IsOwnCommand(command) {
 			object[key] = removed
