@@ -11,8 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Subjects returns shell completions for an argument of FindVIPs, of which the user has typed start. Objects that
-// cannot be read are left out.
+// Subjects returns shell completions for a command argument that names a Service or a VIP address. start is the part of
+// the argument that the user has typed so far. Objects that cannot be read are left out.
 func (r *Reader) Subjects(ctx context.Context, start string) (names []string) {
 	resource, _, qualified := strings.Cut(start, "/")
 	add := func(namespace, name string) {

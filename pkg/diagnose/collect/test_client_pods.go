@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// maxEgressPolicies limits the number of NetworkPolicies whose pods a test lists.
+	// maxEgressPolicies is the maximum number of egress NetworkPolicies for which a connectivity test lists the
+	// selected pods.
 	maxEgressPolicies = 8
-	// askedClientNodes limits how many nodes of client pods are queried, so that they trace those pods' packets.
+	// askedClientNodes is the maximum number of nodes that are queried because they run a pod whose egress
+	// NetworkPolicy may block the VIP. These nodes trace the packets of such pods.
 	askedClientNodes = 8
 )
 

@@ -91,7 +91,8 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	}
 	*test = t.planTest(ctx, cluster, read, names)
 	_, port := connectivity.CutPort(arg)
-	return port.Apply(test.Targets[0]) // only an address can have a port, and it has one target
+	// arg can only contain a port if it is an IP address, and an IP address results in exactly one target.
+	return port.Apply(test.Targets[0])
 }
 
 // planTest chooses the nodes to ask about the VIPs with the given names.

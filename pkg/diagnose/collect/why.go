@@ -57,7 +57,8 @@ func (r *Reader) WhyAll(ctx context.Context) (explain.Answers, error) {
 		s.readLeader(ctx)
 		answers.Pending = explain.PendingServices(facts, s.installation)
 	} else if len(answers.VIPs) == 0 {
-		// The error is normally shown in each VIP's answer. Without any answer it would be lost, so return it.
+		// A failure to list Services is normally shown in the answer for each VIP. There are no VIPs here, so return
+		// the error, or the user would never see it.
 		return answers, fmt.Errorf("read Services: %w", errServices)
 	}
 	return answers, nil
