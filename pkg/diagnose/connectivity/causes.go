@@ -10,9 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// This file finds out why a backend probe failed. A probe from the pod's own node separates a broken pod from a broken
-// path, the packet trace shows where the path ends, and the other pods and the other IP family show whether one pod is
-// affected or all.
+// This file finds out why a backend probe failed, from three kinds of evidence. A probe from the pod's own node shows
+// whether the pod itself or the path to it is broken. The packet trace shows how far the packets get. The results for
+// the other pods and for the other IP family show whether one pod is affected or all.
 
 // whyExcluded explains why a backend that is excluded from new connections fails its health check or outlier probe.
 func (j *judge) whyExcluded(t *probedBackend) reason.Finding {
@@ -63,7 +63,8 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	return reason.CutOff.For(from, t.name(), j.describeOtherNodes(t, from)+j.describeDropCounters(from), j.policies.asPossibleCause())
 }
 
-// hasLeft reports whether the packets of a flow have left a node.
+// hasLeft reports whether the packet trace of the given node shows outgoing packets with the same client and server as
+// flow.
 func (j *judge) hasLeft(node string, flow nodeFlow) bool {
 	return len(j.flows(func(sent nodeFlow) bool {
 		return sent.node == node && sent.Stage == model.StageLeft && sent.Server == flow.Server && sent.Client == flow.Client
@@ -99,7 +100,8 @@ func (j *judge) whyNotListening(t *probedBackend) reason.Finding {
 	return reason.MutePod.For(t.shortName(), t.addr.Port())
 }
 
-// answersAt reports whether a pod has answered as a backend of another frontend.
+// answersAt reports whether a pod answered a probe as a backend of frontend f, which is the same Service port in the
+// other IP family.
 func (j *judge) answersAt(way *Target, f *v1alpha1.Frontend, pod string) bool {
 	if j.otherFamily == nil {
 		j.otherFamily = newJudge(j.Facts, way, f)
@@ -157,8 +159,9 @@ func (j *judge) whyUnreachable(t *probedBackend, from string) reason.Finding {
 	return reason.BetweenNodes.For(t.name(), from, where+j.describeOtherNodes(t, from)+j.describeDropCounters(t.node, from), t.node, j.policies.asPossibleCause())
 }
 
-// describeOtherNodes returns a sentence to append to a message, which lists the other nodes that can reach the backend.
-// It returns "" if there are none.
+// describeOtherNodes returns a sentence that lists the nodes which can reach the backend, leaving out the backend's own
+// node and the node named by from. The sentence is meant to be appended to a message, and is "" if there are no such
+// nodes.
 func (j *judge) describeOtherNodes(t *probedBackend, from string) string {
 	nodes := slices.DeleteFunc(slices.Sorted(maps.Keys(t.byNode)), func(node string) bool {
 		return node == from || node == t.node || t.byNode[node].Outcome != Answered
@@ -190,7 +193,8 @@ func (j *judge) nextHolderSteps() []Step {
 		probe := t.byNode[j.Client]
 		switch {
 		case t.worst.OnlyAnswersNode:
-			// Skip the backend: it fails only with the VIP as source IP, which the next holder could not try.
+			// Skip this backend. It fails only for probes with the VIP as source IP, and the node that would take over
+			// cannot send those because it does not have the VIP yet.
 		case probe.Outcome == Answered, probe.Tunnel && !probe.Excluded && t.byNode[t.node].Outcome == Answered:
 			reached++
 		case probe.Outcome == NotTried, len(t.answers) == 0, probe.DSR, probe.Tunnel && !probe.Excluded:
@@ -198,8 +202,9 @@ func (j *judge) nextHolderSteps() []Step {
 			steps := warn(t.name()+": "+probe.Detail, j.whyFails(t, j.Client, probe))
 			if probe.Symptom == LargeFails && t.node == j.Holder &&
 				slices.ContainsFunc(j.backends, func(other *probedBackend) bool { return other.node == j.Client }) {
-				// Clients are affected already: large replies from the backends on the next holder cross the same path
-				// to the current holder.
+				// Large packets are lost between the current holder and the node that would take over. That node also
+				// runs backends, whose replies to clients already cross this path. So clients are affected now, and not
+				// only after a failover.
 				steps[0].State = Broken
 			}
 			return steps

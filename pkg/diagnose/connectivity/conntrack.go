@@ -11,12 +11,14 @@ import (
 )
 
 const (
-	// The conntrack table counts as full, or as nearly full, from these percentages of nf_conntrack_max.
+	// The conntrack table counts as full if its size is at least fullConntrack percent of nf_conntrack_max, and as
+	// nearly full if it is at least nearlyFullConntrack percent.
 	fullConntrack, nearlyFullConntrack = 98, 90
-	// minHalfOpen is the number of half-open connections from which the test reports a problem. Only clients with at
-	// least two count, because a SYN flood uses each forged address once.
+	// minHalfOpen is the smallest number of half-open TCP connections that the test reports as a problem. Clients with
+	// only one such connection are not counted, because a SYN flood uses each forged address once.
 	minHalfOpen = 5
-	// Half-open connections mark a port as Broken if they are more than 1/brokenShare of its connections.
+	// brokenShare separates a warning from a fault. Half-open connections can only make a step Broken if they are more
+	// than 1/brokenShare of all connections.
 	brokenShare = 5
 )
 
@@ -52,9 +54,9 @@ func (j *judge) conntrackSteps() (steps []Step) {
 	return steps
 }
 
-// flowtableSteps warns if a queried node has another program's nftables flowtable, which can take packets past IPVS.
-// That matters only if replies must pass IPVS. The test's own connections are too short to be offloaded, so their
-// success does not rule out the problem.
+// flowtableSteps warns if another program has an nftables flowtable on a queried node, because offloaded packets bypass
+// IPVS. That matters only for masqueraded frontends, whose replies must go through IPVS. The test's own connections are
+// too short to be offloaded, so their success does not rule out the problem.
 func (j *judge) flowtableSteps() []Step {
 	if j.frontend.IsDelegated() || !isMasqueraded(j.frontend) {
 		return nil
@@ -92,8 +94,9 @@ func (j *judge) unknownBackendsOf(port *PortFindings) (unknown []string) {
 	return unknown
 }
 
-// mayUseHostPort reports whether the frontend's only backend is a port on a node. If that is a hostPort on the holder,
-// conntrack shows the pod behind it, which must not be reported as an unknown backend.
+// mayUseHostPort reports whether the frontend's only backend is a port on a node, and so may be a pod's hostPort. For a
+// hostPort on the node that holds the VIP, conntrack shows the pod's address instead of the node's. That pod must not
+// be reported as an unknown backend.
 func (j *judge) mayUseHostPort(port *PortFindings) bool {
 	backends := j.frontend.Backends
 	if backends == nil || port.Active != 1 {
@@ -114,8 +117,9 @@ func (j *judge) returnRouteSteps() []Step {
 		port := j.ports[node]
 		completed += port.Completed
 		for _, client := range slices.SortedFunc(maps.Keys(port.HalfOpen), netip.Addr.Compare) {
-			// This machine's half-open connections are skipped if its own Call already tells the result. A Call of bare
-			// handshakes does not: it passes even if a router drops the final ACK.
+			// Skip the half-open connections of the machine that runs the test if the result of its test connections
+			// (j.call) already shows whether they work. A successful test that made only TCP handshakes does not show
+			// that, because connect succeeds even if a router drops the final ACK.
 			toldByCall := client == j.call.From && (j.fails(j.call) || j.call.check.Path != "" || !j.replyPastRouter(client).Found())
 			if port.HalfOpen[client] < 2 || toldByCall || j.isNodeAddress(client) {
 				continue

@@ -9,7 +9,8 @@ import (
 
 const stepEgress = "egress"
 
-// checkEgress compares the pods that should get the VIP as source IP with those in nftables.
+// checkEgress checks that nftables has an entry for each pod whose outgoing traffic should get the VIP as source IP. It
+// records the pods with and without an entry in the findings.
 func (v *vipProbe) checkEgress() {
 	for _, pod := range v.vipPlan.EgressPods() {
 		if v.kernel.HasEgress(pod) {

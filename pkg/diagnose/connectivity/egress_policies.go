@@ -15,10 +15,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// With ipMode Proxy, the network plugin sees the VIP as the destination of a pod's connection, and on a node that
-// serves the VIP it may also see the backend. So an egress NetworkPolicy that allows only one of the two can block a
-// pod that is meant to be a client. The policy alone does not prove a fault, because most pods use the ClusterIP and
-// plugins differ. The step is only Broken if the trace shows that such a pod's packet was dropped.
+// This file detects egress NetworkPolicies that may block pods from connecting to a VIP. With ipMode Proxy, the network
+// plugin sees the VIP as the destination of a pod's connection. On a node that serves the VIP, the plugin may also see
+// the backend as the destination. So a policy that allows only one of these two addresses can block the connection.
+// Such a policy alone does not prove a fault, because most pods use the ClusterIP and plugins differ. The test reports
+// it as Broken only if the packet trace shows a dropped packet of a pod that the policy selects.
 
 // egressGap says which of the two destinations, the VIP or its pods, an egress policy does not allow. Its values
 // complete the sentence "the policy allows egress to ...".
@@ -61,8 +62,9 @@ func (s Service) IncompleteEgressPolicies(vip *v1alpha1.VIP, f *v1alpha1.Fronten
 	return found
 }
 
-// gapFor returns the egressGap of a pod that policy selects. NetworkPolicies are additive, so the rules of all other
-// policies that select podLabels count too.
+// gapFor returns which destination, the VIP or the pods behind it, is not allowed for a client pod that has podLabels
+// and is selected by policy. NetworkPolicies are additive, so the rules of all other policies that select the pod count
+// too.
 func (s Service) gapFor(frontend model.Frontend, policy *networkingv1.NetworkPolicy, podLabels map[string]string) egressGap {
 	rules := slices.Clone(policy.Spec.Egress)
 	for i := range s.Policies {
@@ -78,8 +80,8 @@ func (s Service) gapFor(frontend model.Frontend, policy *networkingv1.NetworkPol
 	return s.gapOf(frontend, policy.Namespace, rules)
 }
 
-// gapOf returns the egressGap of a list of egress rules in a namespace. Rules that allow neither the VIP nor the pods
-// have no gap.
+// gapOf returns which destination, the VIP or the pods behind it, a list of egress rules does not allow although it
+// allows the other one. It returns noGap if the rules allow both or neither. namespace is that of the rules' policy.
 func (s Service) gapOf(frontend model.Frontend, namespace string, rules []networkingv1.NetworkPolicyEgressRule) egressGap {
 	var namesPods, mayAdmitPods, admitsVIP bool
 	backend := s.firstBackend(frontend.Addr)
@@ -179,8 +181,9 @@ func (j *judge) egressPolicySteps() []Step {
 	return nil
 }
 
-// egressDropsOf returns the traced drops of a pod's connections to the VIP that happened on the pod's own node, and
-// that the gap in its egress policies explains.
+// egressDropsOf returns the connections from a client pod to the VIP that the pod's own node dropped during the packet
+// trace. It includes only drops on the way to the destination that, according to gap, the pod's egress policies do not
+// allow.
 func (j *judge) egressDropsOf(pod ClientPod, gap egressGap) []nodeFlow {
 	port := j.ports[pod.Node]
 	if port == nil {
@@ -189,7 +192,8 @@ func (j *judge) egressDropsOf(pod ClientPod, gap egressGap) []nodeFlow {
 	var drops []nodeFlow
 	for _, flow := range port.DroppedClients {
 		backend := j.backendAt(flow.Server)
-		// On the backend's own node, the drop may come from the backend's ingress policy.
+		// If the backend runs on the same node as the client pod, the drop may come from the backend's ingress policy.
+		// In that case, blame the client's egress policy only if no ingress policy selects the backends.
 		byEgress := backend != nil && (backend.node != pod.Node || len(j.policies.names) == 0)
 		if slices.Contains(pod.Addrs, flow.Client) && (gap == lacksVIP && flow.Server.Addr() == j.addr || gap == lacksPods && byEgress) {
 			drops = append(drops, nodeFlow{flow, pod.Node})
@@ -213,8 +217,9 @@ func (j *judge) isEgressDrop(drop nodeFlow) bool {
 	return false
 }
 
-// namesAddress reports whether a policy allows a VIP with an ipBlock of at most /24 (/64 for IPv6) in size. The author
-// then meant the VIP or its pool, which is not so with a block such as 0.0.0.0/0.
+// namesAddress reports whether an egress rule of a policy allows a VIP through an ipBlock with a prefix length of at
+// least 24 (64 for IPv6). Such a narrow block shows that the author meant to allow the VIP or its pool. A wide block
+// such as 0.0.0.0/0 does not show that.
 func namesAddress(policy *networkingv1.NetworkPolicy, vip netip.Addr) bool {
 	minBits := 64
 	if vip.Is4() {
@@ -233,8 +238,9 @@ func namesAddress(policy *networkingv1.NetworkPolicy, vip netip.Addr) bool {
 	return false
 }
 
-// mayBePeer reports whether a peer of a NetworkPolicy in the given namespace may select the Service's pods. It assumes
-// a match where labels are unknown: always for those of the Service's namespace, and sometimes for those of the pods.
+// mayBePeer reports whether a peer of a NetworkPolicy in the given namespace may select the Service's pods. A selector
+// is assumed to match if the labels that it tests are unknown. The labels of the Service's namespace are always
+// unknown, and those of the pods are partly unknown if no pod could be read.
 func (s Service) mayBePeer(peer networkingv1.NetworkPolicyPeer, namespace string) bool {
 	if peer.PodSelector == nil || peer.NamespaceSelector == nil && namespace != s.Object.Namespace {
 		return false

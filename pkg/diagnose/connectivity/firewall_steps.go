@@ -39,8 +39,9 @@ func nodesOf(flows []nodeFlow) []string {
 	return model.Distinct(model.Map(flows, func(p nodeFlow) string { return p.node }))
 }
 
-// firewallSteps reports the firewall rules that dropped traced packets. Unless such a drop makes a step Broken, it also
-// evaluates the rules themselves. Drops on the way to a broken backend are reported by that backend's step instead.
+// firewallSteps returns a step for each node on which a firewall rule dropped packets during the packet trace. If none
+// of these steps is Broken, it also evaluates the nodes' rules to predict what they do with other packets. Drops on the
+// way to a broken backend are left out, because the step of that backend reports them.
 func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 	if backendBroken && len(j.backends) == 0 {
 		// kube-proxy rejects connections to a Service without endpoints. Do not report that rule as a firewall.
@@ -65,8 +66,8 @@ func (j *judge) firewallSteps(backendBroken bool) (steps []Step) {
 	return append(steps, read...)
 }
 
-// dropStep reports a traced drop. A warning also lists the other clients that the node drops, and notes that the client
-// may be blocked on purpose.
+// dropStep returns the step for a flow whose packets a firewall dropped during the packet trace. If the step is only a
+// warning, it also lists the other clients that the node drops, and says that the client may be blocked on purpose.
 func (j *judge) dropStep(p nodeFlow, state State) Step {
 	s := j.newStep(stepFirewall, state, "%s: %s drops %s", p.node, p.chain(), j.describePackets(p)).because(j.whyDropped(p))
 	if state != Warning || j.isNodeAddress(p.Client) {
@@ -85,8 +86,8 @@ func (p *PortFindings) droppedAddresses() []string {
 	return model.Distinct(model.Map(p.DroppedClients, func(flow TracedFlow) string { return flow.Client.String() }))
 }
 
-// stateOfDrop says what a dropped packet means for clients. The result is OK if no client takes that path, or if the
-// step of a backend reports the drop.
+// stateOfDrop returns the state to report for a flow whose packets a firewall dropped, depending on how the drop
+// affects clients. The result is OK if no client takes that path, or if the step of a backend already reports the drop.
 func (j *judge) stateOfDrop(p nodeFlow) State {
 	backend := j.backendAt(p.Server)
 	node := j.nodeCall()
@@ -104,7 +105,8 @@ func (j *judge) stateOfDrop(p nodeFlow) State {
 	case backend != nil && !j.isBanAfterDNAT(p, backend):
 		return OK
 	case j.callerFails() && !j.hasArrived(j.call.From):
-		// No packet with this machine's source IP has arrived, so the dropped client may be this machine behind NAT.
+		// The connections of the machine that runs the test fail, and no packet with its source IP has arrived. The
+		// dropped client may therefore be that same machine, seen through NAT.
 		return Broken
 	}
 	return Warning
@@ -118,9 +120,10 @@ func (j *judge) isBanAfterDNAT(p nodeFlow, backend *probedBackend) bool {
 		(backend.node != p.node || len(j.policies.names) == 0 && !j.policies.unread)
 }
 
-// isProbeOfNextHolder reports whether a dropped packet belongs to a direct backend probe from the node that would hold
-// the VIP after a failover. That node's connections to the VIP can look the same in a trace, so a packet that may
-// belong to such a failed connection does not count, unless this machine fails too.
+// isProbeOfNextHolder reports whether a dropped flow is a probe sent directly to a backend by the node that would hold
+// the VIP after a failover. That node also connects to the VIP as a test client, and both kinds of connection can look
+// the same in a trace. So the result is false if the flow may be one of the node's failed connections to the VIP,
+// unless the connections of the machine that runs the test fail too.
 func (j *judge) isProbeOfNextHolder(p nodeFlow) bool {
 	return !slices.Contains(j.serving, j.Client) && (p.Client != j.nodeCall().From || !j.fails(j.nodeCall()) || j.callerFails()) &&
 		j.hasLeft(j.Client, p) && p.node != j.Client
@@ -203,9 +206,9 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	return found(Warning, "some clients")
 }
 
-// droppedRepliesStep reports a chain that drops the replies of backends. It is only a warning if this machine got a
-// response anyway. That does not count if this machine's source IP is the VIP: the test then runs on the node itself,
-// and its replies do not pass the forward chains.
+// droppedRepliesStep returns the step for a firewall chain that drops the replies of backends. The step is only a
+// warning if the machine that runs the test got a response anyway. Such a response is ignored if the machine's source
+// IP is the VIP, because the test then runs on the node itself, where its replies do not pass the forward chains.
 func (j *judge) droppedRepliesStep(node string, firewall Firewall) Step {
 	state := Broken
 	if j.call.reached() && j.call.From != j.addr {

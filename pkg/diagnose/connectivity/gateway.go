@@ -18,7 +18,8 @@ func remoteClient(vip netip.Addr) netip.Addr {
 	return netip.MustParseAddr("2001:db8:ffff:ffff::fb")
 }
 
-// gatewaySteps judges the route that replies to remote clients take on each node that serves the VIP.
+// gatewaySteps checks, on each node that serves the VIP, which route the node uses for replies to clients outside its
+// own subnets.
 func (j *judge) gatewaySteps() []Step {
 	if j.VIP.Spec.Gateway != "" {
 		return j.stepsPerNode(stepGateway, j.ownGatewayStep)

@@ -9,7 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// judge turns the findings about one frontend of a VIP into the steps of a Path.
+// judge evaluates what the test found about one frontend (port) of a VIP. It produces one Step for each part of the
+// path from a client to the backends.
 type judge struct {
 	*Facts
 	*Target
@@ -21,7 +22,8 @@ type judge struct {
 	ports     map[string]*PortFindings // what each node saw of the frontend
 	serving   []string                 // the nodes that answered the query and serve the VIP
 
-	// backends has the probed backends, and policies the NetworkPolicies that select them.
+	// backends are the backends that were probed. policies describes the ingress NetworkPolicies that select their
+	// pods.
 	backends    []*probedBackend
 	policies    policies
 	otherFamily *judge // the same port in the other IP family, cached by answersAt
@@ -107,8 +109,8 @@ func isMasqueraded(f *v1alpha1.Frontend) bool {
 	return f.Forwarding != v1alpha1.ForwardDirect && f.Forwarding != v1alpha1.ForwardTunnel
 }
 
-// anyBroken reports whether a Broken step affects all kinds of clients. The tunnel step does not count, because only
-// some clients use tunnels, and neither do the steps about the outgoing traffic of pods.
+// anyBroken reports whether one of the steps is Broken in a way that affects all kinds of clients. It ignores the
+// tunnel step, because only some clients use tunnels. It also ignores the steps about the outgoing traffic of pods.
 func anyBroken(steps []Step) bool {
 	return slices.ContainsFunc(steps, func(s Step) bool {
 		return s.State == Broken && !slices.Contains([]string{stepTunnel, stepPods, stepEgress}, s.Name)
@@ -124,8 +126,9 @@ func (j *judge) brokenUnlessCallerPasses() State {
 	return Broken
 }
 
-// stepsPerNode calls of for each node that serves the VIP, and merges equal results into one step that lists the nodes.
-// For stepTables it adds a step for the holder and the announcers from which there are no findings.
+// stepsPerNode calls the given function for each node that serves the VIP, and merges equal results into one step that
+// lists the nodes. If name is stepTables, it adds one more step that lists the nodes which hold or announce the VIP but
+// have reported no findings.
 func (j *judge) stepsPerNode(name string, of func(node string, port *PortFindings) Step) (steps []Step) {
 	if len(j.serving) == 0 {
 		return []Step{j.newStep(name, Untried, "%s", j.whyUnseen())}
@@ -159,7 +162,7 @@ func (j *judge) stepsPerNode(name string, of func(node string, port *PortFinding
 	return steps
 }
 
-// tablesStep judges whether nftables and IPVS of a node have the frontend.
+// tablesStep checks whether the frontend is programmed in a node's nftables rules and IPVS table.
 func (j *judge) tablesStep(node string, port *PortFindings) Step {
 	switch {
 	case port.Unplanned != "":

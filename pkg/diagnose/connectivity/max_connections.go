@@ -5,14 +5,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ConnectionLimit has the number of IPVS connections of the least loaded backend (Count), and its maxConnections (Max).
+// ConnectionLimit shows how close the least loaded backend of a frontend is to its limit. Count is the number of IPVS
+// connections to that backend, and Max is its maxConnections setting.
 type ConnectionLimit struct {
 	Count int `json:"count"`
 	Max   int `json:"max"`
 }
 
-// connectionLimit returns the limit of the first IPVS virtual service of a frontend in which all backends may be full,
-// or zero. A frontend can have several virtual services, for different kinds of clients.
+// connectionLimit checks whether all backends of a frontend may have reached maxConnections. A frontend can have
+// several IPVS virtual services, for different kinds of clients. The result describes the first one whose backends may
+// all be full, and is the zero value if there is none.
 func (v *vipProbe) connectionLimit(state *model.VIP, key model.Frontend) ConnectionLimit {
 	leader := state.LeaderOf(key)
 	for _, service := range state.VirtualServices {

@@ -22,7 +22,8 @@ func (r attemptResult) excuseRefusal(isRange bool) attemptResult {
 	case r.outcome == Refused:
 		return attemptResult{outcome: Answered, detail: refusesRangeDetail}
 	case r.quiet:
-		// Kernels rate-limit ICMP errors, so a datagram may get no error while others are refused. Clear quiet, so that
+		// The datagram got neither a reply nor an ICMP error. Kernels rate-limit ICMP errors, so this can happen while
+		// other datagrams to the same port are refused. Return a result without the quiet flag, so that
 		// summarizeAttempts does not count it as a failure.
 		return attemptResult{reply: NoDatagram, detail: quietDetail}
 	}
@@ -39,7 +40,9 @@ func (v *vipProbe) checkPortRange(state *model.VIP, key model.Frontend) error {
 	marked := r.Leader.Range()
 	for _, service := range state.VirtualServices {
 		if service.Mark.IsRange() && service.ByAddress() == r.Leader {
-			marked = service.Frontend // use the planned mark, which model.VIPs.SeparateMarks may have changed
+			// Use the firewall mark from the desired state, which differs from the computed one if the marks of two
+			// frontends collided (model.VIPs.SeparateMarks).
+			marked = service.Frontend
 		}
 	}
 	_, err := v.kernel.VirtualService(marked)

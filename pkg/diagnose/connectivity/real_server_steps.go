@@ -20,7 +20,8 @@ func (j *judge) callerBypassesDSR() bool {
 	return (!isMasqueraded(j.frontend) || reason.HasRealServers(j.frontend)) && !j.masqueradesAll()
 }
 
-// masqueradesAll reports whether the nodes fall back to Masquerade for all backends.
+// masqueradesAll reports whether the frontend has backends and all of them are reached with the forwarding mode
+// Masquerade instead of direct server return (DSR).
 func (j *judge) masqueradesAll() bool {
 	for _, t := range j.backends {
 		if t.worst.DSR {
@@ -59,8 +60,9 @@ func (j *judge) realServerSteps() (steps []Step) {
 	return steps
 }
 
-// realServerStep returns the worst DSR result for a server among the nodes that serve the VIP, or among the standbys if
-// no serving node has answered. It returns a zero Step if the server is the probing node itself.
+// realServerStep returns the worst result of the nodes' direct server return (DSR) probes of one backend. Only the
+// nodes that serve the VIP count, unless none of them has answered the query. It returns a zero Step if no such probe
+// exists, as when the backend is the probing node itself.
 func (j *judge) realServerStep(t *probedBackend) (worst Step) {
 	severity := map[State]int{Untried: 1, OK: 2, Warning: 3, Broken: 4}
 	for _, node := range slices.Sorted(maps.Keys(t.byNode)) {
@@ -100,7 +102,9 @@ func (j *judge) judgeRealServer(t *probedBackend, node string, found *RealServer
 	case found.Reply == "":
 		return seen(Untried, "%s", found.Skipped)
 	case found.Gateway.IsValid() && !clientFails && found.Stuck == 0:
-		// Routers often drop a packet from outside whose source address is in their own subnet.
+		// The server is behind a router, and its reply to the probe has the VIP as source address. Routers often drop a
+		// packet that comes from elsewhere with a source address in their own subnet, so the missing reply does not
+		// prove a fault.
 		return seen(Untried, "no reply to a SYN for the VIP, but a router may filter replies to the {node}. Test from a client. "+
 			"If that fails, check the server's tunnel device and rp_filter")
 	}
@@ -129,7 +133,8 @@ func (j *judge) clientReachesAllBackends() bool {
 		call = j.nodeCall()
 	}
 	spreads := slices.Contains([]string{"", "mh", "rr"}, string(j.frontend.Scheduler)) && j.frontend.AffinitySeconds == 0
-	// With this many connections per backend, a given backend gets none in less than 1% of the tests.
+	// If the client made this many connections per backend, the chance that a given backend got none of them is below
+	// 1%.
 	const callsPerBackend = 5
 	return j.passes(call) && (len(j.backends) == 1 || spreads && call.Tried >= callsPerBackend*len(j.backends))
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// Speakers up to commit 6adc55a do not set the structured fields, and report these facts only as text. This file
-// recovers the facts from that text. No other file of the package parses a message.
+// Older speakers (up to commit 6adc55a) do not set structured fields such as Call.Reply, and report the same
+// information only in messages for the user. This file recovers the information from those messages. No other file of
+// the package parses a message.
 
 func (c Call) reply() Reply    { return cmp.Or(c.Reply, releasedReply(c.Detail)) }
 func (b Backend) reply() Reply { return cmp.Or(b.Reply, releasedReply(b.Detail)) }
@@ -32,7 +33,8 @@ func skipsNetfilter(info election.Info) bool {
 	return info.Cilium.MaySkipNetfilter() || info.OmitsProblems && strings.HasPrefix(info.TunnelError, "network plugin Cilium sends")
 }
 
-// causeAndRemedy returns the parts of a node's tunnel failure. The remedy may be empty.
+// causeAndRemedy returns the cause of a node's tunnel failure and the advice on how to fix it, which may be empty. An
+// older speaker reports both in one text, which is split at the first ": ".
 func causeAndRemedy(info election.Info, failure model.TunnelFailure) (cause, remedy string) {
 	if info.OmitsProblems {
 		cause, remedy, _ = strings.Cut(failure.Why, ": ")
