@@ -48,9 +48,9 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	}
 	for node := range c.live {
 		for _, other := range c.facts.Heartbeats[node].Info.DeadNodes {
-			// A resting (inactive) speaker does not renew its heartbeat, so nothing shows whether its node is running.
-			// Assume that it is, if the reporting node also cannot reach several running nodes and so is itself cut
-			// off.
+			// An inactive speaker does not renew its heartbeat, so nothing shows whether its node is running. Assume
+			// that such a node is running if the node that reports it as dead also cannot reach several running nodes,
+			// because the reporting node is then the one that is cut off.
 			excused := c.live[other] && c.facts.Heartbeats[other].Info.Inactive && len(unreached[node]) > 1
 			if unreached[node][other] || excused {
 				reported.add(node, other)
@@ -62,9 +62,10 @@ func (c *Cluster) judgeDeadNodes() (dead map[string]bool, cutOff []cutOffNode) {
 	return dead, nameCutOffNodes(reported, unreached)
 }
 
-// runsBehindCut reports whether a node is running although it does not respond to the observer's pings. A valid
-// heartbeat is not enough evidence, because it stays valid for seconds after a node dies. The node must also report
-// that it cannot reach the observer, or still answer keepalives.
+// runsBehindCut reports whether a node is running although it does not respond to pings from the node named observer. A
+// valid heartbeat is not enough evidence, because a heartbeat stays valid for seconds after its node dies. The node
+// must also report that it cannot reach the observer, or still answer the keepalive packets that speakers send each
+// other.
 func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) bool {
 	info := c.facts.Heartbeats[node].Info
 	if !c.live[node] || info.Inactive || info.ShuttingDown {
@@ -75,8 +76,8 @@ func (c *Cluster) runsBehindCut(observer, node string, silent map[string]bool) b
 	return missesObserver || answersKeepalives && slices.Contains(c.facts.Heartbeats[observer].Info.PodsUnreached, node)
 }
 
-// nameCutOffNodes decides which node of each reported pair is the one that is cut off: the one that fails to reach more
-// nodes.
+// nameCutOffNodes takes pairs of running nodes that cannot reach each other, and returns the nodes that are cut off
+// from the pod network. Of each pair it blames the node that fails to reach more other nodes.
 func nameCutOffNodes(reported, unreached nodePairs) (all []cutOffNode) {
 	nodes := slices.Sorted(maps.Keys(reported))
 	slices.SortStableFunc(nodes, func(a, b string) int { return len(unreached[b]) - len(unreached[a]) })
@@ -93,7 +94,7 @@ func nameCutOffNodes(reported, unreached nodePairs) (all []cutOffNode) {
 	return all
 }
 
-// silentNodes returns the nodes whose peer keepalives have stopped.
+// silentNodes returns the nodes whose speakers have stopped answering the keepalive packets of other speakers.
 func (c *Cluster) silentNodes() map[string]bool {
 	silent := map[string]bool{}
 	for node := range c.live {

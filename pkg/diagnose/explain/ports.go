@@ -22,7 +22,8 @@ type Port struct {
 	EndPort  int32  `json:"endPort,omitempty"`
 	Protocol string `json:"protocol"`
 	Service  string `json:"service"`
-	// TargetPort is only set if the user asked about this Service, and its pods are the backends.
+	// TargetPort is the Service's targetPort for this port. It is only set if the user asked about this Service, and
+	// the Service's pods are the backends.
 	TargetPort string `json:"targetPort,omitempty"`
 	// Backends is the kind of the backends.
 	Backends v1alpha1.BackendKind `json:"backends"`
@@ -32,8 +33,9 @@ type Port struct {
 	// MasqueradedOn lists the nodes that cannot receive tunnelled packets. Connections to backends on these nodes fall
 	// back to Masquerade.
 	MasqueradedOn []string `json:"masqueradedOn,omitempty"`
-	// Uncertain is true if this port may have fallen back to Masquerade. An earlier port of the Service has, and
-	// speakers report only the first such port.
+	// Uncertain is true if it is unknown whether this port has fallen back to the forwarding mode Masquerade. That is
+	// the case if an earlier port of the same Service has fallen back, because speakers report only the first such
+	// port.
 	Uncertain bool `json:"uncertain,omitempty"`
 	// Local is true if the Service has externalTrafficPolicy Local.
 	Local        bool     `json:"local,omitempty"`
@@ -46,7 +48,8 @@ type Port struct {
 	Unserved bool `json:"unserved,omitempty"`
 }
 
-// portLines has one line for the ports of a Service that are served in the same way.
+// portLines formats ports for the text output. Ports that belong to the same Service and are served in the same way
+// share a line.
 func portLines(all []Port) []string {
 	return model.Map(model.GroupBy(all, func(p Port) string { return fmt.Sprint(p.Service, p.EndPort > 0, p.describeForwarding()) }), func(same []Port) string {
 		numbers := model.Map(same, Port.name)
@@ -133,7 +136,8 @@ func (c *Cluster) ports(vip *v1alpha1.VIP, service *corev1.Service) (out []Port)
 	return out
 }
 
-// egressLines has one line for each Service of a VIP with egress.
+// egressLines returns a line of text for each Service whose pods use the VIP as the source IP of their outgoing
+// connections.
 func egressLines(vip *v1alpha1.VIP) (lines []string) {
 	for _, f := range vip.Spec.Frontends {
 		if f.Egress == nil {
@@ -148,9 +152,9 @@ func egressLines(vip *v1alpha1.VIP) (lines []string) {
 	return lines
 }
 
-// resolveForwarding works out the forwarding mode that the port really uses. named is true if the holder reports a
-// fallback to Masquerade for this port, and earlier if it does so for an earlier port of the Service. nodes is the
-// number of running speakers.
+// resolveForwarding changes p.Forwarding from the configured mode to the mode that is really in use. The argument named
+// is true if the VIP's holder reports that this port has fallen back to Masquerade. The argument earlier is true if the
+// holder reports that for an earlier port of the same Service. nodes is the number of running speakers.
 func (p *Port) resolveForwarding(named, earlier bool, nodes int) {
 	closed := len(p.MasqueradedOn)
 	allPorts := p.Forwarding == v1alpha1.ForwardTransparent || p.Forwarding == v1alpha1.ForwardServiceProxy
@@ -161,8 +165,8 @@ func (p *Port) resolveForwarding(named, earlier bool, nodes int) {
 		p.Forwarding = v1alpha1.ForwardMasquerade
 		p.MasqueradedOn = nil
 	default:
-		// Whether Direct or Tunnel works depends on the port number, so the fallback of an earlier port may or may not
-		// apply to this one.
+		// Whether the modes Direct and Tunnel can be used depends on the port number. So if an earlier port of the
+		// Service has fallen back to Masquerade, it is unknown whether this port has too.
 		p.Uncertain = earlier
 	}
 }

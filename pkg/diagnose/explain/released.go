@@ -6,8 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// Releases up to commit 6adc55a do not set the structured fields, and report these facts only as text. This file
-// recovers the facts from that text. No other file of the package parses a message.
+// Older releases (up to commit 6adc55a) report some information only in messages for the user, and not in structured
+// fields. This file recovers the information from those messages. No other file of the package parses a message.
 
 // releasedPoolHasRemarks reports whether the message of a pool's Ready condition contains warnings, which follow the
 // first "; ".

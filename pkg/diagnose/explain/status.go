@@ -108,7 +108,7 @@ func NewStatus(facts Facts, in Installation) Status {
 	return s
 }
 
-// setState sets the state of a part that was read.
+// setState sets part.State from the part's problems. It is called for parts whose objects could be read.
 func (in *Installation) setState(part *Part) {
 	// The PROXY protocol relay is optional. If it is not installed, that is a problem of the Services that need it, not
 	// of Fairlead itself.

@@ -119,14 +119,15 @@ func shorten(lines []string, limit int, flag string) []string {
 	return append(lines[:limit:limit], fmt.Sprintf("and %d more (use %s to see all)", len(lines)-limit, flag))
 }
 
-// exclusionLines has one line for the nodes with the same reason.
+// exclusionLines formats excluded nodes for the text output. Nodes that are excluded for the same reason share a line.
 func exclusionLines(all []Exclusion) []string {
 	return model.Map(model.GroupBy(all, func(e Exclusion) string { return e.Reason }), func(same []Exclusion) string {
 		return Note{Objects: model.Map(same, func(e Exclusion) string { return e.Node }), Message: same[0].Reason}.String()
 	})
 }
 
-// announcerLines has one line for the nodes that announce in the same way.
+// announcerLines formats the nodes that announce a VIP by BGP for the text output. Nodes with the same routers and
+// problems share a line.
 func announcerLines(all []Announcer) []string {
 	return model.Map(model.GroupBy(all, Announcer.describeRoutes), func(same []Announcer) string {
 		return listNames(model.Map(same, func(a Announcer) string { return a.Node }), len(same)) + same[0].describeRoutes()
@@ -212,8 +213,8 @@ func (a Answer) nextTitle() string {
 	return "Next"
 }
 
-// next lists the candidates in the order of succession. Without candidates the result is "no node",
-// or empty if no node is excluded.
+// next returns a text that lists the nodes in the order in which they would take over the VIP. If there are none, it
+// returns "no node", or "" if no node is excluded either or the VIP uses only BGP.
 func (a Answer) next() string {
 	if len(a.Next) == 0 {
 		if len(a.Excluded) == 0 || a.bgpOnly {
@@ -243,7 +244,7 @@ func (a Answer) preferred() string {
 	}), ", ")
 }
 
-// failingSpeakers returns speakers with problems that the excluded nodes do not mention yet.
+// failingSpeakers returns the speakers with problems, except those that a.Excluded already lists with the same reason.
 func (a Answer) failingSpeakers() []Exclusion {
 	return slices.DeleteFunc(slices.Clone(a.Speakers), func(speaker Exclusion) bool { return slices.Contains(a.Excluded, speaker) })
 }
