@@ -13,7 +13,8 @@ import (
 )
 
 // advertisement is a rule of the source load balancer that allows some nodes to announce some Services, over Layer 2 or
-// BGP. A node may do whatever at least one advertisement allows. An empty list means no restriction.
+// BGP. The rules add up: an announcement is allowed if at least one advertisement allows it. If the list nodes,
+// services or interfaces is empty, the advertisement allows all nodes, Services or interfaces.
 type advertisement struct {
 	nodes       []metav1.LabelSelector
 	services    selectorList
@@ -23,8 +24,8 @@ type advertisement struct {
 	// nodeField, serviceField and interfaceField are the input fields for nodes, services and interfaces. Notes refer
 	// to them.
 	nodeField, serviceField, interfaceField *node
-	// limits are all input fields that restrict the advertisement. They must be converted completely
-	// (allLimitsConverted).
+	// limits are all input fields that restrict the advertisement, such as its selectors. The function
+	// allLimitsConverted checks that they were converted completely, because the result would otherwise allow too much.
 	limits []*node
 	// used is true if the advertisement applies to at least one pool.
 	used bool
@@ -78,9 +79,10 @@ func (s advertisementSet) nodes() (nodes []metav1.LabelSelector) {
 	return nodes
 }
 
-// applyAdvertisements converts the advertisements of a pool, and reports whether any applies to it. Fairlead announces
-// all addresses of a pool in the same way: over Layer 2, BGP or both. So the converted pool is restricted to the
-// Services that the source load balancer announces in that way.
+// applyAdvertisements converts the Layer 2 (onLAN) and BGP advertisements of a pool, and reports whether any of them
+// applies to the pool. The source load balancer may announce each Service differently, but Fairlead announces all
+// addresses of a pool alike: over Layer 2, over BGP, or over both. So the converted pool gives addresses only to the
+// Services that the source load balancer announces over the protocols that the pool uses.
 func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	lan, bgp := d.advertisementSetOf(onLAN), d.advertisementSetOf(byBGP)
 	d.routes = slices.DeleteFunc(slices.Clone(byBGP), func(a *advertisement) bool {
@@ -112,8 +114,9 @@ func (d *poolDraft) applyAdvertisements(onLAN, byBGP []*advertisement) bool {
 	return len(lan.all)+len(bgp.all) > 0
 }
 
-// alignLANAndBGP makes the layer 2 and the BGP advertisements agree on Services and nodes, or drops one of the two
-// sets.
+// alignLANAndBGP handles a pool that has both Layer 2 and BGP advertisements. A VIPPool has the same Services and nodes
+// for both protocols, so both sets are returned with only the Services that they have in common. If the sets differ too
+// much for that, one of them is returned empty, and a note says so.
 func (d *poolDraft) alignLANAndBGP(lan, bgp advertisementSet) (advertisementSet, advertisementSet) {
 	o := d.from.object()
 	both, possible := lan.services.intersect(bgp.services)

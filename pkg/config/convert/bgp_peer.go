@@ -19,8 +19,8 @@ const (
 	maxHoldSeconds = 3600
 )
 
-// These remedies are shared by the notes of several load balancers, for BGP session settings that Fairlead does not
-// have.
+// These texts are the advice in notes about BGP session settings that Fairlead does not have. The converters of several
+// load balancers share them.
 const (
 	remedyPort = "Fairlead always connects to port 179. Configure the router to listen on that port"
 	remedyID   = "each node chooses its own BGP router ID"
@@ -35,8 +35,8 @@ const (
 type peerDraft struct {
 	name                                             string
 	localASN, asn, router, hold, keepalive, password *node
-	// source is the session's source address, sourceInterface its source interface, and graceful the switch for
-	// graceful restart. They are nil if the source load balancer has no such setting.
+	// source, sourceInterface and graceful are the input fields that set the session's source address, set its source
+	// interface, and enable graceful restart. Each is nil if the source load balancer has no such setting.
 	source, sourceInterface, graceful *node
 	// gateways is true if the routers are the default gateways of the nodes. bfd enables BFD.
 	gateways, bfd bool

@@ -70,9 +70,10 @@ func (d *poolDraft) setAggregate(all []*advertisement) v1alpha1.Aggregate {
 	return lengths
 }
 
-// setBGPPeers sets spec.aggregate and spec.bgpPeers of a BGP pool. All addresses of a pool go to the same routers, so a
-// router to which the source sends only part of the pool is omitted, with a note. If named is false and the pool goes
-// to all routers, spec.bgpPeers stays empty.
+// setBGPPeers sets spec.aggregate and spec.bgpPeers of a BGP pool. Fairlead announces all addresses of a pool to the
+// same routers. So if the source load balancer sends only part of the pool to a router, that router is omitted, with a
+// note. If the pool goes to all routers, spec.bgpPeers stays empty, unless the argument named asks to list them by
+// name.
 func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 	if !slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP) {
 		return
@@ -108,8 +109,9 @@ func (d *poolDraft) setBGPPeers(routers []router, named bool) {
 	}
 }
 
-// setWithdrawWithoutBackends sets withdrawWithoutBackends for a BGP pool. For a pool with an aggregate it only adds a
-// note, because the setting would make nodes announce host routes as well, which the source load balancer does not do.
+// setWithdrawWithoutBackends sets spec.withdrawWithoutBackends of a BGP pool. If the pool is announced as an aggregate
+// route, it only adds a note. The setting would make the nodes also announce a host route for each address, and the
+// source load balancer does not announce those.
 func (d *poolDraft) setWithdrawWithoutBackends() {
 	if d.spec.Aggregate != nil {
 		d.from.object().noteObject("withdraws the aggregate route of pool "+d.name+" when no Service has endpoints",
@@ -120,8 +122,9 @@ func (d *poolDraft) setWithdrawWithoutBackends() {
 	d.spec.WithdrawWithoutBackends = slices.Contains(d.spec.Announce, v1alpha1.AnnounceBGP)
 }
 
-// isAllowedBy reports whether the advertisements in own allow every route that the converted pool would send to a
-// router. nodes selects the nodes that have a session with that router.
+// isAllowedBy reports whether the source load balancer allows every route that the converted pool would send to one
+// router. own holds the advertisements that this router receives, lengths holds the pool's aggregation prefix lengths,
+// and nodes selects the nodes that have a session with the router.
 func (d *poolDraft) isAllowedBy(own []*advertisement, lengths v1alpha1.Aggregate, nodes selectorList) bool {
 	if selector := d.spec.NodeSelector; selector != nil {
 		var overlap bool

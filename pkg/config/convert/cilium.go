@@ -54,7 +54,8 @@ func convertCilium(all *collector, objects []*object) {
 	c.noteNodes(c.result.Pools[first:])
 }
 
-// ciliumAll is the placeholder with which Cilium's documentation selects all Services, in a NotIn requirement.
+// ciliumAll is a label value that no Service has. Cilium's documentation uses it in a NotIn requirement to write a
+// selector that matches all Services.
 const ciliumAll = "never-used-value"
 
 // ciliumServices returns a new advertisement for the Service selector in field. It drops the ciliumAll requirement.
@@ -139,9 +140,9 @@ func (c *cilium) convertPool(o *object) {
 	}
 }
 
-// splitNamespaces moves the requirements on Cilium's pseudo-label for a Service's namespace into
-// spec.namespaceSelectors. It returns false if a selector uses the pseudo-label for the Service's name, because such a
-// pool cannot be converted.
+// splitNamespaces converts Cilium's pseudo-labels, with which a Service selector can match the namespace or the name of
+// a Service. Requirements on the namespace move to spec.namespaceSelectors of the pool. A VIPPool cannot select
+// Services by name, so splitNamespaces returns false if a selector does that.
 func (d *poolDraft) splitNamespaces() bool {
 	var services, namespaces selectorList
 	for i, selector := range d.services {

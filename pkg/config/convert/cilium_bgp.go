@@ -13,8 +13,8 @@ type ciliumRouter struct {
 	from  *node
 	name  string
 	nodes selectorList
-	// learns holds the advertisements that Cilium sends to the router, by IP family. It is nil if the input does not
-	// show that, and the router then receives all advertisements.
+	// learns maps each IP family to the advertisements that Cilium sends to this router. It is nil if the input does
+	// not show which advertisements the router gets. In that case the router is assumed to receive all of them.
 	learns map[string][]*advertisement
 }
 
@@ -108,8 +108,9 @@ func (c *cilium) convertAdvertisement(entry *node) {
 	c.bgp = append(c.bgp, a)
 }
 
-// convertPeer converts a peer of a CiliumBGPClusterConfig. complete is true if the input has CiliumBGPAdvertisements,
-// and a CiliumBGPPeerConfig with spec.families to select them.
+// convertPeer converts a peer of a CiliumBGPClusterConfig. complete is true if the input shows which advertisements
+// each peer receives. That requires CiliumBGPAdvertisements, and a CiliumBGPPeerConfig whose spec.families selects
+// them.
 func (c *cilium) convertPeer(instance, peer *node, configs map[string]*object, complete bool) {
 	name := peer.get("name").text()
 	reference := peer.get("peerConfigRef")
@@ -185,8 +186,9 @@ func (c *cilium) advertisementsByFamily(families *node) map[string][]*advertisem
 	return out
 }
 
-// ciliumSession reads the settings of a BGP session. In the resources before Cilium v1.16, all three arguments are the
-// same YAML node.
+// ciliumSession reads the settings of a BGP session from the YAML mappings that hold its general settings, its timers
+// and its transport settings. Before Cilium v1.16 a single mapping held all of these, so the three arguments may be the
+// same.
 func ciliumSession(session, timers, transport *node) peerDraft {
 	timers.get("connectRetryTimeSeconds").noEquivalent(remedyTime, "120")
 	timers.get("keepAliveTimeSeconds").ignore("30")
@@ -210,7 +212,8 @@ func (c *cilium) addRouter(d peerDraft, router ciliumRouter, sources ...*node) {
 	}
 }
 
-// convertVirtualRouter converts a part of a CiliumBGPPeeringPolicy, the resource before v1.16.
+// convertVirtualRouter converts one virtual router of a CiliumBGPPeeringPolicy, which is the resource that configured
+// BGP before Cilium v1.16.
 func (c *cilium) convertVirtualRouter(from *node, name string) {
 	if pods := from.get("exportPodCIDR"); pods.flag() {
 		notePodRoutes(pods)
@@ -238,7 +241,8 @@ func (c *cilium) convertVirtualRouter(from *node, name string) {
 	}
 }
 
-// noteNodes adds a note for each BGP pool whose spec.nodeSelector excludes nodes that announced it with Cilium.
+// noteNodes adds a note for each converted BGP pool that fewer nodes will announce than with Cilium. That happens if
+// the pool's spec.nodeSelector excludes nodes that have a BGP session.
 func (c *cilium) noteNodes(pools []v1alpha1.VIPPool) {
 	for _, p := range pools {
 		if nodes := p.Spec.NodeSelector; nodes != nil && slices.Contains(p.Spec.Announce, v1alpha1.AnnounceBGP) &&

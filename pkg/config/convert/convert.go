@@ -22,7 +22,8 @@ type Result struct {
 	Pools []v1alpha1.VIPPool
 	// Peers are the routers to which the nodes announce VIPs.
 	Peers []v1alpha1.BGPPeer
-	// Reservations are VIPs that reserve addresses. Their names are not addresses.
+	// Reservations are VIP objects that only reserve an address. They are never named after an address, because VIP
+	// objects with such names belong to the controller.
 	Reservations []v1alpha1.VIP
 	// Map is the ConfigMap that assigns addresses to Services, converted from kube-keepalived-vip. It may be nil.
 	Map *corev1.ConfigMap
@@ -58,8 +59,9 @@ var balancers = []balancer{
 	{"keepalived", ownsKeepalived, convertKeepalived, ""},
 }
 
-// Convert converts all inputs together, because objects may refer to other inputs. Invalid input
-// causes an error and an empty Result. Valid input without an equivalent causes a Note.
+// Convert converts the configuration of other load balancers to Fairlead objects. It takes all inputs at once, because
+// an object may refer to an object in another input. Invalid input causes an error and an empty Result. A valid setting
+// that has no equivalent in Fairlead causes a Note.
 func Convert(inputs ...Input) (Result, error) {
 	c := &collector{
 		reader: yamlfile.Reader{Limit: Limit}, notes: map[Note]bool{},

@@ -65,8 +65,8 @@ func inwinPool(spec *node, name string) poolDraft {
 	return d
 }
 
-// inwinIP converts an IP to a reservation with the wanted or assigned address, so that users of
-// the address are not affected.
+// inwinIP converts an inwinSTACK object of kind IP to a VIP that reserves an address. The VIP reserves the address that
+// the object requests or was assigned, so that clients can keep using that address.
 func (c *collector) inwinIP(o *object, renamed map[string]string) {
 	for _, field := range []*node{o.get("spec.updateNamespace"), o.get("spec.markNamespaceRefresh")} {
 		if field.flag() {

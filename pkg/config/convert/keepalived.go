@@ -87,7 +87,8 @@ func (c *collector) noteBalancing() {
 			Remedy: "to run health checks as well, set spec.healthCheck of the VIPPool"})
 }
 
-// keepalivedEntry converts one entry of the ConfigMap. It adds the entry's Services to lines, under the VIP's name.
+// keepalivedEntry converts one key of kube-keepalived-vip's ConfigMap. It appends the Services in the key's value to
+// the map lines, whose key is the name of the address's VIP object.
 func keepalivedEntry(field *node, lines map[string][]string) {
 	addr, iface, ok := keepalivedAddress(field.name)
 	if !ok {
@@ -132,7 +133,8 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 	}
 }
 
-// checkEntry parses namespace/service[:method]. The method may be missing.
+// checkEntry validates a reference of the form namespace/service[:method], and returns its forwarding method, or "" if
+// it names none.
 func checkEntry(entry string) (method string, err error) {
 	service, method, named := strings.Cut(entry, ":")
 	namespace, name, ok := strings.Cut(service, "/")

@@ -41,8 +41,9 @@ func (k *kubeVIPPods) convertRouters() {
 	}
 }
 
-// readKubeVIPPeer parses ADDRESS:AS:PASSWORD:MULTIHOP:PORT:MPBGP:BFD, in which the last five fields are optional. Part
-// of a password with a comma or a colon ends up in other fields, so notes quote only numeric values.
+// readKubeVIPPeer parses a BGP peer in kube-vip's format ADDRESS:AS:PASSWORD:MULTIHOP:PORT:MPBGP:BFD, in which the last
+// five fields are optional. If a password contains a comma or a colon, part of it is parsed as another field. To avoid
+// revealing that part, the notes quote only numeric values.
 func readKubeVIPPeer(entry *node, text string, d *peerDraft) bool {
 	address, rest, _ := strings.Cut(text, ":")
 	if end := strings.Index(text, "]:"); end > 0 {

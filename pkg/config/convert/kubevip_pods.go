@@ -20,7 +20,7 @@ type kubeVIPPods struct {
 	pod  *node
 	// env and args are synthetic YAML nodes, with a field for each environment variable and for each command-line flag.
 	env, args *node
-	// hasPool is true once a pool has been converted that these pods announce.
+	// hasPool is true once the conversion has produced a pool whose addresses these pods announce.
 	hasPool bool
 }
 
@@ -79,7 +79,8 @@ func (k *kubeVIPPods) readVariables(variables []*node) {
 		}
 		last[name] = k.env.add(name, variable.get("value").text())
 		from := variable.get("valueFrom")
-		// valueFrom needs no note for the node's name and router ID, because a speaker finds those itself.
+		// A variable with valueFrom gets a note below, because its value is not in the input. The variables for the
+		// node's name and the BGP router ID are exempt, because Fairlead's speaker finds those values itself.
 		from.ignore()
 		if from.isSet() && name != "vip_nodename" && name != "bgp_routerid" {
 			last[name].noteValue("", "uses valueFrom, so its value is not in the input",
@@ -128,15 +129,16 @@ func isOn(n *node) bool {
 	return on
 }
 
-// kubeVIPIgnored lists the settings that need no note: those for kube-vip's own election, logs and metrics, and the
-// defaults of its generated manifests. A setting with nil is always ignored, and any other only if it has a listed
-// value.
+// kubeVIPIgnored lists the kube-vip settings that are dropped without a note. They configure kube-vip's own election,
+// logs and metrics, or are defaults in the manifests that kube-vip generates. A setting that maps to nil is always
+// dropped. A setting that maps to a list is dropped only if its value is in the list.
 var kubeVIPIgnored = map[string][]string{
 	"vip_leaderelection": nil, "svc_election": nil, "vip_leasename": nil, "svc_leasename": nil,
 	"cp_namespace": nil, "vip_nodename": nil, "vip_loglevel": nil, "prometheus_server": nil,
 	"--leaderElection": nil, "--servicesElection": nil, "--inCluster": nil,
 	"--prometheusHTTPServer": nil, "--log": nil,
-	// These egress settings are not needed. Fairlead never applies egress to connections to Services.
+	// These egress settings are not needed. For example, egress_servicecidr exempts connections to Services from
+	// egress, and Fairlead always exempts those.
 	"egress_servicecidr": nil, "egress_withnftables": nil, "egress_clean": nil, "EGRESS_CLEAN": nil,
 
 	"vip_leaseduration": {"5", "15"}, "vip_renewdeadline": {"3", "10"}, "vip_retryperiod": {"1", "2"},
@@ -145,7 +147,8 @@ var kubeVIPIgnored = map[string][]string{
 	"lb_fwdmethod": {"local"}, "bgp_as": {"65000"}, "bgp_peeras": {"65000"},
 }
 
-// convert converts the routers, and reports whether the pods announce Services.
+// convert converts the BGP peers of the kube-vip pods, and adds notes about their control plane settings. It reports
+// whether the pods announce Services.
 func (k *kubeVIPPods) convert() bool {
 	for _, setting := range slices.Concat(k.env.children, k.args.children) {
 		if values, usual := kubeVIPIgnored[setting.name]; usual {
@@ -205,8 +208,8 @@ const (
 func (k *kubeVIPPods) nodes() (selectors []metav1.LabelSelector, limits []*node) {
 	labels := k.pod.get("nodeSelector")
 	required := k.pod.get("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
-	// Skip terms with Gt or Lt, which label selectors do not support. Like matchFields, they stay unused and get a
-	// note.
+	// Skip the node selector terms that use the operator Gt or Lt, which label selectors do not support. The skipped
+	// terms are not marked as used, so they get a note later. The same happens to matchFields.
 	selectors = validSelectors(slices.DeleteFunc(slices.Clone(required.get("nodeSelectorTerms").items()),
 		func(term *node) bool {
 			return slices.ContainsFunc(term.peek("matchExpressions").children, func(r *node) bool {
@@ -259,8 +262,8 @@ func (k *kubeVIPPods) applyToPool(d *poolDraft) {
 	}
 	own := k.setting("vip_servicesinterface", "serviceInterface")
 	common := k.setting("vip_interface", "interface")
-	// Convert the interface only if ARP is enabled. Otherwise kube-vip only binds the addresses there, and Fairlead has
-	// its own device for that.
+	// Convert the interface setting only if kube-vip announces with ARP. Without ARP, kube-vip only uses the interface
+	// as a place to add the addresses, and Fairlead has its own device for that.
 	if name := cmp.Or(own.text(), common.text()); name != "" && onLAN && d.spec.Interfaces == nil {
 		if !own.isSet() {
 			own = common

@@ -24,8 +24,8 @@ type metallb struct {
 	*collector
 	l2, bgp []*metallbAdvertisement
 	routers []router
-	// complete is true if the input also has advertisements or BGPPeers. Only then does a pool without an advertisement
-	// get a note.
+	// complete is true if the input has advertisements or BGPPeers, and not only pools. A pool that no advertisement
+	// selects gets a note only if complete is true.
 	complete bool
 	named    map[string]string // BGP communities by name
 	priority map[int64]int32

@@ -29,7 +29,8 @@ func (a *metallbAdvertisement) reaches(peer string) bool {
 }
 
 // convertPeers converts MetalLB's BGPPeers, except those that receive no advertisement. If an advertisement names a
-// peer that was not converted, the pools still list it, because the user may create that BGPPeer later.
+// peer that was not converted, the converted pools still list that name in spec.bgpPeers, because the user may create
+// the BGPPeer later.
 func (m *metallb) convertPeers(all []*object) {
 	converted := map[string]bool{}
 	add := func(peer, name string, nodes selectorList) {

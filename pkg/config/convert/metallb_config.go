@@ -11,7 +11,8 @@ import (
 // same fields as the custom resources, but spelled with dashes, such as my-asn for myASN.
 const metallbKey = "config"
 
-// metallbField finds a top-level key of MetalLB's configuration as text, so that it also works for invalid YAML.
+// metallbField matches a top-level key of MetalLB's configuration. Searching the text instead of parsing it also
+// recognizes a configuration that is invalid YAML.
 var metallbField = regexp.MustCompile(
 	`(?m)(^|\A[\s{]*)["']?peers["']?\s*:|(address-pools|bfd-profiles|bgp-communities)["']?\s*:`)
 

@@ -194,7 +194,8 @@ func unique[T comparable](values []T) (out []T) {
 	return out
 }
 
-// names records the object names that are in use. The counts provide the numeric suffixes for uniqueName.
+// names is the set of object names that are in use. Each name maps to a counter, from which the function uniqueName
+// takes a numeric suffix when the same name is needed again.
 type names map[string]int
 
 // uniqueName returns a valid and unused name, and reserves it. If the name differs from want,

@@ -94,8 +94,8 @@ func purelbAddresses(pools *node) (addresses []string) {
 	return addresses
 }
 
-// rangeFromAddress converts a CIDR with host bits to the range from the address to the end of the
-// network, as PureLB does.
+// rangeFromAddress interprets a CIDR that has host bits set as PureLB does: the range starts at the given address and
+// ends with the subnet. For example, 192.0.2.5/24 becomes 192.0.2.5-192.0.2.255. Any other text is returned unchanged.
 func rangeFromAddress(text string) string {
 	prefix, err := netip.ParsePrefix(strings.TrimSpace(text))
 	if err != nil || prefix == prefix.Masked() {

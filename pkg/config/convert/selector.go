@@ -92,8 +92,8 @@ func (t requirements) without(others requirements) requirements {
 	})
 }
 
-// implies reports whether every object that meets t also meets others. implies recognises only the
-// simple case: each requirement of others follows from a single one of t.
+// implies reports whether every object that matches the selector t also matches the selector others. It recognizes only
+// the simple case, in which each requirement in others follows from a single requirement in t.
 func (t requirements) implies(others requirements) bool {
 	return !slices.ContainsFunc(others, func(other metav1.LabelSelectorRequirement) bool {
 		return !slices.ContainsFunc(t, func(r metav1.LabelSelectorRequirement) bool { return follows(other, r) })
@@ -145,8 +145,8 @@ func (t requirements) intersect(other requirements) (both requirements, ok bool)
 	return requirementsOf(metav1.LabelSelector{MatchExpressions: both}), true
 }
 
-// union returns a selector for all objects of t and of other. The bool is false unless both differ
-// only in the values of a single In requirement.
+// union returns one selector that matches the objects of both selectors, t and other. That works only if the two are
+// equal except for the values of one In requirement. Otherwise union returns false.
 func (t requirements) union(other requirements) (requirements, bool) {
 	mine, theirs := t.without(other), other.without(t)
 	if len(mine) != 1 || len(theirs) != 1 || mine[0].Key != theirs[0].Key ||
@@ -177,8 +177,8 @@ func (t requirements) selector() *metav1.LabelSelector {
 	return out
 }
 
-// anyOf combines alternative selectors into a single selector; nil matches everything. Without an
-// equivalent selector, the result is the first selector, and exact is false.
+// anyOf returns one selector that matches an object if any of the given selectors does. A nil result matches
+// everything. If no single selector can express that, anyOf returns only the first alternative, and exact is false.
 func anyOf(selectors []metav1.LabelSelector) (selector *metav1.LabelSelector, exact bool) {
 	all := selectorListOf(selectors).merged()
 	if len(all) == 0 {

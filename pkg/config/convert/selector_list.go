@@ -34,7 +34,7 @@ func (c selectorList) covers(other selectorList) bool {
 
 func (c selectorList) same(other selectorList) bool { return c.covers(other) && other.covers(c) }
 
-// varies reports whether the selectors differ.
+// varies reports whether the list contains at least two different selectors.
 func (c selectorList) varies() bool {
 	return slices.ContainsFunc(c, func(r requirements) bool { return !c[:1].same(selectorList{r}) })
 }

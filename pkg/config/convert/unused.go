@@ -15,8 +15,9 @@ import (
 // note adds a note with the path and the value of the node.
 func (n *node) note(problem, remedy string) { n.noteValue(n.displayValue(), problem, remedy) }
 
-// noteValue is like note, but shows the given value, which must not be a password. On the root node of an object, the
-// value is shown as the object's name, and noteUnused still reports the object's unused fields.
+// noteValue adds a note about the YAML node, and shows the given value instead of the node's own. The value must not be
+// a password. If n is the root node of an object, the note shows the value as the object's name, and does not suppress
+// later notes about the object's unused fields.
 func (n *node) noteValue(value, problem, remedy string) {
 	o := n.object()
 	n.noted = n.parent != nil
@@ -31,7 +32,8 @@ func (n *node) noteValue(value, problem, remedy string) {
 	o.collector.add(Note{o.String(), field, value, problem, remedy})
 }
 
-// noEquivalent adds the note "has no equivalent in Fairlead" if the node is set, unless its value is one of usual.
+// noEquivalent adds the note "has no equivalent in Fairlead" if the field is set. The argument usual lists values that
+// need no note, such as the field's default.
 func (n *node) noEquivalent(remedy string, usual ...string) {
 	if len(usual) > 0 {
 		n.ignore(usual...)
@@ -91,9 +93,9 @@ func (n *node) intendedName() string {
 	return ""
 }
 
-// unconvertedPart checks that a field that restricts a pool or a BGP peer was converted completely, and returns nil if
-// so. Otherwise it returns an unused descendant, or a field whose name is a misspelling of this field or of a missing
-// parent field.
+// unconvertedPart checks a field n that restricts a pool or a BGP peer, such as a selector. It returns nil if the field
+// was converted completely. Otherwise it returns the part that was missed: either an unused field inside n, or a field
+// that the user probably meant as n or as a parent of n, but misspelled.
 func (n *node) unconvertedPart() *node {
 	for at := n; at.parent != nil && len(at.parent.lookedUp) > 0; at = at.parent {
 		for _, other := range at.parent.children {
@@ -123,8 +125,9 @@ func (n *node) firstUnused() *node {
 	return nil
 }
 
-// allLimitsConverted reports whether all restricting fields in limits were converted completely. If not, the converted
-// object would allow too much, so the caller must omit it. A note then says so, and result names the object in it.
+// allLimitsConverted reports whether the input fields in limits, which restrict a pool or a BGP peer, were converted
+// completely. If one was not, the converted object would allow too much, so the caller must omit the object. A note
+// tells the user about the omission, and uses the argument result as the object's name.
 func allLimitsConverted(limits []*node, result string) bool {
 	all := true
 	for _, limit := range limits {

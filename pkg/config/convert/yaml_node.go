@@ -28,7 +28,8 @@ type node struct {
 
 	// lookedUp are the names of the fields that the conversion looked for.
 	lookedUp []string
-	// used is true if the value was converted or ignored, and noted if it has a note. Both also cover all descendants.
+	// used is true if the value was converted or deliberately ignored. noted is true if a note about the value has been
+	// added. Each flag also applies to all descendants of the node.
 	used, noted bool
 }
 
@@ -134,8 +135,8 @@ func (n *node) failWrongType(form string) {
 	n.fail(fmt.Errorf("%q has the wrong type. Expected %s", yamlfile.Shorten(n.displayValue()), form))
 }
 
-// fail records an error for the node, which makes the whole conversion fail. That is acceptable because objects that
-// come from a cluster have passed validation.
+// fail records an error for a malformed YAML node, which makes the whole conversion fail. Being this strict does not
+// affect objects that were exported from a cluster, because those have already passed validation.
 func (n *node) fail(err error) {
 	if o := n.object(); !n.noted && len(o.collector.invalid) < maxErrors {
 		o.collector.invalid = append(o.collector.invalid, fmt.Errorf("read %s: %s: %w", o, n.path(), err))

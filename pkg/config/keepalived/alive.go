@@ -162,7 +162,8 @@ type alive struct {
 	// backends counts the backends of all ports.
 	backends int
 	// losesConnections is true if some port's scheduler may choose different backends on different hosts, so that
-	// connections break in a failover. The output then gets a comment that recommends mh.
+	// connections break in a failover. In that case the generated lb.yaml gets a comment that recommends the mh (Maglev
+	// hashing) scheduler.
 	losesConnections bool
 }
 

@@ -19,9 +19,10 @@ type aliveFrontend struct {
 	HealthCheck     *healthCheck `yaml:"healthCheck,flow,omitempty"`
 }
 
-// convertPort converts a port of alive.yaml. It parses the port's keepalived.conf fragments as a virtual_server with a
-// single real_server, whose settings apply to all backends. Unlike in a keepalived.conf, the protocol defaults to TCP,
-// NAT is not reported as a problem, and the mh scheduler also hashes the client's port.
+// convertPort converts a port of alive.yaml to a frontend. The port's settings are fragments of keepalived.conf, which
+// are parsed as a virtual_server with a single real_server. The settings of that real_server apply to all backends.
+// Three things differ from the conversion of a keepalived.conf: the protocol defaults to TCP, NAT is not reported as a
+// problem, and the mh scheduler also hashes the client's port.
 func (a *alive) convertPort(path string, ips []string, in alivePort) aliveFrontend {
 	f := &config{converter: &converter{fragments: true}}
 	virtual := f.parseFragment(path+".virtual_server_config", in.VirtualServerConfig)
@@ -55,8 +56,8 @@ func unlessDefault(value, fallback string) string {
 	return value
 }
 
-// skipForAllServers handles "weight" and "ops", which an alive.yaml may contain but which have no effect there. It adds
-// a note for each, and rejects weight 0.
+// skipForAllServers adds a note for the keywords "weight" and "ops" (one-packet scheduling), which an alive.yaml may
+// contain but which have no effect there. Weight 0 is an error instead, because no server would receive connections.
 func (f *config) skipForAllServers(blocks scope) {
 	for _, block := range blocks {
 		for _, s := range block.block {
@@ -72,8 +73,9 @@ func (f *config) skipForAllServers(blocks scope) {
 	}
 }
 
-// useAliveDefaults adjusts a health check to the defaults of alive.yaml, such as failing open if all backends are down.
-// The result must equal that of older releases field by field, because hosts compare digests of their configuration.
+// useAliveDefaults adjusts a health check to the defaults of alive.yaml. For example, traffic goes to all backends if
+// all of them are down. The result must be exactly the same as in older releases, because hosts that run different
+// releases compare hashes of their parsed configuration.
 func useAliveDefaults(read *frontend, virtual, server *statement) {
 	check := read.HealthCheck
 	check.WhenAllFail = ""

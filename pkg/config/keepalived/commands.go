@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
 )
 
-// tracker is a vrrp_script or vrrp_track_process block. keepalived runs only those that an instance tracks, so the
-// block is converted lazily, on the first call of check.
+// tracker is a vrrp_script or vrrp_track_process block. keepalived runs such a block only if a vrrp_instance refers to
+// it. So the block is converted lazily, when the function in the field check is first called.
 type tracker struct {
 	from  *statement
 	check func() action
@@ -52,7 +52,8 @@ func (f *config) readScript(s *statement) action {
 	}
 	timeout := f.number(s.take("timeout"), bounds{0, 3600, 0})
 	if s.has("timeout") {
-		// A timeout of 0 means 1 s in keepalived, but would mean the check's interval in lb.yaml.
+		// An explicit timeout of 0 means 1 s in keepalived. In lb.yaml, 0 would make the timeout as long as the check's
+		// interval, so write 1 instead.
 		timeout = max(timeout, 1)
 	}
 	return action{
@@ -205,7 +206,8 @@ const watchesKeepalived = "this check tests whether keepalived is running, so it
 // readCommand splits the first value of a statement into a program and its arguments. After a problem it returns nil.
 func (f *config) readCommand(s *statement) []string {
 	written := s.takeValue(0)
-	// keepalived 2.2 unescapes twice: the whole line, as here, and then each word of the command, as below.
+	// keepalived 2.2 resolves backslash escapes twice: first in the whole line, and then in each word of the command.
+	// This is the first pass, and the second follows below.
 	text := strings.TrimSpace(unescape(written))
 	if strings.Contains(written, `\`) {
 		f.advice.add(s, "backslashes in the command were unescaped twice, as in keepalived 2.2. "+

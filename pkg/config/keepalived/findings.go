@@ -66,13 +66,15 @@ func (f *findings) asError() error {
 	return errors.New(strings.Join(f.lines(), "\n"))
 }
 
-// reject reports a problem for a statement. reportUnread then reports nothing more for the statement or its block.
+// reject records a problem for a statement that cannot be converted. It also marks the statement as reported, so that
+// the function reportUnread adds no second message about the statement or its block.
 func (c *converter) reject(s *statement, format string, args ...any) {
 	s.reported = true
 	c.problems.add(s, format, args...)
 }
 
-// skip adds a note that a statement is not converted. reportUnread then reports nothing more for it or its block.
+// skip adds a note that a statement is not converted. It also marks the statement as reported, so that the function
+// reportUnread adds no second message about the statement or its block.
 func (c *converter) skip(s *statement, why string) {
 	s.reported = true
 	c.notes.add(s, "%s", why)
@@ -93,8 +95,8 @@ func (c *converter) reportUnread(parent *statement) {
 			}
 			c.reportUnread(s)
 		case s.misplaced && s.keyword == "nb_get_retry" && !c.fragments:
-			// keepalived ignores nb_get_retry outside HTTP checks. It gets no note of its own, because most tutorials
-			// put it in a TCP_CHECK.
+			// keepalived ignores nb_get_retry outside HTTP checks. Most tutorials put it in a TCP_CHECK anyway, so list
+			// it among the harmless keywords instead of adding a separate note.
 			c.noteHarmless(s.keyword)
 		case s.misplaced:
 			c.reportUnknown(parent, s)
@@ -114,8 +116,9 @@ func (c *converter) reportUnread(parent *statement) {
 	}
 }
 
-// reportUnknown reports a keyword that keepalived does not recognize. keepalived skips only that line, and misreads the
-// contents of a block that starts there. So such a block can be a problem, while a single line only gets a note.
+// reportUnknown reports a keyword that keepalived does not recognize. keepalived skips only the line with that keyword.
+// For a single line that is harmless, so it only gets a note. But if the line opens a block, keepalived misreads the
+// block's contents, so an unknown block may be reported as a problem.
 func (c *converter) reportUnknown(parent, s *statement) {
 	if c.fragments {
 		c.problems.add(s, "unknown or misplaced keyword, %s", suggestKeyword(s.keyword))

@@ -23,7 +23,8 @@ var checkers = []checker{
 	{"TCP_CHECK", v1alpha1.CheckTCP, 1}, {"UDP_CHECK", v1alpha1.CheckUDP, 1},
 }
 
-// readHealthCheck returns the health check of a real_server, or nil. The real_server is the innermost of blocks.
+// readHealthCheck returns the health check of a real_server, or nil if it has none. The last element of blocks is the
+// real_server, and the earlier elements are the blocks that enclose it.
 func (f *config) readHealthCheck(blocks scope, server netip.Addr, port int) (check *healthCheck) {
 	for _, kind := range checkers {
 		for _, s := range blocks[len(blocks)-1].takeAll(kind.keyword) {
@@ -44,8 +45,8 @@ func (f *config) readHealthCheck(blocks scope, server netip.Addr, port int) (che
 	return check
 }
 
-// readChecker converts the health check that is the innermost of blocks. It sets whenAllFail to Closed, because
-// keepalived removes failed servers even if none is left.
+// readChecker converts a health check block, such as HTTP_GET, which is the last element of blocks. It sets whenAllFail
+// to Closed (refuse all clients), because keepalived removes failed servers even if no server is left.
 func (f *config) readChecker(blocks scope, kind checker) *healthCheck {
 	check := &healthCheck{
 		Type:            string(kind.kind),
@@ -57,7 +58,8 @@ func (f *config) readChecker(blocks scope, kind checker) *healthCheck {
 		WhenAllFail:     string(v1alpha1.FailClosed),
 	}
 	if blocks.take("inhibit_on_failure").takeSwitch() {
-		// inhibit_on_failure never removes a failed server. The closest match is the longest time that lb.yaml allows.
+		// With inhibit_on_failure, keepalived never removes a failed server. lb.yaml cannot express "never", so use the
+		// longest delay that it allows, which is one day.
 		check.RemoveAfterSeconds = 86400
 	}
 	if kind.kind == v1alpha1.CheckHTTP || kind.kind == v1alpha1.CheckHTTPS {
@@ -116,7 +118,8 @@ func (f *config) readQuorum(virtual *statement, out *frontend, weights []int) {
 		return
 	}
 	server, ok := parseEndpoint(sorry.takeValue(0), sorry.takeValue(1))
-	// A loopback sorry_server is rejected only in keepalived.conf. Existing alive.yaml files may have one.
+	// Reject a sorry_server (the fallback server) with a loopback address only in a keepalived.conf. It must be
+	// accepted in an alive.yaml, because existing files may have one.
 	isLocal := server.Addr().IsLoopback() && !f.fragments
 	if !ok || isLocal {
 		f.reject(sorry, "the address is invalid or loopback. Use an address that all hosts can reach, such as 192.0.2.80 8080")

@@ -89,7 +89,8 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 	}
 	fileOf := map[string]string{}
 	for i, f := range configs {
-		// If a file lists all hosts but one as peers, the remaining host is the one that the file belongs to.
+		// Work out which host this file belongs to. A file lists the other hosts as its peers, so if exactly one host
+		// is not listed, that host is the file's own.
 		unnamed := slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return slices.Contains(named[i], host) })
 		switch {
 		case f.host != "":
@@ -113,9 +114,10 @@ func (c *converter) findHosts(configs []*config, given []netip.Addr) (hosts []st
 
 const addHosts = "Set --hosts to the address of each host, in the same order as the files, for example --hosts 192.0.2.1,192.0.2.2"
 
-// chooseLink selects the network whose unicast addresses identify the hosts in lb.yaml, and returns those addresses.
-// Only one network is used, because instances on other networks list the same hosts under other addresses. A network
-// with an already known host is preferred, so that all files select the same one.
+// chooseLink returns the addresses that identify this file's host and its peers in lb.yaml. It takes them from the
+// unicast addresses of a single network, because a vrrp_instance on another network lists the same hosts under other
+// addresses. It prefers a network that contains one of the addresses in known, so that all files choose the same
+// network.
 func (f *config) chooseLink(known []string) (hosts []string) {
 	links := slices.DeleteFunc(slices.Clone(f.links), func(l *link) bool { return l.source == "" && len(l.peers) == 0 })
 	if len(links) == 0 {

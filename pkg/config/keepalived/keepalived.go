@@ -53,12 +53,13 @@ type Result struct {
 type converter struct {
 	// advice asks the user to do something, notes only inform, and problems are settings that could not be converted.
 	advice, notes, problems findings
-	// differences lists the rows of the manual's table "Differences" that apply, and needless the keywords that were
-	// omitted as unnecessary. noteLines prints each of them as a single note.
+	// differences lists the rows of the table "Differences" in docs/reference/keepalived.md that apply to the files.
+	// needless holds the keywords that were omitted as unnecessary. The method noteLines prints one combined note for
+	// each of these two fields.
 	differences []string
 	needless    map[string]bool
-	// output limits the size of the result. It can be much larger than the input, because lb.yaml repeats a definition
-	// wherever it is used.
+	// output tracks the size of the generated lb.yaml, in order to limit it. The result can be much larger than the
+	// input, because lb.yaml repeats a definition wherever it is used.
 	output budget
 	// fragments is true if the text comes from an alive.yaml, whose syntax differs (see alive_syntax.go).
 	fragments bool

@@ -22,8 +22,8 @@ const (
 	noCheckSetting = "fairlead-lb has no such setting for health checks"
 )
 
-// different maps the omitted keywords whose absence users may notice to the reason for omitting them. Each has a row in
-// docs/reference/keepalived.md.
+// different lists the keywords that the conversion omits although users may notice a change in behavior. It maps each
+// keyword to the reason for omitting it. Each keyword has a row in docs/reference/keepalived.md.
 var different = byKeyword([]explanation{
 	{"fairlead-lb does not authenticate the heartbeats between its hosts. " +
 		"In the firewall, allow UDP port 7476 only from those hosts", "authentication auth_hmac"},
@@ -42,7 +42,8 @@ var different = byKeyword([]explanation{
 	{noCheckSetting, "warmup hysteresis http_protocol enable_sni"},
 })
 
-// unneeded maps the keywords that can be omitted without any effect to the reason.
+// unneeded lists the keywords that can be omitted without changing any behavior. It maps each keyword to the reason why
+// it is not needed.
 var unneeded = byKeyword([]explanation{
 	{aboutKeepalived, `debug instance use_pid_dir child_wait_time linkbeat_use_polling linkbeat_interfaces
 		namespace_with_ipsets kernel_rx_buf_size global_tracking promote_secondaries thread_timer_expired`},

@@ -69,9 +69,9 @@ func (c *converter) compareRouterIDs(first, other address) {
 	}
 }
 
-// checkHighestPriority reports check weights that can raise a priority above 254, where keepalived caps it and
-// fairlead-lb does not. That is a problem only if two hosts can reach the cap, because only then can their order
-// differ.
+// checkHighestPriority warns if the weights of a host's checks can raise its priority above 254. keepalived caps
+// priorities at 254 and fairlead-lb does not, so the two programs may rank the hosts differently. That is reported as a
+// problem if at least two hosts can reach 254, and otherwise only gets a note.
 func (c *converter) checkHighestPriority(members []member) {
 	const limit = ownerPriority - 1
 	highest := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.bestPriority() < limit })
@@ -87,7 +87,8 @@ func (c *converter) checkHighestPriority(members []member) {
 	}
 }
 
-// mergeAddresses returns a VIP for each address of the members. All VIPs after the first follow it with movesWith.
+// mergeAddresses returns a VIP for each address that the hosts' files list for one group. The addresses of a group move
+// together, so every VIP after the first has movesWith set to the first VIP's address.
 func (c *converter) mergeAddresses(members []member) (vips []*lbVIP) {
 	byAddr := map[netip.Addr]*lbVIP{}
 	for _, m := range members {
@@ -146,8 +147,9 @@ func newVIP(a address) *lbVIP {
 
 func byPriority(a, b member) int { return cmp.Compare(a.priority, b.priority) }
 
-// assumeMembers returns a member for each host without a file, with the settings of the first file. Its priority is
-// just below those of the known hosts if one of them has state MASTER, and just above them otherwise.
+// assumeMembers guesses the group's settings for the hosts whose keepalived.conf was not given, by copying those of the
+// first file. If one of the known hosts has state MASTER, the guessed priority is just below the priorities of all
+// known hosts. Otherwise it is just above them.
 func (c *converter) assumeMembers(known []member, withoutFile []string) (assumed []member) {
 	model := known[0]
 	model.priority = min(slices.MaxFunc(known, byPriority).priority+1, ownerPriority)
@@ -175,8 +177,8 @@ func (c *converter) setElection(vip *lbVIP, members []member) {
 	slices.SortStableFunc(members, func(a, b member) int { return byPriority(b, a) })
 	first := members[0]
 	vip.Preempt = first.preempt
-	// keepalived also waits for masterDown before it preempts. Keep that delay, so that a host whose check flaps does
-	// not take the VIP.
+	// Before keepalived preempts, it waits for VRRP's Master_Down_Interval in addition to preempt_delay. Keep that
+	// extra delay, so that a host whose check flaps does not take the VIP.
 	if first.preempt {
 		vip.PreemptDelaySeconds = min(first.preemptDelay+first.masterDown, maxPreemptDelay)
 	}
@@ -243,8 +245,10 @@ func (g *group) bestPriority() int {
 	return priority
 }
 
-// mergeActions combines the equal actions of all hosts. If only some hosts have an action, the result lists those hosts.
-// Equal notifications of one host stay separate, because keepalived runs the command for each instance of a sync group.
+// mergeActions merges the host checks or the notify commands of all hosts into one list, in which an action that
+// several hosts have appears once. An action that only some hosts have lists those hosts. If one host has the same
+// notify command several times, the copies are kept, because keepalived runs the command for each instance of a sync
+// group.
 func (c *converter) mergeActions(members []member, actionsOf func(member) []action) (merged []action) {
 	index := map[string]int{}
 	for _, m := range members {

@@ -23,7 +23,8 @@ func (c *converter) noteLines() []string {
 }
 
 // leaveOut records that a keyword is omitted from lb.yaml. For an alive.yaml it adds a separate note with the reason.
-// For a keepalived.conf it adds the keyword to one of the two combined notes of noteLines.
+// For a keepalived.conf it adds the keyword to one of two combined notes: the list of differences in behavior, or the
+// list of unnecessary keywords.
 func (c *converter) leaveOut(s *statement, why string) {
 	switch {
 	case c.fragments:

@@ -21,7 +21,8 @@ type parser struct {
 	input    *budget
 
 	parameters map[string]string
-	// continued is the parameter whose definition goes on in the next line.
+	// continued is the name of the $NAME parameter whose definition continues on the next line, because the current
+	// line ends with a backslash. Otherwise it is empty.
 	continued string
 	// open are the blocks around the current line, the outermost first.
 	open []*statement
@@ -93,7 +94,8 @@ var (
 	templatePattern = regexp.MustCompile(`^[^"]*(\{\{|\{%|<%|\$\{)|\$\{_(PWD|INSTANCE|RANDOM|ENV)`)
 )
 
-// readLine reads a line without its comment. depth counts the substitutions that led to the line.
+// readLine parses one line, from which the comment has already been removed. depth counts the nested $NAME parameter
+// substitutions that produced the line.
 func (p *parser) readLine(at place, line string, depth int) error {
 	if err := p.input.err(); err != nil {
 		return fmt.Errorf("the input is too large: %w", err)

@@ -20,7 +20,7 @@ type statement struct {
 	// byKeyword is an index of block.
 	byKeyword map[string][]*statement
 
-	// hasBraces is also true for an empty block.
+	// hasBraces is true if the statement is followed by a block in braces, even an empty one.
 	hasBraces bool
 	// misplaced is true if keepalived accepts the keyword only in other blocks.
 	misplaced bool
@@ -128,7 +128,8 @@ func (blocks scope) take(keyword string) (found *statement) {
 	return found
 }
 
-// bounds holds the range that lb.yaml allows for a number, and keepalived's default as the fallback.
+// bounds describes a numeric setting. least and most are the limits that lb.yaml allows, and fallback is keepalived's
+// default, which applies if the setting is missing.
 type bounds struct{ least, most, fallback int }
 
 // number parses the first value of a statement as a number. It returns b.fallback if the statement is nil.

@@ -8,7 +8,8 @@ import (
 )
 
 // readSyncGroup merges the addresses, checks and notifications of a vrrp_sync_group's instances into the first
-// instance. free holds the instances that are not in a sync group yet, and the members are removed from it.
+// instance. The map free holds the instances that are not in any sync group yet. readSyncGroup removes this group's
+// instances from that map.
 func (f *config) readSyncGroup(s *statement, free map[string]*group) {
 	members := f.takeMembers(s, free)
 	if len(members) == 0 {

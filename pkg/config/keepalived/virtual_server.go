@@ -62,7 +62,8 @@ func (f *frontend) equal(other frontend) bool {
 	return reflect.DeepEqual(*f, other)
 }
 
-// useHostsAsBackends selects the kind Nodes if the real servers are the hosts, so that fairlead-lb prepares them for DSR.
+// useHostsAsBackends changes the kind of the backends to Nodes if the real servers are exactly the hosts that run
+// fairlead-lb. With that kind, fairlead-lb prepares the hosts for direct server return (DSR).
 func (f *frontend) useHostsAsBackends(hosts []string) {
 	if slices.Equal(f.Backends.Addresses, slices.Sorted(slices.Values(hosts))) {
 		f.Backends.Kind = string(v1alpha1.BackendNodes)
@@ -210,8 +211,8 @@ func (f *config) keepMeaning(s *statement, out *frontend) {
 	}
 	hashesPort := s.has("mh-port")
 	if out.Scheduler == "mh" && !hashesPort {
-		// Without mh-port, keepalived hashes only the client's address. In lb.yaml, any session affinity has that
-		// effect.
+		// Without mh-port, keepalived's mh scheduler hashes only the client's address and not its port. In lb.yaml, mh
+		// does the same if session affinity is on, so set an affinity of at least one second.
 		out.AffinitySeconds = max(out.AffinitySeconds, 1)
 	}
 	if ops := s.take("ops"); ops != nil && out.Protocol == "UDP" {

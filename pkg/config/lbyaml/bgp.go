@@ -33,7 +33,8 @@ func peerSchema() *schema {
 func (p *Problems) parseBGPPeers(entries []filePeer, hosts int) ([]*v1alpha1.BGPPeer, map[string]string) {
 	var peers []*v1alpha1.BGPPeer
 	passwords := map[string]string{}
-	// named maps each router to the path of its first entry. The zero Addr stands for the default gateways.
+	// named maps each router's address to the place in the file that lists it first, in order to detect duplicates. The
+	// zero Addr stands for an entry that peers with the hosts' default gateways.
 	named := map[netip.Addr]string{}
 	for i, entry := range entries {
 		path := indexPath("bgp", i)
@@ -96,7 +97,8 @@ func (p *Problems) checkSource(path string, entry filePeer, hosts int) {
 	}
 }
 
-// checkRouterOnce adds a note if a router is listed a second time. Otherwise it records the router's path in named.
+// checkRouterOnce adds a note if a router is listed a second time. The map named holds the place in the file where each
+// router was first listed, and checkRouterOnce adds new routers to it.
 func (p *Problems) checkRouterOnce(named map[netip.Addr]string, path string, router netip.Addr, subject string) {
 	if first := named[router]; first != "" {
 		p.addNote(path, "%s also listed in %s. A router accepts only one session from each host, so remove one of the two",

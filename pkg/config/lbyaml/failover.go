@@ -16,13 +16,15 @@ import (
 type Failover struct {
 	// Priorities maps the first address of a host to the host's priority, if one is set. The highest is preferred.
 	Priorities map[netip.Addr]int
-	// Preempt moves the VIP to a host with a higher priority, once that host has been preferred for PreemptDelay.
+	// Preempt is true if a host with a higher priority takes the VIP from the current holder. It does so once it has
+	// been the preferred host for PreemptDelay.
 	Preempt      bool
 	PreemptDelay time.Duration
 	Checks       []HostCheck
 	Notify       []Notification
-	// RequireChecks prevents a host that fails an unweighted check from taking or keeping the VIP. With omitempty, a
-	// file that does not set it has the same digest as on hosts that run an older release.
+	// RequireChecks is true if a host may neither take nor keep the VIP while it fails a check that has no weight. The
+	// tag omitempty is needed because hosts compare a hash of this JSON: a file that does not set the field must have
+	// the same hash as in older releases, which lack the field.
 	RequireChecks bool `json:",omitempty"`
 }
 
@@ -65,7 +67,7 @@ func wholeNumber(minimum, maximum float64) *schema {
 
 func seconds(count int32) time.Duration { return time.Duration(count) * time.Second }
 
-// The default of failoverTimeout, and its range.
+// These are the default, the minimum and the maximum of the field failoverTimeout in lb.yaml.
 const (
 	DefaultFailoverTimeout = 500 * time.Millisecond
 	MinFailoverTimeout     = 150 * time.Millisecond
@@ -103,8 +105,8 @@ func (p *Problems) parseVIPAddress(path, text string) (netip.Addr, netip.Prefix)
 	return addr, network.Masked()
 }
 
-// addFailovers parses the failover settings and movesWith of all VIPs. f.Order must be filled in first, because a VIP
-// with movesWith copies the order of the VIP that it follows.
+// addFailovers parses the failover settings and movesWith of all VIPs. f.Order, which lists the hosts of each VIP by
+// preference, must be filled in first, because a VIP with movesWith copies that list from the VIP that it follows.
 func (f *HostFile) addFailovers(p *Problems, vips []fileVIP) {
 	byAddr := map[netip.Addr]*fileVIP{}
 	for i := range vips {

@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// noteVIPs adds notes about surprising defaults of VIPs, and about settings without effect. Each kind has one
-// note, however many VIPs it concerns.
+// noteVIPs adds notes about defaults of VIPs that may surprise the user, and about settings that have no effect. If the
+// same note applies to several VIPs, it is added only once.
 func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 	byBGP := func(vip fileVIP) bool { return slices.Contains(vip.Announce, v1alpha1.AnnounceBGP) }
 	isOpenByDefault := func(vip fileVIP) bool { return vip.Frontends == nil && vip.OpenPorts == nil }
@@ -41,8 +41,8 @@ func (p *Problems) noteVIPs(vips []fileVIP, hasRouters bool) {
 	}
 }
 
-// noteLosses adds a note for each combination of frontend settings that is allowed, but has a limitation (package
-// compat).
+// noteLosses adds a note for each combination of frontend settings that is allowed, but has a limitation. Package
+// compat defines these combinations.
 func (p *Problems) noteLosses(path string, vip *v1alpha1.VIPSpec) {
 	for _, f := range vip.Frontends {
 		port := compat.Of(&f).At(vip)
@@ -52,7 +52,8 @@ func (p *Problems) noteLosses(path string, vip *v1alpha1.VIPSpec) {
 	}
 }
 
-// firstMatchingVIP returns the first VIP that matches, or nil, and a text for all matches: "192.0.2.10 and 2 more".
+// firstMatchingVIP returns the first VIP that matches, or nil. It also returns a text that summarizes all matching VIPs
+// for a message, such as "192.0.2.10 and 2 more".
 func firstMatchingVIP(vips []fileVIP, matches func(fileVIP) bool) (first *fileVIP, which string) {
 	vips = slices.DeleteFunc(slices.Clone(vips), func(vip fileVIP) bool { return !matches(vip) })
 	if len(vips) == 0 {

@@ -34,8 +34,9 @@ func excerptAt(path, value string) string {
 	return excerpt(value)
 }
 
-// withoutPasswordTail reports an unquoted password that contains a comma, as in {password: one,two}. YAML parses "two"
-// as another field. The result is a copy of object without such fields, so that no error message reveals them.
+// withoutPasswordTail adds an error for an unquoted password that contains a comma, as in {password: one,two}. YAML
+// parses "two", the tail of the password, as the name of another field. The function returns a copy of the mapping
+// without such fields, so that no "unknown field" error reveals part of the password.
 func (p *Problems) withoutPasswordTail(path string, object *goyaml.Node) *goyaml.Node {
 	if object.Style&goyaml.FlowStyle == 0 {
 		return object

@@ -29,15 +29,15 @@ type Problems struct {
 
 	text  []string       // lines of the file
 	lines map[string]int // the line number of each field, by path
-	// original is set if this file was converted from another, and receives all errors and notes. place then maps the
-	// path of a field in this file to its path in the original.
+	// original is set if this file was generated from another file. It is the Problems of that other file, and receives
+	// all errors and notes. The function place maps the path of a field in this file to its path in the other file.
 	original *Problems
 	place    func(path string) string
 }
 
-// Add adds an error for a path in the file, such as "vips[0].address". The message should name the value, the problem
-// and the fix. Add does nothing if the path contains a value that violates the schema, because the new error may be
-// just a consequence of that.
+// Add adds an error for the field at path, such as "vips[0].address". The message should name the value, the problem
+// and the fix. Add does nothing if that field, or a field inside it, has already failed schema validation, because the
+// new error may be just a consequence of the earlier one.
 func (p *Problems) Add(path, format string, args ...any) {
 	if p.original != nil {
 		p.original.Add(p.placeOf(path), format, args...)

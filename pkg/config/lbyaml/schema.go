@@ -44,9 +44,11 @@ type schema struct {
 	// ignored marks a field that has no effect in a file. It causes a note and no error, because existing files may set
 	// it.
 	ignored bool
-	// whenEmpty completes the note "the field is empty, so ..." for a null value or an empty list.
+	// whenEmpty is the end of the note "the field is empty, so ...", which is added if the field is null or an empty
+	// list. An example is "all clients are allowed".
 	whenEmpty string
-	// expectsFields says that a null value counts as an empty object, whose required fields are then missing.
+	// expectsFields is true if a null value is validated as an empty object, so that the object's required fields are
+	// reported as missing.
 	expectsFields bool
 }
 
@@ -87,8 +89,9 @@ func schemaOf(t reflect.Type) *schema {
 	}
 }
 
-// accept keeps only the listed properties and those marked as ignored, and marks the others as clusterOnly. Because
-// this is an allowlist, a field that is added to a CRD is rejected in files until it is listed.
+// accept restricts a CRD's schema to the fields that lb.yaml supports: the given fields, and those marked as ignored.
+// It moves all other fields to s.clusterOnly, so that a file that uses them is rejected. A field that is added to a CRD
+// is therefore rejected in files until a caller lists it here.
 func (s *schema) accept(fields ...string) {
 	for name, property := range s.Properties {
 		if !slices.Contains(fields, name) && !property.ignored {
@@ -198,8 +201,9 @@ func (s *schema) checkObject(p *Problems, path string, object *goyaml.Node) any 
 	return out
 }
 
-// checkIndentation rejects an object that belongs to s, but is indented into a sibling field that accepts any value.
-// The object would otherwise be ignored silently.
+// checkIndentation detects an object that is indented too far. value is the content of a field of s that accepts
+// anything, so a mistake inside it would be ignored silently. If value has a key that is the name of an object field of
+// s itself, checkIndentation adds an error.
 func (s *schema) checkIndentation(p *Problems, path string, value *goyaml.Node) {
 	if value.Kind != goyaml.MappingNode {
 		return

@@ -10,8 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// birdHeader returns the comment at the top of the BIRD output. It lists the protocols that the user must add to
-// bird.conf. The output cannot define them, because BIRD allows each only once.
+// birdHeader returns the comment at the top of the generated BIRD configuration. The comment lists the BIRD protocols,
+// such as "device" and "kernel", that the user must add to bird.conf. The generated text cannot define them, because
+// bird.conf may already have them and BIRD allows each only once.
 func birdHeader(paths int) string {
 	return fmt.Sprintf(`# Include this file in bird.conf. bird.conf must also define these protocols, or add these settings to its existing ones:
 #   protocol device {}

@@ -65,7 +65,8 @@ const (
 // specAddress is the field of a Service that requests an address without an annotation.
 const specAddress = "spec.loadBalancerIP"
 
-// Each list has the fields that request the same thing. The first field with a value applies.
+// Each of these lists names the annotations and fields of a Service that request the same thing, in order of
+// precedence: the first one that has a value is used.
 var (
 	addressFields = []string{AnnotationAddresses, metalLBAddresses, metalLBOldAddresses,
 		kubeVIPAddresses, specAddress, ciliumAddresses, ciliumOldAddresses}
@@ -159,10 +160,10 @@ func hasAll(list, other string) bool {
 	return !slices.ContainsFunc(splitList(other), func(item string) bool { return !slices.Contains(have, item) })
 }
 
-// share returns the conditions under which the Service shares its addresses. MetalLB's key applies
-// across namespaces only if Rules.ForeignSharing is set. Otherwise the key applies within the
-// namespace, like Fairlead's own key. Keys are easy to guess, and another tenant on the address could
-// get a TLS certificate for the Service's host name.
+// share returns the conditions under which the Service shares its addresses, or nil if it does not share them.
+// MetalLB's sharing key applies across namespaces only if Rules.ForeignSharing is set. Otherwise it applies within the
+// namespace, like Fairlead's own key. The reason is that keys are easy to guess, and another tenant who joined the
+// address could get a TLS certificate for the Service's host name.
 func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha1.Share, error) {
 	if f.shareKey.value == "" {
 		if f.shareNamespaces.value != "" {
@@ -186,8 +187,9 @@ const everyNamespace = "*"
 // maxSelector is the length above which a selector is replaced by its hash.
 const maxSelector = 256
 
-// localBackends identifies the backends of a Service with externalTrafficPolicy Local. Without a
-// selector, no other Service is known to have the same backends.
+// localBackends returns a text that identifies the pods of a Service with externalTrafficPolicy Local, and "" for any
+// other Service. Two Services can share an address only if their texts are equal. A Service without a selector gets a
+// unique text, because no other Service is known to have the same backends.
 func localBackends(svc *corev1.Service) string {
 	switch {
 	case svc.Spec.ExternalTrafficPolicy != corev1.ServiceExternalTrafficPolicyLocal:
@@ -203,8 +205,8 @@ func localBackends(svc *corev1.Service) string {
 }
 
 // Disagreement explains why the frontends of two different Services cannot share an address, or returns "" if they can.
-// The text is shown to the owner of a's Service, so it must not reveal the name or the key of a Service that does not
-// share with that namespace.
+// The text is shown to the owner of the first Service (a). So it must not reveal the name or the sharing key of the
+// second Service (b) if that is in another namespace and does not share its address with the first one's namespace.
 func Disagreement(a, b v1alpha1.Frontend) string {
 	allows := func(share *v1alpha1.Share, namespace string) bool {
 		return slices.Contains(share.Namespaces, namespace) ||

@@ -9,7 +9,7 @@ const DefaultClass = "fairlead.dev/lb"
 type Rules struct {
 	// Class is the spec.loadBalancerClass of Services that Fairlead serves.
 	Class string
-	// Classless adds the Services of type LoadBalancer without a class.
+	// Classless is true if Fairlead also serves the Services of type LoadBalancer that have no spec.loadBalancerClass.
 	Classless bool
 	// Foreign enables the annotations of MetalLB, kube-vip and Cilium, with their original meaning.
 	Foreign bool

@@ -49,9 +49,9 @@ type Target struct {
 	invalid bool
 }
 
-// AddStoredTargets adds the Services that the ConfigMap already has on the VIP, if a line has an invalid Service name.
-// A typo must not remove a Service. All of them are kept, because the VIP does not record which Service came from which
-// line.
+// AddStoredTargets keeps a typo in the ConfigMap from removing a Service from its address. If a line has an invalid
+// Service name, it adds to m.Targets every Service that this ConfigMap has already put on the VIP object. It adds all
+// of them, because the VIP does not record which Service came from which line.
 func (m *Mapping) AddStoredTargets(vip *v1alpha1.VIP, configMap string) {
 	for _, f := range vip.Spec.Frontends {
 		if m.Incomplete && f.ConfigMap == configMap {
@@ -100,16 +100,15 @@ func (e *LineError) Error() string {
 // lineForm is the remedy for an invalid line.
 const lineForm = "use namespace/service, optionally followed by :NAT, :DR, :TUN or :PROXY, with one Service per line"
 
-// FromConfigMap reads the data of a ConfigMap in the format of kube-keepalived-vip. The keys are
-// addresses. The values list Services, separated by newlines or commas. An empty value binds the
-// address alone and opens its ports.
+// FromConfigMap reads the data of a ConfigMap in the format of kube-keepalived-vip. The keys are addresses. The values
+// list Services, separated by newlines or commas. An empty value puts the address on a node without any Service, and
+// lets clients reach all ports of that node through it.
 //
-// A key cannot contain ":", so IPv6 addresses use "-" instead
-// (2001-0db8-0000-0000-0000-0000-0000-0010). If a key is not an address, each line starts with its
-// own address and "=" (web: "2001:db8::10=default/nginx").
+// A key cannot contain ":", so IPv6 addresses use "-" instead (2001-0db8-0000-0000-0000-0000-0000-0010). If a key is
+// not an address, each line starts with its own address and "=" (web: "2001:db8::10=default/nginx").
 //
-// The mappings are sorted by address and contain all lines with a valid address and Service name. The error joins one *LineError
-// for each invalid line.
+// The mappings are sorted by address and contain all lines with a valid address and Service name. The error joins one
+// *LineError for each invalid line.
 func FromConfigMap(data map[string]string) ([]Mapping, error) {
 	found := map[netip.Addr]*Mapping{}
 	var errs []error
@@ -220,9 +219,9 @@ func parseTarget(key, line, text string) (Target, error) {
 	return t, &LineError{key, line, fmt.Sprintf("has the unknown forwarding method %q", method), lineForm}
 }
 
-// Request reads the target's Service for an address of the given IP family. configMap is the "namespace/name" of the
-// ConfigMap. An error in the ConfigMap line is not included in the Request's Err, because FromConfigMap already returns
-// it.
+// Request parses svc, the Service that this target names, as a request for an address of the given IP family. configMap
+// is the "namespace/name" of the ConfigMap. An error in the ConfigMap line is not included in the Request's Err,
+// because FromConfigMap already returns it.
 func (t Target) Request(svc *corev1.Service, family corev1.IPFamily, configMap string) Request {
 	r, _ := readPorts(svc)
 	r.Families, r.configMap, r.method = []corev1.IPFamily{family}, configMap, t.Method

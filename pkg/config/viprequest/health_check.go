@@ -18,9 +18,9 @@ import (
 // because every node checks every backend.
 const minCheckInterval = 5
 
-// serviceCheck has the health check fields that a Service may set. With these, a check only reaches the port that the
-// Service's own connections use. The other fields of v1alpha1.HealthCheck could affect other hosts and ports, so only a
-// pool may set them.
+// serviceCheck has the health check fields that a Service may set. None of them can direct a check anywhere except the
+// backend port that the Service's own connections use. The other fields of v1alpha1.HealthCheck could affect other
+// hosts and ports, so only a pool may set them.
 type serviceCheck struct {
 	Type               v1alpha1.HealthCheckType `json:"type,omitempty"`
 	Path               string                   `json:"path,omitempty"`

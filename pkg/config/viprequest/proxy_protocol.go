@@ -15,7 +15,8 @@ import (
 // stored in a VIP object.
 const NoProxyProtocol v1alpha1.ProxyProtocol = "none"
 
-// proxyProtocolRequest is the parsed AnnotationProxyProtocol. The zero value leaves all ports to the pool.
+// proxyProtocolRequest is the parsed value of AnnotationProxyProtocol. The zero value means that the pool's setting
+// applies to all ports.
 type proxyProtocolRequest struct {
 	version v1alpha1.ProxyProtocol
 	ports   []int32 // nil means all TCP ports
@@ -60,8 +61,9 @@ func (r proxyProtocolRequest) apply(frontends []v1alpha1.Frontend) []v1alpha1.Fr
 	return frontends
 }
 
-// forMethod returns the request for an entry of a ConfigMap. :PROXY means version 1 for all ports, as in
-// kube-keepalived-vip, unless the annotation names a version.
+// forMethod adjusts the requested PROXY protocol to the forwarding method in a ConfigMap line. As in
+// kube-keepalived-vip, the method PROXY turns on version 1 for all ports. If the Service's annotation names a version,
+// the annotation applies instead.
 func (r proxyProtocolRequest) forMethod(method Method) proxyProtocolRequest {
 	if method == MethodPROXY && (r.version == "" || r.version == NoProxyProtocol) {
 		return proxyProtocolRequest{version: v1alpha1.ProxyV1}
