@@ -18,9 +18,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// IPVS delivers a connection for one of the host's own addresses directly to a local socket, which skips the DNAT rules
-// of NodePorts and hostPorts. Such a backend fails for clients while this host holds the VIP. Health checks do pass the
-// DNAT rules, so they still report it as up.
+// The checks in this file find backends that are NodePorts or hostPorts of this host. When IPVS picks a backend on one
+// of the host's own addresses, it delivers the connection directly to a local socket, and skips the DNAT rules that
+// implement those ports. So such a backend fails for clients while this host holds the VIP. Health checks do go through
+// the DNAT rules, so they still report the backend as up.
 
 // The default of the API server's --service-node-port-range.
 const firstNodePort, lastNodePort = 30000, 32767
@@ -49,7 +50,9 @@ func (c *Content) findNodePorts(
 		for _, frontend := range vip.Spec.Frontends {
 			backends := c.backendsOf(frontend)
 			i := slices.IndexFunc(backends, func(b netip.AddrPort) bool { return b.Addr().Is4() == addr.Is4() && slices.Contains(own, b.Addr()) })
-			// Skip DSR frontends: their packets pass the DNAT rules of other programs before they reach IPVS.
+			// Skip the frontend if no backend is on this host, or if it uses direct server return (DSR). With DSR,
+			// packets go through the DNAT rules of other programs before they reach IPVS, so the problem does not
+			// apply.
 			if i < 0 || asksForDSR(frontend) {
 				continue
 			}

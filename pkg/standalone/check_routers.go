@@ -10,7 +10,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
-// routeLookup finds the route between two addresses, as netif.Kernel.WayBack does.
+// routeLookup returns the outgoing interface and the gateway of the route from one address to another. The gateway is
+// the zero Addr if the two are directly connected. netif.Kernel.WayBack is the real implementation.
 type routeLookup func(from, to netip.Addr) (link string, gateway netip.Addr, err error)
 
 // CheckRouters returns a finding for each host that may hold the same VIPs as this host, but is behind a router. The
@@ -18,7 +19,8 @@ type routeLookup func(from, to netip.Addr) (link string, gateway netip.Addr, err
 func (c *Content) CheckRouters() []sysctl.Finding {
 	kernel, err := netif.New(nil)
 	if err != nil {
-		return nil // CheckHostListed reports this error, and the one ignored below
+		// CheckHostListed reports a failure to read this host's addresses, so this function ignores such errors.
+		return nil
 	}
 	defer kernel.Close()
 	own, _ := kernel.Own()

@@ -54,8 +54,9 @@ func (c *Cluster) Set(file *lbyaml.HostFile, own []netip.Addr) (changed bool) {
 	return changed
 }
 
-// nodesOf returns a Node for each host, sorted by name. If a file lists the IPv4 and the IPv6
-// address of a host separately, this host is still one Node, but any other host is two.
+// nodesOf returns a Node for each entry of the file's hosts list, sorted by name. All entries that refer to this host,
+// whose addresses are own, are merged into one Node. Another host becomes two Nodes if the file lists its IPv4 and IPv6
+// addresses as separate entries.
 func nodesOf(hosts []lbyaml.Host, self string, own []netip.Addr) []*corev1.Node {
 	node := func(name string) *corev1.Node {
 		ready := corev1.NodeCondition{Type: corev1.NodeReady, Status: corev1.ConditionTrue}
@@ -93,7 +94,7 @@ func (c *Cluster) Start(context.Context) error { return nil }
 // Wait returns at once.
 func (c *Cluster) Wait() {}
 
-// WatchNodes has nothing to watch.
+// WatchNodes does nothing and returns true. There is nothing to watch, because Set provides the Nodes.
 func (c *Cluster) WatchNodes(context.Context, string) bool { return true }
 
 // VIPs returns the VIPs of the file, sorted by name.
@@ -126,5 +127,6 @@ func (c *Cluster) Nodes() []*corev1.Node {
 // EndpointSlices returns nothing: a file lists backends by address.
 func (c *Cluster) EndpointSlices(types.NamespacedName) []*discoveryv1.EndpointSlice { return nil }
 
-// WriteVIPStatus does nothing: fairlead-lb status reads the speaker's table.
+// WriteVIPStatus does nothing, because there is no API server to write to. The command "fairlead-lb status" gets its
+// information directly from the running speaker.
 func (c *Cluster) WriteVIPStatus(context.Context, *v1alpha1.VIP, kube.VIPReport) error { return nil }

@@ -12,18 +12,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone/track"
 )
 
-// CheckCommands returns an error for each check or notify command that is unsafe or cannot run on this host, and one if
-// other users can write the file. On a host that the file does not list, there are no commands to check.
+// CheckCommands returns an error for each host check or notify command that is unsafe or cannot run on this host. It
+// also returns an error if the configuration file has commands and other users can write to it. If the file does not
+// list this host, there are no commands to check.
 func (c *Content) CheckCommands() error { return c.checkCommandsBeyond(&lbyaml.HostFile{}) }
 
-// CheckPermissions returns an error if the file has commands for this host, and other users can write it. This is the
-// only problem with commands that stops fairlead-lb from starting. A bad command only fails when it runs, because
-// otherwise wrong permissions on one script would take all VIPs from the host.
+// CheckPermissions returns an error if the configuration file has commands for this host, and other users can write to
+// the file. This is the only problem with commands that stops fairlead-lb from starting. An unsafe or missing script
+// does not stop it, and only fails when it is run. Otherwise, wrong permissions on one script would take all VIPs from
+// the host.
 func (c *Content) CheckPermissions() error { return c.checkCommandsBeyond(c.HostFile) }
 
-// checkCommandsBeyond is like CheckCommands, but skips the commands that are also in the file known. A reload therefore
-// rejects a newly misspelled program, which would fail on all hosts, while a script that was already broken does not
-// block other changes.
+// checkCommandsBeyond is like CheckCommands, but skips the commands that also appear in the argument known. A reload
+// passes the running configuration as known. So the reload rejects a newly misspelled program, which would fail on all
+// hosts, but a script that was already broken does not block other changes.
 func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 	if len(c.Failovers) == 0 {
 		return nil
@@ -42,8 +44,9 @@ func (c *Content) checkCommandsBeyond(known *lbyaml.HostFile) error {
 	return errors.Join(track.CheckFile(c.Path, commands), track.CheckCommands(added))
 }
 
-// CheckScripts finds this host's scripts that try to stop keepalived. They still run, but that does not move a VIP of
-// fairlead-lb. Each gets a note, and also a finding if it is certain that failover would not work.
+// CheckScripts finds this host's scripts that try to trigger a failover by stopping keepalived, which does not move a
+// VIP of fairlead-lb. It returns a note for each such script. If it is certain that failover would not work, it also
+// returns a failure.
 func (c *Content) CheckScripts() (notes []string, failures []sysctl.Finding) {
 	const remedy = "make the script exit with status 1 instead of stopping keepalived, and list it in \"hostChecks\" without a weight"
 	own, _ := localAddresses() // CheckCommands reports the error

@@ -9,7 +9,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Test runs the connectivity test for the VIP with an address, or for all VIPs.
+// Test runs the connectivity test for the VIP that has the given address, or for all VIPs if address is empty.
 func (h *Host) Test(ctx context.Context, address string, connect bool, request connectivity.Request) (connectivity.Result, error) {
 	address, port := connectivity.CutPort(address)
 	file := h.File()
@@ -51,8 +51,8 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 	return result, nil
 }
 
-// errMoved means that a failed test is unreliable, because a VIP moved during it. For example, the new holder then
-// looks like an address conflict.
+// errMoved means that a connectivity test failed, but that its result is unreliable because a VIP moved to another host
+// during the test. For example, the test would mistake the new holder for a machine with a conflicting address.
 var errMoved = errors.New("a VIP moved to another host during the test, so the result is not reliable. Run the test again")
 
 // findMoved returns errMoved if the holder of a VIP is not the one that the test assumed.

@@ -17,8 +17,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
-// DefaultFiles are the paths at which fairlead-lb looks for its configuration file by default. The second is where
-// users of the soft data-centre load balancer already mount their alive.yaml.
+// DefaultFiles are the paths at which fairlead-lb looks for its configuration file by default. The second path is for
+// users who migrate from the "soft data-centre load balancer", whose configuration file alive.yaml is mounted there.
 var DefaultFiles = []string{"/etc/fairlead/lb.yaml", "/live/cfg/alive.yaml"}
 
 // Content is a parsed configuration file.
@@ -82,7 +82,8 @@ func parse(path string, raw []byte) (*Content, error) {
 	if err != nil {
 		return nil, err
 	}
-	// keepalived.Alive has already returned these notes, with the line numbers of the original file.
+	// Take the parser's notes only for a real lb.yaml. For an alive.yaml, keepalived.Alive has already returned the
+	// same notes, with the line numbers of the original file.
 	if !isAlive {
 		content.Notes = content.HostFile.Notes
 	}

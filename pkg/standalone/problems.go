@@ -6,7 +6,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// Problem is a reason.Problem with its text.
+// Problem is a problem that this host reports about itself, in the form in which the JSON status shows it: with a code
+// for programs, and a message for people.
 type Problem struct {
 	Code      string          `json:"code"`
 	Severity  reason.Severity `json:"severity"`

@@ -34,9 +34,11 @@ type Reloader struct {
 
 	// Only Run uses these fields.
 	running *Content
-	seen    []byte // the result of textOrError at the last reload, to detect changes
-	// refused is the last file if checkReplaces rejected it. It is checked again at each poll, because it may become
-	// acceptable without changing, for example when a missing script is installed.
+	// seen is the file's content at the last reload, or the text of the read error. It is used to detect changes.
+	seen []byte
+	// refused holds the most recently read file if it was valid, but the method checkReplaces rejected it. The file is
+	// checked again at each poll, because it may become acceptable without changing, for example when a missing script
+	// is installed.
 	refused *Content
 }
 
@@ -135,8 +137,9 @@ func (r *Reloader) accept(ctx context.Context, raw []byte) error {
 	return nil
 }
 
-// textOrError returns the file's content, or the text of the read error instead. Comparing these makes an unreadable
-// file count as changed only once. That may happen while an editor replaces the file.
+// textOrError returns the file's content, or the text of the error if the file could not be read. The Reloader compares
+// this result between polls, so a file that stays unreadable counts as one change and not as a change at every poll. A
+// file may be unreadable while an editor replaces it.
 func textOrError(raw []byte, err error) []byte {
 	if err != nil {
 		return []byte(err.Error())
@@ -161,9 +164,10 @@ func (r *Reloader) readSettled(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// checkReplaces returns an error if a valid file must not replace the one in use. A file may leave out this host, which
-// hands its VIPs to the other hosts. But it is rejected if it lists none of the previous hosts either, because a typo
-// in "hosts" would then leave the VIPs without a holder. It is also rejected if a new command cannot run.
+// checkReplaces returns an error if the valid new file c must not replace the running file last. The new file may leave
+// out this host, which then hands its VIPs to the other hosts. But it must list this host or at least one host of the
+// running file, because a typo in "hosts" would otherwise leave the VIPs without a holder. The new file is also
+// rejected if it adds a command that cannot run.
 func (c *Content) checkReplaces(last *Content) error {
 	known, _ := localAddresses() // on an error, rely on the hosts of the previous file alone
 	for _, host := range last.Hosts {

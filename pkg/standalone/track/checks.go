@@ -67,7 +67,8 @@ type runner struct {
 	stop    context.CancelFunc // nil until Run has started the runner
 }
 
-// NewChecks returns Checks that pass each change of their results to report, by the name of the VIP.
+// NewChecks returns a new Checks. Whenever a result changes, Checks calls the function report with the results of all
+// VIPs, keyed by VIP name.
 func NewChecks(report func(map[string]leaseless.Report)) *Checks {
 	return &Checks{report: report, changed: make(chan struct{}, 1)}
 }
@@ -105,8 +106,8 @@ func priorityOf(failover lbyaml.Failover, own []netip.Addr) int {
 	return leaseless.DefaultPriority
 }
 
-// ensureRunner returns the runner for a check. It reuses the runner of an equal check, also from the previous
-// configuration (before). The caller holds the lock.
+// ensureRunner returns the runner for a check. If an equal check already has a runner, in the current configuration or
+// in the previous one (the map before), that runner is reused. The caller holds the lock.
 func (c *Checks) ensureRunner(check lbyaml.HostCheck, before map[string]*runner) *runner {
 	text, _ := json.Marshal(check.Probe) // cannot fail: a Probe has only strings and numbers
 	key := string(text)
@@ -211,7 +212,7 @@ func (v checkedVIP) report() leaseless.Report {
 	return out
 }
 
-// Result is the verdict of a check with its name.
+// Result is the name and the current state of a host check.
 type Result struct {
 	Name string
 	Verdict

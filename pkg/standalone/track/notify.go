@@ -26,9 +26,9 @@ const (
 	// maxWaiting limits how many state changes of a VIP may queue behind a slow command. Beyond that, the oldest is
 	// dropped.
 	maxWaiting = 16
-	// headStart is how long the next state change waits for the background commands of the state Master. If it is too
-	// short, a command for Backup may overtake a quick command for Master. If it is too long, a slow command delays the
-	// demotion.
+	// headStart is how long the commands for the next state wait for the background commands that were started on
+	// entering the state Master. If the wait were too short, a command for Backup could overtake a quick command for
+	// Master. If it were too long, a slow command for Master would delay the commands that demote this host's servers.
 	headStart = 500 * time.Millisecond
 	// exitGrace is how long an exiting process waits for its notify commands before it kills them. Together with the
 	// handover of the VIPs, it must fit into the systemd unit's stop timeout of 30 s.
@@ -41,8 +41,9 @@ type Notifier struct {
 	// State returns the state for a VIP, or "" while it is undecided. Priority returns the host's priority.
 	State    func(vip string) lbyaml.State
 	Priority func(vip string) int
-	// SetPromoted tells the election whether this host's servers may be acting as the master. It is called with true on
-	// entering the state Master, and with false once the commands of a later state have run.
+	// SetPromoted tells the election whether the notify commands may have left a server on this host in the master
+	// role. The VIP's next holder waits for false before it runs its own commands for Master. SetPromoted is called
+	// with true on entering the state Master, and with false once the commands of a later state have run.
 	SetPromoted func(vip string, promoted bool)
 
 	mu   sync.Mutex
@@ -142,8 +143,9 @@ func (n *Notifier) look(ctx context.Context, stateOf func(vip string) lbyaml.Sta
 	}
 }
 
-// updatePromoted calls SetPromoted if the answer has changed to whether this host's servers may still be acting as the
-// master. The caller holds the lock.
+// updatePromoted works out whether this host's servers may still be acting as the master, and calls SetPromoted if the
+// answer has changed. The answer is yes during the state Master, and afterwards until all queued commands have run. The
+// caller holds the lock.
 func (n *Notifier) updatePromoted(name string, vip *notifiedVIP) {
 	isMaster := vip.state == lbyaml.Master && len(vip.notifications) > 0
 	hasWork := vip.busy || len(vip.waiting) > 0
@@ -210,8 +212,9 @@ func (n *Notifier) runChange(ctx context.Context, vip *notifiedVIP, c change) {
 			tell()
 		}
 	}
-	// Wait longer in the states other than Master. After a start, Master follows Backup within a second, and a Backup
-	// script that stops a server must not finish after the Master script that starts it.
+	// Give the background commands time to finish before the next state change. States other than Master get more time:
+	// when fairlead-lb starts, the state Master follows Backup within a second, and a Backup script that stops a server
+	// must not finish after the Master script that starts it.
 	wait := leaseless.MasterDownInterval
 	if c.state == lbyaml.Master {
 		wait = headStart

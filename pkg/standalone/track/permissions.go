@@ -107,6 +107,7 @@ func checkEntry(path string, info fs.FileInfo, uid uint32) error {
 	case info.IsDir() && info.Mode()&fs.ModeSticky != 0:
 		// In a sticky directory such as /tmp, only an entry's owner can replace it, and the owner is checked next.
 	case info.IsDir() && writers == 0o020 && stat.Gid == 0:
+		// Apart from the owner, only the group root can write to this directory, which is accepted.
 	case writers != 0:
 		return fmt.Errorf("%s is writable by other users. Run chmod go-w %[1]s, or use a different path", path)
 	}

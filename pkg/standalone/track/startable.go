@@ -104,7 +104,8 @@ const maxProcessName = 15
 var (
 	// literalName matches a pgrep pattern that is a plain name, without regular expression operators.
 	literalName = regexp.MustCompile(`^(\w|[-./]|\\\.)+$`)
-	// nameOptions are the options that leave pgrep and pkill matching the process name, unlike for example -f.
+	// nameOptions are the options with which pgrep and pkill still match the process name. The option -f, for example,
+	// is not among them, because it matches the whole command line instead.
 	nameOptions = []string{"-x", "--exact", "-0", "-c", "-n", "-o"}
 )
 

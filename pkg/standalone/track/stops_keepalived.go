@@ -20,8 +20,9 @@ const (
 	killsByName  = `(killall|pkill)` + fatalOptions + ` +keepalived`
 	killsByPID   = `kill` + fatalOptions + ` +"?(\$\(|\x60)((pidof|pgrep) +keepalived|cat +\S*/keepalived\.pid)`
 	wordEnd      = `($|[\s;&|)>\x60])`
-	// scriptEnd matches the rest of a command that is the last one to run, because only the ends of blocks follow it.
-	// It accepts underscores, with which findStop replaces comments and quoted text.
+	// scriptEnd matches the rest of a script after its last command: the command's arguments, followed only by the ends
+	// of blocks, such as "fi" or "}". It also accepts underscores, because the function findStop first replaces
+	// comments and quoted text with underscores.
 	scriptEnd = `[^\n;|]*([\s;_})]|fi\b|el(se|if)\b(?s:.*)\bfi\b)*\z`
 )
 
@@ -33,17 +34,19 @@ var (
 	nameOrPath = regexp.MustCompile(`[A-Za-z/][\w./-]+`)
 	// exitCommand finds the status with which a script or a function ends.
 	exitCommand = regexp.MustCompile(`\b(?:exit|return)[ \t]+([^\s;]+)`)
-	// finalKill matches a kill command that runs last, so that its exit status is the script's. Unlike "systemctl
-	// stop", it fails when keepalived is not running, so the script then does report a failure.
+	// finalKill matches a command that kills keepalived and is the last command of a script, so that its exit status
+	// becomes the script's. Unlike "systemctl stop", a kill command fails if keepalived is not running. Such a script
+	// therefore still reports a failure to fairlead-lb.
 	finalKill = regexp.MustCompile(`\A` + commandStart + "(" + killsByName + "|" + killsByPID + ")" + scriptEnd)
 )
 
 // Stop describes a script that was written to stop keepalived. Such a script still runs without an error, so the user
 // would not otherwise notice that it no longer moves the VIP.
 type Stop struct {
-	// Script has the position of the command in lb.yaml, and the script's path.
+	// Script identifies the script in messages. It has the position of the command in lb.yaml, and the script's path.
 	Script string
-	// Certain is true if the script is a host check, and nothing else would move the VIP when it finds a failure.
+	// Certain is true if failover is certain not to work: the script is a host check, and when it detects a failure,
+	// neither its exit status nor another check would move the VIP.
 	Certain bool
 }
 
@@ -98,9 +101,9 @@ func findStop(script string) (runsStop, thenFails bool) {
 	return true, exit != nil && exit[1] != "0"
 }
 
-// hasCheckOfSameServer reports whether the VIP has another check that covers the same server as a script: a plain
-// command such as "pidof nginx", whose last argument also appears in the script. A check of anything else would not
-// move the VIP when the script's server fails.
+// hasCheckOfSameServer reports whether another host check of the VIP watches the same server as the given script, and
+// so would move the VIP when that server fails. It recognizes only a plain command, such as "pidof nginx", whose last
+// argument also appears in the script.
 func hasCheckOfSameServer(failover lbyaml.Failover, script string) bool {
 	names := nameOrPath.FindAllString(mereText.ReplaceAllString(script, " "), -1)
 	for _, check := range failover.Checks {
@@ -118,9 +121,9 @@ func hasCheckOfSameServer(failover lbyaml.Failover, script string) bool {
 	return false
 }
 
-// mayMove reports whether the failure of a check with the given weight (0 for none) can move the VIP away from its
-// preferred host. A weight must exceed the gap between the two highest priorities, because with equal priorities the
-// holder keeps the VIP.
+// mayMove reports whether the failure of a check can move the VIP away from its preferred host. A check without a
+// weight (0) always can. A check with a weight can only if preemption is on and the weight exceeds the gap between the
+// two highest priorities, because with equal priorities the holder keeps the VIP.
 func mayMove(failover lbyaml.Failover, weight int) bool {
 	if weight == 0 {
 		return true
