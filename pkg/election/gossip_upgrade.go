@@ -8,19 +8,19 @@ import "time"
 // speakers declare the upgraded speaker dead. If it is too long, the upgraded speaker joins late.
 const gossipDetectionTime = 8 * time.Second
 
-// earliestJoinTime returns when a starting speaker may join the election by writing its heartbeat Lease. The time is in
+// earliestElectionJoinTime returns when a starting speaker may join the election by writing its heartbeat Lease. The time is in
 // the future only during an upgrade from Fairlead's first release.
 //
 // Speakers of that release declare a node dead when it leaves their gossip protocol, which current speakers never join.
 // But they ignore that verdict if the node's speaker joins the election afterwards. So the new speaker waits until the
 // old speakers have reached their verdict. Meanwhile the kernel serves the VIPs that the previous process left bound.
-func (s *State) earliestJoinTime(now Instant) Instant {
+func (s *State) earliestElectionJoinTime(now Instant) Instant {
 	if s.view.Joined {
 		return 0
 	}
 	if s.previousProcessEndedAt == 0 {
 		s.previousProcessEndedAt = now
-		if own := s.ownHeartbeat(); own != nil && RestartGraceOf(own) > 0 && own.Spec.RenewTime != nil {
+		if own := s.ownHeartbeatLease(); own != nil && RestartGraceOf(own) > 0 && own.Spec.RenewTime != nil {
 			// Count from the time at which the previous process announced its restart. Peers wait only RestartGrace
 			// from that time, and a slow pod replacement plus the full wait could exceed it. The wall clock is safe to
 			// use here, because this same node wrote the timestamp.
@@ -28,7 +28,7 @@ func (s *State) earliestJoinTime(now Instant) Instant {
 		}
 	}
 	for node, info := range s.view.Infos {
-		if info.Gossips && s.view.Peers[node].hasUnrevokedHeartbeat() {
+		if info.Gossips && s.view.Peers[node].hasHeartbeatNotMarkedDead() {
 			return s.previousProcessEndedAt.Add(gossipDetectionTime)
 		}
 	}

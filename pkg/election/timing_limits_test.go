@@ -65,7 +65,7 @@ func TestTimeLimitsOfATakeover(t *testing.T) {
 		// Timing.SuccessorDelay
 		{"the second successor still waits for the first after 0.4 s", successor(1, 99.6), "vacant, no probe"},
 		{"after 0.5 s it probes for the VIP", successor(1, 99.5), "vacant, probe"},
-		// successorProbeEvery
+		// takeoverProbeInterval
 		{"4.9 s after its last renewal a holder expects no successor yet", given(aloneLacksAPI, renewedAt(95.1)), "no probe"},
 		{"after 5.1 s it looks for one", given(aloneLacksAPI, renewedAt(94.9)), "probe, asks b"},
 		{"it does not ask the next candidate after 0.4 s", given(aloneLacksAPI, probed(99.6)), "no probe"},
@@ -120,7 +120,7 @@ func TestTimeLimitsOfAMoveToAFallbackNode(t *testing.T) {
 		// minPingFailureTime
 		{"a probe 0.5 s before the request came while pings failed, so the link works", given(probeFrom("b", 96.5), requestedAt(97)), "handover"},
 		{"a probe 0.7 s before the request may be older than the fault", given(probeFrom("b", 96.3), requestedAt(97)), "no handover"},
-		// maxFallbackProbeDelay
+		// maxMoveTargetProbeDelay
 		{"a node that is heard 0.3 s after the request never left the link", given(heardLongAgo, requestedAt(99), probeFrom("b", 99.3)), "handover"},
 		{"after 0.5 s its link has just returned", given(heardLongAgo, requestedAt(99), probeFrom("b", 99.5)), "no handover"},
 		// pingRecoveryTime
