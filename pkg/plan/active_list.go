@@ -34,13 +34,13 @@ type ActiveListInput struct {
 	PreviousActiveNodes map[string]bool
 }
 
-// activeListBuilder holds the working state of ActiveListInput.Choose, which selects the nodes that take part in the
+// activeSpeakerSelector holds the working state of ActiveListInput.Choose, which selects the nodes that take part in the
 // election.
-type activeListBuilder struct {
+type activeSpeakerSelector struct {
 	ActiveListInput
 	nodeChooser
-	candidatesCache candidatesCache
-	probeLinks      Links
+	eligibilityCache         eligibleNodesCache
+	subnetsForConflictProbes Links
 	nodeIndex
 	nodeGroupsByVIPSettings map[string]*eligibleNodeGroup
 	chosenNodes             map[string]bool
@@ -58,24 +58,24 @@ type eligibleNodeGroup struct {
 // to NodesPerPool nodes that can hold the pool's VIPs. It also includes the nodes that announce these VIPs by BGP. It
 // prefers nodes that it has already chosen for another pool.
 func (input ActiveListInput) Choose() map[string]bool {
-	c := &activeListBuilder{
-		ActiveListInput: input, probeLinks: LinksOf(input.Nodes, ""), nodeGroupsByVIPSettings: map[string]*eligibleNodeGroup{},
+	c := &activeSpeakerSelector{
+		ActiveListInput: input, subnetsForConflictProbes: LinksOf(input.Nodes, ""), nodeGroupsByVIPSettings: map[string]*eligibleNodeGroup{},
 		nodeIndex: indexNodes(input.Nodes), chosenNodes: map[string]bool{},
 	}
-	c.nodeChooser = nodeChooser{vipHolders: map[string]bool{}, isOnActiveList: func(node string) bool { return c.chosenNodes[node] || input.PreviousActiveNodes[node] }}
-	c.candidatesCache.reset(input.Nodes)
+	c.nodeChooser = nodeChooser{nodesHoldingVIPs: map[string]bool{}, isAlreadyChosenForElection: func(node string) bool { return c.chosenNodes[node] || input.PreviousActiveNodes[node] }}
+	c.eligibilityCache.reset(input.Nodes)
 	for _, vip := range input.VIPs {
-		c.vipHolders[vip.Status.Node] = true
+		c.nodesHoldingVIPs[vip.Status.Node] = true
 	}
 	for _, vip := range input.VIPs {
-		c.addNodesForVIP(vip)
+		c.chooseNodesForVIP(vip)
 	}
 	if len(input.VIPs) == 0 {
-		c.addNodes(c.choose(c.byName, nil, input.NodesPerPool))
+		c.markNodesChosen(c.chooseBestNodes(c.byName, nil, input.NodesPerPool))
 	}
 	others := maps.Clone(c.byName)
 	maps.DeleteFunc(others, func(node string, _ *NodeInfo) bool { return c.chosenNodes[node] })
-	c.addNodes(c.choose(others, nil, MinActiveListSize-len(c.chosenNodes)))
+	c.markNodesChosen(c.chooseBestNodes(others, nil, MinActiveListSize-len(c.chosenNodes)))
 	for _, node := range input.Nodes {
 		if !node.Inactive && !node.Spare && len(node.Interfaces) == 0 {
 			// Keep the node, because its speaker is still starting and has not reported its interfaces yet.
@@ -85,60 +85,60 @@ func (input ActiveListInput) Choose() map[string]bool {
 	return c.chosenNodes
 }
 
-func (c *activeListBuilder) addNodes(nodes []string) {
+func (c *activeSpeakerSelector) markNodesChosen(nodes []string) {
 	for _, node := range nodes {
 		c.chosenNodes[node] = true
 	}
 }
 
-func (c *activeListBuilder) addNodesForVIP(vip *v1alpha1.VIP) {
+func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 	addr, err := parseVIPAddress(vip)
 	if err != nil {
 		return
 	}
-	key := c.candidatesCache.settingsKey(vip, addr)
+	key := c.eligibilityCache.encodeVIPSettings(vip, addr)
 	if c.nodeGroupsByVIPSettings[key] == nil {
-		c.nodeGroupsByVIPSettings[key] = c.addNodesForGroup(vip)
+		c.nodeGroupsByVIPSettings[key] = c.chooseNodesForVIPsLike(vip)
 	}
 	g := c.nodeGroupsByVIPSettings[key]
 	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.nodesByName[to] != nil {
 		c.chosenNodes[to] = true
 	}
-	if _, first := c.probeLinks.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
+	if _, first := c.subnetsForConflictProbes.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
 		// The first node in the VIP's subnet is needed, because it sends the ARP or NDP probes that detect address
 		// conflicts.
 		c.chosenNodes[first] = true
 	}
 	able := g.nodesByName
-	if localNodes := podNodesByLocalPolicyService(vip, trustedSliceLookup(vip, c.Slices)); localNodes != nil {
-		able = g.nodesWithLocalPods(localNodes)
+	if podNodesByService := podNodesByLocalPolicyService(vip, withOnlyTrustedSlices(vip, c.Slices)); podNodesByService != nil {
+		able = g.nodesWithPodsOfAllServices(podNodesByService)
 		if vip.Spec.ByBGP() {
-			c.addNodes(slices.Collect(maps.Keys(able)))
+			c.markNodesChosen(slices.Collect(maps.Keys(able)))
 		}
-		c.addNodes(c.choose(able, g.weightsByNode, MinActiveListSize))
+		c.markNodesChosen(c.chooseBestNodes(able, g.weightsByNode, MinActiveListSize))
 	}
 	if HasEgress(vip) {
-		for _, withPods := range egressNodesByPreference(egressPods(vip, &c.nodeIndex, c.Slices)) {
+		for _, withPods := range egressNodeSetsBestFirst(egressPods(vip, &c.nodeIndex, c.Slices)) {
 			onlyPods := maps.Clone(able)
 			maps.DeleteFunc(onlyPods, func(node string, _ *NodeInfo) bool { return !withPods[node] })
-			c.addNodes(c.choose(onlyPods, g.weightsByNode, MinActiveListSize))
+			c.markNodesChosen(c.chooseBestNodes(onlyPods, g.weightsByNode, MinActiveListSize))
 		}
 	}
 	// A node that failed to program the VIP stays in the election. Outside the election it would stop trying to program
 	// the VIP, so it would report no failure and look eligible again. If too few of the chosen nodes work, choose twice
 	// as many nodes.
-	if c.candidatesCache.vipsFailedOnAnyNode[vip.Name] {
-		first := c.choose(able, g.weightsByNode, c.NodesPerPool)
+	if c.eligibilityCache.vipsFailedOnAnyNode[vip.Name] {
+		first := c.chooseBestNodes(able, g.weightsByNode, c.NodesPerPool)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
 		if len(fit) < MinActiveListSize {
-			c.addNodes(c.choose(able, g.weightsByNode, 2*c.NodesPerPool))
+			c.markNodesChosen(c.chooseBestNodes(able, g.weightsByNode, 2*c.NodesPerPool))
 		}
 	}
 }
 
-// addNodesForGroup chooses the nodes for vip and for all VIPs with the same settings. It returns the nodes that are
+// chooseNodesForVIPsLike chooses the nodes for vip and for all VIPs with the same settings. It returns the nodes that are
 // eligible for these VIPs.
-func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodeGroup {
+func (c *activeSpeakerSelector) chooseNodesForVIPsLike(vip *v1alpha1.VIP) *eligibleNodeGroup {
 	g, routing := &eligibleNodeGroup{nodesByName: map[string]*NodeInfo{}, weightsByNode: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
 		fit := *node
@@ -147,34 +147,34 @@ func (c *activeListBuilder) addNodesForGroup(vip *v1alpha1.VIP) *eligibleNodeGro
 			continue
 		}
 		routing[name] = node
-		if !vip.Spec.OnLAN() || !layer2ExclusionReason(vip, fit, c.candidatesCache.subnets).Found() {
+		if !vip.Spec.OnLAN() || !layer2ExclusionReason(vip, fit, c.eligibilityCache.subnets).Found() {
 			g.nodesByName[name] = node
 		}
 	}
-	maps.Copy(g.weightsByNode, preferenceWeights(vip, c.Nodes))
+	maps.Copy(g.weightsByNode, preferredNodeWeights(vip, c.Nodes))
 	if vip.Spec.OnLAN() {
-		c.addNodes(c.choose(g.nodesByName, g.weightsByNode, c.NodesPerPool))
+		c.markNodesChosen(c.chooseBestNodes(g.nodesByName, g.weightsByNode, c.NodesPerPool))
 	}
 	if NeedsRelay(vip) {
-		c.addNodes(c.choose(nodesWithProxyProtocolRelay(g.nodesByName), g.weightsByNode, MinActiveListSize))
+		c.markNodesChosen(c.chooseBestNodes(proxyProtocolCapableNodes(g.nodesByName), g.weightsByNode, MinActiveListSize))
 	}
 	if vip.Spec.Gateway != "" {
 		reaching := maps.Clone(g.nodesByName)
-		maps.DeleteFunc(reaching, func(_ string, node *NodeInfo) bool { return node.gatewayProblem(vip.Spec.Gateway).Found() })
-		c.addNodes(c.choose(reaching, g.weightsByNode, min(MinActiveListSize, c.NodesPerPool)))
+		maps.DeleteFunc(reaching, func(_ string, node *NodeInfo) bool { return node.gatewayUnreachableReason(vip.Spec.Gateway).Found() })
+		c.markNodesChosen(c.chooseBestNodes(reaching, g.weightsByNode, min(MinActiveListSize, c.NodesPerPool)))
 	}
 	if most := int(vip.Spec.MaxAnnouncers); vip.Spec.ByBGP() {
-		c.addNodes(c.choose(routing, weightsByBGPSession(vip, routing), max(c.NodesPerPool, cmp.Or(most, math.MaxInt))))
+		c.markNodesChosen(c.chooseBestNodes(routing, weightsFavoringNodesWithBGP(vip, routing), max(c.NodesPerPool, cmp.Or(most, math.MaxInt))))
 	}
 	return g
 }
 
-// nodesWithLocalPods returns the nodes of the group that have a pod of every Service in localNodes.
-func (g *eligibleNodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
+// nodesWithPodsOfAllServices returns the nodes of the group that have a pod of every Service in localNodes.
+func (g *eligibleNodeGroup) nodesWithPodsOfAllServices(podNodesByService map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
 	able := map[string]*NodeInfo{}
-	for _, nodes := range localNodes {
+	for _, nodes := range podNodesByService {
 		for name := range nodes {
-			if node := g.nodesByName[name]; node != nil && firstServiceWithoutPodOn(localNodes, name) == "" {
+			if node := g.nodesByName[name]; node != nil && firstServiceWithoutPodOn(podNodesByService, name) == "" {
 				able[name] = node
 			}
 		}
@@ -185,12 +185,12 @@ func (g *eligibleNodeGroup) nodesWithLocalPods(localNodes map[types.NamespacedNa
 // nodeChooser selects a limited number of nodes from a larger set. A zero nodeChooser uses only its arguments, so every
 // speaker gets the same result from it.
 type nodeChooser struct {
-	vipHolders map[string]bool
-	// isOnActiveList reports whether a node is already selected to take part in the election. It may be nil.
-	isOnActiveList func(node string) bool
+	nodesHoldingVIPs map[string]bool
+	// isAlreadyChosenForElection reports whether a node is already selected to take part in the election. It may be nil.
+	isAlreadyChosenForElection func(node string) bool
 }
 
-// choose returns the names of the best nodes. The parameter most limits their number. In order of priority, it prefers
+// chooseBestNodes returns the names of the best nodes. The parameter most limits their number. In order of priority, it prefers
 // a node that:
 //   - is Ready and not cordoned;
 //   - is in a new zone, as long as fewer than MinActiveListSize zones are covered;
@@ -200,8 +200,8 @@ type nodeChooser struct {
 //   - is already selected to take part in the election.
 //
 // A hash of the node name breaks ties.
-func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, most int) (chosen []string) {
-	if most >= len(nodes) {
+func (c nodeChooser) chooseBestNodes(nodes map[string]*NodeInfo, weights map[string]int, maxCount int) (chosen []string) {
+	if maxCount >= len(nodes) {
 		return slices.Collect(maps.Keys(nodes))
 	}
 	type entry struct {
@@ -214,11 +214,11 @@ func (c nodeChooser) choose(nodes map[string]*NodeInfo, weights map[string]int, 
 		// Writing to a hash never returns an error.
 		hash.Write([]byte(name))
 		entries = append(entries, entry{name, node.Labels[corev1.LabelTopologyZone], [7]int{
-			0: bgpRankOf(node), 2: -weights[name], 3: sortKeyTrueFirst(c.vipHolders[name]),
-			5: sortKeyTrueFirst(c.isOnActiveList != nil && c.isOnActiveList(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
+			0: bgpPreferenceRankOf(node), 2: -weights[name], 3: sortKeyTrueFirst(c.nodesHoldingVIPs[name]),
+			5: sortKeyTrueFirst(c.isAlreadyChosenForElection != nil && c.isAlreadyChosenForElection(name)), 6: int(hash.Sum32() * 0x9e3779b1 >> 1),
 		}})
 	}
-	for zones := map[string]int{}; len(chosen) < most; {
+	for zones := map[string]int{}; len(chosen) < maxCount; {
 		best := 0
 		for i := range entries {
 			e := &entries[i]

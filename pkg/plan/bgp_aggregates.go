@@ -53,13 +53,13 @@ func RouteShapes(vips []*v1alpha1.VIP, nodes []NodeInfo, peers []*v1alpha1.BGPPe
 	}
 	for i, vip := range vips {
 		shapes[i].HasHostRoute = len(pools[shapes[i].Aggregate]) != 1 || failed[vip.Name] ||
-			vip.Spec.WithdrawWithoutBackends || isPinnedToPodNodes(vip)
+			vip.Spec.WithdrawWithoutBackends || mustBeServedByPodNodes(vip)
 	}
 	return shapes
 }
 
-func isPinnedToPodNodes(vip *v1alpha1.VIP) bool {
-	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return frontendTraitsOf(&f).pinnedToPodNodes })
+func mustBeServedByPodNodes(vip *v1alpha1.VIP) bool {
+	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return frontendTraitsOf(&f).mustBeServedByPodNodes })
 }
 
 // aggregateRouteProblem returns an error if an aggregate route for network would attract traffic that is meant for a node, a pod or
@@ -83,7 +83,7 @@ func aggregateRouteProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1al
 	}
 	for _, peer := range peers {
 		for _, text := range peer.Spec.Addresses {
-			if router, err := RouterOf(text); err == nil && network.Contains(router) {
+			if router, err := ParseRouterAddress(text); err == nil && network.Contains(router) {
 				return problem("contains %s, a router of BGPPeer %s", router, peer.Name)
 			}
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// PeersWith reports whether the nodeSelector of a BGPPeer matches the labels of a node.
-func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, error) {
+// PeerSelectsNode reports whether the nodeSelector of a BGPPeer matches the labels of a node.
+func PeerSelectsNode(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, error) {
 	if peer.Spec.NodeSelector == nil {
 		return true, nil
 	}
@@ -26,8 +26,8 @@ func PeersWith(peer *v1alpha1.BGPPeer, nodeLabels map[string]string) (bool, erro
 	return selector.Matches(labels.Set(nodeLabels)), nil
 }
 
-// RouterOf parses an entry of spec.addresses of a BGPPeer.
-func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
+// ParseRouterAddress parses an entry of spec.addresses of a BGPPeer.
+func ParseRouterAddress(text v1alpha1.RouterAddress) (netip.Addr, error) {
 	router, err := netip.ParseAddr(string(text))
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("%q in spec.addresses is not an IP address. Use the address of a router", text)
@@ -35,8 +35,8 @@ func RouterOf(text v1alpha1.RouterAddress) (netip.Addr, error) {
 	return router.Unmap(), nil
 }
 
-// SourceOf reads spec.sourceAddress of a BGPPeer. It returns the zero address if the field is empty.
-func SourceOf(spec *v1alpha1.BGPPeerSpec) (netip.Addr, error) {
+// ParsePeerSourceAddress reads spec.sourceAddress of a BGPPeer. It returns the zero address if the field is empty.
+func ParsePeerSourceAddress(spec *v1alpha1.BGPPeerSpec) (netip.Addr, error) {
 	source, err := netip.ParseAddr(spec.SourceAddress)
 	if err != nil && spec.SourceAddress != "" {
 		return netip.Addr{}, fmt.Errorf("spec.sourceAddress %q is not a valid IP address. Use an address of the node", spec.SourceAddress)
@@ -46,15 +46,15 @@ func SourceOf(spec *v1alpha1.BGPPeerSpec) (netip.Addr, error) {
 
 // ValidatePeer returns an error for each value of a BGPPeer that cannot be parsed.
 func ValidatePeer(peer *v1alpha1.BGPPeer) (errs []error) {
-	if _, err := PeersWith(peer, nil); err != nil {
+	if _, err := PeerSelectsNode(peer, nil); err != nil {
 		errs = append(errs, err)
 	}
 	for _, text := range peer.Spec.Addresses {
-		if _, err := RouterOf(text); err != nil {
+		if _, err := ParseRouterAddress(text); err != nil {
 			errs = append(errs, err)
 		}
 	}
-	if _, err := SourceOf(&peer.Spec); err != nil {
+	if _, err := ParsePeerSourceAddress(&peer.Spec); err != nil {
 		errs = append(errs, err)
 	}
 	return errs
@@ -63,21 +63,21 @@ func ValidatePeer(peer *v1alpha1.BGPPeer) (errs []error) {
 // PeerStatus computes the status of a BGPPeer. sessions maps each node with a live speaker to its sessions. A selected node
 // without a speaker counts as one session that is down.
 func PeerStatus(
-	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessions map[string][]model.BGPSession,
+	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessionsByNode map[string][]model.BGPSession,
 ) v1alpha1.BGPPeerStatus {
 	var up, all, bfd, sent, wanted int
 	var faults bgpSessionProblems
 	problems := nodesByProblem{nodeNamesByProblem: map[string][]string{}}
 	for _, node := range nodes {
-		applies, err := PeersWith(peer, node.Labels)
+		applies, err := PeerSelectsNode(peer, node.Labels)
 		if err != nil {
-			return invalidSelectorStatus(peer, err)
+			return peerStatusForInvalidSelector(peer, err)
 		}
 		if !applies {
 			continue
 		}
 		known := false
-		for _, session := range sessions[node.Name] {
+		for _, session := range sessionsByNode[node.Name] {
 			if session.Peer != peer.Name {
 				continue
 			}
@@ -89,8 +89,8 @@ func PeerStatus(
 			if session.Problem == "" && session.BFDUp {
 				bfd++
 			}
-			sent, wanted = sent+session.Sent, wanted+wantedRouteCount(session, sessions[node.Name])
-			faults.addSession(session, sessions[node.Name])
+			sent, wanted = sent+session.Sent, wanted+wantedRouteCount(session, sessionsByNode[node.Name])
+			faults.recordProblemsOf(session, sessionsByNode[node.Name])
 			if problem := DescribeSessionProblem(session); problem != "" {
 				problems.add(node.Name, problem)
 			}
@@ -105,7 +105,7 @@ func PeerStatus(
 	}
 	status := v1alpha1.BGPPeerStatus{
 		Sessions: fmt.Sprintf("%d/%d", up, all), Routes: fmt.Sprintf("%d/%d", sent, wanted),
-		Problem: problems.String(), ProblemReason: faults.worstReason(peer, up, all),
+		Problem: problems.String(), ProblemReason: faults.mostSevereProblemReason(peer, up, all),
 	}
 	if peer.Spec.BFD {
 		status.BFD = fmt.Sprintf("%d/%d", bfd, all)
@@ -116,9 +116,9 @@ func PeerStatus(
 	return withEstablishedCondition(status, peer, up, all)
 }
 
-// invalidSelectorStatus returns the status of a BGPPeer with an invalid nodeSelector. Its established sessions stay open, but
+// peerStatusForInvalidSelector returns the status of a BGPPeer with an invalid nodeSelector. Its established sessions stay open, but
 // they cannot be counted without knowing which nodes are selected.
-func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
+func peerStatusForInvalidSelector(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
 	status := withEstablishedCondition(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
 	status.Conditions[0].Status, status.Conditions[0].Reason = metav1.ConditionUnknown, v1alpha1.BGPReasonInvalid
 	status.ProblemReason = v1alpha1.BGPReasonInvalid
@@ -128,15 +128,15 @@ func invalidSelectorStatus(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerSt
 // withEstablishedCondition returns status with the condition Established added. It leaves lastTransitionTime unset. The
 // condition's message contains only session counts that are already in the status. The message therefore changes only
 // when the status changes anyway, and causes no extra writes to the API server.
-func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, up, all int) v1alpha1.BGPPeerStatus {
+func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, establishedCount, totalCount int) v1alpha1.BGPPeerStatus {
 	condition := metav1.Condition{
 		Type: v1alpha1.BGPEstablished, Status: metav1.ConditionFalse, Reason: v1alpha1.BGPReasonDown, ObservedGeneration: peer.Generation,
-		Message: fmt.Sprintf("%d of %d sessions are established. See status.problem for the cause.", up, all),
+		Message: fmt.Sprintf("%d of %d sessions are established. See status.problem for the cause.", establishedCount, totalCount),
 	}
-	switch all {
+	switch totalCount {
 	case 0:
 		condition.Reason, condition.Message = reason.PeerSelectsNoNode.Code, printable.Line(reason.Sentences(status.Problem))
-	case up:
+	case establishedCount:
 		condition.Status, condition.Reason = metav1.ConditionTrue, v1alpha1.BGPReasonEstablished
 		condition.Message = "All sessions are established."
 	}
@@ -167,25 +167,25 @@ func (g *nodesByProblem) String() string {
 }
 
 // SessionsOf returns the sessions that belong to the named BGPPeers, or all sessions if peers is empty.
-func SessionsOf(peers []string, sessions []model.BGPSession) []model.BGPSession {
-	if len(peers) == 0 {
+func SessionsOf(peerNames []string, sessions []model.BGPSession) []model.BGPSession {
+	if len(peerNames) == 0 {
 		return sessions
 	}
 	return slices.DeleteFunc(slices.Clone(sessions),
-		func(s model.BGPSession) bool { return !slices.Contains(peers, s.Peer) })
+		func(s model.BGPSession) bool { return !slices.Contains(peerNames, s.Peer) })
 }
 
 // RoutersFor returns the routers to which a node has sent the route of a VIP. The parameter peers is spec.bgpPeers of
 // the VIP. If a router has an established session but did not get the route, the result why gives the reason.
 func RoutersFor(
-	vip netip.Addr, peers []string, sessions []model.BGPSession, withheld []model.VIPProblem,
-) (routers []string, why reason.Finding) {
+	vip netip.Addr, peerNames []string, sessions []model.BGPSession, withheld []model.VIPProblem,
+) (routers []string, notSentReason reason.Finding) {
 	if problem := model.ProblemOf(withheld, vip); problem != "" {
 		return nil, reason.Quoted.As(problem)
 	}
-	wanted := SessionsOf(peers, sessions)
+	wanted := SessionsOf(peerNames, sessions)
 	if len(wanted) == 0 && len(sessions) > 0 {
-		return nil, reason.NoPeerOfPool.For(joinTruncated(peers, ", "))
+		return nil, reason.NoPeerOfPool.For(joinTruncated(peerNames, ", "))
 	}
 	var reasons []reason.Finding
 	for _, session := range wanted {
@@ -195,7 +195,7 @@ func RoutersFor(
 		case session.Problem != "":
 		case session.Takes(vip.Is4()):
 			reasons = append(reasons, reason.RoutesPending.For())
-		case otherFamilyHasOwnSession(session, wanted):
+		case isHalfOfDualStackSessionPair(session, wanted):
 		case vip.Is4() && session.NoExtendedHop:
 			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router))
 		case session.NoHop:
@@ -207,17 +207,17 @@ func RoutersFor(
 	return routers, reason.Join(slices.Compact(reasons), ". ", maxItemsInMessage)
 }
 
-// otherFamilyHasOwnSession reports whether a session is one half of a normal dual-stack setup. In that setup a router
+// isHalfOfDualStackSessionPair reports whether a session is one half of a normal dual-stack setup. In that setup a router
 // has one session for IPv4 routes and one for IPv6 routes. It is then not a problem that each session carries only one
 // IP family.
 //
 // A node cannot tell which two addresses belong to the same router, so this function compares the number of sessions in
 // each family.
-func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) bool {
+func isHalfOfDualStackSessionPair(session model.BGPSession, sessionsOfNode []model.BGPSession) bool {
 	is4 := session.Router.Is4()
 	takesOnlyOwn := func(s model.BGPSession) bool { return s.Takes(is4) && !s.Takes(!is4) }
 	unpaired := 0
-	for _, s := range all {
+	for _, s := range sessionsOfNode {
 		switch {
 		case s.Router.Is4() == is4 && takesOnlyOwn(s):
 			unpaired++
@@ -230,8 +230,8 @@ func otherFamilyHasOwnSession(session model.BGPSession, all []model.BGPSession) 
 
 // wantedRouteCount returns how many routes a session should carry. The parameter all lists all sessions of the same
 // node.
-func wantedRouteCount(session model.BGPSession, all []model.BGPSession) int {
-	if !session.Pending && otherFamilyHasOwnSession(session, all) {
+func wantedRouteCount(session model.BGPSession, sessionsOfNode []model.BGPSession) int {
+	if !session.Pending && isHalfOfDualStackSessionPair(session, sessionsOfNode) {
 		return session.Sent
 	}
 	return session.Wanted

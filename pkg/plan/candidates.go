@@ -80,9 +80,9 @@ type Candidacy struct {
 	// NonAnnouncers are the nodes that accept the traffic of a BGP VIP, but do not announce its route. Such a node has
 	// no local pod, cannot reach the VIP's gateway, or is left out because of maxAnnouncers.
 	NonAnnouncers []string
-	// cordonedBackupNodes are the nodes that are cordoned or in maintenance, but could otherwise hold the VIP. The
+	// cordonedButUsableNodes are the nodes that are cordoned or in maintenance, but could otherwise hold the VIP. The
 	// field is set only if Nodes has a single entry. They become eligible if that node dies.
-	cordonedBackupNodes []string
+	cordonedButUsableNodes []string
 	// NoRelay is set if the VIP uses the PROXY protocol, but no eligible node runs the relay (the program that writes
 	// the PROXY header).
 	NoRelay reason.Finding
@@ -125,15 +125,15 @@ func Candidates(
 	vip *v1alpha1.VIP, nodes []NodeInfo,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	return computeCandidacy(vip, nodes, nodeSubnetsOf(nodes), slicesOf)
+	return computeEligibleNodes(vip, nodes, nodeSubnetsOf(nodes), slicesOf)
 }
 
-func computeCandidacy(
+func computeEligibleNodes(
 	vip *v1alpha1.VIP, nodes []NodeInfo, subnets nodeSubnets,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
-	eligible := func(some []NodeInfo) Candidacy { return candidacyByNodeState(vip, some, subnets, slicesOf) }
-	withRelay := func(some []NodeInfo) Candidacy { return preferNodesWithProxyProtocolRelay(vip, some, eligible) }
+	eligible := func(some []NodeInfo) Candidacy { return eligibleNodesFromNodeState(vip, some, subnets, slicesOf) }
+	withRelay := func(some []NodeInfo) Candidacy { return preferProxyProtocolCapableNodes(vip, some, eligible) }
 	withGateway := func(some []NodeInfo) Candidacy { return restrictToNodesReachingGateway(vip, some, withRelay) }
 	if !HasEgress(vip) {
 		return withGateway(nodes)
@@ -152,14 +152,14 @@ func computeCandidacy(
 	})
 }
 
-func candidacyByNodeState(
+func eligibleNodesFromNodeState(
 	vip *v1alpha1.VIP, nodes []NodeInfo, subnets nodeSubnets,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) Candidacy {
 	out := Candidacy{Excluded: map[string]reason.Finding{}}
-	localNodes := podNodesByLocalPolicyService(vip, trustedSliceLookup(vip, slicesOf))
+	podNodesByService := podNodesByLocalPolicyService(vip, withOnlyTrustedSlices(vip, slicesOf))
 	if vip.Spec.ByBGP() {
-		routed := bgpAnnouncers(vip, nodes, localNodes, isWithdrawnWithoutBackends(vip, trustedSliceLookup(vip, slicesOf)))
+		routed := chooseBGPAnnouncers(vip, nodes, podNodesByService, isWithdrawnWithoutBackends(vip, withOnlyTrustedSlices(vip, slicesOf)))
 		if !vip.Spec.OnLAN() {
 			return routed
 		}
@@ -169,11 +169,11 @@ func candidacyByNodeState(
 	for _, node := range nodes {
 		if found := layer2ExclusionReason(vip, node, subnets); found.Found() {
 			out.Excluded[node.Name] = found
-		} else if service := firstServiceWithoutPodOn(localNodes, node.Name); service != "" {
+		} else if service := firstServiceWithoutPodOn(podNodesByService, node.Name); service != "" {
 			out.Excluded[node.Name] = reason.NoPodThere.For(service)
 			out.LacksPods = true
 		} else if node.Inactive {
-			out.Excluded[node.Name] = inactiveNodeReason(node)
+			out.Excluded[node.Name] = reasonForNodeOutsideElection(node)
 		} else if !node.Ready {
 			notReadyNodes = append(notReadyNodes, node.Name)
 			out.Excluded[node.Name] = reason.NotReady.For()
@@ -188,7 +188,7 @@ func candidacyByNodeState(
 	case len(ready) > 0:
 		out.Nodes = ready
 		if len(ready) == 1 {
-			out.cordonedBackupNodes = cordoned
+			out.cordonedButUsableNodes = cordoned
 		}
 	case len(cordoned) > 0:
 		out.Nodes = cordoned
@@ -196,14 +196,14 @@ func candidacyByNodeState(
 		out.Nodes = notReadyNodes
 	}
 	slices.Sort(out.Nodes)
-	out.Weights = preferenceWeights(vip, nodes)
-	out.deprioritizeSpareNodes(nodes)
+	out.Weights = preferredNodeWeights(vip, nodes)
+	out.deprioritizeNodesLeavingElection(nodes)
 	return out
 }
 
-// deprioritizeSpareNodes gives the lowest weight to the nodes that are about to leave the election (NodeInfo.Spare).
+// deprioritizeNodesLeavingElection gives the lowest weight to the nodes that are about to leave the election (NodeInfo.Spare).
 // Such a node keeps its weight if the pool prefers it to all eligible nodes that stay in the election.
-func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
+func (c *Candidacy) deprioritizeNodesLeavingElection(nodes []NodeInfo) {
 	var spares []string
 	best := 0
 	for i := range nodes {
@@ -223,10 +223,10 @@ func (c *Candidacy) deprioritizeSpareNodes(nodes []NodeInfo) {
 	}
 }
 
-// inactiveNodeReason returns why a node that stays out of the election (NodeInfo.Inactive) may not hold a VIP. Other
+// reasonForNodeOutsideElection returns why a node that stays out of the election (NodeInfo.Inactive) may not hold a VIP. Other
 // problems, such as a cordon, have priority. The result reason.Rests therefore means that the node only needs to join
 // the election.
-func inactiveNodeReason(node NodeInfo) reason.Finding {
+func reasonForNodeOutsideElection(node NodeInfo) reason.Finding {
 	if !node.Ready {
 		return reason.NotReady.For()
 	}
@@ -245,9 +245,9 @@ func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	return reason.Finding{}
 }
 
-// preferenceWeights returns the weight of each node that matches the VIP's spec.preferredNodes, or nil if none matches.
+// preferredNodeWeights returns the weight of each node that matches the VIP's spec.preferredNodes, or nil if none matches.
 // It ignores an invalid selector, because a mistake in a preference must not take the VIP offline.
-func preferenceWeights(vip *v1alpha1.VIP, nodes []NodeInfo) map[string]int {
+func preferredNodeWeights(vip *v1alpha1.VIP, nodes []NodeInfo) (weightsByNode map[string]int) {
 	var out map[string]int
 	for _, preferred := range vip.Spec.PreferredNodes {
 		selector, err := metav1.LabelSelectorAsSelector(&preferred.NodeSelector)
@@ -294,7 +294,7 @@ func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if found := labelExclusionReason(vip, &node); found.Found() {
 		return found
 	}
-	if found := missingModuleReason(vip, node.MissingModule); found.Found() {
+	if found := missingKernelModuleReason(vip, node.MissingModule); found.Found() {
 		return found
 	}
 	if !slices.Contains(node.FailedVIPs, vip.Name) {

@@ -14,19 +14,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// candidatesCache caches which nodes may hold a VIP. All VIPs with the same settings and the same subnet share one
+// eligibleNodesCache caches which nodes may hold a VIP. All VIPs with the same settings and the same subnet share one
 // entry. When a node changes, the result is therefore recomputed once for each pool instead of once for each VIP.
-type candidatesCache struct {
+type eligibleNodesCache struct {
 	subnets             nodeSubnets
 	vipsFailedOnAnyNode map[string]bool
-	// results are valid for the current nodes, and previousResults are from before the last reset. Both are indexed by
+	// resultsByKey are valid for the current nodes, and previousResultsByKey are from before the last reset. Both are indexed by
 	// cacheKey.
-	results, previousResults map[string]*Candidacy
+	resultsByKey, previousResultsByKey map[string]*Candidacy
 }
 
 // reset invalidates all results, because the nodes have changed.
-func (a *candidatesCache) reset(nodes []NodeInfo) {
-	*a = candidatesCache{nodeSubnetsOf(nodes), map[string]bool{}, map[string]*Candidacy{}, a.results}
+func (a *eligibleNodesCache) reset(nodes []NodeInfo) {
+	*a = eligibleNodesCache{nodeSubnetsOf(nodes), map[string]bool{}, map[string]*Candidacy{}, a.resultsByKey}
 	for _, node := range nodes {
 		for _, vip := range node.FailedVIPs {
 			a.vipsFailedOnAnyNode[vip] = true
@@ -36,7 +36,7 @@ func (a *candidatesCache) reset(nodes []NodeInfo) {
 
 // cacheKey returns the cache key of a VIP, or "" if the VIP cannot share a cache entry with other VIPs. If the eligible
 // nodes depend on where pods run, the caller must bypass the cache, because the key does not cover pods.
-func (a *candidatesCache) cacheKey(vip *v1alpha1.VIP) string {
+func (a *eligibleNodesCache) cacheKey(vip *v1alpha1.VIP) string {
 	addr, err := parseVIPAddress(vip)
 	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
 	// Do not cache a VIP that is outside the subnets of all nodes. Its error message depends on its IP family, and the
@@ -45,20 +45,20 @@ func (a *candidatesCache) cacheKey(vip *v1alpha1.VIP) string {
 	if err != nil || a.vipsFailedOnAnyNode[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
 	}
-	return a.settingsKey(vip, addr)
+	return a.encodeVIPSettings(vip, addr)
 }
 
-// settingsKey encodes all settings of a VIP that decide which nodes can serve it. It does not cover pods or
+// encodeVIPSettings encodes all settings of a VIP that decide which nodes can serve it. It does not cover pods or
 // NodeInfo.FailedVIPs.
-func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string {
+func (a *eligibleNodesCache) encodeVIPSettings(vip *v1alpha1.VIP, addr netip.Addr) string {
 	spec := &vip.Spec
 	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, spec.Gateway, a.subnets.smallestContaining(addr)}
-	all = append(all, NeedsModule(vip, model.ModuleIPVS), NeedsModule(vip, model.ModuleMaglev))
+	all = append(all, NeedsKernelModule(vip, model.ModuleIPVS), NeedsKernelModule(vip, model.ModuleMaglev))
 	if spec.MaxAnnouncers > 0 {
 		all = append(all, spec.MaxAnnouncers, spec.BGPPeers, addr.Is4())
 	}
 	if hasUserDefinedSelector(vip) {
-		all = append(all, holderKeptForInvalidSelector(vip))
+		all = append(all, currentHolderIfSelectorInvalid(vip))
 	}
 	key, _ := json.Marshal(append(all, NeedsRelay(vip)))
 	return string(key)
@@ -66,20 +66,20 @@ func (a *candidatesCache) settingsKey(vip *v1alpha1.VIP, addr netip.Addr) string
 
 // getOrCompute returns the cached result for a key, and calls the function compute if there is none. If the new result
 // equals the one from before the last reset, it returns the old pointer.
-func (a *candidatesCache) getOrCompute(key string, compute func() Candidacy) *Candidacy {
-	if a.results[key] == nil {
-		a.results[key] = reuseIfEqual(a.previousResults[key], new(compute()))
+func (a *eligibleNodesCache) getOrCompute(key string, compute func() Candidacy) *Candidacy {
+	if a.resultsByKey[key] == nil {
+		a.resultsByKey[key] = reuseIfEqual(a.previousResultsByKey[key], new(compute()))
 	}
-	return a.results[key]
+	return a.resultsByKey[key]
 }
 
 // reuseIfEqual returns the old pointer (last) if the new value (now) is deeply equal to it. Otherwise it returns the
 // new pointer. Callers can then detect changes by comparing pointers.
-func reuseIfEqual[T any](last, now *T) *T {
-	if reflect.DeepEqual(last, now) {
-		return last
+func reuseIfEqual[T any](oldValue, newValue *T) *T {
+	if reflect.DeepEqual(oldValue, newValue) {
+		return oldValue
 	}
-	return now
+	return newValue
 }
 
 // nodeSubnets is the set of subnets on the interfaces of all nodes.

@@ -12,8 +12,8 @@ import (
 // EgressOverlap describes a pod that belongs to two Services which both request their VIP as the pod's source IP. It
 // names the Service that loses, the pod, and the VIP that the pod gets. The zero value means that there is no such pod.
 type EgressOverlap struct {
-	service  types.NamespacedName
-	pod, vip netip.Addr
+	losingService     types.NamespacedName
+	podIP, winningVIP netip.Addr
 }
 
 // EgressSources maps the address of a pod to the VIP that is the source IP of its outgoing connections. If several VIPs
@@ -32,7 +32,7 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 		case !known:
 			e[pod.addr] = vip
 		case source != vip:
-			overlap = EgressOverlap{service: pod.service, pod: pod.addr, vip: source}
+			overlap = EgressOverlap{losingService: pod.service, podIP: pod.addr, winningVIP: source}
 		}
 	}
 	return overlap
@@ -40,9 +40,9 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 
 // AddTo appends the overlap, if there is one, to a list of forwarding problems.
 func (o EgressOverlap) AddTo(problems reason.ForwardingProblems) reason.ForwardingProblems {
-	if !o.pod.IsValid() {
+	if !o.podIP.IsValid() {
 		return problems
 	}
-	owner := &v1alpha1.Frontend{Service: v1alpha1.ServiceReference{Namespace: o.service.Namespace, Name: o.service.Name}}
-	return problems.With(reason.NoEgress, owner, reason.EgressOfOtherVIP.For(o.pod, o.vip).Err())
+	owner := &v1alpha1.Frontend{Service: v1alpha1.ServiceReference{Namespace: o.losingService.Namespace, Name: o.losingService.Name}}
+	return problems.With(reason.NoEgress, owner, reason.EgressOfOtherVIP.For(o.podIP, o.winningVIP).Err())
 }

@@ -23,7 +23,7 @@ func (c Candidacy) Causes() reason.Finding {
 	if len(causes) == 0 {
 		return reason.NoNodes.For()
 	}
-	slices.SortStableFunc(causes, func(a, b reason.Finding) int { return reasonSortOrder(a) - reasonSortOrder(b) })
+	slices.SortStableFunc(causes, func(a, b reason.Finding) int { return exclusionReasonSortKey(a) - exclusionReasonSortKey(b) })
 	return reason.Join(model.Map(causes, func(found reason.Finding) reason.Finding {
 		switch names := nodes[found]; {
 		// This reason applies to all nodes, so the message does not list node names.
@@ -37,8 +37,8 @@ func (c Candidacy) Causes() reason.Finding {
 	}), ". ", maxItemsInMessage)
 }
 
-func reasonAppliesToAllNodes(found reason.Finding) bool {
-	switch found.Reason {
+func reasonAppliesToAllNodes(exclusion reason.Finding) bool {
+	switch exclusion.Reason {
 	case reason.OutsideSubnets, reason.MappedOutsideSubnets, reason.MeantForBGP, reason.MappedMeantForBGP:
 		return true
 	}
@@ -48,11 +48,11 @@ func reasonAppliesToAllNodes(found reason.Finding) bool {
 // String returns a message that explains why nodes may not hold the VIP.
 func (c Candidacy) String() string { return c.Causes().String() }
 
-// reasonSortOrder returns a sort key for the reasons why nodes are excluded, so that likely mistakes come first. An
+// exclusionReasonSortKey returns a sort key for the reasons why nodes are excluded, so that likely mistakes come first. An
 // exclusion by label comes last, because it is usually intended. A missing speaker comes just before it, because some
 // clusters run speakers on only some nodes.
-func reasonSortOrder(found reason.Finding) int {
-	switch found.Reason {
+func exclusionReasonSortKey(exclusion reason.Finding) int {
+	switch exclusion.Reason {
 	case reason.Excluded, reason.Unselected, reason.UnselectedByVIP:
 		return 2
 	case reason.NoSpeaker:

@@ -10,33 +10,33 @@ import (
 
 // Links indexes the subnets in which nodes can send ARP or NDP probes for an address.
 type Links struct {
-	localNode string
-	// localInterfaces lists the interfaces of localNode that have a MAC address.
+	localNodeName string
+	// localInterfaces lists the interfaces of localNodeName that have a MAC address.
 	localInterfaces []model.Interface
-	// firstNodeBySubnet maps each subnet to the alphabetically first node that has an interface in it.
-	firstNodeBySubnet map[netip.Prefix]string
-	// prefixLengths lists the distinct prefix lengths of the subnets.
-	prefixLengths []int
+	// lowestNodeNameBySubnet maps each subnet to the alphabetically first node that has an interface in it.
+	lowestNodeNameBySubnet map[netip.Prefix]string
+	// subnetPrefixLengths lists the distinct prefix lengths of the subnets.
+	subnetPrefixLengths []int
 }
 
 // LinksOf indexes the subnets of the interfaces that the running speakers have reported. self is the name of this node.
-func LinksOf(nodes []NodeInfo, self string) Links {
-	l := Links{localNode: self, firstNodeBySubnet: map[netip.Prefix]string{}}
+func LinksOf(nodes []NodeInfo, localNodeName string) Links {
+	l := Links{localNodeName: localNodeName, lowestNodeNameBySubnet: map[netip.Prefix]string{}}
 	for _, node := range nodes {
 		for _, item := range node.Interfaces {
 			if item.MAC == "" {
 				// A device without a MAC address, such as a tunnel, cannot use ARP or NDP.
 				continue
 			}
-			if node.Name == self {
+			if node.Name == localNodeName {
 				l.localInterfaces = append(l.localInterfaces, item)
 			}
 			for _, network := range item.Prefixes {
-				if first, known := l.firstNodeBySubnet[network]; !known || node.Name < first {
-					l.firstNodeBySubnet[network] = node.Name
+				if first, known := l.lowestNodeNameBySubnet[network]; !known || node.Name < first {
+					l.lowestNodeNameBySubnet[network] = node.Name
 				}
-				if !slices.Contains(l.prefixLengths, network.Bits()) {
-					l.prefixLengths = append(l.prefixLengths, network.Bits())
+				if !slices.Contains(l.subnetPrefixLengths, network.Bits()) {
+					l.subnetPrefixLengths = append(l.subnetPrefixLengths, network.Bits())
 				}
 			}
 		}
@@ -46,24 +46,24 @@ func LinksOf(nodes []NodeInfo, self string) Links {
 
 // Lookup finds the Layer 2 network that a VIP belongs to. It returns this node's interface in that network, and the
 // alphabetically first node in that network. A result is "" if there is no such interface or node.
-func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, first string) {
-	for _, bits := range l.prefixLengths {
+func (l Links) Lookup(addr netip.Addr, vip *v1alpha1.VIP) (iface, firstNode string) {
+	for _, bits := range l.subnetPrefixLengths {
 		// The error can be ignored, because a prefix length from the other IP family matches no subnet.
 		network, _ := addr.Prefix(bits)
-		if node, known := l.firstNodeBySubnet[network]; known && (first == "" || node < first) {
-			first = node
+		if node, known := l.lowestNodeNameBySubnet[network]; known && (firstNode == "" || node < firstNode) {
+			firstNode = node
 		}
 	}
 	var named []string
 	if vip.Spec.OnLAN() {
 		named = vip.Spec.Interfaces
 	}
-	if first != "" || len(named) > 0 {
+	if firstNode != "" || len(named) > 0 {
 		// The error only means that this node is not in the VIP's network, and iface is then "".
 		iface, _ = Interface(l.localInterfaces, addr, named)
 	}
-	if first == "" && iface != "" {
-		first = l.localNode
+	if firstNode == "" && iface != "" {
+		firstNode = l.localNodeName
 	}
-	return iface, first
+	return iface, firstNode
 }

@@ -96,7 +96,7 @@ type AddressOwners struct {
 // longer reported loses its owner.
 func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
-) (changed bool, again time.Duration) {
+) (changed bool, updateAgainAfter time.Duration) {
 	expired := !o.nextGracePeriodEnd.IsZero() && !now.Before(o.nextGracePeriodEnd)
 	if o.ownerByAddress == nil || expired || !model.Same(o.nodes, nodes) || !slices.Equal(o.bgpPeers, peers) {
 		o.nodes, o.bgpPeers = nodes, peers
@@ -108,11 +108,11 @@ func (o *AddressOwners) Update(
 	return changed, o.nextGracePeriodEnd.Sub(now)
 }
 
-func (o *AddressOwners) replaceOwners(found map[netip.Addr]Owner, now time.Time) (changed bool) {
+func (o *AddressOwners) replaceOwners(newOwners map[netip.Addr]Owner, now time.Time) (changed bool) {
 	lost := map[netip.Addr]time.Time{}
 	o.nextGracePeriodEnd = time.Time{}
 	for addr, owner := range o.ownerByAddress {
-		if _, there := found[addr]; there {
+		if _, there := newOwners[addr]; there {
 			continue
 		}
 		if owner.notReportedBySpeaker {
@@ -128,15 +128,15 @@ func (o *AddressOwners) replaceOwners(found map[netip.Addr]Owner, now time.Time)
 			changed = true
 			continue
 		}
-		found[addr], lost[addr] = owner, since
+		newOwners[addr], lost[addr] = owner, since
 		if o.nextGracePeriodEnd.IsZero() || end.Before(o.nextGracePeriodEnd) {
 			o.nextGracePeriodEnd = end
 		}
 	}
-	for addr, owner := range found {
+	for addr, owner := range newOwners {
 		changed = changed || o.ownerByAddress[addr] != owner
 	}
-	o.ownerByAddress, o.missingSinceByAddress = found, lost
+	o.ownerByAddress, o.missingSinceByAddress = newOwners, lost
 	return changed
 }
 
@@ -175,7 +175,7 @@ func addressOwnersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr
 	}
 	for _, peer := range peers {
 		for _, text := range peer.Spec.Addresses {
-			if router, err := RouterOf(text); err == nil {
+			if router, err := ParseRouterAddress(text); err == nil {
 				record(router, Owner{Peer: peer.Name, notReportedBySpeaker: true})
 			}
 		}

@@ -24,7 +24,7 @@ func selectorExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 		return reason.Unselected.For(vip.Spec.Pool)
 	case !own:
 		return reason.BadSelector.For(vip.Spec.Pool, err)
-	case node.Name == holderKeptForInvalidSelector(vip):
+	case node.Name == currentHolderIfSelectorInvalid(vip):
 		return reason.Finding{}
 	}
 	return reason.BadVIPSelector.For(err)
@@ -39,10 +39,10 @@ func hasUserDefinedSelector(vip *v1alpha1.VIP) bool {
 	return vip.Spec.NodeSelector != nil && vip.UID != "" && vip.Labels[v1alpha1.LabelManagedBy] != v1alpha1.ManagedBy
 }
 
-// holderKeptForInvalidSelector returns the node that currently holds a VIP, if a user has set an invalid node selector
+// currentHolderIfSelectorInvalid returns the node that currently holds a VIP, if a user has set an invalid node selector
 // on the VIP object. Otherwise it returns "". The earlier valid selector is not stored, so the holder is the only node
 // that is known to have matched it. Therefore only that node may hold the VIP until the selector is corrected.
-func holderKeptForInvalidSelector(vip *v1alpha1.VIP) string {
+func currentHolderIfSelectorInvalid(vip *v1alpha1.VIP) (nodeName string) {
 	if !hasUserDefinedSelector(vip) {
 		return ""
 	}

@@ -5,7 +5,7 @@ import "github.com/fairlead/fairlead/pkg/model/reason"
 // IsOnlyCandidate reports whether the given node is the only one that can hold the VIP, both now and after its own
 // failure. It returns false if another node is excluded only for as long as a better node exists.
 func (c *Candidacy) IsOnlyCandidate(node string) bool {
-	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.cordonedBackupNodes) > 0 {
+	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.cordonedButUsableNodes) > 0 {
 		return false
 	}
 	for other, found := range c.Excluded {
@@ -18,10 +18,10 @@ func (c *Candidacy) IsOnlyCandidate(node string) bool {
 
 // isUnconditionalExclusion reports whether the given reason prevents a node from holding a VIP even if no other node
 // can hold it. For example, it returns false for a cordon, because a cordoned node is used if no other node is left.
-func isUnconditionalExclusion(found reason.Finding) bool {
-	switch found.Reason {
+func isUnconditionalExclusion(exclusion reason.Finding) bool {
+	switch exclusion.Reason {
 	case reason.NoSpeaker, reason.NoPodThere, reason.Unselected, reason.UnselectedByVIP, reason.BadVIPSelector, reason.Unfit:
 		return true
 	}
-	return found.Code() == reason.Misplaced.Code || found == reason.Excluded.For(labelExcludeFromLoadBalancers)
+	return exclusion.Code() == reason.Misplaced.Code || exclusion == reason.Excluded.For(labelExcludeFromLoadBalancers)
 }

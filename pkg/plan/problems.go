@@ -12,13 +12,13 @@ import (
 type portProblems []portProblem
 
 type portProblem struct {
-	// effectFormat is a format string that describes what happens to the port. Its %s stands for the port.
-	effectFormat string
-	// firstPort is the first port that has this problem.
-	firstPort string
-	cause     error
-	// otherPortCount is the number of other ports that have this problem.
-	otherPortCount int
+	// consequenceFormat is a format string that describes what happens to the port. Its %s stands for the port.
+	consequenceFormat string
+	// firstAffectedPort is the first port that has this problem.
+	firstAffectedPort string
+	cause             error
+	// otherAffectedPortCount is the number of other ports that have this problem.
+	otherAffectedPortCount int
 }
 
 // add records a problem of a frontend. It does nothing if cause is nil.
@@ -27,28 +27,28 @@ func (p *portProblems) add(effect string, frontend *v1alpha1.Frontend, cause err
 		return
 	}
 	same := func(known portProblem) bool {
-		return known.effectFormat == effect && known.cause.Error() == cause.Error()
+		return known.consequenceFormat == effect && known.cause.Error() == cause.Error()
 	}
 	if i := slices.IndexFunc(*p, same); i >= 0 {
-		(*p)[i].otherPortCount++
+		(*p)[i].otherAffectedPortCount++
 		return
 	}
 	port := "port " + frontend.Ports()
-	*p = append(*p, portProblem{effectFormat: effect, firstPort: port, cause: cause})
+	*p = append(*p, portProblem{consequenceFormat: effect, firstAffectedPort: port, cause: cause})
 }
 
-// errors returns one error for each distinct problem. The messages start with the given VIP name.
-func (p portProblems) errors(vip string) (out []error) {
+// toErrors returns one error for each distinct problem. The messages start with the given VIP name.
+func (p portProblems) toErrors(vipName string) (out []error) {
 	for _, problem := range p {
-		ports := problem.firstPort
-		switch problem.otherPortCount {
+		ports := problem.firstAffectedPort
+		switch problem.otherAffectedPortCount {
 		case 0:
 		case 1:
 			ports += " (and another port)"
 		default:
-			ports += fmt.Sprintf(" (and %d other ports)", problem.otherPortCount)
+			ports += fmt.Sprintf(" (and %d other ports)", problem.otherAffectedPortCount)
 		}
-		out = append(out, fmt.Errorf("VIP %s: "+problem.effectFormat+": %w", vip, ports, problem.cause))
+		out = append(out, fmt.Errorf("VIP %s: "+problem.consequenceFormat+": %w", vipName, ports, problem.cause))
 	}
 	return out
 }

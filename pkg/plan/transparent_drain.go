@@ -25,9 +25,9 @@ import (
 // break.
 const ArrivalPeriod = 5 * time.Second
 
-// planSYNService adds a temporary IPVS service that handles only new TCP connections, so that a terminating pod can
+// planTemporaryServiceForSYNs adds a temporary IPVS service that handles only new TCP connections, so that a terminating pod can
 // keep its old connections after the VIP has moved to this node. It applies only to the forwarding mode Transparent.
-func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
+func (f *frontendPlan) planTemporaryServiceForSYNs(s *vipSnapshot, vipName string) {
 	t, port := f.transparentMode, f.virtualService.Frontend
 	// New connections are recognized by their SYN, so this cannot work for a virtual service that carries UDP.
 	if t == nil || !f.protocols.tcp || f.protocols.udp {
@@ -36,13 +36,13 @@ func (f *frontendPlan) planSYNService(s *vipSnapshot, vip string) {
 	outside := &t.virtualServices[0]
 	syns := *outside
 	syns.Frontend = port.ForSYNs()
-	if s.Arriving[vip] && outside.TakesConnections() {
+	if s.Arriving[vipName] && outside.TakesConnections() {
 		outside.Backends = f.withWeightForTerminatingPods(s, outside.Backends)
-		t.divertsSYNs = !slices.Equal(outside.Backends, syns.Backends)
+		t.sendsSYNsToTemporaryService = !slices.Equal(outside.Backends, syns.Backends)
 	}
-	if t.divertsSYNs || s.KeepsSYNService != nil && s.KeepsSYNService(port) {
+	if t.sendsSYNsToTemporaryService || s.KeepsSYNService != nil && s.KeepsSYNService(port) {
 		syns.Backends = slices.Clone(syns.Backends)
-		t.synService = &syns
+		t.temporaryServiceForSYNs = &syns
 	}
 }
 

@@ -66,7 +66,7 @@ type backendState struct {
 	canCountConnections bool
 	connections         int // open connections at the last count
 	drained             bool
-	podPhase            plan.PodPhase
+	podPhase            plan.PodListingState
 	proxyProtocol       model.ProxyProtocol // the PROXY protocol version that the backend expects
 	failedProbes        int                 // consecutive TCP probes that the pod did not answer
 }

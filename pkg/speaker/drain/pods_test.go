@@ -13,7 +13,7 @@ import (
 )
 
 // podDrain returns the drain of a pod in the given phase.
-func podDrain(pod string, phase plan.PodPhase) plan.Drain {
+func podDrain(pod string, phase plan.PodListingState) plan.Drain {
 	return plan.Drain{Frontend: web80, Backend: netip.MustParseAddrPort(pod), Pod: phase}
 }
 
