@@ -26,7 +26,7 @@ func TestAStartingSpeakerWaitsForTheVerdictOfGossip(t *testing.T) {
 			s := NewState("a", DefaultTiming(), Hold, func() time.Time { return wall }, klog.Logger{})
 			heartbeat := func(node string) *coordinationv1.Lease {
 				lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1"}}
-				fillHeartbeat(lease, Identity{node, "1"}, Info{}, time.Minute, metav1.NewMicroTime(wall.Add(-test.ended)))
+				writeRenewalIntoHeartbeat(lease, Identity{node, "1"}, Info{}, time.Minute, metav1.NewMicroTime(wall.Add(-test.ended)))
 				return lease
 			}
 			peer, own := heartbeat("b"), heartbeat("a")

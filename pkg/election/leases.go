@@ -54,7 +54,7 @@ func HeartbeatName(node string) string { return heartbeatPrefix + node }
 // HolderLeaseName is the name of the holder Lease of a VIP.
 func HolderLeaseName(vip string) string { return holderPrefix + vip }
 
-func isHolderLease(name string) bool { return strings.HasPrefix(name, holderPrefix) }
+func isHolderLeaseName(name string) bool { return strings.HasPrefix(name, holderPrefix) }
 
 // holderIdentity returns the value for a Lease's spec.holderIdentity, which is Node and Epoch joined by a slash. It
 // returns nil if Epoch is empty.
@@ -66,28 +66,28 @@ func (i Identity) holderIdentity() *string {
 	return &text
 }
 
-func parseIdentity(text *string) Identity {
-	if text == nil {
+func parseIdentity(holderIdentity *string) Identity {
+	if holderIdentity == nil {
 		return Identity{}
 	}
-	node, epoch, _ := strings.Cut(*text, "/")
+	node, epoch, _ := strings.Cut(*holderIdentity, "/")
 	return Identity{Node: node, Epoch: epoch}
 }
 
-// fillHeartbeat writes a renewal into a heartbeat Lease. It keeps the annotations from the last time that the speaker
+// writeRenewalIntoHeartbeat writes a renewal into a heartbeat Lease. It keeps the annotations from the last time that the speaker
 // was marked as failed. Peers need them to know that the VIPs held before that failure are free, even after the speaker
 // has rejoined the election.
-func fillHeartbeat(
+func writeRenewalIntoHeartbeat(
 	lease *coordinationv1.Lease, self Identity, info Info, lifetime time.Duration,
 	now metav1.MicroTime,
 ) {
 	lease.Name = HeartbeatName(self.Node)
-	setKindLabel(lease, KindHeartbeat)
+	setLeaseKindLabel(lease, KindHeartbeat)
 	lease.Annotations[annotationSpeakerInfo] = info.encode()
 	delete(lease.Annotations, annotationRestartGrace)
 	lease.Spec.LeaseDurationSeconds = new(int32(lifetime / time.Second))
 	lease.Spec.RenewTime = &now
-	setHolder(lease, self, now)
+	setLeaseHolderIdentity(lease, self, now)
 }
 
 // markRestarting marks a heartbeat Lease as restarting. This asks peers to wait for the node's next speaker process,
@@ -107,28 +107,28 @@ func RestartGraceOf(lease *coordinationv1.Lease) time.Duration {
 	return max(grace, 0)
 }
 
-// fillHolderLease records the holder of a VIP in a holder Lease. If the VIP moves to another node, it also records the
+// writeMoveIntoHolderLease records the holder of a VIP in a holder Lease. If the VIP moves to another node, it also records the
 // previous node and the reason for the move.
-func fillHolderLease(
-	lease *coordinationv1.Lease, author Identity, previous string, move Move, now metav1.MicroTime,
+func writeMoveIntoHolderLease(
+	lease *coordinationv1.Lease, author Identity, previousNode string, move Move, now metav1.MicroTime,
 ) {
 	lease.Name = HolderLeaseName(move.VIP)
-	setKindLabel(lease, KindHolder)
-	if previous != move.To.Node {
-		lease.Annotations[AnnotationPrevious] = previous
+	setLeaseKindLabel(lease, KindHolder)
+	if previousNode != move.To.Node {
+		lease.Annotations[AnnotationPrevious] = previousNode
 		lease.Annotations[AnnotationReason] = move.Reason
 	}
 	lease.Annotations[annotationWrittenBy] = *author.holderIdentity()
-	setHolder(lease, move.To, now)
+	setLeaseHolderIdentity(lease, move.To, now)
 }
 
-// markRevoked clears the holderIdentity of a heartbeat Lease, which makes its speaker lose its VIPs. It records in
+// clearHeartbeatHolder clears the holderIdentity of a heartbeat Lease, which makes its speaker lose its VIPs. It records in
 // annotations the cleared epoch (the random ID in holderIdentity), the node that cleared it, and the reason.
-func markRevoked(lease *coordinationv1.Lease, by, reason string) {
+func clearHeartbeatHolder(lease *coordinationv1.Lease, clearedByNode, reason string) {
 	if lease.Annotations == nil {
 		lease.Annotations = map[string]string{}
 	}
-	lease.Annotations[annotationRevokedBy] = by
+	lease.Annotations[annotationRevokedBy] = clearedByNode
 	lease.Annotations[AnnotationReason] = reason
 	lease.Annotations[annotationRevokedEpoch] = parseIdentity(lease.Spec.HolderIdentity).Epoch
 	lease.Spec.HolderIdentity = nil
@@ -145,7 +145,7 @@ func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	return out
 }
 
-func setHolder(lease *coordinationv1.Lease, holder Identity, now metav1.MicroTime) {
+func setLeaseHolderIdentity(lease *coordinationv1.Lease, holder Identity, now metav1.MicroTime) {
 	if parseIdentity(lease.Spec.HolderIdentity) == holder {
 		return
 	}
@@ -158,7 +158,7 @@ func setHolder(lease *coordinationv1.Lease, holder Identity, now metav1.MicroTim
 	lease.Spec.LeaseTransitions = &transitions
 }
 
-func setKindLabel(lease *coordinationv1.Lease, kind string) {
+func setLeaseKindLabel(lease *coordinationv1.Lease, kind string) {
 	if lease.Labels == nil {
 		lease.Labels = map[string]string{}
 	}

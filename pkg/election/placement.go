@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// placement spreads VIPs over live nodes by rendezvous hashing with bounded load. A hash gives each VIP its own order
+// vipPlacer spreads VIPs over live nodes by rendezvous hashing with bounded load. A hash gives each VIP its own order
 // of nodes. The VIP goes to the first node in that order that has less than an even share of the VIPs. So the VIP
 // counts of equivalent nodes differ by at most one, and speakers with the same input compute the same placement.
 //
@@ -15,28 +15,28 @@ import (
 // whatever their weight.
 //
 // See Mirrokni, Thorup, Zadimoghaddam: Consistent Hashing with Bounded Loads (2017).
-type placement struct {
+type vipPlacer struct {
 	vips             []VIP
 	aliveNodes       map[string]bool
 	unreachableNodes map[string]bool
-	// preferredNodeOf returns the node that already serves a VIP, or "". That node is the first choice for the VIP.
-	preferredNodeOf func(vip string) string
-	vipCountByNode  map[string]int
+	// nodeAlreadyServing returns the node that already serves a VIP, or "". That node is the first choice for the VIP.
+	nodeAlreadyServing func(vip string) string
+	vipCountByNode     map[string]int
 	// vipsPerNode returns the number of VIPs divided by the number of nodes, rounded down. Once all candidates of a VIP
 	// have that many, the first of them in the VIP's hash order gets one more.
 	vipsPerNode func() int
 }
 
-func newPlacement(vips []VIP, alive, unreachable map[string]bool) *placement {
-	p := &placement{vips: vips, aliveNodes: alive, unreachableNodes: unreachable, vipCountByNode: map[string]int{}}
-	p.preferredNodeOf = func(string) string { return "" }
+func newVIPPlacer(vips []VIP, aliveNodes, unreachableNodes map[string]bool) *vipPlacer {
+	p := &vipPlacer{vips: vips, aliveNodes: aliveNodes, unreachableNodes: unreachableNodes, vipCountByNode: map[string]int{}}
+	p.nodeAlreadyServing = func(string) string { return "" }
 	// The share is computed lazily, because most decisions assign no VIP.
 	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode)
 	return p
 }
 
 // computeVIPsPerNode returns how many VIPs each node would have if they were spread evenly over the reachable candidates.
-func (p *placement) computeVIPsPerNode() int {
+func (p *vipPlacer) computeVIPsPerNode() int {
 	nodes := map[string]bool{}
 	for _, vip := range p.vips {
 		for _, node := range vip.Candidates {
@@ -52,11 +52,11 @@ func (p *placement) computeVIPsPerNode() int {
 }
 
 // countHeldVIP adds one to a node's load, for a VIP that the node already holds.
-func (p *placement) countHeldVIP(node string) { p.vipCountByNode[node]++ }
+func (p *vipPlacer) countHeldVIP(node string) { p.vipCountByNode[node]++ }
 
-// assign places a VIP on a node, and returns the order in which candidates may acquire the VIP,
+// assignVIPToNode places a VIP on a node, and returns the order in which candidates may acquire the VIP,
 // starting with the chosen node.
-func (p *placement) assign(vip VIP) []string {
+func (p *vipPlacer) assignVIPToNode(vip VIP) (nodesInAcquireOrder []string) {
 	var living []string
 	for _, node := range vip.Candidates {
 		if p.aliveNodes[node] {
@@ -99,7 +99,7 @@ func (p *placement) assign(vip VIP) []string {
 		})
 		first = slices.Index(order, least)
 	}
-	if i := slices.Index(order, p.preferredNodeOf(vip.Name)); i >= 0 {
+	if i := slices.Index(order, p.nodeAlreadyServing(vip.Name)); i >= 0 {
 		first = i
 	}
 	node := order[first]
@@ -115,7 +115,7 @@ func TakeoverOrder(
 ) []string {
 	others := maps.Clone(alive)
 	delete(others, owners[name])
-	place := newPlacement(vips, others, nil)
+	place := newVIPPlacer(vips, others, nil)
 	for _, vip := range vips {
 		if owner := owners[vip.Name]; others[owner] {
 			place.countHeldVIP(owner)
@@ -125,7 +125,7 @@ func TakeoverOrder(
 		if others[owners[vip.Name]] {
 			continue
 		}
-		if order := place.assign(vip); vip.Name == name {
+		if order := place.assignVIPToNode(vip); vip.Name == name {
 			return order
 		}
 	}

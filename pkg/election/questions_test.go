@@ -14,7 +14,7 @@ import (
 // Otherwise the order of the operands in a condition would decide which packets are sent.
 func TestAQuestionOnlyAsks(t *testing.T) {
 	methods := decisionMethods(t)
-	if methods["probeFoundVIPFreeSince"] == nil || methods["wakeAt"] == nil {
+	if methods["probeFoundVIPFreeSince"] == nil || methods["scheduleDecisionAt"] == nil {
 		t.Fatal("the methods of the decision were not found")
 	}
 	for name, method := range methods {

@@ -101,7 +101,7 @@ func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) 
 	if at := lease.Spec.AcquireTime; at != nil {
 		out.Since = at.Time
 	}
-	for _, revoked := range successorRecords.revokedHolderChain(vip, recorded) {
+	for _, revoked := range successorRecords.replacedHoldersOfVIP(vip, recorded) {
 		successorRecord := successorRecords[revoked]
 		out.Holder = successorRecord.Successors[vip]
 		if out.Holder.Node != revoked.Node {

@@ -34,21 +34,21 @@ type SuccessorRecord struct {
 // next holders of its VIPs.
 type SuccessorRecords map[Identity]SuccessorRecord
 
-// resolveHolder returns the current holder of a VIP. That is normally the identity in the VIP's Lease. If a record
+// currentHolderOfVIP returns the current holder of a VIP. That is normally the identity in the VIP's Lease. If a record
 // passes the VIP on from that identity, the function follows the records and returns the last successor.
-func (s SuccessorRecords) resolveHolder(vip string, lease HolderLease) Identity {
-	if revoked := s.revokedHolderChain(vip, lease); len(revoked) > 0 {
+func (s SuccessorRecords) currentHolderOfVIP(vip string, lease HolderLease) Identity {
+	if revoked := s.replacedHoldersOfVIP(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
 	}
 	return lease.StoredHolder
 }
 
-// revokedHolderChain returns the revoked (declared dead) holders through which a VIP has passed, oldest first. The
+// replacedHoldersOfVIP returns the revoked (declared dead) holders through which a VIP has passed, oldest first. The
 // chain starts with the identity in the VIP's Lease, and continues with each successor that was revoked too.
 //
 // A speaker's write of the Lease may still be in flight when the speaker is revoked. Such a late write is ignored, so
 // the chain then starts with the speaker that wrote the Lease.
-func (s SuccessorRecords) revokedHolderChain(vip string, lease HolderLease) (revoked []Identity) {
+func (s SuccessorRecords) replacedHoldersOfVIP(vip string, lease HolderLease) (oldestFirst []Identity) {
 	if len(s) == 0 {
 		return nil
 	}
@@ -61,22 +61,22 @@ func (s SuccessorRecords) revokedHolderChain(vip string, lease HolderLease) (rev
 		if !ok {
 			break
 		}
-		revoked = append(revoked, holder)
+		oldestFirst = append(oldestFirst, holder)
 		holder = successor
 	}
-	return revoked
+	return oldestFirst
 }
 
-// wireSuccessorRecord is the JSON form of a SuccessorRecord, in an annotation of the heartbeat Lease. The annotation is
+// successorRecordJSON is the JSON form of a SuccessorRecord, in an annotation of the heartbeat Lease. The annotation is
 // a map of these records, keyed by the epoch (random ID) of the old holder.
-type wireSuccessorRecord struct {
-	// Successors maps the identity of each new holder to the VIPs that it gets.
-	Successors map[string][]string `json:"successors"`
-	Reason     string              `json:"reason,omitempty"`
-	WrittenAt  time.Time           `json:"written"`
-	// Version is the resourceVersion of the write that added this record. That write cannot know its own version, so it
+type successorRecordJSON struct {
+	// VIPsByNewHolder maps the identity of each new holder to the VIPs that it gets.
+	VIPsByNewHolder map[string][]string `json:"successors"`
+	Reason          string              `json:"reason,omitempty"`
+	WrittenAt       time.Time           `json:"written"`
+	// HeartbeatResourceVersion is the resourceVersion of the write that added this record. That write cannot know its own version, so it
 	// leaves the field empty. If the field is empty, readers use the version of the heartbeat Lease.
-	Version string `json:"version,omitempty"`
+	HeartbeatResourceVersion string `json:"version,omitempty"`
 }
 
 // decodeSuccessorRecords parses the annotation of a node's heartbeat Lease that names the next holders of the node's
@@ -86,7 +86,7 @@ func decodeSuccessorRecords(node string, heartbeat *coordinationv1.Lease) (Succe
 	if text == "" {
 		return nil, nil
 	}
-	var wire map[string]wireSuccessorRecord
+	var wire map[string]successorRecordJSON
 	if err := json.Unmarshal([]byte(text), &wire); err != nil {
 		return nil, fmt.Errorf("read annotation %s: %w", annotationSuccessors, err)
 	}
@@ -94,12 +94,12 @@ func decodeSuccessorRecords(node string, heartbeat *coordinationv1.Lease) (Succe
 	for epoch, in := range wire {
 		out := SuccessorRecord{
 			Successors: map[string]Identity{}, Reason: in.Reason, WrittenAt: in.WrittenAt,
-			Version: parseResourceVersion(in.Version),
+			Version: parseResourceVersion(in.HeartbeatResourceVersion),
 		}
-		if in.Version == "" {
+		if in.HeartbeatResourceVersion == "" {
 			out.Version = parseResourceVersion(heartbeat.ResourceVersion)
 		}
-		for identity, vips := range in.Successors {
+		for identity, vips := range in.VIPsByNewHolder {
 			for _, vip := range vips {
 				out.Successors[vip] = parseIdentity(&identity)
 			}
@@ -131,17 +131,17 @@ func (s SuccessorRecords) fitInHeartbeat() bool {
 // writeSuccessorRecords stores the given records in an annotation of a heartbeat Lease, and replaces any older ones.
 func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords SuccessorRecords) {
 	delete(heartbeat.Annotations, annotationSuccessors)
-	wire := map[string]wireSuccessorRecord{}
+	wire := map[string]successorRecordJSON{}
 	for revoked, in := range successorRecords {
-		out := wireSuccessorRecord{
-			Successors: map[string][]string{}, Reason: in.Reason, WrittenAt: in.WrittenAt,
+		out := successorRecordJSON{
+			VIPsByNewHolder: map[string][]string{}, Reason: in.Reason, WrittenAt: in.WrittenAt,
 		}
 		if in.Version > 0 {
-			out.Version = strconv.FormatUint(in.Version, 10)
+			out.HeartbeatResourceVersion = strconv.FormatUint(in.Version, 10)
 		}
 		for _, vip := range slices.Sorted(maps.Keys(in.Successors)) {
 			identity := *in.Successors[vip].holderIdentity()
-			out.Successors[identity] = append(out.Successors[identity], vip)
+			out.VIPsByNewHolder[identity] = append(out.VIPsByNewHolder[identity], vip)
 		}
 		wire[revoked.Epoch] = out
 	}
@@ -153,12 +153,12 @@ func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords Suc
 	}
 }
 
-// stillNeededForNode returns the records from a node's heartbeat Lease that must not be deleted yet. A record is needed
+// recordsStillNeededForNode returns the records from a node's heartbeat Lease that must not be deleted yet. A record is needed
 // until the holder Leases of its VIPs have been updated to name the new holders.
-func (s SuccessorRecords) stillNeededForNode(node string, leases map[string]HolderLease) SuccessorRecords {
+func (s SuccessorRecords) recordsStillNeededForNode(node string, leaseByVIP map[string]HolderLease) SuccessorRecords {
 	out := SuccessorRecords{}
-	for vip, lease := range leases {
-		for _, revoked := range s.revokedHolderChain(vip, lease) {
+	for vip, lease := range leaseByVIP {
+		for _, revoked := range s.replacedHoldersOfVIP(vip, lease) {
 			if revoked.Node == node {
 				out[revoked] = s[revoked]
 			}

@@ -92,7 +92,7 @@ func TestTimeLimitsOnASecondLink(t *testing.T) {
 	joinedAt := func(at float64) change { return inView(func(v *View) { v.JoinedAt = sec(at) }) }
 	drained := given(onSecondLink, holding, candidates("b"))
 	offLinkAt := func(at float64) change {
-		return inView(func(v *View) { v.UnreachableOnLinkAt[NodeLink{"b", theLink}] = sec(at) })
+		return inView(func(v *View) { v.HolderFoundUnreachableAt[NodeLink{"b", theLink}] = sec(at) })
 	}
 	checkSituations(t, []situation{
 		// macPropagationTime
@@ -137,7 +137,7 @@ func TestTimeLimitOfAStartWithoutAHeartbeat(t *testing.T) {
 			s.view.RenewedAt, s.view.WriteFailedAt = 0, sec(100)
 			s.firstDecisionAt = sec(at)
 			s.Inherit(InheritedVIPs{VIPs: []string{theVIP}})
-			s.joinIfReady(sec(100))
+			s.joinElectionIfReady(sec(100))
 		})
 	}
 	checkSituations(t, []situation{

@@ -10,7 +10,7 @@ const clockTolerancePercent = 10
 
 // timingLowerBound is the minimum for one field of Timing, computed from the other fields.
 type timingLowerBound struct {
-	field           string
+	fieldName       string
 	actual, minimum time.Duration
 	riskIfShorter   string
 }
@@ -21,7 +21,7 @@ func (t Timing) Validate() error {
 	for _, rule := range t.lowerBounds() {
 		if rule.actual <= 0 || rule.actual < rule.minimum {
 			return fmt.Errorf("%s is %v, but must be positive and at least %v. Otherwise %s",
-				rule.field, rule.actual, rule.minimum, rule.riskIfShorter)
+				rule.fieldName, rule.actual, rule.minimum, rule.riskIfShorter)
 		}
 	}
 	return nil
