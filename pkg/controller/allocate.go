@@ -16,29 +16,29 @@ import (
 // object or adds the requester to the existing object. If a write fails, the allocator keeps the addresses reserved for
 // this requester until the next attempt.
 func (c *Controller) allocateMissingAddresses(
-	ctx context.Context, b vipBinding, r *ipam.Request,
+	ctx context.Context, contribution vipContribution, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {
 	allocations, failures := c.allocator.Allocate(r)
 	for _, allocation := range allocations {
-		vip, err := c.createOrJoinVIP(ctx, b, allocation)
+		vip, err := c.createVIPOrAddRequester(ctx, contribution, allocation)
 		if err != nil {
 			return nil, nil, err
 		}
 		vips = append(vips, vip)
-		c.warnIfNotShared(r, allocation)
-		c.metrics.allocations.WithLabelValues(ipam.ResultAllocated, string(allocation.Family)).Inc()
+		c.warnIfAddressSharingFailed(r, allocation)
+		c.metrics.allocationAttempts.WithLabelValues(ipam.ResultAllocated, string(allocation.Family)).Inc()
 	}
 	for _, f := range failures {
-		c.metrics.allocations.WithLabelValues(f.Result, string(f.Family)).Inc()
+		c.metrics.allocationAttempts.WithLabelValues(f.Result, string(f.Family)).Inc()
 	}
 	return vips, failures, nil
 }
 
-// createOrJoinVIP creates the VIP object of an address, which is the step that allocates the address. If the object is
+// createVIPOrAddRequester creates the VIP object of an address, which is the step that allocates the address. If the object is
 // already in the cache, the requester is added to it instead. If the object exists but is not cached yet, the creation
 // fails, and the reconcile is retried after the allocator has learned of the object.
-func (c *Controller) createOrJoinVIP(
-	ctx context.Context, b vipBinding, allocation ipam.Allocation,
+func (c *Controller) createVIPOrAddRequester(
+	ctx context.Context, contribution vipContribution, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {
 	name := viprequest.VIPName(allocation.Address)
 	stored, exists := c.cachedVIP(name)
@@ -49,22 +49,22 @@ func (c *Controller) createOrJoinVIP(
 			Name: name, Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy},
 		}}
 		vip.Spec.Pool = allocation.Pool
-		vip.Spec, _ = c.desiredVIPSpec(b, vip, allocation.Address)
+		vip.Spec, _ = c.desiredVIPSpec(contribution, vip, allocation.Address)
 		stored, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
 			metav1.CreateOptions{})
-		c.expectations.recordVIPWriteOutcome(name, err)
+		c.unobservedWrites.recordVIPWriteOutcome(name, err)
 		if err == nil {
-			c.expectations.recordWrite(b.requester, resourceVIPs, stored.ResourceVersion)
+			c.unobservedWrites.recordWrite(contribution.requester, resourceVIPs, stored.ResourceVersion)
 		}
-	case allocation.MayJoin && stored.DeletionTimestamp == nil && b.whyCannotJoinVIP(stored) == "":
-		stored, _, err = c.syncVIP(ctx, b, stored)
+	case allocation.MayJoin && stored.DeletionTimestamp == nil && contribution.whyCannotUseExistingVIP(stored) == "":
+		stored, _, err = c.syncVIPSpec(ctx, contribution, stored)
 	default:
 		err = errStaleCache // the allocator chose the address before it learned of this VIP object
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create VIP %s for %s: %w", name, b.requester, err)
+		return nil, fmt.Errorf("create VIP %s for %s: %w", name, contribution.requester, err)
 	}
 	klog.FromContext(ctx).Info("Allocated address", "address", allocation.Address,
-		"pool", allocation.Pool, "for", b.requester)
+		"pool", allocation.Pool, "for", contribution.requester)
 	return stored, nil
 }

@@ -86,10 +86,10 @@ func (b *bench) holds(name string, addr netip.Addr) {
 	}
 	vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: viprequest.VIPName(addr), UID: types.UID(addr.String()),
 		Labels: map[string]string{v1alpha1.LabelManagedBy: v1alpha1.ManagedBy}}}
-	vip.Spec, _ = b.desiredVIPSpec(serviceBinding(request, &ipam.Request{Requester: ipam.Service(serviceKey(svc))}), vip, addr)
+	vip.Spec, _ = b.desiredVIPSpec(vipContributionOfService(request, &ipam.Request{Requester: ipam.Service(serviceKey(svc))}), vip, addr)
 	svc.Status.LoadBalancer.Ingress = b.ingressForVIPs(svc, []*v1alpha1.VIP{vip})
 	_ = b.services.Add(svc)
-	_ = b.vipIndex.Add(vip)
+	_ = b.vipIndexer.Add(vip)
 	b.vipChanged(nil, vip)
 	b.serviceChanged(nil, svc)
 }
@@ -117,7 +117,7 @@ func (b *bench) cycle(name string) {
 	if err := b.reconcileVIP(ctx, vip.Name); err != nil {
 		b.Fatal(err)
 	}
-	_ = b.vipIndex.Delete(vip)
+	_ = b.vipIndexer.Delete(vip)
 	b.vipDeleted(vip)
 	b.core.ClearActions()
 	b.fairlead.ClearActions()
@@ -138,7 +138,7 @@ func (b *bench) event(ctx context.Context, old *v1alpha1.VIP) *v1alpha1.VIP {
 		b.Fatalf("%d VIPs, error %v", len(list.Items), err)
 	}
 	vip := &list.Items[0]
-	_ = b.vipIndex.Add(vip)
+	_ = b.vipIndexer.Add(vip)
 	b.vipChanged(old, vip)
 	return vip
 }

@@ -14,17 +14,17 @@ import (
 // which a pool can allocate an address from a new Service CIDR.
 const serviceCIDRPollInterval = time.Minute
 
-// syncServiceCIDRsAndAPIAddresses reads the Service CIDRs and API server addresses, and queues the task that excludes
+// syncServiceCIDRsAndAPIServerIPs reads the Service CIDRs and API server addresses, and queues the task that excludes
 // them from the pools.
-func (c *Controller) syncServiceCIDRsAndAPIAddresses(ctx context.Context) {
+func (c *Controller) syncServiceCIDRsAndAPIServerIPs(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	c.nodeCache.waitForBGPPeers(ctx)
+	c.nodeNetworkCache.waitForBGPPeerCacheSync(ctx)
 	if addresses, err := kube.ReadClusterAddresses(ctx, c.config.Core); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the cluster's Service CIDRs and API server addresses, will retry. "+
 			"Check that ClusterRole fairlead-controller is from this release")
 	} else {
-		c.clusterRanges.SetAddresses(addresses)
+		c.clusterInternalIPRanges.SetAddresses(addresses)
 	}
-	c.poolQueue.Add(poolTask{syncNodes: true})
+	c.poolQueue.Add(poolQueueItem{syncNodeAddresses: true})
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// whyEgressIsDenied explains why the pods of a frontend may not use the VIP as the source IP of outgoing connections.
+// whyEgressFromVIPIsDenied explains why the pods of a frontend may not use the VIP as the source IP of outgoing connections.
 // It returns "" if they may. If the pool was deleted, a Service that already used the VIP in this way may go on.
-func whyEgressIsDenied(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
+func whyEgressFromVIPIsDenied(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previousFrontends []v1alpha1.Frontend) string {
 	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
 	conflict := compat.Of(&f).Incompatibility(compat.Egress)
 	switch {
 	case f.Egress == nil:
 		return ""
-	case pool == nil && !slices.ContainsFunc(previous, func(old v1alpha1.Frontend) bool { return old.Egress != nil }):
+	case pool == nil && !slices.ContainsFunc(previousFrontends, func(old v1alpha1.Frontend) bool { return old.Egress != nil }):
 		return effect + "the address is not in any VIPPool. Add it to a VIPPool with spec.allowEgress"
 	case pool != nil && !pool.Spec.AllowEgress:
 		return fmt.Sprintf(effect+"VIPPool %q does not allow egress. Ask the pool's administrator to set spec.allowEgress", pool.Name)

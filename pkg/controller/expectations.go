@@ -18,111 +18,112 @@ import (
 // based on an old version.
 const maxCacheLag = time.Minute
 
-// These are the resources whose writes writeExpectations tracks.
+// These are the resources whose writes unobservedWriteTracker tracks.
 const (
 	resourceServices = "services"
 	resourceVIPs     = "vips"
 )
 
-// writeExpectations tracks the controller's writes until their watch events arrive. The writes are grouped by
+// unobservedWriteTracker tracks the controller's writes until their watch events arrive. The writes are grouped by
 // requester: the Service, ConfigMap or reservation that was being reconciled. Without this, a reconcile could miss the
 // writes of the previous one, and allocate a second address or repeat a write.
 //
 // Kubernetes' own controllers wait until the informer's store has the write (KEP-5647). This controller waits until its
 // event handlers have run, because they tell the allocator which addresses are in use.
-type writeExpectations struct {
+type unobservedWriteTracker struct {
 	now func() time.Time
-	// storeByResource has the informer's store of each resource. It is filled before the informers start.
-	storeByResource map[string]cache.Store
+	// informerStoreByResource has the informer's store of each resource. It is filled before the informers start.
+	informerStoreByResource map[string]cache.Store
 
 	mu sync.Mutex
 	// observedVersionByResource holds the highest resourceVersion that an event handler has seen for each resource.
 	observedVersionByResource map[string]string
-	// lastVIPWriteVersion is the resourceVersion of the controller's last write of a VIP.
-	lastVIPWriteVersion         string
-	unobservedWritesByRequester map[ipam.Requester][]expectedWrite
+	// lastWrittenVIPResourceVersion is the resourceVersion of the controller's last write of a VIP.
+	lastWrittenVIPResourceVersion string
+	unobservedWritesByRequester   map[ipam.Requester][]unobservedWrite
 	// vipsWithUnknownWriteOutcome has the names of the VIP objects for which a write failed with an unknown outcome. The
 	// cached object may then be outdated, so the next reconcile writes it even if it looks correct. That write fails
 	// with a conflict unless the cached version is the current one.
 	vipsWithUnknownWriteOutcome map[string]bool
 }
 
-type expectedWrite struct {
-	resource, version string
-	writtenAt         time.Time
+type unobservedWrite struct {
+	resource, resourceVersion string
+	writtenAt                 time.Time
 }
 
-func newWriteExpectations(now func() time.Time) *writeExpectations {
-	return &writeExpectations{now: now, observedVersionByResource: map[string]string{}, unobservedWritesByRequester: map[ipam.Requester][]expectedWrite{},
+func newUnobservedWriteTracker(now func() time.Time) *unobservedWriteTracker {
+	return &unobservedWriteTracker{now: now, observedVersionByResource: map[string]string{},
+		unobservedWritesByRequester: map[ipam.Requester][]unobservedWrite{},
 		vipsWithUnknownWriteOutcome: map[string]bool{}}
 }
 
 // recordWrite records the resourceVersion of an object that the controller has just written. The next reconcile of r
 // waits until the watch has delivered that version.
-func (w *writeExpectations) recordWrite(r ipam.Requester, resource, version string) {
+func (w *unobservedWriteTracker) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.rewindAfterEtcdRestore(resource)
-	w.unobservedWritesByRequester[r] = append(w.unobservedWritesByRequester[r], expectedWrite{resource, version, w.now()})
-	if resource == resourceVIPs && isOlderVersion(w.lastVIPWriteVersion, version) {
-		w.lastVIPWriteVersion = version
+	w.lowerObservedVersionIfEtcdRestored(resource)
+	w.unobservedWritesByRequester[r] = append(w.unobservedWritesByRequester[r], unobservedWrite{resource, version, w.now()})
+	if resource == resourceVIPs && isOlderResourceVersion(w.lastWrittenVIPResourceVersion, version) {
+		w.lastWrittenVIPResourceVersion = version
 	}
 }
 
-// vipEventsTimeout is how long a reconcile waits for the watch events of recently written VIPs. If it is too short, a
+// vipWatchEventTimeout is how long a reconcile waits for the watch events of recently written VIPs. If it is too short, a
 // Service may not see a VIP that it should share, and get a separate address. If it is too long, a missing event stalls
 // all workers.
-const vipEventsTimeout = time.Second
+const vipWatchEventTimeout = time.Second
 
-// waitForVIPEvents waits until the allocator has seen all VIP objects that the controller has written so far, which
+// waitUntilVIPWritesObserved waits until the allocator has seen all VIP objects that the controller has written so far, which
 // usually takes milliseconds. Without the wait, a Service that should share the address of another Service could miss
 // that Service's new VIP.
-func (w *writeExpectations) waitForVIPEvents() {
+func (w *unobservedWriteTracker) waitUntilVIPWritesObserved() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	newest := w.lastVIPWriteVersion
+	newest := w.lastWrittenVIPResourceVersion
 	began := time.Now()
-	for isOlderVersion(w.observedVersionByResource[resourceVIPs], newest) && time.Since(began) < vipEventsTimeout {
+	for isOlderResourceVersion(w.observedVersionByResource[resourceVIPs], newest) && time.Since(began) < vipWatchEventTimeout {
 		w.mu.Unlock()
 		time.Sleep(time.Millisecond)
 		w.mu.Lock()
 	}
-	if w.lastVIPWriteVersion == newest {
+	if w.lastWrittenVIPResourceVersion == newest {
 		// Do not wait for this write a second time. If etcd was restored from a backup, its event never comes.
-		w.lastVIPWriteVersion = ""
+		w.lastWrittenVIPResourceVersion = ""
 	}
 }
 
-// observeEvent records that an event handler has seen an object with the given resourceVersion.
-func (w *writeExpectations) observeEvent(resource, version string) {
+// recordObservedResourceVersion records that an event handler has seen an object with the given resourceVersion.
+func (w *unobservedWriteTracker) recordObservedResourceVersion(resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if isOlderVersion(w.observedVersionByResource[resource], version) {
+	if isOlderResourceVersion(w.observedVersionByResource[resource], version) {
 		w.observedVersionByResource[resource] = version
 	}
-	w.rewindAfterEtcdRestore(resource)
+	w.lowerObservedVersionIfEtcdRestored(resource)
 }
 
-// rewindAfterEtcdRestore lowers the observed resourceVersion to that of the informer's store, if the store's is older.
+// lowerObservedVersionIfEtcdRestored lowers the observed resourceVersion to that of the informer's store, if the store's is older.
 // That happens only when etcd was restored from a backup. New writes then get low resourceVersions, and would wrongly
 // count as already observed. The caller must hold w.mu.
-func (w *writeExpectations) rewindAfterEtcdRestore(resource string) {
-	store, known := w.storeByResource[resource]
+func (w *unobservedWriteTracker) lowerObservedVersionIfEtcdRestored(resource string) {
+	store, known := w.informerStoreByResource[resource]
 	if !known {
 		return
 	}
-	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlderVersion(listed, w.observedVersionByResource[resource]) {
+	if listed := store.LastStoreSyncResourceVersion(); listed != "" && isOlderResourceVersion(listed, w.observedVersionByResource[resource]) {
 		w.observedVersionByResource[resource] = listed
 	}
 }
 
 // checkWritesObserved returns errStaleCache until the watch has delivered all writes that the controller made for r, or
 // until those writes are older than maxCacheLag.
-func (w *writeExpectations) checkWritesObserved(r ipam.Requester) error {
+func (w *unobservedWriteTracker) checkWritesObserved(r ipam.Requester) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, write := range w.unobservedWritesByRequester[r] {
-		if isOlderVersion(w.observedVersionByResource[write.resource], write.version) && w.now().Sub(write.writtenAt) < maxCacheLag {
+		if isOlderResourceVersion(w.observedVersionByResource[write.resource], write.resourceVersion) && w.now().Sub(write.writtenAt) < maxCacheLag {
 			return errStaleCache
 		}
 	}
@@ -130,32 +131,32 @@ func (w *writeExpectations) checkWritesObserved(r ipam.Requester) error {
 	return nil
 }
 
-// isOlderVersion reports whether the first resourceVersion is older than the second. An empty version is older than any
+// isOlderResourceVersion reports whether the first resourceVersion is older than the second. An empty version is older than any
 // other.
-func isOlderVersion(version, than string) bool {
+func isOlderResourceVersion(version, other string) bool {
 	if version == "" {
-		return than != ""
+		return other != ""
 	}
-	order, err := resourceversion.CompareResourceVersion(version, than)
+	order, err := resourceversion.CompareResourceVersion(version, other)
 	return err == nil && order < 0
 }
 
 // recordVIPWriteOutcome records whether the outcome of a write of a VIP object is known. A 4xx status proves that
 // nothing was written. After any other error, the write may have succeeded.
-func (w *writeExpectations) recordVIPWriteOutcome(vip string, err error) {
+func (w *unobservedWriteTracker) recordVIPWriteOutcome(vipName string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var status apierrors.APIStatus
 	switch {
 	case err == nil, apierrors.IsNotFound(err):
-		delete(w.vipsWithUnknownWriteOutcome, vip)
+		delete(w.vipsWithUnknownWriteOutcome, vipName)
 	case !errors.As(err, &status) || status.Status().Code/100 != 4:
-		w.vipsWithUnknownWriteOutcome[vip] = true
+		w.vipsWithUnknownWriteOutcome[vipName] = true
 	}
 }
 
-func (w *writeExpectations) hasUnknownWriteOutcome(vip string) bool {
+func (w *unobservedWriteTracker) hasUnknownWriteOutcome(vipName string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.vipsWithUnknownWriteOutcome[vip]
+	return w.vipsWithUnknownWriteOutcome[vipName]
 }

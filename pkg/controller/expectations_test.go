@@ -37,12 +37,12 @@ func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
 }
 
 func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
-	writes, r := newWriteExpectations(time.Now), ipam.Reservation("first")
+	writes, r := newUnobservedWriteTracker(time.Now), ipam.Reservation("first")
 	writes.recordWrite(r, resourceVIPs, "7")
 	if err := writes.checkWritesObserved(r); !errors.Is(err, errStaleCache) {
 		t.Errorf("before any event: %v, want %v", err, errStaleCache)
 	}
-	writes.observeEvent(resourceVIPs, "7")
+	writes.recordObservedResourceVersion(resourceVIPs, "7")
 	if err := writes.checkWritesObserved(r); err != nil {
 		t.Errorf("after the event: %v", err)
 	}
@@ -50,19 +50,19 @@ func TestTheFirstWriteOfAClusterIsWaitedFor(t *testing.T) {
 
 func TestWritesAreAwaitedAfterVersionsWentBack(t *testing.T) {
 	store := cache.NewStore(cache.MetaNamespaceKeyFunc)
-	w := newWriteExpectations(time.Now)
-	w.storeByResource = map[string]cache.Store{resourceVIPs: store}
+	w := newUnobservedWriteTracker(time.Now)
+	w.informerStoreByResource = map[string]cache.Store{resourceVIPs: store}
 	r := ipam.Reservation("a")
 	store.Replace(nil, "900")
-	w.observeEvent(resourceVIPs, "900")
+	w.recordObservedResourceVersion(resourceVIPs, "900")
 	store.Replace(nil, "100")
-	w.observeEvent(resourceVIPs, "900") // the deletion of an object that is younger than the backup
+	w.recordObservedResourceVersion(resourceVIPs, "900") // the deletion of an object that is younger than the backup
 	w.recordWrite(r, resourceVIPs, "101")
 	if w.checkWritesObserved(r) == nil {
 		t.Error("a write counts as seen before its event")
 	}
 	store.Bookmark("101")
-	w.observeEvent(resourceVIPs, "101")
+	w.recordObservedResourceVersion(resourceVIPs, "101")
 	if err := w.checkWritesObserved(r); err != nil {
 		t.Errorf("after its event: %v", err)
 	}

@@ -27,10 +27,10 @@ func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
 // externalIPWarnings returns a warning if spec.externalIPs of a Service contains an address of a pool, because Fairlead
 // does not announce that field. The warning explains how to request the address instead. There is no warning if the
 // Service already has the VIP of the address, or if a ConfigMap opens all ports of the address for kube-proxy.
-func (c *Controller) externalIPWarnings(svc *corev1.Service, own []*v1alpha1.VIP) []string {
+func (c *Controller) externalIPWarnings(svc *corev1.Service, currentVIPs []*v1alpha1.VIP) []string {
 	for _, addr := range externalIPs(svc) {
 		pool := c.allocator.PoolFor(svc.Namespace, addr)
-		has := slices.ContainsFunc(own, func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(addr) })
+		has := slices.ContainsFunc(currentVIPs, func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(addr) })
 		vip, exists := c.cachedVIP(viprequest.VIPName(addr))
 		open := exists && slices.ContainsFunc(vip.Spec.Owners, func(o v1alpha1.Owner) bool { return o.OpenPorts })
 		if pool == "" || has || open {
@@ -46,25 +46,25 @@ func (c *Controller) externalIPWarnings(svc *corev1.Service, own []*v1alpha1.VIP
 	return nil
 }
 
-// warnOfExternalIPs records the warning about spec.externalIPs as an event, once. It is for Services that Fairlead does
+// recordExternalIPWarningEvent records the warning about spec.externalIPs as an event, once. It is for Services that Fairlead does
 // not serve, which have no Allocated condition to show the warning. svc is nil if the Service was deleted.
-func (c *Controller) warnOfExternalIPs(key types.NamespacedName, svc *corev1.Service) {
+func (c *Controller) recordExternalIPWarningEvent(key types.NamespacedName, svc *corev1.Service) {
 	var notices []string
 	if svc != nil {
 		notices = c.externalIPWarnings(svc, nil)
 	}
 	if len(notices) == 0 {
-		c.externalIPWarningByService.Delete(key)
+		c.lastExternalIPWarningByService.Delete(key)
 		return
 	}
-	if last, _ := c.externalIPWarningByService.Swap(key, notices[0]); last != notices[0] {
+	if last, _ := c.lastExternalIPWarningByService.Swap(key, notices[0]); last != notices[0] {
 		c.config.Recorder.Event(svc, corev1.EventTypeWarning, ReasonExternalIP, notices[0])
 	}
 }
 
 // enqueueServicesWithExternalIPs queues the Services with externalIPs after pools changed.
 func (c *Controller) enqueueServicesWithExternalIPs() {
-	for _, object := range c.serviceIndex.List() {
+	for _, object := range c.serviceIndexer.List() {
 		if svc, ok := object.(*corev1.Service); ok && len(svc.Spec.ExternalIPs) > 0 {
 			c.serviceQueue.Add(serviceKey(svc))
 		}

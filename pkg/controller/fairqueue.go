@@ -2,36 +2,36 @@ package controller
 
 import "k8s.io/apimachinery/pkg/types"
 
-// fairQueue is a queue in which namespaces take turns. Otherwise a tenant with thousands of changed
-// Services would delay the Services of all others. A fairQueue implements workqueue.Queue.
-type fairQueue struct {
+// namespaceRoundRobinQueue is a queue in which namespaces take turns. Otherwise a tenant with thousands of changed
+// Services would delay the Services of all others. A namespaceRoundRobinQueue implements workqueue.Queue.
+type namespaceRoundRobinQueue struct {
 	itemsByNamespace map[string][]types.NamespacedName
 	// namespaceOrder lists the namespaces that have items, in the order in which Pop serves them.
 	namespaceOrder []string
-	count          int
+	itemCount      int
 }
 
-func newFairQueue() *fairQueue {
-	return &fairQueue{itemsByNamespace: map[string][]types.NamespacedName{}}
+func newNamespaceRoundRobinQueue() *namespaceRoundRobinQueue {
+	return &namespaceRoundRobinQueue{itemsByNamespace: map[string][]types.NamespacedName{}}
 }
 
 // Touch implements workqueue.Queue. Adding an item again does not change its position.
-func (q *fairQueue) Touch(types.NamespacedName) {}
+func (q *namespaceRoundRobinQueue) Touch(types.NamespacedName) {}
 
 // Len implements workqueue.Queue.
-func (q *fairQueue) Len() int { return q.count }
+func (q *namespaceRoundRobinQueue) Len() int { return q.itemCount }
 
 // Push implements workqueue.Queue.
-func (q *fairQueue) Push(item types.NamespacedName) {
+func (q *namespaceRoundRobinQueue) Push(item types.NamespacedName) {
 	if len(q.itemsByNamespace[item.Namespace]) == 0 {
 		q.namespaceOrder = append(q.namespaceOrder, item.Namespace)
 	}
 	q.itemsByNamespace[item.Namespace] = append(q.itemsByNamespace[item.Namespace], item)
-	q.count++
+	q.itemCount++
 }
 
 // Pop implements workqueue.Queue.
-func (q *fairQueue) Pop() types.NamespacedName {
+func (q *namespaceRoundRobinQueue) Pop() types.NamespacedName {
 	namespace := q.namespaceOrder[0]
 	item := q.itemsByNamespace[namespace][0]
 	rest := q.itemsByNamespace[namespace][1:]
@@ -42,6 +42,6 @@ func (q *fairQueue) Pop() types.NamespacedName {
 	} else {
 		delete(q.itemsByNamespace, namespace)
 	}
-	q.count--
+	q.itemCount--
 	return item
 }

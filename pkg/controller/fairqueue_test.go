@@ -8,7 +8,7 @@ import (
 )
 
 func TestNamespacesTakeTurns(t *testing.T) {
-	q := newFairQueue()
+	q := newNamespaceRoundRobinQueue()
 	for _, item := range []types.NamespacedName{{Namespace: "a", Name: "1"}, {Namespace: "a", Name: "2"}, {Namespace: "a", Name: "3"},
 		{Namespace: "b", Name: "4"}, {Namespace: "b", Name: "5"}, {Namespace: "c", Name: "6"}} {
 		q.Push(item)

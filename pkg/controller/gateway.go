@@ -8,9 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// gatewayForFamilyOf picks, from a pool's spec.gateways, the router that has the same IP family as the VIP. It returns
+// gatewayWithSameFamilyAsVIP picks, from a pool's spec.gateways, the router that has the same IP family as the VIP. It returns
 // "" if there is none.
-func gatewayForFamilyOf(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alpha1.GatewayAddress {
+func gatewayWithSameFamilyAsVIP(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddress) v1alpha1.GatewayAddress {
 	// Ignore the error: a VIP object that reserves an address may not have one yet.
 	addr, _ := netip.ParseAddr(vip.Address)
 	for _, gateway := range gateways {
@@ -23,7 +23,7 @@ func gatewayForFamilyOf(vip *v1alpha1.VIPSpec, gateways []v1alpha1.GatewayAddres
 
 // missingGatewayWarnings returns a warning for each IP family that has addresses in a pool but no router in the pool's
 // spec.gateways. A pool without spec.gateways gets no warning. Only speakers can check whether a router is reachable.
-func missingGatewayWarnings(spec *v1alpha1.VIPPoolSpec) (problems []string) {
+func missingGatewayWarnings(spec *v1alpha1.VIPPoolSpec) (warnings []string) {
 	served := map[iprange.Family]bool{}
 	for _, gateway := range spec.Gateways {
 		router, _, err := gateway.Parse()
@@ -37,9 +37,9 @@ func missingGatewayWarnings(spec *v1alpha1.VIPPoolSpec) (problems []string) {
 	addresses, _ := iprange.Parse(spec.Addresses)
 	for _, family := range []iprange.Family{iprange.IPv4, iprange.IPv6} {
 		if len(served) > 0 && !served[family] && addresses.Capacity(family).Sign() > 0 {
-			problems = append(problems, fmt.Sprintf("spec.gateways has no %s gateway, so replies from these VIPs use the nodes' normal routing "+
+			warnings = append(warnings, fmt.Sprintf("spec.gateways has no %s gateway, so replies from these VIPs use the nodes' normal routing "+
 				"table. If clients in other subnets get no replies, add a gateway of that IP family", family))
 		}
 	}
-	return problems
+	return warnings
 }

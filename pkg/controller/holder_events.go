@@ -9,10 +9,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// recordHolderEvents records an event on the VIP's Services that names the node that holds the VIP, so that kubectl
+// recordAnnouncingNodeEvents records an event on the VIP's Services that names the node that holds the VIP, so that kubectl
 // describe service shows the node. If the VIP moved to another node, all its Services get the event. If it did not
 // move, only newly added Services do. old may be nil.
-func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
+func (c *Controller) recordAnnouncingNodeEvents(old, vip *v1alpha1.VIP) {
 	if old == nil || vip.Status.Node == "" || !c.isLeader.Load() {
 		return
 	}
@@ -29,18 +29,18 @@ func (c *Controller) recordHolderEvents(old, vip *v1alpha1.VIP) {
 		}
 		told[key] = true
 		if svc, exists := c.cachedService(key.String()); exists {
-			c.config.Recorder.Event(svc, corev1.EventTypeNormal, v1alpha1.VIPReasonAnnounced, describeHolder(old.Status.Node, vip))
+			c.config.Recorder.Event(svc, corev1.EventTypeNormal, v1alpha1.VIPReasonAnnounced, describeAnnouncingNode(old.Status.Node, vip))
 		}
 	}
 }
 
-func describeHolder(previous string, vip *v1alpha1.VIP) string {
+func describeAnnouncingNode(previousNode string, vip *v1alpha1.VIP) string {
 	switch node := vip.Status.Node; {
 	case node == v1alpha1.BGPNode:
 		return vip.Spec.Address + " is announced by BGP"
-	case previous == "", previous == node, previous == v1alpha1.BGPNode:
+	case previousNode == "", previousNode == node, previousNode == v1alpha1.BGPNode:
 		return fmt.Sprintf("node %s holds %s", node, vip.Spec.Address)
 	default:
-		return fmt.Sprintf("node %s holds %s, which moved from node %s", node, vip.Spec.Address, previous)
+		return fmt.Sprintf("node %s holds %s, which moved from node %s", node, vip.Spec.Address, previousNode)
 	}
 }

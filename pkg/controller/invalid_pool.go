@@ -12,7 +12,7 @@ import (
 // replaceInvalidPoolSettings keeps a port working while its pool has invalid settings. It replaces each invalid value
 // that the frontend inherited from the pool with the value that the VIP has stored for the same port. It returns false
 // if there are no usable stored values. The caller must then keep the port closed until the pool is corrected.
-func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, stored []v1alpha1.Frontend) bool {
+func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, storedFrontends []v1alpha1.Frontend) (usable bool) {
 	if pool == nil {
 		return true
 	}
@@ -25,11 +25,11 @@ func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, st
 	if invalid == (ipam.InvalidSettings{}) {
 		return true
 	}
-	at := slices.IndexFunc(stored, func(old v1alpha1.Frontend) bool { return old.Overlaps(f) && !viprequest.IsClosed(old) })
+	at := slices.IndexFunc(storedFrontends, func(old v1alpha1.Frontend) bool { return old.Overlaps(f) && !viprequest.IsClosed(old) })
 	if at < 0 {
 		return false
 	}
-	old := stored[at]
+	old := storedFrontends[at]
 	oldCheck := cmp.Or(old.HealthCheck, &v1alpha1.HealthCheck{})
 	if invalid.LastResort != nil {
 		f.HealthCheck.LastResort = oldCheck.LastResort
@@ -43,7 +43,7 @@ func replaceInvalidPoolSettings(f *v1alpha1.Frontend, pool *v1alpha1.VIPPool, st
 		f.Backends.Addresses, f.Backends.NodeSelector = old.Backends.Addresses, old.Backends.NodeSelector
 	case old.Backends == nil || old.Backends.Kind == v1alpha1.BackendStatic || allowsBackendKind(pool, old.Backends.Kind):
 		f.Backends = old.Backends
-		f.Forwarding = cmp.Or(f.Forwarding, defaultForwarding(*f, pool))
+		f.Forwarding = cmp.Or(f.Forwarding, defaultForwardingMode(*f, pool))
 	default:
 		// Do not reuse the stored backends. The Service may have chosen them itself, and the pool no longer allows that
 		// kind of backend.

@@ -22,7 +22,7 @@ func (c *Controller) runLeaderElection(ctx context.Context) error {
 	working := make(chan struct{}, 1)
 	electionCtx, stopLeading := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLeading()
-	elector, err := c.newElector(leaderelection.LeaderCallbacks{
+	elector, err := c.newLeaderElector(leaderelection.LeaderCallbacks{
 		OnStartedLeading: func(elected context.Context) {
 			select {
 			case working <- struct{}{}:
@@ -61,7 +61,7 @@ func (c *Controller) runLeaderElection(ctx context.Context) error {
 	return err
 }
 
-func (c *Controller) newElector(
+func (c *Controller) newLeaderElector(
 	callbacks leaderelection.LeaderCallbacks,
 ) (*leaderelection.LeaderElector, error) {
 	e := c.config.Election

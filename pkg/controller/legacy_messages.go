@@ -8,18 +8,20 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// legacyMessages keeps an upgrade from rewriting the status of every healthy Service only to change the wording of its
+// oldConditionWordingPreserver keeps an upgrade from rewriting the status of every healthy Service only to change the wording of its
 // Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
-type legacyMessages struct {
-	// newWordingByService holds, for each Service whose condition has the old wording, the first message that this
+type oldConditionWordingPreserver struct {
+	// rewordedMessageByService holds, for each Service whose condition has the old wording, the first message that this
 	// process computed in the new wording. If a later message differs from it, the content has changed, and the
 	// condition must be rewritten.
-	newWordingByService sync.Map
+	rewordedMessageByService sync.Map
 }
 
-// keepIfOnlyReworded avoids a status write that would only change the wording. If the stored condition has a message in
+// keepStoredMessageIfOnlyReworded avoids a status write that would only change the wording. If the stored condition has a message in
 // the old format with the same content, that message is copied to the wanted condition. Both conditions may be nil.
-func (r *legacyMessages) keepIfOnlyReworded(service types.NamespacedName, stored, wanted *metav1.Condition) {
+func (r *oldConditionWordingPreserver) keepStoredMessageIfOnlyReworded(
+	service types.NamespacedName, stored, wanted *metav1.Condition,
+) {
 	if stored == nil || wanted == nil || stored.Reason != ReasonAllocated || wanted.Reason != ReasonAllocated {
 		r.forget(service)
 		return
@@ -29,9 +31,11 @@ func (r *legacyMessages) keepIfOnlyReworded(service types.NamespacedName, stored
 		r.forget(service)
 		return
 	}
-	if first, _ := r.newWordingByService.LoadOrStore(service, wanted.Message); first == wanted.Message {
+	if first, _ := r.rewordedMessageByService.LoadOrStore(service, wanted.Message); first == wanted.Message {
 		wanted.Message = stored.Message
 	}
 }
 
-func (r *legacyMessages) forget(service types.NamespacedName) { r.newWordingByService.Delete(service) }
+func (r *oldConditionWordingPreserver) forget(service types.NamespacedName) {
+	r.rewordedMessageByService.Delete(service)
+}

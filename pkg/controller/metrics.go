@@ -11,21 +11,21 @@ import (
 )
 
 type metrics struct {
-	// allocations counts the attempts to allocate an address, by result and IP family.
-	allocations *prometheus.CounterVec
+	// allocationAttempts counts the attempts to allocate an address, by result and IP family.
+	allocationAttempts *prometheus.CounterVec
 	// reconcileDuration measures how long one reconcile takes, by work queue.
 	reconcileDuration *prometheus.HistogramVec
 	isLeader          prometheus.Gauge
-	queues            *kube.QueueMetrics
+	workQueueMetrics  *kube.QueueMetrics
 }
 
 // newMetrics creates and registers the metrics. The buckets of the reconcile duration range from 100 µs (a reconcile
 // with nothing to do) to 13 s.
 func newMetrics(
-	registry prometheus.Registerer, a *ipam.Allocator, problems func() float64,
+	registry prometheus.Registerer, a *ipam.Allocator, countConfigMapProblems func() float64,
 ) (*metrics, error) {
 	m := &metrics{
-		allocations: prometheus.NewCounterVec(prometheus.CounterOpts{
+		allocationAttempts: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_controller_allocations_total",
 			Help: "Address allocation attempts by IP family and result: allocated, exhausted, limited (by maxAddressesPerNamespace), " +
 				"no_pool, not_in_pool, taken, owned (the address belongs to a node or subnet) or invalid.",
@@ -47,35 +47,35 @@ func newMetrics(
 	configMapProblems := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_controller_configmap_problems",
 		Help: "Number of entries in VIP ConfigMaps that the controller cannot apply.",
-	}, problems)
+	}, countConfigMapProblems)
 	var errs []error
 	for _, c := range []prometheus.Collector{
-		m.allocations, m.reconcileDuration, m.isLeader, waiting, configMapProblems, newPoolCollector(a),
+		m.allocationAttempts, m.reconcileDuration, m.isLeader, waiting, configMapProblems, newPoolUsageCollector(a),
 	} {
 		errs = append(errs, registry.Register(c))
 	}
 	queues, err := kube.NewQueueMetrics(registry)
-	m.queues = queues
+	m.workQueueMetrics = queues
 	return m, errors.Join(append(errs, err)...)
 }
 
-// poolCollector exports the address counts of the pools at every scrape. Only the leader has counts.
-type poolCollector struct {
+// poolUsageCollector exports the address counts of the pools at every scrape. Only the leader has counts.
+type poolUsageCollector struct {
 	allocator *ipam.Allocator
 	desc      *prometheus.Desc
 }
 
-func newPoolCollector(a *ipam.Allocator) *poolCollector {
-	return &poolCollector{allocator: a, desc: prometheus.NewDesc("fairlead_pool_addresses",
+func newPoolUsageCollector(a *ipam.Allocator) *poolUsageCollector {
+	return &poolUsageCollector{allocator: a, desc: prometheus.NewDesc("fairlead_pool_addresses",
 		"Number of addresses in a VIPPool, by state: capacity, allocated or available.",
 		[]string{"pool", "family", "state"}, nil)}
 }
 
 // Describe implements prometheus.Collector.
-func (c *poolCollector) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
+func (c *poolUsageCollector) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
 
 // Collect implements prometheus.Collector. Metrics are floats, which round counts above 2^53.
-func (c *poolCollector) Collect(ch chan<- prometheus.Metric) {
+func (c *poolUsageCollector) Collect(ch chan<- prometheus.Metric) {
 	for name, families := range c.allocator.Usage() {
 		for family, u := range families {
 			for state, n := range map[string]*big.Int{

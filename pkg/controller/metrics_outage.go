@@ -15,27 +15,27 @@ import (
 const (
 	// reasonNoVIPStatusYet is the reason label for a VIP whose status no speaker has written yet.
 	reasonNoVIPStatusYet = "Unreported"
-	// reasonVIPMissingFromHolder is the reason label for a VIP whose status names a node, although no running speaker
+	// reasonVIPAssignedButNotBound is the reason label for a VIP whose status names a node, although no running speaker
 	// has the address.
-	reasonVIPMissingFromHolder = "Unconfirmed"
+	reasonVIPAssignedButNotBound = "Unconfirmed"
 )
 
 // outageCollector exports the VIPs in use that no node announces, and the Services without ready backends. The
 // controller exports them, because each speaker would otherwise repeat the same series.
 type outageCollector struct {
-	vips                                                                       cache.Store
-	isVIPMissingFromHolder                                                     func(*v1alpha1.VIP) bool
-	vipWithoutHolderDesc, serviceWithoutHolderDesc, serviceWithoutBackendsDesc *prometheus.Desc
+	vipStore                                                               cache.Store
+	isVIPAssignedButNotBound                                               func(*v1alpha1.VIP) bool
+	unannouncedVIPDesc, unannouncedServiceDesc, serviceWithoutBackendsDesc *prometheus.Desc
 }
 
-func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool) *outageCollector {
+func newOutageCollector(vips cache.Store, isAssignedButNotBound func(*v1alpha1.VIP) bool) *outageCollector {
 	return &outageCollector{
-		vips: vips, isVIPMissingFromHolder: isUnconfirmed,
-		vipWithoutHolderDesc: prometheus.NewDesc("fairlead_vip_without_holder",
+		vipStore: vips, isVIPAssignedButNotBound: isAssignedButNotBound,
+		unannouncedVIPDesc: prometheus.NewDesc("fairlead_vip_without_holder",
 			"1 for each VIP that is in use but not announced by any node. The reason label is taken from the VIP's Held condition. "+
 				"The reason Unconfirmed means that the VIP's status names a node, but no running speaker has the address.",
 			[]string{"vip", "reason"}, nil),
-		serviceWithoutHolderDesc: prometheus.NewDesc("fairlead_vip_without_holder_service",
+		unannouncedServiceDesc: prometheus.NewDesc("fairlead_vip_without_holder_service",
 			"1 for each Service whose VIP is not announced by any node.",
 			[]string{"vip", "service_namespace", "service_name"}, nil),
 		serviceWithoutBackendsDesc: prometheus.NewDesc("fairlead_vip_without_backends",
@@ -46,14 +46,14 @@ func newOutageCollector(vips cache.Store, isUnconfirmed func(*v1alpha1.VIP) bool
 
 // Describe implements prometheus.Collector.
 func (c *outageCollector) Describe(ch chan<- *prometheus.Desc) {
-	ch <- c.vipWithoutHolderDesc
-	ch <- c.serviceWithoutHolderDesc
+	ch <- c.unannouncedVIPDesc
+	ch <- c.unannouncedServiceDesc
 	ch <- c.serviceWithoutBackendsDesc
 }
 
 // Collect implements prometheus.Collector.
 func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
-	for _, object := range c.vips.List() {
+	for _, object := range c.vipStore.List() {
 		vip, ok := object.(*v1alpha1.VIP)
 		if !ok || vip.DeletionTimestamp != nil || !vip.Spec.InUse() {
 			continue
@@ -64,23 +64,23 @@ func (c *outageCollector) Collect(ch chan<- prometheus.Metric) {
 				ch <- prometheus.MustNewConstMetric(c.serviceWithoutBackendsDesc, prometheus.GaugeValue, 1, vip.Spec.Address, namespace, name)
 			}
 		}
-		if reason, lacks := c.noHolderReason(vip); lacks {
-			ch <- prometheus.MustNewConstMetric(c.vipWithoutHolderDesc, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
-			c.collectServicesWithoutHolder(ch, vip)
+		if reason, lacks := c.whyVIPIsUnannounced(vip); lacks {
+			ch <- prometheus.MustNewConstMetric(c.unannouncedVIPDesc, prometheus.GaugeValue, 1, vip.Spec.Address, reason)
+			c.collectServicesOfUnannouncedVIP(ch, vip)
 		}
 	}
 }
 
-func (c *outageCollector) collectServicesWithoutHolder(ch chan<- prometheus.Metric, vip *v1alpha1.VIP) {
+func (c *outageCollector) collectServicesOfUnannouncedVIP(ch chan<- prometheus.Metric, vip *v1alpha1.VIP) {
 	services := model.Map(vip.Spec.Frontends, func(f v1alpha1.Frontend) types.NamespacedName { return serviceRefKey(f.Service) })
 	for service := range model.SetOf(services) {
-		ch <- prometheus.MustNewConstMetric(c.serviceWithoutHolderDesc, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
+		ch <- prometheus.MustNewConstMetric(c.unannouncedServiceDesc, prometheus.GaugeValue, 1, vip.Spec.Address, service.Namespace, service.Name)
 	}
 }
 
-func (c *outageCollector) noHolderReason(vip *v1alpha1.VIP) (reason string, lacks bool) {
+func (c *outageCollector) whyVIPIsUnannounced(vip *v1alpha1.VIP) (reason string, isUnannounced bool) {
 	if vip.Status.Node != "" {
-		return reasonVIPMissingFromHolder, c.isVIPMissingFromHolder(vip)
+		return reasonVIPAssignedButNotBound, c.isVIPAssignedButNotBound(vip)
 	}
 	if held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld); held != nil {
 		return held.Reason, true

@@ -33,7 +33,7 @@ func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key ty
 		return err
 	case err == nil:
 		c.nextErrorReportTimeByService.Delete(key)
-		return c.clearPersistentError(ctx, svc)
+		return c.removeReconcileErrorCondition(ctx, svc)
 	case hasOnlyConflictErrors(err):
 		return err
 	}
@@ -43,10 +43,10 @@ func (c *Controller) reconcileServiceAndReportErrors(ctx context.Context, key ty
 		return err
 	}
 	c.nextErrorReportTimeByService.Store(key, now.Add(errorReportInterval))
-	return errors.Join(err, c.reportPersistentError(ctx, svc, err))
+	return errors.Join(err, c.reportRepeatedReconcileError(ctx, svc, err))
 }
 
-func (c *Controller) reportPersistentError(ctx context.Context, cached *corev1.Service, cause error) error {
+func (c *Controller) reportRepeatedReconcileError(ctx context.Context, cached *corev1.Service, cause error) error {
 	// Use a new timeout, because the failed reconcile may have used up the deadline of ctx.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout)
 	defer cancel()
@@ -61,7 +61,7 @@ func (c *Controller) reportPersistentError(ctx context.Context, cached *corev1.S
 	return c.patchServiceStatus(ctx, svc, nil, map[string]any{"conditions": svc.Status.Conditions})
 }
 
-func (c *Controller) clearPersistentError(ctx context.Context, cached *corev1.Service) error {
+func (c *Controller) removeReconcileErrorCondition(ctx context.Context, cached *corev1.Service) error {
 	if meta.FindStatusCondition(cached.Status.Conditions, viprequest.ConditionReconciled) == nil {
 		return nil
 	}

@@ -13,25 +13,25 @@ import (
 )
 
 // poolBGPWarnings returns a warning for each BGP setting of a pool that does not have the intended effect.
-func (c *Controller) poolBGPWarnings(object *v1alpha1.VIPPool) (problems []string) {
-	spec, networks := &object.Spec, c.nodeCache.knownSubnets()
+func (c *Controller) poolBGPWarnings(pool *v1alpha1.VIPPool) (warnings []string) {
+	spec, networks := &pool.Spec, c.nodeNetworkCache.knownNodeSubnets()
 	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
-		if unused := configuredBGPFields(spec); unused != "" {
-			problems = append(problems, fmt.Sprintf("the pool does not use BGP, so it ignores %s. Remove the setting, or add BGP to "+
+		if unused := joinConfiguredBGPFieldNames(spec); unused != "" {
+			warnings = append(warnings, fmt.Sprintf("the pool does not use BGP, so it ignores %s. Remove the setting, or add BGP to "+
 				"spec.announce", unused))
 		}
-		return problems
+		return warnings
 	}
 	missing := slices.DeleteFunc(slices.Clone(spec.BGPPeers), func(name string) bool {
-		_, err := c.nodeCache.bgpPeerLister.Get(name)
+		_, err := c.nodeNetworkCache.bgpPeerLister.Get(name)
 		return err == nil
 	})
 	if len(missing) > 0 {
-		problems = append(problems, fmt.Sprintf("BGPPeer %s in spec.bgpPeers does not exist. Correct the name, or create the BGPPeer",
+		warnings = append(warnings, fmt.Sprintf("BGPPeer %s in spec.bgpPeers does not exist. Correct the name, or create the BGPPeer",
 			strings.Join(missing, ", ")))
 	}
-	problems = append(problems, bgpPoolInNodeSubnetWarning(object, networks), whyAggregateRouteIsUnused(spec, networks))
-	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+	warnings = append(warnings, bgpPoolInNodeSubnetWarning(pool, networks), whyAggregateRouteIsUnused(spec, networks))
+	return slices.DeleteFunc(warnings, func(problem string) bool { return problem == "" })
 }
 
 // enqueuePoolsUsingBGPPeer queues a status write for the pools whose spec.bgpPeers lists a BGPPeer that was created or
@@ -41,13 +41,13 @@ func (c *Controller) enqueuePoolsUsingBGPPeer(peer *v1alpha1.BGPPeer) {
 	objects, _ := c.poolLister.List(labels.Everything())
 	for _, object := range objects {
 		if slices.Contains(object.Spec.BGPPeers, peer.Name) {
-			c.enqueuePoolStatus(object.Name)
+			c.enqueuePoolStatusUpdate(object.Name)
 		}
 	}
 }
 
-// configuredBGPFields lists the fields that are set in a pool and that only apply to BGP.
-func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
+// joinConfiguredBGPFieldNames lists the fields that are set in a pool and that only apply to BGP.
+func joinConfiguredBGPFieldNames(spec *v1alpha1.VIPPoolSpec) string {
 	var names []string
 	for name, isSet := range map[string]bool{
 		"spec.aggregate": spec.Aggregate != nil, "spec.bgpPeers": len(spec.BGPPeers) > 0,
@@ -67,7 +67,7 @@ func configuredBGPFields(spec *v1alpha1.VIPPoolSpec) string {
 // spec.aggregate. It returns "" if there are no such addresses. It checks only the first and last address of each
 // range, and the first address of each node subnet. That is enough: if any address of the pool is affected, at least
 // one of the checked addresses is affected too.
-func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Prefix) string {
+func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, subnetsOfNodes []netip.Prefix) string {
 	if spec.Aggregate == nil {
 		return ""
 	}
@@ -76,13 +76,13 @@ func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Pref
 	for _, r := range addresses.Ranges() {
 		edges = append(edges, r.First, r.Last)
 	}
-	for _, network := range networks {
+	for _, network := range subnetsOfNodes {
 		if addresses.Contains(network.Addr()) {
 			edges = append(edges, network.Addr())
 		}
 	}
 	for _, addr := range edges {
-		if problem := whyAggregateRouteIsUnsafe(spec.Aggregate.Around(addr), addresses, networks); problem != "" {
+		if problem := whyAggregateRouteIsUnsafe(spec.Aggregate.Around(addr), addresses, subnetsOfNodes); problem != "" {
 			return "spec.aggregate is not used, because " + problem + ". Until this is fixed, each VIP is announced as a host route"
 		}
 	}
@@ -91,10 +91,10 @@ func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, networks []netip.Pref
 
 // aggregateRouteIfSafe returns the pool's spec.aggregate, which makes BGP announce a larger prefix instead of the VIP's
 // host route. It returns nil if that prefix would attract packets that are meant for other hosts.
-func aggregateRouteIfSafe(spec *v1alpha1.VIPPoolSpec, address string, networks []netip.Prefix) *v1alpha1.Aggregate {
+func aggregateRouteIfSafe(spec *v1alpha1.VIPPoolSpec, address string, subnetsOfNodes []netip.Prefix) *v1alpha1.Aggregate {
 	addr, err := netip.ParseAddr(address)
 	if spec.Aggregate == nil || err != nil ||
-		whyAggregateRouteIsUnsafe(spec.Aggregate.Around(addr), validAddressRanges(spec), networks) != "" {
+		whyAggregateRouteIsUnsafe(spec.Aggregate.Around(addr), validAddressRanges(spec), subnetsOfNodes) != "" {
 		return nil
 	}
 	return spec.Aggregate
@@ -102,13 +102,13 @@ func aggregateRouteIfSafe(spec *v1alpha1.VIPPoolSpec, address string, networks [
 
 // whyAggregateRouteIsUnsafe explains why nodes must not announce an aggregate route: it overlaps a node subnet, or
 // includes addresses outside the pool. It returns "" if the route is safe.
-func whyAggregateRouteIsUnsafe(route netip.Prefix, addresses iprange.Set, networks []netip.Prefix) string {
+func whyAggregateRouteIsUnsafe(route netip.Prefix, addresses iprange.Set, subnetsOfNodes []netip.Prefix) string {
 	if route.IsSingleIP() {
 		return ""
 	}
-	if i := slices.IndexFunc(networks, route.Overlaps); i >= 0 {
+	if i := slices.IndexFunc(subnetsOfNodes, route.Overlaps); i >= 0 {
 		return fmt.Sprintf("%s overlaps the nodes' subnet %s. Use addresses from another subnet",
-			route, networks[i])
+			route, subnetsOfNodes[i])
 	}
 	covered, err := iprange.Parse([]string{route.String()})
 	if err != nil || len(covered.Without(addresses).Ranges()) > 0 {

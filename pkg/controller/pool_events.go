@@ -14,34 +14,34 @@ import (
 )
 
 // ineffectivePoolSettingWarnings returns a warning for each setting of a pool that does not have the intended effect.
-func (c *Controller) ineffectivePoolSettingWarnings(object *v1alpha1.VIPPool) []string {
-	return slices.Concat(c.poolBGPWarnings(object), missingGatewayWarnings(&object.Spec))
+func (c *Controller) ineffectivePoolSettingWarnings(pool *v1alpha1.VIPPool) []string {
+	return slices.Concat(c.poolBGPWarnings(pool), missingGatewayWarnings(&pool.Spec))
 }
 
-// reportPoolChanges records an event when a pool's Ready or Announceable condition changes, and logs the warnings.
-func (c *Controller) reportPoolChanges(ctx context.Context, old, object *v1alpha1.VIPPool) {
+// reportPoolConditionChanges records an event when a pool's Ready or Announceable condition changes, and logs the warnings.
+func (c *Controller) reportPoolConditionChanges(ctx context.Context, old, pool *v1alpha1.VIPPool) {
 	warn := func(code, message string) {
-		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", object.Name, "reason", code, "message", message)
-		c.config.Recorder.Event(object, corev1.EventTypeWarning, code, truncateMessage(message))
+		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", pool.Name, "reason", code, "message", message)
+		c.config.Recorder.Event(pool, corev1.EventTypeWarning, code, truncateMessage(message))
 	}
-	switch ready, ineffective := poolConditionIfChanged(old, object, v1alpha1.PoolReady), c.ineffectivePoolSettingWarnings(object); {
+	switch ready, ineffective := poolConditionIfChanged(old, pool, v1alpha1.PoolReady), c.ineffectivePoolSettingWarnings(pool); {
 	case ready == nil:
 	case ready.Reason != v1alpha1.PoolReasonReady:
 		warn(ready.Reason, reason.Sentences(ready.Message))
 	case len(ineffective) > 0:
 		warn(v1alpha1.PoolReasonRemarks, reason.Sentences(ineffective...))
 	default:
-		c.config.Recorder.Event(object, corev1.EventTypeNormal, ready.Reason, truncateMessage(ready.Message))
+		c.config.Recorder.Event(pool, corev1.EventTypeNormal, ready.Reason, truncateMessage(ready.Message))
 	}
-	if failed := poolConditionIfChanged(old, object, v1alpha1.PoolAnnounceable); failed != nil {
+	if failed := poolConditionIfChanged(old, pool, v1alpha1.PoolAnnounceable); failed != nil {
 		warn(failed.Reason, failed.Message)
 	}
 }
 
 // poolConditionIfChanged returns a condition of a pool if it is new, or has another reason or message.
-func poolConditionIfChanged(old, object *v1alpha1.VIPPool, kind string) *metav1.Condition {
-	before := meta.FindStatusCondition(old.Status.Conditions, kind)
-	after := meta.FindStatusCondition(object.Status.Conditions, kind)
+func poolConditionIfChanged(old, pool *v1alpha1.VIPPool, conditionType string) *metav1.Condition {
+	before := meta.FindStatusCondition(old.Status.Conditions, conditionType)
+	after := meta.FindStatusCondition(pool.Status.Conditions, conditionType)
 	if before != nil && after != nil && before.Reason == after.Reason && before.Message == after.Message {
 		return nil
 	}

@@ -7,19 +7,19 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// worstPoolProblem returns the most severe problem of a pool, for status.problemReason. The value changes only when a
+// worstPoolProblemReason returns the most severe problem of a pool, for status.problemReason. The value changes only when a
 // condition changes, so it causes no extra write.
 //
 // hasIneffectiveSettings is true if a setting of the pool has no effect. It is a parameter because the pool's Remarks
 // condition does not tell: that condition is also True for a healthy pool whose range includes node addresses.
-func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings bool) string {
+func worstPoolProblemReason(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings bool) string {
 	for _, kind := range []string{v1alpha1.PoolReady, v1alpha1.PoolAnnounceable} {
 		if condition := meta.FindStatusCondition(status.Conditions, kind); condition != nil && condition.Status == metav1.ConditionFalse {
 			return condition.Reason
 		}
 	}
 	switch {
-	case isFamilyExhausted(status.IPv4) || isFamilyExhausted(status.IPv6):
+	case isIPFamilyExhausted(status.IPv4) || isIPFamilyExhausted(status.IPv6):
 		return v1alpha1.PoolReasonExhausted
 	case hasIneffectiveSettings:
 		return v1alpha1.PoolReasonRemarks
@@ -27,8 +27,8 @@ func worstPoolProblem(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings boo
 	return ""
 }
 
-// isFamilyExhausted reports whether a pool has run out of addresses of one IP family. It is false for a pool with a
+// isIPFamilyExhausted reports whether a pool has run out of addresses of one IP family. It is false for a pool with a
 // single address, because such a pool is meant to be full.
-func isFamilyExhausted(usage *v1alpha1.FamilyUsage) bool {
+func isIPFamilyExhausted(usage *v1alpha1.FamilyUsage) bool {
 	return usage != nil && usage.Available == "0" && usage.Capacity != "1"
 }

@@ -29,7 +29,7 @@ func TestWorstProblemOfAPool(t *testing.T) {
 		"full and without a node":   {status{IPv4: full, Conditions: []metav1.Condition{ready, noNode}}, false, "NoCandidate"},
 		"invalid and without nodes": {status{Conditions: []metav1.Condition{noNode, invalid}}, false, "Invalid"},
 	} {
-		if got := worstPoolProblem(&test.status, test.ineffective); got != test.want {
+		if got := worstPoolProblemReason(&test.status, test.ineffective); got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
 	}

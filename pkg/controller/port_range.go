@@ -20,14 +20,16 @@ func whyPortRangeIsUnsupported(f v1alpha1.Frontend) string {
 // previouslyServedPortRanges handles a requested port range that overlaps the ports of another Service. It returns the
 // parts of that range that the Service's stored frontends (old) already had. So a Service that extends its range too
 // far keeps working on its old ports.
-func previouslyServedPortRanges(wanted v1alpha1.Frontend, old, others []v1alpha1.Frontend) (kept []v1alpha1.Frontend) {
-	for _, was := range old {
+func previouslyServedPortRanges(
+	wanted v1alpha1.Frontend, storedFrontends, otherFrontends []v1alpha1.Frontend,
+) (kept []v1alpha1.Frontend) {
+	for _, was := range storedFrontends {
 		if !was.IsRange() || !was.Overlaps(&wanted) {
 			continue
 		}
 		part := wanted
 		part.Port, part.EndPort = max(was.Port, wanted.Port), min(was.EndPort, wanted.EndPort)
-		if !hasPortConflict(others, part) {
+		if !hasPortConflict(otherFrontends, part) {
 			kept = append(kept, part)
 		}
 	}

@@ -50,22 +50,22 @@ func firstAddressOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr 
 	return netip.Addr{}
 }
 
-// previousAddressesToRemember returns the addresses that a Service had before and that the new ingress entries do not
+// previousAddressesNotYetReplaced returns the addresses that a Service had before and that the new ingress entries do not
 // replace with an address of the same IP family. They stay in the annotation AnnotationAllocated, so that the Service
 // can get them back. For example, the IPv6 pool may be restored from a backup long after the IPv4 pool.
-func previousAddressesToRemember(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (kept []string) {
+func previousAddressesNotYetReplaced(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) (kept []string) {
 	for _, addr := range previousAddresses(svc) {
 		wanted := slices.Contains(svc.Spec.IPFamilies, viprequest.FamilyOf(addr))
-		if wanted && !firstAddressOfFamily(ingressAddresses(entries), iprange.FamilyOf(addr)).IsValid() {
+		if wanted && !firstAddressOfFamily(ingressAddresses(ingressEntries), iprange.FamilyOf(addr)).IsValid() {
 			kept = append(kept, addr.String())
 		}
 	}
 	return kept
 }
 
-// remainingWaitForPreviousPool returns how much longer a Service waits for a pool that contains its previous address,
+// remainingWaitForPoolRestore returns how much longer a Service waits for a pool that contains its previous address,
 // or 0.
-func remainingWaitForPreviousPool(failures []ipam.Failure) (left time.Duration) {
+func remainingWaitForPoolRestore(failures []ipam.Failure) (left time.Duration) {
 	for _, failure := range failures {
 		left = max(left, failure.RetryAfter)
 	}
@@ -75,33 +75,33 @@ func remainingWaitForPreviousPool(failures []ipam.Failure) (left time.Duration) 
 // withOldIngressOfMissingFamilies returns the new ingress entries, plus the old entries of each IP family that has no
 // new entry. It is used while a Service waits for the pool of its previous address to be restored. As long as that
 // address stays in the status, clients and DNS keep using it, and no other Service gets it.
-func withOldIngressOfMissingFamilies(entries, old []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
-	present := ingressAddresses(entries)
-	for _, entry := range old {
+func withOldIngressOfMissingFamilies(ingressEntries, oldEntries []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
+	present := ingressAddresses(ingressEntries)
+	for _, entry := range oldEntries {
 		addr, err := netip.ParseAddr(entry.IP)
 		if err == nil && !firstAddressOfFamily(present, iprange.FamilyOf(addr)).IsValid() {
-			entries = append(entries, entry)
+			ingressEntries = append(ingressEntries, entry)
 		}
 	}
-	return entries
+	return ingressEntries
 }
 
 // describeAddressChanges returns an event message for each previous address that the new ingress entries replace.
-func describeAddressChanges(svc *corev1.Service, entries []corev1.LoadBalancerIngress) (texts []string) {
+func describeAddressChanges(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) (messages []string) {
 	known := slices.Concat(addressesInStatus(svc), addressesInAllocatedAnnotation(svc))
-	for _, addr := range ingressAddresses(entries) {
+	for _, addr := range ingressAddresses(ingressEntries) {
 		if old := firstAddressOfFamily(known, iprange.FamilyOf(addr)); old.IsValid() && !slices.Contains(known, addr) {
-			texts = append(texts, fmt.Sprintf("the Service's address changed to %s from %s. Update DNS records and firewalls, or request "+
+			messages = append(messages, fmt.Sprintf("the Service's address changed to %s from %s. Update DNS records and firewalls, or request "+
 				"the previous address with the annotation %s", addr, old, viprequest.AnnotationAddresses))
 		}
 	}
-	return texts
+	return messages
 }
 
-// isOwnAddressRemoval reports whether the controller itself is about to remove an address from a Service's status,
+// isControllerRemovingAddress reports whether the controller itself is about to remove an address from a Service's status,
 // which nobody else has edited. The annotation AnnotationAllocated keeps the removed address. Without this check, the
 // unchanged annotation would suggest that another program had changed the status.
-func isOwnAddressRemoval(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
+func isControllerRemovingAddress(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) bool {
 	published := addressesInStatus(svc)
-	return len(entries) < len(published) && slices.Equal(published, addressesInAllocatedAnnotation(svc))
+	return len(ingressEntries) < len(published) && slices.Equal(published, addressesInAllocatedAnnotation(svc))
 }

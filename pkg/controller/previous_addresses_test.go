@@ -73,7 +73,7 @@ func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T)
 
 		c.allocator.SetPools([]*v1alpha1.VIPPool{w.pool("office", 0, "192.0.2.0/29")})
 
-		err = c.applyAllocationPlan(w.ctx, svc, request, serviceBinding(request, &plan.missingAddressRequest), &plan, failures)
+		err = c.applyAllocationPlan(w.ctx, svc, request, vipContributionOfService(request, &plan.missingAddressRequest), &plan, failures)
 		if !errors.Is(err, errStaleCache) {
 			t.Errorf("the reconcile returns %v, and is not repeated", err)
 		}

@@ -43,7 +43,7 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	// This index also finds the VIPs that a ConfigMap maps to the Service.
 	vips := c.vipsByIndex(indexByService, key.String())
 	for _, vip := range vips {
-		found, wait := c.whyUnreachable(vip, svc)
+		found, wait := c.whyServiceIsUnreachable(vip, svc)
 		if wait > 0 {
 			c.serviceQueue.AddAfter(key, wait)
 			return nil
@@ -88,9 +88,9 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	return nil
 }
 
-// whyUnreachable returns the reason why clients cannot reach a Service at a VIP, if there is one. If wait > 0, the VIP
+// whyServiceIsUnreachable returns the reason why clients cannot reach a Service at a VIP, if there is one. If wait > 0, the VIP
 // is too new or its conditions changed too recently, and the caller must ask again after that time.
-func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
+func (c *Controller) whyServiceIsUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
@@ -112,7 +112,7 @@ func (c *Controller) whyUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (fou
 			return found, left
 		}
 	}
-	if c.isVIPMissingFromHolder(vip) {
+	if c.isVIPAssignedButNotBound(vip) {
 		return reason.BoundNowhere.For(vip.Status.Node), 0
 	}
 	return reason.Judge(vip, svc), 0

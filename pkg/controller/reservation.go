@@ -21,29 +21,29 @@ import (
 // allocated. Unlike other VIP objects, it is not named after an address.
 func (c *Controller) reconcileReservation(ctx context.Context, name string) error {
 	return reconcileRequester(ctx, c, ipam.Reservation(name), requesterReconcileSteps[*v1alpha1.VIP]{
-		getCached: func() (*v1alpha1.VIP, bool) { return c.cachedVIP(name) },
-		getLive: func(ctx context.Context) (*v1alpha1.VIP, error) {
+		getFromCache: func() (*v1alpha1.VIP, bool) { return c.cachedVIP(name) },
+		getFromAPIServer: func(ctx context.Context) (*v1alpha1.VIP, error) {
 			return c.config.Fairlead.FairleadV1alpha1().VIPs().Get(ctx, name, metav1.GetOptions{})
 		},
-		wantsAddresses:     func(vip *v1alpha1.VIP) bool { return vip.DeletionTimestamp == nil },
-		syncAddresses:      c.bindReservationToAddress,
-		beforeReleasingAll: func(context.Context, *v1alpha1.VIP, []*v1alpha1.VIP) error { return nil },
+		wantsAddresses:         func(vip *v1alpha1.VIP) bool { return vip.DeletionTimestamp == nil },
+		syncAddresses:          c.bindReservationToAddress,
+		beforeReleasingAllVIPs: func(context.Context, *v1alpha1.VIP, []*v1alpha1.VIP) error { return nil },
 	})
 }
 
 // bindReservationToAddress gives a reservation its address. It prefers, in this order: the address in spec.address, the
 // address that the reservation already has, and any free address.
 func (c *Controller) bindReservationToAddress(
-	ctx context.Context, reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
+	ctx context.Context, reservation *v1alpha1.VIP, currentVIPs []*v1alpha1.VIP,
 ) error {
-	r, err := c.reservationRequest(reservation, own)
+	r, err := c.allocatorRequestForReservation(reservation, currentVIPs)
 	if err != nil {
 		c.allocator.Withdraw(ipam.Reservation(reservation.Name))
 		return c.setReservationBoundCondition(ctx, reservation, metav1.ConditionFalse,
 			v1alpha1.VIPReasonUnbound, err.Error())
 	}
-	b := reservationBinding(reservation, r)
-	vips, failures, err := c.allocateMissingAddresses(ctx, b, r)
+	contribution := vipContributionOfReservation(reservation, r)
+	vips, failures, err := c.allocateMissingAddresses(ctx, contribution, r)
 	if err != nil {
 		return err
 	}
@@ -52,27 +52,27 @@ func (c *Controller) bindReservationToAddress(
 			v1alpha1.VIPReasonUnbound, failures[0].Message)
 	}
 	if len(vips) == 0 {
-		at := max(0, slices.IndexFunc(own, func(vip *v1alpha1.VIP) bool {
+		at := max(0, slices.IndexFunc(currentVIPs, func(vip *v1alpha1.VIP) bool {
 			return vip.Spec.Address == reservation.Spec.Address
 		}))
-		vips = own[at : at+1]
+		vips = currentVIPs[at : at+1]
 	}
-	bound, _, err := c.syncVIP(ctx, b, vips[0])
+	bound, _, err := c.syncVIPSpec(ctx, contribution, vips[0])
 	if err != nil {
 		return err
 	}
 	if reservation.Spec.Address == "" {
 		named := reservation.DeepCopy()
 		named.Spec.Address = bound.Spec.Address
-		reservation, err = c.updateVIP(ctx, b.requester, named)
+		reservation, err = c.updateVIP(ctx, contribution.requester, named)
 		if err != nil {
 			return err
 		}
 	}
-	surplus := slices.DeleteFunc(own, func(vip *v1alpha1.VIP) bool {
+	surplus := slices.DeleteFunc(currentVIPs, func(vip *v1alpha1.VIP) bool {
 		return vip.Name == bound.Name
 	})
-	err = c.releaseVIPs(ctx, b.requester, surplus)
+	err = c.releaseVIPs(ctx, contribution.requester, surplus)
 	message := "has " + bound.Spec.Address
 	if len(reservation.Spec.Frontends) > 0 {
 		message += ". This VIP only reserves the address, so its spec.frontends is ignored. " +
@@ -82,10 +82,10 @@ func (c *Controller) bindReservationToAddress(
 		v1alpha1.VIPReasonBound, message))
 }
 
-// reservationRequest returns what an address reservation requests from the allocator. The request lists no addresses if
+// allocatorRequestForReservation returns what an address reservation requests from the allocator. The request lists no addresses if
 // the reservation already has its address. The function returns an error if spec.address is invalid.
-func (c *Controller) reservationRequest(
-	reservation *v1alpha1.VIP, own []*v1alpha1.VIP,
+func (c *Controller) allocatorRequestForReservation(
+	reservation *v1alpha1.VIP, currentVIPs []*v1alpha1.VIP,
 ) (*ipam.Request, error) {
 	r := &ipam.Request{Requester: ipam.Reservation(reservation.Name),
 		Created: reservation.CreationTimestamp.Time}
@@ -97,13 +97,13 @@ func (c *Controller) reservationRequest(
 		if err != nil {
 			return nil, fmt.Errorf("spec.address: %w", err)
 		}
-		if slices.ContainsFunc(own,
+		if slices.ContainsFunc(currentVIPs,
 			func(vip *v1alpha1.VIP) bool { return vip.Name == viprequest.VIPName(parsed.First) }) {
 			return r, nil
 		}
 		want.Address = parsed.First
 		want.Family = parsed.Family()
-	case len(own) > 0:
+	case len(currentVIPs) > 0:
 		return r, nil
 	default:
 		want.Family = iprange.Family(reservation.Spec.Family)
@@ -140,7 +140,7 @@ func (c *Controller) setReservationBoundCondition(
 // again.
 func (c *Controller) writeVIPCondition(
 	ctx context.Context, r ipam.Requester, vip *v1alpha1.VIP, condition metav1.Condition,
-) (bool, error) {
+) (changed bool, err error) {
 	status := vip.Status.DeepCopy()
 	// Leave observedGeneration unset, because the condition depends on other objects as well as on the VIP's spec.
 	condition.ObservedGeneration = 0

@@ -100,10 +100,10 @@ func (c *Controller) newAllocatedCondition(
 		Message: messageWithAdminHint(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
 
-// allocatedCondition returns the Allocated condition of a Service. problems are the warnings about addresses that the
+// conditionForAllocationResult returns the Allocated condition of a Service. problems are the warnings about addresses that the
 // Service has. If a PreferDualStack Service gets only one IP family, the message says so, but the condition is not a
 // warning.
-func (c *Controller) allocatedCondition(
+func (c *Controller) conditionForAllocationResult(
 	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
 	if request.Err() != nil {
@@ -120,7 +120,7 @@ func (c *Controller) allocatedCondition(
 			"the Service has ipFamilyPolicy RequireDualStack, so it needs an address of each IP family. "+failed)
 	case len(vips) == 0:
 		return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed, failed)
-	case asked, remainingWaitForPreviousPool(failures) > 0:
+	case asked, remainingWaitForPoolRestore(failures) > 0:
 		problems = slices.Concat([]string{text}, problems, []string{"the Service keeps " + joinVIPAddresses(vips)})
 		return c.newAllocatedCondition(metav1.ConditionTrue, ReasonNotAsWished, reason.Sentences(problems...))
 	case len(problems) > 0:
@@ -154,9 +154,9 @@ func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, v
 	return request.Pool != "" && (keepsOldAddress || failure.Result != ipam.ResultNoPool)
 }
 
-// noteNetworkPolicyBypass adds a note to the condition of a healthy Service if its traffic bypasses its
+// appendNetworkPolicyBypassNote adds a note to the condition of a healthy Service if its traffic bypasses its
 // NetworkPolicies. That can happen when the traffic passes through the TCP proxy that adds PROXY protocol headers.
-func noteNetworkPolicyBypass(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
+func appendNetworkPolicyBypassNote(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
 			appendToConditionMessage(condition, found.String())
@@ -165,24 +165,24 @@ func noteNetworkPolicyBypass(condition *metav1.Condition, service types.Namespac
 	}
 }
 
-// noteMissingBGPPeer adds a note to the condition of a healthy Service if its VIP uses BGP but has no BGPPeer. In that
+// appendMissingBGPPeerNote adds a note to the condition of a healthy Service if its VIP uses BGP but has no BGPPeer. In that
 // case, another program must announce the route.
-func noteMissingBGPPeer(condition *metav1.Condition, vips []*v1alpha1.VIP) {
+func appendMissingBGPPeerNote(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
 		appendToConditionMessage(condition, reason.NoPeer.For().String())
 	}
 }
 
-// noteFeatureLimitations adds a note to the condition of a healthy Service for each combination of its settings that
+// appendFeatureLimitationNotes adds a note to the condition of a healthy Service for each combination of its settings that
 // works only with a limitation.
-func noteFeatureLimitations(condition *metav1.Condition, b vipBinding, vips []*v1alpha1.VIP) {
+func appendFeatureLimitationNotes(condition *metav1.Condition, contribution vipContribution, vips []*v1alpha1.VIP) {
 	noted := map[reason.Finding]bool{}
 	for _, vip := range vips {
 		for _, f := range vip.Spec.Frontends {
 			port := compat.Of(&f).At(&vip.Spec)
 			for _, rule := range port.Rules(compat.Noted) {
 				note := port.Explain(rule)
-				if b.ownsFrontend(f) && condition.Reason == ReasonAllocated && !noted[note] {
+				if contribution.ownsFrontend(f) && condition.Reason == ReasonAllocated && !noted[note] {
 					noted[note] = true
 					appendToConditionMessage(condition, note.String())
 				}
@@ -191,14 +191,14 @@ func noteFeatureLimitations(condition *metav1.Condition, b vipBinding, vips []*v
 	}
 }
 
-// forwardingWarnings returns the problems with a Service's forwarding settings that speakers report in the status of
+// forwardingSettingWarnings returns the problems with a Service's forwarding settings that speakers report in the status of
 // the VIPs.
-func forwardingWarnings(service types.NamespacedName, vips ...*v1alpha1.VIP) (out []string) {
+func forwardingSettingWarnings(service types.NamespacedName, vips ...*v1alpha1.VIP) (warnings []string) {
 	for _, vip := range vips {
-		out = append(out, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)
+		warnings = append(warnings, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)
 	}
 	// Remove duplicates, because the VIPs of both IP families may have the same warning.
-	return slices.Compact(out)
+	return slices.Compact(warnings)
 }
 
 func sameForwardingProblems(old, vip *v1alpha1.VIP) bool {
@@ -225,10 +225,10 @@ func describeAllocations(vips []*v1alpha1.VIP) string {
 
 // recordServiceEvents records events about the changes of a Service's status, and logs the warnings.
 func (c *Controller) recordServiceEvents(
-	ctx context.Context, svc *corev1.Service, condition *metav1.Condition, unchanged, moved bool,
+	ctx context.Context, svc *corev1.Service, condition *metav1.Condition, conditionUnchanged, ingressChanged bool,
 	released []*v1alpha1.VIP,
 ) {
-	if condition != nil && !unchanged {
+	if condition != nil && !conditionUnchanged {
 		kind := corev1.EventTypeNormal
 		if condition.Reason != ReasonAllocated {
 			kind = corev1.EventTypeWarning
@@ -241,7 +241,7 @@ func (c *Controller) recordServiceEvents(
 		c.config.Recorder.Event(svc, kind, condition.Reason, condition.Message)
 	}
 	switch {
-	case !moved || len(released) == 0:
+	case !ingressChanged || len(released) == 0:
 	case condition == nil:
 		c.config.Recorder.Eventf(svc, corev1.EventTypeNormal, ReasonReleased,
 			"released %s, because the Service is no longer a LoadBalancer Service that Fairlead handles",

@@ -20,15 +20,17 @@ import (
 // address, for all pods. That is why the pool must allow the mode, and why it applies to all ports of a Service or to
 // none.
 
-func wantsServiceProxy(f v1alpha1.Frontend) bool { return f.Forwarding == v1alpha1.ForwardServiceProxy }
+func hasServiceProxyForwardingMode(f v1alpha1.Frontend) bool {
+	return f.Forwarding == v1alpha1.ForwardServiceProxy
+}
 
-// whyServiceProxyIsDenied explains why a Service may not choose the forwarding mode ServiceProxy, in which kube-proxy
+// whyServiceProxyModeIsDenied explains why a Service may not choose the forwarding mode ServiceProxy, in which kube-proxy
 // forwards its traffic. It returns "" if the Service may. If the pool was deleted, a Service that already had this mode
 // keeps it.
-func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Frontend) string {
+func whyServiceProxyModeIsDenied(pool *v1alpha1.VIPPool, previousFrontends []v1alpha1.Frontend) string {
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
-	case pool == nil && !slices.ContainsFunc(previous, wantsServiceProxy):
+	case pool == nil && !slices.ContainsFunc(previousFrontends, hasServiceProxyForwardingMode):
 		return annotation + " is ignored, because the address is not in any VIPPool. Add it to a VIPPool with spec.allowServiceProxy"
 	case pool == nil || pool.Spec.AllowServiceProxy || pool.Spec.Forwarding == v1alpha1.ForwardServiceProxy:
 		return ""
@@ -40,18 +42,20 @@ func whyServiceProxyIsDenied(pool *v1alpha1.VIPPool, previous []v1alpha1.Fronten
 // applyServiceProxyForwarding adjusts, in place, the requester's frontends that have the forwarding mode ServiceProxy
 // (forwarding by kube-proxy). Where that mode cannot work, they get the mode Masquerade instead. portConflict is true
 // if another Service uses one of the requester's ports. The result has a warning for each setting that has no effect.
-func applyServiceProxyForwarding(b vipBinding, frontends []v1alpha1.Frontend, portConflict bool) (problems []string) {
+func applyServiceProxyForwarding(
+	contribution vipContribution, frontends []v1alpha1.Frontend, portConflict bool,
+) (warnings []string) {
 	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
-		return b.ownsFrontend(f) && f.NeedsHeader()
+		return contribution.ownsFrontend(f) && f.NeedsHeader()
 	})
 	// If one port of a Service has the forwarding mode ServiceProxy, give that mode to all its ports. A port that was
 	// added after the pool was deleted cannot inherit the mode from the pool.
-	allPorts := b.ownerEntry == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
-		return b.ownsFrontend(f) && wantsServiceProxy(f)
+	allPorts := contribution.specOwnersEntry == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
+		return contribution.ownsFrontend(f) && hasServiceProxyForwardingMode(f)
 	})
 	for i := range frontends {
 		f := &frontends[i]
-		if !b.ownsFrontend(*f) || !allPorts && !wantsServiceProxy(*f) {
+		if !contribution.ownsFrontend(*f) || !allPorts && !hasServiceProxyForwardingMode(*f) {
 			continue
 		}
 		f.Forwarding = v1alpha1.ForwardServiceProxy
@@ -70,37 +74,37 @@ func applyServiceProxyForwarding(b vipBinding, frontends []v1alpha1.Frontend, po
 			problem = fmt.Sprintf("forwarding mode ServiceProxy ignores %s from the VIPPool or the annotations. "+
 				"Remove these settings, or use another forwarding mode", strings.Join(names, ", "))
 		}
-		if problem != "" && !slices.Contains(problems, problem) {
-			problems = append(problems, problem)
+		if problem != "" && !slices.Contains(warnings, problem) {
+			warnings = append(warnings, problem)
 		}
 	}
-	return problems
+	return warnings
 }
 
 // dropIPVSSettings removes the settings of IPVS from a frontend, and returns their names.
-func dropIPVSSettings(f *v1alpha1.Frontend) (names []string) {
+func dropIPVSSettings(f *v1alpha1.Frontend) (droppedNames []string) {
 	toPods := f.Backends == nil || equality.Semantic.DeepEqual(*f.Backends, v1alpha1.Backends{Kind: v1alpha1.BackendPods})
 	for name, set := range map[string]bool{
 		"backends": !toPods, "drainSeconds": f.DrainSeconds != nil, "healthCheck": f.HealthCheck != nil,
 		"scheduler": f.Scheduler != "",
 	} {
 		if set {
-			names = append(names, name)
+			droppedNames = append(droppedNames, name)
 		}
 	}
 	f.Backends = nil
 	f.DrainSeconds = nil
 	f.HealthCheck = nil
 	f.Scheduler = ""
-	slices.Sort(names)
-	return names
+	slices.Sort(droppedNames)
+	return droppedNames
 }
 
-// ipMode returns the ipMode for a Service's address (KEP-1860). The result is VIP if the Service leaves traffic to
+// ipModeForServiceAddress returns the ipMode for a Service's address (KEP-1860). The result is VIP if the Service leaves traffic to
 // kube-proxy, because that mode lets kube-proxy intercept traffic to the address. The result is Proxy for other
 // Services. It is also Proxy if another host has the address or another Service has one of the ports, because their
 // traffic must not be intercepted.
-func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
+func ipModeForServiceAddress(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && (held.Reason == v1alpha1.VIPReasonConflict || held.Reason == v1alpha1.VIPReasonNodeAddress) {
 		return corev1.LoadBalancerIPModeProxy
@@ -120,10 +124,10 @@ func ipMode(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	return mode
 }
 
-// joinIPModeVIPAddresses returns the addresses of the ingress entries with ipMode VIP, separated by commas.
-func joinIPModeVIPAddresses(entries []corev1.LoadBalancerIngress) string {
+// joinAddressesWithIPModeVIP returns the addresses of the ingress entries with ipMode VIP, separated by commas.
+func joinAddressesWithIPModeVIP(ingressEntries []corev1.LoadBalancerIngress) string {
 	var addrs []string
-	for _, entry := range entries {
+	for _, entry := range ingressEntries {
 		if entry.IPMode != nil && *entry.IPMode == corev1.LoadBalancerIPModeVIP {
 			addrs = append(addrs, entry.IP)
 		}

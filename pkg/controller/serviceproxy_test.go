@@ -19,11 +19,11 @@ func TestOnePortWithProxyProtocolKeepsAllPortsFromTheServiceProxy(t *testing.T) 
 		{Service: own, Port: 80, Protocol: corev1.ProtocolTCP, Forwarding: v1alpha1.ForwardServiceProxy},
 	}
 	frontends[1].ProxyProtocol = v1alpha1.ProxyV2
-	problems := applyServiceProxyForwarding(vipBinding{requester: ipam.Service(serviceKey(svc))}, frontends, false)
+	problems := applyServiceProxyForwarding(vipContribution{requester: ipam.Service(serviceKey(svc))}, frontends, false)
 	if len(problems) != 1 || !strings.Contains(problems[0], "PROXY protocol") {
 		t.Errorf("problems %q, want one about the header", problems)
 	}
-	if mode := ipMode(svc, &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: frontends}}); mode != corev1.LoadBalancerIPModeProxy {
+	if mode := ipModeForServiceAddress(svc, &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: frontends}}); mode != corev1.LoadBalancerIPModeProxy {
 		t.Errorf("ipMode is %s with frontends %+v", mode, frontends)
 	}
 }

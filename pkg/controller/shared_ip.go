@@ -19,9 +19,9 @@ import (
 // another address.
 const annotationServiceJoinOrder = v1alpha1.GroupName + "/joined"
 
-// frontendByService returns one frontend for each Service that requested the VIP itself, rather than through a
+// oneFrontendPerDirectService returns one frontend for each Service that requested the VIP itself, rather than through a
 // ConfigMap.
-func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
+func oneFrontendPerDirectService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	sharers := map[ipam.Requester]v1alpha1.Frontend{}
 	for _, f := range vip.Spec.Frontends {
 		if r := ipam.RequesterOfFrontend(f); r.Kind == ipam.KindService {
@@ -31,16 +31,16 @@ func frontendByService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	return sharers
 }
 
-// updateJoinAnnotations records in a VIP's annotations when and how a Service came to share the address. The caller
+// updateAddressSharingAnnotations records in a VIP's annotations when and how a Service came to share the address. The caller
 // must call it before adding the Service's frontends. A Service whose status already shows the address is not recorded
 // as new, because it had the address before: either its VIP object was lost, or another load balancer allocated the
 // address.
-func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
+func updateAddressSharingAnnotations(vip *v1alpha1.VIP, contribution vipContribution) {
 	present := map[string]bool{}
-	for r := range frontendByService(vip) {
+	for r := range oneFrontendPerDirectService(vip) {
 		present[r.NamespacedName.String()] = true
 	}
-	name := b.requester.NamespacedName.String()
+	name := contribution.requester.NamespacedName.String()
 	update := func(annotation string, adds bool) {
 		listed := slices.DeleteFunc(strings.Split(vip.Annotations[annotation], ","), func(name string) bool { return !present[name] })
 		if adds {
@@ -52,14 +52,14 @@ func updateJoinAnnotations(vip *v1alpha1.VIP, b vipBinding) {
 		}
 	}
 	addr, _ := ipam.AddressOf(vip)
-	isNewcomer := b.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(b.addressesInStatus, addr)
+	isNewcomer := contribution.requester.Kind == ipam.KindService && !present[name] && !slices.Contains(contribution.addressesInServiceStatus, addr)
 	update(annotationServiceJoinOrder, isNewcomer && len(present) > 0)
-	update(annotationAllocatedViaConfigMap, isNewcomer && ipam.IsMappedTo(vip, b.request))
+	update(annotationAllocatedViaConfigMap, isNewcomer && ipam.IsMappedTo(vip, contribution.serviceAllocationRequest))
 }
 
-// joinedVIPBefore reports whether the first Service (a) started to use a VIP before the second (b). If the VIP's
+// startedUsingVIPBefore reports whether the first Service (a) started to use a VIP before the second (b). If the VIP's
 // annotation records the order of neither, the older Service comes first. A deleted Service never comes first.
-func (c *Controller) joinedVIPBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
+func (c *Controller) startedUsingVIPBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	first, exists := c.cachedService(a.NamespacedName.String())
 	second, existsToo := c.cachedService(b.NamespacedName.String())
 	if !exists || !existsToo {
@@ -84,43 +84,45 @@ func whyCannotShareAddress(a, b v1alpha1.Frontend) string {
 	return viprequest.Disagreement(a, b)
 }
 
-// conflictingEarlierFrontends finds the Services that force the requesting Service off a shared VIP, and returns one
+// frontendsOfEarlierIncompatibleServices finds the Services that force the requesting Service off a shared VIP, and returns one
 // frontend of each. These Services used the VIP first, and cannot share it with the requesting Service. A Service that
 // must itself leave the VIP does not count.
-func (c *Controller) conflictingEarlierFrontends(vip *v1alpha1.VIP, r *ipam.Request) (objectors []v1alpha1.Frontend) {
+func (c *Controller) frontendsOfEarlierIncompatibleServices(vip *v1alpha1.VIP, r *ipam.Request) (frontends []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
 	}
-	sharers := frontendByService(vip)
+	sharers := oneFrontendPerDirectService(vip)
 	delete(sharers, r.Requester)
 	mustLeave := func(service ipam.Requester) bool {
 		for other, f := range sharers {
-			if other != service && !mayShareAddress(sharers[service], f) && c.joinedVIPBefore(vip, other, service) {
+			if other != service && !mayShareAddress(sharers[service], f) && c.startedUsingVIPBefore(vip, other, service) {
 				return true
 			}
 		}
 		return false
 	}
 	for other, f := range sharers {
-		if !mayShareAddress(r.Frontends[0], f) && c.joinedVIPBefore(vip, other, r.Requester) && !mustLeave(other) {
-			objectors = append(objectors, f)
+		if !mayShareAddress(r.Frontends[0], f) && c.startedUsingVIPBefore(vip, other, r.Requester) && !mustLeave(other) {
+			frontends = append(frontends, f)
 		}
 	}
-	return objectors
+	return frontends
 }
 
-// suspendLocalTrafficPolicy changes externalTrafficPolicy from Local to Cluster for a Service that must leave a shared
+// ignoreLocalTrafficPolicyIfLeavingVIP changes externalTrafficPolicy from Local to Cluster for a Service that must leave a shared
 // VIP, and returns a warning about it. With Local, only the nodes that run this Service's pods could hold the VIP,
 // which would harm the Services that stay. For any other Service, it returns the binding unchanged.
-func (c *Controller) suspendLocalTrafficPolicy(b vipBinding, vip *v1alpha1.VIP, r *ipam.Request) (vipBinding, []string) {
+func (c *Controller) ignoreLocalTrafficPolicyIfLeavingVIP(
+	contribution vipContribution, vip *v1alpha1.VIP, r *ipam.Request,
+) (adjusted vipContribution, warnings []string) {
 	isLocal := func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	}
-	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.conflictingEarlierFrontends(vip, r)) == 0 {
-		return b, nil
+	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.frontendsOfEarlierIncompatibleServices(vip, r)) == 0 {
+		return contribution, nil
 	}
-	wanted := b.frontendsForFamily
-	b.frontendsForFamily = func(family corev1.IPFamily) []v1alpha1.Frontend {
+	wanted := contribution.frontendsForFamily
+	contribution.frontendsForFamily = func(family corev1.IPFamily) []v1alpha1.Frontend {
 		frontends := slices.Clone(wanted(family))
 		for i := range frontends {
 			frontends[i].ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyCluster
@@ -128,12 +130,12 @@ func (c *Controller) suspendLocalTrafficPolicy(b vipBinding, vip *v1alpha1.VIP, 
 		}
 		return frontends
 	}
-	return b, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect, because %s is shared with another Service, "+
+	return contribution, []string{fmt.Sprintf("externalTrafficPolicy Local has no effect, because %s is shared with another Service, "+
 		"which had the address first. Request a separate address for this Service", vip.Spec.Address)}
 }
 
-// warnIfNotShared records an event that explains why a Service with a sharing key got a separate address.
-func (c *Controller) warnIfNotShared(r *ipam.Request, allocation ipam.Allocation) {
+// warnIfAddressSharingFailed records an event that explains why a Service with a sharing key got a separate address.
+func (c *Controller) warnIfAddressSharingFailed(r *ipam.Request, allocation ipam.Allocation) {
 	if allocation.NotShared == "" {
 		return
 	}

@@ -22,12 +22,14 @@ const sharingGracePeriod = 30 * time.Second
 // whyMustLeaveSharedVIP explains why a Service can no longer share an address that is already in its status. The
 // Service then gets a grace period before it moves. The result is "" if the Service can still share. It is also "" if
 // the Service requests a specific address or another pool, because no grace period applies then.
-func (c *Controller) whyMustLeaveSharedVIP(vip *v1alpha1.VIP, r *ipam.Request, want ipam.AddressRequest, published []netip.Addr) string {
+func (c *Controller) whyMustLeaveSharedVIP(
+	vip *v1alpha1.VIP, r *ipam.Request, requested ipam.AddressRequest, statusAddrs []netip.Addr,
+) string {
 	addr, _ := ipam.AddressOf(vip)
-	if want.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, want) || !slices.Contains(published, addr) {
+	if requested.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, requested) || !slices.Contains(statusAddrs, addr) {
 		return ""
 	}
-	objectors := c.conflictingEarlierFrontends(vip, r)
+	objectors := c.frontendsOfEarlierIncompatibleServices(vip, r)
 	if len(objectors) == 0 {
 		return ""
 	}
@@ -36,30 +38,31 @@ func (c *Controller) whyMustLeaveSharedVIP(vip *v1alpha1.VIP, r *ipam.Request, w
 
 // deadlineToLeaveSharedVIP returns when a Service must leave the address that it may no longer share.
 func (c *Controller) deadlineToLeaveSharedVIP(service types.NamespacedName) time.Time {
-	stored, _ := c.leaveSharedVIPAtByService.Load(service)
+	stored, _ := c.deadlineToLeaveVIPByService.Load(service)
 	if at, known := stored.(time.Time); known {
 		return at
 	}
 	return c.config.Now().Add(sharingGracePeriod)
 }
 
-// warnOfSharingDeadline adds a warning that the Service is about to get another address. A dual-stack Service gets the
+// addMustLeaveSharedVIPWarning adds a warning that the Service is about to get another address. A dual-stack Service gets the
 // warning only once.
-func (p *allocationPlan) warnOfSharingDeadline(why string) {
+func (p *allocationPlan) addMustLeaveSharedVIPWarning(why string) {
 	if !p.inSharingGracePeriod {
-		p.warnings = append(p.warnings, fmt.Sprintf("%s. Unless this is corrected within %v, this Service gets a separate address", why, sharingGracePeriod))
+		p.keptAddressWarnings = append(p.keptAddressWarnings,
+			fmt.Sprintf("%s. Unless this is corrected within %v, this Service gets a separate address", why, sharingGracePeriod))
 	}
 	p.inSharingGracePeriod = true
 }
 
-// trackSharingDeadline stores the plan's deadline for leaving a shared address, and queues the Service for that time.
+// trackDeadlineToLeaveSharedVIP stores the plan's deadline for leaving a shared address, and queues the Service for that time.
 // If the plan has no deadline, it removes the stored one.
-func (c *Controller) trackSharingDeadline(service types.NamespacedName, p *allocationPlan) {
+func (c *Controller) trackDeadlineToLeaveSharedVIP(service types.NamespacedName, p *allocationPlan) {
 	if p.leaveSharedVIPAt.IsZero() {
-		c.leaveSharedVIPAtByService.Delete(service)
+		c.deadlineToLeaveVIPByService.Delete(service)
 		return
 	}
-	c.leaveSharedVIPAtByService.Store(service, p.leaveSharedVIPAt)
+	c.deadlineToLeaveVIPByService.Store(service, p.leaveSharedVIPAt)
 	if p.inSharingGracePeriod {
 		c.serviceQueue.AddAfter(service, p.leaveSharedVIPAt.Sub(c.config.Now()))
 	}

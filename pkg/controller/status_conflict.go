@@ -32,30 +32,30 @@ const (
 	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
 	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
-	// statusConflictTimeout is how long the other program must leave the status alone before a conflict counts as over.
+	// overwriteConflictTimeout is how long the other program must leave the status alone before a conflict counts as over.
 	// If it is too short, the backoff starts from the minimum again whenever a slow program overwrites the status. If
 	// it is too long, the warning stays long after the program has stopped.
-	statusConflictTimeout = time.Minute
+	overwriteConflictTimeout = time.Minute
 )
 
-// statusConflict records that another program keeps overwriting the status of a Service, or keeps removing its
+// overwriteConflict records that another program keeps overwriting the status of a Service, or keeps removing its
 // annotation AnnotationAllocated.
-type statusConflict struct {
+type overwriteConflict struct {
 	firstOverwriteAt time.Time
 	overwriteCount   int
-	// restoreAt is when the controller will undo the overwrite. It is zero if no overwrite is waiting to be undone.
-	restoreAt time.Time
+	// nextRestoreAt is when the controller will undo the overwrite. It is zero if no overwrite is waiting to be undone.
+	nextRestoreAt time.Time
 	// lastRestoredAt is when the controller last undid an overwrite.
 	lastRestoredAt time.Time
-	// warning is the text about this conflict for the Service's condition.
-	warning string
+	// conditionWarning is the text about this conflict for the Service's condition.
+	conditionWarning string
 }
 
-// statusConflicts holds the statusConflict of each Service for all workers. Only one worker at a time uses the entry
+// overwriteConflictTracker holds the overwriteConflict of each Service for all workers. Only one worker at a time uses the entry
 // of a Service.
-type statusConflicts struct {
-	mu        sync.Mutex
-	byService map[types.NamespacedName]*statusConflict
+type overwriteConflictTracker struct {
+	mu                sync.Mutex
+	conflictByService map[types.NamespacedName]*overwriteConflict
 	// ingressFingerprintByService holds, for each Service, a summary of the ingress entries that the controller last
 	// wrote (the result of ingressFingerprint). Empty summaries are not stored.
 	ingressFingerprintByService sync.Map
@@ -64,143 +64,152 @@ type statusConflicts struct {
 // ingressFingerprint summarizes two facts about ingress entries: which addresses have ipMode VIP, and whether there is
 // any address at all. The annotation AnnotationAllocated records neither. Without the summary, the controller would
 // mistake its own change of these facts for an overwrite by another program.
-func ingressFingerprint(entries []corev1.LoadBalancerIngress) string {
-	if len(entries) == 0 {
+func ingressFingerprint(ingressEntries []corev1.LoadBalancerIngress) string {
+	if len(ingressEntries) == 0 {
 		return "no address"
 	}
-	return joinIPModeVIPAddresses(entries)
+	return joinAddressesWithIPModeVIP(ingressEntries)
 }
 
 // recordWrittenIngress remembers the ingress entries that the controller wrote to a Service's status. They are used
 // later to distinguish the controller's own changes from an overwrite by another program.
-func (s *statusConflicts) recordWrittenIngress(service types.NamespacedName, entries []corev1.LoadBalancerIngress) {
-	if key := ingressFingerprint(entries); key != "" {
+func (s *overwriteConflictTracker) recordWrittenIngress(
+	service types.NamespacedName, ingressEntries []corev1.LoadBalancerIngress,
+) {
+	if key := ingressFingerprint(ingressEntries); key != "" {
 		s.ingressFingerprintByService.Store(service, key)
 	} else {
 		s.ingressFingerprintByService.Delete(service)
 	}
 }
 
-// isOwnIngressChange reports whether the controller itself is about to change the ipMode of a Service, or to give it an
+// isControllerChangingIngress reports whether the controller itself is about to change the ipMode of a Service, or to give it an
 // address again.
-func (s *statusConflicts) isOwnIngressChange(service types.NamespacedName, entries []corev1.LoadBalancerIngress) bool {
+func (s *overwriteConflictTracker) isControllerChangingIngress(
+	service types.NamespacedName, ingressEntries []corev1.LoadBalancerIngress,
+) bool {
 	last, _ := s.ingressFingerprintByService.Load(service)
 	key, _ := last.(string)
-	return key != ingressFingerprint(entries)
+	return key != ingressFingerprint(ingressEntries)
 }
 
-// forService returns the statusConflict of a Service, and creates one with zero overwrites if there is none.
-func (s *statusConflicts) forService(service types.NamespacedName) *statusConflict {
+// getOrCreateConflict returns the overwriteConflict of a Service, and creates one with zero overwrites if there is none.
+func (s *overwriteConflictTracker) getOrCreateConflict(service types.NamespacedName) *overwriteConflict {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	found := s.byService[service]
+	found := s.conflictByService[service]
 	if found == nil {
-		found = &statusConflict{}
-		s.byService[service] = found
+		found = &overwriteConflict{}
+		s.conflictByService[service] = found
 	}
 	return found
 }
 
 // isStatusOverwritten reports whether another program replaced the addresses that the controller had
 // written to the status of a Service.
-func isStatusOverwritten(svc *corev1.Service, entries []corev1.LoadBalancerIngress) bool {
-	return len(entries) > 0 &&
-		svc.Annotations[viprequest.AnnotationAllocated] == allocatedAnnotationValue(svc, entries, false) &&
+func isStatusOverwritten(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) bool {
+	return len(ingressEntries) > 0 &&
+		svc.Annotations[viprequest.AnnotationAllocated] == allocatedAnnotationValue(svc, ingressEntries, false) &&
 		meta.FindStatusCondition(svc.Status.Conditions, ServiceAllocated) != nil &&
-		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
+		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, ingressEntries)
 }
 
 // backOffIfStatusOverwritten checks whether another program has overwritten the status of a Service. wait is how long
 // the controller must wait before it restores the status. report is a warning for the Service's condition that names
 // the other program, or "".
 func (c *Controller) backOffIfStatusOverwritten(
-	ctx context.Context, svc *corev1.Service, entries []corev1.LoadBalancerIngress,
-) (wait time.Duration, report string) {
+	ctx context.Context, svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress,
+) (wait time.Duration, warning string) {
 	key := serviceKey(svc)
-	if !isStatusOverwritten(svc, entries) || isOwnAddressRemoval(svc, entries) || c.statusConflicts.isOwnIngressChange(key, entries) {
-		return 0, c.expireOverwriteConflict(&c.statusConflicts, key)
+	if !isStatusOverwritten(svc, ingressEntries) || isControllerRemovingAddress(svc, ingressEntries) ||
+		c.statusOverwrites.isControllerChangingIngress(key, ingressEntries) {
+		return 0, c.endOverwriteConflictIfTimedOut(&c.statusOverwrites, key)
 	}
-	conflict := c.statusConflicts.forService(key)
-	wait = conflict.backOff(c.config.Now(), minRestoreBackoff)
-	if wait == 0 && conflict.overwriteCount >= overwritesBeforeWarning && conflict.warning == "" {
-		conflict.warning = c.describeStatusWriter(ctx, svc)
+	conflict := c.statusOverwrites.getOrCreateConflict(key)
+	wait = conflict.recordOverwriteAndGetBackoff(c.config.Now(), minRestoreBackoff)
+	if wait == 0 && conflict.overwriteCount >= overwritesBeforeWarning && conflict.conditionWarning == "" {
+		conflict.conditionWarning = c.statusOverwriterWarning(ctx, svc)
 	}
-	return wait, conflict.warning
+	return wait, conflict.conditionWarning
 }
 
 // backOffIfAllocatedAnnotationRemoved checks whether another program has removed AnnotationAllocated, as some operators
 // do with all annotations but their own. If that keeps happening, it adds a note to the condition. It reports whether
 // the controller must wait before it restores the annotation.
 func (c *Controller) backOffIfAllocatedAnnotationRemoved(
-	svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition,
-) (waits bool) {
+	svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress, condition *metav1.Condition,
+) (mustWait bool) {
 	key := serviceKey(svc)
 	var report string
-	if isAllocatedAnnotationRemoved(svc, entries, condition) {
-		conflict := c.annotationConflicts.forService(key)
-		if wait := conflict.backOff(c.config.Now(), minAnnotationRestoreBackoff); wait > 0 {
+	if isAllocatedAnnotationRemoved(svc, ingressEntries, condition) {
+		conflict := c.allocatedAnnotationRemovals.getOrCreateConflict(key)
+		if wait := conflict.recordOverwriteAndGetBackoff(c.config.Now(), minAnnotationRestoreBackoff); wait > 0 {
 			c.serviceQueue.AddAfter(key, wait)
-			waits = true
+			mustWait = true
 		}
 		if conflict.overwriteCount > overwritesBeforeWarning {
 			// Warn one overwrite later than for the status, because the retry of a failed write of the annotation is
 			// also counted as an overwrite.
-			conflict.warning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
+			conflict.conditionWarning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
 				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
-		report = conflict.warning
+		report = conflict.conditionWarning
 	} else {
-		report = c.expireOverwriteConflict(&c.annotationConflicts, key)
+		report = c.endOverwriteConflictIfTimedOut(&c.allocatedAnnotationRemovals, key)
 	}
 	appendToConditionMessage(condition, report)
-	return waits
+	return mustWait
 }
 
 // isAllocatedAnnotationRemoved reports whether AnnotationAllocated is missing from a Service whose status already has
 // its addresses.
-func isAllocatedAnnotationRemoved(svc *corev1.Service, entries []corev1.LoadBalancerIngress, condition *metav1.Condition) bool {
+func isAllocatedAnnotationRemoved(
+	svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress, condition *metav1.Condition,
+) bool {
 	return svc.Annotations[viprequest.AnnotationAllocated] == "" &&
-		allocatedAnnotationValue(svc, entries, condition.Status == metav1.ConditionTrue) != "" &&
-		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, entries)
+		allocatedAnnotationValue(svc, ingressEntries, condition.Status == metav1.ConditionTrue) != "" &&
+		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, ingressEntries)
 }
 
-// backOff records an overwrite, and returns how long the controller must wait before undoing it. If the result is 0,
+// recordOverwriteAndGetBackoff records an overwrite, and returns how long the controller must wait before undoing it. If the result is 0,
 // the caller must undo it now.
-func (s *statusConflict) backOff(now time.Time, least time.Duration) time.Duration {
+func (s *overwriteConflict) recordOverwriteAndGetBackoff(now time.Time, minBackoff time.Duration) (restoreAfter time.Duration) {
 	if s.overwriteCount == 0 {
 		s.firstOverwriteAt = now
 	}
-	if s.restoreAt.IsZero() {
+	if s.nextRestoreAt.IsZero() {
 		s.overwriteCount++
-		s.restoreAt = now
+		s.nextRestoreAt = now
 		if s.overwriteCount > 1 {
 			backoff := now.Sub(s.firstOverwriteAt) / restoreBackoffDivisor
-			s.restoreAt = now.Add(min(max(backoff, least), maxRestoreBackoff))
+			s.nextRestoreAt = now.Add(min(max(backoff, minBackoff), maxRestoreBackoff))
 		}
 	}
-	if wait := s.restoreAt.Sub(now); wait > 0 {
+	if wait := s.nextRestoreAt.Sub(now); wait > 0 {
 		return wait
 	}
-	s.restoreAt, s.lastRestoredAt = time.Time{}, now
+	s.nextRestoreAt, s.lastRestoredAt = time.Time{}, now
 	return 0
 }
 
-// expireOverwriteConflict ends a conflict with another program once that program has stopped overwriting the Service
-// for statusConflictTimeout. Until then, it returns the conflict's warning. The caller must ensure that the Service is
+// endOverwriteConflictIfTimedOut ends a conflict with another program once that program has stopped overwriting the Service
+// for overwriteConflictTimeout. Until then, it returns the conflict's warning. The caller must ensure that the Service is
 // not overwritten at the moment.
-func (c *Controller) expireOverwriteConflict(conflicts *statusConflicts, key types.NamespacedName) (report string) {
-	conflict := conflicts.forService(key)
-	conflict.restoreAt = time.Time{}
-	if left := conflict.lastRestoredAt.Add(statusConflictTimeout).Sub(c.config.Now()); left > 0 {
+func (c *Controller) endOverwriteConflictIfTimedOut(
+	conflicts *overwriteConflictTracker, key types.NamespacedName,
+) (warning string) {
+	conflict := conflicts.getOrCreateConflict(key)
+	conflict.nextRestoreAt = time.Time{}
+	if left := conflict.lastRestoredAt.Add(overwriteConflictTimeout).Sub(c.config.Now()); left > 0 {
 		c.serviceQueue.AddAfter(key, left)
-		return conflict.warning
+		return conflict.conditionWarning
 	}
-	conflicts.forget(key)
+	conflicts.forgetConflict(key)
 	return ""
 }
 
-// describeStatusWriter returns a warning that names the program that last wrote status.loadBalancer.ingress.
-func (c *Controller) describeStatusWriter(ctx context.Context, svc *corev1.Service) string {
+// statusOverwriterWarning returns a warning that names the program that last wrote status.loadBalancer.ingress.
+func (c *Controller) statusOverwriterWarning(ctx context.Context, svc *corev1.Service) string {
 	manager := ""
 	// Read from the API server, because managedFields are removed from cached objects.
 	live, err := c.config.Core.CoreV1().Services(svc.Namespace).Get(ctx, svc.Name,
@@ -208,15 +217,15 @@ func (c *Controller) describeStatusWriter(ctx context.Context, svc *corev1.Servi
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot determine which program overwrites the Service's status")
 	} else {
-		manager = ingressFieldManager(live.ManagedFields)
+		manager = lastIngressFieldManager(live.ManagedFields)
 	}
 	return fmt.Sprintf("another load balancer (field manager %q) keeps overwriting status.loadBalancer. "+
 		"Disable it (for K3s, start the servers with --disable=servicelb), or recreate the Service with spec.loadBalancerClass %q, which "+
 		"other load balancers ignore", cmp.Or(manager, "unknown"), c.config.Rules.Class)
 }
 
-// ingressFieldManager returns the last field manager that wrote status.loadBalancer.ingress.
-func ingressFieldManager(fields []metav1.ManagedFieldsEntry) (manager string) {
+// lastIngressFieldManager returns the last field manager that wrote status.loadBalancer.ingress.
+func lastIngressFieldManager(fields []metav1.ManagedFieldsEntry) (manager string) {
 	var last metav1.Time
 	for _, entry := range fields {
 		if entry.FieldsV1 == nil ||
@@ -233,9 +242,9 @@ func ingressFieldManager(fields []metav1.ManagedFieldsEntry) (manager string) {
 	return manager
 }
 
-// forget deletes the record that another program overwrites a Service.
-func (s *statusConflicts) forget(service types.NamespacedName) {
+// forgetConflict deletes the record that another program overwrites a Service.
+func (s *overwriteConflictTracker) forgetConflict(service types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.byService, service)
+	delete(s.conflictByService, service)
 }

@@ -25,7 +25,7 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 		return c.reconcileReservation(ctx, name)
 	}
 	r := ipam.Reservation(name)
-	if err := c.expectations.checkWritesObserved(r); err != nil {
+	if err := c.unobservedWrites.checkWritesObserved(r); err != nil {
 		return err
 	}
 	vip, exists := c.cachedVIP(name)
@@ -33,11 +33,11 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 		return nil
 	}
 	if len(vip.Spec.Frontends) == 0 && len(vip.Spec.Owners) == 0 && isCreatedByController(vip) {
-		return c.deleteAfterReuseDelay(ctx, r, vip)
+		return c.deleteUnusedVIPAfterReuseDelay(ctx, r, vip)
 	}
-	if !hasServiceRequester(vip) {
+	if !isRequestedByAnyService(vip) {
 		spec := *vip.Spec.DeepCopy()
-		copyPoolSettings(&spec, c.allocator.PoolOf(addr, spec.Pool), isCreatedByController(vip), c.nodeCache.knownSubnets())
+		copyPoolSettings(&spec, c.allocator.PoolOf(addr, spec.Pool), isCreatedByController(vip), c.nodeNetworkCache.knownNodeSubnets())
 		if !equality.Semantic.DeepEqual(spec, vip.Spec) {
 			changed := vip.DeepCopy()
 			changed.Spec = spec
@@ -53,9 +53,9 @@ func (c *Controller) reconcileVIP(ctx context.Context, name string) error {
 	return err
 }
 
-// hasServiceRequester reports whether a Service has requested the VIP. The reconcile of that Service then keeps the
+// isRequestedByAnyService reports whether a Service has requested the VIP. The reconcile of that Service then keeps the
 // VIP's spec up to date.
-func hasServiceRequester(vip *v1alpha1.VIP) bool {
+func isRequestedByAnyService(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool {
 		return ipam.RequesterOfFrontend(f).Kind == ipam.KindService && f.Service.UID != ""
 	})

@@ -29,23 +29,23 @@ func (c *Controller) runWorkers(ctx context.Context) {
 	defer c.metrics.isLeader.Set(0)
 	c.isLeader.Store(true)
 	defer c.isLeader.Store(false)
-	c.syncServiceCIDRsAndAPIAddresses(ctx)
+	c.syncServiceCIDRsAndAPIServerIPs(ctx)
 	if err := c.syncNodeAddresses(ctx); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the addresses of nodes, will retry")
 	}
 	// Load the pools now, because the allocator must know them before the first allocation.
-	c.reloadPools(ctx)
+	c.reloadPoolsAndEnqueueDependents(ctx)
 	c.enqueueAllServicesAndReservations()
 	var workers sync.WaitGroup
 	for range c.config.Workers {
 		workers.Go(func() { runWorker(ctx, c, queueServices, c.serviceQueue, c.reconcileServiceAndReportErrors) })
 		workers.Go(func() { runWorker(ctx, c, queueVIPs, c.vipQueue, c.reconcileVIP) })
 	}
-	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.reconcilePool) })
+	workers.Go(func() { runWorker(ctx, c, queuePools, c.poolQueue, c.processPoolQueueItem) })
 	workers.Go(func() { runWorker(ctx, c, queueConfigMaps, c.configMapQueue, c.reconcileConfigMap) })
-	workers.Go(func() { wait.UntilWithContext(ctx, c.syncServiceCIDRsAndAPIAddresses, serviceCIDRPollInterval) })
-	workers.Go(func() { c.runHeartbeatCleanup(ctx) })
-	workers.Go(func() { c.runVIPHolderChecks(ctx) })
+	workers.Go(func() { wait.UntilWithContext(ctx, c.syncServiceCIDRsAndAPIServerIPs, serviceCIDRPollInterval) })
+	workers.Go(func() { c.runOrphanedLeaseCleanup(ctx) })
+	workers.Go(func() { c.runUnboundVIPDetection(ctx) })
 	<-ctx.Done()
 	c.shutDownQueues()
 	workers.Wait()
@@ -57,7 +57,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 func (c *Controller) enqueueAllServicesAndReservations() {
 	var services []*corev1.Service
 	var requests []*ipam.Request
-	for _, object := range c.serviceIndex.List() {
+	for _, object := range c.serviceIndexer.List() {
 		svc, ok := object.(*corev1.Service)
 		if !ok {
 			continue
@@ -70,15 +70,15 @@ func (c *Controller) enqueueAllServicesAndReservations() {
 			requests = append(requests, r)
 		}
 	}
-	for _, object := range c.vipIndex.List() {
+	for _, object := range c.vipIndexer.List() {
 		vip, ok := object.(*v1alpha1.VIP)
 		if !ok {
 			continue
 		}
-		c.enqueueRequestersOfVIP(vip)
+		c.enqueueDependentsOfVIP(vip)
 		if _, isAddress := ipam.AddressOf(vip); !isAddress && vip.DeletionTimestamp == nil {
 			own := c.vipsOfRequester(ipam.Reservation(vip.Name))
-			if r, err := c.reservationRequest(vip, own); err == nil && len(r.Addresses) > 0 {
+			if r, err := c.allocatorRequestForReservation(vip, own); err == nil && len(r.Addresses) > 0 {
 				requests = append(requests, r)
 			}
 		}
