@@ -12,9 +12,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// allocateMissingAddresses asks the allocator for the addresses in the request r. For each address, it creates the VIP
-// object or adds the requester to the existing object. If a write fails, the allocator keeps the addresses reserved for
-// this requester until the next attempt.
+// allocateMissingAddresses asks the allocator for the addresses in the request `r`. For each address, it creates the
+// VIP object or adds the requester (a Service or address reservation) to the existing object. If a write fails, the
+// allocator keeps the addresses reserved for this requester until the next attempt.
 func (c *Controller) allocateMissingAddresses(
 	ctx context.Context, contribution vipContribution, r *ipam.Request,
 ) (vips []*v1alpha1.VIP, failures []ipam.Failure, err error) {
@@ -34,9 +34,10 @@ func (c *Controller) allocateMissingAddresses(
 	return vips, failures, nil
 }
 
-// createVIPOrAddRequester creates the VIP object of an address, which is the step that allocates the address. If the object is
-// already in the cache, the requester is added to it instead. If the object exists but is not cached yet, the creation
-// fails, and the reconcile is retried after the allocator has learned of the object.
+// createVIPOrAddRequester creates the VIP object of an address, which is the step that allocates the address. If the
+// object is already in the cache, the method does not create it. It adds the requester (a Service, ConfigMap or address
+// reservation) to the cached object. If the object exists but is not cached yet, the creation fails, and the reconcile
+// is retried after the allocator has learned of the object.
 func (c *Controller) createVIPOrAddRequester(
 	ctx context.Context, contribution vipContribution, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {

@@ -39,7 +39,7 @@ type Config struct {
 	Fairlead versioned.Interface
 	// Recorder records events about Services, VIPPools, ConfigMaps and the VIP objects that reserve an address.
 	Recorder record.EventRecorder
-	// Registry registers the metrics.
+	// Registry is the Prometheus registry in which the controller registers its metrics.
 	Registry prometheus.Registerer
 	// Rules select the Services that Fairlead serves.
 	Rules viprequest.Rules

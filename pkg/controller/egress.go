@@ -8,8 +8,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// whyEgressFromVIPIsDenied explains why the pods of a frontend may not use the VIP as the source IP of outgoing connections.
-// It returns "" if they may. If the pool was deleted, a Service that already used the VIP in this way may go on.
+// whyEgressFromVIPIsDenied explains why the pods of a frontend may not use the VIP as the source IP of outgoing
+// connections. It returns "" if they may. If the pool was deleted, only a Service that already had the VIP as its
+// source IP may keep using it.
 func whyEgressFromVIPIsDenied(f v1alpha1.Frontend, pool *v1alpha1.VIPPool, previousFrontends []v1alpha1.Frontend) string {
 	const effect = "outgoing connections of the pods use the node's address instead of the VIP, because "
 	conflict := compat.Of(&f).Incompatibility(compat.Egress)

@@ -25,8 +25,8 @@ const (
 )
 
 // unobservedWriteTracker tracks the controller's writes until their watch events arrive. The writes are grouped by
-// requester: the Service, ConfigMap or reservation that was being reconciled. Without this, a reconcile could miss the
-// writes of the previous one, and allocate a second address or repeat a write.
+// requester: the Service, ConfigMap or reservation that was being reconciled. Without this tracking, a reconcile could
+// read a cache that lacks the writes of the previous reconcile, and allocate a second address or repeat a write.
 //
 // Kubernetes' own controllers wait until the informer's store has the write (KEP-5647). This controller waits until its
 // event handlers have run, because they tell the allocator which addresses are in use.
@@ -41,9 +41,9 @@ type unobservedWriteTracker struct {
 	// lastWrittenVIPResourceVersion is the resourceVersion of the controller's last write of a VIP.
 	lastWrittenVIPResourceVersion string
 	unobservedWritesByRequester   map[ipam.Requester][]unobservedWrite
-	// vipsWithUnknownWriteOutcome has the names of the VIP objects for which a write failed with an unknown outcome. The
-	// cached object may then be outdated, so the next reconcile writes it even if it looks correct. That write fails
-	// with a conflict unless the cached version is the current one.
+	// vipsWithUnknownWriteOutcome has the names of the VIP objects for which a write failed with an unknown outcome.
+	// The cached object may then be outdated, so the next reconcile writes it even if it looks correct. That write
+	// fails with a conflict unless the cached version is the current one.
 	vipsWithUnknownWriteOutcome map[string]bool
 }
 
@@ -58,8 +58,8 @@ func newUnobservedWriteTracker(now func() time.Time) *unobservedWriteTracker {
 		vipsWithUnknownWriteOutcome: map[string]bool{}}
 }
 
-// recordWrite records the resourceVersion of an object that the controller has just written. The next reconcile of r
-// waits until the watch has delivered that version.
+// recordWrite records the resourceVersion of an object that the controller has just written. The next reconcile of the
+// Service, ConfigMap or reservation `r` waits until the watch has delivered that version.
 func (w *unobservedWriteTracker) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -70,14 +70,14 @@ func (w *unobservedWriteTracker) recordWrite(r ipam.Requester, resource, version
 	}
 }
 
-// vipWatchEventTimeout is how long a reconcile waits for the watch events of recently written VIPs. If it is too short, a
-// Service may not see a VIP that it should share, and get a separate address. If it is too long, a missing event stalls
-// all workers.
+// vipWatchEventTimeout is how long a reconcile waits for the watch events of recently written VIPs. If it is too short,
+// a Service may not see a VIP that it should share, and get a separate address. If it is too long, a missing event
+// stalls all workers.
 const vipWatchEventTimeout = time.Second
 
-// waitUntilVIPWritesObserved waits until the allocator has seen all VIP objects that the controller has written so far, which
-// usually takes milliseconds. Without the wait, a Service that should share the address of another Service could miss
-// that Service's new VIP.
+// waitUntilVIPWritesObserved waits until the allocator has seen all VIP objects that the controller has written so far,
+// which usually takes milliseconds. Without the wait, a Service that should share the address of another Service could
+// miss that Service's new VIP.
 func (w *unobservedWriteTracker) waitUntilVIPWritesObserved() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,7 +89,8 @@ func (w *unobservedWriteTracker) waitUntilVIPWritesObserved() {
 		w.mu.Lock()
 	}
 	if w.lastWrittenVIPResourceVersion == newest {
-		// Do not wait for this write a second time. If etcd was restored from a backup, its event never comes.
+		// Forget the write even if the wait timed out, so that later calls do not wait for it again. If etcd was
+		// restored from a backup, the watch event of the write never arrives.
 		w.lastWrittenVIPResourceVersion = ""
 	}
 }
@@ -104,9 +105,9 @@ func (w *unobservedWriteTracker) recordObservedResourceVersion(resource, version
 	w.lowerObservedVersionIfEtcdRestored(resource)
 }
 
-// lowerObservedVersionIfEtcdRestored lowers the observed resourceVersion to that of the informer's store, if the store's is older.
-// That happens only when etcd was restored from a backup. New writes then get low resourceVersions, and would wrongly
-// count as already observed. The caller must hold w.mu.
+// lowerObservedVersionIfEtcdRestored lowers the observed resourceVersion to that of the informer's store, if the
+// store's is older. That happens only when etcd was restored from a backup. New writes then get low resourceVersions,
+// and would wrongly count as already observed. The caller must hold w.mu.
 func (w *unobservedWriteTracker) lowerObservedVersionIfEtcdRestored(resource string) {
 	store, known := w.informerStoreByResource[resource]
 	if !known {
@@ -117,8 +118,8 @@ func (w *unobservedWriteTracker) lowerObservedVersionIfEtcdRestored(resource str
 	}
 }
 
-// checkWritesObserved returns errStaleCache until the watch has delivered all writes that the controller made for r, or
-// until those writes are older than maxCacheLag.
+// checkWritesObserved returns errStaleCache until the watch has delivered all writes that the controller made while it
+// reconciled the object `r`, or until those writes are older than maxCacheLag.
 func (w *unobservedWriteTracker) checkWritesObserved(r ipam.Requester) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -131,8 +132,8 @@ func (w *unobservedWriteTracker) checkWritesObserved(r ipam.Requester) error {
 	return nil
 }
 
-// isOlderResourceVersion reports whether the first resourceVersion is older than the second. An empty version is older than any
-// other.
+// isOlderResourceVersion reports whether the first resourceVersion is older than the second. An empty version is older
+// than any other.
 func isOlderResourceVersion(version, other string) bool {
 	if version == "" {
 		return other != ""

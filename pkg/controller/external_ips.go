@@ -46,8 +46,9 @@ func (c *Controller) externalIPWarnings(svc *corev1.Service, currentVIPs []*v1al
 	return nil
 }
 
-// recordExternalIPWarningEvent records the warning about spec.externalIPs as an event, once. It is for Services that Fairlead does
-// not serve, which have no Allocated condition to show the warning. svc is nil if the Service was deleted.
+// recordExternalIPWarningEvent records the warning about spec.externalIPs as an event, once. It is for Services that
+// Fairlead does not serve, which have no Allocated condition to show the warning. `svc` is nil if the Service was
+// deleted.
 func (c *Controller) recordExternalIPWarningEvent(key types.NamespacedName, svc *corev1.Service) {
 	var notices []string
 	if svc != nil {
@@ -62,7 +63,8 @@ func (c *Controller) recordExternalIPWarningEvent(key types.NamespacedName, svc 
 	}
 }
 
-// enqueueServicesWithExternalIPs queues the Services with externalIPs after pools changed.
+// enqueueServicesWithExternalIPs queues the Services that set spec.externalIPs. It runs after pools have changed,
+// because such a Service gets a warning if one of these addresses is in a pool.
 func (c *Controller) enqueueServicesWithExternalIPs() {
 	for _, object := range c.serviceIndexer.List() {
 		if svc, ok := object.(*corev1.Service); ok && len(svc.Spec.ExternalIPs) > 0 {

@@ -2,8 +2,9 @@ package controller
 
 import "k8s.io/apimachinery/pkg/types"
 
-// namespaceRoundRobinQueue is a queue in which namespaces take turns. Otherwise a tenant with thousands of changed
-// Services would delay the Services of all others. A namespaceRoundRobinQueue implements workqueue.Queue.
+// namespaceRoundRobinQueue is a queue that pops one item from each namespace in rotation. Otherwise a tenant with
+// thousands of changed Services would delay the Services of all others. A namespaceRoundRobinQueue implements
+// workqueue.Queue.
 type namespaceRoundRobinQueue struct {
 	itemsByNamespace map[string][]types.NamespacedName
 	// namespaceOrder lists the namespaces that have items, in the order in which Pop serves them.

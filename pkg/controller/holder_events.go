@@ -9,9 +9,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// recordAnnouncingNodeEvents records an event on the VIP's Services that names the node that holds the VIP, so that kubectl
-// describe service shows the node. If the VIP moved to another node, all its Services get the event. If it did not
-// move, only newly added Services do. old may be nil.
+// recordAnnouncingNodeEvents records an event on the Services of a VIP. The event names the node that announces the
+// VIP, so that `kubectl describe service` shows the node. If the VIP moved to another node, all its Services get the
+// event. If it did not move, only newly added Services do. `old` is the previous version of the VIP, and may be nil.
 func (c *Controller) recordAnnouncingNodeEvents(old, vip *v1alpha1.VIP) {
 	if old == nil || vip.Status.Node == "" || !c.isLeader.Load() {
 		return

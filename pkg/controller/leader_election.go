@@ -18,7 +18,8 @@ var errLeaseLost = errors.New("lost the leader election")
 // runLeaderElection waits until this replica is elected, and then runs the workers. When ctx is done, it stops the
 // workers before it releases the Lease, so that the next leader starts after the last write of this one.
 func (c *Controller) runLeaderElection(ctx context.Context) error {
-	// working is a semaphore. It is held while the workers run, and again at shutdown so that they cannot start.
+	// The channel `working` is a semaphore that is held while the workers run. The shutdown code also takes it, so that
+	// the workers cannot start afterwards.
 	working := make(chan struct{}, 1)
 	electionCtx, stopLeading := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLeading()

@@ -8,8 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// oldConditionWordingPreserver keeps an upgrade from rewriting the status of every healthy Service only to change the wording of its
-// Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
+// oldConditionWordingPreserver keeps an upgrade from rewriting the status of every healthy Service only to change the
+// wording of its Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
 type oldConditionWordingPreserver struct {
 	// rewordedMessageByService holds, for each Service whose condition has the old wording, the first message that this
 	// process computed in the new wording. If a later message differs from it, the content has changed, and the
@@ -17,8 +17,9 @@ type oldConditionWordingPreserver struct {
 	rewordedMessageByService sync.Map
 }
 
-// keepStoredMessageIfOnlyReworded avoids a status write that would only change the wording. If the stored condition has a message in
-// the old format with the same content, that message is copied to the wanted condition. Both conditions may be nil.
+// keepStoredMessageIfOnlyReworded avoids a status write that would only change the wording. If `stored` has a message
+// in the format of older releases with the same content as `wanted`, the method copies that message to `wanted`. Both
+// conditions may be nil.
 func (r *oldConditionWordingPreserver) keepStoredMessageIfOnlyReworded(
 	service types.NamespacedName, stored, wanted *metav1.Condition,
 ) {

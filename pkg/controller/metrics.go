@@ -59,7 +59,8 @@ func newMetrics(
 	return m, errors.Join(append(errs, err)...)
 }
 
-// poolUsageCollector exports the address counts of the pools at every scrape. Only the leader has counts.
+// poolUsageCollector exports the address counts of the pools at every scrape. Replicas that are not the leader export
+// no counts.
 type poolUsageCollector struct {
 	allocator *ipam.Allocator
 	desc      *prometheus.Desc
@@ -74,7 +75,8 @@ func newPoolUsageCollector(a *ipam.Allocator) *poolUsageCollector {
 // Describe implements prometheus.Collector.
 func (c *poolUsageCollector) Describe(ch chan<- *prometheus.Desc) { ch <- c.desc }
 
-// Collect implements prometheus.Collector. Metrics are floats, which round counts above 2^53.
+// Collect implements prometheus.Collector. Prometheus stores values as float64, so address counts above 2^53 are
+// rounded.
 func (c *poolUsageCollector) Collect(ch chan<- prometheus.Metric) {
 	for name, families := range c.allocator.Usage() {
 		for family, u := range families {

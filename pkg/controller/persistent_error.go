@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// ReasonReconcileFailed is the reason of the Warning event and of the condition that report an error that keeps the
-// controller from reconciling a Service.
+// ReasonReconcileFailed means that an error keeps the controller from reconciling a Service. It is the reason of both
+// the Warning event and the condition that report the error.
 const ReasonReconcileFailed = "ReconcileFailed"
 
 // errorReportInterval is the minimum time between two reports of a Service's error. Without it, an error whose text

@@ -18,7 +18,8 @@ func (c *Controller) ineffectivePoolSettingWarnings(pool *v1alpha1.VIPPool) []st
 	return slices.Concat(c.poolBGPWarnings(pool), missingGatewayWarnings(&pool.Spec))
 }
 
-// reportPoolConditionChanges records an event when a pool's Ready or Announceable condition changes, and logs the warnings.
+// reportPoolConditionChanges records an event when a pool's Ready or Announceable condition changes, and logs the
+// warnings.
 func (c *Controller) reportPoolConditionChanges(ctx context.Context, old, pool *v1alpha1.VIPPool) {
 	warn := func(code, message string) {
 		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", pool.Name, "reason", code, "message", message)
@@ -38,7 +39,8 @@ func (c *Controller) reportPoolConditionChanges(ctx context.Context, old, pool *
 	}
 }
 
-// poolConditionIfChanged returns a condition of a pool if it is new, or has another reason or message.
+// poolConditionIfChanged returns the pool's condition of the given type if that condition is new, or if its reason or
+// message differs from that in `old`. Otherwise it returns nil.
 func poolConditionIfChanged(old, pool *v1alpha1.VIPPool, conditionType string) *metav1.Condition {
 	before := meta.FindStatusCondition(old.Status.Conditions, conditionType)
 	after := meta.FindStatusCondition(pool.Status.Conditions, conditionType)

@@ -7,11 +7,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// worstPoolProblemReason returns the most severe problem of a pool, for status.problemReason. The value changes only when a
-// condition changes, so it causes no extra write.
+// worstPoolProblemReason returns the most severe problem of a pool, for status.problemReason. The result changes only
+// when a condition of the pool changes, so it causes no additional status write.
 //
-// hasIneffectiveSettings is true if a setting of the pool has no effect. It is a parameter because the pool's Remarks
-// condition does not tell: that condition is also True for a healthy pool whose range includes node addresses.
+// hasIneffectiveSettings is true if a setting of the pool has no effect. The function cannot derive this from the
+// pool's Remarks condition, which is also True for a healthy pool whose range includes node addresses.
 func worstPoolProblemReason(status *v1alpha1.VIPPoolStatus, hasIneffectiveSettings bool) string {
 	for _, kind := range []string{v1alpha1.PoolReady, v1alpha1.PoolAnnounceable} {
 		if condition := meta.FindStatusCondition(status.Conditions, kind); condition != nil && condition.Status == metav1.ConditionFalse {

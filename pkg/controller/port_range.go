@@ -18,7 +18,7 @@ func whyPortRangeIsUnsupported(f v1alpha1.Frontend) string {
 }
 
 // previouslyServedPortRanges handles a requested port range that overlaps the ports of another Service. It returns the
-// parts of that range that the Service's stored frontends (old) already had. So a Service that extends its range too
+// parts of that range that the Service's stored frontends already had. That way, a Service that extends its range too
 // far keeps working on its old ports.
 func previouslyServedPortRanges(
 	wanted v1alpha1.Frontend, storedFrontends, otherFrontends []v1alpha1.Frontend,

@@ -14,8 +14,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// previousAndRequestedAddresses returns the addresses that a Service had before or requests now. The allocator gives
-// them to other Services, even older ones, only if the pool has no other free address. svc may be nil.
+// previousAndRequestedAddresses returns the addresses that a Service had before or requests now. The allocator avoids
+// giving these addresses to other Services, even older ones, as long as the pool has another free address. `svc` may be
+// nil.
 func (c *Controller) previousAndRequestedAddresses(svc *corev1.Service) []netip.Addr {
 	if svc == nil || !c.config.Rules.Ours(svc) {
 		return previousAddresses(svc)
@@ -26,7 +27,7 @@ func (c *Controller) previousAndRequestedAddresses(svc *corev1.Service) []netip.
 }
 
 // previousAddresses returns at most one address per IP family that a Service had: the address in its status, or else
-// the one in AnnotationAllocated. svc may be nil.
+// the one in AnnotationAllocated. `svc` may be nil.
 func previousAddresses(svc *corev1.Service) (previous []netip.Addr) {
 	if svc == nil || svc.Spec.Type != corev1.ServiceTypeLoadBalancer {
 		return nil
@@ -50,9 +51,9 @@ func firstAddressOfFamily(addrs []netip.Addr, family iprange.Family) netip.Addr 
 	return netip.Addr{}
 }
 
-// previousAddressesNotYetReplaced returns the addresses that a Service had before and that the new ingress entries do not
-// replace with an address of the same IP family. They stay in the annotation AnnotationAllocated, so that the Service
-// can get them back. For example, the IPv6 pool may be restored from a backup long after the IPv4 pool.
+// previousAddressesNotYetReplaced returns the addresses that a Service had before and that the new ingress entries do
+// not replace with an address of the same IP family. They stay in the annotation AnnotationAllocated, so that the
+// Service can get them back. For example, the IPv6 pool may be restored from a backup long after the IPv4 pool.
 func previousAddressesNotYetReplaced(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) (kept []string) {
 	for _, addr := range previousAddresses(svc) {
 		wanted := slices.Contains(svc.Spec.IPFamilies, viprequest.FamilyOf(addr))
@@ -63,8 +64,9 @@ func previousAddressesNotYetReplaced(svc *corev1.Service, ingressEntries []corev
 	return kept
 }
 
-// remainingWaitForPoolRestore returns how much longer a Service waits for a pool that contains its previous address,
-// or 0.
+// remainingWaitForPoolRestore returns how much longer a Service waits for a missing pool, or 0 if it does not wait.
+// After a restore from backup, the pool that contains the Service's previous address may be created later than the
+// Service.
 func remainingWaitForPoolRestore(failures []ipam.Failure) (left time.Duration) {
 	for _, failure := range failures {
 		left = max(left, failure.RetryAfter)
@@ -98,9 +100,10 @@ func describeAddressChanges(svc *corev1.Service, ingressEntries []corev1.LoadBal
 	return messages
 }
 
-// isControllerRemovingAddress reports whether the controller itself is about to remove an address from a Service's status,
-// which nobody else has edited. The annotation AnnotationAllocated keeps the removed address. Without this check, the
-// unchanged annotation would suggest that another program had changed the status.
+// isControllerRemovingAddress reports whether the controller is about to remove an address from a Service's status, and
+// no other program has edited that status. The annotation AnnotationAllocated keeps the removed address, so the new
+// status differs from the annotation. Without this check, the controller would mistake that difference for an overwrite
+// by another program.
 func isControllerRemovingAddress(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) bool {
 	published := addressesInStatus(svc)
 	return len(ingressEntries) < len(published) && slices.Equal(published, addressesInAllocatedAnnotation(svc))

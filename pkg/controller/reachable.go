@@ -40,7 +40,8 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	key := serviceKey(svc)
 	var code string
 	var faults []string
-	// This index also finds the VIPs that a ConfigMap maps to the Service.
+	// indexByService finds the VIPs that the Service requested itself, and also those that a ConfigMap maps to the
+	// Service.
 	vips := c.vipsByIndex(indexByService, key.String())
 	for _, vip := range vips {
 		found, wait := c.whyServiceIsUnreachable(vip, svc)
@@ -88,13 +89,14 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	return nil
 }
 
-// whyServiceIsUnreachable returns the reason why clients cannot reach a Service at a VIP, if there is one. If wait > 0, the VIP
-// is too new or its conditions changed too recently, and the caller must ask again after that time.
+// whyServiceIsUnreachable returns the reason why clients cannot reach a Service at a VIP, if there is one. If `wait` is
+// positive, the VIP is too new or its conditions changed too recently, and the caller must ask again after that time.
 func (c *Controller) whyServiceIsUnreachable(vip *v1alpha1.VIP, svc *corev1.Service) (found reason.Finding, wait time.Duration) {
 	now := c.config.Now()
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && held.Reason == v1alpha1.VIPReasonFreed {
-		// Ignore the Held condition. It dates from the time when the address was unused, before this Service got it.
+		// Report no problem. The VIP's Held condition (which says whether a node announces the VIP) is outdated: it was
+		// written while the address was unused, before this Service got it.
 		return found, 0
 	}
 	if left := vip.CreationTimestamp.Add(newVIPAnnounceTimeout).Sub(now); held == nil && left > 0 {
@@ -128,7 +130,8 @@ func sameReachability(old, vip *v1alpha1.VIP) bool {
 	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) {
 		return false
 	}
-	// Having no pods and having no ready pods lead to different messages, so a change between the two counts.
+	// Having no pods and having no ready pods lead to different messages in the Reachable condition, so treat a change
+	// between these two states as a difference.
 	if vip.Status.Unserved != "" && hasNoBackends(old) != hasNoBackends(vip) {
 		return false
 	}

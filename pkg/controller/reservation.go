@@ -82,8 +82,8 @@ func (c *Controller) bindReservationToAddress(
 		v1alpha1.VIPReasonBound, message))
 }
 
-// allocatorRequestForReservation returns what an address reservation requests from the allocator. The request lists no addresses if
-// the reservation already has its address. The function returns an error if spec.address is invalid.
+// allocatorRequestForReservation returns what an address reservation requests from the allocator. The request lists no
+// addresses if the reservation already has its address. The function returns an error if spec.address is invalid.
 func (c *Controller) allocatorRequestForReservation(
 	reservation *v1alpha1.VIP, currentVIPs []*v1alpha1.VIP,
 ) (*ipam.Request, error) {

@@ -69,16 +69,18 @@ func (c *Controller) invalidRequestCondition(request viprequest.Request, vips []
 	return c.newAllocatedCondition(metav1.ConditionFalse, ReasonFailed, reason.Sentences(append(texts, notices...)...))
 }
 
-// truncateMessage returns a message as a printable line of limited length.
+// truncateMessage turns a message into a single line of printable characters, and cuts it to maxMessageBytes.
 func truncateMessage(text string) string {
 	return printable.Cut(printable.Line(reason.Continued(text)), maxMessageBytes)
 }
 
-// adminOnlyAdvicePattern matches messages whose advice needs more permissions than the owner of a namespace has.
+// adminOnlyAdvicePattern matches the messages that suggest a fix, such as running helm or modprobe, that needs more
+// permissions than the owner of a namespace has.
 var adminOnlyAdvicePattern = regexp.MustCompile(`\b(kubectl|helm|modprobe|sysctl) |events of the VIP|DaemonSet|Helm value relay|kernel module`)
 
-// messageWithAdminHint works like truncateMessage, but adds a hint to ask an administrator if the advice needs
-// cluster-wide permissions. The Service's conditions may be all that its owner is allowed to read.
+// messageWithAdminHint works like truncateMessage, but may add the hint to ask an administrator. It does so if the
+// message suggests a fix that needs cluster-wide permissions. The hint is needed because a Service's owner may only be
+// allowed to read the Service's conditions.
 func messageWithAdminHint(text string) string {
 	const whoMay = " If you do not have permission for this, ask a cluster administrator."
 	if !adminOnlyAdvicePattern.MatchString(text) {
@@ -100,9 +102,9 @@ func (c *Controller) newAllocatedCondition(
 		Message: messageWithAdminHint(message), LastTransitionTime: metav1.NewTime(c.config.Now())}
 }
 
-// conditionForAllocationResult returns the Allocated condition of a Service. problems are the warnings about addresses that the
-// Service has. If a PreferDualStack Service gets only one IP family, the message says so, but the condition is not a
-// warning.
+// conditionForAllocationResult returns the Allocated condition of a Service. `problems` are the warnings about
+// addresses that the Service has. If a PreferDualStack Service gets only one IP family, the message says so, but the
+// condition keeps the reason ReasonAllocated.
 func (c *Controller) conditionForAllocationResult(
 	request viprequest.Request, vips []*v1alpha1.VIP, failures []ipam.Failure, problems []string,
 ) *metav1.Condition {
@@ -132,7 +134,7 @@ func (c *Controller) conditionForAllocationResult(
 	return condition
 }
 
-// appendToConditionMessage adds sentences to the message of a condition. The note may be empty.
+// appendToConditionMessage appends `note` to the message of a condition. It does nothing if `note` is empty.
 func appendToConditionMessage(condition *metav1.Condition, note string) {
 	if note != "" {
 		condition.Message = truncateMessage(strings.TrimSuffix(condition.Message, ".") + ". " + reason.Sentences(note))
@@ -165,16 +167,16 @@ func appendNetworkPolicyBypassNote(condition *metav1.Condition, service types.Na
 	}
 }
 
-// appendMissingBGPPeerNote adds a note to the condition of a healthy Service if its VIP uses BGP but has no BGPPeer. In that
-// case, another program must announce the route.
+// appendMissingBGPPeerNote adds a note to the condition of a healthy Service if its VIP uses BGP but has no BGPPeer. In
+// that case, another program must announce the route.
 func appendMissingBGPPeerNote(condition *metav1.Condition, vips []*v1alpha1.VIP) {
 	if condition.Reason == ReasonAllocated && slices.ContainsFunc(vips, reason.LacksPeer) {
 		appendToConditionMessage(condition, reason.NoPeer.For().String())
 	}
 }
 
-// appendFeatureLimitationNotes adds a note to the condition of a healthy Service for each combination of its settings that
-// works only with a limitation.
+// appendFeatureLimitationNotes adds a note to the condition of a healthy Service for each combination of the Service's
+// settings that Fairlead supports only in part. The note describes the limitation.
 func appendFeatureLimitationNotes(condition *metav1.Condition, contribution vipContribution, vips []*v1alpha1.VIP) {
 	noted := map[reason.Finding]bool{}
 	for _, vip := range vips {
@@ -191,8 +193,8 @@ func appendFeatureLimitationNotes(condition *metav1.Condition, contribution vipC
 	}
 }
 
-// forwardingSettingWarnings returns the problems with a Service's forwarding settings that speakers report in the status of
-// the VIPs.
+// forwardingSettingWarnings returns the problems with a Service's forwarding settings that speakers report in the
+// status of the VIPs.
 func forwardingSettingWarnings(service types.NamespacedName, vips ...*v1alpha1.VIP) (warnings []string) {
 	for _, vip := range vips {
 		warnings = append(warnings, reason.ForwardingProblemsOf(vip).Of(service.String()).OnSettings().Messages()...)

@@ -24,9 +24,9 @@ func hasServiceProxyForwardingMode(f v1alpha1.Frontend) bool {
 	return f.Forwarding == v1alpha1.ForwardServiceProxy
 }
 
-// whyServiceProxyModeIsDenied explains why a Service may not choose the forwarding mode ServiceProxy, in which kube-proxy
-// forwards its traffic. It returns "" if the Service may. If the pool was deleted, a Service that already had this mode
-// keeps it.
+// whyServiceProxyModeIsDenied explains why a Service may not choose the forwarding mode ServiceProxy, in which
+// kube-proxy forwards its traffic. It returns "" if the Service may. If the pool was deleted, a Service that already
+// had this mode keeps it.
 func whyServiceProxyModeIsDenied(pool *v1alpha1.VIPPool, previousFrontends []v1alpha1.Frontend) string {
 	const annotation = "annotation " + viprequest.AnnotationForwarding + ` "ServiceProxy"`
 	switch {
@@ -39,17 +39,18 @@ func whyServiceProxyModeIsDenied(pool *v1alpha1.VIPPool, previousFrontends []v1a
 		"Ask the pool's administrator to set spec.allowServiceProxy", annotation, pool.Name)
 }
 
-// applyServiceProxyForwarding adjusts, in place, the requester's frontends that have the forwarding mode ServiceProxy
-// (forwarding by kube-proxy). Where that mode cannot work, they get the mode Masquerade instead. portConflict is true
-// if another Service uses one of the requester's ports. The result has a warning for each setting that has no effect.
+// applyServiceProxyForwarding adjusts the frontends of a Service or ConfigMap that have the forwarding mode
+// ServiceProxy (forwarding by kube-proxy). It changes `frontends` in place. Where that mode cannot work, a frontend
+// gets the mode Masquerade (forwarding by IPVS with NAT). portConflict is true if another Service uses one of the
+// requested ports. The result has a warning for each setting that has no effect.
 func applyServiceProxyForwarding(
 	contribution vipContribution, frontends []v1alpha1.Frontend, portConflict bool,
 ) (warnings []string) {
 	needsProxyProtocol := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return contribution.ownsFrontend(f) && f.NeedsHeader()
 	})
-	// If one port of a Service has the forwarding mode ServiceProxy, give that mode to all its ports. A port that was
-	// added after the pool was deleted cannot inherit the mode from the pool.
+	// If one port of a Service has the forwarding mode ServiceProxy, give that mode to all its ports. This matters for
+	// a port that was added after the pool was deleted, because that port cannot inherit the mode from the pool.
 	allPorts := contribution.specOwnersEntry == nil && slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool {
 		return contribution.ownsFrontend(f) && hasServiceProxyForwardingMode(f)
 	})
@@ -81,7 +82,8 @@ func applyServiceProxyForwarding(
 	return warnings
 }
 
-// dropIPVSSettings removes the settings of IPVS from a frontend, and returns their names.
+// dropIPVSSettings clears the fields of a frontend that apply only when IPVS forwards the traffic. It returns the names
+// of the fields that had an effect.
 func dropIPVSSettings(f *v1alpha1.Frontend) (droppedNames []string) {
 	toPods := f.Backends == nil || equality.Semantic.DeepEqual(*f.Backends, v1alpha1.Backends{Kind: v1alpha1.BackendPods})
 	for name, set := range map[string]bool{
@@ -100,10 +102,10 @@ func dropIPVSSettings(f *v1alpha1.Frontend) (droppedNames []string) {
 	return droppedNames
 }
 
-// ipModeForServiceAddress returns the ipMode for a Service's address (KEP-1860). The result is VIP if the Service leaves traffic to
-// kube-proxy, because that mode lets kube-proxy intercept traffic to the address. The result is Proxy for other
-// Services. It is also Proxy if another host has the address or another Service has one of the ports, because their
-// traffic must not be intercepted.
+// ipModeForServiceAddress returns the ipMode for a Service's address (KEP-1860). The result is VIP if the Service
+// leaves traffic to kube-proxy, because that mode lets kube-proxy intercept traffic to the address. The result is Proxy
+// for other Services. It is also Proxy if another host has the address or another Service has one of the ports, because
+// their traffic must not be intercepted.
 func ipModeForServiceAddress(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && (held.Reason == v1alpha1.VIPReasonConflict || held.Reason == v1alpha1.VIPReasonNodeAddress) {

@@ -19,8 +19,8 @@ import (
 // another address.
 const annotationServiceJoinOrder = v1alpha1.GroupName + "/joined"
 
-// oneFrontendPerDirectService returns one frontend for each Service that requested the VIP itself, rather than through a
-// ConfigMap.
+// oneFrontendPerDirectService returns one frontend for each Service that requested the VIP itself, rather than through
+// a ConfigMap.
 func oneFrontendPerDirectService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	sharers := map[ipam.Requester]v1alpha1.Frontend{}
 	for _, f := range vip.Spec.Frontends {
@@ -31,10 +31,10 @@ func oneFrontendPerDirectService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.
 	return sharers
 }
 
-// updateAddressSharingAnnotations records in a VIP's annotations when and how a Service came to share the address. The caller
-// must call it before adding the Service's frontends. A Service whose status already shows the address is not recorded
-// as new, because it had the address before: either its VIP object was lost, or another load balancer allocated the
-// address.
+// updateAddressSharingAnnotations records two facts in a VIP's annotations: the order in which Services started to
+// share the address, and which Services got the address through a ConfigMap. The caller must call it before adding the
+// Service's frontends. A Service whose status already shows the address is not recorded as new, because it had the
+// address before: either its VIP object was lost, or another load balancer allocated the address.
 func updateAddressSharingAnnotations(vip *v1alpha1.VIP, contribution vipContribution) {
 	present := map[string]bool{}
 	for r := range oneFrontendPerDirectService(vip) {
@@ -57,8 +57,8 @@ func updateAddressSharingAnnotations(vip *v1alpha1.VIP, contribution vipContribu
 	update(annotationAllocatedViaConfigMap, isNewcomer && ipam.IsMappedTo(vip, contribution.serviceAllocationRequest))
 }
 
-// startedUsingVIPBefore reports whether the first Service (a) started to use a VIP before the second (b). If the VIP's
-// annotation records the order of neither, the older Service comes first. A deleted Service never comes first.
+// startedUsingVIPBefore reports whether the Service `a` started to use a VIP before the Service `b`. If the VIP's
+// annotationServiceJoinOrder lists neither Service, the older Service comes first. A deleted Service never comes first.
 func (c *Controller) startedUsingVIPBefore(vip *v1alpha1.VIP, a, b ipam.Requester) bool {
 	first, exists := c.cachedService(a.NamespacedName.String())
 	second, existsToo := c.cachedService(b.NamespacedName.String())
@@ -84,9 +84,9 @@ func whyCannotShareAddress(a, b v1alpha1.Frontend) string {
 	return viprequest.Disagreement(a, b)
 }
 
-// frontendsOfEarlierIncompatibleServices finds the Services that force the requesting Service off a shared VIP, and returns one
-// frontend of each. These Services used the VIP first, and cannot share it with the requesting Service. A Service that
-// must itself leave the VIP does not count.
+// frontendsOfEarlierIncompatibleServices finds the Services that force the requesting Service off a shared VIP, and
+// returns one frontend of each. These Services used the VIP first, and cannot share it with the requesting Service. A
+// Service that must itself leave the VIP does not count.
 func (c *Controller) frontendsOfEarlierIncompatibleServices(vip *v1alpha1.VIP, r *ipam.Request) (frontends []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
@@ -109,9 +109,10 @@ func (c *Controller) frontendsOfEarlierIncompatibleServices(vip *v1alpha1.VIP, r
 	return frontends
 }
 
-// ignoreLocalTrafficPolicyIfLeavingVIP changes externalTrafficPolicy from Local to Cluster for a Service that must leave a shared
-// VIP, and returns a warning about it. With Local, only the nodes that run this Service's pods could hold the VIP,
-// which would harm the Services that stay. For any other Service, it returns the binding unchanged.
+// ignoreLocalTrafficPolicyIfLeavingVIP changes externalTrafficPolicy from Local to Cluster for a Service that must
+// leave a shared VIP, and returns a warning about it. With Local, only the nodes that run this Service's pods could
+// announce the VIP, which would harm the Services that stay. For any other Service, it returns `contribution`
+// unchanged.
 func (c *Controller) ignoreLocalTrafficPolicyIfLeavingVIP(
 	contribution vipContribution, vip *v1alpha1.VIP, r *ipam.Request,
 ) (adjusted vipContribution, warnings []string) {
@@ -134,7 +135,8 @@ func (c *Controller) ignoreLocalTrafficPolicyIfLeavingVIP(
 		"which had the address first. Request a separate address for this Service", vip.Spec.Address)}
 }
 
-// warnIfAddressSharingFailed records an event that explains why a Service with a sharing key got a separate address.
+// warnIfAddressSharingFailed records an event that explains why a Service that asked to share an address got a separate
+// one.
 func (c *Controller) warnIfAddressSharingFailed(r *ipam.Request, allocation ipam.Allocation) {
 	if allocation.NotShared == "" {
 		return

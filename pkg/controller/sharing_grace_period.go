@@ -45,8 +45,8 @@ func (c *Controller) deadlineToLeaveSharedVIP(service types.NamespacedName) time
 	return c.config.Now().Add(sharingGracePeriod)
 }
 
-// addMustLeaveSharedVIPWarning adds a warning that the Service is about to get another address. A dual-stack Service gets the
-// warning only once.
+// addMustLeaveSharedVIPWarning adds a warning that the Service can no longer share its address and is about to get
+// another one. A dual-stack Service gets the warning only once.
 func (p *allocationPlan) addMustLeaveSharedVIPWarning(why string) {
 	if !p.inSharingGracePeriod {
 		p.keptAddressWarnings = append(p.keptAddressWarnings,
@@ -55,8 +55,8 @@ func (p *allocationPlan) addMustLeaveSharedVIPWarning(why string) {
 	p.inSharingGracePeriod = true
 }
 
-// trackDeadlineToLeaveSharedVIP stores the plan's deadline for leaving a shared address, and queues the Service for that time.
-// If the plan has no deadline, it removes the stored one.
+// trackDeadlineToLeaveSharedVIP stores the plan's deadline for leaving a shared address, and queues the Service for
+// that time. If the plan has no deadline, it removes the stored one.
 func (c *Controller) trackDeadlineToLeaveSharedVIP(service types.NamespacedName, p *allocationPlan) {
 	if p.leaveSharedVIPAt.IsZero() {
 		c.deadlineToLeaveVIPByService.Delete(service)

@@ -19,9 +19,9 @@ import (
 )
 
 // Another load balancer may write the status of the same Services, for example ServiceLB, which K3s starts by default.
-// Neither program gives up, so the controller restores the status with a growing backoff. The backoff is the duration
-// of the conflict so far, divided by restoreBackoffDivisor. The number of writes therefore grows only logarithmically,
-// and the status is correct again soon after the other program stops.
+// Both programs would keep undoing each other's writes, so the controller restores the status with a growing backoff.
+// The backoff is the time since the first overwrite, divided by restoreBackoffDivisor. The number of writes therefore
+// grows only logarithmically, and the status is correct again soon after the other program stops.
 const (
 	restoreBackoffDivisor = 8
 	minRestoreBackoff     = time.Second
@@ -32,9 +32,9 @@ const (
 	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
 	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
-	// overwriteConflictTimeout is how long the other program must leave the status alone before a conflict counts as over.
-	// If it is too short, the backoff starts from the minimum again whenever a slow program overwrites the status. If
-	// it is too long, the warning stays long after the program has stopped.
+	// overwriteConflictTimeout is how long the other program must leave the status alone before a conflict counts as
+	// over. If it is too short, the backoff starts from the minimum again whenever a slow program overwrites the
+	// status. If it is too long, the warning stays long after the program has stopped.
 	overwriteConflictTimeout = time.Minute
 )
 
@@ -51,8 +51,8 @@ type overwriteConflict struct {
 	conditionWarning string
 }
 
-// overwriteConflictTracker holds the overwriteConflict of each Service for all workers. Only one worker at a time uses the entry
-// of a Service.
+// overwriteConflictTracker holds the overwriteConflict of each Service for all workers. Only one worker at a time uses
+// the entry of a Service.
 type overwriteConflictTracker struct {
 	mu                sync.Mutex
 	conflictByService map[types.NamespacedName]*overwriteConflict
@@ -83,8 +83,8 @@ func (s *overwriteConflictTracker) recordWrittenIngress(
 	}
 }
 
-// isControllerChangingIngress reports whether the controller itself is about to change the ipMode of a Service, or to give it an
-// address again.
+// isControllerChangingIngress reports whether the controller itself is about to change the ipMode of a Service, or to
+// give it an address again.
 func (s *overwriteConflictTracker) isControllerChangingIngress(
 	service types.NamespacedName, ingressEntries []corev1.LoadBalancerIngress,
 ) bool {
@@ -93,7 +93,8 @@ func (s *overwriteConflictTracker) isControllerChangingIngress(
 	return key != ingressFingerprint(ingressEntries)
 }
 
-// getOrCreateConflict returns the overwriteConflict of a Service, and creates one with zero overwrites if there is none.
+// getOrCreateConflict returns the overwriteConflict of a Service, and creates one with zero overwrites if there is
+// none.
 func (s *overwriteConflictTracker) getOrCreateConflict(service types.NamespacedName) *overwriteConflict {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,8 +115,8 @@ func isStatusOverwritten(svc *corev1.Service, ingressEntries []corev1.LoadBalanc
 		!equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, ingressEntries)
 }
 
-// backOffIfStatusOverwritten checks whether another program has overwritten the status of a Service. wait is how long
-// the controller must wait before it restores the status. report is a warning for the Service's condition that names
+// backOffIfStatusOverwritten checks whether another program has overwritten the status of a Service. `wait` is how long
+// the controller must wait before it restores the status. `warning` is a text for the Service's condition that names
 // the other program, or "".
 func (c *Controller) backOffIfStatusOverwritten(
 	ctx context.Context, svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress,
@@ -148,8 +149,8 @@ func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 			mustWait = true
 		}
 		if conflict.overwriteCount > overwritesBeforeWarning {
-			// Warn one overwrite later than for the status, because the retry of a failed write of the annotation is
-			// also counted as an overwrite.
+			// The check above uses ">" so that this warning needs one more overwrite than the warning about the status.
+			// The reason is that the retry of a failed write of the annotation also counts as an overwrite.
 			conflict.conditionWarning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
 				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
@@ -171,8 +172,9 @@ func isAllocatedAnnotationRemoved(
 		equality.Semantic.DeepEqual(svc.Status.LoadBalancer.Ingress, ingressEntries)
 }
 
-// recordOverwriteAndGetBackoff records an overwrite, and returns how long the controller must wait before undoing it. If the result is 0,
-// the caller must undo it now.
+// recordOverwriteAndGetBackoff records that another program has overwritten the Service's status or annotation. It
+// returns how long the controller must wait before it restores the value. If the result is 0, the caller must restore
+// the value now.
 func (s *overwriteConflict) recordOverwriteAndGetBackoff(now time.Time, minBackoff time.Duration) (restoreAfter time.Duration) {
 	if s.overwriteCount == 0 {
 		s.firstOverwriteAt = now
@@ -192,9 +194,9 @@ func (s *overwriteConflict) recordOverwriteAndGetBackoff(now time.Time, minBacko
 	return 0
 }
 
-// endOverwriteConflictIfTimedOut ends a conflict with another program once that program has stopped overwriting the Service
-// for overwriteConflictTimeout. Until then, it returns the conflict's warning. The caller must ensure that the Service is
-// not overwritten at the moment.
+// endOverwriteConflictIfTimedOut ends a conflict with another program once that program has stopped overwriting the
+// Service for overwriteConflictTimeout. Until then, it returns the conflict's warning. The caller must ensure that the
+// Service is not overwritten at the moment.
 func (c *Controller) endOverwriteConflictIfTimedOut(
 	conflicts *overwriteConflictTracker, key types.NamespacedName,
 ) (warning string) {

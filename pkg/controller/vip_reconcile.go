@@ -62,7 +62,7 @@ func isRequestedByAnyService(vip *v1alpha1.VIP) bool {
 }
 
 // addressInPoolCondition returns the Covered condition of a VIP, which says whether a pool contains its address.
-// outdated is true if the stored condition must be updated. A VIP that has always been in a pool does not get the
+// `outdated` is true if the stored condition must be updated. A VIP that has always been in a pool does not get the
 // condition.
 func (c *Controller) addressInPoolCondition(
 	vip *v1alpha1.VIP, addr netip.Addr,

@@ -23,7 +23,7 @@ import (
 // timeout is too short, a reconcile never finishes with a slow API server.
 const reconcileTimeout = 10 * time.Second
 
-// runWorkers reconciles all objects until ctx ends, and returns after all workers stopped.
+// runWorkers reconciles all objects until ctx is done, and returns after all workers stopped.
 func (c *Controller) runWorkers(ctx context.Context) {
 	c.metrics.isLeader.Set(1)
 	defer c.metrics.isLeader.Set(0)
@@ -106,7 +106,7 @@ func runWorker[T comparable](ctx context.Context, c *Controller, name string,
 		if shutdown {
 			return
 		}
-		// Drop the item during shutdown. The next leader queues everything again.
+		// During shutdown, skip the item without reconciling it. The next leader queues all objects again.
 		if ctx.Err() != nil {
 			queue.Done(item)
 			continue
