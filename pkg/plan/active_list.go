@@ -14,11 +14,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// MinActiveListSize is the minimum number of speakers that take part in the election, even if fewer nodes may hold a
-// VIP. A speaker needs two peers to tell whether one peer has died or its own node is disconnected.
+// MinActiveListSize is the minimum number of speakers that take part in the election of VIP holders. It applies even if
+// fewer nodes may hold a VIP. With two peers, a speaker can tell whether one peer has died (the other still answers) or
+// its own node is disconnected (neither answers).
 //
-// Where possible, the chosen nodes also cover this many zones. For each Service with externalTrafficPolicy Local, they
-// also include this many nodes that run its pods.
+// The same number is used for two other goals, where possible. The speakers in the election should be in this many
+// zones. This many of them should run pods of each Service with externalTrafficPolicy Local.
 const MinActiveListSize = 3
 
 // ActiveListInput is the input for choosing the active list. The active list names the nodes whose speakers take part
@@ -30,12 +31,12 @@ type ActiveListInput struct {
 	Nodes []NodeInfo
 	// NodesPerPool is the number of nodes to choose for each VIPPool.
 	NodesPerPool int
-	// PreviousActiveNodes is the set of node names that were chosen last time.
+	// PreviousActiveNodes is the set of node names that were chosen for the election last time.
 	PreviousActiveNodes map[string]bool
 }
 
-// activeSpeakerSelector holds the working state of ActiveListInput.Choose, which selects the nodes that take part in the
-// election.
+// activeSpeakerSelector holds the working state of ActiveListInput.Choose, which selects the nodes that take part in
+// the election.
 type activeSpeakerSelector struct {
 	ActiveListInput
 	nodeChooser
@@ -46,17 +47,17 @@ type activeSpeakerSelector struct {
 	chosenNodes             map[string]bool
 }
 
-// eligibleNodeGroup is the set of nodes that are eligible for a VIP. VIPs with the same settings share one group. The
-// group therefore ignores what differs between these VIPs: where their pods run, and which nodes failed to program
-// them.
+// eligibleNodeGroup is the set of nodes that may serve a VIP according to the VIP's settings. VIPs with the same
+// settings share one group. So a group does not depend on where the pods of one VIP run, or on which nodes failed to
+// program that VIP.
 type eligibleNodeGroup struct {
 	nodesByName   map[string]*NodeInfo
 	weightsByNode map[string]int
 }
 
 // Choose returns the names of the nodes whose speakers should take part in the election. For each pool, it includes up
-// to NodesPerPool nodes that can hold the pool's VIPs. It also includes the nodes that announce these VIPs by BGP. It
-// prefers nodes that it has already chosen for another pool.
+// to NodesPerPool nodes that can hold the pool's VIPs. It also includes the nodes that announce these VIPs by BGP.
+// Nodes that are already chosen for another pool are preferred.
 func (input ActiveListInput) Choose() map[string]bool {
 	c := &activeSpeakerSelector{
 		ActiveListInput: input, subnetsForConflictProbes: LinksOf(input.Nodes, ""), nodeGroupsByVIPSettings: map[string]*eligibleNodeGroup{},
@@ -78,7 +79,8 @@ func (input ActiveListInput) Choose() map[string]bool {
 	c.markNodesChosen(c.chooseBestNodes(others, nil, MinActiveListSize-len(c.chosenNodes)))
 	for _, node := range input.Nodes {
 		if !node.Inactive && !node.Spare && len(node.Interfaces) == 0 {
-			// Keep the node, because its speaker is still starting and has not reported its interfaces yet.
+			// Keep this node in the election. Its speaker is still starting and has not reported its interfaces, so it
+			// is not yet known which VIPs the node can hold.
 			c.chosenNodes[node.Name] = true
 		}
 	}
@@ -105,8 +107,8 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 		c.chosenNodes[to] = true
 	}
 	if _, first := c.subnetsForConflictProbes.Lookup(addr, vip); first != "" && vip.Spec.ByBGP() {
-		// The first node in the VIP's subnet is needed, because it sends the ARP or NDP probes that detect address
-		// conflicts.
+		// For a BGP VIP, the alphabetically first node in the VIP's subnet sends the ARP or NDP probes that detect
+		// address conflicts. That node must therefore take part in the election.
 		c.chosenNodes[first] = true
 	}
 	able := g.nodesByName
@@ -124,9 +126,9 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 			c.markNodesChosen(c.chooseBestNodes(onlyPods, g.weightsByNode, MinActiveListSize))
 		}
 	}
-	// A node that failed to program the VIP stays in the election. Outside the election it would stop trying to program
-	// the VIP, so it would report no failure and look eligible again. If too few of the chosen nodes work, choose twice
-	// as many nodes.
+	// Nodes that failed to program the VIP are not replaced. Outside the election they would stop trying, report no
+	// failure, and so look eligible again. If too few of the chosen nodes could program the VIP, double the number of
+	// chosen nodes.
 	if c.eligibilityCache.vipsFailedOnAnyNode[vip.Name] {
 		first := c.chooseBestNodes(able, g.weightsByNode, c.NodesPerPool)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })
@@ -136,8 +138,8 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 	}
 }
 
-// chooseNodesForVIPsLike chooses the nodes for vip and for all VIPs with the same settings. It returns the nodes that are
-// eligible for these VIPs.
+// chooseNodesForVIPsLike chooses the nodes that take part in the election for `vip` and for all VIPs with the same
+// settings. It returns all nodes that are eligible for these VIPs, chosen or not.
 func (c *activeSpeakerSelector) chooseNodesForVIPsLike(vip *v1alpha1.VIP) *eligibleNodeGroup {
 	g, routing := &eligibleNodeGroup{nodesByName: map[string]*NodeInfo{}, weightsByNode: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
@@ -169,7 +171,7 @@ func (c *activeSpeakerSelector) chooseNodesForVIPsLike(vip *v1alpha1.VIP) *eligi
 	return g
 }
 
-// nodesWithPodsOfAllServices returns the nodes of the group that have a pod of every Service in localNodes.
+// nodesWithPodsOfAllServices returns the nodes of the group that have a pod of every Service in `podNodesByService`.
 func (g *eligibleNodeGroup) nodesWithPodsOfAllServices(podNodesByService map[types.NamespacedName]map[string]bool) map[string]*NodeInfo {
 	able := map[string]*NodeInfo{}
 	for _, nodes := range podNodesByService {
@@ -182,18 +184,19 @@ func (g *eligibleNodeGroup) nodesWithPodsOfAllServices(podNodesByService map[typ
 	return able
 }
 
-// nodeChooser selects a limited number of nodes from a larger set. A zero nodeChooser uses only its arguments, so every
-// speaker gets the same result from it.
+// nodeChooser selects a limited number of nodes from a larger set. Its fields are optional preferences. If they are
+// unset, the choice depends only on the arguments of chooseBestNodes, so all speakers make the same choice.
 type nodeChooser struct {
 	nodesHoldingVIPs map[string]bool
-	// isAlreadyChosenForElection reports whether a node is already selected to take part in the election. It may be nil.
+	// isAlreadyChosenForElection reports whether a node is already selected to take part in the election. It may be
+	// nil.
 	isAlreadyChosenForElection func(node string) bool
 }
 
-// chooseBestNodes returns the names of the best nodes. The parameter most limits their number. In order of priority, it prefers
-// a node that:
+// chooseBestNodes returns the names of at most `maxCount` of the given nodes. In order of priority, it prefers a node
+// that:
 //   - is Ready and not cordoned;
-//   - is in a new zone, as long as fewer than MinActiveListSize zones are covered;
+//   - is in a zone without a chosen node, as long as the chosen nodes are in fewer than MinActiveListSize zones;
 //   - has a higher weight;
 //   - holds a VIP;
 //   - is in a zone with fewer chosen nodes;

@@ -62,8 +62,8 @@ func mustBeServedByPodNodes(vip *v1alpha1.VIP) bool {
 	return slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return frontendTraitsOf(&f).mustBeServedByPodNodes })
 }
 
-// aggregateRouteProblem returns an error if an aggregate route for network would attract traffic that is meant for a node, a pod or
-// a router.
+// aggregateRouteProblem returns an error if an aggregate route for the prefix `network` would attract traffic that is
+// meant for a node, a pod or a router.
 func aggregateRouteProblem(network netip.Prefix, nodes []NodeInfo, peers []*v1alpha1.BGPPeer) error {
 	problem := func(format string, args ...any) error {
 		return reason.BadAggregate.For(network, fmt.Sprintf(format, args...)).Err()

@@ -9,7 +9,8 @@ import (
 // bgpSessionProblems collects the problems of the established sessions of a BGPPeer.
 type bgpSessionProblems struct{ routerIgnoresRoute, routesNotSent, bfdDown bool }
 
-// recordProblemsOf records the problems of one established session. ofNode lists all sessions of the same node.
+// recordProblemsOf records the problems of one established session. `sessionsOfNode` lists all sessions of the same
+// node.
 func (f *bgpSessionProblems) recordProblemsOf(session model.BGPSession, sessionsOfNode []model.BGPSession) {
 	if session.Problem != "" {
 		return
@@ -19,8 +20,8 @@ func (f *bgpSessionProblems) recordProblemsOf(session model.BGPSession, sessions
 	f.bfdDown = f.bfdDown || session.BFDProblem != ""
 }
 
-// mostSevereProblemReason returns the value for status.problemReason of a BGPPeer. The parameter up is the number of established
-// sessions, and all is the total number. A route that the router ignores can make a VIP completely unreachable, so that
+// mostSevereProblemReason returns the value for status.problemReason of a BGPPeer. `establishedCount` and `totalCount`
+// count the sessions of the BGPPeer. A route that the router ignores can make a VIP completely unreachable, so that
 // problem has priority over sessions that are down.
 func (f *bgpSessionProblems) mostSevereProblemReason(peer *v1alpha1.BGPPeer, establishedCount, totalCount int) string {
 	switch {

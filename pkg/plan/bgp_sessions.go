@@ -60,8 +60,8 @@ func ValidatePeer(peer *v1alpha1.BGPPeer) (errs []error) {
 	return errs
 }
 
-// PeerStatus computes the status of a BGPPeer. sessions maps each node with a live speaker to its sessions. A selected node
-// without a speaker counts as one session that is down.
+// PeerStatus computes the status of a BGPPeer. `sessionsByNode` has the BGP sessions of each node with a running
+// speaker. A selected node without a speaker counts as one session that is down.
 func PeerStatus(
 	peer *v1alpha1.BGPPeer, nodes []NodeInfo, sessionsByNode map[string][]model.BGPSession,
 ) v1alpha1.BGPPeerStatus {
@@ -116,8 +116,8 @@ func PeerStatus(
 	return withEstablishedCondition(status, peer, up, all)
 }
 
-// peerStatusForInvalidSelector returns the status of a BGPPeer with an invalid nodeSelector. Its established sessions stay open, but
-// they cannot be counted without knowing which nodes are selected.
+// peerStatusForInvalidSelector returns the status of a BGPPeer with an invalid nodeSelector. Its established sessions
+// stay open, but they cannot be counted without knowing which nodes are selected.
 func peerStatusForInvalidSelector(peer *v1alpha1.BGPPeer, err error) v1alpha1.BGPPeerStatus {
 	status := withEstablishedCondition(v1alpha1.BGPPeerStatus{Sessions: "0/0", Problem: err.Error()}, peer, 0, 0)
 	status.Conditions[0].Status, status.Conditions[0].Reason = metav1.ConditionUnknown, v1alpha1.BGPReasonInvalid
@@ -125,9 +125,9 @@ func peerStatusForInvalidSelector(peer *v1alpha1.BGPPeer, err error) v1alpha1.BG
 	return status
 }
 
-// withEstablishedCondition returns status with the condition Established added. It leaves lastTransitionTime unset. The
-// condition's message contains only session counts that are already in the status. The message therefore changes only
-// when the status changes anyway, and causes no extra writes to the API server.
+// withEstablishedCondition returns `status` with the condition Established added. It leaves lastTransitionTime unset.
+// The condition's message contains only session counts that are already in the status. The message therefore changes
+// only when the status changes anyway, and causes no extra writes to the API server.
 func withEstablishedCondition(status v1alpha1.BGPPeerStatus, peer *v1alpha1.BGPPeer, establishedCount, totalCount int) v1alpha1.BGPPeerStatus {
 	condition := metav1.Condition{
 		Type: v1alpha1.BGPEstablished, Status: metav1.ConditionFalse, Reason: v1alpha1.BGPReasonDown, ObservedGeneration: peer.Generation,
@@ -166,7 +166,7 @@ func (g *nodesByProblem) String() string {
 	return joinTruncated(texts, ". ")
 }
 
-// SessionsOf returns the sessions that belong to the named BGPPeers, or all sessions if peers is empty.
+// SessionsOf returns the sessions that belong to the named BGPPeers, or all sessions if `peerNames` is empty.
 func SessionsOf(peerNames []string, sessions []model.BGPSession) []model.BGPSession {
 	if len(peerNames) == 0 {
 		return sessions
@@ -175,8 +175,8 @@ func SessionsOf(peerNames []string, sessions []model.BGPSession) []model.BGPSess
 		func(s model.BGPSession) bool { return !slices.Contains(peerNames, s.Peer) })
 }
 
-// RoutersFor returns the routers to which a node has sent the route of a VIP. The parameter peers is spec.bgpPeers of
-// the VIP. If a router has an established session but did not get the route, the result why gives the reason.
+// RoutersFor returns the routers to which a node has sent the route of a VIP. `peerNames` is spec.bgpPeers of the VIP.
+// If a router has an established session but did not get the route, `notSentReason` says why.
 func RoutersFor(
 	vip netip.Addr, peerNames []string, sessions []model.BGPSession, withheld []model.VIPProblem,
 ) (routers []string, notSentReason reason.Finding) {
@@ -207,9 +207,9 @@ func RoutersFor(
 	return routers, reason.Join(slices.Compact(reasons), ". ", maxItemsInMessage)
 }
 
-// isHalfOfDualStackSessionPair reports whether a session is one half of a normal dual-stack setup. In that setup a router
-// has one session for IPv4 routes and one for IPv6 routes. It is then not a problem that each session carries only one
-// IP family.
+// isHalfOfDualStackSessionPair reports whether a session is one half of a normal dual-stack setup. In that setup a
+// router has one session for IPv4 routes and one for IPv6 routes. It is then not a problem that each session carries
+// only one IP family.
 //
 // A node cannot tell which two addresses belong to the same router, so this function compares the number of sessions in
 // each family.
@@ -228,8 +228,8 @@ func isHalfOfDualStackSessionPair(session model.BGPSession, sessionsOfNode []mod
 	return takesOnlyOwn(session) && unpaired <= 0
 }
 
-// wantedRouteCount returns how many routes a session should carry. The parameter all lists all sessions of the same
-// node.
+// wantedRouteCount returns how many routes a session should carry. If another session of the node carries the other IP
+// family, the routes of that family are not counted.
 func wantedRouteCount(session model.BGPSession, sessionsOfNode []model.BGPSession) int {
 	if !session.Pending && isHalfOfDualStackSessionPair(session, sessionsOfNode) {
 		return session.Sent

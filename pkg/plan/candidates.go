@@ -25,8 +25,8 @@ type NodeInfo struct {
 	Labels map[string]string
 	// Addresses are the node's IPv4 and IPv6 addresses, with the preferred addresses first.
 	Addresses []netip.Addr
-	// ReportedAddresses are the addresses that the node's speaker found on the node, without VIPs. ObjectOnlyAddresses appear
-	// in the Node object, but the speaker has not reported them.
+	// ReportedAddresses are the addresses that the node's speaker found on the node, without VIPs. ObjectOnlyAddresses
+	// appear in the Node object, but the speaker has not reported them.
 	ReportedAddresses, ObjectOnlyAddresses []netip.Addr
 	// StandaloneVIPs are the VIPs of fairlead-lb (the standalone load balancer daemon), if it runs on the node. The
 	// list includes the VIPs that another host currently holds.
@@ -50,9 +50,9 @@ type NodeInfo struct {
 	Interfaces []model.Interface
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// In a large cluster, only selected nodes take part in the election. Spare is true if the node is no longer
-	// selected, but has not left the election yet. It is then the last choice for a VIP. Inactive is true if the node
-	// is outside the election, and so cannot hold a VIP until it is selected.
+	// Spare and Inactive apply to large clusters, where only selected nodes take part in the election of VIP holders.
+	// Spare is true if the node is no longer selected, but has not left the election yet. A spare node is the last
+	// choice for a VIP. Inactive is true if the node is outside the election, and so cannot hold a VIP.
 	Spare, Inactive bool
 	// Revoked is true if other nodes took over this node's VIPs while its speaker was not responding. The speaker had
 	// no chance to configure the node as a direct server return (DSR) backend of these VIPs. The node must therefore
@@ -66,22 +66,23 @@ type Candidacy struct {
 	Nodes []string
 	// Excluded maps the name of each node that may not hold the VIP to the reason.
 	Excluded map[string]reason.Finding
-	// LacksPods is true if some node is excluded only because it has no ready pod of a Service with externalTrafficPolicy
-	// Local.
+	// LacksPods is true if some node is excluded only because it has no ready pod of a Service with
+	// externalTrafficPolicy Local.
 	LacksPods bool
 	// Weights maps node names to their weights from the pool's preferredNodes. A higher weight is preferred.
 	Weights map[string]int
 	// Ranks maps each node that announces the VIP by BGP to its rank. Routers use only the nodes with the lowest rank.
 	// Ranks is nil if the VIP does not use BGP.
 	//
-	// If the VIP uses only BGP, the field Nodes is empty, and the field Excluded also says why a node has a rank above
-	// 0.
+	// For a VIP that uses only BGP, Candidacy.Nodes is empty. Candidacy.Excluded then also lists the announcing nodes
+	// that routers avoid, with the reason, such as a cordon.
 	Ranks map[string]int
 	// NonAnnouncers are the nodes that accept the traffic of a BGP VIP, but do not announce its route. Such a node has
 	// no local pod, cannot reach the VIP's gateway, or is left out because of maxAnnouncers.
 	NonAnnouncers []string
 	// cordonedButUsableNodes are the nodes that are cordoned or in maintenance, but could otherwise hold the VIP. The
-	// field is set only if Nodes has a single entry. They become eligible if that node dies.
+	// field is set only if Candidacy.Nodes lists a single node, because the cordoned nodes become eligible if that node
+	// dies.
 	cordonedButUsableNodes []string
 	// NoRelay is set if the VIP uses the PROXY protocol, but no eligible node runs the relay (the program that writes
 	// the PROXY header).
@@ -99,8 +100,8 @@ func (c Candidacy) HasNodes(vip *v1alpha1.VIP) bool {
 	return len(c.Nodes) > 0 || !vip.Spec.OnLAN() && len(c.Ranks) > 0
 }
 
-// IsBetterThan reports whether c offers better nodes for the VIP than the parameter other does. That is the case if
-// only c has eligible nodes, or if the best node of c has a higher weight.
+// IsBetterThan reports whether `c` offers better nodes for the VIP than `other` does. That is the case if only `c` has
+// eligible nodes, or if the best node of `c` has a higher weight.
 func (c Candidacy) IsBetterThan(other *Candidacy, vip *v1alpha1.VIP) bool {
 	best := func(c *Candidacy) (weight int) {
 		for _, node := range c.Nodes {
@@ -118,8 +119,8 @@ const SpareWeight = -1
 // labelExcludeFromLoadBalancers is the label that keeps a node out of every external load balancer (KEP-1143).
 const labelExcludeFromLoadBalancers = "node.kubernetes.io/exclude-from-external-load-balancers"
 
-// Candidates lists the nodes that may hold a VIP. Nodes that are cordoned or in maintenance are the second choice. Nodes that
-// are not Ready are the last choice: their speakers still work, and a VIP there is better than no VIP. With
+// Candidates lists the nodes that may hold a VIP. Nodes that are cordoned or in maintenance are the second choice.
+// Nodes that are not Ready are the last choice: their speakers still work, and a VIP there is better than no VIP. With
 // externalTrafficPolicy Local, only nodes with a pod of the Service are candidates.
 func Candidates(
 	vip *v1alpha1.VIP, nodes []NodeInfo,
@@ -138,9 +139,9 @@ func computeEligibleNodes(
 	if !HasEgress(vip) {
 		return withGateway(nodes)
 	}
-	// A VIP with egress normally moves to a node that runs its pods, but inbound traffic has priority. So the VIP does
-	// not move to a node that lacks the PROXY protocol relay or cannot reach the VIP's gateway. The exception is if all
-	// nodes have the same problem.
+	// This VIP is also the source IP of its pods' outgoing connections (egress), so it should move to a node that runs
+	// such a pod. But inbound traffic has priority. So reject the pods' nodes if they cannot add PROXY protocol headers
+	// or cannot reach the VIP's gateway, unless all nodes have the same problem.
 	all := withGateway(nodes)
 	index := indexNodes(nodes)
 	return restrictToEgressNodes(vip, nodes, egressPods(vip, &index, slicesOf), func(some []NodeInfo) Candidacy {
@@ -201,8 +202,9 @@ func eligibleNodesFromNodeState(
 	return out
 }
 
-// deprioritizeNodesLeavingElection gives the lowest weight to the nodes that are about to leave the election (NodeInfo.Spare).
-// Such a node keeps its weight if the pool prefers it to all eligible nodes that stay in the election.
+// deprioritizeNodesLeavingElection gives the lowest weight to the nodes that are about to leave the election
+// (NodeInfo.Spare). As an exception, such a node keeps its weight if spec.preferredNodes prefers it to all eligible
+// nodes that stay in the election.
 func (c *Candidacy) deprioritizeNodesLeavingElection(nodes []NodeInfo) {
 	var spares []string
 	best := 0
@@ -223,9 +225,9 @@ func (c *Candidacy) deprioritizeNodesLeavingElection(nodes []NodeInfo) {
 	}
 }
 
-// reasonForNodeOutsideElection returns why a node that stays out of the election (NodeInfo.Inactive) may not hold a VIP. Other
-// problems, such as a cordon, have priority. The result reason.Rests therefore means that the node only needs to join
-// the election.
+// reasonForNodeOutsideElection returns why a node that stays out of the election (NodeInfo.Inactive) may not hold a
+// VIP. If the node is also not Ready, cordoned or in maintenance, the function returns that reason. Otherwise it
+// returns reason.Rests, which means that the node could hold the VIP if it joined the election.
 func reasonForNodeOutsideElection(node NodeInfo) reason.Finding {
 	if !node.Ready {
 		return reason.NotReady.For()
@@ -245,8 +247,8 @@ func cordonOrMaintenanceReason(node NodeInfo) reason.Finding {
 	return reason.Finding{}
 }
 
-// preferredNodeWeights returns the weight of each node that matches the VIP's spec.preferredNodes, or nil if none matches.
-// It ignores an invalid selector, because a mistake in a preference must not take the VIP offline.
+// preferredNodeWeights returns the weight of each node that matches the VIP's spec.preferredNodes, or nil if none
+// matches. It ignores an invalid selector, because a mistake in a preference must not take the VIP offline.
 func preferredNodeWeights(vip *v1alpha1.VIP, nodes []NodeInfo) (weightsByNode map[string]int) {
 	var out map[string]int
 	for _, preferred := range vip.Spec.PreferredNodes {
@@ -286,7 +288,8 @@ func layer2ExclusionReason(vip *v1alpha1.VIP, node NodeInfo, subnets nodeSubnets
 	return reason.Finding{}
 }
 
-// cannotServeReason returns why a node cannot serve a VIP in any mode. It does not check the node's subnets.
+// cannotServeReason returns why a node can serve a VIP neither in Layer 2 mode nor by BGP, or the zero value if it can
+// serve the VIP. It does not check the node's subnets, which matter only in Layer 2 mode.
 func cannotServeReason(vip *v1alpha1.VIP, node NodeInfo) reason.Finding {
 	if node.Interfaces == nil {
 		return reason.NoSpeaker.For()
@@ -319,7 +322,7 @@ func labelExclusionReason(vip *v1alpha1.VIP, node *NodeInfo) reason.Finding {
 
 // parseVIPAddress parses spec.address of a VIP object. If the object's name is an address too, the two must be equal.
 // Kubernetes keeps only names unique, so without this rule two objects could claim one address. The API server enforces
-// the rule only for IPv4.
+// the rule only for IPv4, so it is checked again here.
 func parseVIPAddress(vip *v1alpha1.VIP) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(vip.Spec.Address)
 	if err != nil {

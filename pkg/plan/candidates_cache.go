@@ -19,8 +19,8 @@ import (
 type eligibleNodesCache struct {
 	subnets             nodeSubnets
 	vipsFailedOnAnyNode map[string]bool
-	// resultsByKey are valid for the current nodes, and previousResultsByKey are from before the last reset. Both are indexed by
-	// cacheKey.
+	// resultsByKey holds the results for the current nodes. previousResultsByKey holds the results from before the
+	// nodes last changed. The method cacheKey computes the keys of both maps.
 	resultsByKey, previousResultsByKey map[string]*Candidacy
 }
 
@@ -39,8 +39,8 @@ func (a *eligibleNodesCache) reset(nodes []NodeInfo) {
 func (a *eligibleNodesCache) cacheKey(vip *v1alpha1.VIP) string {
 	addr, err := parseVIPAddress(vip)
 	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
-	// Do not cache a VIP that is outside the subnets of all nodes. Its error message depends on its IP family, and the
-	// key would not include the family.
+	// Do not cache a VIP that is outside the subnets of all nodes. The message that explains this depends on the VIP's
+	// IP family, but the key shows the family only through the VIP's subnet.
 	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN()
 	if err != nil || a.vipsFailedOnAnyNode[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""
@@ -48,8 +48,8 @@ func (a *eligibleNodesCache) cacheKey(vip *v1alpha1.VIP) string {
 	return a.encodeVIPSettings(vip, addr)
 }
 
-// encodeVIPSettings encodes all settings of a VIP that decide which nodes can serve it. It does not cover pods or
-// NodeInfo.FailedVIPs.
+// encodeVIPSettings encodes all settings of a VIP that decide which nodes can serve it. The result does not depend on
+// where pods run, or on which nodes failed to program the VIP.
 func (a *eligibleNodesCache) encodeVIPSettings(vip *v1alpha1.VIP, addr netip.Addr) string {
 	spec := &vip.Spec
 	all := []any{spec.Pool, spec.Announce, spec.Interfaces, spec.NodeSelector, spec.PreferredNodes, spec.Gateway, a.subnets.smallestContaining(addr)}
@@ -64,8 +64,8 @@ func (a *eligibleNodesCache) encodeVIPSettings(vip *v1alpha1.VIP, addr netip.Add
 	return string(key)
 }
 
-// getOrCompute returns the cached result for a key, and calls the function compute if there is none. If the new result
-// equals the one from before the last reset, it returns the old pointer.
+// getOrCompute returns the cached result for a key, and calls `compute` if there is none. If the computed result equals
+// the result from before the nodes changed, getOrCompute returns the old pointer, so that callers see no change.
 func (a *eligibleNodesCache) getOrCompute(key string, compute func() Candidacy) *Candidacy {
 	if a.resultsByKey[key] == nil {
 		a.resultsByKey[key] = reuseIfEqual(a.previousResultsByKey[key], new(compute()))
@@ -73,8 +73,8 @@ func (a *eligibleNodesCache) getOrCompute(key string, compute func() Candidacy) 
 	return a.resultsByKey[key]
 }
 
-// reuseIfEqual returns the old pointer (last) if the new value (now) is deeply equal to it. Otherwise it returns the
-// new pointer. Callers can then detect changes by comparing pointers.
+// reuseIfEqual returns the pointer `oldValue` if both values are deeply equal, and `newValue` otherwise. Callers can
+// then detect changes by comparing pointers.
 func reuseIfEqual[T any](oldValue, newValue *T) *T {
 	if reflect.DeepEqual(oldValue, newValue) {
 		return oldValue
@@ -90,8 +90,9 @@ type nodeSubnets struct {
 	// describeSubnetsInFamilyOf returns text for an error message. The text lists the subnets that have the same IP
 	// family as the given address.
 	describeSubnetsInFamilyOf func(netip.Addr) string
-	// anyNodeHasBGPSession is true if some node has an established BGP session. In that case, the user probably meant
-	// to announce a VIP outside all subnets by BGP, and the error message says so.
+	// anyNodeHasBGPSession is true if some node has an established BGP session. It selects the error message for a
+	// Layer 2 VIP that is outside all subnets: in a cluster with BGP, the user probably meant to announce that VIP by
+	// BGP.
 	anyNodeHasBGPSession bool
 }
 
@@ -123,8 +124,8 @@ func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
 // maxListedSubnets limits the number of subnets in a message.
 const maxListedSubnets = 3
 
-// describeSubnets lists the subnets of an IP family, starting with those that most nodes have. Pod subnets differ between
-// nodes, so they come last.
+// describeSubnets lists the subnets of an IP family, starting with those that most nodes have. Pod subnets differ
+// between nodes, so they come last.
 func describeSubnets(nodes []NodeInfo, family iprange.Family) string {
 	counts := map[netip.Prefix]int{}
 	for i := range nodes {

@@ -7,8 +7,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// IsDirectlyConnected reports whether a node reaches a router without an intermediate hop. The parameters interfaces
-// and gateways are the node's network interfaces and default gateways.
+// IsDirectlyConnected reports whether a node reaches a router without an intermediate hop. `interfaces` and `gateways`
+// are the node's network interfaces and default gateways.
 func IsDirectlyConnected(router string, interfaces []model.Interface, gateways []netip.Addr) bool {
 	// The error is ignored, because an invalid address fails all the checks below.
 	addr, _ := netip.ParseAddr(router)

@@ -10,7 +10,8 @@ import (
 )
 
 // EgressOverlap describes a pod that belongs to two Services which both request their VIP as the pod's source IP. It
-// names the Service that loses, the pod, and the VIP that the pod gets. The zero value means that there is no such pod.
+// names the Service whose request is ignored, the pod, and the other Service's VIP, which the pod gets. The zero value
+// means that there is no such pod.
 type EgressOverlap struct {
 	losingService     types.NamespacedName
 	podIP, winningVIP netip.Addr
@@ -20,8 +21,9 @@ type EgressOverlap struct {
 // apply to a pod, the lowest address wins.
 type EgressSources map[netip.Addr]netip.Addr
 
-// Add records the pods that use a VIP as source IP. If one of these pods already uses another VIP, Add returns that
-// overlap. The caller must add the VIPs in ascending order of address. The parameter candidacy may be nil.
+// Add records the pods that use a VIP as source IP. If one of these pods already uses another VIP, the result describes
+// that conflict. The caller must add the VIPs in ascending order of address. `candidacy` supplies the pods, and may be
+// nil.
 func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap EgressOverlap) {
 	if candidacy == nil {
 		return overlap
@@ -38,7 +40,8 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 	return overlap
 }
 
-// AddTo appends the overlap, if there is one, to a list of forwarding problems.
+// AddTo appends a message to `problems`, which says that a pod gets the VIP of another Service as its source IP. If `o`
+// is the zero value, AddTo returns `problems` unchanged.
 func (o EgressOverlap) AddTo(problems reason.ForwardingProblems) reason.ForwardingProblems {
 	if !o.podIP.IsValid() {
 		return problems

@@ -48,9 +48,9 @@ func reasonAppliesToAllNodes(exclusion reason.Finding) bool {
 // String returns a message that explains why nodes may not hold the VIP.
 func (c Candidacy) String() string { return c.Causes().String() }
 
-// exclusionReasonSortKey returns a sort key for the reasons why nodes are excluded, so that likely mistakes come first. An
-// exclusion by label comes last, because it is usually intended. A missing speaker comes just before it, because some
-// clusters run speakers on only some nodes.
+// exclusionReasonSortKey returns a sort key for the reasons why nodes are excluded, so that likely mistakes come first.
+// An exclusion by label comes last, because it is usually intended. A missing speaker comes just before it, because
+// some clusters run speakers on only some nodes.
 func exclusionReasonSortKey(exclusion reason.Finding) int {
 	switch exclusion.Reason {
 	case reason.Excluded, reason.Unselected, reason.UnselectedByVIP:

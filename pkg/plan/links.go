@@ -19,7 +19,8 @@ type Links struct {
 	subnetPrefixLengths []int
 }
 
-// LinksOf indexes the subnets of the interfaces that the running speakers have reported. self is the name of this node.
+// LinksOf indexes the subnets of the interfaces that the running speakers have reported. `localNodeName` is the name of
+// this node.
 func LinksOf(nodes []NodeInfo, localNodeName string) Links {
 	l := Links{localNodeName: localNodeName, lowestNodeNameBySubnet: map[netip.Prefix]string{}}
 	for _, node := range nodes {

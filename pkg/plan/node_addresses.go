@@ -23,7 +23,8 @@ type Owner struct {
 	// Node is the name of the node on which the address was found: as the node's own address, as a reserved address of
 	// one of its subnets, or as its gateway.
 	Node string
-	// Network is set only if the address is the network, broadcast or anycast address of a subnet. It is that subnet.
+	// Network is the subnet in which the address is reserved as the network, broadcast or anycast address. It is the
+	// zero Prefix for any other address.
 	Network netip.Prefix
 	// Gateway is true if the address is a default gateway.
 	Gateway bool
@@ -44,8 +45,8 @@ func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
 func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
 
 // AllowsVIP reports whether a VIP may use the address although the address has an owner. The only such case is a Layer
-// 2 VIP that is itself the default gateway of other nodes, which requires HasAllPortsOpen. If the gateway is really
-// another host, the VIP's holder detects the conflict with an ARP or NDP probe.
+// 2 VIP that nodes use as their default gateway. Such a VIP must accept traffic on all ports (HasAllPortsOpen). If the
+// gateway is really another host, the VIP's holder detects the conflict with an ARP or NDP probe.
 func (o Owner) AllowsVIP(vip *v1alpha1.VIP) bool {
 	return o.Gateway && !vip.Spec.ByBGP() && HasAllPortsOpen(vip)
 }
@@ -58,8 +59,8 @@ func HasAllPortsOpen(vip *v1alpha1.VIP) bool {
 // Describe returns a phrase for messages, such as "the default gateway of node n1".
 func (o Owner) Describe(addr netip.Addr) string { return o.DescribeIn(reason.InCluster, addr) }
 
-// DescribeIn is like Describe, but the caller chooses the terms: those of Kubernetes, or those of the standalone load
-// balancer fairlead-lb.
+// DescribeIn returns a phrase for messages that names the owner of an address. `wording` selects Kubernetes terms, such
+// as "node", or the terms of the standalone load balancer fairlead-lb.
 func (o Owner) DescribeIn(wording reason.Wording, addr netip.Addr) string {
 	switch {
 	case o.Peer != "":
@@ -85,14 +86,16 @@ type AddressOwners struct {
 	nodes          []NodeInfo
 	bgpPeers       []*v1alpha1.BGPPeer
 	ownerByAddress map[netip.Addr]Owner
-	// missingSinceByAddress records when each address in its grace period disappeared from the speakers' reports.
+	// missingSinceByAddress records when each address disappeared from the speakers' reports. Such an address keeps its
+	// owner for addressOwnershipGracePeriod.
 	missingSinceByAddress map[netip.Addr]time.Time
-	// nextGracePeriodEnd is the time at which the next grace period ends. It is zero if none is running.
+	// nextGracePeriodEnd is the earliest time at which an address that is no longer reported loses its owner. It is
+	// zero if there is no such address.
 	nextGracePeriodEnd time.Time
 }
 
-// Update recomputes the owners, and reports whether the owner of any address has changed. If the result again is not 0,
-// the caller must call Update after that duration even if no node has changed. At that time an address that is no
+// Update recomputes the owners, and reports whether the owner of any address has changed. If `updateAgainAfter` is not
+// 0, the caller must call Update after that duration even if no node has changed. At that time an address that is no
 // longer reported loses its owner.
 func (o *AddressOwners) Update(
 	nodes []NodeInfo, peers []*v1alpha1.BGPPeer, now time.Time,
@@ -195,9 +198,9 @@ func addressOwnersOf(nodes []NodeInfo, peers []*v1alpha1.BGPPeer) map[netip.Addr
 	return owners
 }
 
-// reservedSubnetAddresses returns the addresses of a subnet that no host may use. An IPv4 subnet has a network and a broadcast
-// address (RFC 1122, section 3.2.1.3). An IPv6 subnet has a subnet-router anycast address (RFC 4291, section 2.6.1).
-// Point-to-point links have none (RFC 3021, RFC 6164).
+// reservedSubnetAddresses returns the addresses of a subnet that no host may use. An IPv4 subnet has a network and a
+// broadcast address (RFC 1122, section 3.2.1.3). An IPv6 subnet has a subnet-router anycast address (RFC 4291, section
+// 2.6.1). Point-to-point links have none (RFC 3021, RFC 6164).
 func reservedSubnetAddresses(network netip.Prefix) []netip.Addr {
 	network = network.Masked()
 	first, hostBits := network.Addr(), network.Addr().BitLen()-network.Bits()

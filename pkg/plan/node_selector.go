@@ -39,9 +39,10 @@ func hasUserDefinedSelector(vip *v1alpha1.VIP) bool {
 	return vip.Spec.NodeSelector != nil && vip.UID != "" && vip.Labels[v1alpha1.LabelManagedBy] != v1alpha1.ManagedBy
 }
 
-// currentHolderIfSelectorInvalid returns the node that currently holds a VIP, if a user has set an invalid node selector
-// on the VIP object. Otherwise it returns "". The earlier valid selector is not stored, so the holder is the only node
-// that is known to have matched it. Therefore only that node may hold the VIP until the selector is corrected.
+// currentHolderIfSelectorInvalid returns the node that currently holds a VIP, if a user has set an invalid node
+// selector on the VIP object. Otherwise it returns "". The earlier valid selector is not stored, so the holder is the
+// only node that is known to have matched it. Therefore only that node may hold the VIP until the selector is
+// corrected.
 func currentHolderIfSelectorInvalid(vip *v1alpha1.VIP) (nodeName string) {
 	if !hasUserDefinedSelector(vip) {
 		return ""

@@ -2,8 +2,8 @@ package plan
 
 import "github.com/fairlead/fairlead/pkg/model/reason"
 
-// IsOnlyCandidate reports whether the given node is the only one that can hold the VIP, both now and after its own
-// failure. It returns false if another node is excluded only for as long as a better node exists.
+// IsOnlyCandidate reports whether the given node is the only one that can hold the VIP, and no other node would become
+// eligible if it failed. For example, the result is false if there is a cordoned node that could take over.
 func (c *Candidacy) IsOnlyCandidate(node string) bool {
 	if len(c.Nodes) != 1 || c.Nodes[0] != node || len(c.cordonedButUsableNodes) > 0 {
 		return false

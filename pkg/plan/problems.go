@@ -21,7 +21,7 @@ type portProblem struct {
 	otherAffectedPortCount int
 }
 
-// add records a problem of a frontend. It does nothing if cause is nil.
+// add records a problem of a frontend. It does nothing if `cause` is nil.
 func (p *portProblems) add(effect string, frontend *v1alpha1.Frontend, cause error) {
 	if cause == nil {
 		return

@@ -13,20 +13,21 @@ import (
 // the connection. To prevent that, the terminating pod keeps its weight for ArrivalPeriod. Meanwhile a temporary IPVS
 // service without that pod handles new connections. It is called the SYN service.
 //
-// Deleting an IPVS service ends its connections, so the SYN service stays until its last connection has closed. For the
-// same reason it gets the few new connections, while the many old ones use the permanent service.
+// Deleting an IPVS service ends its connections, so the SYN service stays until its last connection has closed. That is
+// also why the temporary service gets the few new connections and not the many old ones: it can be deleted sooner.
 
 // ArrivalPeriod is how long a terminating pod keeps its IPVS weight after a VIP has moved to this node, so that the
 // pod's established connections still hash to it.
 //
-// The period must be long enough for this node to see a packet of every connection. Idle clients send one when the
-// speaker prompts them with a TCP segment after the move. The period must also be short, because of the connections
-// that start after the pod began to terminate. Other pods serve them, but they may hash to the terminating pod and
-// break.
+// The period must be long enough for this node to see a packet of every established connection. After the move, the
+// speaker sends idle clients a TCP segment that makes them reply. The period must also be short. Connections that
+// started after the pod began to terminate belong to other pods, but during the period they may hash to the terminating
+// pod and break.
 const ArrivalPeriod = 5 * time.Second
 
-// planTemporaryServiceForSYNs adds a temporary IPVS service that handles only new TCP connections, so that a terminating pod can
-// keep its old connections after the VIP has moved to this node. It applies only to the forwarding mode Transparent.
+// planTemporaryServiceForSYNs adds a temporary IPVS service that handles only new TCP connections, so that a
+// terminating pod can keep its old connections after the VIP has moved to this node. It applies only to the forwarding
+// mode Transparent.
 func (f *frontendPlan) planTemporaryServiceForSYNs(s *vipSnapshot, vipName string) {
 	t, port := f.transparentMode, f.virtualService.Frontend
 	// New connections are recognized by their SYN, so this cannot work for a virtual service that carries UDP.
@@ -46,7 +47,7 @@ func (f *frontendPlan) planTemporaryServiceForSYNs(s *vipSnapshot, vipName strin
 	}
 }
 
-// withWeightForTerminatingPods returns a copy of backends in which the pods that began to terminate within the last
+// withWeightForTerminatingPods returns a copy of `backends` in which the pods that began to terminate within the last
 // ArrivalPeriod have weight 1. Their established connections then still hash to them after the VIP has moved.
 //
 // Only pods that are reached through a tunnel need this. This node already knows the connections of its local pods, and
@@ -69,7 +70,8 @@ func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []m
 
 // timeSinceDrainStart returns how long a backend has been draining.
 func (s *Snapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
-	// DrainProgress always returns 0 for a drain that has no time limit, so ask as if this drain had one.
+	// Snapshot.DrainProgress may report a duration of 0 if LastsWhilePodExists is true, because such a drain has no
+	// time limit. Clear the field in this copy to get the real duration.
 	drain.LastsWhilePodExists = false
 	if s.DrainProgress != nil {
 		since, _ = s.DrainProgress(drain)
