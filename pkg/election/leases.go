@@ -23,7 +23,7 @@ const (
 	// AnnotationReason says, on a holder Lease, why the VIP last moved. On a heartbeat Lease, it says why the speaker
 	// was marked as failed or stopped.
 	AnnotationReason = v1alpha1.GroupName + "/reason"
-	// AnnotationPrevious is the node that held a VIP before.
+	// AnnotationPrevious is set on a VIP's holder Lease. It names the node that held the VIP before the current holder.
 	AnnotationPrevious = v1alpha1.GroupName + "/previous-holder"
 
 	// annotationSpeakerInfo describes the speaker's node to the other speakers, as JSON.
@@ -41,7 +41,8 @@ const (
 	annotationWrittenBy = v1alpha1.GroupName + "/written-by"
 	// annotationRestartGrace is how long peers should wait for a restarting speaker, as a Go duration.
 	annotationRestartGrace = v1alpha1.GroupName + "/restarts-within"
-	// annotationActiveList names the speakers that take part in the election.
+	// annotationActiveList names the speakers that take part in the election. In a large cluster the other speakers
+	// stay out of it.
 	annotationActiveList = v1alpha1.GroupName + "/roster"
 
 	heartbeatPrefix = "speaker-"
@@ -74,9 +75,9 @@ func parseIdentity(holderIdentity *string) Identity {
 	return Identity{Node: node, Epoch: epoch}
 }
 
-// writeRenewalIntoHeartbeat writes a renewal into a heartbeat Lease. It keeps the annotations from the last time that the speaker
-// was marked as failed. Peers need them to know that the VIPs held before that failure are free, even after the speaker
-// has rejoined the election.
+// writeRenewalIntoHeartbeat writes a renewal into a heartbeat Lease. It does not remove the annotations that a peer
+// added when it last marked this speaker as failed. Those annotations tell the peers that the speaker lost its earlier
+// VIPs, even after it has rejoined the election.
 func writeRenewalIntoHeartbeat(
 	lease *coordinationv1.Lease, self Identity, info Info, lifetime time.Duration,
 	now metav1.MicroTime,
@@ -91,7 +92,7 @@ func writeRenewalIntoHeartbeat(
 }
 
 // markRestarting marks a heartbeat Lease as restarting. This asks peers to wait for the node's next speaker process,
-// for at most the duration grace.
+// for at most `grace`.
 func markRestarting(lease *coordinationv1.Lease, grace time.Duration) {
 	lease.Annotations[annotationRestartGrace] = grace.String()
 	lease.Spec.LeaseDurationSeconds = new(int32(grace / time.Second))
@@ -107,8 +108,8 @@ func RestartGraceOf(lease *coordinationv1.Lease) time.Duration {
 	return max(grace, 0)
 }
 
-// writeMoveIntoHolderLease records the holder of a VIP in a holder Lease. If the VIP moves to another node, it also records the
-// previous node and the reason for the move.
+// writeMoveIntoHolderLease records the holder of a VIP in a holder Lease. If the VIP moves to another node, it also
+// records the previous node and the reason for the move.
 func writeMoveIntoHolderLease(
 	lease *coordinationv1.Lease, author Identity, previousNode string, move Move, now metav1.MicroTime,
 ) {
@@ -122,8 +123,8 @@ func writeMoveIntoHolderLease(
 	setLeaseHolderIdentity(lease, move.To, now)
 }
 
-// clearHeartbeatHolder clears the holderIdentity of a heartbeat Lease, which makes its speaker lose its VIPs. It records in
-// annotations the cleared epoch (the random ID in holderIdentity), the node that cleared it, and the reason.
+// clearHeartbeatHolder clears the holderIdentity of a heartbeat Lease, which makes its speaker lose its VIPs. It
+// records in annotations the cleared epoch (the random ID in holderIdentity), the node that cleared it, and the reason.
 func clearHeartbeatHolder(lease *coordinationv1.Lease, clearedByNode, reason string) {
 	if lease.Annotations == nil {
 		lease.Annotations = map[string]string{}
@@ -134,8 +135,9 @@ func clearHeartbeatHolder(lease *coordinationv1.Lease, clearedByNode, reason str
 	lease.Spec.HolderIdentity = nil
 }
 
-// readHolderLease returns a holder Lease as it is stored. After a failover, the stored Lease still names the failed
-// node for a while. So the caller must apply any SuccessorRecord that names a new holder.
+// readHolderLease converts a VIP's holder Lease to a HolderLease. The result may be out of date, because after a
+// failover the Lease still names the failed node for a while. To find the current holder, the caller must pass the
+// result to SuccessorRecords.currentHolderOfVIP.
 func readHolderLease(lease *coordinationv1.Lease) HolderLease {
 	recorded := parseIdentity(lease.Spec.HolderIdentity)
 	out := HolderLease{Holder: recorded, StoredHolder: recorded, Version: lease.ResourceVersion}

@@ -9,7 +9,7 @@ import (
 
 // vipPlacer spreads VIPs over live nodes by rendezvous hashing with bounded load. A hash gives each VIP its own order
 // of nodes. The VIP goes to the first node in that order that has less than an even share of the VIPs. So the VIP
-// counts of equivalent nodes differ by at most one, and speakers with the same input compute the same placement.
+// counts of equivalent nodes differ by at most one, and speakers with the same input choose the same nodes.
 //
 // While a node of the highest weight is alive, no node of a lower weight is chosen. Unreachable nodes come last,
 // whatever their weight.
@@ -22,20 +22,22 @@ type vipPlacer struct {
 	// nodeAlreadyServing returns the node that already serves a VIP, or "". That node is the first choice for the VIP.
 	nodeAlreadyServing func(vip string) string
 	vipCountByNode     map[string]int
-	// vipsPerNode returns the number of VIPs divided by the number of nodes, rounded down. Once all candidates of a VIP
-	// have that many, the first of them in the VIP's hash order gets one more.
+	// vipsPerNode returns each node's even share of the VIPs, which is the number of VIPs divided by the number of
+	// nodes, rounded down. A node gets a VIP beyond its share only if the other nodes that could get that VIP have
+	// reached their share too.
 	vipsPerNode func() int
 }
 
 func newVIPPlacer(vips []VIP, aliveNodes, unreachableNodes map[string]bool) *vipPlacer {
 	p := &vipPlacer{vips: vips, aliveNodes: aliveNodes, unreachableNodes: unreachableNodes, vipCountByNode: map[string]int{}}
 	p.nodeAlreadyServing = func(string) string { return "" }
-	// The share is computed lazily, because most decisions assign no VIP.
+	// The number of VIPs per node is computed lazily, because most decisions assign no VIP.
 	p.vipsPerNode = sync.OnceValue(p.computeVIPsPerNode)
 	return p
 }
 
-// computeVIPsPerNode returns how many VIPs each node would have if they were spread evenly over the reachable candidates.
+// computeVIPsPerNode returns how many VIPs each node would have if they were spread evenly over the reachable
+// candidates.
 func (p *vipPlacer) computeVIPsPerNode() int {
 	nodes := map[string]bool{}
 	for _, vip := range p.vips {
@@ -54,8 +56,8 @@ func (p *vipPlacer) computeVIPsPerNode() int {
 // countHeldVIP adds one to a node's load, for a VIP that the node already holds.
 func (p *vipPlacer) countHeldVIP(node string) { p.vipCountByNode[node]++ }
 
-// assignVIPToNode places a VIP on a node, and returns the order in which candidates may acquire the VIP,
-// starting with the chosen node.
+// assignVIPToNode chooses a node for a VIP, and counts the VIP toward that node's load. It returns all live nodes that
+// may hold the VIP, in the order in which they may try to acquire it. The chosen node comes first.
 func (p *vipPlacer) assignVIPToNode(vip VIP) (nodesInAcquireOrder []string) {
 	var living []string
 	for _, node := range vip.Candidates {
@@ -67,8 +69,8 @@ func (p *vipPlacer) assignVIPToNode(vip VIP) (nodesInAcquireOrder []string) {
 		return nil
 	}
 	order := sortByRendezvousHash(vip.Name, living)
-	// The variable best starts with all nodes. The code below keeps only those that tie for first place by reachability
-	// and weight.
+	// The chosen node normally comes from `best`. If the nodes differ in reachability or weight, `best` is narrowed to
+	// the most preferred ones: reachable nodes first, and among those the highest weight.
 	best := order
 	if len(vip.Weights) > 0 || len(p.unreachableNodes) > 0 {
 		prefer := func(a, b string) int {
@@ -108,8 +110,8 @@ func (p *vipPlacer) assignVIPToNode(vip VIP) (nodesInAcquireOrder []string) {
 }
 
 // TakeoverOrder lists the live candidates of the named VIP, in the order in which they would take the VIP if its holder
-// failed now. The holder's other VIPs would move too and add load, so they are placed as well, in the order of the
-// slice vips. The map owners has the holder's node for each VIP.
+// failed now. The holder's other VIPs would move too, which changes the load of the remaining nodes. So the function
+// simulates those moves as well, in the order of `vips`. `owners` maps each VIP to the node that holds it.
 func TakeoverOrder(
 	vips []VIP, owners map[string]string, alive map[string]bool, name string,
 ) []string {
@@ -162,7 +164,8 @@ const (
 	fnvPrime  = 1099511628211
 )
 
-// fnv1a adds text to an FNV-1a hash value. That lets callers hash a key once, and reuse the result for every node name.
+// fnv1a continues the FNV-1a hash value `hash` with the bytes of `text`. So callers can hash a key once, and reuse the
+// result for every node name.
 func fnv1a(hash uint64, text string) uint64 {
 	for i := range len(text) {
 		hash = (hash ^ uint64(text[i])) * fnvPrime

@@ -8,7 +8,8 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// Heartbeat is the content of a heartbeat Lease, for programs that display it. The election never uses its timestamps.
+// Heartbeat is the content of a heartbeat Lease, for programs that display it. The election itself does not use the
+// timestamps in this struct, because it never compares the clocks of different nodes.
 type Heartbeat struct {
 	// Identity is the speaker's node and its epoch (the random ID in the Lease's holderIdentity). The epoch is empty
 	// after the speaker was marked as failed.
@@ -26,8 +27,8 @@ type Heartbeat struct {
 	RevokedBy, RevokedReason string
 }
 
-// timestampRoundingMargin is added to a Lease's lifetime before it is displayed as overdue. The API server's write timestamp and its
-// Date header are both rounded to whole seconds, so a punctual Lease could otherwise look late.
+// timestampRoundingMargin is added to a Lease's lifetime before it is displayed as overdue. The API server's write
+// timestamp and its Date header are both rounded to whole seconds, so a punctual Lease could otherwise look late.
 const timestampRoundingMargin = 2 * time.Second
 
 // Overdue reports whether a speaker missed its renewals, and since when.
@@ -86,7 +87,8 @@ type Holding struct {
 }
 
 // ReadHolder reads the holder Lease of a VIP. The Lease may be nil. After a failover, the Lease still names the failed
-// node for a while. ReadHolder then takes the new holder from successorRecords.
+// node for a while. The new holder is then recorded only in the failed node's heartbeat Lease, so ReadHolder looks it
+// up in `successorRecords`.
 func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) Holding {
 	if lease == nil {
 		return Holding{}
@@ -105,8 +107,8 @@ func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) 
 		successorRecord := successorRecords[revoked]
 		out.Holder = successorRecord.Successors[vip]
 		if out.Holder.Node != revoked.Node {
-			// The VIP moved to another node. If the record names the same node under a new identity, the time and the
-			// reason of the last real move are kept.
+			// Update the details of the move only if the VIP went to another node. A record can also pass a VIP to the
+			// same node under a new holderIdentity, which users should not see as a move.
 			out.Since = successorRecord.WrittenAt
 			out.Reason = successorRecord.Reason
 			out.Previous = revoked.Node
@@ -115,8 +117,8 @@ func ReadHolder(lease *coordinationv1.Lease, successorRecords SuccessorRecords) 
 	return out
 }
 
-// Read adds to s the successor records that are stored in a node's heartbeat Lease. These records name the new holders
-// of VIPs that the node held before.
+// Read adds to `s` the successor records that are stored in a node's heartbeat Lease. These records name the new
+// holders of VIPs that the node held before.
 func (s SuccessorRecords) Read(node string, heartbeat *coordinationv1.Lease) error {
 	successorRecords, err := decodeSuccessorRecords(node, heartbeat)
 	maps.Copy(s, successorRecords)

@@ -15,10 +15,10 @@ import (
 // speaker dead by revoking its epoch, the random ID in its heartbeat Lease. The same write stores the record in that
 // Lease, so all VIPs move at once, however many there are. The successors update the holder Leases later.
 //
-// The holder of a VIP therefore depends on several Leases, and all speakers must compute the same holder. They do,
-// because the watch delivers writes in order, and a speaker uses a peer's record only after the watch has delivered it.
-// By then the speaker knows all earlier writes, even those that the record's author did not know. Later writes by the
-// revoked epoch are ignored.
+// The holder of a VIP therefore depends on several Leases, and all speakers must compute the same holder. Two facts
+// ensure that: the watch delivers writes in order, and a speaker uses a peer's record only after the watch has
+// delivered it. By then the speaker knows all earlier writes, even those that the record's author did not know. If the
+// dead speaker writes a holder Lease after the record was stored, that write is ignored.
 type SuccessorRecord struct {
 	// Successors maps the name of each VIP to its next holder.
 	Successors map[string]Identity
@@ -34,8 +34,9 @@ type SuccessorRecord struct {
 // next holders of its VIPs.
 type SuccessorRecords map[Identity]SuccessorRecord
 
-// currentHolderOfVIP returns the current holder of a VIP. That is normally the identity in the VIP's Lease. If a record
-// passes the VIP on from that identity, the function follows the records and returns the last successor.
+// currentHolderOfVIP returns the current holder of a VIP. That is normally the identity in the VIP's Lease. If that
+// speaker was declared dead, a SuccessorRecord names its replacement, which may have been replaced too. The result is
+// then the last speaker in that chain.
 func (s SuccessorRecords) currentHolderOfVIP(vip string, lease HolderLease) Identity {
 	if revoked := s.replacedHoldersOfVIP(vip, lease); len(revoked) > 0 {
 		return s[revoked[len(revoked)-1]].Successors[vip]
@@ -43,11 +44,12 @@ func (s SuccessorRecords) currentHolderOfVIP(vip string, lease HolderLease) Iden
 	return lease.StoredHolder
 }
 
-// replacedHoldersOfVIP returns the revoked (declared dead) holders through which a VIP has passed, oldest first. The
-// chain starts with the identity in the VIP's Lease, and continues with each successor that was revoked too.
+// replacedHoldersOfVIP returns the former holders of a VIP that a SuccessorRecord has replaced, usually because they
+// were declared dead. The list starts with the holder that the VIP's Lease names, and continues with each new holder
+// that was replaced too.
 //
-// A speaker's write of the Lease may still be in flight when the speaker is revoked. Such a late write is ignored, so
-// the chain then starts with the speaker that wrote the Lease.
+// There is one exception. A speaker's write of the Lease may be stored after that speaker was declared dead. Such a
+// late write is ignored, so the list then starts with the speaker that wrote the Lease.
 func (s SuccessorRecords) replacedHoldersOfVIP(vip string, lease HolderLease) (oldestFirst []Identity) {
 	if len(s) == 0 {
 		return nil
@@ -74,8 +76,9 @@ type successorRecordJSON struct {
 	VIPsByNewHolder map[string][]string `json:"successors"`
 	Reason          string              `json:"reason,omitempty"`
 	WrittenAt       time.Time           `json:"written"`
-	// HeartbeatResourceVersion is the resourceVersion of the write that added this record. That write cannot know its own version, so it
-	// leaves the field empty. If the field is empty, readers use the version of the heartbeat Lease.
+	// HeartbeatResourceVersion is the resourceVersion of the write that added this record. The writer cannot know that
+	// version in advance, so it leaves the field empty, and readers use the current version of the heartbeat Lease.
+	// Later writes of the Lease fill the field in.
 	HeartbeatResourceVersion string `json:"version,omitempty"`
 }
 
@@ -110,8 +113,8 @@ func decodeSuccessorRecords(node string, heartbeat *coordinationv1.Lease) (Succe
 }
 
 // maxSuccessorRecordSize is the maximum size of a SuccessorRecord in bytes, enough for about 4,000 VIPs. Two records of
-// this size fit into the 256 KiB that Kubernetes allows for the annotations of an object. VIPs that do not fit get no
-// successor, so other nodes acquire them one by one.
+// this size fit into the 256 KiB that Kubernetes allows for the annotations of an object. The record names no new
+// holder for VIPs that do not fit, so other nodes acquire those VIPs one by one.
 const maxSuccessorRecordSize = 80 << 10
 
 // successorRecordEntrySize returns how many bytes one VIP adds to the JSON of a SuccessorRecord.
@@ -128,7 +131,8 @@ func (s SuccessorRecords) fitInHeartbeat() bool {
 	return size <= 2*maxSuccessorRecordSize
 }
 
-// writeSuccessorRecords stores the given records in an annotation of a heartbeat Lease, and replaces any older ones.
+// writeSuccessorRecords stores the given records in an annotation of a heartbeat Lease, and removes the records that
+// the annotation had before.
 func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords SuccessorRecords) {
 	delete(heartbeat.Annotations, annotationSuccessors)
 	wire := map[string]successorRecordJSON{}
@@ -153,8 +157,8 @@ func writeSuccessorRecords(heartbeat *coordinationv1.Lease, successorRecords Suc
 	}
 }
 
-// recordsStillNeededForNode returns the records from a node's heartbeat Lease that must not be deleted yet. A record is needed
-// until the holder Leases of its VIPs have been updated to name the new holders.
+// recordsStillNeededForNode returns the records from a node's heartbeat Lease that must not be deleted yet. A record is
+// needed until the holder Leases of its VIPs have been updated to name the new holders.
 func (s SuccessorRecords) recordsStillNeededForNode(node string, leaseByVIP map[string]HolderLease) SuccessorRecords {
 	out := SuccessorRecords{}
 	for vip, lease := range leaseByVIP {
