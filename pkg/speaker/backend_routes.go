@@ -16,7 +16,7 @@ const maxCachedBackendRoutes = 8192
 // backendRouteCache caches the interface through which this node reaches each backend behind a router, so that a takeover does
 // not wait for route lookups.
 type backendRouteCache struct {
-	lookUpInterface func(netip.Addr) string
+	lookUpOutgoingInterface func(netip.Addr) string
 
 	mu                 sync.Mutex
 	interfaceByBackend map[netip.Addr]string
@@ -25,7 +25,7 @@ type backendRouteCache struct {
 	generation int
 }
 
-func (b *backendRouteCache) interfaceTo(backend netip.Addr) string {
+func (b *backendRouteCache) interfaceTo(backend netip.Addr) (interfaceName string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	link, isKnown := b.interfaceByBackend[backend]
@@ -33,7 +33,7 @@ func (b *backendRouteCache) interfaceTo(backend netip.Addr) string {
 		if b.interfaceByBackend == nil {
 			b.interfaceByBackend = map[netip.Addr]string{}
 		}
-		link = b.lookUpInterface(backend)
+		link = b.lookUpOutgoingInterface(backend)
 		b.interfaceByBackend[backend] = link
 	}
 	return link
@@ -56,11 +56,11 @@ func (b *backendRouteCache) invalidate() {
 // invalidateIfInterfacesChanged clears the cache if an interface with a subnet has changed. It ignores the other
 // interfaces, because those of pods come and go all the time. In the rare case that a route uses one of them, the
 // method refresh notices the change.
-func (b *backendRouteCache) invalidateIfInterfacesChanged(before, now []model.Interface) {
+func (b *backendRouteCache) invalidateIfInterfacesChanged(before, after []model.Interface) {
 	withSubnets := func(links []model.Interface) []model.Interface {
 		return slices.DeleteFunc(slices.Clone(links), func(link model.Interface) bool { return len(link.Prefixes) == 0 })
 	}
-	if !reflect.DeepEqual(withSubnets(before), withSubnets(now)) {
+	if !reflect.DeepEqual(withSubnets(before), withSubnets(after)) {
 		b.invalidate()
 	}
 }
@@ -77,7 +77,7 @@ func (b *backendRouteCache) refresh() {
 	}
 	changed := map[netip.Addr]string{}
 	for backend, link := range known {
-		if now := b.lookUpInterface(backend); now != link {
+		if now := b.lookUpOutgoingInterface(backend); now != link {
 			changed[backend] = now
 		}
 	}

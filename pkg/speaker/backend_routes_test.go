@@ -14,7 +14,7 @@ import (
 func TestBackendLinksFollowTheRoutes(t *testing.T) {
 	backend := netip.MustParseAddr("10.9.0.1")
 	route, lookups := "front", 0
-	links := &backendRouteCache{lookUpInterface: func(netip.Addr) string {
+	links := &backendRouteCache{lookUpOutgoingInterface: func(netip.Addr) string {
 		lookups++
 		return route
 	}}
@@ -38,7 +38,7 @@ func TestOnlyALinkWithASubnetRepeatsTheLookups(t *testing.T) {
 	vlan := model.Interface{Name: "dmz", Prefixes: []netip.Prefix{netip.MustParsePrefix("10.98.0.0/24")}}
 	for want, added := range map[int]model.Interface{1: {Name: "cali1234"}, 2: vlan} {
 		lookups := 0
-		links := &backendRouteCache{lookUpInterface: func(netip.Addr) string {
+		links := &backendRouteCache{lookUpOutgoingInterface: func(netip.Addr) string {
 			lookups++
 			return lan.Name
 		}}

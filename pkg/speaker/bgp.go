@@ -19,10 +19,10 @@ type BGP struct {
 	APIServer netip.AddrPort
 }
 
-func newBGPAnnouncer(config Config, t *vipTable) *routing.Announcer {
+func newBGPAnnouncer(config Config, t *vipStateTable) *routing.Announcer {
 	out := routing.Config{
-		Node: config.Node, Wording: config.Wording, Rows: t.bgpRows,
-		Recorder: config.Recorder, Announced: config.Metrics.recordRoutes,
+		Node: config.Node, Wording: config.Wording, Rows: t.yieldBGPVIPs,
+		Recorder: config.Recorder, Announced: config.Metrics.recordBGPRoutesAndSessions,
 	}
 	if config.BGP != nil {
 		out.Network = config.BGP.Network
@@ -36,19 +36,19 @@ func newBGPAnnouncer(config Config, t *vipTable) *routing.Announcer {
 
 // usesOrJustUsedBGP reports whether a VIP uses BGP. It is also true shortly after the VIP's route was withdrawn, while
 // this node still accepts the traffic that routers send.
-func (r *vipRow) usesOrJustUsedBGP() bool {
-	return r.candidacy != nil && (r.candidacy.Ranks != nil || r.route.Served)
+func (r *vipStateRow) usesOrJustUsedBGP() bool {
+	return r.candidateNodes != nil && (r.candidateNodes.Ranks != nil || r.bgpRoute.Served)
 }
 
-// bgpRows yields the rows of the BGP VIPs in the form that package routing needs. It implements routing.Config.Rows.
-func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
-	for _, r := range t.rowPairs() {
+// yieldBGPVIPs yields the rows of the BGP VIPs in the form that package routing needs. It implements routing.Config.Rows.
+func (t *vipStateTable) yieldBGPVIPs(yield func(routing.Row) bool) {
+	for _, r := range t.oldAndNewRows() {
 		if !r.usesOrJustUsedBGP() {
 			continue
 		}
 		view := routing.Row{
-			VIP: r.vip, Addr: r.addr, Candidacy: r.candidacy, Plan: r.planOrEmpty(),
-			Denied: r.hasBGPAddressConflict, Routed: r.routedByBGP, Failed: r.kernelError != "", Route: &r.route,
+			VIP: r.vip, Addr: r.addr, Candidacy: r.candidateNodes, Plan: r.planOrEmpty(),
+			Denied: r.hasBGPAddressConflict, Routed: r.kernelAcceptsBGPTraffic, Failed: r.kernelError != "", Route: &r.bgpRoute,
 		}
 		if !yield(view) {
 			return
@@ -56,55 +56,59 @@ func (t *vipTable) bgpRows(yield func(routing.Row) bool) {
 	}
 }
 
-// planBGPRoutes decides for which BGP VIPs this node accepts traffic, and stores that in vipRow.route and in s.routedVIPs.
+// planBGPRoutes decides for which BGP VIPs this node accepts traffic, and stores that in vipStateRow.route and in s.servedBGPVIPNames.
 func (s *Speaker) planBGPRoutes(now time.Time) {
-	if !s.bgp.Enabled() {
+	if !s.bgpAnnouncer.Enabled() {
 		return
 	}
-	t := &s.table
-	for _, r := range t.rowPairs() {
+	t := &s.vipStates
+	for _, r := range t.oldAndNewRows() {
 		if !r.usesOrJustUsedBGP() {
-			r.route = routing.Route{}
+			r.bgpRoute = routing.Route{}
 		}
 	}
-	changed := s.nodes.changed || t.anyRowChanged(func(was, now *vipRow) bool { return was.vip != now.vip || was.candidacy != now.candidacy })
-	s.requeueAfter(s.bgp.Plan(routing.Input{
-		Nodes: s.nodes.all, Interfaces: s.network.upInterfaces, Own: s.network.addresses, Changed: changed,
+	changed := s.nodes.changedInThisReconcile || t.anyRowChanged(func(was, now *vipStateRow) bool {
+		return was.vip != now.vip || was.candidateNodes != now.candidateNodes
+	})
+	s.requeueAfter(s.bgpAnnouncer.Plan(routing.Input{
+		Nodes: s.nodes.all, Interfaces: s.localNetwork.interfacesWithCarrier, Own: s.localNetwork.nodeAddresses, Changed: changed,
 	}, now))
-	if !t.anyRowChanged(func(was, now *vipRow) bool { return was.route.Served != now.route.Served }) {
+	if !t.anyRowChanged(func(was, now *vipStateRow) bool { return was.bgpRoute.Served != now.bgpRoute.Served }) {
 		return
 	}
-	s.routedVIPs = map[string]bool{}
-	for _, r := range t.rowPairs() {
-		if r.route.Served {
-			s.routedVIPs[r.vip.Name] = true
+	s.servedBGPVIPNames = map[string]bool{}
+	for _, r := range t.oldAndNewRows() {
+		if r.bgpRoute.Served {
+			s.servedBGPVIPNames[r.vip.Name] = true
 		}
 	}
 }
 
-// withdrawStaleRoutes withdraws the routes of VIPs that the next Apply removes from the kernel, so that routers stop sending
+// withdrawRoutesOfUnservedVIPs withdraws the routes of VIPs that the next Apply removes from the kernel, so that routers stop sending
 // their traffic first.
-func (s *Speaker) withdrawStaleRoutes(ctx context.Context) {
-	if s.bgp.IsOpen() && s.table.anyRowChanged(func(was, now *vipRow) bool { return was.routedByBGP && !now.route.Served }) {
-		s.bgp.Announce(ctx, s.peers)
+func (s *Speaker) withdrawRoutesOfUnservedVIPs(ctx context.Context) {
+	if s.bgpAnnouncer.IsOpen() && s.vipStates.anyRowChanged(func(was, now *vipStateRow) bool {
+		return was.kernelAcceptsBGPTraffic && !now.bgpRoute.Served
+	}) {
+		s.bgpAnnouncer.Announce(ctx, s.peerSpeakers)
 	}
 }
 
-// announceRoutes announces BGP routes for the VIPs that the kernel is ready to serve. It announces nothing while the
+// announceBGPRoutes announces BGP routes for the VIPs that the kernel is ready to serve. It announces nothing while the
 // parameter synced is false, which means that the speaker is still starting.
-func (s *Speaker) announceRoutes(ctx context.Context, outcome datapath.Outcome, synced bool) {
-	if !s.bgp.Enabled() {
+func (s *Speaker) announceBGPRoutes(ctx context.Context, outcome datapath.Outcome, speakerSynced bool) {
+	if !s.bgpAnnouncer.Enabled() {
 		return
 	}
-	if changed := s.bgp.FillBlocked(outcome.RoutedFailures); changed {
+	if changed := s.bgpAnnouncer.FillBlocked(outcome.RoutedFailures); changed {
 		s.Notify()
 	}
-	if synced {
-		s.bgp.Announce(ctx, s.peers)
-		s.bgp.ScheduleRouteChecks(s.peers)
+	if speakerSynced {
+		s.bgpAnnouncer.Announce(ctx, s.peerSpeakers)
+		s.bgpAnnouncer.ScheduleRouteChecks(s.peerSpeakers)
 	}
-	if s.bgp.IsOpen() {
-		_, cutOffIn := s.peers.CutOff()
+	if s.bgpAnnouncer.IsOpen() {
+		_, cutOffIn := s.peerSpeakers.CutOff()
 		s.requeueAfter(cutOffIn)
 	}
 }
@@ -115,5 +119,5 @@ func (s *Speaker) reportBGPSessions() routing.Summary {
 	if s.config.Isolated {
 		return routing.Summary{NoRoute: reason.Isolated.For()}
 	}
-	return s.bgp.ReportSessions(s.nodes.all, s.peers)
+	return s.bgpAnnouncer.ReportSessions(s.nodes.all, s.peerSpeakers)
 }

@@ -25,7 +25,7 @@
 //   - In a large cluster, only the speakers on the active list take part in the election. The others are inactive. JSON,
 //     metrics and the name of the list's Lease use the words "roster" for the list and "resting" for inactive.
 //   - A speaker has joined once it takes part in the election. It is synced once it also knows enough to remove VIPs from
-//     the kernel and to open BGP sessions (Speaker.beginTableUpdate).
+//     the kernel and to open BGP sessions (Speaker.beginVIPTableUpdate).
 //   - A VIP is held if the election has assigned it to this node, and bound if its address is on an interface. A VIP is
 //     routed if the kernel accepts the packets that BGP routers send to it.
 //   - A held VIP is leaving while the node serves it without gratuitous ARP, because another node has or may have it too.

@@ -16,22 +16,22 @@ import (
 type egressPodTracker struct {
 	// podsByAddress is nil before the first update.
 	podsByAddress map[netip.Addr]egressPod
-	// staleAddresses are the sorted addresses that may have been reassigned to other pods. They get no egress SNAT.
-	staleAddresses []netip.Addr
+	// possiblyReassignedIPs are the sorted addresses that may have been reassigned to other pods. They get no egress SNAT.
+	possiblyReassignedIPs []netip.Addr
 }
 
 type egressPod struct {
-	ready, addressTrusted bool
-	// interfaceIndex is the index of the interface that leads to the pod, or 0 if it is unknown.
-	interfaceIndex int
+	ready, stillOwnsAddress bool
+	// hostInterfaceIndex is the index of the interface that leads to the pod, or 0 if it is unknown.
+	hostInterfaceIndex int
 }
 
-// update recomputes staleAddresses. The parameter pods maps the address of each local egress pod to whether the pod is
+// update recomputes possiblyReassignedIPs. The parameter pods maps the address of each local egress pod to whether the pod is
 // ready.
-func (e *egressPodTracker) update(kernel datapath.Kernel, pods map[netip.Addr]bool) {
+func (e *egressPodTracker) update(kernel datapath.Kernel, readyByPodIP map[netip.Addr]bool) {
 	before := e.podsByAddress
 	*e = egressPodTracker{podsByAddress: map[netip.Addr]egressPod{}}
-	for addr, ready := range pods {
+	for addr, ready := range readyByPodIP {
 		pod, known := before[addr]
 		becameReady := ready && !pod.ready
 		switch {
@@ -39,19 +39,19 @@ func (e *egressPodTracker) update(kernel datapath.Kernel, pods map[netip.Addr]bo
 		// That rule survives a restart of the speaker, but not a reboot, after which the address may have been
 		// reassigned.
 		case before == nil && !ready:
-			pod.addressTrusted, _ = kernel.Table.HasEgress(addr)
+			pod.stillOwnsAddress, _ = kernel.Table.HasEgress(addr)
 		case !known || becameReady:
-			pod = egressPod{addressTrusted: true}
+			pod = egressPod{stillOwnsAddress: true}
 		}
 		pod.ready = ready
-		link := kernel.Addresses.PodLink(addr, pod.interfaceIndex)
-		if pod.interfaceIndex == 0 {
-			pod.interfaceIndex = link
+		link := kernel.Addresses.PodLink(addr, pod.hostInterfaceIndex)
+		if pod.hostInterfaceIndex == 0 {
+			pod.hostInterfaceIndex = link
 		}
 		e.podsByAddress[addr] = pod
-		if !pod.addressTrusted || pod.interfaceIndex != link {
-			e.staleAddresses = append(e.staleAddresses, addr)
+		if !pod.stillOwnsAddress || pod.hostInterfaceIndex != link {
+			e.possiblyReassignedIPs = append(e.possiblyReassignedIPs, addr)
 		}
 	}
-	slices.SortFunc(e.staleAddresses, netip.Addr.Compare)
+	slices.SortFunc(e.possiblyReassignedIPs, netip.Addr.Compare)
 }

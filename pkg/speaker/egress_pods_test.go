@@ -33,7 +33,7 @@ func TestEgressEndsWithTheInterfaceOfThePod(t *testing.T) {
 	} {
 		kernel := datapath.Kernel{Addresses: onePodLink{index: step.link}}
 		pods.update(kernel, map[netip.Addr]bool{netip.MustParseAddr("10.244.1.7"): step.ready})
-		if stale := len(pods.staleAddresses) > 0; stale != step.stale {
+		if stale := len(pods.possiblyReassignedIPs) > 0; stale != step.stale {
 			t.Errorf("%s: the address is stale: %v", step.what, stale)
 		}
 	}

@@ -17,27 +17,27 @@ import (
 // firewallChecker reports the chains of the node's own firewall that may drop packets for VIPs before they reach IPVS. It emits
 // one event for each chain, and another if the chain stops dropping packets by default and later starts again.
 type firewallChecker struct {
-	// listDropChains is nil if no chain can drop packets before IPVS.
-	listDropChains func(context.Context) ([]firewall.DropChain, error)
-	reportedChains []string
+	// listDefaultDropChains is nil if no chain can drop packets before IPVS.
+	listDefaultDropChains func(context.Context) ([]firewall.DropChain, error)
+	reportedChainNames    []string
 
 	// listBlockedVIPs returns the addresses that a firewall rule blocks, each with the name of the chain. It may be
 	// nil.
 	listBlockedVIPs func(context.Context) (map[netip.Addr]string, error)
-	problems        *problems.List
+	nodeProblems    *problems.List
 }
 
 // maxHeartbeatFirewallChains limits how many packet-dropping firewall chains a speaker names in its heartbeat Lease. A
 // firewall usually has one such chain for each IP family.
 const maxHeartbeatFirewallChains = 2
 
-// reportDropChains emits an event for each new chain that drops packets by default, and records all of them as one problem of
+// reportDefaultDropChains emits an event for each new chain that drops packets by default, and records all of them as one problem of
 // the node.
-func (f *firewallChecker) reportDropChains(ctx context.Context, node *corev1.Node, recorder Recorder) {
-	if f.listDropChains == nil {
+func (f *firewallChecker) reportDefaultDropChains(ctx context.Context, node *corev1.Node, recorder Recorder) {
+	if f.listDefaultDropChains == nil {
 		return
 	}
-	chains, err := f.listDropChains(ctx)
+	chains, err := f.listDefaultDropChains(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the firewall chains of this node")
 		return
@@ -46,17 +46,17 @@ func (f *firewallChecker) reportDropChains(ctx context.Context, node *corev1.Nod
 	for _, chain := range chains {
 		name := chain.String()
 		names = append(names, name)
-		if !slices.Contains(f.reportedChains, name) {
+		if !slices.Contains(f.reportedChainNames, name) {
 			recorder.Event(node, corev1.EventTypeWarning, reason.Firewall.Code, "node "+node.Name+
 				": the firewall in "+name+" drops packets by default. VIPs on this node work only if a rule allows their traffic. "+
 				reason.Sentences(chain.AcceptVIPs()))
 		}
 	}
-	f.reportedChains = names
+	f.reportedChainNames = names
 	const topic = "firewall"
 	if len(names) == 0 {
-		f.problems.Clear(topic)
+		f.nodeProblems.Clear(topic)
 		return
 	}
-	f.problems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", maxHeartbeatFirewallChains, len(names)))})
+	f.nodeProblems.Set(topic, reason.Problem{Finding: reason.Firewall.For(model.JoinFew(names, "; ", maxHeartbeatFirewallChains, len(names)))})
 }

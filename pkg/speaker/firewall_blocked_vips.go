@@ -11,7 +11,7 @@ import (
 
 // reportBlockedVIPs records a problem for each VIP that a firewall rule blocks, among the VIPs that this node serves or may
 // take over.
-func (f *firewallChecker) reportBlockedVIPs(ctx context.Context, rows []*vipRow) {
+func (f *firewallChecker) reportBlockedVIPs(ctx context.Context, rows []*vipStateRow) {
 	var vips []netip.Addr
 	for _, r := range rows {
 		if vipPlan := r.planOrEmpty(); vipPlan.State != nil && !vipPlan.IsBackendOnly() {
@@ -31,5 +31,5 @@ func (f *firewallChecker) reportBlockedVIPs(ctx context.Context, rows []*vipRow)
 			}
 		}
 	}
-	f.problems.Set("blocked VIPs", found...)
+	f.nodeProblems.Set("blocked VIPs", found...)
 }

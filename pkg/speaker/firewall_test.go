@@ -15,8 +15,8 @@ import (
 
 func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 	var found []firewall.DropChain
-	f := firewallChecker{listDropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
-	f.problems = problems.NewList(func() {})
+	f := firewallChecker{listDefaultDropChains: func(context.Context) ([]firewall.DropChain, error) { return found, nil }}
+	f.nodeProblems = problems.NewList(func() {})
 	node, events := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}, &eventtest.Recorder{}
 	ufw := firewall.DropChain{Family: "ip", Table: "filter", Chain: "INPUT"}
 	for _, step := range []struct {
@@ -24,8 +24,8 @@ func TestFirewallThatMayBlockVIPsIsReportedOnce(t *testing.T) {
 		events   int
 	}{{nil, 0}, {[]firewall.DropChain{ufw}, 1}, {[]firewall.DropChain{ufw}, 1}, {nil, 1}, {[]firewall.DropChain{ufw}, 2}} {
 		found = step.droppers
-		f.reportDropChains(t.Context(), node, events)
-		if len(events.Events) != step.events || len(f.problems.Published()) != len(found) {
+		f.reportDefaultDropChains(t.Context(), node, events)
+		if len(events.Events) != step.events || len(f.nodeProblems.Published()) != len(found) {
 			t.Fatalf("with %v there are events %q, want %d", found, events.Events, step.events)
 		}
 	}

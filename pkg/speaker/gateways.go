@@ -12,11 +12,11 @@ import (
 
 // This file connects the table of VIPs with package gateway.
 
-func (r *vipRow) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
+func (r *vipStateRow) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
 
 // vipsNeedingGatewayProbe returns the VIPs whose gateways this node must probe. It skips a VIP if this node can neither
 // hold nor announce it, and has no kernel state for it either. The node then sends nothing to that gateway.
-func vipsNeedingGatewayProbe(rows []*vipRow) (vips []*v1alpha1.VIP) {
+func vipsNeedingGatewayProbe(rows []*vipStateRow) (vips []*v1alpha1.VIP) {
 	for _, r := range rows {
 		if !r.hasGateway() || r.planOrEmpty().State == nil {
 			continue
@@ -28,34 +28,34 @@ func vipsNeedingGatewayProbe(rows []*vipRow) (vips []*v1alpha1.VIP) {
 	return vips
 }
 
-// fillGatewayOutages decides how long this node keeps each VIP whose gateway it cannot reach, and stores the result in
+// updateGatewayOutagesOfVIPs decides how long this node keeps each VIP whose gateway it cannot reach, and stores the result in
 // the VIP's row.
-func (s *Speaker) fillGatewayOutages(status election.Status, now time.Time) {
+func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Time) {
 	// The decision needs to know which gateways the other nodes can reach. Hosts of fairlead-lb (the load balancer that
 	// runs without Kubernetes) do not tell each other that.
 	if status.PeersNotFromHeartbeats {
 		return
 	}
-	for _, r := range s.table.rowPairs() {
-		if !r.held || !r.isGatewayTheOnlyProblem(s.config.Node) {
+	for _, r := range s.vipStates.oldAndNewRows() {
+		if !r.heldByThisNode || !r.isEligibleExceptForGateway(s.config.Node) {
 			r.gatewayOutage = gateway.Outage{}
 			continue
 		}
-		elsewhere := slices.ContainsFunc(r.candidacy.Nodes, func(node string) bool {
-			return node != s.config.Node && slices.Contains(s.peers.Find(node).LiveInfo().ReachedGateways, string(r.vip.Spec.Gateway))
+		elsewhere := slices.ContainsFunc(r.candidateNodes.Nodes, func(node string) bool {
+			return node != s.config.Node && slices.Contains(s.peerSpeakers.Find(node).LiveInfo().ReachedGateways, string(r.vip.Spec.Gateway))
 		})
 		r.gatewayOutage = r.gatewayOutage.Next(elsewhere, now, s.gatewayProber.Interval())
 		s.requeueAfter(r.gatewayOutage.Until.Sub(now))
 	}
 }
 
-// isGatewayTheOnlyProblem reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold the VIP.
-func (r *vipRow) isGatewayTheOnlyProblem(node string) bool {
-	if r.candidacy == nil || !r.hasGateway() {
+// isEligibleExceptForGateway reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold the VIP.
+func (r *vipStateRow) isEligibleExceptForGateway(node string) bool {
+	if r.candidateNodes == nil || !r.hasGateway() {
 		return false
 	}
-	if r.candidacy.NoGateway.Found() {
-		return slices.Contains(r.candidacy.Nodes, node)
+	if r.candidateNodes.NoGateway.Found() {
+		return slices.Contains(r.candidateNodes.Nodes, node)
 	}
-	return r.candidacy.Excluded[node].Reason == reason.GatewayUnreachable
+	return r.candidateNodes.Excluded[node].Reason == reason.GatewayUnreachable
 }

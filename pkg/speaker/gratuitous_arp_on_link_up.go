@@ -7,18 +7,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reannounceOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces
+// reannounceVIPsOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces
 // that came up or changed their MAC address. Otherwise neighbours would have to wait up to 30 s for the next periodic
 // announcement.
-func (s *Speaker) reannounceOnLinkUp(now []model.Interface) {
-	for _, item := range now {
-		known := slices.ContainsFunc(s.network.upInterfaces, func(before model.Interface) bool {
+func (s *Speaker) reannounceVIPsOnLinkUp(upInterfaces []model.Interface) {
+	for _, item := range upInterfaces {
+		known := slices.ContainsFunc(s.localNetwork.interfacesWithCarrier, func(before model.Interface) bool {
 			return before.Name == item.Name && before.MAC == item.MAC
 		})
 		if known {
 			continue
 		}
-		for _, r := range s.table.rowPairs() {
+		for _, r := range s.vipStates.oldAndNewRows() {
 			if r.boundInterface == item.Name {
 				s.config.Kernel.Announcer.Repeat(model.Binding{Addr: r.addr, Interface: r.boundInterface})
 			}
@@ -31,30 +31,30 @@ func (s *Speaker) reannounceOnLinkUp(now []model.Interface) {
 // LAN.
 const isolatedReannounceInterval, isolatedReannounceDuration, maxIsolatedReannounceVIPs = 10 * time.Second, 2 * time.Minute, 100
 
-// reannounceAfterIsolation repeats the gratuitous ARP while this node hears no other speaker, and once more when it
+// reannounceVIPsIfPeersWereSilent repeats the gratuitous ARP while this node hears no other speaker, and once more when it
 // hears one again. The node's link may have dropped all packets without losing carrier, so no link-up event would
 // trigger an announcement.
-func (s *Speaker) reannounceAfterIsolation(bound []model.Binding, now time.Time) {
+func (s *Speaker) reannounceVIPsIfPeersWereSilent(boundVIPs []model.Binding, now time.Time) {
 	n := &s.nodes
-	due := !n.isolatedSince.IsZero()
-	if !n.peers.Alone(s.heartbeat.reconciledInfo.Unheard) {
-		n.isolatedSince = time.Time{}
+	due := !n.noPeerHeardSince.IsZero()
+	if !n.peerTableAtLastUpdate.Alone(s.heartbeat.nodeInfoFromLastReconcile.Unheard) {
+		n.noPeerHeardSince = time.Time{}
 	} else {
-		if n.isolatedSince.IsZero() {
-			n.isolatedSince = now
+		if n.noPeerHeardSince.IsZero() {
+			n.noPeerHeardSince = now
 		}
-		if len(n.all) < 2 || len(bound) > maxIsolatedReannounceVIPs || now.Sub(n.isolatedSince) > isolatedReannounceDuration {
+		if len(n.all) < 2 || len(boundVIPs) > maxIsolatedReannounceVIPs || now.Sub(n.noPeerHeardSince) > isolatedReannounceDuration {
 			return
 		}
-		if now.Before(n.nextReannounceAt) {
+		if now.Before(n.nextGratuitousARPAt) {
 			due = false
 		} else {
-			n.nextReannounceAt = now.Add(isolatedReannounceInterval)
+			n.nextGratuitousARPAt = now.Add(isolatedReannounceInterval)
 		}
-		s.requeueAfter(n.nextReannounceAt.Sub(now))
+		s.requeueAfter(n.nextGratuitousARPAt.Sub(now))
 	}
 	if due {
-		for _, binding := range bound {
+		for _, binding := range boundVIPs {
 			s.config.Kernel.Announcer.Repeat(binding)
 		}
 	}

@@ -33,12 +33,12 @@ func TestVIPsAreAnnouncedAgainAfterAMACAddressChange(t *testing.T) {
 			announcer := layer2.NewFake(layer2.Config{})
 			announcer.Set(bound)
 			s := &Speaker{
-				config:  Config{Kernel: datapath.Kernel{Announcer: announcer}},
-				network: localNetwork{upInterfaces: test.before},
+				config:       Config{Kernel: datapath.Kernel{Announcer: announcer}},
+				localNetwork: localNetworkCache{interfacesWithCarrier: test.before},
 			}
-			s.table.beginUpdate([]*v1alpha1.VIP{routedVIP(vip4), routedVIP(vip6)})
-			s.table.rows[0].boundInterface, s.table.rows[1].boundInterface = "eth0", "eth1"
-			s.reannounceOnLinkUp(test.now)
+			s.vipStates.beginUpdate([]*v1alpha1.VIP{routedVIP(vip4), routedVIP(vip6)})
+			s.vipStates.currentRows[0].boundInterface, s.vipStates.currentRows[1].boundInterface = "eth0", "eth1"
+			s.reannounceVIPsOnLinkUp(test.now)
 			if got := announcer.Repeated(); !slices.Equal(got, test.want) {
 				t.Errorf("announced again are %v, want %v", got, test.want)
 			}

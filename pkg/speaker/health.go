@@ -17,10 +17,11 @@ import (
 func (s *Speaker) newHealthMonitor() *health.Monitor {
 	c := s.config
 	config := health.Config{
-		Node: c.Node, Slices: s.cluster.EndpointSlices, Notify: s.Notify, Recorder: c.Recorder, Problems: s.problems, Metrics: c.Metrics.health,
+		Node: c.Node, Slices: s.clusterCache.EndpointSlices, Notify: s.Notify, Recorder: c.Recorder,
+		Problems: s.nodeProblems, Metrics: c.Metrics.healthMonitorMetrics,
 		Checker: healthcheck.New(healthcheck.Config{Notify: s.Notify, Observe: c.Metrics.recordHealthCheck, Probe: c.ProbeBackend}),
 		Find: func(addr netip.Addr) health.VIP {
-			return s.table.findPublishedRow(viprequest.VIPName(addr)).toHealthVIP()
+			return s.vipStates.findCommittedRow(viprequest.VIPName(addr)).toHealthMonitorVIP()
 		},
 	}
 	if c.Counters != nil {
@@ -31,28 +32,30 @@ func (s *Speaker) newHealthMonitor() *health.Monitor {
 	return health.New(config)
 }
 
-func (r *vipRow) toHealthVIP() health.VIP {
-	return health.VIP{Object: r.vip, Addr: r.addr, Plan: r.planOrEmpty(), WritesStatus: r.writesStatus, ReportsBackends: r.emitsBackendEvents}
+func (r *vipStateRow) toHealthMonitorVIP() health.VIP {
+	return health.VIP{
+		Object: r.vip, Addr: r.addr, Plan: r.planOrEmpty(), WritesStatus: r.thisNodeWritesStatus, ReportsBackends: r.thisNodeEmitsBackendEvents,
+	}
 }
 
-func (c rowChanges) toHealthChanges() []health.Change {
-	return model.Map(c, func(c rowChange) health.Change {
-		return health.Change{Was: c.before.toHealthVIP(), Now: c.after.toHealthVIP()}
+func (c vipStateChanges) toHealthMonitorChanges() []health.Change {
+	return model.Map(c, func(c vipStateChange) health.Change {
+		return health.Change{Was: c.before.toHealthMonitorVIP(), Now: c.after.toHealthMonitorVIP()}
 	})
 }
 
 // Unanswered describes the connections to a VIP that get no answer from the backends. Any goroutine may call it.
 func (s *Speaker) Unanswered(vip string) reason.Finding {
-	return s.table.findPublishedRow(vip).connectionOutage.Worst()
+	return s.vipStates.findCommittedRow(vip).unansweredConnections.Worst()
 }
 
 // reportUnansweredConnections emits an event when connections to a VIP start to fail. In a cluster, only the node that
 // writes the VIP's status emits the event. With fairlead-lb (the load balancer that runs without Kubernetes) every host
 // emits it, because each host has its own log.
-func (r *reporter) reportUnansweredConnections(c rowChange) {
-	found := c.after.connectionOutage.Worst()
-	isNew := found.Found() && found.Reason != c.before.connectionOutage.Worst().Reason
-	if isNew && (c.after.writesStatus || r.config.AllowNodeAddresses) {
+func (r *vipStatusReporter) reportUnansweredConnections(c vipStateChange) {
+	found := c.after.unansweredConnections.Worst()
+	isNew := found.Found() && found.Reason != c.before.unansweredConnections.Worst().Reason
+	if isNew && (c.after.thisNodeWritesStatus || r.config.AllowNodeAddresses) {
 		r.config.Recorder.Event(c.after.vip, corev1.EventTypeWarning, found.Reason.Code, found.In(r.config.Wording).String())
 	}
 }

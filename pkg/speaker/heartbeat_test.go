@@ -28,7 +28,7 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 	}
 	add("docker0", "172.17.0.0/16")
 	add("eth0", "192.0.2.0/24")
-	vips := []*vipRow{
+	vips := []*vipStateRow{
 		{vip: &v1alpha1.VIP{}, addr: netip.MustParseAddr("192.0.2.10")},
 		{vip: &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Interfaces: []string{"eth9", "bond0"}}}},
 	}
@@ -55,9 +55,11 @@ func TestHeartbeatListsTheInterfacesThatCanHoldAVIP(t *testing.T) {
 }
 
 func TestHeartbeatLimitsTheCausesButNamesAllFailedVIPs(t *testing.T) {
-	rows := slices.Repeat([]*vipRow{{vip: routedVIP(vip4), addr: vip4, cannotServeReason: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
-	unfit, causes, _ := vipFailuresOf(rows)
-	if len(unfit) != 100 || len(causes) != maxHeartbeatFailureCauses || len(causes[0].Reason) > maxFailureCauseBytes || !utf8.ValidString(causes[0].Reason) {
+	rows := slices.Repeat([]*vipStateRow{{vip: routedVIP(vip4), addr: vip4,
+		cannotServeReason: reason.Refused.For(strings.Repeat("ü", 1000))}}, 100)
+	unfit, causes, _ := collectLocalVIPFailures(rows)
+	if len(unfit) != 100 || len(causes) != maxHeartbeatFailureCauses || len(causes[0].Reason) > maxFailureCauseBytes ||
+		!utf8.ValidString(causes[0].Reason) {
 		t.Errorf("%d unfit VIPs, and the causes %q", len(unfit), causes)
 	}
 }

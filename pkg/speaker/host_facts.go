@@ -16,56 +16,56 @@ import (
 // ciliumSettingsTimeout limits how long a speaker waits for the settings of the network plugin.
 const ciliumSettingsTimeout = 2 * time.Second
 
-// hostFacts caches facts about the node that are slow to read and that cannot be watched. The speaker reads them at
+// hostFactsCache caches facts about the node that are slow to read and that cannot be watched. The speaker reads them at
 // startup, and then about every resyncPeriod. Any goroutine may read the last results.
-type hostFacts struct {
-	config         Host
-	problems       *problems.List
-	ciliumSettings atomic.Pointer[model.Cilium]
-	missingModule  atomic.Pointer[model.MissingModule]
+type hostFactsCache struct {
+	hostReaders         Host
+	nodeProblems        *problems.List
+	ciliumSettings      atomic.Pointer[model.Cilium]
+	missingKernelModule atomic.Pointer[model.MissingModule]
 }
 
-func (h *hostFacts) refresh(ctx context.Context) {
-	h.readCiliumSettings(ctx)
-	h.readMissingModule()
+func (h *hostFactsCache) refresh(ctx context.Context) {
+	h.refreshCiliumSettings(ctx)
+	h.refreshMissingKernelModule()
 }
 
-// readCiliumSettings reads the settings of Cilium, which tell whether the packets of pods bypass netfilter. After an
+// refreshCiliumSettings reads the settings of Cilium, which tell whether the packets of pods bypass netfilter. After an
 // error it keeps the last result.
-func (h *hostFacts) readCiliumSettings(ctx context.Context) {
-	if h.config.Cilium == nil {
+func (h *hostFactsCache) refreshCiliumSettings(ctx context.Context) {
+	if h.hostReaders.Cilium == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ciliumSettingsTimeout)
 	defer cancel()
-	settings, err := h.config.Cilium(ctx)
+	settings, err := h.hostReaders.Cilium(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot determine whether the network plugin supports preserving client IPs")
 		return
 	}
 	h.ciliumSettings.Store(&settings)
 	if settings.Unread {
-		h.problems.Set("cilium", reason.Problem{Finding: reason.CiliumUnread.For()})
+		h.nodeProblems.Set("cilium", reason.Problem{Finding: reason.CiliumUnread.For()})
 	} else {
-		h.problems.Clear("cilium")
+		h.nodeProblems.Clear("cilium")
 	}
 }
 
-// lastCiliumSettings returns the last result of readCiliumSettings.
-func (h *hostFacts) lastCiliumSettings() model.Cilium {
+// cachedCiliumSettings returns the last result of refreshCiliumSettings.
+func (h *hostFactsCache) cachedCiliumSettings() model.Cilium {
 	return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{})
 }
 
-// readMissingModule checks again which kernel module is missing, because someone may have loaded it since the last call.
-func (h *hostFacts) readMissingModule() {
-	if h.config.MissingModule != nil {
-		h.missingModule.Store(new(h.config.MissingModule()))
+// refreshMissingKernelModule checks again which kernel module is missing, because someone may have loaded it since the last call.
+func (h *hostFactsCache) refreshMissingKernelModule() {
+	if h.hostReaders.MissingModule != nil {
+		h.missingKernelModule.Store(new(h.hostReaders.MissingModule()))
 	}
 }
 
-// lastMissingModule returns the last result of readMissingModule.
-func (h *hostFacts) lastMissingModule() model.MissingModule {
-	if missing := h.missingModule.Load(); missing != nil {
+// cachedMissingKernelModule returns the last result of refreshMissingKernelModule.
+func (h *hostFactsCache) cachedMissingKernelModule() model.MissingModule {
+	if missing := h.missingKernelModule.Load(); missing != nil {
 		return *missing
 	}
 	return model.MissingModule{}

@@ -11,15 +11,15 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reasonHostPort is the reason of the events of warnAboutHostPorts.
+// reasonHostPort is the reason of the events of warnAboutHostPortConflicts.
 const reasonHostPort = "HostPort"
 
-// warnAboutHostPorts emits an event for each VIP port whose connections are dropped because of a pod's hostPort. That
+// warnAboutHostPortConflicts emits an event for each VIP port whose connections are dropped because of a pod's hostPort. That
 // happens if all of these are true:
 //   - This node serves the VIP, and leaves the forwarding of the port to the service proxy, such as kube-proxy.
 //   - The hostPort of a pod intercepts the packets for the port.
 //   - The Service has no NodePort to which the packets could be redirected.
-func (r *reporter) warnAboutHostPorts(outcome datapath.Outcome) {
+func (r *vipStatusReporter) warnAboutHostPortConflicts(outcome datapath.Outcome) {
 	blocked := map[model.Frontend]bool{}
 	for _, d := range outcome.Table.HostPortRedirects {
 		if d.NodePort != 0 || len(d.HostPortPods) == 0 {
@@ -29,12 +29,12 @@ func (r *reporter) warnAboutHostPorts(outcome datapath.Outcome) {
 			continue
 		}
 		blocked[d.Frontend] = true
-		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.warnedHostPorts[d.Frontend] {
+		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.hostPortWarnedByFrontend[d.Frontend] {
 			r.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s, a pod's hostPort redirects port %d/%s on all of the node's addresses to %s, so connections to this VIP are dropped. "+
 					"Set spec.allocateLoadBalancerNodePorts of the Service to true, or set the pool's spec.forwarding and spec.internalTraffic to a "+
 					"value other than ServiceProxy", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
-	r.warnedHostPorts = blocked
+	r.hostPortWarnedByFrontend = blocked
 }

@@ -23,9 +23,9 @@ const (
 	inheritedARPProbeInterval = 2 * time.Second
 )
 
-// adoptPreviousVIPs finds the VIPs that the node's previous speaker has left in the kernel, passes them to the election, and
+// adoptVIPsOfPreviousSpeaker finds the VIPs that the node's previous speaker has left in the kernel, passes them to the election, and
 // returns them.
-func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
+func (s *Speaker) adoptVIPsOfPreviousSpeaker(ctx context.Context) []model.Binding {
 	if s.config.Inherit == nil {
 		return nil
 	}
@@ -41,33 +41,33 @@ func (s *Speaker) adoptPreviousVIPs(ctx context.Context) []model.Binding {
 	return bound
 }
 
-// keepPreviousVIPsUntilJoined keeps the VIPs that the previous speaker left on the node until this speaker has joined
+// keepAdoptedVIPsUntilElectionJoined keeps the VIPs that the previous speaker left on the node until this speaker has joined
 // the election. Joining needs the API server and can take long, so the method keeps extending the address lifetimes. If
 // another host answers ARP or NDP for a VIP, the method lets that VIP expire after restartLifetimeMargin.
-func (s *Speaker) keepPreviousVIPsUntilJoined(ctx context.Context, kept []model.Binding) {
+func (s *Speaker) keepAdoptedVIPsUntilElectionJoined(ctx context.Context, adopted []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {
 		user, found := users[b.Addr]
 		return found && !user.Probing && !user.Unconfirmed
 	}
-	for pause := typicalJoinTime; len(kept) > 0; pause = inheritedARPProbeInterval {
+	for pause := typicalJoinTime; len(adopted) > 0; pause = inheritedARPProbeInterval {
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
-		if ctx.Err() != nil || s.elector.Status().Joined {
+		if ctx.Err() != nil || s.vipElector.Status().Joined {
 			return
 		}
-		err := s.datapath.ExtendLifetimes(kept, election.DefaultTiming().RestartGrace)
+		err := s.kernelDatapath.ExtendLifetimes(adopted, election.DefaultTiming().RestartGrace)
 		// Ignore the error, because a probe that could not be sent is no reason to give up a VIP.
-		users, _ = s.config.Kernel.Announcer.Probe(ctx, kept)
-		taken := slices.DeleteFunc(slices.Clone(kept), func(b model.Binding) bool { return !isTaken(b) })
-		kept = slices.DeleteFunc(kept, isTaken)
-		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {
+		users, _ = s.config.Kernel.Announcer.Probe(ctx, adopted)
+		taken := slices.DeleteFunc(slices.Clone(adopted), func(b model.Binding) bool { return !isTaken(b) })
+		adopted = slices.DeleteFunc(adopted, isTaken)
+		if err := errors.Join(err, s.kernelDatapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot extend the lifetime of the VIP addresses that the previous speaker left on this node, "+
 				"so they may expire")
 		}
-		s.config.Inherit(election.InheritedVIPs{VIPs: model.Map(kept, vipNameOf), NoOtherHostAnswers: true})
+		s.config.Inherit(election.InheritedVIPs{VIPs: model.Map(adopted, vipNameOf), NoOtherHostAnswers: true})
 	}
 }
 

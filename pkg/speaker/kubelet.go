@@ -17,18 +17,18 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// warnAboutKubeletNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. The
+// warnIfVIPMayBeUsedAsNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. The
 // kubelet can do so because IPv6 VIPs are bound to lo. Without --node-ip, it uses the newest address of lo if the
 // interface with the default route has no address.
-func (r *reporter) warnAboutKubeletNodeIP(bound []model.Binding, interfaces []model.Interface) {
+func (r *vipStatusReporter) warnIfVIPMayBeUsedAsNodeIP(bound []model.Binding, interfaces []model.Interface) {
 	if r.config.Isolated {
 		// The VIPs are in a separate network namespace, where the kubelet and Calico cannot see them.
 		return
 	}
-	mistaken := vipMistakenByKubelet(bound, utilnet.ResolveBindAddress)
+	mistaken := vipThatKubeletMayUseAsNodeIP(bound, utilnet.ResolveBindAddress)
 	message := fmt.Sprintf("kubelet and kubeadm on node %s may mistake this VIP for the node's own address. "+
 		"Start kubelet with --node-ip, and set advertiseAddress for kubeadm", r.config.Node)
-	if alone := vipMistakenByCalico(bound, interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
+	if alone := vipThatCalicoMayUseAsNodeIP(bound, interfaces); !mistaken.IsValid() && alone.Addr.IsValid() {
 		mistaken = alone.Addr
 		message = fmt.Sprintf("Calico on node %s may mistake this VIP for the node's own address, because interface %s has no IPv4 subnet. "+
 			"Add an address to the interface, or set Calico's IP_AUTODETECTION_METHOD=kubernetes-internal-ip", r.config.Node, alone.Interface)
@@ -42,10 +42,10 @@ func (r *reporter) warnAboutKubeletNodeIP(bound []model.Binding, interfaces []mo
 	}
 }
 
-// warnAboutCalicoNodeIP emits a single event if Calico could mistake a VIP on a dummy device for the node's address. Calico's
+// warnIfCalicoMayUseVIPAsNodeIP emits a single event if Calico could mistake a VIP on a dummy device for the node's address. Calico's
 // autodetection method cidr considers every device, starting with the newest.
-func (r *reporter) warnAboutCalicoNodeIP(outcome datapath.Outcome, interfaces []model.Interface) {
-	if r.warnedAboutCalico || !slices.ContainsFunc(interfaces, isCalicoInterface) {
+func (r *vipStatusReporter) warnIfCalicoMayUseVIPAsNodeIP(outcome datapath.Outcome, interfaces []model.Interface) {
+	if r.warnedAboutCalicoNodeIP || !slices.ContainsFunc(interfaces, isCalicoInterface) {
 		return
 	}
 	addresses := slices.Clone(outcome.Routed)
@@ -57,7 +57,7 @@ func (r *reporter) warnAboutCalicoNodeIP(outcome datapath.Outcome, interfaces []
 		return
 	}
 	if vip := r.config.Cluster.VIP(viprequest.VIPName(addr)); vip != nil {
-		r.warnedAboutCalico = true
+		r.warnedAboutCalicoNodeIP = true
 		r.config.Recorder.Event(vip, corev1.EventTypeWarning, v1alpha1.VIPReasonMistaken,
 			reason.CalicoMayTake.For(r.config.Node).String())
 	}
@@ -80,9 +80,9 @@ func firstAddressInLocalSubnet(interfaces []model.Interface, addresses []netip.A
 	return netip.Addr{}
 }
 
-// vipMistakenByCalico returns an IPv4 VIP that is bound to an interface without an IPv4 subnet, if the node runs Calico. Calico
+// vipThatCalicoMayUseAsNodeIP returns an IPv4 VIP that is bound to an interface without an IPv4 subnet, if the node runs Calico. Calico
 // uses the first address of the newest interface that has one, which could be this VIP.
-func vipMistakenByCalico(bound []model.Binding, interfaces []model.Interface) model.Binding {
+func vipThatCalicoMayUseAsNodeIP(bound []model.Binding, interfaces []model.Interface) model.Binding {
 	calico := false
 	bare := map[string]bool{}
 	for _, item := range interfaces {
@@ -97,13 +97,13 @@ func vipMistakenByCalico(bound []model.Binding, interfaces []model.Interface) mo
 	return model.Binding{}
 }
 
-// vipMistakenByKubelet returns the VIP that the kubelet would mistake for the node's address, or an invalid address.
+// vipThatKubeletMayUseAsNodeIP returns the VIP that the kubelet would mistake for the node's address, or an invalid address.
 // The parameter resolve is the function with which the kubelet finds the node's address.
-func vipMistakenByKubelet(bound []model.Binding, resolve func(net.IP) (net.IP, error)) netip.Addr {
+func vipThatKubeletMayUseAsNodeIP(bound []model.Binding, resolveNodeIP func(net.IP) (net.IP, error)) netip.Addr {
 	if !slices.ContainsFunc(bound, func(b model.Binding) bool { return b.Addr.Is6() }) {
 		return netip.Addr{}
 	}
-	ip, err := resolve(nil)
+	ip, err := resolveNodeIP(nil)
 	if err != nil {
 		// The node has no default route, so the kubelet finds no address either.
 		return netip.Addr{}

@@ -23,7 +23,7 @@ func TestVIPThatKubeletWouldReportAsNodeAddressIsFound(t *testing.T) {
 		"the node's own address":  {"fd87::1", netip.Addr{}},
 		"no default route":        {"", netip.Addr{}},
 	} {
-		got := vipMistakenByKubelet(both, func(net.IP) (net.IP, error) {
+		got := vipThatKubeletMayUseAsNodeIP(both, func(net.IP) (net.IP, error) {
 			if c.resolved == "" {
 				return nil, errors.New("no default route")
 			}
@@ -40,7 +40,7 @@ func TestCalicoWouldTakeAVIPOnAnInterfaceWithoutANetwork(t *testing.T) {
 	alone := model.Binding{Addr: netip.MustParseAddr("192.0.2.1"), Interface: "vlan7"}
 	bound := []model.Binding{{Addr: netip.MustParseAddr("10.0.0.9"), Interface: "eth0"}, alone}
 	for pod, want := range map[string]model.Binding{"cali1234": alone, "veth1234": {}} {
-		if got := vipMistakenByCalico(bound, []model.Interface{lan, {Name: pod}, {Name: "vlan7"}}); got != want {
+		if got := vipThatCalicoMayUseAsNodeIP(bound, []model.Interface{lan, {Name: pod}, {Name: "vlan7"}}); got != want {
 			t.Errorf("beside %s: %v, want %v", pod, got, want)
 		}
 	}
@@ -67,10 +67,10 @@ func TestAVIPOnADummyDeviceInTheNodesNetworkWarnsOfCalicoOnce(t *testing.T) {
 		"another plugin":  {"veth1", datapath.Outcome{Table: backend}, 0},
 	} {
 		recorder := &eventtest.Recorder{}
-		r := &reporter{config: Config{Recorder: recorder, Cluster: anyVIP{}}}
+		r := &vipStatusReporter{config: Config{Recorder: recorder, Cluster: anyVIP{}}}
 		interfaces := []model.Interface{lan, {Name: test.pod}}
-		r.warnAboutCalicoNodeIP(test.outcome, interfaces)
-		r.warnAboutCalicoNodeIP(test.outcome, interfaces)
+		r.warnIfCalicoMayUseVIPAsNodeIP(test.outcome, interfaces)
+		r.warnIfCalicoMayUseVIPAsNodeIP(test.outcome, interfaces)
 		if len(recorder.Events) != test.events {
 			t.Errorf("%s: events %q", name, recorder.Events)
 		}

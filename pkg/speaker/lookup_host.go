@@ -3,9 +3,9 @@ package speaker
 import "github.com/fairlead/fairlead/pkg/model"
 
 // BoundOn returns the interface on which this node has a VIP, or "". Any goroutine may call it.
-func (s *Speaker) BoundOn(vip string) string { return s.table.findPublishedRow(vip).boundInterface }
+func (s *Speaker) BoundOn(vip string) string { return s.vipStates.findCommittedRow(vip).boundInterface }
 
 // CheckFailure says why a health check fails, or returns "". Any goroutine may call it.
 func (s *Speaker) CheckFailure(target model.Target) string {
-	return s.health.Failure(target)
+	return s.backendHealthMonitor.Failure(target)
 }

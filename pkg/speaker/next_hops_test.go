@@ -11,16 +11,16 @@ import (
 )
 
 func TestOnlyASpeakerWithBGPRoutesToAnnouncers(t *testing.T) {
-	r := &vipRow{
+	r := &vipStateRow{
 		vip:     &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Announce: []v1alpha1.Announcement{v1alpha1.AnnounceBGP}}},
 		vipPlan: &plan.VIPPlan{State: &model.VIP{}},
 	}
-	hops := &nextHopPlanner{bgp: routing.New(routing.Config{})}
-	if hops.needsNextHop(r) {
+	hops := &nextHopPlanner{bgpAnnouncer: routing.New(routing.Config{})}
+	if hops.needsHostRouteToVIP(r) {
 		t.Error("a speaker without BGP wants a route to an announcer")
 	}
-	hops.bgp = routing.New(routing.Config{Router: &bgp.Speaker{}})
-	if !hops.needsNextHop(r) {
+	hops.bgpAnnouncer = routing.New(routing.Config{Router: &bgp.Speaker{}})
+	if !hops.needsHostRouteToVIP(r) {
 		t.Error("a speaker with BGP wants no route to an announcer")
 	}
 }

@@ -20,16 +20,17 @@ const nodeWatchIdleTimeout = 5 * time.Minute
 //
 // The result is true if the speaker may go on to plan. That requires the watch to be synced, except on a node that
 // holds a VIP.
-func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (ready bool) {
+func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (readyToPlan bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
-		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.cluster.EndpointSlices)
+		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.clusterCache.EndpointSlices)
 	}
-	if status.Inactive && (len(s.heartbeat.reconciledInfo.TunnelEndpoints) > 0 || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
-		s.nodes.allNodesNeededAt = time.Now()
+	if status.Inactive &&
+		(len(s.heartbeat.nodeInfoFromLastReconcile.TunnelEndpoints) > 0 || slices.ContainsFunc(s.clusterCache.VIPs(), needsNodes)) {
+		s.nodes.allNodesLastNeededAt = time.Now()
 	}
-	if status.Inactive && time.Since(s.nodes.allNodesNeededAt) >= nodeWatchIdleTimeout {
-		s.cluster.WatchNodes(ctx, s.config.Node)
+	if status.Inactive && time.Since(s.nodes.allNodesLastNeededAt) >= nodeWatchIdleTimeout {
+		s.clusterCache.WatchNodes(ctx, s.config.Node)
 		return true
 	}
-	return s.cluster.WatchNodes(ctx, "") || len(status.VIPsToBind) > 0
+	return s.clusterCache.WatchNodes(ctx, "") || len(status.VIPsToBind) > 0
 }

@@ -19,31 +19,31 @@ const (
 type persistentReconcileError struct {
 	// message is the text of the error. It is empty until the error has persisted for errorReportDelay.
 	message string
-	// nextUpdate is the earliest time at which the message may change. It is zero after a successful reconcile.
-	nextUpdate time.Time
-	// hasSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that a
+	// nextMessageUpdateAt is the earliest time at which the message may change. It is zero after a successful reconcile.
+	nextMessageUpdateAt time.Time
+	// anyReconcileSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that a
 	// new installation that is broken never looks healthy.
-	hasSucceeded bool
+	anyReconcileSucceeded bool
 }
 
-// record updates the state with the result of a reconcile.
-func (l *persistentReconcileError) record(err error, now time.Time) {
+// recordReconcileResult updates the state with the result of a reconcile.
+func (l *persistentReconcileError) recordReconcileResult(err error, now time.Time) {
 	switch {
 	case err == nil:
-		*l = persistentReconcileError{hasSucceeded: true}
-	case l.nextUpdate.IsZero() && l.hasSucceeded:
-		l.nextUpdate = now.Add(errorReportDelay)
-	case !now.Before(l.nextUpdate):
+		*l = persistentReconcileError{anyReconcileSucceeded: true}
+	case l.nextMessageUpdateAt.IsZero() && l.anyReconcileSucceeded:
+		l.nextMessageUpdateAt = now.Add(errorReportDelay)
+	case !now.Before(l.nextMessageUpdateAt):
 		// Keep only the first of several joined errors.
 		first, _, _ := strings.Cut(err.Error(), "\n")
 		l.message = strings.ToValidUTF8(first[:min(len(first), maxFailureCauseBytes)], "")
-		l.nextUpdate = now.Add(errorReportInterval)
+		l.nextMessageUpdateAt = now.Add(errorReportInterval)
 	}
 }
 
-// reconcileAndReport runs a reconcile. If reconciles keep failing, it publishes the error in the node's heartbeat
+// reconcileAndReportPersistentError runs a reconcile. If reconciles keep failing, it publishes the error in the node's heartbeat
 // Lease, and the next reconcile adds it to the status of the affected VIPs.
-func (s *Speaker) reconcileAndReport(ctx context.Context) error {
+func (s *Speaker) reconcileAndReportPersistentError(ctx context.Context) error {
 	err := s.reconcile(ctx)
 	if !s.heartbeat.started {
 		// The error cannot be published, because the heartbeat Lease is not written yet. The pod's readiness shows the
@@ -52,22 +52,22 @@ func (s *Speaker) reconcileAndReport(ctx context.Context) error {
 	}
 	before := s.heartbeat.reconcileError.message
 	unexplained := err
-	if len(s.heartbeat.reconciledInfo.FailedVIPs) > 0 {
+	if len(s.heartbeat.nodeInfoFromLastReconcile.FailedVIPs) > 0 {
 		// Do not report an error of the whole node. The heartbeat Lease already lists the failed VIPs with their
 		// causes, and the other VIPs are not affected.
 		unexplained = nil
 	}
-	s.heartbeat.reconcileError.record(unexplained, time.Now())
+	s.heartbeat.reconcileError.recordReconcileResult(unexplained, time.Now())
 	if s.heartbeat.reconcileError.message != before {
-		s.setElectionInfo(s.heartbeat.lastSentInfo)
-		s.table.allRowsDirty = true
+		s.sendNodeInfoToElector(s.heartbeat.lastNodeInfoSentToElector)
+		s.vipStates.allRowsDirty = true
 		s.Notify()
 	}
 	return err
 }
 
-// explainsUnboundVIP reports whether the error is the only known reason why this node has not bound a VIP that it holds.
-func (l *persistentReconcileError) explainsUnboundVIP(r *vipRow) bool {
-	waits := r.held && !r.leaving && r.boundInterface == ""
+// isOnlyReasonVIPIsUnbound reports whether the error is the only known reason why this node has not bound a VIP that it holds.
+func (l *persistentReconcileError) isOnlyReasonVIPIsUnbound(r *vipStateRow) bool {
+	waits := r.heldByThisNode && !r.mayBeLeavingThisNode && r.boundInterface == ""
 	return waits && l.message != "" && !r.cannotServeReason.Found()
 }

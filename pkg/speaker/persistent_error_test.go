@@ -25,8 +25,8 @@ func TestOnlyALastingErrorIsReported(t *testing.T) {
 		{time.Second, nil, ""},
 	} {
 		now = now.Add(step.after)
-		failing.record(step.err, now)
-		if failing.message != step.want || failing.explainsUnboundVIP(&vipRow{held: true}) != (step.want != "") {
+		failing.recordReconcileResult(step.err, now)
+		if failing.message != step.want || failing.isOnlyReasonVIPIsUnbound(&vipStateRow{heldByThisNode: true}) != (step.want != "") {
 			t.Errorf("step %d: reports %q, want %q", i, failing.message, step.want)
 		}
 	}

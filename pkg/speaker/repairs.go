@@ -27,38 +27,40 @@ var repairReasons = map[datapath.Layer]*reason.Reason{
 	datapath.LayerIPVS: reason.RepairedIPVS, datapath.LayerAddresses: reason.RepairedAddresses,
 }
 
-// repairReporter counts and logs the repairs of kernel state that another program has changed, and emits events. The events
+// kernelDriftReporter counts and logs the repairs of kernel state that another program has changed, and emits events. The events
 // refer to the Node, because the cause is on the node and affects all its VIPs.
-type repairReporter struct {
-	config    Config
-	listNodes func() []*corev1.Node
-	problems  *problems.List
+type kernelDriftReporter struct {
+	config       Config
+	listNodes    func() []*corev1.Node
+	nodeProblems *problems.List
 
 	mu                   sync.Mutex
 	lastEventTimeByLayer map[datapath.Layer]time.Time
-	// lastKubeProxyRepairAt is when the speaker last repaired a change that kube-proxy probably made.
-	lastKubeProxyRepairAt time.Time
+	// lastKubeProxyInterferenceAt is when the speaker last repaired a change that kube-proxy probably made.
+	lastKubeProxyInterferenceAt time.Time
 }
 
-func newRepairReporter(config Config, nodes func() []*corev1.Node, list *problems.List) *repairReporter {
-	return &repairReporter{config: config, listNodes: nodes, problems: list, lastEventTimeByLayer: map[datapath.Layer]time.Time{}}
+func newKernelDriftReporter(config Config, listNodes func() []*corev1.Node, nodeProblems *problems.List) *kernelDriftReporter {
+	return &kernelDriftReporter{
+		config: config, listNodes: listNodes, nodeProblems: nodeProblems, lastEventTimeByLayer: map[datapath.Layer]time.Time{},
+	}
 }
 
-func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
+func (r *kernelDriftReporter) reportCorrectedDrift(ctx context.Context, repairs datapath.Repairs) {
 	for _, layer := range datapath.Layers {
 		repair, repaired := repairs[layer]
 		if !repaired {
 			continue
 		}
-		r.config.Metrics.kernelRepairs.WithLabelValues(string(layer)).Inc()
-		found := r.reasonFor(layer)
+		r.config.Metrics.kernelDriftCorrections.WithLabelValues(string(layer)).Inc()
+		found := r.eventReasonFor(layer)
 		klog.FromContext(ctx).
 			Info("Repaired kernel state that another program changed", "layer", layer,
 				"repairs", repair.Count, "first", repair.Example, "remedy", found.Sentence)
 		if found == reason.RepairedBesideKubeProxy {
-			r.recordKubeProxyProblem()
+			r.reportKubeProxyInterference()
 		}
-		if r.allowEvent(layer) {
+		if r.rateLimitAllowsEvent(layer) {
 			r.config.Recorder.Event(r.localNode(), corev1.EventTypeWarning, found.Code, "node "+r.config.Node+": "+found.Sentence)
 		}
 	}
@@ -66,26 +68,26 @@ func (r *repairReporter) report(ctx context.Context, repairs datapath.Repairs) {
 
 const kubeProxyProblemKey = "kube-proxy"
 
-func (r *repairReporter) recordKubeProxyProblem() {
+func (r *kernelDriftReporter) reportKubeProxyInterference() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lastKubeProxyRepairAt = time.Now()
-	r.problems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
+	r.lastKubeProxyInterferenceAt = time.Now()
+	r.nodeProblems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 }
 
-// expireKubeProxyProblem stops reporting that kube-proxy changes the speaker's IPVS state, once the last such repair is
+// clearKubeProxyInterferenceIfOld stops reporting that kube-proxy changes the speaker's IPVS state, once the last such repair is
 // older than reason.DamageCountsFor.
-func (r *repairReporter) expireKubeProxyProblem() {
+func (r *kernelDriftReporter) clearKubeProxyInterferenceIfOld() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.lastKubeProxyRepairAt) >= reason.DamageCountsFor {
-		r.problems.Clear(kubeProxyProblemKey)
+	if time.Since(r.lastKubeProxyInterferenceAt) >= reason.DamageCountsFor {
+		r.nodeProblems.Clear(kubeProxyProblemKey)
 	}
 }
 
-// allowEvent reports whether an event about the repair of a kernel layer may be emitted now, and if so, records the
+// rateLimitAllowsEvent reports whether an event about the repair of a kernel layer may be emitted now, and if so, records the
 // time.
-func (r *repairReporter) allowEvent(layer datapath.Layer) bool {
+func (r *kernelDriftReporter) rateLimitAllowsEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -96,10 +98,10 @@ func (r *repairReporter) allowEvent(layer datapath.Layer) bool {
 	return true
 }
 
-func (r *repairReporter) reasonFor(layer datapath.Layer) *reason.Reason {
+func (r *kernelDriftReporter) eventReasonFor(layer datapath.Layer) *reason.Reason {
 	if layer == datapath.LayerIPVS {
 		interfaces, err := r.config.Kernel.Addresses.Interfaces()
-		if err == nil && hasKubeProxyDevice(interfaces) {
+		if err == nil && hasKubeProxyIPVSDevice(interfaces) {
 			return reason.RepairedBesideKubeProxy
 		}
 	}
@@ -107,7 +109,7 @@ func (r *repairReporter) reasonFor(layer datapath.Layer) *reason.Reason {
 }
 
 // localNode returns the speaker's Node, or an object with only the name if the Node is unknown.
-func (r *repairReporter) localNode() *corev1.Node {
+func (r *kernelDriftReporter) localNode() *corev1.Node {
 	for _, node := range r.listNodes() {
 		if node.Name == r.config.Node {
 			return node

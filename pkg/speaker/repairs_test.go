@@ -35,16 +35,16 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		registry, recorder, kernel := prometheus.NewRegistry(), &nodeRecorder{}, datapath.NewFakeKernel(
 			nftables.NewFake(),
 		)
-		b := newRepairReporter(Config{
+		b := newKernelDriftReporter(Config{
 			Node: "n1", Recorder: recorder, Metrics: NewMetrics(registry),
 			Kernel: datapath.Kernel{Addresses: kernel.Addresses},
 		}, func() []*corev1.Node {
 			return []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "uid-1"}}}
 		}, problems.NewList(func() {}))
 		for range 5 {
-			b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
+			b.reportCorrectedDrift(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
 		}
-		b.report(context.Background(), datapath.Repairs{datapath.LayerNFTables: {Count: 1}})
+		b.reportCorrectedDrift(context.Background(), datapath.Repairs{datapath.LayerNFTables: {Count: 1}})
 		if len(recorder.events) != 2 ||
 			!strings.HasPrefix(recorder.events[0], "uid-1 Warning Repaired node n1: ") {
 			t.Errorf("5 repairs of IPVS and one of nftables made the events %q, want 2",
@@ -56,7 +56,7 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		kernel.Addresses = netif.NewFake(netif.Interface{Name: model.KubeProxyDevice})
 		b.config.Kernel.Addresses = kernel.Addresses
 		time.Sleep(repairEventInterval) // synctest advances the clock
-		b.report(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
+		b.reportCorrectedDrift(context.Background(), datapath.Repairs{datapath.LayerIPVS: {Count: 2}})
 		if len(recorder.events) != 3 ||
 			!strings.Contains(recorder.events[2], "--ipvs-exclude-cidrs") {
 			t.Errorf("a minute later, beside kube-proxy in ipvs mode, events are %q",
@@ -64,9 +64,9 @@ func TestEveryRepairIsCountedAndEventsAreRateLimited(t *testing.T) {
 		}
 		for _, want := range []int{1, 0} {
 			time.Sleep(reason.DamageCountsFor / 2)
-			b.expireKubeProxyProblem()
-			if got := b.problems.All(); len(got) != want {
-				t.Errorf("%s after the damage the problems are %v, want %d", time.Since(b.lastKubeProxyRepairAt), got, want)
+			b.clearKubeProxyInterferenceIfOld()
+			if got := b.nodeProblems.All(); len(got) != want {
+				t.Errorf("%s after the damage the problems are %v, want %d", time.Since(b.lastKubeProxyInterferenceAt), got, want)
 			}
 		}
 	})
@@ -109,10 +109,10 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 		path := datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
 		}, func() time.Duration { return f.RemainingAnnounceTime }, func(netip.Addr) []netip.Addr { return nil })
-		keeper := newKernelMaintainer(path, &repairReporter{}, func() {})
+		keeper := newKernelStateMaintainer(path, &kernelDriftReporter{}, func() {})
 		apply(t, path, holder())
 		before := sysctls.applied.Load()
-		go keeper.detectDrift(t.Context())
+		go keeper.pollForKernelDrift(t.Context())
 		keeper.onRPFilterChanged()
 		synctest.Wait()
 		if sysctls.applied.Load() == before {
@@ -139,10 +139,10 @@ func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
 		path := datapath.New(datapath.Kernel{
 			Sysctls: f.Sysctls, Table: table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
 		}, func() time.Duration { return f.RemainingAnnounceTime }, func(netip.Addr) []netip.Addr { return nil })
-		keeper := newKernelMaintainer(path, &repairReporter{}, func() {})
-		go keeper.detectDrift(t.Context())
+		keeper := newKernelStateMaintainer(path, &kernelDriftReporter{}, func() {})
+		go keeper.pollForKernelDrift(t.Context())
 		checksInASecond := func(state model.NodeState) int32 {
-			keeper.updateServesClients(apply(t, path, state))
+			keeper.recordIfNodeReceivesClientTraffic(apply(t, path, state))
 			synctest.Wait()
 			table.checks.Store(0)
 			time.Sleep(time.Second)

@@ -27,15 +27,15 @@ type Standalone interface {
 // standaloneLBPoller polls the VIPs of a fairlead-lb (the load balancer that runs without Kubernetes) on this node.
 // Watching the node's addresses is not enough, because a VIP does not appear among them while another host holds it.
 type standaloneLBPoller struct {
-	// standalone is nil if the speaker does not look for a standalone load balancer.
-	standalone       Standalone
-	cluster          Cluster
-	requestReconcile func()
-	vips             atomic.Pointer[[]netip.Addr]
+	// standaloneLBClient is nil if the speaker does not look for a standalone load balancer.
+	standaloneLBClient Standalone
+	clusterCache       Cluster
+	requestReconcile   func()
+	polledVIPs         atomic.Pointer[[]netip.Addr]
 }
 
 func (w *standaloneLBPoller) run(ctx context.Context) {
-	if w.standalone == nil {
+	if w.standaloneLBClient == nil {
 		return
 	}
 	for range tick.Every(ctx, idleDriftCheckInterval, nil) {
@@ -46,28 +46,28 @@ func (w *standaloneLBPoller) run(ctx context.Context) {
 // poll reads the VIPs of the standalone load balancer on this node, and tells it which of them the cluster also uses.
 // After an error it keeps the last known VIPs.
 func (w *standaloneLBPoller) poll(ctx context.Context) {
-	if w.standalone == nil {
+	if w.standaloneLBClient == nil {
 		return
 	}
-	vips, err := w.standalone.VIPs(ctx)
+	vips, err := w.standaloneLBClient.VIPs(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the VIPs of fairlead-lb")
 		return
 	}
-	if !slices.Equal(vips, w.lastVIPs()) {
-		w.vips.Store(&vips)
+	if !slices.Equal(vips, w.lastPolledVIPs()) {
+		w.polledVIPs.Store(&vips)
 		w.requestReconcile()
 	}
 	conflicts := slices.DeleteFunc(slices.Clone(vips), func(addr netip.Addr) bool {
-		vip := w.cluster.VIP(viprequest.VIPName(addr))
+		vip := w.clusterCache.VIP(viprequest.VIPName(addr))
 		return vip == nil || !vip.Spec.InUse()
 	})
-	if err := w.standalone.Yield(ctx, conflicts); err != nil {
+	if err := w.standaloneLBClient.Yield(ctx, conflicts); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot notify fairlead-lb on this node that some of its VIPs are also in use "+
 			"in the cluster", "vips", conflicts)
 	}
 }
 
-func (w *standaloneLBPoller) lastVIPs() []netip.Addr {
-	return *cmp.Or(w.vips.Load(), new([]netip.Addr))
+func (w *standaloneLBPoller) lastPolledVIPs() []netip.Addr {
+	return *cmp.Or(w.polledVIPs.Load(), new([]netip.Addr))
 }

@@ -14,17 +14,17 @@ import (
 // Ports lists the ports of all VIPs with their IPVS services, as of the last reconcile. Any goroutine may call it, and
 // it never blocks a reconcile.
 func (s *Speaker) Ports() (ports []traffic.Port) {
-	rows := slices.DeleteFunc(slices.Clone(s.table.published()), func(r *vipRow) bool { return r.planOrEmpty().State == nil })
-	slices.SortFunc(rows, func(a, b *vipRow) int { return a.addr.Compare(b.addr) })
+	rows := slices.DeleteFunc(slices.Clone(s.vipStates.lastCommittedRows()), func(r *vipStateRow) bool { return r.planOrEmpty().State == nil })
+	slices.SortFunc(rows, func(a, b *vipStateRow) int { return a.addr.Compare(b.addr) })
 	states := make(model.VIPs, len(rows))
 	for i, r := range rows {
 		states[i] = r.vipPlan.State
 	}
-	states.SeparateMarks(s.drainTracker.Planned())
+	states.SeparateMarks(s.backendDrainTracker.Planned())
 	for i, r := range rows {
-		down := s.health.FailingOwnPods(r.vipPlan)
-		for _, port := range trafficPortsOf(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.leaving) {
-			port.Routed = r.routedByBGP
+		down := s.backendHealthMonitor.FailingOwnPods(r.vipPlan)
+		for _, port := range portsWithIPVSServicesOf(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.mayBeLeavingThisNode) {
+			port.Routed = r.kernelAcceptsBGPTraffic
 			port.Down = down
 			ports = append(ports, port)
 		}
@@ -32,8 +32,8 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	return ports
 }
 
-// trafficPortsOf pairs each frontend of a VIP with its IPVS services.
-func trafficPortsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, held bool) (ports []traffic.Port) {
+// portsWithIPVSServicesOf pairs each frontend of a VIP with its IPVS services.
+func portsWithIPVSServicesOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, announcedByThisNode bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := frontendKey(state.Addr, &frontend)
 		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)
@@ -46,7 +46,7 @@ func trafficPortsOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, 
 		}
 		ports = append(ports, traffic.Port{
 			Service:         types.NamespacedName{Namespace: frontend.Service.Namespace, Name: frontend.Service.Name},
-			VirtualServices: state.VirtualServices[first:end], Held: held, Outliers: vipPlan.OutlierPolicy(&frontend),
+			VirtualServices: state.VirtualServices[first:end], Held: announcedByThisNode, Outliers: vipPlan.OutlierPolicy(&frontend),
 			DSR: slices.ContainsFunc(state.VirtualServices[first].Backends,
 				func(b model.Backend) bool { return b.Forwarding != model.Masquerade }),
 		})

@@ -18,39 +18,41 @@ import (
 // long as its client sends, and kube-proxy no longer deletes it when the pod goes away. Any node may have such entries,
 // even a node that does not serve the port.
 type udpEndpointTracker struct {
-	ports map[model.PortRange]udpPort
+	endpointsByPortRange map[model.PortRange]udpPortEndpoints
 }
 
-type udpPort struct {
-	slices           []*discoveryv1.EndpointSlice
+type udpPortEndpoints struct {
+	endpointSlices   []*discoveryv1.EndpointSlice
 	servingEndpoints map[netip.AddrPort]bool
 }
 
 // update returns the ports that are new, were removed, or have lost an endpoint. New ports are included because they may have
 // lost an endpoint while no speaker was running.
-func (u *udpEndpointTracker) update(t *vipTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice) (stale []model.UDPEndpoints) {
-	before := u.ports
-	u.ports = make(map[model.PortRange]udpPort, len(before))
-	for _, r := range t.rowPairs() {
+func (u *udpEndpointTracker) update(
+	t *vipStateTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
+) (portsToFlush []model.UDPEndpoints) {
+	before := u.endpointsByPortRange
+	u.endpointsByPortRange = make(map[model.PortRange]udpPortEndpoints, len(before))
+	for _, r := range t.oldAndNewRows() {
 		for i := range r.vip.Spec.Frontends {
 			f := &r.vip.Spec.Frontends[i]
-			if f.Protocol != corev1.ProtocolUDP || !r.isProgrammable() {
+			if f.Protocol != corev1.ProtocolUDP || !r.mayBeConfiguredInKernel() {
 				continue
 			}
 			key := model.PortRange{Frontend: frontendKey(r.addr, f), Last: uint16(max(f.Port, f.EndPort))}
 			was, known := before[key]
 			now, lost := was.updatedFromSlices(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
 			if lost || !known {
-				stale = append(stale, model.UDPEndpoints{Ports: key, Serving: now.servingEndpoints})
+				portsToFlush = append(portsToFlush, model.UDPEndpoints{Ports: key, Serving: now.servingEndpoints})
 			}
-			u.ports[key] = now
+			u.endpointsByPortRange[key] = now
 			delete(before, key)
 		}
 	}
 	for key := range before {
-		stale = append(stale, model.UDPEndpoints{Ports: key})
+		portsToFlush = append(portsToFlush, model.UDPEndpoints{Ports: key})
 	}
-	return stale
+	return portsToFlush
 }
 
 func frontendKey(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
@@ -58,26 +60,26 @@ func frontendKey(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
 }
 
 // updatedFromSlices returns the port updated from the current EndpointSlices, and whether it has lost an endpoint.
-func (p udpPort) updatedFromSlices(all []*discoveryv1.EndpointSlice) (now udpPort, lost bool) {
-	if slices.Equal(p.slices, all) {
+func (p udpPortEndpoints) updatedFromSlices(endpointSlices []*discoveryv1.EndpointSlice) (updated udpPortEndpoints, lostEndpoint bool) {
+	if slices.Equal(p.endpointSlices, endpointSlices) {
 		return p, false
 	}
-	now = udpPort{slices: slices.Clone(all), servingEndpoints: map[netip.AddrPort]bool{}}
-	for _, slice := range all {
+	updated = udpPortEndpoints{endpointSlices: slices.Clone(endpointSlices), servingEndpoints: map[netip.AddrPort]bool{}}
+	for _, slice := range endpointSlices {
 		for _, endpoint := range slice.Endpoints {
-			now.addEndpoint(endpoint, slice.Ports)
+			updated.addEndpointIfServing(endpoint, slice.Ports)
 		}
 	}
 	for endpoint := range p.servingEndpoints {
-		if !now.servingEndpoints[endpoint] {
-			return now, true
+		if !updated.servingEndpoints[endpoint] {
+			return updated, true
 		}
 	}
-	return now, false
+	return updated, false
 }
 
-// addEndpoint adds the addresses of an endpoint to servingEndpoints, unless its conditions say that it is not serving.
-func (p udpPort) addEndpoint(endpoint discoveryv1.Endpoint, ports []discoveryv1.EndpointPort) {
+// addEndpointIfServing adds the addresses of an endpoint to servingEndpoints, unless its conditions say that it is not serving.
+func (p udpPortEndpoints) addEndpointIfServing(endpoint discoveryv1.Endpoint, ports []discoveryv1.EndpointPort) {
 	if serves := cmp.Or(endpoint.Conditions.Serving, endpoint.Conditions.Ready); serves != nil && !*serves {
 		return
 	}

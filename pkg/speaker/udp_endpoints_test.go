@@ -12,7 +12,7 @@ import (
 )
 
 func TestUDPFlowsAreFlushedWhenAnEndpointLeavesAlsoWithoutAPlan(t *testing.T) {
-	var rows vipTable
+	var rows vipStateTable
 	rows.beginUpdate([]*v1alpha1.VIP{{Spec: v1alpha1.VIPSpec{
 		Address: vip4.String(), Frontends: []v1alpha1.Frontend{{Port: 514, Protocol: "UDP"}, {Port: 514, Protocol: "TCP"}},
 	}}})

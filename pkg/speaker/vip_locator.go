@@ -12,24 +12,24 @@ import (
 
 // vipLocator tells which nodes serve a VIP. It implements tunnels.Election, and any goroutine may use it.
 type vipLocator struct {
-	localNode string
-	elector   Elector
-	cluster   Cluster
-	table     *vipTable
+	localNodeName string
+	elector       Elector
+	clusterCache  Cluster
+	vipStates     *vipStateTable
 }
 
 func (l vipLocator) Holders(vip netip.Addr) []string {
 	name := viprequest.VIPName(vip)
-	if r := l.table.findPublishedRow(name); r.candidacy == candidacyWhileInactive {
+	if r := l.vipStates.findCommittedRow(name); r.candidateNodes == candidacyWhileInactive {
 		// An inactive speaker (one that stays out of the election in a large cluster) does not watch the Leases, so it
 		// relies on the VIP's status.
-		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node}
+		return []string{cmp.Or(l.clusterCache.VIP(name), r.vip).Status.Node}
 	}
 	return l.elector.Holders(name)
 }
 
 func (l vipLocator) Announcers(vip netip.Addr) []string {
-	if candidacy := l.table.findPublishedRow(viprequest.VIPName(vip)).candidacy; candidacy != nil {
+	if candidacy := l.vipStates.findCommittedRow(viprequest.VIPName(vip)).candidateNodes; candidacy != nil {
 		return slices.Collect(maps.Keys(candidacy.Ranks))
 	}
 	return nil
@@ -39,8 +39,8 @@ func (l vipLocator) HeardWithin(node string, within time.Duration) bool {
 	return l.elector.Status().Peers.Find(node).HeardWithin(within)
 }
 
-// isServedElsewhere reports whether another node announces the VIP, so that clients can reach it there.
-func (l vipLocator) isServedElsewhere(vip netip.Addr) bool {
-	isOther := func(node string) bool { return node != l.localNode }
+// isServedByOtherNode reports whether another node announces the VIP, so that clients can reach it there.
+func (l vipLocator) isServedByOtherNode(vip netip.Addr) bool {
+	isOther := func(node string) bool { return node != l.localNodeName }
 	return slices.ContainsFunc(l.Announcers(vip), isOther) || l.elector.ActingHolder(viprequest.VIPName(vip)).Node != ""
 }
