@@ -10,28 +10,29 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// announceableVIPs is the set of VIPs for which this node may send gratuitous ARP. It has the VIPs that the node holds,
-// except those that another node has or may have too (election.Status.Leaving).
+// announceableVIPs is the set of VIPs for which this node may send gratuitous ARP. It contains the VIPs that this node
+// holds, except those that are or may be bound on another node too (election.Status.UnannouncedVIPs).
 type announceableVIPs struct {
 	plannedBindings  []model.Binding
 	excludedVIPNames []string
 	allowedAddresses map[netip.Addr]bool
 }
 
-// MayAnnounce reports whether the node may announce an address now.
+// MayAnnounce reports whether this node may currently announce the address by ARP or NDP.
 func (s *Speaker) MayAnnounce(addr netip.Addr) bool {
 	held := s.announceableVIPs.Load()
 	return held != nil && held.allowedAddresses[addr] && s.timeLeftToAnnounceVIPs() > 0
 }
 
-// timeLeftToAnnounceVIPs returns how much longer the node may announce VIPs.
+// timeLeftToAnnounceVIPs returns how long this node may still announce its VIPs. The elector grants that permission for
+// a few seconds at a time, and keeps extending it.
 func (s *Speaker) timeLeftToAnnounceVIPs() time.Duration {
 	return s.vipElector.AnnounceUntil().Sub(s.config.Clock())
 }
 
-// setAnnounceableVIPs stores the set of VIPs that MayAnnounce allows. The set has the addresses of all bindings,
-// except the VIPs that the parameter leaving names. The node still serves those VIPs, but is handing them over, is
-// yielding them to another node, or is unsure whether another node has taken them.
+// setAnnounceableVIPs stores the addresses for which MayAnnounce returns true. These are the addresses in `bindings`,
+// except the VIPs in `leavingVIPNames`. This node still serves the excluded VIPs, but another node is taking them over
+// or may already have done so.
 func (s *Speaker) setAnnounceableVIPs(bindings []model.Binding, leavingVIPNames []string) {
 	before := cmp.Or(s.announceableVIPs.Load(), &announceableVIPs{})
 	if slices.Equal(before.plannedBindings, bindings) && slices.Equal(before.excludedVIPNames, leavingVIPNames) {

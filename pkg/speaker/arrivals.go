@@ -7,8 +7,8 @@ import (
 )
 
 // recordWhenVIPsMovedHere records for each VIP when this node started to receive connections that another node handled
-// before. That happens when the node takes a VIP over, or when the set of nodes that announce a BGP VIP changes. It
-// also collects the VIPs that arrived within plan.ArrivalPeriod in s.vipNamesRecentlyMovedHere.
+// before. That happens when this node takes a VIP over, or when the set of nodes that announce a BGP VIP changes. The
+// VIPs for which it happened within the last plan.ArrivalPeriod are also stored in s.vipNamesRecentlyMovedHere.
 func (s *Speaker) recordWhenVIPsMovedHere(now time.Time) {
 	s.vipNamesRecentlyMovedHere = map[string]bool{}
 	for was, r := range s.vipStates.oldAndNewRows() {

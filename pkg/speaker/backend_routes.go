@@ -13,8 +13,8 @@ import (
 // maxCachedBackendRoutes limits the cache, which would otherwise keep the routes of removed backends forever.
 const maxCachedBackendRoutes = 8192
 
-// backendRouteCache caches the interface through which this node reaches each backend behind a router, so that a takeover does
-// not wait for route lookups.
+// backendRouteCache caches the interface through which this node reaches each backend behind a router, so that a
+// takeover does not wait for route lookups.
 type backendRouteCache struct {
 	lookUpOutgoingInterface func(netip.Addr) string
 
@@ -53,9 +53,9 @@ func (b *backendRouteCache) invalidate() {
 	b.generation++
 }
 
-// invalidateIfInterfacesChanged clears the cache if an interface with a subnet has changed. It ignores the other
-// interfaces, because those of pods come and go all the time. In the rare case that a route uses one of them, the
-// method refresh notices the change.
+// invalidateIfInterfacesChanged clears the cache if an interface with a subnet has changed. It ignores interfaces
+// without a subnet, because those of pods come and go all the time. In the rare case that a route uses such an
+// interface, the periodic call of `refresh` notices the change.
 func (b *backendRouteCache) invalidateIfInterfacesChanged(before, after []model.Interface) {
 	withSubnets := func(links []model.Interface) []model.Interface {
 		return slices.DeleteFunc(slices.Clone(links), func(link model.Interface) bool { return len(link.Prefixes) == 0 })
@@ -65,8 +65,8 @@ func (b *backendRouteCache) invalidateIfInterfacesChanged(before, after []model.
 	}
 }
 
-// refresh looks up all cached routes again, because no event reports a change of a route. Call it outside the reconcile loop,
-// so that the loop does not have to wait for the lookups.
+// refresh looks up all cached routes again, because no event reports a change of a route. Call it outside the reconcile
+// loop, so that the loop does not have to wait for the lookups.
 func (b *backendRouteCache) refresh() {
 	b.mu.Lock()
 	known, generation := maps.Clone(b.interfaceByBackend), b.generation

@@ -10,12 +10,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/routing"
 )
 
-// BGP connects a speaker with routers.
+// BGP holds what a speaker needs to announce VIPs to routers by BGP.
 type BGP struct {
 	Peers   routing.BGPPeers
 	Router  routing.Router
 	Network routing.Network
-	// APIServer is where the speaker reaches the API server. Optional.
+	// APIServer is the address and port at which the speaker reaches the Kubernetes API server. Optional.
 	APIServer netip.AddrPort
 }
 
@@ -40,7 +40,8 @@ func (r *vipStateRow) usesOrJustUsedBGP() bool {
 	return r.candidateNodes != nil && (r.candidateNodes.Ranks != nil || r.bgpRoute.Served)
 }
 
-// yieldBGPVIPs yields the rows of the BGP VIPs in the form that package routing needs. It implements routing.Config.Rows.
+// yieldBGPVIPs iterates over the VIPs that use BGP, and converts the state of each to a routing.Row. It implements
+// routing.Config.Rows.
 func (t *vipStateTable) yieldBGPVIPs(yield func(routing.Row) bool) {
 	for _, r := range t.oldAndNewRows() {
 		if !r.usesOrJustUsedBGP() {
@@ -56,7 +57,8 @@ func (t *vipStateTable) yieldBGPVIPs(yield func(routing.Row) bool) {
 	}
 }
 
-// planBGPRoutes decides for which BGP VIPs this node accepts traffic, and stores that in vipStateRow.route and in s.servedBGPVIPNames.
+// planBGPRoutes decides for which BGP VIPs this node accepts traffic. It stores the decision in the field bgpRoute of
+// each VIP, and in s.servedBGPVIPNames.
 func (s *Speaker) planBGPRoutes(now time.Time) {
 	if !s.bgpAnnouncer.Enabled() {
 		return
@@ -84,8 +86,9 @@ func (s *Speaker) planBGPRoutes(now time.Time) {
 	}
 }
 
-// withdrawRoutesOfUnservedVIPs withdraws the routes of VIPs that the next Apply removes from the kernel, so that routers stop sending
-// their traffic first.
+// withdrawRoutesOfUnservedVIPs withdraws the BGP routes of the VIPs that are about to be removed from the kernel, so
+// that routers stop sending their traffic first. Announcer.Announce does this, because it also withdraws the routes
+// that are no longer wanted.
 func (s *Speaker) withdrawRoutesOfUnservedVIPs(ctx context.Context) {
 	if s.bgpAnnouncer.IsOpen() && s.vipStates.anyRowChanged(func(was, now *vipStateRow) bool {
 		return was.kernelAcceptsBGPTraffic && !now.bgpRoute.Served
@@ -95,7 +98,7 @@ func (s *Speaker) withdrawRoutesOfUnservedVIPs(ctx context.Context) {
 }
 
 // announceBGPRoutes announces BGP routes for the VIPs that the kernel is ready to serve. It announces nothing while the
-// parameter synced is false, which means that the speaker is still starting.
+// speaker is still starting (`speakerSynced` is false).
 func (s *Speaker) announceBGPRoutes(ctx context.Context, outcome datapath.Outcome, speakerSynced bool) {
 	if !s.bgpAnnouncer.Enabled() {
 		return
@@ -113,8 +116,8 @@ func (s *Speaker) announceBGPRoutes(ctx context.Context, outcome datapath.Outcom
 	}
 }
 
-// reportBGPSessions reports the state of the BGP sessions of all nodes, and returns a summary. Only the status writer
-// (the one speaker that writes the status of VIPs without a holder) calls it.
+// reportBGPSessions reports the state of the BGP sessions of all nodes, and returns a summary. Only one speaker of the
+// cluster calls it: the speaker that writes the status of the VIPs that no node holds.
 func (s *Speaker) reportBGPSessions() routing.Summary {
 	if s.config.Isolated {
 		return routing.Summary{NoRoute: reason.Isolated.For()}

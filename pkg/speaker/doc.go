@@ -3,9 +3,10 @@
 //
 // # Where to start
 //
-// Speaker.reconcile (reconcile.go) has four steps: observe, plan, apply and report. They work on a table with one row for
-// each VIP (table.go). Each method whose name starts with "fill" sets some fields, or columns, of all rows. The last step
-// commits the table, and passes only the changed rows on. Other goroutines read the last committed version.
+// Speaker.reconcile (reconcile.go) observes the cluster, plans the kernel state, applies the plan and reports the
+// results. These steps work on a table with one row for each VIP (table.go), and each step sets some fields of all
+// rows. The last step commits the table, and passes only the changed rows on. Other goroutines read the last committed
+// version.
 //
 // Other packages do most of the work, and none of them knows the Speaker:
 //
@@ -31,6 +32,8 @@
 //   - A held VIP is leaving while the node serves it without gratuitous ARP, because another node has or may have it too.
 //     That covers three phases of the election: Leaving (a planned handover), Yielding (another node has the better
 //     claim) and Doubting (another node may have taken over while this node was cut off).
-//   - The verdict of a VIP says whether it is announced, or why not. It becomes the condition Held (verdict.go).
-//   - The status writer is the one speaker that writes the status of the VIPs without a holder (statusWriterState).
+//   - The announcement status of a VIP, also called its verdict, says whether the VIP is announced, or why not. It
+//     becomes the condition Held (verdict.go).
+//   - The status writer is the one speaker that writes the status of the VIPs that no node holds
+//     (unheldVIPStatusInputs).
 package speaker

@@ -16,7 +16,8 @@ import (
 type egressPodTracker struct {
 	// podsByAddress is nil before the first update.
 	podsByAddress map[netip.Addr]egressPod
-	// possiblyReassignedIPs are the sorted addresses that may have been reassigned to other pods. They get no egress SNAT.
+	// possiblyReassignedIPs are the sorted pod IPs that may now belong to other pods. Outgoing traffic from these IPs
+	// does not get a VIP as its source address.
 	possiblyReassignedIPs []netip.Addr
 }
 
@@ -26,8 +27,8 @@ type egressPod struct {
 	hostInterfaceIndex int
 }
 
-// update recomputes possiblyReassignedIPs. The parameter pods maps the address of each local egress pod to whether the pod is
-// ready.
+// update recomputes possiblyReassignedIPs. `readyByPodIP` has an entry for each local pod whose outgoing traffic gets a
+// VIP as its source address.
 func (e *egressPodTracker) update(kernel datapath.Kernel, readyByPodIP map[netip.Addr]bool) {
 	before := e.podsByAddress
 	*e = egressPodTracker{podsByAddress: map[netip.Addr]egressPod{}}
@@ -35,9 +36,9 @@ func (e *egressPodTracker) update(kernel datapath.Kernel, readyByPodIP map[netip
 		pod, known := before[addr]
 		becameReady := ready && !pod.ready
 		switch {
-		// At startup, trust the address of a pod that is not ready only if nftables already has an egress rule for it.
-		// That rule survives a restart of the speaker, but not a reboot, after which the address may have been
-		// reassigned.
+		// The speaker has just started, and the pod is not ready. Assume that the pod still owns its address only if
+		// nftables already has an egress rule for the address. That rule survives a restart of the speaker. It does not
+		// survive a reboot, after which the address may belong to another pod.
 		case before == nil && !ready:
 			pod.stillOwnsAddress, _ = kernel.Table.HasEgress(addr)
 		case !known || becameReady:

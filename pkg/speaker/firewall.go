@@ -14,10 +14,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/problems"
 )
 
-// firewallChecker reports the chains of the node's own firewall that may drop packets for VIPs before they reach IPVS. It emits
-// one event for each chain, and another if the chain stops dropping packets by default and later starts again.
+// firewallChecker reports the chains of the node's own firewall that may drop packets for VIPs before they reach IPVS.
+// It emits one event each time that it finds a chain has started to drop packets by default.
 type firewallChecker struct {
-	// listDefaultDropChains is nil if no chain can drop packets before IPVS.
+	// listDefaultDropChains returns the firewall chains that drop packets by default. The field is nil if client
+	// packets pass no firewall chain before they reach IPVS.
 	listDefaultDropChains func(context.Context) ([]firewall.DropChain, error)
 	reportedChainNames    []string
 
@@ -31,8 +32,8 @@ type firewallChecker struct {
 // firewall usually has one such chain for each IP family.
 const maxHeartbeatFirewallChains = 2
 
-// reportDefaultDropChains emits an event for each new chain that drops packets by default, and records all of them as one problem of
-// the node.
+// reportDefaultDropChains emits an event for each new chain that drops packets by default, and records all of them as
+// one problem of the node.
 func (f *firewallChecker) reportDefaultDropChains(ctx context.Context, node *corev1.Node, recorder Recorder) {
 	if f.listDefaultDropChains == nil {
 		return

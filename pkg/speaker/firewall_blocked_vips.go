@@ -9,8 +9,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// reportBlockedVIPs records a problem for each VIP that a firewall rule blocks, among the VIPs that this node serves or may
-// take over.
+// reportBlockedVIPs adds an entry to the node's list of problems for each VIP that a firewall rule blocks. It checks
+// only the VIPs that this node serves or may take over.
 func (f *firewallChecker) reportBlockedVIPs(ctx context.Context, rows []*vipStateRow) {
 	var vips []netip.Addr
 	for _, r := range rows {

@@ -10,12 +10,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/gateway"
 )
 
-// This file connects the table of VIPs with package gateway.
+// A VIP can have its own gateway (spec.gateway). The functions in this file choose the gateways that this node probes,
+// and decide how long the node keeps a VIP whose gateway does not answer.
 
 func (r *vipStateRow) hasGateway() bool { return r.vip != nil && r.vip.Spec.Gateway != "" }
 
-// vipsNeedingGatewayProbe returns the VIPs whose gateways this node must probe. It skips a VIP if this node can neither
-// hold nor announce it, and has no kernel state for it either. The node then sends nothing to that gateway.
+// vipsNeedingGatewayProbe returns the VIPs whose gateways this node must probe. It skips a VIP if this node sends
+// nothing to the VIP's gateway. That is the case if the node can neither hold nor announce the VIP, and has no kernel
+// state for it.
 func vipsNeedingGatewayProbe(rows []*vipStateRow) (vips []*v1alpha1.VIP) {
 	for _, r := range rows {
 		if !r.hasGateway() || r.planOrEmpty().State == nil {
@@ -28,11 +30,11 @@ func vipsNeedingGatewayProbe(rows []*vipStateRow) (vips []*v1alpha1.VIP) {
 	return vips
 }
 
-// updateGatewayOutagesOfVIPs decides how long this node keeps each VIP whose gateway it cannot reach, and stores the result in
-// the VIP's row.
+// updateGatewayOutagesOfVIPs decides how long this node keeps each VIP whose gateway it cannot reach, and stores the
+// result in the VIP's row.
 func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Time) {
-	// The decision needs to know which gateways the other nodes can reach. Hosts of fairlead-lb (the load balancer that
-	// runs without Kubernetes) do not tell each other that.
+	// Whether a VIP should move depends on which gateways the other nodes can reach. Hosts of fairlead-lb (the load
+	// balancer that runs without Kubernetes) do not share that information, so skip the step on these hosts.
 	if status.PeersNotFromHeartbeats {
 		return
 	}
@@ -49,7 +51,8 @@ func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Ti
 	}
 }
 
-// isEligibleExceptForGateway reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold the VIP.
+// isEligibleExceptForGateway reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold
+// the VIP.
 func (r *vipStateRow) isEligibleExceptForGateway(node string) bool {
 	if r.candidateNodes == nil || !r.hasGateway() {
 		return false

@@ -7,9 +7,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reannounceVIPsOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on interfaces
-// that came up or changed their MAC address. Otherwise neighbours would have to wait up to 30 s for the next periodic
-// announcement.
+// reannounceVIPsOnLinkUp sends gratuitous ARP and unsolicited neighbor advertisements at once for the VIPs on
+// interfaces that came up or changed their MAC address. Otherwise neighbours would have to wait up to 30 s for the next
+// periodic announcement.
 func (s *Speaker) reannounceVIPsOnLinkUp(upInterfaces []model.Interface) {
 	for _, item := range upInterfaces {
 		known := slices.ContainsFunc(s.localNetwork.interfacesWithCarrier, func(before model.Interface) bool {
@@ -26,14 +26,14 @@ func (s *Speaker) reannounceVIPsOnLinkUp(upInterfaces []model.Interface) {
 	}
 }
 
-// A node that hears no other speaker repeats its gratuitous ARP every isolatedReannounceInterval, for up to
-// isolatedReannounceDuration. A node with more than maxIsolatedReannounceVIPs VIPs does not, because it would flood the
-// LAN.
+// While a node receives nothing from any other speaker, it repeats its gratuitous ARP every isolatedReannounceInterval,
+// for up to isolatedReannounceDuration. A node with more than maxIsolatedReannounceVIPs VIPs skips these repetitions,
+// because they would flood the LAN.
 const isolatedReannounceInterval, isolatedReannounceDuration, maxIsolatedReannounceVIPs = 10 * time.Second, 2 * time.Minute, 100
 
-// reannounceVIPsIfPeersWereSilent repeats the gratuitous ARP while this node hears no other speaker, and once more when it
-// hears one again. The node's link may have dropped all packets without losing carrier, so no link-up event would
-// trigger an announcement.
+// reannounceVIPsIfPeersWereSilent repeats the gratuitous ARP while this node receives nothing from any other speaker,
+// and once more when contact is restored. The node's link may have dropped all packets without losing carrier. In that
+// case there is no link-up event that would trigger an announcement.
 func (s *Speaker) reannounceVIPsIfPeersWereSilent(boundVIPs []model.Binding, now time.Time) {
 	n := &s.nodes
 	due := !n.noPeerHeardSince.IsZero()

@@ -44,7 +44,8 @@ func (c vipStateChanges) toHealthMonitorChanges() []health.Change {
 	})
 }
 
-// Unanswered describes the connections to a VIP that get no answer from the backends. Any goroutine may call it.
+// Unanswered returns a description of the problem if the backends of a VIP do not answer client connections. Any
+// goroutine may call it.
 func (s *Speaker) Unanswered(vip string) reason.Finding {
 	return s.vipStates.findCommittedRow(vip).unansweredConnections.Worst()
 }

@@ -16,8 +16,8 @@ import (
 // ciliumSettingsTimeout limits how long a speaker waits for the settings of the network plugin.
 const ciliumSettingsTimeout = 2 * time.Second
 
-// hostFactsCache caches facts about the node that are slow to read and that cannot be watched. The speaker reads them at
-// startup, and then about every resyncPeriod. Any goroutine may read the last results.
+// hostFactsCache caches facts about the node that are slow to read and that cannot be watched. The speaker reads them
+// at startup, and then about every resyncPeriod. Any goroutine may read the last results.
 type hostFactsCache struct {
 	hostReaders         Host
 	nodeProblems        *problems.List
@@ -56,7 +56,8 @@ func (h *hostFactsCache) cachedCiliumSettings() model.Cilium {
 	return *cmp.Or(h.ciliumSettings.Load(), &model.Cilium{})
 }
 
-// refreshMissingKernelModule checks again which kernel module is missing, because someone may have loaded it since the last call.
+// refreshMissingKernelModule checks again which kernel module is missing, because someone may have loaded it since the
+// last call.
 func (h *hostFactsCache) refreshMissingKernelModule() {
 	if h.hostReaders.MissingModule != nil {
 		h.missingKernelModule.Store(new(h.hostReaders.MissingModule()))

@@ -11,11 +11,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// reasonHostPort is the reason of the events of warnAboutHostPortConflicts.
+// reasonHostPort is the reason of the event that is emitted when a pod's hostPort intercepts the traffic of a VIP.
 const reasonHostPort = "HostPort"
 
-// warnAboutHostPortConflicts emits an event for each VIP port whose connections are dropped because of a pod's hostPort. That
-// happens if all of these are true:
+// warnAboutHostPortConflicts emits an event for each VIP port whose connections are dropped because of a pod's
+// hostPort. That happens if all of these are true:
 //   - This node serves the VIP, and leaves the forwarding of the port to the service proxy, such as kube-proxy.
 //   - The hostPort of a pod intercepts the packets for the port.
 //   - The Service has no NodePort to which the packets could be redirected.

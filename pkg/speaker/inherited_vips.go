@@ -23,8 +23,8 @@ const (
 	inheritedARPProbeInterval = 2 * time.Second
 )
 
-// adoptVIPsOfPreviousSpeaker finds the VIPs that the node's previous speaker has left in the kernel, passes them to the election, and
-// returns them.
+// adoptVIPsOfPreviousSpeaker finds the VIPs that the node's previous speaker has left in the kernel, tells the elector
+// about them, and returns them.
 func (s *Speaker) adoptVIPsOfPreviousSpeaker(ctx context.Context) []model.Binding {
 	if s.config.Inherit == nil {
 		return nil
@@ -41,9 +41,9 @@ func (s *Speaker) adoptVIPsOfPreviousSpeaker(ctx context.Context) []model.Bindin
 	return bound
 }
 
-// keepAdoptedVIPsUntilElectionJoined keeps the VIPs that the previous speaker left on the node until this speaker has joined
-// the election. Joining needs the API server and can take long, so the method keeps extending the address lifetimes. If
-// another host answers ARP or NDP for a VIP, the method lets that VIP expire after restartLifetimeMargin.
+// keepAdoptedVIPsUntilElectionJoined keeps the VIPs that the previous speaker left on the node until this speaker has
+// joined the election. Joining needs the API server and can take long, so the method keeps extending the address
+// lifetimes. If another host answers ARP or NDP for a VIP, the method lets that VIP expire after restartLifetimeMargin.
 func (s *Speaker) keepAdoptedVIPsUntilElectionJoined(ctx context.Context, adopted []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {

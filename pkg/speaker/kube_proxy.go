@@ -12,8 +12,8 @@ func hasKubeProxyIPVSDevice(interfaces []netif.Interface) bool {
 	return slices.ContainsFunc(interfaces, func(i netif.Interface) bool { return i.Name == model.KubeProxyDevice })
 }
 
-// kubeProxyIPVSFrontends returns the frontends that kube-proxy serves in ipvs mode. It looks at all VIPs and not only
-// at those in this node's plan, because kube-proxy also binds the VIPs that this node does not program.
+// kubeProxyIPVSFrontends returns the VIP ports that kube-proxy forwards in ipvs mode. It includes the VIPs that this
+// speaker does not configure, because kube-proxy adds their addresses to this node too.
 func (s *Speaker) kubeProxyIPVSFrontends() (frontends []model.Frontend) {
 	if !s.localNetwork.kubeProxyUsesIPVS {
 		return nil

@@ -17,9 +17,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// warnIfVIPMayBeUsedAsNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. The
-// kubelet can do so because IPv6 VIPs are bound to lo. Without --node-ip, it uses the newest address of lo if the
-// interface with the default route has no address.
+// warnIfVIPMayBeUsedAsNodeIP emits an event if the kubelet or Calico could mistake a VIP for the node's address. A
+// kubelet without --node-ip uses the newest address of the loopback interface if the interface with the default route
+// has no address. That address may be a VIP, because the speaker adds IPv6 VIPs to the loopback interface.
 func (r *vipStatusReporter) warnIfVIPMayBeUsedAsNodeIP(bound []model.Binding, interfaces []model.Interface) {
 	if r.config.Isolated {
 		// The VIPs are in a separate network namespace, where the kubelet and Calico cannot see them.
@@ -42,8 +42,9 @@ func (r *vipStatusReporter) warnIfVIPMayBeUsedAsNodeIP(bound []model.Binding, in
 	}
 }
 
-// warnIfCalicoMayUseVIPAsNodeIP emits a single event if Calico could mistake a VIP on a dummy device for the node's address. Calico's
-// autodetection method cidr considers every device, starting with the newest.
+// warnIfCalicoMayUseVIPAsNodeIP emits a single event if Calico could mistake a VIP on a dummy device for the node's
+// address. With the IP autodetection method "cidr", Calico searches every device for a matching address, starting with
+// the newest device.
 func (r *vipStatusReporter) warnIfCalicoMayUseVIPAsNodeIP(outcome datapath.Outcome, interfaces []model.Interface) {
 	if r.warnedAboutCalicoNodeIP || !slices.ContainsFunc(interfaces, isCalicoInterface) {
 		return
@@ -80,8 +81,8 @@ func firstAddressInLocalSubnet(interfaces []model.Interface, addresses []netip.A
 	return netip.Addr{}
 }
 
-// vipThatCalicoMayUseAsNodeIP returns an IPv4 VIP that is bound to an interface without an IPv4 subnet, if the node runs Calico. Calico
-// uses the first address of the newest interface that has one, which could be this VIP.
+// vipThatCalicoMayUseAsNodeIP returns an IPv4 VIP that is bound to an interface without an IPv4 subnet, if the node
+// runs Calico. Calico uses the first address of the newest interface that has one, which could be this VIP.
 func vipThatCalicoMayUseAsNodeIP(bound []model.Binding, interfaces []model.Interface) model.Binding {
 	calico := false
 	bare := map[string]bool{}
@@ -97,8 +98,8 @@ func vipThatCalicoMayUseAsNodeIP(bound []model.Binding, interfaces []model.Inter
 	return model.Binding{}
 }
 
-// vipThatKubeletMayUseAsNodeIP returns the VIP that the kubelet would mistake for the node's address, or an invalid address.
-// The parameter resolve is the function with which the kubelet finds the node's address.
+// vipThatKubeletMayUseAsNodeIP returns the VIP that the kubelet would mistake for the node's address, or an invalid
+// address. `resolveNodeIP` is the function with which the kubelet finds the node's address.
 func vipThatKubeletMayUseAsNodeIP(bound []model.Binding, resolveNodeIP func(net.IP) (net.IP, error)) netip.Addr {
 	if !slices.ContainsFunc(bound, func(b model.Binding) bool { return b.Addr.Is6() }) {
 		return netip.Addr{}

@@ -12,9 +12,9 @@ import (
 
 // localNetworkCache caches the interfaces and addresses of this node. Only refreshLocalNetworkIfStale updates it.
 type localNetworkCache struct {
-	// interfaces has the interfaces that are up, and those that were up but have lost their carrier.
+	// interfaces contains the interfaces that have a carrier, and those that had a carrier earlier and have lost it.
 	interfaces []model.Interface
-	// interfacesWithCarrier has only the interfaces that have a carrier.
+	// interfacesWithCarrier is the subset of `interfaces` that currently has a carrier.
 	interfacesWithCarrier []model.Interface
 	// nodeAddresses has the node's own addresses, without the VIPs of this speaker.
 	nodeAddresses []netip.Addr
@@ -67,10 +67,10 @@ func (s *Speaker) refreshLocalNetworkIfStale() (err error) {
 	return nil
 }
 
-// interfacesThatHaveOrLostCarrier returns the interfaces that have a carrier, and the previously known interfaces that have lost it.
-// The latter are included so that their VIPs, backends and routes stay: when a switch restarts, all nodes lose their
-// carrier at once. Such an interface keeps its last known subnets, because some network managers remove the addresses
-// while there is no carrier.
+// interfacesThatHaveOrLostCarrier returns the interfaces that have a carrier, and the interfaces in `previous` that
+// have lost it. An interface that lost its carrier is included so that its VIPs, backends and routes stay configured.
+// Moving them might not help, because all nodes lose their carrier at once when a switch restarts. Such an interface
+// keeps its last known subnets, because some network managers remove the addresses while there is no carrier.
 func interfacesThatHaveOrLostCarrier(current []netif.Interface, previous []model.Interface) []model.Interface {
 	links := []model.Interface{}
 	for _, item := range current {

@@ -2,7 +2,7 @@ package speaker
 
 import "github.com/fairlead/fairlead/pkg/model"
 
-// BoundOn returns the interface on which this node has a VIP, or "". Any goroutine may call it.
+// BoundOn returns the interface of this node that has the VIP's address, or "". Any goroutine may call it.
 func (s *Speaker) BoundOn(vip string) string { return s.vipStates.findCommittedRow(vip).boundInterface }
 
 // CheckFailure says why a health check fails, or returns "". Any goroutine may call it.

@@ -15,11 +15,11 @@ import (
 // (nodeStatusReportFrequency), so watching for longer would cost more than listing the Nodes again.
 const nodeWatchIdleTimeout = 5 * time.Minute
 
-// updateNodeWatch chooses which Nodes the speaker watches. Normally it watches all of them. An inactive speaker (one
-// that stays out of the election in a large cluster) watches only its own Node, unless it needs the others.
+// updateNodeWatch chooses which Nodes the speaker watches. Normally it watches all of them. A speaker that stays out of
+// the election in a large cluster watches only its own Node, unless it needs the other Nodes.
 //
-// The result is true if the speaker may go on to plan. That requires the watch to be synced, except on a node that
-// holds a VIP.
+// `readyToPlan` is false while the speaker must wait for the initial list of all Nodes. A speaker that holds a VIP
+// never waits.
 func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (readyToPlan bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
 		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.clusterCache.EndpointSlices)

@@ -19,21 +19,22 @@ const (
 	newHolderARPTimeout, newHolderPollInterval, newHolderPollTimeout = 1500 * time.Millisecond, 500 * time.Millisecond, 10 * time.Second
 )
 
-// vipMoveToOtherNode describes a VIP that is still on this node while its clients are moving to another node. It is the zero value
-// for all other VIPs.
+// vipMoveToOtherNode describes the period in which a VIP is still on this node while its clients are moving to another
+// node. The zero value means that the VIP is not moving.
 type vipMoveToOtherNode struct {
 	startedAt time.Time
 	// isBGPMove is true if routers are switching to another node, and false for a handover in Layer 2 mode.
 	isBGPMove bool
-	// These fields are true once Tickler.Diverted and Tickler.Moved have been called for this move, so that each is
-	// called only once. The tickler prompts the idle TCP clients of a moved VIP to reconnect.
+	// These fields are true once the methods Diverted and Moved of tickle.Tickler have been called for this move. They
+	// ensure that each method is called only once. The Tickler prompts the idle TCP clients of a moved VIP to
+	// reconnect.
 	trafficDivertedNotified, vipMovedNotified bool
 }
 
 func (d vipMoveToOtherNode) inProgress() bool { return !d.startedAt.IsZero() }
 
-// detectVIPMoveToOtherNode returns the move of a VIP away from this node, whether it is already in progress or starts now. It
-// returns the zero value if the VIP is not moving. The parameter was is the VIP's row as of the previous reconcile.
+// detectVIPMoveToOtherNode returns the move of a VIP away from this node, whether it is already in progress or starts
+// now. It returns the zero value if the VIP is not moving. `previous` is the VIP's state after the previous reconcile.
 func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vipMoveToOtherNode {
 	known := current.moveToOtherNode.inProgress()
 	onLAN := current.mayBeLeavingThisNode && previous.boundInterface != ""
@@ -51,18 +52,19 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 	return vipMoveToOtherNode{}
 }
 
-// expectedTimeOfRemovalFromNode returns when this node expects to remove a VIP that is moving to another node. It returns the
-// zero time while it is too early to make clients reconnect. The parameter heardAt is when the new holder's gratuitous
-// ARP arrived, or zero.
+// expectedTimeOfRemovalFromNode returns when this node expects to remove a VIP that is moving to another node. It
+// returns the zero time while it is too early to make clients reconnect. `newHolderARPAt` is when the gratuitous ARP of
+// the other node arrived, or zero.
 //
-// The result is an estimate. A node that yields a VIP to another node, instead of handing it over, removes the VIP
-// after election.Timing.HandOverMin and one probe. That is slightly sooner than handoverDuration.
+// In Layer 2 mode the estimate assumes a planned handover, which takes handoverDuration. If this node gives the VIP up
+// because another node has it too, the removal comes slightly sooner: after election.Timing.HandOverMin and one ARP or
+// NDP probe.
 func (r *vipStateRow) expectedTimeOfRemovalFromNode(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
 	d := r.moveToOtherNode
 	switch {
-	// With BGP, clients may reconnect once the route is withdrawn. But a cordoned node only makes its route less
-	// preferred, and may never withdraw it. So also stop waiting after tickle.SlowReplies, when pending replies have
-	// had time to leave.
+	// With BGP, clients may be prompted to reconnect as soon as this node has withdrawn its route. A cordoned node may
+	// never withdraw the route, because it only makes the route less preferred. So clients may also be prompted after
+	// tickle.SlowReplies, which gives the backends time to send their pending replies.
 	case d.isBGPMove && (r.bgpRoute.IsEnding() || now.Sub(d.startedAt) >= tickle.SlowReplies):
 		return now.Add(routing.WithdrawGrace)
 	case d.isBGPMove:
@@ -74,7 +76,8 @@ func (r *vipStateRow) expectedTimeOfRemovalFromNode(now, newHolderARPAt time.Tim
 	return time.Time{}
 }
 
-// delayUntilNextCheck returns the time after which the result of expectedTimeOfRemovalFromNode may change without any event, or 0.
+// delayUntilNextCheck returns the time after which the result of expectedTimeOfRemovalFromNode may change without any
+// event, or 0.
 func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
 	switch waited := now.Sub(d.startedAt); {
 	case d.isBGPMove:
@@ -85,9 +88,9 @@ func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
 	return 0
 }
 
-// storeSnapshotOfVIPMoves lets other goroutines see which VIPs are moving away from this node. The goroutine that sends
-// tickle ACKs (TCP segments that prompt idle clients to reconnect) must stop before the VIP is removed from the kernel.
-// It cannot wait for the commit of the table, which happens after the kernel has changed.
+// storeSnapshotOfVIPMoves lets other goroutines see which VIPs are moving away from this node. The goroutine that
+// prompts idle TCP clients to reconnect needs this, because it must stop before a VIP is removed from the kernel. The
+// snapshot that `commit` stores would come too late, because `commit` runs after the kernel has changed.
 func (t *vipStateTable) storeSnapshotOfVIPMoves() {
 	moves := map[netip.Addr]vipMoveToOtherNode{}
 	for _, r := range t.oldAndNewRows() {
@@ -98,7 +101,8 @@ func (t *vipStateTable) storeSnapshotOfVIPMoves() {
 	t.snapshotOfMovesByVIP.Store(&moves)
 }
 
-// vipMoveFromSnapshot returns the move of a VIP, or the zero value. Any goroutine may call it.
+// vipMoveFromSnapshot returns the move of a VIP to another node, as storeSnapshotOfVIPMoves last stored it. It returns
+// the zero value if the VIP is not moving. Any goroutine may call it.
 func (t *vipStateTable) vipMoveFromSnapshot(vip netip.Addr) vipMoveToOtherNode {
 	if moves := t.snapshotOfMovesByVIP.Load(); moves != nil {
 		return (*moves)[vip]

@@ -7,22 +7,24 @@ import (
 )
 
 const (
-	// errorReportDelay is how long reconciles must keep failing before the error is reported to users, so that brief errors
-	// cause no noise.
+	// errorReportDelay is how long reconciles must keep failing before the error is reported to users, so that brief
+	// errors cause no noise.
 	errorReportDelay = 5 * time.Second
-	// errorReportInterval limits the writes to the API server for an error whose text changes with each attempt.
+	// errorReportInterval is the minimum time between two updates of the reported reconcile error. It limits the writes
+	// to the API server if the text of the error changes with each attempt.
 	errorReportInterval = 30 * time.Second
 )
 
-// persistentReconcileError tracks the error of reconciles that keep failing, whatever the cause. It is only reported to users, and never
-// moves a VIP.
+// persistentReconcileError tracks the error of reconciles that keep failing, whatever the cause. The error is only
+// shown to users. It never causes a VIP to move to another node.
 type persistentReconcileError struct {
 	// message is the text of the error. It is empty until the error has persisted for errorReportDelay.
 	message string
-	// nextMessageUpdateAt is the earliest time at which the message may change. It is zero after a successful reconcile.
+	// nextMessageUpdateAt is the earliest time at which the message may change. It is zero after a successful
+	// reconcile.
 	nextMessageUpdateAt time.Time
-	// anyReconcileSucceeded is true after the first successful reconcile. Until then an error is reported immediately, so that a
-	// new installation that is broken never looks healthy.
+	// anyReconcileSucceeded is true after the first successful reconcile. Until then an error is reported immediately,
+	// so that a new installation that is broken never looks healthy.
 	anyReconcileSucceeded bool
 }
 
@@ -34,15 +36,15 @@ func (l *persistentReconcileError) recordReconcileResult(err error, now time.Tim
 	case l.nextMessageUpdateAt.IsZero() && l.anyReconcileSucceeded:
 		l.nextMessageUpdateAt = now.Add(errorReportDelay)
 	case !now.Before(l.nextMessageUpdateAt):
-		// Keep only the first of several joined errors.
+		// Keep only the first error. errors.Join puts each error on its own line.
 		first, _, _ := strings.Cut(err.Error(), "\n")
 		l.message = strings.ToValidUTF8(first[:min(len(first), maxFailureCauseBytes)], "")
 		l.nextMessageUpdateAt = now.Add(errorReportInterval)
 	}
 }
 
-// reconcileAndReportPersistentError runs a reconcile. If reconciles keep failing, it publishes the error in the node's heartbeat
-// Lease, and the next reconcile adds it to the status of the affected VIPs.
+// reconcileAndReportPersistentError runs a reconcile. If reconciles keep failing, it publishes the error in the node's
+// heartbeat Lease, and the next reconcile adds it to the status of the affected VIPs.
 func (s *Speaker) reconcileAndReportPersistentError(ctx context.Context) error {
 	err := s.reconcile(ctx)
 	if !s.heartbeat.started {
@@ -53,8 +55,8 @@ func (s *Speaker) reconcileAndReportPersistentError(ctx context.Context) error {
 	before := s.heartbeat.reconcileError.message
 	unexplained := err
 	if len(s.heartbeat.nodeInfoFromLastReconcile.FailedVIPs) > 0 {
-		// Do not report an error of the whole node. The heartbeat Lease already lists the failed VIPs with their
-		// causes, and the other VIPs are not affected.
+		// The reconcile failed for specific VIPs, and the heartbeat Lease already lists them with their causes. Do not
+		// also report the error as a problem of the whole node, because the other VIPs are not affected.
 		unexplained = nil
 	}
 	s.heartbeat.reconcileError.recordReconcileResult(unexplained, time.Now())
@@ -66,7 +68,8 @@ func (s *Speaker) reconcileAndReportPersistentError(ctx context.Context) error {
 	return err
 }
 
-// isOnlyReasonVIPIsUnbound reports whether the error is the only known reason why this node has not bound a VIP that it holds.
+// isOnlyReasonVIPIsUnbound reports whether the error is the only known reason why this node has not bound a VIP that it
+// holds.
 func (l *persistentReconcileError) isOnlyReasonVIPIsUnbound(r *vipStateRow) bool {
 	waits := r.heldByThisNode && !r.mayBeLeavingThisNode && r.boundInterface == ""
 	return waits && l.message != "" && !r.cannotServeReason.Found()

@@ -9,9 +9,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// withoutPodInterfaces returns only the interfaces that can affect a plan: those with a subnet, and those that are named by a
-// VIP, by its gateway, or by the zone of a router's address. Otherwise every pod that starts or stops would make the speaker
-// plan all VIPs again.
+// withoutPodInterfaces removes the interfaces that cannot affect any VIP, such as those of pods. With these interfaces,
+// every pod that starts or stops would make the speaker plan all VIPs again. An interface is kept if any of these is
+// true:
+//   - It has a subnet.
+//   - A VIP lists it in spec.interfaces.
+//   - It is the IPv6 zone in the address of a VIP's gateway or of a BGP router.
 func withoutPodInterfaces(links []model.Interface, vips []*v1alpha1.VIP, routers []netip.Addr) []model.Interface {
 	named := map[string]bool{}
 	for _, vip := range vips {

@@ -15,20 +15,22 @@ import (
 )
 
 const (
-	// repairEventInterval is the minimum time between two events about repairs of the same kernel layer, such as IPVS.
-	// Another program that has changed the speaker's kernel state usually keeps doing so, and an event for each repair
-	// would be too many.
+	// repairEventInterval limits the events which report that the speaker has undone another program's change to the
+	// kernel. It is the minimum time between two such events for the same kernel layer, such as IPVS. The other program
+	// usually keeps making its change, so an event for each occurrence would flood the API server.
 	repairEventInterval = time.Minute
 )
 
-// repairReasons maps each layer of the kernel state to the reason of the event about its repair.
+// repairReasons has the event reason for each layer of the kernel state, such as IPVS or nftables. The event is emitted
+// when the speaker has undone another program's change to that layer.
 var repairReasons = map[datapath.Layer]*reason.Reason{
 	datapath.LayerSysctls: reason.RepairedSysctls, datapath.LayerNFTables: reason.RepairedNFTables,
 	datapath.LayerIPVS: reason.RepairedIPVS, datapath.LayerAddresses: reason.RepairedAddresses,
 }
 
-// kernelDriftReporter counts and logs the repairs of kernel state that another program has changed, and emits events. The events
-// refer to the Node, because the cause is on the node and affects all its VIPs.
+// kernelDriftReporter reports that the speaker has undone another program's changes to the kernel state. It updates a
+// metric, logs the changes and emits events. The events refer to the Node, because the cause is on the node and affects
+// all its VIPs.
 type kernelDriftReporter struct {
 	config       Config
 	listNodes    func() []*corev1.Node
@@ -36,7 +38,7 @@ type kernelDriftReporter struct {
 
 	mu                   sync.Mutex
 	lastEventTimeByLayer map[datapath.Layer]time.Time
-	// lastKubeProxyInterferenceAt is when the speaker last repaired a change that kube-proxy probably made.
+	// lastKubeProxyInterferenceAt is when the speaker last undid a change to IPVS that kube-proxy probably made.
 	lastKubeProxyInterferenceAt time.Time
 }
 
@@ -75,8 +77,8 @@ func (r *kernelDriftReporter) reportKubeProxyInterference() {
 	r.nodeProblems.Set(kubeProxyProblemKey, reason.Problem{Finding: reason.DamagedByKubeProxy.For()})
 }
 
-// clearKubeProxyInterferenceIfOld stops reporting that kube-proxy changes the speaker's IPVS state, once the last such repair is
-// older than reason.DamageCountsFor.
+// clearKubeProxyInterferenceIfOld removes the node's warning that kube-proxy changes the speaker's IPVS services. It
+// does so only if no such change was seen during the last reason.DamageCountsFor.
 func (r *kernelDriftReporter) clearKubeProxyInterferenceIfOld() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,8 +87,8 @@ func (r *kernelDriftReporter) clearKubeProxyInterferenceIfOld() {
 	}
 }
 
-// rateLimitAllowsEvent reports whether an event about the repair of a kernel layer may be emitted now, and if so, records the
-// time.
+// rateLimitAllowsEvent reports whether repairEventInterval has passed since the last event about a kernel layer. If so,
+// it records the current time as the time of the last event.
 func (r *kernelDriftReporter) rateLimitAllowsEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

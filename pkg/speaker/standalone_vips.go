@@ -14,8 +14,9 @@ import (
 )
 
 // Standalone gives access to a fairlead-lb (the load balancer that runs without Kubernetes) that may run on the
-// speaker's node. If both have the same VIP, fairlead-lb wins, no matter which of its hosts holds the VIP. The reason
-// is that one of its VIPs may be the address of the control plane.
+// speaker's node. If the cluster and fairlead-lb have the same VIP, the speaker does not serve that VIP, even while
+// another fairlead-lb host holds it. fairlead-lb has priority because one of its VIPs may be the address of the control
+// plane.
 type Standalone interface {
 	// VIPs returns the sorted VIPs of the standalone load balancer.
 	VIPs(context.Context) ([]netip.Addr, error)
@@ -25,7 +26,8 @@ type Standalone interface {
 }
 
 // standaloneLBPoller polls the VIPs of a fairlead-lb (the load balancer that runs without Kubernetes) on this node.
-// Watching the node's addresses is not enough, because a VIP does not appear among them while another host holds it.
+// Watching the node's addresses would not find all of these VIPs, because another fairlead-lb host may hold some of
+// them.
 type standaloneLBPoller struct {
 	// standaloneLBClient is nil if the speaker does not look for a standalone load balancer.
 	standaloneLBClient Standalone

@@ -32,7 +32,8 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	return ports
 }
 
-// portsWithIPVSServicesOf pairs each frontend of a VIP with its IPVS services.
+// portsWithIPVSServicesOf returns the ports of a VIP, each with its IPVS virtual services. It leaves out the ports that
+// have none.
 func portsWithIPVSServicesOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, announcedByThisNode bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := frontendKey(state.Addr, &frontend)

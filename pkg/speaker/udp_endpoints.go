@@ -13,10 +13,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// udpEndpointTracker detects when a UDP port loses an endpoint, so that its stale conntrack entries can be deleted.
-// Such entries come from flows that kube-proxy translated before Fairlead served the address. An entry lives for as
-// long as its client sends, and kube-proxy no longer deletes it when the pod goes away. Any node may have such entries,
-// even a node that does not serve the port.
+// udpEndpointTracker detects when a UDP port of a VIP loses an endpoint, so that the conntrack entries that lead to
+// that endpoint can be deleted. kube-proxy created such entries before Fairlead served the address, and no longer
+// deletes them when the pod goes away. An entry never expires while its client keeps sending. Any node may have such
+// entries, even a node that does not serve the port.
 type udpEndpointTracker struct {
 	endpointsByPortRange map[model.PortRange]udpPortEndpoints
 }
@@ -26,8 +26,8 @@ type udpPortEndpoints struct {
 	servingEndpoints map[netip.AddrPort]bool
 }
 
-// update returns the ports that are new, were removed, or have lost an endpoint. New ports are included because they may have
-// lost an endpoint while no speaker was running.
+// update returns the UDP ports that may have stale conntrack entries: those that are new, were removed, or have lost an
+// endpoint. New ports are included because they may have lost an endpoint while no speaker was running.
 func (u *udpEndpointTracker) update(
 	t *vipStateTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
 ) (portsToFlush []model.UDPEndpoints) {
@@ -59,7 +59,8 @@ func frontendKey(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
 	return model.Frontend{Addr: addr, Port: uint16(f.Port), Proto: model.Protocol(f.Protocol)}
 }
 
-// updatedFromSlices returns the port updated from the current EndpointSlices, and whether it has lost an endpoint.
+// updatedFromSlices returns the serving endpoints of the port according to `endpointSlices`. `lostEndpoint` is true if
+// an endpoint that was serving before is no longer serving.
 func (p udpPortEndpoints) updatedFromSlices(endpointSlices []*discoveryv1.EndpointSlice) (updated udpPortEndpoints, lostEndpoint bool) {
 	if slices.Equal(p.endpointSlices, endpointSlices) {
 		return p, false
@@ -78,7 +79,8 @@ func (p udpPortEndpoints) updatedFromSlices(endpointSlices []*discoveryv1.Endpoi
 	return updated, false
 }
 
-// addEndpointIfServing adds the addresses of an endpoint to servingEndpoints, unless its conditions say that it is not serving.
+// addEndpointIfServing adds the addresses of an endpoint to servingEndpoints, unless its conditions say that it is not
+// serving.
 func (p udpPortEndpoints) addEndpointIfServing(endpoint discoveryv1.Endpoint, ports []discoveryv1.EndpointPort) {
 	if serves := cmp.Or(endpoint.Conditions.Serving, endpoint.Conditions.Ready); serves != nil && !*serves {
 		return
