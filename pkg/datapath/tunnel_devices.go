@@ -10,8 +10,8 @@ import (
 // the senders. The devices and the rules exist while the node has tunnel endpoints. The rules are written before the
 // devices come up, and are removed after the devices go down.
 
-// tunnelDevices caches the tunnel devices of this node. own lists the devices that no other program uses, and shared
-// those that both a speaker and fairlead-lb use. others is true if other programs have tunnel devices that could
+// tunnelDevices caches the tunnel devices of this node. The field `own` lists the devices that no other program
+// uses. The field `shared` lists those that both a speaker and fairlead-lb use. others is true if other programs have tunnel devices that could
 // receive packets for VIPs. The values are copied to OwnTunnelDevices, SharedTunnelDevices and OtherTunnels in
 // model.Shared.
 type tunnelDevices struct {

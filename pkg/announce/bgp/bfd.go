@@ -19,7 +19,7 @@ const (
 	// /proc, so a shorter interval costs CPU. With a longer one, both programs compete for BFD packets for longer.
 	bfdCheckInterval = 2 * time.Second
 	// bfdReclaimAfter is how long the BFD ports must be free before the speaker uses them again. If it were shorter,
-	// the speaker could take the ports while the other program is only restarting. If it were longer, sessions would
+	// the speaker could take the ports while another BFD daemon that used them is only restarting. If it were longer, sessions would
 	// run without BFD for longer than necessary.
 	bfdReclaimAfter = time.Minute
 	// bfdStart is how long BFD may take to come up after the BGP session, before the speaker reports a problem. It must

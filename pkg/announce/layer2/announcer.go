@@ -46,7 +46,7 @@ type Config struct {
 	// Seen is called when another host uses or probes an address of this Announcer. The goroutine
 	// of Run calls Seen at most twice a second per host and address. Seen must not block. Optional.
 	Seen func(model.AddressClaim)
-	// Holder returns the MAC address of the other node that is expected to have an address, or "" if that is unknown.
+	// Holder returns the MAC address of the other node that is expected to have the VIP, or "" if that is unknown.
 	// If certain is true, Search probes only that node instead of broadcasting. Optional.
 	Holder func(model.Binding) (mac string, certain bool)
 	// Ignores reports whether to discard all ARP and NDP packets from a MAC address. It must not block. Optional.

@@ -139,7 +139,7 @@ func (a *Allocator) failureKeyFor(r *Request, want *AddressRequest) failureKey {
 	return key
 }
 
-// cachedFailures looks up the addresses of a request in failed, which holds the failures of equivalent requests that
+// cachedFailures looks up each address of a request in the map `failed`, which holds the failures of equivalent requests that
 // were just tried. known is true if all addresses are found there, so that the request need not be tried.
 func (a *Allocator) cachedFailures(
 	r *Request, failed map[failureKey]Failure,

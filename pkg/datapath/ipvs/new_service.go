@@ -36,7 +36,7 @@ func (k *Kernel) addWithoutScheduler(add Change) error {
 }
 
 // completeService adds the backends to a service that addWithoutScheduler has created, and then sets its scheduler. If
-// the kernel rejects the scheduler, it deletes the service again.
+// the kernel rejects the scheduler, completeService deletes the service again.
 func (k *Kernel) completeService(add Change, backends []Change) (applied int, err error) {
 	applied, err = applyAll(backends, k.apply)
 	edit := add
