@@ -80,7 +80,7 @@ func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bo
 // Service.
 func (c *chaos) checkGuestsLeft(vip *v1alpha1.VIP) {
 	isMapped := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.ConfigMap != "" })
-	for service := range oneFrontendPerDirectService(vip) {
+	for service := range oneFrontendPerRequestingService(vip) {
 		if isMapped && service.Name != c.line {
 			c.Errorf("%s stays on VIP %s, whose line names %s", service, vip.Name, c.line)
 		}

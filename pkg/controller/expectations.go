@@ -63,7 +63,7 @@ func newUnobservedWriteTracker(now func() time.Time) *unobservedWriteTracker {
 func (w *unobservedWriteTracker) recordWrite(r ipam.Requester, resource, version string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lowerObservedVersionIfEtcdRestored(resource)
+	w.rewindVersionAfterEtcdRestore(resource)
 	w.unobservedWritesByRequester[r] = append(w.unobservedWritesByRequester[r], unobservedWrite{resource, version, w.now()})
 	if resource == resourceVIPs && isOlderResourceVersion(w.lastWrittenVIPResourceVersion, version) {
 		w.lastWrittenVIPResourceVersion = version
@@ -102,13 +102,13 @@ func (w *unobservedWriteTracker) recordObservedResourceVersion(resource, version
 	if isOlderResourceVersion(w.observedVersionByResource[resource], version) {
 		w.observedVersionByResource[resource] = version
 	}
-	w.lowerObservedVersionIfEtcdRestored(resource)
+	w.rewindVersionAfterEtcdRestore(resource)
 }
 
-// lowerObservedVersionIfEtcdRestored lowers the observed resourceVersion to that of the informer's store, if the
+// rewindVersionAfterEtcdRestore lowers the observed resourceVersion to that of the informer's store, if the
 // store's is older. That happens only when etcd was restored from a backup. New writes then get low resourceVersions,
 // and would wrongly count as already observed. The caller must hold w.mu.
-func (w *unobservedWriteTracker) lowerObservedVersionIfEtcdRestored(resource string) {
+func (w *unobservedWriteTracker) rewindVersionAfterEtcdRestore(resource string) {
 	store, known := w.informerStoreByResource[resource]
 	if !known {
 		return

@@ -21,7 +21,7 @@ func TestOnlyALivingSpeakerWithTheAddressConfirmsAnAnnouncement(t *testing.T) {
 		"the holder lives, and lacks it":  {boundVIPsByLiveNode{"n1": lacks, "n2": lacks}, false},
 		"no speaker renews its heartbeat": {boundVIPsByLiveNode{}, false},
 	} {
-		if got := test.living.mayAnyNodeHaveVIPBound(vipNodeAssignment{vip, "n1"}); got != test.want {
+		if got := test.living.mayBeBoundOnAnyNode(vipNodeAssignment{vip, "n1"}); got != test.want {
 			t.Errorf("%s: confirmed is %t, want %t", name, got, test.want)
 		}
 	}

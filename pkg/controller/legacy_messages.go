@@ -8,9 +8,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// oldConditionWordingPreserver keeps an upgrade from rewriting the status of every healthy Service only to change the
+// legacyMessageKeeper keeps an upgrade from rewriting the status of every healthy Service only to change the
 // wording of its Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
-type oldConditionWordingPreserver struct {
+type legacyMessageKeeper struct {
 	// rewordedMessageByService holds, for each Service whose condition has the old wording, the first message that this
 	// process computed in the new wording. If a later message differs from it, the content has changed, and the
 	// condition must be rewritten.
@@ -20,7 +20,7 @@ type oldConditionWordingPreserver struct {
 // keepStoredMessageIfOnlyReworded avoids a status write that would only change the wording. If `stored` has a message
 // in the format of older releases with the same content as `wanted`, the method copies that message to `wanted`. Both
 // conditions may be nil.
-func (r *oldConditionWordingPreserver) keepStoredMessageIfOnlyReworded(
+func (r *legacyMessageKeeper) keepStoredMessageIfOnlyReworded(
 	service types.NamespacedName, stored, wanted *metav1.Condition,
 ) {
 	if stored == nil || wanted == nil || stored.Reason != ReasonAllocated || wanted.Reason != ReasonAllocated {
@@ -37,6 +37,6 @@ func (r *oldConditionWordingPreserver) keepStoredMessageIfOnlyReworded(
 	}
 }
 
-func (r *oldConditionWordingPreserver) forget(service types.NamespacedName) {
+func (r *legacyMessageKeeper) forget(service types.NamespacedName) {
 	r.rewordedMessageByService.Delete(service)
 }

@@ -16,7 +16,7 @@ import (
 func (c *Controller) poolBGPWarnings(pool *v1alpha1.VIPPool) (warnings []string) {
 	spec, networks := &pool.Spec, c.nodeNetworkCache.knownNodeSubnets()
 	if !slices.Contains(spec.Announce, v1alpha1.AnnounceBGP) {
-		if unused := joinConfiguredBGPFieldNames(spec); unused != "" {
+		if unused := namesOfBGPFieldsInUse(spec); unused != "" {
 			warnings = append(warnings, fmt.Sprintf("the pool does not use BGP, so it ignores %s. Remove the setting, or add BGP to "+
 				"spec.announce", unused))
 		}
@@ -30,7 +30,7 @@ func (c *Controller) poolBGPWarnings(pool *v1alpha1.VIPPool) (warnings []string)
 		warnings = append(warnings, fmt.Sprintf("BGPPeer %s in spec.bgpPeers does not exist. Correct the name, or create the BGPPeer",
 			strings.Join(missing, ", ")))
 	}
-	warnings = append(warnings, bgpPoolInNodeSubnetWarning(pool, networks), whyAggregateRouteIsUnused(spec, networks))
+	warnings = append(warnings, warningIfBGPPoolOverlapsNodeSubnet(pool, networks), whyAggregateRouteIsUnused(spec, networks))
 	return slices.DeleteFunc(warnings, func(problem string) bool { return problem == "" })
 }
 
@@ -46,8 +46,8 @@ func (c *Controller) enqueuePoolsUsingBGPPeer(peer *v1alpha1.BGPPeer) {
 	}
 }
 
-// joinConfiguredBGPFieldNames lists the fields that are set in a pool and that only apply to BGP.
-func joinConfiguredBGPFieldNames(spec *v1alpha1.VIPPoolSpec) string {
+// namesOfBGPFieldsInUse lists the fields that are set in a pool and that only apply to BGP.
+func namesOfBGPFieldsInUse(spec *v1alpha1.VIPPoolSpec) string {
 	var names []string
 	for name, isSet := range map[string]bool{
 		"spec.aggregate": spec.Aggregate != nil, "spec.bgpPeers": len(spec.BGPPeers) > 0,

@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// ineffectivePoolSettingWarnings returns a warning for each setting of a pool that does not have the intended effect.
-func (c *Controller) ineffectivePoolSettingWarnings(pool *v1alpha1.VIPPool) []string {
+// warningsAboutIneffectivePoolSettings returns a warning for each setting of a pool that does not have the intended effect.
+func (c *Controller) warningsAboutIneffectivePoolSettings(pool *v1alpha1.VIPPool) []string {
 	return slices.Concat(c.poolBGPWarnings(pool), missingGatewayWarnings(&pool.Spec))
 }
 
@@ -25,7 +25,7 @@ func (c *Controller) reportPoolConditionChanges(ctx context.Context, old, pool *
 		klog.FromContext(ctx).Info("VIPPool has a problem", "pool", pool.Name, "reason", code, "message", message)
 		c.config.Recorder.Event(pool, corev1.EventTypeWarning, code, truncateMessage(message))
 	}
-	switch ready, ineffective := poolConditionIfChanged(old, pool, v1alpha1.PoolReady), c.ineffectivePoolSettingWarnings(pool); {
+	switch ready, ineffective := poolConditionIfChanged(old, pool, v1alpha1.PoolReady), c.warningsAboutIneffectivePoolSettings(pool); {
 	case ready == nil:
 	case ready.Reason != v1alpha1.PoolReasonReady:
 		warn(ready.Reason, reason.Sentences(ready.Message))

@@ -23,7 +23,7 @@ func TestAPoolByBGPInTheNodesNetworkHasAWarning(t *testing.T) {
 		"on the LAN":   {nil, []v1alpha1.AddressRange{"10.87.2.0/24"}, ""},
 	} {
 		pool := &v1alpha1.VIPPool{Spec: v1alpha1.VIPPoolSpec{Announce: test.ways, Addresses: test.addresses}}
-		if got := bgpPoolInNodeSubnetWarning(pool, networks); !strings.Contains(got, test.want) || test.want == "" && got != "" {
+		if got := warningIfBGPPoolOverlapsNodeSubnet(pool, networks); !strings.Contains(got, test.want) || test.want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", name, got, test.want)
 		}
 	}

@@ -74,10 +74,10 @@ func remainingWaitForPoolRestore(failures []ipam.Failure) (left time.Duration) {
 	return left
 }
 
-// withOldIngressOfMissingFamilies returns the new ingress entries, plus the old entries of each IP family that has no
+// fillMissingIPFamiliesFromOldIngress returns the new ingress entries, plus the old entries of each IP family that has no
 // new entry. It is used while a Service waits for the pool of its previous address to be restored. As long as that
 // address stays in the status, clients and DNS keep using it, and no other Service gets it.
-func withOldIngressOfMissingFamilies(ingressEntries, oldEntries []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
+func fillMissingIPFamiliesFromOldIngress(ingressEntries, oldEntries []corev1.LoadBalancerIngress) []corev1.LoadBalancerIngress {
 	present := ingressAddresses(ingressEntries)
 	for _, entry := range oldEntries {
 		addr, err := netip.ParseAddr(entry.IP)

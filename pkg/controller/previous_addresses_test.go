@@ -69,11 +69,11 @@ func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T)
 			t.Fatal(err)
 		}
 		plan := c.planAllocation(svc, request, nil)
-		_, failures := c.allocator.Allocate(&plan.missingAddressRequest)
+		_, failures := c.allocator.Allocate(&plan.requestForMissingAddresses)
 
 		c.allocator.SetPools([]*v1alpha1.VIPPool{w.pool("office", 0, "192.0.2.0/29")})
 
-		err = c.applyAllocationPlan(w.ctx, svc, request, vipContributionOfService(request, &plan.missingAddressRequest), &plan, failures)
+		err = c.applyAllocationPlan(w.ctx, svc, request, vipContributionOfService(request, &plan.requestForMissingAddresses), &plan, failures)
 		if !errors.Is(err, errStaleCache) {
 			t.Errorf("the reconcile returns %v, and is not repeated", err)
 		}

@@ -156,9 +156,9 @@ func isExplicitRequestDenied(failure ipam.Failure, request viprequest.Request, v
 	return request.Pool != "" && (keepsOldAddress || failure.Result != ipam.ResultNoPool)
 }
 
-// appendNetworkPolicyBypassNote adds a note to the condition of a healthy Service if its traffic bypasses its
+// appendNoteIfNetworkPoliciesBypassed adds a note to the condition of a healthy Service if its traffic bypasses its
 // NetworkPolicies. That can happen when the traffic passes through the TCP proxy that adds PROXY protocol headers.
-func appendNetworkPolicyBypassNote(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
+func appendNoteIfNetworkPoliciesBypassed(condition *metav1.Condition, service types.NamespacedName, vips []*v1alpha1.VIP) {
 	for _, vip := range vips {
 		if found := reason.OpenRelay(vip, service.String()); found.Found() && condition.Reason == ReasonAllocated {
 			appendToConditionMessage(condition, found.String())

@@ -19,9 +19,9 @@ import (
 // another address.
 const annotationServiceJoinOrder = v1alpha1.GroupName + "/joined"
 
-// oneFrontendPerDirectService returns one frontend for each Service that requested the VIP itself, rather than through
+// oneFrontendPerRequestingService returns one frontend for each Service that requested the VIP itself, rather than through
 // a ConfigMap.
-func oneFrontendPerDirectService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
+func oneFrontendPerRequestingService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.Frontend {
 	sharers := map[ipam.Requester]v1alpha1.Frontend{}
 	for _, f := range vip.Spec.Frontends {
 		if r := ipam.RequesterOfFrontend(f); r.Kind == ipam.KindService {
@@ -37,7 +37,7 @@ func oneFrontendPerDirectService(vip *v1alpha1.VIP) map[ipam.Requester]v1alpha1.
 // address before: either its VIP object was lost, or another load balancer allocated the address.
 func updateAddressSharingAnnotations(vip *v1alpha1.VIP, contribution vipContribution) {
 	present := map[string]bool{}
-	for r := range oneFrontendPerDirectService(vip) {
+	for r := range oneFrontendPerRequestingService(vip) {
 		present[r.NamespacedName.String()] = true
 	}
 	name := contribution.requester.NamespacedName.String()
@@ -84,14 +84,14 @@ func whyCannotShareAddress(a, b v1alpha1.Frontend) string {
 	return viprequest.Disagreement(a, b)
 }
 
-// frontendsOfEarlierIncompatibleServices finds the Services that force the requesting Service off a shared VIP, and
+// frontendsThatForceServiceOffVIP finds the Services that force the requesting Service off a shared VIP, and
 // returns one frontend of each. These Services used the VIP first, and cannot share it with the requesting Service. A
 // Service that must itself leave the VIP does not count.
-func (c *Controller) frontendsOfEarlierIncompatibleServices(vip *v1alpha1.VIP, r *ipam.Request) (frontends []v1alpha1.Frontend) {
+func (c *Controller) frontendsThatForceServiceOffVIP(vip *v1alpha1.VIP, r *ipam.Request) (frontends []v1alpha1.Frontend) {
 	if len(r.Frontends) == 0 {
 		return nil
 	}
-	sharers := oneFrontendPerDirectService(vip)
+	sharers := oneFrontendPerRequestingService(vip)
 	delete(sharers, r.Requester)
 	mustLeave := func(service ipam.Requester) bool {
 		for other, f := range sharers {
@@ -109,17 +109,17 @@ func (c *Controller) frontendsOfEarlierIncompatibleServices(vip *v1alpha1.VIP, r
 	return frontends
 }
 
-// ignoreLocalTrafficPolicyIfLeavingVIP changes externalTrafficPolicy from Local to Cluster for a Service that must
+// useClusterPolicyIfServiceMustMove changes externalTrafficPolicy from Local to Cluster for a Service that must
 // leave a shared VIP, and returns a warning about it. With Local, only the nodes that run this Service's pods could
 // announce the VIP, which would harm the Services that stay. For any other Service, it returns `contribution`
 // unchanged.
-func (c *Controller) ignoreLocalTrafficPolicyIfLeavingVIP(
+func (c *Controller) useClusterPolicyIfServiceMustMove(
 	contribution vipContribution, vip *v1alpha1.VIP, r *ipam.Request,
 ) (adjusted vipContribution, warnings []string) {
 	isLocal := func(f v1alpha1.Frontend) bool {
 		return f.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	}
-	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.frontendsOfEarlierIncompatibleServices(vip, r)) == 0 {
+	if !slices.ContainsFunc(r.Frontends, isLocal) || len(c.frontendsThatForceServiceOffVIP(vip, r)) == 0 {
 		return contribution, nil
 	}
 	wanted := contribution.frontendsForFamily

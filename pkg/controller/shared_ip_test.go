@@ -115,7 +115,7 @@ func TestNobodyRefusesToShareWithARequesterWithoutPorts(t *testing.T) {
 	vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{
 		{Port: 80, Service: v1alpha1.ServiceReference{Namespace: "default", Name: "web"}},
 	}}}
-	if refusing := (&Controller{}).frontendsOfEarlierIncompatibleServices(vip, &ipam.Request{}); len(refusing) > 0 {
+	if refusing := (&Controller{}).frontendsThatForceServiceOffVIP(vip, &ipam.Request{}); len(refusing) > 0 {
 		t.Errorf("these frontends refuse: %v", refusing)
 	}
 }

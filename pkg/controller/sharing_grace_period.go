@@ -29,7 +29,7 @@ func (c *Controller) whyMustLeaveSharedVIP(
 	if requested.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, requested) || !slices.Contains(statusAddrs, addr) {
 		return ""
 	}
-	objectors := c.frontendsOfEarlierIncompatibleServices(vip, r)
+	objectors := c.frontendsThatForceServiceOffVIP(vip, r)
 	if len(objectors) == 0 {
 		return ""
 	}
@@ -45,19 +45,19 @@ func (c *Controller) deadlineToLeaveSharedVIP(service types.NamespacedName) time
 	return c.config.Now().Add(sharingGracePeriod)
 }
 
-// addMustLeaveSharedVIPWarning adds a warning that the Service can no longer share its address and is about to get
+// warnThatServiceMustMove adds a warning that the Service can no longer share its address and is about to get
 // another one. A dual-stack Service gets the warning only once.
-func (p *allocationPlan) addMustLeaveSharedVIPWarning(why string) {
+func (p *allocationPlan) warnThatServiceMustMove(why string) {
 	if !p.inSharingGracePeriod {
-		p.keptAddressWarnings = append(p.keptAddressWarnings,
+		p.warningsAboutKeptAddresses = append(p.warningsAboutKeptAddresses,
 			fmt.Sprintf("%s. Unless this is corrected within %v, this Service gets a separate address", why, sharingGracePeriod))
 	}
 	p.inSharingGracePeriod = true
 }
 
-// trackDeadlineToLeaveSharedVIP stores the plan's deadline for leaving a shared address, and queues the Service for
+// scheduleMoveOffSharedVIP stores the plan's deadline for leaving a shared address, and queues the Service for
 // that time. If the plan has no deadline, it removes the stored one.
-func (c *Controller) trackDeadlineToLeaveSharedVIP(service types.NamespacedName, p *allocationPlan) {
+func (c *Controller) scheduleMoveOffSharedVIP(service types.NamespacedName, p *allocationPlan) {
 	if p.leaveSharedVIPAt.IsZero() {
 		c.deadlineToLeaveVIPByService.Delete(service)
 		return

@@ -32,15 +32,15 @@ const (
 	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
 	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
-	// overwriteConflictTimeout is how long the other program must leave the status alone before a conflict counts as
+	// forgetOverwritesAfter is how long the other program must leave the status alone before a conflict counts as
 	// over. If it is too short, the backoff starts from the minimum again whenever a slow program overwrites the
 	// status. If it is too long, the warning stays long after the program has stopped.
-	overwriteConflictTimeout = time.Minute
+	forgetOverwritesAfter = time.Minute
 )
 
-// overwriteConflict records that another program keeps overwriting the status of a Service, or keeps removing its
+// overwritesByOtherProgram records that another program keeps overwriting the status of a Service, or keeps removing its
 // annotation AnnotationAllocated.
-type overwriteConflict struct {
+type overwritesByOtherProgram struct {
 	firstOverwriteAt time.Time
 	overwriteCount   int
 	// nextRestoreAt is when the controller will undo the overwrite. It is zero if no overwrite is waiting to be undone.
@@ -51,11 +51,11 @@ type overwriteConflict struct {
 	conditionWarning string
 }
 
-// overwriteConflictTracker holds the overwriteConflict of each Service for all workers. Only one worker at a time uses
+// serviceOverwriteTracker holds the overwritesByOtherProgram of each Service for all workers. Only one worker at a time uses
 // the entry of a Service.
-type overwriteConflictTracker struct {
-	mu                sync.Mutex
-	conflictByService map[types.NamespacedName]*overwriteConflict
+type serviceOverwriteTracker struct {
+	mu                  sync.Mutex
+	overwritesByService map[types.NamespacedName]*overwritesByOtherProgram
 	// ingressFingerprintByService holds, for each Service, a summary of the ingress entries that the controller last
 	// wrote (the result of ingressFingerprint). Empty summaries are not stored.
 	ingressFingerprintByService sync.Map
@@ -73,7 +73,7 @@ func ingressFingerprint(ingressEntries []corev1.LoadBalancerIngress) string {
 
 // recordWrittenIngress remembers the ingress entries that the controller wrote to a Service's status. They are used
 // later to distinguish the controller's own changes from an overwrite by another program.
-func (s *overwriteConflictTracker) recordWrittenIngress(
+func (s *serviceOverwriteTracker) recordWrittenIngress(
 	service types.NamespacedName, ingressEntries []corev1.LoadBalancerIngress,
 ) {
 	if key := ingressFingerprint(ingressEntries); key != "" {
@@ -85,7 +85,7 @@ func (s *overwriteConflictTracker) recordWrittenIngress(
 
 // isControllerChangingIngress reports whether the controller itself is about to change the ipMode of a Service, or to
 // give it an address again.
-func (s *overwriteConflictTracker) isControllerChangingIngress(
+func (s *serviceOverwriteTracker) isControllerChangingIngress(
 	service types.NamespacedName, ingressEntries []corev1.LoadBalancerIngress,
 ) bool {
 	last, _ := s.ingressFingerprintByService.Load(service)
@@ -93,15 +93,15 @@ func (s *overwriteConflictTracker) isControllerChangingIngress(
 	return key != ingressFingerprint(ingressEntries)
 }
 
-// getOrCreateConflict returns the overwriteConflict of a Service, and creates one with zero overwrites if there is
+// getOrCreateOverwriteRecord returns the overwritesByOtherProgram of a Service, and creates one with zero overwrites if there is
 // none.
-func (s *overwriteConflictTracker) getOrCreateConflict(service types.NamespacedName) *overwriteConflict {
+func (s *serviceOverwriteTracker) getOrCreateOverwriteRecord(service types.NamespacedName) *overwritesByOtherProgram {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	found := s.conflictByService[service]
+	found := s.overwritesByService[service]
 	if found == nil {
-		found = &overwriteConflict{}
-		s.conflictByService[service] = found
+		found = &overwritesByOtherProgram{}
+		s.overwritesByService[service] = found
 	}
 	return found
 }
@@ -123,13 +123,13 @@ func (c *Controller) backOffIfStatusOverwritten(
 ) (wait time.Duration, warning string) {
 	key := serviceKey(svc)
 	if !isStatusOverwritten(svc, ingressEntries) || isControllerRemovingAddress(svc, ingressEntries) ||
-		c.statusOverwrites.isControllerChangingIngress(key, ingressEntries) {
-		return 0, c.endOverwriteConflictIfTimedOut(&c.statusOverwrites, key)
+		c.statusOverwritesByOthers.isControllerChangingIngress(key, ingressEntries) {
+		return 0, c.forgetOverwritesIfStopped(&c.statusOverwritesByOthers, key)
 	}
-	conflict := c.statusOverwrites.getOrCreateConflict(key)
+	conflict := c.statusOverwritesByOthers.getOrCreateOverwriteRecord(key)
 	wait = conflict.recordOverwriteAndGetBackoff(c.config.Now(), minRestoreBackoff)
 	if wait == 0 && conflict.overwriteCount >= overwritesBeforeWarning && conflict.conditionWarning == "" {
-		conflict.conditionWarning = c.statusOverwriterWarning(ctx, svc)
+		conflict.conditionWarning = c.warningAboutOtherLoadBalancer(ctx, svc)
 	}
 	return wait, conflict.conditionWarning
 }
@@ -143,7 +143,7 @@ func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 	key := serviceKey(svc)
 	var report string
 	if isAllocatedAnnotationRemoved(svc, ingressEntries, condition) {
-		conflict := c.allocatedAnnotationRemovals.getOrCreateConflict(key)
+		conflict := c.allocatedAnnotationRemovals.getOrCreateOverwriteRecord(key)
 		if wait := conflict.recordOverwriteAndGetBackoff(c.config.Now(), minAnnotationRestoreBackoff); wait > 0 {
 			c.serviceQueue.AddAfter(key, wait)
 			mustWait = true
@@ -156,7 +156,7 @@ func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 		}
 		report = conflict.conditionWarning
 	} else {
-		report = c.endOverwriteConflictIfTimedOut(&c.allocatedAnnotationRemovals, key)
+		report = c.forgetOverwritesIfStopped(&c.allocatedAnnotationRemovals, key)
 	}
 	appendToConditionMessage(condition, report)
 	return mustWait
@@ -175,7 +175,7 @@ func isAllocatedAnnotationRemoved(
 // recordOverwriteAndGetBackoff records that another program has overwritten the Service's status or annotation. It
 // returns how long the controller must wait before it restores the value. If the result is 0, the caller must restore
 // the value now.
-func (s *overwriteConflict) recordOverwriteAndGetBackoff(now time.Time, minBackoff time.Duration) (restoreAfter time.Duration) {
+func (s *overwritesByOtherProgram) recordOverwriteAndGetBackoff(now time.Time, minBackoff time.Duration) (restoreAfter time.Duration) {
 	if s.overwriteCount == 0 {
 		s.firstOverwriteAt = now
 	}
@@ -194,24 +194,24 @@ func (s *overwriteConflict) recordOverwriteAndGetBackoff(now time.Time, minBacko
 	return 0
 }
 
-// endOverwriteConflictIfTimedOut ends a conflict with another program once that program has stopped overwriting the
-// Service for overwriteConflictTimeout. Until then, it returns the conflict's warning. The caller must ensure that the
+// forgetOverwritesIfStopped ends a conflict with another program once that program has stopped overwriting the
+// Service for forgetOverwritesAfter. Until then, it returns the conflict's warning. The caller must ensure that the
 // Service is not overwritten at the moment.
-func (c *Controller) endOverwriteConflictIfTimedOut(
-	conflicts *overwriteConflictTracker, key types.NamespacedName,
+func (c *Controller) forgetOverwritesIfStopped(
+	conflicts *serviceOverwriteTracker, key types.NamespacedName,
 ) (warning string) {
-	conflict := conflicts.getOrCreateConflict(key)
+	conflict := conflicts.getOrCreateOverwriteRecord(key)
 	conflict.nextRestoreAt = time.Time{}
-	if left := conflict.lastRestoredAt.Add(overwriteConflictTimeout).Sub(c.config.Now()); left > 0 {
+	if left := conflict.lastRestoredAt.Add(forgetOverwritesAfter).Sub(c.config.Now()); left > 0 {
 		c.serviceQueue.AddAfter(key, left)
 		return conflict.conditionWarning
 	}
-	conflicts.forgetConflict(key)
+	conflicts.forgetOverwrites(key)
 	return ""
 }
 
-// statusOverwriterWarning returns a warning that names the program that last wrote status.loadBalancer.ingress.
-func (c *Controller) statusOverwriterWarning(ctx context.Context, svc *corev1.Service) string {
+// warningAboutOtherLoadBalancer returns a warning that names the program that last wrote status.loadBalancer.ingress.
+func (c *Controller) warningAboutOtherLoadBalancer(ctx context.Context, svc *corev1.Service) string {
 	manager := ""
 	// Read from the API server, because managedFields are removed from cached objects.
 	live, err := c.config.Core.CoreV1().Services(svc.Namespace).Get(ctx, svc.Name,
@@ -244,9 +244,9 @@ func lastIngressFieldManager(fields []metav1.ManagedFieldsEntry) (manager string
 	return manager
 }
 
-// forgetConflict deletes the record that another program overwrites a Service.
-func (s *overwriteConflictTracker) forgetConflict(service types.NamespacedName) {
+// forgetOverwrites deletes the record that another program overwrites a Service.
+func (s *serviceOverwriteTracker) forgetOverwrites(service types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.conflictByService, service)
+	delete(s.overwritesByService, service)
 }

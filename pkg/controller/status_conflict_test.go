@@ -72,7 +72,7 @@ func TestStatusRewritesBackOffInAConflict(t *testing.T) {
 		if _, report := c.backOffIfStatusOverwritten(w.ctx, svc, ours); report == "" {
 			t.Error("the dispute is not reported after the last status write")
 		}
-		now = now.Add(overwriteConflictTimeout)
+		now = now.Add(forgetOverwritesAfter)
 		if wait, report := c.backOffIfStatusOverwritten(w.ctx, svc, ours); wait != 0 || report != "" {
 			t.Errorf("after the dispute: wait %v, report %q", wait, report)
 		}
@@ -107,7 +107,7 @@ func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
 		if isAnnotated() {
 			t.Error("a change of the condition has waited for the backoff, or has ended it")
 		}
-		time.Sleep(minAnnotationRestoreBackoff + overwriteConflictTimeout)
+		time.Sleep(minAnnotationRestoreBackoff + forgetOverwritesAfter)
 		if got := w.condition("web"); !isAnnotated() || strings.Contains(got, note) {
 			t.Errorf("after the last removal the annotation is back: %t, and the condition is %q", isAnnotated(), got)
 		}
