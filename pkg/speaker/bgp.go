@@ -34,9 +34,9 @@ func newBGPAnnouncer(config Config, t *vipStateTable) *routing.Announcer {
 	return routing.New(out)
 }
 
-// usesOrJustUsedBGP reports whether a VIP uses BGP. It is also true shortly after the VIP's route was withdrawn, while
+// usesOrRecentlyUsedBGP reports whether a VIP uses BGP. It is also true shortly after the VIP's route was withdrawn, while
 // this node still accepts the traffic that routers send.
-func (r *vipStateRow) usesOrJustUsedBGP() bool {
+func (r *vipStateRow) usesOrRecentlyUsedBGP() bool {
 	return r.candidateNodes != nil && (r.candidateNodes.Ranks != nil || r.bgpRoute.Served)
 }
 
@@ -44,7 +44,7 @@ func (r *vipStateRow) usesOrJustUsedBGP() bool {
 // routing.Config.Rows.
 func (t *vipStateTable) yieldBGPVIPs(yield func(routing.Row) bool) {
 	for _, r := range t.oldAndNewRows() {
-		if !r.usesOrJustUsedBGP() {
+		if !r.usesOrRecentlyUsedBGP() {
 			continue
 		}
 		view := routing.Row{
@@ -65,7 +65,7 @@ func (s *Speaker) planBGPRoutes(now time.Time) {
 	}
 	t := &s.vipStates
 	for _, r := range t.oldAndNewRows() {
-		if !r.usesOrJustUsedBGP() {
+		if !r.usesOrRecentlyUsedBGP() {
 			r.bgpRoute = routing.Route{}
 		}
 	}

@@ -35,5 +35,5 @@
 //   - The announcement status of a VIP, also called its verdict, says whether the VIP is announced, or why not. It
 //     becomes the condition Held (verdict.go).
 //   - The status writer is the one speaker that writes the status of the VIPs that no node holds
-//     (unheldVIPStatusInputs).
+//     (statusWriterState).
 package speaker

@@ -7,34 +7,34 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath"
 )
 
-// egressPodTracker tracks the local egress pods, which are pods whose outgoing traffic gets a VIP as source address. It
+// podIPReuseDetector tracks the local egress pods, which are pods whose outgoing traffic gets a VIP as source address. It
 // detects pod addresses that may now belong to another pod. That can happen when a pod loses its sandbox, as in a
 // reboot: the EndpointSlice keeps the address, but the network plugin may reassign it.
 //
 // The tracker trusts an address when it first appears, and when its pod becomes ready. It stops trusting the address
 // when the address moves to another interface.
-type egressPodTracker struct {
-	// podsByAddress is nil before the first update.
-	podsByAddress map[netip.Addr]egressPod
+type podIPReuseDetector struct {
+	// ownershipByPodIP is nil before the first update.
+	ownershipByPodIP map[netip.Addr]podAddressOwnership
 	// possiblyReassignedIPs are the sorted pod IPs that may now belong to other pods. Outgoing traffic from these IPs
 	// does not get a VIP as its source address.
 	possiblyReassignedIPs []netip.Addr
 }
 
-type egressPod struct {
-	ready, stillOwnsAddress bool
+type podAddressOwnership struct {
+	podReady, stillOwnsAddress bool
 	// hostInterfaceIndex is the index of the interface that leads to the pod, or 0 if it is unknown.
 	hostInterfaceIndex int
 }
 
 // update recomputes possiblyReassignedIPs. `readyByPodIP` has an entry for each local pod whose outgoing traffic gets a
 // VIP as its source address.
-func (e *egressPodTracker) update(kernel datapath.Kernel, readyByPodIP map[netip.Addr]bool) {
-	before := e.podsByAddress
-	*e = egressPodTracker{podsByAddress: map[netip.Addr]egressPod{}}
+func (e *podIPReuseDetector) update(kernel datapath.Kernel, readyByPodIP map[netip.Addr]bool) {
+	before := e.ownershipByPodIP
+	*e = podIPReuseDetector{ownershipByPodIP: map[netip.Addr]podAddressOwnership{}}
 	for addr, ready := range readyByPodIP {
 		pod, known := before[addr]
-		becameReady := ready && !pod.ready
+		becameReady := ready && !pod.podReady
 		switch {
 		// The speaker has just started, and the pod is not ready. Assume that the pod still owns its address only if
 		// nftables already has an egress rule for the address. That rule survives a restart of the speaker. It does not
@@ -42,14 +42,14 @@ func (e *egressPodTracker) update(kernel datapath.Kernel, readyByPodIP map[netip
 		case before == nil && !ready:
 			pod.stillOwnsAddress, _ = kernel.Table.HasEgress(addr)
 		case !known || becameReady:
-			pod = egressPod{stillOwnsAddress: true}
+			pod = podAddressOwnership{stillOwnsAddress: true}
 		}
-		pod.ready = ready
+		pod.podReady = ready
 		link := kernel.Addresses.PodLink(addr, pod.hostInterfaceIndex)
 		if pod.hostInterfaceIndex == 0 {
 			pod.hostInterfaceIndex = link
 		}
-		e.podsByAddress[addr] = pod
+		e.ownershipByPodIP[addr] = pod
 		if !pod.stillOwnsAddress || pod.hostInterfaceIndex != link {
 			e.possiblyReassignedIPs = append(e.possiblyReassignedIPs, addr)
 		}

@@ -16,7 +16,7 @@ type onePodLink struct {
 func (l onePodLink) PodLink(netip.Addr, int) int { return l.index }
 
 func TestEgressEndsWithTheInterfaceOfThePod(t *testing.T) {
-	var pods egressPodTracker
+	var pods podIPReuseDetector
 	pods.update(datapath.Kernel{}, nil)
 	for _, step := range []struct {
 		what         string

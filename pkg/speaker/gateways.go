@@ -39,7 +39,7 @@ func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Ti
 		return
 	}
 	for _, r := range s.vipStates.oldAndNewRows() {
-		if !r.heldByThisNode || !r.isEligibleExceptForGateway(s.config.Node) {
+		if !r.heldByThisNode || !r.isEligibleButCannotReachGateway(s.config.Node) {
 			r.gatewayOutage = gateway.Outage{}
 			continue
 		}
@@ -51,9 +51,9 @@ func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Ti
 	}
 }
 
-// isEligibleExceptForGateway reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold
+// isEligibleButCannotReachGateway reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold
 // the VIP.
-func (r *vipStateRow) isEligibleExceptForGateway(node string) bool {
+func (r *vipStateRow) isEligibleButCannotReachGateway(node string) bool {
 	if r.candidateNodes == nil || !r.hasGateway() {
 		return false
 	}

@@ -29,12 +29,12 @@ func (r *vipStatusReporter) warnAboutHostPortConflicts(outcome datapath.Outcome)
 			continue
 		}
 		blocked[d.Frontend] = true
-		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.hostPortWarnedByFrontend[d.Frontend] {
+		if vip := r.config.Cluster.VIP(viprequest.VIPName(d.Addr)); vip != nil && !r.frontendsWarnedAboutHostPort[d.Frontend] {
 			r.config.Recorder.Event(vip, corev1.EventTypeWarning, reasonHostPort, fmt.Sprintf(
 				"on node %s, a pod's hostPort redirects port %d/%s on all of the node's addresses to %s, so connections to this VIP are dropped. "+
 					"Set spec.allocateLoadBalancerNodePorts of the Service to true, or set the pool's spec.forwarding and spec.internalTraffic to a "+
 					"value other than ServiceProxy", r.config.Node, d.Port, d.Proto, d.HostPortPods[0]))
 		}
 	}
-	r.hostPortWarnedByFrontend = blocked
+	r.frontendsWarnedAboutHostPort = blocked
 }

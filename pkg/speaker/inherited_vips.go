@@ -19,13 +19,13 @@ const (
 	// that takes longer starts to send ARP or NDP probes, to check that no other node has taken the VIPs that the
 	// previous speaker left.
 	typicalJoinTime = 500 * time.Millisecond
-	// inheritedARPProbeInterval is the time between two ARP or NDP probes for the VIPs of the previous speaker.
-	inheritedARPProbeInterval = 2 * time.Second
+	// inheritedVIPProbeInterval is the time between two ARP or NDP probes for the VIPs of the previous speaker.
+	inheritedVIPProbeInterval = 2 * time.Second
 )
 
-// adoptVIPsOfPreviousSpeaker finds the VIPs that the node's previous speaker has left in the kernel, tells the elector
+// inheritVIPsFromPreviousSpeaker finds the VIPs that the node's previous speaker has left in the kernel, tells the elector
 // about them, and returns them.
-func (s *Speaker) adoptVIPsOfPreviousSpeaker(ctx context.Context) []model.Binding {
+func (s *Speaker) inheritVIPsFromPreviousSpeaker(ctx context.Context) []model.Binding {
 	if s.config.Inherit == nil {
 		return nil
 	}
@@ -41,16 +41,16 @@ func (s *Speaker) adoptVIPsOfPreviousSpeaker(ctx context.Context) []model.Bindin
 	return bound
 }
 
-// keepAdoptedVIPsUntilElectionJoined keeps the VIPs that the previous speaker left on the node until this speaker has
+// keepVIPsOfPreviousSpeakerAlive keeps the VIPs that the previous speaker left on the node until this speaker has
 // joined the election. Joining needs the API server and can take long, so the method keeps extending the address
 // lifetimes. If another host answers ARP or NDP for a VIP, the method lets that VIP expire after restartLifetimeMargin.
-func (s *Speaker) keepAdoptedVIPsUntilElectionJoined(ctx context.Context, adopted []model.Binding) {
+func (s *Speaker) keepVIPsOfPreviousSpeakerAlive(ctx context.Context, inherited []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {
 		user, found := users[b.Addr]
 		return found && !user.Probing && !user.Unconfirmed
 	}
-	for pause := typicalJoinTime; len(adopted) > 0; pause = inheritedARPProbeInterval {
+	for pause := typicalJoinTime; len(inherited) > 0; pause = inheritedVIPProbeInterval {
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
@@ -58,16 +58,16 @@ func (s *Speaker) keepAdoptedVIPsUntilElectionJoined(ctx context.Context, adopte
 		if ctx.Err() != nil || s.vipElector.Status().Joined {
 			return
 		}
-		err := s.kernelDatapath.ExtendLifetimes(adopted, election.DefaultTiming().RestartGrace)
+		err := s.kernelDatapath.ExtendLifetimes(inherited, election.DefaultTiming().RestartGrace)
 		// Ignore the error, because a probe that could not be sent is no reason to give up a VIP.
-		users, _ = s.config.Kernel.Announcer.Probe(ctx, adopted)
-		taken := slices.DeleteFunc(slices.Clone(adopted), func(b model.Binding) bool { return !isTaken(b) })
-		adopted = slices.DeleteFunc(adopted, isTaken)
+		users, _ = s.config.Kernel.Announcer.Probe(ctx, inherited)
+		taken := slices.DeleteFunc(slices.Clone(inherited), func(b model.Binding) bool { return !isTaken(b) })
+		inherited = slices.DeleteFunc(inherited, isTaken)
 		if err := errors.Join(err, s.kernelDatapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot extend the lifetime of the VIP addresses that the previous speaker left on this node, "+
 				"so they may expire")
 		}
-		s.config.Inherit(election.InheritedVIPs{VIPs: model.Map(adopted, vipNameOf), NoOtherHostAnswers: true})
+		s.config.Inherit(election.InheritedVIPs{VIPs: model.Map(inherited, vipNameOf), NoOtherHostAnswers: true})
 	}
 }
 

@@ -26,9 +26,9 @@ func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (
 	}
 	if status.Inactive &&
 		(len(s.heartbeat.nodeInfoFromLastReconcile.TunnelEndpoints) > 0 || slices.ContainsFunc(s.clusterCache.VIPs(), needsNodes)) {
-		s.nodes.allNodesLastNeededAt = time.Now()
+		s.nodes.lastNeededOtherNodesAt = time.Now()
 	}
-	if status.Inactive && time.Since(s.nodes.allNodesLastNeededAt) >= nodeWatchIdleTimeout {
+	if status.Inactive && time.Since(s.nodes.lastNeededOtherNodesAt) >= nodeWatchIdleTimeout {
 		s.clusterCache.WatchNodes(ctx, s.config.Node)
 		return true
 	}

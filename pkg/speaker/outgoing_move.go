@@ -28,7 +28,7 @@ type vipMoveToOtherNode struct {
 	// These fields are true once the methods Diverted and Moved of tickle.Tickler have been called for this move. They
 	// ensure that each method is called only once. The Tickler prompts the idle TCP clients of a moved VIP to
 	// reconnect.
-	trafficDivertedNotified, vipMovedNotified bool
+	reportedTrafficDiverted, reportedVIPMoved bool
 }
 
 func (d vipMoveToOtherNode) inProgress() bool { return !d.startedAt.IsZero() }
@@ -52,14 +52,14 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 	return vipMoveToOtherNode{}
 }
 
-// expectedTimeOfRemovalFromNode returns when this node expects to remove a VIP that is moving to another node. It
+// expectedVIPRemovalTime returns when this node expects to remove a VIP that is moving to another node. It
 // returns the zero time while it is too early to make clients reconnect. `newHolderARPAt` is when the gratuitous ARP of
 // the other node arrived, or zero.
 //
 // In Layer 2 mode the estimate assumes a planned handover, which takes handoverDuration. If this node gives the VIP up
 // because another node has it too, the removal comes slightly sooner: after election.Timing.HandOverMin and one ARP or
 // NDP probe.
-func (r *vipStateRow) expectedTimeOfRemovalFromNode(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
+func (r *vipStateRow) expectedVIPRemovalTime(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
 	d := r.moveToOtherNode
 	switch {
 	// With BGP, clients may be prompted to reconnect as soon as this node has withdrawn its route. A cordoned node may
@@ -76,7 +76,7 @@ func (r *vipStateRow) expectedTimeOfRemovalFromNode(now, newHolderARPAt time.Tim
 	return time.Time{}
 }
 
-// delayUntilNextCheck returns the time after which the result of expectedTimeOfRemovalFromNode may change without any
+// delayUntilNextCheck returns the time after which the result of expectedVIPRemovalTime may change without any
 // event, or 0.
 func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
 	switch waited := now.Sub(d.startedAt); {

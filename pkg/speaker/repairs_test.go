@@ -142,7 +142,7 @@ func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
 		keeper := newKernelStateMaintainer(path, &kernelDriftReporter{}, func() {})
 		go keeper.pollForKernelDrift(t.Context())
 		checksInASecond := func(state model.NodeState) int32 {
-			keeper.recordIfNodeReceivesClientTraffic(apply(t, path, state))
+			keeper.recordWhetherNodeReceivesClientTraffic(apply(t, path, state))
 			synctest.Wait()
 			table.checks.Store(0)
 			time.Sleep(time.Second)

@@ -23,7 +23,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	states.SeparateMarks(s.backendDrainTracker.Planned())
 	for i, r := range rows {
 		down := s.backendHealthMonitor.FailingOwnPods(r.vipPlan)
-		for _, port := range portsWithIPVSServicesOf(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.mayBeLeavingThisNode) {
+		for _, port := range ipvsPortsOfVIP(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.mayBeLeavingThisNode) {
 			port.Routed = r.kernelAcceptsBGPTraffic
 			port.Down = down
 			ports = append(ports, port)
@@ -32,9 +32,9 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	return ports
 }
 
-// portsWithIPVSServicesOf returns the ports of a VIP, each with its IPVS virtual services. It leaves out the ports that
+// ipvsPortsOfVIP returns the ports of a VIP, each with its IPVS virtual services. It leaves out the ports that
 // have none.
-func portsWithIPVSServicesOf(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, announcedByThisNode bool) (ports []traffic.Port) {
+func ipvsPortsOfVIP(vip *v1alpha1.VIP, vipPlan *plan.VIPPlan, state *model.VIP, announcedByThisNode bool) (ports []traffic.Port) {
 	for _, frontend := range vip.Spec.Frontends {
 		key := frontendKey(state.Addr, &frontend)
 		first, found := slices.BinarySearchFunc(state.VirtualServices, key, model.VirtualService.Compare)

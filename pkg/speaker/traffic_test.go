@@ -14,7 +14,7 @@ func TestEachPortHasItsOwnIPVSServices(t *testing.T) {
 	state := model.Serving(model.VirtualService{Frontend: http}, model.VirtualService{Frontend: http.Decap()},
 		model.VirtualService{Frontend: http.Outside(), Backends: []model.Backend{{Forwarding: model.Tunnel}}},
 		model.VirtualService{Frontend: mail, Backends: []model.Backend{{Forwarding: model.Direct}}})[0]
-	ports := portsWithIPVSServicesOf(&v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{
+	ports := ipvsPortsOfVIP(&v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Frontends: []v1alpha1.Frontend{
 		{Port: 80, Protocol: "TCP", Service: v1alpha1.ServiceReference{Name: "web"}},
 		{Port: 80, Protocol: "UDP"}, // not in the plan
 		{Port: 587, Protocol: "TCP", Service: v1alpha1.ServiceReference{Name: "mail"}},
