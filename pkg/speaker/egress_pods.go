@@ -7,12 +7,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath"
 )
 
-// podIPReuseDetector tracks the local egress pods, which are pods whose outgoing traffic gets a VIP as source address. It
-// detects pod addresses that may now belong to another pod. That can happen when a pod loses its sandbox, as in a
-// reboot: the EndpointSlice keeps the address, but the network plugin may reassign it.
+// podIPReuseDetector detects pod IPs that may now belong to another pod. It checks only the local pods whose outgoing
+// traffic gets a VIP as its source address. An IP can be reused when a pod loses its sandbox, as in a reboot: the
+// EndpointSlice keeps the IP, but the network plugin may reassign it.
 //
-// The tracker trusts an address when it first appears, and when its pod becomes ready. It stops trusting the address
-// when the address moves to another interface.
+// The detector assumes that a pod owns its IP when the IP first appears, and when the pod becomes ready. It drops that
+// assumption when the IP moves to another interface.
 type podIPReuseDetector struct {
 	// ownershipByPodIP is nil before the first update.
 	ownershipByPodIP map[netip.Addr]podAddressOwnership

@@ -41,9 +41,11 @@ func (s *Speaker) inheritVIPsFromPreviousSpeaker(ctx context.Context) []model.Bi
 	return bound
 }
 
-// keepVIPsOfPreviousSpeakerAlive keeps the VIPs that the previous speaker left on the node until this speaker has
-// joined the election. Joining needs the API server and can take long, so the method keeps extending the address
-// lifetimes. If another host answers ARP or NDP for a VIP, the method lets that VIP expire after restartLifetimeMargin.
+// keepVIPsOfPreviousSpeakerAlive keeps the VIPs that the previous speaker left on the node from expiring, until this
+// speaker has joined the election. It extends their address lifetimes repeatedly, because joining needs the API server
+// and can take long.
+//
+// The exception is a VIP for which another host answers ARP or NDP. That VIP expires after restartLifetimeMargin.
 func (s *Speaker) keepVIPsOfPreviousSpeakerAlive(ctx context.Context, inherited []model.Binding) {
 	var users map[netip.Addr]model.AddressClaim
 	isTaken := func(b model.Binding) bool {

@@ -68,9 +68,13 @@ func (s *Speaker) refreshLocalNetworkIfStale() (err error) {
 }
 
 // interfacesThatHaveOrLostCarrier returns the interfaces that have a carrier, and the interfaces in `previous` that
-// have lost it. An interface that lost its carrier is included so that its VIPs, backends and routes stay configured.
-// Moving them might not help, because all nodes lose their carrier at once when a switch restarts. Such an interface
-// keeps its last known subnets, because some network managers remove the addresses while there is no carrier.
+// have lost it.
+//
+// An interface that lost its carrier is included so that its VIPs, backends and routes stay configured. Moving the VIPs
+// to another node might not help, because all nodes lose their carrier at once when a switch restarts.
+//
+// Such an interface keeps its last known subnets, because some network managers remove the addresses while there is no
+// carrier.
 func interfacesThatHaveOrLostCarrier(current []netif.Interface, previous []model.Interface) []model.Interface {
 	links := []model.Interface{}
 	for _, item := range current {

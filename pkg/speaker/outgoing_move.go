@@ -52,9 +52,11 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 	return vipMoveToOtherNode{}
 }
 
-// expectedVIPRemovalTime returns when this node expects to remove a VIP that is moving to another node. It
-// returns the zero time while it is too early to make clients reconnect. `newHolderARPAt` is when the gratuitous ARP of
-// the other node arrived, or zero.
+// expectedVIPRemovalTime returns when this node expects to remove this VIP, which is moving to another node.
+// `newHolderARPAt` is when the gratuitous ARP of the other node arrived, or zero.
+//
+// The caller uses the result to prompt the VIP's idle TCP clients to reconnect. The result is the zero time while it is
+// too early for that.
 //
 // In Layer 2 mode the estimate assumes a planned handover, which takes handoverDuration. If this node gives the VIP up
 // because another node has it too, the removal comes slightly sooner: after election.Timing.HandOverMin and one ARP or

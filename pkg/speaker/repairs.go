@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// repairEventInterval limits the events which report that the speaker has undone another program's change to the
-	// kernel. It is the minimum time between two such events for the same kernel layer, such as IPVS. The other program
-	// usually keeps making its change, so an event for each occurrence would flood the API server.
+	// repairEventInterval limits how often the speaker reports that it has undone another program's change to the
+	// kernel. It is the minimum time between two events about the same kind of kernel state, such as IPVS. The limit is
+	// needed because the other program usually repeats its change, and an event for each repetition would flood the API
+	// server.
 	repairEventInterval = time.Minute
 )
 
-// repairReasons has the event reason for each layer of the kernel state, such as IPVS or nftables. The event is emitted
-// when the speaker has undone another program's change to that layer.
+// repairReasons maps each kind of kernel state, such as IPVS or nftables, to an event reason. The speaker emits that
+// event when it has undone another program's change to that state.
 var repairReasons = map[datapath.Layer]*reason.Reason{
 	datapath.LayerSysctls: reason.RepairedSysctls, datapath.LayerNFTables: reason.RepairedNFTables,
 	datapath.LayerIPVS: reason.RepairedIPVS, datapath.LayerAddresses: reason.RepairedAddresses,
@@ -87,8 +88,9 @@ func (r *kernelDriftReporter) clearKubeProxyInterferenceIfOld() {
 	}
 }
 
-// rateLimitAllowsEvent reports whether repairEventInterval has passed since the last event about a kernel layer. If so,
-// it records the current time as the time of the last event.
+// rateLimitAllowsEvent reports whether an event may be emitted about the given kind of kernel state, such as IPVS or
+// nftables. That is allowed once per repairEventInterval for each kind. If the result is true, the method records the
+// current time as the time of the last event.
 func (r *kernelDriftReporter) rateLimitAllowsEvent(layer datapath.Layer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,9 +14,10 @@ import (
 )
 
 // Standalone gives access to a fairlead-lb (the load balancer that runs without Kubernetes) that may run on the
-// speaker's node. If the cluster and fairlead-lb have the same VIP, the speaker does not serve that VIP, even while
-// another fairlead-lb host holds it. fairlead-lb has priority because one of its VIPs may be the address of the control
-// plane.
+// speaker's node.
+//
+// If the cluster and fairlead-lb have the same VIP, fairlead-lb has priority, because one of its VIPs may be the
+// address of the control plane. The speaker does not serve such a VIP, even while another fairlead-lb host holds it.
 type Standalone interface {
 	// VIPs returns the sorted VIPs of the standalone load balancer.
 	VIPs(context.Context) ([]netip.Addr, error)

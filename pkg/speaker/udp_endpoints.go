@@ -14,9 +14,11 @@ import (
 )
 
 // udpEndpointTracker detects when a UDP port of a VIP loses an endpoint, so that the conntrack entries that lead to
-// that endpoint can be deleted. kube-proxy created such entries before Fairlead served the address, and no longer
-// deletes them when the pod goes away. An entry never expires while its client keeps sending. Any node may have such
-// entries, even a node that does not serve the port.
+// that endpoint can be deleted.
+//
+// The entries come from kube-proxy, which created them before Fairlead served the address. They would otherwise stay,
+// because kube-proxy no longer deletes them, and an entry never expires while its client keeps sending. Any node may
+// have such entries, even a node that does not serve the port.
 type udpEndpointTracker struct {
 	endpointsByPortRange map[model.PortRange]udpPortEndpoints
 }
