@@ -34,10 +34,11 @@ func (c *Controller) allocateMissingAddresses(
 	return vips, failures, nil
 }
 
-// createVIPOrAddRequester creates the VIP object of an address, which is the step that allocates the address. If the
-// object is already in the cache, the method does not create it. It adds the requester (a Service, ConfigMap or address
-// reservation) to the cached object. If the object exists but is not cached yet, the creation fails, and the reconcile
-// is retried after the allocator has learned of the object.
+// createVIPOrAddRequester allocates an address to a requester (a Service, ConfigMap or address reservation). It creates
+// the address's VIP object, or adds the requester to that object if it is already in the cache.
+//
+// If the object exists but is not cached yet, the creation fails. The reconcile is then retried after the allocator has
+// learned of the object.
 func (c *Controller) createVIPOrAddRequester(
 	ctx context.Context, contribution vipContribution, allocation ipam.Allocation,
 ) (*v1alpha1.VIP, error) {

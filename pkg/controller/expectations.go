@@ -12,10 +12,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// maxCacheLag is how long the reconcile of an object waits for the watch events of the controller's last writes for
-// that object. If it is too short, a slow watch causes duplicate allocations that must be undone. If it is too long, a
-// lost event blocks the object. Reconciling after this time is safe, because the API server rejects writes that are
-// based on an old version.
+// maxCacheLag is the longest time that a reconcile waits for the informer caches to show the writes of the same
+// object's previous reconcile. Continuing after this time is safe, because the API server rejects writes that are based
+// on an old version.
+//
+// If the time is too short, a slow watch causes duplicate allocations that must be undone. If it is too long, a lost
+// watch event blocks the object.
 const maxCacheLag = time.Minute
 
 // These are the resources whose writes unobservedWriteTracker tracks.
@@ -105,9 +107,11 @@ func (w *unobservedWriteTracker) recordObservedResourceVersion(resource, version
 	w.rewindVersionAfterEtcdRestore(resource)
 }
 
-// rewindVersionAfterEtcdRestore lowers the observed resourceVersion to that of the informer's store, if the
-// store's is older. That happens only when etcd was restored from a backup. New writes then get low resourceVersions,
-// and would wrongly count as already observed. The caller must hold w.mu.
+// rewindVersionAfterEtcdRestore lowers the highest observed resourceVersion of a resource to the version of the
+// informer's store, if the store is behind. The caller must hold w.mu.
+//
+// The store is behind only after etcd was restored from a backup. New writes then get low resourceVersions, so they
+// would otherwise count as observed before their watch events arrive.
 func (w *unobservedWriteTracker) rewindVersionAfterEtcdRestore(resource string) {
 	store, known := w.informerStoreByResource[resource]
 	if !known {

@@ -24,9 +24,12 @@ func externalIPs(svc *corev1.Service) (addrs []netip.Addr) {
 	return addrs
 }
 
-// externalIPWarnings returns a warning if spec.externalIPs of a Service contains an address of a pool, because Fairlead
-// does not announce that field. The warning explains how to request the address instead. There is no warning if the
-// Service already has the VIP of the address, or if a ConfigMap opens all ports of the address for kube-proxy.
+// externalIPWarnings returns a warning if a Service's spec.externalIPs contains an address of a pool, because Fairlead
+// does not announce the addresses in that field. The warning explains how to request the address instead.
+//
+// There is no warning in these cases:
+//   - The Service already has the VIP of the address.
+//   - A ConfigMap opens all ports of the address for kube-proxy.
 func (c *Controller) externalIPWarnings(svc *corev1.Service, currentVIPs []*v1alpha1.VIP) []string {
 	for _, addr := range externalIPs(svc) {
 		pool := c.allocator.PoolFor(svc.Namespace, addr)

@@ -64,9 +64,10 @@ func namesOfBGPFieldsInUse(spec *v1alpha1.VIPPoolSpec) string {
 }
 
 // whyAggregateRouteIsUnused explains why some addresses of a pool are announced as host routes although the pool sets
-// spec.aggregate. It returns "" if there are no such addresses. It checks only the first and last address of each
-// range, and the first address of each node subnet. That is enough: if any address of the pool is affected, at least
-// one of the checked addresses is affected too.
+// spec.aggregate. It returns "" if there are no such addresses.
+//
+// An aggregate route is unused if it extends beyond the pool or overlaps a node subnet. It is therefore enough to check
+// the first and last address of each range, and the first address of each node subnet.
 func whyAggregateRouteIsUnused(spec *v1alpha1.VIPPoolSpec, subnetsOfNodes []netip.Prefix) string {
 	if spec.Aggregate == nil {
 		return ""

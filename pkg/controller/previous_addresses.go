@@ -101,9 +101,10 @@ func describeAddressChanges(svc *corev1.Service, ingressEntries []corev1.LoadBal
 }
 
 // isControllerRemovingAddress reports whether the controller is about to remove an address from a Service's status, and
-// no other program has edited that status. The annotation AnnotationAllocated keeps the removed address, so the new
-// status differs from the annotation. Without this check, the controller would mistake that difference for an overwrite
-// by another program.
+// no other program has edited that status.
+//
+// This check keeps the controller from mistaking its own removal for an overwrite by another program. The two look
+// alike, because the annotation AnnotationAllocated keeps the removed address, and so differs from the new status.
 func isControllerRemovingAddress(svc *corev1.Service, ingressEntries []corev1.LoadBalancerIngress) bool {
 	published := addressesInStatus(svc)
 	return len(ingressEntries) < len(published) && slices.Equal(published, addressesInAllocatedAnnotation(svc))

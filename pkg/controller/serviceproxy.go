@@ -39,10 +39,12 @@ func whyServiceProxyModeIsDenied(pool *v1alpha1.VIPPool, previousFrontends []v1a
 		"Ask the pool's administrator to set spec.allowServiceProxy", annotation, pool.Name)
 }
 
-// applyServiceProxyForwarding adjusts the frontends of a Service or ConfigMap that have the forwarding mode
-// ServiceProxy (forwarding by kube-proxy). It changes `frontends` in place. Where that mode cannot work, a frontend
-// gets the mode Masquerade (forwarding by IPVS with NAT). portConflict is true if another Service uses one of the
-// requested ports. The result has a warning for each setting that has no effect.
+// applyServiceProxyForwarding adjusts the frontends that have the forwarding mode ServiceProxy (forwarding by
+// kube-proxy). It changes `frontends` in place, and returns a warning for each setting that has no effect.
+//
+// Where that mode cannot work, a frontend gets the mode Masquerade (forwarding by IPVS with NAT) instead.
+//
+// `portConflict` is true if another Service uses one of the requested ports.
 func applyServiceProxyForwarding(
 	contribution vipContribution, frontends []v1alpha1.Frontend, portConflict bool,
 ) (warnings []string) {
@@ -102,10 +104,11 @@ func dropIPVSSettings(f *v1alpha1.Frontend) (droppedNames []string) {
 	return droppedNames
 }
 
-// ipModeForServiceAddress returns the ipMode for a Service's address (KEP-1860). The result is VIP if the Service
-// leaves traffic to kube-proxy, because that mode lets kube-proxy intercept traffic to the address. The result is Proxy
-// for other Services. It is also Proxy if another host has the address or another Service has one of the ports, because
-// their traffic must not be intercepted.
+// ipModeForServiceAddress returns the ipMode for a Service's address (KEP-1860): VIP if the Service leaves traffic to
+// kube-proxy, and Proxy otherwise. With ipMode VIP, kube-proxy intercepts the traffic to the address.
+//
+// The result is always Proxy if another host has the address, or if another Service has one of the ports. The reason is
+// that kube-proxy must not intercept the traffic of that host or Service.
 func ipModeForServiceAddress(svc *corev1.Service, vip *v1alpha1.VIP) corev1.LoadBalancerIPMode {
 	held := meta.FindStatusCondition(vip.Status.Conditions, v1alpha1.VIPHeld)
 	if held != nil && (held.Reason == v1alpha1.VIPReasonConflict || held.Reason == v1alpha1.VIPReasonNodeAddress) {

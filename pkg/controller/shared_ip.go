@@ -33,8 +33,10 @@ func oneFrontendPerRequestingService(vip *v1alpha1.VIP) map[ipam.Requester]v1alp
 
 // updateAddressSharingAnnotations records two facts in a VIP's annotations: the order in which Services started to
 // share the address, and which Services got the address through a ConfigMap. The caller must call it before adding the
-// Service's frontends. A Service whose status already shows the address is not recorded as new, because it had the
-// address before: either its VIP object was lost, or another load balancer allocated the address.
+// Service's frontends.
+//
+// A Service whose status already shows the address is not added to the annotations, because it had the address before.
+// That happens if its VIP object was lost, or if another load balancer allocated the address.
 func updateAddressSharingAnnotations(vip *v1alpha1.VIP, contribution vipContribution) {
 	present := map[string]bool{}
 	for r := range oneFrontendPerRequestingService(vip) {

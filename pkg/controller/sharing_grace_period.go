@@ -13,15 +13,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// sharingGracePeriod is how long a Service stays on an address that it may no longer share. kubectl and Helm update one
-// Service at a time, so two Services that get the same change are briefly incompatible. If the period is too short,
-// such an update changes an address. If it is too long, a deliberate separation is slow. The period starts again when
-// the leader changes.
+// sharingGracePeriod is how long a Service stays on an address that it may no longer share. The period starts again
+// when the leader changes.
+//
+// The period is needed because kubectl and Helm update one Service at a time, so two Services that get the same change
+// are briefly incompatible. If the period is too short, such an update changes an address. If it is too long, a
+// deliberate separation is slow.
 const sharingGracePeriod = 30 * time.Second
 
-// whyMustLeaveSharedVIP explains why a Service can no longer share an address that is already in its status. The
-// Service then gets a grace period before it moves. The result is "" if the Service can still share. It is also "" if
-// the Service requests a specific address or another pool, because no grace period applies then.
+// whyMustLeaveSharedVIP explains why a Service can no longer share an address that is already in its status. Such a
+// Service gets a grace period before it moves to another address.
+//
+// The result is "" in these cases:
+//   - The Service can still share the address.
+//   - The Service requests a specific address or another pool, so no grace period applies.
 func (c *Controller) whyMustLeaveSharedVIP(
 	vip *v1alpha1.VIP, r *ipam.Request, requested ipam.AddressRequest, statusAddrs []netip.Addr,
 ) string {

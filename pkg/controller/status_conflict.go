@@ -32,14 +32,14 @@ const (
 	// overwritesBeforeWarning is the number of overwrites after which the Service's condition names the other program.
 	// A single overwrite may just be a manual edit.
 	overwritesBeforeWarning = 2
-	// forgetOverwritesAfter is how long the other program must leave the status alone before a conflict counts as
-	// over. If it is too short, the backoff starts from the minimum again whenever a slow program overwrites the
-	// status. If it is too long, the warning stays long after the program has stopped.
+	// forgetOverwritesAfter is how long the other program must leave the status alone before the controller assumes
+	// that it has stopped. If the time is too short, the backoff starts from the minimum again whenever a slow program
+	// overwrites the status. If it is too long, the warning stays long after the program has stopped.
 	forgetOverwritesAfter = time.Minute
 )
 
-// overwritesByOtherProgram records that another program keeps overwriting the status of a Service, or keeps removing its
-// annotation AnnotationAllocated.
+// overwritesByOtherProgram records that another program keeps overwriting the status of a Service, or keeps removing
+// its annotation AnnotationAllocated.
 type overwritesByOtherProgram struct {
 	firstOverwriteAt time.Time
 	overwriteCount   int
@@ -51,8 +51,9 @@ type overwritesByOtherProgram struct {
 	conditionWarning string
 }
 
-// serviceOverwriteTracker holds the overwritesByOtherProgram of each Service for all workers. Only one worker at a time uses
-// the entry of a Service.
+// serviceOverwriteTracker remembers, for each Service, how often another program (such as a second load balancer) has
+// overwritten what the controller wrote. All workers share the tracker, but only one worker at a time uses the entry of
+// a Service.
 type serviceOverwriteTracker struct {
 	mu                  sync.Mutex
 	overwritesByService map[types.NamespacedName]*overwritesByOtherProgram
@@ -93,8 +94,8 @@ func (s *serviceOverwriteTracker) isControllerChangingIngress(
 	return key != ingressFingerprint(ingressEntries)
 }
 
-// getOrCreateOverwriteRecord returns the overwritesByOtherProgram of a Service, and creates one with zero overwrites if there is
-// none.
+// getOrCreateOverwriteRecord returns the record of how often another program has overwritten the given Service. It
+// creates an empty record if there is none.
 func (s *serviceOverwriteTracker) getOrCreateOverwriteRecord(service types.NamespacedName) *overwritesByOtherProgram {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,8 +150,9 @@ func (c *Controller) backOffIfAllocatedAnnotationRemoved(
 			mustWait = true
 		}
 		if conflict.overwriteCount > overwritesBeforeWarning {
-			// The check above uses ">" so that this warning needs one more overwrite than the warning about the status.
-			// The reason is that the retry of a failed write of the annotation also counts as an overwrite.
+			// The check above uses ">", so this warning appears one overwrite later than the warning about an
+			// overwritten status. The reason is that the count can be too high: the controller's own retry of a failed
+			// annotation write also counts as an overwrite.
 			conflict.conditionWarning = "another program keeps removing annotation " + viprequest.AnnotationAllocated +
 				", so the Service may get another address after a restore from backup. Configure that program to ignore the annotation"
 		}
@@ -194,9 +196,9 @@ func (s *overwritesByOtherProgram) recordOverwriteAndGetBackoff(now time.Time, m
 	return 0
 }
 
-// forgetOverwritesIfStopped ends a conflict with another program once that program has stopped overwriting the
-// Service for forgetOverwritesAfter. Until then, it returns the conflict's warning. The caller must ensure that the
-// Service is not overwritten at the moment.
+// forgetOverwritesIfStopped deletes the record that another program overwrites a Service, once the last overwrite was
+// undone at least forgetOverwritesAfter ago. Until then, it returns the warning about that program. The caller must
+// ensure that the Service is not overwritten at the moment.
 func (c *Controller) forgetOverwritesIfStopped(
 	conflicts *serviceOverwriteTracker, key types.NamespacedName,
 ) (warning string) {
