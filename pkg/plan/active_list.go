@@ -100,7 +100,7 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 	}
 	key := c.eligibilityCache.encodeVIPSettings(vip, addr)
 	if c.nodeGroupsByVIPSettings[key] == nil {
-		c.nodeGroupsByVIPSettings[key] = c.chooseNodesForVIPsLike(vip)
+		c.nodeGroupsByVIPSettings[key] = c.chooseNodesForVIPSettings(vip)
 	}
 	g := c.nodeGroupsByVIPSettings[key]
 	if to := vip.Annotations[v1alpha1.AnnotationMoveTo]; g.nodesByName[to] != nil {
@@ -120,7 +120,7 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 		c.markNodesChosen(c.chooseBestNodes(able, g.weightsByNode, MinActiveListSize))
 	}
 	if HasEgress(vip) {
-		for _, withPods := range egressNodeSetsBestFirst(egressPods(vip, &c.nodeIndex, c.Slices)) {
+		for _, withPods := range groupNodesByPodReadiness(podsWithVIPAsSourceIP(vip, &c.nodeIndex, c.Slices)) {
 			onlyPods := maps.Clone(able)
 			maps.DeleteFunc(onlyPods, func(node string, _ *NodeInfo) bool { return !withPods[node] })
 			c.markNodesChosen(c.chooseBestNodes(onlyPods, g.weightsByNode, MinActiveListSize))
@@ -138,9 +138,9 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 	}
 }
 
-// chooseNodesForVIPsLike chooses the nodes that take part in the election for `vip` and for all VIPs with the same
+// chooseNodesForVIPSettings chooses the nodes that take part in the election for `vip` and for all VIPs with the same
 // settings. It returns all nodes that are eligible for these VIPs, chosen or not.
-func (c *activeSpeakerSelector) chooseNodesForVIPsLike(vip *v1alpha1.VIP) *eligibleNodeGroup {
+func (c *activeSpeakerSelector) chooseNodesForVIPSettings(vip *v1alpha1.VIP) *eligibleNodeGroup {
 	g, routing := &eligibleNodeGroup{nodesByName: map[string]*NodeInfo{}, weightsByNode: map[string]int{}}, map[string]*NodeInfo{}
 	for name, node := range c.byName {
 		fit := *node

@@ -195,7 +195,7 @@ func RoutersFor(
 		case session.Problem != "":
 		case session.Takes(vip.Is4()):
 			reasons = append(reasons, reason.RoutesPending.For())
-		case isHalfOfDualStackSessionPair(session, wanted):
+		case hasSessionForOtherIPFamily(session, wanted):
 		case vip.Is4() && session.NoExtendedHop:
 			reasons = append(reasons, reason.NoExtendedNextHop.For(session.Router))
 		case session.NoHop:
@@ -207,13 +207,13 @@ func RoutersFor(
 	return routers, reason.Join(slices.Compact(reasons), ". ", maxItemsInMessage)
 }
 
-// isHalfOfDualStackSessionPair reports whether a session is one half of a normal dual-stack setup. In that setup a
+// hasSessionForOtherIPFamily reports whether a session is one half of a normal dual-stack setup. In that setup a
 // router has one session for IPv4 routes and one for IPv6 routes. It is then not a problem that each session carries
 // only one IP family.
 //
 // A node cannot tell which two addresses belong to the same router, so this function compares the number of sessions in
 // each family.
-func isHalfOfDualStackSessionPair(session model.BGPSession, sessionsOfNode []model.BGPSession) bool {
+func hasSessionForOtherIPFamily(session model.BGPSession, sessionsOfNode []model.BGPSession) bool {
 	is4 := session.Router.Is4()
 	takesOnlyOwn := func(s model.BGPSession) bool { return s.Takes(is4) && !s.Takes(!is4) }
 	unpaired := 0
@@ -231,7 +231,7 @@ func isHalfOfDualStackSessionPair(session model.BGPSession, sessionsOfNode []mod
 // wantedRouteCount returns how many routes a session should carry. If another session of the node carries the other IP
 // family, the routes of that family are not counted.
 func wantedRouteCount(session model.BGPSession, sessionsOfNode []model.BGPSession) int {
-	if !session.Pending && isHalfOfDualStackSessionPair(session, sessionsOfNode) {
+	if !session.Pending && hasSessionForOtherIPFamily(session, sessionsOfNode) {
 		return session.Sent
 	}
 	return session.Wanted

@@ -91,7 +91,7 @@ type Candidacy struct {
 	// gateway.
 	NoGateway reason.Finding
 
-	egressPods []egressPod
+	podsWithVIPAsSourceIP []podWithVIPAsSourceIP
 }
 
 // HasNodes reports whether any node may hold the VIP. For a VIP that uses only BGP, it reports whether any node
@@ -144,7 +144,7 @@ func computeEligibleNodes(
 	// or cannot reach the VIP's gateway, unless all nodes have the same problem.
 	all := withGateway(nodes)
 	index := indexNodes(nodes)
-	return restrictToEgressNodes(vip, nodes, egressPods(vip, &index, slicesOf), func(some []NodeInfo) Candidacy {
+	return restrictToEgressNodes(vip, nodes, podsWithVIPAsSourceIP(vip, &index, slicesOf), func(some []NodeInfo) Candidacy {
 		out := withGateway(some)
 		if out.NoRelay.Found() != all.NoRelay.Found() || out.NoGateway.Found() != all.NoGateway.Found() {
 			return Candidacy{}

@@ -87,9 +87,9 @@ type nodeSubnets struct {
 	prefixes map[netip.Prefix]bool
 	// prefixLengths are the distinct lengths of the prefixes, in ascending order.
 	prefixLengths []int
-	// describeSubnetsInFamilyOf returns text for an error message. The text lists the subnets that have the same IP
+	// describeSubnetsOfSameFamily returns text for an error message. The text lists the subnets that have the same IP
 	// family as the given address.
-	describeSubnetsInFamilyOf func(netip.Addr) string
+	describeSubnetsOfSameFamily func(netip.Addr) string
 	// anyNodeHasBGPSession is true if some node has an established BGP session. It selects the error message for a
 	// Layer 2 VIP that is outside all subnets: in a cluster with BGP, the user probably meant to announce that VIP by
 	// BGP.
@@ -112,7 +112,7 @@ func nodeSubnetsOf(nodes []NodeInfo) nodeSubnets {
 	slices.Sort(n.prefixLengths)
 	ipv4 := sync.OnceValue(func() string { return describeSubnets(nodes, iprange.IPv4) })
 	ipv6 := sync.OnceValue(func() string { return describeSubnets(nodes, iprange.IPv6) })
-	n.describeSubnetsInFamilyOf = func(addr netip.Addr) string {
+	n.describeSubnetsOfSameFamily = func(addr netip.Addr) string {
 		if addr.Is4() {
 			return ipv4()
 		}

@@ -28,7 +28,7 @@ func (e EgressSources) Add(vip netip.Addr, candidacy *Candidacy) (overlap Egress
 	if candidacy == nil {
 		return overlap
 	}
-	for _, pod := range candidacy.egressPods {
+	for _, pod := range candidacy.podsWithVIPAsSourceIP {
 		switch source, known := e[pod.addr]; {
 		case pod.terminating, pod.hostNetwork:
 		case !known:
