@@ -2,10 +2,12 @@ package election
 
 import "time"
 
-// gossipDetectionTime is the longest time that speakers of Fairlead's first release need to notice that a speaker has
-// exited. Their gossip protocol detects an exit after several probes of 500 ms each, plus a suspicion timeout that
-// grows with the cluster. An upgraded speaker waits for this time before it joins the election. If the time is too
-// short, the old speakers declare the upgraded speaker dead. If it is too long, the upgraded speaker joins late.
+// gossipDetectionTime is how long an upgraded speaker waits before it joins the election, so that the speakers of
+// Fairlead's first release notice that its previous process has exited. Their gossip protocol detects an exit after
+// several probes of 500 ms each, plus a suspicion timeout that grows with the cluster.
+//
+// If the time is too short, the old speakers declare the upgraded speaker dead. If it is too long, the upgraded speaker
+// joins late.
 const gossipDetectionTime = 8 * time.Second
 
 // earliestElectionJoinTime returns when a starting speaker may join the election by writing its heartbeat Lease. The
