@@ -14,12 +14,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// MinActiveListSize is the minimum number of speakers that take part in the election of VIP holders. It applies even if
-// fewer nodes may hold a VIP. With two peers, a speaker can tell whether one peer has died (the other still answers) or
-// its own node is disconnected (neither answers).
+// MinActiveListSize is the minimum number of speakers that take part in the election of VIP holders, even if fewer
+// nodes may hold a VIP. It is 3 because a speaker needs two peers to tell a dead peer (the other one still answers)
+// from a failure of its own network (neither answers).
 //
-// The same number is used for two other goals, where possible. The speakers in the election should be in this many
-// zones. This many of them should run pods of each Service with externalTrafficPolicy Local.
+// Where possible, the speakers in the election also cover this many:
+//   - zones;
+//   - nodes with pods of each Service that has externalTrafficPolicy Local.
 const MinActiveListSize = 3
 
 // ActiveListInput is the input for choosing the active list. The active list names the nodes whose speakers take part
@@ -47,9 +48,9 @@ type activeSpeakerSelector struct {
 	chosenNodes             map[string]bool
 }
 
-// eligibleNodeGroup is the set of nodes that may serve a VIP according to the VIP's settings. VIPs with the same
-// settings share one group. So a group does not depend on where the pods of one VIP run, or on which nodes failed to
-// program that VIP.
+// eligibleNodeGroup is the set of nodes that a VIP's settings allow to serve the VIP. All VIPs with the same settings
+// share one group. The group therefore ignores what differs between these VIPs: where their pods run, and which nodes
+// failed to program them.
 type eligibleNodeGroup struct {
 	nodesByName   map[string]*NodeInfo
 	weightsByNode map[string]int
@@ -126,9 +127,10 @@ func (c *activeSpeakerSelector) chooseNodesForVIP(vip *v1alpha1.VIP) {
 			c.markNodesChosen(c.chooseBestNodes(onlyPods, g.weightsByNode, MinActiveListSize))
 		}
 	}
-	// Nodes that failed to program the VIP are not replaced. Outside the election they would stop trying, report no
-	// failure, and so look eligible again. If too few of the chosen nodes could program the VIP, double the number of
-	// chosen nodes.
+	// If too few of the chosen nodes could program the VIP, choose twice as many nodes.
+	//
+	// The nodes that failed stay in the election. The reason is that outside it they would stop trying, report no
+	// failure, and so look eligible again.
 	if c.eligibilityCache.vipsFailedOnAnyNode[vip.Name] {
 		first := c.chooseBestNodes(able, g.weightsByNode, c.NodesPerPool)
 		fit := slices.DeleteFunc(first, func(node string) bool { return slices.Contains(able[node].FailedVIPs, vip.Name) })

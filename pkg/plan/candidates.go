@@ -50,13 +50,14 @@ type NodeInfo struct {
 	Interfaces []model.Interface
 	// Sessions are the node's established BGP sessions.
 	Sessions []model.Peering
-	// Spare and Inactive apply to large clusters, where only selected nodes take part in the election of VIP holders.
-	// Spare is true if the node is no longer selected, but has not left the election yet. A spare node is the last
-	// choice for a VIP. Inactive is true if the node is outside the election, and so cannot hold a VIP.
+	// Spare and Inactive apply to large clusters, where only selected nodes take part in the election of VIP holders:
+	//   - Spare is true if the node is no longer selected, but is still in the election. It is the last choice for a
+	//     VIP.
+	//   - Inactive is true if the node is outside the election, and so cannot hold a VIP.
 	Spare, Inactive bool
-	// Revoked is true if other nodes took over this node's VIPs while its speaker was not responding. The speaker had
-	// no chance to configure the node as a direct server return (DSR) backend of these VIPs. The node must therefore
-	// not get DSR traffic.
+	// Revoked is true if other nodes took over this node's VIPs while its speaker was not responding. Such a node must
+	// not get direct server return (DSR) traffic, because its speaker had no chance to configure it as a DSR backend of
+	// these VIPs.
 	Revoked bool
 }
 
@@ -119,9 +120,12 @@ const SpareWeight = -1
 // labelExcludeFromLoadBalancers is the label that keeps a node out of every external load balancer (KEP-1143).
 const labelExcludeFromLoadBalancers = "node.kubernetes.io/exclude-from-external-load-balancers"
 
-// Candidates lists the nodes that may hold a VIP. Nodes that are cordoned or in maintenance are the second choice.
-// Nodes that are not Ready are the last choice: their speakers still work, and a VIP there is better than no VIP. With
-// externalTrafficPolicy Local, only nodes with a pod of the Service are candidates.
+// Candidates lists the nodes that may hold a VIP. It prefers nodes in this order:
+//   - Ready nodes;
+//   - nodes that are cordoned or in maintenance;
+//   - nodes that are not Ready, because their speakers still work, and a VIP there is better than no VIP.
+//
+// With externalTrafficPolicy Local, only nodes with a pod of the Service are candidates.
 func Candidates(
 	vip *v1alpha1.VIP, nodes []NodeInfo,
 	slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
@@ -139,8 +143,9 @@ func computeEligibleNodes(
 	if !HasEgress(vip) {
 		return withGateway(nodes)
 	}
-	// This VIP is also the source IP of its pods' outgoing connections (egress), so it should move to a node that runs
-	// such a pod. But inbound traffic has priority. So reject the pods' nodes if they cannot add PROXY protocol headers
+	// Pods use this VIP as the source IP of their outgoing connections, so prefer the nodes that run these pods.
+	//
+	// Inbound traffic has priority over that preference. So reject such a node if it cannot add PROXY protocol headers
 	// or cannot reach the VIP's gateway, unless all nodes have the same problem.
 	all := withGateway(nodes)
 	index := indexNodes(nodes)

@@ -39,8 +39,8 @@ func (a *eligibleNodesCache) reset(nodes []NodeInfo) {
 func (a *eligibleNodesCache) cacheKey(vip *v1alpha1.VIP) string {
 	addr, err := parseVIPAddress(vip)
 	spec, network := &vip.Spec, a.subnets.smallestContaining(addr)
-	// Do not cache a VIP that is outside the subnets of all nodes. The message that explains this depends on the VIP's
-	// IP family, but the key shows the family only through the VIP's subnet.
+	// Do not cache a VIP that is outside the subnets of all nodes. Without a subnet, an IPv4 and an IPv6 VIP would get
+	// the same key, although their error messages differ.
 	isOutside := !network.IsValid() && len(spec.Interfaces) == 0 && spec.OnLAN()
 	if err != nil || a.vipsFailedOnAnyNode[vip.Name] || isOutside || spec.WithdrawWithoutBackends {
 		return ""

@@ -12,9 +12,13 @@ import (
 )
 
 // addressOwnershipGracePeriod is how long an address still belongs to a node after the node's speaker has stopped
-// reporting it. keepalived and kube-vip can take 15 seconds to move the control plane's address between nodes, and no
-// Service must get that address during the move. A longer period would delay the reuse of addresses that were really
-// released. A node that is down keeps its addresses, because its last report remains stored.
+// reporting it.
+//
+// The period must exceed 15 seconds, because keepalived and kube-vip can take that long to move the control plane's
+// address between nodes. No Service may get that address during the move. A much longer period would delay the reuse of
+// addresses that were really released.
+//
+// A node that is down keeps its addresses, because its last report remains stored.
 const addressOwnershipGracePeriod = 20 * time.Second
 
 // Owner is the node, the network or the router that an address belongs to. No Service may get an
@@ -44,9 +48,10 @@ func (o Owner) IsNode() bool { return !o.Network.IsValid() && !o.IsRouter() }
 // IsRouter reports whether the address belongs to a default gateway or to a BGP router.
 func (o Owner) IsRouter() bool { return o.Gateway || o.Peer != "" }
 
-// AllowsVIP reports whether a VIP may use the address although the address has an owner. The only such case is a Layer
-// 2 VIP that nodes use as their default gateway. Such a VIP must accept traffic on all ports (HasAllPortsOpen). If the
-// gateway is really another host, the VIP's holder detects the conflict with an ARP or NDP probe.
+// AllowsVIP reports whether a VIP may use the address although the address has an owner. That is allowed only for a
+// Layer 2 VIP that nodes use as their default gateway, and that accepts traffic on all ports (HasAllPortsOpen).
+//
+// If the gateway is really another host, the VIP's holder detects the conflict with an ARP or NDP probe.
 func (o Owner) AllowsVIP(vip *v1alpha1.VIP) bool {
 	return o.Gateway && !vip.Spec.ByBGP() && HasAllPortsOpen(vip)
 }

@@ -7,22 +7,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// This file keeps connections alive when kubectl drain moves a VIP and terminates a pod in the same second. IPVS on the
-// new node does not know the established connections, so it chooses a backend for each of them again when the next
-// packet arrives. A terminating pod normally has weight 0, so the Maglev scheduler would choose another pod and break
-// the connection. To prevent that, the terminating pod keeps its weight for ArrivalPeriod. Meanwhile a temporary IPVS
-// service without that pod handles new connections. It is called the SYN service.
+// This file keeps connections alive when kubectl drain moves a VIP and terminates a pod in the same second.
 //
-// Deleting an IPVS service ends its connections, so the SYN service stays until its last connection has closed. That is
-// also why the temporary service gets the few new connections and not the many old ones: it can be deleted sooner.
+// The problem is that IPVS on the new node does not know the established connections, so it chooses their backends
+// again. A terminating pod normally has weight 0, so the Maglev scheduler would choose another pod and break the
+// connection.
+//
+// To prevent that, the terminating pod keeps its weight for ArrivalPeriod. Meanwhile new connections go to a temporary
+// IPVS service without that pod, called the SYN service.
+//
+// The SYN service stays until its last connection has closed, because deleting an IPVS service ends its connections. It
+// gets the few new connections and not the many old ones, so that it can be deleted sooner.
 
 // ArrivalPeriod is how long a terminating pod keeps its IPVS weight after a VIP has moved to this node, so that the
-// pod's established connections still hash to it.
-//
-// The period must be long enough for this node to see a packet of every established connection. After the move, the
-// speaker sends idle clients a TCP segment that makes them reply. The period must also be short. Connections that
-// started after the pod began to terminate belong to other pods, but during the period they may hash to the terminating
-// pod and break.
+// pod's established connections still hash to it. The value is a compromise:
+//   - It must be long enough for this node to see a packet of every established connection. Idle clients send one too,
+//     because the speaker prompts them with a TCP segment after the move.
+//   - It must be short, because it endangers the connections that started after the pod began to terminate. They belong
+//     to other pods, but during the period they may hash to the terminating pod and break.
 const ArrivalPeriod = 5 * time.Second
 
 // planTemporaryServiceForSYNs adds a temporary IPVS service that handles only new TCP connections, so that a
