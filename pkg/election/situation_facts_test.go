@@ -34,11 +34,11 @@ func factsOf(s *State) facts {
 	s.view.States = d.States
 	state, holder := d.States[theVIP], s.ActingHolder(sec(100), theVIP)
 	f := facts{
-		"probe": len(d.VIPProbes) > 0, "holder probe": len(d.HolderProbes) > 0, "link probe": len(d.LinkProbes) > 0, "witness": len(d.AnyHostProbes) > 0,
+		"probe": len(d.VIPProbes) > 0, "holder probe": len(d.HolderProbes) > 0, "link probe": len(d.LinkProbes) > 0, "witness": len(d.ConnectivityProbes) > 0,
 		"keepalives": d.SendKeepalives, "claim": len(d.Acquire) > 0, "handover": len(d.HandOver) > 0, "revocation": len(d.Revoke) > 0,
 		"link fault": len(d.LinkFaults) > 0, "long lifetime": len(d.LongLivedVIPs) > 0,
 		"hurry": d.Wake <= sec(100.03), "busy loop": d.Wake < sec(100.02),
-		"new decision": s.pendingSignals.NeedsDecision, "two witnesses": len(d.AnyHostProbes) > 1, "two claims": len(d.Acquire) > 1,
+		"new decision": s.pendingSignals.NeedsDecision, "two witnesses": len(d.ConnectivityProbes) > 1, "two claims": len(d.Acquire) > 1,
 		"broadcast": !holder.NoOtherHolderExpected, "b lives": d.Alive["b"], "c lives": d.Alive["c"],
 		"fast keepalives to a stranger": slices.Contains(d.MonitoredPeers, ""),
 	}
