@@ -11,10 +11,10 @@ import (
 // legacyMessageKeeper keeps an upgrade from rewriting the status of every healthy Service only to change the
 // wording of its Allocated condition. It recognizes the message format of older releases, in which notes follow a "; ".
 type legacyMessageKeeper struct {
-	// rewordedMessageByService holds, for each Service whose condition has the old wording, the first message that this
+	// firstNewStyleMessageByService holds, for each Service whose condition has the old wording, the first message that this
 	// process computed in the new wording. If a later message differs from it, the content has changed, and the
 	// condition must be rewritten.
-	rewordedMessageByService sync.Map
+	firstNewStyleMessageByService sync.Map
 }
 
 // keepStoredMessageIfOnlyReworded avoids a status write that would only change the wording. If `stored` has a message
@@ -32,11 +32,11 @@ func (r *legacyMessageKeeper) keepStoredMessageIfOnlyReworded(
 		r.forget(service)
 		return
 	}
-	if first, _ := r.rewordedMessageByService.LoadOrStore(service, wanted.Message); first == wanted.Message {
+	if first, _ := r.firstNewStyleMessageByService.LoadOrStore(service, wanted.Message); first == wanted.Message {
 		wanted.Message = stored.Message
 	}
 }
 
 func (r *legacyMessageKeeper) forget(service types.NamespacedName) {
-	r.rewordedMessageByService.Delete(service)
+	r.firstNewStyleMessageByService.Delete(service)
 }

@@ -38,7 +38,7 @@ func (h Heartbeat) Overdue(now time.Time) (since time.Time, overdue bool) {
 
 // ReadHeartbeat reads the heartbeat Lease of a node's speaker.
 func ReadHeartbeat(node string, lease *coordinationv1.Lease) (Heartbeat, error) {
-	info, err := decodeInfo(lease.Annotations[annotationSpeakerInfo])
+	info, err := decodeHeartbeatInfo(lease.Annotations[annotationSpeakerInfo])
 	out := Heartbeat{
 		Identity:   Identity{Node: node, Epoch: parseIdentity(lease.Spec.HolderIdentity).Epoch},
 		Info:       info,

@@ -47,15 +47,15 @@ func (c vipStateChanges) toHealthMonitorChanges() []health.Change {
 // Unanswered returns a description of the problem if the backends of a VIP do not answer client connections. Any
 // goroutine may call it.
 func (s *Speaker) Unanswered(vip string) reason.Finding {
-	return s.vipStates.findCommittedRow(vip).unansweredConnections.Worst()
+	return s.vipStates.findCommittedRow(vip).backendOutage.Worst()
 }
 
 // reportUnansweredConnections emits an event when connections to a VIP start to fail. In a cluster, only the node that
 // writes the VIP's status emits the event. With fairlead-lb (the load balancer that runs without Kubernetes) every host
 // emits it, because each host has its own log.
 func (r *vipStatusReporter) reportUnansweredConnections(c vipStateChange) {
-	found := c.after.unansweredConnections.Worst()
-	isNew := found.Found() && found.Reason != c.before.unansweredConnections.Worst().Reason
+	found := c.after.backendOutage.Worst()
+	isNew := found.Found() && found.Reason != c.before.backendOutage.Worst().Reason
 	if isNew && (c.after.thisNodeWritesStatus || r.config.AllowNodeAddresses) {
 		r.config.Recorder.Event(c.after.vip, corev1.EventTypeWarning, found.Reason.Code, found.In(r.config.Wording).String())
 	}

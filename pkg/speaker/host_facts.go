@@ -19,7 +19,7 @@ const ciliumSettingsTimeout = 2 * time.Second
 // hostFactsCache caches facts about the node that are slow to read and that cannot be watched. The speaker reads them
 // at startup, and then about every resyncPeriod. Any goroutine may read the last results.
 type hostFactsCache struct {
-	hostReaders         Host
+	host                Host
 	nodeProblems        *problems.List
 	ciliumSettings      atomic.Pointer[model.Cilium]
 	missingKernelModule atomic.Pointer[model.MissingModule]
@@ -33,12 +33,12 @@ func (h *hostFactsCache) refresh(ctx context.Context) {
 // refreshCiliumSettings reads the settings of Cilium, which tell whether the packets of pods bypass netfilter. After an
 // error it keeps the last result.
 func (h *hostFactsCache) refreshCiliumSettings(ctx context.Context) {
-	if h.hostReaders.Cilium == nil {
+	if h.host.Cilium == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ciliumSettingsTimeout)
 	defer cancel()
-	settings, err := h.hostReaders.Cilium(ctx)
+	settings, err := h.host.Cilium(ctx)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot determine whether the network plugin supports preserving client IPs")
 		return
@@ -59,8 +59,8 @@ func (h *hostFactsCache) cachedCiliumSettings() model.Cilium {
 // refreshMissingKernelModule checks again which kernel module is missing, because someone may have loaded it since the
 // last call.
 func (h *hostFactsCache) refreshMissingKernelModule() {
-	if h.hostReaders.MissingModule != nil {
-		h.missingKernelModule.Store(new(h.hostReaders.MissingModule()))
+	if h.host.MissingModule != nil {
+		h.missingKernelModule.Store(new(h.host.MissingModule()))
 	}
 }
 

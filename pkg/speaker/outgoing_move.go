@@ -52,7 +52,7 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 	return vipMoveToOtherNode{}
 }
 
-// expectedVIPRemovalTime returns when this node expects to remove this VIP, which is moving to another node.
+// expectedUnbindTime returns when this node expects to remove this VIP, which is moving to another node.
 // `newHolderARPAt` is when the gratuitous ARP of the other node arrived, or zero.
 //
 // The caller uses the result to prompt the VIP's idle TCP clients to reconnect. The result is the zero time while it is
@@ -61,7 +61,7 @@ func detectVIPMoveToOtherNode(previous, current *vipStateRow, now time.Time) vip
 // In Layer 2 mode the estimate assumes a planned handover, which takes handoverDuration. If this node gives the VIP up
 // because another node has it too, the removal comes slightly sooner: after election.Timing.HandOverMin and one ARP or
 // NDP probe.
-func (r *vipStateRow) expectedVIPRemovalTime(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
+func (r *vipStateRow) expectedUnbindTime(now, newHolderARPAt time.Time, locator vipLocator) time.Time {
 	d := r.moveToOtherNode
 	switch {
 	// With BGP, clients may be prompted to reconnect as soon as this node has withdrawn its route. A cordoned node may
@@ -78,7 +78,7 @@ func (r *vipStateRow) expectedVIPRemovalTime(now, newHolderARPAt time.Time, loca
 	return time.Time{}
 }
 
-// delayUntilNextCheck returns the time after which the result of expectedVIPRemovalTime may change without any
+// delayUntilNextCheck returns the time after which the result of expectedUnbindTime may change without any
 // event, or 0.
 func (d vipMoveToOtherNode) delayUntilNextCheck(now time.Time) time.Duration {
 	switch waited := now.Sub(d.startedAt); {
