@@ -11,8 +11,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// These are the labels and annotations of the speakers' Leases. The spec.holderIdentity of such a Lease has the form
-// NODE/EPOCH. The epoch is a random ID that a speaker picks when it joins the election.
+// Labels and annotations of Leases. The spec.holderIdentity of a speaker's Lease has the form NODE/EPOCH.
+// The epoch is a random ID that a speaker picks when it joins the election.
 const (
 	// LabelLease marks the Leases of speakers. Its value is the kind of the Lease: "heartbeat" (one per speaker),
 	// "holder" (one per VIP) or "roster" (the list of active speakers).
