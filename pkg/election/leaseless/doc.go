@@ -27,6 +27,9 @@
 //
 // The type state has the rules, without a socket, a lock or a clock. Elector connects a state to the peers and to the
 // speaker. The package never touches the datapath.
+//
+// The file group.go keeps VIPs together on one host. carrier.go decides between two holders after a link has lost its
+// carrier. role.go decides which role the notify commands of lb.yaml are told, and when.
 package leaseless
 
 import "time"
