@@ -333,6 +333,9 @@ func parseVIPAddress(vip *v1alpha1.VIP) (netip.Addr, error) {
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("spec.address %q is not an IP address", vip.Spec.Address)
 	}
+	if vip.Name == vip.Spec.Address {
+		return addr, nil // This is the usual case for IPv4, and saves parsing the name for each node.
+	}
 	named, err := netip.ParseAddr(strings.ReplaceAll(vip.Name, "-", ":"))
 	if err == nil && named != addr {
 		return netip.Addr{}, fmt.Errorf("spec.address %s does not match the VIP's name, which stands for %s",
