@@ -43,14 +43,17 @@ func newResourceValidator(t *testing.T, resource string) *resourceValidator {
 		t.Fatal(err)
 	}
 	v := &resourceValidator{}
-	if v.structural, err = schema.NewStructural(served.OpenAPIV3Schema); err != nil {
+	v.structural, err = schema.NewStructural(served.OpenAPIV3Schema)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if v.whole, _, err = validation.NewSchemaValidator(served.OpenAPIV3Schema); err != nil {
+	v.whole, _, err = validation.NewSchemaValidator(served.OpenAPIV3Schema)
+	if err != nil {
 		t.Fatal(err)
 	}
 	status := served.OpenAPIV3Schema.Properties["status"]
-	if v.status, _, err = validation.NewSchemaValidator(&status); err != nil {
+	v.status, _, err = validation.NewSchemaValidator(&status)
+	if err != nil {
 		t.Fatal(err)
 	}
 	v.rules = cel.NewValidator(v.structural, true, limits.PerCallLimit)

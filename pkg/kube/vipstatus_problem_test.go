@@ -35,7 +35,8 @@ func TestProblemReasonNeedsNoWriteOfItsOwn(t *testing.T) {
 			write := func(report VIPReport) (writes int) {
 				client := fake.NewSimpleClientset(vip)
 				err := WriteVIPStatus(t.Context(), client, vip, report)
-				if writes = len(client.Actions()); err == nil {
+				writes = len(client.Actions())
+				if err == nil {
 					vip, err = client.FairleadV1alpha1().VIPs().Get(t.Context(), vip.Name, metav1.GetOptions{})
 				}
 				if err != nil {

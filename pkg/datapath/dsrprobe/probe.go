@@ -74,7 +74,8 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 			t.sendSYN(routes, sockets)
 		}
 		targets, err = awaitReplies(sockets, targets)
-		if err = errors.Join(err, ctx.Err()); err != nil {
+		err = errors.Join(err, ctx.Err())
+		if err != nil {
 			// The probe was cut short, so report the remaining servers as skipped instead of unresponsive.
 			for _, t := range targets {
 				*t.result = model.RealServerProbe{Gateway: t.result.Gateway, Skipped: err.Error()}

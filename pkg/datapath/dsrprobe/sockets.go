@@ -91,7 +91,8 @@ func (s *sockets) reservePort() (uint16, error) {
 	}
 	errBind := unix.Bind(fd, sockaddrOf(unspecified))
 	bound, err := unix.Getsockname(fd)
-	if err = errors.Join(errBind, err); err != nil {
+	err = errors.Join(errBind, err)
+	if err != nil {
 		return 0, fmt.Errorf("reserve a TCP port: %w", err)
 	}
 	switch bound := bound.(type) {
