@@ -16,7 +16,7 @@ import (
 const pairPort, pairHostPort, pairRangeEnd = 9000, 9001, 9101
 
 // otherLabs are the settings that need another lab: a second network, pods that no other Service selects, routers, or other speakers.
-const otherLabs = compat.Gateway | compat.Egress | compat.ECMP | compat.Aggregate | compat.Isolated
+const otherLabs = compat.Gateway | compat.Egress | compat.ECMP | compat.Isolated
 
 // unplayedPairs are the other pairs that no Service of the test has.
 var unplayedPairs = []compat.Settings{

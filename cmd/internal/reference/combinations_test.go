@@ -31,7 +31,6 @@ var settingNames = map[compat.Settings]string{
 	compat.Shared:          "a VIP that namespaces share",
 	compat.ConfigMap:       "a VIP from a ConfigMap",
 	compat.NodePorts:       "`NodePort` backends",
-	compat.Aggregate:       "`aggregate`",
 	compat.Isolated:        "the isolated datapath",
 }
 

@@ -42,7 +42,6 @@ const (
 	ConfigMap
 	Isolated
 	NodePorts // backends of kind NodePort, which also sets NodeBackends
-	Aggregate // BGP announces a prefix that contains the VIP
 	All       = 1<<iota - 1
 )
 

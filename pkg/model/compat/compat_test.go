@@ -38,7 +38,6 @@ var works = map[Settings]Settings{
 	ConfigMap: balancing&^ServiceProxy | UDP | Affinity | Local | SourceRanges | ProxyProtocol | LastResort | Gateway | ECMP | Shared,
 	Isolated: balancing&^(Transparent|DSR) | PortRange | UDP | Affinity | Local | SourceRanges | LastResort |
 		Gateway | Shared | ConfigMap,
-	Aggregate: All &^ InternalTraffic,
 	NodePorts: All &^ (Affinity | Local), // the rules for NodeBackends apply
 }
 

@@ -86,12 +86,6 @@ var Table = []Rule{
 	// translated.
 	{Setting: InternalTraffic, With: SourceRanges,
 		Why: why("the Service has spec.loadBalancerSourceRanges, so kube-proxy would drop clients from outside the cluster", "")},
-	// With an aggregate (one BGP route for a subnet of VIPs), traffic also reaches nodes that have no pod of the
-	// Service. That cannot be avoided: every node announces the aggregate, and routers may be configured to accept no
-	// other route.
-	{Setting: InternalTraffic, With: Aggregate, If: Local,
-		Why: why("the Service has externalTrafficPolicy Local, so kube-proxy would drop the clients that the route of "+
-			"spec.aggregate brings to a node without a pod", "")},
 	{Setting: InternalTraffic, With: LastResort, Why: why("kube-proxy would reject the connections that should go to healthCheck.lastResort", "")},
 	{Setting: InternalTraffic, With: ConfigMap, Why: why("kube-proxy does not handle addresses that are assigned through a ConfigMap", "")},
 	{Setting: InternalTraffic, With: Isolated, Why: why("speakers run with --placement=isolated", "")},
