@@ -33,6 +33,10 @@ install.yaml:
 	sed 's|registry\.invalid/fairlead:[^ ]*|$(IMAGE)|' $(INSTALL_YAML).tmp > $(INSTALL_YAML) && rm $(INSTALL_YAML).tmp
 	@case "$(IMAGE)" in registry.invalid/*) echo "$(notdir $(INSTALL_YAML)) names an image that nobody can pull: pass IMAGE=REGISTRY/fairlead:TAG" >&2;; esac
 
+.PHONY: relay.yaml
+relay.yaml:
+	$(MAKE) --no-print-directory install.yaml MANIFESTS=manifests/relay INSTALL_YAML=relay.yaml
+
 # All files of a release, in dist. The plugin is for all PLATFORMS, and fairlead-lb for those with Linux. DIST_URL is where krew
 # will find the files, and DIST_FLAGS are for go build. HELM, KUSTOMIZE and NFPM select installed programs.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64

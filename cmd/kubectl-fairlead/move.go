@@ -11,15 +11,16 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
 	"github.com/fairlead/fairlead/pkg/diagnose/move"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // connectionsInAMove is a paragraph that the help texts of move and rebalance share.
-const connectionsInAMove = `New connections keep working during a move. Open connections to pods break with forwarding
+var connectionsInAMove = version.LinkDocs(`New connections keep working during a move. Open connections to pods break with forwarding
 Masquerade (the default) or ServiceProxy, and with externalTrafficPolicy Local. They survive with
 forwarding Transparent, Direct or Tunnel, provided that the scheduler is mh (the default) and the
-backends have not changed since they were opened. For details, see docs/operate/planned-moves.md.`
+backends have not changed since they were opened. For details, see docs/operate/planned-moves.md.`)
 
-const moveLong = `Moves a VIP to another node, and waits until that node announces it. If you specify a
+var moveLong = `Moves a VIP to another node, and waits until that node announces it. If you specify a
 Service, its VIPs are moved one at a time.
 
 ` + connectionsInAMove + `

@@ -10,7 +10,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/move"
 )
 
-const rebalanceLong = `Spreads VIPs evenly over the eligible nodes. Use it after a node comes back, because VIPs
+var rebalanceLong = `Spreads VIPs evenly over the eligible nodes. Use it after a node comes back, because VIPs
 do not move back automatically. Each VIP goes to one of the most preferred nodes of its pool
 (preferredNodes). Afterwards, the VIP counts of nodes that are eligible for the same VIPs differ
 by at most one.

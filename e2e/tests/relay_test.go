@@ -127,7 +127,7 @@ func TestProxyProtocol(t *testing.T) {
 
 func (p *proxied) refusesWithoutRelay(t *testing.T) {
 	p.Serve(t, "n1", "http:7478") // another program has the relay's port
-	wantService(t, p.Scenario, "proxied", "80/TCP", "kubectl apply -k manifests/relay")
+	wantService(t, p.Scenario, "proxied", "80/TCP", "kubectl apply -f relay.yaml")
 	for _, vip := range p.addresses {
 		p.WaitForAnswer(t, "client", vip, 81)
 		for _, host := range []string{"client", "n1"} {

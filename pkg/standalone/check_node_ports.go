@@ -16,6 +16,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/datapath/nodeping"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // The checks in this file find backends that are NodePorts or hostPorts of this host. When IPVS picks a backend on one
@@ -60,7 +61,7 @@ func (c *Content) findNodePorts(
 			finding := sysctl.Finding{
 				What: "frontend " + name.String(), Why: "the host that holds a VIP cannot forward to its own NodePorts and hostPorts",
 				Remedy: "run the server on the host network, or remove the frontend and set openPorts to true " +
-					"(docs/tasks/control-plane.md#ingress-on-the-same-address)",
+					version.LinkDocs("(docs/tasks/control-plane.md#ingress-on-the-same-address)"),
 			}
 			switch state := probe(ctx, frontend.Protocol, backend); {
 			case state == portTranslated:

@@ -15,6 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/keepalived"
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // DefaultFiles are the paths at which fairlead-lb looks for its configuration file by default. The second path is for
@@ -41,7 +42,7 @@ func Find(paths []string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("no configuration file found at %s. Create one (see docs/tasks/standalone.md), or specify its "+
+	return "", fmt.Errorf(version.LinkDocs("no configuration file found at %s. Create one (see docs/tasks/standalone.md), or specify its ")+
 		"path with --config", strings.Join(paths, " or "))
 }
 

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // The ConfigMap of addresses and Services that the controller reads.
@@ -127,7 +128,8 @@ func keepalivedEntry(field *node, lines map[string][]string) {
 				"Fairlead uses direct routing only for hostNetwork pods that listen on the Service port. Other pods use NAT")
 		case "PROXY":
 			field.noteValue(entry, "requests the PROXY protocol, which requires Fairlead's relay",
-				"install the relay with the Helm value relay.enabled=true, or with \"kubectl apply -k manifests/relay\"")
+				"install the relay with the Helm value relay.enabled=true, or with \"kubectl apply -f relay.yaml\" "+
+					version.LinkDocs("(docs/tasks/proxy-protocol.md)"))
 		}
 		lines[name] = append(lines[name], entry)
 	}

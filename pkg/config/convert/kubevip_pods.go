@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // kubeVIPPods is a DaemonSet or a Pod of kube-vip.
@@ -165,7 +166,7 @@ func (k *kubeVIPPods) convert() bool {
 	}
 	if balances := k.setting("lb_enable", "enableLoadBalancer"); isOn(balances) {
 		balances.note("enables load balancing for the API servers, which is not converted", "this does not affect Services. "+
-			"To load balance the API servers, run fairlead-lb with the field \"controlPlane\" (docs/tasks/control-plane.md)")
+			version.LinkDocs("To load balance the API servers, run fairlead-lb with the field \"controlPlane\" (docs/tasks/control-plane.md)"))
 	}
 	if !isOn(services) && (services.isSet() || isOn(controlPlane)) {
 		k.setting("vip_arp", "arp").ignore()
@@ -191,7 +192,7 @@ func (k *kubeVIPPods) noteControlPlane(enabled *node) {
 		}
 	}
 	remedy := "the control plane VIP is not converted. Keep kube-vip running for this VIP with svc_enable set to false, " +
-		"or move the VIP to fairlead-lb first (docs/tasks/control-plane.md)"
+		version.LinkDocs("or move the VIP to fairlead-lb first (docs/tasks/control-plane.md)")
 	if k.byBGP() {
 		remedy += ". A router accepts only one session from each node, so kube-vip and Fairlead cannot both use BGP on the same node"
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // aliveInstance is one VIP in alive.yaml. Fields of type any are accepted, but their values are ignored.
@@ -117,7 +118,7 @@ var haproxyBind = regexp.MustCompile(`(?m)^\s*bind\s+(?:\*|0\.0\.0\.0|::|\[::\])
 // describeNotAlive returns the error message for a file that is not an alive.yaml, with extra advice for a haproxy.cfg.
 func describeNotAlive(data []byte) string {
 	text := "the file is not an alive.yaml, because it has no \"instances\" field. fairlead-lb convert reads only alive.yaml and " +
-		"keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)"
+		version.LinkDocs("keepalived.conf. For other formats, such as haproxy.cfg, write lb.yaml by hand (see docs/tasks/standalone.md)")
 	if bind := haproxyBind.FindSubmatch(data); bind != nil {
 		text += fmt.Sprintf(". fairlead-lb only accepts connections on VIPs. Add \"VIP:%s\" to the field \"controlPlane\", "+
 			"and change clients that use localhost:%[1]s or port %[1]s of a node to VIP:%[1]s", bind[1])

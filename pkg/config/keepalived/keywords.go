@@ -1,6 +1,10 @@
 package keepalived
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/fairlead/fairlead/pkg/version"
+)
 
 // synonyms maps a keyword to another that controls the same setting. Statements are indexed under the latter.
 var synonyms = map[string]string{
@@ -67,7 +71,7 @@ var unneeded = byKeyword([]explanation{
 // unsupported maps the keywords that have no equivalent in lb.yaml to a message with the problem and a workaround.
 var unsupported = byKeyword([]explanation{
 	{"fairlead-lb does not move routes or routing rules together with a VIP. For a default route, " +
-		"set the VIP's \"gateway\" field in lb.yaml (docs/tasks/gateway.md). Add other routes with a notify command. " +
+		version.LinkDocs("set the VIP's \"gateway\" field in lb.yaml (docs/tasks/gateway.md). Add other routes with a notify command. ") +
 		"fairlead-lb does not restore those routes if they are deleted",
 		"virtual_routes virtual_rules"},
 	{"fairlead-lb only manages VIPs. Move this setting to the host's network configuration",

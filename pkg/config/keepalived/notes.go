@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // noteLines returns all notes, starting with those that ask the user to act. The notes that nearly every file gets are
@@ -13,7 +14,7 @@ import (
 func (c *converter) noteLines() []string {
 	rows := append([]string{"any instance"}, c.differences...)
 	general := "Before you migrate, allow UDP port 7476 only between the hosts, and run fairlead-lb check on each host. " +
-		"These rows of docs/reference/keepalived.md#differences apply to your configuration: " + strings.Join(rows, ", ")
+		version.LinkDocs("These rows of docs/reference/keepalived.md#differences apply to your configuration: ") + strings.Join(rows, ", ")
 	lines := slices.Concat(c.advice.lines(), []string{general}, c.notes.lines())
 	if len(c.needless) > 0 {
 		keywords := strings.Join(slices.Sorted(maps.Keys(c.needless)), ", ")

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	goyaml "go.yaml.in/yaml/v3"
+
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // maxProblems limits how many errors are reported. A file with more is probably not an lb.yaml at all.
@@ -118,13 +120,13 @@ func (p *Problems) read(data []byte, schema *schema, value any) {
 	root := p.parse(data)
 	if root == nil {
 		if len(p.errs) == 0 {
-			p.Add("", "the file is empty. See docs/tasks/standalone.md for an example")
+			p.Add("", version.LinkDocs("the file is empty. See docs/tasks/standalone.md for an example"))
 		}
 		p.broken = p.paths
 		return
 	}
 	if root.Kind != goyaml.MappingNode {
-		p.Add("", "the file is not a YAML mapping of keys and values. See docs/tasks/standalone.md for an example")
+		p.Add("", version.LinkDocs("the file is not a YAML mapping of keys and values. See docs/tasks/standalone.md for an example"))
 		p.broken = p.paths
 		return
 	}

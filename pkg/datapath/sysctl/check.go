@@ -79,7 +79,7 @@ func Check(cfg Config) []Finding {
 			runFix(cfg.Namespace, Finding{
 				What: "network namespace", Why: "to separate the datapath from the host",
 				Remedy: "mount the host's /run/fairlead, and add a privileged init container with mountPropagation Bidirectional " +
-					"that runs fairlead-speaker prepare --placement=isolated. See manifests/isolated",
+					"that runs fairlead-speaker prepare --placement=isolated. The Helm value placement=isolated does both",
 			}))
 	}
 	balancer := runCheck(cfg.IPVS, Finding{

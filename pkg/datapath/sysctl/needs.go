@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // HasIPVSConntrack reports whether net.ipv4.vs.conntrack is on, or will be after Apply. It may be on although this
@@ -61,7 +62,7 @@ func (s *Sysctls) SurveyRouting() (findings []Finding) {
 			finding.Detail = fmt.Sprintf("forwarding mode Masquerade needs %s=1, which also makes this host route packets that are "+
 				"not for a VIP", name)
 			finding.Remedy = "if this host has several networks, allow only established connections in its firewall's forward chain " +
-				"(docs/tasks/standalone.md#what-changes-on-a-host)"
+				version.LinkDocs("(docs/tasks/standalone.md#what-changes-on-a-host)")
 		case isOn:
 			finding.Detail = fmt.Sprintf("Fairlead has set %s=1, but no VIP needs it any longer", name)
 			finding.Remedy = fmt.Sprintf("run sysctl -w %s=0, unless pods, containers or other machines need this host as a router", name)

@@ -12,6 +12,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // Installation holds the objects that NewStatus needs in addition to the Facts. A list is nil if it could not be read.
@@ -138,7 +139,7 @@ func (s *Status) PartsWithProblems() (names []string) {
 func (s *Status) summarize(in *Installation) {
 	switch troubled := s.PartsWithProblems(); {
 	case slices.Contains(in.Undefined, "vips") && in.Deployments != nil && len(in.Deployments)+len(in.DaemonSets) == 0:
-		s.Summary = "Fairlead is not installed in this cluster. See docs/start/install.md."
+		s.Summary = version.LinkDocs("Fairlead is not installed in this cluster. See docs/start/install.md.")
 	case len(troubled) > 0:
 		s.Summary = "Fairlead has problems: " + strings.Join(model.Map(troubled, titleOf), ", ") + "."
 	case len(s.Unread) > 0:

@@ -1,10 +1,11 @@
 package reason
 
-const (
-	excludeOnTalos = `exclude the pool, as in "!192.0.2.16/28", in kubelet's nodeIP.validSubnets and in ` +
-		"cluster.etcd.advertisedSubnets (docs/start/recipes.md#talos)"
-	forFloatingIP = "if the address is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
-)
+import "github.com/fairlead/fairlead/pkg/version"
+
+var excludeOnTalos = `exclude the pool, as in "!192.0.2.16/28", in kubelet's nodeIP.validSubnets and in ` +
+	version.LinkDocs("cluster.etcd.advertisedSubnets (docs/start/recipes.md#talos)")
+
+const forFloatingIP = "if the address is a floating IP that a provider routes to one node, set spec.forwarding of the VIPPool to ServiceProxy"
 
 // ExternalIPsDeprecated must be appended to any advice that recommends spec.externalIPs.
 const ExternalIPsDeprecated = " (Kubernetes 1.36 deprecates externalIPs)"

@@ -14,6 +14,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 	"github.com/fairlead/fairlead/pkg/kube"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // apiServerTimeout limits the name lookup and the requests of CheckAPIServer.
@@ -32,7 +33,7 @@ func (l *Layers) CheckAPIServer(ctx context.Context, client kube.ClientConfig) s
 		finding.State, finding.Detail = sysctl.NeedsYou, fmt.Sprintf("the speakers connect to the API server through the VIP %s. If "+
 			"all speakers stop at once, for example in a power failure, no node can announce that VIP again", vip)
 		finding.Remedy = "use the address of a control plane node in the speakers' kubeconfig (in a pod, set " +
-			"KUBERNETES_SERVICE_HOST). See docs/tasks/control-plane.md"
+			version.LinkDocs("KUBERNETES_SERVICE_HOST). See docs/tasks/control-plane.md")
 	}
 	return finding
 }

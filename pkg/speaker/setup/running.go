@@ -16,6 +16,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 // Default ports of /metrics.
@@ -54,7 +56,7 @@ func (n *Node) isLocked() bool {
 // may not see their processes or files.
 func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
 	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
-	remedy := "Remove the node from DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). You do not need " +
+	remedy := version.LinkDocs("Remove the node from DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). You do not need ") +
 		"cleanup to uninstall Fairlead, because each speaker cleans up its own node"
 	if node.standalone() {
 		port, prefix = StandaloneMetricsPort, "fairlead_lb_"

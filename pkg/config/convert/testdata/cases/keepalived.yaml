@@ -49,7 +49,7 @@
       namespace: fairlead-system
   notes:
   - 'ConfigMap/default/vip-configmap: data.10.4.0.50 "default/echoheaders:DR" requests direct routing (DR). Fairlead uses direct routing only for hostNetwork pods that listen on the Service port. Other pods use NAT.'
-  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "default/web:PROXY" requests the PROXY protocol, which requires Fairlead''s relay. Install the relay with the Helm value relay.enabled=true, or with "kubectl apply -k manifests/relay".'
+  - 'ConfigMap/default/vip-configmap: data.10.4.0.51 "default/web:PROXY" requests the PROXY protocol, which requires Fairlead''s relay. Install the relay with the Helm value relay.enabled=true, or with "kubectl apply -f relay.yaml" (docs/tasks/proxy-protocol.md).'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip sends each client to the same pod for 1800 s (persistence_timeout), but Fairlead does not. Set spec.sessionAffinity to ClientIP on the Services that need this.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip uses the wlc scheduler, but Fairlead uses mh by default. To keep wlc, set spec.scheduler of the VIPPool. With wlc, open connections break when a VIP moves.'
   - 'ConfigMap/fairlead-system/fairlead-vips: kube-keepalived-vip runs TCP health checks on pods (TCP_CHECK), but Fairlead relies on pod readiness. To run health checks as well, set spec.healthCheck of the VIPPool.'
