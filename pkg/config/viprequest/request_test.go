@@ -246,6 +246,8 @@ func TestVIPNameAndParseVIPNameAreInverse(t *testing.T) {
 func FuzzRequest(f *testing.F) {
 	f.Add("192.0.2.1,2001:db8::1", "10.0.0.0/8")
 	f.Add("::ffff:1.2.3.4", "x")
+	f.Add("192.0.2.1", "0.0.0.0/0")
+	f.Add("192.0.2.1", " ::/0")
 	f.Fuzz(func(t *testing.T, addresses, sourceRange string) {
 		svc := service(dual(corev1.IPFamilyPolicyPreferDualStack),
 			annotate(AnnotationAddresses, addresses),
@@ -260,8 +262,11 @@ func FuzzRequest(f *testing.F) {
 				t.Fatalf("%q gave %v as %s", addresses, addr, family)
 			}
 		}
+		// A range for all clients opens both families.
+		prefix, err := netip.ParsePrefix(strings.TrimSpace(sourceRange))
+		allowsAll := err == nil && prefix.Bits() == 0
 		for _, family := range request.Families {
-			if got := request.Frontends(family); len(got) != 1 || len(got[0].SourceRanges) == 0 {
+			if got := request.Frontends(family); len(got) != 1 || len(got[0].SourceRanges) == 0 && !allowsAll {
 				t.Fatalf("restricted to %q, frontends %+v are open", sourceRange, got)
 			}
 		}
