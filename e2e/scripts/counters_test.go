@@ -153,9 +153,17 @@ func (r counterReader) Backends(f model.Frontend) (map[netip.AddrPort]ipvs.Backe
 
 func (r counterReader) Conntrack(vips []netip.Addr) (entries []model.ConntrackEntry, all bool, err error) {
 	r.process.locked(func() {
+		var lists [][]flow
+		count := 0
 		for at, b := range r.kernel.counters.backends {
-			if slices.Contains(vips, at.service.Addr) {
-				entries = append(entries, model.Map(b.remembered(), func(f flow) model.ConntrackEntry { return f.ConntrackEntry })...)
+			if flows := b.remembered(); slices.Contains(vips, at.service.Addr) {
+				lists, count = append(lists, flows), count+len(flows)
+			}
+		}
+		entries = slices.Grow(entries, count) // growing it step by step takes a tenth of a story's time
+		for _, flows := range lists {
+			for i := range flows {
+				entries = append(entries, flows[i].ConntrackEntry)
 			}
 		}
 	})
