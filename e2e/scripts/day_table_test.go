@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 const daysFile = "ordinary-days.md"
@@ -118,7 +120,7 @@ func (table dayTable) String() string {
 }
 
 func TestOrdinaryDays(t *testing.T) {
-	if !isLongRun() {
+	if !seeds.Long() {
 		t.Skip("make test-simulations plays the ordinary days, and so does FAIRLEAD_LONG=1")
 	}
 	useOneThread(t)

@@ -12,20 +12,21 @@ import (
 	"time"
 
 	"github.com/fairlead/fairlead/e2e/stories"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // By default, shortStories are played. Their seeds follow those of a long run, because make test-all has both.
 const defaultStories, shortStories = 100, 10
 
 var (
-	firstSeed  = flag.Uint64("seed", 1, "the seed of the first story")
-	storyCount = flag.Uint64("stories", defaultStories, "how many stories to play")
 	storyTime  = flag.Duration("for", 0, "play stories for this time, instead of a number of them")
 	oneCause   = flag.Bool("one-cause", false, "play only the stories with one cause")
 	moreFlags  = flag.String("speaker-flags", "", "further flags of the speakers in stories, such as --failover-timeout=150ms")
 	shrink     = flag.Bool("shrink", true, "shrink the stories that fail")
 	storyFiles = flag.String("story", "../stories/testdata/*.txtar", "the files that TestKeptStories plays")
 )
+
+func init() { seeds.AddFlags("seed", "stories") }
 
 // playStory also returns the logs, without those of the programs' end.
 func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logged string) {
@@ -59,12 +60,10 @@ func TestStories(t *testing.T) {
 	if err := errors.Join(errSettings, errKnown); err != nil {
 		t.Fatal(err)
 	}
-	if isShortRun() {
-		*firstSeed, *storyCount = defaultStories+1, shortStories
-	}
-	seed, played, requests := *firstSeed, uint64(0), stories.NewTally()
+	first, count := storySeeds(t)
+	seed, played, requests := first, uint64(0), stories.NewTally()
 	alarms := 0
-	for began := time.Now(); wantsMore(played, began); seed++ {
+	for began := time.Now(); wantsMore(played, count, began); seed++ {
 		story := settings.Draw(seed)
 		if *oneCause && !story.HasOneCause() {
 			continue
@@ -79,27 +78,30 @@ func TestStories(t *testing.T) {
 			report(t, known, seed, story, verdict)
 		}
 	}
-	t.Logf("Played %d stories of the seeds %d to %d. In %d, a Service reported unanswered connections.\n%v", played, *firstSeed, seed-1, alarms, requests)
-	if share, least := requests.AfterHit.OwedPercent(), leastOwed(played); share < least {
+	t.Logf("Played %d stories of the seeds %d to %d. In %d, a Service reported unanswered connections.\n%v", played, first, seed-1, alarms, requests)
+	if share, least := requests.AfterHit.OwedPercent(), leastOwed(first, played); share < least {
 		t.Errorf("After a hit the judge demanded %d %% of the possible answers, and must demand %d %%: see e2e/stories/README.md", share, least)
 	}
 }
 
-// isLongRun reports whether make test-simulations runs the tests. All stories and days would exceed the timeout of go test.
-func isLongRun() bool { return os.Getenv("FAIRLEAD_LONG") != "" }
+// storySeeds returns the first seed and the number of stories. With all stories a plain go test would exceed its timeout.
+func storySeeds(t *testing.T) (first, count uint64) {
+	if seeds.AreDefault() && !seeds.Long() {
+		return defaultStories + 1, shortStories
+	}
+	return seeds.Range(t, 1, defaultStories)
+}
 
-func isShortRun() bool { return !isLongRun() && *firstSeed == 1 && *storyCount == defaultStories }
-
-func wantsMore(played uint64, began time.Time) bool {
+func wantsMore(played, count uint64, began time.Time) bool {
 	if *storyTime > 0 {
 		return time.Since(began) < *storyTime
 	}
-	return played < *storyCount
+	return played < count
 }
 
-func leastOwed(played uint64) int {
+func leastOwed(first, played uint64) int {
 	switch {
-	case *firstSeed == 1 && played == defaultStories:
+	case first == 1 && played == defaultStories:
 		return owedInFirstSeeds
 	case played >= manyStories:
 		return owedInAnySeeds
@@ -119,7 +121,7 @@ func report(t *testing.T, known stories.KnownFailures, seed uint64, story storie
 		fmt.Printf("# Seed %d has the known failure %s\n", seed, file)
 		return
 	}
-	fmt.Printf("# Seed %d\n%s\n", seed, stories.Report(story, verdict))
+	fmt.Printf("# Seed %d\n# %s\n%s\n", seed, seeds.HowToRepeat(t, seed), stories.Report(story, verdict))
 	t.Fail()
 	if flag.Lookup("test.failfast").Value.String() == "true" {
 		t.FailNow()

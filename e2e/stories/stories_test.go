@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 func readSettings(t *testing.T) Settings {
@@ -21,7 +23,7 @@ func readSettings(t *testing.T) Settings {
 
 func TestASeedGivesOneStoryThatCanBeReadAgain(t *testing.T) {
 	settings, again := readSettings(t), readSettings(t)
-	for seed := range uint64(500) {
+	for seed := range seeds.Each(t, 500) {
 		story := settings.Draw(seed)
 		read, err := Parse([]byte(Report(again.Draw(seed), Verdict{Promise: "served", Diary: []string{"faults"}})))
 		if err != nil || !reflect.DeepEqual(story, read) {
@@ -85,7 +87,7 @@ func TestREADMEListsEachEvent(t *testing.T) {
 
 func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
 	settings, drawn := readSettings(t), map[string]bool{}
-	for seed := range uint64(2000) {
+	for seed := range seeds.Each(t, 2000) {
 		story := settings.Draw(seed)
 		if story.HasOneCause() != (seed%2 == 0) || len(story.servable()) == 0 {
 			t.Fatalf("seed %d has the wrong number of causes, or can serve nothing:\n%v", seed, story)
@@ -96,7 +98,7 @@ func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
 		}
 	}
 	for _, name := range append([]string{"join", "remove", "autoscale", "restore", "restore-unbumped", "flap", "arrive", "epilogue"}, habits...) {
-		if !drawn[name] {
+		if !drawn[name] && seeds.AreDefault() {
 			t.Errorf("no story has %s", name)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // toggleOnActiveList puts a node on the active list, or takes it off. One node stays on the active list.
@@ -47,15 +49,13 @@ func playActiveLists(t *testing.T, with setup, check func(*sim) func() error, ki
 	t.Helper()
 	inactive := 0
 	with.activeLists = true
-	largest := seeds(t)
-	for i := range largest {
-		largest[i] += 2 // so that a short run has four and five nodes
-	}
+	first, count := defaultSeeds()
+	largest := seeds.From(t, first+2, count) // so that a short run has four and five nodes
 	playSeeds(t, largest, with, check, func(s *sim) error {
 		inactive += s.inactive
 		return allHeld(s)
 	}, append(kinds, isCalled, isCalled, isCalled)...)
-	if inactive == 0 {
+	if inactive == 0 && seeds.AreDefault() {
 		t.Error("no speaker rested")
 	}
 }

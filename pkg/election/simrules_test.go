@@ -75,7 +75,7 @@ func behindAFirewall(seed uint64) (out []fault) {
 
 func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 	t.Parallel()
-	for _, seed := range seeds(t) {
+	for seed := range simSeeds(t) {
 		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, liveness: true})
 		s.play(behindAFirewall(seed))
 		if err := s.run(simEnd, overlapBounded(s)); err != nil {
@@ -95,7 +95,7 @@ func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 	for _, policy := range []Policy{Hold, Release} {
 		playAll(t, setup{policy: policy, liveness: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
 	}
-	for _, seed := range seeds(t) {
+	for seed := range simSeeds(t) {
 		s := newSim(seed, setup{nodes: 4, vips: 4, policy: Release, slow: 2, liveness: true})
 		s.play(dieWhileHanding(seed))
 		if err := s.run(simEnd, oneUnrevokedNodeAnnounces(s)); err != nil {
@@ -139,7 +139,7 @@ func killOneByOne(seed uint64) (out []fault) {
 // removes the VIPs.
 func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 	t.Parallel()
-	for _, seed := range seeds(t) {
+	for seed := range simSeeds(t) {
 		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true})
 		s.play(killOneByOne(seed))
 		if err := s.run(simEnd, alwaysServed(s)); err != nil {
@@ -163,7 +163,7 @@ func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 // longer than RenewDeadline. Its VIPs go to other nodes, and stay there after the thaw.
 func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
-	for _, seed := range append(seeds(t), 18) { // seed 18 makes a thawed provisional holder the next successor
+	for seed := range simSeeds(t, 18) { // seed 18 makes a thawed provisional holder the next successor
 		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, pause: promptly})
 		faults := []fault{{at: 10 * time.Second, kind: apiAway}}
 		for at := 12 * time.Second; at < simFaults; at += 16 * time.Second {
@@ -182,7 +182,7 @@ func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 // witness.
 func TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
-	for _, seed := range seeds(t) {
+	for seed := range simSeeds(t) {
 		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, liveness: true, alone: true})
 		s.playFor(t, begun, oneAnnounces(s))
 		stay := stayOn(t, s)

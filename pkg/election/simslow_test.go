@@ -30,7 +30,7 @@ func (s *sim) playFor(t *testing.T, period time.Duration, check func() error) {
 func TestADrainMovesTheVIPAlthoughEveryRenewalIsLate(t *testing.T) {
 	t.Parallel()
 	for _, lag := range []time.Duration{600 * time.Millisecond, 1400 * time.Millisecond, 2200 * time.Millisecond} {
-		for _, seed := range seeds(t) {
+		for seed := range simSeeds(t) {
 			s, holder := slowed(t, seed/2, lag, seed%2 == 0)
 			served := both(oneAnnounces(s), alwaysServed(s))
 			s.playFor(t, 10*time.Second, served)
@@ -48,7 +48,7 @@ func TestADrainMovesTheVIPAlthoughEveryRenewalIsLate(t *testing.T) {
 // Each abort closes a connection, and the next handshake is more work for a busy API server.
 func TestASlowHolderStopsAbortingItsRenewals(t *testing.T) {
 	t.Parallel()
-	for _, seed := range seeds(t) {
+	for seed := range simSeeds(t) {
 		s, _ := slowed(t, seed, 900*time.Millisecond, false)
 		s.playFor(t, 10*time.Second, alwaysServed(s))
 		s.aborted = 0
@@ -62,7 +62,7 @@ func TestASlowHolderStopsAbortingItsRenewals(t *testing.T) {
 func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateCanBeDrained(t *testing.T) {
 	t.Parallel()
 	// With these seeds a peer finds the heartbeat expired first, and the watch tells the holder.
-	for _, seed := range append(seeds(t), 194, 1151) {
+	for seed := range simSeeds(t, 194, 1151) {
 		s, holder := slowed(t, seed, 3600*time.Millisecond, false)
 		s.playFor(t, 20*time.Second, both(overlapBounded(s), alwaysServed(s)))
 		holder.cordoned = true

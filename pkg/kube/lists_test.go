@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 func names[T metav1.Object](all []T) (out []string) {
@@ -24,7 +25,7 @@ func names[T metav1.Object](all []T) (out []string) {
 // The list must always contain the current objects, sorted by name. An earlier result must not
 // change.
 func TestListsStaySortedThroughRandomHistories(t *testing.T) {
-	for seed := range uint64(50) {
+	for seed := range seeds.Each(t, 50) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		var lists sortedList[*corev1.Node]
 		exists := map[string]string{}

@@ -6,6 +6,7 @@
 package seeds
 
 import (
+	"flag"
 	"fmt"
 	"iter"
 	"os"
@@ -97,6 +98,13 @@ func number(t testing.TB, variable string, byDefault uint64) uint64 {
 		t.Fatalf("%s is %q: set it to a whole number, such as 7", variable, text)
 	}
 	return value
+}
+
+// AddFlags defines two flags that set the variables, for a test program that people also run directly.
+func AddFlags(first, count string) {
+	for name, variable := range map[string]string{first: FirstVariable, count: CountVariable} {
+		flag.Func(name, "the same as "+variable, func(value string) error { return os.Setenv(variable, value) })
+	}
 }
 
 // AreDefault reports whether the tests play their default seeds. Only then can a test demand that its seeds cover a

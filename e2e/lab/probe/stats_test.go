@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 var start = time.Unix(1000, 0).UTC()
@@ -58,13 +60,10 @@ func TestSummaryOfAnswersAndGaps(t *testing.T) {
 		},
 	} {
 		test.want.URL = "u"
-		for range 20 {
+		for seed := range seeds.Each(t, 20) {
 			tracker := NewTracker("u", start)
-			rand.Shuffle(len(test.results), func(i, j int) {
-				test.results[i], test.results[j] = test.results[j], test.results[i]
-			})
-			for _, r := range test.results {
-				tracker.Add(r)
+			for _, i := range rand.New(rand.NewPCG(seed, 1)).Perm(len(test.results)) {
+				tracker.Add(test.results[i])
 			}
 			if got := tracker.Summary(); !reflect.DeepEqual(got, test.want) {
 				t.Errorf("%s: got %+v, want %+v", name, got, test.want)

@@ -9,13 +9,13 @@ import (
 	"testing"
 
 	"github.com/fairlead/fairlead/e2e/stories"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 var (
-	firstSeed  = flag.Uint64("seed", 1, "the seed of the first story")
-	storyCount = flag.Uint64("stories", 0, "how many stories to play")
-	storyFile  = flag.String("story", "", "a file to play instead")
-	asClient   = flag.String("client", "", "be the client with these addresses")
+	storyFile = flag.String("story", "", "a file to play instead")
+	inLab     = flag.Bool("lab", false, "start a lab for each random story")
+	asClient  = flag.String("client", "", "be the client with these addresses")
 )
 
 const (
@@ -25,6 +25,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	seeds.AddFlags("seed", "stories")
 	flag.Parse()
 	if *asClient != "" {
 		runClient(*asClient)
@@ -56,13 +57,16 @@ func TestStories(t *testing.T) {
 		story, err := stories.Parse(text)
 		must(t, err)
 		startLab(t, story)
-	case *storyCount == 0:
+	case !*inLab:
 		t.Skip("make test-stories-lab plays stories in the lab")
 	default:
 		settings, err := stories.ReadSettings(top)
 		must(t, err)
-		for seed := *firstSeed; seed < *firstSeed+*storyCount; seed++ {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) { startLab(t, settings.Draw(seed)) })
+		first, count := seeds.Range(t, 1, 1)
+		for seed := first; seed < first+count; seed++ {
+			if !t.Run(fmt.Sprint(seed), func(t *testing.T) { startLab(t, settings.Draw(seed)) }) {
+				t.Logf("To repeat seed %d, run: make test-stories-lab SEED=%[1]d STORIES=1", seed)
+			}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 var rr = model.Scheduler{Name: "rr"}
@@ -135,7 +136,11 @@ func TestDiff(t *testing.T) {
 // TestDiffConverges applies the changes between random states. The result must equal the wanted
 // state, and a second Diff must find no change.
 func TestDiffConverges(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
+	seeds.Run(t, 1, applyRandomDiffs)
+}
+
+func applyRandomDiffs(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 2))
 	fake := NewFake()
 	for round := range 300 {
 		want := randomServices(random)
@@ -203,7 +208,11 @@ func TestDiffNeverOverflowsTheTableOfAScheduler(t *testing.T) {
 
 // After must predict what the kernel has when the changes of a virtual service stop halfway.
 func TestAfterPredictsTheVirtualService(t *testing.T) {
-	random := rand.New(rand.NewPCG(3, 4))
+	seeds.Run(t, 1, predictRandomChanges)
+}
+
+func predictRandomChanges(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 4))
 	fake := NewFake()
 	for range 500 {
 		want, frontend := randomServices(random), tcp("10.0.0.100:80")

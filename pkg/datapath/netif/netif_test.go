@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 var _ = []interface {
@@ -84,7 +85,11 @@ func TestDiff(t *testing.T) {
 }
 
 func TestDiffConverges(t *testing.T) {
-	random := rand.New(rand.NewPCG(3, 4))
+	seeds.Run(t, 1, applyRandomDiffs)
+}
+
+func applyRandomDiffs(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 4))
 	fake := NewFake(ifi("eth0", true), ifi("eth1", true))
 	for round := range 200 {
 		var want []model.Binding

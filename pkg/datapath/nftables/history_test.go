@@ -9,12 +9,17 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // TestRandomHistoriesEndInTheSameTable applies random states with Apply and Sync. Both must produce
 // the same table as on a host without a table.
 func TestRandomHistoriesEndInTheSameTable(t *testing.T) {
-	random := rand.New(rand.NewPCG(5, 6))
+	seeds.Run(t, 1, playRandomHistory)
+}
+
+func playRandomHistory(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 6))
 	table, _, fake := newFake()
 	var last model.NodeState
 	synced(t, table, last)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 	"github.com/fairlead/fairlead/pkg/model"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // realTable returns the table of a new network namespace, and a counter of its transactions.
@@ -201,17 +202,19 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 // narrower ones, or vice versa.
 func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 	table, _ := realTable(t)
-	random := rand.New(rand.NewPCG(7, 8))
 	var last model.NodeState
 	synced(t, table, last)
-	for round := range 25 {
-		want := randomState(random, last)
-		if err := table.Apply(t.Context(), last, want); err != nil {
-			t.Fatalf("round %d: %v", round, err)
-		}
-		last = want
-		if synced(t, table, want) {
-			t.Fatalf("round %d: Apply left Sync something to do", round)
+	for seed := range seeds.Each(t, 1) {
+		random := rand.New(rand.NewPCG(seed, 8))
+		for round := range 25 {
+			want := randomState(random, last)
+			if err := table.Apply(t.Context(), last, want); err != nil {
+				t.Fatalf("round %d: %v", round, err)
+			}
+			last = want
+			if synced(t, table, want) {
+				t.Fatalf("round %d: Apply left Sync something to do", round)
+			}
 		}
 	}
 	for _, sources := range [][]string{{"10.0.0.0/8"}, {"10.1.0.0/16", "10.2.0.0/16"},

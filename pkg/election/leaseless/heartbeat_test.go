@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/fairlead/fairlead/pkg/config/lbyaml"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 func exampleHeartbeat(vips int) heartbeat {
@@ -57,9 +58,13 @@ func TestMessagesAreSmall(t *testing.T) {
 // allows. The successor holds the VIPs already. The VIPs have random addresses of one network, which
 // are hard to compress.
 func TestMessagesHaveRoomForAllVIPs(t *testing.T) {
+	seeds.Run(t, 1, encodeRandomVIPs)
+}
+
+func encodeRandomVIPs(t *testing.T, seed uint64) {
 	successor, b := strings.Repeat("h", 64), exampleHeartbeat(0)
 	b.Leaving, b.Hears = map[string]handOver{}, map[string]costs{successor: {}}
-	random := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(seed, 2))
 	for range lbyaml.MostVIPs {
 		host := random.Uint64()
 		name := fmt.Sprintf("2001-0db8-0000-0000-%04x-%04x-%04x-%04x", host>>48, host>>32&0xffff,

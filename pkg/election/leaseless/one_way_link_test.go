@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // TestAHostThatOnlySendsLosesItsVIPs cuts all packets to one host. The host has one VIP, and takes the other VIP.
@@ -90,7 +92,7 @@ func TestADualStackHostThatOnlySendsLosesItsVIP(t *testing.T) {
 }
 
 func TestTheLastHostServesAlone(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range seeds.Each(t, 10) {
 		s := newSim(seed, setup{hosts: 2})
 		last := s.settle()
 		s.powerOff(s.hosts[1-last.index])
