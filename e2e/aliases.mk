@@ -18,3 +18,11 @@ test-e2e-more: setup
 .PHONY: test-kernels bench-packages bench-setup
 test-kernels: test-debian-kernels
 bench-packages bench-setup: setup
+
+# Parts of make test-random, by number.
+.PHONY: soak-simulations soak-controller
+soak-simulations soak-controller: export FAIRLEAD_SEED = $(SEED)
+soak-simulations:
+	FAIRLEAD_LONG=1 FAIRLEAD_SEED_COUNT=2000 GOGC=400 $(GO) test -count=1 -timeout 4h ./pkg/election ./pkg/election/leaseless $(TEST_ARGS)
+soak-controller:
+	FAIRLEAD_SEED_COUNT=500 $(GO) test -count=1 -timeout 60m -parallel 8 -run WhateverDies ./pkg/controller $(TEST_ARGS)

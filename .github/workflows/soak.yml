@@ -16,9 +16,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The first three are make soak. Each has its own machine, so that the lab's stays quiet.
+        # The first two are make soak. Each has its own machine, so that the lab's stays quiet.
         target: >-
-          ${{ fromJSON(inputs.targets || '["soak-simulations", "soak-lab", "soak-controller", "test-upgrade", "test-upgrade-lb",
+          ${{ fromJSON(inputs.targets || '["soak-random", "soak-lab", "test-upgrade", "test-upgrade-lb",
           "test-lab NAME=keepalived", "test-chart", "test-chart-helm3", "test-alerts", "test-oldest", "dist", "test-debian-kernels",
           "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.30.3", "test-tour NAME=ipvs FAIRLEAD_KUBERNETES_VERSION=1.37.2"]') }}
     runs-on: ubuntu-24.04

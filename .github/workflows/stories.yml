@@ -1,4 +1,4 @@
-# New seeds every night, scripts under the race detector, and the tests on arm64.
+# New stories in the lab, scripts under the race detector, and the tests on arm64.
 # They may find an old fault at any time, so no release waits for them.
 name: stories
 on:
@@ -13,7 +13,6 @@ jobs:
       fail-fast: false
       matrix:
         target:
-          - test-stories FOR=1h
           - test-stories-lab
           - test-scripts-race
           - test-arm64
