@@ -137,9 +137,7 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	var pools []*v1alpha1.VIPPool
 	for i := range result.Pools {
 		pool := &result.Pools[i]
-		// The converter sets internalTraffic to ServiceProxy if the old load balancer left all balancing to kube-proxy.
-		// If kube-proxy also runs in ipvs mode, let kube-proxy keep forwarding all traffic of such a pool.
-		if pool.Spec.InternalTraffic == v1alpha1.InternalServiceProxy && cluster.SharesIPVS() {
+		if slices.Contains(result.ProxyPools, pool.Name) && cluster.SharesIPVS() {
 			pool.Spec.Forwarding = v1alpha1.ForwardServiceProxy
 			fmt.Fprintf(cmd.ErrOrStderr(), "VIPPool/%s: spec.forwarding was set to ServiceProxy, because kube-proxy runs in ipvs "+
 				"mode\n", pool.Name)

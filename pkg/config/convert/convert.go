@@ -31,6 +31,8 @@ type Result struct {
 	Notes []Note
 	// LacksPools is true if the load balancer announces Services, but the input has no address ranges for them.
 	LacksPools bool
+	// ProxyPools names the pools whose old load balancer left all balancing to the service proxy.
+	ProxyPools []string
 }
 
 // Empty reports whether nothing was converted.
@@ -46,17 +48,17 @@ type balancer struct {
 	// convert receives all objects of the load balancer at once, because some objects refer to
 	// others.
 	convert func(*collector, []*object)
-	// internalTraffic says how the cluster's own pods reached the load balancer's addresses.
-	internalTraffic v1alpha1.InternalTraffic
+	// usesProxy is true if the load balancer leaves all balancing to the service proxy, such as kube-proxy.
+	usesProxy bool
 }
 
 var balancers = []balancer{
-	{"metallb", ownsMetalLB, convertMetalLB, v1alpha1.InternalServiceProxy},
-	{"kube-vip", ownsKubeVIP, convertKubeVIP, v1alpha1.InternalServiceProxy},
-	{"cilium", ownsCilium, convertCilium, v1alpha1.InternalServiceProxy},
-	{"purelb", ownsPureLB, convertPureLB, v1alpha1.InternalServiceProxy},
-	{"inwinstack", ownsInwinSTACK, convertInwinSTACK, ""},
-	{"keepalived", ownsKeepalived, convertKeepalived, ""},
+	{"metallb", ownsMetalLB, convertMetalLB, true},
+	{"kube-vip", ownsKubeVIP, convertKubeVIP, true},
+	{"cilium", ownsCilium, convertCilium, true},
+	{"purelb", ownsPureLB, convertPureLB, true},
+	{"inwinstack", ownsInwinSTACK, convertInwinSTACK, false},
+	{"keepalived", ownsKeepalived, convertKeepalived, false},
 }
 
 // Convert converts the configuration of other load balancers to Fairlead objects. It takes all inputs at once, because
@@ -89,8 +91,8 @@ func Convert(inputs ...Input) (Result, error) {
 		c.balancer = b.name
 		pools, peers := len(c.result.Pools), len(c.result.Peers)
 		b.convert(c, own)
-		for i := pools; i < len(c.result.Pools); i++ {
-			c.result.Pools[i].Spec.InternalTraffic = b.internalTraffic
+		if b.usesProxy {
+			c.setInternalTraffic(c.result.Pools[pools:])
 		}
 		spans = append(spans, resultSpan{
 			pools: [2]int{pools, len(c.result.Pools)},
@@ -127,6 +129,24 @@ func (c *collector) add(note Note) {
 	if !c.notes[note] {
 		c.notes[note] = true
 		c.result.Notes = append(c.result.Notes, note)
+	}
+}
+
+// setInternalTraffic lets the service proxy go on handling connections from pods. It skips a pool with an aggregate,
+// because the old load balancer announced no host routes for it, so the routers may accept only the aggregate.
+func (c *collector) setInternalTraffic(pools []v1alpha1.VIPPool) {
+	for i := range pools {
+		pool := &pools[i]
+		c.result.ProxyPools = append(c.result.ProxyPools, pool.Name)
+		if pool.Spec.Aggregate == nil {
+			pool.Spec.InternalTraffic = v1alpha1.InternalServiceProxy
+			continue
+		}
+		c.add(Note{
+			Object: "VIPPool/" + pool.Name, Field: "spec.internalTraffic",
+			Problem: "was not set, because Services with externalTrafficPolicy Local would lose clients if the routers accept only the aggregate",
+			Remedy:  "if NetworkPolicies with a podSelector apply to these Services, let the routers accept host routes, and set it to ServiceProxy",
+		})
 	}
 }
 

@@ -25,7 +25,6 @@
         ipv6Length: 64
       announce:
       - BGP
-      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -63,6 +62,7 @@
       localASN: 64512
   notes:
   - 'IPAddressPool/public: this object withdraws the aggregate route of pool public when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends of the VIPPool. With that setting, Fairlead also announces a host route for each address.'
+  - 'VIPPool/public: spec.internalTraffic was not set, because Services with externalTrafficPolicy Local would lose clients if the routers accept only the aggregate. If NetworkPolicies with a podSelector apply to these Services, let the routers accept host routes, and set it to ServiceProxy.'
 - name: a router that got only the aggregate does not get single addresses
   input: |
     {apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: edge}, spec: {addresses: [198.51.100.0/24]}}
@@ -195,7 +195,6 @@
         ipv4Length: 24
       announce:
       - BGP
-      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -221,6 +220,7 @@
   notes:
   - 'CiliumLoadBalancerIPPool/edge: this object uses different BGP peers for IPv6 and IPv4. Its IPv6 addresses were moved to a separate pool named edge-ipv6.'
   - 'CiliumLoadBalancerIPPool/edge: this object has no BGP peer that receives all routes of pool edge-ipv6. Services will keep their addresses, but the addresses will not be announced. Replace the placeholder nobody in spec.bgpPeers with the names of your BGPPeers.'
+  - 'VIPPool/edge: spec.internalTraffic was not set, because Services with externalTrafficPolicy Local would lose clients if the routers accept only the aggregate. If NetworkPolicies with a podSelector apply to these Services, let the routers accept host routes, and set it to ServiceProxy.'
 - name: two load balancers keep their own routers
   input: |
     {apiVersion: v1, kind: ConfigMap, metadata: {name: config}, data: {config: "{peers: [{my-asn: 64512, peer-address: 192.0.2.1, source-address: 192.0.2.11}], address-pools: [{name: old, protocol: bgp, addresses: [198.51.100.0/24], bgp-advertisements: [{aggregation-length: 24}]}]}"}}
@@ -245,7 +245,6 @@
       - BGP
       bgpPeers:
       - router-1
-      internalTraffic: ServiceProxy
     ---
     apiVersion: fairlead.dev/v1alpha1
     kind: VIPPool
@@ -283,6 +282,7 @@
       sourceAddress: 192.0.2.12
   notes:
   - 'ConfigMap/config: this object withdraws the aggregate route of pool old when no Service has endpoints. Fairlead keeps announcing that route. To withdraw it, set spec.withdrawWithoutBackends of the VIPPool. With that setting, Fairlead also announces a host route for each address.'
+  - 'VIPPool/old: spec.internalTraffic was not set, because Services with externalTrafficPolicy Local would lose clients if the routers accept only the aggregate. If NetworkPolicies with a podSelector apply to these Services, let the routers accept host routes, and set it to ServiceProxy.'
 - name: a node of Cilium with its own source address gets a BGPPeer
   input: |
     {apiVersion: cilium.io/v2, kind: CiliumBGPClusterConfig, metadata: {name: all}, spec: {nodeSelector: {matchLabels: {rack: a}}, bgpInstances: [{name: one, localASN: 64512, peers: [{name: tor, peerAddress: 192.0.2.1}]}]}}
