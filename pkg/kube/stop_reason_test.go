@@ -3,6 +3,7 @@ package kube
 import (
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
@@ -26,6 +27,48 @@ func TestItsPodSaysWhyASpeakerStops(t *testing.T) {
 		pod.Spec.NodeName, pod.Status.Phase = "n1", corev1.PodRunning
 		test.change(pod)
 		if got := WhyStopped(t.Context(), fake.NewSimpleClientset(pod), "fairlead", "n1"); got != test.want {
+			t.Errorf("%s: reason %d, want %d", name, got, test.want)
+		}
+	}
+}
+
+func TestASpeakerKnowsWhetherItsNodeIsDeselected(t *testing.T) {
+	avoid := &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{RequiredDuringSchedulingIgnoredDuringExecution: &corev1.NodeSelector{
+		NodeSelectorTerms: []corev1.NodeSelectorTerm{{
+			MatchExpressions: []corev1.NodeSelectorRequirement{{Key: "edge", Operator: corev1.NodeSelectorOpDoesNotExist}},
+		}},
+	}}}
+	taint := func(key string, effect corev1.TaintEffect) []corev1.Taint {
+		return []corev1.Taint{{Key: key, Effect: effect}}
+	}
+	all := []corev1.Toleration{{Operator: corev1.TolerationOpExists}}
+	for name, test := range map[string]struct {
+		template corev1.PodSpec
+		taints   []corev1.Taint
+		deleted  bool
+		want     model.StopReason
+	}{
+		"the selector matches":        {template: corev1.PodSpec{NodeSelector: map[string]string{"edge": "yes"}}, want: model.StopReplaced},
+		"the selector does not match": {template: corev1.PodSpec{NodeSelector: map[string]string{"edge": "no"}}, want: model.StopRemoved},
+		"the affinity avoids it":      {template: corev1.PodSpec{Affinity: avoid}, want: model.StopRemoved},
+		"a taint is not tolerated":    {taints: taint("gpu", corev1.TaintEffectNoExecute), want: model.StopRemoved},
+		"a taint is a preference":     {taints: taint("gpu", corev1.TaintEffectPreferNoSchedule), want: model.StopReplaced},
+		"the node is cordoned":        {taints: taint(corev1.TaintNodeUnschedulable, corev1.TaintEffectNoSchedule), want: model.StopReplaced},
+		"the Node is deleted":         {deleted: true, want: model.StopRemoved},
+		"a taint is tolerated": {
+			template: corev1.PodSpec{Tolerations: all}, taints: taint("gpu", corev1.TaintEffectNoExecute), want: model.StopReplaced,
+		},
+	} {
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "speaker", Namespace: "fairlead", DeletionTimestamp: new(metav1.Now())}}
+		pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: SpeakerDaemonSet, Controller: new(true)}}
+		set := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Name: SpeakerDaemonSet, Namespace: "fairlead"}}
+		set.Spec.Template.Spec = test.template
+		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Labels: map[string]string{"edge": "yes"}}}
+		node.Spec.Taints = test.taints
+		if test.deleted {
+			node.Name = "other"
+		}
+		if got := WhyStopped(t.Context(), fake.NewSimpleClientset(pod, set, node), "fairlead", "n1"); got != test.want {
 			t.Errorf("%s: reason %d, want %d", name, got, test.want)
 		}
 	}

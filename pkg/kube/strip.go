@@ -62,7 +62,8 @@ func stripNode(node *corev1.Node) {
 	}
 	node.ObjectMeta = minimalMeta(&node.ObjectMeta)
 	node.Spec = corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, PodCIDRs: node.Spec.PodCIDRs}
-	node.Status = corev1.NodeStatus{Conditions: conditions, Addresses: node.Status.Addresses}
+	system := corev1.NodeSystemInfo{BootID: node.Status.NodeInfo.BootID}
+	node.Status = corev1.NodeStatus{Conditions: conditions, Addresses: node.Status.Addresses, NodeInfo: system}
 }
 
 func stripSlice(slice *discoveryv1.EndpointSlice) {

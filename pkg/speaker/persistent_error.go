@@ -52,6 +52,9 @@ func (s *Speaker) reconcileAndReportPersistentError(ctx context.Context) error {
 		// failure.
 		return err
 	}
+	if err == nil && !s.electionRole.joined {
+		return nil // the reconcile has not touched the kernel, so it does not count as a success
+	}
 	before := s.heartbeat.reconcileError.message
 	unexplained := err
 	if len(s.heartbeat.nodeInfoFromLastReconcile.FailedVIPs) > 0 {

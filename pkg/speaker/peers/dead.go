@@ -74,17 +74,18 @@ func (t *Table) nodesWithoutTunnels() []string {
 
 // findMaybeRebooted returns the nodes that may have rebooted, and whose speakers are not running yet. The tunnels that
 // their last heartbeats list must not be used, because their pods can become ready before the speaker has set up the
-// tunnels again. The pinger detects most reboots. A node that was found dead and is NotReady is included too, because
-// this speaker may stop pinging it before it boots, and so miss the reboot.
+// tunnels again. The pinger detects most reboots, and the Node's boot ID shows those that happened before this speaker
+// started. A node that was found dead and is NotReady is included too, because this speaker may stop pinging it before
+// it boots, and so miss the reboot.
 func (t *Table) findMaybeRebooted(last *Table) []string {
 	if last == nil {
-		return nil
+		return t.findNewBootIDs()
 	}
 	var booted []string
 	if t.input.Pings != nil {
 		booted = t.input.Pings.Booted
 	}
-	nodes := slices.Concat(last.maybeRebooted, booted)
+	nodes := slices.Concat(last.maybeRebooted, booted, t.findNewBootIDs())
 	for _, node := range last.FoundDead() {
 		if i, found := t.searchNodes(node); found && !kube.NodeReady(t.input.Nodes[i]) {
 			nodes = append(nodes, node)
@@ -98,6 +99,17 @@ func (t *Table) findMaybeRebooted(last *Table) []string {
 		inactive := speaker.Info().Inactive && !slices.Contains(booted, node)
 		return speaker.Responds() || inactive || !t.nodeExists(node)
 	})
+}
+
+// findNewBootIDs returns the sorted names of the nodes without a speaker whose heartbeat is from an earlier boot.
+func (t *Table) findNewBootIDs() (nodes []string) {
+	for _, speaker := range t.speakers {
+		info := speaker.Info()
+		if !speaker.Responds() && !info.Inactive && len(info.TunnelEndpoints) > 0 && info.IsFromOtherBoot(t.BootID(speaker.Node)) {
+			nodes = append(nodes, speaker.Node)
+		}
+	}
+	return nodes
 }
 
 // Dead returns the sorted names of the dead nodes.
