@@ -58,6 +58,6 @@
 //
 // The controller never changes a node or the holder of a VIP, and never deletes a VIP object that a user created. In
 // the Services of other load balancers, it only removes addresses that came from Fairlead. It does not promise an
-// order between Services created at the same moment. A freed address goes to a waiting Service that requests it or had
-// it before, and otherwise to the oldest waiting Service.
+// order between Services created at the same moment. A free address goes to a requester that specifies it or had it
+// before, then to one that specifies its pool, and then to any other. Among equals, the oldest comes first.
 package controller

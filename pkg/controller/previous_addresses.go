@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -14,16 +15,26 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// previousAndRequestedAddresses returns the addresses that a Service had before or requests now. The allocator avoids
-// giving these addresses to other Services, even older ones, as long as the pool has another free address. `svc` may be
-// nil.
-func (c *Controller) previousAndRequestedAddresses(svc *corev1.Service) []netip.Addr {
-	if svc == nil || !c.config.Rules.Ours(svc) {
-		return previousAddresses(svc)
+// claimOf returns what a Service had before or requests now. The allocator avoids giving that to other Services, even
+// older ones.
+func (c *Controller) claimOf(svc *corev1.Service) ipam.Claim {
+	claim := ipam.Claim{Addresses: previousAddresses(svc)}
+	if !c.config.Rules.Ours(svc) {
+		return claim
 	}
-	// Ignore the error: a valid requested address counts even if another value of the Service is invalid.
+	// Ignore the error: a valid request counts even if another value of the Service is invalid.
 	request, _ := c.config.Rules.Request(svc)
-	return slices.AppendSeq(previousAddresses(svc), maps.Values(request.Addresses))
+	claim.Addresses = slices.AppendSeq(claim.Addresses, maps.Values(request.Addresses))
+	claim.Pool = cmp.Or(request.Pool, request.ReplacementPool)
+	claim.TakesAny = claim.Pool == "" && request.AddressField == ""
+	claim.Labels = request.Labels
+	published := addressesInStatus(svc)
+	for _, family := range request.Families {
+		if !firstAddressOfFamily(published, iprange.Family(family)).IsValid() {
+			claim.Missing = append(claim.Missing, iprange.Family(family))
+		}
+	}
+	return claim
 }
 
 // previousAddresses returns at most one address per IP family that a Service had: the address in its status, or else

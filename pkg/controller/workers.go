@@ -52,7 +52,7 @@ func (c *Controller) runWorkers(ctx context.Context) {
 }
 
 // enqueueAllServicesAndReservations queues every Service and address reservation. Before the workers start, it also
-// passes all requests for missing addresses to the allocator in priority order. That way, which Service gets an address
+// passes all requests for missing addresses to the allocator at once. That way, which Service gets an address
 // does not depend on which worker is faster.
 func (c *Controller) enqueueAllServicesAndReservations() {
 	var services []*corev1.Service
@@ -83,10 +83,7 @@ func (c *Controller) enqueueAllServicesAndReservations() {
 			}
 		}
 	}
-	slices.SortFunc(requests, ipam.ComparePriority)
-	for _, r := range requests {
-		c.allocator.Allocate(r)
-	}
+	c.allocator.AllocateAll(requests)
 	slices.SortFunc(services, func(a, b *corev1.Service) int {
 		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
 			cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))

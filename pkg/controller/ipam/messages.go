@@ -24,26 +24,6 @@ func (want *AddressRequest) newFailure(result, format string, args ...any) *Fail
 	return &Failure{Family: want.Family, Result: result, Message: text}
 }
 
-// exhaustedFailure says that none of the pools has a free address.
-func (a *Allocator) exhaustedFailure(want *AddressRequest, pools []*vipPool) *Failure {
-	var counts []string
-	for _, p := range pools[:min(len(pools), maxItemsInMessage)] {
-		u := p.free.Usage(want.Family)
-		text := fmt.Sprintf("VIPPool %q has %s of %s allocated", p.name(), u.Allocated, u.Capacity)
-		if kept := a.countInReuseDelay(p, want.Family); kept > 0 {
-			text += fmt.Sprintf(", of which %d were recently released and stay reserved for their previous namespaces for %d seconds", kept,
-				p.reuseDelaySeconds())
-		}
-		if listed := a.countExternalIPs(p, want.Family); listed > 0 {
-			text += fmt.Sprintf(", and %d in spec.externalIPs of Services", listed)
-		}
-		counts = append(counts, text)
-	}
-	return &Failure{Family: want.Family, Result: ResultExhausted, Message: fmt.Sprintf("no %s address is free (%s). "+
-		"Add a range to the pool's spec.addresses, or delete a Service that no longer needs its address", want.Family,
-		model.JoinFew(counts, ", ", maxItemsInMessage, len(pools)))}
-}
-
 // describeNoAutoAssign explains why no pool is available for a request that specifies neither a pool nor an address.
 func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) string {
 	if len(a.pools) == 0 {

@@ -2,7 +2,6 @@ package ipam
 
 import (
 	"fmt"
-	"net/netip"
 	"reflect"
 	"slices"
 	"time"
@@ -92,21 +91,5 @@ func (a *Allocator) recordPoolChanges(pools []*vipPool) {
 	if !slices.EqualFunc(a.pools, pools, same) {
 		a.poolsChangedAt = a.Now()
 		a.poolsVersion++
-	}
-}
-
-// ReplaceClaimed updates the addresses that one Service claims, which are those that it previously had or now requests.
-// Other Services get claimed addresses last.
-func (a *Allocator) ReplaceClaimed(before, now []netip.Addr) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, addr := range now {
-		a.claimCounts[addr]++
-	}
-	for _, addr := range before {
-		a.claimCounts[addr]--
-		if a.claimCounts[addr] <= 0 {
-			delete(a.claimCounts, addr)
-		}
 	}
 }

@@ -14,11 +14,21 @@ import (
 // their next reconcile.
 const maxMessageUpdates = 10
 
-// addWaiting inserts a request in the order of ComparePriority. The requester must not have a waiting request.
+// addWaiting inserts a request in the order of comparePriority. The requester must not have a waiting request.
 func (a *Allocator) addWaiting(r *Request) {
-	at, _ := slices.BinarySearchFunc(a.waitingRequests, r, ComparePriority)
+	at, _ := slices.BinarySearchFunc(a.waitingRequests, r, comparePriority)
 	a.waitingRequests = slices.Insert(a.waitingRequests, at, r)
 	a.waitingByRequester[r.Requester] = r
+}
+
+// waitForRest lets a requester wait for the addresses that it did not get, if there are any.
+func (a *Allocator) waitForRest(r *Request, allocations []Allocation, failures []Failure) {
+	if len(failures) > 0 {
+		rest := r.Without(allocations)
+		rest.lastFailureMessage = Messages(failures)
+		rest.hitNamespaceLimit = hitNamespaceLimit(failures)
+		a.addWaiting(rest)
+	}
 }
 
 func (a *Allocator) removeWaiting(requester Requester) {
@@ -27,7 +37,7 @@ func (a *Allocator) removeWaiting(requester Requester) {
 		return
 	}
 	delete(a.waitingByRequester, requester)
-	if at, found := slices.BinarySearchFunc(a.waitingRequests, r, ComparePriority); found {
+	if at, found := slices.BinarySearchFunc(a.waitingRequests, r, comparePriority); found {
 		a.waitingRequests = slices.Delete(a.waitingRequests, at, at+1)
 	}
 }
@@ -53,6 +63,7 @@ func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 	}
 	vip, family := a.vips[addr], iprange.FamilyOf(addr)
 	inPool := slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.allocatable.Contains(addr) })
+	inFullPool := slices.ContainsFunc(a.pools, func(p *vipPool) bool { return p.allocatable.Contains(addr) && p.isFull(family) })
 	mayHave := func(r *Request, want *AddressRequest) bool {
 		switch {
 		case want.Address.IsValid():
@@ -61,6 +72,8 @@ func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 			return false
 		case vip == nil && len(a.pendingByAddress[addr]) == 0:
 			return true
+		case want.Pool != "" && inFullPool:
+			return true // the advice for a full pool depends on who has its addresses, and on which other pools are full
 		case vip != nil && vip.Spec.FreedAt != nil:
 			return vip.Spec.Namespace == r.Requester.Namespace
 		default:
@@ -80,31 +93,25 @@ func (a *Allocator) retryWaitingFor(addr netip.Addr, releasedBy ...string) {
 }
 
 // retryWaiting tries to allocate addresses for the waiting requests that isCandidate selects, in the order of
-// ComparePriority. It allocates before it wakes a requester, so that nobody else can take the address in between. Once
-// a request has failed, equivalent requests (those with the same failureKey) are not tried, which keeps a long queue
-// cheap. A requester that still gets no address is woken if its failure message has changed, but newReasons limits the
-// number of such requesters.
+// comparePriority. It allocates before it wakes a requester, so that nobody else can take the address in between. A
+// requester that still gets no address is woken if its failure message has changed, but newReasons limits the number of
+// such requesters.
 func (a *Allocator) retryWaiting(newReasons int, isCandidate func(*Request) bool) {
-	failed := map[failureKey]Failure{}
-	var served []Requester
+	var requests []*Request
 	for _, r := range a.waitingRequests {
-		if !isCandidate(r) {
-			continue
+		if isCandidate(r) {
+			requests = append(requests, r)
 		}
-		failures, known := a.cachedFailures(r, failed)
-		if !known {
-			var allocations []Allocation
-			allocations, failures = a.allocate(r)
-			if len(allocations) > 0 {
-				served = append(served, r.Requester)
-				a.events.Wake(r.Requester)
-				continue
-			}
-			for i := range r.Addresses {
-				if len(failures) == len(r.Addresses) && !a.isFailureUncacheable(r) {
-					failed[a.failureKeyFor(r, &r.Addresses[i])] = failures[i]
-				}
-			}
+	}
+	pass := retryPass{Allocator: a, failed: map[failureKey]Failure{}, setAside: map[*Request][]netip.Addr{}}
+	pass.setAsideRequested(requests)
+	for _, r := range requests {
+		allocations, failures := pass.try(r)
+		if len(allocations) > 0 {
+			a.removeWaiting(r.Requester)
+			a.waitForRest(r, allocations, failures)
+			a.events.Wake(r.Requester)
+			continue
 		}
 		r.hitNamespaceLimit = hitNamespaceLimit(failures)
 		if now := Messages(failures); now != r.lastFailureMessage && newReasons > 0 {
@@ -113,9 +120,62 @@ func (a *Allocator) retryWaiting(newReasons int, isCandidate func(*Request) bool
 			a.events.Wake(r.Requester)
 		}
 	}
-	for _, requester := range served {
-		a.removeWaiting(requester)
+}
+
+// retryPass is the state of one call of retryWaiting.
+type retryPass struct {
+	*Allocator
+	// failed has the failures so far. Equivalent requests are not tried, which keeps a long queue cheap.
+	failed map[failureKey]Failure
+	// setAside has the addresses that are pending for a request until its next try.
+	setAside map[*Request][]netip.Addr
+}
+
+// setAsideRequested sets aside first the requested addresses, and then addresses of the requested pools. The order of
+// the requests is not enough for that. A Service may specify its address in only one IP family, or fail to get its
+// previous address, and then takes any address.
+func (p *retryPass) setAsideRequested(requests []*Request) {
+	for _, r := range requests {
+		if r.wantsAddress() {
+			p.trySetAside(r, r.namesAddress)
+		}
 	}
+	for _, r := range requests {
+		if r.wantsPool() {
+			p.trySetAside(r, func(netip.Addr) bool { return true })
+		}
+	}
+}
+
+// trySetAside tries a request, and sets aside those of its addresses that keep selects.
+func (p *retryPass) trySetAside(r *Request, keep func(netip.Addr) bool) {
+	allocations, _ := p.try(r)
+	for _, allocation := range allocations {
+		if keep(allocation.Address) {
+			p.setAside[r] = append(p.setAside[r], allocation.Address)
+		} else {
+			p.removePending(r.Requester, allocation.Address)
+		}
+	}
+}
+
+// try returns the addresses that were set aside for a request, and allocates its addresses.
+func (p *retryPass) try(r *Request) ([]Allocation, []Failure) {
+	for _, addr := range p.setAside[r] {
+		p.removePending(r.Requester, addr)
+		clear(p.failed)
+	}
+	delete(p.setAside, r)
+	if failures, known := p.cachedFailures(r, p.failed); known {
+		return nil, failures
+	}
+	allocations, failures := p.allocate(r)
+	if len(failures) == len(r.Addresses) && !p.isFailureUncacheable(r) {
+		for i := range r.Addresses {
+			p.failed[p.failureKeyFor(r, &r.Addresses[i])] = failures[i]
+		}
+	}
+	return allocations, failures
 }
 
 // failureKey has the parts of a request that decide whether an address is available. Requests with the same key fail

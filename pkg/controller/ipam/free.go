@@ -1,0 +1,70 @@
+package ipam
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model/iprange"
+)
+
+// findFree finds the lowest free address of the first pool that has one. Among pools of equal priority, one whose free
+// addresses are all claimed by other Services comes last. If no address is found, the allocation has no pool, and
+// limited is the first pool in which the namespace has reached its limit.
+func (a *Allocator) findFree(r *Request, want *AddressRequest, pools []*vipPool) (found Allocation, limited *vipPool) {
+	var claimed *vipPool
+	for _, p := range pools {
+		if claimed != nil && claimed.comparePriority(p) != 0 {
+			break
+		}
+		if a.atNamespaceLimit(p, r, want, netip.Addr{}) {
+			limited = cmp.Or(limited, p)
+			continue
+		}
+		addr, ok := a.lowestFree(p, want.Family, r.Requester)
+		if !ok && !p.invalidAddresses {
+			continue
+		}
+		allocation := Allocation{Family: want.Family, Address: addr, Pool: p.name()}
+		if len(pools) == 1 || p.hasInvalidField || !a.isFullyClaimed(p, r, want.Family) {
+			return allocation, nil
+		}
+		if claimed == nil {
+			found, claimed = allocation, p
+		}
+	}
+	return found, limited
+}
+
+// lowestFree finds the lowest free address of a pool. It skips addresses that are in the status of another Service,
+// because clients may use them even though the VIP object is missing. It also skips the addresses that a ConfigMap maps,
+// or that the pool holds back for another Service's spec.externalIPs (see isHeldForExternalIPs). An address that some
+// Service previously had, now requests, or lists in spec.externalIPs is chosen only if no other is found.
+func (a *Allocator) lowestFree(
+	p *vipPool, family iprange.Family, requester Requester,
+) (netip.Addr, bool) {
+	var tried []netip.Addr
+	defer func() {
+		for _, addr := range tried {
+			_ = p.free.Release(addr)
+		}
+	}()
+	var listed netip.Addr
+	for !listed.IsValid() || len(tried) < maxSkippedAddresses {
+		addr, ok := p.free.Allocate(family)
+		if !ok {
+			break
+		}
+		tried = append(tried, addr)
+		if a.mappedCounts[addr] > 0 || slices.ContainsFunc(a.publishedByAddress[addr], func(r Requester) bool { return r != requester }) {
+			continue
+		}
+		if len(a.externalIPs.byAddress[addr]) == 0 && a.claimCounts[addr] == 0 {
+			return addr, true
+		}
+		if !listed.IsValid() && !a.isBlockedByExternalIP(requester, addr) {
+			listed = addr
+		}
+	}
+	return listed, listed.IsValid()
+}
