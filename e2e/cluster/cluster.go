@@ -132,9 +132,13 @@ type FaultKind string
 const (
 	// KillSpeaker kills the speaker of a node with SIGKILL, until StartSpeaker.
 	KillSpeaker FaultKind = "kill-speaker"
-	// StopSpeaker stops the speaker of a node with SIGTERM like an upgrade, until StartSpeaker.
-	StopSpeaker  FaultKind = "stop-speaker"
-	StartSpeaker FaultKind = "start-speaker"
+	// StopSpeaker deletes the Pod of a node's speaker and sends SIGTERM, like an upgrade, until StartSpeaker.
+	StopSpeaker FaultKind = "stop-speaker"
+	// ShutDownSpeaker sends SIGTERM and leaves the Pod running, like a reboot, until StartSpeaker.
+	ShutDownSpeaker FaultKind = "shut-down-speaker"
+	// OrphanSpeaker sends SIGTERM to a speaker that cannot find its Pod, until StartSpeaker.
+	OrphanSpeaker FaultKind = "orphan-speaker"
+	StartSpeaker  FaultKind = "start-speaker"
 	// FreezeSpeaker stops the speaker of a node with SIGSTOP, until ThawSpeaker.
 	FreezeSpeaker FaultKind = "freeze-speaker"
 	ThawSpeaker   FaultKind = "thaw-speaker"

@@ -17,8 +17,10 @@ var nodeFaults = []struct {
 	},
 	{
 		cluster.StopSpeaker,
-		"Stop the node's speaker with SIGTERM, until start-speaker or heal",
+		"Delete the Pod of the node's speaker and send SIGTERM, like an upgrade, until start-speaker or heal",
 	},
+	{cluster.ShutDownSpeaker, "Send the node's speaker SIGTERM and leave its Pod running, like a reboot"},
+	{cluster.OrphanSpeaker, "Send the node's speaker SIGTERM after its Pod has left the DaemonSet, so that it cannot tell why it stops"},
 	{cluster.StartSpeaker, "Start the node's speaker"},
 	{cluster.FreezeSpeaker, "Freeze the node's speaker with SIGSTOP, until thaw-speaker or heal"},
 	{cluster.ThawSpeaker, "Continue a frozen speaker"},

@@ -24,7 +24,7 @@ func TestRoutersForgetARebootingNodeSoon(t *testing.T) {
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, local...))
 	must(t, router.WaitForBFD(withTimeout(ctx, t), 3))
 
-	must(t, s.Fault(withTimeout(ctx, t), cluster.StopSpeaker, "n3"))
+	must(t, s.Fault(withTimeout(ctx, t), cluster.OrphanSpeaker, "n3"))
 	t.Cleanup(func() { must(t, s.Fault(withTimeout(context.Background(), t), cluster.StartSpeaker, "n3")) })
 	soon, cancel := context.WithTimeout(ctx, bgp.RestartTime-5*time.Second)
 	defer cancel()

@@ -2,6 +2,7 @@ package driver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -120,7 +121,7 @@ func (d *Driver) heal(ctx context.Context, n *node) error {
 	if n.off {
 		return d.powerOn(ctx, n)
 	}
-	return start(n.services)
+	return errors.Join(d.replaceSpeakerPod(ctx, n), start(n.services))
 }
 
 // reconnect ends all cuts of a node.

@@ -164,6 +164,7 @@ type node struct {
 	cuts             map[cluster.FaultKind]bool // from the LAN
 	services         []*service
 	plugin           *service // one of the services, or nil
+	needsSpeakerPod  bool     // the Pod of the node's speaker is deleted or orphaned
 }
 
 // Run creates a lab, runs the command in it, removes the lab and returns the command's exit

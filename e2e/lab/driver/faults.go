@@ -53,8 +53,10 @@ func (d *Driver) nodeFault(ctx context.Context, kind cluster.FaultKind, target s
 			s.stop(syscall.SIGKILL, killGrace)
 			return nil
 		}),
-		cluster.StopSpeaker:      onSpeaker((*service).terminate),
-		cluster.StartSpeaker:     onSpeaker((*service).run),
+		cluster.StopSpeaker:      d.stopSpeaker,
+		cluster.ShutDownSpeaker:  onSpeaker((*service).terminate),
+		cluster.OrphanSpeaker:    d.orphanSpeaker,
+		cluster.StartSpeaker:     d.startSpeaker,
 		cluster.FreezeSpeaker:    onSpeaker((*service).freeze),
 		cluster.ThawSpeaker:      onSpeaker((*service).thaw),
 		cluster.KillRelay:        onRelay(func(s *service) error { s.stop(syscall.SIGKILL, killGrace); return nil }),
@@ -247,7 +249,7 @@ func (d *Driver) powerOn(ctx context.Context, n *node) error {
 	d.mu.Lock()
 	n.off, n.booting = false, false
 	d.mu.Unlock()
-	err := errors.Join(d.updateRoutes(ctx), start(n.services))
+	err := errors.Join(d.updateRoutes(ctx), d.replaceSpeakerPod(ctx, n), start(n.services))
 	if n.plugin != nil {
 		err = errors.Join(err, d.awaitPlugin(ctx, n))
 	}

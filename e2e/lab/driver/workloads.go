@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	authv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -77,7 +78,7 @@ func (d *Driver) install(ctx context.Context) error {
 	if err := d.startControllers(ctx, deployment.Spec.Template, replicas, ready); err != nil {
 		return err
 	}
-	if err := d.startSpeakers(ctx, daemons.Spec.Template, ready); err != nil {
+	if err := d.startSpeakers(ctx, daemons, ready); err != nil {
 		return err
 	}
 	for s, url := range ready {
@@ -142,17 +143,15 @@ func (d *Driver) startControllers(
 	return nil
 }
 
-func (d *Driver) startSpeakers(
-	ctx context.Context, template corev1.PodTemplateSpec, ready map[*service]string,
-) error {
-	w, err := d.workload(ctx, product.Speaker, template)
+func (d *Driver) startSpeakers(ctx context.Context, daemons *appsv1.DaemonSet, ready map[*service]string) error {
+	w, err := d.workload(ctx, product.Speaker, daemons.Spec.Template)
 	if err != nil {
 		return err
 	}
 	for _, n := range d.nodes {
 		addresses := topology.Addresses(d.config.Families.NodeAddresses(n.index))
-		w.kube, err = d.postSpeaker(ctx, template, n.name)
-		if err != nil {
+		w.kube = d.speakerKubeconfig(n.name)
+		if err := d.createSpeakerPod(ctx, daemons, n.name); err != nil {
 			return err
 		}
 		command, url, err := d.newProcess(ctx, w, product.Instance{
@@ -169,24 +168,6 @@ func (d *Driver) startSpeakers(
 		ready[s] = url
 	}
 	return nil
-}
-
-// postSpeaker creates the Pod that a node's speaker plays, and a kubeconfig with the Pod's token.
-// The API server reads the node's name from the token. The product's admission policies need that
-// name.
-func (d *Driver) postSpeaker(
-	ctx context.Context, template corev1.PodTemplateSpec, node string,
-) (kubeconfig string, err error) {
-	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: *template.Spec.DeepCopy()}
-	pod.Name, pod.Namespace, pod.Spec.NodeName = speakerOf(node), product.Namespace, node
-	pod, err = d.kube.CoreV1().Pods(product.Namespace).Create(ctx, pod,
-		metav1.CreateOptions{})
-	if err != nil {
-		return "", fmt.Errorf("create Pod %s: %w", speakerOf(node), err)
-	}
-	kubeconfig = d.dir.file(pod.Name + ".kubeconfig")
-	return kubeconfig, d.writeToken(ctx, kubeconfig, pod.Spec.ServiceAccountName,
-		&authv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID})
 }
 
 // writeToken writes a kubeconfig with a token of a service account. The token is bound to an
@@ -206,9 +187,6 @@ func (d *Driver) writeToken(
 	}
 	return d.plane.WriteKubeconfig(path, token.Status.Token)
 }
-
-// speakerOf returns the name of a node's speaker, which is also the name of its pod.
-func speakerOf(node string) string { return product.Speaker + "-" + node }
 
 // newProcess returns the process for an instance of a workload.
 func (d *Driver) newProcess(

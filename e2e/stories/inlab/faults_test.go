@@ -2,20 +2,13 @@ package inlab
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
-
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/lab/topology"
-	"github.com/fairlead/fairlead/e2e/scenario"
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
@@ -226,38 +219,13 @@ func (s *stage) setSpeaker(node, before, after string) {
 	switch {
 	case after == "kill":
 		s.fault(cluster.KillSpeaker, node)
-	case runs && (after == "shutdown" || after == "restart"):
-		s.setSpeakerPod(node, after == "restart")
+	case runs && after == "shutdown":
+		s.fault(cluster.ShutDownSpeaker, node)
+	case runs && after == "restart":
 		s.fault(cluster.StopSpeaker, node)
 	case runs && after == "freeze":
 		s.fault(cluster.FreezeSpeaker, node)
 	case after == "":
 		s.fault(cluster.StartSpeaker, node)
-	}
-}
-
-// setSpeakerPod makes the Pod from which a stopping speaker learns why it stops. Without the API server it learns nothing.
-func (s *stage) setSpeakerPod(node string, deleted bool) {
-	if !s.APIWorks() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
-	defer cancel()
-	owner, err := s.lab.Core.AppsV1().DaemonSets(scenario.SystemNamespace).Get(ctx, "fairlead-speaker", metav1.GetOptions{})
-	if err != nil {
-		return
-	}
-	pods := s.lab.Core.CoreV1().Pods(scenario.SystemNamespace)
-	pod := &corev1.Pod{Spec: corev1.PodSpec{NodeName: node, Containers: []corev1.Container{{Name: "speaker", Image: "lab"}}}}
-	pod.Name = "speaker-" + node
-	pod.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(owner, appsv1.SchemeGroupVersion.WithKind("DaemonSet"))}
-	_ = pods.Delete(ctx, pod.Name, *metav1.NewDeleteOptions(0)) // of an earlier stop
-	_, errCreate := pods.Create(ctx, pod, metav1.CreateOptions{})
-	_, err = pods.Patch(ctx, pod.Name, types.MergePatchType, []byte(`{"status": {"phase": "Running"}}`), metav1.PatchOptions{}, "status")
-	if deleted {
-		err = errors.Join(err, pods.Delete(ctx, pod.Name, *metav1.NewDeleteOptions(3600)))
-	}
-	if err := errors.Join(errCreate, err); err != nil {
-		s.t.Log(err)
 	}
 }
