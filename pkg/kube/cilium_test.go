@@ -1,11 +1,14 @@
 package kube
 
 import (
+	"maps"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 func TestCiliumSkipsNetfilterUnlessItsSettingsNeedIt(t *testing.T) {
@@ -34,6 +37,38 @@ func TestCiliumSkipsNetfilterUnlessItsSettingsNeedIt(t *testing.T) {
 		}
 		if got, err := ReadCilium(t.Context(), client); got.MaySkipNetfilter() != test.want || err != nil {
 			t.Errorf("%s: %+v, error %v", name, got, err)
+		}
+	}
+}
+
+func TestCiliumSettingsMeanWhatTheyMeanToTheAgent(t *testing.T) {
+	// Cilium's chart writes these keys if only kubeProxyReplacement is set.
+	chart := map[string]string{
+		"kube-proxy-replacement": "true", "enable-ipv4": "true", "enable-ipv6": "false",
+		"enable-ipv4-masquerade": "true", "enable-ipv6-masquerade": "true", "install-no-conntrack-iptables-rules": "false",
+	}
+	legacy := model.Cilium{ReplacesKubeProxy: true, AppliesSourceRanges: true}
+	hostRouting := model.Cilium{ReplacesKubeProxy: true, AppliesSourceRanges: true, HostRouting: true}
+	besideKubeProxy := model.Cilium{AppliesSourceRanges: true}
+	for name, test := range map[string]struct {
+		changes map[string]string
+		want    model.Cilium
+	}{
+		"defaults":              {nil, legacy},
+		"routed IPv4":           {map[string]string{"enable-ipv4-masquerade": "false"}, hostRouting},
+		"routed IPv6":           {map[string]string{"enable-ipv4": "false", "enable-ipv6": "true", "enable-ipv6-masquerade": "false"}, hostRouting},
+		"masquerades only IPv4": {map[string]string{"enable-ipv6": "true", "enable-ipv6-masquerade": "false"}, legacy},
+		"masquerades only IPv6": {map[string]string{"enable-ipv6": "true", "enable-ipv4-masquerade": "false"}, legacy},
+		"no masquerade keys":    {map[string]string{"enable-ipv4-masquerade": "", "enable-ipv6-masquerade": ""}, legacy},
+		"other spellings":       {map[string]string{"enable-bpf-masquerade": "True\n", "enable-host-legacy-routing": "0"}, hostRouting},
+		"strict":                {map[string]string{"kube-proxy-replacement": "strict", "enable-bpf-masquerade": "true"}, hostRouting},
+		"disabled":              {map[string]string{"kube-proxy-replacement": "disabled", "enable-ipv4-masquerade": "false"}, besideKubeProxy},
+		"no source ranges":      {map[string]string{"enable-svc-source-range-check": "False"}, model.Cilium{ReplacesKubeProxy: true}},
+	} {
+		data := maps.Clone(chart)
+		maps.Copy(data, test.changes)
+		if got := ciliumSettings(data); got != test.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
 		}
 	}
 }
