@@ -52,6 +52,27 @@ func TestUDPFlowsAreFlushedWhenIPVSLeavesOrTakesTheirPort(t *testing.T) {
 	})
 }
 
+// Cilium's Gateway takes connections without DNAT, so IPVS would see them first and refuse them.
+func TestHandoverKeepsOnlyServicesWithBackends(t *testing.T) {
+	f := NewFakeKernel(nftables.NewFake())
+	d := f.NewDatapath()
+	gateway := model.Frontend{Addr: serviceProxyPort.Addr, Port: 80, Proto: model.TCP}
+	scheduling := model.Scheduling{Scheduler: model.Maglev}
+	draining := model.Backend{Addr: serviceProxyPod.Addr}
+	apply(t, d, model.NodeState{VIPs: model.Serving(
+		model.VirtualService{Frontend: gateway, Scheduling: scheduling},
+		model.VirtualService{Frontend: serviceProxyPort, Scheduling: scheduling, Backends: []model.Backend{draining}},
+	)})
+	delegated := serviceProxyState()
+	delegated.VIPs[0].ServiceProxyFrontends = model.Sorted([]model.Frontend{gateway, serviceProxyPort}, model.Frontend.Compare)
+	apply(t, d, delegated)
+	for frontend, want := range map[model.Frontend]bool{gateway: false, serviceProxyPort: true} {
+		if _, found, _ := f.IPVS.VirtualService(frontend); found != want {
+			t.Errorf("IPVS serves %v during the handover: %v, want %v", frontend, found, want)
+		}
+	}
+}
+
 // lastApplied remembers the last state for which a table was changed.
 type lastApplied struct {
 	Table
