@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/fairlead/fairlead/pkg/diagnose/collect"
@@ -26,6 +27,8 @@ type connection struct {
 	startup time.Duration
 
 	clients *kube.Clients
+	// serverHost is the host name or IP address at which the clients reach the API server.
+	serverHost string
 	// namespace is used for Services that are given without a namespace.
 	namespace string
 	// clockOffset is how far the API server's clock is ahead of the local clock, as a
@@ -81,6 +84,9 @@ func (c *connection) createClients() error {
 	config.QPS, config.Burst = kube.DefaultQPS, kube.DefaultBurst
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return &clockTransport{next, c} })
 	c.namespace = namespace
+	if server, _, err := rest.DefaultServerUrlFor(config); err == nil { // NewClients reports an invalid URL
+		c.serverHost = server.Hostname()
+	}
 	c.clients, err = kube.NewClients(kube.RepeatRequests(config))
 	return err
 }

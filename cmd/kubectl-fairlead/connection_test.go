@@ -39,6 +39,9 @@ current-context: b
 	if err != nil {
 		t.Fatal(err)
 	}
+	if conn.serverHost != "127.0.0.1" {
+		t.Errorf("the API server's host is %q, want that of %s", conn.serverHost, server.URL)
+	}
 	if conn.namespace != "shop" {
 		t.Errorf("namespace %q is not the one of the context", conn.namespace)
 	}

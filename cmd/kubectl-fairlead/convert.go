@@ -157,6 +157,9 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	if len(pools) > 0 || result.LacksPools {
 		printForecast(cmd, reader, pools)
 	}
+	if err := warnOfAPIServerAddress(cmd, conn, cluster, result); err != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "It is unknown whether your kubeconfig depends on the old load balancer:", printable.Line(err.Error()))
+	}
 	if len(cluster.Speakers()) == 0 {
 		return fmt.Errorf("no speaker is running in namespace %s, so the node subnets and kube-proxy's mode are unknown. Install "+
 			"Fairlead without a pool, then run convert again", conn.systemNamespace)
