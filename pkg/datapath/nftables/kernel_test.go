@@ -176,7 +176,7 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 			rangesName("2001:db8::/32") + " accept",
 		"an optional chain was flushed": "flush chain inet fairlead loop-first-pass",
 		"a chain was added":             "add chain inet fairlead new; add rule inet fairlead new drop",
-		"a rule of another version": "flush chain inet fairlead snat-low-ports; add rule inet fairlead snat-low-ports " +
+		"a rule of another version": "flush chain inet fairlead snat-other-port; add rule inet fairlead snat-other-port " +
 			`masquerade comment "forwarded by IPVS (rules 00000000)"`,
 		"the table was deleted":               "delete table inet fairlead",
 		"everything was flushed":              "flush ruleset",
