@@ -15,13 +15,14 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/config/convert"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
+	"github.com/fairlead/fairlead/pkg/version"
 )
 
 const apiServerCheckTimeout = 10 * time.Second
 
-const apiServerWarning = "Warning: your kubeconfig reaches the API server at %s, which is %s. When you stop the old load balancer, " +
+var apiServerWarning = version.LinkDocs("Warning: your kubeconfig reaches the API server at %s, which is %s. When you stop the old load balancer, " +
 	"kubectl loses the cluster and cannot apply the result. First set the server in your kubeconfig to the address of a control " +
-	"plane node. If kubelets use %[1]s too, first move it to fairlead-lb (docs/tasks/control-plane.md)\n"
+	"plane node. If kubelets use %[1]s too, first move it to fairlead-lb (docs/tasks/control-plane.md)\n")
 
 // warnOfAPIServerAddress prints a warning if the kubeconfig reaches the API server through the old load balancer.
 func warnOfAPIServerAddress(cmd *cobra.Command, conn *connection, cluster *explain.Cluster, result convert.Result) error {
