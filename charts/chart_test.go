@@ -287,7 +287,6 @@ func TestChartAdaptsToOpenShift(t *testing.T) {
 
 func TestInvalidChartValuesAreRefused(t *testing.T) {
 	for values, says := range map[string]string{
-		"":                                       "pass --set image=",
 		"image: a/b:c\nplacement: elsewhere":     "placement",
 		"image: a/b:c\nspeakr: {}":               "speakr",
 		"image: a/b:c\npools: {lan: {range: a}}": "addresses",
@@ -316,7 +315,7 @@ func TestChartFitsIntoKubeSystem(t *testing.T) {
 }
 
 // TestContainerSettingsAreSafe expects three things: kubectl describe pod shows why a container
-// failed, nobody can publish the placeholder images, and no probe kills a slow speaker.
+// failed, nobody else can publish the images, and no probe kills a slow speaker.
 func TestContainerSettingsAreSafe(t *testing.T) {
 	for _, dir := range []string{"manifests", "manifests/isolated", "manifests/talos", "manifests/openshift"} {
 		for name, o := range build(t, dir) {
@@ -324,7 +323,7 @@ func TestContainerSettingsAreSafe(t *testing.T) {
 				if c["terminationMessagePolicy"] != "FallbackToLogsOnError" {
 					t.Errorf("%s: kubectl describe pod does not say why container %s of %s fails", dir, c["name"], name)
 				}
-				if text, _ := c["image"].(string); !strings.HasPrefix(text, "registry.invalid/") {
+				if text, _ := c["image"].(string); !strings.HasPrefix(text, "registry.invalid/fairlead:") {
 					t.Errorf("%s: container %s of %s runs image %s, which anybody might publish", dir, c["name"], name, text)
 				}
 				if c["livenessProbe"] != nil && (c["name"] == "speaker" || c["startupProbe"] == nil) {

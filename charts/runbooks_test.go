@@ -7,7 +7,8 @@ import (
 )
 
 func TestEachAlertLinksToItsRunbook(t *testing.T) {
-	const project, own = "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md", "https://wiki.example/on%20call?page=$1&v=2"
+	const project = "https://github.com/fairlead/fairlead/blob/main/docs/operate/runbooks.md"
+	const own = "https://wiki.example/on%20call?page=$1&v=2"
 	// The key is missing after helm upgrade --reuse-values from a chart without it.
 	for value, base := range map[string]string{`""`: project, "null": project, `"` + own + `"`: own} {
 		objects := mustRender(t, "monitoring: {rules: true, runbookURL: "+value+"}")

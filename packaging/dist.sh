@@ -33,7 +33,9 @@ archive() { (cd "$work/$1" && tar --sort=name --owner=0 --group=0 --mtime="@$SOU
 cluster_files() {
   make -s install.yaml INSTALL_YAML="$out/install.yaml" IMAGE="$IMAGE" MANIFESTS=manifests
   make -s install.yaml INSTALL_YAML="$out/relay.yaml" IMAGE="$IMAGE" MANIFESTS=manifests/relay
+  cp manifests/base/namespace.yaml "$out"
   cp -r charts/fairlead "$work/chart"
+  packaging/link-pages.sh "$VERSION" <charts/fairlead/README.md >"$work/chart/README.md"
   packaging/chart-image.sh "$IMAGE" <charts/fairlead/values.yaml >"$work/chart/values.yaml"
   $HELM package "$work/chart" --version "$semver" --app-version "$VERSION" --destination "$out" >/dev/null
 }

@@ -2,7 +2,8 @@
 
 # The image of controllers and speakers, by docker buildx or podman. For other architectures, and to push the image:
 # make image IMAGE=REGISTRY/fairlead:TAG IMAGE_ARGS="--platform linux/amd64,linux/arm64 --push"
-IMAGE ?= registry.invalid/fairlead:$(VERSION)
+default_image := registry.invalid/fairlead
+IMAGE ?= $(default_image):$(VERSION)
 IMAGE_ARGS ?=
 # podman 4.3 does not set BUILDPLATFORM for FROM, and would run the build stages in emulation.
 podman_build = podman build --build-arg VERSION=$(VERSION) --build-arg BUILDPLATFORM=linux/$$(podman info --format '{{.Host.Arch}}') \
@@ -30,8 +31,9 @@ INSTALL_YAML := install.yaml
 .PHONY: install.yaml
 install.yaml:
 	$(KUSTOMIZE) build $(abspath $(MANIFESTS)) -o $(abspath $(INSTALL_YAML).tmp)
-	sed 's|registry\.invalid/fairlead:[^ ]*|$(IMAGE)|' $(INSTALL_YAML).tmp > $(INSTALL_YAML) && rm $(INSTALL_YAML).tmp
-	@case "$(IMAGE)" in registry.invalid/*) echo "$(notdir $(INSTALL_YAML)) names an image that nobody can pull: pass IMAGE=REGISTRY/fairlead:TAG" >&2;; esac
+	sed 's|$(default_image):[^ ]*|$(IMAGE)|' $(INSTALL_YAML).tmp > $(INSTALL_YAML) && rm $(INSTALL_YAML).tmp
+	@case "$(IMAGE)" in *.invalid/* | $(default_image):*-dev*) \
+	  echo "$(notdir $(INSTALL_YAML)) names an image that nobody can pull: pass IMAGE=REGISTRY/fairlead:TAG" >&2;; esac
 
 .PHONY: relay.yaml
 relay.yaml:
@@ -47,3 +49,13 @@ NFPM ?= $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 dist: $(if $(HELM),,bin/helm)
 	@$(foreach name,VERSION IMAGE TAGS LDFLAGS PLATFORMS DIST_URL DIST_FLAGS NFPM,$(name)='$($(name))') \
 	  HELM='$(or $(HELM),bin/helm)' packaging/dist.sh
+
+# Makes the edits for a release: see CONTRIBUTING.md. REPOSITORY and VERSION count only if the caller sets them.
+.PHONY: prepare-release
+prepare-release:
+	@$(GO) run ./packaging/prepare "$$REPOSITORY" "$$VERSION"
+
+# Prepares a release in a copy with another owner, and builds the copy.
+.PHONY: test-release
+test-release:
+	FAIRLEAD_LONG=1 $(GO) test -count=1 -timeout 40m ./packaging/prepare $(TEST_ARGS)

@@ -16,10 +16,8 @@ jobs:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
-      - name: The tag has the version of the chart
-        run: |
-          [ "v$(sed -n 's/^version: //p' charts/fairlead/Chart.yaml)" = "${VERSION%%-*}" ] ||
-            { echo "::error::charts/fairlead/Chart.yaml does not have the version of the tag $VERSION: correct one of them"; exit 1; }
+      - name: The tree is prepared for this repository and tag
+        run: packaging/check-tag.sh "$GITHUB_REPOSITORY" "$VERSION"
   test:
     needs: version
     uses: ./.github/workflows/soak.yml
@@ -83,5 +81,6 @@ jobs:
         env:
           PRERELEASE: ${{ contains(github.ref_name, '-') }}
         run: |
-          gh release create "$VERSION" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes \
+          packaging/notes.sh "$VERSION" >"$RUNNER_TEMP/notes.md"
+          gh release create "$VERSION" --repo "$GITHUB_REPOSITORY" --verify-tag --notes-file "$RUNNER_TEMP/notes.md" \
             --prerelease="$PRERELEASE" dist/*
