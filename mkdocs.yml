@@ -26,7 +26,6 @@ nav:
   - Home: README.md
   - Start:
       - Tutorial: start/tutorial.md
-      - Demo: start/demo.md
       - Recipes: start/recipes.md
       - Ingress and Gateway API: start/ingress.md
       - start/requirements.md

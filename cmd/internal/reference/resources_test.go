@@ -102,10 +102,10 @@ func fieldTable(path string, object *schema, names []string, printed map[string]
 	return out, inner
 }
 
-// withoutSubject shortens "NAME is the port" to "the port", because the row begins with the name.
+// withoutSubject shortens "NAME is the port" to "the port", and "NAME limits the nodes" to "limits the nodes", because the row begins with the name.
 func withoutSubject(name, description string) string {
-	subject := regexp.MustCompile(`^` + name + ` (?:is|are) ((?:the|an?) )`)
-	return subject.ReplaceAllString(description, "$1")
+	subject := regexp.MustCompile(`^` + name + ` (?:(?:is|are) (the|an?)|(\w\w+s|allow)) `)
+	return subject.ReplaceAllString(description, "$1$2 ")
 }
 
 // element returns the schema of the values of a list or a map, and otherwise s.

@@ -51,17 +51,30 @@ Most sysctls stay set when no VIP needs them any longer. A speaker records the o
 // TestReferenceHasAllSysctls lists what package sysctl declares.
 func TestReferenceHasAllSysctls(t *testing.T) {
 	rows, staying := table("sysctl", "value", "when", "reason", "effect on other traffic"), ""
+	var above []string
 	for _, entry := range sysctl.List() {
 		cells := []string{"`" + entry.Name + "`", entry.Value, entry.When, entry.Reason, entry.Effect}
 		if slices.Contains(cells, "") {
 			t.Errorf("%s needs a value, a time, a reason and an effect: %+v", entry.Name, entry)
 		}
-		rows += row(cells...)
+		rows += row(withoutRepeats(cells, above)...)
+		above = cells
 		if entry.Stays {
 			staying += "- `" + entry.Name + "`\n"
 		}
 	}
 	checkPage(t, "sysctls.md", "Sysctls", strings.ReplaceAll(sysctlsIntro+rows+sysctlsDetails+staying, "~", "`"))
+}
+
+// withoutRepeats shortens the long cells that equal those of the row above.
+func withoutRepeats(cells, above []string) []string {
+	cells = slices.Clone(cells)
+	for i, text := range above {
+		if cells[i] == text && len(strings.Fields(text)) > 5 {
+			cells[i] = "as above"
+		}
+	}
+	return cells
 }
 
 const sysctlPackage = "/pkg/datapath/sysctl/"
