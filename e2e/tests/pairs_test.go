@@ -217,7 +217,9 @@ func (p *pairSite) admits(client string) bool {
 	return client == admittedClient || !p.has(compat.SourceRanges)
 }
 
-func askEach(ctx context.Context, s *scenario.Scenario, client string, options cluster.ProbeOptions, byURL map[string]*pairSite) ([]cluster.ProbeSummary, error) {
+func askEach(ctx context.Context, s *scenario.Scenario, client string, options cluster.ProbeOptions,
+	byURL map[string]*pairSite,
+) ([]cluster.ProbeSummary, error) {
 	options.Every = pairPause * time.Duration(len(byURL))
 	probe, err := s.Probe(ctx, client, options, slices.Collect(maps.Keys(byURL))...)
 	if err != nil {

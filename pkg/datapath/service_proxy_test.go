@@ -112,7 +112,11 @@ func TestTheHostOfAnIsolatedDatapathLearnsOfBothEndsOfAHandover(t *testing.T) {
 
 func TestTheIPVSServiceOfKubeProxyStaysWhileKubeProxyServesItsPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		proxied := model.VirtualService{Frontend: serviceProxyPort, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}}, Backends: []model.Backend{serviceProxyPod}}
+		proxied := model.VirtualService{
+			Frontend:   serviceProxyPort,
+			Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}},
+			Backends:   []model.Backend{serviceProxyPod},
+		}
 		f := NewFakeKernel(nftables.NewFake())
 		f.IPVS = ipvs.NewFake(proxied)
 		d := f.NewDatapath()

@@ -30,11 +30,12 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 		check  func(*sim) func() error
 		likely uint64 // a seed that is known to fail, tried first because a full search is slow
 	}{
-		"speakers acquire VIPs without revoking the holder":             {leases, broken{acquireWithoutRevoking: true}, usual, oneAnnounces, 0},
-		"the right counts from the answer to a renewal":                 {leases, broken{countFromResponse: true}, usual, oneAnnounces, 4},
-		"clocks of different machines are compared":                     {leases, broken{wallClocks: true}, usual, oneAnnounces, 0},
-		"writes of a revoked epoch count":                               {signs, broken{heedRevoked: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 17},
-		"a succession counts before the watch brings it":                {signs, broken{successorRecordsUnwatched: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 55},
+		"speakers acquire VIPs without revoking the holder": {leases, broken{acquireWithoutRevoking: true}, usual, oneAnnounces, 0},
+		"the right counts from the answer to a renewal":     {leases, broken{countFromResponse: true}, usual, oneAnnounces, 4},
+		"clocks of different machines are compared":         {leases, broken{wallClocks: true}, usual, oneAnnounces, 0},
+		"writes of a revoked epoch count":                   {signs, broken{heedRevoked: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 17},
+		"a succession counts before the watch brings it": {signs, broken{successorRecordsUnwatched: true},
+			dieWhileHanding, oneUnrevokedNodeAnnounces, 55},
 		"a renewal that is answered after its revocation gives a right": {signs, broken{renewRevoked: true}, usual, epochsEndOnce, 3},
 		"silence counts although a host answers for the VIPs":           {hold, broken{lanSilent: true}, atRandom(isStarved), unmoved, 0},
 		"silence counts although all peers are silent":                  {hold, broken{neverCutOff: true}, atRandom(losesLAN, heals), soundUnrevoked, 0},
@@ -42,8 +43,9 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 		"the end of a process is not noticed":                           {hold, broken{refusalsUnseen: true}, killOneByOne, alwaysServed, 0},
 		"a holder does not hear its successor":                          {two, broken{announcementsUnheard: true}, behindAFirewall, overlapBounded, 0},
 		"a node that is cut off has a witness":                          {two, broken{witnessAlways: true}, inOutages, cutOffTakesNothing, 0},
-		"later successors do not hear the first":                        {hold, broken{probesUnanswered: true, announcementsUnheard: true}, diesInAnOutage, oneAnnounces, 0},
-		"expired heartbeats count right after an outage":                {hold, broken{outagesForgotten: true}, atRandom(apiAway), unmoved, 0},
+		"later successors do not hear the first": {hold, broken{probesUnanswered: true, announcementsUnheard: true},
+			diesInAnOutage, oneAnnounces, 0},
+		"expired heartbeats count right after an outage": {hold, broken{outagesForgotten: true}, atRandom(apiAway), unmoved, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for i := range uint64(2000) {
@@ -93,7 +95,8 @@ func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []Policy{Hold, Release} {
-		playAll(t, setup{policy: policy, liveness: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld, freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
+		playAll(t, setup{policy: policy, liveness: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld,
+			freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
 	}
 	for seed := range simSeeds(t) {
 		s := newSim(seed, setup{nodes: 4, vips: 4, policy: Release, slow: 2, liveness: true})

@@ -53,7 +53,8 @@ func TestTimeLimitsOfATakeover(t *testing.T) {
 		return given(noCandidate, silentSince("b", silentAt), holderProbed("b", 99.76))
 	}
 	successor := func(rank int, turnsFrom float64) change {
-		return given(inOutage, vanished("b"), inPhase(Vacant, "b", 99.4), inState(func(s *VIPState) { s.TakeoverRank, s.TakeoverTurnsStartAt = rank, sec(turnsFrom) }))
+		return given(inOutage, vanished("b"), inPhase(Vacant, "b", 99.4),
+			inState(func(s *VIPState) { s.TakeoverRank, s.TakeoverTurnsStartAt = rank, sec(turnsFrom) }))
 	}
 	aloneLacksAPI := given(holding, inOutage, canWrite("b"))
 	checkSituations(t, []situation{

@@ -106,9 +106,11 @@ func TestAMistakeInYAMLHasItsLineAndCause(t *testing.T) {
 		{"a field twice", replace("  frontends", "  name: x\n  frontends"),
 			"line 5: vips[0].name: the field is already set on line 4. Remove the duplicate"},
 		{"hosts in one text", replace("192.0.2.1, 192.0.2.2", `"192.0.2.1, 192.0.2.2"`),
-			"line 1: hosts[0]: 192.0.2.1, 192.0.2.2 are in the same subnet, but are listed as addresses of a single host. If they belong to different hosts, use a separate entry for each. Otherwise, keep only one address"},
+			"line 1: hosts[0]: 192.0.2.1, 192.0.2.2 are in the same subnet, but are listed as addresses of a single host. " +
+				"If they belong to different hosts, use a separate entry for each. Otherwise, keep only one address"},
 		{"an IPv6 address with a port, without brackets", "hosts: ['2001:db8::1']\ncontrolPlane: ['2001:db8::10:6443']\n",
-			"line 2: controlPlane[0]: 2001:db8::10:6443 is ambiguous. Use [2001:db8::10]:6443 if the last part is the port, or [2001:db8::10:6443]:6443 if it belongs to the address"},
+			"line 2: controlPlane[0]: 2001:db8::10:6443 is ambiguous. Use [2001:db8::10]:6443 if the last part is the port, " +
+				"or [2001:db8::10:6443]:6443 if it belongs to the address"},
 		{"a document of another form", plainFile + "---\n- 1\n",
 			"line 16: the YAML document that starts here is not a mapping of keys and values. Correct it, or remove the --- before it"},
 	} {
@@ -130,7 +132,8 @@ func TestAHostBesideOthersMayHaveTwoAddressesOfOneNetwork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"lb.yaml, line 1: hosts[0]: 192.0.2.1,192.0.2.2 are in the same subnet, but are listed as addresses of a single host. If they belong to different hosts, use a separate entry for each. Otherwise, keep only one address"}
+	want := []string{"lb.yaml, line 1: hosts[0]: 192.0.2.1,192.0.2.2 are in the same subnet, but are listed as addresses of a single host. " +
+		"If they belong to different hosts, use a separate entry for each. Otherwise, keep only one address"}
 	if diff := cmp.Diff(want, file.Notes); diff != "" || len(file.Hosts) != 2 {
 		t.Errorf("%d hosts, and the notes %s", len(file.Hosts), diff)
 	}
@@ -145,20 +148,25 @@ func TestEmptyFieldsOpenNothing(t *testing.T) {
 		notes      []string
 	}{
 		{"without the field frontends all ports are open", start + "#  frontends: []\n- address: 192.0.2.101\n", true, []string{
-			"lb.yaml, line 3: vips[0].frontends: the field is not set, so clients can reach every port of the host through 192.0.2.100 and 1 more. To restrict this, list the allowed ports in this field",
+			"lb.yaml, line 3: vips[0].frontends: the field is not set, so clients can reach every port of the host through 192.0.2.100 and 1 more. " +
+				"To restrict this, list the allowed ports in this field",
 		}},
 		{"routers and communities without announce", start + `  communities: ["64512:100"]
   frontends: [{port: 80, backends: {addresses: [192.0.2.20]}}]
 bgp: [{localASN: 64512}]
 `, false, []string{
-			"lb.yaml, line 4: vips[0].communities: this field has no effect on 192.0.2.100, because it only applies to BGP. Set the VIP's \"announce\" field to [BGP], or remove the field",
-			"lb.yaml, line 6: bgp: BGP routers are configured, but no VIP is announced to them. Set the field \"announce\" to [BGP] on each VIP that the routers should receive",
+			"lb.yaml, line 4: vips[0].communities: this field has no effect on 192.0.2.100, because it only applies to BGP. " +
+				"Set the VIP's \"announce\" field to [BGP], or remove the field",
+			"lb.yaml, line 6: bgp: BGP routers are configured, but no VIP is announced to them. " +
+				"Set the field \"announce\" to [BGP] on each VIP that the routers should receive",
 		}},
 		{"frontends with comments only", start + "  frontends:\n#  - port: 80\n", false, []string{
-			"lb.yaml, line 4: vips[0].frontends: the field is empty, so all ports of the VIP are closed. List the ports to open, or remove the field to open all ports of the host",
+			"lb.yaml, line 4: vips[0].frontends: the field is empty, so all ports of the VIP are closed. " +
+				"List the ports to open, or remove the field to open all ports of the host",
 		}},
 		{"an empty list", start + "  frontends: []\n", false, []string{
-			"lb.yaml, line 4: vips[0].frontends: the field is empty, so all ports of the VIP are closed. List the ports to open, or remove the field to open all ports of the host",
+			"lb.yaml, line 4: vips[0].frontends: the field is empty, so all ports of the VIP are closed. " +
+				"List the ports to open, or remove the field to open all ports of the host",
 		}},
 		{"other empty fields", start + `  name:
   frontends:
