@@ -97,6 +97,38 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 	}
 }
 
+func TestKernelDrainingDSRBackendDivertsItsOwnClients(t *testing.T) {
+	netnstest.Require(t)
+	for i, addrs := range [][]string{{"10.0.0.21", "10.0.0.22"}, {"fd00::21", "fd00::22"}} {
+		t.Run(vips[i], func(t *testing.T) {
+			n, vip := newNetwork(t), netip.MustParseAddr(vips[i])
+			host, node := n.backends[0], newNode(t, n.backends[0])
+			host.Serve(80, "b1")
+			n.backends[1].Serve(80, "b2")
+			apply := func(own model.DSRBackend) {
+				own.Frontend = model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}
+				node.apply(model.NodeState{VIPs: model.VIPs{{Addr: vip, DSRBackends: []model.DSRBackend{own}}}})
+			}
+			expect := func(from *netnstest.Space, source, want string) {
+				netnstest.Eventually(t, want+" answers "+source, 30*time.Second, func() bool {
+					name, _, err := from.AskBriefly("tcp", source, vips[i], 80)
+					return err == nil && name == want
+				})
+			}
+			apply(model.DSRBackend{})
+			expect(host, addrs[0], "b1")
+			apply(model.DSRBackend{Substitute: netip.MustParseAddr(addrs[1])})
+			expect(host, addrs[0], "b2")
+			apply(model.DSRBackend{BlocksLocalClients: true})
+			if name, _, err := host.AskBriefly("tcp", addrs[0], vips[i], 80); err == nil {
+				t.Errorf("without a substitute, %s answered", name)
+			}
+			apply(model.DSRBackend{})
+			expect(host, addrs[0], "b1")
+		})
+	}
+}
+
 // await waits until both backends of a VIP have answered. The kernel activates new IPv6 addresses
 // in the background, and hosts must first find their neighbours.
 func (n *network) await(client, vip string) {

@@ -81,6 +81,7 @@ type Addresses interface {
 	Refresh([]model.Binding, time.Duration) error
 	Route([]netip.Addr, time.Duration) (int, error)
 	Unbind([]model.Binding) map[netip.Addr]error
+	DSRAddresses() ([]netip.Addr, error)
 	ConfigureDSR([]model.DSRBackend) (int, error)
 	ConfigureDecap(vips, endpoints []netip.Addr) (int, error)
 	BringUpTunnel(name string) (int, error)

@@ -31,7 +31,7 @@ func (s *step) ensurePolicyLoop(ctx context.Context) {
 	pods := s.want.Pods
 	known := &s.localPods
 	rulesNeedPodLinks := len(s.want.PodTunnels) > 0 || slices.ContainsFunc(s.want.VIPs, func(vip *model.VIP) bool {
-		return len(vip.SourceRanges) > 0 || len(vip.InternalServiceProxyFrontends) > 0 || vip.ForwardsByDSR
+		return len(vip.SourceRanges) > 0 || len(vip.InternalServiceProxyFrontends) > 0 || vip.RedirectsDSRClients()
 	})
 	links := s.podLinks(rulesNeedPodLinks || slices.ContainsFunc(pods, netip.Addr.IsUnspecified))
 	if len(links) == 0 && slices.ContainsFunc(pods, netip.Addr.IsUnspecified) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/election"
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
 )
 
@@ -24,8 +25,11 @@ func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (
 	needsNodes := func(vip *v1alpha1.VIP) bool {
 		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.clusterCache.EndpointSlices)
 	}
-	if status.Inactive &&
-		(len(s.heartbeat.nodeInfoFromLastReconcile.TunnelEndpoints) > 0 || slices.ContainsFunc(s.clusterCache.VIPs(), needsNodes)) {
+	isBackend := func() bool {
+		return len(s.heartbeat.nodeInfoFromLastReconcile.TunnelEndpoints) > 0 ||
+			slices.ContainsFunc(s.backendDrainTracker.Planned(), (*model.VIP).HasDSRBackends)
+	}
+	if status.Inactive && (isBackend() || slices.ContainsFunc(s.clusterCache.VIPs(), needsNodes)) {
 		s.nodes.lastNeededOtherNodesAt = time.Now()
 	}
 	if status.Inactive && time.Since(s.nodes.lastNeededOtherNodesAt) >= nodeWatchIdleTimeout {

@@ -45,6 +45,9 @@ func TestKernelDSRAddressIsNotListedAsBound(t *testing.T) {
 			t.Errorf("%v: %d changes, want %d; error %v", step.receivers, changed, step.changes,
 				err)
 		}
+		if vips, err := k.DSRAddresses(); err != nil || len(vips) != len(step.want) {
+			t.Errorf("%v: DSRAddresses returns %v, %v", step.receivers, vips, err)
+		}
 		have := device()
 		for _, addr := range []string{"10.9.9.9/32", "fd09::9/128"} {
 			wanted := strings.Contains(strings.Join(step.want, " "), addr)

@@ -305,6 +305,11 @@ func (f *Fake) LinkTo(to netip.Addr) string {
 // PodLinks behaves like Kernel.PodLinks on a node without pods.
 func (f *Fake) PodLinks() ([]string, error) { return nil, nil }
 
+// DSRAddresses behaves like Kernel.DSRAddresses.
+func (f *Fake) DSRAddresses() ([]netip.Addr, error) {
+	return slices.Compact(model.Map(f.DSRBackends(), func(b model.DSRBackend) netip.Addr { return b.Addr })), nil
+}
+
 // DSRBackends returns the DSR backends of the last call of ConfigureDSR.
 func (f *Fake) DSRBackends() []model.DSRBackend {
 	f.mu.Lock()

@@ -32,7 +32,7 @@ var optionalParts = []struct {
 	{"service-proxy", usesServiceProxy, nil},
 	{"internal-traffic", anyVIP(func(vip *model.VIP) bool { return len(vip.InternalServiceProxyFrontends) > 0 }), nil},
 	{"hostports", func(s model.NodeState) bool { return len(s.HostPortRedirects) > 0 }, appendHostPortRedirects},
-	{"dsr-clients", anyVIP(func(vip *model.VIP) bool { return vip.ForwardsByDSR }), nil},
+	{"dsr-clients", anyVIP((*model.VIP).RedirectsDSRClients), nil},
 	{"dsr-notrack", func(s model.NodeState) bool { return len(s.Untracked) > 0 }, appendUntracked},
 	{"egress", func(s model.NodeState) bool { return len(s.Egress) > 0 }, appendEgress},
 	{"gateway", func(s model.NodeState) bool { return len(s.Gateways) > 0 }, appendGateways},

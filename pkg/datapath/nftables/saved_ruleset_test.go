@@ -41,6 +41,7 @@ func allForwardings() model.NodeState {
 		})
 		dsr := s.VIPs.Find(addr)
 		dsr.ForwardsByDSR = true
+		dsr.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: addr, Port: 443, Proto: model.TCP}, BlocksLocalClients: true}}
 		dsr.VirtualServices[0].Backends = []model.Backend{{Addr: netip.AddrPortFrom(s.TunnelPeers[i], 80), Weight: 1, Forwarding: model.Direct}}
 		s.Untracked = append(slices.Clone(s.Untracked), tcp)
 		s.HostPortRedirects = append(s.HostPortRedirects, model.HostPortRedirect{

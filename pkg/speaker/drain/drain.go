@@ -4,6 +4,7 @@
 package drain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,8 @@ const connectionCountEvery = time.Second
 // kernel, and all drain timers start again.
 type Tracker struct {
 	ipvs          datapath.IPVS
-	podAnswers    func(context.Context, model.Target) bool // reports whether a pod is alive; tests replace it
+	dsrAddresses  func() ([]netip.Addr, error)
+	probe         func(context.Context, model.Target) error
 	notify        func()
 	recorder      Recorder
 	drainingGauge prometheus.Gauge
@@ -69,6 +71,9 @@ type backendState struct {
 	podPhase            plan.PodListingState
 	proxyProtocol       model.ProxyProtocol // the PROXY protocol version that the backend expects
 	failedProbes        int                 // consecutive TCP probes that the pod did not answer
+	// refusalLimit is how long a pod on the host network may refuse the probes, or 0 for a pod with its own address.
+	refusalLimit  time.Duration
+	refusingSince time.Time
 }
 
 // Recorder records Kubernetes events, like client-go's record.EventRecorder.
@@ -78,8 +83,10 @@ type Recorder interface {
 
 // Config configures a Tracker.
 type Config struct {
-	IPVS     datapath.IPVS
-	Recorder Recorder
+	IPVS datapath.IPVS
+	// DSRAddresses returns the VIPs that the node has as a backend with direct server return.
+	DSRAddresses func() ([]netip.Addr, error)
+	Recorder     Recorder
 	// Draining is set to the number of draining backends.
 	Draining prometheus.Gauge
 	// Notify is called when a drain has ended. It must not block.
@@ -91,12 +98,12 @@ type Config struct {
 // NewTracker returns a Tracker. It does not count connections until Run is called.
 func NewTracker(config Config) *Tracker {
 	d := &Tracker{
-		ipvs: config.IPVS, podAnswers: podAnswers, notify: config.Notify,
+		ipvs: config.IPVS, dsrAddresses: config.DSRAddresses, probe: connectToPod, notify: config.Notify,
 		recorder: config.Recorder, drainingGauge: config.Draining,
 		draining: map[backendKey]*backendState{},
 	}
 	if config.Probe != nil {
-		d.podAnswers = func(ctx context.Context, pod model.Target) bool { return config.Probe(ctx, pod) == nil }
+		d.probe = config.Probe
 	}
 	return d
 }
@@ -111,9 +118,19 @@ func (d *Tracker) Load() error {
 	if err != nil {
 		return err
 	}
+	addresses, err := d.dsrAddresses()
+	if err != nil {
+		return err
+	}
+	balanced := model.Serving(services...)
+	received := model.Map(addresses, func(addr netip.Addr) *model.VIP {
+		vip := *cmp.Or(balanced.Find(addr), &model.VIP{Addr: addr})
+		vip.DSRBackends = []model.DSRBackend{{Frontend: model.Frontend{Addr: addr}}}
+		return &vip
+	})
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.planned, d.loaded = model.Serving(services...), true
+	d.planned, d.loaded = balanced.With(received...), true
 	d.synServices = synServicesIn(services)
 	return nil
 }
@@ -191,7 +208,10 @@ func (d *Tracker) Update(vips []*v1alpha1.VIP, bound []model.Binding, result pla
 			known = &backendState{since: time.Now()}
 		}
 		known.canCountConnections = model.Binds(bound, item.Frontend.Addr) && !item.FailedHealthCheck && !item.TrafficEntersAtAnyNode
-		known.podPhase = item.Pod
+		known.podPhase, known.refusalLimit = item.Pod, 0
+		if item.OnHostNetwork {
+			known.refusalLimit = item.Limit
+		}
 		known.proxyProtocol = d.planned.Find(item.Frontend.Addr).ProxyProtocolOf(item.Frontend)
 		d.draining[key] = known
 		if !item.FailedHealthCheck {

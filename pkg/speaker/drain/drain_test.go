@@ -117,6 +117,16 @@ func TestRestartedSpeakerContinuesDrains(t *testing.T) {
 	})
 }
 
+func TestRestartedSpeakerKnowsItsDSRAddresses(t *testing.T) {
+	n := ingress(t)
+	if _, err := n.kernel.Addresses.ConfigureDSR([]model.DSRBackend{{Frontend: web80}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.drains.Load(); err != nil || !n.drains.Planned().Find(vip4).IsDSRBackend(model.Frontend{Addr: vip4}) {
+		t.Errorf("the previous state is %v, error %v", n.drains.Planned().DSRBackends(), err)
+	}
+}
+
 // While all backends are down, they all get connections. So a backend starts to drain only when another backend has
 // recovered.
 func TestDrainStartsWhenAnotherBackendRecovers(t *testing.T) {

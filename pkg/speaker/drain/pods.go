@@ -32,12 +32,28 @@ const (
 	maxConcurrentPodProbes = 64
 )
 
-// podAnswers reports whether a pod is alive. A refused connection counts as alive, because many servers close their
-// listening socket before their established connections end.
-func podAnswers(ctx context.Context, pod model.Target) bool {
+func connectToPod(ctx context.Context, pod model.Target) error {
 	pod.Check.Type, pod.Check.Timeout = model.CheckTCP, podProbeTimeout
-	err := healthcheck.Once(ctx, pod)
-	return err == nil || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
+	return healthcheck.Once(ctx, pod)
+}
+
+// recordProbe records the result of a probe, and reports whether the pod is gone. A refused connection shows that the
+// pod is alive, because many servers close their listening socket before their established connections end. But a node
+// refuses connections forever, so a pod on the host network is gone once refusalLimit has passed.
+func (b *backendState) recordProbe(err error) (gone bool) {
+	switch {
+	case err == nil:
+		b.failedProbes, b.refusingSince = 0, time.Time{}
+		return false
+	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET):
+		b.failedProbes = 0
+		if b.refusingSince.IsZero() {
+			b.refusingSince = time.Now()
+		}
+		return b.refusalLimit > 0 && time.Since(b.refusingSince) >= b.refusalLimit
+	}
+	b.failedProbes++
+	return b.failedProbes >= failedProbesUntilDead
 }
 
 // RunPodProbes periodically checks whether the unlisted, draining pods are still alive, until the context is canceled.
@@ -51,18 +67,18 @@ func (d *Tracker) RunPodProbes(ctx context.Context) {
 func (d *Tracker) probePods(ctx context.Context) {
 	ports := d.unlistedPods()
 	for pods := range slices.Chunk(slices.Collect(maps.Keys(ports)), maxConcurrentPodProbes) {
-		alive := make([]bool, len(pods))
+		errs := make([]error, len(pods))
 		var probes sync.WaitGroup
 		for i, pod := range pods {
-			probes.Go(func() { alive[i] = d.podAnswers(ctx, ports[pod]) })
+			probes.Go(func() { errs[i] = d.probe(ctx, ports[pod]) })
 		}
 		probes.Wait()
 		if ctx.Err() != nil {
 			return
 		}
-		answers := make(map[netip.Addr]bool, len(pods))
+		answers := make(map[netip.Addr]error, len(pods))
 		for i, pod := range pods {
-			answers[pod] = alive[i]
+			answers[pod] = errs[i]
 		}
 		if d.recordPodProbes(answers) {
 			d.notify()
@@ -86,20 +102,15 @@ func (d *Tracker) unlistedPods() map[netip.Addr]model.Target {
 // recordPodProbes records which pods answered, ends the drains of dead pods, and reports whether it found one. It
 // handles a whole batch of pods in one pass over the drains, because the planner waits for the lock: with thousands of
 // drains, one pass per pod takes half a minute.
-func (d *Tracker) recordPodProbes(alive map[netip.Addr]bool) (dead bool) {
+func (d *Tracker) recordPodProbes(answers map[netip.Addr]error) (dead bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for key, backend := range d.draining {
-		answered, probed := alive[key.backend.Addr()]
+		err, probed := answers[key.backend.Addr()]
 		if !probed || backend.podPhase != plan.PodUnlisted || backend.drained {
 			continue
 		}
-		if answered {
-			backend.failedProbes = 0
-			continue
-		}
-		backend.failedProbes++
-		if backend.failedProbes >= failedProbesUntilDead {
+		if backend.recordProbe(err) {
 			backend.drained = true
 			d.drainEnded, dead = true, true
 		}

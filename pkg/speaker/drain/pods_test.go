@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,11 +47,14 @@ func TestUnlistedPodDrainsWhileItAnswers(t *testing.T) {
 		listed := podDrain("10.244.1.4:8080", plan.PodListed)
 		d := drainPods(t, dead, alive, listed)
 		silent := false
-		d.podAnswers = func(_ context.Context, pod model.Target) bool {
+		d.probe = func(_ context.Context, pod model.Target) error {
 			if pod.Addr == listed.Backend {
 				t.Error("the speaker connects to a pod that Kubernetes lists")
 			}
-			return pod.Addr == alive.Backend || !silent
+			if pod.Addr == alive.Backend || !silent {
+				return nil
+			}
+			return context.DeadlineExceeded
 		}
 		for _, silent = range []bool{true, false, true} { // one answered probe between two unanswered ones
 			d.probePods(t.Context())
@@ -73,13 +77,40 @@ func TestPodThatRefusesConnectionsCountsAsAlive(t *testing.T) {
 		t.Fatal(err)
 	}
 	pod := model.Target{Addr: netip.MustParseAddrPort(listener.Addr().String())}
-	if !podAnswers(t.Context(), pod) {
+	var backend backendState
+	isGone := func() (gone bool) {
+		for range failedProbesUntilDead {
+			gone = backend.recordProbe(connectToPod(t.Context(), pod))
+		}
+		return gone
+	}
+	if isGone() {
 		t.Error("a pod that takes connections counts as silent")
 	}
 	listener.Close()
-	if !podAnswers(t.Context(), pod) {
+	if isGone() {
 		t.Error("a pod that refuses connections counts as silent")
 	}
+}
+
+func TestHostNetworkPodIsGoneAfterRefusingForTheDrainTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host, pod := podDrain("10.87.0.2:80", plan.PodUnlisted), podDrain("10.244.1.2:80", plan.PodUnlisted)
+		host.Limit, pod.Limit, host.OnHostNetwork = time.Minute, time.Minute, true
+		d := drainPods(t, host, pod)
+		for i, step := range []struct {
+			answer error
+			gone   bool
+		}{{syscall.ECONNREFUSED, false}, {nil, false}, {syscall.ECONNREFUSED, false}, {syscall.ECONNREFUSED, true}} {
+			d.probe = func(context.Context, model.Target) error { return step.answer }
+			d.probePods(t.Context())
+			_, hostGone := d.Progress(host)
+			if _, podGone := d.Progress(pod); hostGone != step.gone || podGone {
+				t.Errorf("after %d minutes, the pod on the host network is gone: %t, and the other pod: %t", i, hostGone, podGone)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
 }
 
 func TestHolderDrainsAPodWhileThePodLives(t *testing.T) {
@@ -110,7 +141,7 @@ func TestUnlistedPodIsProbedAtOnePort(t *testing.T) {
 		}
 		d := drainPods(t, ports...)
 		asked := 0
-		d.podAnswers = func(context.Context, model.Target) bool { asked++; return false }
+		d.probe = func(context.Context, model.Target) error { asked++; return context.DeadlineExceeded }
 		for range failedProbesUntilDead {
 			d.probePods(t.Context())
 		}
@@ -129,7 +160,7 @@ func TestUnlistedPodIsProbedAtOnePort(t *testing.T) {
 // the results are recorded.
 func BenchmarkProbePods(b *testing.B) {
 	d := &Tracker{notify: func() {}, draining: map[backendKey]*backendState{}}
-	d.podAnswers = func(context.Context, model.Target) bool { return true }
+	d.probe = func(context.Context, model.Target) error { return nil }
 	for pod := range 1000 {
 		addr := netip.AddrFrom4([4]byte{10, 244, byte(pod >> 8), byte(pod)})
 		for port := range uint16(10) {
