@@ -32,21 +32,21 @@ const (
 func BenchmarkSpeakersAtRest(b *testing.B) {
 	s, ctx := connect(b)
 	forwarding := possibleForwarding(b, s)
-	s.NamedPool(b, "rest", func(pool *v1alpha1.VIPPool) { pool.Spec.Forwarding = forwarding }, "10.87.100.1-10.87.100.100")
+	s.NamedPool(b, "rest", func(pool *v1alpha1.VIPPool) { pool.Spec.Forwarding = forwarding }, "10.87.100.1-10.87.103.254")
 	must(b, s.AddWebPods(ctx, "rest", failoverNodes...))
 	empty := emptyGuest(b, s)
 	for _, node := range failoverNodes {
 		must(b, s.Fault(ctx, cluster.StartSpeaker, node))
 	}
 	created := 0
-	for _, services := range []int{1, 100} {
+	for _, services := range []int{1, 100, 1000} {
 		forEach(b, created, services, func(ctx context.Context, i int) error {
 			_, err := s.CreateService(ctx, scenario.Service("rest", scenario.IPv4Only,
 				func(service *corev1.Service) { service.Name = fmt.Sprint("rest-", i) }))
 			return err
 		})
 		created = services
-		s.WaitForAnswer(b, "client", netip.AddrFrom4([4]byte{10, 87, 100, byte(services)}), 80)
+		s.WaitForAnswer(b, "client", netip.AddrFrom4([4]byte{10, 87, byte(100 + services/256), byte(services)}), 80)
 		name := fmt.Sprintf("kernel=%s/forwarding=%s/services=%d", kernelKind(), forwarding, services)
 		b.Run(name, func(b *testing.B) { measureRest(b, s, "fairlead-speake", empty, failoverNodes) })
 	}

@@ -7,9 +7,9 @@
 // # Where to start
 //
 // Node and Candidates compute everything from scratch. A Planner returns the same results, but recomputes only the VIPs
-// whose inputs have changed (inputs.go, snapshot_changes.go). VIPPlan.computeFromInputs plans one VIP, and calls
-// planFrontend for each of its ports. planFrontend lists the steps in order, and most other files implement one of
-// them.
+// whose inputs have changed (inputs.go, reads.go, snapshot_changes.go). VIPPlan.computeFromInputs plans one VIP, and
+// calls planFrontend for each of its ports. planFrontend lists the steps in order, and most other files implement one
+// of them.
 //
 // # Terms
 //

@@ -66,6 +66,7 @@ func (n *pathNode) plan() (result Result) {
 
 func (n *pathNode) endDrains() Result {
 	n.DrainProgress = func(Drain) (time.Duration, bool) { return time.Hour, false }
+	n.DrainGeneration++
 	return n.plan()
 }
 

@@ -39,11 +39,11 @@ func (f *frontendPlan) planTemporaryServiceForSYNs(s *vipSnapshot, vipName strin
 	outside := &t.virtualServices[0]
 	syns := *outside
 	syns.Frontend = port.ForSYNs()
-	if s.Arriving[vipName] && outside.TakesConnections() {
+	if len(f.activeDrains) > 0 && s.isArriving(vipName) && outside.TakesConnections() {
 		outside.Backends = f.withWeightForTerminatingPods(s, outside.Backends)
 		t.sendsSYNsToTemporaryService = !slices.Equal(outside.Backends, syns.Backends)
 	}
-	if t.sendsSYNsToTemporaryService || s.KeepsSYNService != nil && s.KeepsSYNService(port) {
+	if t.sendsSYNsToTemporaryService || s.keepsSYNService(port) {
 		syns.Backends = slices.Clone(syns.Backends)
 		t.temporaryServiceForSYNs = &syns
 	}
@@ -71,12 +71,10 @@ func (f *frontendPlan) withWeightForTerminatingPods(s *vipSnapshot, backends []m
 }
 
 // timeSinceDrainStart returns how long a backend has been draining.
-func (s *Snapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
+func (s *vipSnapshot) timeSinceDrainStart(drain Drain) (since time.Duration) {
 	// Snapshot.DrainProgress may report a duration of 0 if LastsWhilePodExists is true, because such a drain has no
 	// time limit. Clear the field in this copy to get the real duration.
 	drain.LastsWhilePodExists = false
-	if s.DrainProgress != nil {
-		since, _ = s.DrainProgress(drain)
-	}
+	since, _ = s.progressOf(drain)
 	return since
 }
