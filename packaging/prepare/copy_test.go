@@ -25,7 +25,7 @@ type clone struct {
 }
 
 // withoutCode selects the few files that a test needs if it compiles nothing.
-const withoutCode = ":!pkg :!e2e"
+const withoutCode = ":!pkg ':!e2e/*.go' ':!*.txtar'"
 
 // newClone copies some paths of the working tree, and gives the changelog an entry. It changes the working directory to the copy.
 func newClone(t *testing.T, paths string) clone {

@@ -60,7 +60,7 @@ func TestACandidateAndTwoReleases(t *testing.T) {
 	if notes := strings.TrimSpace(c.run("packaging/notes.sh v1.99.0")); notes != want {
 		t.Errorf("the notes are %q, want %q", notes, want)
 	}
-	if releases := c.run(`make -s --eval 'releases: ; @echo $(RELEASE)' releases`); !strings.HasSuffix(releases, " v1.98.0\n") {
+	if releases := c.run(`env -u RELEASE make -s --eval 'releases: ; @echo $(RELEASE)' releases`); !strings.HasSuffix(releases, " v1.98.0\n") {
 		t.Errorf("the upgrade tests start from %s, want v1.98.0 last", releases)
 	}
 }
