@@ -52,9 +52,11 @@ func (c *Controller) createVIPOrAddRequester(
 		}}
 		vip.Spec.Pool = allocation.Pool
 		vip.Spec, _ = c.desiredVIPSpec(contribution, vip, allocation.Address)
+		contribution.recordLines(vip)
 		stored, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
 			metav1.CreateOptions{})
 		c.unobservedWrites.recordVIPWriteOutcome(name, err)
+		err = withRejectedServices(err, vip)
 		if err == nil {
 			c.unobservedWrites.recordWrite(contribution.requester, resourceVIPs, stored.ResourceVersion)
 		}

@@ -160,26 +160,30 @@ func hasAll(list, other string) bool {
 	return !slices.ContainsFunc(splitList(other), func(item string) bool { return !slices.Contains(have, item) })
 }
 
-// share returns the conditions under which the Service shares its addresses, or nil if it does not share them.
-// MetalLB's sharing key applies across namespaces only if Rules.ForeignSharing is set. Otherwise it applies within the
-// namespace, like Fairlead's own key. The reason is that keys are easy to guess, and another tenant who joined the
-// address could get a TLS certificate for the Service's host name.
-func (f requestFields) share(svc *corev1.Service, foreignSharing bool) (*v1alpha1.Share, error) {
-	if f.shareKey.value == "" {
-		if f.shareNamespaces.value != "" {
-			return nil, &Error{f.shareNamespaces.field, f.shareNamespaces.value, "has no effect",
-				"add annotation " + AnnotationShareKey +
-					", with the same key on all Services that share the address"}
-		}
-		return nil, nil
-	}
-	share := &v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc),
-		Namespaces: splitList(f.shareNamespaces.value)}
+// readSharing reads the conditions under which the Service shares its addresses. MetalLB's sharing key applies across
+// namespaces only if Rules.ForeignSharing is set. Otherwise it applies within the namespace, like Fairlead's own key.
+// The reason is that keys are easy to guess, and another tenant who joined the address could get a TLS certificate for
+// the Service's host name.
+func (r *Request) readSharing(svc *corev1.Service, f requestFields, foreignSharing bool) {
 	if foreignSharing && f.shareKey.from(metalLBShareKey, metalLBOldShareKey) {
-		share.Namespaces = []string{everyNamespace}
+		f.shareNamespaces.value = everyNamespace
 	}
-	slices.Sort(share.Namespaces)
-	return share, nil
+	if f.shareKey.value == "" && f.shareNamespaces.value == "" {
+		return
+	}
+	r.Reject(AnnotationShareKey, f.shareKey.checkLength())
+	r.Reject(AnnotationShareNamespaces, f.shareNamespaces.checkLength())
+	if wasRemoved(svc.Spec.Selector) && svc.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
+		r.Reject(specSelector, r.tooLarge)
+	}
+	r.sharing = v1alpha1.Share{Key: f.shareKey.value, Backends: localBackends(svc), Namespaces: splitList(f.shareNamespaces.value)}
+	slices.Sort(r.sharing.Namespaces)
+	if f.shareKey.value == "" {
+		r.Reject(missingOrMisspelled(svc, AnnotationShareKey), &Error{f.shareNamespaces.field, f.shareNamespaces.value, "has no effect",
+			"add annotation " + AnnotationShareKey + ", with the same key on all Services that share the address"})
+		return
+	}
+	r.Share = new(r.sharing)
 }
 
 const everyNamespace = "*"

@@ -1,7 +1,6 @@
 package viprequest
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -224,9 +223,8 @@ func parseTarget(key, line, text string) (Target, error) {
 // because FromConfigMap already returns it.
 func (t Target) Request(svc *corev1.Service, family corev1.IPFamily, configMap string) Request {
 	r, _ := readPorts(svc)
-	r.Families, r.configMap, r.method = []corev1.IPFamily{family}, configMap, t.Method
-	r.settings.Forwarding = cmp.Or(methods[t.Method], r.settings.Forwarding)
-	r.proxyProtocol = r.proxyProtocol.forMethod(t.Method)
+	r.Families, r.configMap = []corev1.IPFamily{family}, configMap
+	r.setLine(LineSettings{t.Method, r.settings.Forwarding, r.proxyProtocol.version, r.proxyProtocol.ports})
 	if t.invalid {
 		r.invalid = append(r.invalid, lineMethod)
 	}

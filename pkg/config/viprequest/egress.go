@@ -1,6 +1,7 @@
 package viprequest
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -18,54 +19,109 @@ const maxDestinations = 256
 
 var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 
-// parseEgress returns the destinations for which the pods of a Service use its VIP as their source IP. A kube-vip
+// readEgress reads the destinations for which the pods of a Service use its VIP as their source IP. A kube-vip
 // annotation that Fairlead cannot apply causes only a notice, so that the Service keeps working without egress.
-func (r Rules) parseEgress(svc *corev1.Service) (destinations []netip.Prefix, notices []string, err error) {
+func (r *Request) readEgress(svc *corev1.Service, foreign bool) {
 	text := annotation(svc, AnnotationEgress)
-	if text == "" && r.Foreign {
-		destinations, refusal := parseKubeVIPEgress(svc)
-		if refusal != nil {
-			notices = []string{"egress is not enabled for the Service, because " + refusal.Error()}
+	on, errBool := strconv.ParseBool(strings.ToLower(text))
+	var err error
+	switch {
+	case text == "" && foreign:
+		if r.egress, err = r.kubeVIPEgress.parse(svc); err != nil {
+			r.Notices = append(r.Notices, egressNotEnabled+err.Error())
 		}
-		return destinations, notices, nil
+	case errBool != nil:
+		r.egress, err = parseNetworks(svc, AnnotationEgress)
+		r.Reject(AnnotationEgress, err)
+	case on:
+		r.egress = everywhere
 	}
-	if on, err := strconv.ParseBool(strings.ToLower(text)); err == nil && on {
-		return everywhere, nil, nil
-	} else if err == nil {
-		return nil, nil, nil
-	}
-	destinations, err = parseNetworks(svc, AnnotationEgress)
-	return destinations, nil, err
 }
 
-func parseKubeVIPEgress(svc *corev1.Service) ([]netip.Prefix, error) {
-	if !strings.EqualFold(annotation(svc, kubeVIPEgress), "true") {
+const egressNotEnabled = "egress is not enabled for the Service, because "
+
+// rejectIneffectiveEgress is for a Service that already uses egress. It marks the mistakes as invalid that otherwise
+// only cause a notice, so that they do not turn egress off.
+func (r *Request) rejectIneffectiveEgress() {
+	r.Reject(AnnotationEgress, r.checkEgressFamily())
+	isUsable := func(network netip.Prefix) bool { return slices.Contains(r.Families, FamilyOf(network.Addr())) }
+	if !slices.ContainsFunc(r.kubeVIPEgress.allowed, isUsable) {
+		r.kubeVIPEgress.allowed = nil // a list for the wrong IP family is a mistake, and must not narrow the stored egress
+	}
+	r.Reject(AnnotationEgress, r.kubeVIPEgress.invalid)
+	if r.kubeVIPEgress.invalid != nil {
+		r.Notices = slices.DeleteFunc(slices.Clone(r.Notices), func(text string) bool { return strings.HasPrefix(text, egressNotEnabled) })
+	}
+}
+
+// kubeVIPEgressRequest has the valid lists among kube-vip's egress annotations, and the error of the first invalid
+// annotation.
+type kubeVIPEgressRequest struct {
+	allowed, denied []netip.Prefix
+	invalid         error
+}
+
+// parse reads the annotations, and returns the destinations.
+func (k *kubeVIPEgressRequest) parse(svc *corev1.Service) ([]netip.Prefix, error) {
+	text := annotation(svc, kubeVIPEgress)
+	if on, err := strconv.ParseBool(strings.ToLower(text)); text == "" || err == nil && !on {
 		return nil, nil
 	}
 	if ports := annotation(svc, kubeVIPEgressPorts); ports != "" {
 		return nil, &Error{"annotation " + kubeVIPEgressPorts, ports, "has no equivalent in Fairlead",
 			"list the destinations in annotation " + AnnotationEgress + ", or set it to true"}
 	}
-	allowed, err := parseNetworks(svc, kubeVIPEgressAllowed)
-	if err != nil {
-		return nil, err
+	_, errSwitch := oneOf(svc, kubeVIPEgress, "true", "false")
+	var errAllowed, errDenied error
+	k.allowed, errAllowed = parseNetworks(svc, kubeVIPEgressAllowed)
+	k.denied, errDenied = parseNetworks(svc, kubeVIPEgressDenied)
+	if k.invalid = cmp.Or(errSwitch, errAllowed, errDenied); k.invalid != nil {
+		return nil, k.invalid
 	}
-	denied, err := parseNetworks(svc, kubeVIPEgressDenied)
-	if err != nil {
-		return nil, err
+	destinations := k.limit(everywhere)
+	if len(destinations) > maxDestinations {
+		k.invalid = &Error{"annotation " + kubeVIPEgressDenied, annotation(svc, kubeVIPEgressDenied),
+			fmt.Sprintf("results in more than %d CIDRs", maxDestinations), "list the destinations in annotation " + AnnotationEgress}
+		k.denied = nil
+		return nil, k.invalid
 	}
+	return destinations, nil
+}
+
+// limit returns the parts of networks that are allowed and not denied.
+func (k kubeVIPEgressRequest) limit(networks []netip.Prefix) (rest []netip.Prefix) {
+	allowed := slices.Concat(model.Merge(k.allowed, true), model.Merge(k.allowed, false))
 	if len(allowed) == 0 {
 		allowed = everywhere
 	}
-	var rest []netip.Prefix
-	for _, network := range allowed {
-		rest = append(rest, withoutNetworks(network, denied)...)
+	for _, outer := range allowed {
+		for _, network := range networks {
+			if !outer.Overlaps(network) {
+				continue
+			}
+			if outer.Bits() > network.Bits() {
+				network = outer
+			}
+			rest = append(rest, withoutNetworks(network, k.denied)...)
+		}
 	}
-	if len(rest) > maxDestinations {
-		return nil, &Error{"annotation " + kubeVIPEgressDenied, annotation(svc, kubeVIPEgressDenied),
-			fmt.Sprintf("results in more than %d CIDRs", maxDestinations), "list the destinations in annotation " + AnnotationEgress}
+	return rest
+}
+
+// narrow returns the stored egress of a Service with an invalid egress annotation, limited by the valid lists.
+func (k kubeVIPEgressRequest) narrow(stored *v1alpha1.Egress, family corev1.IPFamily) *v1alpha1.Egress {
+	if stored == nil || len(k.allowed)+len(k.denied) == 0 {
+		return stored
 	}
-	return rest, nil
+	var networks []netip.Prefix
+	for _, text := range stored.Destinations {
+		network, _ := netip.ParsePrefix(text) // an invalid entry overlaps nothing
+		networks = append(networks, network)
+	}
+	if egress := egressFor(k.limit(networks), family); egress == nil || len(egress.Destinations) <= maxDestinations {
+		return egress
+	}
+	return stored
 }
 
 // parseNetworks parses an annotation that lists CIDRs or single addresses.

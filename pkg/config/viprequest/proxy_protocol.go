@@ -43,6 +43,8 @@ func parseProxyProtocol(svc *corev1.Service) (proxyProtocolRequest, error) {
 		}
 		request.ports = append(request.ports, int32(port))
 	}
+	slices.Sort(request.ports)
+	request.ports = slices.Compact(request.ports)
 	return request, nil
 }
 

@@ -14,8 +14,12 @@ import (
 func (a *Allocator) findFree(r *Request, want *AddressRequest, pools []*vipPool) (found Allocation, limited *vipPool) {
 	var claimed *vipPool
 	for _, p := range pools {
-		if claimed != nil && claimed.comparePriority(p) != 0 {
+		tooLarge := r.Size.DescribeExcess(p.object) != ""
+		if claimed != nil && (claimed.comparePriority(p) != 0 || tooLarge || p.hasInvalidField) {
 			break
+		}
+		if tooLarge {
+			return Allocation{Family: want.Family, Pool: p.name()}, nil // see whyMustWaitForPool
 		}
 		if a.atNamespaceLimit(p, r, want, netip.Addr{}) {
 			limited = cmp.Or(limited, p)

@@ -29,7 +29,7 @@ func (a *Allocator) findPrevious(r *Request, want *AddressRequest) (Allocation, 
 		if !isAsked || !p.isCandidate() || !p.allocatable.Contains(addr) {
 			continue
 		}
-		allowed := a.poolAllows(p, r) && r.Size.DescribeExcess(p.object) == "" && !a.atNamespaceLimit(p, r, want, addr)
+		allowed := a.poolAllows(p, r) && !a.atNamespaceLimit(p, r, want, addr)
 		if allowed && (p.free.Free(addr) || a.whyCannotJoin(addr, r) == "") {
 			return Allocation{
 				Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true,

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 // Size counts the parts of a Service that pools limit.
@@ -39,6 +40,29 @@ func (s Size) DescribeExcess(p *v1alpha1.VIPPool) string {
 		return describe(s.sourceRanges, "source ranges", maxRanges, "spec.maxSourceRanges")
 	}
 	return ""
+}
+
+// whyMustWaitForPool explains why a requester cannot have the address that was chosen for it, or returns "" if it can.
+// If the pool is invalid, or the Service exceeds one of its limits, the Service waits, because the next pool may be
+// public.
+func (a *Allocator) whyMustWaitForPool(r *Request, allocation Allocation) string {
+	at := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.name() == allocation.Pool })
+	if at < 0 {
+		return ""
+	}
+	if a.pools[at].hasInvalidField {
+		return InvalidPoolMessage(allocation.Pool)
+	}
+	excess := r.Size.DescribeExcess(a.pools[at].object)
+	if excess == "" {
+		return ""
+	}
+	for _, p := range a.pools {
+		if p.usable() && a.isDefaultPool(p, r, allocation.Family) && r.Size.DescribeExcess(p.object) == "" {
+			return fmt.Sprintf("%s. To use VIPPool %q instead, request it with the annotation %s", excess, p.name(), viprequest.AnnotationPool)
+		}
+	}
+	return excess
 }
 
 // exceedsAnyPoolLimit reports whether a request has more ports or source ranges than at least one pool allows.

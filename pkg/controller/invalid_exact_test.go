@@ -1,0 +1,165 @@
+package controller
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/controller/ipam"
+)
+
+func TestAServiceAboveALimitDoesNotUseTheNextPool(t *testing.T) {
+	for name, test := range map[string]struct {
+		pool    func(*v1alpha1.VIPPoolSpec)
+		service serviceEdit
+	}{
+		"ports":          {func(s *v1alpha1.VIPPoolSpec) { s.Priority, s.MaxPorts = 1, 2 }, ports(3)},
+		"source ranges":  {func(s *v1alpha1.VIPPoolSpec) { s.Priority, s.MaxSourceRanges = 1, 2 }, ranges(3)},
+		"equal priority": {func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, ports(3)},
+		"a previous address": {func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign, s.MaxPorts = new(false), 2 }, func(svc *corev1.Service) {
+			ports(3)(svc)
+			annotated(viprequest.AnnotationAllocated, "192.0.2.0")(svc)
+		}},
+	} {
+		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
+			w.poolWith("private", test.pool, "192.0.2.0/28")
+			w.pool("public", 0, "198.51.100.0/28")
+			w.quiet()
+			w.create(service("large", "IPv4", test.service))
+			w.create(service("moves", "IPv4", test.service))
+			time.Sleep(2 * ipam.PoolWaitTimeout)
+			w.settle()
+			w.wantCondition("large", "False", `VIPPool "private" allows only 2`, `To use VIPPool "public" instead`)
+			w.wantVIPs("")
+			w.edit("moves", wantsPool("public"))
+			w.wantIngress("moves", "198.51.100.0")
+			w.editPool("private", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts, s.MaxSourceRanges = 3, 3 })
+			w.wantIngress("large", "192.0.2.0")
+		})
+	}
+}
+
+// frontendOf returns the first frontend of a Service.
+func (w *world) frontendOf(name string) v1alpha1.Frontend {
+	w.Helper()
+	for _, vip := range w.vips() {
+		for _, f := range vip.Spec.Frontends {
+			if f.Service.Name == name {
+				return f
+			}
+		}
+	}
+	w.Fatalf("Service %s has no frontend", name)
+	return v1alpha1.Frontend{}
+}
+
+func TestAnInvalidLineKeepsOnlyItsMethod(t *testing.T) {
+	for method, want := range map[string]v1alpha1.Forwarding{"": v1alpha1.ForwardTunnel, ":DR": v1alpha1.ForwardDirect} {
+		withAndWithoutRestarts(t, "method"+method, func(w *invalidWorld) {
+			w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80), annotated(viprequest.AnnotationForwarding, "Direct")))
+			w.configMap("203.0.113.5", "default/web")
+			w.settle()
+			w.configMap("203.0.113.5", "default/web"+method) // changes no frontend
+			w.settle()
+			w.configMap("203.0.113.5", "default/web:NATT")
+			w.settle()
+			w.edit("web", annotated(viprequest.AnnotationForwarding, "Tunnel"))
+			w.settle()
+			if got := w.frontendOf("web").Forwarding; got != want {
+				w.Errorf("the forwarding mode is %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+// An older release did not record the lines.
+func TestAnInvalidLineWithoutARecordKeepsItsSettings(t *testing.T) {
+	for _, method := range []string{":DR", ":PROXY"} {
+		withAndWithoutRestarts(t, method, func(w *invalidWorld) {
+			w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
+			w.configMap("203.0.113.5", "default/web"+method)
+			w.settle()
+			w.stop()
+			before, vip := w.specs(), w.vips()[0]
+			vip.Annotations = nil
+			if _, err := w.fairlead.FairleadV1alpha1().VIPs().Update(w.ctx, &vip, metav1.UpdateOptions{}); err != nil {
+				w.Fatal(err)
+			}
+			w.configMap("203.0.113.5", "default/web:NATT")
+			_, w.stop = w.start(mapped)
+			w.settle()
+			w.wantSpecs(before)
+		})
+	}
+}
+
+func TestARejectedCheckDoesNotAffectOtherServicesOnTheAddress(t *testing.T) {
+	withAndWithoutRestarts(t, "ConfigMap", func(w *invalidWorld) {
+		for name, port := range map[string]int32{"web": 80, "mail": 25, "dns": 53} {
+			w.create(service(name, "IPv4", ofType(corev1.ServiceTypeClusterIP, port), annotated(viprequest.AnnotationHealthCheck, "{type: TCP}")))
+		}
+		w.configMap("203.0.113.5", "default/web,default/mail,default/dns")
+		w.settle()
+		w.edit("mail", annotated(viprequest.AnnotationHealthCheck, "{type: http}"))
+		w.edit("dns", annotated(viprequest.AnnotationHealthCheck, "{type: http}"))
+		w.edit("web", annotated(viprequest.AnnotationHealthCheck, "{type: HTTP}"))
+		w.edit("web", ofType(corev1.ServiceTypeClusterIP, 80, 443))
+		w.settle()
+		w.wantMapped("203.0.113.5=mail:25+dns:53+web:80+web:443")
+		for name, want := range map[string]v1alpha1.HealthCheckType{"web": "HTTP", "mail": "TCP", "dns": "TCP"} {
+			if got := w.frontendOf(name).HealthCheck.Type; got != want {
+				w.Errorf("%s has a check of type %s, want %s", name, got, want)
+			}
+		}
+	})
+}
+
+func TestAnInvalidCheckDoesNotKeepThePoolsFailurePolicy(t *testing.T) {
+	withAndWithoutRestarts(t, "whenAllFail", func(w *invalidWorld) {
+		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck = &v1alpha1.HealthCheck{Quorum: 2, WhenAllFail: "Closed"} }, "192.0.2.0/28")
+		w.create(service("web", "IPv4", annotated(viprequest.AnnotationHealthCheck, "{type: HTTP}")))
+		w.settle()
+		w.edit("web", annotated(viprequest.AnnotationHealthCheck, "{typ: HTTP}"))
+		w.settle()
+		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck = nil })
+		w.settle()
+		if got := w.frontendOf("web").HealthCheck; got.Type != "HTTP" || got.Quorum != 0 || got.WhenAllFail != "" {
+			w.Errorf("the check is %+v", got)
+		}
+	})
+}
+
+func TestLabelsAndASelectorThatAreTooLargeMoveNoService(t *testing.T) {
+	local := func(svc *corev1.Service) {
+		svc.Labels, svc.Spec.Selector = map[string]string{"app": "web"}, map[string]string{"app": "web"}
+		svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
+	}
+	withAndWithoutRestarts(t, "Reassign", func(w *invalidWorld) {
+		w.poolWith("private", func(s *v1alpha1.VIPPoolSpec) {
+			s.ServiceSelectors, s.Reclaim = selector("app", "web"), v1alpha1.ReclaimReassign
+		}, "192.0.2.0/28")
+		w.pool("public", 0, "198.51.100.0/28")
+		w.quiet()
+		w.create(service("first", "IPv4", local, shares("key")))
+		w.wantIngress("first", "192.0.2.0")
+		w.create(service("second", "IPv4", local, shares("key"), port(81)))
+		w.wantIngress("second", "192.0.2.0")
+		before := w.specs()
+		w.edit("second", func(svc *corev1.Service) {
+			for i := range 600 {
+				svc.Labels[fmt.Sprint("label", i)] = strings.Repeat("x", 63)
+			}
+			svc.Spec.Selector = svc.Labels
+		})
+		w.wantCondition("second", "False", "Shorten them")
+		time.Sleep(2 * sharingGracePeriod)
+		w.settle()
+		w.wantSpecs(before)
+	})
+}
