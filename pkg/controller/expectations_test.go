@@ -14,13 +14,20 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
+	for seed := range seeds.From(t, 1, 1) {
+		checkWritesWithLateEvents(t, seed)
+	}
+}
+
+func checkWritesWithLateEvents(t *testing.T, seed uint64) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.pool("a", 0, "192.0.2.0/30")
-		_, core, fairlead := w.connect(rand.New(rand.NewPCG(1, 1)), math.MaxInt64, 0, 100*time.Millisecond)
+		_, core, fairlead := w.connect(rand.New(rand.NewPCG(seed, 1)), math.MaxInt64, 0, 100*time.Millisecond)
 		w.start(func(c *Config) { c.Core, c.Fairlead = core, fairlead })
 		w.quiet()
 		w.create(service("web", "IPv4"))

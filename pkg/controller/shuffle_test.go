@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
+	"github.com/fairlead/fairlead/pkg/seeds"
 )
 
 // shuffled lists cases of one Service each, with the expected result. Only one Service at a time
@@ -83,8 +84,8 @@ func TestAllocationDoesNotDependOnEarlierServices(t *testing.T) {
 		w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(bool) }, "198.51.100.0/30")
 		w.poolWith("others", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} }, "203.0.113.128/30")
 		controller, _ := w.start()
-		for round := range 100 {
-			for _, i := range rand.New(rand.NewPCG(uint64(round), 5)).Perm(len(shuffled)) {
+		for round := range seeds.Each(t, 100) {
+			for _, i := range rand.New(rand.NewPCG(round, 5)).Perm(len(shuffled)) {
 				tc := shuffled[i]
 				name := fmt.Sprintf("svc-%d-%d", round, i)
 				svc := w.create(tc.svc(name))
