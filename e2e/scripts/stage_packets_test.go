@@ -135,7 +135,11 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 	return nil
 }
 
+// noteSpared lists the pods that get no connections. A pod that drains beside a NodePort gets them through kube-proxy.
 func (j *journey) noteSpared(n *node, server model.VirtualService) {
+	if slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Weight > 0 && b.Addr.Port() >= firstNodePort }) {
+		return
+	}
 	for _, b := range server.Backends {
 		for _, p := range j.pods {
 			if b.Weight == 0 && p.address(j.client.Is4()) == b.Addr.Addr() {

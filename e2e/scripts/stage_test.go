@@ -3,6 +3,7 @@ package scripts
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -289,6 +290,11 @@ func (s *stage) Kernel(name string) []string {
 		}
 	}
 	for _, server := range must(n.kernel.servers.VirtualServices()) {
+		if server.Mark.IsForSYNs() && n.hasConnections(server.Frontend) {
+			// The manual keeps this service until its connections are closed, and a fresh start cannot know of them.
+			lines = slices.DeleteFunc(lines, func(line string) bool { return line == fmt.Sprintf("marks %#x", uint32(server.Mark)) })
+			continue
+		}
 		lines = append(lines, fmt.Sprint(server.Frontend, server.Scheduler, server.Persistence))
 		for _, b := range server.Backends {
 			lines = append(lines, fmt.Sprintf("%v -r %v %v -w %d", server.Frontend, b.Addr, b.Forwarding, b.Weight))
@@ -300,4 +306,9 @@ func (s *stage) Kernel(name string) []string {
 		}
 	})
 	return lines
+}
+
+func (n *node) hasConnections(service model.Frontend) bool {
+	counts := must(n.kernel.servers.Connections(service))
+	return slices.ContainsFunc(slices.Collect(maps.Values(counts)), func(count int) bool { return count > 0 })
 }

@@ -32,6 +32,11 @@ func (s service) keepsConnections(backend string) bool {
 	if s.oneCause && s.pool["healthCheck.removeAfterSeconds"] != "" {
 		return false
 	}
+	// A holder that has used the pods for lack of NodePorts drains them when a NodePort returns.
+	mayHaveReturned := s.asks("backend", "backends.kind", "NodePort") && s.now < s.changedAt+recoveryTime
+	if mayHaveReturned && s.pool["drainSeconds"] != "" && strings.Contains(backend, "-") {
+		return false
+	}
 	hasRun := func(node string) bool { return !s.oneCause || !s.nodes[node].wasDown }
 	if isPod := strings.Contains(backend, "-"); !isPod {
 		return s.oneCause && (!isNode(backend) || hasRun(backend))
