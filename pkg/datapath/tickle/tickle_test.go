@@ -52,12 +52,28 @@ func TestWhoIsTickledInAMove(t *testing.T) {
 	} {
 		c := model.Connection{
 			Client: test.client, To: netip.AddrPortFrom(web.Addr(), test.port), Backend: test.backend, SourceIP: test.sourceIP, Replied: test.replied,
+			DNAT: test.port == 82,
 		}
 		onNode(t, []model.Connection{c}, func(t *testing.T, n *node) {
 			n.handOver(vip)
 			got := model.Map(n.sent[c.Client], func(d time.Duration) time.Duration { return d.Round(time.Millisecond) })
 			if fmt.Sprint(got) != test.want {
 				t.Errorf("%s: tickles after %v, want %s", name, got, test.want)
+			}
+		})
+	}
+}
+
+// kube-proxy in ipvs mode keeps the address. Otherwise the connection is from before a change to ServiceProxy.
+func TestIPVSClientsOfTheServiceProxyAreTickledOnlyFromALocalAddress(t *testing.T) {
+	vip := &model.VIP{Addr: web.Addr(), ServiceProxyFrontends: []model.Frontend{{Addr: web.Addr(), Port: web.Port(), Proto: model.TCP}}}
+	for keepsAddress, want := range map[bool]int{true: rounds, false: 0} {
+		c := model.Connection{Client: outsider, To: web, Backend: pod, SourceIP: nodeIP, Replied: true}
+		onNode(t, []model.Connection{c}, func(t *testing.T, n *node) {
+			n.set(func() { n.keepsAddress = keepsAddress })
+			n.handOver(vip)
+			if got := len(n.sent[c.Client]); got != want {
+				t.Errorf("the node keeps the address: %t; got %d tickles, want %d", keepsAddress, got, want)
 			}
 		})
 	}
