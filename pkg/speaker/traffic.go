@@ -25,7 +25,7 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 		down := s.backendHealthMonitor.FailingOwnPods(r.vipPlan)
 		for _, port := range ipvsPortsOfVIP(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.mayBeLeavingThisNode) {
 			port.Routed = r.kernelAcceptsBGPTraffic
-			port.Down = down
+			port.Down, port.Dead = down, r.vipPlan.Dead
 			ports = append(ports, port)
 		}
 	}

@@ -36,6 +36,8 @@ type Port struct {
 	// Down lists the pods on this node that fail their health check. Their IPVS weight does not show that, because they
 	// may keep their weight on this node while other nodes avoid them.
 	Down []netip.AddrPort
+	// Dead lists the backends of the VIP whose nodes do not answer this node.
+	Dead []model.DeadBackend
 	// Outliers is the port's outlier detection policy, for the code that acts on a Watcher's observations.
 	Outliers model.OutlierPolicy
 }

@@ -21,6 +21,7 @@ type backend struct {
 	// while their clients keep resending the SYN, which means that the replies do not reach the clients.
 	icmpErrors, lostReplies traffic.Streak
 	ejected                 bool
+	lastClientFailureAt     time.Time
 }
 
 // isBroken reports whether the backend is known to be broken.
@@ -37,12 +38,22 @@ func (b *backend) failsClientsAndProbe() bool {
 // reported. An empty symptom means that connections cannot be opened.
 func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 	switch {
-	case b.failsClientsAndProbe() && now.Sub(b.connectFailure.failedAt) >= reportAfter, b.icmpErrors.Lasts():
+	case b.failsClientsAndProbe() && b.provenFailureTime(now) >= reportAfter, b.icmpErrors.Lasts():
 		return "", true
 	case b.hang.isConfirmed() && now.Sub(b.hang.failedAt) >= reportAfter:
 		return model.Hangs, true
 	}
 	return model.RepliesLost, b.lostReplies.Lasts()
+}
+
+// provenFailureTime returns for how long connections to the backend are known to have failed. Normally the probes prove
+// that. But if the backend's whole node does not answer, this node may be the one that is cut off, while the clients
+// reach the backend through other nodes. Then only the failures of clients count.
+func (b *backend) provenFailureTime(now time.Time) time.Duration {
+	if b.connectFailure.nodeWasDead {
+		return b.lastClientFailureAt.Sub(b.connectFailure.failedAt)
+	}
+	return now.Sub(b.connectFailure.failedAt)
 }
 
 // recordClientAnswer records that the backend answered a client at some time after since. The backend thus works, so

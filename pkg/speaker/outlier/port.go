@@ -87,7 +87,10 @@ func (p *port) observeBackend(b *backend, found traffic.Evidence, since, now tim
 		b.recordClientAnswer(since, p.Outliers.OwnPods)
 	}
 	if found.Failed > 0 || found.RepliesLost || (found.Abandoned > 0 && !found.SentData) {
-		p.lastClientFailureAt = now
+		p.lastClientFailureAt, b.lastClientFailureAt = now, now
+	}
+	if b.connectFailure.probing && slices.ContainsFunc(p.Dead, func(dead model.DeadBackend) bool { return dead.Backend.Addr() == b.addr.Addr() }) {
+		b.connectFailure.nodeWasDead = true
 	}
 	if !p.canProbe() {
 		b.icmpErrors.Record(found.Failed > 0, now)

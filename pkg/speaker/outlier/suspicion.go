@@ -40,6 +40,8 @@ type suspicion struct {
 	// them failed.
 	probeError                      error
 	failedAt, passedAt, recoveredAt time.Time
+	// nodeWasDead is true if the backend's whole node has stopped answering since the probes began.
+	nodeWasDead bool
 }
 
 func (s *suspicion) isConfirmed() bool { return s.probeError != nil }
@@ -121,6 +123,6 @@ func (s *suspicion) recordFalseAlarm(now time.Time) {
 
 // stopProbing ends the probes, and clears the confirmed failure.
 func (s *suspicion) stopProbing() {
-	s.probing, s.raisedByClients = false, false
+	s.probing, s.raisedByClients, s.nodeWasDead = false, false, false
 	s.probeError = nil
 }
