@@ -16,7 +16,7 @@ func (s Site) SecondLeaf() []string {
 
 // toleratedARP returns the rate limit that docs/start/networks.md asks for. Each Service has one IPv4 address at most.
 func (w *world) toleratedARP() int {
-	if len(w.members) == 2 || w.site.hasDataNetwork() {
+	if len(w.members) == 2 || len(w.members) > 6 || w.site.hasDataNetwork() {
 		return 20 + 3*len(w.services)
 	}
 	return arpLimit
