@@ -49,6 +49,9 @@ type Config struct {
 	// Holder returns the MAC address of the other node that is expected to have the VIP, or "" if that is unknown.
 	// If certain is true, Search probes only that node instead of broadcasting. Optional.
 	Holder func(model.Binding) (mac string, certain bool)
+	// Successors returns the MAC addresses of the nodes that may have taken the VIP from that node. Search asks the
+	// first two by unicast, unless it finds the VIP at once. Optional.
+	Successors func(model.Binding) []string
 	// Ignores reports whether to discard all ARP and NDP packets from a MAC address. It must not block. Optional.
 	Ignores func(mac string) bool
 	// IsForeign reports whether a MAC address belongs to a host outside the cluster. It must not block. If it is nil,
@@ -68,17 +71,18 @@ type Config struct {
 // Announcer announces a set of VIPs. The goroutine of Run sends for all of them; each listening
 // socket has a goroutine of its own.
 type Announcer struct {
-	allowed   func(netip.Addr) bool
-	onError   func(model.Binding, error)
-	seen      func(model.AddressClaim)
-	holder    func(model.Binding) (string, bool)
-	ignores   func(string) bool
-	isForeign func(string) bool
-	answers   bool
-	fast      func() bool
-	monitor   *monitor
-	reported  map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
-	wake      chan struct{}          // buffered: wakes Run
+	allowed    func(netip.Addr) bool
+	onError    func(model.Binding, error)
+	seen       func(model.AddressClaim)
+	holder     func(model.Binding) (string, bool)
+	successors func(model.Binding) []string
+	ignores    func(string) bool
+	isForeign  func(string) bool
+	answers    bool
+	fast       func() bool
+	monitor    *monitor
+	reported   map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
+	wake       chan struct{}          // buffered: wakes Run
 
 	mu       sync.Mutex // also held while sending, so no packet for a removed binding follows Set
 	link     link
@@ -92,7 +96,7 @@ func New(cfg Config) *Announcer {
 	a := &Announcer{
 		allowed: cfg.Allowed, onError: cfg.OnError, seen: cfg.Seen, link: cfg.link,
 		holder: cfg.Holder, ignores: cfg.Ignores, isForeign: cfg.IsForeign, answers: cfg.AnswersProbes,
-		fast:     cfg.FastSearch,
+		fast: cfg.FastSearch, successors: cfg.Successors,
 		reported: map[claimKey]time.Time{},
 		wake:     make(chan struct{}, 1), schedule: newSchedule(),
 		failing: map[model.Binding]bool{},
@@ -112,6 +116,9 @@ func New(cfg Config) *Announcer {
 	}
 	if a.holder == nil {
 		a.holder = noHolder
+	}
+	if a.successors == nil {
+		a.successors = func(model.Binding) []string { return nil }
 	}
 	if a.ignores == nil {
 		a.ignores = func(string) bool { return false }
@@ -168,13 +175,20 @@ func (a *Announcer) Repeat(b model.Binding) {
 // Ask sends one ARP or NDP probe for each address that this node has just released, without waiting for answers. When
 // the node that has taken over the address sees the probe, it announces the address again (see Repeat). That corrects
 // any neighbour that got an answer from this node just before the release, and could otherwise keep using this node's
-// MAC address for half a minute.
+// MAC address for half a minute. If that node is known, the probe is a unicast, which also crosses EVPN leaves.
 func (a *Announcer) Ask(gone []model.Binding) {
 	if len(gone) == 0 {
 		return
 	}
 	once := newProbeSession(gone, noHolder)
 	once.round = probeCount - 1
+	for _, b := range gone {
+		q := question{Binding: b}
+		if text, certain := a.holder(b); certain {
+			q.to, _ = parseMAC(text)
+		}
+		once.queue = append(once.queue, q)
+	}
 	a.start(once)
 }
 

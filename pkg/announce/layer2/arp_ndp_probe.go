@@ -52,6 +52,7 @@ func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[ne
 func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
 	s := newProbeSession(bindings, a.holder)
 	s.sparing = true
+	s.addSuccessors(a.successors)
 	s.fast = a.fast != nil && a.fast()
 	found, err := a.await(ctx, s)
 	if len(found) < len(bindings) {

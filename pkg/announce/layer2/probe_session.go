@@ -43,6 +43,8 @@ type probeSession struct {
 type target struct {
 	holder *holder  // the node that is expected to have the address, or nil if unknown
 	last   question // the last packet sent for the address, or zero if there was none
+	// successors are the nodes that may have taken the address from the holder. Each round after the first asks one.
+	successors []macAddr
 	// unconfirmed is the MAC address in an answer to a broadcast, which a switch may have sent from its cache. unicasts
 	// counts the requests sent directly to that MAC address to confirm the answer.
 	unconfirmed macAddr
@@ -86,11 +88,11 @@ func newProbeSession(bindings []model.Binding, holderOf func(model.Binding) (str
 	for _, b := range bindings {
 		s.targets[b] = &target{}
 		text, certain := holderOf(b)
-		mac, err := net.ParseMAC(text)
-		if err != nil || len(mac) != len(broadcast) {
+		mac, valid := parseMAC(text)
+		if !valid {
 			continue
 		}
-		key := holderKey{macAddr(mac), b.Interface, certain}
+		key := holderKey{mac, b.Interface, certain}
 		if holders[key] == nil {
 			holders[key] = &holder{holderKey: key}
 		}
@@ -100,9 +102,31 @@ func newProbeSession(bindings []model.Binding, holderOf func(model.Binding) (str
 	return s
 }
 
+func parseMAC(text string) (_ macAddr, valid bool) {
+	mac, err := net.ParseMAC(text)
+	if err != nil || len(mac) != len(broadcast) {
+		return macAddr{}, false
+	}
+	return macAddr(mac), true
+}
+
+// addSuccessors makes the session ask further nodes. successorsOf is like Config.Successors.
+func (s *probeSession) addSuccessors(successorsOf func(model.Binding) []string) {
+	for b, t := range s.targets {
+		for _, text := range successorsOf(b) {
+			if mac, valid := parseMAC(text); valid {
+				t.successors = append(t.successors, mac)
+			}
+		}
+	}
+}
+
 // nextRound returns the questions of the next round.
 func (s *probeSession) nextRound() (questions []question) {
 	for _, b := range s.bindings {
+		if t := s.targets[b]; s.round > 0 && s.round < probeCount && s.round <= len(t.successors) && !s.hasUser(b) {
+			questions = append(questions, question{b, t.successors[s.round-1], true})
+		}
 		if q, needed := s.questionFor(b); needed {
 			questions = append(questions, q)
 		}
@@ -172,10 +196,12 @@ func (s *probeSession) takeQuestion(now time.Time) (q question, due bool) {
 		return question{}, false
 	}
 	q, s.queue = s.queue[0], s.queue[1:]
-	t := s.targets[q.Binding]
-	t.last = q
-	if t.unconfirmed != (macAddr{}) {
-		t.unicasts++
+	// A question to a successor is an extra, and does not replace those to the holder.
+	if t := s.targets[q.Binding]; q.to == t.unconfirmed || !slices.Contains(t.successors, q.to) {
+		t.last = q
+		if t.unconfirmed != (macAddr{}) {
+			t.unicasts++
+		}
 	}
 	if len(s.queue) == 0 {
 		s.endRound(now)

@@ -27,6 +27,8 @@ type switchedLAN struct {
 	twoLeaves   bool // the switch forwards no broadcasts
 	certain     bool // see Config.Holder
 	expected    string
+	successors  []string
+	lastAsked   macAddr
 	sendErr     error
 	sent        int
 }
@@ -40,6 +42,7 @@ type lanPort struct {
 func (p lanPort) ask(q question) error {
 	l := p.lan
 	l.sent++
+	l.lastAsked = q.to
 	asksAll := q.to == macAddr{}
 	cached, isCached := l.cache[q.Binding]
 	user, isUsed := l.users[q.Binding]
@@ -67,9 +70,10 @@ func onLAN(t *testing.T, test func(*testing.T, *switchedLAN)) {
 				l.vips = append(l.vips, binding("eth0", fmt.Sprint(network, i+1)))
 			}
 			l.Announcer = New(Config{
-				link:      lanPort{simulatedLink{mac: ownMAC}, l},
-				Holder:    func(model.Binding) (string, bool) { return l.expected, l.certain },
-				IsForeign: func(mac string) bool { return mac == strangerMAC.String() },
+				link:       lanPort{simulatedLink{mac: ownMAC}, l},
+				Holder:     func(model.Binding) (string, bool) { return l.expected, l.certain },
+				Successors: func(model.Binding) []string { return l.successors },
+				IsForeign:  func(mac string) bool { return mac == strangerMAC.String() },
 			})
 			go l.Run(t.Context())
 			test(t, l)
@@ -200,6 +204,27 @@ func TestASearchBelievesASwitchThatNamesASuccessor(t *testing.T) {
 		l.expected, l.cache = holderMAC.String(), allAt(successorMAC, l.vips[:4])
 		l.cache[l.vips[4]] = holderMAC // this VIP is still vacant
 		wantUser(t, askWithin(t, 200*ms, l.Search, l.vips), successorMAC, l.vips[:4])
+	})
+}
+
+func TestASearchFindsSuccessorsOnAnotherLeaf(t *testing.T) {
+	onLAN(t, func(t *testing.T, l *switchedLAN) {
+		l.twoLeaves, l.expected, l.users = true, holderMAC.String(), allAt(successorMAC, l.vips)
+		for _, l.successors = range [][]string{{successorMAC.String()}, {"02:00:00:00:01:03", successorMAC.String()}} {
+			wantUser(t, askWithin(t, 200*ms, l.Search, l.vips), successorMAC, l.vips)
+		}
+	})
+}
+
+// A broadcast would not reach a holder on another leaf, which then would not announce the VIP again.
+func TestAFormerHolderAsksItsSuccessorByUnicast(t *testing.T) {
+	onLAN(t, func(t *testing.T, l *switchedLAN) {
+		l.expected, l.certain = successorMAC.String(), true
+		l.Ask(l.vips)
+		advance(time.Minute)
+		if l.sent != len(l.vips) || l.lastAsked != successorMAC {
+			t.Errorf("sent %d probes, the last to %v", l.sent, l.lastAsked)
+		}
 	})
 }
 

@@ -51,6 +51,7 @@ func AnnouncerConfig(logger klog.Logger, agent **speaker.Speaker, isolated bool)
 		Allowed:       func(addr netip.Addr) bool { return (*agent).MayAnnounce(addr) },
 		Seen:          func(claim model.AddressClaim) { (*agent).HandleAddressClaim(claim) },
 		Holder:        func(b model.Binding) (string, bool) { return (*agent).HolderMAC(b) },
+		Successors:    func(b model.Binding) []string { return (*agent).SuccessorMACs(b) },
 		Ignores:       func(mac string) bool { return (*agent).IgnoresHost(mac) },
 		IsForeign:     func(mac string) bool { return (*agent).IsForeignHost(mac) },
 		AnswersProbes: isolated,
