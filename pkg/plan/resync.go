@@ -36,6 +36,7 @@ func (p *Planner) finishResync(s *indexedSnapshot) {
 	p.resync.plansDue, p.resync.share = false, (p.resync.share+1)%ResyncsPerCycle
 	state := &p.lastResult.State
 	shared := s.mergeNodeWideState(p.lastResult.VIPPlans)
+	shared.Multipath = len(state.Routed) > 0
 	if !reflect.DeepEqual(state.Shared, shared) {
 		state.Shared = shared
 	}
