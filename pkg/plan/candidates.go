@@ -78,6 +78,8 @@ type Candidacy struct {
 	// For a VIP that uses only BGP, Candidacy.Nodes is empty. Candidacy.Excluded then also lists the announcing nodes
 	// that routers avoid, with the reason, such as a cordon.
 	Ranks map[string]int
+	// Backup is the node in Ranks that stands in for the node of an egress pod, or "".
+	Backup string
 	// NonAnnouncers are the nodes that accept the traffic of a BGP VIP, but do not announce its route. Such a node has
 	// no local pod, cannot reach the VIP's gateway, or is left out because of maxAnnouncers.
 	NonAnnouncers []string
