@@ -44,8 +44,18 @@ func (s service) keepsConnections(backend string) bool {
 	return s.anyPod(func(p Pod) bool {
 		drains := s.pool["drainSeconds"] == "" && s.now < s.editedAt[s.name]+drainTime
 		stays := s.isReady(p) || drains
+		if s.dropsFailedPods() && (p.Unready || !s.faults.OnLAN(p.Node) || !s.onLink(p.Node)) {
+			return false
+		}
 		return p.Name == backend && stays && hasRun(p.Node)
 	})
+}
+
+// dropsFailedPods reports whether TCP shares its affinity with UDP. The manual then lets both leave a failed pod at once.
+func (s service) dropsFailedPods() bool {
+	ranges := s.own["fairlead.dev/port-ranges"]
+	hasUDP := strings.HasSuffix(ranges, "UDP") || s.own["ports"] != ""
+	return s.own["sessionAffinity"] != "" && ranges != "" && hasUDP
 }
 
 // losesConnections reports whether a plain announcer on a node would lose its connections now, or the manual lets
@@ -58,6 +68,9 @@ func (j *judge) losesConnections(s service, node string) bool {
 		return true
 	}
 	if len(j.members) == 2 && j.faults.Any("cut-hosts") { // two nodes cannot tell which of them is isolated
+		return true
+	}
+	if j.faults.Has(node, "cut-data") && !s.hasBackendOn(node) { // the holder cannot tell that the whole switch has failed
 		return true
 	}
 	return s.mustLeave(node) && s.hasSuccessor(node)

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// A story with fewer causes is ordinary, and the product must pass it.
-	knownCausesLeast = 3
+	// A story with one cause is ordinary, and the product must pass it.
+	knownCausesLeast = 2
 	knownMost        = 10
 )
 

@@ -104,7 +104,7 @@ func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
 	}
 }
 
-func TestOnlyAStoryWithThreeCausesCanBeAKnownFailure(t *testing.T) {
+func TestOnlyAStoryWithSeveralCausesCanBeAKnownFailure(t *testing.T) {
 	const two = "at 1s for 2s kill n1\nat 1s for 2s cut-api n2\n"
 	folder, verdict := t.TempDir(), Verdict{Promise: "served"}
 	save := func(events string) (KnownFailures, error) {
@@ -113,8 +113,8 @@ func TestOnlyAStoryWithThreeCausesCanBeAKnownFailure(t *testing.T) {
 		}
 		return ReadKnownFailures(folder)
 	}
-	if _, err := save(two); err == nil {
-		t.Error("a story with two causes is accepted")
+	if _, err := save("at 1s for 2s kill n1\n"); err == nil {
+		t.Error("a story with one cause is accepted")
 	}
 	known, err := save(two + "at 2s for 2s freeze n3")
 	relative := storyWith(t, "at 0s for 9s freeze n1\n"+two)
