@@ -47,3 +47,12 @@ func TestRandomTestsRejectAnInvalidTime(t *testing.T) {
 		t.Errorf("error %v, and the output is:\n%s", err, out)
 	}
 }
+
+// A test with a fixed seed would never see new ones in make test-random. Benchmarks and the lab's programs may have their own.
+func TestRandomTestsTakeTheirSeedsFromOnePackage(t *testing.T) {
+	out, _ := shell(t, `for dir in $(grep -rl --include='*_test.go' '"math/rand' cmd e2e pkg | xargs -n1 dirname | sort -u); do
+		[ $dir = e2e/bench ] || grep -q '/pkg/seeds"' $dir/*_test.go || echo $dir; done`, nil)
+	if out != "" {
+		t.Errorf("the tests of these packages draw random numbers, and must use pkg/seeds:\n%s", out)
+	}
+}
