@@ -155,7 +155,7 @@ func ignoreFieldsOf[T any](n *node, except ...string) {
 
 var (
 	// secretName matches the names of fields that may contain a password, also misspelt ones.
-	secretName = regexp.MustCompile(`(?i)pas[sw]|pwd|secre|token|credential|auth|md5|\w[-_]?key|bgp.?peers`)
+	secretName = regexp.MustCompile(`(?i)pasw|pass([^i]|i[^v]|$)|pwd|secre|token|credential|auth|md5|\w[-_]?key|bgp.?peers`)
 	// secretValue matches values that may contain a password: embedded files and commands, URLs with user information,
 	// and kube-vip's BGP peers (ADDRESS:AS:PASSWORD).
 	secretValue = regexp.MustCompile(`(?i)\n.|(pass|pwd|secret|token)\w*["']?[\s:=]|://[^/]*@|` +

@@ -99,6 +99,14 @@ func TestPasswordsAreNeverShown(t *testing.T) {
 	})
 }
 
+func TestPassiveModeIsNoPassword(t *testing.T) {
+	for name, want := range map[string]bool{"passiveMode": false, "pass": true, "peerPass": true, "pasword": true, "passivePassword": true} {
+		if secretName.MatchString(name) != want {
+			t.Errorf("%s: want hidden=%t", name, want)
+		}
+	}
+}
+
 func TestTheLimitIsOnAllInputsAndTheirEmbeddedFiles(t *testing.T) {
 	aliases := "{x: &x " + strings.Repeat("a", 100_000) + ", y: [" + strings.Repeat("*x, ", 100) + "]}"
 	plain := Input{"plain", []byte("{kind: A, spec: " + aliases + "}")}
