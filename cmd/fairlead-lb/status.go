@@ -111,7 +111,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 		case !host.Heard:
 			heard, file = "never", "-"
 		case !host.SameFile:
-			file = "different (copy " + status.File + " to all hosts)"
+			file = "different"
 		}
 		if host.Deaf {
 			heard += ", but it does not receive this host's heartbeats"
@@ -121,6 +121,7 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	if err := table.Flush(); err != nil {
 		return err
 	}
+	writeDifferentFile(w, status)
 	writeUnheard(w, status)
 	if err := writeHealth(w, status); err != nil {
 		return err
@@ -133,26 +134,6 @@ func writeStatus(w io.Writer, status standalone.Status) error {
 	}
 	writeNotes(w, status)
 	return nil
-}
-
-// unheardSeconds is the time without a message from a host after which the status prints advice. It is much longer than
-// the interval between messages, so that a few lost ones do not trigger it.
-const unheardSeconds = 3
-
-// writeUnheard prints the likely causes if some hosts do not receive each other's messages. That does not affect the
-// exit status, because the other host may be switched off on purpose.
-func writeUnheard(w io.Writer, status standalone.Status) {
-	isCutOff := func(host standalone.HostStatus) bool {
-		unheard := !host.Heard || host.Deaf || host.SilentSeconds > unheardSeconds
-		return unheard && !host.SameName
-	}
-	// The advice names the UDP port of the heartbeats. An older fairlead-lb does not report that port (Port is 0), so
-	// the advice is skipped for it.
-	if status.Port != 0 && slices.ContainsFunc(status.Hosts, isCutOff) {
-		fmt.Fprintf(w, "\nSome hosts are not receiving each other's heartbeats, so a VIP may stay on a host whose health checks fail. "+
-			"Check that fairlead-lb is running on all hosts, and that UDP port %d is open between them. "+
-			"The hosts must also be on the same LAN, or each one becomes MASTER. To verify that, run fairlead-lb check.\n", status.Port)
-	}
 }
 
 // move asks the running fairlead-lb to move a VIP.
