@@ -51,8 +51,7 @@ The exit status is 0 if no step failed. It is 1 if a step failed, or if nothing 
 		},
 	}
 	command.Flags().StringVarP(&output, "output", "o", "table", "output format (table or json)")
-	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not open test connections to the VIP. Use this flag if source ranges or a "+
-		"firewall block this host from the VIP")
+	command.Flags().BoolVar(&noConnect, "no-connect", false, "do not open test connections to the VIP. Use this flag if a firewall blocks this host from the VIP")
 	command.Flags().StringVar(&path, "http", "", connectivity.RequestUsage)
 	return command
 }

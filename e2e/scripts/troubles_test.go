@@ -3,6 +3,7 @@ package scripts
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
 const troublesFile = "common-troubles.md"
@@ -67,6 +69,8 @@ type trouble struct {
 	service string
 	text    string
 	logRead int // the logs before the trouble
+	// working has the addresses that answer during the trouble. The advice must not take them down.
+	working []string
 }
 
 // playTrouble returns what a user sees of a trouble, and checks that the rest of its script cures it.
@@ -108,6 +112,8 @@ func (tr *trouble) look(args []string) error {
 			errs = append(errs, fmt.Errorf("%s %s is written although nothing changes", c.resource, c.name))
 		}
 	}
+	errs = append(errs, tr.checkAgreement())
+	tr.working = tr.answeringAddresses()
 	screens := tr.screens()
 	for _, s := range screens {
 		tr.text += s.String()
@@ -126,6 +132,34 @@ func (tr *trouble) look(args []string) error {
 	return errors.Join(errs...)
 }
 
+// answeringAddresses returns the addresses of all Services that answer on port 80.
+func (tr *trouble) answeringAddresses() (addresses []string) {
+	for _, service := range all[corev1.Service](tr.world, "services") {
+		for _, ingress := range service.Status.LoadBalancer.Ingress {
+			if tr.answers([]string{net.JoinHostPort(ingress.IP, "80")}) == nil {
+				addresses = append(addresses, ingress.IP)
+			}
+		}
+	}
+	return addresses
+}
+
+// checkAgreement returns an error if why and the Service's condition Reachable differ. They may if no router has the route,
+// because only why reads the errors of the sessions.
+func (tr *trouble) checkAgreement() error {
+	service := convert[corev1.Service](must(tr.store.get(keyOf("service", tr.service))))
+	condition := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionReachable)
+	if condition == nil || condition.Reason == v1alpha1.VIPReasonNoRoute {
+		return nil
+	}
+	for _, answer := range must(tr.reader().Why(tr.ctx, tr.service)) {
+		if !answer.Healthy && !strings.Contains(condition.Message, answer.Summary) {
+			return fmt.Errorf("why says %q, and the condition %q", answer.Summary, condition.Message)
+		}
+	}
+	return nil
+}
+
 // complaints returns the problems and notes of status.
 func (tr *trouble) complaints() (err error) {
 	for _, part := range tr.status().Parts {
@@ -136,7 +170,7 @@ func (tr *trouble) complaints() (err error) {
 	return err
 }
 
-// checkCure returns an error unless status has nothing to report, and a client gets an answer.
+// checkCure returns an error unless status has nothing to report, a client gets an answer, and no working address is lost.
 func (tr *trouble) checkCure() error {
 	if tr.service == "" {
 		return errors.New("the script has not reached the command look")
@@ -146,6 +180,12 @@ func (tr *trouble) checkCure() error {
 	err := errors.New("the Service has no address")
 	if ingress := service.Status.LoadBalancer.Ingress; len(ingress) > 0 {
 		err = tr.answers([]string{ingress[0].IP + ":80"})
+	}
+	answering := tr.answeringAddresses()
+	for _, address := range tr.working {
+		if !slices.Contains(answering, address) {
+			err = errors.Join(err, fmt.Errorf("the working address %s is lost", address))
+		}
 	}
 	for _, pool := range all[v1alpha1.VIPPool](tr.world, "vippools") {
 		if meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolAnnounceable) != nil {

@@ -185,7 +185,7 @@ func TestReclaimPolicyAppliesToAddressesRemovedFromAPool(t *testing.T) {
 					return
 				}
 				w.wantCondition("web", "True NotAsWished", `192.0.2.0 is no longer in VIPPool "a" (192.0.2.4/30)`, "keeps 192.0.2.0")
-				w.wantEvent("Warning NotAsWished", "no longer in VIPPool", "spec.reclaim of the VIPPool to Reassign")
+				w.wantEvent("Warning NotAsWished", "no longer in VIPPool", "To keep the address")
 				w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "False NotInPool")
 				w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Addresses = []v1alpha1.AddressRange{"192.0.2.0/29"} })
 				w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "True InPool")

@@ -38,6 +38,7 @@ const (
 // condition otherwise.
 func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Service) error {
 	key := serviceKey(svc)
+	current := meta.FindStatusCondition(svc.Status.Conditions, ServiceReachable)
 	var code string
 	var faults []string
 	// indexByService finds the VIPs that the Service requested itself, and also those that a ConfigMap maps to the
@@ -46,6 +47,9 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 	for _, vip := range vips {
 		found, wait := c.whyServiceIsUnreachable(vip, svc)
 		if wait > 0 {
+			if current != nil { // the condition may describe an address that the Service has just replaced
+				wait = min(wait, problemReportDelay)
+			}
 			c.serviceQueue.AddAfter(key, wait)
 			return nil
 		}
@@ -54,7 +58,6 @@ func (c *Controller) syncReachableCondition(ctx context.Context, svc *corev1.Ser
 			faults = append(faults, found.About(vip.Spec.Address))
 		}
 	}
-	current := meta.FindStatusCondition(svc.Status.Conditions, ServiceReachable)
 	if len(faults) == 0 {
 		if current == nil {
 			return nil
@@ -117,7 +120,10 @@ func (c *Controller) whyServiceIsUnreachable(vip *v1alpha1.VIP, svc *corev1.Serv
 	if c.isVIPAssignedButNotBound(vip) {
 		return reason.BoundNowhere.For(vip.Status.Node), 0
 	}
-	return reason.Judge(vip, svc), 0
+	if found = reason.Judge(vip, svc); found.Found() {
+		found = c.allocationOf(vip, svc).Advise(found)
+	}
+	return found, 0
 }
 
 // hasNoBackends reports whether a VIP has no backends at all, ready or not.
@@ -127,7 +133,7 @@ func hasNoBackends(vip *v1alpha1.VIP) bool {
 
 // sameReachability reports whether two versions of a VIP give the same reasons why clients cannot reach it.
 func sameReachability(old, vip *v1alpha1.VIP) bool {
-	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) {
+	if old.Status.Unserved != vip.Status.Unserved || !sameForwardingProblems(old, vip) || isUncovered(old) != isUncovered(vip) {
 		return false
 	}
 	// Having no pods and having no ready pods lead to different messages in the Reachable condition, so treat a change

@@ -73,8 +73,8 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 	}{
 		{"no selector and no endpoints", service("web", "IPv4"), "default/web", []metav1.Condition{held, unserved},
 			[]string{"spec.selector", "kubernetes.io/service-name=web"}},
-		{"no pod has the port", service("web", "IPv4"), "default/web 9000/UDP", []metav1.Condition{held, unserved},
-			[]string{"for port 9000/UDP", "targetPort"}},
+		{"no EndpointSlice has the port", service("web", "IPv4"), "default/web 9000/UDP", []metav1.Condition{held, unserved},
+			[]string{"for port 9000/UDP", "EndpointSlices"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

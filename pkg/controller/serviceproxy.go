@@ -75,7 +75,7 @@ func applyServiceProxyForwarding(
 			problem = "forwarding mode Masquerade is used instead of ServiceProxy, because " + problem
 		} else if names := dropIPVSSettings(f); len(names) > 0 {
 			problem = fmt.Sprintf("forwarding mode ServiceProxy ignores %s from the VIPPool or the annotations. "+
-				"Remove these settings, or use another forwarding mode", strings.Join(names, ", "))
+				"If no other Service needs them, remove these settings. Otherwise use another forwarding mode", strings.Join(names, ", "))
 		}
 		if problem != "" && !slices.Contains(warnings, problem) {
 			warnings = append(warnings, problem)

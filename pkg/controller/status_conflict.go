@@ -223,9 +223,12 @@ func (c *Controller) warningAboutOtherLoadBalancer(ctx context.Context, svc *cor
 	} else {
 		manager = lastIngressFieldManager(live.ManagedFields)
 	}
-	return fmt.Sprintf("another load balancer (field manager %q) keeps overwriting status.loadBalancer. "+
-		"Disable it (for K3s, start the servers with --disable=servicelb), or recreate the Service with spec.loadBalancerClass %q, which "+
-		"other load balancers ignore", cmp.Or(manager, "unknown"), c.config.Rules.Class)
+	warning := fmt.Sprintf("another load balancer (field manager %q) keeps overwriting status.loadBalancer. "+
+		"Disable it (for K3s, start the servers with --disable=servicelb)", cmp.Or(manager, "unknown"))
+	if svc.Spec.LoadBalancerClass != nil {
+		return warning // the other load balancer ignores the class
+	}
+	return fmt.Sprintf("%s, or recreate the Service with spec.loadBalancerClass %q, which other load balancers ignore", warning, c.config.Rules.Class)
 }
 
 // lastIngressFieldManager returns the last field manager that wrote status.loadBalancer.ingress.

@@ -74,7 +74,7 @@ func (c *Controller) addressInPoolCondition(
 		!cover.Covered {
 		condition.Status = metav1.ConditionFalse
 		condition.Reason = v1alpha1.VIPReasonNotInPool
-		condition.Message = truncateMessage(cover.Message)
+		condition.Message = truncateMessage(c.describeCoverage(cover, vip, nil))
 	} else if current == nil {
 		return condition, false
 	}

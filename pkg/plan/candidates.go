@@ -178,7 +178,7 @@ func eligibleNodesFromNodeState(
 		if found := layer2ExclusionReason(vip, node, subnets); found.Found() {
 			out.Excluded[node.Name] = found
 		} else if service := firstServiceWithoutPodOn(podNodesByService, node.Name); service != "" {
-			out.Excluded[node.Name] = reason.NoPodThere.For(service)
+			out.Excluded[node.Name] = noLocalPodReason(podNodesByService, service)
 			out.LacksPods = true
 		} else if node.Inactive {
 			out.Excluded[node.Name] = reasonForNodeOutsideElection(node)

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
@@ -50,13 +52,27 @@ func (c Candidacy) String() string { return c.Causes().String() }
 
 // exclusionReasonSortKey returns a sort key for the reasons why nodes are excluded, so that likely mistakes come first.
 // An exclusion by label comes last, because it is usually intended. A missing speaker comes just before it, because
-// some clusters run speakers on only some nodes.
+// some clusters run speakers on only some nodes. A missing pod comes first, because those nodes lack nothing else.
 func exclusionReasonSortKey(exclusion reason.Finding) int {
 	switch exclusion.Reason {
 	case reason.Excluded, reason.Unselected, reason.UnselectedByVIP:
 		return 2
 	case reason.NoSpeaker:
 		return 1
+	case reason.NoPodThere:
+		return -1
 	}
 	return 0
+}
+
+// noLocalPodReason returns the reason to exclude a node that has no pod of a Service with externalTrafficPolicy Local. If
+// no node has one, changing the policy does not help.
+func noLocalPodReason(podNodesByService map[types.NamespacedName]map[string]bool, service string) reason.Finding {
+	found := reason.NoPodThere.For(service)
+	for name, nodes := range podNodesByService {
+		if len(nodes) == 0 && name.String() == service {
+			return found.WithRemedy(reason.NoPodAnywhere.For())
+		}
+	}
+	return found
 }

@@ -57,8 +57,8 @@ func (c *Content) CheckCertificates(ctx context.Context) []sysctl.Finding {
 	switch {
 	case len(invalid) > 0:
 		finding.State = sysctl.NeedsYou
-		finding.Remedy = "add the VIP to apiServer.certSANs in kubeadm's ClusterConfiguration. Then remove apiserver.crt and " +
-			"apiserver.key, and run kubeadm init phase certs apiserver --config FILE, where FILE has that configuration"
+		finding.Remedy = "add the VIP to apiServer.certSANs in kubeadm's ClusterConfiguration. Then move apiserver.crt and " +
+			"apiserver.key to a backup directory, and run kubeadm init phase certs apiserver --config FILE, where FILE has that configuration"
 	case len(unread) > 0:
 		finding.State, finding.Remedy = sysctl.Note, "run this check again when the API servers are running"
 	}

@@ -22,7 +22,7 @@ func (h *Host) Test(ctx context.Context, address string, connect bool, request c
 		vips = []*v1alpha1.VIP{vip}
 	}
 	test := connectivity.Test{
-		Facts:    connectivity.Facts{Subject: address, Request: request, Wording: reason.OnHosts},
+		Facts:    connectivity.Facts{Subject: address, Request: request, Wording: reason.OnHosts, OnBalancer: true},
 		Question: connectivity.Question{Standby: true}, Connect: connect,
 	}
 	if address != "" {

@@ -126,7 +126,7 @@ func (r Rules) annotations(svc *corev1.Service) (f requestFields) {
 			case found.value == "":
 				found = v
 			case !hasAll(found.value, v.value):
-				f.addNotice(v, "has no effect", found.field+" takes precedence. Remove one of the two")
+				f.addNotice(v, "has no effect", found.field+" takes precedence. Set both to the same value, or remove the one that has no effect")
 			}
 		}
 		return found

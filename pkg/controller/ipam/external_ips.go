@@ -159,7 +159,7 @@ func (a *Allocator) describeExternalIPConflict(addr netip.Addr, r *Request) stri
 	if !kept || r.Requester.isReservation() {
 		return ""
 	}
-	return fmt.Sprintf("is in spec.externalIPs of %s. Remove it from that Service, or request another address",
+	return fmt.Sprintf("is in spec.externalIPs of %s. Request another address. If that Service does not need the address, remove it there instead",
 		a.describeRequester(service, r))
 }
 

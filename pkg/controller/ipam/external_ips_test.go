@@ -62,7 +62,8 @@ func TestListingAnExternalIPDoesNotWinItFromAnotherNamespace(t *testing.T) {
 	r := requestOf("second", 0, iprange.IPv4)
 	r.Addresses[0].Address = addrs[0]
 	a.SetExternalIPs(r.Requester, addrs)
-	const want = ": 192.0.2.1 is in spec.externalIPs of a Service of another namespace. Remove it from that Service, or request another address"
+	const want = ": 192.0.2.1 is in spec.externalIPs of a Service of another namespace. Request another address. " +
+		"If that Service does not need the address, remove it there instead"
 	if _, failures := a.Allocate(r); Messages(failures) != want {
 		t.Errorf("failures %v, want %q", failures, want)
 	}

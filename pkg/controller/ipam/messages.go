@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
-	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
@@ -30,12 +29,7 @@ func (a *Allocator) describeNoAutoAssign(r *Request, family iprange.Family) stri
 		return "no VIPPool exists. Create one"
 	}
 	cause := fmt.Sprintf("no VIPPool with spec.autoAssign set to true has %s addresses for this Service", family)
-	remedy := "Correct a pool, or create another one"
-	if i := slices.IndexFunc(a.pools, func(p *vipPool) bool { return p.usable() && p.hasFamily(family) && a.poolAllows(p, r) }); i >= 0 {
-		remedy = fmt.Sprintf("Set the annotation %s=%s on the Service, or set the pool's spec.autoAssign to true",
-			viprequest.AnnotationPool, a.pools[i].name())
-	}
-	return cause + ". " + remedy + ". " + a.describePools(r)
+	return cause + ". " + a.remedyForNoPool(r, family) + ". " + a.describePools(r)
 }
 
 // describeInvalidPool is DescribeInvalidPool for callers that hold a.mu.

@@ -80,8 +80,8 @@ func (a *Allocator) isOnlyUser(requester Requester, addr netip.Addr) bool {
 // describeNamespaceLimit says that a namespace has as many addresses of a pool as the pool allows.
 func describeNamespaceLimit(p *vipPool, r *Request, family iprange.Family) string {
 	return fmt.Sprintf("namespace %s has reached its limit of %d %s addresses in VIPPool %q (spec.maxAddressesPerNamespace). "+
-		"A released address still counts toward the limit for %d seconds. Delete a Service that no longer needs its address, "+
-		"or ask the pool's administrator to raise the limit",
+		"A released address still counts toward the limit for %d seconds. Ask the pool's administrator to raise the limit, "+
+		"or delete a Service that no longer needs its address",
 		r.Requester.Namespace, p.object.Spec.MaxAddressesPerNamespace, family, p.name(),
 		p.reuseDelaySeconds())
 }

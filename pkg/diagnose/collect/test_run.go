@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 	"github.com/fairlead/fairlead/pkg/diagnose/explain"
 	"github.com/fairlead/fairlead/pkg/kube"
@@ -71,6 +73,13 @@ func (t *tester) prepare(ctx context.Context, arg string, test *connectivity.Tes
 	names, service, err := t.FindVIPs(ctx, read, arg)
 	if err != nil {
 		return err
+	}
+	hasProblem := func(vip *v1alpha1.VIP) bool {
+		return vip.Status.ProblemReason != "" && slices.Contains(names, vip.Name)
+	}
+	if slices.ContainsFunc(read.VIPs, hasProblem) {
+		_ = t.readPools(ctx, &read) // without the pools, a remedy is only less specific
+		t.readControllerFlags(ctx, &read)
 	}
 	cluster := explain.New(read)
 	if service.Name == "" {

@@ -24,6 +24,7 @@ func (r *Reader) Why(ctx context.Context, arg string) ([]explain.Answer, error) 
 	service := r.readService(ctx, &facts, serviceName)
 	recordUnread(&facts, r.readPools(ctx, &facts), "The conditions of the pool are not shown")
 	r.readEvents(ctx, &facts, names)
+	r.readControllerFlags(ctx, &facts)
 	cluster := explain.New(facts)
 	var answers []explain.Answer
 	for _, name := range names {
@@ -76,4 +77,12 @@ func (r *Reader) readService(ctx context.Context, facts *explain.Facts, name typ
 		return &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: name.Namespace, Name: name.Name}}
 	}
 	return service
+}
+
+// readControllerFlags reads the flags that decide where a Service requests its address. Only a remedy depends on them, so
+// the defaults are assumed if the user may not read the Deployment.
+func (r *Reader) readControllerFlags(ctx context.Context, facts *explain.Facts) {
+	s := statusReader{Reader: r}
+	s.readDeployments(ctx)
+	facts.NoForeignAnnotations = s.installation.IgnoresForeignAnnotations()
 }

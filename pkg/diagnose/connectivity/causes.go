@@ -23,7 +23,19 @@ func (j *judge) whyExcluded(t *probedBackend) reason.Finding {
 		found := j.whyFails(t, t.fails[0], t.worst)
 		return found.Reason.Quoting("health checks are sent from the nodes, and "+found.Sentence(), found.Remedy())
 	}
-	return reason.FailsCheck.For(t.name())
+	return j.whyFailsCheck(t)
+}
+
+// whyFailsCheck explains a backend that fails its health check. The check's settings are right if another backend passes.
+func (j *judge) whyFailsCheck(t *probedBackend) reason.Finding {
+	found := reason.FailsCheck.For(t.name())
+	switch {
+	case j.anyAnswers():
+		return found.WithRemedy(reason.FixThisBackend.For())
+	case len(j.backends) > 1:
+		return found.WithRemedy(reason.CorrectCheck.For())
+	}
+	return found
 }
 
 // whyFails says why the probe from a node has failed.
@@ -48,19 +60,24 @@ func (j *judge) whyFails(t *probedBackend, from string, probe Backend) reason.Fi
 	case probe.Symptom != "":
 		return j.whyNoReply(t, from, probe.Symptom, ownPasses)
 	case probe.Outcome == Unhealthy:
-		return reason.FailsCheck.For(t.name())
+		return j.whyFailsCheck(t)
 	case ownPasses && from != t.node:
 		return j.whyUnreachable(t, from)
 	case probe.Outcome == Refused && j.backendKind() == v1alpha1.BackendNodePort:
 		return reason.MuteNodePort.For(t.name())
 	case probe.Outcome == Refused && t.pod != "":
-		return reason.PodRefuses.For(t.name(), from, t.addr.Port(), j.podPorts(), j.policies.asPossibleCause())
+		return j.withDeclaredPorts(reason.PodRefuses.For(t.name(), from, t.addr.Port(), j.podPorts(), j.policies.asPossibleCause()), t)
 	case probe.Outcome == Refused:
 		return reason.MuteServer.For(t.name(), t.addr.Port())
 	case own.Outcome == Unreached && t.pod != "":
 		return reason.SilentPod.For(t.name(), j.describeDropCounters(t.node))
 	}
-	return reason.CutOff.For(from, t.name(), j.describeOtherNodes(t, from)+j.describeDropCounters(from), j.policies.asPossibleCause())
+	others := j.describeOtherNodes(t, from)
+	found := reason.CutOff.For(from, t.name(), others+j.describeDropCounters(from), j.policies.asPossibleCause())
+	if others != "" { // so the backend is up
+		return found.WithRemedy(reason.CheckPathOfNode.For(from, j.policies.asPossibleCause()))
+	}
+	return found
 }
 
 // hasLeft reports whether the packet trace of the given node shows outgoing packets with the same client and server as
@@ -82,7 +99,7 @@ func (j *judge) sentByOwnNode(t *probedBackend) func(nodeFlow) bool {
 }
 
 // whyNotListening explains a pod that refuses connections even from its own node. The pod may listen on only one IP
-// family. Otherwise, if no other pod answers either, the targetPort is probably wrong.
+// family. Otherwise, if no other pod answers either, the targetPort or the listen address is wrong.
 func (j *judge) whyNotListening(t *probedBackend) reason.Finding {
 	for _, way := range j.Targets {
 		i := slices.IndexFunc(way.Frontends, func(f *v1alpha1.Frontend) bool {
@@ -95,7 +112,7 @@ func (j *judge) whyNotListening(t *probedBackend) reason.Finding {
 	if !slices.ContainsFunc(j.backends, func(other *probedBackend) bool {
 		return len(other.answers) > 0 || other.byNode[other.node].Outcome == Answered
 	}) {
-		return reason.WrongTargetPort.For(t.addr.Port(), j.podPorts())
+		return j.withDeclaredPorts(reason.WrongTargetPort.For(t.addr.Port(), j.podPorts()), t)
 	}
 	return reason.MutePod.For(t.shortName(), t.addr.Port())
 }
@@ -111,7 +128,12 @@ func (j *judge) answersAt(way *Target, f *v1alpha1.Frontend, pod string) bool {
 
 // whyNoReply explains a backend that accepts a connection and fails the request.
 func (j *judge) whyNoReply(t *probedBackend, from string, symptom Symptom, ownPasses bool) reason.Finding {
+	isSetByPool := j.backendKind() == v1alpha1.BackendNodes || j.backendKind() == v1alpha1.BackendStatic
 	switch {
+	case symptom == NeedsProxyProtocol && isSetByPool:
+		return reason.NeedsHeader.For(t.shortName()).WithRemedy(reason.SetHeaderInPool.For())
+	case symptom == RefusesProxyProtocol && isSetByPool:
+		return reason.RefusesHeader.For(t.shortName()).WithRemedy(reason.UnsetHeaderInPool.For())
 	case symptom == NeedsProxyProtocol:
 		return reason.NeedsHeader.For(t.shortName())
 	case symptom == RefusesProxyProtocol:

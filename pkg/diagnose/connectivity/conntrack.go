@@ -72,7 +72,8 @@ func (j *judge) flowtableSteps() []Step {
 		return nil
 	}
 	s := j.newStep(stepFlowtable, Warning, "%s: another program has a flowtable", listNames(nodes))
-	return []Step{s.because(reason.Flowtable.For(listNames(model.Distinct(names))))}
+	names = model.Distinct(names)
+	return []Step{s.because(reason.ForFlowtables(names, listNames(names)))}
 }
 
 // unknownBackendsOf returns the addresses that received connections for the frontend according to conntrack, although
@@ -155,20 +156,30 @@ func (j *judge) whyHalfOpen(nodes []string, client netip.Addr) (found reason.Fin
 		return !slices.Contains(j.ports[node].Served, client)
 	})
 	pastRouter := j.replyPastRouter(client)
+	asymmetric := j.asymmetricRoute(nodes[0], client)
 	switch back := saw.ReturnRoutes[client]; {
 	case back.Problem != "":
 		return reason.NoWayBack.For(nodes[0], client, back.Problem), true
-	case j.leavesByAnotherLink(nodes[0], back):
-		return reason.AsymmetricRoute.For(nodes[0], client, saw.Interface, back), true
+	case asymmetric.Found() && (client != j.call.From || !j.call.reached()):
+		return asymmetric, true
 	case len(saw.Routers) > 0 && back.Gateway.IsValid() && !slices.Contains(saw.Routers, back.Gateway.WithZone("").String()):
 		return reason.OtherGateway.For(listNames(saw.Routers), client, route), true
 	case len(served) > 0 && !slices.ContainsFunc(served, func(node string) bool { return slices.Contains(nodes, node) }):
-		return reason.AnswersLost.For(listNames(nodes), "client "+client.String()+", unlike replies "+
-			"from "+listNames(served), route), true
+		return j.whyRepliesLost(nodes, "client "+client.String()+", unlike replies from "+listNames(served), route), true
 	case pastRouter.Found():
 		return pastRouter, false
 	}
 	return reason.HalfOpen.For(listNames(nodes), client, route), false
+}
+
+// whyRepliesLost explains replies that leave the nodes and do not reach a client. Another forwarding mode cannot help a
+// port that is already masqueraded.
+func (j *judge) whyRepliesLost(nodes []string, who, route string) reason.Finding {
+	found := reason.AnswersLost.For(listNames(nodes), who, route)
+	if isMasqueraded(j.frontend) && j.frontend.Forwarding != v1alpha1.ForwardTransparent {
+		return found.WithRemedy(reason.CheckReturnPath.For(listNames(nodes)))
+	}
+	return found
 }
 
 // nodeWithoutReturnRoute returns a node that received packets from a client but has no route back to it, or "".

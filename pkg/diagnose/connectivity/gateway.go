@@ -68,11 +68,35 @@ func (j *judge) leavesByAnotherLink(node string, route ReturnRoute) bool {
 // than the VIP's, and otherwise the zero value.
 func (j *judge) asymmetricRouteTo(client netip.Addr) reason.Finding {
 	for _, node := range j.serving {
-		if saw := j.vipByNode[node]; j.leavesByAnotherLink(node, saw.ReturnRoutes[client]) {
-			return reason.AsymmetricRoute.For(node, client, saw.Interface, saw.ReturnRoutes[client])
+		// A route without a gateway is normal for a client on another link of the node. It explains nothing unless the
+		// client's packets have arrived.
+		isSuspect := j.vipByNode[node].ReturnRoutes[client].Gateway.IsValid() || j.hasArrived(client)
+		if found := j.asymmetricRoute(node, client); found.Found() && isSuspect {
+			return found
 		}
 	}
 	return reason.Finding{}
+}
+
+// asymmetricRoute returns a finding if a node's route to a client does not use the interface of a Layer 2 VIP.
+func (j *judge) asymmetricRoute(node string, client netip.Addr) reason.Finding {
+	saw := j.vipByNode[node]
+	back := saw.ReturnRoutes[client]
+	if !j.VIP.Spec.OnLAN() || saw.Interface == "" || slices.Contains([]string{"", "lo", saw.Interface}, back.Link) {
+		return reason.Finding{}
+	}
+	found := reason.AsymmetricRoute.For(node, client, saw.Interface, back)
+	switch {
+	case saw.Network.Contains(client):
+		return found.WithRemedy(reason.CorrectLocalRoute.For(node, client, saw.Interface))
+	case j.VIP.Spec.Gateway != "":
+		return reason.Finding{} // ownGatewayStep judges the routes of such a VIP
+	case back.Gateway.IsValid():
+		return found
+	case j.isNodeAddress(client):
+		return reason.Finding{}
+	}
+	return found.WithRemedy(reason.CorrectDirectRoute.For(node, client, back.Link))
 }
 
 // replyPastRouter returns a finding if a client's requests pass a router but the replies do not. That happens if the

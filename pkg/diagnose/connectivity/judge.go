@@ -81,6 +81,10 @@ func (j *judge) path() Path {
 		nodeTried := j.passes(node) || (j.fails(node) && !j.nodeMayBeExcluded())
 		path.hadClient = callerTried || nodeTried
 	}
+	// A standby of fairlead-lb cannot query the holder, so its own probes are all that it can know.
+	if j.OnBalancer && slices.ContainsFunc(path.Steps, func(s Step) bool { return s.State == OK }) {
+		path.unknown = false
+	}
 	path.Steps = append(path.Steps, j.livenessSteps()...)
 	path.needsSecondRound = j.needsSecondRound(path.Steps)
 	return path

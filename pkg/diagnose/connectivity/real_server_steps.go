@@ -107,6 +107,12 @@ func (j *judge) judgeRealServer(t *probedBackend, node string, found *RealServer
 		// prove a fault.
 		return seen(Untried, "no reply to a SYN for the VIP, but a router may filter replies to the {node}. Test from a client. "+
 			"If that fails, check the server's tunnel device and rp_filter")
+	case found.AllAnswered && !clientFails:
+		// The server has just lost the VIP, or it routes its replies past this node. The step is Broken for both, because
+		// only a new client shows the difference.
+		cause := j.whyNoDSR(t, found)
+		return seen(Broken, "no reply to a SYN for the VIP, although earlier clients completed their handshakes").
+			because(cause.WithRemedy(reason.ServedBefore.For(cause.In(j.Wording).Remedy())))
 	}
 	return seen(Broken, "no reply to a SYN for the VIP").because(j.whyNoDSR(t, found))
 }

@@ -29,8 +29,23 @@ func (s *screen) remember(line string) string {
 func (s *screen) once(line string) string {
 	for at := 1; at+1 < len(line); at++ {
 		if (line[at] == '.' || line[at] == ':') && line[at+1] == ' ' && s.has(line[at+2:]) {
-			return s.remember(line[:at] + seeAbove)
+			return s.remember(strings.TrimSuffix(s.withoutPrinted(line[:at]), seeAbove) + seeAbove)
 		}
 	}
-	return s.remember(line)
+	return s.remember(s.withoutPrinted(line))
+}
+
+// withoutPrinted replaces the printed sentences in the middle of a text by "(see above)". They are left when two
+// messages have the same cause, but different remedies.
+func (s *screen) withoutPrinted(text string) string {
+	sentences := strings.Split(text, ". ")
+	kept := sentences[:1]
+	for _, sentence := range sentences[1:] {
+		if last := len(kept) - 1; s.has(sentence) {
+			kept[last] = strings.TrimSuffix(kept[last], seeAbove) + seeAbove
+		} else {
+			kept = append(kept, sentence)
+		}
+	}
+	return strings.Join(kept, ". ")
 }

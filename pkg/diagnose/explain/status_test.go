@@ -165,10 +165,10 @@ var statusCases = map[string]struct {
 	"a corrected pool": {func(f *Facts, _ *Installation) {
 		clear(f.HolderLeases)
 		f.VIPs[0].Status = v1alpha1.VIPStatus{Conditions: []metav1.Condition{
-			{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoCandidate},
+			{Type: v1alpha1.VIPHeld, Status: metav1.ConditionFalse, Reason: v1alpha1.VIPReasonNoCandidate, Message: outsideSubnets},
 			{Type: v1alpha1.VIPCovered, Status: metav1.ConditionFalse},
 		}}
-	}, "Services", "spec.reclaim"},
+	}, "Services", "no longer in VIPPool"},
 	"the VIP lacks a port": {func(_ *Facts, in *Installation) { in.Services[0].Spec.Ports[0].Port = 81 },
 		"Services", "has not added port 81/TCP"},
 	"a session is down": {func(f *Facts, _ *Installation) {

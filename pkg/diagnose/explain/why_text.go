@@ -77,6 +77,7 @@ func (a Answer) problemLines() (lines []string) {
 		if p.Condition == v1alpha1.VIPForwarded && len(a.remarks) > 0 {
 			p.Message = onSettings.String()
 		}
+		p.Message = a.withChosenRemedy(p.Reason, p.Message)
 		// The summary already explains this condition in more detail, so only refer to it.
 		if p.Condition == v1alpha1.VIPServed && p.Reason == a.Code && len(a.Services) == 1 {
 			lines = append(lines, fmt.Sprintf("%s, for %s%s", p.Reason, a.ago(p.Since), seeAbove))
@@ -93,12 +94,21 @@ func (a Answer) problemLines() (lines []string) {
 	return lines
 }
 
+// withChosenRemedy adapts a message about the VIP to the Service, which its author did not know. It omits the remedy of
+// a speaker that does not know that the pool has already been changed.
+func (a Answer) withChosenRemedy(code, message string) string {
+	if a.Verdict.Reason == reason.LeftPool && (code == a.Code || code == v1alpha1.VIPReasonNotInPool) {
+		return reason.Quoted.As(message).WithRemedyApart().Sentence()
+	}
+	return a.Allocation.ChooseStep(message)
+}
+
 // eventLines returns a line for each recent Event. It leaves out a message that the summary already shows.
 func (a Answer) eventLines() []string {
 	return model.Map(a.Events, func(e Event) string {
 		line := a.ago(e.At) + " ago  " + e.Reason
 		if !a.Verdict.IsUnanswered() || e.Reason != a.Verdict.Code() {
-			line += ": " + e.Message
+			line += ": " + a.withChosenRemedy(e.Reason, e.Message)
 		}
 		if e.Count > 1 {
 			line += fmt.Sprintf(" (%d times)", e.Count)

@@ -34,7 +34,7 @@ var (
 	UntrustedSlice = &Reason{Code: "UntrustedSlice",
 		Sentence: "kube-proxy or its replacement would use the custom EndpointSlice %s, but the pool's spec.untrustedTenants only allows " +
 			"EndpointSlices that Kubernetes creates from spec.selector",
-		Remedy: "delete that EndpointSlice, or use another forwarding mode"}
+		Remedy: "use another forwarding mode. If nothing needs that EndpointSlice, you can delete it instead"}
 	BesideKubeProxyIPVS = &Reason{Code: "BesideKubeProxyIPVS",
 		Sentence: "another Service on this address uses forwarding mode ServiceProxy, so kube-proxy in ipvs mode rejects the address's " +
 			"other ports",

@@ -43,6 +43,11 @@ var (
 			"return path. If %[2]s is not a real client, ignore this"}
 )
 
+// ServedBefore is the remedy for a real server that ignores the test's probe, although it has answered every recent
+// client. The argument is the general remedy.
+var ServedBefore = &Reason{Remedy: "connect to the VIP from a client while you repeat the test. If the client gets responses, " +
+	"the server only routes its replies past the {node}s, and no action is needed. Otherwise %s"}
+
 // CheckVIPPrefix is advice for a real server that does not respond at its own address. If the VIP is on lo with a
 // shorter prefix, the server treats the whole subnet as local, and its replies never leave it.
 const CheckVIPPrefix = "if the server has the VIP on lo, check that the prefix length is /32"
@@ -61,8 +66,9 @@ var (
 func RealServerSetup(vip netip.Addr, tunnel bool) string {
 	switch {
 	case tunnel && vip.Is4():
-		return fmt.Sprintf("modprobe ipip; %s net.ipv4.conf.tunl0.rp_filter=2; ip link set tunl0 up; ip address replace %s/32 dev tunl0",
-			arpSysctls, vip)
+		// On RHEL, udev resets rp_filter of a new interface, so it must finish first.
+		return fmt.Sprintf("modprobe ipip; udevadm settle; %s net.ipv4.conf.tunl0.rp_filter=2; ip link set tunl0 up; "+
+			"ip address replace %s/32 dev tunl0", arpSysctls, vip)
 	case tunnel:
 		return fmt.Sprintf("modprobe ip6_tunnel; ip link set ip6tnl0 up; ip address replace %s/128 dev lo", vip)
 	case vip.Is4():
@@ -101,8 +107,13 @@ func RealServerConflict(vip *v1alpha1.VIP) string {
 	return remedy.For(model.ListFew(model.Distinct(servers), maxNamed), addr).Remedy()
 }
 
-// AtVIP returns an address conflict finding whose remedy suits the VIP's real servers, if it has any.
+// AtVIP returns an address conflict finding whose remedy suits the VIP, which may have real servers, or no pool.
 func (f Finding) AtVIP(vip *v1alpha1.VIP) Finding {
-	f.remedy = RealServerConflict(vip)
+	if remedy := RealServerConflict(vip); remedy != "" {
+		return f.WithRemedy(Quoted.Quoting("", remedy))
+	}
+	if vip != nil && vip.Spec.Pool == "" && f.Reason.Remedy == Taken.Remedy {
+		return f.WithRemedy(conflictWithoutPool.For())
+	}
 	return f
 }

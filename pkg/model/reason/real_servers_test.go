@@ -17,13 +17,13 @@ func TestARealServerIsNeverToldToRemoveTheVIP(t *testing.T) {
 		"Direct":          {"192.0.2.1", v1alpha1.Frontend{Forwarding: v1alpha1.ForwardDirect, Backends: static}, "arp_ignore=1"},
 		"Tunnel":          {"192.0.2.1", v1alpha1.Frontend{Forwarding: v1alpha1.ForwardTunnel, Backends: static}, "(192.0.2.21)"},
 		"IPv6":            {"2001:db8::1", v1alpha1.Frontend{Forwarding: v1alpha1.ForwardDirect, Backends: static}, "move 2001:db8::1/128"},
-		"Masquerade":      {"192.0.2.1", v1alpha1.Frontend{Backends: static}, "Remove the address"},
-		"DSR to the pods": {"192.0.2.1", v1alpha1.Frontend{Forwarding: v1alpha1.ForwardDirect}, "Remove the address"},
+		"Masquerade":      {"192.0.2.1", v1alpha1.Frontend{Backends: static}, "remove it there"},
+		"DSR to the pods": {"192.0.2.1", v1alpha1.Frontend{Forwarding: v1alpha1.ForwardDirect}, "remove it there"},
 	} {
 		vip := &v1alpha1.VIP{Spec: v1alpha1.VIPSpec{Address: test.address, Frontends: []v1alpha1.Frontend{test.frontend}}}
 		for _, kind := range []*Reason{Taken, Contested, Occupied, Shadowed} {
 			got := kind.For(test.address, "a host").AtVIP(vip).In(OnHosts).String()
-			if !strings.Contains(got, test.want) || strings.Contains(got, "Remove") != strings.Contains(test.want, "Remove") {
+			if !strings.Contains(got, test.want) || strings.Contains(got, "remove") != strings.Contains(test.want, "remove") {
 				t.Errorf("%s: got %q, want %q", name, got, test.want)
 			}
 		}

@@ -5,7 +5,6 @@
 package reason
 
 import (
-	"cmp"
 	"errors"
 	"strings"
 )
@@ -29,7 +28,7 @@ type Finding struct {
 	Reason  *Reason
 	details any // nil, arguments or quotation
 	wording Wording
-	remedy  string // if set, overrides the Reason's remedy (see AtVIP)
+	remedy  any // nil, or the Finding whose remedy is used instead (see WithRemedy)
 }
 
 // quotation is a finished message from another program, which is used instead of the Reason's formats.
@@ -45,6 +44,13 @@ func (r *Reason) As(text string) Finding { return r.Quoting(text, "") }
 // Quoting is like As, for a text whose remedy is available separately.
 func (r *Reason) Quoting(sentence, remedy string) Finding {
 	return Finding{Reason: r, details: quotation{sentence, remedy}}
+}
+
+// WithRemedy returns a copy of the finding that has the remedy of another one. Use it if the facts rule out a part of
+// the general remedy. The reason and the arguments stay the same, because programs read them.
+func (f Finding) WithRemedy(chosen Finding) Finding {
+	f.remedy = chosen
+	return f
 }
 
 // Found reports whether f is not the zero Finding.
@@ -91,7 +97,10 @@ func (f Finding) String() string {
 
 func (f Finding) print() (sentence, remedy string) {
 	sentence, remedy = f.format()
-	return sentence, cmp.Or(f.remedy, remedy)
+	if chosen, is := f.remedy.(Finding); is {
+		remedy = chosen.In(f.wording).Remedy()
+	}
+	return sentence, remedy
 }
 
 func (f Finding) format() (sentence, remedy string) {

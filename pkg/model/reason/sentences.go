@@ -51,7 +51,7 @@ func capitalize(sentence string) string {
 
 // firstAdvice matches the start of a sentence that gives advice, which is where a remedy begins.
 var firstAdvice = regexp.MustCompile(`\. (Add|Allow|Check|Correct|Create|Enable|Finish|If|Install|Label|Load|On the router,|` +
-	`Recreate|Remove|Run|Set|Start|To|Uncordon|Use) `)
+	`Recreate|Remove|Request|Run|Set|Start|To|Uncordon|Use) `)
 
 // WithRemedyApart splits a finding whose text contains both cause and remedy, such as a condition's message, into
 // Sentence and Remedy. The split is a heuristic, which is safe because no text is lost and no decision depends on the
