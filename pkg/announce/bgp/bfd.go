@@ -22,12 +22,12 @@ const (
 	// the speaker could take the ports while another BFD daemon that used them is only restarting. If it were longer, sessions would
 	// run without BFD for longer than necessary.
 	bfdReclaimAfter = time.Minute
-	// bfdStart is how long BFD may take to come up after the BGP session, before the speaker reports a problem. It must
+	// bfdStartTimeout is how long BFD may take to come up after the BGP session, before the speaker reports a problem. It must
 	// cover a few packets, and both ends send only one packet per second until BFD is up.
-	bfdStart = 5 * time.Second
+	bfdStartTimeout = 5 * time.Second
 )
 
-const bfdTaken = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set the field \"bfd\" to false"
+const bfdPortsProblem = "another program on the node uses the BFD ports (UDP 3784 and 4784). Stop that program, or set the field \"bfd\" to false"
 
 // explainMissingBFD says why BFD is not up. Single-hop and multihop BFD use different ports (RFC 5881, RFC 5883), so both ends
 // must use the same mode.
@@ -35,7 +35,7 @@ func (s *session) explainMissingBFD(now time.Time) string {
 	const silent = "the router does not answer BFD packets. %s. " +
 		"FRR also needs bfdd=yes in /etc/frr/daemons. Then check that firewalls allow UDP port %d. " +
 		"To run without BFD, set the field \"bfd\" to false"
-	usesOtherMode := now.Sub(s.unmatchedBFDAt) < bfdStart
+	usesOtherMode := now.Sub(s.unmatchedBFDAt) < bfdStartTimeout
 	switch {
 	case usesOtherMode && s.peer.Near:
 		return "the router uses multihop BFD, but the node uses single-hop BFD because they are directly connected. " +
@@ -52,39 +52,39 @@ func (s *session) explainMissingBFD(now time.Time) string {
 
 // recordUnmatchedBFD records a BFD packet for which gobgp has no session. If a configured router keeps sending such
 // packets, it uses multihop BFD while the node uses single-hop BFD, or the reverse. explainMissingBFD reports that.
-func (s *sessions) recordUnmatchedBFD(sender netip.Addr) {
+func (s *sessionTracker) recordUnmatchedBFD(sender netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.all[sender.Unmap()]; known != nil {
+	if known := s.byRouter[sender.Unmap()]; known != nil {
 		known.unmatchedBFDAt = time.Now()
 	}
 }
 
-// bfdPorts tracks whether another program on the node uses the BFD ports. Binding does not detect that: gobgp and FRR
+// bfdPortUsage tracks whether another program on the node uses the BFD ports. Binding does not detect that: gobgp and FRR
 // both allow other sockets to share their ports, and the kernel then silently delivers all packets to only one of the
 // programs.
-type bfdPorts struct {
-	foreign              func() bool // reports whether another program has a BFD port open now
-	taken                bool
-	checkedAt, foreignAt time.Time
+type bfdPortUsage struct {
+	checkInUse             func() bool // reports whether another program has a BFD port open now
+	inUse                  bool
+	checkedAt, lastInUseAt time.Time
 }
 
-// yieldBFD disables BFD while another program uses the BFD ports, and enables it again once the ports have been free
+// syncBFDWithPortUse disables BFD while another program uses the BFD ports, and enables it again once the ports have been free
 // for bfdReclaimAfter. The BGP sessions stay up.
-func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
-	b := &s.bfd
+func (s *Speaker) syncBFDWithPortUse(peers []Peer, now time.Time) error {
+	b := &s.bfdPorts
 	if now.Sub(b.checkedAt) < bfdCheckInterval || !slices.ContainsFunc(peers, func(p Peer) bool { return p.BFD }) {
 		return nil
 	}
 	b.checkedAt = now
-	if b.foreign() {
-		b.foreignAt = now
+	if b.checkInUse() {
+		b.lastInUseAt = now
 	}
-	taken := now.Sub(b.foreignAt) < bfdReclaimAfter
-	if taken == b.taken {
+	taken := now.Sub(b.lastInUseAt) < bfdReclaimAfter
+	if taken == b.inUse {
 		return nil
 	}
-	b.taken = taken
+	b.inUse = taken
 	var failures []error
 	for _, peer := range s.peers {
 		if !peer.BFD {
@@ -98,18 +98,18 @@ func (s *Speaker) yieldBFD(peers []Peer, now time.Time) error {
 	return errors.Join(failures...)
 }
 
-// foreignBFD reports whether another process has a UDP socket on the single-hop or multihop BFD port.
-func foreignBFD() bool { return foreignSocket(3784, 4784) }
+// othersUseBFDPorts reports whether another process has a UDP socket on the single-hop or multihop BFD port.
+func othersUseBFDPorts() bool { return othersUseUDPPorts(3784, 4784) }
 
-// foreignSocket reports whether another process has a UDP socket on any of the given ports.
-func foreignSocket(ports ...uint16) bool {
-	return anyForeign(func() []string { return udpSockets(ports) })
+// othersUseUDPPorts reports whether another process has a UDP socket on any of the given ports.
+func othersUseUDPPorts(ports ...uint16) bool {
+	return anyOwnedByOthers(func() []string { return udpSockets(ports) })
 }
 
-// anyForeign reports whether any of the sockets returned by the function list belongs to another process, that is, does
-// not appear in /proc/self/fd. A socket that this process has just closed does not appear there either. So anyForeign
+// anyOwnedByOthers reports whether any of the sockets returned by the function list belongs to another process, that is, does
+// not appear in /proc/self/fd. A socket that this process has just closed does not appear there either. So anyOwnedByOthers
 // calls list a second time, and counts only the sockets that still exist.
-func anyForeign(list func() []string) bool {
+func anyOwnedByOthers(list func() []string) bool {
 	sockets := list()
 	if len(sockets) == 0 {
 		return false

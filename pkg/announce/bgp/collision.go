@@ -13,8 +13,8 @@ import (
 // is not enough: one router may have valid sessions over two links, and the identifier of a peer is unknown until it
 // has had a session.
 
-// collision is the Session.Problem of a session that the router closed in favor of another connection from this node.
-const collision = "the router already has another BGP connection from this node. List only one address for each router. " +
+// collisionProblem is the Session.Problem of a session that the router closed in favor of another connection from this node.
+const collisionProblem = "the router already has another BGP connection from this node. List only one address for each router. " +
 	"If Calico or another program peers with the router, use that program to announce the VIPs, " +
 	"and remove the router from Fairlead's configuration"
 
@@ -23,9 +23,9 @@ const collision = "the router already has another BGP connection from this node.
 const collisionWindow = time.Second
 
 // findDuplicateRouters finds the peers that lead to the same router as an earlier peer in the list, and records them in
-// s.duplicates. The speaker opens no session with a duplicate until it or the earlier peer is changed or removed.
+// s.duplicatePeers. The speaker opens no session with a duplicate until it or the earlier peer is changed or removed.
 func (s *Speaker) findDuplicateRouters(peers []Peer) {
-	maps.DeleteFunc(s.duplicates, func(duplicate, first Peer) bool {
+	maps.DeleteFunc(s.duplicatePeers, func(duplicate, first Peer) bool {
 		gone := !slices.Contains(peers, duplicate) || !slices.Contains(peers, first)
 		if gone {
 			s.sessions.forget(duplicate.Router)
@@ -34,32 +34,32 @@ func (s *Speaker) findDuplicateRouters(peers []Peer) {
 	})
 	for i, peer := range peers {
 		for _, first := range peers[:i] {
-			if _, known := s.duplicates[peer]; !known && s.sessions.collide(first, peer) {
-				s.duplicates[peer] = first
+			if _, known := s.duplicatePeers[peer]; !known && s.sessions.areDuplicatePeers(first, peer) {
+				s.duplicatePeers[peer] = first
 			}
 		}
 	}
 }
 
-// collide reports whether two peers are addresses of one router that rejects a second session. It returns false while
+// areDuplicatePeers reports whether two peers are addresses of one router that rejects a second session. It returns false while
 // the later peer has an established session: closing that session would send a Cease NOTIFICATION, which makes the
 // router drop all of the node's routes.
-func (s *sessions) collide(first, later Peer) bool {
+func (s *sessionTracker) areDuplicatePeers(first, later Peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	a, b := s.all[first.Router], s.all[later.Router]
+	a, b := s.byRouter[first.Router], s.byRouter[later.Router]
 	if a == nil || b == nil || a.peer != first || b.peer != later || b.Problem == "" ||
-		first.Router.Is4() != later.Router.Is4() || a.id.IsValid() && b.id.IsValid() && a.id != b.id {
+		first.Router.Is4() != later.Router.Is4() || a.routerID.IsValid() && b.routerID.IsValid() && a.routerID != b.routerID {
 		return false
 	}
-	return a.displaced(b) || b.displaced(a)
+	return a.endedByCollision(b) || b.endedByCollision(a)
 }
 
-// displaced reports whether the other session ended at about the time when the router reported a collision for s.
-func (s *session) displaced(other *session) bool {
-	return !s.collidedAt.IsZero() && s.collidedAt.Sub(other.endedAt).Abs() < collisionWindow
+// endedByCollision reports whether the other session ended at about the time when the router reported a collision for s.
+func (s *session) endedByCollision(other *session) bool {
+	return !s.collisionAt.IsZero() && s.collisionAt.Sub(other.endedAt).Abs() < collisionWindow
 }
 
-func duplicateProblem(first Peer) string {
+func duplicatePeerProblem(first Peer) string {
 	return fmt.Sprintf("this is a second address of router %s, which accepts only one session from each node. Remove this address", first.Router)
 }

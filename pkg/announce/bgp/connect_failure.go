@@ -35,7 +35,7 @@ type Explainer func(ConnectFailure) string
 // connect(2), or from setting a socket option before connecting. explain adds advice, and may be nil.
 func (s *session) explainConnectError(text string, explain Explainer) string {
 	// The router no longer accepts connections, so its reason for closing the last session is out of date.
-	s.closedBecause = ""
+	s.closeReason = ""
 	text = strings.TrimSpace(text[strings.LastIndex(text, ": ")+1:])
 	failure := ConnectFailure{Peer: s.peer, LostAt: s.endedAt}
 	switch {
@@ -61,8 +61,8 @@ func (s *session) explainConnectError(text string, explain Explainer) string {
 }
 
 // setExplainer sets the Explainer for later failures.
-func (s *sessions) setExplainer(explain Explainer) {
+func (s *sessionTracker) setExplainer(explain Explainer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.explain = explain
+	s.explainer = explain
 }

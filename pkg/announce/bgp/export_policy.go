@@ -16,9 +16,9 @@ import (
 // not receive the route.
 
 const (
-	// preference is the BGP local preference of a route with rank 0, and the usual default of routers. Only iBGP
+	// baseLocalPref is the BGP local preference of a route with rank 0, and the usual default of routers. Only iBGP
 	// routers, which have the node's own AS number, see the local preference.
-	preference = 100
+	baseLocalPref = 100
 	// maxRank is the highest (worst) Route.Rank that is announced. Higher ranks are treated as maxRank.
 	maxRank = 8
 	// tagASN is the AS number in a tag. A tag is an extended community that marks a route as not meant for one router.
@@ -26,24 +26,24 @@ const (
 	tagASN = 1
 )
 
-// export holds the export policy's settings for one router: the tag that withholds a route from it, and its next hops.
-type export struct {
-	tag uint32
-	// hop4 and hop6 are the next hops for IPv4 and IPv6 routes. The unspecified address means the node's local address
+// exportSettings holds the export policy's settings for one router: the tag that withholds a route from it, and its next hops.
+type exportSettings struct {
+	excludeTag uint32
+	// nextHop4 and nextHop6 are the next hops for IPv4 and IPv6 routes. The unspecified address means the node's local address
 	// in the session. If a next hop is the zero Addr, the router receives no routes of that IP family.
-	hop4, hop6 netip.Addr
+	nextHop4, nextHop6 netip.Addr
 }
 
-func (e export) hop(is4 bool) netip.Addr {
+func (e exportSettings) nextHop(is4 bool) netip.Addr {
 	if is4 {
-		return e.hop4
+		return e.nextHop4
 	}
-	return e.hop6
+	return e.nextHop6
 }
 
-// hop returns the next hop that a router receives for IPv4 or IPv6 routes: an address of the node that this router can
+// nextHop returns the next hop that a router receives for IPv4 or IPv6 routes: an address of the node that this router can
 // reach. The unspecified address means the node's local address in the session.
-func (n Node) hop(router netip.Addr, is4 bool) netip.Addr {
+func (n Node) nextHop(router netip.Addr, is4 bool) netip.Addr {
 	near := n.Near[router]
 	own := n.IPv6
 	session := netip.IPv6Unspecified()
@@ -64,26 +64,26 @@ func (n Node) hop(router netip.Addr, is4 bool) netip.Addr {
 	return own
 }
 
-// setExports updates gobgp's export policy for the given peers, and reports whether the policy changed.
-func (s *Speaker) setExports(peers []Peer) (changed bool, err error) {
-	wanted := make(map[netip.Addr]export, len(peers))
+// updateExportPolicy updates gobgp's export policy for the given peers, and reports whether the policy changed.
+func (s *Speaker) updateExportPolicy(peers []Peer) (changed bool, err error) {
+	wanted := make(map[netip.Addr]exportSettings, len(peers))
 	for _, peer := range peers {
-		tag := s.exports[peer.Router].tag
+		tag := s.exportSettings[peer.Router].excludeTag
 		if tag == 0 {
-			s.lastTag++
-			tag = s.lastTag
+			s.lastExcludeTag++
+			tag = s.lastExcludeTag
 		}
-		wanted[peer.Router] = export{tag, s.node.hop(peer.Router, true), s.node.hop(peer.Router, false)}
+		wanted[peer.Router] = exportSettings{tag, s.node.nextHop(peer.Router, true), s.node.nextHop(peer.Router, false)}
 	}
-	if maps.Equal(s.exports, wanted) {
+	if maps.Equal(s.exportSettings, wanted) {
 		return false, nil
 	}
 	ctx := context.Background()
-	if err := s.server.SetPolicies(ctx, policies(wanted)); err != nil {
+	if err := s.server.SetPolicies(ctx, buildPolicies(wanted)); err != nil {
 		return false, fmt.Errorf("set the next hops for the routers: %w", err)
 	}
 	for router := range s.peers {
-		if now, stays := wanted[router]; !stays || now == s.exports[router] {
+		if now, stays := wanted[router]; !stays || now == s.exportSettings[router] {
 			continue
 		}
 		if err := s.server.ResetPeer(ctx, &api.ResetPeerRequest{
@@ -92,7 +92,7 @@ func (s *Speaker) setExports(peers []Peer) (changed bool, err error) {
 			return false, fmt.Errorf("send new next hops to %s: %w", router, err)
 		}
 	}
-	s.exports = wanted
+	s.exportSettings = wanted
 	return true, nil
 }
 
@@ -102,9 +102,9 @@ const (
 	exportPolicy = "export"
 )
 
-// policies returns the import policy and the export policy. gobgp also applies the import policy to the node's own
+// buildPolicies returns the import policy and the export policy. gobgp also applies the import policy to the node's own
 // routes, so that policy needs a statement that accepts them.
-func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
+func buildPolicies(exports map[netip.Addr]exportSettings) *api.SetPoliciesRequest {
 	out := &api.Policy{Name: exportPolicy}
 	add := func(conditions *api.Conditions, actions *api.Actions) {
 		out.Statements = append(out.Statements, &api.Statement{
@@ -121,16 +121,16 @@ func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
 	// Make routes with a worse (higher) rank less attractive to routers, by prepending the node's AS number to the AS
 	// path rank times. This does not affect iBGP routers, because they receive an empty AS path.
 	for rank := uint32(1); rank <= maxRank; rank++ {
-		add(&api.Conditions{LocalPrefEq: &api.LocalPrefEq{Value: preference - rank}},
+		add(&api.Conditions{LocalPrefEq: &api.LocalPrefEq{Value: baseLocalPref - rank}},
 			&api.Actions{AsPrepend: &api.AsPrependAction{UseLeftMost: true, Repeat: rank}})
 	}
 	for router, e := range exports {
 		to := set(api.DefinedType_DEFINED_TYPE_NEIGHBOR, router.String())
-		tag := set(api.DefinedType_DEFINED_TYPE_EXT_COMMUNITY, fmt.Sprintf("rt:%d:%d", tagASN, e.tag))
+		tag := set(api.DefinedType_DEFINED_TYPE_EXT_COMMUNITY, fmt.Sprintf("rt:%d:%d", tagASN, e.excludeTag))
 		add(&api.Conditions{NeighborSet: to, ExtCommunitySet: tag}, reject)
 		for _, is4 := range families {
 			conditions := &api.Conditions{NeighborSet: to, AfiSafiIn: []*api.Family{familyOf(is4)}}
-			switch hop := e.hop(is4); {
+			switch hop := e.nextHop(is4); {
 			case !hop.IsValid():
 				add(conditions, reject)
 			case !hop.IsUnspecified():
@@ -153,7 +153,7 @@ func policies(exports map[netip.Addr]export) *api.SetPoliciesRequest {
 
 // assignPolicies activates the import and export policies. Routes that a policy does not accept are rejected.
 func (s *Speaker) assignPolicies(ctx context.Context) error {
-	if err := s.server.SetPolicies(ctx, policies(nil)); err != nil {
+	if err := s.server.SetPolicies(ctx, buildPolicies(nil)); err != nil {
 		return err
 	}
 	for name, direction := range map[string]api.PolicyDirection{

@@ -114,7 +114,7 @@ func TestASessionTellsOfARouterWithoutExtendedNextHops(t *testing.T) {
 	for _, takes := range []bool{true, false} {
 		s := session{capabilities: capabilities{ipv4: true, extendedNextHop: takes}}
 		s.Router = netip.MustParseAddr("fe80::1%eth0")
-		s.applyStats(&sessionStats{export: export{hop4: testNode.hop(s.Router, true)}}, time.Now())
+		s.applyStats(&sessionStats{exportSettings: exportSettings{nextHop4: testNode.nextHop(s.Router, true)}}, time.Now())
 		if s.NoIPv4 == takes || s.NoExtendedHop == takes {
 			t.Errorf("the router takes IPv6 next hops: %t; session %+v", takes, s.Session)
 		}
@@ -143,7 +143,7 @@ func TestASilentRouterIsNamedAndTriedAgain(t *testing.T) {
 	s, peer := newTestSpeaker(t), (&router{port: listener.Addr().(*net.TCPAddr).AddrPort().Port()}).peer()
 	named := func(s Session) bool { return strings.Contains(s.Problem, "ebgp-multihop") }
 	settle(t, s, []Peer{peer}, nil, named)
-	must(t, s.setPeers(map[netip.Addr]Peer{peer.Router: peer}, time.Now().Add(hangTime)))
+	must(t, s.setPeers(map[netip.Addr]Peer{peer.Router: peer}, time.Now().Add(openTimeout)))
 	must(t, listener.SetDeadline(time.Now().Add(time.Minute)))
 	for range 2 {
 		conn, err := listener.Accept()
@@ -159,7 +159,7 @@ func TestALinkLocalRouterGetsNextHopsThatItReaches(t *testing.T) {
 	router, global := netip.MustParseAddr("fe80::1%eth0"), netip.MustParseAddr("2001:db8:2::2")
 	node := testNode
 	node.Near = map[netip.Addr][]netip.Addr{router: {global}}
-	if hop4, hop6 := node.hop(router, true), node.hop(router, false); !hop4.IsUnspecified() || hop6 != global {
+	if hop4, hop6 := node.nextHop(router, true), node.nextHop(router, false); !hop4.IsUnspecified() || hop6 != global {
 		t.Errorf("the next hops are %s and %s", hop4, hop6)
 	}
 }
@@ -173,8 +173,8 @@ func TestBFDHasAReasonOnlyAfterItsStart(t *testing.T) {
 		facts sessionStats
 		want  string
 	}{
-		{time.Second, sessionStats{}, ""}, {2 * bfdStart, sessionStats{}, silent}, {3 * bfdStart, sessionStats{bfdUp: true}, ""},
-		{4 * bfdStart, sessionStats{bfdTaken: true}, bfdTaken},
+		{time.Second, sessionStats{}, ""}, {2 * bfdStartTimeout, sessionStats{}, silent}, {3 * bfdStartTimeout, sessionStats{bfdUp: true}, ""},
+		{4 * bfdStartTimeout, sessionStats{bfdPortsInUse: true}, bfdPortsProblem},
 	} {
 		s.applyStats(&step.facts, start.Add(step.after))
 		if s.BFDProblem != step.want || s.BFDUp != step.facts.bfdUp {
@@ -187,7 +187,7 @@ func TestASocketOfAnotherProcessIsForeign(t *testing.T) {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: loopback.AsSlice()})
 	must(t, err)
 	port := conn.LocalAddr().(*net.UDPAddr).AddrPort().Port()
-	if foreignSocket(port) {
+	if othersUseUDPPorts(port) {
 		t.Error("a socket of this process is foreign")
 	}
 	file, err := conn.File()
@@ -198,7 +198,7 @@ func TestASocketOfAnotherProcessIsForeign(t *testing.T) {
 	t.Cleanup(func() { other.Wait() })
 	conn.Close()
 	file.Close()
-	if !foreignSocket(bgp.BGP_PORT, port) {
+	if !othersUseUDPPorts(bgp.BGP_PORT, port) {
 		t.Error("the socket of another process is not found")
 	}
 }

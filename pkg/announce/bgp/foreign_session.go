@@ -27,26 +27,26 @@ const foreignSessionProblem = "another program on the node, such as Calico or Ci
 // equals ConnectRetry, the pause between two attempts to connect.
 const foreignCheckInterval = 2 * time.Second
 
-// yieldSession reports whether another program on the node has a BGP session with the peer's router. If so, it records
+// checkForeignSession reports whether another program on the node has a BGP session with the peer's router. If so, it records
 // that as the session's problem and schedules another check, and the caller must not connect.
-func (s *Speaker) yieldSession(peer Peer, now time.Time) bool {
-	maps.DeleteFunc(s.yielded, func(_ Peer, at time.Time) bool { return now.Sub(at) >= foreignCheckInterval })
-	if _, recent := s.yielded[peer]; !recent {
-		if !anyForeign(peer.sockets) {
+func (s *Speaker) checkForeignSession(peer Peer, now time.Time) bool {
+	maps.DeleteFunc(s.foreignSessionAt, func(_ Peer, at time.Time) bool { return now.Sub(at) >= foreignCheckInterval })
+	if _, recent := s.foreignSessionAt[peer]; !recent {
+		if !anyOwnedByOthers(peer.bgpSockets) {
 			return false
 		}
-		s.yielded[peer] = now
+		s.foreignSessionAt[peer] = now
 		time.AfterFunc(foreignCheckInterval, s.sessions.notify)
 	}
 	s.sessions.recordFailure(peer.Router, func(*session) string { return foreignSessionProblem })
 	return true
 }
 
-// sockets lists the established BGP connections between the node's address and the router, whichever side opened them.
-func (p Peer) sockets() (sockets []string) {
+// bgpSockets lists the established BGP connections between the node's address and the router, whichever side opened them.
+func (p Peer) bgpSockets() (sockets []string) {
 	const local, remote, state, inode = 1, 2, 3, 9 // column indexes in /proc/net/tcp, see proc_net(5)
 	const established = "01"
-	source := p.local().WithZone("")
+	source := p.localAddress().WithZone("")
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		table, _ := os.ReadFile(file) // /proc/net/tcp6 does not exist if IPv6 is disabled
 		for line := range strings.Lines(string(table)) {

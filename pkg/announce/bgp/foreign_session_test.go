@@ -41,7 +41,7 @@ func TestTheSessionOfAnotherProgramIsLeftAlone(t *testing.T) {
 
 	fromElsewhere := peer
 	fromElsewhere.Source = netip.MustParseAddr("127.0.0.2")
-	if s.yieldSession(fromElsewhere, time.Now()) {
+	if s.checkForeignSession(fromElsewhere, time.Now()) {
 		t.Error("a session from another address waits, too")
 	}
 

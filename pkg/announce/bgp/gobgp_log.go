@@ -9,11 +9,11 @@ import (
 
 // logger returns a logger for gobgp that turns log records into session state. The log is the only place where gobgp
 // reports why an attempt to open a session failed.
-func (s *sessions) logger() *slog.Logger { return slog.New(&logHandler{sessions: s}) }
+func (s *sessionTracker) logger() *slog.Logger { return slog.New(&logHandler{sessionTracker: s}) }
 
 // logHandler is a slog.Handler that updates the sessions from gobgp's log records.
 type logHandler struct {
-	*sessions
+	*sessionTracker
 	router netip.Addr // the zero Addr if the records are not about one router
 }
 
@@ -27,7 +27,7 @@ func (l *logHandler) WithGroup(string) slog.Handler { return l }
 func (l *logHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 	for _, attribute := range attributes {
 		if router, err := netip.ParseAddr(attribute.Value.String()); err == nil {
-			return &logHandler{sessions: l.sessions, router: router}
+			return &logHandler{sessionTracker: l.sessionTracker, router: router}
 		}
 	}
 	return l
@@ -54,17 +54,17 @@ func (l *logHandler) Handle(_ context.Context, record slog.Record) error {
 		}
 	case !l.router.IsValid():
 		if record.Level >= slog.LevelWarn {
-			l.klog.Info("Message from the BGP library", "message", record.Message,
+			l.log.Info("Message from the BGP library", "message", record.Message,
 				"error", cmp.Or(attribute("Error").String(), attribute("Err").String()))
 		}
 	case record.Message == "open message received on outgoing connection":
-		l.recordAccepted(l.router)
+		l.recordOpenReceived(l.router)
 	case record.Message == "outgoing connection established":
-		l.recordConnected(l.router)
+		l.recordOpenSent(l.router)
 	case record.Message == "failed to connect":
-		l.recordFailure(l.router, func(s *session) string { return s.explainConnectError(attribute("Error").String(), l.explain) })
+		l.recordFailure(l.router, func(s *session) string { return s.explainConnectError(attribute("Error").String(), l.explainer) })
 	case record.Message == "outgoing connection IO error":
-		l.recordFailure(l.router, (*session).explainClose)
+		l.recordFailure(l.router, (*session).explainSilentClose)
 	case record.Message == "sent notification":
 		code, sub := attribute("Code").Int64(), attribute("Subcode").Int64()
 		l.recordFailure(l.router, func(s *session) string { return s.explainSentNotification(uint8(code), uint8(sub)) })

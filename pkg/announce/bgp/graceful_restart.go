@@ -35,14 +35,14 @@ func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 	if err := s.server.StopBgp(ctx, &api.StopBgpRequest{AllowGracefulRestart: true}); err != nil {
 		return fmt.Errorf("end the sessions: %w", err)
 	}
-	s.forgetServer()
+	s.clearServerState()
 	s.shortRestartTime = true
 	for i := range peers {
 		// Disable BFD, because it would stop when the process exits, possibly before the BGP session does.
 		peers[i].BFD = false
 	}
 	for {
-		if err := s.set(s.node, peers, routes); err != nil {
+		if err := s.apply(s.node, peers, routes); err != nil {
 			return err
 		}
 		if !slices.ContainsFunc(s.sessions.list(), func(s Session) bool { return s.Problem != "" || s.Pending }) {
@@ -57,10 +57,10 @@ func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 }
 
 // gracefulRestartPeers lists the routers that would keep the routes of this process by graceful restart.
-func (s *sessions) gracefulRestartPeers() (peers []Peer) {
+func (s *sessionTracker) gracefulRestartPeers() (peers []Peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, known := range s.all {
+	for _, known := range s.byRouter {
 		if known.Problem == "" && known.capabilities.gracefulRestart && !known.peer.NoRestart {
 			peers = append(peers, known.peer)
 		}

@@ -32,8 +32,8 @@ type Peer struct {
 	NoRestart bool
 }
 
-// local returns the address from which the node would reach the router. No packet is sent.
-func (p Peer) local() netip.Addr {
+// localAddress returns the address from which the node would reach the router. No packet is sent.
+func (p Peer) localAddress() netip.Addr {
 	if p.Source.IsValid() {
 		return p.Source
 	}
@@ -86,7 +86,7 @@ func (s *Speaker) peerConfig(p Peer) *api.Peer {
 			PrefixLimits: &api.PrefixLimit{Family: familyOf(is4), MaxPrefixes: maxPrefixes},
 		})
 	}
-	if p.BFD && !s.bfd.taken {
+	if p.BFD && !s.bfdPorts.inUse {
 		const interval = 300_000 // µs
 		peer.Bfd = &api.BfdPeerConfig{
 			Enabled: true, DesiredMinimumTxInterval: interval, RequiredMinimumReceive: interval,

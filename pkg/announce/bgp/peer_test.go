@@ -34,31 +34,31 @@ func TestARouterWithTTLSecurityGetsRoutes(t *testing.T) {
 
 func TestOnlyALongPauseAfterARefusalOpensTheSessionAnew(t *testing.T) {
 	peer := Peer{Router: loopback, Source: loopback}
-	enter := func(s *sessions, state bgp.FSMState, admin api.PeerState_AdminState) {
+	enter := func(s *sessionTracker, state bgp.FSMState, admin api.PeerState_AdminState) {
 		s.recordState(apiutil.Peer{State: apiutil.PeerState{NeighborAddress: loopback, SessionState: state, AdminState: admin}}, time.Now())
 	}
 	for name, test := range map[string]struct {
-		next func(*sessions)
+		next func(*sessionTracker)
 		want bool
 	}{
-		"nothing follows":            {func(*sessions) {}, true},
-		"it was opened anew":         {func(s *sessions) { s.recordOpening(peer) }, false},
-		"another attempt has begun":  {func(s *sessions) { s.recordConnected(loopback) }, false},
-		"the session is established": {func(s *sessions) { enter(s, bgp.BGP_FSM_ESTABLISHED, api.PeerState_ADMIN_STATE_UP) }, false},
-		"the router has sent too many routes": {func(s *sessions) {
+		"nothing follows":            {func(*sessionTracker) {}, true},
+		"it was opened anew":         {func(s *sessionTracker) { s.recordOpening(peer) }, false},
+		"another attempt has begun":  {func(s *sessionTracker) { s.recordOpenSent(loopback) }, false},
+		"the session is established": {func(s *sessionTracker) { enter(s, bgp.BGP_FSM_ESTABLISHED, api.PeerState_ADMIN_STATE_UP) }, false},
+		"the router has sent too many routes": {func(s *sessionTracker) {
 			enter(s, bgp.BGP_FSM_ESTABLISHED, api.PeerState_ADMIN_STATE_UP)
 			enter(s, bgp.BGP_FSM_IDLE, api.PeerState_ADMIN_STATE_PFX_CT)
 		}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newSessions(klog.Background(), func() {})
+			s := newSessionTracker(klog.Background(), func() {})
 			s.recordOpening(peer)
 			s.recordFailure(loopback, func(*session) string { return "refused" })
 			test.next(s)
-			if s.hangs(loopback, time.Now().Add(maxRetryPause/2)) {
+			if s.needsRestart(loopback, time.Now().Add(maxRetryPause/2)) {
 				t.Errorf("%s: a short pause is cut off", name)
 			}
-			if got := s.hangs(loopback, time.Now().Add(maxRetryPause)); got != test.want {
+			if got := s.needsRestart(loopback, time.Now().Add(maxRetryPause)); got != test.want {
 				t.Errorf("%s: opened anew: %t, want %t", name, got, test.want)
 			}
 		})

@@ -29,30 +29,30 @@ type Route struct {
 
 func (r Route) prefix() netip.Prefix { return netip.PrefixFrom(r.VIP, cmp.Or(r.Bits, r.VIP.BitLen())) }
 
-func (r Route) isFor(router netip.Addr) bool {
+func (r Route) isForRouter(router netip.Addr) bool {
 	return r.Only == "" || slices.Contains(strings.Split(r.Only, ","), router.String())
 }
 
 // setRoutes announces the given routes and withdraws all others. A route that cannot be announced is recorded in
-// s.withheld. retag means that the set of routers may have changed, so routes that set Only are built again.
+// s.withheldRoutes. retag means that the set of routers may have changed, so routes that set Only are built again.
 func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 	var hasHop4, hasHop6 bool
-	for _, e := range s.exports {
-		hasHop4 = hasHop4 || e.hop4.IsValid()
-		hasHop6 = hasHop6 || e.hop6.IsValid()
+	for _, e := range s.exportSettings {
+		hasHop4 = hasHop4 || e.nextHop4.IsValid()
+		hasHop6 = hasHop6 || e.nextHop6.IsValid()
 	}
 	wanted := make(map[netip.Prefix]Route, len(routes))
-	s.withheld = map[netip.Addr]error{}
+	s.withheldRoutes = map[netip.Addr]error{}
 	var changed, gone []*apiutil.Path
 	for _, route := range routes {
 		if is4 := route.VIP.Is4(); is4 && !hasHop4 || !is4 && !hasHop6 {
-			s.withheld[route.VIP] = errNoNextHop
+			s.withheldRoutes[route.VIP] = errNoNextHop
 			continue
 		}
 		if s.routes[route.prefix()] != route || retag && route.Only != "" {
-			path, err := route.path(s.exports)
+			path, err := route.toGoBGPPath(s.exportSettings)
 			if err != nil {
-				s.withheld[route.VIP] = err
+				s.withheldRoutes[route.VIP] = err
 				continue
 			}
 			changed = append(changed, path)
@@ -63,7 +63,7 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 		if _, stays := wanted[prefix]; stays {
 			continue
 		}
-		if path, err := route.path(nil); err == nil { // cannot fail, because it succeeded when the route was announced
+		if path, err := route.toGoBGPPath(nil); err == nil { // cannot fail, because it succeeded when the route was announced
 			gone = append(gone, path)
 		}
 	}
@@ -81,21 +81,21 @@ func (s *Speaker) setRoutes(routes []Route, retag bool) error {
 	}
 	s.routes = wanted
 	if retag || len(changed)+len(gone) > 0 {
-		s.countWanted()
+		s.countWantedRoutes()
 	}
 	return nil
 }
 
-func (s *Speaker) countWanted() {
-	s.wanted = make(map[netip.Addr]routeCounts, len(s.exports))
-	for router := range s.exports {
+func (s *Speaker) countWantedRoutes() {
+	s.wantedRouteCounts = make(map[netip.Addr]routeCounts, len(s.exportSettings))
+	for router := range s.exportSettings {
 		count := routeCounts{}
 		for _, route := range s.routes {
-			if route.isFor(router) {
+			if route.isForRouter(router) {
 				count.add(route.VIP.Is4(), 1)
 			}
 		}
-		s.wanted[router] = count
+		s.wantedRouteCounts[router] = count
 	}
 }
 
@@ -103,16 +103,16 @@ func (s *Speaker) countWanted() {
 func (s *Speaker) Withheld() map[netip.Addr]error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.withheld
+	return s.withheldRoutes
 }
 
 // errNoNextHop is the reason for withholding a route if the node has no address in the route's IP family.
 var errNoNextHop = errors.New("the node has no address of the VIP's IP family to use as the next hop. " +
 	"Add one to the interface that leads to the routers")
 
-// path converts the route to a gobgp path. The export policy reads the rank from its local preference, and the routers
+// toGoBGPPath converts the route to a gobgp path. The export policy reads the rank from its local preference, and the routers
 // that must not receive it from its extended communities.
-func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
+func (r Route) toGoBGPPath(exports map[netip.Addr]exportSettings) (*apiutil.Path, error) {
 	nlri, err := bgp.NewIPAddrPrefix(r.prefix())
 	if err != nil {
 		return nil, fmt.Errorf("announce %s: %w", r.prefix(), err)
@@ -128,13 +128,13 @@ func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
 	if err != nil {
 		return nil, fmt.Errorf("announce %s: %w", r.prefix(), err)
 	}
-	attributes := append(communities(r.Communities),
+	attributes := append(parseCommunities(r.Communities),
 		bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), next,
-		bgp.NewPathAttributeLocalPref(uint32(preference-min(r.Rank, maxRank))))
+		bgp.NewPathAttributeLocalPref(uint32(baseLocalPref-min(r.Rank, maxRank))))
 	var tags []bgp.ExtendedCommunityInterface
 	for router, e := range exports {
-		if !r.isFor(router) {
-			tags = append(tags, bgp.NewTwoOctetAsSpecificExtended(bgp.EC_SUBTYPE_ROUTE_TARGET, tagASN, e.tag, true))
+		if !r.isForRouter(router) {
+			tags = append(tags, bgp.NewTwoOctetAsSpecificExtended(bgp.EC_SUBTYPE_ROUTE_TARGET, tagASN, e.excludeTag, true))
 		}
 	}
 	if tags != nil {
@@ -143,9 +143,9 @@ func (r Route) path(exports map[netip.Addr]export) (*apiutil.Path, error) {
 	return &apiutil.Path{Family: family, Nlri: nlri, Attrs: attributes}, nil
 }
 
-// communities parses a comma-separated list of standard and large communities into path attributes. It skips invalid
+// parseCommunities parses a comma-separated list of standard and large communities into path attributes. It skips invalid
 // items without an error, because the API server has already validated the list.
-func communities(text string) (out []bgp.PathAttributeInterface) {
+func parseCommunities(text string) (out []bgp.PathAttributeInterface) {
 	var normal []uint32
 	var large []*bgp.LargeCommunity
 	for community := range strings.SplitSeq(text, ",") {

@@ -62,8 +62,8 @@ func TestASecondAddressOfARouterYields(t *testing.T) {
 	expect := func(when string, want int, peers ...Peer) {
 		t.Helper()
 		s.findDuplicateRouters(peers)
-		if len(s.duplicates) != want || want > 0 && s.duplicates[duplicate] != first {
-			t.Errorf("%s: twins %v, want %d", when, s.duplicates, want)
+		if len(s.duplicatePeers) != want || want > 0 && s.duplicatePeers[duplicate] != first {
+			t.Errorf("%s: twins %v, want %d", when, s.duplicatePeers, want)
 		}
 	}
 	collide := func(peer Peer) {

@@ -12,10 +12,10 @@ import (
 	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
 )
 
-// explainEnd says why an established session ended.
-func (s *session) explainEnd(state apiutil.PeerState) string {
-	if s.closedBecause != "" {
-		return s.closedBecause
+// explainSessionDown says why an established session ended.
+func (s *session) explainSessionDown(state apiutil.PeerState) string {
+	if s.closeReason != "" {
+		return s.closeReason
 	}
 	_, code, _ := strings.Cut(state.DisconnectMessage, " ")
 	if strings.Contains(code, "bfd down") {
@@ -33,10 +33,10 @@ func (s *session) explainEnd(state apiutil.PeerState) string {
 	}
 }
 
-// explainClose explains a connection that the router closed without a message.
-func (s *session) explainClose() string {
-	if s.closedBecause != "" {
-		return s.closedBecause
+// explainSilentClose explains a connection that the router closed without a message.
+func (s *session) explainSilentClose() string {
+	if s.closeReason != "" {
+		return s.closeReason
 	}
 	if s.peer.Router.IsLinkLocalUnicast() {
 		return "the router closed the connection, which this node opened from a link-local address. " +
@@ -58,7 +58,7 @@ func (s *session) explainSentNotification(code, subcode uint8) string {
 	case code == bgp.BGP_ERROR_FSM_ERROR:
 		// gobgp sends this error if it receives a NOTIFICATION instead of an OPEN. It does not log the router's error
 		// code, so the message can only name the likely causes.
-		return cmp.Or(s.closedBecause, fmt.Sprintf("the router rejected the session, probably because of an ASN mismatch. %s. "+
+		return cmp.Or(s.closeReason, fmt.Sprintf("the router rejected the session, probably because of an ASN mismatch. %s. "+
 			"Also check that the neighbor is not shut down, and that the router allows a hold time of %v", s.asnAdvice(), s.peer.Hold))
 	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS &&
 		s.peer.ASN != 0:
@@ -75,8 +75,8 @@ func (s *session) explainSentNotification(code, subcode uint8) string {
 // explainReceivedNotification explains a NOTIFICATION that the router sent while the session was being opened.
 func (s *session) explainReceivedNotification(code, subcode uint8) string {
 	if code == bgp.BGP_ERROR_CEASE && subcode == bgp.BGP_ERROR_SUB_CONNECTION_COLLISION_RESOLUTION {
-		s.collidedAt = time.Now()
-		return collision
+		s.collisionAt = time.Now()
+		return collisionProblem
 	}
 	switch {
 	case code == bgp.BGP_ERROR_OPEN_MESSAGE_ERROR && subcode == bgp.BGP_ERROR_SUB_BAD_PEER_AS:
@@ -109,22 +109,22 @@ func explainCease(code, subcode uint8) string {
 }
 
 // recordNotification records a NOTIFICATION from a router. After some of them the router closes every new connection
-// without giving a reason, so the cause is kept in closedBecause and reported for those connections too.
-func (s *sessions) recordNotification(router netip.Addr, code, subcode uint8) {
+// without giving a reason, so the cause is kept in closeReason and reported for those connections too.
+func (s *sessionTracker) recordNotification(router netip.Addr, code, subcode uint8) {
 	s.mu.Lock()
-	if known := s.all[router]; known != nil {
-		known.closedBecause = explainCease(code, subcode)
+	if known := s.byRouter[router]; known != nil {
+		known.closeReason = explainCease(code, subcode)
 	}
 	s.mu.Unlock()
 	s.recordFailure(router, func(known *session) string { return known.explainReceivedNotification(code, subcode) })
 }
 
-// recordAccepted records that a router has sent its OPEN message. The router accepts the node again, so the stored
+// recordOpenReceived records that a router has sent its OPEN message. The router accepts the node again, so the stored
 // reason why it closed an earlier session no longer applies and is cleared.
-func (s *sessions) recordAccepted(router netip.Addr) {
+func (s *sessionTracker) recordOpenReceived(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.all[router]; known != nil {
-		known.closedBecause = ""
+	if known := s.byRouter[router]; known != nil {
+		known.closeReason = ""
 	}
 }

@@ -32,7 +32,7 @@ func TestARetryDoesNotHideWhyTheRouterClosedTheSession(t *testing.T) {
 	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
 	must(t, r.DisablePeer(t.Context(), &api.DisablePeerRequest{Address: loopback.String()}))
 	waitForProblem(t, s, "was shut down")
-	s.sessions.recordFailure(loopback, (*session).explainClose)
+	s.sessions.recordFailure(loopback, (*session).explainSilentClose)
 	if got := s.Sessions()[0].Problem; !strings.Contains(got, "was shut down") {
 		t.Errorf("after a retry the problem is %q", got)
 	}
@@ -41,7 +41,7 @@ func TestARetryDoesNotHideWhyTheRouterClosedTheSession(t *testing.T) {
 	waitForProblem(t, s, "")
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
-	if got := s.sessions.all[loopback].explainClose(); strings.Contains(got, "was shut down") {
+	if got := s.sessions.byRouter[loopback].explainSilentClose(); strings.Contains(got, "was shut down") {
 		t.Errorf("a later failure would be explained with %q", got)
 	}
 }
@@ -81,13 +81,13 @@ func TestBFDPacketsOfTheOtherModeAreNamed(t *testing.T) {
 		{false, loopback, "the router uses single-hop BFD"},
 		{true, vip4, "the router does not answer BFD packets"},
 	} {
-		s := newSessions(klog.Background(), func() {})
+		s := newSessionTracker(klog.Background(), func() {})
 		s.recordOpening(Peer{Router: loopback, Source: loopback, BFD: true, Near: test.near})
 		s.logger().Debug("Unknown BFD peer", slog.Any("Peer", test.sender))
-		if got := s.all[loopback].explainMissingBFD(time.Now()); !strings.HasPrefix(got, test.want) {
+		if got := s.byRouter[loopback].explainMissingBFD(time.Now()); !strings.HasPrefix(got, test.want) {
 			t.Errorf("got %q, want %q", got, test.want)
 		}
-		if got := s.all[loopback].explainMissingBFD(time.Now().Add(bfdStart)); !strings.Contains(got, "does not answer") {
+		if got := s.byRouter[loopback].explainMissingBFD(time.Now().Add(bfdStartTimeout)); !strings.Contains(got, "does not answer") {
 			t.Errorf("after the packets have stopped, got %q", got)
 		}
 	}

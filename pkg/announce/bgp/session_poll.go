@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// These timeouts apply if a router does not answer the node's OPEN message. After openTime, the silence is reported
-	// as the session's problem. After hangTime, the node closes the connection and tries again, because gobgp alone
+	// These timeouts apply if a router does not answer the node's OPEN message. After openWarnAfter, the silence is reported
+	// as the session's problem. After openTimeout, the node closes the connection and tries again, because gobgp alone
 	// would wait for four minutes. Shorter times would report or interrupt a router that is merely slow.
-	openTime = 3 * time.Second
-	hangTime = 15 * time.Second
+	openWarnAfter = 3 * time.Second
+	openTimeout   = 15 * time.Second
 	// maxRetryPause is the longest wait after a failed attempt before the speaker restarts the session. gobgp doubles
 	// its own wait after each rejection, up to two minutes. The value lies between gobgp's waits of 8 and 16 s, so that
 	// the restart does not interrupt an attempt in progress.
@@ -32,7 +32,7 @@ func (t *routeCounts) add(is4 bool, routes int) {
 	}
 }
 
-func (t *routeCounts) of(is4 bool) int {
+func (t *routeCounts) forFamily(is4 bool) int {
 	if is4 {
 		return t.ipv4
 	}
@@ -41,10 +41,10 @@ func (t *routeCounts) of(is4 bool) int {
 
 // sessionStats are the counters and the BFD state that gobgp has for a session.
 type sessionStats struct {
-	wanted, sent routeCounts
-	export       export
-	bfdUp        bool
-	bfdTaken     bool
+	wantedRoutes, sentRoutes routeCounts
+	exportSettings           exportSettings
+	bfdUp                    bool
+	bfdPortsInUse            bool
 }
 
 // pollSessions reads the state for which gobgp has no events: the number of sent routes, the BFD state, and whether a
@@ -54,13 +54,13 @@ func (s *Speaker) pollSessions(now time.Time) error {
 	all := map[string]*sessionStats{}
 	for router := range s.peers {
 		all[router.String()] = &sessionStats{
-			wanted: s.wanted[router], export: s.exports[router], bfdTaken: s.bfd.taken,
+			wantedRoutes: s.wantedRouteCounts[router], exportSettings: s.exportSettings[router], bfdPortsInUse: s.bfdPorts.inUse,
 		}
 	}
 	if err := s.server.ListPeer(ctx, &api.ListPeerRequest{EnableAdvertised: true}, func(peer *api.Peer) {
 		for _, family := range peer.GetAfiSafis() {
 			if f, state := all[peer.GetState().GetNeighborAddress()], family.GetState(); f != nil {
-				f.sent.add(state.GetFamily().GetAfi() == api.Family_AFI_IP, int(state.GetAdvertised()))
+				f.sentRoutes.add(state.GetFamily().GetAfi() == api.Family_AFI_IP, int(state.GetAdvertised()))
 			}
 		}
 	}); err != nil {
@@ -73,7 +73,7 @@ func (s *Speaker) pollSessions(now time.Time) error {
 	})
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
-	for router, known := range s.sessions.all {
+	for router, known := range s.sessions.byRouter {
 		if f := all[router.String()]; f != nil {
 			known.applyStats(f, now)
 		}
@@ -82,21 +82,21 @@ func (s *Speaker) pollSessions(now time.Time) error {
 }
 
 func (s *session) applyStats(f *sessionStats, now time.Time) {
-	s.Sent = f.sent.ipv4 + f.sent.ipv6
-	s.Wanted = f.wanted.ipv4 + f.wanted.ipv6
+	s.Sent = f.sentRoutes.ipv4 + f.sentRoutes.ipv6
+	s.Wanted = f.wantedRoutes.ipv4 + f.wantedRoutes.ipv6
 	s.Pending = false
 	s.BFDUp = false
 	s.BFDProblem = ""
 	if s.Problem != "" {
-		s.Local = s.peer.local()
-		if s.silentFor(now) > openTime {
+		s.Local = s.peer.localAddress()
+		if s.timeAwaitingOpen(now) > openWarnAfter {
 			s.Problem = s.explainSilence()
 		}
 		return
 	}
-	extended := f.export.hop4.IsUnspecified() && s.Router.Is6()
+	extended := f.exportSettings.nextHop4.IsUnspecified() && s.Router.Is6()
 	carries := func(is4 bool) bool {
-		hop := f.export.hop(is4)
+		hop := f.exportSettings.nextHop(is4)
 		if is4 && extended {
 			return s.capabilities.ipv4 && s.capabilities.extendedNextHop
 		}
@@ -107,27 +107,27 @@ func (s *session) applyStats(f *sessionStats, now time.Time) {
 	s.NoHop = s.NoIPv4 && s.capabilities.ipv4 || s.NoIPv6 && s.capabilities.ipv6
 	s.NoExtendedHop = extended && s.capabilities.ipv4 && !s.capabilities.extendedNextHop
 	for _, is4 := range families {
-		s.Pending = s.Pending || carries(is4) && f.sent.of(is4) < f.wanted.of(is4)
+		s.Pending = s.Pending || carries(is4) && f.sentRoutes.forFamily(is4) < f.wantedRoutes.forFamily(is4)
 	}
 	switch {
 	case !s.peer.BFD:
-	case f.bfdTaken:
-		s.BFDProblem = bfdTaken
-		s.bfdSince = now
+	case f.bfdPortsInUse:
+		s.BFDProblem = bfdPortsProblem
+		s.bfdWaitStart = now
 	case f.bfdUp:
 		s.BFDUp = true
-		s.bfdSince = now
-	case now.Sub(s.Since) > bfdStart && now.Sub(s.bfdSince) > bfdStart:
+		s.bfdWaitStart = now
+	case now.Sub(s.Since) > bfdStartTimeout && now.Sub(s.bfdWaitStart) > bfdStartTimeout:
 		s.BFDProblem = s.explainMissingBFD(now)
 	}
 }
 
-// silentFor returns for how long the router has not answered the OPEN message of a connection.
-func (s *session) silentFor(now time.Time) time.Duration {
-	if s.connectedAt.IsZero() {
+// timeAwaitingOpen returns for how long the router has not answered the OPEN message of a connection.
+func (s *session) timeAwaitingOpen(now time.Time) time.Duration {
+	if s.openSentAt.IsZero() {
 		return 0
 	}
-	return now.Sub(s.connectedAt)
+	return now.Sub(s.openSentAt)
 }
 
 // explainSilence explains a TCP connection on which the router sends no BGP message. The usual cause is a router that
@@ -141,25 +141,25 @@ func (s *session) explainSilence() string {
 	return text + "The router is not directly connected to the node, so allow more hops on the router (in FRR, ebgp-multihop)"
 }
 
-// hangs reports whether a session that is down should be restarted, because the router has not answered for hangTime or
+// needsRestart reports whether a session that is down should be restarted, because the router has not answered for openTimeout or
 // gobgp has not retried for maxRetryPause.
-func (s *sessions) hangs(router netip.Addr, now time.Time) bool {
+func (s *sessionTracker) needsRestart(router netip.Addr, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := s.all[router]
+	known := s.byRouter[router]
 	if known == nil || known.Problem == "" {
 		return false
 	}
 	pausesTooLong := !known.failedAt.IsZero() && now.Sub(known.failedAt) >= maxRetryPause
-	return pausesTooLong || known.silentFor(now) >= hangTime
+	return pausesTooLong || known.timeAwaitingOpen(now) >= openTimeout
 }
 
-// recordConnected records that the node has sent its OPEN message in a new connection.
-func (s *sessions) recordConnected(router netip.Addr) {
+// recordOpenSent records that the node has sent its OPEN message in a new connection.
+func (s *sessionTracker) recordOpenSent(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.all[router]; known != nil && known.Problem != "" {
-		known.connectedAt = time.Now()
+	if known := s.byRouter[router]; known != nil && known.Problem != "" {
+		known.openSentAt = time.Now()
 		known.failedAt = time.Time{}
 	}
 }

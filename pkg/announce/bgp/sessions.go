@@ -45,79 +45,79 @@ type Session struct {
 // Connecting is the Problem of a session during the first attempt to open it.
 const Connecting = model.BGPConnecting
 
-// sessions records the state of each session, with the reason for a missing session.
-type sessions struct {
-	klog   klog.Logger
+// sessionTracker records the state of each session, with the reason for a missing session.
+type sessionTracker struct {
+	log    klog.Logger
 	notify func()
 
-	mu      sync.Mutex
-	all     map[netip.Addr]*session
-	explain Explainer // may be nil
+	mu        sync.Mutex
+	byRouter  map[netip.Addr]*session
+	explainer Explainer // may be nil
 }
 
 type session struct {
 	Session
 	peer         Peer
 	capabilities capabilities
-	// id is the router's BGP identifier in the last session.
-	id netip.Addr
-	// collidedAt is when the router last reported a connection collision. endedAt is when the last established session
+	// routerID is the router's BGP identifier in the last session.
+	routerID netip.Addr
+	// collisionAt is when the router last reported a connection collision. endedAt is when the last established session
 	// went down.
-	collidedAt, endedAt time.Time
-	// connectedAt is when the node sent an OPEN message that has no answer yet, or zero.
-	connectedAt time.Time
-	failedAt    time.Time // when the last connection attempt failed, or zero if another has begun
-	bfdSince    time.Time // when BFD was last seen up, or disabled in favor of another program
+	collisionAt, endedAt time.Time
+	// openSentAt is when the node sent an OPEN message that has no answer yet, or zero.
+	openSentAt   time.Time
+	failedAt     time.Time // when the last connection attempt failed, or zero if another has begun
+	bfdWaitStart time.Time // when BFD was last seen up, or disabled in favor of another program
 	// unmatchedBFDAt is when the router last sent a BFD packet that belongs to no BFD session of the node.
 	unmatchedBFDAt time.Time
-	// closedBecause is set if the router closed the session for a reason that persists, such as an exceeded prefix
+	// closeReason is set if the router closed the session for a reason that persists, such as an exceeded prefix
 	// limit. It is then reported for later failed connections too.
-	closedBecause string
+	closeReason string
 }
 
-func newSessions(logger klog.Logger, notify func()) *sessions {
-	return &sessions{klog: logger, notify: notify, all: map[netip.Addr]*session{}}
+func newSessionTracker(logger klog.Logger, notify func()) *sessionTracker {
+	return &sessionTracker{log: logger, notify: notify, byRouter: map[netip.Addr]*session{}}
 }
 
-// forgetAllBut forgets all sessions but those with the given routers.
-func (s *sessions) forgetAllBut(routers []netip.Addr) {
+// retainOnly forgets all sessions but those with the given routers.
+func (s *sessionTracker) retainOnly(routers []netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for router := range s.all {
+	for router := range s.byRouter {
 		if !slices.Contains(routers, router) {
-			delete(s.all, router)
+			delete(s.byRouter, router)
 		}
 	}
 }
 
 // forget forgets the session with a router.
-func (s *sessions) forget(router netip.Addr) {
+func (s *sessionTracker) forget(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.all, router)
+	delete(s.byRouter, router)
 }
 
 // recordOpening records that a session is being opened. If the peer's settings are unchanged, the Problem of the
 // previous attempt is kept.
-func (s *sessions) recordOpening(peer Peer) {
+func (s *sessionTracker) recordOpening(peer Peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if known := s.all[peer.Router]; known != nil && known.peer == peer {
-		known.connectedAt = time.Time{}
+	if known := s.byRouter[peer.Router]; known != nil && known.peer == peer {
+		known.openSentAt = time.Time{}
 		known.failedAt = time.Time{}
 		return
 	}
-	s.all[peer.Router] = &session{
-		Session: Session{Router: peer.Router, Since: time.Now(), Local: peer.local(), Problem: Connecting},
+	s.byRouter[peer.Router] = &session{
+		Session: Session{Router: peer.Router, Since: time.Now(), Local: peer.localAddress(), Problem: Connecting},
 		peer:    peer,
 	}
 }
 
-func (s *sessions) list() []Session {
+func (s *sessionTracker) list() []Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]Session, 0, len(s.all))
-	for _, session := range s.all {
+	out := make([]Session, 0, len(s.byRouter))
+	for _, session := range s.byRouter {
 		out = append(out, session.Session)
 	}
 	slices.SortFunc(out, func(a, b Session) int { return a.Router.Compare(b.Router) })
@@ -125,11 +125,11 @@ func (s *sessions) list() []Session {
 }
 
 // recordState updates a session from a state change that gobgp reported.
-func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
+func (s *sessionTracker) recordState(peer apiutil.Peer, at time.Time) {
 	state := peer.State
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := s.all[state.NeighborAddress]
+	known := s.byRouter[state.NeighborAddress]
 	if known == nil {
 		return
 	}
@@ -141,24 +141,24 @@ func (s *sessions) recordState(peer apiutil.Peer, at time.Time) {
 		}
 		known.Since = at
 		known.Problem = ""
-		known.connectedAt = time.Time{}
+		known.openSentAt = time.Time{}
 		known.failedAt = time.Time{}
-		known.id = state.RouterID
+		known.routerID = state.RouterID
 		known.Local = peer.Transport.LocalAddress.Unmap().WithZone("")
 		known.capabilities = capabilitiesOf(state)
 		known.Pending = true // pollSessions clears it once all routes have been sent
 		known.NoIPv4 = !known.capabilities.ipv4
 		known.NoIPv6 = !known.capabilities.ipv6
 		known.NoRestart = !known.capabilities.gracefulRestart && !known.peer.NoRestart
-		s.klog.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
+		s.log.Info("The BGP session is established", "router", known.Router, "asn", state.PeerASN)
 	case state.AdminState == api.PeerState_ADMIN_STATE_PFX_CT:
 		known.Problem = fmt.Sprintf("the router sent more than %d routes. Configure it to export no routes to the nodes. "+
 			"Fairlead retries in a minute", maxPrefixes)
 	case wasUp:
 		known.Since = at
 		known.endedAt = at
-		known.Problem = known.explainEnd(state)
-		s.klog.Info("The BGP session went down", "router", known.Router, "reason", known.Problem)
+		known.Problem = known.explainSessionDown(state)
+		s.log.Info("The BGP session went down", "router", known.Router, "reason", known.Problem)
 	default:
 		return
 	}
@@ -192,14 +192,14 @@ func capabilitiesOf(state apiutil.PeerState) (o capabilities) {
 }
 
 // recordFailure records why an attempt to open a session failed.
-func (s *sessions) recordFailure(router netip.Addr, explain func(*session) string) {
+func (s *sessionTracker) recordFailure(router netip.Addr, explain func(*session) string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := s.all[router]
+	known := s.byRouter[router]
 	if known == nil || known.Problem == "" {
 		return
 	}
-	known.connectedAt = time.Time{}
+	known.openSentAt = time.Time{}
 	problem := explain(known)
 	if problem == "" {
 		return
@@ -207,7 +207,7 @@ func (s *sessions) recordFailure(router netip.Addr, explain func(*session) strin
 	known.failedAt = time.Now()
 	if problem != known.Problem {
 		known.Problem = problem
-		s.klog.Info("Cannot establish the BGP session", "router", router, "reason", problem)
+		s.log.Info("Cannot establish the BGP session", "router", router, "reason", problem)
 		s.notify()
 	}
 }

@@ -36,31 +36,31 @@ type Node struct {
 // Speaker maintains BGP sessions with routers and announces routes to them. It is safe for concurrent use.
 type Speaker struct {
 	logger   klog.Logger
-	sessions *sessions // has its own lock, because gobgp calls it while Set holds mu
+	sessions *sessionTracker // has its own lock, because gobgp calls it while Set holds mu
 
 	mu               sync.Mutex
 	server           *server.BgpServer // nil without peers
 	node             Node
 	peers            map[netip.Addr]Peer
-	duplicates       map[Peer]Peer      // maps a second address of a router to the peer with its first address
-	yielded          map[Peer]time.Time // when another program last had a session with the peer's router
-	bfd              bfdPorts
+	duplicatePeers   map[Peer]Peer      // maps a second address of a router to the peer with its first address
+	foreignSessionAt map[Peer]time.Time // when another program last had a session with the peer's router
+	bfdPorts         bfdPortUsage
 	shortRestartTime bool // set by ShortenRestartTime
 
-	exports map[netip.Addr]export // by router
-	lastTag uint32
-	routes  map[netip.Prefix]Route
-	wanted  map[netip.Addr]routeCounts // how many routes are meant for each router
-	// withheld has the routes that cannot be announced. Each call of Set makes a new map.
-	withheld map[netip.Addr]error
+	exportSettings    map[netip.Addr]exportSettings // by router
+	lastExcludeTag    uint32
+	routes            map[netip.Prefix]Route
+	wantedRouteCounts map[netip.Addr]routeCounts // how many routes are meant for each router
+	// withheldRoutes has the routes that cannot be announced. Each call of Set makes a new map.
+	withheldRoutes map[netip.Addr]error
 }
 
 // New returns a Speaker without sessions. notify is called after a session has changed, and must not
 // block.
 func New(logger klog.Logger, notify func()) *Speaker {
 	return &Speaker{
-		logger: logger, sessions: newSessions(logger, notify), duplicates: map[Peer]Peer{},
-		bfd: bfdPorts{foreign: foreignBFD}, yielded: map[Peer]time.Time{},
+		logger: logger, sessions: newSessionTracker(logger, notify), duplicatePeers: map[Peer]Peer{},
+		bfdPorts: bfdPortUsage{checkInUse: othersUseBFDPorts}, foreignSessionAt: map[Peer]time.Time{},
 	}
 }
 
@@ -72,19 +72,19 @@ func New(logger klog.Logger, notify func()) *Speaker {
 func (s *Speaker) Set(node Node, peers []Peer, routes []Route) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.set(node, peers, routes)
+	return s.apply(node, peers, routes)
 }
 
-func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
+func (s *Speaker) apply(node Node, peers []Peer, routes []Route) error {
 	if s.server != nil && (len(peers) == 0 || s.node.ID != node.ID) {
 		s.server.Stop() // sends a Cease NOTIFICATION, so the routers drop all of this node's routes
-		s.forgetServer()
+		s.clearServerState()
 	}
 	if len(peers) == 0 {
 		return nil
 	}
 	if s.server == nil {
-		if err := s.start(node, peers[0].LocalASN); err != nil {
+		if err := s.startServer(node, peers[0].LocalASN); err != nil {
 			return err
 		}
 	}
@@ -95,19 +95,19 @@ func (s *Speaker) set(node Node, peers []Peer, routes []Route) error {
 	for _, peer := range peers {
 		wanted[peer.Router] = peer
 	}
-	changed, err := s.setExports(peers)
+	changed, err := s.updateExportPolicy(peers)
 	if err != nil {
 		return err
 	}
 	// Set the routes before the peers, so that a new session starts with all routes. Otherwise a router that kept the
 	// previous process's routes through graceful restart would drop those that are still missing.
 	now := time.Now()
-	return errors.Join(s.setRoutes(routes, changed), s.yieldBFD(peers, now), s.setPeers(wanted, now),
+	return errors.Join(s.setRoutes(routes, changed), s.syncBFDWithPortUse(peers, now), s.setPeers(wanted, now),
 		s.pollSessions(now))
 }
 
-// start starts a BGP server that neither listens nor accepts routes.
-func (s *Speaker) start(node Node, asn uint32) error {
+// startServer starts a BGP server that neither listens nor accepts routes.
+func (s *Speaker) startServer(node Node, asn uint32) error {
 	ctx := context.Background()
 	s.server = server.NewBgpServer(server.LoggerOption(s.sessions.logger(), nil))
 	go s.server.Serve()
@@ -118,37 +118,37 @@ func (s *Speaker) start(node Node, asn uint32) error {
 		err = s.assignPolicies(ctx)
 	}
 	if err == nil {
-		err = s.server.WatchEvent(ctx, server.WatchEventMessageCallbacks{OnPeerUpdate: s.peerChanged},
+		err = s.server.WatchEvent(ctx, server.WatchEventMessageCallbacks{OnPeerUpdate: s.onPeerEvent},
 			server.WatchPeer())
 	}
 	if err != nil {
 		s.server.Stop()
-		s.forgetServer()
+		s.clearServerState()
 		return fmt.Errorf("start BGP: %w", err)
 	}
 	s.peers = map[netip.Addr]Peer{}
 	return nil
 }
 
-// forgetServer clears all state that belongs to the gobgp server. Call it after the server has stopped.
-func (s *Speaker) forgetServer() {
+// clearServerState clears all state that belongs to the gobgp server. Call it after the server has stopped.
+func (s *Speaker) clearServerState() {
 	s.server = nil
 	s.peers = nil
-	s.exports = nil
+	s.exportSettings = nil
 	s.routes = nil
-	s.wanted = nil
-	s.withheld = nil
-	s.sessions.forgetAllBut(nil)
+	s.wantedRouteCounts = nil
+	s.withheldRoutes = nil
+	s.sessions.retainOnly(nil)
 }
 
 // setPeers opens and closes sessions. A changed peer gets a new session.
 func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
-	s.sessions.forgetAllBut(slices.Collect(maps.Keys(wanted)))
+	s.sessions.retainOnly(slices.Collect(maps.Keys(wanted)))
 	var failures []error
 	for router, peer := range s.peers {
-		_, duplicate := s.duplicates[peer]
+		_, duplicate := s.duplicatePeers[peer]
 		stays := wanted[router] == peer && !duplicate
-		if stays && !s.sessions.hangs(router, now) {
+		if stays && !s.sessions.needsRestart(router, now) {
 			continue
 		}
 		if err := s.server.DeletePeer(context.Background(),
@@ -166,11 +166,11 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 			continue
 		}
 		s.sessions.recordOpening(peer)
-		if first, duplicate := s.duplicates[peer]; duplicate {
-			s.sessions.recordFailure(router, func(*session) string { return duplicateProblem(first) })
+		if first, duplicate := s.duplicatePeers[peer]; duplicate {
+			s.sessions.recordFailure(router, func(*session) string { return duplicatePeerProblem(first) })
 			continue
 		}
-		if s.yieldSession(peer, now) {
+		if s.checkForeignSession(peer, now) {
 			continue
 		}
 		if err := s.server.AddPeer(context.Background(),
@@ -185,19 +185,19 @@ func (s *Speaker) setPeers(wanted map[netip.Addr]Peer, now time.Time) error {
 	return errors.Join(failures...)
 }
 
-// peerChanged handles an event of the BGP server.
-func (s *Speaker) peerChanged(event *apiutil.WatchEventMessage_PeerEvent, at time.Time) {
+// onPeerEvent handles an event of the BGP server.
+func (s *Speaker) onPeerEvent(event *apiutil.WatchEventMessage_PeerEvent, at time.Time) {
 	if event.Type != apiutil.PEER_EVENT_STATE {
 		return
 	}
 	s.sessions.recordState(event.Peer, at)
 	if event.Peer.State.AdminState == api.PeerState_ADMIN_STATE_PFX_CT {
-		time.AfterFunc(time.Minute, func() { s.retry(event.Peer.State.NeighborAddress) })
+		time.AfterFunc(time.Minute, func() { s.reenablePeer(event.Peer.State.NeighborAddress) })
 	}
 }
 
-// retry enables a peer again after gobgp disabled it because the router sent more than maxPrefixes routes.
-func (s *Speaker) retry(router netip.Addr) {
+// reenablePeer enables a peer again after gobgp disabled it because the router sent more than maxPrefixes routes.
+func (s *Speaker) reenablePeer(router netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, wanted := s.peers[router]; !wanted {

@@ -199,7 +199,7 @@ func TestARouterOfTheSameASPrefersOtherNodesByPreference(t *testing.T) {
 
 func TestNoRouteOfARouterIsAccepted(t *testing.T) {
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
-	foreign, err := Route{VIP: netip.MustParseAddr("203.0.113.1")}.path(nil)
+	foreign, err := Route{VIP: netip.MustParseAddr("203.0.113.1")}.toGoBGPPath(nil)
 	must(t, err)
 	_, err = r.AddPath(apiutil.AddPathRequest{Paths: []*apiutil.Path{foreign}})
 	must(t, err)
@@ -305,7 +305,7 @@ func TestAKernelWithoutPasswordsSaysSo(t *testing.T) {
 // Routers usually configure their neighbors by global address, and close a connection from a link-local address.
 func TestALinkLocalGatewayNeedsAnotherAddress(t *testing.T) {
 	gateway := session{peer: Peer{Router: netip.MustParseAddr("fe80::1%eth0")}}
-	if got := gateway.explainClose(); !strings.Contains(got, "another address of the router in spec.addresses") {
+	if got := gateway.explainSilentClose(); !strings.Contains(got, "another address of the router in spec.addresses") {
 		t.Errorf("problem %q", got)
 	}
 }

@@ -26,75 +26,75 @@ func (m macAddr) String() string { return net.HardwareAddr(m[:]).String() }
 type claimKey struct {
 	binding model.Binding
 	mac     macAddr
-	probing bool
+	isProbe bool
 }
 
-func (key claimKey) claim(at time.Time) model.AddressClaim {
+func (key claimKey) toAddressClaim(at time.Time) model.AddressClaim {
 	return model.AddressClaim{
 		Addr: key.binding.Addr, Interface: key.binding.Interface, MAC: key.mac.String(),
-		Probing: key.probing,
+		Probing: key.isProbe,
 		At:      at,
 	}
 }
 
-// maxPending bounds the address claims that wait for the goroutine of Run. A host that sends packets with made-up
+// maxPendingClaims bounds the address claims that wait for the goroutine of Run. A host that sends packets with made-up
 // addresses must not use up memory.
-const maxPending = 1 << 16
+const maxPendingClaims = 1 << 16
 
-// monitor collects the address claims (ARP and NDP packets of other hosts) for the addresses that are being announced
+// claimMonitor collects the address claims (ARP and NDP packets of other hosts) for the addresses that are being announced
 // or probed. The reader goroutines of all sockets share it.
-type monitor struct {
+type claimMonitor struct {
 	wakeUp func()
 
-	mu      sync.RWMutex
-	watched map[model.Binding]int // reference count of each monitored binding
-	pending map[claimKey]time.Time
-	// overhearUntil is the end of a period in which the monitor collects other hosts' announcements and probes for any
+	mu            sync.RWMutex
+	watchCounts   map[model.Binding]int // reference count of each monitored binding
+	pendingClaims map[claimKey]time.Time
+	// watchAllUntil is the end of a period in which the monitor collects other hosts' announcements and probes for any
 	// address. At other times, it collects them only for the addresses in the map watched.
-	overhearUntil time.Time
+	watchAllUntil time.Time
 }
 
-func newMonitor(wakeUp func()) *monitor {
-	return &monitor{
-		wakeUp: wakeUp, watched: map[model.Binding]int{}, pending: map[claimKey]time.Time{},
+func newClaimMonitor(wakeUp func()) *claimMonitor {
+	return &claimMonitor{
+		wakeUp: wakeUp, watchCounts: map[model.Binding]int{}, pendingClaims: map[claimKey]time.Time{},
 	}
 }
 
-func (m *monitor) watch(bindings []model.Binding) {
+func (m *claimMonitor) watch(bindings []model.Binding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, b := range bindings {
-		m.watched[b]++
+		m.watchCounts[b]++
 	}
 }
 
-func (m *monitor) unwatch(bindings []model.Binding) {
+func (m *claimMonitor) unwatch(bindings []model.Binding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, b := range bindings {
-		m.watched[b]--
-		if m.watched[b] <= 0 {
-			delete(m.watched, b)
+		m.watchCounts[b]--
+		if m.watchCounts[b] <= 0 {
+			delete(m.watchCounts, b)
 		}
 	}
 }
 
-// overhearFor is how long the monitor collects packets about all addresses after a call of the method overhear. The
+// watchAllDuration is how long the monitor collects packets about all addresses after a call of watchAllBriefly. The
 // time must cover the first two announcements of a node that takes over a VIP, which are BurstInterval apart. With a
 // longer time, the monitor would process more packets about unrelated addresses.
-const overhearFor = 2 * time.Second
+const watchAllDuration = 2 * time.Second
 
-// overhear makes the monitor collect other hosts' announcements and probes for any address, not just the monitored
-// ones, for the duration overhearFor. That helps a standby node in two ways. If it sees another node announce VIPs, it
+// watchAllBriefly makes the monitor collect other hosts' announcements and probes for any address, not just the monitored
+// ones, for the duration watchAllDuration. That helps a standby node in two ways. If it sees another node announce VIPs, it
 // does not have to probe them. If it sees another standby's probe, it knows that the network delivers probes.
-func (m *monitor) overhear() {
+func (m *claimMonitor) watchAllBriefly() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.overhearUntil = time.Now().Add(overhearFor)
+	m.watchAllUntil = time.Now().Add(watchAllDuration)
 }
 
 // isAnnouncement reports whether a frame is a gratuitous ARP, or a neighbor advertisement with the Override flag. It
-// does not check the frame's length, so call it only for frames that the function subjectAddr has accepted.
+// does not check the frame's length, so call it only for frames that the function claimedOrProbedAddr has accepted.
 func isAnnouncement(frame []byte) bool {
 	if isARP(frame) {
 		return [4]byte(frame[atARPSender:]) == [4]byte(frame[atARPTarget:])
@@ -104,7 +104,7 @@ func isAnnouncement(frame []byte) bool {
 }
 
 // isProbe reports whether a frame is an ARP or NDP probe, which is a request from the unspecified address. Call it only
-// for frames whose length the function subjectAddr has checked. For NDP, isProbe does not look at the source address,
+// for frames whose length the function claimedOrProbedAddr has checked. For NDP, isProbe does not look at the source address,
 // because the socket filter lets only solicitations from the unspecified address through.
 func isProbe(frame []byte) bool {
 	if isARP(frame) {
@@ -113,50 +113,50 @@ func isProbe(frame []byte) bool {
 	return frame[atICMP] == solicitationType
 }
 
-// receive handles a frame that arrived on an interface. On a busy LAN most frames are about addresses that are not
+// handleFrame handles a frame that arrived on an interface. On a busy LAN most frames are about addresses that are not
 // monitored, and cost only a map lookup.
-func (m *monitor) receive(name string, frame []byte) {
-	addr, ok := subjectAddr(frame)
+func (m *claimMonitor) handleFrame(name string, frame []byte) {
+	addr, ok := claimedOrProbedAddr(frame)
 	if !ok {
 		return
 	}
 	b := model.Binding{Addr: addr, Interface: name}
 	canOverhear := isAnnouncement(frame) || isProbe(frame)
 	m.mu.RLock()
-	watched := m.watched[b] > 0 || (canOverhear && time.Now().Before(m.overhearUntil))
+	watched := m.watchCounts[b] > 0 || (canOverhear && time.Now().Before(m.watchAllUntil))
 	m.mu.RUnlock()
 	if !watched {
 		return
 	}
-	mac, probing := senderOf(frame)
-	m.queueClaim(claimKey{binding: b, mac: mac, probing: probing})
+	mac, probing := parseSender(frame)
+	m.queueClaim(claimKey{binding: b, mac: mac, isProbe: probing})
 }
 
 // queueClaim queues an address claim, and wakes the goroutine of Run to process it.
-func (m *monitor) queueClaim(key claimKey) {
+func (m *claimMonitor) queueClaim(key claimKey) {
 	m.mu.Lock()
-	if len(m.pending) < maxPending {
-		m.pending[key] = time.Now()
+	if len(m.pendingClaims) < maxPendingClaims {
+		m.pendingClaims[key] = time.Now()
 	}
 	m.mu.Unlock()
 	m.wakeUp()
 }
 
-// takePending returns the address claims since the last call.
-func (m *monitor) takePending() map[claimKey]time.Time {
+// takePendingClaims returns the address claims since the last call.
+func (m *claimMonitor) takePendingClaims() map[claimKey]time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.pending) == 0 {
+	if len(m.pendingClaims) == 0 {
 		return nil
 	}
-	pending := m.pending
-	m.pending = map[claimKey]time.Time{}
+	pending := m.pendingClaims
+	m.pendingClaims = map[claimKey]time.Time{}
 	return pending
 }
 
-// subjectAddr returns the IP address that a frame is about: the address that the sender claims or, for a probe, the
+// claimedOrProbedAddr returns the IP address that a frame is about: the address that the sender claims or, for a probe, the
 // address that it asks for. The frame must have passed arpFilter or ndpFilter.
-func subjectAddr(frame []byte) (netip.Addr, bool) {
+func claimedOrProbedAddr(frame []byte) (netip.Addr, bool) {
 	switch {
 	case isARP(frame) && len(frame) >= arpLen:
 		addr := netip.AddrFrom4([4]byte(frame[atARPSender:]))
@@ -177,9 +177,9 @@ func isARP(frame []byte) bool {
 		binary.BigEndian.Uint16(frame[2*len(broadcast):]) == unix.ETH_P_ARP
 }
 
-// senderOf returns the MAC address that neighbours would learn from a frame, and whether the
+// parseSender returns the MAC address that neighbours would learn from a frame, and whether the
 // sender only probes for the address.
-func senderOf(frame []byte) (mac macAddr, probing bool) {
+func parseSender(frame []byte) (mac macAddr, probing bool) {
 	if isARP(frame) {
 		return macAddr(frame[atARPSenderHW:]), isProbe(frame)
 	}
@@ -210,20 +210,20 @@ const claimReportInterval, probeReportInterval = time.Second, 500 * time.Millise
 // processClaims reports new address claims to Config.Seen, and ends the probe sessions whose time is over.
 func (a *Announcer) processClaims() {
 	now := time.Now()
-	a.catchUp(now)
-	maps.DeleteFunc(a.reported, func(key claimKey, at time.Time) bool {
-		if key.probing {
+	a.readPendingFrames(now)
+	maps.DeleteFunc(a.claimReportedAt, func(key claimKey, at time.Time) bool {
+		if key.isProbe {
 			return now.Sub(at) >= probeReportInterval
 		}
 		return now.Sub(at) >= claimReportInterval
 	})
-	pending := a.monitor.takePending()
-	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool { return a.ignores(key.mac.String()) })
+	pending := a.claimMonitor.takePendingClaims()
+	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool { return a.ignoresMAC(key.mac.String()) })
 	a.dispatchClaims(pending)
 	for key, at := range pending {
-		if _, reported := a.reported[key]; !reported {
-			a.reported[key] = now
-			a.seen(key.claim(at))
+		if _, reported := a.claimReportedAt[key]; !reported {
+			a.claimReportedAt[key] = now
+			a.onClaim(key.toAddressClaim(at))
 		}
 	}
 	a.mu.Lock()
@@ -231,13 +231,13 @@ func (a *Announcer) processClaims() {
 	a.finishSessions(now)
 }
 
-// catchUp reads the frames that are still in the sockets if a probe session is about to end, so that the session does
+// readPendingFrames reads the frames that are still in the sockets if a probe session is about to end, so that the session does
 // not miss an answer that has already arrived.
-func (a *Announcer) catchUp(now time.Time) {
+func (a *Announcer) readPendingFrames(now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if slices.ContainsFunc(a.sessions, func(s *probeSession) bool { return s.isOver(now) }) {
-		a.link.catchUp()
+	if slices.ContainsFunc(a.probeSessions, func(s *probeSession) bool { return s.isFinished(now) }) {
+		a.transport.readPendingFrames()
 	}
 }
 
@@ -250,26 +250,26 @@ func (a *Announcer) dispatchClaims(pending map[claimKey]time.Time) {
 		return
 	}
 	foreign := map[macAddr]bool{}
-	// Call isForeign before locking a.mu, because the callback takes the speaker's locks.
+	// Call isForeignMAC before locking a.mu, because the callback takes the speaker's locks.
 	for key := range pending {
-		foreign[key.mac] = a.isForeign(key.mac.String())
+		foreign[key.mac] = a.isForeignMAC(key.mac.String())
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	maps.DeleteFunc(pending, func(key claimKey, _ time.Time) bool {
-		return a.link.isOwnMAC(key.mac)
+		return a.transport.isOwnMAC(key.mac)
 	})
 	for key, at := range pending {
 		isOurs := a.schedule.entries[key.binding] != nil
-		for _, s := range a.sessions {
-			if !isOurs && s.doubts(key) {
+		for _, s := range a.probeSessions {
+			if !isOurs && s.needsConfirmation(key) {
 				delete(pending, key)
 			}
-			s.receive(key, at, foreign[key.mac])
+			s.recordClaim(key, at, foreign[key.mac])
 		}
-		isARPProbe := key.probing && key.binding.Addr.Is4()
-		if a.answers && isOurs && isARPProbe {
-			_ = a.link.answerProbe(key.binding, key.mac, a.allowed) // on an error, the other host repeats its probe
+		isARPProbe := key.isProbe && key.binding.Addr.Is4()
+		if a.answersProbes && isOurs && isARPProbe {
+			_ = a.transport.answerProbe(key.binding, key.mac, a.mayAnnounce) // on an error, the other host repeats its probe
 		}
 	}
 }

@@ -77,8 +77,8 @@ func (c *capture) announced(addr netip.Addr) (times []time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, frame := range c.frames {
-		of, _ := subjectAddr(frame)
-		if _, probing := senderOf(frame); of == addr && !probing && frame[0]&1 == 1 {
+		of, _ := claimedOrProbedAddr(frame)
+		if _, probing := parseSender(frame); of == addr && !probing && frame[0]&1 == 1 {
 			times = append(times, c.times[i])
 		}
 	}

@@ -38,7 +38,7 @@ func TestFramesOfOtherUsersOfAnAddressAreReported(t *testing.T) {
 	copy(advertised[6:], ownMAC)
 	neighbour := netip.MustParseAddr("fd00::9")
 	router := frame(ndpFrame(&ndp.NeighborSolicitation{TargetAddress: addr6}, neighbour, allNodes,
-		otherMAC, groupMAC(allNodes)))
+		otherMAC, multicastMAC(allNodes)))
 	request := frame(arpFrame(arp.OperationRequest, addr4, otherMAC,
 		netip.MustParseAddr("10.0.0.9"), zeroMAC, broadcast))
 	gratuitousRequest := frame(gratuitousARP(arp.OperationRequest, addr4, otherMAC, zeroMAC))
@@ -78,24 +78,24 @@ func TestFramesOfOtherUsersOfAnAddressAreReported(t *testing.T) {
 			if !c.passes {
 				return
 			}
-			m := newMonitor(func() {})
+			m := newClaimMonitor(func() {})
 			m.watch([]model.Binding{{Addr: c.addr, Interface: "eth0"}})
-			m.receive("eth1", c.frame)
-			if got := m.takePending(); len(got) != 0 {
+			m.handleFrame("eth1", c.frame)
+			if got := m.takePendingClaims(); len(got) != 0 {
 				t.Errorf("reported %v on an interface where the address is not watched", got)
 			}
-			m.receive("eth0", c.frame)
+			m.handleFrame("eth0", c.frame)
 			want := claimKey{
 				binding: model.Binding{Addr: c.addr, Interface: "eth0"}, mac: macAddr(otherMAC),
-				probing: c.probing,
+				isProbe: c.probing,
 			}
-			got := m.takePending()
+			got := m.takePendingClaims()
 			if _, ok := got[want]; len(got) != 1 || !ok {
 				t.Errorf("reported %v, want %v", got, want)
 			}
 			m.unwatch([]model.Binding{{Addr: c.addr, Interface: "eth0"}})
-			m.receive("eth0", c.frame)
-			if m.takePending() != nil {
+			m.handleFrame("eth0", c.frame)
+			if m.takePendingClaims() != nil {
 				t.Error("reported a sighting of an address that is no longer watched")
 			}
 		})
@@ -139,11 +139,11 @@ func FuzzHear(f *testing.F) {
 			f.Add(frame)
 		}
 	}
-	m := newMonitor(func() {})
+	m := newClaimMonitor(func() {})
 	m.watch([]model.Binding{{Addr: addr4, Interface: "eth0"}, {Addr: addr6, Interface: "eth0"}})
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		m.receive("eth0", frame)
-		for h := range m.takePending() {
+		m.handleFrame("eth0", frame)
+		for h := range m.takePendingClaims() {
 			if h.binding.Addr != addr4 && h.binding.Addr != addr6 {
 				t.Errorf("reported %v, which is not watched", h.binding)
 			}
@@ -154,7 +154,7 @@ func FuzzHear(f *testing.F) {
 // receiveFrame simulates a frame from another host.
 func (a *Announcer) receiveFrame(t *testing.T, frame []byte) {
 	t.Helper()
-	a.monitor.receive("eth0", frame)
+	a.claimMonitor.handleFrame("eth0", frame)
 	synctest.Wait()
 }
 
@@ -206,8 +206,8 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 			}
 		}
 		a.receiveFrame(t, frame(arpProbeReply(used.Addr, otherMAC, ownMAC)))
-		if len(a.monitor.watched) != 0 {
-			t.Errorf("addresses still watched after the probe: %v", a.monitor.watched)
+		if len(a.claimMonitor.watchCounts) != 0 {
+			t.Errorf("addresses still watched after the probe: %v", a.claimMonitor.watchCounts)
 		}
 	})
 }
@@ -232,7 +232,7 @@ func TestProbeCountsAnswersThatWaitInTheSocket(t *testing.T) {
 		defer stop()
 		used := binding("eth0", "10.0.0.2")
 		answer := mustBuild(t)(arpProbeReply(used.Addr, otherMAC, ownMAC))
-		w.set(func() { w.waiting = func() { a.monitor.receive("eth0", answer) } })
+		w.set(func() { w.waiting = func() { a.claimMonitor.handleFrame("eth0", answer) } })
 		found, err := a.Probe(t.Context(), []model.Binding{used})
 		if err != nil || found[used.Addr].MAC != otherMAC.String() {
 			t.Errorf("found %v, error %v", found, err)
@@ -360,7 +360,7 @@ func TestAnnouncedAddressesAreDefendedAgainstARPProbes(t *testing.T) {
 		allowed = false
 		a.receiveFrame(t, frame(probeFrame(addr4, otherMAC)))
 		if want := []claimKey{{
-			binding: vip, mac: macAddr(otherMAC), probing: true,
+			binding: vip, mac: macAddr(otherMAC), isProbe: true,
 		}}; !slices.Equal(w.answers, want) {
 			t.Errorf("answered %v, want %v", w.answers, want)
 		}

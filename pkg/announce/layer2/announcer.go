@@ -65,63 +65,63 @@ type Config struct {
 	// of packets stays the same. Optional.
 	FastSearch func() bool
 
-	link link // set by tests and simulations; nil selects the kernel's packet sockets
+	transport transport // set by tests and simulations; nil selects the kernel's packet sockets
 }
 
 // Announcer announces a set of VIPs. The goroutine of Run sends for all of them; each listening
 // socket has a goroutine of its own.
 type Announcer struct {
-	allowed    func(netip.Addr) bool
-	onError    func(model.Binding, error)
-	seen       func(model.AddressClaim)
-	holder     func(model.Binding) (string, bool)
-	successors func(model.Binding) []string
-	ignores    func(string) bool
-	isForeign  func(string) bool
-	answers    bool
-	fast       func() bool
-	monitor    *monitor
-	reported   map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
-	wake       chan struct{}          // buffered: wakes Run
+	mayAnnounce     func(netip.Addr) bool
+	onError         func(model.Binding, error)
+	onClaim         func(model.AddressClaim)
+	holderMAC       func(model.Binding) (string, bool)
+	successors      func(model.Binding) []string
+	ignoresMAC      func(string) bool
+	isForeignMAC    func(string) bool
+	answersProbes   bool
+	useFastSearch   func() bool
+	claimMonitor    *claimMonitor
+	claimReportedAt map[claimKey]time.Time // last call of Seen; used only by the goroutine of Run
+	wake            chan struct{}          // buffered: wakes Run
 
-	mu       sync.Mutex // also held while sending, so no packet for a removed binding follows Set
-	link     link
-	schedule schedule
-	failing  map[model.Binding]bool
-	sessions []*probeSession
+	mu              sync.Mutex // also held while sending, so no packet for a removed binding follows Set
+	transport       transport
+	schedule        announceSchedule
+	failingBindings map[model.Binding]bool
+	probeSessions   []*probeSession
 }
 
 // New returns an Announcer that announces nothing yet. Sockets are opened when Run first sends.
 func New(cfg Config) *Announcer {
 	a := &Announcer{
-		allowed: cfg.Allowed, onError: cfg.OnError, seen: cfg.Seen, link: cfg.link,
-		holder: cfg.Holder, ignores: cfg.Ignores, isForeign: cfg.IsForeign, answers: cfg.AnswersProbes,
-		fast: cfg.FastSearch, successors: cfg.Successors,
-		reported: map[claimKey]time.Time{},
-		wake:     make(chan struct{}, 1), schedule: newSchedule(),
-		failing: map[model.Binding]bool{},
+		mayAnnounce: cfg.Allowed, onError: cfg.OnError, onClaim: cfg.Seen, transport: cfg.transport,
+		holderMAC: cfg.Holder, ignoresMAC: cfg.Ignores, isForeignMAC: cfg.IsForeign, answersProbes: cfg.AnswersProbes,
+		useFastSearch: cfg.FastSearch, successors: cfg.Successors,
+		claimReportedAt: map[claimKey]time.Time{},
+		wake:            make(chan struct{}, 1), schedule: newAnnounceSchedule(),
+		failingBindings: map[model.Binding]bool{},
 	}
-	a.monitor = newMonitor(a.wakeUp)
-	if a.link == nil {
-		a.link = newPacketLink(a.monitor)
+	a.claimMonitor = newClaimMonitor(a.wakeUp)
+	if a.transport == nil {
+		a.transport = newSocketTransport(a.claimMonitor)
 	}
 	if a.onError == nil {
 		a.onError = func(model.Binding, error) {}
 	}
-	if a.seen == nil {
-		a.seen = func(model.AddressClaim) {}
+	if a.onClaim == nil {
+		a.onClaim = func(model.AddressClaim) {}
 	}
-	if a.isForeign == nil {
-		a.isForeign = func(string) bool { return true }
+	if a.isForeignMAC == nil {
+		a.isForeignMAC = func(string) bool { return true }
 	}
-	if a.holder == nil {
-		a.holder = noHolder
+	if a.holderMAC == nil {
+		a.holderMAC = unknownHolder
 	}
 	if a.successors == nil {
 		a.successors = func(model.Binding) []string { return nil }
 	}
-	if a.ignores == nil {
-		a.ignores = func(string) bool { return false }
+	if a.ignoresMAC == nil {
+		a.ignoresMAC = func(string) bool { return false }
 	}
 	return a
 }
@@ -131,12 +131,12 @@ func New(cfg Config) *Announcer {
 func (a *Announcer) Set(bindings []model.Binding) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	removed, added := a.schedule.set(bindings)
+	removed, added := a.schedule.setBindings(bindings)
 	for _, b := range removed {
-		delete(a.failing, b)
+		delete(a.failingBindings, b)
 	}
-	a.monitor.unwatch(removed)
-	a.monitor.watch(added)
+	a.claimMonitor.unwatch(removed)
+	a.claimMonitor.watch(added)
 	if len(added) > 0 {
 		a.wakeUp()
 	}
@@ -156,7 +156,7 @@ const defendInterval = 10 * time.Second
 func (a *Announcer) Defend(b model.Binding) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.schedule.defend(b, time.Now()) {
+	if a.schedule.scheduleDefense(b, time.Now()) {
 		a.wakeUp()
 	}
 }
@@ -167,7 +167,7 @@ func (a *Announcer) Defend(b model.Binding) {
 func (a *Announcer) Repeat(b model.Binding) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.schedule.repeat(b, time.Now()) {
+	if a.schedule.restartBurst(b, time.Now()) {
 		a.wakeUp()
 	}
 }
@@ -180,16 +180,16 @@ func (a *Announcer) Ask(gone []model.Binding) {
 	if len(gone) == 0 {
 		return
 	}
-	once := newProbeSession(gone, noHolder)
+	once := newProbeSession(gone, unknownHolder)
 	once.round = probeCount - 1
 	for _, b := range gone {
-		q := question{Binding: b}
-		if text, certain := a.holder(b); certain {
-			q.to, _ = parseMAC(text)
+		q := addressQuery{Binding: b}
+		if text, certain := a.holderMAC(b); certain {
+			q.unicastMAC, _ = parseMAC(text)
 		}
-		once.queue = append(once.queue, q)
+		once.unsentQueries = append(once.unsentQueries, q)
 	}
-	a.start(once)
+	a.startProbeSession(once)
 }
 
 func (a *Announcer) wakeUp() {
@@ -211,7 +211,7 @@ func (a *Announcer) Run(ctx context.Context) {
 		}
 		started := time.Now()
 		a.processClaims()
-		if next, scheduled := a.sendDue(ctx); scheduled {
+		if next, scheduled := a.sendDuePackets(ctx); scheduled {
 			timer.Reset(time.Until(next))
 		}
 		time.Sleep(min(pauseFactor*time.Since(started), maxPause))
@@ -235,41 +235,41 @@ const (
 func (a *Announcer) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.link.close()
-	for _, s := range a.sessions {
+	a.transport.close()
+	for _, s := range a.probeSessions {
 		s.finish(errStopped)
 	}
-	a.sessions = nil
+	a.probeSessions = nil
 }
 
-// sendDue sends a batch of due packets and returns the time of the next one, or false if nothing is
+// sendDuePackets sends a batch of due packets and returns the time of the next one, or false if nothing is
 // scheduled. Every interface's socket is checked once per call.
-func (a *Announcer) sendDue(ctx context.Context) (next time.Time, scheduled bool) {
+func (a *Announcer) sendDuePackets(ctx context.Context) (next time.Time, scheduled bool) {
 	checked := map[string]error{}
 	for until := time.Now().Add(maxBatchTime); ctx.Err() == nil; {
-		if next, more := a.sendOne(checked, until); !more {
+		if next, more := a.sendNextPacket(checked, until); !more {
 			return next, !next.IsZero()
 		}
 	}
 	return time.Time{}, false
 }
 
-// sendOne sends the next announcement that is due or, if there is none, the next probe that is due. The parameter until
-// is the deadline of the current batch of packets. After it, sendOne sends only the first announcements of new
+// sendNextPacket sends the next announcement that is due or, if there is none, the next probe that is due. The parameter until
+// is the deadline of the current batch of packets. After it, sendNextPacket sends only the first announcements of new
 // bindings. If there is nothing to send now, it returns false and the time of the next packet (zero if there is none).
-func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next time.Time, more bool) {
+func (a *Announcer) sendNextPacket(checked map[string]error, until time.Time) (next time.Time, more bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
-	if now.After(until) && !a.schedule.next().Equal(dueFirst) {
-		return a.nextTime(), false
+	if now.After(until) && !a.schedule.nextDueTime().Equal(dueFirst) {
+		return a.nextDueTime(), false
 	}
-	b, ok := a.schedule.due(now)
+	b, ok := a.schedule.firstDue(now)
 	if !ok {
 		if a.sendProbe(now, checked) {
 			return time.Time{}, true
 		}
-		return a.nextTime(), false
+		return a.nextDueTime(), false
 	}
 	changed, err := a.ensureSocket(b.Interface, now, checked)
 	if changed {
@@ -277,13 +277,13 @@ func (a *Announcer) sendOne(checked map[string]error, until time.Time) (next tim
 	}
 	sent := false
 	if err == nil {
-		sent, err = a.link.send(b, a.schedule.formOf(b), a.allowed)
+		sent, err = a.transport.send(b, a.schedule.nextARPForm(b), a.mayAnnounce)
 	}
 	if !sent {
 		a.schedule.retryLater(b, now)
 	} else if a.schedule.markSent(b, now) {
 		// Probe for a conflict, because a host that uses the address without announcing it is only found by asking.
-		err = errors.Join(err, a.link.ask(question{Binding: b}))
+		err = errors.Join(err, a.transport.sendQuery(addressQuery{Binding: b}))
 	}
 	a.reportError(b, err)
 	return time.Time{}, true
@@ -299,18 +299,18 @@ func (a *Announcer) ensureSocket(
 	if known {
 		return false, err
 	}
-	changed, err = a.link.ensureSocket(name)
+	changed, err = a.transport.ensureSocket(name)
 	checked[name] = err
 	if changed {
-		a.schedule.restart(name, now)
+		a.schedule.restartInterface(name, now)
 	}
 	return changed, err
 }
 
-// nextTime returns when the next packet or timeout is due, or the zero time.
-func (a *Announcer) nextTime() time.Time {
-	next := a.schedule.next()
-	for _, s := range a.sessions {
+// nextDueTime returns when the next packet or timeout is due, or the zero time.
+func (a *Announcer) nextDueTime() time.Time {
+	next := a.schedule.nextDueTime()
+	for _, s := range a.probeSessions {
 		if next.IsZero() || s.nextAt.Before(next) {
 			next = s.nextAt
 		}
@@ -320,11 +320,11 @@ func (a *Announcer) nextTime() time.Time {
 
 // reportError calls OnError when a binding starts to fail and when it works again.
 func (a *Announcer) reportError(b model.Binding, err error) {
-	if failed := err != nil; failed != a.failing[b] {
+	if failed := err != nil; failed != a.failingBindings[b] {
 		if failed {
-			a.failing[b] = true
+			a.failingBindings[b] = true
 		} else {
-			delete(a.failing, b)
+			delete(a.failingBindings, b)
 		}
 		a.onError(b, err)
 	}

@@ -53,7 +53,7 @@ func (w *fakeLink) ensureSocket(string) (bool, error) {
 	return changed && w.err == nil, w.err
 }
 
-func (w *fakeLink) send(b model.Binding, _ form, allowed func(netip.Addr) bool) (bool, error) {
+func (w *fakeLink) send(b model.Binding, _ arpForm, allowed func(netip.Addr) bool) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !allowed(b.Addr) || w.sendErr != nil {
@@ -63,7 +63,7 @@ func (w *fakeLink) send(b model.Binding, _ form, allowed func(netip.Addr) bool) 
 	return true, nil
 }
 
-func (w *fakeLink) ask(q question) error {
+func (w *fakeLink) sendQuery(q addressQuery) error {
 	b := q.Binding
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -77,14 +77,14 @@ func (w *fakeLink) answerProbe(b model.Binding, to macAddr, allowed func(netip.A
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if allowed(b.Addr) {
-		w.answers = append(w.answers, claimKey{binding: b, mac: to, probing: true})
+		w.answers = append(w.answers, claimKey{binding: b, mac: to, isProbe: true})
 	}
 	return nil
 }
 
 func (w *fakeLink) isOwnMAC(mac macAddr) bool { return mac == macAddr(ownMAC) }
 
-func (w *fakeLink) catchUp() {
+func (w *fakeLink) readPendingFrames() {
 	if w.waiting != nil {
 		w.waiting()
 	}
@@ -119,7 +119,7 @@ func startAnnouncer(cfg Config) (*Announcer, *fakeLink, func()) {
 		start: time.Now(), packets: map[model.Binding][]time.Duration{},
 		probes: map[model.Binding][]time.Duration{},
 	}
-	cfg.link = w
+	cfg.transport = w
 	if cfg.Allowed == nil {
 		cfg.Allowed = func(netip.Addr) bool { return true }
 	}

@@ -42,7 +42,7 @@ var errStopped = errors.New("the announcer has stopped")
 // The result also includes hosts that only probe for an address, and do not use it. If some probes cannot be sent, the
 // error wraps model.Failures, and the other results are valid. The method Run must be running.
 func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
-	return a.await(ctx, newProbeSession(bindings, noHolder))
+	return a.runProbeSession(ctx, newProbeSession(bindings, unknownHolder))
 }
 
 // Search is like Probe, for VIPs that a known node is expected to have (see Config.Holder). It asks that node by
@@ -50,55 +50,55 @@ func (a *Announcer) Probe(ctx context.Context, bindings []model.Binding) (map[ne
 // only three packets, however many VIPs the node had. If some VIPs are not found, other nodes may be about to take them
 // over, so for a short time afterwards their announcements are reported to Config.Seen.
 func (a *Announcer) Search(ctx context.Context, bindings []model.Binding) (map[netip.Addr]model.AddressClaim, error) {
-	s := newProbeSession(bindings, a.holder)
-	s.sparing = true
+	s := newProbeSession(bindings, a.holderMAC)
+	s.limitProbes = true
 	s.addSuccessors(a.successors)
-	s.fast = a.fast != nil && a.fast()
-	found, err := a.await(ctx, s)
+	s.halveWaits = a.useFastSearch != nil && a.useFastSearch()
+	found, err := a.runProbeSession(ctx, s)
 	if len(found) < len(bindings) {
-		a.monitor.overhear()
+		a.claimMonitor.watchAllBriefly()
 	}
 	return found, err
 }
 
-func (a *Announcer) await(ctx context.Context, s *probeSession) (map[netip.Addr]model.AddressClaim, error) {
+func (a *Announcer) runProbeSession(ctx context.Context, s *probeSession) (map[netip.Addr]model.AddressClaim, error) {
 	if len(s.bindings) == 0 {
 		return nil, nil
 	}
-	a.monitor.watch(s.bindings)
-	defer a.monitor.unwatch(s.bindings)
-	a.start(s)
+	a.claimMonitor.watch(s.bindings)
+	defer a.claimMonitor.unwatch(s.bindings)
+	a.startProbeSession(s)
 	select {
 	case <-s.done:
-		return s.found, s.err
+		return s.foundClaims, s.err
 	case <-ctx.Done():
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.sessions = slices.DeleteFunc(a.sessions, func(other *probeSession) bool { return other == s })
+		a.probeSessions = slices.DeleteFunc(a.probeSessions, func(other *probeSession) bool { return other == s })
 		return nil, fmt.Errorf("probe %d addresses: %w", len(s.bindings), ctx.Err())
 	}
 }
 
-func (a *Announcer) start(s *probeSession) {
+func (a *Announcer) startProbeSession(s *probeSession) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.sessions = append(a.sessions, s)
+	a.probeSessions = append(a.probeSessions, s)
 	a.wakeUp()
 }
 
 // sendProbe sends the next probe that is due, and returns false if none is. The caller holds mu.
 func (a *Announcer) sendProbe(now time.Time, checked map[string]error) bool {
-	for _, s := range a.sessions {
-		q, due := s.takeQuestion(now)
+	for _, s := range a.probeSessions {
+		q, due := s.takeDueQuery(now)
 		if !due {
 			continue
 		}
 		_, err := a.ensureSocket(q.Interface, now, checked)
 		if err == nil {
-			err = a.link.ask(q)
+			err = a.transport.sendQuery(q)
 		}
 		if err != nil {
-			s.fail(q, err)
+			s.recordSendError(q, err)
 		}
 		return true
 	}
@@ -107,10 +107,10 @@ func (a *Announcer) sendProbe(now time.Time, checked map[string]error) bool {
 
 // finishSessions ends the probe sessions whose time is over. The caller holds mu.
 func (a *Announcer) finishSessions(now time.Time) {
-	a.sessions = slices.DeleteFunc(a.sessions, func(s *probeSession) bool {
-		over := s.isOver(now)
+	a.probeSessions = slices.DeleteFunc(a.probeSessions, func(s *probeSession) bool {
+		over := s.isFinished(now)
 		if over {
-			s.addUnconfirmed(now)
+			s.addUnconfirmedClaims(now)
 			s.finish(nil)
 		}
 		return over

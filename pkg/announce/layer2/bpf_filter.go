@@ -40,22 +40,22 @@ const (
 // filterStep is one step of a socket filter. A frame is accepted or dropped if the condition is
 // true, and goes on to the next step otherwise.
 type filterStep struct {
-	load   bpf.Instruction
-	cond   bpf.JumpTest
-	value  uint32
-	accept bool
+	load      bpf.Instruction
+	condition bpf.JumpTest
+	value     uint32
+	accept    bool
 }
 
 // arpFilter accepts ARP for IPv4 on Ethernet. It accepts requests as well as replies, because both reveal the sender's
 // address.
 var arpFilter = buildFilter(arpLen,
-	filterStep{load: bpf.LoadExtension{Num: bpf.ExtType}, cond: bpf.JumpEqual, value: otherHost},
+	filterStep{load: bpf.LoadExtension{Num: bpf.ExtType}, condition: bpf.JumpEqual, value: otherHost},
 	filterStep{
-		load: bpf.LoadAbsolute{Off: atARPKind, Size: 4}, cond: bpf.JumpNotEqual,
+		load: bpf.LoadAbsolute{Off: atARPKind, Size: 4}, condition: bpf.JumpNotEqual,
 		value: unix.ARPHRD_ETHER<<16 | unix.ETH_P_IP,
 	},
 	filterStep{
-		load: bpf.LoadAbsolute{Off: atARPLengths, Size: 2}, cond: bpf.JumpNotEqual,
+		load: bpf.LoadAbsolute{Off: atARPLengths, Size: 2}, condition: bpf.JumpNotEqual,
 		value: 6<<8 | 4,
 	},
 )
@@ -63,26 +63,26 @@ var arpFilter = buildFilter(arpLen,
 // ndpFilter accepts neighbor advertisements, and solicitations from the unspecified address. Other solicitations claim
 // no address. The hop limit of 255 proves that no router forwarded the message (RFC 4861, section 7.1).
 var ndpFilter = buildFilter(maxNDPFrame,
-	filterStep{load: bpf.LoadExtension{Num: bpf.ExtType}, cond: bpf.JumpEqual, value: otherHost},
+	filterStep{load: bpf.LoadExtension{Num: bpf.ExtType}, condition: bpf.JumpEqual, value: otherHost},
 	filterStep{
-		load: bpf.LoadAbsolute{Off: atNextHeader, Size: 1}, cond: bpf.JumpNotEqual, value: icmpv6,
+		load: bpf.LoadAbsolute{Off: atNextHeader, Size: 1}, condition: bpf.JumpNotEqual, value: icmpv6,
 	},
 	filterStep{
-		load: bpf.LoadAbsolute{Off: atHopLimit, Size: 1}, cond: bpf.JumpNotEqual, value: hopLimit,
+		load: bpf.LoadAbsolute{Off: atHopLimit, Size: 1}, condition: bpf.JumpNotEqual, value: hopLimit,
 	},
 	filterStep{
-		load: bpf.LoadAbsolute{Off: atICMP, Size: 1}, cond: bpf.JumpEqual,
+		load: bpf.LoadAbsolute{Off: atICMP, Size: 1}, condition: bpf.JumpEqual,
 		value:  advertisementType,
 		accept: true,
 	},
 	filterStep{
-		load: bpf.LoadAbsolute{Off: atICMP, Size: 1}, cond: bpf.JumpNotEqual,
+		load: bpf.LoadAbsolute{Off: atICMP, Size: 1}, condition: bpf.JumpNotEqual,
 		value: solicitationType,
 	},
-	filterStep{load: bpf.LoadAbsolute{Off: atSource, Size: 4}, cond: bpf.JumpNotEqual},
-	filterStep{load: bpf.LoadAbsolute{Off: atSource + 4, Size: 4}, cond: bpf.JumpNotEqual},
-	filterStep{load: bpf.LoadAbsolute{Off: atSource + 8, Size: 4}, cond: bpf.JumpNotEqual},
-	filterStep{load: bpf.LoadAbsolute{Off: atSource + 12, Size: 4}, cond: bpf.JumpNotEqual},
+	filterStep{load: bpf.LoadAbsolute{Off: atSource, Size: 4}, condition: bpf.JumpNotEqual},
+	filterStep{load: bpf.LoadAbsolute{Off: atSource + 4, Size: 4}, condition: bpf.JumpNotEqual},
+	filterStep{load: bpf.LoadAbsolute{Off: atSource + 8, Size: 4}, condition: bpf.JumpNotEqual},
+	filterStep{load: bpf.LoadAbsolute{Off: atSource + 12, Size: 4}, condition: bpf.JumpNotEqual},
 )
 
 // buildFilter returns a socket filter that passes on the first length bytes of a frame. A frame
@@ -96,7 +96,7 @@ func buildFilter(length uint32, steps ...filterStep) []bpf.Instruction {
 		if !t.accept {
 			skip++
 		}
-		program = append(program, t.load, bpf.JumpIf{Cond: t.cond, Val: t.value, SkipTrue: skip})
+		program = append(program, t.load, bpf.JumpIf{Cond: t.condition, Val: t.value, SkipTrue: skip})
 	}
 	return append(program, bpf.RetConstant{Val: length}, bpf.RetConstant{Val: 0})
 }

@@ -12,23 +12,23 @@ import (
 
 // Fake is an in-memory Announcer for tests. Set announces each new binding once, if allowed.
 type Fake struct {
-	mu        sync.Mutex
-	allowed   func(netip.Addr) bool
-	announced []model.Binding
-	packets   []model.Binding
-	users     map[netip.Addr]model.AddressClaim
-	probed    []model.Binding
-	defended  []model.Binding
-	repeated  []model.Binding
-	released  []model.Binding
+	mu           sync.Mutex
+	mayAnnounce  func(netip.Addr) bool
+	announced    []model.Binding
+	sentPackets  []model.Binding
+	addressUsers map[netip.Addr]model.AddressClaim
+	probed       []model.Binding
+	defended     []model.Binding
+	repeated     []model.Binding
+	released     []model.Binding
 }
 
 // NewFake returns an Announcer that records packets instead of sending them. Only Config.Allowed
 // is used; nil allows everything.
 func NewFake(cfg Config) *Fake {
-	f := &Fake{allowed: cfg.Allowed, users: map[netip.Addr]model.AddressClaim{}}
-	if f.allowed == nil {
-		f.allowed = func(netip.Addr) bool { return true }
+	f := &Fake{mayAnnounce: cfg.Allowed, addressUsers: map[netip.Addr]model.AddressClaim{}}
+	if f.mayAnnounce == nil {
+		f.mayAnnounce = func(netip.Addr) bool { return true }
 	}
 	return f
 }
@@ -46,8 +46,8 @@ func (f *Fake) Set(bindings []model.Binding) {
 }
 
 func (f *Fake) send(b model.Binding) {
-	if f.allowed(b.Addr) {
-		f.packets = append(f.packets, b)
+	if f.mayAnnounce(b.Addr) {
+		f.sentPackets = append(f.sentPackets, b)
 	}
 }
 
@@ -63,7 +63,7 @@ func (f *Fake) Probe(
 	f.probed = append(f.probed, bindings...)
 	found := map[netip.Addr]model.AddressClaim{}
 	for _, b := range bindings {
-		if s, used := f.users[b.Addr]; used {
+		if s, used := f.addressUsers[b.Addr]; used {
 			s.At = time.Now()
 			found[b.Addr] = s
 		}
@@ -80,7 +80,7 @@ func (f *Fake) Search(ctx context.Context, bindings []model.Binding) (map[netip.
 func (f *Fake) Defend(b model.Binding) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if slices.Contains(f.announced, b) && f.allowed(b.Addr) {
+	if slices.Contains(f.announced, b) && f.mayAnnounce(b.Addr) {
 		f.defended = append(f.defended, b)
 	}
 }
@@ -89,14 +89,14 @@ func (f *Fake) Defend(b model.Binding) {
 func (f *Fake) Use(s model.AddressClaim) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.users[s.Addr] = s
+	f.addressUsers[s.Addr] = s
 }
 
 // Free undoes Use, so that no other host uses the address.
 func (f *Fake) Free(addr netip.Addr) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.users, addr)
+	delete(f.addressUsers, addr)
 }
 
 // Probed returns the bindings that were probed since the last call of Probed.
@@ -112,7 +112,7 @@ func (f *Fake) Probed() []model.Binding {
 func (f *Fake) Repeat(b model.Binding) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if slices.Contains(f.announced, b) && f.allowed(b.Addr) {
+	if slices.Contains(f.announced, b) && f.mayAnnounce(b.Addr) {
 		f.repeated = append(f.repeated, b)
 	}
 }
@@ -158,7 +158,7 @@ func (f *Fake) Announced() []model.Binding {
 func (f *Fake) Packets() []model.Binding {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	packets := f.packets
-	f.packets = nil
+	packets := f.sentPackets
+	f.sentPackets = nil
 	return packets
 }

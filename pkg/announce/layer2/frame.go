@@ -43,7 +43,7 @@ func announcementFrames(addr netip.Addr, mac net.HardwareAddr, router bool) ([][
 // 4862, section 5.4.2), and replies go to all nodes.
 func probeFrame(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	if addr.Is6() {
-		return neighborSolicitation(addr, mac)
+		return dadSolicitation(addr, mac)
 	}
 	return arpFrame(arp.OperationRequest, netip.IPv4Unspecified(), mac, addr, zeroMAC, broadcast)
 }
@@ -56,17 +56,17 @@ func ethernetHeader(to, from net.HardwareAddr, etherType uint16) []byte {
 	return binary.BigEndian.AppendUint16(h, etherType)
 }
 
-// form selects which packets are sent for a gratuitous ARP: the request, the reply, or both.
-type form int
+// arpForm selects which packets are sent for a gratuitous ARP: the request, the reply, or both.
+type arpForm int
 
 const (
-	requestAndReply form = iota
+	requestAndReply arpForm = iota
 	requestOnly
 	replyOnly
 )
 
-// pick returns the frames that f selects from the result of announcementFrames. For IPv6 that is always the only frame.
-func (f form) pick(frames [][]byte) [][]byte {
+// selectFrames returns the frames that f selects from the result of announcementFrames. For IPv6 that is always the only frame.
+func (f arpForm) selectFrames(frames [][]byte) [][]byte {
 	switch f {
 	case requestOnly:
 		return frames[:1]
@@ -77,20 +77,20 @@ func (f form) pick(frames [][]byte) [][]byte {
 	}
 }
 
-// frame builds the ARP request or neighbor solicitation for q. sender is this host's own IP address, which an ordinary
+// buildFrame builds the ARP request or neighbor solicitation for q. sender is this host's own IP address, which an ordinary
 // request needs. If sender is the zero Addr, frame builds a probe instead.
-func (q question) frame(mac net.HardwareAddr, sender netip.Addr) (frame []byte, err error) {
+func (q addressQuery) buildFrame(mac net.HardwareAddr, sender netip.Addr) (frame []byte, err error) {
 	switch {
-	case !q.ordinary || !sender.IsValid():
+	case !q.fromOwnIP || !sender.IsValid():
 		frame, err = probeFrame(q.Addr, mac)
 	case q.Addr.Is4():
 		frame, err = arpFrame(arp.OperationRequest, sender, mac, q.Addr, zeroMAC, broadcast)
 	default:
-		frame, err = ordinarySolicitation(q.Addr, sender, mac)
+		frame, err = resolveSolicitation(q.Addr, sender, mac)
 	}
-	if q.to != (macAddr{}) {
+	if q.unicastMAC != (macAddr{}) {
 		// Set the destination MAC address. RFC 6085 allows a unicast MAC address for an IPv6 multicast packet too.
-		copy(frame, q.to[:])
+		copy(frame, q.unicastMAC[:])
 	}
 	return frame, err
 }

@@ -18,19 +18,19 @@ import (
 
 // listener is a socket and the state of its reader goroutine.
 type listener struct {
-	conn   *packet.Conn
-	groups map[netip.Addr]bool // multicast groups that the interface has joined
-	failed atomic.Bool
+	conn            *packet.Conn
+	multicastGroups map[netip.Addr]bool // multicast groups that the interface has joined
+	failed          atomic.Bool
 }
 
-// listenFor makes sure that a socket receives messages about the address of a binding.
-func (p *packetLink) listenFor(s *socket, b model.Binding) (err error) {
+// listenForAddress makes sure that a socket receives messages about the address of a binding.
+func (p *socketTransport) listenForAddress(s *interfaceSocket, b model.Binding) (err error) {
 	if b.Addr.Is4() {
-		s.arp, err = p.listener(s, s.arp, b.Interface, unix.ETH_P_ARP, arpFilter)
+		s.arpListener, err = p.ensureListener(s, s.arpListener, b.Interface, unix.ETH_P_ARP, arpFilter)
 	} else {
-		s.ndp, err = p.listener(s, s.ndp, b.Interface, unix.ETH_P_IPV6, ndpFilter)
+		s.ndpListener, err = p.ensureListener(s, s.ndpListener, b.Interface, unix.ETH_P_IPV6, ndpFilter)
 		if err == nil {
-			err = s.ndp.join(b.Addr)
+			err = s.ndpListener.joinSolicitedNode(b.Addr)
 		}
 	}
 	if err != nil {
@@ -39,11 +39,11 @@ func (p *packetLink) listenFor(s *socket, b model.Binding) (err error) {
 	return nil
 }
 
-// listener returns current if its socket still works, and otherwise opens a new listening socket. The socket is bound
+// ensureListener returns current if its socket still works, and otherwise opens a new listening socket. The socket is bound
 // to one Ethernet protocol (ARP or IPv6), so it does not receive the host's own packets and does not slow down other
 // traffic.
-func (p *packetLink) listener(
-	s *socket, current *listener, name string, protocol int, filter []bpf.Instruction,
+func (p *socketTransport) ensureListener(
+	s *interfaceSocket, current *listener, name string, protocol int, filter []bpf.Instruction,
 ) (*listener, error) {
 	if current != nil && !current.failed.Load() {
 		return current, nil
@@ -53,39 +53,39 @@ func (p *packetLink) listener(
 	if err != nil {
 		return nil, err
 	}
-	ifi := &net.Interface{Name: name, Index: s.index, HardwareAddr: s.mac}
+	ifi := &net.Interface{Name: name, Index: s.ifIndex, HardwareAddr: s.mac}
 	conn, err := packet.Listen(ifi, packet.Raw, protocol, &packet.Config{Filter: program})
 	if err != nil {
 		return nil, err
 	}
-	l := &listener{conn: conn, groups: map[netip.Addr]bool{}}
-	p.readers.Go(func() { l.read(name, p.monitor) })
+	l := &listener{conn: conn, multicastGroups: map[netip.Addr]bool{}}
+	p.readers.Go(func() { l.readLoop(name, p.monitor) })
 	return l, nil
 }
 
-// join makes the network card accept packets for the solicited-node group of an address (RFC 4291,
+// joinSolicitedNode makes the network card accept packets for the solicited-node group of an address (RFC 4291,
 // section 2.7.1). Probes for the address go to this group. The kernel joins the group only once
 // the address is bound. Addresses with the same last 24 bits share a group.
-func (l *listener) join(addr netip.Addr) error {
+func (l *listener) joinSolicitedNode(addr netip.Addr) error {
 	group, err := ndp.SolicitedNodeMulticast(addr)
-	if err != nil || l.groups[group] {
+	if err != nil || l.multicastGroups[group] {
 		return err
 	}
-	if err := l.conn.JoinGroup(groupMAC(group)); err != nil {
+	if err := l.conn.JoinGroup(multicastMAC(group)); err != nil {
 		return err
 	}
-	l.groups[group] = true
+	l.multicastGroups[group] = true
 	return nil
 }
 
-// read receives frames until the socket closes. An interface that goes down causes a single error;
+// readLoop receives frames until the socket closes. An interface that goes down causes a single error;
 // the socket keeps working afterwards.
-func (l *listener) read(name string, monitor *monitor) {
+func (l *listener) readLoop(name string, monitor *claimMonitor) {
 	frame := make([]byte, maxNDPFrame)
 	for {
 		n, _, err := l.conn.ReadFrom(frame)
 		if err == nil {
-			monitor.receive(name, frame[:n])
+			monitor.handleFrame(name, frame[:n])
 		} else if !errors.Is(err, unix.ENETDOWN) {
 			// The socket is closed or its interface is gone. The next announcement opens a new socket.
 			l.failed.Store(true)
@@ -94,8 +94,8 @@ func (l *listener) read(name string, monitor *monitor) {
 	}
 }
 
-// catchUp handles the frames that are waiting in the socket because its reader goroutine has not read them yet.
-func (l *listener) catchUp(name string, monitor *monitor) {
+// readPendingFrames handles the frames that are waiting in the socket because its reader goroutine has not read them yet.
+func (l *listener) readPendingFrames(name string, monitor *claimMonitor) {
 	if l == nil {
 		return
 	}
@@ -105,22 +105,22 @@ func (l *listener) catchUp(name string, monitor *monitor) {
 	}
 	frame := make([]byte, maxNDPFrame)
 	_ = raw.Control(func(fd uintptr) {
-		for range maxPending {
+		for range maxPendingClaims {
 			n, _, err := unix.Recvfrom(int(fd), frame, unix.MSG_DONTWAIT)
 			if err != nil {
 				return
 			}
-			monitor.receive(name, frame[:n])
+			monitor.handleFrame(name, frame[:n])
 		}
 	})
 }
 
-// catchUp reads all waiting frames before a probe ends, so that no answer is missed: on a busy node, the goroutines
+// readPendingFrames reads all waiting frames before a probe ends, so that no answer is missed: on a busy node, the goroutines
 // that read may be late.
-func (p *packetLink) catchUp() {
+func (p *socketTransport) readPendingFrames() {
 	for name, s := range p.sockets {
-		s.arp.catchUp(name, p.monitor)
-		s.ndp.catchUp(name, p.monitor)
+		s.arpListener.readPendingFrames(name, p.monitor)
+		s.ndpListener.readPendingFrames(name, p.monitor)
 	}
 }
 
@@ -135,20 +135,20 @@ func (l *listener) close() {
 // that is not in the list reads the list again.
 const macCacheTime = 200 * time.Millisecond
 
-func (p *packetLink) isOwnMAC(mac macAddr) bool {
-	if p.macs[mac] || time.Since(p.macsReadAt) < macCacheTime {
-		return p.macs[mac]
+func (p *socketTransport) isOwnMAC(mac macAddr) bool {
+	if p.ownMACs[mac] || time.Since(p.ownMACsReadAt) < macCacheTime {
+		return p.ownMACs[mac]
 	}
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return false
 	}
-	p.macs = map[macAddr]bool{}
-	p.macsReadAt = time.Now()
+	p.ownMACs = map[macAddr]bool{}
+	p.ownMACsReadAt = time.Now()
 	for _, ifi := range interfaces {
 		if len(ifi.HardwareAddr) == len(mac) {
-			p.macs[macAddr(ifi.HardwareAddr)] = true
+			p.ownMACs[macAddr(ifi.HardwareAddr)] = true
 		}
 	}
-	return p.macs[mac]
+	return p.ownMACs[mac]
 }

@@ -23,11 +23,11 @@ func unsolicitedNeighborAdvertisement(addr netip.Addr, mac net.HardwareAddr, rou
 		Override:      true,
 		TargetAddress: addr,
 		Options:       []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: mac}},
-	}, addr, allNodes, mac, groupMAC(allNodes))
+	}, addr, allNodes, mac, multicastMAC(allNodes))
 }
 
-// neighborSolicitation returns the neighbor solicitation of duplicate address detection (RFC 4862, section 5.4.2).
-func neighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
+// dadSolicitation returns the neighbor solicitation of duplicate address detection (RFC 4862, section 5.4.2).
+func dadSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	group, err := ndp.SolicitedNodeMulticast(addr)
 	if err != nil {
 		return nil, fmt.Errorf("build a neighbour solicitation for %s from %s: %w", addr, mac, err)
@@ -36,21 +36,21 @@ func neighborSolicitation(addr netip.Addr, mac net.HardwareAddr) ([]byte, error)
 	// 4861, section 4.3).
 	return ndpFrame(&ndp.NeighborSolicitation{TargetAddress: addr}, netip.IPv6Unspecified(),
 		group,
-		mac, groupMAC(group))
+		mac, multicastMAC(group))
 }
 
-// ordinarySolicitation returns the neighbor solicitation of address resolution (RFC 4861, section 7.2.2).
-func ordinarySolicitation(addr, sender netip.Addr, mac net.HardwareAddr) ([]byte, error) {
+// resolveSolicitation returns the neighbor solicitation of address resolution (RFC 4861, section 7.2.2).
+func resolveSolicitation(addr, sender netip.Addr, mac net.HardwareAddr) ([]byte, error) {
 	group, err := ndp.SolicitedNodeMulticast(addr)
 	if err != nil {
 		return nil, fmt.Errorf("build a neighbour solicitation for %s from %s: %w", addr, sender, err)
 	}
 	options := []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: mac}}
-	return ndpFrame(&ndp.NeighborSolicitation{TargetAddress: addr, Options: options}, sender, group, mac, groupMAC(group))
+	return ndpFrame(&ndp.NeighborSolicitation{TargetAddress: addr, Options: options}, sender, group, mac, multicastMAC(group))
 }
 
-// groupMAC returns the Ethernet address of an IPv6 multicast group (RFC 2464, section 7).
-func groupMAC(group netip.Addr) net.HardwareAddr {
+// multicastMAC returns the Ethernet address of an IPv6 multicast group (RFC 2464, section 7).
+func multicastMAC(group netip.Addr) net.HardwareAddr {
 	bytes := group.As16()
 	return append(net.HardwareAddr{0x33, 0x33}, bytes[12:]...)
 }

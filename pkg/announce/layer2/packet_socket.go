@@ -15,23 +15,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// link sends announcements and probes.
-type link interface {
+// transport sends announcements and probes.
+type transport interface {
 	// ensureSocket makes sure that the socket matches the current state of the interface. It
 	// reports whether it replaced a socket: neighbours may then know an old MAC address or have
 	// missed announcements.
 	ensureSocket(name string) (changed bool, err error)
 	// send announces a binding. It calls allowed before every packet and returns false if it was
 	// not allowed. Call ensureSocket first.
-	send(b model.Binding, form form, allowed func(netip.Addr) bool) (sent bool, err error)
-	// ask sends an ARP or NDP request for an address, and from then on listens for other hosts that use the address.
+	send(b model.Binding, form arpForm, allowed func(netip.Addr) bool) (sent bool, err error)
+	// sendQuery sends an ARP or NDP request for an address, and from then on listens for other hosts that use the address.
 	// Call ensureSocket first.
-	ask(q question) error
+	sendQuery(q addressQuery) error
 	// answerProbe tells a host that probes for a binding's address that the address is taken, if
 	// allowed.
 	answerProbe(b model.Binding, to macAddr, allowed func(netip.Addr) bool) error
-	// catchUp handles all frames that have arrived so far.
-	catchUp()
+	// readPendingFrames handles all frames that have arrived so far.
+	readPendingFrames()
 	// isOwnMAC reports whether a MAC address belongs to this host.
 	isOwnMAC(mac macAddr) bool
 	close()
@@ -41,36 +41,36 @@ type link interface {
 // Announcer.Set is blocked while a packet is being sent.
 const sendTimeout = 100 * time.Millisecond
 
-// packetLink is the link of the real kernel. Each interface has one packet socket for sending and
+// socketTransport is the link of the real kernel. Each interface has one packet socket for sending and
 // one for listening per address family. Packet sockets, unlike ARP or ICMPv6 sockets, need no
 // address on the interface and allow full control over the frame.
-type packetLink struct {
-	monitor    *monitor
-	sockets    map[string]*socket
-	readers    sync.WaitGroup
-	macs       map[macAddr]bool // MAC addresses of this host
-	macsReadAt time.Time
+type socketTransport struct {
+	monitor       *claimMonitor
+	sockets       map[string]*interfaceSocket
+	readers       sync.WaitGroup
+	ownMACs       map[macAddr]bool // MAC addresses of this host
+	ownMACsReadAt time.Time
 }
 
-type socket struct {
-	conn   *packet.Conn // nil after a failure
-	index  int
-	mac    net.HardwareAddr
-	router bool
-	arp    *listener // nil until needed
-	ndp    *listener // nil until needed
+type interfaceSocket struct {
+	conn         *packet.Conn // nil after a failure
+	ifIndex      int
+	mac          net.HardwareAddr
+	isIPv6Router bool
+	arpListener  *listener // nil until needed
+	ndpListener  *listener // nil until needed
 
-	addresses   []netip.Prefix // the interface's addresses without VIPs, cached by readAddresses
-	addressesAt time.Time
+	addresses       []netip.Prefix // the interface's addresses without VIPs, cached by readAddresses
+	addressesReadAt time.Time
 }
 
-func newPacketLink(
-	monitor *monitor,
-) *packetLink {
-	return &packetLink{monitor: monitor, sockets: map[string]*socket{}}
+func newSocketTransport(
+	monitor *claimMonitor,
+) *socketTransport {
+	return &socketTransport{monitor: monitor, sockets: map[string]*interfaceSocket{}}
 }
 
-func (p *packetLink) ensureSocket(name string) (changed bool, err error) {
+func (p *socketTransport) ensureSocket(name string) (changed bool, err error) {
 	ifi, err := interfaceByName(name)
 	if err == nil {
 		err = checkEthernet(ifi)
@@ -83,8 +83,8 @@ func (p *packetLink) ensureSocket(name string) (changed bool, err error) {
 		return false, fmt.Errorf("announce on %s: %w", name, err)
 	}
 	isOpen := existed && s.conn != nil
-	if isOpen && s.index == ifi.Index && bytes.Equal(s.mac, ifi.HardwareAddr) {
-		s.router = isIPv6Router(name)
+	if isOpen && s.ifIndex == ifi.Index && bytes.Equal(s.mac, ifi.HardwareAddr) {
+		s.isIPv6Router = isIPv6Router(name)
 		return false, nil
 	}
 	if existed {
@@ -101,8 +101,8 @@ func (p *packetLink) ensureSocket(name string) (changed bool, err error) {
 			errors.Join(fmt.Errorf("announce on %s: set the send timeout: %w", name, err),
 				conn.Close())
 	}
-	p.sockets[name] = &socket{
-		conn: conn, index: ifi.Index, mac: ifi.HardwareAddr, router: isIPv6Router(name),
+	p.sockets[name] = &interfaceSocket{
+		conn: conn, ifIndex: ifi.Index, mac: ifi.HardwareAddr, isIPv6Router: isIPv6Router(name),
 	}
 	return existed, nil
 }
@@ -120,16 +120,16 @@ func checkEthernet(ifi *net.Interface) error {
 	}
 }
 
-func (p *packetLink) send(b model.Binding, form form, allowed func(netip.Addr) bool) (sent bool, err error) {
-	s, err := p.socket(b)
+func (p *socketTransport) send(b model.Binding, form arpForm, allowed func(netip.Addr) bool) (sent bool, err error) {
+	s, err := p.socketFor(b)
 	if err != nil {
 		return false, err
 	}
-	all, err := announcementFrames(b.Addr, s.mac, s.router)
+	all, err := announcementFrames(b.Addr, s.mac, s.isIPv6Router)
 	if err != nil {
 		return false, err
 	}
-	for _, frame := range form.pick(all) {
+	for _, frame := range form.selectFrames(all) {
 		if !allowed(b.Addr) {
 			return false, nil
 		}
@@ -137,22 +137,22 @@ func (p *packetLink) send(b model.Binding, form form, allowed func(netip.Addr) b
 			return false, fmt.Errorf("announce %s on %s: %w", b.Addr, b.Interface, err)
 		}
 	}
-	return true, p.listenFor(s, b)
+	return true, p.listenForAddress(s, b)
 }
 
-func (p *packetLink) ask(q question) error {
+func (p *socketTransport) sendQuery(q addressQuery) error {
 	b := q.Binding
-	s, err := p.socket(b)
+	s, err := p.socketFor(b)
 	if err != nil {
 		return err
 	}
-	if err := p.listenFor(s, b); err != nil {
+	if err := p.listenForAddress(s, b); err != nil {
 		return err
 	}
-	if q.ordinary {
+	if q.fromOwnIP {
 		s.readAddresses()
 	}
-	frame, err := q.frame(s.mac, senderFor(q.Addr, s.addresses))
+	frame, err := q.buildFrame(s.mac, sourceIPFor(q.Addr, s.addresses))
 	if err != nil {
 		return err
 	}
@@ -162,10 +162,10 @@ func (p *packetLink) ask(q question) error {
 	return nil
 }
 
-func (p *packetLink) answerProbe(
+func (p *socketTransport) answerProbe(
 	b model.Binding, to macAddr, allowed func(netip.Addr) bool,
 ) error {
-	s, err := p.socket(b)
+	s, err := p.socketFor(b)
 	if err != nil || !allowed(b.Addr) {
 		return err
 	}
@@ -176,7 +176,7 @@ func (p *packetLink) answerProbe(
 	return s.write(frame)
 }
 
-func (p *packetLink) socket(b model.Binding) (*socket, error) {
+func (p *socketTransport) socketFor(b model.Binding) (*interfaceSocket, error) {
 	s := p.sockets[b.Interface]
 	if s == nil || s.conn == nil {
 		return nil, fmt.Errorf("announce %s on %s: the packet socket failed", b.Addr, b.Interface)
@@ -188,7 +188,7 @@ func (p *packetLink) socket(b model.Binding) (*socket, error) {
 // ensureSocket opens a new one. A timeout does not mean that the socket is broken: the write deadline is not renewed
 // for every frame, because that would cost more than sending. The deadline may also expire while the process waits for
 // a CPU. So after a timeout, write sets a new deadline and tries again, at most twice.
-func (s *socket) write(frame []byte) (err error) {
+func (s *interfaceSocket) write(frame []byte) (err error) {
 	to := &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:len(broadcast)])}
 	_, err = s.conn.WriteTo(frame, to)
 	for tries := 0; tries < 2 && errors.Is(err, os.ErrDeadlineExceeded); tries++ {
@@ -204,18 +204,18 @@ func (s *socket) write(frame []byte) (err error) {
 }
 
 // close closes the sockets. It ignores errors, because there is no buffered data to lose.
-func (s *socket) close() {
+func (s *interfaceSocket) close() {
 	if s.conn != nil {
 		_ = s.conn.Close()
 	}
-	s.arp.close()
-	s.ndp.close()
+	s.arpListener.close()
+	s.ndpListener.close()
 	s.conn = nil
-	s.arp = nil
-	s.ndp = nil
+	s.arpListener = nil
+	s.ndpListener = nil
 }
 
-func (p *packetLink) close() {
+func (p *socketTransport) close() {
 	for _, s := range p.sockets {
 		s.close()
 	}

@@ -35,29 +35,29 @@ type switchedLAN struct {
 
 // lanPort is the announcer's link to a switchedLAN.
 type lanPort struct {
-	simulatedLink
+	simulatedTransport
 	lan *switchedLAN
 }
 
-func (p lanPort) ask(q question) error {
+func (p lanPort) sendQuery(q addressQuery) error {
 	l := p.lan
 	l.sent++
-	l.lastAsked = q.to
-	asksAll := q.to == macAddr{}
+	l.lastAsked = q.unicastMAC
+	asksAll := q.unicastMAC == macAddr{}
 	cached, isCached := l.cache[q.Binding]
 	user, isUsed := l.users[q.Binding]
 	switch {
-	case l.dropsProbes && !q.ordinary, l.twoLeaves && asksAll:
+	case l.dropsProbes && !q.fromOwnIP, l.twoLeaves && asksAll:
 	case asksAll && isCached:
 		l.hearAfter(ms, claimKey{binding: q.Binding, mac: cached})
-	case isUsed && (asksAll || q.to == user):
+	case isUsed && (asksAll || q.unicastMAC == user):
 		l.hearAfter(ms+l.delay, claimKey{binding: q.Binding, mac: user})
 	}
 	return l.sendErr
 }
 
 func (l *switchedLAN) hearAfter(delay time.Duration, key claimKey) {
-	time.AfterFunc(delay, func() { l.monitor.queueClaim(key) })
+	time.AfterFunc(delay, func() { l.claimMonitor.queueClaim(key) })
 }
 
 // onLAN runs a test with five VIPs, once for each family.
@@ -70,7 +70,7 @@ func onLAN(t *testing.T, test func(*testing.T, *switchedLAN)) {
 				l.vips = append(l.vips, binding("eth0", fmt.Sprint(network, i+1)))
 			}
 			l.Announcer = New(Config{
-				link:       lanPort{simulatedLink{mac: ownMAC}, l},
+				transport:  lanPort{simulatedTransport{mac: ownMAC}, l},
 				Holder:     func(model.Binding) (string, bool) { return l.expected, l.certain },
 				Successors: func(model.Binding) []string { return l.successors },
 				IsForeign:  func(mac string) bool { return mac == strangerMAC.String() },
@@ -254,8 +254,8 @@ func TestAnUnsentQuestionFailsAllVIPsThatItStandsFor(t *testing.T) {
 func TestTheProbeOfAnotherStandbyHidesNoUser(t *testing.T) {
 	onLAN(t, func(t *testing.T, l *switchedLAN) {
 		l.users = allAt(strangerMAC, l.vips)
-		l.hearAfter(0, claimKey{binding: l.vips[0], mac: successorMAC, probing: true})
-		l.hearAfter(130*ms, claimKey{binding: l.vips[0], mac: successorMAC, probing: true})
+		l.hearAfter(0, claimKey{binding: l.vips[0], mac: successorMAC, isProbe: true})
+		l.hearAfter(130*ms, claimKey{binding: l.vips[0], mac: successorMAC, isProbe: true})
 		l.hearAfter(130*ms, claimKey{binding: l.vips[1], mac: successorMAC}) // a claim for an address that is not being probed
 		wantUser(t, askWithin(t, 140*ms, l.Probe, l.vips[:1]), strangerMAC, l.vips[:1])
 	})
@@ -277,8 +277,8 @@ func TestAStandbyHearsAnotherDuringItsSearch(t *testing.T) {
 	onLAN(t, func(t *testing.T, l *switchedLAN) {
 		var seen []model.AddressClaim
 		synctest.Wait()
-		l.seen = func(claim model.AddressClaim) { seen = append(seen, claim) }
-		l.hearAfter(10*ms, claimKey{binding: l.vips[0], mac: successorMAC, probing: true})
+		l.onClaim = func(claim model.AddressClaim) { seen = append(seen, claim) }
+		l.hearAfter(10*ms, claimKey{binding: l.vips[0], mac: successorMAC, isProbe: true})
 		askWithin(t, 140*ms, l.Search, l.vips)
 		l.receiveFrame(t, mustBuild(t)(probeFrame(l.vips[1].Addr, otherMAC))) // between two searches
 		if len(seen) != 2 {

@@ -20,9 +20,9 @@ func TestKernelAnswersBothKindsOfUnicast(t *testing.T) {
 		a := runAnnouncer(t, standby, Config{})
 		search := func() bool {
 			s := newProbeSession([]model.Binding{vip4, vip6}, func(model.Binding) (string, bool) { return mac.String(), true })
-			s.targets[vip4].holder.anyAnswer = true
-			s.targets[vip4].holder.onlyOrdinary = ordinary
-			found, err := a.await(t.Context(), s)
+			s.targets[vip4].holder.hasReplied = true
+			s.targets[vip4].holder.probesAreDropped = ordinary
+			found, err := a.runProbeSession(t.Context(), s)
 			return err == nil && found[vip4.Addr].MAC == mac.String() && found[vip6.Addr].MAC == mac.String()
 		}
 		// A new link may lose its first frames, and an ordinary request follows a lost probe.
@@ -38,7 +38,7 @@ func TestKernelAnswersBothKindsOfUnicast(t *testing.T) {
 			}
 			return first != nil
 		})
-		if _, probing := senderOf(first); probing == ordinary || macAddr(first) != macAddr(mac) {
+		if _, probing := parseSender(first); probing == ordinary || macAddr(first) != macAddr(mac) {
 			t.Errorf("ordinary is %v, and the question was % x", ordinary, first)
 		}
 	}

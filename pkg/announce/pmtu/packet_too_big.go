@@ -40,10 +40,10 @@ type Nodes interface {
 
 // Forwarder forwards ICMP "packet too big" errors to other nodes. Create it with New.
 type Forwarder struct {
-	nodes  atomic.Pointer[Nodes]
-	needed chan struct{}
-	need   func()
-	listen func(ctx context.Context, network string) (net.PacketConn, error)
+	nodes       atomic.Pointer[Nodes]
+	startSignal chan struct{}
+	startOnce   func()
+	listen      func(ctx context.Context, network string) (net.PacketConn, error)
 }
 
 // New returns a Forwarder that opens no socket before Set.
@@ -51,15 +51,15 @@ func New() *Forwarder { return NewOnSockets(listen) }
 
 // NewOnSockets is like New, but opens its sockets with the given function, so that it can run on a simulated network.
 func NewOnSockets(listen func(ctx context.Context, network string) (net.PacketConn, error)) *Forwarder {
-	f := &Forwarder{needed: make(chan struct{}), listen: listen}
-	f.need = sync.OnceFunc(func() { close(f.needed) })
+	f := &Forwarder{startSignal: make(chan struct{}), listen: listen}
+	f.startOnce = sync.OnceFunc(func() { close(f.startSignal) })
 	return f
 }
 
 // Set sets the nodes to forward to. Call it while this node has BGP VIPs. The first call makes Run open its sockets.
 func (f *Forwarder) Set(nodes Nodes) {
 	f.nodes.Store(&nodes)
-	f.need()
+	f.startOnce()
 }
 
 // Run waits for the first call of Set, and then forwards ICMP errors until the context ends.
@@ -67,7 +67,7 @@ func (f *Forwarder) Run(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
-	case <-f.needed:
+	case <-f.startSignal:
 	}
 	var families sync.WaitGroup
 	for _, network := range []string{"ip4:1", "ip6:58"} {
@@ -78,7 +78,7 @@ func (f *Forwarder) Run(ctx context.Context) {
 			continue
 		}
 		context.AfterFunc(ctx, func() { _ = conn.Close() })
-		families.Go(func() { f.serve(conn) })
+		families.Go(func() { f.forwardErrors(conn) })
 	}
 	families.Wait()
 }
@@ -105,8 +105,8 @@ func listen(ctx context.Context, network string) (net.PacketConn, error) {
 	return conn, nil
 }
 
-// serve forwards the errors that arrive at a socket, until the socket is closed.
-func (f *Forwarder) serve(conn net.PacketConn) {
+// forwardErrors forwards the errors that arrive at a socket, until the socket is closed.
+func (f *Forwarder) forwardErrors(conn net.PacketConn) {
 	limiter := rate.NewLimiter(packetsPerSecond, 5*packetsPerSecond)
 	buffer := make([]byte, 1500)
 	recent, since := map[connection]bool{}, time.Now()
@@ -119,7 +119,7 @@ func (f *Forwarder) serve(conn net.PacketConn) {
 			recent, since = map[connection]bool{}, time.Now()
 		}
 		from, isIP := source.(*net.IPAddr)
-		c, ok := connectionOf(buffer[:size])
+		c, ok := quotedConnection(buffer[:size])
 		if err != nil || !isIP || !ok || recent[c] || limiter.Tokens() < 1 {
 			continue
 		}
@@ -143,8 +143,8 @@ type connection struct {
 	ports       [4]byte
 }
 
-// connectionOf returns the connection of the packet that is quoted in an ICMP error (RFC 1191, RFC 4443).
-func connectionOf(message []byte) (c connection, ok bool) {
+// quotedConnection returns the connection of the packet that is quoted in an ICMP error (RFC 1191, RFC 4443).
+func quotedConnection(message []byte) (c connection, ok bool) {
 	const header, fragmentationNeeded = 8, 4
 	switch {
 	case len(message) >= header+ipv4.HeaderLen+4 && message[header]>>4 == 4 &&

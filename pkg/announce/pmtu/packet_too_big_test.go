@@ -74,7 +74,7 @@ func TestErrorsArePassedOnOnceAndAtABoundedRate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			relay := New()
 			relay.Set(twoOthers{})
-			relay.serve(&test.wire)
+			relay.forwardErrors(&test.wire)
 			if len(test.sentTo) != test.want {
 				t.Errorf("%s: %d packets were sent, want %d", name, len(test.sentTo), test.want)
 			}
