@@ -104,12 +104,12 @@ func TestARoutedAddressThatTheKernelRefusesFailsAlone(t *testing.T) {
 		if node.attempts != 1 {
 			t.Errorf("%d attempts without a pause", node.attempts)
 		}
-		node.off, d.retry = false, time.Time{}
+		node.off, d.routedRetryAt = false, time.Time{}
 		expect(vip4, vip6)
 
 		// Refresh must not fail because of a rejected routed VIP. It would then skip extending the lifetimes of the
 		// Layer 2 VIPs.
-		node.off, d.refreshed = true, time.Time{}
+		node.off, d.routedRefreshedAt = true, time.Time{}
 		if _, _, err := d.Refresh(); err != nil {
 			t.Errorf("Refresh fails for one VIP: %v", err)
 		}
@@ -139,7 +139,7 @@ func TestConnectionsToARestoredRoutedVIPAreFlushed(t *testing.T) {
 		errFirst := d.FlushLocalConnections()
 		before := len(f.Table.Flushed().Bound)
 		_, errRemove := f.Addresses.Route(nil, 0) // simulates another program that removes the routed VIPs
-		d.refreshed = time.Time{}
+		d.routedRefreshedAt = time.Time{}
 		_, _, errRefresh := d.Refresh()
 		if err := errors.Join(errFirst, errRemove, errRefresh, d.FlushLocalConnections()); err != nil {
 			t.Fatal(err)

@@ -14,25 +14,25 @@ const (
 
 // Invalidate makes the next Apply read the given layers from the kernel and repair them. It may be called while Apply
 // runs, and then takes effect in the following Apply.
-func (d *Datapath) Invalidate(layers ...Layer) { d.lowerValidity(cacheStale, layers...) }
+func (d *Datapath) Invalidate(layers ...Layer) { d.lowerCacheValidity(cacheStale, layers...) }
 
-// lowerValidity sets the cache validity of the given layers to limit, unless it is already lower.
-func (d *Datapath) lowerValidity(limit cacheValidity, layers ...Layer) {
-	d.knownMu.Lock()
-	defer d.knownMu.Unlock()
+// lowerCacheValidity sets the cache validity of the given layers to limit, unless it is already lower.
+func (d *Datapath) lowerCacheValidity(limit cacheValidity, layers ...Layer) {
+	d.cacheMu.Lock()
+	defer d.cacheMu.Unlock()
 	for _, layer := range layers {
-		d.nextValidity[layer] = min(d.nextValidity[layer], limit)
+		d.nextCacheValidity[layer] = min(d.nextCacheValidity[layer], limit)
 	}
 }
 
-// takeValidity is called at the start of an Apply, and returns the cache validity of each layer. It then marks all
+// takeCacheValidity is called at the start of an Apply, and returns the cache validity of each layer. It then marks all
 // caches as valid for the following Apply. They stay valid unless this Apply fails or Invalidate is called.
-func (d *Datapath) takeValidity() map[Layer]cacheValidity {
-	d.knownMu.Lock()
-	defer d.knownMu.Unlock()
-	before := maps.Clone(d.nextValidity)
+func (d *Datapath) takeCacheValidity() map[Layer]cacheValidity {
+	d.cacheMu.Lock()
+	defer d.cacheMu.Unlock()
+	before := maps.Clone(d.nextCacheValidity)
 	for _, layer := range Layers {
-		d.nextValidity[layer] = cacheValid
+		d.nextCacheValidity[layer] = cacheValid
 	}
 	return before
 }

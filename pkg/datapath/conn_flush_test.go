@@ -76,8 +76,8 @@ func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 				six,
 			)
 		}
-		if outcome.ReapplyAfter != flushFor {
-			t.Errorf("next Apply after %s, want %s", outcome.ReapplyAfter, flushFor)
+		if outcome.ReapplyAfter != flushDuration {
+			t.Errorf("next Apply after %s, want %s", outcome.ReapplyAfter, flushDuration)
 		}
 		if again := apply(t, d, mixed(standby())); again.Writes != 0 {
 			t.Errorf("%d writes before the connections are forgotten", again.Writes)
@@ -195,7 +195,7 @@ func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		var many model.NodeState
 		addr := netip.MustParseAddr("10.87.240.0")
-		for ; len(many.VIPs) < 2*flushedAtOnce; addr = addr.Next() {
+		for ; len(many.VIPs) < 2*flushBatchSize; addr = addr.Next() {
 			many.VIPs = append(many.VIPs, model.Serving(virtualService(addr, 80, "10.244.1.2:8080"))...)
 		}
 		apply(t, f.NewDatapath(), many)

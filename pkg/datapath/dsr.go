@@ -15,12 +15,12 @@ import (
 // unbinds the VIPs that it no longer holds, so that the node accepts packets from the next holder without a gap. A VIP
 // that is not in the nftables table yet is left for syncDSRAddresses, because without the table's rules all ports of
 // the node would be reachable at that address.
-func (s *step) addDSRAddresses() {
-	if s.applied == nil {
+func (s *applyStep) addDSRAddresses() {
+	if s.appliedState == nil {
 		return
 	}
 	have := s.dsrAddresses
-	want := slices.DeleteFunc(s.want.VIPs.DSRBackends(), func(b model.DSRBackend) bool { return s.table.VIPs.Find(b.Addr) == nil })
+	want := slices.DeleteFunc(s.want.VIPs.DSRBackends(), func(b model.DSRBackend) bool { return s.tableContent.VIPs.Find(b.Addr) == nil })
 	if len(want) > 0 && !slices.Equal(have, want) {
 		s.setDSRAddresses(slices.Concat(have, want))
 	}
@@ -28,23 +28,23 @@ func (s *step) addDSRAddresses() {
 
 // syncDSRAddresses puts exactly the VIPs for which this node is a DSR backend on the dummy device. Call it after the
 // held VIPs are bound.
-func (s *step) syncDSRAddresses() {
+func (s *applyStep) syncDSRAddresses() {
 	want := s.want.VIPs.DSRBackends()
 	for _, backend := range s.dsrAddresses {
-		if s.awaitsOwnVIP(backend) {
+		if s.keepsDSRUntilBound(backend) {
 			want = append(want, backend)
 		}
 	}
-	if s.cache[LayerAddresses] != cacheValid || !slices.Equal(s.dsrAddresses, want) {
+	if s.cacheValidity[LayerAddresses] != cacheValid || !slices.Equal(s.dsrAddresses, want) {
 		s.setDSRAddresses(want)
 	}
 }
 
-// awaitsOwnVIP reports whether a VIP must stay on the dummy device for DSR although the plan no longer puts it there.
+// keepsDSRUntilBound reports whether a VIP must stay on the dummy device for DSR although the plan no longer puts it there.
 // That is the case if this node is to hold the VIP or announce it by BGP, but has not bound the VIP yet, for example
 // because this Apply ran out of time for IPVS changes. The previous holder still forwards packets to this node. Without
 // the address, the node would send them back, and they would circle until their TTL expires.
-func (s *step) awaitsOwnVIP(backend model.DSRBackend) bool {
+func (s *applyStep) keepsDSRUntilBound(backend model.DSRBackend) bool {
 	vip := s.want.VIPs.Find(backend.Addr)
 	if vip == nil || !vip.HasOwnDSRBackend || len(vip.DSRBackends) > 0 {
 		return false
@@ -52,7 +52,7 @@ func (s *step) awaitsOwnVIP(backend model.DSRBackend) bool {
 	return !model.Binds(s.outcome.Bound, vip.Addr) && !model.Has(s.outcome.Routed, vip.Addr)
 }
 
-func (s *step) setDSRAddresses(backends []model.DSRBackend) {
+func (s *applyStep) setDSRAddresses(backends []model.DSRBackend) {
 	made, err := s.kernel.Addresses.ConfigureDSR(backends)
 	s.dsrAddresses = backends
 	s.outcome.Writes += made
@@ -65,13 +65,13 @@ func (s *step) setDSRAddresses(backends []model.DSRBackend) {
 	}
 }
 
-func (s *step) setDSRSysctls() error {
+func (s *applyStep) setDSRSysctls() error {
 	changed, err := s.kernel.Sysctls.ConfigureDSR()
 	s.outcome.Writes += len(changed)
 	return err
 }
 
-func (s *step) failDSRBackends(backends []model.DSRBackend, err error) {
+func (s *applyStep) failDSRBackends(backends []model.DSRBackend, err error) {
 	s.vipErrs = append(s.vipErrs, err)
 	s.Invalidate(LayerAddresses)
 	for _, backend := range backends {

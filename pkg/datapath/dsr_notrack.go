@@ -33,13 +33,13 @@ type notrackDecision struct {
 }
 
 // addNotrackFrontends fills want.Untracked with the DSR frontends that UpdateNotrack has allowed to skip conntrack.
-func (s *step) addNotrackFrontends() {
-	state := &s.notrack
+func (s *applyStep) addNotrackFrontends() {
+	state := &s.notrackState
 	state.mu.Lock()
 	defer state.mu.Unlock()
 	decisions := map[model.Frontend]*notrackDecision{}
 	for _, vip := range s.want.VIPs {
-		if len(vip.DSRFrontends) == 0 || !s.holding[vip.Addr] {
+		if len(vip.DSRFrontends) == 0 || !s.heldVIPs[vip.Addr] {
 			continue
 		}
 		for _, f := range vip.DSRFrontends {
@@ -57,7 +57,7 @@ func (s *step) addNotrackFrontends() {
 // UpdateNotrack decides which DSR frontends skip conntrack from the next Apply on. After an error, all frontends use
 // conntrack. UpdateNotrack may read the whole conntrack table, and may run at the same time as Apply.
 func (d *Datapath) UpdateNotrack() error {
-	state := &d.notrack
+	state := &d.notrackState
 	state.mu.Lock()
 	decisions := state.decisions
 	pending := slices.ContainsFunc(slices.Collect(maps.Values(decisions)), func(decision *notrackDecision) bool { return !decision.allowed })
@@ -70,9 +70,9 @@ func (d *Datapath) UpdateNotrack() error {
 	// frontend may start to skip conntrack only once the kernel has the wanted state of its VIP.
 	var applied model.VIPs
 	var nated map[netip.AddrPort]bool
-	if expected := d.expectation(); pending && expected != nil && !firewallNeedsIt && err == nil {
-		applied = expected.table.VIPs
-		nated, err = d.kernel.Table.NATedFrontends(expected.table.Shared)
+	if expected := d.getExpectedState(); pending && expected != nil && !firewallNeedsIt && err == nil {
+		applied = expected.tableContent.VIPs
+		nated, err = d.kernel.Table.NATedFrontends(expected.tableContent.Shared)
 	}
 	state.mu.Lock()
 	defer state.mu.Unlock()

@@ -4,14 +4,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// queueEgressChanges queues the pods whose egress SNAT has changed in the nftables table, so that FlushLocalConnections
+// queueEgressFlush queues the pods whose egress SNAT has changed in the nftables table, so that FlushLocalConnections
 // deletes their stale conntrack entries.
-func (s *step) queueEgressChanges() {
+func (s *applyStep) queueEgressFlush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for was, is := range model.Changes(s.egress, s.table.Egress, model.Egress.Compare) {
-		s.stale.AddPod(was.Pod)
-		s.stale.AddPod(is.Pod)
+	for was, is := range model.Changes(s.egressSNATs, s.tableContent.Egress, model.Egress.Compare) {
+		s.flowsToFlush.AddPod(was.Pod)
+		s.flowsToFlush.AddPod(is.Pod)
 	}
-	s.egress = s.table.Egress
+	s.egressSNATs = s.tableContent.Egress
 }

@@ -7,5 +7,5 @@ import "github.com/fairlead/fairlead/pkg/model"
 func (d *Datapath) QueueUDPEndpoints(endpoints []model.UDPEndpoints) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stale.Endpoints = append(d.stale.Endpoints, endpoints...)
+	d.flowsToFlush.Endpoints = append(d.flowsToFlush.Endpoints, endpoints...)
 }

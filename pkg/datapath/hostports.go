@@ -15,16 +15,16 @@ import (
 // detects host ports by sending itself probe packets. It does so before it binds a VIP, and repeatedly in
 // Datapath.Check.
 
-// hostPorts is the result of the last probe for host ports.
-type hostPorts struct {
-	probes []model.Frontend // the addresses and ports that were probed, as returned by hostPortProbes
-	found  []model.Frontend // the host ports that were found, each with the DNAT target as its address
+// hostPortProbeResult is the result of the last probe for host ports.
+type hostPortProbeResult struct {
+	probedPorts []model.Frontend // the addresses and ports that were probed, as returned by hostPortProbes
+	foundPorts  []model.Frontend // the host ports that were found, each with the DNAT target as its address
 }
 
-// possibleRedirects yields the redirects that the VIPs may need. If a host port has the same number as a frontend of
+// candidateRedirects yields the redirects that the VIPs may need. If a host port has the same number as a frontend of
 // the service proxy, a redirect sends the frontend's connections to its NodePort, so that the host port cannot capture
 // them. Each redirect is yielded once for each of this node's NodePort addresses in the VIP's family.
-func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
+func candidateRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPortRedirect] {
 	return func(yield func(*model.VIP, model.HostPortRedirect) bool) {
 		for _, node := range state.NodePortAddresses {
 			for _, vip := range state.VIPs {
@@ -41,82 +41,82 @@ func possibleRedirects(state model.NodeState) iter.Seq2[*model.VIP, model.HostPo
 
 // hostPortProbes returns the addresses and ports of this node to probe for host ports: those at which a host port would
 // collide with a service proxy frontend, and those of backends that may be host ports.
-func (s *step) hostPortProbes() []model.Frontend {
+func (s *applyStep) hostPortProbes() []model.Frontend {
 	probes := map[model.Frontend]bool{} // a set, because most VIPs have the same few ports
-	for _, redirect := range possibleRedirects(s.want) {
+	for _, redirect := range candidateRedirects(s.want) {
 		probes[model.Frontend{Addr: redirect.Node, Port: redirect.Port, Proto: redirect.Proto}] = true
 	}
-	for _, own := range s.possibleOwnHostPorts(s.want.VIPs) {
-		probes[probeOf(own)] = true
+	for _, own := range s.localHostPortCandidates(s.want.VIPs) {
+		probes[hostPortProbeFor(own)] = true
 	}
 	return slices.SortedFunc(maps.Keys(probes), model.Frontend.Compare)
 }
 
 // addKnownHostPortRedirects adds to the wanted state the redirects for the host ports that earlier probes have found.
 // After a restart it reads the previous speaker's probe results from the nftables table.
-func (s *step) addKnownHostPortRedirects() {
-	if s.cache[LayerNFTables] == cacheUnknown && s.hostPorts.probes == nil {
+func (s *applyStep) addKnownHostPortRedirects() {
+	if s.cacheValidity[LayerNFTables] == cacheUnknown && s.hostPorts.probedPorts == nil {
 		s.findHostPorts(nil)
 	}
-	s.want.ProbesOwnBackends = s.mayHaveOwnHostPorts()
-	s.withOwnHostPorts = s.want.VIPs
-	s.want.VIPs = s.withoutOwnHostPorts(s.withOwnHostPorts)
+	s.want.ProbesOwnBackends = s.mayHaveLocalHostPorts()
+	s.vipsWithHostPorts = s.want.VIPs
+	s.want.VIPs = s.withoutLocalHostPorts(s.vipsWithHostPorts)
 	s.setHostPortRedirects()
 	// IPVS still has the backend weights of the last Apply. So also keep the redirects to those host ports of this node
 	// that get connections under the old weights.
-	s.redirectToOwnHostPorts(s.before)
+	s.redirectLocalHostPorts(s.previousVIPs)
 }
 
 // probeHostPorts probes for host ports if the ports to probe have changed or the nftables table was read again. The
 // table must already have the rules of hostport-probe.nft, which record the results.
-func (s *step) probeHostPorts() {
+func (s *applyStep) probeHostPorts() {
 	probes := s.hostPortProbes()
-	if s.tableRead || !slices.Equal(probes, s.hostPorts.probes) {
+	if s.tableResynced || !slices.Equal(probes, s.hostPorts.probedPorts) {
 		s.findHostPorts(probes)
-		s.want.VIPs = s.withoutOwnHostPorts(s.withOwnHostPorts)
+		s.want.VIPs = s.withoutLocalHostPorts(s.vipsWithHostPorts)
 	}
 }
 
-func (s *step) findHostPorts(probes []model.Frontend) {
+func (s *applyStep) findHostPorts(probes []model.Frontend) {
 	found, err := s.kernel.Table.HostPorts(probes)
 	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 		return
 	}
-	s.hostPorts = hostPorts{probes, found}
+	s.hostPorts = hostPortProbeResult{probes, found}
 }
 
 // setHostPortRedirects puts a redirect into the wanted state for each frontend that collides with a host port, and for
 // each frontend that is served by a host port of this node.
-func (s *step) setHostPortRedirects() {
+func (s *applyStep) setHostPortRedirects() {
 	s.want.HostPortRedirects = nil
-	if len(s.hostPorts.found) == 0 {
+	if len(s.hostPorts.foundPorts) == 0 {
 		return
 	}
 	pods := map[model.Frontend][]netip.Addr{}
-	for _, f := range s.hostPorts.found {
-		pods[portOf(f)] = append(pods[portOf(f)], f.Addr)
+	for _, f := range s.hostPorts.foundPorts {
+		pods[withoutAddress(f)] = append(pods[withoutAddress(f)], f.Addr)
 	}
-	for vip, redirect := range possibleRedirects(s.want) {
-		if colliding := pods[portOf(redirect.Frontend)]; len(colliding) > 0 {
-			redirect.HostPortPods = unrelatedPods(vip, colliding)
+	for vip, redirect := range candidateRedirects(s.want) {
+		if colliding := pods[withoutAddress(redirect.Frontend)]; len(colliding) > 0 {
+			redirect.HostPortPods = nonEndpointPods(vip, colliding)
 			s.want.HostPortRedirects = append(s.want.HostPortRedirects, redirect)
 		}
 	}
-	s.redirectToOwnHostPorts(s.want.VIPs)
+	s.redirectLocalHostPorts(s.want.VIPs)
 }
 
-// portOf replaces the address of f by the unspecified address of its family, so that frontends can be compared by
+// withoutAddress replaces the address of f by the unspecified address of its family, so that frontends can be compared by
 // family, protocol and port.
-func portOf(f model.Frontend) model.Frontend {
+func withoutAddress(f model.Frontend) model.Frontend {
 	f.Addr = netip.PrefixFrom(f.Addr, 0).Masked().Addr()
 	return f
 }
 
-// unrelatedPods gets the addresses of pods that have a host port, and returns those that are not endpoints of the VIP.
+// nonEndpointPods gets the addresses of pods that have a host port, and returns those that are not endpoints of the VIP.
 // These pods must not get the VIP's connections. It returns none if this node is a DSR backend of the VIP, because any
 // host port may then serve the VIP.
-func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
+func nonEndpointPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 	if len(vip.DSRBackends) > 0 {
 		return nil
 	}
@@ -127,14 +127,14 @@ func unrelatedPods(vip *model.VIP, pods []netip.Addr) []netip.Addr {
 
 // hostPortsChanged repeats the last probes for host ports, and reports whether a host port has appeared or disappeared.
 // It returns false without probing if the next probe is not due yet.
-func (d *Datapath) hostPortsChanged(last hostPorts) bool {
+func (d *Datapath) hostPortsChanged(last hostPortProbeResult) bool {
 	started := time.Now()
-	if len(last.probes) == 0 || started.Before(d.nextProbe) {
+	if len(last.probedPorts) == 0 || started.Before(d.nextHostPortProbeAt) {
 		return false
 	}
-	found, err := d.kernel.Table.HostPorts(last.probes)
-	d.nextProbe = started.Add(min(probePauseFactor*time.Since(started), longestProbePause))
-	return err == nil && !slices.Equal(found, last.found)
+	found, err := d.kernel.Table.HostPorts(last.probedPorts)
+	d.nextHostPortProbeAt = started.Add(min(probePauseFactor*time.Since(started), longestProbePause))
+	return err == nil && !slices.Equal(found, last.foundPorts)
 }
 
 // The pause between two rounds of host port probes is probePauseFactor times the duration of a round, which limits

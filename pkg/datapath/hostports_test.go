@@ -35,7 +35,7 @@ func TestOnlyAFrontendThatCollidesWithAHostPortIsRedirected(t *testing.T) {
 			{"of another protocol", model.Frontend{Addr: foreign, Port: 53, Proto: model.TCP}, nil},
 		} {
 			f.Table.SetHostPorts(test.hostPort)
-			d.nextProbe = time.Time{}
+			d.nextHostPortProbeAt = time.Time{}
 			d.Invalidate(d.Check())
 			outcome := apply(t, d, state)
 			if !reflect.DeepEqual(f.Table.State().HostPortRedirects, test.want) || len(outcome.Repairs) > 0 {

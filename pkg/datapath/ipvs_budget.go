@@ -28,7 +28,7 @@ const (
 	// over a VIP. It is shorter than ipvsBudget, so that the new VIP is bound soon.
 	budgetBesideTakeover = 10 * time.Millisecond
 	// maxBudget is the longest time that one Apply may spend changing IPVS services. On a busy node, the function
-	// budgetDeadlines allows more than ipvsBudget, up to this limit.
+	// ipvsDeadlines allows more than ipvsBudget, up to this limit.
 	maxBudget = time.Second
 	// writesPerClockCheck is the number of IPVS writes after which Apply checks again whether its time for IPVS changes
 	// is used up. A write takes up to a millisecond.
@@ -37,60 +37,60 @@ const (
 	// its time is used up. It is larger than writesPerClockCheck, because these writes are faster, and take effect
 	// together (see ipvs.AddsHashedService).
 	writesOfNewService = 64
-	// usageWindow is how often the IPVS time that each VIP has used (ipvsProgress.spent) is reset. VIPs that used less
+	// usageWindow is how often the IPVS time that each VIP has used (ipvsProgress.timeSpentByVIP) is reset. VIPs that used less
 	// time in the window are programmed first.
 	usageWindow = time.Minute
 )
 
 // ipvsProgress records which IPVS changes are unfinished, and how much of the time budget each VIP has used recently.
 type ipvsProgress struct {
-	spent               map[netip.Addr]time.Duration
-	since               time.Time               // when spent was last emptied
-	waiting             map[netip.Addr]bool     // VIPs that cannot be bound yet, because their IPVS services are incomplete
-	stopped             time.Time               // when the last Apply postponed changes, or zero
+	timeSpentByVIP      map[netip.Addr]time.Duration
+	windowStart         time.Time               // when spent was last emptied
+	incompleteVIPs      map[netip.Addr]bool     // VIPs that cannot be bound yet, because their IPVS services are incomplete
+	postponedAt         time.Time               // when the last Apply postponed changes, or zero
 	unfinishedFrontends map[model.Frontend]bool // frontends whose IPVS changes were only partly made
-	checkedAt           time.Time               // when isOver last read the clock
+	clockReadAt         time.Time               // when isPastDeadline last read the clock
 }
 
 // vipChanges are the changed virtual services of one VIP.
 type vipChanges struct {
-	addr     netip.Addr
-	changes  []serviceChange
-	takeover bool // true if this node is taking over the VIP and has not bound it yet
-	backends int
+	addr         netip.Addr
+	changes      []serviceChange
+	isTakeover   bool // true if this node is taking over the VIP and has not bound it yet
+	backendCount int
 }
 
 // groupByVIP groups changes by VIP, and sorts the groups in the order in which to apply them: least IPVS time used
 // first, then takeovers, then fewest backends.
-func (s *step) groupByVIP(changes []serviceChange, have []model.Binding) (out []vipChanges) {
-	if now := time.Now(); s.spent == nil || now.Sub(s.since) >= usageWindow {
-		s.spent = map[netip.Addr]time.Duration{}
-		s.since = now
+func (s *applyStep) groupByVIP(changes []serviceChange, have []model.Binding) (out []vipChanges) {
+	if now := time.Now(); s.timeSpentByVIP == nil || now.Sub(s.windowStart) >= usageWindow {
+		s.timeSpentByVIP = map[netip.Addr]time.Duration{}
+		s.windowStart = now
 		s.unfinishedFrontends = map[model.Frontend]bool{}
 	}
-	takeovers := s.takeovers(have)
+	takeovers := s.vipsToTakeOver(have)
 	for _, change := range changes {
 		if last := len(out) - 1; last < 0 || out[last].addr != change.frontend.Addr {
 			out = append(out, vipChanges{
-				addr: change.frontend.Addr, takeover: takeovers[change.frontend.Addr],
+				addr: change.frontend.Addr, isTakeover: takeovers[change.frontend.Addr],
 			})
 		}
 		next := &out[len(out)-1]
 		next.changes = append(next.changes, change)
 		for _, service := range change.want {
-			next.backends += len(service.Backends)
+			next.backendCount += len(service.Backends)
 		}
 	}
 	slices.SortStableFunc(out, func(a, b vipChanges) int {
-		return cmp.Or(cmp.Compare(s.spent[a.addr], s.spent[b.addr]),
-			cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.backends, b.backends))
+		return cmp.Or(cmp.Compare(s.timeSpentByVIP[a.addr], s.timeSpentByVIP[b.addr]),
+			cmp.Compare(a.sortPriority(), b.sortPriority()), cmp.Compare(a.backendCount, b.backendCount))
 	})
 	return out
 }
 
-// rank returns the sort key that puts VIPs that this node is taking over (0) before other VIPs (1).
-func (c vipChanges) rank() int {
-	if c.takeover {
+// sortPriority returns the sort key that puts VIPs that this node is taking over (0) before other VIPs (1).
+func (c vipChanges) sortPriority() int {
+	if c.isTakeover {
 		return 0
 	}
 	return 1
@@ -98,18 +98,18 @@ func (c vipChanges) rank() int {
 
 func anyAddress(netip.Addr) bool { return true }
 
-// takeovers returns the VIPs that this Apply is going to bind. It omits a VIP that an earlier Apply failed to bind.
+// vipsToTakeOver returns the VIPs that this Apply is going to bind. It omits a VIP that an earlier Apply failed to bind.
 // During a takeover, the other VIPs get less time for their IPVS changes, and a VIP that the kernel rejects forever
 // must not slow them down forever.
-func (s *step) takeovers(have []model.Binding) map[netip.Addr]bool {
+func (s *applyStep) vipsToTakeOver(have []model.Binding) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	if s.bindingsUnchanged {
 		return out
 	}
 	there := model.SetOf(have)
 	for _, binding := range s.want.Bindings {
-		isNew := s.applied == nil || !model.Binds(s.applied.Bindings, binding.Addr)
-		if !there[binding] && (isNew || s.waiting[binding.Addr]) {
+		isNew := s.appliedState == nil || !model.Binds(s.appliedState.Bindings, binding.Addr)
+		if !there[binding] && (isNew || s.incompleteVIPs[binding.Addr]) {
 			out[binding.Addr] = true
 		}
 	}
@@ -117,32 +117,32 @@ func (s *step) takeovers(have []model.Binding) map[netip.Addr]bool {
 }
 
 // syncIPVS changes the IPVS services to the wanted services, as far as the time allows.
-func (s *step) syncIPVS(have []model.Binding) {
+func (s *applyStep) syncIPVS(have []model.Binding) {
 	changes, err := s.changedVirtualServices()
 	if err != nil {
 		s.errs = append(s.errs, err)
-		for _, addr := range append(s.want.VIPs.Addrs(), s.obsolete...) {
+		for _, addr := range append(s.want.VIPs.Addrs(), s.obsoleteVIPs...) {
 			s.outcome.Failed[addr] = err
 		}
 		return
 	}
-	if s.applied == nil || len(diffVirtualServices(s.applied.VIPs, s.want.VIPs)) > 0 {
-		s.expireConnections()
+	if s.appliedState == nil || len(diffVirtualServices(s.appliedState.VIPs, s.want.VIPs)) > 0 {
+		s.enableConnExpiry()
 	}
 	removed, rest := splitRemovals(changes)
 	for _, vip := range s.groupByVIP(removed, have) {
 		s.applyVIPChanges(vip, time.Time{})
 	}
-	untilTakeovers, untilOthers := s.budgetDeadlines(have)
+	untilTakeovers, untilOthers := s.ipvsDeadlines(have)
 	queue := s.groupByVIP(rest, have)
-	s.waiting = map[netip.Addr]bool{}
-	s.stopped = time.Time{}
+	s.incompleteVIPs = map[netip.Addr]bool{}
+	s.postponedAt = time.Time{}
 	var postponed model.VIPs
 	for _, vip := range queue {
 		until := untilOthers
-		if !s.synced { // IPVS changes have no time limit until it is known which node holds each VIP
+		if !s.holdersKnown { // IPVS changes have no time limit until it is known which node holds each VIP
 			until = time.Time{}
-		} else if vip.takeover {
+		} else if vip.isTakeover {
 			until = untilTakeovers
 		}
 		if unfinished := s.applyVIPChanges(vip, until); len(unfinished) > 0 {
@@ -150,27 +150,27 @@ func (s *step) syncIPVS(have []model.Binding) {
 		}
 	}
 	if len(postponed) > 0 {
-		s.stopped = time.Now()
-		s.reapplyAt(s.stopped)
+		s.postponedAt = time.Now()
+		s.requestReapplyAt(s.postponedAt)
 	}
 	s.want.VIPs = s.want.VIPs.With(postponed...)
 	// IPVS may have rejected more VIPs in this Apply, so exclude those too.
-	s.amend(s.excludeRejectedVIPs)
+	s.applyAmendment(s.excludeRejectedVIPs)
 }
 
-// budgetDeadlines returns two times at which this Apply must stop changing IPVS: one for the VIPs that this node is
+// ipvsDeadlines returns two times at which this Apply must stop changing IPVS: one for the VIPs that this node is
 // taking over, and one for the other VIPs. If the last Apply postponed changes, this Apply may spend as much time on
 // IPVS as has passed since then, up to maxBudget. IPVS changes thus get half of the total time, so that even a busy
 // node eventually finishes them.
-func (s *step) budgetDeadlines(have []model.Binding) (takeovers, others time.Time) {
+func (s *applyStep) ipvsDeadlines(have []model.Binding) (takeovers, others time.Time) {
 	now := time.Now()
 	budget := ipvsBudget
-	if !s.stopped.IsZero() {
-		budget = min(max(budget, now.Sub(s.stopped)), maxBudget)
+	if !s.postponedAt.IsZero() {
+		budget = min(max(budget, now.Sub(s.postponedAt)), maxBudget)
 	}
 	takeovers = now.Add(budget)
 	others = now.Add(budget)
-	if len(s.takeovers(have)) > 0 {
+	if len(s.vipsToTakeOver(have)) > 0 {
 		others = now.Add(budgetBesideTakeover)
 	}
 	return takeovers, others
@@ -191,12 +191,12 @@ func splitRemovals(changes []serviceChange) (removed, rest []serviceChange) {
 
 // applyVIPChanges changes the virtual services of a VIP until a deadline, or to the end if the deadline is zero.
 // It returns the unfinished frontends, with their virtual services as they are in the kernel.
-func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Frontend][]model.VirtualService {
+func (s *applyStep) applyVIPChanges(vip vipChanges, until time.Time) map[model.Frontend][]model.VirtualService {
 	unfinished := map[model.Frontend][]model.VirtualService{}
 	var tried []ipvs.Change
 	var failures []error
 	for _, change := range vip.changes {
-		if s.isOver(until) {
+		if s.isPastDeadline(until) {
 			unfinished[change.frontend] = change.have
 			continue
 		}
@@ -208,7 +208,7 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 			return nil
 		}
 		done, err := s.writeIPVS(todo, until)
-		s.spent[vip.addr] += time.Since(started)
+		s.timeSpentByVIP[vip.addr] += time.Since(started)
 		tried = append(tried, todo...)
 		failures = append(failures, err)
 		s.unfinishedFrontends[change.frontend] = done < len(todo)
@@ -222,24 +222,24 @@ func (s *step) applyVIPChanges(vip vipChanges, until time.Time) map[model.Fronte
 	return unfinished
 }
 
-// isOver reports whether the deadline until is set and has passed. Once it has passed, isOver no longer reads the
+// isPastDeadline reports whether the deadline until is set and has passed. Once it has passed, isPastDeadline no longer reads the
 // clock, because it may still be called for thousands of VIPs.
-func (d *ipvsProgress) isOver(until time.Time) bool {
-	if d.checkedAt.Before(until) {
-		d.checkedAt = time.Now()
+func (d *ipvsProgress) isPastDeadline(until time.Time) bool {
+	if d.clockReadAt.Before(until) {
+		d.clockReadAt = time.Now()
 	}
-	return !until.IsZero() && !d.checkedAt.Before(until)
+	return !until.IsZero() && !d.clockReadAt.Before(until)
 }
 
 // writeIPVS applies changes until the deadline has passed, and returns how many of them it attempted.
-func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err error) {
+func (s *applyStep) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err error) {
 	if slices.ContainsFunc(changes, func(c ipvs.Change) bool { return c.Op == ipvs.DeleteBackend || c.Op == ipvs.DeleteService }) {
 		// Set the sysctl expire_nodest_conn, so that the kernel ends the connections of deleted backends. syncIPVS does
 		// that only if the plan has changed, but a repair can also delete backends.
-		s.expireConnections()
+		s.enableConnExpiry()
 	}
 	for tried < len(changes) {
-		chunk := firstChunk(changes[tried:])
+		chunk := nextWriteBatch(changes[tried:])
 		made, failure := s.kernel.IPVS.Apply(chunk)
 		s.outcome.Writes += made
 		tried += len(chunk)
@@ -248,15 +248,15 @@ func (s *step) writeIPVS(changes []ipvs.Change, until time.Time) (tried int, err
 			// The virtual service could not be added, so skip its backends, which would fail too.
 			return len(changes), err
 		}
-		if s.isOver(until) {
+		if s.isPastDeadline(until) {
 			break
 		}
 	}
 	return tried, err
 }
 
-// firstChunk returns the changes to make before the next check of the clock.
-func firstChunk(changes []ipvs.Change) []ipvs.Change {
+// nextWriteBatch returns the changes to make before the next check of the clock.
+func nextWriteBatch(changes []ipvs.Change) []ipvs.Change {
 	size := writesPerClockCheck
 	if ipvs.AddsHashedService(changes) {
 		size = writesOfNewService
@@ -266,7 +266,7 @@ func firstChunk(changes []ipvs.Change) []ipvs.Change {
 
 // postponeChanges returns a copy of vip in which each unfinished virtual service has its current state in the kernel.
 // It marks the VIP as waiting, which keeps it from being bound, if such a service has too few backends so far.
-func (s *step) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]model.VirtualService) *model.VIP {
+func (s *applyStep) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]model.VirtualService) *model.VIP {
 	var services []model.VirtualService
 	for _, service := range vip.VirtualServices {
 		current, postponed := unfinished[service.Frontend]
@@ -275,16 +275,16 @@ func (s *step) postponeChanges(vip *model.VIP, unfinished map[model.Frontend][]m
 			continue
 		}
 		services = append(services, current...)
-		if !canServe(current, service) {
-			s.waiting[service.Addr] = true
+		if !hasEnoughBackends(current, service) {
+			s.incompleteVIPs[service.Addr] = true
 		}
 	}
 	return vip.WithVirtualServices(services)
 }
 
-// canServe reports whether a virtual service is complete enough for its VIP to be bound: it exists in the kernel, and
+// hasEnoughBackends reports whether a virtual service is complete enough for its VIP to be bound: it exists in the kernel, and
 // at least half of the wanted backends with a non-zero weight already take connections.
-func canServe(current []model.VirtualService, want model.VirtualService) bool {
+func hasEnoughBackends(current []model.VirtualService, want model.VirtualService) bool {
 	serving := map[netip.AddrPort]bool{}
 	for _, service := range current {
 		for _, b := range service.Backends {

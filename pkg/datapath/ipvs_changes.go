@@ -11,9 +11,9 @@ import (
 // changedVirtualServices lists the frontends whose IPVS virtual services must change. Without a valid cache it reads
 // and compares all virtual services. Otherwise it compares the wanted state with the state that the last Apply left, so
 // that the cost of a change does not depend on the size of the IPVS table.
-func (s *step) changedVirtualServices() ([]serviceChange, error) {
-	if s.cache[LayerIPVS] == cacheValid {
-		changes := diffVirtualServices(s.applied.VIPs, s.want.VIPs)
+func (s *applyStep) changedVirtualServices() ([]serviceChange, error) {
+	if s.cacheValidity[LayerIPVS] == cacheValid {
+		changes := diffVirtualServices(s.appliedState.VIPs, s.want.VIPs)
 		changes = slices.DeleteFunc(changes, s.removesKubeProxyService)
 		return append(changes, s.sweepStaleKubeProxyServices()...), nil
 	}
@@ -22,27 +22,27 @@ func (s *step) changedVirtualServices() ([]serviceChange, error) {
 		return nil, err
 	}
 	wanted := s.want.VIPs.VirtualServices()
-	have = s.marks.withoutForeign(ipvs.Named(have, wanted))
-	clear(s.marks) // rebuilt below, without the marks of removed services
-	s.marks.add(have)
-	s.marks.add(wanted)
-	if !s.synced {
+	have = s.ownedMarks.filterOwnServices(ipvs.Named(have, wanted))
+	clear(s.ownedMarks) // rebuilt below, without the marks of removed services
+	s.ownedMarks.addFromServices(have)
+	s.ownedMarks.addFromServices(wanted)
+	if !s.holdersKnown {
 		have = slices.DeleteFunc(have, func(service model.VirtualService) bool {
-			return slices.Contains(s.obsolete, service.Addr) ||
+			return slices.Contains(s.obsoleteVIPs, service.Addr) ||
 				s.want.VIPs.Find(service.Addr).IsDSRBackend(service.Frontend)
 		})
 	}
 	changes := diffVirtualServices(model.Serving(have...), s.want.VIPs)
 	return slices.DeleteFunc(changes, func(c serviceChange) bool {
-		return len(c.want) == 0 && !s.owned(c.frontend.Addr) || s.removesKubeProxyService(c)
+		return len(c.want) == 0 && !s.ownsAddress(c.frontend.Addr) || s.removesKubeProxyService(c)
 	}), nil
 }
 
 // ipvsWritesFor returns the IPVS writes that a frontend needs. It first reads the frontend's virtual service from the
 // kernel. If the last Apply ran out of time in the middle of this frontend, it skips the read and continues from the
 // remembered state, because reading a thousand backends takes as long as a hundred writes.
-func (s *step) ipvsWritesFor(change *serviceChange) ([]ipvs.Change, error) {
-	if s.cache[LayerIPVS] != cacheValid {
+func (s *applyStep) ipvsWritesFor(change *serviceChange) ([]ipvs.Change, error) {
+	if s.cacheValidity[LayerIPVS] != cacheValid {
 		writes := ipvs.Diff(change.want, change.have, anyAddress)
 		s.reportIPVSRepairs(writes)
 		return writes, nil

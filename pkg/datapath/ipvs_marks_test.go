@@ -13,9 +13,9 @@ func TestOnlyMarksThatFairleadHasUsedAreItsOwn(t *testing.T) {
 	marked := func(mark model.Mark) model.VirtualService {
 		return model.VirtualService{Frontend: model.Frontend{Addr: netip.IPv4Unspecified(), Mark: mark}}
 	}
-	own := marksOf()
-	own.add([]model.VirtualService{marked(used), {Frontend: serviceProxyPort}})
-	got := own.withoutForeign([]model.VirtualService{marked(used), marked(foreign), marked(1)})
+	own := newMarkSet()
+	own.addFromServices([]model.VirtualService{marked(used), {Frontend: serviceProxyPort}})
+	got := own.filterOwnServices([]model.VirtualService{marked(used), marked(foreign), marked(1)})
 	if !slices.EqualFunc(got, []model.VirtualService{marked(used)}, model.VirtualService.Equal) {
 		t.Errorf("these virtual services count as Fairlead's: %v, want only the mark %#x", got, used)
 	}

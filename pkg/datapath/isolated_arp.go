@@ -11,45 +11,45 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// arpAddresses are the VIPs of an isolated datapath that are also bound on the host's LAN interface, so that the host
+// hostARPAddresses are the VIPs of an isolated datapath that are also bound on the host's LAN interface, so that the host
 // answers ARP requests for them. Usually the host answers by proxy ARP, which works only for addresses that are not
 // local. But kube-proxy in ipvs mode makes a VIP with service proxy frontends local, by binding it to a device that
 // does not answer ARP. IPv6 does not need this workaround.
-type arpAddresses struct {
+type hostARPAddresses struct {
 	host Host
 
-	mu     sync.Mutex
-	wanted map[netip.Addr]bool
-	// stillServed are the wanted VIPs whose ports IPVS in the datapath's namespace still serves. Binding such a VIP on
+	mu         sync.Mutex
+	wantedVIPs map[netip.Addr]bool
+	// servedByIPVS are the wanted VIPs whose ports IPVS in the datapath's namespace still serves. Binding such a VIP on
 	// the host would divert its packets before kube-proxy is ready, so the method bind skips the VIP until kube-proxy
 	// has bound it.
-	stillServed map[netip.Addr]bool
-	bound       map[netip.Addr]model.Binding
+	servedByIPVS map[netip.Addr]bool
+	boundVIPs    map[netip.Addr]model.Binding
 }
 
-// want records which VIPs need an address on the host, and removes the addresses that are no longer needed. The next
+// setWanted records which VIPs need an address on the host, and removes the addresses that are no longer needed. The next
 // Bind or Refresh adds the new ones.
-func (h *arpAddresses) want(state model.NodeState) error {
+func (h *hostARPAddresses) setWanted(state model.NodeState) error {
 	h.mu.Lock()
-	h.wanted = map[netip.Addr]bool{}
-	h.stillServed = map[netip.Addr]bool{}
+	h.wantedVIPs = map[netip.Addr]bool{}
+	h.servedByIPVS = map[netip.Addr]bool{}
 	for _, frontend := range state.KubeProxyIPVSFrontends {
-		h.wanted[frontend.Addr] = frontend.Addr.Is4()
+		h.wantedVIPs[frontend.Addr] = frontend.Addr.Is4()
 		if _, served := state.VIPs.Find(frontend.Addr).VirtualService(frontend); served {
-			h.stillServed[frontend.Addr] = true
+			h.servedByIPVS[frontend.Addr] = true
 		}
 	}
-	unwanted := slices.DeleteFunc(slices.Collect(maps.Values(h.bound)), func(b model.Binding) bool { return h.wanted[b.Addr] })
+	unwanted := slices.DeleteFunc(slices.Collect(maps.Values(h.boundVIPs)), func(b model.Binding) bool { return h.wantedVIPs[b.Addr] })
 	h.mu.Unlock()
 	return joinFailures(h.unbind(unwanted))
 }
 
 // bind adds the host's addresses for bound VIPs, or prolongs their lifetimes. It returns the failures.
-func (h *arpAddresses) bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+func (h *hostARPAddresses) bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	bindings = slices.DeleteFunc(slices.Clone(bindings), func(b model.Binding) bool {
-		return !h.wanted[b.Addr] || h.stillServed[b.Addr] && h.host.LinkTo(b.Addr) != ""
+		return !h.wantedVIPs[b.Addr] || h.servedByIPVS[b.Addr] && h.host.LinkTo(b.Addr) != ""
 	})
 	if len(bindings) == 0 {
 		return nil
@@ -57,21 +57,21 @@ func (h *arpAddresses) bind(bindings []model.Binding, lifetime time.Duration) ma
 	failed := h.host.Bind(bindings, lifetime)
 	for _, binding := range bindings {
 		if failed[binding.Addr] == nil {
-			h.bound[binding.Addr] = binding
+			h.boundVIPs[binding.Addr] = binding
 		}
 	}
 	return failed
 }
 
 // unbind removes the host's addresses for VIPs, and returns the failures.
-func (h *arpAddresses) unbind(bindings []model.Binding) map[netip.Addr]error {
+func (h *hostARPAddresses) unbind(bindings []model.Binding) map[netip.Addr]error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var leaving []model.Binding
 	for _, binding := range bindings {
-		if address, has := h.bound[binding.Addr]; has {
+		if address, has := h.boundVIPs[binding.Addr]; has {
 			leaving = append(leaving, address)
-			delete(h.bound, binding.Addr) // if Unbind fails, the address expires with its lifetime
+			delete(h.boundVIPs, binding.Addr) // if Unbind fails, the address expires with its lifetime
 		}
 	}
 	if len(leaving) == 0 {
@@ -84,19 +84,19 @@ func joinFailures(failed map[netip.Addr]error) error {
 	return errors.Join(slices.Collect(maps.Values(failed))...)
 }
 
-func (a hostAddresses) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+func (a isolatedAddresses) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	failed := a.VIPs.Bind(bindings, lifetime)
 	bound := slices.DeleteFunc(slices.Clone(bindings), func(b model.Binding) bool { return failed[b.Addr] != nil })
-	maps.Copy(failed, a.arp.bind(bound, lifetime))
+	maps.Copy(failed, a.arpAddresses.bind(bound, lifetime))
 	return failed
 }
 
-func (a hostAddresses) Refresh(bindings []model.Binding, lifetime time.Duration) error {
-	return errors.Join(a.VIPs.Refresh(bindings, lifetime), joinFailures(a.arp.bind(bindings, lifetime)))
+func (a isolatedAddresses) Refresh(bindings []model.Binding, lifetime time.Duration) error {
+	return errors.Join(a.VIPs.Refresh(bindings, lifetime), joinFailures(a.arpAddresses.bind(bindings, lifetime)))
 }
 
-func (a hostAddresses) Unbind(bindings []model.Binding) map[netip.Addr]error {
+func (a isolatedAddresses) Unbind(bindings []model.Binding) map[netip.Addr]error {
 	failed := a.VIPs.Unbind(bindings)
-	maps.Copy(failed, a.arp.unbind(bindings))
+	maps.Copy(failed, a.arpAddresses.unbind(bindings))
 	return failed
 }

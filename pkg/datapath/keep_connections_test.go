@@ -25,8 +25,8 @@ func TestIPVSKeepsConnectionsOnlyWhileNobodyNeedsThemToEnd(t *testing.T) {
 			}
 		}
 		apply(t, d, holder())
-		expect("soon after a change", expireFor/2, false)
-		expect("at rest", expireFor, true)
+		expect("soon after a change", expireConnsDuration/2, false)
+		expect("at rest", expireConnsDuration, true)
 		apply(t, d, holder())
 		expect("after an Apply without a change", 0, true)
 
@@ -36,9 +36,9 @@ func TestIPVSKeepsConnectionsOnlyWhileNobodyNeedsThemToEnd(t *testing.T) {
 		if sysctls.keeps {
 			t.Error("IPVS keeps connections during a change")
 		}
-		expect("with a backend of weight 0", 2*expireFor, false)
+		expect("with a backend of weight 0", 2*expireConnsDuration, false)
 		apply(t, d, holder())
-		expect("at rest again", 2*expireFor, true)
+		expect("at rest again", 2*expireConnsDuration, true)
 
 		foreign := virtualService(netip.MustParseAddr("10.96.0.1"), 443, "10.87.1.1:6443")
 		if _, err := f.IPVS.Apply(ipvs.Diff([]model.VirtualService{foreign}, nil, anyAddress)); err != nil {

@@ -37,14 +37,14 @@ const (
 func (d *Datapath) RefreshDue() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return time.Until(d.livesUntil) <= max(refreshBefore, d.remainingAnnounceTime()-refreshLag)
+	return time.Until(d.earliestExpiry) <= max(refreshBefore, d.remainingAnnounceTime()-refreshLag)
 }
 
 // SetLongLived sets the VIPs that get LongLifetime from the next Refresh on.
 func (d *Datapath) SetLongLived(vips map[netip.Addr]bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.longLived = vips
+	d.longLivedVIPs = vips
 }
 
 // longLifetime returns the lifetime of long-lived VIPs while the program runs.
@@ -55,12 +55,12 @@ func (d *Datapath) longLifetime() time.Duration {
 	return LongLifetime
 }
 
-// prolong sets the lifetime of bound VIPs. The VIPs in d.longLived get at least longLifetime. In an isolated datapath
-// all VIPs share one lifetime, so they get longLifetime only if all of them are in d.longLived. Otherwise the long
+// extendLifetimes sets the lifetime of bound VIPs. The VIPs in d.longLivedVIPs get at least longLifetime. In an isolated datapath
+// all VIPs share one lifetime, so they get longLifetime only if all of them are in d.longLivedVIPs. Otherwise the long
 // lifetime would delay a failover, because another node cannot take over a VIP until this node stops answering for it
 // (see TestOnlyVIPsWithoutAStandbyLiveLong). The caller holds mu.
-func (d *Datapath) prolong(bindings []model.Binding, lifetime, longLifetime time.Duration) error {
-	isLong := func(b model.Binding) bool { return d.longLived[b.Addr] }
+func (d *Datapath) extendLifetimes(bindings []model.Binding, lifetime, longLifetime time.Duration) error {
+	isLong := func(b model.Binding) bool { return d.longLivedVIPs[b.Addr] }
 	isShort := func(b model.Binding) bool { return !isLong(b) }
 	addresses := d.kernel.Addresses
 	longer := max(lifetime, longLifetime)
@@ -85,42 +85,42 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	if err != nil {
 		return nil, true, err
 	}
-	// Reset livesUntil while no VIP is bound. Otherwise the first Refresh after the next VIP is bound would see a time
+	// Reset earliestExpiry while no VIP is bound. Otherwise the first Refresh after the next VIP is bound would see a time
 	// in the past, assume that the VIP had expired, and delete its conntrack entries a second time (see
 	// TestAReturningHolderFlushesItsConnectionsOnlyOnce).
-	if len(d.bound) == 0 {
-		d.livesUntil = time.Time{}
+	if len(d.boundVIPs) == 0 {
+		d.earliestExpiry = time.Time{}
 	}
-	lifetime := d.lifetime()
-	if lifetime <= 0 || len(d.bound) == 0 {
+	lifetime := d.addressLifetime()
+	if lifetime <= 0 || len(d.boundVIPs) == 0 {
 		return repairs, true, nil
 	}
-	have, err := d.findBound()
+	have, err := d.findBoundVIPs()
 	if err != nil {
 		return nil, true, err
 	}
 	until := time.Now().Add(lifetime)
-	there := intersect(d.bound, have)
+	there := commonBindings(d.boundVIPs, have)
 	var removed []model.Binding
-	complete = len(there) == len(d.bound)
+	complete = len(there) == len(d.boundVIPs)
 	if !complete {
 		d.Invalidate(LayerAddresses)
-		removed = d.vanishedVIPs(have)
+		removed = d.vipsRemovedByOthers(have)
 	}
 	// Bind the missing VIPs before extending the lifetimes. Another program may have replaced a VIP with its own
 	// address, and Addresses.Refresh would overwrite that address.
 	if len(removed) > 0 {
 		failed := d.kernel.Addresses.Bind(removed, lifetime)
 		if err := errors.Join(slices.Collect(maps.Values(failed))...); err != nil {
-			return nil, complete, errors.Join(err, d.prolong(there, lifetime, d.longLifetime()))
+			return nil, complete, errors.Join(err, d.extendLifetimes(there, lifetime, d.longLifetime()))
 		}
 	}
-	if err := d.prolong(append(there, removed...), lifetime, d.longLifetime()); err != nil {
+	if err := d.extendLifetimes(append(there, removed...), lifetime, d.longLifetime()); err != nil {
 		return nil, complete, err
 	}
-	d.queueReturnedVIPs(there, removed)
-	if len(there)+len(removed) == len(d.bound) {
-		d.livesUntil = until
+	d.queueReboundVIPFlush(there, removed)
+	if len(there)+len(removed) == len(d.boundVIPs) {
+		d.earliestExpiry = until
 	}
 	if repairs == nil {
 		repairs = Repairs{}
@@ -131,11 +131,11 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	return repairs, complete, nil
 }
 
-// findBound returns the bound VIPs. It lists the kernel's addresses only if a VIP may have expired or been removed, and
-// otherwise returns d.bound. The caller holds mu.
-func (d *Datapath) findBound() ([]model.Binding, error) {
-	if time.Now().Before(d.livesUntil) && d.kernel.Addresses.StillBound(d.bound) {
-		return d.bound, nil
+// findBoundVIPs returns the bound VIPs. It lists the kernel's addresses only if a VIP may have expired or been removed, and
+// otherwise returns d.boundVIPs. The caller holds mu.
+func (d *Datapath) findBoundVIPs() ([]model.Binding, error) {
+	if time.Now().Before(d.earliestExpiry) && d.kernel.Addresses.StillBound(d.boundVIPs) {
+		return d.boundVIPs, nil
 	}
 	return d.kernel.Addresses.Bound()
 }
@@ -149,15 +149,15 @@ func (d *Datapath) ExtendLifetimes(held []model.Binding, lifetime time.Duration)
 	if err != nil {
 		return err
 	}
-	return d.prolong(intersect(held, have), lifetime, longestLifetime)
+	return d.extendLifetimes(commonBindings(held, have), lifetime, longestLifetime)
 }
 
-// lifetime returns the address lifetime for VIPs: the time for which this node may still announce them, in whole
+// addressLifetime returns the address lifetime for VIPs: the time for which this node may still announce them, in whole
 // seconds because the kernel counts seconds. It rounds down, because the kernel may remove an address a second late. If
 // less than two seconds are left, it rounds up instead. Otherwise a busy speaker would have to refresh the addresses
 // within one second while it waits for the renewal of its heartbeat. Rounding up is safe, because other nodes wait for
 // LeaseDuration, which is longer, before they take over.
-func (d *Datapath) lifetime() time.Duration {
+func (d *Datapath) addressLifetime() time.Duration {
 	switch left := d.remainingAnnounceTime(); {
 	case left <= 0:
 		return 0

@@ -4,8 +4,8 @@ import "slices"
 
 // syncNextHops sets the routes for this node's own connections to VIPs of other nodes. An error is reported, but does
 // not mark any VIP as failed.
-func (s *step) syncNextHops() {
-	if !s.synced || s.cache[LayerAddresses] == cacheValid && slices.Equal(s.nextHops, s.want.NextHops) {
+func (s *applyStep) syncNextHops() {
+	if !s.holdersKnown || s.cacheValidity[LayerAddresses] == cacheValid && slices.Equal(s.nextHops, s.want.NextHops) {
 		return
 	}
 	changed, err := s.kernel.Addresses.SyncNextHops(s.want.NextHops)

@@ -10,24 +10,24 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// findObsoleteVIPs sets s.obsolete to the VIPs that the nftables table lists but that are no longer wanted.
-func (s *step) findObsoleteVIPs() {
-	s.obsolete = nil
-	for old, now := range s.want.VIPs.Since(s.record) {
+// findObsoleteVIPs sets s.obsoleteVIPs to the VIPs that the nftables table lists but that are no longer wanted.
+func (s *applyStep) findObsoleteVIPs() {
+	s.obsoleteVIPs = nil
+	for old, now := range s.want.VIPs.Since(s.ownedVIPs) {
 		if now == nil {
-			s.obsolete = append(s.obsolete, old.Addr)
+			s.obsoleteVIPs = append(s.obsoleteVIPs, old.Addr)
 		}
 	}
 }
 
 // remainingObsoleteVIPs lists the obsolete VIPs whose addresses or IPVS services may still exist. These VIPs must stay
 // in the nftables table, because the table records which VIPs Fairlead owns.
-func (s *step) remainingObsoleteVIPs() []netip.Addr {
-	if !s.synced {
-		return s.obsolete
+func (s *applyStep) remainingObsoleteVIPs() []netip.Addr {
+	if !s.holdersKnown {
+		return s.obsoleteVIPs
 	}
 	var out []netip.Addr
-	for _, addr := range s.obsolete {
+	for _, addr := range s.obsoleteVIPs {
 		if s.outcome.Failed[addr] != nil {
 			out = append(out, addr)
 		}
@@ -36,35 +36,35 @@ func (s *step) remainingObsoleteVIPs() []netip.Addr {
 }
 
 // dropObsoleteVIPs removes obsolete VIPs from the nftables table once their addresses and IPVS services are gone.
-func (s *step) dropObsoleteVIPs(ctx context.Context) {
+func (s *applyStep) dropObsoleteVIPs(ctx context.Context) {
 	remaining := s.remainingObsoleteVIPs()
-	if len(remaining) == len(s.obsolete) {
+	if len(remaining) == len(s.obsoleteVIPs) {
 		return
 	}
-	if err := s.syncNFTables(ctx, s.tableState(remaining)); err != nil {
+	if err := s.syncNFTables(ctx, s.wantedTable(remaining)); err != nil {
 		s.errs = append(s.errs, err)
 	}
 }
 
-// transitionTable returns the content that the nftables table has while this Apply changes IPVS. Obsolete VIPs stay in
+// tableDuringIPVSSync returns the content that the nftables table has while this Apply changes IPVS. Obsolete VIPs stay in
 // the table until their virtual services are gone. A new port of a bound VIP stays closed until its virtual service
 // exists, because the host itself may listen on the port. A port also stays closed if the last Apply ran out of time
 // before it could add the port's virtual service. Otherwise each Apply would open the port and close it again.
-func (s *step) transitionTable(have []model.Binding) model.NodeState {
+func (s *applyStep) tableDuringIPVSSync(have []model.Binding) model.NodeState {
 	var changing model.VIPs
-	for old, vip := range s.want.VIPs.Since(s.table.VIPs) {
+	for old, vip := range s.want.VIPs.Since(s.tableContent.VIPs) {
 		if vip == nil {
 			continue
 		}
-		// A new port is kept closed only if clients can reach the VIP. In the first Apply after a restart (s.applied is
+		// A new port is kept closed only if clients can reach the VIP. In the first Apply after a restart (s.appliedState is
 		// nil), all ports are left open, because the previous speaker has already opened them.
-		reachable := s.applied != nil &&
-			(model.Binds(have, vip.Addr) || s.waiting[vip.Addr] || s.hasRoutedVIP(vip.Addr))
+		reachable := s.appliedState != nil &&
+			(model.Binds(have, vip.Addr) || s.incompleteVIPs[vip.Addr] || s.hasRoutedVIP(vip.Addr))
 		var services []model.VirtualService
 		proxied := slices.Clone(vip.ServiceProxyFrontends)
 		for _, service := range vip.VirtualServices {
 			was, exists := old.VirtualService(service.Frontend)
-			if service.Mark != 0 && len(s.table.VIPs) > 0 && !was.TakesConnections() {
+			if service.Mark != 0 && len(s.tableContent.VIPs) > 0 && !was.TakesConnections() {
 				// This virtual service is selected by a firewall mark, and has no backends in the kernel yet. Leave its
 				// backends out, so that nftables does not mark packets for it. IPVS meanwhile handles the packets with
 				// the virtual service that has the VIP's address.
@@ -95,29 +95,29 @@ func (s *step) transitionTable(have []model.Binding) model.NodeState {
 		})
 		changing = append(changing, vip)
 	}
-	state := s.tableState(s.obsolete)
+	state := s.wantedTable(s.obsoleteVIPs)
 	state.VIPs = state.VIPs.With(changing...)
 	return state
 }
 
-// tableState returns the content of the nftables table for the wanted state, and adds the VIPs in the list leaving,
+// wantedTable returns the content of the nftables table for the wanted state, and adds the VIPs in the list leaving,
 // with all their ports closed.
-func (s *step) tableState(leaving []netip.Addr) model.NodeState {
+func (s *applyStep) wantedTable(leaving []netip.Addr) model.NodeState {
 	return model.NodeState{VIPs: s.want.VIPs.With(model.Closed(leaving...)...), Shared: s.want.Shared}
 }
 
 // syncNFTables changes the nftables table to a state and updates the record of VIPs.
-func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
-	same := nftables.Equal(s.table, state) && s.sameForIsolatedHost(state)
-	changedByOthers := same && s.cache[LayerNFTables] == cacheStale
-	if s.cache[LayerNFTables] == cacheValid {
+func (s *applyStep) syncNFTables(ctx context.Context, state model.NodeState) error {
+	same := nftables.Equal(s.tableContent, state) && s.hostSetupUnchanged(state)
+	changedByOthers := same && s.cacheValidity[LayerNFTables] == cacheStale
+	if s.cacheValidity[LayerNFTables] == cacheValid {
 		if same {
-			s.rememberTable(state)
+			s.cacheTableContent(state)
 			return nil
 		}
-		if err := s.kernel.Table.Apply(ctx, s.table, state); err == nil {
+		if err := s.kernel.Table.Apply(ctx, s.tableContent, state); err == nil {
 			s.outcome.Writes++
-			s.rememberTable(state)
+			s.cacheTableContent(state)
 			return nil
 		}
 		changedByOthers = true // the incremental update failed, so assume that another program changed the table
@@ -132,39 +132,39 @@ func (s *step) syncNFTables(ctx context.Context, state model.NodeState) error {
 	if changed && changedByOthers {
 		s.reportTableRepair()
 	}
-	s.cache[LayerNFTables] = cacheValid
-	s.tableRead = true
-	s.rememberTable(state)
+	s.cacheValidity[LayerNFTables] = cacheValid
+	s.tableResynced = true
+	s.cacheTableContent(state)
 	return nil
 }
 
-// sameForIsolatedHost reports whether an isolated datapath needs the same setup in the host's network namespace for
+// hostSetupUnchanged reports whether an isolated datapath needs the same setup in the host's network namespace for
 // state as for the current table. The function nftables.Equal does not cover this, because it compares only the content
 // of the table in the datapath's namespace.
-func (s *step) sameForIsolatedHost(state model.NodeState) bool {
-	return slices.Equal(s.table.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) &&
-		(!s.kernel.Isolated || slices.Equal(s.table.VIPs.AwaitingServiceProxy(), state.VIPs.AwaitingServiceProxy()))
+func (s *applyStep) hostSetupUnchanged(state model.NodeState) bool {
+	return slices.Equal(s.tableContent.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) &&
+		(!s.kernel.Isolated || slices.Equal(s.tableContent.VIPs.AwaitingServiceProxy(), state.VIPs.AwaitingServiceProxy()))
 }
 
-func (s *step) rememberTable(state model.NodeState) {
-	for _, vip := range state.VIPs.Since(s.table.VIPs) {
+func (s *applyStep) cacheTableContent(state model.NodeState) {
+	for _, vip := range state.VIPs.Since(s.tableContent.VIPs) {
 		if vip != nil {
-			s.marks.add(vip.VirtualServices)
+			s.ownedMarks.addFromServices(vip.VirtualServices)
 		}
 	}
-	s.table = state
-	s.record = state.VIPs
-	if s.record == nil {
-		s.record = model.VIPs{} // a nil record would mean that the table has not been read
+	s.tableContent = state
+	s.ownedVIPs = state.VIPs
+	if s.ownedVIPs == nil {
+		s.ownedVIPs = model.VIPs{} // a nil record would mean that the table has not been read
 	}
 }
 
-// readRecordAndApplySysctls reads which VIPs and firewall marks Fairlead owns from the nftables table, unless they are
+// readOwnedAndSetSysctls reads which VIPs and firewall marks Fairlead owns from the nftables table, unless they are
 // known already. It then sets the sysctls, on which all other layers depend.
-func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
+func (s *applyStep) readOwnedAndSetSysctls(ctx context.Context) error {
 	// Read the table only once. After that, the copy in memory is authoritative, so the VIPs stay known even if another
 	// program deletes the table.
-	if s.record == nil {
+	if s.ownedVIPs == nil {
 		owned, err := s.kernel.Table.Owned(ctx)
 		if err != nil {
 			return fmt.Errorf("read which VIPs are ours: %w", err)
@@ -173,8 +173,8 @@ func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read which marks are ours: %w", err)
 		}
-		s.record = model.Closed(owned...)
-		s.marks = marksOf(used...)
+		s.ownedVIPs = model.Closed(owned...)
+		s.ownedMarks = newMarkSet(used...)
 	}
 	changed, err := s.applySysctls()
 	s.outcome.Writes += len(changed)
@@ -182,8 +182,8 @@ func (s *step) readRecordAndApplySysctls(ctx context.Context) error {
 	return err
 }
 
-// owned reports whether Fairlead may change an address or its virtual services. The unspecified address counts as
+// ownsAddress reports whether Fairlead may change an address or its virtual services. The unspecified address counts as
 // owned, because an obsolete virtual service with one of Fairlead's firewall marks is listed with that address.
-func (s *step) owned(addr netip.Addr) bool {
-	return addr.IsUnspecified() || s.record.Find(addr) != nil || s.want.VIPs.Find(addr) != nil
+func (s *applyStep) ownsAddress(addr netip.Addr) bool {
+	return addr.IsUnspecified() || s.ownedVIPs.Find(addr) != nil || s.want.VIPs.Find(addr) != nil
 }

@@ -49,7 +49,7 @@ func TestNftablesTableIsReadOnceAtStart(t *testing.T) {
 					bound,
 				)
 			}
-			if intact, err := d.kernel.Table.Verify(context.Background(), d.table); !intact ||
+			if intact, err := d.kernel.Table.Verify(context.Background(), d.tableContent); !intact ||
 				err != nil {
 				t.Errorf("distrust %v: the table is not as wanted: %v", distrust, err)
 			}

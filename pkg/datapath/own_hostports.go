@@ -15,10 +15,10 @@ import (
 // there is no other backend, an nftables rule redirects all new connections to the host port before IPVS sees them.
 // Neither method needs the address of the pod.
 
-// possibleOwnHostPorts yields the backends on this node that must be probed because they may be host ports. It yields
+// localHostPortCandidates yields the backends on this node that must be probed because they may be host ports. It yields
 // none for fairlead-lb: on its hosts such ports mostly belong to Docker, and IPVS reaches them through the socket of
 // docker-proxy.
-func (s *step) possibleOwnHostPorts(vips model.VIPs) iter.Seq2[*model.VIP, model.OwnBackend] {
+func (s *applyStep) localHostPortCandidates(vips model.VIPs) iter.Seq2[*model.VIP, model.OwnBackend] {
 	return func(yield func(*model.VIP, model.OwnBackend) bool) {
 		if s.kernel.Standalone {
 			return
@@ -33,35 +33,35 @@ func (s *step) possibleOwnHostPorts(vips model.VIPs) iter.Seq2[*model.VIP, model
 	}
 }
 
-func (s *step) mayHaveOwnHostPorts() bool {
-	for range s.possibleOwnHostPorts(s.want.VIPs) {
+func (s *applyStep) mayHaveLocalHostPorts() bool {
+	for range s.localHostPortCandidates(s.want.VIPs) {
 		return true
 	}
 	return false
 }
 
-func probeOf(own model.OwnBackend) model.Frontend {
+func hostPortProbeFor(own model.OwnBackend) model.Frontend {
 	return model.Frontend{Addr: own.Backend.Addr(), Port: own.Backend.Port(), Proto: own.Proto}
 }
 
 // isActiveHostPort reports whether the probes have found a backend on this node to be a host port, and its IPVS weight
 // is above 0.
-func (s *step) isActiveHostPort(vip *model.VIP, own model.OwnBackend) bool {
-	port := portOf(probeOf(own))
-	if !slices.ContainsFunc(s.hostPorts.found, func(f model.Frontend) bool { return portOf(f) == port }) {
+func (s *applyStep) isActiveHostPort(vip *model.VIP, own model.OwnBackend) bool {
+	port := withoutAddress(hostPortProbeFor(own))
+	if !slices.ContainsFunc(s.hostPorts.foundPorts, func(f model.Frontend) bool { return withoutAddress(f) == port }) {
 		return false
 	}
 	service, _ := vip.VirtualService(own.Frontend)
 	return slices.ContainsFunc(service.Backends, func(b model.Backend) bool { return b.Addr == own.Backend && b.Weight > 0 })
 }
 
-// withoutOwnHostPorts stops IPVS from sending connections to backends that are host ports of this node, because IPVS
+// withoutLocalHostPorts stops IPVS from sending connections to backends that are host ports of this node, because IPVS
 // cannot reach them. It changes only virtual services in which another backend takes connections. It keeps a backend to
 // which other nodes forward packets by DSR, because this node would otherwise forward these packets again, and two
 // nodes would pass them back and forth.
-func (s *step) withoutOwnHostPorts(vips model.VIPs) model.VIPs {
+func (s *applyStep) withoutLocalHostPorts(vips model.VIPs) model.VIPs {
 	var changed model.VIPs
-	for vip, own := range s.possibleOwnHostPorts(vips) {
+	for vip, own := range s.localHostPortCandidates(vips) {
 		if own.GetsForwarded || !s.isActiveHostPort(vip, own) {
 			continue
 		}
@@ -75,7 +75,7 @@ func (s *step) withoutOwnHostPorts(vips model.VIPs) model.VIPs {
 		}
 	}
 	for i, vip := range changed {
-		if last := s.before.Find(vip.Addr); reflect.DeepEqual(last, vip) {
+		if last := s.previousVIPs.Find(vip.Addr); reflect.DeepEqual(last, vip) {
 			// The VIP is the same as in the last Apply. Reuse the previous pointer, because the code for nftables and
 			// IPVS compares pointers to skip unchanged VIPs.
 			changed[i] = last
@@ -98,18 +98,18 @@ func withoutBackend(service model.VirtualService, backend netip.AddrPort) model.
 	return service
 }
 
-// redirectToOwnHostPorts adds a redirect for each host port of this node that is an active IPVS backend in vips,
+// redirectLocalHostPorts adds a redirect for each host port of this node that is an active IPVS backend in vips,
 // because IPVS itself cannot reach it. The nftables maps allow only one redirect per frontend and one node address per
 // VIP, so conflicting redirects are skipped.
-func (s *step) redirectToOwnHostPorts(vips model.VIPs) {
-	if len(s.hostPorts.found) == 0 {
+func (s *applyStep) redirectLocalHostPorts(vips model.VIPs) {
+	if len(s.hostPorts.foundPorts) == 0 {
 		return
 	}
 	byVIP := map[netip.Addr][]model.HostPortRedirect{}
 	for _, r := range s.want.HostPortRedirects {
 		byVIP[r.Addr] = append(byVIP[r.Addr], r)
 	}
-	for vip, own := range s.possibleOwnHostPorts(vips) {
+	for vip, own := range s.localHostPortCandidates(vips) {
 		redirect := model.HostPortRedirect{Frontend: own.Frontend, Node: own.Backend.Addr(), NodePort: own.Backend.Port()}
 		collides := func(r model.HostPortRedirect) bool { return r.Frontend == redirect.Frontend || r.Node != redirect.Node }
 		if s.isActiveHostPort(vip, own) && !slices.ContainsFunc(byVIP[vip.Addr], collides) {

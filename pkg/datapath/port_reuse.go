@@ -10,28 +10,28 @@ import (
 // connection can look closed. The rules of nftables/rules/port-reuse.nft recognise a closed connection by its timeout,
 // so they are then left out. The timeout sysctls are read again whenever the cache of the addresses is not valid, which
 // is the case at each resync.
-func (s *step) readConntrackTimeouts() {
-	s.want.ShortTimeouts = s.table.ShortTimeouts
-	if s.cache[LayerAddresses] != cacheValid {
+func (s *applyStep) readConntrackTimeouts() {
+	s.want.ShortTimeouts = s.tableContent.ShortTimeouts
+	if s.cacheValidity[LayerAddresses] != cacheValid {
 		s.want.ShortTimeouts = len(s.kernel.Sysctls.ShortTimeouts()) > 0
 	}
 }
 
-// queueDrainingDSR queues the TCP frontends in which a DSR backend has begun to drain, so that FlushLocalConnections
+// queueDSRDrainFlush queues the TCP frontends in which a DSR backend has begun to drain, so that FlushLocalConnections
 // deletes their conntrack entries. Otherwise IPVS would drop the first SYN of each client that reuses the source port
 // of an earlier connection to that backend.
-func (s *step) queueDrainingDSR() {
+func (s *applyStep) queueDSRDrainFlush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for old, vip := range s.want.VIPs.Since(s.before) {
-		if vip == nil || !s.holding[vip.Addr] {
+	for old, vip := range s.want.VIPs.Since(s.previousVIPs) {
+		if vip == nil || !s.heldVIPs[vip.Addr] {
 			continue
 		}
 		for _, service := range vip.VirtualServices {
 			was, _ := old.VirtualService(service.Frontend)
 			if service.Proto == model.TCP && beginsDSRDrain(was.Backends, service.Backends) {
 				ports, _ := vip.PortRange(service.Frontend)
-				s.stale.Draining = append(s.stale.Draining, ports)
+				s.flowsToFlush.Draining = append(s.flowsToFlush.Draining, ports)
 			}
 		}
 	}

@@ -3,8 +3,8 @@ package datapath
 // ensureRelaySysctl sets the sysctl tcp_tw_reuse as soon as a VIP needs the relay, the proxy that adds PROXY protocol
 // headers to connections. Without the sysctl the relay still works, with fewer new connections per second, so an error
 // does not mark any VIP as failed.
-func (s *step) ensureRelaySysctl() {
-	if !s.want.UsesRelay || s.relaySysctlSet && s.cache[LayerSysctls] == cacheValid {
+func (s *applyStep) ensureRelaySysctl() {
+	if !s.want.UsesRelay || s.relaySysctlSet && s.cacheValidity[LayerSysctls] == cacheValid {
 		return
 	}
 	changed, err := s.kernel.Sysctls.ConfigureRelay()

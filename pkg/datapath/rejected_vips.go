@@ -19,68 +19,68 @@ import (
 // their ports are open. After a rejection by nftables, all ports of the VIP are closed, and the VIP is not announced.
 // The datapath tries the VIP again when the wanted state changes, or after a wait. The wait doubles each time.
 
-// firstWait and longestWait are the limits of the exponential backoff for a rejected VIP. Each attempt costs a few
+// minBackoff and maxBackoff are the limits of the exponential backoff for a rejected VIP. Each attempt costs a few
 // netlink messages, and perhaps a search for a kernel module. A longer wait delays the recovery after the cause is
 // fixed.
 const (
-	firstWait   = time.Second
-	longestWait = 5 * time.Minute
+	minBackoff = time.Second
+	maxBackoff = 5 * time.Minute
 )
 
-// rejection records that the kernel rejected the state of one VIP.
-type rejection struct {
-	wanted *model.VIP
-	kept   *model.VIP // the state that the kernel has instead of wanted
-	closed bool       // true if the VIP has no open port and this node does not announce it
-	err    error
-	wait   time.Duration
-	due    time.Time
+// vipRejection records that the kernel rejected the state of one VIP.
+type vipRejection struct {
+	wantedState    *model.VIP
+	kernelState    *model.VIP // the state that the kernel has instead of wanted
+	allPortsClosed bool       // true if the VIP has no open port and this node does not announce it
+	err            error
+	backoff        time.Duration
+	retryAt        time.Time
 }
 
 // retryRejectedVIPs forgets the rejection of each VIP whose backoff has passed or whose wanted state has changed, so
 // that this Apply tries the VIP again.
-func (s *step) retryRejectedVIPs() {
-	for vip, r := range s.rejected {
-		if !reflect.DeepEqual(r.wanted, s.want.VIPs.Find(vip)) {
-			delete(s.rejected, vip)
-		} else if !time.Now().Before(r.due) {
-			delete(s.rejected, vip)
-			s.lastWait[vip] = r.wait
+func (s *applyStep) retryRejectedVIPs() {
+	for vip, r := range s.rejectedVIPs {
+		if !reflect.DeepEqual(r.wantedState, s.want.VIPs.Find(vip)) {
+			delete(s.rejectedVIPs, vip)
+		} else if !time.Now().Before(r.retryAt) {
+			delete(s.rejectedVIPs, vip)
+			s.previousBackoff[vip] = r.backoff
 		}
 	}
 }
 
 // excludeRejectedVIPs replaces the wanted states of the rejected VIPs by what the kernel has.
-func (s *step) excludeRejectedVIPs(state model.NodeState) (_ model.NodeState, again time.Time) {
-	if len(s.rejected) == 0 {
+func (s *applyStep) excludeRejectedVIPs(state model.NodeState) (_ model.NodeState, again time.Time) {
+	if len(s.rejectedVIPs) == 0 {
 		return state, again
 	}
 	var kept model.VIPs
-	for vip, r := range s.rejected {
-		kept = append(kept, r.kept)
+	for vip, r := range s.rejectedVIPs {
+		kept = append(kept, r.kernelState)
 		s.outcome.Failed[vip] = r.err
-		again = earlier(again, r.due)
+		again = earlierTime(again, r.retryAt)
 	}
 	state.VIPs = state.VIPs.With(kept...)
 	state.Bindings = slices.DeleteFunc(slices.Clone(state.Bindings), func(b model.Binding) bool {
-		return s.rejected[b.Addr] != nil && s.rejected[b.Addr].closed
+		return s.rejectedVIPs[b.Addr] != nil && s.rejectedVIPs[b.Addr].allPortsClosed
 	})
 	return state, again
 }
 
-func (s *step) recordRejection(vip netip.Addr, r rejection) {
-	r.wanted = s.requested.VIPs.Find(vip)
-	r.wait = min(max(firstWait, 2*s.lastWait[vip]), longestWait)
-	r.due = time.Now().Add(r.wait)
-	s.rejected[vip] = &r
-	err := fmt.Errorf("the kernel refuses VIP %s, next attempt in %v: %w", vip, r.wait, r.err)
+func (s *applyStep) recordRejection(vip netip.Addr, r vipRejection) {
+	r.wantedState = s.requestedState.VIPs.Find(vip)
+	r.backoff = min(max(minBackoff, 2*s.previousBackoff[vip]), maxBackoff)
+	r.retryAt = time.Now().Add(r.backoff)
+	s.rejectedVIPs[vip] = &r
+	err := fmt.Errorf("the kernel refuses VIP %s, next attempt in %v: %w", vip, r.backoff, r.err)
 	s.vipErrs = append(s.vipErrs, err)
-	s.rejections++
+	s.rejectionCount++
 }
 
 // recordIPVSRejection records a rejection by IPVS, with the VIP's current services in the kernel. The
 // whole Apply fails if the VIP is no longer wanted or the services cannot be read.
-func (s *step) recordIPVSRejection(vip netip.Addr, changes []ipvs.Change, err error) {
+func (s *applyStep) recordIPVSRejection(vip netip.Addr, changes []ipvs.Change, err error) {
 	s.outcome.Failed[vip] = err
 	want := s.want.VIPs.Find(vip)
 	if want == nil {
@@ -106,16 +106,16 @@ func (s *step) recordIPVSRejection(vip netip.Addr, changes []ipvs.Change, err er
 			kept = append(kept, service)
 		}
 	}
-	s.recordRejection(vip, rejection{kept: want.WithVirtualServices(kept), err: err})
+	s.recordRejection(vip, vipRejection{kernelState: want.WithVirtualServices(kept), err: err})
 }
 
 // findVIPsRejectedByNFTables runs after a failed write of the nftables table. It records the VIPs whose set
 // elements the kernel rejects, and reports whether there are any. The search does not change the table, so the
 // other VIPs keep working.
-func (s *step) findVIPsRejectedByNFTables(ctx context.Context) bool {
+func (s *applyStep) findVIPsRejectedByNFTables(ctx context.Context) bool {
 	var changed model.VIPs
 	for _, vip := range s.want.VIPs {
-		if s.applied == nil || s.cache[LayerNFTables] != cacheValid || s.applied.VIPs.Find(vip.Addr) != vip {
+		if s.appliedState == nil || s.cacheValidity[LayerNFTables] != cacheValid || s.appliedState.VIPs.Find(vip.Addr) != vip {
 			changed = append(changed, vip)
 		}
 	}
@@ -123,18 +123,18 @@ func (s *step) findVIPsRejectedByNFTables(ctx context.Context) bool {
 		// No VIP has changed, or the kernel rejects even a table without VIPs. So no single VIP is the cause.
 		return false
 	}
-	known := len(s.rejected)
-	if err := s.bisectRejectedVIPs(ctx, changed); err != nil || len(s.rejected) == known {
+	known := len(s.rejectedVIPs)
+	if err := s.bisectRejectedVIPs(ctx, changed); err != nil || len(s.rejectedVIPs) == known {
 		return false
 	}
 	// Read IPVS again, because the rejected VIPs may already have services there.
-	s.cache[LayerIPVS] = cacheStale
+	s.cacheValidity[LayerIPVS] = cacheStale
 	return true
 }
 
 // bisectRejectedVIPs finds the VIPs that nftables rejects by bisecting vips with dry runs, and records a rejection for
 // each.
-func (s *step) bisectRejectedVIPs(ctx context.Context, vips model.VIPs) error {
+func (s *applyStep) bisectRejectedVIPs(ctx context.Context, vips model.VIPs) error {
 	err := s.kernel.Table.Check(ctx, model.NodeState{VIPs: vips})
 	switch {
 	case err == nil:
@@ -142,7 +142,7 @@ func (s *step) bisectRejectedVIPs(ctx context.Context, vips model.VIPs) error {
 	case errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 		return err // a timeout does not show that any VIP is invalid
 	case len(vips) == 1:
-		s.recordRejection(vips[0].Addr, rejection{kept: &model.VIP{Addr: vips[0].Addr}, closed: true, err: err})
+		s.recordRejection(vips[0].Addr, vipRejection{kernelState: &model.VIP{Addr: vips[0].Addr}, allPortsClosed: true, err: err})
 		return nil
 	}
 	half := len(vips) / 2

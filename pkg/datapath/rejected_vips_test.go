@@ -155,7 +155,7 @@ func TestOnlyTheVIPRejectedByNftablesIsClosed(t *testing.T) {
 					t.Errorf("the table has %+v, want the rejected VIP closed and recorded", table)
 				}
 				f.Table.Refuse(nil)
-				time.Sleep(firstWait)
+				time.Sleep(minBackoff)
 				outcome = apply(t, d, want)
 				if len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
 					t.Errorf("after the retry bound VIPs are %v, failed %v", outcome.Bound,

@@ -17,7 +17,7 @@ func TestAnEmptiedFamilyIsNoticedBetweenTwoLists(t *testing.T) {
 				f, state := NewFakeKernel(nftables.NewFake()), holder()
 				d := f.NewDatapath()
 				apply(t, d, state)
-				d.nextDump = time.Now().Add(time.Hour) // skip the full list, as Check does with a large IPVS table
+				d.nextIPVSListAt = time.Now().Add(time.Hour) // skip the full list, as Check does with a large IPVS table
 				if got := d.Check(); got != "" {
 					t.Fatalf("Check says %q before the damage", got)
 				}

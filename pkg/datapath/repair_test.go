@@ -204,7 +204,7 @@ func TestRemovedVIPIsBoundAgain(t *testing.T) {
 			t.Errorf("repaired: %q", got)
 		}
 		refresh("", true)
-		d.livesUntil = d.livesUntil.AddDate(0, 0, -1)
+		d.earliestExpiry = d.earliestExpiry.AddDate(0, 0, -1)
 		remove()
 		if repairs, _, err := d.Refresh(); len(repairs) != 0 || err != nil ||
 			len(f.Bound()) == len(want.Bindings) {
@@ -243,7 +243,7 @@ func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
 		if count := flushedByRefresh(); count != 1 {
 			t.Errorf("a Refresh that restores one VIP flushes %d", count)
 		}
-		d.livesUntil = time.Now().Add(-time.Millisecond)
+		d.earliestExpiry = time.Now().Add(-time.Millisecond)
 		if count := flushedByRefresh(); count != len(want.Bindings) {
 			t.Errorf("a late Refresh flushes %d of %d VIPs", count, len(want.Bindings))
 		}
@@ -281,7 +281,7 @@ func TestForeignSysctlChangesAreReverted(t *testing.T) {
 		d := New(Kernel{
 			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses,
 			Announcer: f.Announcer,
-		}, f.NewDatapath().remainingAnnounceTime, f.NewDatapath().lastHolders)
+		}, f.NewDatapath().remainingAnnounceTime, f.NewDatapath().previousHolders)
 		if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
 			len(sysctls.wrong) == 0 {
 			t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)

@@ -160,7 +160,7 @@ func TestAnIPVSServiceThatKubeProxyMakesLateIsRemoved(t *testing.T) {
 				t.Errorf("the node has the addresses %v, and the service: %v", own, found)
 			}
 		}
-		time.Sleep(sweepFor)
+		time.Sleep(sweepDuration)
 		wait = apply(t, d, model.NodeState{}).ReapplyAfter
 		if wait != 0 {
 			t.Errorf("the next sweep comes after %v, want none", wait)

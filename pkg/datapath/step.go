@@ -9,34 +9,34 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// step is the state of one Apply. Its method run defines the order of all kernel changes.
-type step struct {
+// applyStep is the state of one Apply. Its method run defines the order of all kernel changes.
+type applyStep struct {
 	*Datapath
-	want       model.NodeState
-	synced     bool // true once it is known which node holds each VIP; until then no bound VIP is removed
-	outcome    Outcome
-	obsolete   []netip.Addr            // VIPs in the nftables table that are no longer wanted
-	cache      map[Layer]cacheValidity // validity of each layer before this Apply
-	errs       []error
-	rejections int     // how many of vipErrs say that the kernel rejected a VIP
-	vipErrs    []error // errors that do not invalidate all caches, such as those of single VIPs
+	want           model.NodeState
+	holdersKnown   bool // true once it is known which node holds each VIP; until then no bound VIP is removed
+	outcome        Outcome
+	obsoleteVIPs   []netip.Addr            // VIPs in the nftables table that are no longer wanted
+	cacheValidity  map[Layer]cacheValidity // validity of each layer before this Apply
+	errs           []error
+	rejectionCount int     // how many of vipErrs say that the kernel rejected a VIP
+	vipErrs        []error // errors that do not invalidate all caches, such as those of single VIPs
 
-	before    model.VIPs                   // the VIPs in the nftables table before this Apply
-	requested model.NodeState              // the argument of Apply
-	lastWait  map[netip.Addr]time.Duration // the previous backoff of each rejected VIP that this Apply retries
+	previousVIPs    model.VIPs                   // the VIPs in the nftables table before this Apply
+	requestedState  model.NodeState              // the argument of Apply
+	previousBackoff map[netip.Addr]time.Duration // the previous backoff of each rejected VIP that this Apply retries
 
-	tableRead         bool         // true if this Apply has read the whole nftables table and made it match the plan
+	tableResynced     bool         // true if this Apply has read the whole nftables table and made it match the plan
 	bindingsUnchanged bool         // true if exactly the wanted VIPs are already bound and announced
-	withOwnHostPorts  model.VIPs   // want.VIPs before withoutOwnHostPorts was applied
-	flushing          []netip.Addr // released VIPs whose backends this Apply removes to flush connections
+	vipsWithHostPorts model.VIPs   // want.VIPs before withoutLocalHostPorts was applied
+	flushingVIPs      []netip.Addr // released VIPs whose backends this Apply removes to flush connections
 }
 
 // run changes the kernel in an order that keeps traffic flowing: a VIP's address is removed before its nftables rules
 // and virtual services, and is added after them. If nftables rejects a VIP, or the rules that make NetworkPolicies
 // apply (the policy loop), run starts over without the rejected part.
-func (s *step) run(ctx context.Context) error {
-	s.want = s.requested
-	s.limitToNeeds()
+func (s *applyStep) run(ctx context.Context) error {
+	s.want = s.requestedState
+	s.limitToRequiredFeatures()
 	s.amendPlan()
 	bound, err := s.readKernelState(ctx)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *step) run(ctx context.Context) error {
 	s.ensureStrictARP()
 	s.trackStaleKubeProxyServices()
 	s.ensurePolicyLoop(ctx)
-	s.guardTunnelDevices()
+	s.restrictTunnelDevices()
 	s.addDSRAddresses()
 	s.ensureRelaySysctl()
 	s.readConntrackTimeouts()
@@ -56,20 +56,20 @@ func (s *step) run(ctx context.Context) error {
 	// 2. Take down the VIPs that leave this node.
 	s.removeUnwantedRoutedVIPs()
 	s.unbindUnwantedVIPs(bound)
-	s.trackReleases(bound)
+	s.trackReleasedVIPs(bound)
 	s.findObsoleteVIPs()
 
 	// 3. Write the nftables rules that IPVS needs. New ports of reachable VIPs stay closed.
 	s.addNotrackFrontends()
 	s.addKnownHostPortRedirects()
-	if err := s.syncNFTables(ctx, s.transitionTable(bound)); err != nil {
+	if err := s.syncNFTables(ctx, s.tableDuringIPVSSync(bound)); err != nil {
 		if s.disableRejectedPolicyLoop(ctx) || s.findVIPsRejectedByNFTables(ctx) {
 			return s.run(ctx)
 		}
 		s.reportAlreadyBound(bound)
 		return errors.Join(append(s.errs, err)...)
 	}
-	s.addLoopPlaceholder()
+	s.addPolicyLoopAddress()
 
 	// 4. Change IPVS, as far as the time budget allows.
 	s.probeHostPorts()
@@ -78,17 +78,17 @@ func (s *step) run(ctx context.Context) error {
 
 	// 5. Write the final nftables rules: open the new ports.
 	s.setHostPortRedirects()
-	if err := s.syncNFTables(ctx, s.tableState(s.obsolete)); err != nil {
+	if err := s.syncNFTables(ctx, s.wantedTable(s.obsoleteVIPs)); err != nil {
 		if s.findVIPsRejectedByNFTables(ctx) {
 			return s.run(ctx)
 		}
 		s.errs = append(s.errs, err)
 	}
-	s.queueSwitchedFrontends()
-	s.queueDeadBackends()
-	s.queueDrainingDSR()
-	s.queueEgressChanges()
-	s.queueLoopFlush()
+	s.queueSwitchedUDPFlush()
+	s.queueDeadBackendFlush()
+	s.queueDSRDrainFlush()
+	s.queueEgressFlush()
+	s.queuePolicyLoopFlush()
 
 	// 6. Bring up the VIPs: with gratuitous ARP or NDP on the LAN, or on the dummy device for BGP.
 	s.syncRoutesToHolders()
@@ -108,21 +108,21 @@ func (s *step) run(ctx context.Context) error {
 
 // readKernelState returns the VIPs that are bound now. If the cache of the sysctls is not valid, it first reads which
 // VIPs are Fairlead's, and sets the sysctls.
-func (s *step) readKernelState(ctx context.Context) ([]model.Binding, error) {
+func (s *applyStep) readKernelState(ctx context.Context) ([]model.Binding, error) {
 	// Report the last known VIPs as bound in case this Apply fails before it has read the addresses. The speaker
 	// releases a VIP's holder Lease once the VIP is reported as unbound, and must not do so while the VIP is still on
 	// the node.
-	s.outcome.Bound = s.lastBound()
-	if s.cache[LayerSysctls] != cacheValid {
-		if err := s.readRecordAndApplySysctls(ctx); err != nil {
+	s.outcome.Bound = s.currentBoundVIPs()
+	if s.cacheValidity[LayerSysctls] != cacheValid {
+		if err := s.readOwnedAndSetSysctls(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return s.readBoundVIPs()
 }
 
-// reapplyAt asks for the next Apply at this time or earlier.
-func (s *step) reapplyAt(at time.Time) {
+// requestReapplyAt asks for the next Apply at this time or earlier.
+func (s *applyStep) requestReapplyAt(at time.Time) {
 	if in := max(time.Until(at), time.Millisecond); s.outcome.ReapplyAfter == 0 ||
 		in < s.outcome.ReapplyAfter {
 		s.outcome.ReapplyAfter = in

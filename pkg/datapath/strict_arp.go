@@ -3,9 +3,9 @@ package datapath
 // ensureStrictARP keeps the node from answering ARP requests for the VIPs that kube-proxy in ipvs mode has
 // bound, as kube-proxy's own setting strictARP does. The sysctls (arp_ignore, arp_announce) are the same as for
 // DSR.
-func (s *step) ensureStrictARP() {
+func (s *applyStep) ensureStrictARP() {
 	if len(s.want.KubeProxyIPVSFrontends) == 0 ||
-		s.cache[LayerAddresses] == cacheValid && len(s.applied.KubeProxyIPVSFrontends) > 0 {
+		s.cacheValidity[LayerAddresses] == cacheValid && len(s.appliedState.KubeProxyIPVSFrontends) > 0 {
 		return
 	}
 	changed, err := s.kernel.Sysctls.ConfigureDSR()

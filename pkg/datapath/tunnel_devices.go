@@ -10,47 +10,49 @@ import (
 // the senders. The devices and the rules exist while the node has tunnel endpoints. The rules are written before the
 // devices come up, and are removed after the devices go down.
 
-// tunnelDevices caches the tunnel devices of this node. The field `own` lists the devices that no other program
-// uses. The field `shared` lists those that both a speaker and fairlead-lb use. others is true if other programs have tunnel devices that could
+// tunnelDeviceCache caches the tunnel devices of this node. ownDevices lists the devices that no other program
+// uses. sharedDevices lists those that both a speaker and fairlead-lb use. hasOtherTunnels is true if other programs have tunnel devices that could
 // receive packets for VIPs. The values are copied to OwnTunnelDevices, SharedTunnelDevices and OtherTunnels in
 // model.Shared.
-type tunnelDevices struct {
-	known       bool
-	own, shared []string
-	others      bool
-	// released is true once Fairlead's devices are down. It starts as false, because the previous speaker may have left
+type tunnelDeviceCache struct {
+	isCached                  bool
+	ownDevices, sharedDevices []string
+	hasOtherTunnels           bool
+	// ownDevicesDown is true once Fairlead's devices are down. It starts as false, because the previous speaker may have left
 	// some up.
-	released bool
+	ownDevicesDown bool
 }
 
-// guardTunnelDevices adds to the wanted state the tunnel devices whose senders nftables must restrict. On a node
+// restrictTunnelDevices adds to the wanted state the tunnel devices whose senders nftables must restrict. On a node
 // without tunnel endpoints it takes the devices down instead, and keeps the restriction only if that fails.
-func (s *step) guardTunnelDevices() {
+func (s *applyStep) restrictTunnelDevices() {
 	devices := &s.tunnelDevices
 	if len(s.want.TunnelEndpoints) > 0 {
-		devices.released = false
-	} else if !devices.released {
+		devices.ownDevicesDown = false
+	} else if !devices.ownDevicesDown {
 		s.releaseTunnelDevices()
 	}
-	if devices.released {
+	if devices.ownDevicesDown {
 		return
 	}
-	if !devices.known || s.cache[LayerAddresses] != cacheValid {
+	if !devices.isCached || s.cacheValidity[LayerAddresses] != cacheValid {
 		addresses := s.kernel.Addresses
-		*devices = tunnelDevices{known: true, own: addresses.OwnTunnels(), shared: addresses.SharedTunnels(), others: addresses.OtherTunnels()}
+		*devices = tunnelDeviceCache{
+			isCached: true, ownDevices: addresses.OwnTunnels(), sharedDevices: addresses.SharedTunnels(), hasOtherTunnels: addresses.OtherTunnels(),
+		}
 	}
-	s.want.OwnTunnelDevices = devices.own
-	s.want.SharedTunnelDevices = devices.shared
-	s.want.OtherTunnels = devices.others
+	s.want.OwnTunnelDevices = devices.ownDevices
+	s.want.SharedTunnelDevices = devices.sharedDevices
+	s.want.OtherTunnels = devices.hasOtherTunnels
 }
 
 // releaseTunnelDevices takes Fairlead's tunnel devices down. It first removes the routing rules for decapsulated
 // packets, because another program may keep a device up.
-func (s *step) releaseTunnelDevices() {
+func (s *applyStep) releaseTunnelDevices() {
 	s.syncTunnelDecap()
 	made, err := s.kernel.Addresses.ReleaseTunnels()
 	s.outcome.Writes += made
-	s.tunnelDevices = tunnelDevices{released: err == nil}
+	s.tunnelDevices = tunnelDeviceCache{ownDevicesDown: err == nil}
 	if err != nil {
 		s.vipErrs = append(s.vipErrs, err)
 	}
@@ -59,9 +61,9 @@ func (s *step) releaseTunnelDevices() {
 // bringUpTunnelDevices brings up the devices for the forwarding mode Tunnel. After an error, a VIP is marked as failed
 // only if this node is its backend and not its holder, because a holder can balance connections without a tunnel
 // device.
-func (s *step) bringUpTunnelDevices() {
-	if s.cache[LayerAddresses] == cacheValid && slices.Equal(s.applied.TunnelDevices, s.want.TunnelDevices) &&
-		slices.Equal(s.applied.VIPs.DSRBackends(), s.want.VIPs.DSRBackends()) {
+func (s *applyStep) bringUpTunnelDevices() {
+	if s.cacheValidity[LayerAddresses] == cacheValid && slices.Equal(s.appliedState.TunnelDevices, s.want.TunnelDevices) &&
+		slices.Equal(s.appliedState.VIPs.DSRBackends(), s.want.VIPs.DSRBackends()) {
 		return
 	}
 	for _, name := range s.want.TunnelDevices {
@@ -71,12 +73,12 @@ func (s *step) bringUpTunnelDevices() {
 			err = s.setDSRSysctls() // the sysctls of a device can be set only after it exists
 		}
 		if err != nil {
-			s.failBackendsBehind(name, err)
+			s.failBackendsOnDevice(name, err)
 		}
 	}
 }
 
-func (s *step) failBackendsBehind(device string, err error) {
+func (s *applyStep) failBackendsOnDevice(device string, err error) {
 	backends := slices.DeleteFunc(s.want.VIPs.DSRBackends(), func(backend model.DSRBackend) bool {
 		return !backend.TunnelEndpoint.IsValid() || model.TunnelDevice(backend.Addr, backend.TunnelEndpoint) != device
 	})

@@ -10,15 +10,15 @@ import (
 
 // syncGatewayRoutes sets the policy routing for VIPs with their own gateway. An error does not mark any VIP as failed,
 // because clients on the same link and in the cluster still get replies.
-func (s *step) syncGatewayRoutes() {
+func (s *applyStep) syncGatewayRoutes() {
 	want := model.Shared{Gateways: s.want.Gateways}
 	if len(want.Gateways) > 0 {
 		want.ClusterNetworks = s.want.ClusterNetworks
 	}
 	// Sync the routes again whenever the bound VIPs change, even if the gateways are unchanged. The kernel removes the
 	// IPv4 routes of an interface together with its last address, which may be a VIP.
-	unchanged := s.cache[LayerAddresses] == cacheValid && reflect.DeepEqual(&want, s.gatewayRoutes)
-	if !s.synced || unchanged && (s.bindingsUnchanged || len(want.Gateways) == 0) {
+	unchanged := s.cacheValidity[LayerAddresses] == cacheValid && reflect.DeepEqual(&want, s.gatewayRoutes)
+	if !s.holdersKnown || unchanged && (s.bindingsUnchanged || len(want.Gateways) == 0) {
 		return
 	}
 	var interfaces []string

@@ -35,17 +35,17 @@ type Routes interface {
 	LinkLayerAddress(netip.Addr) (*unix.SockaddrLinklayer, error)
 }
 
-// target is the probe of one server.
-type target struct {
+// serverProbe is the probe of one server.
+type serverProbe struct {
 	model.RealServer
 	result *model.RealServerProbe
-	syn    segment
-	// neighbor is the server's MAC address, once the kernel has resolved it. It is not used for a server behind a
+	syn    tcpSegment
+	// serverMAC is the server's MAC address, once the kernel has resolved it. It is not used for a server behind a
 	// tunnel.
-	neighbor *unix.SockaddrLinklayer
+	serverMAC *unix.SockaddrLinklayer
 }
 
-func (t *target) hasReplied() bool {
+func (t *serverProbe) hasReplied() bool {
 	return t.result.Reply == model.SYNAccepted || t.result.Reply == model.SYNRefused
 }
 
@@ -59,11 +59,11 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 		return slices.Repeat([]model.RealServerProbe{{Skipped: err.Error()}}, len(servers))
 	}
 	defer sockets.close()
-	var targets []*target
+	var targets []*serverProbe
 	for i, server := range servers {
-		t := &target{RealServer: server, result: &results[i]}
-		t.syn = segment{to: frontend, sequence: uint32(token)<<16 | uint32(i), flags: flagSYN}
-		if err := t.prepare(routes, sockets); err != nil {
+		t := &serverProbe{RealServer: server, result: &results[i]}
+		t.syn = tcpSegment{to: frontend, sequence: uint32(token)<<16 | uint32(i), flags: flagSYN}
+		if err := t.chooseSource(routes, sockets); err != nil {
 			t.result.Skipped = err.Error()
 			continue
 		}
@@ -86,8 +86,8 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 	return results
 }
 
-// prepare chooses the source address and port of the SYN.
-func (t *target) prepare(routes Routes, sockets *sockets) error {
+// chooseSource chooses the source address and port of the SYN.
+func (t *serverProbe) chooseSource(routes Routes, sockets *probeSockets) error {
 	vip := t.syn.to.Addr()
 	source := routes.SourceTo(t.Addr)
 	t.result.Gateway = routes.GatewayTo(t.Addr)
@@ -105,10 +105,10 @@ func (t *target) prepare(routes Routes, sockets *sockets) error {
 }
 
 // sendSYN sends one SYN to the server. An error marks the server as skipped only if no earlier SYN could be sent.
-func (t *target) sendSYN(routes Routes, sockets *sockets) {
+func (t *serverProbe) sendSYN(routes Routes, sockets *probeSockets) {
 	var err error
-	if !t.Tunnel && t.neighbor == nil {
-		t.neighbor, err = routes.LinkLayerAddress(t.Addr)
+	if !t.Tunnel && t.serverMAC == nil {
+		t.serverMAC, err = routes.LinkLayerAddress(t.Addr)
 	}
 	if err == nil {
 		err = t.send(sockets, t.syn)
@@ -120,15 +120,15 @@ func (t *target) sendSYN(routes Routes, sockets *sockets) {
 	}
 }
 
-func (t *target) send(sockets *sockets, s segment) error {
+func (t *serverProbe) send(sockets *probeSockets, s tcpSegment) error {
 	if t.Tunnel {
-		return sockets.sendRouted(t.Addr, encapsulate(s.from.Addr(), t.Addr, s.packet()))
+		return sockets.sendRouted(t.Addr, encapsulate(s.from.Addr(), t.Addr, s.marshal()))
 	}
-	return sockets.sendToNeighbor(*t.neighbor, s.packet())
+	return sockets.sendToNeighbor(*t.serverMAC, s.marshal())
 }
 
 // awaitReplies records the replies of one interval, and returns the targets that have not replied.
-func awaitReplies(sockets *sockets, targets []*target) ([]*target, error) {
+func awaitReplies(sockets *probeSockets, targets []*serverProbe) ([]*serverProbe, error) {
 	deadline := time.Now().Add(interval)
 	for len(targets) > 0 {
 		packet, err := sockets.receive(deadline)
@@ -140,24 +140,24 @@ func awaitReplies(sockets *sockets, targets []*target) ([]*target, error) {
 		}
 		reply := parseSegment(packet)
 		for _, t := range targets {
-			if t.result.Reply != "" && reply.answers(t.syn) {
-				t.record(sockets, reply)
+			if t.result.Reply != "" && reply.isReplyTo(t.syn) {
+				t.recordReply(sockets, reply)
 			}
 		}
-		targets = slices.DeleteFunc(targets, (*target).hasReplied)
+		targets = slices.DeleteFunc(targets, (*serverProbe).hasReplied)
 	}
 	return targets, nil
 }
 
-// record stores the result of a reply. It resets an accepted connection, so that the server does not retransmit its
+// recordReply stores the result of a reply. It resets an accepted connection, so that the server does not retransmit its
 // SYN-ACK.
-func (t *target) record(sockets *sockets, reply segment) {
+func (t *serverProbe) recordReply(sockets *probeSockets, reply tcpSegment) {
 	switch {
 	case reply.flags&flagRST != 0:
 		t.result.Reply = model.SYNRefused
 	case reply.flags&flagSYN != 0:
 		t.result.Reply = model.SYNAccepted
-		reset := segment{from: t.syn.from, to: t.syn.to, sequence: reply.acknowledged, flags: flagRST}
+		reset := tcpSegment{from: t.syn.from, to: t.syn.to, sequence: reply.ackNumber, flags: flagRST}
 		_ = t.send(sockets, reset) // if the RST is lost, the server drops the half-open connection after a minute
 	}
 }

@@ -17,20 +17,20 @@ const (
 	flagSYN, flagRST, flagACK         = 0x02, 0x04, 0x10
 )
 
-// segment is a TCP segment without data.
-type segment struct {
-	from, to               netip.AddrPort
-	sequence, acknowledged uint32
-	flags                  byte
+// tcpSegment is a TCP segment without data.
+type tcpSegment struct {
+	from, to            netip.AddrPort
+	sequence, ackNumber uint32
+	flags               byte
 }
 
-func (s segment) answers(syn segment) bool {
-	return s.from == syn.to && s.to == syn.from && s.flags&flagACK != 0 && s.acknowledged == syn.sequence+1
+func (s tcpSegment) isReplyTo(syn tcpSegment) bool {
+	return s.from == syn.to && s.to == syn.from && s.flags&flagACK != 0 && s.ackNumber == syn.sequence+1
 }
 
-// packet returns the segment with its IP header. A SYN includes the MSS option, because SYN flood filters drop SYNs
+// marshal returns the segment with its IP header. A SYN includes the MSS option, because SYN flood filters drop SYNs
 // without it.
-func (s segment) packet() []byte {
+func (s tcpSegment) marshal() []byte {
 	const window = 64240
 	tcp := make([]byte, tcpHeader)
 	if s.flags&flagSYN != 0 {
@@ -40,7 +40,7 @@ func (s segment) packet() []byte {
 	binary.BigEndian.PutUint16(tcp, s.from.Port())
 	binary.BigEndian.PutUint16(tcp[2:], s.to.Port())
 	binary.BigEndian.PutUint32(tcp[4:], s.sequence)
-	binary.BigEndian.PutUint32(tcp[acknowledgedOffset:], s.acknowledged)
+	binary.BigEndian.PutUint32(tcp[acknowledgedOffset:], s.ackNumber)
 	tcp[12] = byte(len(tcp) / 4 << 4)
 	tcp[13] = s.flags
 	binary.BigEndian.PutUint16(tcp[14:], window)
@@ -71,7 +71,7 @@ func withIPHeader(from, to netip.Addr, protocol byte, payload []byte) []byte {
 }
 
 // parseSegment returns the zero segment for anything but a TCP packet without IP options.
-func parseSegment(packet []byte) segment {
+func parseSegment(packet []byte) tcpSegment {
 	var addresses, tcp []byte
 	switch {
 	case len(packet) >= ipv4Header+tcpHeader && packet[0] == 0x45 && packet[9] == unix.IPPROTO_TCP:
@@ -79,15 +79,15 @@ func parseSegment(packet []byte) segment {
 	case len(packet) >= ipv6Header+tcpHeader && packet[0]>>4 == 6 && packet[6] == unix.IPPROTO_TCP:
 		addresses, tcp = packet[8:ipv6Header], packet[ipv6Header:]
 	default:
-		return segment{}
+		return tcpSegment{}
 	}
 	from, _ := netip.AddrFromSlice(addresses[:len(addresses)/2])
 	to, _ := netip.AddrFromSlice(addresses[len(addresses)/2:])
-	return segment{
-		from:         netip.AddrPortFrom(from, binary.BigEndian.Uint16(tcp)),
-		to:           netip.AddrPortFrom(to, binary.BigEndian.Uint16(tcp[2:])),
-		sequence:     binary.BigEndian.Uint32(tcp[4:]),
-		acknowledged: binary.BigEndian.Uint32(tcp[acknowledgedOffset:]),
-		flags:        tcp[13],
+	return tcpSegment{
+		from:      netip.AddrPortFrom(from, binary.BigEndian.Uint16(tcp)),
+		to:        netip.AddrPortFrom(to, binary.BigEndian.Uint16(tcp[2:])),
+		sequence:  binary.BigEndian.Uint32(tcp[4:]),
+		ackNumber: binary.BigEndian.Uint32(tcp[acknowledgedOffset:]),
+		flags:     tcp[13],
 	}
 }

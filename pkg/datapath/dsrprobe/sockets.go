@@ -11,29 +11,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sockets are the sockets of one call of Probe.
-type sockets struct {
+// probeSockets are the sockets of one call of Probe.
+type probeSockets struct {
 	is4 bool
-	// packets is an AF_PACKET socket on all interfaces. It receives the replies before the kernel drops them for having
+	// packetSocket is an AF_PACKET socket on all interfaces. It receives the replies before the kernel drops them for having
 	// a local source address, the VIP.
-	packets *os.File
-	// others has the descriptors to close: the raw socket for tunnelled packets, and the sockets that reserve ports.
-	others []int
-	raw    int
+	packetSocket *os.File
+	// fdsToClose has the descriptors to close: the raw socket for tunnelled packets, and the sockets that reserve ports.
+	fdsToClose []int
+	rawFD      int
 }
 
-func networkOrder(value uint16) uint16 {
+func htons(value uint16) uint16 {
 	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, value))
 }
 
 // openSockets opens the sockets for one call of Probe. They receive only TCP packets whose acknowledgment number has
 // token in its upper 16 bits. Probe starts the sequence number of each SYN with token, so these are the replies.
-func openSockets(is4 bool, token uint16) (*sockets, error) {
+func openSockets(is4 bool, token uint16) (*probeSockets, error) {
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open a packet socket: %w", err)
 	}
-	s := &sockets{is4: is4, packets: os.NewFile(uintptr(fd), "packet socket")}
+	s := &probeSockets{is4: is4, packetSocket: os.NewFile(uintptr(fd), "packet socket")}
 	header := uint32(ipv6Header)
 	if is4 {
 		header = ipv4Header
@@ -48,10 +48,10 @@ func openSockets(is4 bool, token uint16) (*sockets, error) {
 	// Bind to ETH_P_ALL, because such sockets receive a packet before the eBPF programs of network plugins, which may
 	// drop the replies.
 	if err == nil {
-		err = unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL)})
+		err = unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: htons(unix.ETH_P_ALL)})
 	}
 	if err == nil {
-		s.raw, err = s.open(unix.SOCK_RAW|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+		s.rawFD, err = s.open(unix.SOCK_RAW|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
 	}
 	if err != nil {
 		s.close()
@@ -60,27 +60,27 @@ func openSockets(is4 bool, token uint16) (*sockets, error) {
 	return s, nil
 }
 
-func (s *sockets) open(kind, protocol int) (int, error) {
+func (s *probeSockets) open(kind, protocol int) (int, error) {
 	family := unix.AF_INET6
 	if s.is4 {
 		family = unix.AF_INET
 	}
 	fd, err := unix.Socket(family, kind|unix.SOCK_CLOEXEC, protocol)
 	if err == nil {
-		s.others = append(s.others, fd)
+		s.fdsToClose = append(s.fdsToClose, fd)
 	}
 	return fd, err
 }
 
-func (s *sockets) close() {
-	_ = s.packets.Close() // nothing is buffered
-	for _, fd := range s.others {
+func (s *probeSockets) close() {
+	_ = s.packetSocket.Close() // nothing is buffered
+	for _, fd := range s.fdsToClose {
 		_ = unix.Close(fd)
 	}
 }
 
 // reservePort returns a TCP port that no connection of the node uses.
-func (s *sockets) reservePort() (uint16, error) {
+func (s *probeSockets) reservePort() (uint16, error) {
 	fd, err := s.open(unix.SOCK_STREAM, 0)
 	if err != nil {
 		return 0, fmt.Errorf("open a TCP socket: %w", err)
@@ -112,18 +112,18 @@ func sockaddrOf(addr netip.Addr) unix.Sockaddr {
 }
 
 // sendRouted sends a packet through the routing tables and the output firewall.
-func (s *sockets) sendRouted(to netip.Addr, packet []byte) error {
-	return os.NewSyscallError("sendto", unix.Sendto(s.raw, packet, 0, sockaddrOf(to)))
+func (s *probeSockets) sendRouted(to netip.Addr, packet []byte) error {
+	return os.NewSyscallError("sendto", unix.Sendto(s.rawFD, packet, 0, sockaddrOf(to)))
 }
 
 // sendToNeighbor sends a packet directly to a MAC address. That bypasses routing and NAT, which would deliver a packet
 // for the VIP to this node itself.
-func (s *sockets) sendToNeighbor(to unix.SockaddrLinklayer, packet []byte) error {
-	to.Protocol = networkOrder(unix.ETH_P_IPV6)
+func (s *probeSockets) sendToNeighbor(to unix.SockaddrLinklayer, packet []byte) error {
+	to.Protocol = htons(unix.ETH_P_IPV6)
 	if s.is4 {
-		to.Protocol = networkOrder(unix.ETH_P_IP)
+		to.Protocol = htons(unix.ETH_P_IP)
 	}
-	conn, err := s.packets.SyscallConn()
+	conn, err := s.packetSocket.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -133,11 +133,11 @@ func (s *sockets) sendToNeighbor(to unix.SockaddrLinklayer, packet []byte) error
 }
 
 // receive returns the IP and TCP headers of the next packet.
-func (s *sockets) receive(deadline time.Time) ([]byte, error) {
-	if err := s.packets.SetReadDeadline(deadline); err != nil {
+func (s *probeSockets) receive(deadline time.Time) ([]byte, error) {
+	if err := s.packetSocket.SetReadDeadline(deadline); err != nil {
 		return nil, err
 	}
 	packet := make([]byte, ipv6Header+tcpHeader)
-	n, err := s.packets.Read(packet)
+	n, err := s.packetSocket.Read(packet)
 	return packet[:n], err
 }

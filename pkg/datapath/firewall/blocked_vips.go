@@ -39,7 +39,7 @@ func BlockedVIPs(context.Context) (map[netip.Addr]string, error) {
 			continue
 		}
 		chainsRead[chain.family]++
-		name := chain.dropChain().String()
+		name := chain.toDropChain().String()
 		err := eachRule(conn, chain.chainID, func(rule []byte) {
 			addr := blockedDestination(nfnetlink.Expressions(rule))
 			if addr.IsValid() && name > found[addr] { // the greatest name wins, so the order of the chains does not matter

@@ -16,7 +16,7 @@ import (
 // hook accepts it.
 type DropChain struct {
 	Family, Table, Chain string
-	rules                string // the raw netlink expressions of all rules of the chain, for the method Names
+	rawRules             string // the raw netlink expressions of all rules of the chain, for the method Names
 }
 
 func (d DropChain) String() string {
@@ -24,18 +24,20 @@ func (d DropChain) String() string {
 }
 
 // Names reports whether any rule of the chain mentions the interface link by name.
-func (d DropChain) Names(link string) bool { return strings.Contains(d.rules, link+"\x00") }
+func (d DropChain) Names(link string) bool { return strings.Contains(d.rawRules, link+"\x00") }
 
 // AcceptVIPs returns the remedy for a chain of the input hook that drops packets to VIPs.
 func (d DropChain) AcceptVIPs() string {
-	return d.accept("NETWORK", d.Family == "ip6", " (or family=ipv6)") +
+	return d.acceptAdvice("NETWORK", d.Family == "ip6", " (or family=ipv6)") +
 		". Replace NETWORK with the CIDR of a pool. The CIDR must not contain a node's address, or the rule would also open that node's own ports"
 }
 
 // AcceptVIP is like AcceptVIPs, but returns the remedy for a single address.
-func (d DropChain) AcceptVIP(vip netip.Addr) string { return d.accept(vip.String(), vip.Is6(), "") }
+func (d DropChain) AcceptVIP(vip netip.Addr) string {
+	return d.acceptAdvice(vip.String(), vip.Is6(), "")
+}
 
-func (d DropChain) accept(destination string, is6 bool, otherFamily string) string {
+func (d DropChain) acceptAdvice(destination string, is6 bool, otherFamily string) string {
 	const what = "allow packets to the VIPs in that chain (Fairlead itself closes the unused ports). Run "
 	header, family := "ip", "ipv4"
 	if is6 {
@@ -81,7 +83,7 @@ func DropChains(_ context.Context, hook string) (found []DropChain, err error) {
 		if !chain.isBase || chain.hook != hooks[hook] {
 			continue
 		}
-		d := chain.dropChain()
+		d := chain.toDropChain()
 		var allRules, lastRule []byte
 		err := eachRule(conn, chain.chainID, func(rule []byte) {
 			lastRule = rule
@@ -90,7 +92,7 @@ func DropChains(_ context.Context, hook string) (found []DropChain, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("list %s of nftables: %w", d, err)
 		}
-		d.rules = string(allRules)
+		d.rawRules = string(allRules)
 		if chain.policyDrop || dropsAll(nfnetlink.Expressions(lastRule)) {
 			found = append(found, d)
 		}

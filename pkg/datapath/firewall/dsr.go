@@ -35,44 +35,44 @@ func (r *Ruleset) AdmitsOnlySYN(syn Packet, later LaterState) (found DropChain, 
 		isAnyClient := !client.IsValid()
 		syn.client = client
 		ack := syn
-		ack.later = later
+		ack.stateAfterSYN = later
 		for _, chain := range r.filterChains {
 			if !syn.traverses(chain) || chain.precedesConntrack() {
 				continue
 			}
 			first := r.evaluateBaseChain(chain, syn)
 			isAdmitted := first&dropped == 0 || (first != dropped && isAnyClient)
-			if isAdmitted && r.dropsLater(chain, ack) {
-				return chain.dropChain(), isAnyClient, r.err
+			if isAdmitted && r.dropsAfterSYN(chain, ack) {
+				return chain.toDropChain(), isAnyClient, r.err
 			}
 		}
 	}
 	return DropChain{}, false, r.err
 }
 
-// dropsLater reports whether a chain certainly drops a client's packets after the SYN. Many sites with DSR exempt their
+// dropsAfterSYN reports whether a chain certainly drops a client's packets after the SYN. Many sites with DSR exempt their
 // VIPs from conntrack. So if a notrack rule may match the packet, the result is true only if the chain also drops it in
 // the state untracked.
-func (r *Ruleset) dropsLater(chain chainInfo, ack Packet) bool {
+func (r *Ruleset) dropsAfterSYN(chain chainInfo, ack Packet) bool {
 	if r.evaluateBaseChain(chain, ack) != dropped {
 		return false
 	}
 	if !r.mayUntrack(ack) {
 		return true
 	}
-	ack.later = LaterUntracked
+	ack.stateAfterSYN = LaterUntracked
 	return r.evaluateBaseChain(chain, ack) == dropped
 }
 
 // mayUntrack reports whether a rule may exempt a packet from conntrack.
 func (r *Ruleset) mayUntrack(packet Packet) bool {
-	t := &traversal{ruleset: r, packet: packet}
+	t := &chainTraversal{ruleset: r, packet: packet}
 	for _, chain := range r.filterChains {
 		if packet.traverses(chain) && chain.precedesConntrack() {
 			t.evaluateChain(chain.chainID, false, 0)
 		}
 	}
-	return t.metNotrack
+	return t.mayBeUntracked
 }
 
 // precedesConntrack reports whether the chain may run before conntrack has assigned a state to the packet.

@@ -27,8 +27,8 @@ type chainID struct {
 	table, name string
 }
 
-// dropChain converts c to the exported type DropChain.
-func (c chainID) dropChain() DropChain {
+// toDropChain converts c to the exported type DropChain.
+func (c chainID) toDropChain() DropChain {
 	return DropChain{Family: nfnetlink.FamilyName(c.family), Table: c.table, Chain: c.name}
 }
 
@@ -36,7 +36,7 @@ func (c chainID) dropChain() DropChain {
 type chainInfo struct {
 	chainID
 	isBase     bool
-	kind       string // the type: filter, nat or route
+	chainType  string // the type: filter, nat or route
 	hook       uint64
 	priority   int32
 	policyDrop bool
@@ -64,7 +64,7 @@ func parseChain(family byte, attributes []byte) chainInfo {
 			name:   nfnetlink.String(attributes, unix.NFTA_CHAIN_NAME),
 		},
 		isBase:     hook != nil,
-		kind:       nfnetlink.String(attributes, unix.NFTA_CHAIN_TYPE),
+		chainType:  nfnetlink.String(attributes, unix.NFTA_CHAIN_TYPE),
 		hook:       nfnetlink.Number(hook, unix.NFTA_HOOK_HOOKNUM),
 		priority:   int32(nfnetlink.Number(hook, unix.NFTA_HOOK_PRIORITY)),
 		policyDrop: nfnetlink.IsDrop(nfnetlink.Attribute(attributes, unix.NFTA_CHAIN_POLICY)),

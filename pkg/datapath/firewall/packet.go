@@ -24,9 +24,9 @@ type Packet struct {
 	// and Out may be empty because it is unknown.
 	AnswerOf netip.AddrPort
 
-	client  netip.Addr // the source address; the zero value stands for any client
-	later   LaterState // if set, this packet follows the SYN of a DSR connection and has this state
-	relayed bool       // true if DNAT has changed the port to that of the PROXY protocol relay
+	client        netip.Addr // the source address; the zero value stands for any client
+	stateAfterSYN LaterState // if set, this packet follows the SYN of a DSR connection and has this state
+	sentToRelay   bool       // true if DNAT has changed the port to that of the PROXY protocol relay
 }
 
 const (
@@ -45,11 +45,11 @@ var protocolNumbers = map[model.Protocol]uint8{
 	model.TCP: unix.IPPROTO_TCP, model.UDP: unix.IPPROTO_UDP, model.SCTP: unix.IPPROTO_SCTP,
 }
 
-// seenBy returns the packet as a chain sees it.
-func (p Packet) seenBy(chain chainInfo) Packet {
+// asSeenByChain returns the packet as a chain sees it.
+func (p Packet) asSeenByChain(chain chainInfo) Packet {
 	if p.ProxyProtocol != 0 && (chain.hook != unix.NF_INET_PRE_ROUTING || chain.priority > dnatPriority) {
 		p.To.Port = p.ProxyProtocol.RelayPort()
-		p.relayed = true
+		p.sentToRelay = true
 	}
 	return p
 }
@@ -78,24 +78,24 @@ func (p Packet) stateAndFlags() (state uint16, flags byte) {
 	if p.AnswerOf.IsValid() {
 		return stateEstablished, flagSYN | flagACK
 	}
-	if p.later != 0 {
-		return uint16(p.later), flagACK
+	if p.stateAfterSYN != 0 {
+		return uint16(p.stateAfterSYN), flagACK
 	}
 	return stateNew, flagSYN
 }
 
-// header returns the first 40 bytes of the packet's IP header or transport header, as selected by base. Bytes that the
+// headerBytes returns the first 40 bytes of the packet's IP header or transport header, as selected by base. Bytes that the
 // Packet does not determine are unknown.
-func (p Packet) header(base uint64) []cell {
-	header := make([]cell, 40)
+func (p Packet) headerBytes(base uint64) []packetByte {
+	header := make([]packetByte, 40)
 	protocol := protocolNumbers[p.To.Proto]
-	from := cells(false, p.client.AsSlice()...)
-	to := cells(true, p.To.Addr.AsSlice()...)
+	from := knownBytes(false, p.client.AsSlice()...)
+	to := knownBytes(true, p.To.Addr.AsSlice()...)
 	port := p.To.Port
 	portAt := 2
 	if p.AnswerOf.IsValid() {
 		to = from
-		from = cells(true, p.AnswerOf.Addr().AsSlice()...)
+		from = knownBytes(true, p.AnswerOf.Addr().AsSlice()...)
 		port = p.AnswerOf.Port()
 		portAt = 0
 	}
@@ -105,20 +105,20 @@ func (p Packet) header(base uint64) []cell {
 		if p.To.Addr.Is4() {
 			protocolAt, sourceAt = 9, 12
 		}
-		copy(header[protocolAt:], cells(false, protocol))
+		copy(header[protocolAt:], knownBytes(false, protocol))
 		copy(header[sourceAt:], from)
 		copy(header[sourceAt+p.To.Addr.BitLen()/8:], to)
 	case unix.NFT_PAYLOAD_TRANSPORT_HEADER:
-		copy(header[portAt:], cells(true, byte(port>>8), byte(port)))
+		copy(header[portAt:], knownBytes(true, byte(port>>8), byte(port)))
 		if _, flags := p.stateAndFlags(); protocol == unix.IPPROTO_TCP {
-			copy(header[13:], cells(false, flags))
+			copy(header[13:], knownBytes(false, flags))
 		}
 	}
 	return header
 }
 
-// meta returns what the nftables expression "meta" loads for key, or nil if the value is unknown.
-func (p Packet) meta(key uint64) []byte {
+// metaValue returns what the nftables expression "meta" loads for key, or nil if the value is unknown.
+func (p Packet) metaValue(key uint64) []byte {
 	switch {
 	case key == unix.NFT_META_NFPROTO:
 		return []byte{p.family()}
@@ -136,13 +136,13 @@ func (p Packet) meta(key uint64) []byte {
 	return nil
 }
 
-// conntrack returns what the nftables expression "ct" loads for key, or nil if the value is unknown.
-func (p Packet) conntrack(key uint64) []byte {
+// conntrackValue returns what the nftables expression "ct" loads for key, or nil if the value is unknown.
+func (p Packet) conntrackValue(key uint64) []byte {
 	state, _ := p.stateAndFlags()
 	switch {
 	case key == unix.NFT_CT_STATE:
 		return binary.NativeEndian.AppendUint32(nil, uint32(state))
-	case key == unix.NFT_CT_STATUS && p.relayed:
+	case key == unix.NFT_CT_STATUS && p.sentToRelay:
 		return binary.NativeEndian.AppendUint32(nil, statusDNAT)
 	case key == unix.NFT_CT_STATUS && state != stateEstablished:
 		return make([]byte, 4)

@@ -26,34 +26,34 @@ const (
 	flagACK          = 16
 )
 
-// cell is a byte of a packet or of a register. Its value may be unknown, like that of the client's port.
-type cell struct {
-	value       byte
-	known       bool
-	destination bool // true if the byte is part of the frontend's address or port (in a reply, the backend's)
+// packetByte is a byte of a packet or of a register. Its value may be unknown, like that of the client's port.
+type packetByte struct {
+	value         byte
+	isKnown       bool
+	isDestination bool // true if the byte is part of the frontend's address or port (in a reply, the backend's)
 }
 
-func cells(destination bool, values ...byte) (out []cell) {
+func knownBytes(destination bool, values ...byte) (out []packetByte) {
 	for _, value := range values {
-		out = append(out, cell{value, true, destination})
+		out = append(out, packetByte{value, true, destination})
 	}
 	return out
 }
 
-// ruleState evaluates the expressions of one rule as the kernel would (net/netfilter/nf_tables_core.c).
-type ruleState struct {
-	*traversal
+// ruleEvaluator evaluates the expressions of one rule as the kernel would (net/netfilter/nf_tables_core.c).
+type ruleEvaluator struct {
+	*chainTraversal
 	chain              chainID
-	registers          [80]cell
+	registers          [80]packetByte
 	mismatch           bool // true if a condition of the rule does not match the packet
-	unsure             bool // true if it is unknown whether a condition matches
+	matchUnknown       bool // true if it is unknown whether a condition matches
 	matchedDestination bool // true if a condition has matched the destination address or port
 	verdict            int32
-	target             string // the chain to which a jump or goto leads
+	jumpTarget         string // the chain to which a jump or goto leads
 }
 
 // evaluateRule evaluates expressions until a condition is false.
-func (r *ruleState) evaluateRule(rule []nfnetlink.Expression) {
+func (r *ruleEvaluator) evaluateRule(rule []nfnetlink.Expression) {
 	for _, e := range rule {
 		r.evaluateExpression(e.Name, e.Data)
 		if r.mismatch {
@@ -62,49 +62,49 @@ func (r *ruleState) evaluateRule(rule []nfnetlink.Expression) {
 	}
 }
 
-func (r *ruleState) evaluateExpression(name string, data []byte) {
+func (r *ruleEvaluator) evaluateExpression(name string, data []byte) {
 	number := func(kind uint16) uint64 { return nfnetlink.Number(data, kind) }
 	value := func(kind uint16) []byte { return nfnetlink.Attribute(data, kind, unix.NFTA_DATA_VALUE) }
 	switch name {
 	case "counter", "log":
 	case "notrack":
-		r.metNotrack = true
+		r.mayBeUntracked = true
 	case "payload":
-		header := r.packet.header(number(unix.NFTA_PAYLOAD_BASE))
+		header := r.packet.headerBytes(number(unix.NFTA_PAYLOAD_BASE))
 		from := min(number(unix.NFTA_PAYLOAD_OFFSET), uint64(len(header)))
 		size := number(unix.NFTA_PAYLOAD_LEN)
-		r.store(number(unix.NFTA_PAYLOAD_DREG), append(header[from:], make([]cell, size)...)[:size])
+		r.storeRegister(number(unix.NFTA_PAYLOAD_DREG), append(header[from:], make([]packetByte, size)...)[:size])
 	case "meta":
-		r.store(number(unix.NFTA_META_DREG), cells(false, r.packet.meta(number(unix.NFTA_META_KEY))...))
+		r.storeRegister(number(unix.NFTA_META_DREG), knownBytes(false, r.packet.metaValue(number(unix.NFTA_META_KEY))...))
 	case "ct":
-		r.store(number(unix.NFTA_CT_DREG), cells(false, r.packet.conntrack(number(unix.NFTA_CT_KEY))...))
+		r.storeRegister(number(unix.NFTA_CT_DREG), knownBytes(false, r.packet.conntrackValue(number(unix.NFTA_CT_KEY))...))
 	case "bitwise":
 		mask, xor := value(unix.NFTA_BITWISE_MASK), value(unix.NFTA_BITWISE_XOR)
-		result := slices.Clone(r.load(number(unix.NFTA_BITWISE_SREG), min(len(mask), len(xor))))
+		result := slices.Clone(r.loadRegister(number(unix.NFTA_BITWISE_SREG), min(len(mask), len(xor))))
 		for i := range result {
 			result[i].value = result[i].value&mask[i] ^ xor[i]
 		}
-		r.store(number(unix.NFTA_BITWISE_DREG), result)
+		r.storeRegister(number(unix.NFTA_BITWISE_DREG), result)
 	case "cmp":
-		r.compare(data)
+		r.evaluateCmp(data)
 	case "range":
 		from, to := value(unix.NFTA_RANGE_FROM_DATA), value(unix.NFTA_RANGE_TO_DATA)
 		r.applyCondition(number(unix.NFTA_RANGE_SREG), len(from), number(unix.NFTA_RANGE_OP) == unix.NFT_RANGE_NEQ,
 			func(have []byte) bool { return bytes.Compare(have, from) >= 0 && bytes.Compare(have, to) <= 0 })
 	case "lookup":
-		r.lookup(data)
+		r.evaluateLookup(data)
 	case "match":
 		r.matchIptables(nfnetlink.String(data, unix.NFTA_MATCH_NAME), uint32(number(unix.NFTA_MATCH_REV)),
 			nfnetlink.Attribute(data, unix.NFTA_MATCH_INFO))
 	case "immediate":
 		r.setVerdict(nfnetlink.Attribute(data, unix.NFTA_IMMEDIATE_DATA))
-		r.store(number(unix.NFTA_IMMEDIATE_DREG), nil)
+		r.storeRegister(number(unix.NFTA_IMMEDIATE_DREG), nil)
 	case "reject":
 		r.verdict = verdictDrop
 	case "target": // an iptables-nft target
 		switch nfnetlink.String(data, unix.NFTA_TARGET_NAME) {
 		case "CT", "NOTRACK":
-			r.metNotrack = true
+			r.mayBeUntracked = true
 		case "NFQUEUE":
 			r.verdict = verdictUnknown
 		case "REJECT":
@@ -113,13 +113,13 @@ func (r *ruleState) evaluateExpression(name string, data []byte) {
 	case "queue":
 		r.verdict = verdictUnknown
 	default:
-		r.unsure = true
-		r.registers = [80]cell{}
+		r.matchUnknown = true
+		r.registers = [80]packetByte{}
 	}
 }
 
-// compare evaluates a "cmp" expression.
-func (r *ruleState) compare(data []byte) {
+// evaluateCmp evaluates a "cmp" expression.
+func (r *ruleEvaluator) evaluateCmp(data []byte) {
 	wanted := nfnetlink.Attribute(data, unix.NFTA_CMP_DATA, unix.NFTA_DATA_VALUE)
 	op := nfnetlink.Number(data, unix.NFTA_CMP_OP)
 	r.applyCondition(nfnetlink.Number(data, unix.NFTA_CMP_SREG), len(wanted), op == unix.NFT_CMP_NEQ, func(have []byte) bool {
@@ -140,39 +140,39 @@ func (r *ruleState) compare(data []byte) {
 	})
 }
 
-// load returns the first size bytes of a register. For the verdict register, which holds no data, it returns unknown
+// loadRegister returns the first size bytes of a register. For the verdict register, which holds no data, it returns unknown
 // bytes.
-func (r *ruleState) load(register uint64, size int) []cell {
+func (r *ruleEvaluator) loadRegister(register uint64, size int) []packetByte {
 	at := int(register) * 16
 	if register >= unix.NFT_REG32_00 {
 		at = 16 + int(register-unix.NFT_REG32_00)*4
 	}
 	if register == unix.NFT_REG_VERDICT || at+size > len(r.registers) {
-		return make([]cell, size)
+		return make([]packetByte, size)
 	}
 	return r.registers[at : at+size]
 }
 
-// store writes a value to a register, padded to four bytes. An empty value marks the register's content as unknown.
-func (r *ruleState) store(register uint64, value []cell) {
+// storeRegister writes a value to a register, padded to four bytes. An empty value marks the register's content as unknown.
+func (r *ruleEvaluator) storeRegister(register uint64, value []packetByte) {
 	if len(value) == 0 {
-		clear(r.load(register, 16))
+		clear(r.loadRegister(register, 16))
 		return
 	}
-	value = append(value, cells(false, make([]byte, -len(value)&3)...)...)
-	copy(r.load(register, len(value)), value)
+	value = append(value, knownBytes(false, make([]byte, -len(value)&3)...)...)
+	copy(r.loadRegister(register, len(value)), value)
 }
 
 // applyCondition evaluates a condition by passing the first size bytes of a register to the function holds. It sets
-// r.mismatch if the condition is false, and r.unsure if any of the bytes is unknown.
-func (r *ruleState) applyCondition(register uint64, size int, inverted bool, holds func([]byte) bool) {
+// r.mismatch if the condition is false, and r.matchUnknown if any of the bytes is unknown.
+func (r *ruleEvaluator) applyCondition(register uint64, size int, inverted bool, holds func([]byte) bool) {
 	have := make([]byte, size)
 	destination := false
-	for i, c := range r.load(register, size) {
+	for i, c := range r.loadRegister(register, size) {
 		have[i] = c.value
-		destination = destination || c.destination
-		if !c.known {
-			r.unsure = true
+		destination = destination || c.isDestination
+		if !c.isKnown {
+			r.matchUnknown = true
 			return
 		}
 	}
@@ -181,15 +181,15 @@ func (r *ruleState) applyCondition(register uint64, size int, inverted bool, hol
 }
 
 // setVerdict sets the rule's verdict and jump target if data contains a verdict.
-func (r *ruleState) setVerdict(data []byte) {
+func (r *ruleEvaluator) setVerdict(data []byte) {
 	if verdict := nfnetlink.Attribute(data, unix.NFTA_DATA_VERDICT); verdict != nil {
 		r.verdict = int32(nfnetlink.Number(verdict, unix.NFTA_VERDICT_CODE))
-		r.target = nfnetlink.String(verdict, unix.NFTA_VERDICT_CHAIN)
+		r.jumpTarget = nfnetlink.String(verdict, unix.NFTA_VERDICT_CHAIN)
 	}
 }
 
-// lookup evaluates a "lookup" expression by asking the kernel whether the set or map contains the register's value.
-func (r *ruleState) lookup(data []byte) {
+// evaluateLookup evaluates a "lookup" expression by asking the kernel whether the set or map contains the register's value.
+func (r *ruleEvaluator) evaluateLookup(data []byte) {
 	set := nfnetlink.String(data, unix.NFTA_LOOKUP_SET)
 	size := 0
 	err := r.ruleset.conn.Query(unix.NFT_MSG_GETSET, r.chain.family, 0,
@@ -208,15 +208,15 @@ func (r *ruleState) lookup(data []byte) {
 			return element != nil
 		})
 	}
-	r.store(nfnetlink.Number(result), nil)
+	r.storeRegister(nfnetlink.Number(result), nil)
 	if err != nil {
 		r.mismatch = false
-		r.unsure = true
+		r.matchUnknown = true
 	}
 }
 
 // matchIptables evaluates the most common matches of iptables.
-func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
+func (r *ruleEvaluator) matchIptables(name string, revision uint32, data []byte) {
 	state, flags := r.packet.stateAndFlags()
 	// info is nil for an unknown match, which the default case handles
 	info, _ := xt.Unmarshal(name, xt.TableFamily(r.packet.family()), revision, data)
@@ -225,7 +225,7 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 	case *xt.AddrTypeV1:
 		plain := info.Source == 0 && info.Flags == 0 && r.packet.Out == "" && state != stateEstablished
 		r.mismatch = plain && info.Dest&uint16(xt.AddrTypeLocal) == 0
-		r.unsure = r.unsure || !plain
+		r.matchUnknown = r.matchUnknown || !plain
 	case *xt.Tcp:
 		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags&^xt.TcpInvFlags == 0 && info.Option == 0)
 		hasFlags := flags&info.FlagsMask == info.FlagsCmp
@@ -235,28 +235,28 @@ func (r *ruleState) matchIptables(name string, revision uint32, data []byte) {
 		r.matchPorts(info.SrcPorts, info.DstPorts, info.InvFlags == 0)
 	case *xt.ConntrackMtinfo3:
 		if state == stateEstablished && info.StateMask&statesOfNAT != 0 && info.StateMask&state == 0 {
-			r.unsure = true
+			r.matchUnknown = true
 			return
 		}
 		if state == stateUntracked {
 			state = xtUntracked
 		}
-		if r.packet.relayed {
+		if r.packet.sentToRelay {
 			state |= stateDNAT
 		}
 		r.mismatch = info.MatchFlags&uint16(xt.ConntrackState) != 0 &&
 			(info.StateMask&state != 0) == (info.InvertFlags&uint16(xt.ConntrackState) != 0)
-		r.unsure = r.unsure || info.MatchFlags&^uint16(xt.ConntrackState|xt.ConntrackStateAlias) != 0
+		r.matchUnknown = r.matchUnknown || info.MatchFlags&^uint16(xt.ConntrackState|xt.ConntrackStateAlias) != 0
 	default:
 		r.mismatch = name == "rt" // an "rt" match is false, because clients send no IPv6 routing header
-		r.unsure = true
+		r.matchUnknown = true
 	}
 }
 
 // matchPorts evaluates --sport and --dport of iptables. plain is false if the match has inversions or options.
-func (r *ruleState) matchPorts(source, destination [2]uint16, plain bool) {
+func (r *ruleEvaluator) matchPorts(source, destination [2]uint16, plain bool) {
 	if !plain {
-		r.unsure = true
+		r.matchUnknown = true
 		return
 	}
 	client, server := source, destination
@@ -267,6 +267,6 @@ func (r *ruleState) matchPorts(source, destination [2]uint16, plain bool) {
 	}
 	anyPort := [2]uint16{0, 0xffff}
 	r.mismatch = port < server[0] || port > server[1]
-	r.unsure = r.unsure || client != anyPort
+	r.matchUnknown = r.matchUnknown || client != anyPort
 	r.matchedDestination = r.matchedDestination || server != anyPort
 }

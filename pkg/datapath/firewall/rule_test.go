@@ -10,10 +10,10 @@ import (
 // iptables -p tcp ! --dport 22 matches port 80.
 func TestAnInvertedMatchOfIptablesIsNoMismatch(t *testing.T) {
 	for _, plain := range []bool{true, false} {
-		r := &ruleState{traversal: &traversal{packet: Packet{To: model.Frontend{Port: 80}}}}
+		r := &ruleEvaluator{chainTraversal: &chainTraversal{packet: Packet{To: model.Frontend{Port: 80}}}}
 		r.matchPorts([2]uint16{0, 0xffff}, [2]uint16{22, 22}, plain)
-		if r.mismatch != plain || r.unsure == plain {
-			t.Errorf("plain %v: mismatch %v, unsure %v", plain, r.mismatch, r.unsure)
+		if r.mismatch != plain || r.matchUnknown == plain {
+			t.Errorf("plain %v: mismatch %v, unsure %v", plain, r.mismatch, r.matchUnknown)
 		}
 	}
 }
@@ -31,10 +31,10 @@ func TestTheRemedyForAChainHasTheAddressOfItsFamily(t *testing.T) {
 func TestNotSYNOfIptablesMatchesOnlyLaterPackets(t *testing.T) {
 	notSYN := []byte{0, 0, 0xff, 0xff, 0, 0, 0xff, 0xff, 0, 0x17, flagSYN, 4, 0, 0, 0, 0} // struct xt_tcp
 	for later, matches := range map[LaterState]bool{0: false, LaterNew: true} {
-		r := &ruleState{traversal: &traversal{packet: Packet{later: later}}}
+		r := &ruleEvaluator{chainTraversal: &chainTraversal{packet: Packet{stateAfterSYN: later}}}
 		r.matchIptables("tcp", 0, notSYN)
-		if r.unsure || r.mismatch == matches {
-			t.Errorf("state %d: mismatch %t and unsure %t, want a match: %t", later, r.mismatch, r.unsure, matches)
+		if r.matchUnknown || r.mismatch == matches {
+			t.Errorf("state %d: mismatch %t and unsure %t, want a match: %t", later, r.mismatch, r.matchUnknown, matches)
 		}
 	}
 }

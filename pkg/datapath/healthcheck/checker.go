@@ -73,12 +73,12 @@ type Checker struct {
 	probe  func(context.Context, model.Target) error
 	wake   chan struct{}
 
-	mu        sync.Mutex
-	states    map[model.Target]*state // all checked targets
-	down      targetSet               // the targets that are down
-	hasResult targetSet               // the targets with MustPass that have a result
-	queue     queue                   // targets that wait for their next check
-	slots     slots
+	mu                sync.Mutex
+	states            map[model.Target]*targetState // all checked targets
+	downTargets       targetSet                     // the targets that are down
+	targetsWithResult targetSet                     // the targets with MustPass that have a result
+	queue             checkQueue                    // targets that wait for their next check
+	limiter           checkLimiter
 
 	lastLogged time.Time // last log entry about checks that this node cannot run
 }
@@ -90,9 +90,9 @@ func New(config Config) *Checker {
 	}
 	return &Checker{
 		config: config, probe: config.Probe, wake: make(chan struct{}, 1),
-		states: map[model.Target]*state{},
-		slots: slots{limit: cmp.Or(config.MaxChecks, maxChecks()),
-			networks: map[netip.Prefix]*network{}},
+		states: map[model.Target]*targetState{},
+		limiter: checkLimiter{limit: cmp.Or(config.MaxChecks, maxChecks()),
+			subnets: map[netip.Prefix]*subnetChecks{}},
 	}
 }
 
@@ -112,8 +112,8 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 			if target.Check.MustPass {
 				wait = 0
 			}
-			state := &state{target: target, index: unqueued,
-				due: time.Now().Add(wait + atAddress[target.Addr.Addr()])}
+			state := &targetState{target: target, heapIndex: unqueued,
+				nextCheckAt: time.Now().Add(wait + atAddress[target.Addr.Addr()])}
 			atAddress[target.Addr.Addr()] += startGap
 			c.states[target] = state
 			heap.Push(&c.queue, state)
@@ -121,8 +121,8 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 		case !wanted && existing != nil:
 			c.stopChecking(existing)
 			delete(c.states, target)
-			c.down.set(target, false)
-			c.hasResult.set(target, false)
+			c.downTargets.set(target, false)
+			c.targetsWithResult.set(target, false)
 		}
 	}
 	if added {
@@ -131,13 +131,13 @@ func (c *Checker) Change(targets map[model.Target]bool) {
 }
 
 // stopChecking removes a target from the queue and cancels its running check.
-func (c *Checker) stopChecking(state *state) {
-	state.dropped = true
-	if state.index != unqueued {
-		heap.Remove(&c.queue, state.index)
+func (c *Checker) stopChecking(state *targetState) {
+	state.removed = true
+	if state.heapIndex != unqueued {
+		heap.Remove(&c.queue, state.heapIndex)
 	}
-	if state.stop != nil {
-		state.stop()
+	if state.cancelCheck != nil {
+		state.cancelCheck()
 	}
 }
 
@@ -146,7 +146,7 @@ func (c *Checker) stopChecking(state *state) {
 func (c *Checker) Down() map[model.Target]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.down.share()
+	return c.downTargets.snapshot()
 }
 
 // HasResult returns the targets with model.Check.MustPass whose first check has finished. The caller must not change
@@ -154,7 +154,7 @@ func (c *Checker) Down() map[model.Target]bool {
 func (c *Checker) HasResult() map[model.Target]bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.hasResult.share()
+	return c.targetsWithResult.snapshot()
 }
 
 // Verdict returns whether a target is down, and why.
@@ -183,37 +183,37 @@ func (c *Checker) Run(ctx context.Context) {
 		case <-timer.C:
 		}
 		c.mu.Lock()
-		for state := c.nextDue(); state != nil; state = c.nextDue() {
+		for state := c.nextDueTarget(); state != nil; state = c.nextDueTarget() {
 			checking, stop := context.WithTimeout(ctx, state.target.Check.Timeout)
-			state.stop = stop
-			late := time.Since(state.due)
-			work.Go(func() { c.check(checking, state, late) })
+			state.cancelCheck = stop
+			late := time.Since(state.nextCheckAt)
+			work.Go(func() { c.runCheck(checking, state, late) })
 		}
 		if len(c.queue) > 0 {
-			timer.Reset(time.Until(c.queue[0].due))
+			timer.Reset(time.Until(c.queue[0].nextCheckAt))
 		}
 		c.mu.Unlock()
 	}
 }
 
-// nextDue returns a target whose check may start now, or nil. If a check is due but the concurrency limit (see slots)
+// nextDueTarget returns a target whose check may start now, or nil. If a check is due but the concurrency limit (see checkLimiter)
 // does not allow it, the target waits in the queue of its subnet.
-func (c *Checker) nextDue() *state {
-	if state := c.slots.resume(); state != nil {
+func (c *Checker) nextDueTarget() *targetState {
+	if state := c.limiter.acquireForWaiting(); state != nil {
 		return state
 	}
 	now := time.Now()
-	for len(c.queue) > 0 && !c.queue[0].due.After(now) {
-		state := heap.Pop(&c.queue).(*state)
-		if c.slots.take(state) {
+	for len(c.queue) > 0 && !c.queue[0].nextCheckAt.After(now) {
+		state := heap.Pop(&c.queue).(*targetState)
+		if c.limiter.acquire(state) {
 			return state
 		}
 	}
 	return nil
 }
 
-// check runs one health check, releases its concurrency slot, and queues the target for its next check.
-func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
+// runCheck runs one health check, releases its concurrency slot, and queues the target for its next check.
+func (c *Checker) runCheck(ctx context.Context, state *targetState, late time.Duration) {
 	started := time.Now()
 	err := c.probe(ctx, state.target)
 	// A canceled check says nothing about the backend, so its result is ignored.
@@ -222,29 +222,29 @@ func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 		c.config.Observe(state.target, late, err)
 	}
 	c.mu.Lock()
-	state.stop()
-	state.stop = nil
-	wake := c.slots.free(state)
+	state.cancelCheck()
+	state.cancelCheck = nil
+	wake := c.limiter.release(state)
 	changed := false
-	if !canceled && !state.dropped {
+	if !canceled && !state.removed {
 		if errors.Is(err, ErrNotMade) {
-			c.logNotMade(ctx, err)
+			c.logCannotCheck(ctx, err)
 		} else {
-			isAwaited := state.target.Check.MustPass && !state.checked
-			changed = state.record(err)
+			isAwaited := state.target.Check.MustPass && !state.hasResult
+			changed = state.recordResult(err)
 			if isAwaited {
-				c.hasResult.set(state.target, true)
+				c.targetsWithResult.set(state.target, true)
 				changed = true
 			}
-			c.down.set(state.target, state.verdict.Down)
+			c.downTargets.set(state.target, state.verdict.Down)
 		}
-		state.due = started.Add(withJitter(state.target.Check.Interval))
+		state.nextCheckAt = started.Add(withJitter(state.target.Check.Interval))
 		retry := state.target.Check.Retry
-		if retry > 0 && state.streak > 0 {
-			state.due = time.Now().Add(withJitter(retry))
+		if retry > 0 && state.consecutiveResults > 0 {
+			state.nextCheckAt = time.Now().Add(withJitter(retry))
 		}
 		heap.Push(&c.queue, state)
-		wake = wake || state.index == 0
+		wake = wake || state.heapIndex == 0
 	}
 	c.mu.Unlock()
 	if wake {
@@ -255,9 +255,9 @@ func (c *Checker) check(ctx context.Context, state *state, late time.Duration) {
 	}
 }
 
-// logNotMade logs that this node cannot run checks, at most once per logInterval. The limit is needed because such a
+// logCannotCheck logs that this node cannot run checks, at most once per logInterval. The limit is needed because such a
 // problem affects all checks at the same time. The targets keep their verdicts meanwhile.
-func (c *Checker) logNotMade(ctx context.Context, err error) {
+func (c *Checker) logCannotCheck(ctx context.Context, err error) {
 	if now := time.Now(); now.Sub(c.lastLogged) >= logInterval {
 		c.lastLogged = now
 		klog.FromContext(ctx).Error(err,

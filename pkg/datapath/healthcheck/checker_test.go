@@ -282,31 +282,31 @@ func TestHangingNetworkDoesNotDelayOtherNetworks(t *testing.T) {
 
 func TestFewCheckSlotsServeAllTargets(t *testing.T) {
 	for limit := 1; limit <= 3; limit++ {
-		s := slots{limit: limit, networks: map[netip.Prefix]*network{}}
-		var running []*state
-		started := map[*state]bool{}
-		start := func(st *state) { running, started[st] = append(running, st), true }
+		s := checkLimiter{limit: limit, subnets: map[netip.Prefix]*subnetChecks{}}
+		var running []*targetState
+		started := map[*targetState]bool{}
+		start := func(st *targetState) { running, started[st] = append(running, st), true }
 		for host := range 12 {
-			st := &state{target: at(host%3, host), index: unqueued}
-			if s.take(st) {
+			st := &targetState{target: at(host%3, host), heapIndex: unqueued}
+			if s.acquire(st) {
 				start(st)
 			}
 			if host%4 == 3 {
-				st.dropped = !started[st]
+				st.removed = !started[st]
 				started[st] = true
 			}
 		}
 		for len(running) > 0 {
-			if s.used > limit {
-				t.Fatalf("%d of %d slots are used", s.used, limit)
+			if s.running > limit {
+				t.Fatalf("%d of %d slots are used", s.running, limit)
 			}
-			s.free(running[0])
+			s.release(running[0])
 			running = running[1:]
-			for st := s.resume(); st != nil; st = s.resume() {
+			for st := s.acquireForWaiting(); st != nil; st = s.acquireForWaiting() {
 				start(st)
 			}
 		}
-		if len(started) != 12 || s.used != 0 || len(s.networks) != 0 || len(s.waiting) != 0 {
+		if len(started) != 12 || s.running != 0 || len(s.subnets) != 0 || len(s.waitingSubnets) != 0 {
 			t.Errorf("with %d slots %d of 12 checks started, and the state is %+v",
 				limit, len(started), s)
 		}

@@ -44,7 +44,7 @@ var callStatus = map[uint64]string{5: "the backend does not know the service",
 func checkGRPC(ctx context.Context, target model.Target) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost,
 		targetURL(target, healthMethod),
-		bytes.NewReader(healthRequest(target.Check.Service)))
+		bytes.NewReader(encodeHealthRequest(target.Check.Service)))
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 	}
 	defer func() { _ = response.Body.Close() }()
 	if response.StatusCode != http.StatusOK {
-		return failure("HTTP " + statusText(response.StatusCode))
+		return responseError("HTTP " + statusText(response.StatusCode))
 	}
 	message, err := io.ReadAll(io.LimitReader(response.Body, maxHealth))
 	if err != nil {
@@ -70,27 +70,27 @@ func checkGRPC(ctx context.Context, target model.Target) error {
 	// The gRPC status is normally in the HTTP trailers. If the response has no message, the status is in the headers.
 	code := cmp.Or(response.Trailer.Get("Grpc-Status"), response.Header.Get("Grpc-Status"))
 	if code != "0" {
-		return callFailure(code)
+		return grpcStatusError(code)
 	}
-	return readHealth(message)
+	return parseHealthResponse(message)
 }
 
-// callFailure describes the status of a failed call. It omits the message that the backend sent with the status,
+// grpcStatusError describes the status of a failed call. It omits the message that the backend sent with the status,
 // because the text appears in events, which tenants can read.
-func callFailure(code string) error {
+func grpcStatusError(code string) error {
 	number, err := strconv.ParseUint(code, 10, 8)
 	if err != nil {
-		return failure("the response has no gRPC status")
+		return responseError("the response has no gRPC status")
 	}
 	text := fmt.Sprintf("gRPC status %d", number)
 	if meaning, ok := callStatus[number]; ok {
 		text += ": " + meaning
 	}
-	return failure(text)
+	return responseError(text)
 }
 
-// healthRequest returns the frame of a HealthCheckRequest.
-func healthRequest(service string) []byte {
+// encodeHealthRequest returns the frame of a HealthCheckRequest.
+func encodeHealthRequest(service string) []byte {
 	var message []byte
 	if service != "" {
 		message = append(binary.AppendUvarint([]byte{tagService}, uint64(len(service))), service...)
@@ -100,23 +100,23 @@ func healthRequest(service string) []byte {
 	return append(frame, message...)
 }
 
-// readHealth returns an error if the frame is not a HealthCheckResponse with status SERVING.
+// parseHealthResponse returns an error if the frame is not a HealthCheckResponse with status SERVING.
 // Protobuf omits the status if it is 0.
-func readHealth(frame []byte) error {
+func parseHealthResponse(frame []byte) error {
 	if len(frame) < frameHeader || frame[0] != 0 ||
 		int(binary.BigEndian.Uint32(frame[1:])) != len(frame)-frameHeader {
-		return failure("the response is not a HealthCheckResponse")
+		return responseError("the response is not a HealthCheckResponse")
 	}
 	var status uint64
 	if message := frame[frameHeader:]; len(message) > 0 {
 		var n int
 		status, n = binary.Uvarint(message[1:])
 		if message[0] != tagStatus || n <= 0 {
-			return failure("the response is not a HealthCheckResponse")
+			return responseError("the response is not a HealthCheckResponse")
 		}
 	}
 	if status != serving {
-		return failure("status " + cmp.Or(healthStatus[status], fmt.Sprint(status)))
+		return responseError("status " + cmp.Or(healthStatus[status], fmt.Sprint(status)))
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func TestHostileBackendCannotExhaustMemory(t *testing.T) {
 }
 
 func TestFailureReasonIsShortAndPrintable(t *testing.T) {
-	got := reason(failure("status\n\x1b[31m" + strings.Repeat("é", 500)))
+	got := shortErrorText(responseError("status\n\x1b[31m" + strings.Repeat("é", 500)))
 	if utf8.RuneCountInString(got) != maxReason || !strings.HasPrefix(got, `status; \u001b[31mé`) {
 		t.Errorf("the reason is %q", got)
 	}

@@ -46,7 +46,7 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, targetURL(target, check.Path),
 		http.NoBody)
 	if err != nil {
-		return failure(err.Error()) // the path of the check is invalid
+		return responseError(err.Error()) // the path of the check is invalid
 	}
 	request.Header.Set("User-Agent", userAgent)
 	request.Host = check.Host // if empty, the host of the URL is used
@@ -61,7 +61,7 @@ func (p *prober) checkHTTP(ctx context.Context, target model.Target) error {
 	}
 	defer func() { _ = response.Body.Close() }()
 	if !check.Codes.Has(response.StatusCode) {
-		return failure(statusText(response.StatusCode))
+		return responseError(statusText(response.StatusCode))
 	}
 	return searchBody(response.Body, check.Body)
 }
@@ -86,7 +86,7 @@ func searchBody(body io.Reader, text string) error {
 	case err != nil:
 		return err
 	}
-	return failure("the response body does not contain the expected text")
+	return responseError("the response body does not contain the expected text")
 }
 
 // targetURL returns the URL of a path on the target.
@@ -107,7 +107,7 @@ func transportTo(target model.Target) *http.Transport {
 			if err != nil {
 				return nil, err
 			}
-			return &clientConn{Conn: conn, written: make(chan struct{})}, nil
+			return &writeFirstConn{Conn: conn, written: make(chan struct{})}, nil
 		},
 		MaxResponseHeaderBytes: maxHeader,
 		HTTP2: &http.HTTP2Config{
@@ -117,31 +117,31 @@ func transportTo(target model.Target) *http.Transport {
 	}
 }
 
-// clientConn is a connection whose Read blocks until the first Write. net/http logs data that a server sends before a
+// writeFirstConn is a connection whose Read blocks until the first Write. net/http logs data that a server sends before a
 // request, and this log cannot be turned off. Without the blocking, a backend could fill the node's logs.
-type clientConn struct {
+type writeFirstConn struct {
 	net.Conn
 	once    sync.Once
 	written chan struct{} // closed by the first Write or by Close
 }
 
-func (c *clientConn) release() { c.once.Do(func() { close(c.written) }) }
+func (c *writeFirstConn) unblockReads() { c.once.Do(func() { close(c.written) }) }
 
 // Read waits for the first Write.
-func (c *clientConn) Read(buffer []byte) (int, error) {
+func (c *writeFirstConn) Read(buffer []byte) (int, error) {
 	<-c.written
 	return c.Conn.Read(buffer)
 }
 
 // Write allows Read to continue.
-func (c *clientConn) Write(buffer []byte) (int, error) {
-	c.release()
+func (c *writeFirstConn) Write(buffer []byte) (int, error) {
+	c.unblockReads()
 	return c.Conn.Write(buffer)
 }
 
 // Close ends a waiting Read.
-func (c *clientConn) Close() error {
-	c.release()
+func (c *writeFirstConn) Close() error {
+	c.unblockReads()
 	return c.Conn.Close()
 }
 
@@ -158,7 +158,7 @@ func (p *prober) tlsConfig(check model.Check) (*tls.Config, error) {
 	config := &tls.Config{ServerName: strings.Trim(name, "[]"), InsecureSkipVerify: !check.Verify}
 	if check.CAs != "" {
 		var err error
-		config.RootCAs, err = p.cas.pool(check.CAs)
+		config.RootCAs, err = p.caCache.pool(check.CAs)
 		if err != nil {
 			return nil, err
 		}
@@ -190,7 +190,7 @@ func (a *caCache) pool(bundle string) (*x509.CertPool, error) {
 		a.pools[bundle] = pool
 	}
 	if pool == nil {
-		return nil, failure("healthCheck.caBundle does not contain a valid certificate. Set it to the CA certificate in PEM format")
+		return nil, responseError("healthCheck.caBundle does not contain a valid certificate. Set it to the CA certificate in PEM format")
 	}
 	return pool, nil
 }

@@ -186,7 +186,7 @@ func FuzzReadHealth(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x00\x02\x08\x01"))
 	f.Add([]byte("\x00\x00\x00\x00\x01\x08"))
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		if readHealth(frame) == nil && !strings.HasPrefix(string(frame[frameHeader:]), "\x08") {
+		if parseHealthResponse(frame) == nil && !strings.HasPrefix(string(frame[frameHeader:]), "\x08") {
 			t.Errorf("%q is taken for SERVING", frame)
 		}
 	})

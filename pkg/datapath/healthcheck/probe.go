@@ -20,7 +20,7 @@ import (
 )
 
 // prober runs checks. Several goroutines may use a prober.
-type prober struct{ cas caCache }
+type prober struct{ caCache caCache }
 
 // probe runs one check, which ends at the deadline of the context. The error text appears in
 // events.
@@ -88,10 +88,10 @@ func dial(ctx context.Context, target model.Target) (*net.TCPConn, error) {
 	return conn, nil
 }
 
-// failure is the error for an invalid response from a backend.
-type failure string
+// responseError is the error for an invalid response from a backend.
+type responseError string
 
-func (f failure) Error() string { return string(f) }
+func (f responseError) Error() string { return string(f) }
 
 // ErrNotMade marks the error of a check that this node could not run. Such a check proves nothing
 // about the backend.
@@ -118,7 +118,7 @@ func describeFailure(ctx context.Context, target model.Target, operation string,
 	}
 	var errno syscall.Errno
 	var timeout net.Error
-	var answer failure
+	var answer responseError
 	switch {
 	case errors.Is(err, ErrHangs):
 		return fmt.Errorf("%s: %w", operation, err)

@@ -17,25 +17,25 @@ func maxChecks() int {
 	return int(max(min(openFilesLimit()/2, checksCeiling), checksFloor))
 }
 
-// slots limits the number of concurrent checks: each running check occupies one slot. In a subnet that does not answer,
+// checkLimiter limits the number of concurrent checks: each running check occupies one slot. In a subnet that does not answer,
 // each check keeps its slot for the whole timeout, and must not starve the checks of other subnets. Therefore a subnet
 // may use at most as many slots as are free at that moment (dynamic thresholds; Choudhury and Hahne, IEEE/ACM
 // Transactions on Networking 6(2), 1998). One hanging subnet uses at most half of the slots, n hanging subnets use
 // n/(n+1) together, and a subnet that answers always gets a slot.
-type slots struct {
-	limit    int
-	used     int
-	networks map[netip.Prefix]*network // subnets with running or waiting checks
-	waiting  []*network                // subnets with waiting checks, the longest waiting first
+type checkLimiter struct {
+	limit          int
+	running        int
+	subnets        map[netip.Prefix]*subnetChecks // subnets with running or waiting checks
+	waitingSubnets []*subnetChecks                // subnets with waiting checks, the longest waiting first
 }
 
-// network is a group of addresses that is likely to fail as a whole: the pods of a node, or a
+// subnetChecks is a group of addresses that is likely to fail as a whole: the pods of a node, or a
 // subnet of nodes.
-type network struct {
-	prefix  netip.Prefix
-	used    int
-	waiting []*state // in the order in which their checks were due
-	listed  bool     // whether this subnet is in slots.waiting
+type subnetChecks struct {
+	prefix         netip.Prefix
+	running        int
+	waitingTargets []*targetState // in the order in which their checks were due
+	isWaiting      bool           // whether this subnet is in checkLimiter.waitingSubnets
 }
 
 // Prefix lengths by which targets are grouped into subnets. By default the pods of a node share a subnet of this size
@@ -45,7 +45,7 @@ const (
 	bits6 = 64
 )
 
-func networkOf(addr netip.Addr) netip.Prefix {
+func subnetOf(addr netip.Addr) netip.Prefix {
 	bits := bits6
 	if addr.Is4() {
 		bits = bits4
@@ -54,65 +54,65 @@ func networkOf(addr netip.Addr) netip.Prefix {
 	return prefix
 }
 
-// take reserves a slot for a target's check. If the target's subnet may not use another slot, take queues the target
+// acquire reserves a slot for a target's check. If the target's subnet may not use another slot, take queues the target
 // and returns false.
-func (s *slots) take(state *state) bool {
-	prefix := networkOf(state.target.Addr.Addr())
-	n := s.networks[prefix]
+func (s *checkLimiter) acquire(state *targetState) bool {
+	prefix := subnetOf(state.target.Addr.Addr())
+	n := s.subnets[prefix]
 	if n == nil {
-		n = &network{prefix: prefix}
-		s.networks[prefix] = n
+		n = &subnetChecks{prefix: prefix}
+		s.subnets[prefix] = n
 	}
-	if len(n.waiting) == 0 && s.allows(n) {
-		n.used++
-		s.used++
+	if len(n.waitingTargets) == 0 && s.hasRoomFor(n) {
+		n.running++
+		s.running++
 		return true
 	}
-	n.waiting = append(n.waiting, state)
-	if !n.listed {
-		n.listed = true
-		s.waiting = append(s.waiting, n)
+	n.waitingTargets = append(n.waitingTargets, state)
+	if !n.isWaiting {
+		n.isWaiting = true
+		s.waitingSubnets = append(s.waitingSubnets, n)
 	}
 	return false
 }
 
-// allows reports whether a subnet may run one more concurrent check.
-func (s *slots) allows(n *network) bool { return n.used < s.limit-s.used }
+// hasRoomFor reports whether a subnet may run one more concurrent check.
+func (s *checkLimiter) hasRoomFor(n *subnetChecks) bool { return n.running < s.limit-s.running }
 
-// free releases the slot of a finished check, and reports whether other checks are waiting for a slot.
-func (s *slots) free(state *state) bool {
-	n := s.networks[networkOf(state.target.Addr.Addr())]
-	n.used--
-	s.used--
+// release releases the slot of a finished check, and reports whether other checks are waiting for a slot.
+func (s *checkLimiter) release(state *targetState) bool {
+	n := s.subnets[subnetOf(state.target.Addr.Addr())]
+	n.running--
+	s.running--
 	s.removeIfUnused(n)
-	return len(s.waiting) > 0
+	return len(s.waitingSubnets) > 0
 }
 
-// resume reserves a slot for a waiting target and returns that target, or nil if no waiting check may start yet. The
+// acquireForWaiting reserves a slot for a waiting target and returns that target, or nil if no waiting check may start yet. The
 // subnets take turns.
-func (s *slots) resume() *state {
-	for i := 0; i < len(s.waiting); {
-		n := s.waiting[i]
-		for len(n.waiting) > 0 && n.waiting[0].dropped {
-			n.waiting = n.waiting[1:]
+func (s *checkLimiter) acquireForWaiting() *targetState {
+	for i := 0; i < len(s.waitingSubnets); {
+		n := s.waitingSubnets[i]
+		for len(n.waitingTargets) > 0 && n.waitingTargets[0].removed {
+			n.waitingTargets = n.waitingTargets[1:]
 		}
-		if len(n.waiting) > 0 && !s.allows(n) {
+		if len(n.waitingTargets) > 0 && !s.hasRoomFor(n) {
 			i++
 			continue
 		}
-		s.waiting = append(s.waiting[:i], s.waiting[i+1:]...)
-		n.listed = false
-		if len(n.waiting) == 0 {
+		s.waitingSubnets = append(s.waitingSubnets[:i], s.waitingSubnets[i+1:]...)
+		n.isWaiting = false
+		if len(n.waitingTargets) == 0 {
 			s.removeIfUnused(n)
 			continue
 		}
-		state := n.waiting[0]
-		n.waiting = n.waiting[1:]
-		n.used++
-		s.used++
-		if len(n.waiting) > 0 {
-			n.listed = true
-			s.waiting = append(s.waiting, n)
+		state := n.waitingTargets[0]
+		n.waitingTargets = n.waitingTargets[1:]
+		n.running++
+		s.running++
+		if len(n.waitingTargets) > 0 {
+			n.isWaiting = true
+			s.waitingSubnets = append(s.waitingSubnets, n)
 		}
 		return state
 	}
@@ -120,8 +120,8 @@ func (s *slots) resume() *state {
 }
 
 // removeIfUnused removes the subnet's entry if it has no running and no waiting checks.
-func (s *slots) removeIfUnused(n *network) {
-	if n.used == 0 && len(n.waiting) == 0 && !n.listed {
-		delete(s.networks, n.prefix)
+func (s *checkLimiter) removeIfUnused(n *subnetChecks) {
+	if n.running == 0 && len(n.waitingTargets) == 0 && !n.isWaiting {
+		delete(s.subnets, n.prefix)
 	}
 }

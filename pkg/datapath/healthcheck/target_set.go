@@ -9,13 +9,13 @@ import (
 // targetSet is a copy-on-write set of targets: after its map has been handed to a caller, the next change works on a
 // copy. The zero value is an empty set.
 type targetSet struct {
-	targets map[model.Target]bool
-	shared  bool
+	targets     map[model.Target]bool
+	copyOnWrite bool
 }
 
-// share returns the map for a caller to keep. The next change then copies the map first.
-func (d *targetSet) share() map[model.Target]bool {
-	d.shared = true
+// snapshot returns the map for a caller to keep. The next change then copies the map first.
+func (d *targetSet) snapshot() map[model.Target]bool {
+	d.copyOnWrite = true
 	return d.targets
 }
 
@@ -23,9 +23,9 @@ func (d *targetSet) set(target model.Target, included bool) {
 	if d.targets[target] == included {
 		return
 	}
-	if d.shared || d.targets == nil {
+	if d.copyOnWrite || d.targets == nil {
 		d.targets = maps.Clone(d.targets)
-		d.shared = false
+		d.copyOnWrite = false
 	}
 	if d.targets == nil {
 		d.targets = map[model.Target]bool{}

@@ -48,7 +48,7 @@ func checkUDP(ctx context.Context, target model.Target) error {
 	case err != nil:
 		return err
 	case !bytes.Contains(buffer[:n], []byte(target.Check.Reply)):
-		return failure("the backend's reply does not contain the expected text")
+		return responseError("the backend's reply does not contain the expected text")
 	}
 	return nil
 }

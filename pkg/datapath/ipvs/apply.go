@@ -16,7 +16,7 @@ import (
 // The returned error joins all failures.
 func (k *Kernel) Apply(changes []Change) (applied int, err error) {
 	if AddsHashedService(changes) && k.addWithoutScheduler(changes[0]) == nil {
-		return k.completeService(changes[0], changes[1:])
+		return k.addBackendsAndScheduler(changes[0], changes[1:])
 	}
 	return applyAll(changes, k.apply)
 }
@@ -54,7 +54,7 @@ func (k *Kernel) apply(c Change) error {
 		if err := k.preloadScheduler(c.Scheduler.Name); err != nil {
 			return err
 		}
-		err := explain(c, k.call(func(h handle) error { return writeService(h, c.Op, service) }))
+		err := explainError(c, k.withHandle(func(h handle) error { return writeService(h, c.Op, service) }))
 		if errors.Is(err, unix.ENOENT) {
 			if name := k.fallbackScheduler(); name != "" {
 				return fmt.Errorf("%w (the kernel has scheduler %s)", err, name)
@@ -66,7 +66,7 @@ func (k *Kernel) apply(c Change) error {
 			return err
 		}
 		destination := toDestination(c.Backend)
-		return explain(c, k.call(func(h handle) error {
+		return explainError(c, k.withHandle(func(h handle) error {
 			return writeDestination(h, c.Op, service, destination)
 		}))
 	default:
@@ -113,8 +113,8 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// explain adds the meaning and the remedy to the kernel's error number.
-func explain(c Change, err error) error {
+// explainError adds the meaning and the remedy to the kernel's error number.
+func explainError(c Change, err error) error {
 	var errno unix.Errno
 	if !errors.As(err, &errno) {
 		return err
@@ -131,7 +131,7 @@ func explain(c Change, err error) error {
 		return fmt.Errorf("there is no such virtual service: %w", err)
 	case errno == unix.EAFNOSUPPORT:
 		return fmt.Errorf("the kernel's IPVS does not support %s (CONFIG_IP_VS_IPV6): %w",
-			family(c.Frontend.Addr), err)
+			familyName(c.Frontend.Addr), err)
 	case errno == unix.EPROTONOSUPPORT || errno == unix.EFAULT && onService:
 		return fmt.Errorf("the kernel's IPVS does not support %s (CONFIG_IP_VS_PROTO_%s): %w",
 			c.Frontend.Proto, c.Frontend.Proto, err)

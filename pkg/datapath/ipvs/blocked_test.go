@@ -56,7 +56,7 @@ func TestTheKernelIsNotAskedForASchedulerThatCouldDeadlock(t *testing.T) {
 	}
 	k := kernelOver(time.Minute, s)
 	defer k.Close()
-	k.load = func(scheduler string) error {
+	k.loadScheduler = func(scheduler string) error {
 		loaded = append(loaded, scheduler)
 		if scheduler == "lblcr" {
 			return ErrDeadline
@@ -83,7 +83,7 @@ func TestKernelTellsItsSchedulersWithoutAChange(t *testing.T) {
 			t.Errorf("has %s: %t, error %v", name, has, err)
 		}
 	}
-	if services, err := k.services(); len(services) != 0 || err != nil {
+	if services, err := k.listServices(); len(services) != 0 || err != nil {
 		t.Errorf("services %v, error %v", services, err)
 	}
 }

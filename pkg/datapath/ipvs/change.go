@@ -46,7 +46,7 @@ func (c Change) virtualService() model.VirtualService {
 // String formats the change for logs, for example "add backend 10.0.0.21:8080 weight 1 of
 // 10.0.0.100:80/TCP".
 func (c Change) String() string {
-	f := frontend(c.Frontend)
+	f := describeFrontend(c.Frontend)
 	switch c.Op {
 	case AddService, EditService:
 		text := fmt.Sprintf("%s %s scheduler %s flags %#x", c.Op, f, c.Scheduler.Name,

@@ -33,12 +33,12 @@ func (k *Kernel) countConnections(f model.Frontend, count func(*ipvs.Destination
 		return nil, err
 	}
 	var destinations []*ipvs.Destination
-	err = k.call(func(h handle) (err error) {
+	err = k.withHandle(func(h handle) (err error) {
 		destinations, err = h.GetDestinations(service)
 		return err
 	})
 	if err != nil && !errors.Is(err, unix.ESRCH) {
-		return nil, fmt.Errorf("count the connections of IPVS service %s: %w", frontend(f), err)
+		return nil, fmt.Errorf("count the connections of IPVS service %s: %w", describeFrontend(f), err)
 	}
 	counts := make(map[netip.AddrPort]int, len(destinations))
 	for _, d := range destinations {

@@ -48,10 +48,10 @@ func toService(vs model.VirtualService) (*ipvs.Service, error) {
 	proto, ok := protocols[f.Proto]
 	if !ok && f.Mark == 0 {
 		return nil, fmt.Errorf("frontend %s has protocol %q, but IPVS only supports TCP, UDP and SCTP",
-			frontend(f), f.Proto)
+			describeFrontend(f), f.Proto)
 	}
 	if !f.Addr.IsValid() || f.Addr.Is4In6() || f.Addr.Zone() != "" {
-		return nil, fmt.Errorf("frontend %s has no plain IPv4 or IPv6 address", frontend(f))
+		return nil, fmt.Errorf("frontend %s has no plain IPv4 or IPv6 address", describeFrontend(f))
 	}
 	service := &ipvs.Service{
 		AddressFamily: addressFamily(f.Addr), Netmask: netmask4,

@@ -41,8 +41,8 @@ const CountEvery = 2 * time.Second
 // Counter reads IPVS statistics through a separate socket, so that it never blocks a Kernel. It does not use the
 // moby/ipvs library, whose connection and packet counters have only 32 bits. It is not safe for concurrent use.
 type Counter struct {
-	family uint16
-	socket *nl.SocketHandle
+	netlinkFamily uint16
+	socket        *nl.SocketHandle
 }
 
 // Further commands and attributes of linux/ip_vs.h.
@@ -79,7 +79,7 @@ func OpenCounter(namespace string) (*Counter, error) {
 		_ = socket.Close()
 		return nil, fmt.Errorf("limit the wait for the counters of IPVS: %w", err)
 	}
-	return &Counter{family: family.ID, socket: socket}, nil
+	return &Counter{netlinkFamily: family.ID, socket: socket}, nil
 }
 
 // Close closes the socket.
@@ -98,12 +98,12 @@ func Key(f model.Frontend) model.Frontend {
 func (c *Counter) Services() (map[model.Frontend]Counters, error) {
 	all := map[model.Frontend]Counters{}
 	err := c.dump(cmdGetService, nil, func(a attributes) {
-		is4 := a.number(attrServiceFamily) == unix.AF_INET
+		is4 := a.uintValue(attrServiceFamily) == unix.AF_INET
 		at := a.addrPort(attrServiceAddress, attrServicePort, is4)
 		f := model.Frontend{
-			Addr: at.Addr(), Port: at.Port(), Proto: protocolNames[uint16(a.number(attrServiceProtocol))],
+			Addr: at.Addr(), Port: at.Port(), Proto: protocolNames[uint16(a.uintValue(attrServiceProtocol))],
 		}
-		if mark := model.Mark(a.number(attrServiceMark)); mark != 0 {
+		if mark := model.Mark(a.uintValue(attrServiceMark)); mark != 0 {
 			f = model.Frontend{Addr: unspecifiedAddr(is4), Mark: mark}
 		}
 		all[f] = countersOf(a[attrServiceStats64])
@@ -127,13 +127,13 @@ func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]BackendCounters
 	}
 	all := map[netip.AddrPort]BackendCounters{}
 	err := c.dump(cmdGetDest, service, func(a attributes) {
-		is4 := a.number(attrDestFamily) == unix.AF_INET
+		is4 := a.uintValue(attrDestFamily) == unix.AF_INET
 		all[a.addrPort(attrDestAddress, attrDestPort, is4)] = BackendCounters{
-			Counters: countersOf(a[attrDestStats64]), Active: a.number(attrDestActive), Inactive: a.number(attrDestInactive),
+			Counters: countersOf(a[attrDestStats64]), Active: a.uintValue(attrDestActive), Inactive: a.uintValue(attrDestInactive),
 		}
 	})
 	if err != nil && !errors.Is(err, unix.ESRCH) {
-		return nil, fmt.Errorf("read the counters of the backends of IPVS service %s: %w", frontend(f), err)
+		return nil, fmt.Errorf("read the counters of the backends of IPVS service %s: %w", describeFrontend(f), err)
 	}
 	return all, nil
 }
@@ -141,7 +141,7 @@ func (c *Counter) Backends(f model.Frontend) (map[netip.AddrPort]BackendCounters
 // dump sends a dump command to IPVS, and calls the function each with the attributes of every service or destination in
 // the answer.
 func (c *Counter) dump(command uint8, about *nl.RtAttr, each func(attributes)) error {
-	request := nl.NewNetlinkRequest(int(c.family), unix.NLM_F_DUMP)
+	request := nl.NewNetlinkRequest(int(c.netlinkFamily), unix.NLM_F_DUMP)
 	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: c.socket}
 	request.AddData(&nl.Genlmsg{Command: command, Version: 1})
 	if about != nil {
@@ -176,8 +176,8 @@ func parseAttributes(data []byte) (a attributes) {
 	return a
 }
 
-// number returns an attribute of any size, or 0 if it is missing.
-func (a *attributes) number(kind int) uint64 {
+// uintValue returns an attribute of any size, or 0 if it is missing.
+func (a *attributes) uintValue(kind int) uint64 {
 	switch value := a[kind]; len(value) {
 	case 2:
 		return uint64(binary.NativeEndian.Uint16(value))
@@ -205,8 +205,8 @@ func (a *attributes) addrPort(address, port int, is4 bool) netip.AddrPort {
 func countersOf(stats []byte) Counters {
 	a := parseAttributes(stats)
 	return Counters{
-		Connections: a.number(attrConnections),
-		PacketsIn:   a.number(attrPacketsIn), PacketsOut: a.number(attrPacketsOut),
-		BytesIn: a.number(attrBytesIn), BytesOut: a.number(attrBytesOut),
+		Connections: a.uintValue(attrConnections),
+		PacketsIn:   a.uintValue(attrPacketsIn), PacketsOut: a.uintValue(attrPacketsOut),
+		BytesIn: a.uintValue(attrBytesIn), BytesOut: a.uintValue(attrBytesOut),
 	}
 }

@@ -69,10 +69,10 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 		whole, hasService := services[Key(s.Frontend)]
 		one, hasBackend := backends[s.Backends[0].Addr]
 		if err != nil || !hasService || !hasBackend || whole != want[s.Frontend] || one.Counters != whole {
-			t.Errorf("%s: services %v, backends %v, error %v", frontend(s.Frontend), services, backends, err)
+			t.Errorf("%s: services %v, backends %v, error %v", describeFrontend(s.Frontend), services, backends, err)
 		}
 		if one.Inactive != whole.Connections {
-			t.Errorf("%s: %d inactive connections, want %d", frontend(s.Frontend), one.Inactive, whole.Connections)
+			t.Errorf("%s: %d inactive connections, want %d", describeFrontend(s.Frontend), one.Inactive, whole.Connections)
 		}
 	}
 	if backends, err := c.Backends(six.Decap()); err != nil || len(backends) > 0 {

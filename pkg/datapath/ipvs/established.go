@@ -18,21 +18,21 @@ func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool
 		return false, fmt.Errorf("list the connections of IPVS: %w", err)
 	}
 	defer func() { _ = file.Close() }()
-	table := &readerUntil{Reader: file, deadline: deadline}
+	table := &deadlineReader{Reader: file, deadline: deadline}
 	err = eachConnection(table, visit, "ESTABLISHED")
-	return err == nil && !table.late, err
+	return err == nil && !table.expired, err
 }
 
-// readerUntil is a reader that returns io.EOF once the deadline has passed.
-type readerUntil struct {
+// deadlineReader is a reader that returns io.EOF once the deadline has passed.
+type deadlineReader struct {
 	io.Reader
 	deadline time.Time
-	late     bool
+	expired  bool
 }
 
-func (r *readerUntil) Read(buffer []byte) (int, error) {
-	r.late = time.Now().After(r.deadline)
-	if r.late {
+func (r *deadlineReader) Read(buffer []byte) (int, error) {
+	r.expired = time.Now().After(r.deadline)
+	if r.expired {
 		return 0, io.EOF
 	}
 	return r.Reader.Read(buffer)

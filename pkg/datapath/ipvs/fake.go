@@ -13,11 +13,11 @@ import (
 
 // Fake simulates a Kernel in memory for tests. It rejects the same changes as the kernel.
 type Fake struct {
-	mu              sync.Mutex
-	virtualServices map[model.Frontend]model.VirtualService
-	writes          []Change
-	fail            func(Change) error
-	missing         []string // the schedulers that the simulated kernel does not have
+	mu                sync.Mutex
+	virtualServices   map[model.Frontend]model.VirtualService
+	writes            []Change
+	failOn            func(Change) error
+	missingSchedulers []string // the schedulers that the simulated kernel does not have
 
 	connections map[model.Frontend]map[netip.AddrPort]int // the counts that Connect has set
 }
@@ -36,14 +36,14 @@ func NewFake(virtualServices ...model.VirtualService) *Fake {
 func (f *Fake) FailOn(fail func(Change) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fail = fail
+	f.failOn = fail
 }
 
 // RemoveSchedulers removes schedulers from the simulated kernel.
 func (f *Fake) RemoveSchedulers(schedulers ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.missing = schedulers
+	f.missingSchedulers = schedulers
 }
 
 // Writes returns the changes since the last call of Writes.
@@ -61,7 +61,7 @@ func (f *Fake) VirtualServices() ([]model.VirtualService, error) {
 	defer f.mu.Unlock()
 	virtualServices := make([]model.VirtualService, 0, len(f.virtualServices))
 	for _, s := range f.virtualServices {
-		virtualServices = append(virtualServices, copyOf(s))
+		virtualServices = append(virtualServices, cloneService(s))
 	}
 	return model.Sorted(virtualServices, model.CompareVirtualServices), nil
 }
@@ -71,7 +71,7 @@ func (f *Fake) VirtualService(frontend model.Frontend) (model.VirtualService, bo
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s, ok := f.virtualServices[frontend]
-	return copyOf(s), ok, nil
+	return cloneService(s), ok, nil
 }
 
 // Has behaves like Kernel.Has.
@@ -101,8 +101,8 @@ func (f *Fake) Apply(changes []Change) (applied int, err error) {
 }
 
 func (f *Fake) apply(c Change) error {
-	if f.fail != nil {
-		if err := f.fail(c); err != nil {
+	if f.failOn != nil {
+		if err := f.failOn(c); err != nil {
 			return err
 		}
 	}
@@ -116,7 +116,7 @@ func (f *Fake) apply(c Change) error {
 	if err == nil {
 		f.writes = append(f.writes, c)
 	}
-	return explain(c, err)
+	return explainError(c, err)
 }
 
 func (f *Fake) writeVirtualService(c Change) error {
@@ -131,7 +131,7 @@ func (f *Fake) writeVirtualService(c Change) error {
 	if c.Op == EditService && !exists {
 		return unix.ESRCH
 	}
-	if slices.Contains(f.missing, c.Scheduler.Name) {
+	if slices.Contains(f.missingSchedulers, c.Scheduler.Name) {
 		return unix.ENOENT
 	}
 	s.Frontend = c.Frontend
@@ -151,7 +151,7 @@ func (f *Fake) writeBackend(c Change) error {
 	if !exists {
 		return unix.ESRCH
 	}
-	s = copyOf(s)
+	s = cloneService(s)
 	i, found := slices.BinarySearchFunc(s.Backends, c.Backend, model.Backend.Compare)
 	switch {
 	case c.Op == AddBackend && !found:
@@ -170,7 +170,7 @@ func (f *Fake) writeBackend(c Change) error {
 	return nil
 }
 
-func copyOf(s model.VirtualService) model.VirtualService {
+func cloneService(s model.VirtualService) model.VirtualService {
 	s.Backends = slices.Clone(s.Backends)
 	return s
 }

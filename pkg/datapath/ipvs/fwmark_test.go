@@ -45,7 +45,7 @@ func TestKernelVirtualServicesWithMarksGetTheirFrontendsBack(t *testing.T) {
 	}
 	for _, vs := range want {
 		if got, found, err := k.VirtualService(vs.Frontend); err != nil || !found || !got.Equal(vs) {
-			t.Errorf("%s: got %v, found %v, error %v", frontend(vs.Frontend), got, found, err)
+			t.Errorf("%s: got %v, found %v, error %v", describeFrontend(vs.Frontend), got, found, err)
 		}
 	}
 	// Without their frontends, the virtual services still belong to Fairlead.

@@ -21,7 +21,7 @@ func Handshakes() ([]model.Handshake, error) {
 }
 
 func parseHandshakes(table io.Reader) (handshakes []model.Handshake, err error) {
-	err = eachEntry(table, func(c model.Connection, state string) {
+	err = eachConnectionState(table, func(c model.Connection, state string) {
 		handshakes = append(handshakes, model.Handshake{Connection: c, Answered: state != "SYN_RECV"})
 	}, "SYN_RECV", "ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "CLOSE_WAIT", "LAST_ACK", "CLOSE")
 	return handshakes, err

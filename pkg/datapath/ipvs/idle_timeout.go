@@ -23,7 +23,7 @@ const (
 // RaiseIdleTimeout raises the timeout of idle TCP connections to IdleTimeout, and returns the timeout that is then in
 // effect. It does not change a timeout that another program has set.
 func (k *Kernel) RaiseIdleTimeout() (time.Duration, error) {
-	return k.replaceIdleTimeout(IdleTimeout, isReplaceable)
+	return k.replaceIdleTimeout(IdleTimeout, isDefaultOrOwnTimeout)
 }
 
 // SetIdleTimeout sets a timeout that the user has configured, which must be whole minutes. Unlike RaiseIdleTimeout, it
@@ -36,7 +36,7 @@ func (k *Kernel) SetIdleTimeout(minutes time.Duration) error {
 // PredictIdleTimeout returns what RaiseIdleTimeout would return, and changes nothing.
 func (k *Kernel) PredictIdleTimeout() (time.Duration, error) {
 	found, err := k.replaceIdleTimeout(0, func(time.Duration) bool { return false })
-	if isReplaceable(found) {
+	if isDefaultOrOwnTimeout(found) {
 		found = IdleTimeout
 	}
 	return found, err
@@ -44,13 +44,13 @@ func (k *Kernel) PredictIdleTimeout() (time.Duration, error) {
 
 // ResetIdleTimeout restores the kernel's default, unless another program set a timeout.
 func (k *Kernel) ResetIdleTimeout() error {
-	_, err := k.replaceIdleTimeout(kernelIdleTimeout, isReplaceable)
+	_, err := k.replaceIdleTimeout(kernelIdleTimeout, isDefaultOrOwnTimeout)
 	return err
 }
 
-// isReplaceable reports whether a timeout is the kernel's default or was set by Fairlead, rather than by another
+// isDefaultOrOwnTimeout reports whether a timeout is the kernel's default or was set by Fairlead, rather than by another
 // program.
-func isReplaceable(timeout time.Duration) bool {
+func isDefaultOrOwnTimeout(timeout time.Duration) bool {
 	isChosen := timeout > time.Minute && timeout%time.Minute == chosenMarker
 	return isChosen || timeout == kernelIdleTimeout || timeout == IdleTimeout
 }
@@ -58,7 +58,7 @@ func isReplaceable(timeout time.Duration) bool {
 // replaceIdleTimeout sets the TCP idle timeout if mayReplace returns true for the current one. It returns the timeout
 // that is then in effect.
 func (k *Kernel) replaceIdleTimeout(timeout time.Duration, mayReplace func(time.Duration) bool) (found time.Duration, err error) {
-	err = k.call(func(h handle) error {
+	err = k.withHandle(func(h handle) error {
 		config, err := h.GetConfig()
 		if err != nil {
 			return err

@@ -63,7 +63,7 @@ func TestKernelIdleTimeoutIsRaisedAndReset(t *testing.T) {
 	if err := k.ResetIdleTimeout(); err != nil {
 		t.Error(err)
 	}
-	config, err := k.session.handle.GetConfig()
+	config, err := k.worker.handle.GetConfig()
 	if err != nil || config.TimeoutTCP != kernelIdleTimeout || config.TimeoutTCPFin == 0 ||
 		config.TimeoutUDP == 0 {
 		t.Errorf("after a reset the timeouts are %+v (error %v)", config, err)

@@ -45,17 +45,17 @@ type FamilyError struct {
 func (e *FamilyError) Error() string {
 	return fmt.Sprintf("backend %s is %s, but its frontend %s is %s. Use backends of the same IP family as the VIP, "+
 		"or set the forwarding mode to Tunnel",
-		e.Backend, family(e.Backend.Addr()), frontend(e.Frontend), family(e.Frontend.Addr))
+		e.Backend, familyName(e.Backend.Addr()), describeFrontend(e.Frontend), familyName(e.Frontend.Addr))
 }
 
-func family(a netip.Addr) string {
+func familyName(a netip.Addr) string {
 	if a.Is4() {
 		return "IPv4"
 	}
 	return "IPv6"
 }
 
-func frontend(f model.Frontend) string {
+func describeFrontend(f model.Frontend) string {
 	name := fmt.Sprintf("%s/%s", netip.AddrPortFrom(f.Addr, f.Port), f.Proto)
 	if f.Mark != 0 {
 		name += fmt.Sprintf(" (mark %#x)", uint32(f.Mark))

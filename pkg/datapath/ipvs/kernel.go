@@ -36,14 +36,14 @@ type Config struct {
 // Kernel is the IPVS of a network namespace. Several goroutines may call the methods; the calls
 // run in sequence.
 type Kernel struct {
-	deadline time.Duration
-	open     func() (handle, error)
-	load     func(scheduler string) error
+	callTimeout   time.Duration
+	openHandle    func() (handle, error)
+	loadScheduler func(scheduler string) error
 
-	mu        sync.Mutex
-	closed    bool
-	session   *session // if nil, the next call opens a session
-	abandoned *session // the last session that missed a deadline
+	mu              sync.Mutex
+	closed          bool
+	worker          *handleWorker // if nil, the next call opens a session
+	timedOutSession *handleWorker // the last session that missed a deadline
 }
 
 // New opens the IPVS of a network namespace and checks that IPVS works. The check is necessary because almost all calls
@@ -51,7 +51,7 @@ type Kernel struct {
 // library looks for IPVS only once per process: after ErrNoIPVS, load the module and restart the process.
 func New(cfg Config) (*Kernel, error) {
 	k := Unchecked(cfg)
-	if err := k.probe(); err != nil {
+	if err := k.checkIPVSWorks(); err != nil {
 		k.Close()
 		return nil, err
 	}
@@ -62,8 +62,8 @@ func New(cfg Config) (*Kernel, error) {
 // The caller must know that IPVS is loaded.
 func Unchecked(cfg Config) *Kernel {
 	return &Kernel{
-		deadline: cmp.Or(cfg.Deadline, defaultDeadline), load: cfg.Load,
-		open: func() (handle, error) { return openHandle(cfg.Namespace) },
+		callTimeout: cmp.Or(cfg.Deadline, defaultDeadline), loadScheduler: cfg.Load,
+		openHandle: func() (handle, error) { return openHandle(cfg.Namespace) },
 	}
 }
 
@@ -81,7 +81,7 @@ func Request() bool {
 // changes fail with ErrNoIPVS, and no call causes the module to be loaded.
 func WhenLoaded(cfg Config) *Kernel {
 	k := Unchecked(cfg)
-	k.open = func() (handle, error) {
+	k.openHandle = func() (handle, error) {
 		if !Loaded() {
 			return nil, ErrNoIPVS
 		}
@@ -95,34 +95,34 @@ func (k *Kernel) Close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.closed = true
-	if k.session != nil {
-		k.session.close()
-		k.session = nil
+	if k.worker != nil {
+		k.worker.close()
+		k.worker = nil
 	}
 }
 
-// call runs f with exclusive use of a handle.
-func (k *Kernel) call(f func(handle) error) error {
+// withHandle runs f with exclusive use of a handle.
+func (k *Kernel) withHandle(f func(handle) error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
 		return ErrClosed
 	}
-	if k.abandoned != nil && k.abandoned.isBlocked() {
+	if k.timedOutSession != nil && k.timedOutSession.isBlocked() {
 		// Fail immediately. A new call would block on the same kernel lock, and tie up another OS thread.
 		return fmt.Errorf("%w: an earlier call is still blocked in the kernel", ErrDeadline)
 	}
-	if k.session == nil {
-		h, err := k.open()
+	if k.worker == nil {
+		h, err := k.openHandle()
 		if err != nil {
 			return fmt.Errorf("open a netlink socket for IPVS: %w", err)
 		}
-		k.session = newSession(h)
+		k.worker = newHandleWorker(h)
 	}
-	err := k.session.run(k.deadline, f)
+	err := k.worker.run(k.callTimeout, f)
 	if errors.Is(err, ErrDeadline) {
-		k.abandoned = k.session
-		k.session = nil
+		k.timedOutSession = k.worker
+		k.worker = nil
 	}
 	if errors.Is(err, unix.EPERM) {
 		return fmt.Errorf("%w: %w", ErrNotPermitted, err)
@@ -133,7 +133,7 @@ func (k *Kernel) call(f func(handle) error) error {
 // VirtualServices returns all TCP, UDP and SCTP virtual services of the namespace with their backends,
 // sorted by frontend. The result includes virtual services of other programs.
 func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
-	services, err := k.services()
+	services, err := k.listServices()
 	if err != nil {
 		return nil, err
 	}
@@ -143,10 +143,10 @@ func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 		if !ok {
 			continue
 		}
-		vs.Backends, err = k.backends(service)
+		vs.Backends, err = k.listBackends(service)
 		if err != nil {
 			return nil, fmt.Errorf("list the destinations of IPVS service %s: %w",
-				frontend(vs.Frontend), err)
+				describeFrontend(vs.Frontend), err)
 		}
 		virtualServices = append(virtualServices, vs)
 	}
@@ -158,7 +158,7 @@ func (k *Kernel) VirtualServices() ([]model.VirtualService, error) {
 // namespace, including virtual services of other programs. Frontends is much cheaper than VirtualServices, because
 // it makes one request and reads no destinations.
 func (k *Kernel) Frontends() ([]model.Frontend, error) {
-	services, err := k.services()
+	services, err := k.listServices()
 	if err != nil {
 		return nil, err
 	}
@@ -172,9 +172,9 @@ func (k *Kernel) Frontends() ([]model.Frontend, error) {
 	return frontends, nil
 }
 
-func (k *Kernel) services() ([]*ipvs.Service, error) {
+func (k *Kernel) listServices() ([]*ipvs.Service, error) {
 	var services []*ipvs.Service
-	err := k.call(func(h handle) (err error) {
+	err := k.withHandle(func(h handle) (err error) {
 		services, err = h.GetServices()
 		return err
 	})
@@ -187,38 +187,38 @@ func (k *Kernel) services() ([]*ipvs.Service, error) {
 // VirtualService returns one virtual service with its backends, or false if the virtual service does not exist. The
 // kernel finds the virtual service in a hash table, so the cost does not depend on the number of virtual services.
 func (k *Kernel) VirtualService(f model.Frontend) (model.VirtualService, bool, error) {
-	service, err := k.service(f)
+	service, err := k.getService(f)
 	if service == nil {
 		return model.VirtualService{}, false, err
 	}
 	vs, ok := fromService(service)
 	if !ok {
 		return model.VirtualService{}, false, fmt.Errorf("read IPVS service %s: the kernel answered "+
-			"with %+v", frontend(f), service)
+			"with %+v", describeFrontend(f), service)
 	}
 	vs.Frontend = f
-	vs.Backends, err = k.backends(service)
+	vs.Backends, err = k.listBackends(service)
 	if err != nil {
 		return model.VirtualService{}, false, fmt.Errorf("list the destinations of IPVS service %s: %w",
-			frontend(f), err)
+			describeFrontend(f), err)
 	}
 	return vs, true, nil
 }
 
 // Has reports whether a virtual service exists. It reads no backends.
 func (k *Kernel) Has(f model.Frontend) (bool, error) {
-	service, err := k.service(f)
+	service, err := k.getService(f)
 	return service != nil, err
 }
 
-// service returns nil if the service does not exist.
-func (k *Kernel) service(f model.Frontend) (*ipvs.Service, error) {
+// getService returns nil if the service does not exist.
+func (k *Kernel) getService(f model.Frontend) (*ipvs.Service, error) {
 	key, err := toService(model.VirtualService{Frontend: f})
 	if err != nil {
 		return nil, err
 	}
 	var service *ipvs.Service
-	err = k.call(func(h handle) (err error) {
+	err = k.withHandle(func(h handle) (err error) {
 		service, err = h.GetService(key)
 		return err
 	})
@@ -226,14 +226,14 @@ func (k *Kernel) service(f model.Frontend) (*ipvs.Service, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read IPVS service %s: %w", frontend(f), err)
+		return nil, fmt.Errorf("read IPVS service %s: %w", describeFrontend(f), err)
 	}
 	return service, nil
 }
 
-func (k *Kernel) backends(service *ipvs.Service) ([]model.Backend, error) {
+func (k *Kernel) listBackends(service *ipvs.Service) ([]model.Backend, error) {
 	var destinations []*ipvs.Destination
-	err := k.call(func(h handle) (err error) {
+	err := k.withHandle(func(h handle) (err error) {
 		destinations, err = h.GetDestinations(service)
 		return err
 	})

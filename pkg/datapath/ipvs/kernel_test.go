@@ -62,7 +62,7 @@ func (s *stub) Close() {
 }
 
 func kernelOver(deadline time.Duration, handles ...handle) *Kernel {
-	return &Kernel{deadline: deadline, open: func() (handle, error) {
+	return &Kernel{callTimeout: deadline, openHandle: func() (handle, error) {
 		if len(handles) == 0 {
 			return nil, errors.New("no more sockets")
 		}
@@ -200,7 +200,7 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 			s.read = func(x *ipvs.Service) (*ipvs.Service, error) { return x, test.read }
 			k := kernelOver(time.Minute, s)
 			defer k.Close()
-			err := k.probe()
+			err := k.checkIPVSWorks()
 			if test.want != nil && !errors.Is(err, test.want) || (err == nil) != (test.says == "") {
 				t.Errorf("error %v, want %v", err, test.want)
 			}
@@ -225,7 +225,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 	s.read = func(x *ipvs.Service) (*ipvs.Service, error) { return x, nil }
 	k := kernelOver(time.Minute, s)
 	defer k.Close()
-	if err := k.probe(); err != nil {
+	if err := k.checkIPVSWorks(); err != nil {
 		t.Errorf("probe: %v", err)
 	}
 	if got, want := k.MissingModule(), (model.MissingModule{Module: "ip_vs_mh", Instead: "rr"}); got != want {

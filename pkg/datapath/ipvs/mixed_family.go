@@ -16,8 +16,8 @@ import (
 // destination's family, so the kernel would read 10.0.0.1 as the IPv6 address a00:1::.
 type mixedFamilyHandle struct {
 	*ipvs.Handle
-	family uint16 // generic netlink family of IPVS; 0 until the first write
-	socket *nl.SocketHandle
+	netlinkFamily uint16 // generic netlink family of IPVS; 0 until the first write
+	socket        *nl.SocketHandle
 }
 
 // openHandle opens the sockets in the network namespace at a path. If the path is empty, it uses
@@ -104,12 +104,12 @@ const (
 
 // write sends one command for a destination and waits for the kernel's answer.
 func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destination) error {
-	if h.family == 0 {
+	if h.netlinkFamily == 0 {
 		family, err := netlink.GenlFamilyGet("IPVS")
 		if err != nil {
 			return fmt.Errorf("look up IPVS in generic netlink: %w", err)
 		}
-		h.family = family.ID
+		h.netlinkFamily = family.ID
 	}
 	dest := nl.NewRtAttr(attrDest|unix.NLA_F_NESTED, nil)
 	dest.AddRtAttr(attrDestAddress, d.Address)
@@ -120,7 +120,7 @@ func (h *mixedFamilyHandle) write(command uint8, s *ipvs.Service, d *ipvs.Destin
 	dest.AddRtAttr(attrDestLower, nl.Uint32Attr(d.LowerThreshold))
 	dest.AddRtAttr(attrDestFamily, nl.Uint16Attr(d.AddressFamily))
 
-	request := nl.NewNetlinkRequest(int(h.family), unix.NLM_F_ACK)
+	request := nl.NewNetlinkRequest(int(h.netlinkFamily), unix.NLM_F_ACK)
 	request.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_GENERIC: h.socket}
 	request.AddData(&nl.Genlmsg{Command: command, Version: 1})
 	request.AddData(serviceAttribute(s))

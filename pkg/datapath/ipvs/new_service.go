@@ -32,12 +32,12 @@ func (k *Kernel) addWithoutScheduler(add Change) error {
 		return err
 	}
 	service.SchedName = noScheduler
-	return k.call(func(h handle) error { return h.NewService(service) })
+	return k.withHandle(func(h handle) error { return h.NewService(service) })
 }
 
-// completeService adds the backends to a service that addWithoutScheduler has created, and then sets its scheduler. If
-// the kernel rejects the scheduler, completeService deletes the service again.
-func (k *Kernel) completeService(add Change, backends []Change) (applied int, err error) {
+// addBackendsAndScheduler adds the backends to a service that addWithoutScheduler has created, and then sets its scheduler. If
+// the kernel rejects the scheduler, addBackendsAndScheduler deletes the service again.
+func (k *Kernel) addBackendsAndScheduler(add Change, backends []Change) (applied int, err error) {
 	applied, err = applyAll(backends, k.apply)
 	edit := add
 	edit.Op = EditService

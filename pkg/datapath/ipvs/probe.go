@@ -15,10 +15,10 @@ import (
 // traffic, because no rule sets the mark.
 const probeMark uint32 = 0x0fa17ead
 
-// probe checks that IPVS works: it adds a fwmark service with the default scheduler, reads it back and removes it.
+// checkIPVSWorks checks that IPVS works: it adds a fwmark service with the default scheduler, reads it back and removes it.
 // Without IPVS, the requests of the moby/ipvs library reach no handler in the kernel, and the library treats the empty
 // acknowledgement as success. Only reading a single service back reveals that IPVS is missing.
-func (k *Kernel) probe() error {
+func (k *Kernel) checkIPVSWorks() error {
 	err := k.tryScheduler(model.Scheduler{Name: model.Maglev.Name})
 	if errors.Is(err, unix.ENOENT) {
 		// ENOENT means that only the scheduler is missing. That error comes from IPVS, so IPVS itself works.
@@ -56,7 +56,7 @@ func (k *Kernel) fallbackScheduler() string {
 // prefix length (ip_vs_add_service in net/netfilter/ipvs/ip_vs_ctl.c).
 func (k *Kernel) HasScheduler(name string) (bool, error) {
 	invalid := &ipvs.Service{AddressFamily: unix.AF_INET6, Netmask: 0, FWMark: probeMark, SchedName: name}
-	err := k.call(func(h handle) error { return h.NewService(invalid) })
+	err := k.withHandle(func(h handle) error { return h.NewService(invalid) })
 	switch {
 	case errors.Is(err, unix.EINVAL):
 		return true, nil
@@ -72,7 +72,7 @@ func (k *Kernel) tryScheduler(scheduler model.Scheduler) error {
 		AddressFamily: unix.AF_INET, Netmask: netmask4, FWMark: probeMark,
 		SchedName: scheduler.Name, Flags: scheduler.Flags,
 	}
-	err := k.call(func(h handle) error {
+	err := k.withHandle(func(h handle) error {
 		// Ignore EEXIST, which means that an earlier process left the same test service behind.
 		if err := h.NewService(service); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add a service: %w", err)

@@ -83,7 +83,7 @@ func TestNewFailsWithoutIPVS(t *testing.T) {
 
 func TestKernelProbeLeavesNoService(t *testing.T) {
 	k := real(t)
-	services, err := k.open()
+	services, err := k.openHandle()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestKernelVirtualServicesAreReadBackAsApplied(t *testing.T) {
 func TestKernelGivesIPv6ServicesTheWholeNetmask(t *testing.T) {
 	k := real(t)
 	apply(t, k, virtualService(tcp("[fd00::100]:80"), rr), virtualService(tcp("10.0.0.100:80"), rr))
-	err := k.call(func(h handle) error {
+	err := k.withHandle(func(h handle) error {
 		services, err := h.GetServices()
 		for _, s := range services {
 			if want := map[uint16]uint32{unix.AF_INET: netmask4,
@@ -293,7 +293,7 @@ func TestKernelLeavesForeignVirtualServicesAlone(t *testing.T) {
 	apply(t, k, theirs)
 	mark := &ipvs.Service{AddressFamily: unix.AF_INET, Netmask: netmask4, FWMark: 42,
 		SchedName: "rr"}
-	if err := k.call(func(h handle) error { return h.NewService(mark) }); err != nil {
+	if err := k.withHandle(func(h handle) error { return h.NewService(mark) }); err != nil {
 		t.Fatal(err)
 	}
 	ours := func(a netip.Addr) bool { return a == netip.MustParseAddr("10.0.0.100") }
@@ -310,7 +310,7 @@ func TestKernelLeavesForeignVirtualServicesAlone(t *testing.T) {
 	if diff := cmp.Diff([]model.VirtualService{theirs}, have, compareAddrs); diff != "" || err != nil {
 		t.Errorf("error %v, servers (-want +got):\n%s", err, diff)
 	}
-	if err := k.call(func(h handle) error {
+	if err := k.withHandle(func(h handle) error {
 		_, err := h.GetService(mark)
 		return err
 	}); err != nil {

@@ -23,10 +23,10 @@ const loadWithin = time.Second
 
 // preloadScheduler lets Config.Load load a scheduler that the kernel must not load on demand.
 func (k *Kernel) preloadScheduler(scheduler string) error {
-	if k.load == nil || !slices.Contains(DeadlockingSchedulers, scheduler) {
+	if k.loadScheduler == nil || !slices.Contains(DeadlockingSchedulers, scheduler) {
 		return nil
 	}
-	if err := k.load(scheduler); err != nil {
+	if err := k.loadScheduler(scheduler); err != nil {
 		return fmt.Errorf("cannot load the IPVS scheduler %q: %w. Run modprobe ip_vs_%s on the node", scheduler, err, scheduler)
 	}
 	return nil

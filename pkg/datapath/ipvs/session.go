@@ -24,18 +24,18 @@ type handle interface {
 	Close()
 }
 
-// session pairs a netlink handle with the only goroutine that may use it. If two goroutines shared a handle, both could
+// handleWorker pairs a netlink handle with the only goroutine that may use it. If two goroutines shared a handle, both could
 // hang forever, because each would read the other's answer and drop it.
-type session struct {
+type handleWorker struct {
 	handle handle
 	calls  chan func(handle)
-	ended  chan struct{} // closed when the goroutine has ended
+	done   chan struct{} // closed when the goroutine has ended
 }
 
-func newSession(h handle) *session {
-	s := &session{handle: h, calls: make(chan func(handle)), ended: make(chan struct{})}
+func newHandleWorker(h handle) *handleWorker {
+	s := &handleWorker{handle: h, calls: make(chan func(handle)), done: make(chan struct{})}
 	go func() {
-		defer close(s.ended)
+		defer close(s.done)
 		for call := range s.calls {
 			call(h)
 		}
@@ -45,7 +45,7 @@ func newSession(h handle) *session {
 
 // run calls f on the goroutine of the session and waits for the result until the deadline. If the deadline passes, it
 // closes the session and returns ErrDeadline.
-func (s *session) run(deadline time.Duration, f func(handle) error) error {
+func (s *handleWorker) run(deadline time.Duration, f func(handle) error) error {
 	done := make(chan error, 1)
 	s.calls <- func(h handle) { done <- f(h) }
 	timer := time.NewTimer(deadline)
@@ -64,13 +64,13 @@ const closeWithin = time.Second
 
 // close closes the socket, which unblocks a call whose reply was lost. A call that is waiting for a kernel lock stays
 // blocked, and the socket is closed only after that call has returned.
-func (s *session) close() {
+func (s *handleWorker) close() {
 	close(s.calls)
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
 		s.handle.Close()
-		<-s.ended
+		<-s.done
 	}()
 	select {
 	case <-closed:
@@ -79,9 +79,9 @@ func (s *session) close() {
 }
 
 // isBlocked reports whether the last call of a closed session is still in the kernel.
-func (s *session) isBlocked() bool {
+func (s *handleWorker) isBlocked() bool {
 	select {
-	case <-s.ended:
+	case <-s.done:
 		return false
 	default:
 		return true

@@ -47,12 +47,12 @@ func parseUnestablished(table io.Reader) (connections []Connection, err error) {
 
 // eachConnection calls visit for each TCP connection that is in one of the given states.
 func eachConnection(table io.Reader, visit func(model.Connection), states ...string) error {
-	return eachEntry(table, func(c model.Connection, _ string) { visit(c) }, states...)
+	return eachConnectionState(table, func(c model.Connection, _ string) { visit(c) }, states...)
 }
 
-// eachEntry is like eachConnection, and also passes the state. It reads lines such as
+// eachConnectionState is like eachConnection, and also passes the state. It reads lines such as
 // "TCP 0A580002 9C40 0A576401 0050 0AF40202 1F90 SYN_RECV 58".
-func eachEntry(table io.Reader, visit func(c model.Connection, state string), states ...string) error {
+func eachConnectionState(table io.Reader, visit func(c model.Connection, state string), states ...string) error {
 	const protocol, client, vip, backend, state, expires = 0, 1, 3, 5, 7, 8
 	lines := bufio.NewScanner(table)
 	for lines.Scan() {

@@ -20,11 +20,11 @@ import (
 func (k *Kernel) Bound() ([]model.Binding, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.bound()
+	return k.listBound()
 }
 
-func (k *Kernel) bound() ([]model.Binding, error) {
-	if err := k.repairLink(); err != nil {
+func (k *Kernel) listBound() ([]model.Binding, error) {
+	if err := k.repairVethPair(); err != nil {
 		return nil, err
 	}
 	routed, err := k.hostRoutes()
@@ -44,7 +44,7 @@ func (k *Kernel) bound() ([]model.Binding, error) {
 	// than this process, and that lifetime cannot be read from the kernel. So check whether the host still has the IPv4
 	// address in the variable Fence, which is always given the same lifetime.
 	if k.keepalive.expired() && slices.ContainsFunc(bound, isIPv6) {
-		fenced, err := k.hasFence()
+		fenced, err := k.hasFenceAddress()
 		if err != nil {
 			return nil, err
 		}
@@ -90,7 +90,7 @@ func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[neti
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	failed := map[netip.Addr]error{}
-	unfenced := k.ensureFences(bindings, lifetime)
+	unfenced := k.renewExpiredLifetimes(bindings, lifetime)
 	for _, b := range bindings {
 		err := unfenced
 		if err == nil {
@@ -103,16 +103,16 @@ func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[neti
 	return failed
 }
 
-// ensureFences renews the lifetime that all IPv4 VIPs share and the one that all IPv6 VIPs share, each only if it has
+// renewExpiredLifetimes renews the lifetime that all IPv4 VIPs share and the one that all IPv6 VIPs share, each only if it has
 // expired. For IPv4 this is the lifetime of a host address, Fence. That address is needed even without IPv4 VIPs,
 // because the next speaker also infers from it whether the IPv6 VIPs have expired.
-func (k *Kernel) ensureFences(bindings []model.Binding, lifetime time.Duration) error {
-	if err := k.repairLink(); err != nil {
+func (k *Kernel) renewExpiredLifetimes(bindings []model.Binding, lifetime time.Duration) error {
+	if err := k.repairVethPair(); err != nil {
 		return err
 	}
-	fenced, err := k.hasFence()
+	fenced, err := k.hasFenceAddress()
 	if err == nil && !fenced {
-		err = k.setFence(lifetime)
+		err = k.renewFenceAddress(lifetime)
 	}
 	if err == nil && k.keepalive.expired() && slices.ContainsFunc(bindings, isIPv6) {
 		err = k.keepalive.send(lifetime)
@@ -131,21 +131,21 @@ func (k *Kernel) bind(b model.Binding) error {
 		}
 		return err
 	}
-	lan, err := findLink(k.host, b.Interface)
+	lan, err := findLink(k.hostHandle, b.Interface)
 	if err == nil && lan == nil {
 		err = errors.New("the node has no such interface")
 	}
 	if err == nil {
-		err = k.prepare(b.Interface)
+		err = k.prepareInterface(b.Interface)
 	}
 	if err == nil {
-		err = k.inside.RouteReplace(k.insideRoute(b.Addr))
+		err = k.namespaceHandle.RouteReplace(k.namespaceRoute(b.Addr))
 	}
 	if err == nil {
-		err = k.host.RouteReplace(k.hostRoute(b.Addr))
+		err = k.hostHandle.RouteReplace(k.hostRoute(b.Addr))
 	}
 	if err == nil {
-		err = k.host.NeighSet(proxyEntry(b.Addr, lan.Attrs().Index))
+		err = k.hostHandle.NeighSet(proxyEntry(b.Addr, lan.Attrs().Index))
 	}
 	if err == nil {
 		err = k.deleteNeighbour(b.Addr, lan.Attrs().Index)
@@ -162,7 +162,7 @@ func (k *Kernel) bind(b model.Binding) error {
 func (k *Kernel) deleteNeighbour(addr netip.Addr, link int) error {
 	neighbour := proxyEntry(addr, link)
 	neighbour.Flags = 0
-	if err := k.host.NeighDel(neighbour); err != nil && !errors.Is(err, unix.ENOENT) {
+	if err := k.hostHandle.NeighDel(neighbour); err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("delete the old neighbour entry: %w", err)
 	}
 	return nil
@@ -177,23 +177,23 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err := k.repairLink(); err != nil {
+	if err := k.repairVethPair(); err != nil {
 		return err
 	}
-	fenced, err := k.hasFence()
+	fenced, err := k.hasFenceAddress()
 	if err != nil {
 		return err
 	}
 	hasIPv4 := slices.ContainsFunc(bindings, func(b model.Binding) bool { return b.Addr.Is4() })
 	hasIPv6 := slices.ContainsFunc(bindings, isIPv6)
-	expired := hasIPv4 && !fenced || hasIPv6 && k.keepalive.expired() || k.rebuilt
-	if expired || !k.cleaned {
-		if err := k.unbindOthers(bindings); err != nil {
+	expired := hasIPv4 && !fenced || hasIPv6 && k.keepalive.expired() || k.vethRebuilt
+	if expired || !k.oldVIPsRemoved {
+		if err := k.unbindAllExcept(bindings); err != nil {
 			return err
 		}
-		k.cleaned = true
+		k.oldVIPsRemoved = true
 	}
-	failures := []error{k.setFence(lifetime)}
+	failures := []error{k.renewFenceAddress(lifetime)}
 	if hasIPv6 {
 		failures = append(failures, k.keepalive.send(lifetime))
 	}
@@ -201,13 +201,13 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 		for _, b := range bindings {
 			failures = append(failures, k.bind(b))
 		}
-		k.rebuilt = errors.Join(failures...) != nil
+		k.vethRebuilt = errors.Join(failures...) != nil
 	}
 	return errors.Join(failures...)
 }
 
-// unbindOthers unbinds VIPs that are not in the list.
-func (k *Kernel) unbindOthers(bindings []model.Binding) error {
+// unbindAllExcept unbinds VIPs that are not in the list.
+func (k *Kernel) unbindAllExcept(bindings []model.Binding) error {
 	routed, err := k.hostRoutes()
 	if err != nil {
 		return err
@@ -223,12 +223,12 @@ func (k *Kernel) unbindOthers(bindings []model.Binding) error {
 	return nil
 }
 
-// hasFence reports whether the host has the address Fence. When it expires, the kernel removes the routes to all IPv4
+// hasFenceAddress reports whether the host has the address Fence. When it expires, the kernel removes the routes to all IPv4
 // VIPs.
-func (k *Kernel) hasFence() (bool, error) {
-	addresses, err := dump(func() ([]netlink.Addr, error) {
-		return k.host.AddrList(
-			&netlink.GenericLink{LinkAttrs: netlink.LinkAttrs{Index: k.links.host}},
+func (k *Kernel) hasFenceAddress() (bool, error) {
+	addresses, err := dumpWithRetry(func() ([]netlink.Addr, error) {
+		return k.hostHandle.AddrList(
+			&netlink.GenericLink{LinkAttrs: netlink.LinkAttrs{Index: k.linkIndices.hostVeth}},
 			netlink.FAMILY_V4,
 		)
 	})
@@ -240,15 +240,15 @@ func (k *Kernel) hasFence() (bool, error) {
 	}), nil
 }
 
-// setFence adds the host address Fence or extends its lifetime. That sets the lifetime of all IPv4 VIPs, because the
+// renewFenceAddress adds the host address Fence or extends its lifetime. That sets the lifetime of all IPv4 VIPs, because the
 // kernel removes their routes when the address expires.
-func (k *Kernel) setFence(lifetime time.Duration) error {
+func (k *Kernel) renewFenceAddress(lifetime time.Duration) error {
 	addr := &netlink.Addr{
-		IPNet: ipNet(Fence), LinkIndex: k.links.host, Scope: unix.RT_SCOPE_LINK,
+		IPNet: ipNet(Fence), LinkIndex: k.linkIndices.hostVeth, Scope: unix.RT_SCOPE_LINK,
 		Flags:    unix.IFA_F_NOPREFIXROUTE,
-		ValidLft: wholeSeconds(lifetime),
+		ValidLft: keepaliveSeconds(lifetime),
 	}
-	if err := k.host.AddrReplace(nil, addr); err != nil {
+	if err := k.hostHandle.AddrReplace(nil, addr); err != nil {
 		return fmt.Errorf("extend the lifetime of IPv4 VIPs (address %s on %s): %w",
 			Fence.Addr(), HostLink, err)
 	}
@@ -261,7 +261,7 @@ func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	failed := map[netip.Addr]error{}
-	err := k.repairLink()
+	err := k.repairVethPair()
 	for _, b := range bindings {
 		if err != nil {
 			failed[b.Addr] = err
@@ -279,10 +279,10 @@ func (k *Kernel) unbind(b model.Binding) error {
 	}
 	var failures []error
 	for _, index := range indices {
-		failures = append(failures, ignoreMissing(k.host.NeighDel(proxyEntry(b.Addr, index))))
+		failures = append(failures, ignoreMissing(k.hostHandle.NeighDel(proxyEntry(b.Addr, index))))
 	}
-	failures = append(failures, ignoreMissing(k.host.RouteDel(k.hostRoute(b.Addr))),
-		ignoreMissing(k.inside.RouteDel(k.insideRoute(b.Addr))))
+	failures = append(failures, ignoreMissing(k.hostHandle.RouteDel(k.hostRoute(b.Addr))),
+		ignoreMissing(k.namespaceHandle.RouteDel(k.namespaceRoute(b.Addr))))
 	if err := errors.Join(failures...); err != nil {
 		return fmt.Errorf("unbind %s: %w", b.Addr, err)
 	}
@@ -293,7 +293,7 @@ func (k *Kernel) unbind(b model.Binding) error {
 // binding.
 func (k *Kernel) proxyInterfaces(b model.Binding) (indices []int, err error) {
 	if b.Interface != "" {
-		lan, err := findLink(k.host, b.Interface)
+		lan, err := findLink(k.hostHandle, b.Interface)
 		if err != nil || lan == nil {
 			return nil, err // the kernel deletes entries together with their interface
 		}
@@ -319,7 +319,7 @@ func ignoreMissing(err error) error {
 // hostRoute returns the host's route to a VIP. An IPv4 route has Fence as its source address, so the kernel removes the
 // route when that address expires.
 func (k *Kernel) hostRoute(vip netip.Addr) *netlink.Route {
-	route := &netlink.Route{LinkIndex: k.links.host, Dst: hostNet(vip), Protocol: protocol}
+	route := &netlink.Route{LinkIndex: k.linkIndices.hostVeth, Dst: singleIPNet(vip), Protocol: protocol}
 	if vip.Is4() {
 		route.Gw = Inside4.Addr().AsSlice()
 		route.Src = Fence.Addr().AsSlice()
@@ -330,11 +330,11 @@ func (k *Kernel) hostRoute(vip netip.Addr) *netlink.Route {
 	return route
 }
 
-// insideRoute returns the route that makes a VIP local in the namespace. A route is used instead of an interface
+// namespaceRoute returns the route that makes a VIP local in the namespace. A route is used instead of an interface
 // address, so that the kernel never chooses the VIP as a source address.
-func (k *Kernel) insideRoute(vip netip.Addr) *netlink.Route {
+func (k *Kernel) namespaceRoute(vip netip.Addr) *netlink.Route {
 	return &netlink.Route{
-		LinkIndex: k.links.loopback, Dst: hostNet(vip), Protocol: protocol,
+		LinkIndex: k.linkIndices.loopback, Dst: singleIPNet(vip), Protocol: protocol,
 		Table: unix.RT_TABLE_LOCAL,
 		Type:  unix.RTN_LOCAL, Scope: unix.RT_SCOPE_HOST,
 	}

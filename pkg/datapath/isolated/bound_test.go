@@ -61,7 +61,7 @@ func TestLifetimesAreRoundedUpToSeconds(t *testing.T) {
 		0: 1, time.Millisecond: 1, time.Second: 1, 1001 * time.Millisecond: 2, 3 * time.Second: 3,
 		time.Hour: MaxKeepaliveSeconds,
 	} {
-		if got := wholeSeconds(d); got != want {
+		if got := keepaliveSeconds(d); got != want {
 			t.Errorf("%s are %d s, want %d", d, got, want)
 		}
 	}

@@ -19,8 +19,8 @@ const protocol netlink.RouteProtocol = 214
 // maxDumpAttempts bounds how often a list is read again because it changed while it was read.
 const maxDumpAttempts = 10
 
-// dump repeats list until the result is consistent (NLM_F_DUMP_INTR).
-func dump[T any](list func() ([]T, error)) (all []T, err error) {
+// dumpWithRetry repeats list until the result is consistent (NLM_F_DUMP_INTR).
+func dumpWithRetry[T any](list func() ([]T, error)) (all []T, err error) {
 	for range maxDumpAttempts {
 		all, err = list()
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -30,48 +30,48 @@ func dump[T any](list func() ([]T, error)) (all []T, err error) {
 	return nil, err
 }
 
-// repairLink rebuilds the veth pair between the host and the namespace if another program removed it or took it down.
-func (k *Kernel) repairLink() error {
-	host, err := findLink(k.host, HostLink)
+// repairVethPair rebuilds the veth pair between the host and the namespace if another program removed it or took it down.
+func (k *Kernel) repairVethPair() error {
+	host, err := findLink(k.hostHandle, HostLink)
 	if err != nil {
 		return err
 	}
-	if host != nil && host.Attrs().Index == k.links.host &&
+	if host != nil && host.Attrs().Index == k.linkIndices.hostVeth &&
 		host.Attrs().RawFlags&unix.IFF_UP != 0 {
 		return nil
 	}
-	k.rebuilt = true
-	return k.ensureLink()
+	k.vethRebuilt = true
+	return k.ensureVethPair()
 }
 
 // hostRoutes returns the addresses that the host routes into the namespace.
 func (k *Kernel) hostRoutes() (map[netip.Addr]bool, error) {
-	routes, err := dump(func() ([]netlink.Route, error) {
-		return k.host.RouteListFiltered(netlink.FAMILY_ALL,
-			&netlink.Route{LinkIndex: k.links.host, Protocol: protocol},
+	routes, err := dumpWithRetry(func() ([]netlink.Route, error) {
+		return k.hostHandle.RouteListFiltered(netlink.FAMILY_ALL,
+			&netlink.Route{LinkIndex: k.linkIndices.hostVeth, Protocol: protocol},
 			netlink.RT_FILTER_OIF|netlink.RT_FILTER_PROTOCOL)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the routes through %s: %w", HostLink, err)
 	}
-	return destinations(routes), nil
+	return routeDestinations(routes), nil
 }
 
 // localRoutes returns the addresses that are local in the namespace because of our routes.
 func (k *Kernel) localRoutes() (map[netip.Addr]bool, error) {
-	routes, err := dump(func() ([]netlink.Route, error) {
-		return k.inside.RouteListFiltered(netlink.FAMILY_ALL,
+	routes, err := dumpWithRetry(func() ([]netlink.Route, error) {
+		return k.namespaceHandle.RouteListFiltered(netlink.FAMILY_ALL,
 			&netlink.Route{Table: unix.RT_TABLE_LOCAL, Protocol: protocol},
 			netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the local addresses of network namespace %s: %w",
-			k.space.path, err)
+			k.namespace.path, err)
 	}
-	return destinations(routes), nil
+	return routeDestinations(routes), nil
 }
 
-func destinations(routes []netlink.Route) map[netip.Addr]bool {
+func routeDestinations(routes []netlink.Route) map[netip.Addr]bool {
 	found := map[netip.Addr]bool{}
 	for _, route := range routes {
 		if route.Dst == nil {
@@ -90,8 +90,8 @@ func destinations(routes []netlink.Route) map[netip.Addr]bool {
 func (k *Kernel) proxyEntries() ([]netlink.Neigh, error) {
 	var all []netlink.Neigh
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		entries, err := dump(func() ([]netlink.Neigh, error) {
-			return k.host.NeighProxyList(0, family)
+		entries, err := dumpWithRetry(func() ([]netlink.Neigh, error) {
+			return k.hostHandle.NeighProxyList(0, family)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("list the proxy neighbour entries: %w", err)
@@ -107,7 +107,7 @@ func (k *Kernel) proxyBindings() ([]model.Binding, error) {
 	if err != nil || len(neighbours) == 0 {
 		return nil, err
 	}
-	links, err := dump(k.host.LinkList)
+	links, err := dumpWithRetry(k.hostHandle.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list the interfaces: %w", err)
 	}
@@ -129,5 +129,5 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// hostNet returns the /32 or /128 subnet that contains only addr.
-func hostNet(addr netip.Addr) *net.IPNet { return ipNet(netip.PrefixFrom(addr, addr.BitLen())) }
+// singleIPNet returns the /32 or /128 subnet that contains only addr.
+func singleIPNet(addr netip.Addr) *net.IPNet { return ipNet(netip.PrefixFrom(addr, addr.BitLen())) }

@@ -25,7 +25,7 @@ type Namespace struct {
 func Open(path string) (*Namespace, error) {
 	exists, err := Exists(path)
 	if err == nil && !exists {
-		err = create(path)
+		err = createNamespace(path)
 	}
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func Open(path string) (*Namespace, error) {
 		return nil, fmt.Errorf("open network namespace %s: %w", path, err)
 	}
 	s := &Namespace{path: path, file: file, calls: make(chan func()), done: make(chan struct{})}
-	if err := s.start(); err != nil {
+	if err := s.startThread(); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return s, nil
@@ -54,8 +54,8 @@ func Exists(path string) (bool, error) {
 	return stat.Type == unix.NSFS_MAGIC, nil
 }
 
-// create creates and mounts a namespace, on a temporary thread.
-func create(path string) error {
+// createNamespace creates and mounts a namespace, on a temporary thread.
+func createNamespace(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return fmt.Errorf("create network namespace %s: %w", path, err)
 	}
@@ -108,8 +108,8 @@ func onNewThread(f func()) {
 	runtime.UnlockOSThread()
 }
 
-// start starts the thread for Do.
-func (s *Namespace) start() error {
+// startThread starts the thread for Do.
+func (s *Namespace) startThread() error {
 	entered := make(chan error)
 	go func() {
 		defer close(s.done)

@@ -74,7 +74,7 @@ func TestKernelNamespaceOutlivesItsCreator(t *testing.T) {
 			inode(t, path), boundVIPs(t, again), made, vip)
 	}
 	var own string
-	mustSucceed(t, k.space.Do(func() (err error) {
+	mustSucceed(t, k.namespace.Do(func() (err error) {
 		own, err = os.Readlink("/proc/thread-self/ns/net")
 		return err
 	}))
@@ -118,7 +118,7 @@ func TestKernelBindDeletesTheOldNeighbourEntry(t *testing.T) {
 	defer func() { _, err := Remove(path, nil); mustSucceed(t, err) }()
 	lan, err := netlink.LinkByName("eth0")
 	mustSucceed(t, err)
-	mustSucceed(t, k.setFence(time.Minute))
+	mustSucceed(t, k.renewFenceAddress(time.Minute))
 	for _, addr := range []string{"10.0.0.101", "fd00::101"} {
 		b := model.Binding{Addr: netip.MustParseAddr(addr), Interface: "eth0"}
 		mustSucceed(t, netlink.NeighAdd(&netlink.Neigh{
@@ -160,7 +160,7 @@ func TestKernelIPv6VIPIsNotBoundWithoutItsFence(t *testing.T) {
 		want  model.Binding
 	}{{false, model.Binding{Addr: vip6.Addr}}, {true, vip6}} {
 		if test.raise {
-			mustSucceed(t, k.setFence(time.Minute))
+			mustSucceed(t, k.renewFenceAddress(time.Minute))
 		}
 		for _, process := range []*Kernel{k, reopenKernel(t, path)} {
 			if have := boundVIPs(t, process); !slices.Equal(have, []model.Binding{test.want}) {

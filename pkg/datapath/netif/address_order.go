@@ -20,15 +20,15 @@ import (
 // Giving VIPs a narrow scope, which source address selection skips, would not help. The kernel lists such addresses
 // before all others, so kubelet would pick them.
 
-// vipsInFront returns the IPv4 VIPs that are listed before the node's first own address on their interface. addresses
+// vipsBeforeNodeAddress returns the IPv4 VIPs that are listed before the node's first own address on their interface. addresses
 // must be in the kernel's order. VIPs on an interface without an address of the node are not returned.
-func vipsInFront(addresses []netlink.Addr, names map[int]string) (front []model.Binding) {
+func vipsBeforeNodeAddress(addresses []netlink.Addr, names map[int]string) (front []model.Binding) {
 	vips, numbered := map[int][]model.Binding{}, map[int]bool{}
 	for _, a := range addresses {
 		p, ok := prefixOf(a.IPNet)
 		switch {
 		case !ok || !p.Addr().Is4() || numbered[a.LinkIndex]:
-		case looksBound(a):
+		case looksLikeVIP(a):
 			vips[a.LinkIndex] = append(vips[a.LinkIndex],
 				model.Binding{Addr: p.Addr(), Interface: names[a.LinkIndex]})
 		case a.Flags&unix.IFA_F_SECONDARY == 0 && a.Scope == unix.RT_SCOPE_UNIVERSE:
@@ -39,16 +39,16 @@ func vipsInFront(addresses []netlink.Addr, names map[int]string) (front []model.
 	return front
 }
 
-// removeVIPsInFront removes the VIPs that the last call of Bound found before the node's own addresses, so that the
+// removeMisorderedVIPs removes the VIPs that the last call of Bound found before the node's own addresses, so that the
 // caller can add them again at the end of the list. A packet that arrives in between is lost, and its sender
 // retransmits it.
-func (k *Kernel) removeVIPsInFront(vips []indexedBinding) {
-	front := k.front.Swap(nil)
+func (k *Kernel) removeMisorderedVIPs(vips []indexedBinding) {
+	front := k.misorderedVIPs.Swap(nil)
 	if front == nil || len(*front) == 0 {
 		return
 	}
 	// Errors are ignored: a VIP that could not be removed is still refreshed by the caller.
-	_ = k.write(slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool {
+	_ = k.writeAddresses(slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool {
 		return !slices.Contains(*front, a.Binding)
 	}), removeOp)
 	others := slices.DeleteFunc(*front, func(b model.Binding) bool {
@@ -56,5 +56,5 @@ func (k *Kernel) removeVIPsInFront(vips []indexedBinding) {
 	})
 	// Remember the misplaced VIPs that the caller did not pass in. They are refreshed with a different lifetime, so a
 	// separate call of Refresh will move them to the end of the list.
-	k.front.CompareAndSwap(nil, &others)
+	k.misorderedVIPs.CompareAndSwap(nil, &others)
 }

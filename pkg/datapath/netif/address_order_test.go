@@ -47,7 +47,7 @@ func TestKernelVIPIsNoSourceAfterTheNodesAddressCameBack(t *testing.T) {
 	if got := bound(t, k); len(got) != len(vips) {
 		t.Errorf("bound are %v, want %v", got, vips)
 	}
-	if front := *k.front.Load(); len(front) > 0 {
+	if front := *k.misorderedVIPs.Load(); len(front) > 0 {
 		t.Errorf("%v still come before the node's own address", front)
 	}
 }

@@ -44,7 +44,7 @@ func (k *Kernel) AsymmetricRoutes() (found []AsymmetricRoute, err error) {
 		return nil, err
 	}
 	for _, address := range addresses {
-		network, ok := onLink(address)
+		network, ok := onLinkSubnet(address)
 		if !ok || bridges[address.LinkIndex] || address.Scope != unix.RT_SCOPE_UNIVERSE {
 			continue
 		}

@@ -31,12 +31,12 @@ import (
 // Bind also removes the neighbour entries of the VIPs. After the VIP has left this node, the
 // kernel would otherwise send packets to the previous holder for a second.
 func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
-	located, missing := k.resolve(bindings)
+	located, missing := k.resolveInterfaces(bindings)
 	failed := k.startProxyNDP(onlyIPv6(located))
-	adding := without(located, failed)
-	maps.Copy(failed, k.write(onAddressInterface(adding), addOp(lifetime)))
-	k.rebind(adding, lifetime, failed)
-	maps.Copy(failed, k.write(without(located, failed), deleteNeighbourOp))
+	adding := withoutFailed(located, failed)
+	maps.Copy(failed, k.writeAddresses(withIPv6OnLoopback(adding), addAddressOp(lifetime)))
+	k.refreshExistingVIPs(adding, lifetime, failed)
+	maps.Copy(failed, k.writeAddresses(withoutFailed(located, failed), deleteNeighbourOp))
 	for _, b := range bindings {
 		if err := missing[b.Interface]; err != nil {
 			failed[b.Addr] = fmt.Errorf("bind %s on %s: %w", b.Addr, b.Interface, err)
@@ -45,7 +45,7 @@ func (k *Kernel) Bind(bindings []model.Binding, lifetime time.Duration) map[neti
 	return failed
 }
 
-func without(vips []indexedBinding, failed map[netip.Addr]error) []indexedBinding {
+func withoutFailed(vips []indexedBinding, failed map[netip.Addr]error) []indexedBinding {
 	return slices.DeleteFunc(slices.Clone(vips), func(a indexedBinding) bool {
 		return failed[a.Addr] != nil
 	})
@@ -55,10 +55,10 @@ func without(vips []indexedBinding, failed map[netip.Addr]error) []indexedBindin
 // to the end of the interface's address list if the last call of Bound found them before the node's own addresses (see
 // address_order.go).
 func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error {
-	located, missing := k.resolve(bindings)
-	k.removeVIPsInFront(located)
-	failed := k.write(onAddressInterface(located), replaceOp(lifetime))
-	maps.Copy(failed, k.addProxyNDP(onlyIPv6(located), *k.answered.Load()))
+	located, missing := k.resolveInterfaces(bindings)
+	k.removeMisorderedVIPs(located)
+	failed := k.writeAddresses(withIPv6OnLoopback(located), replaceAddressOp(lifetime))
+	maps.Copy(failed, k.addProxyNDP(onlyIPv6(located), *k.proxyNDPEntries.Load()))
 	failures := slices.Collect(maps.Values(failed))
 	for name, err := range missing {
 		failures = append(failures, fmt.Errorf("refresh the addresses on %s: %w", name, err))
@@ -66,9 +66,9 @@ func (k *Kernel) Refresh(bindings []model.Binding, lifetime time.Duration) error
 	return errors.Join(failures...)
 }
 
-// resolve looks up each interface once. The results are the bindings with their interface index,
+// resolveInterfaces looks up each interface once. The results are the bindings with their interface index,
 // and the errors by interface name.
-func (k *Kernel) resolve(bindings []model.Binding) (located []indexedBinding, missing map[string]error) {
+func (k *Kernel) resolveInterfaces(bindings []model.Binding) (located []indexedBinding, missing map[string]error) {
 	located = make([]indexedBinding, 0, len(bindings))
 	indices := map[string]int{}
 	missing = map[string]error{}
@@ -77,9 +77,9 @@ func (k *Kernel) resolve(bindings []model.Binding) (located []indexedBinding, mi
 			continue
 		}
 		if indices[b.Interface] == 0 {
-			link, err := k.link(b.Interface)
+			link, err := k.linkByName(b.Interface)
 			if err != nil {
-				missing[b.Interface] = explainMissing(err)
+				missing[b.Interface] = explainMissingLink(err)
 				continue
 			}
 			indices[b.Interface] = link.Attrs().Index
@@ -92,7 +92,7 @@ func (k *Kernel) resolve(bindings []model.Binding) (located []indexedBinding, mi
 // Unbind removes VIPs from their interfaces and returns the failures. It succeeds if the address or
 // the interface does not exist. Hundreds of VIPs need only a few writes.
 func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
-	complete, err := k.expandIncomplete(bindings)
+	complete, err := k.expandPartialBindings(bindings)
 	if err != nil {
 		failed := map[netip.Addr]error{}
 		for _, b := range bindings {
@@ -100,25 +100,25 @@ func (k *Kernel) Unbind(bindings []model.Binding) map[netip.Addr]error {
 		}
 		return failed
 	}
-	located, missing := k.resolve(complete)
+	located, missing := k.resolveInterfaces(complete)
 	failed := k.unbindIPv6(onlyIPv6(located))
-	maps.Copy(failed, k.write(slices.DeleteFunc(located, isIPv6), removeOp))
+	maps.Copy(failed, k.writeAddresses(slices.DeleteFunc(located, isIPv6), removeOp))
 	for _, b := range bindings {
 		if err := missing[b.Interface]; err != nil &&
 			!errors.As(err, &netlink.LinkNotFoundError{}) {
-			failed[b.Addr] = removeOp.failure(b, err)
+			failed[b.Addr] = removeOp.wrapError(b, err)
 		}
 	}
 	return failed
 }
 
-// address returns the VIP as a /32 or /128.
-func address(b model.Binding) *netlink.Addr {
+// netlinkAddr returns the VIP as a /32 or /128.
+func netlinkAddr(b model.Binding) *netlink.Addr {
 	bits := b.Addr.BitLen()
 	return &netlink.Addr{IPNet: &net.IPNet{IP: b.Addr.AsSlice(), Mask: net.CIDRMask(bits, bits)}}
 }
 
-func explainMissing(err error) error {
+func explainMissingLink(err error) error {
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return fmt.Errorf("the node has no such interface: %w", err)
 	}

@@ -16,25 +16,27 @@ const discardPriority = 80
 // send them back in a loop. Packets from the node's own processes and pods are not affected. Discard removes the rules
 // of earlier calls that are no longer wanted.
 func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
-	blackhole := rule{priority: discardPriority, origin: discardProtocol}
+	blackhole := routingRule{priority: discardPriority, protocol: discardProtocol}
 	// Look up the local table right before the blackhole rule, so that packets for local addresses are not dropped. The
 	// kernel's own rule for that table may come too late, because Cilium moves it from priority 0 to 100.
-	local := rule{priority: discardPriority - 1, origin: discardProtocol, table: unix.RT_TABLE_LOCAL}
+	local := routingRule{priority: discardPriority - 1, protocol: discardProtocol, table: unix.RT_TABLE_LOCAL}
 	if k.RoutedName == StandaloneRouted {
 		blackhole.priority++
 		// fairlead-lb's rule for the local table must differ from a speaker's, or a speaker on the same host would
 		// mistake the rule for its own. It gets a different protocol number, because the next priority is taken by the
 		// speaker's blackhole rules.
-		local.origin++
+		local.protocol++
 	}
-	want := map[int][]rule{}
+	want := map[int][]routingRule{}
 	for _, network := range networks {
-		ipFamily := family(network.Addr())
+		ipFamily := addressFamily(network.Addr())
 		for _, name := range interfaces {
-			want[ipFamily] = append(want[ipFamily], local.between(name, network), blackhole.between(name, network))
+			want[ipFamily] = append(want[ipFamily], local.withSelector(name, network), blackhole.withSelector(name, network))
 		}
 	}
-	ours := func(r rule) bool { return r == local.between(r.iif, r.to) || r == blackhole.between(r.iif, r.to) }
+	ours := func(r routingRule) bool {
+		return r == local.withSelector(r.iif, r.to) || r == blackhole.withSelector(r.iif, r.to)
+	}
 	var failures []error
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
 		// The error is ignored, because a kernel that cannot list routing rules does not have any. If a rule must be
@@ -46,8 +48,8 @@ func (k *Kernel) Discard(networks []netip.Prefix, interfaces []string) error {
 	return errors.Join(failures...)
 }
 
-// between returns a copy of the rule that matches packets which arrive on interface iif for the subnet to.
-func (r rule) between(iif string, to netip.Prefix) rule {
+// withSelector returns a copy of the rule that matches packets which arrive on interface iif for the subnet to.
+func (r routingRule) withSelector(iif string, to netip.Prefix) routingRule {
 	r.iif = iif
 	r.to = to
 	return r

@@ -21,7 +21,7 @@ func (k *Kernel) Gateways() ([]netip.Addr, error) {
 // DefaultGateways returns the next hops of the namespace's default routes, sorted by address.
 func (k *Kernel) DefaultGateways() (gateways []model.Gateway, err error) {
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		routes, err := dump(func() ([]netlink.Route, error) {
+		routes, err := dumpWithRetry(func() ([]netlink.Route, error) {
 			return k.handle.RouteListFiltered(family, &netlink.Route{Table: unix.RT_TABLE_MAIN},
 				netlink.RT_FILTER_TABLE)
 		})
@@ -70,11 +70,11 @@ func gatewayOf(hop *netlink.NexthopInfo) (gateway model.Gateway, ok bool) {
 
 // AddressesOf returns the addresses of an interface, in the kernel's order.
 func (k *Kernel) AddressesOf(name string) (all []netip.Addr, err error) {
-	link, err := k.link(name)
+	link, err := k.linkByName(name)
 	if err != nil {
 		return nil, err
 	}
-	addresses, err := dump(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
+	addresses, err := dumpWithRetry(func() ([]netlink.Addr, error) { return k.handle.AddrList(link, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list the addresses of %s: %w", name, err)
 	}

@@ -12,7 +12,7 @@ import (
 // only the route from a router advertisement shows the subnet (RFC 5942).
 func (k *Kernel) advertisedNetwork(a netlink.Addr) (netip.Prefix, bool) {
 	own, ok := prefixOf(a.IPNet)
-	isLeased := uint32(a.ValidLft) != math.MaxUint32 && !looksBound(a) && a.Flags&unix.IFA_F_DADFAILED == 0
+	isLeased := uint32(a.ValidLft) != math.MaxUint32 && !looksLikeVIP(a) && a.Flags&unix.IFA_F_DADFAILED == 0
 	if !ok || own.Bits() != 128 || !isLeased {
 		return netip.Prefix{}, false
 	}

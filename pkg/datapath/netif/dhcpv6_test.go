@@ -12,7 +12,7 @@ import (
 
 func TestKernelFindsTheNetworkOfADHCPv6Address(t *testing.T) {
 	k := real(t)
-	link, err := k.link("eth0")
+	link, err := k.linkByName("eth0")
 	check(t, err)
 	for prefix, route := range map[string]netlink.Route{
 		"fd01::": {Protocol: unix.RTPROT_RA},

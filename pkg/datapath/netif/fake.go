@@ -14,25 +14,25 @@ import (
 
 // Fake simulates a Kernel in memory for tests. A lifetime ends only when a test calls Expire.
 type Fake struct {
-	mu          sync.Mutex
-	interfaces  []Interface
-	own         []netip.Addr
-	routed      []netip.Addr
-	bound       map[model.Binding]time.Duration
-	writes      []string
-	dsrBackends []model.DSRBackend
-	gateways    []model.GatewayRoute
-	nextHops    []model.NextHop
-	decapVIPs   []netip.Addr
-	tunnelsUp   []string
-	loopAddress netip.Addr // the address that AddLoopPlaceholder has added
-	fail        func(model.Binding) error
-	changed     chan struct{} // closed at the next change of links or addresses
+	mu             sync.Mutex
+	interfaces     []Interface
+	nodeAddresses  []netip.Addr
+	routedVIPs     []netip.Addr
+	boundLifetimes map[model.Binding]time.Duration
+	writes         []string
+	dsrBackends    []model.DSRBackend
+	gateways       []model.GatewayRoute
+	nextHops       []model.NextHop
+	decapVIPs      []netip.Addr
+	tunnelsUp      []string
+	loopAddress    netip.Addr // the address that AddLoopPlaceholder has added
+	failOn         func(model.Binding) error
+	changed        chan struct{} // closed at the next change of links or addresses
 }
 
 // NewFake returns a node with the given interfaces.
 func NewFake(interfaces ...Interface) *Fake {
-	return &Fake{interfaces: interfaces, bound: map[model.Binding]time.Duration{},
+	return &Fake{interfaces: interfaces, boundLifetimes: map[model.Binding]time.Duration{},
 		changed: make(chan struct{})}
 }
 
@@ -41,20 +41,20 @@ func (f *Fake) SetInterfaces(interfaces ...Interface) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.interfaces = interfaces
-	for b := range f.bound {
-		if !f.has(b.Interface) {
-			delete(f.bound, b)
+	for b := range f.boundLifetimes {
+		if !f.hasInterface(b.Interface) {
+			delete(f.boundLifetimes, b)
 		}
 	}
-	f.change()
+	f.notifyChange()
 }
 
 // SetOwn replaces the node's own addresses.
 func (f *Fake) SetOwn(own ...netip.Addr) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.own = own
-	f.change()
+	f.nodeAddresses = own
+	f.notifyChange()
 }
 
 // PodLink behaves like Kernel.PodLink on a node without pod interfaces.
@@ -64,7 +64,7 @@ func (f *Fake) PodLink(netip.Addr, int) int { return 0 }
 func (f *Fake) Own() ([]netip.Addr, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.own), nil
+	return slices.Clone(f.nodeAddresses), nil
 }
 
 // Expire removes bindings like the kernel does at the end of their lifetime.
@@ -72,9 +72,9 @@ func (f *Fake) Expire(bindings ...model.Binding) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, b := range bindings {
-		delete(f.bound, b)
+		delete(f.boundLifetimes, b)
 	}
-	f.change()
+	f.notifyChange()
 }
 
 // FailOn sets a function that can return an error for a binding. Writes of the binding then fail
@@ -82,7 +82,7 @@ func (f *Fake) Expire(bindings ...model.Binding) {
 func (f *Fake) FailOn(fail func(model.Binding) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fail = fail
+	f.failOn = fail
 }
 
 // Writes returns the writes since the last call of Writes, for example "bind 10.0.0.1 on eth0",
@@ -99,7 +99,7 @@ func (f *Fake) Writes() []string {
 func (f *Fake) Lifetime(b model.Binding) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.bound[b]
+	return f.boundLifetimes[b]
 }
 
 // Interfaces behaves like Kernel.Interfaces.
@@ -113,8 +113,8 @@ func (f *Fake) Interfaces() ([]Interface, error) {
 func (f *Fake) Bound() ([]model.Binding, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	bound := make([]model.Binding, 0, len(f.bound))
-	for b := range f.bound {
+	bound := make([]model.Binding, 0, len(f.boundLifetimes))
+	for b := range f.boundLifetimes {
 		bound = append(bound, b)
 	}
 	return model.Sorted(bound, model.Binding.Compare), nil
@@ -125,7 +125,7 @@ func (f *Fake) StillBound(vips []model.Binding) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !slices.ContainsFunc(vips, func(vip model.Binding) bool {
-		_, bound := f.bound[vip]
+		_, bound := f.boundLifetimes[vip]
 		return !bound
 	})
 }
@@ -156,20 +156,20 @@ func (f *Fake) Refresh(bindings []model.Binding, lifetime time.Duration) error {
 }
 
 func (f *Fake) bind(verb string, b model.Binding, lifetime time.Duration) error {
-	if f.fail != nil {
-		if err := f.fail(b); err != nil {
+	if f.failOn != nil {
+		if err := f.failOn(b); err != nil {
 			return fmt.Errorf("%s %s on %s: %w", verb, b.Addr, b.Interface, err)
 		}
 	}
-	if !f.has(b.Interface) {
+	if !f.hasInterface(b.Interface) {
 		return fmt.Errorf("%s %s on %s: the node has no such interface", verb, b.Addr, b.Interface)
 	}
-	f.bound[b] = time.Duration(seconds(lifetime)) * time.Second
+	f.boundLifetimes[b] = time.Duration(ceilSeconds(lifetime)) * time.Second
 	f.writes = append(f.writes, fmt.Sprintf("%s %s on %s", verb, b.Addr, b.Interface))
 	return nil
 }
 
-func (f *Fake) has(name string) bool {
+func (f *Fake) hasInterface(name string) bool {
 	return slices.ContainsFunc(f.interfaces, func(i Interface) bool { return i.Name == name })
 }
 
@@ -179,16 +179,16 @@ func (f *Fake) Unbind(bindings []model.Binding) map[netip.Addr]error {
 	defer f.mu.Unlock()
 	failed := map[netip.Addr]error{}
 	for _, b := range bindings {
-		if f.fail != nil {
-			if err := f.fail(b); err != nil {
-				failed[b.Addr] = removeOp.failure(b, err)
+		if f.failOn != nil {
+			if err := f.failOn(b); err != nil {
+				failed[b.Addr] = removeOp.wrapError(b, err)
 				continue
 			}
 		}
-		if _, ok := f.bound[b]; ok {
-			delete(f.bound, b)
-			f.writes = append(f.writes, fmt.Sprintf(removeOp.verb, b.Addr, b.Interface))
-			f.change()
+		if _, ok := f.boundLifetimes[b]; ok {
+			delete(f.boundLifetimes, b)
+			f.writes = append(f.writes, fmt.Sprintf(removeOp.errorFormat, b.Addr, b.Interface))
+			f.notifyChange()
 		}
 	}
 	return failed
@@ -249,8 +249,8 @@ func (f *Fake) GatewayRoutes() []model.GatewayRoute {
 func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(pods) > 0 && f.fail != nil {
-		if err := f.fail(model.Binding{Addr: pods[0], Interface: model.LoopOut}); err != nil {
+	if len(pods) > 0 && f.failOn != nil {
+		if err := f.failOn(model.Binding{Addr: pods[0], Interface: model.LoopOut}); err != nil {
 			return model.PolicyLoop{}, 0, err
 		}
 	}
@@ -265,12 +265,12 @@ func (f *Fake) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, chang
 func (f *Fake) AddLoopPlaceholder() (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.fail != nil {
-		if err := f.fail(model.Binding{Addr: speakerMarks.used, Interface: model.LoopIn}); err != nil {
+	if f.failOn != nil {
+		if err := f.failOn(model.Binding{Addr: speakerMarkers.inUseAddr, Interface: model.LoopIn}); err != nil {
 			return 0, err
 		}
 	}
-	f.loopAddress = speakerMarks.used
+	f.loopAddress = speakerMarkers.inUseAddr
 	return 0, nil
 }
 
@@ -278,15 +278,15 @@ func (f *Fake) AddLoopPlaceholder() (changed int, err error) {
 func (f *Fake) LocalAddresses() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	local := slices.Concat(f.routed, f.decapVIPs)
-	for binding := range f.bound {
+	local := slices.Concat(f.routedVIPs, f.decapVIPs)
+	for binding := range f.boundLifetimes {
 		local = append(local, binding.Addr)
 	}
 	for _, backend := range f.dsrBackends {
 		local = append(local, backend.Addr)
 	}
 	if len(f.tunnelsUp) > 0 {
-		local = append(local, speakerMarks.raised)
+		local = append(local, speakerMarkers.broughtUpAddr)
 	}
 	if f.loopAddress.IsValid() {
 		local = append(local, f.loopAddress)
@@ -324,12 +324,12 @@ func (f *Fake) Route(vips []netip.Addr, lifetime time.Duration) (changed int, er
 	routed := slices.Clone(vips)
 	if lifetime == 0 {
 		routed = slices.DeleteFunc(routed,
-			func(vip netip.Addr) bool { return !slices.Contains(f.routed, vip) })
+			func(vip netip.Addr) bool { return !slices.Contains(f.routedVIPs, vip) })
 	}
-	if slices.Equal(f.routed, routed) {
+	if slices.Equal(f.routedVIPs, routed) {
 		return 0, nil
 	}
-	f.routed = routed
+	f.routedVIPs = routed
 	f.writes = append(f.writes, fmt.Sprintf("route %v", routed))
 	return 1, nil
 }
@@ -338,13 +338,13 @@ func (f *Fake) Route(vips []netip.Addr, lifetime time.Duration) (changed int, er
 func (f *Fake) Routed() []netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.routed
+	return f.routedVIPs
 }
 
 // Close does nothing.
 func (f *Fake) Close() {}
 
-func (f *Fake) change() {
+func (f *Fake) notifyChange() {
 	close(f.changed)
 	f.changed = make(chan struct{})
 }

@@ -47,8 +47,8 @@ func (f *Fake) BringUpTunnel(name string) (changed int, err error) {
 func (f *Fake) ReleaseTunnels() (changed int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for i := 0; f.fail != nil && i < len(f.tunnelsUp); i++ {
-		if err := f.fail(model.Binding{Interface: f.tunnelsUp[i]}); err != nil {
+	for i := 0; f.failOn != nil && i < len(f.tunnelsUp); i++ {
+		if err := f.failOn(model.Binding{Interface: f.tunnelsUp[i]}); err != nil {
 			return 0, err
 		}
 	}

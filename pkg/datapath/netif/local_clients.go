@@ -24,7 +24,7 @@ func (k *Kernel) IsLocal(addr netip.Addr) bool {
 // change to the main table does (net/ipv6/ip6_fib.c, fib6_update_sernum_upto_root), so Reroute adds a route there and
 // deletes it again.
 func (k *Kernel) Reroute(vip netip.Addr) error {
-	route := &netlink.Route{Dst: address(model.Binding{Addr: vip}).IPNet, Type: unix.RTN_THROW, Priority: math.MaxInt32}
+	route := &netlink.Route{Dst: netlinkAddr(model.Binding{Addr: vip}).IPNet, Type: unix.RTN_THROW, Priority: math.MaxInt32}
 	if err := errors.Join(k.handle.RouteAdd(route), k.handle.RouteDel(route)); err != nil {
 		return fmt.Errorf("renew the cached routes to %s: %w", vip, err)
 	}
@@ -56,7 +56,7 @@ func (k *Kernel) podRoutes() ([]netip.Prefix, error) {
 	for _, link := range links {
 		leadsToPods[link.Attrs().Index] = slices.Contains(names, link.Attrs().Name)
 	}
-	networks, err := dump(func() (found []netip.Prefix, err error) {
+	networks, err := dumpWithRetry(func() (found []netip.Prefix, err error) {
 		err = k.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(route netlink.Route) bool {
 			if network, valid := prefixOf(route.Dst); valid && leadsToPods[route.LinkIndex] {
 				found = append(found, network)

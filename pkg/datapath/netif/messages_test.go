@@ -19,7 +19,7 @@ func TestAProbeOfARouterHasTheVersionOfItsAddresses(t *testing.T) {
 
 func TestOtherMessagesTurnNoReversePathFilterStrict(t *testing.T) {
 	for _, kind := range []netlink.HeaderType{unix.RTM_NEWNETCONF, unix.RTM_NEWLINK} {
-		if turnsStrict(netlink.Message{Header: netlink.Header{Type: kind}, Data: []byte{0}}) {
+		if enablesStrictRPFilter(netlink.Message{Header: netlink.Header{Type: kind}, Data: []byte{0}}) {
 			t.Errorf("a short message of type %d counts", kind)
 		}
 	}

@@ -26,7 +26,7 @@ const (
 // block these probes, because they do not see ARP and must allow NDP. On a bridge only gateways and peers count,
 // because the other neighbours may be VMs or containers on this node.
 func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...netip.Addr) (bool, error) {
-	link, err := k.link(name)
+	link, err := k.linkByName(name)
 	if err != nil {
 		return false, fmt.Errorf("find interface %s: %w", name, err)
 	}
@@ -52,14 +52,14 @@ func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...net
 		if err != nil {
 			return false, err
 		}
-		if slices.ContainsFunc(all, func(n netlink.Neigh) bool { return n.State == netlink.NUD_REACHABLE && isAmong(n, asked) }) {
+		if slices.ContainsFunc(all, func(n netlink.Neigh) bool { return n.State == netlink.NUD_REACHABLE && containsNeighbour(n, asked) }) {
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-func isAmong(n netlink.Neigh, others []netlink.Neigh) bool {
+func containsNeighbour(n netlink.Neigh, others []netlink.Neigh) bool {
 	return slices.ContainsFunc(others, func(other netlink.Neigh) bool { return other.IP.Equal(n.IP) })
 }
 
@@ -107,7 +107,7 @@ func (k *Kernel) neighboursToProbe(link netlink.Link, peers []netip.Addr) ([]net
 }
 
 func (k *Kernel) neighbours(link netlink.Link) ([]netlink.Neigh, error) {
-	all, err := dump(func() ([]netlink.Neigh, error) {
+	all, err := dumpWithRetry(func() ([]netlink.Neigh, error) {
 		return k.handle.NeighList(link.Attrs().Index, netlink.FAMILY_ALL)
 	})
 	if err != nil {

@@ -120,7 +120,7 @@ func TestSecondsAreRoundedUp(t *testing.T) {
 		0: 1, time.Millisecond: 1, time.Second: 1, 1001 * time.Millisecond: 2,
 		2900 * time.Millisecond: 3, 3 * time.Second: 3,
 	} {
-		if got := seconds(d); got != want {
+		if got := ceilSeconds(d); got != want {
 			t.Errorf("seconds(%s) = %d, want %d", d, got, want)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // indexedBinding is a binding with the index of its interface.
 type indexedBinding struct {
 	model.Binding
-	index int
+	ifIndex int
 }
 
 // writesAtOnce is the maximum number of requests in one netlink datagram. The kernel may answer each request with an
@@ -27,7 +27,7 @@ type indexedBinding struct {
 // the responses to later writes would be lost too.
 const writesAtOnce = 64
 
-// openWriteSocket opens the netlink socket that Kernel.write uses.
+// openWriteSocket opens the netlink socket that Kernel.writeAddresses uses.
 func openWriteSocket() (*nl.NetlinkSocket, error) {
 	socket, err := nl.Subscribe(unix.NETLINK_ROUTE) // without multicast groups
 	if err != nil {
@@ -41,73 +41,73 @@ func openWriteSocket() (*nl.NetlinkSocket, error) {
 	return socket, nil
 }
 
-// operation is a kind of netlink request that write sends for each address of a list.
-type operation struct {
-	verb    string // format of the error text, such as "bind %s on %s"
-	request func(indexedBinding) *nl.NetlinkRequest
-	ignored []error // errors of the kernel that count as success
+// addressOp is a kind of netlink request that write sends for each address of a list.
+type addressOp struct {
+	errorFormat   string // format of the error text, such as "bind %s on %s"
+	newRequest    func(indexedBinding) *nl.NetlinkRequest
+	ignoredErrors []error // errors of the kernel that count as success
 }
 
-// addOp adds addresses for a lifetime. It fails with EEXIST if an address exists.
-func addOp(lifetime time.Duration) operation {
-	return operation{verb: "bind %s on %s", request: func(a indexedBinding) *nl.NetlinkRequest {
+// addAddressOp adds addresses for a lifetime. It fails with EEXIST if an address exists.
+func addAddressOp(lifetime time.Duration) addressOp {
+	return addressOp{errorFormat: "bind %s on %s", newRequest: func(a indexedBinding) *nl.NetlinkRequest {
 		return addAddressRequest(a, lifetime, unix.NLM_F_EXCL)
 	}}
 }
 
-// replaceOp adds addresses for a lifetime, or sets the lifetime of existing addresses.
-func replaceOp(lifetime time.Duration) operation {
-	return operation{verb: "bind %s on %s", request: func(a indexedBinding) *nl.NetlinkRequest {
+// replaceAddressOp adds addresses for a lifetime, or sets the lifetime of existing addresses.
+func replaceAddressOp(lifetime time.Duration) addressOp {
+	return addressOp{errorFormat: "bind %s on %s", newRequest: func(a indexedBinding) *nl.NetlinkRequest {
 		return addAddressRequest(a, lifetime, unix.NLM_F_REPLACE)
 	}}
 }
 
 // removeOp removes addresses.
-var removeOp = operation{verb: "unbind %s from %s", request: removeAddressRequest,
-	ignored: []error{unix.EADDRNOTAVAIL, unix.ENODEV}}
+var removeOp = addressOp{errorFormat: "unbind %s from %s", newRequest: removeAddressRequest,
+	ignoredErrors: []error{unix.EADDRNOTAVAIL, unix.ENODEV}}
 
 // deleteNeighbourOp removes the neighbour entries of addresses.
-var deleteNeighbourOp = operation{verb: "forget the neighbour %s on %s",
-	request: func(a indexedBinding) *nl.NetlinkRequest { return neighbourRequest(a, unix.RTM_DELNEIGH, 0) },
-	ignored: []error{unix.ENOENT}}
+var deleteNeighbourOp = addressOp{errorFormat: "forget the neighbour %s on %s",
+	newRequest:    func(a indexedBinding) *nl.NetlinkRequest { return neighbourRequest(a, unix.RTM_DELNEIGH, 0) },
+	ignoredErrors: []error{unix.ENOENT}}
 
-// write sends the operation's netlink request for each address, in batches, and returns the errors by address.
-func (k *Kernel) write(addresses []indexedBinding, op operation) map[netip.Addr]error {
-	k.writing.Lock()
-	defer k.writing.Unlock()
+// writeAddresses sends the operation's netlink request for each address, in batches, and returns the errors by address.
+func (k *Kernel) writeAddresses(addresses []indexedBinding, op addressOp) map[netip.Addr]error {
+	k.writeMu.Lock()
+	defer k.writeMu.Unlock()
 	failed := map[netip.Addr]error{}
 	for chunk := range slices.Chunk(addresses, writesAtOnce) {
-		if err := k.writeChunk(chunk, op, failed); err != nil {
+		if err := k.writeBatch(chunk, op, failed); err != nil {
 			for _, a := range chunk {
-				failed[a.Addr] = op.failure(a.Binding, err)
+				failed[a.Addr] = op.wrapError(a.Binding, err)
 			}
 		}
 	}
 	return failed
 }
 
-// writeChunk sends one netlink message for each address, all in one datagram, and records the kernel's errors in
+// writeBatch sends one netlink message for each address, all in one datagram, and records the kernel's errors in
 // failed. The kernel processes the messages in order and responds only to those that fail. So the last message requests
-// an acknowledgement, which shows that the kernel has finished. If writeChunk itself returns an error, it is unknown
+// an acknowledgement, which shows that the kernel has finished. If writeBatch itself returns an error, it is unknown
 // which messages took effect.
-func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map[netip.Addr]error) error {
+func (k *Kernel) writeBatch(addresses []indexedBinding, op addressOp, failed map[netip.Addr]error) error {
 	messages := make([][]byte, len(addresses))
 	numbers := make([]uint32, len(addresses))
 	last := len(addresses) - 1
 	for i, a := range addresses {
-		request := op.request(a)
+		request := op.newRequest(a)
 		if i == last {
 			request.Flags |= unix.NLM_F_ACK
 		}
 		numbers[i] = request.Seq
 		messages[i] = request.Serialize()
 	}
-	if err := unix.Sendto(k.writes.GetFd(), slices.Concat(messages...), 0,
+	if err := unix.Sendto(k.batchSocket.GetFd(), slices.Concat(messages...), 0,
 		&unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return fmt.Errorf("send %d addresses to the kernel: %w", len(addresses), err)
 	}
 	for {
-		answers, _, err := k.writes.Receive()
+		answers, _, err := k.batchSocket.Receive()
 		if err != nil {
 			return fmt.Errorf("wait for the kernel to take %d addresses: %w", len(addresses), err)
 		}
@@ -117,8 +117,8 @@ func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map
 				continue
 			}
 			code := syscall.Errno(-int32(nl.NativeEndian().Uint32(answer.Data)))
-			if code != 0 && !slices.Contains(op.ignored, error(code)) {
-				failed[addresses[i].Addr] = op.failure(addresses[i].Binding, code)
+			if code != 0 && !slices.Contains(op.ignoredErrors, error(code)) {
+				failed[addresses[i].Addr] = op.wrapError(addresses[i].Binding, code)
 			}
 			if i == last {
 				return nil
@@ -131,7 +131,7 @@ func (k *Kernel) writeChunk(addresses []indexedBinding, op operation, failed map
 // what happens if the address already exists: NLM_F_EXCL makes the request fail, and NLM_F_REPLACE updates the address.
 func addAddressRequest(a indexedBinding, lifetime time.Duration, existing int) *nl.NetlinkRequest {
 	// The preferred lifetime stays 0, so that the kernel does not choose an IPv6 VIP as source address.
-	life := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Valid: uint32(seconds(lifetime))}}
+	life := nl.IfaCacheInfo{IfaCacheinfo: unix.IfaCacheinfo{Valid: uint32(ceilSeconds(lifetime))}}
 	request := nl.NewNetlinkRequest(unix.RTM_NEWADDR, unix.NLM_F_CREATE|existing)
 	address := a.Addr.AsSlice()
 	body := append(make([]byte, 0, maxAddressMessage), addressHeader(a).Serialize()...)
@@ -172,14 +172,14 @@ func neighbourRequest(a indexedBinding, message int, flags uint8) *nl.NetlinkReq
 		request.Flags |= unix.NLM_F_CREATE | unix.NLM_F_REPLACE
 	}
 	request.AddData(&netlink.Ndmsg{
-		Family: uint8(family(a.Addr)), Index: uint32(a.index), State: netlink.NUD_PERMANENT,
+		Family: uint8(addressFamily(a.Addr)), Index: uint32(a.ifIndex), State: netlink.NUD_PERMANENT,
 		Flags: flags,
 	})
 	request.AddData(nl.NewRtAttr(unix.NDA_DST, a.Addr.AsSlice()))
 	return request
 }
 
-func family(addr netip.Addr) int {
+func addressFamily(addr netip.Addr) int {
 	if addr.Is6() {
 		return unix.AF_INET6
 	}
@@ -187,19 +187,19 @@ func family(addr netip.Addr) int {
 }
 
 func addressHeader(a indexedBinding) *nl.IfAddrmsg {
-	message := nl.NewIfAddrmsg(family(a.Addr))
+	message := nl.NewIfAddrmsg(addressFamily(a.Addr))
 	message.Prefixlen = uint8(a.Addr.BitLen())
-	message.Index = uint32(a.index)
+	message.Index = uint32(a.ifIndex)
 	return message
 }
 
-// seconds rounds up to whole seconds, at least 1.
-func seconds(d time.Duration) int {
+// ceilSeconds rounds up to whole seconds, at least 1.
+func ceilSeconds(d time.Duration) int {
 	return max(1, int((d+time.Second-1)/time.Second))
 }
 
-func (o operation) failure(b model.Binding, err error) error {
-	err = fmt.Errorf(o.verb+": %w", b.Addr, b.Interface, err)
+func (o addressOp) wrapError(b model.Binding, err error) error {
+	err = fmt.Errorf(o.errorFormat+": %w", b.Addr, b.Interface, err)
 	switch {
 	case errors.Is(err, unix.EPERM):
 		return fmt.Errorf("%w: CAP_NET_ADMIN is missing (add NET_ADMIN to the container's "+

@@ -37,11 +37,11 @@ func (k *Kernel) nextHopRoutes(ipFamily int, hops []model.NextHop) (routes []net
 		if _, known := indexes[hop.Interface]; !known {
 			indexes[hop.Interface] = 0
 			// A missing interface is not an error, because the caller will no longer ask for this route the next time.
-			if link, err := k.link(hop.Interface); err == nil {
+			if link, err := k.linkByName(hop.Interface); err == nil {
 				indexes[hop.Interface] = link.Attrs().Index
 			}
 		}
-		if index := indexes[hop.Interface]; index > 0 && family(hop.VIP) == ipFamily {
+		if index := indexes[hop.Interface]; index > 0 && addressFamily(hop.VIP) == ipFamily {
 			route := hostRoute(hop.VIP, index, unix.RT_SCOPE_UNIVERSE, unix.RTN_UNICAST)
 			route.Gw = hop.Via.AsSlice()
 			route.Flags = unix.RTNH_F_ONLINK
@@ -56,10 +56,10 @@ func (k *Kernel) nextHopRoutes(ipFamily int, hops []model.NextHop) (routes []net
 func (k *Kernel) setNextHopRule(ipFamily, table int, wanted bool) (changed int, err error) {
 	// The error is ignored: on a kernel without policy routing, syncRules fails if it has to add the rule.
 	have, _ := k.listRules(ipFamily)
-	all := rule{priority: nextHopPriority, table: table, origin: unix.RTPROT_KERNEL}
-	var want []rule
+	all := routingRule{priority: nextHopPriority, table: table, protocol: unix.RTPROT_KERNEL}
+	var want []routingRule
 	if wanted {
 		want = append(want, all)
 	}
-	return k.syncRules(ipFamily, have, want, func(r rule) bool { return r == all })
+	return k.syncRules(ipFamily, have, want, func(r routingRule) bool { return r == all })
 }

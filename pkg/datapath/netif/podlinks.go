@@ -37,7 +37,7 @@ func (k *Kernel) PodLinks() ([]string, error) {
 		}
 	}
 	for _, a := range addresses {
-		if _, hasNetwork := onLink(a); hasNetwork {
+		if _, hasNetwork := onLinkSubnet(a); hasNetwork {
 			delete(found, a.LinkIndex)
 		}
 	}
@@ -46,15 +46,15 @@ func (k *Kernel) PodLinks() ([]string, error) {
 			found[a.Index] = a.Name
 		}
 	}
-	return k.withoutRouters(found)
+	return k.linksWithoutGateway(found)
 }
 
-// withoutRouters returns the sorted names of the interfaces that no route with a gateway uses.
-func (k *Kernel) withoutRouters(links map[int]string) (names []string, err error) {
+// linksWithoutGateway returns the sorted names of the interfaces that no route with a gateway uses.
+func (k *Kernel) linksWithoutGateway(links map[int]string) (names []string, err error) {
 	if len(links) == 0 {
 		return nil, nil
 	}
-	_, err = dump(func() ([]struct{}, error) {
+	_, err = dumpWithRetry(func() ([]struct{}, error) {
 		return nil, k.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, netlink.RT_FILTER_TABLE,
 			func(route netlink.Route) bool {
 				if route.Gw != nil || route.Via != nil {

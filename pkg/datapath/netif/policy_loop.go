@@ -45,7 +45,7 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 		return model.PolicyLoop{}, changed, err
 	}
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
-		inFamily := func(pod netip.Addr) bool { return family(pod) == ipFamily }
+		inFamily := func(pod netip.Addr) bool { return addressFamily(pod) == ipFamily }
 		pods := slices.DeleteFunc(slices.Clone(loop.Pods), func(pod netip.Addr) bool { return !inFamily(pod) })
 		if len(pods) == 0 {
 			continue
@@ -67,11 +67,11 @@ func (k *Kernel) EnsurePolicyLoop(pods []netip.Addr) (loop model.PolicyLoop, cha
 // packets from a device without one. The node then accepts packets for that address, so call this method only after the
 // nftables rules that drop such packets are in place.
 func (k *Kernel) AddLoopPlaceholder() (changed int, err error) {
-	link, err := k.link(model.LoopIn)
+	link, err := k.linkByName(model.LoopIn)
 	if err != nil {
 		return 0, fmt.Errorf("find device %s: %w", model.LoopIn, err)
 	}
-	return k.ensureIPv4(link)
+	return k.ensureIPv4Address(link)
 }
 
 // findPodSourceIPs returns the pods that are not on the host's network, with the source IP of the route to each.
@@ -92,26 +92,26 @@ func (k *Kernel) findPodSourceIPs(pods []netip.Addr) model.PolicyLoop {
 	return loop
 }
 
-func noVeth(err error) error {
+func vethCreateError(err error) error {
 	return fmt.Errorf("cannot create the devices %s and %s: %w. Run modprobe veth on the node", model.LoopOut,
 		model.LoopIn, err)
 }
 
 func (k *Kernel) addLoopDevices() (changed int, err error) {
-	if _, err := k.link(model.LoopOut); errors.As(err, &netlink.LinkNotFoundError{}) {
+	if _, err := k.linkByName(model.LoopOut); errors.As(err, &netlink.LinkNotFoundError{}) {
 		// Use the largest MTU, so that only the pod's own link limits the packet size.
 		const mtu = 65535
 		if err := k.handle.LinkAdd(&netlink.Veth{
 			LinkAttrs: netlink.LinkAttrs{Name: model.LoopOut, MTU: mtu, HardwareAddr: loopMAC},
 			PeerName:  model.LoopIn, PeerMTU: mtu, PeerHardwareAddr: loopMAC,
 		}); err != nil {
-			return 0, noVeth(err)
+			return 0, vethCreateError(err)
 		}
 		changed++
 	}
 	// Bring up LoopOut last, because the end of a veth pair that comes up last has a carrier immediately, and can send.
 	for _, name := range []string{model.LoopIn, model.LoopOut} {
-		link, err := k.link(name)
+		link, err := k.linkByName(name)
 		if err == nil && link.Attrs().RawFlags&(unix.IFF_UP|unix.IFF_NOARP) != unix.IFF_UP|unix.IFF_NOARP {
 			changed++
 			err = errors.Join(k.handle.LinkSetARPOff(link), k.handle.LinkSetUp(link))
@@ -129,7 +129,7 @@ func (k *Kernel) addLoopRoutes(family int) (changed int, err error) {
 		all = &net.IPNet{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}
 	}
 	for _, r := range loopRoutes {
-		link, err := k.link(r.device)
+		link, err := k.linkByName(r.device)
 		if err != nil {
 			return changed, fmt.Errorf("find device %s: %w", r.device, err)
 		}
@@ -139,7 +139,7 @@ func (k *Kernel) addLoopRoutes(family int) (changed int, err error) {
 		}
 		if err == nil || errors.Is(err, unix.EEXIST) {
 			var made int
-			made, err = k.setRules(family, r.table, loopPriority, selector{from: []string{"lo"}, mark: r.mark})
+			made, err = k.setRules(family, r.table, loopPriority, ruleSelector{inputInterfaces: []string{"lo"}, mark: r.mark})
 			changed += made
 		}
 		if err != nil {
@@ -156,7 +156,7 @@ func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 	if pod.IsUnspecified() {
 		return nil
 	}
-	link, noLink := k.link(model.LoopOut)
+	link, noLink := k.linkByName(model.LoopOut)
 	routes, noRoute := k.handle.RouteGetWithOptions(pod.AsSlice(), &netlink.RouteGetOptions{Mark: uint32(model.LoopLeaves)})
 	if noLink == nil && noRoute == nil && len(routes) > 0 && routes[0].LinkIndex != link.Attrs().Index {
 		return fmt.Errorf("another routing rule with priority 0 or 1 matches the packets for device %s. Find it with ip rule or ip "+
@@ -170,7 +170,7 @@ func (k *Kernel) checkLoopRoute(pod netip.Addr) error {
 func (k *Kernel) removePolicyLoop() (changed int, err error) {
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		for _, r := range loopRoutes {
-			made, failure := k.setRules(family, r.table, loopPriority, selector{})
+			made, failure := k.setRules(family, r.table, loopPriority, ruleSelector{})
 			changed += made
 			err = errors.Join(err, failure)
 		}
@@ -181,7 +181,7 @@ func (k *Kernel) removePolicyLoop() (changed int, err error) {
 
 // deleteLink deletes a device, if it exists.
 func (k *Kernel) deleteLink(name string) (changed int, err error) {
-	link, err := k.link(name)
+	link, err := k.linkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
 		return 0, nil
 	}

@@ -116,7 +116,7 @@ func TestKernelVIPsAreBoundAndUnbound(t *testing.T) {
 // the VIP has left this node.
 func TestKernelBindDeletesTheOldNeighbourEntry(t *testing.T) {
 	k := real(t)
-	link, err := k.link("eth0")
+	link, err := k.linkByName("eth0")
 	check(t, err)
 	vips := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "fd00::100")}
 	for _, b := range append(vips, on("eth0", "fd00::101")) {

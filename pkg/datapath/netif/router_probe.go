@@ -58,7 +58,7 @@ func (k *Kernel) LacksRoute(name string, router, from, vip netip.Addr) (bool, er
 		var n int
 		n, _, err = icmp.ReadFrom(buffer)
 		if err == nil && bytes.Contains(buffer[:n], addresses) &&
-			saysNoRoute(vip.Is4(), buffer[0], buffer[1]) {
+			isNoRouteICMP(vip.Is4(), buffer[0], buffer[1]) {
 			return true, nil
 		}
 	}
@@ -83,7 +83,7 @@ var errNoNeighbour = errors.New("not a neighbor")
 // neighbourAddress returns a host's link-layer address from the kernel's neighbour table. It does not send ARP or NDP,
 // so the node must have contacted the host recently.
 func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrLinklayer, error) {
-	link, err := k.link(name)
+	link, err := k.linkByName(name)
 	if err != nil {
 		return nil, err
 	}
@@ -118,9 +118,9 @@ func routeProbePacket(from, to netip.Addr) (packet, addresses []byte) {
 	return packet, addresses
 }
 
-// saysNoRoute reports whether an ICMP type and code are "time exceeded", or a kind of "unreachable" that is
+// isNoRouteICMP reports whether an ICMP type and code are "time exceeded", or a kind of "unreachable" that is
 // about routes and not about firewalls (RFC 792, RFC 4443).
-func saysNoRoute(is4 bool, kind, code byte) bool {
+func isNoRouteICMP(is4 bool, kind, code byte) bool {
 	if is4 {
 		return kind == 11 || kind == 3 && code <= 1
 	}

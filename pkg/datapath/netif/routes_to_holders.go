@@ -21,11 +21,11 @@ func (k *Kernel) SyncRoutesToHolders(vips []model.Binding) (changed int, err err
 		var routes []netlink.Route
 		var names []string
 		for _, vip := range vips {
-			if family(vip.Addr) != ipFamily {
+			if addressFamily(vip.Addr) != ipFamily {
 				continue
 			}
 			// A missing interface does not receive packets, so it needs no route.
-			if link, err := k.link(vip.Interface); err == nil {
+			if link, err := k.linkByName(vip.Interface); err == nil {
 				routes = append(routes, hostRoute(vip.Addr, link.Attrs().Index, unix.RT_SCOPE_LINK, unix.RTN_UNICAST))
 				names = append(names, vip.Interface)
 			}

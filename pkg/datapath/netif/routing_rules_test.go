@@ -16,7 +16,7 @@ func TestKernelReplacesTheRulesOfOldReleases(t *testing.T) {
 	t.Cleanup(k.Close)
 	runIP(t, "rule add priority 75 iif lo lookup 7475") // release fffd278 added this rule without an origin
 	for _, want := range []int{2, 0} {
-		if changed, err := k.setRules(unix.AF_INET, 7475, 75, selector{from: []string{"lo"}}); err != nil || changed != want {
+		if changed, err := k.setRules(unix.AF_INET, 7475, 75, ruleSelector{inputInterfaces: []string{"lo"}}); err != nil || changed != want {
 			t.Errorf("%d changes and error %v, want %d changes", changed, err, want)
 		}
 	}

@@ -20,14 +20,14 @@ func hostRoute(to netip.Addr, link int, scope netlink.Scope, kind int) netlink.R
 // setRoutingTable sets the routes of a table of Fairlead, and the interfaces whose packets use the table.
 func (k *Kernel) setRoutingTable(family, table, priority int, from []string, routes []netlink.Route) (changed int, err error) {
 	changed, err = k.setRoutes(family, table, routes)
-	made, failure := k.setRules(family, table, priority, selector{from: from})
+	made, failure := k.setRules(family, table, priority, ruleSelector{inputInterfaces: from})
 	return changed + made, errors.Join(err, failure)
 }
 
 // setRoutes sets the routes of a table. Fairlead's rules and routes use the protocol RTPROT_KERNEL, because
 // systemd-networkd removes other programs' rules and routes unless they have that protocol.
 func (k *Kernel) setRoutes(family, table int, routes []netlink.Route) (changed int, err error) {
-	have, err := dump(func() ([]netlink.Route, error) {
+	have, err := dumpWithRetry(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(family, &netlink.Route{Table: table}, netlink.RT_FILTER_TABLE)
 	})
 	if err != nil {

@@ -26,7 +26,7 @@ const strictAgainAfter = 10 * time.Millisecond
 // WatchRPFilters may miss a change, and must run in the namespace of the Kernel.
 func (k *Kernel) WatchRPFilters(ctx context.Context, notify func()) {
 	for ctx.Err() == nil {
-		watchFiltersOnce(ctx, notify)
+		watchRPFiltersOnce(ctx, notify)
 		select {
 		case <-ctx.Done():
 		case <-time.After(resubscribeAfter):
@@ -34,7 +34,7 @@ func (k *Kernel) WatchRPFilters(ctx context.Context, notify func()) {
 	}
 }
 
-func watchFiltersOnce(ctx context.Context, notify func()) {
+func watchRPFiltersOnce(ctx context.Context, notify func()) {
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: 1 << (unix.RTNLGRP_IPV4_NETCONF - 1)})
 	if err != nil {
 		return
@@ -50,7 +50,7 @@ func watchFiltersOnce(ctx context.Context, notify func()) {
 			return
 		}
 		for _, m := range messages {
-			if turnsStrict(m) {
+			if enablesStrictRPFilter(m) {
 				notify()
 				time.Sleep(strictAgainAfter)
 			}
@@ -58,9 +58,9 @@ func watchFiltersOnce(ctx context.Context, notify func()) {
 	}
 }
 
-// turnsStrict reports whether a message announces a change to rp_filter=1. The message for a new device does not count.
+// enablesStrictRPFilter reports whether a message announces a change to rp_filter=1. The message for a new device does not count.
 // That message lists all settings, so it is recognized by its forwarding attribute.
-func turnsStrict(m netlink.Message) bool {
+func enablesStrictRPFilter(m netlink.Message) bool {
 	if m.Header.Type != unix.RTM_NEWNETCONF || len(m.Data) < netconfHeader {
 		return false
 	}

@@ -63,7 +63,7 @@ func DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 func findSockets(family byte, match func(model.Socket) bool) (ids [][]byte, err error) {
 	request := diagRequest(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, family, make([]byte, diagIDEnd-diagID))
 	err = request.ExecuteIter(unix.NETLINK_SOCK_DIAG, nl.SOCK_DIAG_BY_FAMILY, func(message []byte) bool {
-		if len(message) >= diagLength && hasProgram(message) && match(parseSocket(family, message)) {
+		if len(message) >= diagLength && isOpenByProcess(message) && match(parseSocket(family, message)) {
 			ids = append(ids, bytes.Clone(message[diagID:diagIDEnd]))
 		}
 		return true
@@ -71,8 +71,10 @@ func findSockets(family byte, match func(model.Socket) bool) (ids [][]byte, err 
 	return ids, err
 }
 
-// hasProgram reports whether a process still has the socket open. A closed socket has inode 0.
-func hasProgram(message []byte) bool { return binary.NativeEndian.Uint32(message[diagInode:]) != 0 }
+// isOpenByProcess reports whether a process still has the socket open. A closed socket has inode 0.
+func isOpenByProcess(message []byte) bool {
+	return binary.NativeEndian.Uint32(message[diagInode:]) != 0
+}
 
 // diagRequest returns a struct inet_diag_req_v2.
 func diagRequest(kind, flags int, family byte, id []byte) *nl.NetlinkRequest {

@@ -41,12 +41,12 @@ func TestKernelStillBoundNoticesEachWayToLoseAVIP(t *testing.T) {
 	defer func() { cancel(); <-ended }()
 
 	for what, lose := range map[string]func(netlink.Link) error{
-		"a deleted address": func(link netlink.Link) error { return netlink.AddrDel(link, address(vips[0])) },
+		"a deleted address": func(link netlink.Link) error { return netlink.AddrDel(link, netlinkAddr(vips[0])) },
 		"a deleted proxy entry": func(link netlink.Link) error {
 			return netlink.NeighDel(&netlink.Neigh{LinkIndex: link.Attrs().Index, Flags: netlink.NTF_PROXY, IP: net.ParseIP("fd00::100")})
 		},
 		"the end of a lifetime":                      func(netlink.Link) error { return k.Refresh(vips[:1], time.Second) },
-		"an address of another program in its place": func(link netlink.Link) error { return netlink.AddrReplace(link, address(vips[0])) },
+		"an address of another program in its place": func(link netlink.Link) error { return netlink.AddrReplace(link, netlinkAddr(vips[0])) },
 	} {
 		netnstest.Eventually(t, "bound VIPs before "+what, 10*time.Second, func() bool {
 			bindAndList()

@@ -44,7 +44,7 @@ const (
 func (k *Kernel) SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []netip.Prefix) (changed int, err error) {
 	k.hasGateways.Store(len(gateways) > 0)
 	for _, ipFamily := range []int{unix.AF_INET, unix.AF_INET6} {
-		ofFamily := slices.DeleteFunc(slices.Clone(gateways), func(g model.GatewayRoute) bool { return family(g.Addr) != ipFamily })
+		ofFamily := slices.DeleteFunc(slices.Clone(gateways), func(g model.GatewayRoute) bool { return addressFamily(g.Addr) != ipFamily })
 		made, failure := k.syncGatewayFamily(ipFamily, ofFamily, model.Merge(cluster, ipFamily == unix.AF_INET))
 		changed += made
 		err = errors.Join(err, failure)
@@ -58,15 +58,15 @@ func (k *Kernel) SyncGatewayRoutes(gateways []model.GatewayRoute, cluster []neti
 func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, cluster []netip.Prefix) (changed int, err error) {
 	rules, err := k.listRules(ipFamily)
 	first := k.firstGatewayPriority()
-	ours := func(r rule) bool {
-		return r.origin == unix.RTPROT_KERNEL && r.priority >= first && r.priority < first+gatewayPriorities
+	ours := func(r routingRule) bool {
+		return r.protocol == unix.RTPROT_KERNEL && r.priority >= first && r.priority < first+gatewayPriorities
 	}
 	if len(gateways) == 0 && !slices.ContainsFunc(rules, ours) {
 		// There is nothing to add or remove. A listing error is ignored, because the kernel may not support policy
 		// routing.
 		return 0, nil
 	}
-	routes, errRoutes := dump(func() ([]netlink.Route, error) {
+	routes, errRoutes := dumpWithRetry(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(ipFamily, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	})
 	if err := errors.Join(err, errRoutes); err != nil {
@@ -77,15 +77,15 @@ func (k *Kernel) syncGatewayFamily(ipFamily int, gateways []model.GatewayRoute, 
 		return 0, err
 	}
 	replaced, toRouters := routesToOtherRouters(routes, cluster)
-	outward := outwardLinks(links, toRouters)
+	outward := externalLinks(links, toRouters)
 	var wantRoutes []netlink.Route
-	var wantRules []rule
+	var wantRules []routingRule
 	for _, gateway := range gateways {
 		// A missing interface is not an error, because the node is then not a candidate for the gateway's VIPs.
-		if link, err := k.link(gateway.Interface); err == nil {
+		if link, err := k.linkByName(gateway.Interface); err == nil {
 			wantRoutes = append(wantRoutes, gatewayRoutes(gateway, link.Attrs().Index, cluster)...)
 		}
-		wantRules = append(wantRules, k.rulesFor(gateway, slices.Concat(replaced, otherSubnets(gateway, routes, outward)))...)
+		wantRules = append(wantRules, k.gatewayRules(gateway, slices.Concat(replaced, otherSubnets(gateway, routes, outward)))...)
 	}
 	changed, err = k.setGatewayRoutes(routes, wantRoutes)
 	made, failure := k.syncRules(ipFamily, rules, wantRules, ours)
@@ -133,9 +133,9 @@ func routesToOtherRouters(routes []netlink.Route, cluster []netip.Prefix) (netwo
 	return append([]netip.Prefix{{}}, networks[:min(len(networks), maxReplacedRoutes)]...), links
 }
 
-// outwardLinks returns the names of the interfaces that lead to other machines, by index: network cards, VLANs, their
+// externalLinks returns the names of the interfaces that lead to other machines, by index: network cards, VLANs, their
 // bonds and bridges, and interfaces with a router. All other interfaces belong to pods and overlays.
-func outwardLinks(links []netlink.Link, toRouters map[int]bool) map[int]string {
+func externalLinks(links []netlink.Link, toRouters map[int]bool) map[int]string {
 	wired := map[int]bool{}
 	for _, link := range links {
 		if slices.Contains([]string{"device", "vlan", "bond"}, link.Type()) {
@@ -211,27 +211,27 @@ func gatewayRoutes(gateway model.GatewayRoute, link int, cluster []netip.Prefix)
 	return routes
 }
 
-// rulesFor returns the rules of a gateway. Rules for longer prefixes come first.
-func (k *Kernel) rulesFor(gateway model.GatewayRoute, replaced []netip.Prefix) []rule {
+// gatewayRules returns the rules of a gateway. Rules for longer prefixes come first.
+func (k *Kernel) gatewayRules(gateway model.GatewayRoute, replaced []netip.Prefix) []routingRule {
 	first := k.firstGatewayPriority()
 	// Packets that arrive from the gateway carry a firewall mark only so that they pass the reverse path filter. The
 	// mark must not change where they go, so the first rule routes them by the main table.
-	rules := []rule{{priority: first, mark: gateway.InboundMark(), iif: gateway.Interface, table: unix.RT_TABLE_MAIN, origin: unix.RTPROT_KERNEL}}
-	selectors := []rule{{mark: gateway.OutboundMark()}, {mark: gateway.InboundMark()}}
+	rules := []routingRule{{priority: first, mark: gateway.InboundMark(), iif: gateway.Interface, table: unix.RT_TABLE_MAIN, protocol: unix.RTPROT_KERNEL}}
+	selectors := []routingRule{{mark: gateway.OutboundMark()}, {mark: gateway.InboundMark()}}
 	var vips []netip.Prefix
 	for _, vip := range gateway.VIPs {
 		vips = append(vips, netip.PrefixFrom(vip, vip.BitLen()))
 	}
 	for _, network := range model.Merge(vips, gateway.Addr.Is4()) {
-		selectors = append(selectors, rule{from: network})
+		selectors = append(selectors, routingRule{from: network})
 	}
 	for _, network := range replaced {
 		bits := max(network.Bits(), 0)
 		for _, r := range selectors {
-			r.to, r.origin = network, unix.RTPROT_KERNEL
+			r.to, r.protocol = network, unix.RTPROT_KERNEL
 			longer, own := r, r
-			longer.priority, longer.table, longer.suppress = first+1+2*(128-bits), unix.RT_TABLE_MAIN, bits+1
-			own.priority, own.table, own.suppress = longer.priority+1, firstGatewayTable+gateway.Slot, 0
+			longer.priority, longer.table, longer.suppressPrefixLen = first+1+2*(128-bits), unix.RT_TABLE_MAIN, bits+1
+			own.priority, own.table, own.suppressPrefixLen = longer.priority+1, firstGatewayTable+gateway.Slot, 0
 			rules = append(rules, longer, own)
 		}
 	}

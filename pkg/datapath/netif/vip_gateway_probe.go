@@ -49,7 +49,7 @@ func (k *Kernel) AskGateway(gateway model.VIPGateway, sender netip.Addr) error {
 
 // neighbourEntry returns the index of a gateway's interface, and its neighbour entry or the zero value.
 func (k *Kernel) neighbourEntry(gateway model.VIPGateway) (index int, entry netlink.Neigh, err error) {
-	link, err := k.link(gateway.Interface)
+	link, err := k.linkByName(gateway.Interface)
 	if err != nil {
 		return 0, entry, fmt.Errorf("find interface %s: %w", gateway.Interface, err)
 	}

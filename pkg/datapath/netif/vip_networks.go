@@ -26,7 +26,7 @@ func (k *Kernel) SyncVIPNetworks(networks map[model.Binding]netip.Prefix) (chang
 	if err != nil {
 		return 0, err
 	}
-	have, err := dump(func() ([]netlink.Route, error) {
+	have, err := dumpWithRetry(func() ([]netlink.Route, error) {
 		return k.handle.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: unix.RTPROT_KERNEL}, netlink.RT_FILTER_PROTOCOL)
 	})
 	if err != nil {

@@ -63,9 +63,9 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 	if filter, err := bpf.Assemble(withoutRefreshes); err != nil || conn.SetBPF(filter) != nil {
 		return
 	}
-	k.changes.Add(1)
-	k.watches.Store(true)
-	defer k.watches.Store(false)
+	k.changeCount.Add(1)
+	k.isWatching.Store(true)
+	defer k.isWatching.Store(false)
 	notify()
 	for due := (time.Time{}); conn.SetReadDeadline(due) == nil; {
 		messages, err := conn.Receive()
@@ -77,14 +77,14 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 		}
 		for _, m := range messages {
 			isRoute := m.Header.Type == unix.RTM_NEWROUTE || m.Header.Type == unix.RTM_DELROUTE
-			if isRoute && !k.watchesRoute(m.Data) {
+			if isRoute && !k.isRelevantRoute(m.Data) {
 				continue
 			}
-			k.changes.Add(1)
+			k.changeCount.Add(1)
 			at := time.Now().Add(debounce)
 			// Report route changes after the longer delay too, like Fairlead's own changes, because every failover
 			// changes routes.
-			if isRoute || looksLikeOwnWork(m) {
+			if isRoute || looksLikeOwnChange(m) {
 				at = time.Now().Add(debounceOwn)
 			}
 			if due.IsZero() || at.Before(due) {
@@ -94,9 +94,9 @@ func (k *Kernel) watchOnce(ctx context.Context, notify func()) {
 	}
 }
 
-// watchesRoute reports whether a route notification matters: the route is in one of Fairlead's tables, or it is in the
+// isRelevantRoute reports whether a route notification matters: the route is in one of Fairlead's tables, or it is in the
 // main table while VIP gateways exist, whose routing rules are derived from the main table.
-func (k *Kernel) watchesRoute(message []byte) bool {
+func (k *Kernel) isRelevantRoute(message []byte) bool {
 	value := attributeOf(message[min(len(message), unix.SizeofRtMsg):], unix.RTA_TABLE)
 	if len(value) != 4 {
 		return false
@@ -105,21 +105,21 @@ func (k *Kernel) watchesRoute(message []byte) bool {
 	return table >= firstTable && table <= nextHopTable+1 || table == unix.RT_TABLE_MAIN && k.hasGateways.Load()
 }
 
-// looksLikeOwnWork reports whether a notification is for a change that Fairlead itself makes when it sets up the first
+// looksLikeOwnChange reports whether a notification is for a change that Fairlead itself makes when it sets up the first
 // VIP: creating or bringing up one of its devices, adding one of its routing rules, or adding a link-local address.
-func looksLikeOwnWork(m netlink.Message) bool {
+func looksLikeOwnChange(m netlink.Message) bool {
 	switch kind := m.Header.Type; {
 	case kind == unix.RTM_NEWADDR && len(m.Data) >= unix.SizeofIfAddrmsg:
 		addr, _ := netip.AddrFromSlice(attributeOf(m.Data[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS))
 		// fairlead-lb adds its link-local placeholder address to a tunnel device when it starts to use the device. That
 		// change must be reported quickly, because a speaker on the same host must then stop filtering the device's
 		// packets.
-		return addr.IsLinkLocalUnicast() && !standaloneMarks.has(addr)
+		return addr.IsLinkLocalUnicast() && !standaloneMarkers.hasAddr(addr)
 	case kind == unix.RTM_NEWLINK && len(m.Data) >= unix.SizeofIfInfomsg:
 		name := unix.ByteSliceToString(attributeOf(m.Data[unix.SizeofIfInfomsg:], unix.IFLA_IFNAME))
 		link := nl.DeserializeIfInfomsg(m.Data)
 		wentDown := link.Change != math.MaxUint32 && link.Change&^link.Flags&unix.IFF_UP != 0
-		return !wentDown && (isOurs(name) || slices.Contains(tunnelNames, name))
+		return !wentDown && (isFairleadDevice(name) || slices.Contains(tunnelNames, name))
 	case kind == unix.RTM_NEWRULE && len(m.Data) >= unix.SizeofRtMsg:
 		return slices.Equal(attributeOf(m.Data[unix.SizeofRtMsg:], unix.FRA_PROTOCOL), []byte{unix.RTPROT_KERNEL})
 	default:
@@ -139,11 +139,11 @@ func attributeOf(attributes []byte, kind uint16) []byte {
 }
 
 // withoutRefreshes is a BPF filter that makes the kernel drop the notifications about refreshed VIP lifetimes, of which
-// there may be thousands a second. It recognizes VIPs by prefix length and lifetimes, as looksBound does. The offsets
+// there may be thousands a second. It recognizes VIPs by prefix length and lifetimes, as looksLikeVIP does. The offsets
 // are those of struct nlmsghdr, ifaddrmsg and ifa_cacheinfo. The filter reads numbers in network byte order.
 var withoutRefreshes = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 4, Size: 2}, // nlmsg_type
-	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: networkOrder(unix.RTM_NEWADDR), SkipTrue: 12},
+	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: bpfNetworkOrder(unix.RTM_NEWADDR), SkipTrue: 12},
 	bpf.LoadAbsolute{Off: unix.SizeofNlMsghdr + 1, Size: 1}, // ifa_prefixlen
 	bpf.JumpIf{Cond: bpf.JumpEqual, Val: 32, SkipTrue: 1},
 	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: 128, SkipTrue: 9},
@@ -159,6 +159,6 @@ var withoutRefreshes = []bpf.Instruction{
 	bpf.RetConstant{Val: math.MaxUint32},
 }
 
-func networkOrder(n uint16) uint32 {
+func bpfNetworkOrder(n uint16) uint32 {
 	return uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, n)))
 }

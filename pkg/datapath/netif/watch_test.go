@@ -21,7 +21,7 @@ func TestOnlyAdditionsLookLikeOwnWork(t *testing.T) {
 	}
 	addr := func(kind netlink.HeaderType, a netip.Addr) netlink.Message {
 		return netlink.Message{Header: netlink.Header{Type: kind}, Data: append(
-			nl.NewIfAddrmsg(family(a)).Serialize(), nl.NewRtAttr(unix.IFA_ADDRESS, a.AsSlice()).Serialize()...)}
+			nl.NewIfAddrmsg(addressFamily(a)).Serialize(), nl.NewRtAttr(unix.IFA_ADDRESS, a.AsSlice()).Serialize()...)}
 	}
 	rule := func(origin byte) netlink.Message {
 		return netlink.Message{Header: netlink.Header{Type: unix.RTM_NEWRULE}, Data: append(
@@ -44,7 +44,7 @@ func TestOnlyAdditionsLookLikeOwnWork(t *testing.T) {
 		"another address comes":       {addr(unix.RTM_NEWADDR, netip.MustParseAddr("10.244.1.0")), false},
 		"a message is cut short":      {netlink.Message{Header: netlink.Header{Type: unix.RTM_NEWLINK}}, false},
 	} {
-		if own := looksLikeOwnWork(c.message); own != c.own {
+		if own := looksLikeOwnChange(c.message); own != c.own {
 			t.Errorf("%s: looks like own work: %v", name, own)
 		}
 	}

@@ -64,15 +64,15 @@ func (s *Space) Serve(port int, name string) {
 // address, or empty for any. Ask returns the server's name and the client's address as the server
 // sees it.
 func (s *Space) Ask(network, from, to string, port int) (name, seen string, err error) {
-	return s.ask(network, from, to, port, answerTimeout)
+	return s.sendRequest(network, from, to, port, answerTimeout)
 }
 
 // AskBriefly works like Ask, but gives up early. Use it if no answer is expected.
 func (s *Space) AskBriefly(network, from, to string, port int) (name, seen string, err error) {
-	return s.ask(network, from, to, port, silenceTimeout)
+	return s.sendRequest(network, from, to, port, silenceTimeout)
 }
 
-func (s *Space) ask(
+func (s *Space) sendRequest(
 	network, from, to string, port int, timeout time.Duration,
 ) (name, seen string, err error) {
 	err = s.Try(func() error {

@@ -15,15 +15,15 @@ import (
 
 // LAN is an Ethernet: a bridge in a separate namespace.
 type LAN struct {
-	space *Space
-	ports int
+	namespace *Space
+	portCount int
 }
 
 // NewLAN creates a LAN without hosts.
 func NewLAN(t testing.TB) *LAN {
 	t.Helper()
-	l := &LAN{space: New(t)}
-	l.space.Do(func() error {
+	l := &LAN{namespace: New(t)}
+	l.namespace.Do(func() error {
 		bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "lan"}}
 		if err := netlink.LinkAdd(bridge); err != nil {
 			return fmt.Errorf("add a bridge: %w", err)
@@ -36,10 +36,10 @@ func NewLAN(t testing.TB) *LAN {
 // Host creates a namespace with an interface eth0 on the LAN. The interface has the given
 // addresses ("10.0.0.1/24") and is usable immediately.
 func (l *LAN) Host(addresses ...string) *Space {
-	s := New(l.space.t)
-	l.ports++
-	port := fmt.Sprintf("port%d", l.ports)
-	l.space.Do(func() error {
+	s := New(l.namespace.t)
+	l.portCount++
+	port := fmt.Sprintf("port%d", l.portCount)
+	l.namespace.Do(func() error {
 		veth := &netlink.Veth{
 			LinkAttrs: netlink.LinkAttrs{Name: port}, PeerName: "eth0",
 			PeerNamespace: netlink.NsFd(s.handle),
@@ -56,7 +56,7 @@ func (l *LAN) Host(addresses ...string) *Space {
 		}
 		return netlink.LinkSetUp(veth)
 	})
-	s.Do(func() error { return setUp("eth0") })
+	s.Do(func() error { return setLinkUp("eth0") })
 	s.Address("eth0", addresses...)
 	return s
 }
@@ -81,7 +81,7 @@ func (s *Space) Behind(name string, gateways []string, addresses ...string) *Spa
 		}
 		return netlink.LinkSetUp(veth)
 	})
-	pod.Do(func() error { return setUp("eth0") })
+	pod.Do(func() error { return setLinkUp("eth0") })
 	pod.Address("eth0", addresses...)
 	for i, address := range addresses {
 		_, network, err := net.ParseCIDR(address)
@@ -176,7 +176,7 @@ func Dummy(name string, addresses ...string) error {
 		nil {
 		return fmt.Errorf("add dummy interface %s: %w", name, err)
 	}
-	if err := setUp(name); err != nil {
+	if err := setLinkUp(name); err != nil {
 		return err
 	}
 	return Address(name, addresses...)

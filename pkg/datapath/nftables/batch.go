@@ -26,29 +26,29 @@ const (
 	dryRun commitMode = false // the kernel only validates the transaction
 )
 
-// change applies a difference to the table in one transaction.
-func (k *kernel) change(l *layout, d difference, how commitMode) error {
+// applyDiff applies a difference to the table in one transaction.
+func (k *netlinkTable) applyDiff(l *tableLayout, d tableDiff, how commitMode) error {
 	// start above the IDs of the compiled sets, so that new anonymous sets do not collide
-	b := &batch{table: k.table, lastSet: 1 << 16}
-	b.portRanges = hasPortRanges(d.keptParts, d.newParts)
+	b := &batch{table: k.name, lastSetID: 1 << 16}
+	b.hasPortRanges = hasPortRanges(d.keptRuleFiles, d.addedRuleFiles)
 	b.intervalSets = l.intervalSets
-	b.addBoundary(unix.NFNL_MSG_BATCH_BEGIN)
-	b.addDifference(l, d)
+	b.addBeginOrEnd(unix.NFNL_MSG_BATCH_BEGIN)
+	b.addDiff(l, d)
 	if how == commit {
-		b.addBoundary(unix.NFNL_MSG_BATCH_END)
+		b.addBeginOrEnd(unix.NFNL_MSG_BATCH_END)
 	}
 	return k.send(b)
 }
 
-func (k *kernel) send(b *batch) error {
+func (k *netlinkTable) send(b *batch) error {
 	if b.err != nil {
 		return b.err
 	}
-	if len(b.data) > k.capacity {
-		k.capacity = len(b.data)
-		_ = k.writes.SetWriteBuffer(k.capacity) // ignore the error: a buffer that is too small makes the send below fail
+	if len(b.data) > k.sendBufferSize {
+		k.sendBufferSize = len(b.data)
+		_ = k.writeConn.SetWriteBuffer(k.sendBufferSize) // ignore the error: a buffer that is too small makes the send below fail
 	}
-	raw, err := k.writes.SyscallConn()
+	raw, err := k.writeConn.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -59,13 +59,13 @@ func (k *kernel) send(b *batch) error {
 
 // batch is a transaction in the form of netlink messages.
 type batch struct {
-	table        string
-	data         []byte
-	starts       []int           // the offset of each message in data, indexed by its sequence number
-	lastSet      uint32          // the ID that was last assigned to a new set
-	portRanges   bool            // true if the table has port ranges, so that the sets in frontendSets hold intervals
-	intervalSets map[string]bool // the sets whose keys are concatenations with intervals
-	err          error
+	table          string
+	data           []byte
+	messageOffsets []int           // the offset of each message in data, indexed by its sequence number
+	lastSetID      uint32          // the ID that was last assigned to a new set
+	hasPortRanges  bool            // true if the table has port ranges, so that the sets in frontendSets hold intervals
+	intervalSets   map[string]bool // the sets whose keys are concatenations with intervals
+	err            error
 }
 
 // send sends the batch, and returns the kernel's first error. The kernel processes the whole batch before the system
@@ -85,17 +85,17 @@ func (b *batch) send(fd int) (first error) {
 			return cmp.Or(first, err)
 		case first == nil && n >= unix.SizeofNlMsghdr+4:
 			code := syscall.Errno(-int32(binary.NativeEndian.Uint32(buffer[unix.SizeofNlMsghdr:])))
-			first = fmt.Errorf("%s: %w", b.describe(binary.NativeEndian.Uint32(buffer[8:])), code)
+			first = fmt.Errorf("%s: %w", b.describeMessage(binary.NativeEndian.Uint32(buffer[8:])), code)
 		}
 	}
 }
 
-// describe names the rule, chain or set in the message with the given sequence number, for an error message.
-func (b *batch) describe(sequence uint32) string {
-	if int(sequence) >= len(b.starts) {
+// describeMessage names the rule, chain or set in the message with the given sequence number, for an error message.
+func (b *batch) describeMessage(sequence uint32) string {
+	if int(sequence) >= len(b.messageOffsets) {
 		return "the transaction"
 	}
-	m := b.data[b.starts[sequence]:]
+	m := b.data[b.messageOffsets[sequence]:]
 	attributes := m[unix.SizeofNlMsghdr+nfnetlink.HeaderLen : binary.NativeEndian.Uint32(m)]
 	name := func(kind uint16) string { return nfnetlink.String(attributes, kind) }
 	switch binary.NativeEndian.Uint16(m[4:]) ^ unix.NFNL_SUBSYS_NFTABLES<<8 {
@@ -109,31 +109,31 @@ func (b *batch) describe(sequence uint32) string {
 	return "the transaction"
 }
 
-func (b *batch) addDifference(l *layout, d difference) {
-	if d.remove || d.replace {
+func (b *batch) addDiff(l *tableLayout, d tableDiff) {
+	if d.deleteTable || d.recreateTable {
 		b.add(unix.NFT_MSG_NEWTABLE, nil) // create the table first, because deleting a missing table fails
 		b.add(unix.NFT_MSG_DELTABLE, nil)
 	}
-	if d.replace {
+	if d.recreateTable {
 		const tableUserdata = 6 // NFTA_TABLE_USERDATA
 		b.add(unix.NFT_MSG_NEWTABLE, func(e *netlink.AttributeEncoder) { e.Bytes(tableUserdata, encodeComment(l.comment)) })
-		sets := l.sets
-		if b.portRanges && b.err == nil {
+		sets := l.setMessages
+		if b.hasPortRanges && b.err == nil {
 			sets, b.err = withIntervals(sets)
 		}
 		b.addCompiled(l, sets)
-		b.addSaved()
+		b.addRestoreMarker()
 	}
-	unused := b.addParts(l, d)
-	for _, chain := range slices.Sorted(maps.Keys(d.newRanges)) {
-		b.addRanges(chain, l.versionedComment(rangesComment), d.newRanges[chain])
+	unused := b.addRuleFiles(l, d)
+	for _, chain := range slices.Sorted(maps.Keys(d.addedRanges)) {
+		b.addSourceRangesChain(chain, l.versionedComment(rangesComment), d.addedRanges[chain])
 	}
-	for _, set := range d.emptied {
+	for _, set := range d.setsToFlush {
 		b.addNamed(unix.NFT_MSG_DELSETELEM, unix.NFTA_SET_ELEM_LIST_SET, set)
 	}
-	b.addElements(unix.NFT_MSG_DELSETELEM, d.deletes)
-	b.addElements(unix.NFT_MSG_NEWSETELEM, d.adds)
-	for chain := range d.oldRanges {
+	b.addElements(unix.NFT_MSG_DELSETELEM, d.deletedElements)
+	b.addElements(unix.NFT_MSG_NEWSETELEM, d.addedElements)
+	for chain := range d.removedRanges {
 		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
 		unused = append(unused, chain)
 	}
@@ -142,15 +142,15 @@ func (b *batch) addDifference(l *layout, d difference) {
 	}
 }
 
-// addParts rewrites all rules if a part (a file in the directory rules) is added or removed, because parts share
+// addRuleFiles rewrites all rules if a part (a file in the directory rules) is added or removed, because parts share
 // chains. Chains that are still needed are emptied and refilled instead of deleted, so they stay attached to their
 // hooks and no packet bypasses them. It returns the chains that are left without rules.
-func (b *batch) addParts(l *layout, d difference) (unused []string) {
-	if len(d.newParts)+len(d.oldParts) == 0 {
+func (b *batch) addRuleFiles(l *tableLayout, d tableDiff) (unused []string) {
+	if len(d.addedRuleFiles)+len(d.removedRuleFiles) == 0 {
 		return nil
 	}
-	before := chainsOf(l.partsIn(d.keptParts, d.oldParts))
-	wanted := l.partsIn(d.keptParts, d.newParts)
+	before := chainsOf(l.ruleFilesIn(d.keptRuleFiles, d.removedRuleFiles))
+	wanted := l.ruleFilesIn(d.keptRuleFiles, d.addedRuleFiles)
 	for _, chain := range before {
 		b.addNamed(unix.NFT_MSG_DELRULE, unix.NFTA_RULE_CHAIN, chain)
 	}
@@ -164,21 +164,21 @@ func (b *batch) addParts(l *layout, d difference) (unused []string) {
 		}
 	}
 	for _, p := range wanted {
-		b.addCompiled(l, p.messages)
+		b.addCompiled(l, p.ruleMessages)
 	}
-	return except(before, chainsOf(wanted))
+	return withoutNames(before, chainsOf(wanted))
 }
 
-// addBoundary adds the message that begins or ends the transaction.
-func (b *batch) addBoundary(kind uint16) {
+// addBeginOrEnd adds the message that begins or ends the transaction.
+func (b *batch) addBeginOrEnd(kind uint16) {
 	b.addMessage(kind, unix.NLM_F_REQUEST, []byte{unix.AF_UNSPEC, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES})
 }
 
 // addMessage adds a netlink header (struct nlmsghdr) and a body.
 func (b *batch) addMessage(kind, flags uint16, body []byte) {
 	order := binary.NativeEndian
-	b.starts = append(b.starts, len(b.data))
-	sequence := len(b.starts) - 1
+	b.messageOffsets = append(b.messageOffsets, len(b.data))
+	sequence := len(b.messageOffsets) - 1
 	b.data = order.AppendUint32(b.data, uint32(unix.SizeofNlMsghdr+len(body)))
 	b.data = order.AppendUint16(b.data, kind)
 	b.data = order.AppendUint16(b.data, flags)
@@ -217,9 +217,9 @@ func (b *batch) addNamed(kind, attribute uint16, name string) {
 
 // addCompiled adds messages that nft compiled at build time. It replaces the table name with that of this batch, and
 // adds the version of the rules to each rule's comment.
-func (b *batch) addCompiled(l *layout, messages []message) {
+func (b *batch) addCompiled(l *tableLayout, messages []compiledMessage) {
 	for _, m := range messages {
-		if m.noop {
+		if m.replaceWithNoop {
 			b.addNoopRule(l, m)
 			continue
 		}
@@ -230,7 +230,7 @@ func (b *batch) addCompiled(l *layout, messages []message) {
 				if m.kind == unix.NFT_MSG_NEWRULE && a.Type == unix.NFTA_RULE_USERDATA {
 					a.Data = encodeComment(l.versionedComment(commentOf(m.attributes)))
 				}
-				if m.kind == unix.NFT_MSG_NEWRULE && a.Type&^unix.NLA_F_NESTED == unix.NFTA_RULE_EXPRESSIONS && b.portRanges {
+				if m.kind == unix.NFT_MSG_NEWRULE && a.Type&^unix.NLA_F_NESTED == unix.NFTA_RULE_EXPRESSIONS && b.hasPortRanges {
 					a.Data, err = withProtocolFromHeader(m.attributes)
 					b.err = cmp.Or(b.err, err)
 				}

@@ -16,25 +16,25 @@ import (
 // rawElement is a set element in the kernel's format. A subnet needs two of them: one for its start and one for its
 // end.
 type rawElement struct {
-	key    []byte
-	endKey []byte // the last key of the interval, if the key is a concatenation with intervals
-	value  string // the value of a map element, as in element.value
-	ends   bool   // marks the end of an interval: key is the first address after the subnet
+	key           []byte
+	endKey        []byte // the last key of the interval, if the key is a concatenation with intervals
+	value         string // the value of a map element, as in setElement.value
+	isIntervalEnd bool   // marks the end of an interval: key is the first address after the subnet
 }
 
 // addElements adds requests to add or delete elements. Elements of the same set must be adjacent.
-func (b *batch) addElements(kind uint16, elements []element) {
+func (b *batch) addElements(kind uint16, elements []setElement) {
 	for len(elements) > 0 {
-		set := elements[0].set
+		set := elements[0].setName
 		var entries []rawElement
-		for ; len(elements) > 0 && elements[0].set == set; elements = elements[1:] {
+		for ; len(elements) > 0 && elements[0].setName == set; elements = elements[1:] {
 			e := elements[0]
 			if e.network.IsValid() {
 				entries = append(entries, intervalOf(e.network)...)
 				continue
 			}
 			entry := rawElement{key: e.key()}
-			if b.intervalSets[set] || b.portRanges && frontendSets[set] {
+			if b.intervalSets[set] || b.hasPortRanges && frontendSets[set] {
 				entry.endKey = e.endKey()
 			}
 			if kind != unix.NFT_MSG_DELSETELEM {
@@ -73,7 +73,7 @@ func (entry rawElement) encode(e *netlink.AttributeEncoder) {
 	if entry.endKey != nil {
 		nfnetlink.Nest(e, elementKeyEnd, func(e *netlink.AttributeEncoder) { e.Bytes(unix.NFTA_DATA_VALUE, entry.endKey) })
 	}
-	if entry.ends {
+	if entry.isIntervalEnd {
 		e.Uint32(unix.NFTA_SET_ELEM_FLAGS, unix.NFT_SET_ELEM_INTERVAL_END)
 	}
 	if entry.value == "" {

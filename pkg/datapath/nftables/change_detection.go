@@ -13,20 +13,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// fingerprint identifies a state of the table. Comparing fingerprints shows whether another program changed the
+// tableFingerprint identifies a state of the table. Comparing fingerprints shows whether another program changed the
 // table, and costs only one message to the kernel.
-type fingerprint struct {
-	generation uint32 // number of transactions in the namespace, by all programs
-	verified   uint32 // the last generation at which all set elements were known to be correct; 0 if none
-	useCounts  []useCount
+type tableFingerprint struct {
+	generation         uint32 // number of transactions in the namespace, by all programs
+	verifiedGeneration uint32 // the last generation at which all set elements were known to be correct; 0 if none
+	useCounts          []useCount
 }
 
 // useCount identifies a table or a chain, and counts the objects that use it, such as rules and jumps. The kernel never
 // reuses a handle, so a chain that was deleted and created again has a different useCount.
 type useCount struct {
-	name   string
-	handle uint64
-	use    uint32
+	name       string
+	handle     uint64
+	references uint32
 }
 
 // fingerprintReader reads the parts of a fingerprint from the kernel.
@@ -38,10 +38,10 @@ type fingerprintReader interface {
 
 // changeDetector detects changes of a table by other programs.
 type changeDetector struct {
-	fingerprints fingerprintReader
+	reader fingerprintReader
 
-	mu   sync.Mutex   // held during changes of the table and by Intact
-	last *fingerprint // state after the last Sync; nil if unknown
+	mu              sync.Mutex        // held during changes of the table and by Intact
+	lastFingerprint *tableFingerprint // state after the last Sync; nil if unknown
 }
 
 // Intact reports whether the table still has the chains that Sync left, with the same numbers of rules. Before the
@@ -51,25 +51,25 @@ type changeDetector struct {
 func (d *changeDetector) Intact() (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.intact()
+	return d.isIntact()
 }
 
-func (d *changeDetector) intact() (bool, error) {
-	if d.last == nil {
+func (d *changeDetector) isIntact() (bool, error) {
+	if d.lastFingerprint == nil {
 		return true, nil
 	}
-	generation, err := d.fingerprints.generation()
-	if err != nil || generation == d.last.generation {
+	generation, err := d.reader.generation()
+	if err != nil || generation == d.lastFingerprint.generation {
 		return true, err
 	}
-	useCounts, err := d.fingerprints.useCounts()
+	useCounts, err := d.reader.useCounts()
 	if err != nil {
 		return true, err
 	}
-	if !slices.Equal(useCounts, d.last.useCounts) {
+	if !slices.Equal(useCounts, d.lastFingerprint.useCounts) {
 		return false, nil
 	}
-	d.last.generation = generation
+	d.lastFingerprint.generation = generation
 	return true, nil
 }
 
@@ -79,13 +79,13 @@ func (d *changeDetector) intact() (bool, error) {
 // meaningless.
 func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, error) {
 	d.mu.Lock()
-	last := d.last
+	last := d.lastFingerprint
 	if last == nil {
 		d.mu.Unlock()
 		return true, nil
 	}
-	before, err := d.fingerprints.generation()
-	unchanged := last.verified == before
+	before, err := d.reader.generation()
+	unchanged := last.verifiedGeneration == before
 	d.mu.Unlock()
 	if unchanged || err != nil {
 		return true, err
@@ -96,23 +96,23 @@ func (d *changeDetector) verify(read func() (asWanted bool, err error)) (bool, e
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if after, err := d.fingerprints.generation(); err == nil && after == before && d.last == last {
-		last.verified = before
+	if after, err := d.reader.generation(); err == nil && after == before && d.lastFingerprint == last {
+		last.verifiedGeneration = before
 	}
 	return true, nil
 }
 
-// change calls the function run, which changes the table. It then records the table's new fingerprint, so that Intact
+// trackChange calls the function run, which changes the table. It then records the table's new fingerprint, so that Intact
 // does not take this change for another program's. Even a change of map elements alters the fingerprint, because jumps
 // count as uses of a chain. If another program has already changed the table, the old fingerprint is kept, so that
 // Intact still reports that change.
-func (d *changeDetector) change(run func() (changed bool, err error)) error {
+func (d *changeDetector) trackChange(run func() (changed bool, err error)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	intact, err := d.intact()
-	intact = intact && err == nil && d.last != nil
-	verified := intact && d.last.verified == d.last.generation
-	before := d.last
+	intact, err := d.isIntact()
+	intact = intact && err == nil && d.lastFingerprint != nil
+	verified := intact && d.lastFingerprint.verifiedGeneration == d.lastFingerprint.generation
+	before := d.lastFingerprint
 	changed, err := run()
 	if err != nil {
 		return err
@@ -121,37 +121,37 @@ func (d *changeDetector) change(run func() (changed bool, err error)) error {
 		d.recordFingerprint()
 	}
 	if verified {
-		d.confirmElements(before.generation, changed)
+		d.markElementsVerified(before.generation, changed)
 	}
 	return nil
 }
 
-// confirmElements records that all set elements are correct, so that the method verify can skip reading them. The
+// markElementsVerified records that all set elements are correct, so that the method verify can skip reading them. The
 // kernel counts all nftables transactions in a generation number. before is the generation at which the elements were
 // read or known to be correct, and changed is true if this package has made one transaction since. If the generation
 // shows that another program has made one too, nothing is recorded. The caller holds mu.
-func (d *changeDetector) confirmElements(before uint32, changed bool) {
+func (d *changeDetector) markElementsVerified(before uint32, changed bool) {
 	if changed {
 		before++
 	}
-	if d.last != nil && d.last.generation == before {
-		d.last.verified = before
+	if d.lastFingerprint != nil && d.lastFingerprint.generation == before {
+		d.lastFingerprint.verifiedGeneration = before
 	}
 }
 
-// sync runs a function that reads and changes the table, and then records the state of the table.
-func (d *changeDetector) sync(run func() (changed bool, err error)) (changed bool, err error) {
+// trackSync runs a function that reads and changes the table, and then records the state of the table.
+func (d *changeDetector) trackSync(run func() (changed bool, err error)) (changed bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.last = nil
-	before, errGeneration := d.fingerprints.generation()
+	d.lastFingerprint = nil
+	before, errGeneration := d.reader.generation()
 	changed, err = run()
 	if err != nil {
 		return changed, err
 	}
 	d.recordFingerprint()
 	if errGeneration == nil {
-		d.confirmElements(before, changed)
+		d.markElementsVerified(before, changed)
 	}
 	return changed, nil
 }
@@ -159,22 +159,22 @@ func (d *changeDetector) sync(run func() (changed bool, err error)) (changed boo
 // recordFingerprint stores the table's current fingerprint as the expected one. If it cannot be read, Intact returns
 // true until the next Sync. The caller holds mu.
 func (d *changeDetector) recordFingerprint() {
-	d.last = nil
-	generation, err := d.fingerprints.generation()
+	d.lastFingerprint = nil
+	generation, err := d.reader.generation()
 	if err != nil {
 		return
 	}
-	if useCounts, err := d.fingerprints.useCounts(); err == nil && useCounts != nil {
-		d.last = &fingerprint{generation: generation, useCounts: useCounts}
+	if useCounts, err := d.reader.useCounts(); err == nil && useCounts != nil {
+		d.lastFingerprint = &tableFingerprint{generation: generation, useCounts: useCounts}
 	}
 }
 
 // tableHandle is NFTA_TABLE_HANDLE (linux/netfilter/nf_tables.h), which package unix does not define.
 const tableHandle = 4
 
-func (k *kernel) generation() (generation uint32, err error) {
+func (k *netlinkTable) generation() (generation uint32, err error) {
 	found := false
-	err = k.queries.Query(unix.NFT_MSG_GETGEN, unix.AF_UNSPEC, 0, func(attributes []byte) {
+	err = k.queryConn.Query(unix.NFT_MSG_GETGEN, unix.AF_UNSPEC, 0, func(attributes []byte) {
 		nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 			if kind == unix.NFTA_GEN_ID {
 				generation = uint32(nfnetlink.Number(value))
@@ -191,21 +191,21 @@ func (k *kernel) generation() (generation uint32, err error) {
 	return generation, nil
 }
 
-func (k *kernel) useCounts() (useCounts []useCount, err error) {
-	err = k.queries.Query(unix.NFT_MSG_GETTABLE, unix.NFPROTO_INET, 0, func(attributes []byte) {
+func (k *netlinkTable) useCounts() (useCounts []useCount, err error) {
+	err = k.queryConn.Query(unix.NFT_MSG_GETTABLE, unix.NFPROTO_INET, 0, func(attributes []byte) {
 		table, _ := parseUseCount(attributes, unix.NFTA_TABLE_NAME, tableHandle, unix.NFTA_TABLE_USE, 0)
 		useCounts = append(useCounts, table)
-	}, nfnetlink.StringAttr(unix.NFTA_TABLE_NAME, k.table))
+	}, nfnetlink.StringAttr(unix.NFTA_TABLE_NAME, k.name))
 	if errors.Is(err, unix.ENOENT) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look for nftables table inet %s: %w", k.table, err)
+		return nil, fmt.Errorf("look for nftables table inet %s: %w", k.name, err)
 	}
-	err = k.queries.Query(unix.NFT_MSG_GETCHAIN, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
+	err = k.queryConn.Query(unix.NFT_MSG_GETCHAIN, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
 		chain, table := parseUseCount(attributes, unix.NFTA_CHAIN_NAME, unix.NFTA_CHAIN_HANDLE,
 			unix.NFTA_CHAIN_USE, unix.NFTA_CHAIN_TABLE)
-		if table == k.table {
+		if table == k.name {
 			useCounts = append(useCounts, chain)
 		}
 	})
@@ -226,7 +226,7 @@ func parseUseCount(attributes []byte, name, handle, use, table uint16) (c useCou
 		case handle:
 			c.handle = nfnetlink.Number(value)
 		case use:
-			c.use = uint32(nfnetlink.Number(value))
+			c.references = uint32(nfnetlink.Number(value))
 		case table:
 			of = nfnetlink.String(value)
 		}

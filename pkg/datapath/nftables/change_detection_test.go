@@ -26,7 +26,7 @@ func (f *fakeFingerprints) useCounts() ([]useCount, error) {
 func TestIntactListsChainsOnlyAfterARuleChange(t *testing.T) {
 	table, _, _ := newFake()
 	kernel := &fakeFingerprints{number: 7, chains: []useCount{{"vip4", 3, 5}}}
-	table.fingerprints = kernel
+	table.reader = kernel
 	intact := func(want bool) {
 		t.Helper()
 		if got, err := table.Intact(); got != want || err != nil {
@@ -100,9 +100,9 @@ func TestKernelIntactDetectsForeignChanges(t *testing.T) {
 func TestKernelIntactDetectsAReplacedTable(t *testing.T) {
 	table, _ := realTable(t)
 	synced(t, table, example)
-	before := table.last.useCounts
+	before := table.lastFingerprint.useCounts
 	same, _ := contentOf(example)
-	if err := table.build(same, commit); err != nil {
+	if err := table.recreate(same, commit); err != nil {
 		t.Fatal(err)
 	}
 	if intact, err := table.Intact(); intact || err != nil {

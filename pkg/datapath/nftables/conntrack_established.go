@@ -29,14 +29,14 @@ func EachEstablished(deadline time.Time, visit func(model.Connection)) (all bool
 
 // DeleteEstablished deletes the conntrack entries of the matching established TCP connections.
 func DeleteEstablished(match func(model.Connection) bool) error {
-	return deleteFlows(established(match))
+	return deleteFlows(matchEstablished(match))
 }
 
 // ProlongEstablished sets the conntrack timeout of the matching established TCP connections. The kernel resets the
 // timeout with a connection's next packet.
 func ProlongEstablished(match func(model.Connection) bool, timeout time.Duration) error {
 	seconds := nl.NewRtAttr(nl.CTA_TIMEOUT, binary.BigEndian.AppendUint32(nil, uint32(timeout.Seconds()))).Serialize()
-	err := changeFlows(established(match), nl.IPCTNL_MSG_CT_NEW, func(listed []byte) []byte {
+	err := changeFlows(matchEstablished(match), nl.IPCTNL_MSG_CT_NEW, func(listed []byte) []byte {
 		header, attributes := listed[:nfnetlink.HeaderLen], listed[nfnetlink.HeaderLen:]
 		tuple := nl.NewRtAttr(unix.NLA_F_NESTED|nl.CTA_TUPLE_ORIG, nfnetlink.Attribute(attributes, nl.CTA_TUPLE_ORIG))
 		return slices.Concat(header, tuple.Serialize(), seconds)
@@ -47,7 +47,7 @@ func ProlongEstablished(match func(model.Connection) bool, timeout time.Duration
 	return nil
 }
 
-func established(match func(model.Connection) bool) func(flow) bool {
+func matchEstablished(match func(model.Connection) bool) func(flow) bool {
 	return func(f flow) bool { return f.isEstablished() && match(f.toConnection()) }
 }
 
@@ -55,7 +55,7 @@ func established(match func(model.Connection) bool) func(flow) bool {
 // connection to a local pod has a second entry in another conntrack zone, for the detour that makes NetworkPolicies
 // apply (rules/loop.nft). The result is false for that duplicate.
 func (f flow) isEstablished() bool {
-	return !f.isSecondPass() && (f.tcpState == nl.TCP_CONNTRACK_ESTABLISHED || f.ending() == model.ClosedByClient)
+	return !f.isInPolicyLoopZone() && (f.tcpState == nl.TCP_CONNTRACK_ESTABLISHED || f.closeState() == model.ClosedByClient)
 }
 
 func (f flow) toConnection() model.Connection {

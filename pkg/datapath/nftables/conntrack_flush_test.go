@@ -60,7 +60,7 @@ func TestConnectionsWithoutTranslationAreFound(t *testing.T) {
 			0, false},
 	} {
 		test.flow.tcpState = test.state
-		if got := lackingSNAT(state)(test.flow); got != test.want {
+		if got := matchMissingSNAT(state)(test.flow); got != test.want {
 			t.Errorf("%s: found %v, want %v", name, got, test.want)
 		}
 	}
@@ -82,14 +82,14 @@ func TestLeakedConnectionsAreFound(t *testing.T) {
 			"10.244.2.2:53", "10.0.0.1"),
 			false},
 	} {
-		if got := (&Outside{inside: inside}).lacksMasquerade(test.flow); got != test.want {
+		if got := (&Outside{namespaceAddrs: inside}).lacksMasquerade(test.flow); got != test.want {
 			t.Errorf("%s: found %v, want %v", name, got, test.want)
 		}
 	}
 }
 
 func TestUnbalancedConnectionsAreFound(t *testing.T) {
-	passes := unbalanced(addrs("10.0.0.100", "fd00::100"))
+	passes := matchNotLoadBalanced(addrs("10.0.0.100", "fd00::100"))
 	for name, test := range map[string]struct {
 		flow flow
 		want bool
@@ -210,7 +210,7 @@ func TestKernelFlushLocalConnectionsRemovesOnlyUnbalancedConnections(t *testing.
 	}
 	left := listFlows(t)
 	for _, f := range left {
-		if unbalanced(vips)(f) {
+		if matchNotLoadBalanced(vips)(f) {
 			t.Errorf("left: %v", f)
 		}
 	}

@@ -61,7 +61,7 @@ func eachFlow(goesOn func(read int) bool, visit func(flow)) (all bool, err error
 func (f flow) toEntry() model.ConntrackEntry {
 	tracked := model.ConntrackEntry{Client: f.src, To: model.Frontend{Addr: f.dst.Addr(), Port: f.dst.Port()}, Server: f.replySrc.Addr()}
 	tracked.Replied = f.status&statusReplied != 0
-	tracked.Ending = f.ending()
+	tracked.Ending = f.closeState()
 	tracked.SecondsLeft = f.secondsLeft
 	for name, number := range protocols {
 		if number == f.proto {
@@ -79,7 +79,7 @@ func (f flow) toEntry() model.ConntrackEntry {
 	return tracked
 }
 
-func (f flow) ending() model.Ending {
+func (f flow) closeState() model.Ending {
 	switch {
 	case f.tcpState == nl.TCP_CONNTRACK_CLOSE_WAIT && f.clientClosedFirst:
 		return model.ClosedByClient

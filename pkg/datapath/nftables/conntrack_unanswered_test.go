@@ -14,7 +14,7 @@ func TestOnlyUnansweredConnectionsThatNeedNoEntryAreForgotten(t *testing.T) {
 	at := netip.MustParseAddrPort
 	vip, client, node := at("192.0.2.100:80"), at("198.51.100.1:40000"), at("192.0.2.1:40000")
 	dead, living, other := at("10.244.2.2:8080"), at("10.244.3.2:8080"), at("192.0.2.100:443")
-	matches := unanswered([]model.DeadBackend{{
+	matches := matchDeadBackends([]model.DeadBackend{{
 		Frontend: model.Frontend{Addr: vip.Addr(), Port: vip.Port(), Proto: model.TCP}, Backend: dead,
 	}})
 	const sent, established = nl.TCP_CONNTRACK_SYN_SENT, nl.TCP_CONNTRACK_ESTABLISHED

@@ -9,23 +9,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// content is what varies in the nftables table with the wanted state: set elements, source ranges, and which rule files
+// tableContent is what varies in the nftables table with the wanted state: set elements, source ranges, and which rule files
 // apply.
-type content struct {
-	elements []element               // sorted, without duplicates
-	ranges   map[string]sourceRanges // the source ranges, by the name of their chain
-	parts    []string                // the names of the rule files that apply, in the order of the layout
+type tableContent struct {
+	elements     []setElement            // sorted, without duplicates
+	sourceRanges map[string]sourceRanges // the source ranges, by the name of their chain
+	ruleFiles    []string                // the names of the rule files that apply, in the order of the layout
 }
 
-func contentOf(s model.NodeState) (content, error) {
+func contentOf(s model.NodeState) (tableContent, error) {
 	elements, err := elementsOf(s)
-	return content{elements, rangesOf(s), partsOf(s)}, err
+	return tableContent{elements, sourceRangesOf(s), ruleFilesOf(s)}, err
 }
 
 // changedContents returns the table contents for two states, leaving out the VIPs that are the same in both. If any
 // source ranges differ, it returns the ranges of all VIPs, because an unchanged VIP may share a chain with a changed
 // one.
-func changedContents(from, to model.NodeState) (old, wanted content, err error) {
+func changedContents(from, to model.NodeState) (old, wanted tableContent, err error) {
 	// Multipath and UsesPortRanges affect the elements of every VIP. If one of them changes, return the complete
 	// contents.
 	if from.Multipath != to.Multipath || from.UsesPortRanges != to.UsesPortRanges {
@@ -39,22 +39,22 @@ func changedContents(from, to model.NodeState) (old, wanted content, err error) 
 	before.Multipath, now.Multipath = from.Multipath, to.Multipath
 	var none model.VIP
 	for was, is := range to.VIPs.Since(from.VIPs) {
-		before.VIPs = appendIfSet(before.VIPs, was)
-		now.VIPs = appendIfSet(now.VIPs, is)
-		if old.ranges == nil &&
+		before.VIPs = appendIfNonZero(before.VIPs, was)
+		now.VIPs = appendIfNonZero(now.VIPs, is)
+		if old.sourceRanges == nil &&
 			!slices.Equal(cmp.Or(was, &none).SourceRanges, cmp.Or(is, &none).SourceRanges) {
-			old.ranges, wanted.ranges = rangesOf(from), rangesOf(to)
+			old.sourceRanges, wanted.sourceRanges = sourceRangesOf(from), sourceRangesOf(to)
 		}
 	}
-	old.parts, wanted.parts = partsOf(from), partsOf(to)
+	old.ruleFiles, wanted.ruleFiles = ruleFilesOf(from), ruleFilesOf(to)
 	if !reflect.DeepEqual(from.Shared, to.Shared) {
 		before.Shared, now.Shared = from.Shared, to.Shared
 		// There is a tunnel for each pod and few of them change, so keep only the changed ones.
 		before.PodTunnels, now.PodTunnels = nil, nil
-		for was, is := range model.Changes(onePerPod(from.PodTunnels), onePerPod(to.PodTunnels),
+		for was, is := range model.Changes(firstTunnelPerPod(from.PodTunnels), firstTunnelPerPod(to.PodTunnels),
 			model.PodTunnel.Compare) {
-			before.PodTunnels = appendIfSet(before.PodTunnels, was)
-			now.PodTunnels = appendIfSet(now.PodTunnels, is)
+			before.PodTunnels = appendIfNonZero(before.PodTunnels, was)
+			now.PodTunnels = appendIfNonZero(now.PodTunnels, is)
 		}
 	}
 	old.elements, err = elementsOf(before)
@@ -64,7 +64,7 @@ func changedContents(from, to model.NodeState) (old, wanted content, err error) 
 	return old, wanted, err
 }
 
-func appendIfSet[T comparable](list []T, item T) []T {
+func appendIfNonZero[T comparable](list []T, item T) []T {
 	var zero T
 	if item == zero {
 		return list
@@ -78,10 +78,10 @@ func Equal(a, b model.NodeState) bool {
 	return err == nil && wanted.diffFrom(old).size() == 0
 }
 
-// rangesOf returns the source ranges of each chain.
-func rangesOf(s model.NodeState) map[string]sourceRanges {
+// sourceRangesOf returns the source ranges of each chain.
+func sourceRangesOf(s model.NodeState) map[string]sourceRanges {
 	chains := map[string]sourceRanges{}
-	name := rangesNames()
+	name := cachedRangesChainName()
 	for _, vip := range s.VIPs {
 		for _, r := range vip.SourceRanges {
 			chains[name(r.Networks)] = sourceRanges{r.Networks, vip.Addr.Is4()}
@@ -90,24 +90,24 @@ func rangesOf(s model.NodeState) map[string]sourceRanges {
 	return chains
 }
 
-// difference contains the changes of a transaction. The fields are listed in the order in which they are applied. A
+// tableDiff contains the changes of a transaction. The fields are listed in the order in which they are applied. A
 // chain must be added before the map elements that jump to it, and can be deleted only after those elements are gone.
-type difference struct {
-	remove    bool // delete the table
-	replace   bool // begin with a table that has only empty sets
-	keptParts []string
-	newParts  []string
-	newRanges map[string]sourceRanges
-	// emptied are the sets of subnets that change. They are flushed and refilled completely, because kernels differ in
+type tableDiff struct {
+	deleteTable    bool // delete the table
+	recreateTable  bool // begin with a table that has only empty sets
+	keptRuleFiles  []string
+	addedRuleFiles []string
+	addedRanges    map[string]sourceRanges
+	// setsToFlush are the sets of subnets that change. They are flushed and refilled completely, because kernels differ in
 	// how they treat a new subnet that overlaps one that the same transaction deletes.
-	emptied       []string
-	deletes, adds []element
-	oldRanges     map[string]sourceRanges
-	oldParts      []string
+	setsToFlush                    []string
+	deletedElements, addedElements []setElement
+	removedRanges                  map[string]sourceRanges
+	removedRuleFiles               []string
 }
 
 // diffFrom returns the changes from an existing content to c.
-func (c content) diffFrom(have content) (d difference) {
+func (c tableContent) diffFrom(have tableContent) (d tableDiff) {
 	without := func(all, removed map[string]sourceRanges) map[string]sourceRanges {
 		rest := maps.Clone(all)
 		maps.DeleteFunc(rest, func(chain string, _ sourceRanges) bool {
@@ -116,12 +116,12 @@ func (c content) diffFrom(have content) (d difference) {
 		})
 		return rest
 	}
-	d.newRanges = without(c.ranges, have.ranges)
-	d.oldRanges = without(have.ranges, c.ranges)
-	d.newParts = except(c.parts, have.parts)
-	d.oldParts = except(have.parts, c.parts)
-	d.keptParts = except(c.parts, d.newParts)
-	for old, wanted := range model.Pairs(have.elements, c.elements, element.compare) {
+	d.addedRanges = without(c.sourceRanges, have.sourceRanges)
+	d.removedRanges = without(have.sourceRanges, c.sourceRanges)
+	d.addedRuleFiles = withoutNames(c.ruleFiles, have.ruleFiles)
+	d.removedRuleFiles = withoutNames(have.ruleFiles, c.ruleFiles)
+	d.keptRuleFiles = withoutNames(c.ruleFiles, d.addedRuleFiles)
+	for old, wanted := range model.Pairs(have.elements, c.elements, setElement.compare) {
 		if len(old) == len(wanted) {
 			continue
 		}
@@ -130,29 +130,29 @@ func (c content) diffFrom(have content) (d difference) {
 			changed = wanted
 		}
 		if changed[0].network.IsValid() {
-			d.emptied = append(d.emptied, changed[0].set)
+			d.setsToFlush = append(d.setsToFlush, changed[0].setName)
 		} else {
-			d.deletes = append(d.deletes, old...)
-			d.adds = append(d.adds, wanted...)
+			d.deletedElements = append(d.deletedElements, old...)
+			d.addedElements = append(d.addedElements, wanted...)
 		}
 	}
-	d.emptied = slices.Compact(d.emptied)
-	for _, set := range d.emptied {
+	d.setsToFlush = slices.Compact(d.setsToFlush)
+	for _, set := range d.setsToFlush {
 		for _, e := range c.elements {
-			if e.set == set {
-				d.adds = append(d.adds, e)
+			if e.setName == set {
+				d.addedElements = append(d.addedElements, e)
 			}
 		}
 	}
 	return d
 }
 
-func except(all, removed []string) []string {
+func withoutNames(all, removed []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(removed, name) })
 }
 
 // size is the number of parts, chains, sets and elements that change.
-func (d difference) size() int {
-	return len(d.newParts) + len(d.newRanges) + len(d.emptied) + len(d.deletes) + len(d.adds) +
-		len(d.oldRanges) + len(d.oldParts)
+func (d tableDiff) size() int {
+	return len(d.addedRuleFiles) + len(d.addedRanges) + len(d.setsToFlush) + len(d.deletedElements) + len(d.addedElements) +
+		len(d.removedRanges) + len(d.removedRuleFiles)
 }

@@ -13,7 +13,7 @@ import (
 // Names of the sets of rules/dsr-notrack.nft.
 const untracked4, untracked6 = "untracked4", "untracked6"
 
-func appendUntracked(elements []element, s model.Shared) []element {
+func appendUntracked(elements []setElement, s model.Shared) []setElement {
 	for _, f := range s.Untracked {
 		elements = append(elements, frontendElement(f, untracked4, untracked6))
 	}

@@ -19,25 +19,25 @@ const (
 )
 
 // appendEgress adds the elements for the SNAT of pods to VIPs.
-func appendEgress(elements []element, s model.Shared) []element {
+func appendEgress(elements []setElement, s model.Shared) []setElement {
 	if len(s.Egress) == 0 {
 		return elements
 	}
 	exempt := slices.Concat(s.ClusterNetworks, s.SideNetworks)
 	for _, network := range slices.Concat(model.Merge(exempt, true), model.Merge(exempt, false)) {
-		elements = append(elements, element{set: byFamily(network.Addr(), cluster4, cluster6), network: network})
+		elements = append(elements, setElement{setName: byFamily(network.Addr(), cluster4, cluster6), network: network})
 	}
 	for _, egress := range s.Egress {
 		elements = append(elements, addressElement(egress.Pod, egressPods4, egressPods6))
 		for _, network := range egress.Destinations.Prefixes() {
-			e := element{
-				set: byFamily(egress.Pod, egress4, egress6), addr: egress.Pod, backend: network.Addr(),
-				hostBits: uint8(network.Addr().BitLen() - network.Bits()), value: egress.VIP.String(),
+			e := setElement{
+				setName: byFamily(egress.Pod, egress4, egress6), addr: egress.Pod, backend: network.Addr(),
+				backendHostBits: uint8(network.Addr().BitLen() - network.Bits()), value: egress.VIP.String(),
 			}
 			elements = append(elements, e)
 			for _, gateway := range s.Gateways {
 				if model.Has(gateway.VIPs, egress.VIP) {
-					e.set = byFamily(egress.Pod, egressMarks4, egressMarks6)
+					e.setName = byFamily(egress.Pod, egressMarks4, egressMarks6)
 					e.value = markValue(gateway.OutboundMark())
 					elements = append(elements, e)
 				}
@@ -51,15 +51,15 @@ func appendEgress(elements []element, s model.Shared) []element {
 // time as the other methods.
 func (t *Table) HasEgress(pod netip.Addr) (bool, error) {
 	e := addressElement(pod, egressPods4, egressPods6)
-	found, err := t.kernel.contains(e.set, e.key())
+	found, err := t.io.contains(e.setName, e.key())
 	return found, t.wrapError("read", err)
 }
 
-// restartableFlowsOf matches the flows from the given pods that can safely start over with a new source IP. It excludes
+// matchRestartableFlows matches the flows from the given pods that can safely start over with a new source IP. It excludes
 // flows with DNAT, SCTP associations, and TCP connections that got a reply. The matching conntrack entries are deleted
 // when a pod's egress SNAT changes. Otherwise a UDP flow would keep its first source IP as long as the pod sends, and a
 // TCP connection as long as it retransmits its SYN.
-func restartableFlowsOf(pods []netip.Addr) func(flow) bool {
+func matchRestartableFlows(pods []netip.Addr) func(flow) bool {
 	isPod := model.SetOf(pods)
 	return func(f flow) bool {
 		established := f.proto == unix.IPPROTO_TCP && f.tcpState != nl.TCP_CONNTRACK_SYN_SENT || f.proto == unix.IPPROTO_SCTP

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var objects = slices.DeleteFunc(slices.Clone(mainLayout.setInfos), func(o setInfo) bool { return o.timed })
+var objects = slices.DeleteFunc(slices.Clone(mainLayout.setInfos), func(o setInfo) bool { return o.hasTimeout })
 
 // attributesOf returns the attributes of an element as the kernel lists them.
 func attributesOf(t testing.TB, key []byte) []byte {
@@ -36,14 +36,14 @@ func TestElementKeysAreDecodedAsEncoded(t *testing.T) {
 			continue // a subnet is encoded as two entries, by intervalOf
 		}
 		attributes := attributesOf(t, e.key())
-		got, _, ok := mainLayout.setsNamed(e.set)[0].parse(attributes)
+		got, _, ok := mainLayout.setsNamed(e.setName)[0].parseElement(attributes)
 		e.value = ""
 		if !ok || got != e {
 			t.Errorf("%v is decoded as %v, valid %v", e, got, ok)
 		}
 		for _, key := range [][]byte{nil, e.key()[:max(len(e.key())-4, 0)], append(e.key(), 0, 0, 0, 0)} {
-			if got, _, ok := mainLayout.setsNamed(e.set)[0].parse(attributesOf(t, key)); ok {
-				t.Errorf("set %s: the invalid key %x is decoded as %v", e.set, key, got)
+			if got, _, ok := mainLayout.setsNamed(e.setName)[0].parseElement(attributesOf(t, key)); ok {
+				t.Errorf("set %s: the invalid key %x is decoded as %v", e.setName, key, got)
 			}
 		}
 	}
@@ -56,12 +56,12 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, set uint8, attributes []byte) {
 		of := objects[int(set)%len(objects)]
-		e, _, ok := of.parse(attributes)
-		if !ok || slices.Contains(of.fields, protocolField) && e.proto == 0 {
+		e, _, ok := of.parseElement(attributes)
+		if !ok || slices.Contains(of.keyTypes, protocolField) && e.proto == 0 {
 			return
 		}
 		e.value = ""
-		if again, _, ok := of.parse(attributesOf(t, e.key())); !ok || again != e {
+		if again, _, ok := of.parseElement(attributesOf(t, e.key())); !ok || again != e {
 			t.Errorf("%x is %v, written and read again %v (valid %v)", attributes, e, again, ok)
 		}
 	})
@@ -82,7 +82,7 @@ func TestNetworksAreDerivedFromIntervalBorders(t *testing.T) {
 		{"10.0.0.0", []string{"10.0.0.3"}, ""},
 		{"10.0.0.0", nil, ""},
 	} {
-		network, ok := networkFrom(netip.MustParseAddr(test.start), addrs(test.borders...))
+		network, ok := subnetFromBounds(netip.MustParseAddr(test.start), addrs(test.borders...))
 		if ok != (test.want != "") || ok && network.String() != test.want {
 			t.Errorf("from %s, borders %v: %v, valid %v; want %q", test.start, test.borders, network,
 				ok, test.want)

@@ -12,18 +12,18 @@ import (
 
 // Fake simulates a Table in memory for tests.
 type Fake struct {
-	mu     sync.Mutex
-	exists bool
-	have   []element
-	state  model.NodeState
-	synced bool
-	writes int
-	err    error
-	refuse func(model.NodeState) error
+	mu          sync.Mutex
+	exists      bool
+	elements    []setElement
+	state       model.NodeState
+	synced      bool
+	writeCount  int
+	err         error
+	rejectState func(model.NodeState) error
 
-	hostPorts []model.Frontend
-	flushed   model.StaleFlows
-	takeovers map[netip.Addr][]netip.Addr
+	hostPorts    []model.Frontend
+	flushedFlows model.StaleFlows
+	takeovers    map[netip.Addr][]netip.Addr
 }
 
 // NewFake returns a host without the table, or with a table of the given state.
@@ -32,7 +32,7 @@ func NewFake(state ...model.NodeState) *Fake {
 	for _, s := range state {
 		f.exists = true
 		f.state = s
-		f.have, f.err = elementsOf(s)
+		f.elements, f.err = elementsOf(s)
 	}
 	return f
 }
@@ -49,7 +49,7 @@ func (f *Fake) FailWith(err error) {
 func (f *Fake) Refuse(refuse func(model.NodeState) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.refuse = refuse
+	f.rejectState = refuse
 }
 
 // Check behaves like Table.Check.
@@ -60,10 +60,10 @@ func (f *Fake) Check(_ context.Context, state model.NodeState) error {
 }
 
 func (f *Fake) check(state model.NodeState) error {
-	if f.err != nil || f.refuse == nil {
+	if f.err != nil || f.rejectState == nil {
 		return f.err
 	}
-	return f.refuse(state)
+	return f.rejectState(state)
 }
 
 // State returns the last written state.
@@ -85,8 +85,8 @@ func (f *Fake) Open() (open []model.Frontend) {
 func (f *Fake) Writes() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	writes := f.writes
-	f.writes = 0
+	writes := f.writeCount
+	f.writeCount = 0
 	return writes
 }
 
@@ -99,7 +99,7 @@ func (f *Fake) Vanish() {
 
 func (f *Fake) removeTable() {
 	f.exists = false
-	f.have = nil
+	f.elements = nil
 	f.state = model.NodeState{}
 }
 
@@ -115,7 +115,7 @@ func (f *Fake) Verify(_ context.Context, want model.NodeState) (bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	wanted, err := elementsOf(want)
-	return !f.synced || f.exists && slices.Equal(f.have, wanted), err
+	return !f.synced || f.exists && slices.Equal(f.elements, wanted), err
 }
 
 // Owned behaves like Table.Owned.
@@ -123,8 +123,8 @@ func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var owned []netip.Addr
-	for _, e := range f.have {
-		if e.set == vips4 || e.set == vips6 {
+	for _, e := range f.elements {
+		if e.setName == vips4 || e.setName == vips6 {
 			owned = append(owned, e.addr)
 		}
 	}
@@ -135,7 +135,7 @@ func (f *Fake) Owned(context.Context) ([]netip.Addr, error) {
 // Marks behaves like Table.Marks.
 func (f *Fake) Marks() (marks []model.Mark, err error) {
 	for _, service := range f.State().VIPs.VirtualServices() {
-		marks = appendIfSet(marks, service.Mark)
+		marks = appendIfNonZero(marks, service.Mark)
 	}
 	return marks, nil
 }
@@ -162,16 +162,16 @@ func (f *Fake) write(want model.NodeState) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if f.exists && slices.Equal(f.have, wanted) && slices.Equal(partsOf(f.state), partsOf(want)) {
+	if f.exists && slices.Equal(f.elements, wanted) && slices.Equal(ruleFilesOf(f.state), ruleFilesOf(want)) {
 		return false, nil
 	}
 	if err := f.check(want); err != nil {
 		return false, err
 	}
 	f.exists = true
-	f.have = wanted
+	f.elements = wanted
 	f.state = want
-	f.writes++
+	f.writeCount++
 	return true, nil
 }
 
@@ -220,14 +220,14 @@ func (f *Fake) HostPorts(probes []model.Frontend) ([]model.Frontend, error) {
 func (f *Fake) HasEgress(pod netip.Addr) (bool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.exists && slices.Contains(f.have, addressElement(pod, egressPods4, egressPods6)), nil
+	return f.exists && slices.Contains(f.elements, addressElement(pod, egressPods4, egressPods6)), nil
 }
 
 // Flush deletes nothing. It records which flows it was asked to delete, and the method Flushed returns them.
 func (f *Fake) Flush(stale model.StaleFlows) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	all := &f.flushed
+	all := &f.flushedFlows
 	all.Bound = append(all.Bound, stale.Bound...)
 	all.Switched = append(all.Switched, stale.Switched...)
 	all.Dead = append(all.Dead, stale.Dead...)
@@ -242,7 +242,7 @@ func (f *Fake) Flush(stale model.StaleFlows) error {
 func (f *Fake) Flushed() model.StaleFlows {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.flushed
+	return f.flushedFlows
 }
 
 // Delete behaves like Table.Delete.
@@ -253,7 +253,7 @@ func (f *Fake) Delete(context.Context) error {
 		return f.err
 	}
 	if f.exists {
-		f.writes++
+		f.writeCount++
 	}
 	f.removeTable()
 	f.synced = false

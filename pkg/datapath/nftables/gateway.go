@@ -14,13 +14,13 @@ const (
 )
 
 // appendGateways adds the elements that mark the packets of VIPs with their own gateway.
-func appendGateways(elements []element, s model.Shared) []element {
+func appendGateways(elements []setElement, s model.Shared) []setElement {
 	for _, gateway := range s.Gateways {
-		elements = append(elements, element{set: gatewayLinks, addr: linkKey(gateway.Interface)})
+		elements = append(elements, setElement{setName: gatewayLinks, addr: linkKey(gateway.Interface)})
 		for _, vip := range gateway.VIPs {
 			elements = append(elements,
-				element{set: byFamily(vip, outbound4, outbound6), addr: vip, value: markValue(gateway.OutboundMark())},
-				element{set: byFamily(vip, inbound4, inbound6), addr: vip, value: markValue(gateway.InboundMark())})
+				setElement{setName: byFamily(vip, outbound4, outbound6), addr: vip, value: markValue(gateway.OutboundMark())},
+				setElement{setName: byFamily(vip, inbound4, inbound6), addr: vip, value: markValue(gateway.InboundMark())})
 		}
 	}
 	return elements

@@ -43,7 +43,7 @@ func playRandomHistory(t *testing.T, seed uint64) {
 func randomState(random *rand.Rand, last model.NodeState) (s model.NodeState) {
 	for _, addr := range addrs("10.0.0.1", "10.0.0.2", "fd00::1", "fd00::2") {
 		choices := []*model.VIP{nil, last.VIPs.Find(addr), randomVIP(random, addr)}
-		s.VIPs = appendIfSet(s.VIPs, choices[random.IntN(3)])
+		s.VIPs = appendIfNonZero(s.VIPs, choices[random.IntN(3)])
 	}
 	for i := range byte(3) {
 		pod := netip.AddrFrom4([4]byte{10, 244, i, 0})

@@ -74,16 +74,16 @@ func (p *hostPortProber) send(to model.Frontend) error {
 		kind = unix.ETH_P_IP
 	}
 	const loopback = 1
-	return unix.Sendto(int(p.socket.Fd()), probeFor(to), unix.MSG_DONTWAIT,
+	return unix.Sendto(int(p.socket.Fd()), hostPortProbePacket(to), unix.MSG_DONTWAIT,
 		&unix.SockaddrLinklayer{Ifindex: loopback, Protocol: kind<<8 | kind>>8, Halen: 6})
 }
 
-// probeFor returns the probe packet for a host port. It has the unspecified source address and a TTL of 1, so that no
+// hostPortProbePacket returns the probe packet for a host port. It has the unspecified source address and a TTL of 1, so that no
 // kernel forwards it.
-func probeFor(to model.Frontend) []byte {
+func hostPortProbePacket(to model.Frontend) []byte {
 	proto := protocols[to.Proto]
 	addresses := append(make([]byte, to.Addr.BitLen()/8), to.Addr.AsSlice()...)
-	payload := firstSegment(to, addresses)
+	payload := firstTransportHeader(to, addresses)
 	if to.Addr.Is6() {
 		return slices.Concat([]byte{0x60, 0, 0, 0, 0, byte(len(payload)), proto, 1}, addresses, payload)
 	}
@@ -92,9 +92,9 @@ func probeFor(to model.Frontend) []byte {
 	return append(header, payload...)
 }
 
-// firstSegment returns a transport header that conntrack accepts as the start of a connection. The source port equals
+// firstTransportHeader returns a transport header that conntrack accepts as the start of a connection. The source port equals
 // the destination port, so that the rules can still read the probed port after DNAT.
-func firstSegment(to model.Frontend, addresses []byte) []byte {
+func firstTransportHeader(to model.Frontend, addresses []byte) []byte {
 	segment := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, to.Port), to.Port)
 	checksumAt := 6
 	switch to.Proto {
@@ -115,10 +115,10 @@ func firstSegment(to model.Frontend, addresses []byte) []byte {
 
 // appendHostPortRedirects adds the elements that redirect connections for a service proxy frontend to its NodePort, so
 // that a host port with the frontend's port number cannot capture them.
-func appendHostPortRedirects(elements []element, s model.Shared) []element {
+func appendHostPortRedirects(elements []setElement, s model.Shared) []setElement {
 	for _, r := range s.HostPortRedirects {
 		for _, pod := range r.HostPortPods {
-			elements = append(elements, element{set: byFamily(r.Addr, strangers4, strangers6), addr: r.Addr, backend: pod})
+			elements = append(elements, setElement{setName: byFamily(r.Addr, strangers4, strangers6), addr: r.Addr, backend: pod})
 		}
 		if r.NodePort == 0 {
 			continue

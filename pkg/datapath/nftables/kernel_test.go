@@ -27,8 +27,8 @@ func realTable(t testing.TB) (*Table, *counting) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	count := &counting{tableIO: table.kernel}
-	table.kernel = count
+	count := &counting{tableIO: table.io}
+	table.io = count
 	return table, count
 }
 
@@ -71,7 +71,7 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 	}
 	if want.diffFrom(have).size() != 0 {
 		t.Errorf("%d elements, want %d; source ranges %v, want %v", len(have.elements),
-			len(want.elements), have.ranges, want.ranges)
+			len(want.elements), have.sourceRanges, want.sourceRanges)
 	}
 	if synced(t, table, example) || count.runs != 1 {
 		t.Error("an unchanged state caused a transaction")
@@ -89,19 +89,19 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all content
-	for _, p := range mainLayout.parts {
-		all.parts = append(all.parts, p.name)
+	var all tableContent
+	for _, p := range mainLayout.ruleFiles {
+		all.ruleFiles = append(all.ruleFiles, p.name)
 	}
-	if err := errors.Join(table.build(all, commit), outside.build(content{parts: outsideParts}, commit)); err != nil {
+	if err := errors.Join(table.recreate(all, commit), outside.recreate(tableContent{ruleFiles: outsideRuleFiles}, commit)); err != nil {
 		t.Fatal(err)
 	}
 	compiled := regexp.MustCompile(` \(rules \w+\)|\n\tcomment .*|\n\t\telements = \{[^}]*\}`).ReplaceAllString(ruleset(t), "")
 	compiled = withoutPortRangeChanges(compiled)
 	nft(t, "flush ruleset")
-	for _, l := range []*layout{mainLayout, outsideLayout} {
+	for _, l := range []*tableLayout{mainLayout, outsideLayout} {
 		var includes []string // load all files in one run of nft, because they share variables
-		for _, p := range l.parts {
+		for _, p := range l.ruleFiles {
 			includes = append(includes, `include "./rules/`+p.name+`.nft"`)
 		}
 		nft(t, strings.Join(includes, "\n"))
@@ -171,9 +171,9 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 		"a set was flushed":          "flush set inet fairlead services4",
 		"an element was added":       "add element inet fairlead vips4 { 10.9.9.9 }",
 		"a range was added":          "add element inet fairlead inside4 { 10.0.0.1-10.0.0.5 }",
-		"source ranges were flushed": "flush chain inet fairlead " + rangesName("2001:db8::/32"),
+		"source ranges were flushed": "flush chain inet fairlead " + rangesChainName("2001:db8::/32"),
 		"a rule was added to source ranges": "insert rule inet fairlead " +
-			rangesName("2001:db8::/32") + " accept",
+			rangesChainName("2001:db8::/32") + " accept",
 		"an optional chain was flushed": "flush chain inet fairlead loop-first-pass",
 		"a chain was added":             "add chain inet fairlead new; add rule inet fairlead new drop",
 		"a rule of another version": "flush chain inet fairlead snat-other-port; add rule inet fairlead snat-other-port " +

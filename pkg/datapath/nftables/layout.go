@@ -26,55 +26,55 @@ var (
 	outsideLayout = readLayout(outsideCompiled, "Fairlead's isolated datapath: the part on this host")
 )
 
-// layout is the fixed, compiled structure of a table: its sets, chains and rules, without set elements and source
+// tableLayout is the fixed, compiled structure of a table: its sets, chains and rules, without set elements and source
 // ranges.
-type layout struct {
+type tableLayout struct {
 	comment string
 	// version is a hash of the .nft files, and is part of every rule's comment. Outdated rules are detected by this
 	// comment, because the kernel lists rules in a form that cannot be compared with the compiled messages.
-	version  string
-	sets     []message // the sets of all parts, which always exist, because an unused set costs nothing
-	setInfos []setInfo
-	parts    []*part
+	version     string
+	setMessages []compiledMessage // the sets of all parts, which always exist, because an unused set costs nothing
+	setInfos    []setInfo
+	ruleFiles   []*ruleFile
 	// intervalSets are the sets whose keys are concatenations with intervals.
 	intervalSets map[string]bool
-	// readOnly is true if the rules that modify packet headers are disabled (see user_namespace.go).
-	readOnly bool
+	// noHeaderWrites is true if the rules that modify packet headers are disabled (see user_namespace.go).
+	noHeaderWrites bool
 }
 
-// part is one .nft file in the directory rules: a group of rules that are added and removed together. Parts may share
-// chains, but each has at least one chain of its own, by which the method recognize detects that the kernel has the
+// ruleFile is one .nft file in the directory rules: a group of rules that are added and removed together. Parts may share
+// chains, but each has at least one chain of its own, by which identifyContent detects that the kernel has the
 // part.
-type part struct {
+type ruleFile struct {
 	name          string
-	chainMessages []message // its chains
-	messages      []message // its rules, and their anonymous sets
+	chainMessages []compiledMessage // its chains
+	ruleMessages  []compiledMessage // its rules, and their anonymous sets
 	chains        []string
-	rules         map[string][]string // the comments of each chain's rules
+	ruleComments  map[string][]string // the comments of each chain's rules
 }
 
-// message is a netlink request that nft compiled. kind is from nf_tables_msg_types in linux/netfilter/nf_tables.h.
-type message struct {
-	kind       uint16
-	attributes []byte
-	noop       bool // if true, a rule that does nothing is written instead of this one (see withoutWrites)
+// compiledMessage is a netlink request that nft compiled. kind is from nf_tables_msg_types in linux/netfilter/nf_tables.h.
+type compiledMessage struct {
+	kind            uint16
+	attributes      []byte
+	replaceWithNoop bool // if true, a rule that does nothing is written instead of this one (see withoutHeaderWrites)
 }
 
 // readLayout parses a .compiled file, which the command in rules/compile generates. It does not report errors, because
 // a test checks that the file is complete.
-func readLayout(compiled, comment string) *layout {
-	l := &layout{comment: comment, intervalSets: map[string]bool{}}
+func readLayout(compiled, comment string) *tableLayout {
+	l := &tableLayout{comment: comment, intervalSets: map[string]bool{}}
 	for line := range strings.Lines(compiled) {
 		first, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch first {
 		case "source":
 			l.version = rest[:8]
 		case "part":
-			l.parts = append(l.parts, &part{name: rest, rules: map[string][]string{}})
+			l.ruleFiles = append(l.ruleFiles, &ruleFile{name: rest, ruleComments: map[string][]string{}})
 		default:
 			if kind, err := strconv.ParseUint(first, 10, 8); err == nil {
 				attributes, _ := hex.DecodeString(rest)
-				l.add(message{kind: uint16(kind), attributes: attributes})
+				l.add(compiledMessage{kind: uint16(kind), attributes: attributes})
 			}
 		}
 	}
@@ -82,12 +82,12 @@ func readLayout(compiled, comment string) *layout {
 }
 
 // add adds a message to the last part.
-func (l *layout) add(m message) {
-	p := l.parts[len(l.parts)-1]
+func (l *tableLayout) add(m compiledMessage) {
+	p := l.ruleFiles[len(l.ruleFiles)-1]
 	switch m.kind {
 	case unix.NFT_MSG_NEWSET:
 		if flags := nfnetlink.Number(m.attributes, unix.NFTA_SET_FLAGS); flags&unix.NFT_SET_ANONYMOUS == 0 {
-			l.sets = append(l.sets, m)
+			l.setMessages = append(l.setMessages, m)
 			if o := parseSetInfo(m.attributes, flags); o.name != savedSet {
 				l.setInfos = append(l.setInfos, o)
 				l.intervalSets[o.name] = flags&setConcat != 0
@@ -100,60 +100,60 @@ func (l *layout) add(m message) {
 		return
 	case unix.NFT_MSG_NEWRULE:
 		chain := nfnetlink.String(m.attributes, unix.NFTA_RULE_CHAIN)
-		p.rules[chain] = append(p.rules[chain], l.versionedComment(commentOf(m.attributes)))
+		p.ruleComments[chain] = append(p.ruleComments[chain], l.versionedComment(commentOf(m.attributes)))
 	}
-	p.messages = append(p.messages, m)
+	p.ruleMessages = append(p.ruleMessages, m)
 }
 
 // versionedComment returns the comment of a rule in the kernel, such as "open ports (rules d2844441)".
-func (l *layout) versionedComment(purpose string) string {
+func (l *tableLayout) versionedComment(purpose string) string {
 	return fmt.Sprintf("%s (rules %s)", purpose, l.version)
 }
 
 // setsNamed returns the sets and maps with the given names.
-func (l *layout) setsNamed(names ...string) []setInfo {
+func (l *tableLayout) setsNamed(names ...string) []setInfo {
 	return slices.DeleteFunc(slices.Clone(l.setInfos), func(o setInfo) bool { return !slices.Contains(names, o.name) })
 }
 
-// partsIn returns the parts that are in one of the lists, in the order of the layout.
-func (l *layout) partsIn(lists ...[]string) []*part {
+// ruleFilesIn returns the parts that are in one of the lists, in the order of the layout.
+func (l *tableLayout) ruleFilesIn(lists ...[]string) []*ruleFile {
 	names := slices.Concat(lists...)
-	return slices.DeleteFunc(slices.Clone(l.parts), func(p *part) bool { return !slices.Contains(names, p.name) })
+	return slices.DeleteFunc(slices.Clone(l.ruleFiles), func(p *ruleFile) bool { return !slices.Contains(names, p.name) })
 }
 
 // chainsOf returns the chains of some parts, each once.
-func chainsOf(parts []*part) (chains []string) {
+func chainsOf(parts []*ruleFile) (chains []string) {
 	for _, p := range parts {
-		chains = append(chains, except(p.chains, chains)...)
+		chains = append(chains, withoutNames(p.chains, chains)...)
 	}
 	return chains
 }
 
-// rulesOf returns, by chain, the comments of the rules that a table with the given parts has.
-func rulesOf(parts []*part) map[string][]string {
+// ruleCommentsOf returns, by chain, the comments of the rules that a table with the given parts has.
+func ruleCommentsOf(parts []*ruleFile) map[string][]string {
 	rules := map[string][]string{}
 	for _, p := range parts {
-		for chain, comments := range p.rules {
+		for chain, comments := range p.ruleComments {
 			rules[chain] = append(rules[chain], comments...)
 		}
 	}
 	return rules
 }
 
-// recognize works out from the rule comments in the kernel which parts and source range chains the table has. intact is
+// identifyContent works out from the rule comments in the kernel which parts and source range chains the table has. intact is
 // false if a rule is missing, was added by another program, or is in the wrong place.
-func (l *layout) recognize(rules map[string][]string) (have content, intact bool) {
-	for i, p := range l.parts {
-		own := except(p.chains, chainsOf(slices.Concat(l.parts[:i], l.parts[i+1:])))
+func (l *tableLayout) identifyContent(rules map[string][]string) (have tableContent, intact bool) {
+	for i, p := range l.ruleFiles {
+		own := withoutNames(p.chains, chainsOf(slices.Concat(l.ruleFiles[:i], l.ruleFiles[i+1:])))
 		if slices.ContainsFunc(own, func(chain string) bool { return len(rules[chain]) > 0 }) {
-			have.parts = append(have.parts, p.name)
+			have.ruleFiles = append(have.ruleFiles, p.name)
 		}
 	}
-	have.ranges = map[string]sourceRanges{}
-	expected := rulesOf(l.partsIn(have.parts))
+	have.sourceRanges = map[string]sourceRanges{}
+	expected := ruleCommentsOf(l.ruleFilesIn(have.ruleFiles))
 	for chain := range rules {
 		if strings.HasPrefix(chain, rangesPrefix) {
-			have.ranges[chain] = sourceRanges{}
+			have.sourceRanges[chain] = sourceRanges{}
 			expected[chain] = []string{l.versionedComment(rangesComment)}
 		}
 	}
@@ -162,31 +162,31 @@ func (l *layout) recognize(rules map[string][]string) (have content, intact bool
 
 // setInfo is a set or a map.
 type setInfo struct {
-	name     string
-	fields   []field // the types of the key's fields
-	values   field   // the type of the values, if this is a map
-	networks bool    // true if the keys are subnets
-	timed    bool    // true if the kernel removes the elements after some time
+	name          string
+	keyTypes      []dataType // the types of the key's fields
+	valueType     dataType   // the type of the values, if this is a map
+	hasSubnetKeys bool       // true if the keys are subnets
+	hasTimeout    bool       // true if the kernel removes the elements after some time
 }
 
-// field is a data type of nft (include/datatype.h, enum datatypes). The type of a concatenated key packs the types of
+// dataType is a data type of nft (include/datatype.h, enum datatypes). The type of a concatenated key packs the types of
 // its fields into six bits each.
-type field uint32
+type dataType uint32
 
 const (
-	familyField   field = 2
-	numberField   field = 4 // a plain integer, which nft also uses for an address at a raw packet offset
-	ipv4Field     field = 7
-	ipv6Field     field = 8
-	protocolField field = 12
-	portField     field = 13
-	markField     field = 19
-	linkField     field = 41
-	verdictField  field = unix.NFT_DATA_VERDICT
+	familyField   dataType = 2
+	numberField   dataType = 4 // a plain integer, which nft also uses for an address at a raw packet offset
+	ipv4Field     dataType = 7
+	ipv6Field     dataType = 8
+	protocolField dataType = 12
+	portField     dataType = 13
+	markField     dataType = 19
+	linkField     dataType = 41
+	verdictField  dataType = unix.NFT_DATA_VERDICT
 )
 
-// size returns the length of a field in bytes, with padding.
-func (f field) size() int {
+// paddedSize returns the length of a field in bytes, with padding.
+func (f dataType) paddedSize() int {
 	if f == ipv6Field || f == linkField {
 		return 16
 	}
@@ -198,15 +198,15 @@ func (f field) size() int {
 
 func parseSetInfo(attributes []byte, flags uint64) setInfo {
 	o := setInfo{
-		name:     nfnetlink.String(attributes, unix.NFTA_SET_NAME),
-		values:   field(nfnetlink.Number(attributes, unix.NFTA_SET_DATA_TYPE)),
-		networks: flags&unix.NFT_SET_INTERVAL != 0 && flags&setConcat == 0, timed: flags&unix.NFT_SET_TIMEOUT != 0,
+		name:          nfnetlink.String(attributes, unix.NFTA_SET_NAME),
+		valueType:     dataType(nfnetlink.Number(attributes, unix.NFTA_SET_DATA_TYPE)),
+		hasSubnetKeys: flags&unix.NFT_SET_INTERVAL != 0 && flags&setConcat == 0, hasTimeout: flags&unix.NFT_SET_TIMEOUT != 0,
 	}
 	for key := nfnetlink.Number(attributes, unix.NFTA_SET_KEY_TYPE); key != 0; key >>= 6 {
-		o.fields = slices.Insert(o.fields, 0, field(key&0x3f))
+		o.keyTypes = slices.Insert(o.keyTypes, 0, dataType(key&0x3f))
 	}
-	if o.fields[0] == numberField && nfnetlink.Number(attributes, unix.NFTA_SET_KEY_LEN) == 16 {
-		o.fields[0] = ipv6Field
+	if o.keyTypes[0] == numberField && nfnetlink.Number(attributes, unix.NFTA_SET_KEY_LEN) == 16 {
+		o.keyTypes[0] = ipv6Field
 	}
 	return o
 }

@@ -13,9 +13,9 @@ import (
 )
 
 func TestCompiledRulesBelongToTheTexts(t *testing.T) {
-	for compiled, l := range map[string]*layout{mainCompiled: mainLayout, outsideCompiled: outsideLayout} {
+	for compiled, l := range map[string]*tableLayout{mainCompiled: mainLayout, outsideCompiled: outsideLayout} {
 		var source string
-		for _, p := range l.parts {
+		for _, p := range l.ruleFiles {
 			text, err := os.ReadFile("rules/" + p.name + ".nft")
 			if err != nil {
 				t.Fatal(err)
@@ -23,24 +23,24 @@ func TestCompiledRulesBelongToTheTexts(t *testing.T) {
 			source += string(text)
 			rules := 0
 			for _, chain := range p.chains {
-				rules += len(p.rules[chain])
+				rules += len(p.ruleComments[chain])
 			}
 			if comments := strings.Count(string(text), `comment "`); rules != comments {
 				t.Errorf("%s.nft has %d comments for %d rules: each rule needs one", p.name, comments, rules)
 			}
 		}
 		if !strings.Contains(compiled, fmt.Sprintf("source %x\n", sha256.Sum256([]byte(source)))) {
-			t.Errorf("%s.nft or another text of its table has changed: run make generate", l.parts[0].name)
+			t.Errorf("%s.nft or another text of its table has changed: run make generate", l.ruleFiles[0].name)
 		}
 	}
 }
 
-// recognize detects a part by the rules in a chain that no other part uses, so each part needs such a chain.
+// identifyContent detects a part by the rules in a chain that no other part uses, so each part needs such a chain.
 func TestEachPartHasAChainOfItsOwn(t *testing.T) {
-	for _, p := range mainLayout.parts {
-		have, intact := mainLayout.recognize(rulesOf([]*part{p}))
-		if !intact || !slices.Equal(have.parts, []string{p.name}) {
-			t.Errorf("%s.nft is taken for %v, intact: %v", p.name, have.parts, intact)
+	for _, p := range mainLayout.ruleFiles {
+		have, intact := mainLayout.identifyContent(ruleCommentsOf([]*ruleFile{p}))
+		if !intact || !slices.Equal(have.ruleFiles, []string{p.name}) {
+			t.Errorf("%s.nft is taken for %v, intact: %v", p.name, have.ruleFiles, intact)
 		}
 	}
 }

@@ -30,13 +30,13 @@ func (f *Fake) List() Listing {
 		return Listing{}
 	}
 	out := Listing{
-		Parts: partsOf(f.state), Elements: map[string][]string{},
+		Parts: ruleFilesOf(f.state), Elements: map[string][]string{},
 		Ranges: map[string]string{},
 	}
-	for _, e := range f.have {
-		out.Elements[e.set] = append(out.Elements[e.set], mainLayout.setsNamed(e.set)[0].format(e))
+	for _, e := range f.elements {
+		out.Elements[e.setName] = append(out.Elements[e.setName], mainLayout.setsNamed(e.setName)[0].formatElement(e))
 	}
-	for chain, c := range rangesOf(f.state) {
+	for chain, c := range sourceRangesOf(f.state) {
 		family := "ip6"
 		if c.ipv4 {
 			family = "ip"
@@ -51,7 +51,7 @@ func (f *Fake) List() Listing {
 func (f *Fake) HasPart(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.exists && slices.Contains(partsOf(f.state), name)
+	return f.exists && slices.Contains(ruleFilesOf(f.state), name)
 }
 
 // String returns one line with the parts, and one line for each set, map and source range chain.
@@ -72,26 +72,26 @@ var (
 	protocolKeywords = map[uint8]string{6: "tcp", 17: "udp", 132: "sctp"}
 )
 
-// format returns an element as nft lists it.
-func (o setInfo) format(e element) string {
+// formatElement returns an element as nft lists it.
+func (o setInfo) formatElement(e setElement) string {
 	var key []string
-	for i, f := range o.fields {
+	for i, f := range o.keyTypes {
 		switch {
-		case o.networks:
+		case o.hasSubnetKeys:
 			key = append(key, e.network.String())
 		case f == familyField:
 			key = append(key, familyKeywords[e.proto])
 		case f == protocolField:
 			key = append(key, protocolKeywords[e.proto])
-		case f == portField && e.morePorts > 0:
-			key = append(key, fmt.Sprintf("%d-%d", e.port, e.port+e.morePorts))
+		case f == portField && e.extraPorts > 0:
+			key = append(key, fmt.Sprintf("%d-%d", e.port, e.port+e.extraPorts))
 		case f == portField:
 			key = append(key, fmt.Sprint(e.port))
 		case f == linkField:
 			key = append(key, fmt.Sprintf("%q", nfnetlink.String(e.addr.AsSlice())))
 		case f == markField:
 			key = append(key, fmt.Sprintf("%#x", binary.NativeEndian.Uint32(e.addr.AsSlice())))
-		case i > 0 && e.hostBits > 0:
+		case i > 0 && e.backendHostBits > 0:
 			key = append(key, e.backendNetwork().String())
 		case i > 0:
 			key = append(key, e.backend.String())
@@ -100,7 +100,7 @@ func (o setInfo) format(e element) string {
 		}
 	}
 	value := strings.TrimPrefix(e.value, sizePrefix)
-	if mark, err := strconv.ParseUint(value, 10, 32); err == nil && o.values == markField {
+	if mark, err := strconv.ParseUint(value, 10, 32); err == nil && o.valueType == markField {
 		value = fmt.Sprintf("%#x", mark)
 	}
 	return strings.TrimSuffix(strings.Join(key, " . ")+" : "+value, " : ")

@@ -13,57 +13,57 @@ import (
 // memory is an in-memory table. Like the kernel, it rejects a whole transaction if one request is invalid.
 type memory struct {
 	exists bool
-	content
+	tableContent
 }
 
-func (m *memory) rules() (map[string][]string, error) {
-	rules := rulesOf(mainLayout.partsIn(m.parts))
-	for chain := range m.ranges {
+func (m *memory) ruleComments() (map[string][]string, error) {
+	rules := ruleCommentsOf(mainLayout.ruleFilesIn(m.ruleFiles))
+	for chain := range m.sourceRanges {
 		rules[chain] = []string{mainLayout.versionedComment(rangesComment)}
 	}
 	return rules, nil
 }
 
-func (m *memory) elements(of setInfo) ([]element, error) {
+func (m *memory) elements(of setInfo) ([]setElement, error) {
 	if !m.exists {
 		return nil, fs.ErrNotExist
 	}
-	return slices.DeleteFunc(slices.Clone(m.content.elements), func(e element) bool { return e.set != of.name }), nil
+	return slices.DeleteFunc(slices.Clone(m.tableContent.elements), func(e setElement) bool { return e.setName != of.name }), nil
 }
 
 func (m *memory) contains(string, []byte) (bool, error) { return false, nil }
 
-func (m *memory) change(_ *layout, d difference, how commitMode) error {
-	next := memory{exists: d.replace, content: content{ranges: map[string]sourceRanges{}}}
-	if !d.replace && !d.remove {
+func (m *memory) applyDiff(_ *tableLayout, d tableDiff, how commitMode) error {
+	next := memory{exists: d.recreateTable, tableContent: tableContent{sourceRanges: map[string]sourceRanges{}}}
+	if !d.recreateTable && !d.deleteTable {
 		if !m.exists {
 			return fs.ErrNotExist
 		}
-		next = memory{true, content{slices.Clone(m.content.elements), maps.Clone(m.ranges), m.parts}}
+		next = memory{true, tableContent{slices.Clone(m.tableContent.elements), maps.Clone(m.sourceRanges), m.ruleFiles}}
 	}
-	next.parts = except(slices.Concat(next.parts, d.newParts), d.oldParts)
-	maps.Copy(next.ranges, d.newRanges)
-	all := slices.DeleteFunc(next.content.elements, func(e element) bool { return slices.Contains(d.emptied, e.set) })
-	find := func(e element) int {
-		return slices.IndexFunc(all, func(other element) bool { other.value = e.value; return other == e })
+	next.ruleFiles = withoutNames(slices.Concat(next.ruleFiles, d.addedRuleFiles), d.removedRuleFiles)
+	maps.Copy(next.sourceRanges, d.addedRanges)
+	all := slices.DeleteFunc(next.tableContent.elements, func(e setElement) bool { return slices.Contains(d.setsToFlush, e.setName) })
+	find := func(e setElement) int {
+		return slices.IndexFunc(all, func(other setElement) bool { other.value = e.value; return other == e })
 	}
-	for _, e := range d.deletes {
+	for _, e := range d.deletedElements {
 		i := find(e)
 		if i < 0 {
 			return fs.ErrNotExist
 		}
 		all = slices.Delete(all, i, i+1)
 	}
-	for _, e := range d.adds {
+	for _, e := range d.addedElements {
 		if find(e) >= 0 {
 			return fs.ErrExist
 		}
 		all = append(all, e)
 	}
-	for chain := range d.oldRanges {
-		delete(next.ranges, chain)
+	for chain := range d.removedRanges {
+		delete(next.sourceRanges, chain)
 	}
-	next.content.elements = all
+	next.tableContent.elements = all
 	if how == commit {
 		*m = next
 	}
@@ -72,16 +72,16 @@ func (m *memory) change(_ *layout, d difference, how commitMode) error {
 
 // lines returns the sorted parts, source ranges and elements.
 func (m *memory) lines() (lines []string) {
-	for _, name := range m.parts {
+	for _, name := range m.ruleFiles {
 		lines = append(lines, "part "+name)
 	}
-	for chain, c := range m.ranges {
+	for chain, c := range m.sourceRanges {
 		lines = append(lines, fmt.Sprint("chain ", chain, " ", c.networks))
 	}
-	for _, e := range m.content.elements {
-		line := fmt.Sprintln(e.set, e.addr, e.backend, e.network, e.proto, e.port, ":", e.value)
-		if e.set == uplinks || e.set == podLinks {
-			line = e.set + " " + nfnetlink.String(e.addr.AsSlice())
+	for _, e := range m.tableContent.elements {
+		line := fmt.Sprintln(e.setName, e.addr, e.backend, e.network, e.proto, e.port, ":", e.value)
+		if e.setName == uplinks || e.setName == podLinks {
+			line = e.setName + " " + nfnetlink.String(e.addr.AsSlice())
 		}
 		lines = append(lines, unset.Replace(line))
 	}
@@ -98,20 +98,20 @@ type counting struct {
 	runs, reads int
 }
 
-func (c *counting) rules() (map[string][]string, error) {
+func (c *counting) ruleComments() (map[string][]string, error) {
 	c.reads++
-	return c.tableIO.rules()
+	return c.tableIO.ruleComments()
 }
 
-func (c *counting) change(l *layout, d difference, how commitMode) error {
+func (c *counting) applyDiff(l *tableLayout, d tableDiff, how commitMode) error {
 	c.runs++
-	return c.tableIO.change(l, d, how)
+	return c.tableIO.applyDiff(l, d, how)
 }
 
 func newFake() (*Table, *counting, *memory) {
 	fake := &memory{}
 	count := &counting{tableIO: fake}
 	forget := func(func(flow) bool) error { return nil }
-	return &Table{&table{name: DefaultTable, layout: mainLayout, kernel: count,
-		changeDetector: changeDetector{fingerprints: &fakeFingerprints{}}, deleteFlows: forget}}, count, fake
+	return &Table{&table{name: DefaultTable, layout: mainLayout, io: count,
+		changeDetector: changeDetector{reader: &fakeFingerprints{}}, deleteFlows: forget}}, count, fake
 }

@@ -15,16 +15,16 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// kernel reads and changes a table by netlink.
-type kernel struct {
-	table    string
-	queries  *nfnetlink.Conn
-	writes   *netlink.Conn
-	capacity int // the send buffer size of the socket in the field writes, in bytes
+// netlinkTable reads and changes a table by netlink.
+type netlinkTable struct {
+	name           string
+	queryConn      *nfnetlink.Conn
+	writeConn      *netlink.Conn
+	sendBufferSize int // the send buffer size of writeConn, in bytes
 }
 
-// openKernel opens sockets for an inet table in the calling thread's namespace.
-func openKernel(table string) (*kernel, error) {
+// openNetlinkTable opens sockets for an inet table in the calling thread's namespace.
+func openNetlinkTable(table string) (*netlinkTable, error) {
 	queries, err := nfnetlink.Dial()
 	if err != nil {
 		return nil, err
@@ -35,21 +35,21 @@ func openKernel(table string) (*kernel, error) {
 			queries.Close())
 	}
 	_ = writes.SetOption(netlink.CapAcknowledge, true) // otherwise each error reply includes a copy of its request
-	return &kernel{table: table, writes: writes, capacity: 64 << 10, queries: queries}, nil
+	return &netlinkTable{name: table, writeConn: writes, sendBufferSize: 64 << 10, queryConn: queries}, nil
 }
 
-func (k *kernel) close() {
-	_ = k.writes.Close()
-	_ = k.queries.Close()
+func (k *netlinkTable) close() {
+	_ = k.writeConn.Close()
+	_ = k.queryConn.Close()
 }
 
-// rules returns the comments of the rules of each chain. Without the table the result is empty.
-func (k *kernel) rules() (map[string][]string, error) {
+// ruleComments returns the comments of the rules of each chain. Without the table the result is empty.
+func (k *netlinkTable) ruleComments() (map[string][]string, error) {
 	rules := map[string][]string{}
-	err := k.queries.Query(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
+	err := k.queryConn.Query(unix.NFT_MSG_GETRULE, unix.NFPROTO_INET, netlink.Dump, func(attributes []byte) {
 		chain := nfnetlink.String(attributes, unix.NFTA_RULE_CHAIN)
 		rules[chain] = append(rules[chain], commentOf(attributes))
-	}, nfnetlink.StringAttr(unix.NFTA_RULE_TABLE, k.table))
+	}, nfnetlink.StringAttr(unix.NFTA_RULE_TABLE, k.name))
 	return rules, err
 }
 
@@ -61,20 +61,20 @@ func commentOf(attributes []byte) string {
 
 // elements returns the elements of a set or map, in any order. The error is errForeign if this
 // package would not have written an element.
-func (k *kernel) elements(of setInfo) (elements []element, err error) {
+func (k *netlinkTable) elements(of setInfo) (elements []setElement, err error) {
 	var starts, ends []netip.Addr // the interval boundaries, if the set holds subnets
-	failed := k.queries.Query(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, netlink.Dump,
+	failed := k.queryConn.Query(unix.NFT_MSG_GETSETELEM, unix.NFPROTO_INET, netlink.Dump,
 		func(attributes []byte) {
 			nfnetlink.EachAttribute(attributes, func(kind uint16, list []byte) {
 				if kind != unix.NFTA_SET_ELEM_LIST_ELEMENTS {
 					return
 				}
 				nfnetlink.EachAttribute(list, func(_ uint16, attributes []byte) {
-					e, flags, ok := of.parse(attributes)
+					e, flags, ok := of.parseElement(attributes)
 					switch {
 					case !ok:
 						err = errForeign
-					case !of.networks:
+					case !of.hasSubnetKeys:
 						elements = append(elements, e)
 					case flags&unix.NFT_SET_ELEM_INTERVAL_END != 0:
 						ends = append(ends, e.addr)
@@ -83,29 +83,29 @@ func (k *kernel) elements(of setInfo) (elements []element, err error) {
 					}
 				})
 			})
-		}, nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_TABLE, k.table), nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_SET, of.name))
+		}, nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_TABLE, k.name), nfnetlink.StringAttr(unix.NFTA_SET_ELEM_LIST_SET, of.name))
 	for _, start := range starts {
-		network, ok := networkFrom(start, append(ends, starts...))
+		network, ok := subnetFromBounds(start, append(ends, starts...))
 		if !ok {
 			err = errForeign
 		}
-		elements = append(elements, element{set: of.name, network: network})
+		elements = append(elements, setElement{setName: of.name, network: network})
 	}
 	return elements, cmp.Or(failed, err)
 }
 
 // contains reports whether a set has a key. It returns false if the set does not exist.
-func (k *kernel) contains(set string, key []byte) (bool, error) {
-	element, err := k.queries.LookupElement(unix.NFPROTO_INET, k.table, set, key)
+func (k *netlinkTable) contains(set string, key []byte) (bool, error) {
+	element, err := k.queryConn.LookupElement(unix.NFPROTO_INET, k.name, set, key)
 	return element != nil, err
 }
 
 // errForeign reports an element that this package would not have written.
 var errForeign = errors.New("the nftables set has an element that was not written by Fairlead")
 
-// parse parses the attributes of an element (linux/netfilter/nf_tables.h, nft_set_elem_attributes). The kernel pads
+// parseElement parses the attributes of an element (linux/netfilter/nf_tables.h, nft_set_elem_attributes). The kernel pads
 // each field of a concatenation to four bytes. ok is false if the key does not match the set's key type.
-func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
+func (o setInfo) parseElement(attributes []byte) (e setElement, flags uint32, ok bool) {
 	var key, endKey, data []byte
 	nfnetlink.EachAttribute(attributes, func(kind uint16, value []byte) {
 		switch kind {
@@ -121,7 +121,7 @@ func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
 	})
 	e, ok = o.parseKey(key)
 	if data != nil {
-		e.value = o.valueOf(data)
+		e.value = o.decodeValue(data)
 	}
 	if ok && endKey != nil {
 		end, _ := o.parseKey(endKey)
@@ -130,10 +130,10 @@ func (o setInfo) parse(attributes []byte) (e element, flags uint32, ok bool) {
 	return e, flags, ok
 }
 
-func (o setInfo) parseKey(key []byte) (e element, ok bool) {
-	e.set = o.name
-	for _, field := range o.fields {
-		size := field.size()
+func (o setInfo) parseKey(key []byte) (e setElement, ok bool) {
+	e.setName = o.name
+	for _, field := range o.keyTypes {
+		size := field.paddedSize()
 		if len(key) < size {
 			return e, false
 		}
@@ -158,7 +158,7 @@ func (o setInfo) parseKey(key []byte) (e element, ok bool) {
 
 // key encodes the key of an element in the kernel's format. It is the inverse of parseKey, and does not apply to sets
 // of subnets.
-func (e element) key() []byte {
+func (e setElement) key() []byte {
 	if !e.addr.IsValid() {
 		return []byte{e.proto}
 	}
@@ -170,14 +170,14 @@ func (e element) key() []byte {
 	return key
 }
 
-// valueOf decodes the value of a map element into the text form of element.value.
-func (o setInfo) valueOf(data []byte) string {
+// decodeValue decodes the value of a map element into the text form of setElement.value.
+func (o setInfo) decodeValue(data []byte) string {
 	switch {
-	case o.values == verdictField:
+	case o.valueType == verdictField:
 		return verdictOf(data)
-	case o.values == markField && len(data) == 4:
+	case o.valueType == markField && len(data) == 4:
 		return fmt.Sprint(binary.NativeEndian.Uint32(data))
-	case o.values == numberField || o.values == portField:
+	case o.valueType == numberField || o.valueType == portField:
 		return fmt.Sprint(sizePrefix, nfnetlink.Number(data))
 	}
 	addr, _ := netip.AddrFromSlice(data)
@@ -202,10 +202,10 @@ func verdictOf(attributes []byte) (verdict string) {
 	return verdict + chain
 }
 
-// networkFrom returns the subnet that begins at start and ends just before the next higher address in borders. The
+// subnetFromBounds returns the subnet that begins at start and ends just before the next higher address in borders. The
 // kernel stores a subnet as two borders: its first address, and the first address after it. The second border is left
 // out if another subnet begins at that address. ok is false if the range is not a subnet.
-func networkFrom(start netip.Addr, borders []netip.Addr) (network netip.Prefix, ok bool) {
+func subnetFromBounds(start netip.Addr, borders []netip.Addr) (network netip.Prefix, ok bool) {
 	last, _ := netip.AddrFromSlice(bytes.Repeat([]byte{0xff}, start.BitLen()/8))
 	for _, border := range borders {
 		if start.Less(border) && !last.Less(border) {

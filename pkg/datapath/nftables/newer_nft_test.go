@@ -15,13 +15,13 @@ import (
 // addNewerSet does what nft 1.1.3 does for "table inet filter { set trusted { type ipv4_addr; }; }". nft 1.0.6
 // crashes on the user data.
 func addNewerSet(t *testing.T) {
-	k, err := openKernel("filter")
+	k, err := openNetlinkTable("filter")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer k.close()
 	b := &batch{table: "filter"}
-	b.addBoundary(unix.NFNL_MSG_BATCH_BEGIN)
+	b.addBeginOrEnd(unix.NFNL_MSG_BATCH_BEGIN)
 	b.add(unix.NFT_MSG_NEWTABLE, nil)
 	b.add(unix.NFT_MSG_NEWSET, func(e *netlink.AttributeEncoder) {
 		e.String(unix.NFTA_SET_NAME, "trusted")
@@ -30,7 +30,7 @@ func addNewerSet(t *testing.T) {
 		e.Uint32(unix.NFTA_SET_ID, 1)
 		e.Bytes(unix.NFTA_SET_USERDATA, []byte{0, 4, 2, 0, 0, 0, 3, 8, 0, 4, 4, 0, 0, 0, 1, 0})
 	})
-	b.addBoundary(unix.NFNL_MSG_BATCH_END)
+	b.addBeginOrEnd(unix.NFNL_MSG_BATCH_END)
 	if err := k.send(b); err != nil {
 		t.Fatal(err)
 	}

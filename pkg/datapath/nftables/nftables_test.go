@@ -111,7 +111,7 @@ func TestSyncWritesTheSets(t *testing.T) {
 	if !synced(t, table, example) {
 		t.Error("the first Sync changed nothing")
 	}
-	ranges4, ranges6 := rangesName("192.0.2.0/24, 198.51.100.7/32"), rangesName("2001:db8::/32")
+	ranges4, ranges6 := rangesChainName("192.0.2.0/24, 198.51.100.7/32"), rangesChainName("2001:db8::/32")
 	want := []string{
 		"asked6 fd00::100",
 		"backends6 fd00::100 fd00:1::1",
@@ -190,7 +190,7 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 	}}
 	state := model.NodeState{VIPs: model.VIPs{vip}}
 	elements, err := elementsOf(state)
-	elements = slices.DeleteFunc(elements, func(e element) bool { return e.set != translations4 })
+	elements = slices.DeleteFunc(elements, func(e setElement) bool { return e.setName != translations4 })
 	if err != nil || len(elements) != 2 || elements[0].value != "jump snat-to-vip4" ||
 		elements[1].value != "jump keep-source-ip4" {
 		t.Errorf("elements %+v, error %v", elements, err)
@@ -215,7 +215,7 @@ func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 		ranges[port].Frontend.Port = 1000 + port
 	}
 	many := restricted(ranges...)
-	chains := func() int { return len(fake.ranges) }
+	chains := func() int { return len(fake.sourceRanges) }
 	synced(t, table, one)
 	if err := table.Apply(t.Context(), one, many); err != nil {
 		t.Fatal(err)
@@ -305,7 +305,7 @@ func TestFrontendWithAnUnknownProtocolIsRefused(t *testing.T) {
 func TestFailedReadDoesNotRebuildTheTable(t *testing.T) {
 	table, count, _ := newFake()
 	synced(t, table, example)
-	table.kernel = failing{count}
+	table.io = failing{count}
 	count.runs = 0
 	if _, err := table.Sync(t.Context(), example); err == nil || count.runs != 0 {
 		t.Errorf("error %v after %d transactions", err, count.runs)
@@ -314,7 +314,7 @@ func TestFailedReadDoesNotRebuildTheTable(t *testing.T) {
 
 type failing struct{ tableIO }
 
-func (failing) elements(setInfo) ([]element, error) { return nil, errors.New("no memory") }
+func (failing) elements(setInfo) ([]setElement, error) { return nil, errors.New("no memory") }
 
 func TestTheFakeBehavesLikeATable(t *testing.T) {
 	fake := NewFake()

@@ -12,10 +12,10 @@ import (
 // OutsideTable is the name of the table on the host of an isolated datapath.
 const OutsideTable = "fairlead-outside"
 
-// outsideParts are the rule files of the host's table. The first blocks access to the addresses of the veth pair that
+// outsideRuleFiles are the rule files of the host's table. The first blocks access to the addresses of the veth pair that
 // leads to the namespace, so it applies even without VIPs. The second applies only while IPVS still serves a frontend
 // that is being handed over to the service proxy.
-var outsideParts = []string{"outside", "outside-handover"}
+var outsideRuleFiles = []string{"outside", "outside-handover"}
 
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. It masquerades packets from the
 // datapath's namespace, because the addresses in the namespace are not routable outside the host. It also stops the
@@ -23,22 +23,22 @@ var outsideParts = []string{"outside", "outside-handover"}
 // and vips6 record the VIPs on the host. The methods behave like the methods of Table.
 type Outside struct {
 	*table
-	inside []netip.Addr
+	namespaceAddrs []netip.Addr
 }
 
 // NewOutside opens the host's table for an isolated datapath. inside lists the addresses of the veth in the datapath's
 // network namespace (see package isolated).
 func NewOutside(inside ...netip.Addr) (*Outside, error) {
-	opened, err := open(OutsideTable, outsideLayout)
+	opened, err := openTable(OutsideTable, outsideLayout)
 	if err != nil {
 		return nil, err
 	}
-	return &Outside{table: opened, inside: inside}, nil
+	return &Outside{table: opened, namespaceAddrs: inside}, nil
 }
 
 // Check asks the kernel to validate all rules without applying them.
 func (o *Outside) Check(context.Context) error {
-	if err := o.validateOrAdapt(outsideParts); err != nil {
+	if err := o.validateRules(outsideRuleFiles); err != nil {
 		return fmt.Errorf("the kernel rejected an nftables rule that --placement=isolated needs: %w (requires CAP_NET_ADMIN, and "+
 			"nf_tables with NAT)", err)
 	}
@@ -70,8 +70,8 @@ func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
 }
 
 // outsideContentOf returns the content of the table for a list of VIPs.
-func outsideContentOf(vips model.VIPs) (c content) {
-	c.parts = outsideParts[:1]
+func outsideContentOf(vips model.VIPs) (c tableContent) {
+	c.ruleFiles = outsideRuleFiles[:1]
 	for _, vip := range vips {
 		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked6))
 		for _, f := range vip.ServiceProxyFrontends {
@@ -79,9 +79,9 @@ func outsideContentOf(vips model.VIPs) (c content) {
 		}
 	}
 	for _, f := range vips.AwaitingServiceProxy() {
-		c.parts = outsideParts
+		c.ruleFiles = outsideRuleFiles
 		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
 	}
-	slices.SortFunc(c.elements, element.compare)
+	slices.SortFunc(c.elements, setElement.compare)
 	return c
 }

@@ -128,7 +128,7 @@ func TestTheHostMasqueradesOnlyServiceProxyPortsThatStillHaveAVirtualService(t *
 	served, left := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, model.Frontend{Addr: vip, Port: 81, Proto: model.TCP}
 	vips := model.Serving(model.VirtualService{Frontend: served})
 	vips[0].ServiceProxyFrontends = []model.Frontend{served, left}
-	handed := slices.DeleteFunc(outsideContentOf(vips).elements, func(e element) bool { return e.set != "handed4" })
+	handed := slices.DeleteFunc(outsideContentOf(vips).elements, func(e setElement) bool { return e.setName != "handed4" })
 	if len(handed) != 1 || handed[0].port != served.Port {
 		t.Errorf("set handed4 has %+v, want port %d", handed, served.Port)
 	}

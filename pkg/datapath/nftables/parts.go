@@ -6,14 +6,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// optionalParts are the files in the directory rules whose rules a node has only while it needs them. If several files
+// optionalRuleFiles are the files in the directory rules whose rules a node has only while it needs them. If several files
 // add rules to one chain, the rules appear in the order of this list.
-var optionalParts = []struct {
+var optionalRuleFiles = []struct {
 	name   string
 	needed func(model.NodeState) bool
 	// elements, if set, adds the part's set elements that do not belong to a single VIP. It is called even if the node
 	// does not need the part's rules, because the table always has the sets of all parts.
-	elements func([]element, model.Shared) []element
+	elements func([]setElement, model.Shared) []setElement
 }{
 	{"port-reuse", func(s model.NodeState) bool { return len(s.VIPs) > 0 && !s.ShortTimeouts }, nil},
 	{"source-ranges", anyVIP(func(vip *model.VIP) bool { return len(vip.SourceRanges) > 0 }), nil},
@@ -26,7 +26,7 @@ var optionalParts = []struct {
 	{"other-tunnels", func(s model.NodeState) bool { return hasTunnels(s) && s.OtherTunnels }, nil},
 	{"fragment", func(s model.NodeState) bool { return hasTunnels(s) && s.TunnelMTU.FragmentFrom > 0 }, nil},
 	{"pmtu", func(s model.NodeState) bool { return s.Multipath }, nil},
-	{"loop", func(s model.NodeState) bool { return len(s.Pods) > 0 }, appendLoopPods},
+	{"loop", func(s model.NodeState) bool { return len(s.Pods) > 0 }, appendPolicyLoopPods},
 	{"relay", func(s model.NodeState) bool { return s.UsesRelay }, nil},
 	{"hostport-probe", func(s model.NodeState) bool { return s.ProbesOwnBackends || usesServiceProxy(s) }, nil},
 	{"service-proxy", usesServiceProxy, nil},
@@ -65,19 +65,19 @@ func hasHairpins(s model.NodeState) bool {
 
 // AllParts returns the names of all rule files of a Table, in order. The command in rules/compile uses it.
 func AllParts() (parts []string) {
-	for _, part := range optionalParts {
+	for _, part := range optionalRuleFiles {
 		parts = append(parts, part.name)
 	}
-	return append(withBaseParts(parts), plainPart)
+	return append(withBaseRuleFiles(parts), plainPart)
 }
 
-// partsOf returns the rule files that a state needs. A node without VIPs needs none, so its packets do not pass any of
+// ruleFilesOf returns the rule files that a state needs. A node without VIPs needs none, so its packets do not pass any of
 // Fairlead's chains.
-func partsOf(s model.NodeState) (parts []string) {
+func ruleFilesOf(s model.NodeState) (parts []string) {
 	if s.Plain && !hasTunnels(s) {
-		return plainParts(s)
+		return plainRuleFiles(s)
 	}
-	for _, part := range optionalParts {
+	for _, part := range optionalRuleFiles {
 		if part.needed(s) {
 			parts = append(parts, part.name)
 		}
@@ -85,14 +85,14 @@ func partsOf(s model.NodeState) (parts []string) {
 	if len(parts)+len(s.VIPs) == 0 {
 		return nil
 	}
-	return withBaseParts(parts)
+	return withBaseRuleFiles(parts)
 }
 
 const plainPart = "plain"
 
-// plainParts returns the rule files for VIPs that are only bound as addresses, without load balancing. Such VIPs need
+// plainRuleFiles returns the rule files for VIPs that are only bound as addresses, without load balancing. Such VIPs need
 // neither the base rules nor conntrack.
-func plainParts(s model.NodeState) (parts []string) {
+func plainRuleFiles(s model.NodeState) (parts []string) {
 	if s.Multipath {
 		parts = append(parts, "pmtu")
 	}
@@ -102,7 +102,7 @@ func plainParts(s model.NodeState) (parts []string) {
 	return parts
 }
 
-// withBaseParts adds base.nft and hooks.nft, on which the optional parts depend.
-func withBaseParts(parts []string) []string {
+// withBaseRuleFiles adds base.nft and hooks.nft, on which the optional parts depend.
+func withBaseRuleFiles(parts []string) []string {
 	return slices.Concat([]string{"base"}, parts, []string{"hooks"})
 }

@@ -54,7 +54,7 @@ func hasPortRanges(parts ...[]string) bool {
 
 // withIntervals returns a copy of the compiled set definitions in which the sets in frontendSets support intervals, as
 // port ranges require.
-func withIntervals(sets []message) ([]message, error) {
+func withIntervals(sets []compiledMessage) ([]compiledMessage, error) {
 	sets = slices.Clone(sets)
 	for i, m := range sets {
 		info := parseSetInfo(m.attributes, 0)
@@ -71,7 +71,7 @@ func withIntervals(sets []message) ([]message, error) {
 		e.Uint32(unix.NFTA_SET_FLAGS, uint32(nfnetlink.Number(m.attributes, unix.NFTA_SET_FLAGS))|unix.NFT_SET_INTERVAL|setConcat)
 		nfnetlink.Nest(e, unix.NFTA_SET_DESC, func(e *netlink.AttributeEncoder) {
 			nfnetlink.Nest(e, setDescConcat, func(e *netlink.AttributeEncoder) {
-				for _, f := range info.fields {
+				for _, f := range info.keyTypes {
 					nfnetlink.Nest(e, unix.NFTA_LIST_ELEM, func(e *netlink.AttributeEncoder) { e.Uint32(setFieldLen, f.length()) })
 				}
 			})
@@ -123,23 +123,23 @@ func withProtocolFromHeader(rule []byte) ([]byte, error) {
 }
 
 // length returns the length of a field in bytes, without padding.
-func (f field) length() uint32 {
+func (f dataType) length() uint32 {
 	switch f {
 	case protocolField:
 		return 1
 	case portField:
 		return 2
 	default:
-		return uint32(f.size())
+		return uint32(f.paddedSize())
 	}
 }
 
 // endKey returns the last key of an element in a concatenation with intervals.
-func (e element) endKey() []byte {
-	e.port += e.morePorts
-	if e.hostBits > 0 {
+func (e setElement) endKey() []byte {
+	e.port += e.extraPorts
+	if e.backendHostBits > 0 {
 		last := e.backend.AsSlice()
-		for bit := range int(e.hostBits) {
+		for bit := range int(e.backendHostBits) {
 			last[len(last)-1-bit/8] |= 1 << (bit % 8)
 		}
 		e.backend, _ = netip.AddrFromSlice(last)
@@ -149,22 +149,22 @@ func (e element) endKey() []byte {
 
 // extendTo turns e into an interval whose last key is the argument end. It returns false if the type element cannot
 // represent that interval, which means that another program wrote it.
-func (e *element) extendTo(end element) bool {
-	e.morePorts = end.port - e.port
-	for e.backend.IsValid() && int(e.hostBits) < e.backend.BitLen() && !e.backendNetwork().Contains(end.backend) {
-		e.hostBits++
+func (e *setElement) extendTo(end setElement) bool {
+	e.extraPorts = end.port - e.port
+	for e.backend.IsValid() && int(e.backendHostBits) < e.backend.BitLen() && !e.backendNetwork().Contains(end.backend) {
+		e.backendHostBits++
 	}
 	return slices.Equal(e.endKey(), end.key())
 }
 
-func (e element) backendNetwork() netip.Prefix {
-	return netip.PrefixFrom(e.backend, e.backend.BitLen()-int(e.hostBits))
+func (e setElement) backendNetwork() netip.Prefix {
+	return netip.PrefixFrom(e.backend, e.backend.BitLen()-int(e.backendHostBits))
 }
 
 // appendRangeMark adds the elements that mark the packets of a port range for its fwmark virtual service. While that
 // service is still waiting for its backends, the packets are not marked, because IPVS would reject them.
-func appendRangeMark(elements []element, vip *model.VIP, service model.VirtualService) []element {
-	elements = append(elements, element{set: usedMarks, addr: markKey(service.Mark)})
+func appendRangeMark(elements []setElement, vip *model.VIP, service model.VirtualService) []setElement {
+	elements = append(elements, setElement{setName: usedMarks, addr: markKey(service.Mark)})
 	if first, _ := vip.VirtualService(service.ByAddress()); first.TakesConnections() && !service.TakesConnections() {
 		return elements
 	}
@@ -176,7 +176,7 @@ func appendRangeMark(elements []element, vip *model.VIP, service model.VirtualSe
 // extendPortRanges widens each element for the first port of a port range to the whole range. If a range uses the
 // virtual services of another frontend (model.PortRange.Leader), it also gets copies of that frontend's elements. It
 // may modify elements in place.
-func extendPortRanges(elements []element, vip *model.VIP) []element {
+func extendPortRanges(elements []setElement, vip *model.VIP) []setElement {
 	keyOf := func(f model.Frontend) [2]uint16 { return [2]uint16{uint16(protocols[f.Proto]), f.Port} }
 	ranges, followers := map[[2]uint16]model.PortRange{}, map[[2]uint16][]model.Frontend{}
 	for _, r := range vip.PortRanges {
@@ -186,7 +186,7 @@ func extendPortRanges(elements []element, vip *model.VIP) []element {
 		}
 	}
 	for _, e := range elements { // range does not visit the elements that the loop appends
-		if !leaderSets[e.set] {
+		if !leaderSets[e.setName] {
 			continue
 		}
 		for _, follower := range followers[[2]uint16{uint16(e.proto), e.port}] {
@@ -194,19 +194,19 @@ func extendPortRanges(elements []element, vip *model.VIP) []element {
 			elements = append(elements, e)
 		}
 	}
-	extended := map[element]bool{}
+	extended := map[setElement]bool{}
 	for i, e := range elements {
-		if r, found := ranges[[2]uint16{uint16(e.proto), e.port}]; found && frontendSets[e.set] {
-			elements[i].morePorts = r.Last - r.Port
+		if r, found := ranges[[2]uint16{uint16(e.proto), e.port}]; found && frontendSets[e.setName] {
+			elements[i].extraPorts = r.Last - r.Port
 			e.value = ""
 			extended[e] = true
 		}
 	}
 	// A single port's targetPort may lie inside a port range that has the same backend. Drop the element of the single
 	// port in that case, because the range covers it and the kernel rejects overlapping elements.
-	return slices.DeleteFunc(elements, func(e element) bool {
+	return slices.DeleteFunc(elements, func(e setElement) bool {
 		return e.backend.IsValid() && slices.ContainsFunc(vip.PortRanges, func(r model.PortRange) bool {
-			first := element{set: e.set, addr: e.addr, backend: e.backend, proto: protocols[r.Proto], port: r.Port}
+			first := setElement{setName: e.setName, addr: e.addr, backend: e.backend, proto: protocols[r.Proto], port: r.Port}
 			return e.proto == first.proto && r.Port < e.port && e.port <= r.Last && extended[first]
 		})
 	})

@@ -12,9 +12,9 @@ const (
 	relays4, relays6 = "relays4", "relays6"
 )
 
-// appendRelayed adds the elements that redirect connections to the relay, the proxy that adds PROXY protocol headers,
+// appendRelayRedirects adds the elements that redirect connections to the relay, the proxy that adds PROXY protocol headers,
 // for those frontends of a VIP that use it.
-func appendRelayed(elements []element, vip *model.VIP) []element {
+func appendRelayRedirects(elements []setElement, vip *model.VIP) []setElement {
 	for _, r := range vip.Relayed {
 		to := frontendElement(r.Frontend, relays4, relays6)
 		port := r.ProxyProtocol.RelayPort()

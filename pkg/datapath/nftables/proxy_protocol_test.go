@@ -30,7 +30,7 @@ func TestKernelRulesOfTheRelayAreReadBackAndGo(t *testing.T) {
 
 func TestConnectionsToTheRelayAreNotFlushed(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
-	if unbalanced([]netip.Addr{vip})(flow{dst: netip.AddrPortFrom(vip, 80), replySrc: netip.AddrPortFrom(vip, model.RelayPortV1)}) {
+	if matchNotLoadBalanced([]netip.Addr{vip})(flow{dst: netip.AddrPortFrom(vip, 80), replySrc: netip.AddrPortFrom(vip, model.RelayPortV1)}) {
 		t.Error("conntrack would forget a client of the relay")
 	}
 }

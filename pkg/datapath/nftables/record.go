@@ -18,30 +18,30 @@ const YieldedTable = "fairlead-yielded"
 // read each other's tables to learn which VIPs the other has. Only one goroutine may use a Record at a time.
 type Record struct {
 	table      *table
-	kernel     *kernel
+	netlink    *netlinkTable
 	vips       []netip.Addr
 	generation uint32 // the nftables generation at which vips was read; 0 means never
 }
 
 // OpenRecord opens the record of a table in the calling thread's network namespace. The table need not exist.
 func OpenRecord(name string) (*Record, error) {
-	k, err := openKernel(name)
+	k, err := openNetlinkTable(name)
 	if err != nil {
 		return nil, err
 	}
-	l := &layout{comment: "VIPs of the cluster that fairlead-lb has, too", setInfos: mainLayout.setsNamed(vips4, vips6)}
-	for _, set := range mainLayout.sets {
+	l := &tableLayout{comment: "VIPs of the cluster that fairlead-lb has, too", setInfos: mainLayout.setsNamed(vips4, vips6)}
+	for _, set := range mainLayout.setMessages {
 		if slices.Contains([]string{vips4, vips6, savedSet}, nfnetlink.String(set.attributes, unix.NFTA_SET_NAME)) {
-			l.sets = append(l.sets, set)
+			l.setMessages = append(l.setMessages, set)
 		}
 	}
-	return &Record{table: &table{name: name, layout: l, kernel: k}, kernel: k}, nil
+	return &Record{table: &table{name: name, layout: l, io: k}, netlink: k}, nil
 }
 
 // VIPs returns the sorted VIPs in the table. It needs only one netlink request, unless a program has changed nftables
 // since the last call.
 func (r *Record) VIPs(ctx context.Context) ([]netip.Addr, error) {
-	generation, err := r.kernel.generation()
+	generation, err := r.netlink.generation()
 	if err != nil || generation == r.generation {
 		return r.vips, err
 	}
@@ -62,12 +62,12 @@ func (r *Record) Set(ctx context.Context, vips []netip.Addr) error {
 	if len(vips) == 0 {
 		return r.table.Delete(ctx)
 	}
-	var want content
+	var want tableContent
 	for _, vip := range vips {
 		want.elements = append(want.elements, addressElement(vip, vips4, vips6))
 	}
-	return r.table.wrapError("build", r.table.build(want, commit))
+	return r.table.wrapError("build", r.table.recreate(want, commit))
 }
 
 // Close closes the sockets.
-func (r *Record) Close() { r.kernel.close() }
+func (r *Record) Close() { r.netlink.close() }

@@ -13,25 +13,27 @@ import "golang.org/x/sys/unix"
 
 const savedSet = "saved"
 
-// savedKey returns the key "meta nfproto . meta nfproto" of a family.
-func savedKey(family, padding byte) []byte { return []byte{family, 0, 0, padding, family, 0, 0, 0} }
-
-// addSaved adds the elements of savedSet, with the non-zero padding that keeps them from matching packets.
-func (b *batch) addSaved() {
-	b.addEntries(unix.NFT_MSG_NEWSETELEM, savedSet, 0,
-		[]rawElement{{key: savedKey(unix.NFPROTO_IPV4, 1)}, {key: savedKey(unix.NFPROTO_IPV6, 1)}})
+// restoreMarkerKey returns the key "meta nfproto . meta nfproto" of a family.
+func restoreMarkerKey(family, padding byte) []byte {
+	return []byte{family, 0, 0, padding, family, 0, 0, 0}
 }
 
-// isSaved reports whether the table was restored from the output of "nft list ruleset" instead of written by Fairlead.
-func (t *table) isSaved() (bool, error) {
-	saved, err := t.kernel.contains(savedSet, savedKey(unix.NFPROTO_IPV4, 0))
+// addRestoreMarker adds the elements of savedSet, with the non-zero padding that keeps them from matching packets.
+func (b *batch) addRestoreMarker() {
+	b.addEntries(unix.NFT_MSG_NEWSETELEM, savedSet, 0,
+		[]rawElement{{key: restoreMarkerKey(unix.NFPROTO_IPV4, 1)}, {key: restoreMarkerKey(unix.NFPROTO_IPV6, 1)}})
+}
+
+// isRestoredFromSave reports whether the table was restored from the output of "nft list ruleset" instead of written by Fairlead.
+func (t *table) isRestoredFromSave() (bool, error) {
+	saved, err := t.io.contains(savedSet, restoreMarkerKey(unix.NFPROTO_IPV4, 0))
 	return saved, t.wrapError("read", err)
 }
 
 // ownedElements returns the elements of the given sets. It returns none if the table was restored from a saved ruleset,
 // because its content is then stale.
-func (t *table) ownedElements(sets ...string) ([]element, error) {
-	if saved, err := t.isSaved(); saved || err != nil {
+func (t *table) ownedElements(sets ...string) ([]setElement, error) {
+	if saved, err := t.isRestoredFromSave(); saved || err != nil {
 		return nil, err
 	}
 	elements, _, err := t.listElements(t.layout.setsNamed(sets...))

@@ -71,11 +71,11 @@ func withGatewaysAndRanges(s model.NodeState) model.NodeState {
 
 func TestEverythingHasAllPartsAndElements(t *testing.T) {
 	all, err := contentOf(everything())
-	if err != nil || !slices.Equal(append(all.parts, plainPart), AllParts()) {
-		t.Errorf("the parts are %v, error %v", all.parts, err)
+	if err != nil || !slices.Equal(append(all.ruleFiles, plainPart), AllParts()) {
+		t.Errorf("the parts are %v, error %v", all.ruleFiles, err)
 	}
 	for _, o := range mainLayout.setInfos {
-		if !o.timed && !slices.ContainsFunc(all.elements, func(e element) bool { return e.set == o.name }) {
+		if !o.hasTimeout && !slices.ContainsFunc(all.elements, func(e setElement) bool { return e.setName == o.name }) {
 			t.Errorf("no test saves an element of %s", o.name)
 		}
 	}
@@ -131,7 +131,7 @@ func testSavedState(t *testing.T, program string, state model.NodeState) {
 	saveAndLoad(t, program)
 	for _, stale := range []interface {
 		Intact() (bool, error)
-		ownedElements(...string) ([]element, error)
+		ownedElements(...string) ([]setElement, error)
 	}{table, outside} {
 		intact, errIntact := stale.Intact()
 		vips, err := stale.ownedElements(vips4, vips6)

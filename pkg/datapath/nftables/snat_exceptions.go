@@ -18,8 +18,8 @@ var (
 // appendSNATs adds the elements for backends that must see the VIP or the client as the source address, instead of this
 // node. If both are requested for one backend, the VIP takes precedence, because replies to the VIP always reach the
 // holder.
-func appendSNATs(elements []element, vip *model.VIP) []element {
-	seen := map[element]bool{}
+func appendSNATs(elements []setElement, vip *model.VIP) []setElement {
+	seen := map[setElement]bool{}
 	for _, source := range []struct {
 		model.SNATSource
 		chains [2]string
@@ -38,7 +38,7 @@ func appendSNATs(elements []element, vip *model.VIP) []element {
 			e.value = "jump " + byFamily(snat.VIP, source.chains[0], source.chains[1])
 			elements = append(elements, e)
 			if snat.Source == model.FromClient {
-				elements = append(elements, element{set: byFamily(snat.VIP, backends4, backends6),
+				elements = append(elements, setElement{setName: byFamily(snat.VIP, backends4, backends6),
 					addr: snat.VIP, backend: e.backend})
 			}
 		}
@@ -51,18 +51,18 @@ func appendSNATs(elements []element, vip *model.VIP) []element {
 // SNATed to the VIP: the reply would never leave the node. For four seconds, new connections to these backends
 // therefore use this node's address as the source instead of the VIP.
 func (t *Table) RecordTakeovers(from map[netip.Addr][]netip.Addr) error {
-	var elements []element
+	var elements []setElement
 	for vip, holders := range from {
 		for _, holder := range holders {
 			if holder.Is4() == vip.Is4() {
 				elements = append(elements,
-					element{set: byFamily(vip, taken4, taken6), addr: vip, backend: holder})
+					setElement{setName: byFamily(vip, taken4, taken6), addr: vip, backend: holder})
 			}
 		}
 	}
-	slices.SortFunc(elements, element.compare)
+	slices.SortFunc(elements, setElement.compare)
 	elements = slices.Compact(elements)
-	return t.change(func() (bool, error) {
-		return true, t.wrapError("change", t.kernel.change(t.layout, difference{adds: elements}, commit))
+	return t.trackChange(func() (bool, error) {
+		return true, t.wrapError("change", t.io.applyDiff(t.layout, tableDiff{addedElements: elements}, commit))
 	})
 }

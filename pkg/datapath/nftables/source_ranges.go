@@ -24,22 +24,22 @@ import (
 // rangesPrefix is the prefix of the names of chains with source ranges.
 const rangesPrefix = "ranges-"
 
-// rangesName returns the name of the chain for a list of subnets. Users choose the subnets, so the name needs a
+// rangesChainName returns the name of the chain for a list of subnets. Users choose the subnets, so the name needs a
 // collision-resistant hash.
-func rangesName(networks model.Networks) string {
+func rangesChainName(networks model.Networks) string {
 	hash := sha256.Sum256([]byte(networks))
 	return fmt.Sprintf("%s%x", rangesPrefix, hash[:16])
 }
 
-// rangesNames returns a version of rangesName that caches its last result. That avoids most hashing, because all
+// cachedRangesChainName returns a version of rangesChainName that caches its last result. That avoids most hashing, because all
 // frontends of a Service have the same source ranges.
-func rangesNames() func(model.Networks) string {
+func cachedRangesChainName() func(model.Networks) string {
 	var last model.Networks
 	var name string
 	return func(networks model.Networks) string {
 		if name == "" || networks != last {
 			last = networks
-			name = rangesName(networks)
+			name = rangesChainName(networks)
 		}
 		return name
 	}
@@ -54,21 +54,21 @@ type sourceRanges struct {
 // rangesComment is the comment of the rule in a chain of source ranges.
 const rangesComment = "source ranges"
 
-// addRanges adds a chain with the rule "ip saddr { NETWORKS } accept", or "ip6 saddr".
-func (b *batch) addRanges(chain, comment string, c sourceRanges) {
+// addSourceRangesChain adds a chain with the rule "ip saddr { NETWORKS } accept", or "ip6 saddr".
+func (b *batch) addSourceRangesChain(chain, comment string, c sourceRanges) {
 	key, family, offset := ipv6Field, byte(unix.NFPROTO_IPV6), uint32(8) // offset of the source address in the IP header
 	if c.ipv4 {
 		key, family, offset = ipv4Field, unix.NFPROTO_IPV4, 12
 	}
 	const anonymous = "__set%d" // the kernel chooses the number
-	b.lastSet++
-	id := b.lastSet
+	b.lastSetID++
+	id := b.lastSetID
 	b.add(unix.NFT_MSG_NEWSET, func(e *netlink.AttributeEncoder) {
 		e.String(unix.NFTA_SET_NAME, anonymous)
 		e.Uint32(unix.NFTA_SET_ID, id)
 		e.Uint32(unix.NFTA_SET_FLAGS, unix.NFT_SET_ANONYMOUS|unix.NFT_SET_CONSTANT|unix.NFT_SET_INTERVAL)
 		e.Uint32(unix.NFTA_SET_KEY_TYPE, uint32(key))
-		e.Uint32(unix.NFTA_SET_KEY_LEN, uint32(key.size()))
+		e.Uint32(unix.NFTA_SET_KEY_LEN, uint32(key.paddedSize()))
 	})
 	var borders []rawElement
 	for text := range strings.SplitSeq(string(c.networks), ", ") {
@@ -91,7 +91,7 @@ func (b *batch) addRanges(chain, comment string, c sourceRanges) {
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{family}},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset,
-			Len: uint32(key.size())},
+			Len: uint32(key.paddedSize())},
 		&expr.Lookup{SourceRegister: 1, SetName: anonymous, SetID: id},
 		&expr.Verdict{Kind: expr.VerdictAccept})
 }
@@ -105,7 +105,7 @@ func intervalOf(network netip.Prefix) []rawElement {
 	}
 	borders := []rawElement{{key: network.Addr().AsSlice()}}
 	if end, _ := netip.AddrFromSlice(last); end.Next().IsValid() {
-		borders = append(borders, rawElement{key: end.Next().AsSlice(), ends: true})
+		borders = append(borders, rawElement{key: end.Next().AsSlice(), isIntervalEnd: true})
 	}
 	return borders
 }

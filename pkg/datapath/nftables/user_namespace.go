@@ -16,33 +16,33 @@ import (
 
 // Rewrites reports whether the table includes the rules that modify packet headers. It is false in a user namespace
 // that forbids them.
-func (t *table) Rewrites() bool { return !t.layout.readOnly }
+func (t *table) Rewrites() bool { return !t.layout.noHeaderWrites }
 
-// validateOrAdapt asks the kernel to validate the given parts. If the kernel forbids rules that modify packet headers,
+// validateRules asks the kernel to validate the given parts. If the kernel forbids rules that modify packet headers,
 // it disables those rules for this table and validates again.
-func (t *table) validateOrAdapt(parts []string) error {
-	refused := t.build(content{parts: parts}, dryRun)
+func (t *table) validateRules(parts []string) error {
+	refused := t.recreate(tableContent{ruleFiles: parts}, dryRun)
 	if !errors.Is(refused, unix.EPERM) {
 		return refused
 	}
-	t.layout = t.layout.withoutWrites()
-	return t.build(content{parts: parts}, dryRun)
+	t.layout = t.layout.withoutHeaderWrites()
+	return t.recreate(tableContent{ruleFiles: parts}, dryRun)
 }
 
-// withoutWrites returns a copy of the layout in which each rule that modifies a packet header is replaced by a no-op.
-// The no-op has the same comment, so the method recognize still considers the table intact. A replaced rule must not
+// withoutHeaderWrites returns a copy of the layout in which each rule that modifies a packet header is replaced by a no-op.
+// The no-op has the same comment, so identifyContent still considers the table intact. A replaced rule must not
 // use an anonymous set.
-func (l *layout) withoutWrites() *layout {
+func (l *tableLayout) withoutHeaderWrites() *tableLayout {
 	reduced := *l
-	reduced.readOnly = true
-	reduced.parts = nil
-	for _, original := range l.parts {
+	reduced.noHeaderWrites = true
+	reduced.ruleFiles = nil
+	for _, original := range l.ruleFiles {
 		p := *original
-		p.messages = slices.Clone(p.messages)
-		for i, m := range p.messages {
-			p.messages[i].noop = m.kind == unix.NFT_MSG_NEWRULE && writesHeader(m.attributes)
+		p.ruleMessages = slices.Clone(p.ruleMessages)
+		for i, m := range p.ruleMessages {
+			p.ruleMessages[i].replaceWithNoop = m.kind == unix.NFT_MSG_NEWRULE && writesHeader(m.attributes)
 		}
-		reduced.parts = append(reduced.parts, &p)
+		reduced.ruleFiles = append(reduced.ruleFiles, &p)
 	}
 	return &reduced
 }
@@ -58,7 +58,7 @@ func writesHeader(rule []byte) (writes bool) {
 }
 
 // addNoopRule adds the rule "continue" in the place of a compiled one.
-func (b *batch) addNoopRule(l *layout, rule message) {
+func (b *batch) addNoopRule(l *tableLayout, rule compiledMessage) {
 	b.addRule(nfnetlink.String(rule.attributes, unix.NFTA_RULE_CHAIN), l.versionedComment(commentOf(rule.attributes)),
 		&expr.Verdict{Kind: expr.VerdictContinue})
 }

@@ -38,7 +38,7 @@ func TestKernelTableWithoutWritesKeepsAllOtherRules(t *testing.T) {
 	synced(t, table, everything())
 	want := strings.Split(nft(t, "--terse", "list", "ruleset"), "\n")
 	nft(t, "flush ruleset")
-	table.layout = table.layout.withoutWrites()
+	table.layout = table.layout.withoutHeaderWrites()
 	synced(t, table, everything())
 	got := strings.Split(nft(t, "--terse", "list", "ruleset"), "\n")
 	if len(got) != len(want) {

@@ -3,7 +3,7 @@ package nodeping
 import "testing"
 
 func TestOnlyARefusalAfterASilenceShowsABoot(t *testing.T) {
-	doubtTicks := pace{}.ticks(doubtTime)
+	doubtTicks := tickRate{}.toTicks(distrustPingsTime)
 	for name, test := range map[string]struct {
 		to          Destination
 		silentTicks int
@@ -16,21 +16,21 @@ func TestOnlyARefusalAfterASilenceShowsABoot(t *testing.T) {
 		"only the speaker has ended":              {ToNode, 0, []Evidence{Backend | Kernel}, false},
 		"the pod network returns":                 {ToPods, deadTicks, []Evidence{Backend | Kernel}, false},
 	} {
-		state := &pathState{path: Path{To: test.to}, answersPings: true, missed: test.silentTicks, doubtUntil: doubtTicks}
-		state.judge(0, deadTicks)
+		state := &pathState{path: Path{To: test.to}, answersPings: true, missedTicks: test.silentTicks, distrustPingsUntil: doubtTicks}
+		state.updateLiveness(0, deadTicks)
 		for tick, evidence := range test.answers {
-			state.evidence.Store(int32(evidence))
-			state.readChecks(tick)
-			state.judge(tick, deadTicks)
-			if test.booted && !state.dead && state.boot != booted {
+			state.checkResults.Store(int32(evidence))
+			state.applyCheckResults(tick)
+			state.updateLiveness(tick, deadTicks)
+			if test.booted && !state.dead && state.bootState != booted {
 				t.Errorf("%s: the node is back before its boot is known", name)
 			}
 		}
-		if state.dead || (state.boot == booted) != test.booted {
-			t.Errorf("%s: dead is %t, and the state of the boot %d", name, state.dead, state.boot)
+		if state.dead || (state.bootState == booted) != test.booted {
+			t.Errorf("%s: dead is %t, and the state of the boot %d", name, state.dead, state.bootState)
 		}
-		state.judge(doubtTicks, deadTicks)
-		if state.boot == booted || state.needsCheck(doubtTicks) {
+		state.updateLiveness(doubtTicks, deadTicks)
+		if state.bootState == booted || state.needsCheck(doubtTicks) {
 			t.Errorf("%s: the doubt does not end", name)
 		}
 	}

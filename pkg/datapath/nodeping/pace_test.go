@@ -6,9 +6,9 @@ import (
 )
 
 var (
-	usual, fast = pace{}, pace{fast: true}
+	usual, fast = tickRate{}, tickRate{fast: true}
 	// pingsToANode is the number of pings that one node gets per second in a small cluster.
-	pingsToANode = map[pace]int{usual: 5, fast: 10}
+	pingsToANode = map[tickRate]int{usual: 5, fast: 10}
 )
 
 func TestAFastPingerFindsADeadNodeSooner(t *testing.T) {
@@ -26,13 +26,13 @@ func TestAFastPingerFindsADeadNodeSooner(t *testing.T) {
 
 func TestADeathNeeds33LostPings(t *testing.T) {
 	play(t, 1, nil, func(n *network) {
-		time.Sleep(n.pace.period() / 2)
+		time.Sleep(n.tickRate.tickDuration() / 2)
 		n.power(false, "n0")
 		n.change(func() { n.sent = 0 })
 		lost := 0
 		for lost < 100 && len(n.Result().Dead) == 0 {
 			n.change(func() { lost = n.sent })
-			time.Sleep(n.pace.period())
+			time.Sleep(n.tickRate.tickDuration())
 		}
 		if lost != 33 {
 			n.t.Errorf("the node is dead after %d lost pings", lost)

@@ -30,9 +30,9 @@ const (
 // Socket sends pings in both families, and never blocks. It works in the network namespace in which it
 // was opened. Only one goroutine may use it at a time.
 type Socket struct {
-	v4, v6 int       // descriptors; v6 is negative on a kernel without IPv6
-	echo   icmp.Echo // its random payload distinguishes our replies from other programs'
-	used   []int     // the descriptors that have sent a ping
+	fd4, fd6 int       // descriptors; v6 is negative on a kernel without IPv6
+	echo     icmp.Echo // its random payload distinguishes our replies from other programs'
+	usedFDs  []int     // the descriptors that have sent a ping
 }
 
 // Open opens raw ICMP sockets for IPv4 and IPv6. It needs CAP_NET_RAW.
@@ -43,8 +43,8 @@ func Open() (*Socket, error) {
 		return nil, fmt.Errorf("open a socket for ICMP (needs CAP_NET_RAW): %w", err)
 	}
 	token := []byte(rand.Text())
-	s := &Socket{v4: v4, echo: icmp.Echo{ID: int(binary.BigEndian.Uint16(token)), Data: token}}
-	s.v6, err = unix.Socket(unix.AF_INET6, kind, unix.IPPROTO_ICMPV6)
+	s := &Socket{fd4: v4, echo: icmp.Echo{ID: int(binary.BigEndian.Uint16(token)), Data: token}}
+	s.fd6, err = unix.Socket(unix.AF_INET6, kind, unix.IPPROTO_ICMPV6)
 	if err != nil && !errors.Is(err, unix.EAFNOSUPPORT) {
 		s.Close()
 		return nil, fmt.Errorf("open a socket for ICMPv6: %w", err)
@@ -56,14 +56,14 @@ func Open() (*Socket, error) {
 // setOptions filters out all ICMP types except echo replies, and enlarges the buffers. Errors are ignored, because the
 // socket also works without these options.
 func (s *Socket) setOptions() {
-	_ = unix.SetsockoptInt(s.v4, unix.SOL_RAW, icmpFilter, ^(1 << ipv4.ICMPTypeEchoReply))
+	_ = unix.SetsockoptInt(s.fd4, unix.SOL_RAW, icmpFilter, ^(1 << ipv4.ICMPTypeEchoReply))
 	var blocked unix.ICMPv6Filter
 	for i := range blocked.Data {
 		blocked.Data[i] = ^uint32(0)
 	}
 	blocked.Data[ipv6.ICMPTypeEchoReply/32] &^= 1 << (ipv6.ICMPTypeEchoReply % 32)
-	_ = unix.SetsockoptICMPv6Filter(s.v6, unix.IPPROTO_ICMPV6, unix.ICMPV6_FILTER, &blocked)
-	for _, fd := range []int{s.v4, s.v6} {
+	_ = unix.SetsockoptICMPv6Filter(s.fd6, unix.IPPROTO_ICMPV6, unix.ICMPV6_FILTER, &blocked)
+	for _, fd := range []int{s.fd4, s.fd6} {
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, bufferBytes)
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferBytes)
 	}
@@ -81,16 +81,16 @@ func (s *Socket) Send(to netip.Addr) error {
 
 func (s *Socket) send(to netip.Addr) error {
 	s.echo.Seq++
-	fd := s.v6
+	fd := s.fd6
 	message := icmp.Message{Type: ipv6.ICMPTypeEchoRequest, Body: &s.echo}
 	var addr unix.Sockaddr = &unix.SockaddrInet6{Addr: to.As16()}
 	if to.Unmap().Is4() {
-		fd = s.v4
+		fd = s.fd4
 		message.Type = ipv4.ICMPTypeEcho
 		addr = &unix.SockaddrInet4{Addr: to.As4()}
 	}
-	if !slices.Contains(s.used, fd) {
-		s.used = append(s.used, fd)
+	if !slices.Contains(s.usedFDs, fd) {
+		s.usedFDs = append(s.usedFDs, fd)
 	}
 	packet, err := message.Marshal(nil) // for IPv6 the kernel fills in the checksum
 	if err != nil {
@@ -105,14 +105,14 @@ func (s *Socket) send(to netip.Addr) error {
 // Replies returns the senders of all replies since the last call.
 func (s *Socket) Replies() (senders []netip.Addr) {
 	var buffer [128]byte
-	for _, fd := range s.used {
+	for _, fd := range s.usedFDs {
 		for range maxRepliesPerCall {
 			// Use package syscall, because unix.Recvfrom makes a second system call.
 			size, from, err := syscall.Recvfrom(fd, buffer[:], 0)
 			if err != nil {
 				break
 			}
-			sender, isOurs := s.parse(buffer[:size], from)
+			sender, isOurs := s.parseReply(buffer[:size], from)
 			if isOurs {
 				senders = append(senders, sender)
 			}
@@ -121,9 +121,9 @@ func (s *Socket) Replies() (senders []netip.Addr) {
 	return senders
 }
 
-// parse returns the sender of a packet, and whether it answers a ping of this socket. An IPv4 packet
+// parseReply returns the sender of a packet, and whether it answers a ping of this socket. An IPv4 packet
 // begins with its IP header.
-func (s *Socket) parse(packet []byte, from syscall.Sockaddr) (sender netip.Addr, isOurs bool) {
+func (s *Socket) parseReply(packet []byte, from syscall.Sockaddr) (sender netip.Addr, isOurs bool) {
 	headers, found := bytes.CutSuffix(packet, s.echo.Data)
 	if !found || len(headers) < echoHeader {
 		return sender, false
@@ -140,6 +140,6 @@ func (s *Socket) parse(packet []byte, from syscall.Sockaddr) (sender netip.Addr,
 
 // Close closes the socket.
 func (s *Socket) Close() {
-	_ = unix.Close(s.v4) // there is no buffered data
-	_ = unix.Close(s.v6)
+	_ = unix.Close(s.fd4) // there is no buffered data
+	_ = unix.Close(s.fd6)
 }

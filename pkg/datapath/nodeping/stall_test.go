@@ -40,7 +40,7 @@ func TestUnansweredChecksEndAndDelayNoDeath(t *testing.T) {
 		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
 		n.after(2*time.Second, "n0")
 		n.after(time.Minute, "n0")
-		if got, want := running.Load(), map[pace]int32{usual: 2, fast: 4}[n.pace]; got != want {
+		if got, want := running.Load(), map[tickRate]int32{usual: 2, fast: 4}[n.tickRate]; got != want {
 			t.Errorf("%d checks run, want the %d of the last second", got, want)
 		}
 		n.Watch(nil)

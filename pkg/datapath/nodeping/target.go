@@ -33,7 +33,7 @@ const (
 )
 
 // bootState tracks whether a node that stopped answering is rebooting. It is reset when the node's speaker answers, or
-// at the tick pathState.doubtUntil.
+// at the tick pathState.distrustPingsUntil.
 type bootState int
 
 const (
@@ -46,114 +46,116 @@ const (
 // pathState is what a Pinger knows about one path to another node.
 type pathState struct {
 	Target
-	path         Path
-	pace         pace
-	answering    int  // the index of the address that answered last
-	sent         int  // pings sent since the last reply
-	missed       int  // ticks with a ping since the last reply or passed Check
-	answersPings bool // false if the node has never replied, or a firewall drops pings
-	dead         bool
+	path            Path
+	tickRate        tickRate
+	lastReplyIndex  int  // the index of the address that answered last
+	unansweredPings int  // pings sent since the last reply
+	missedTicks     int  // ticks with a ping since the last reply or passed Check
+	answersPings    bool // false if the node has never replied, or a firewall drops pings
+	dead            bool
 
-	// doubtUntil is the tick until which a ping reply does not prove that the node's pods work, because a kernel also
+	// distrustPingsUntil is the tick until which a ping reply does not prove that the node's pods work, because a kernel also
 	// answers while its node boots or shuts down. It is set when the path dies, and when the speaker's state changes.
-	doubtUntil int
-	// endsBy is the tick by which the pods of a node that is shutting down should have stopped. Until then Check
+	distrustPingsUntil int
+	// shutdownDeadline is the tick by which the pods of a node that is shutting down should have stopped. Until then Check
 	// results are ignored, because these pods may still answer.
-	endsBy int
-	boot   bootState
-	// servedAt is the tick at which the node's speaker or one of its backends last answered a Check.
-	servedAt int
+	shutdownDeadline int
+	bootState        bootState
+	// lastCheckReplyTick is the tick at which the node's speaker or one of its backends last answered a Check.
+	lastCheckReplyTick int
 
-	checkAt  int          // the earliest tick of the next Check
-	evidence atomic.Int32 // the Evidence of all Checks that finished since the last tick
-	passes   int          // Checks passed since the last ping reply
+	nextCheckTick int          // the earliest tick of the next Check
+	checkResults  atomic.Int32 // the Evidence of all Checks that finished since the last tick
+	passedChecks  int          // Checks passed since the last ping reply
 }
 
-// setSpeaker records a change in the state of the node's speaker. A node that shuts down is dead immediately.
-func (s *pathState) setSpeaker(state SpeakerState, tick int) {
+// setSpeakerState records a change in the state of the node's speaker. A node that shuts down is dead immediately.
+func (s *pathState) setSpeakerState(state SpeakerState, tick int) {
 	if state == s.Speaker {
 		return
 	}
 	s.Speaker = state
-	s.doubtUntil = tick + s.pace.ticks(doubtTime)
-	s.servedAt = tick
-	s.endsBy = 0
+	s.distrustPingsUntil = tick + s.tickRate.toTicks(distrustPingsTime)
+	s.lastCheckReplyTick = tick
+	s.shutdownDeadline = 0
 	if state == SpeakerShutsDown {
 		s.dead = true
-		s.endsBy = tick + s.pace.ticks(shutdownTime)
+		s.shutdownDeadline = tick + s.tickRate.toTicks(shutdownTime)
 	}
 }
 
-// suspectBoot records that the node has stopped answering, and so may be rebooting. The Pinger later recognizes a
+// markMaybeRebooting records that the node has stopped answering, and so may be rebooting. The Pinger later recognizes a
 // reboot by the speaker's port being closed. This works only on ToNode paths, because the speaker does not listen in
 // the pod network, so its port is always closed there.
-func (s *pathState) suspectBoot() {
+func (s *pathState) markMaybeRebooting() {
 	if s.path.To == ToNode {
-		s.boot = wasSilent
+		s.bootState = wasSilent
 	}
 }
 
 // recordReply records an answer to a ping.
 func (s *pathState) recordReply(from netip.Addr) {
-	s.answering = slices.Index(s.Addresses, from)
+	s.lastReplyIndex = slices.Index(s.Addresses, from)
 	s.answersPings = true
-	s.sent = 0
-	s.missed = 0
-	s.passes = 0
+	s.unansweredPings = 0
+	s.missedTicks = 0
+	s.passedChecks = 0
 }
 
-// readChecks applies the results of the Checks that have finished since the last tick.
-func (s *pathState) readChecks(tick int) {
-	evidence := Evidence(s.evidence.Swap(0))
-	if evidence == Silence || tick < s.endsBy {
+// applyCheckResults applies the results of the Checks that have finished since the last tick.
+func (s *pathState) applyCheckResults(tick int) {
+	evidence := Evidence(s.checkResults.Swap(0))
+	if evidence == Silence || tick < s.shutdownDeadline {
 		return
 	}
 	if evidence&Program != 0 {
-		s.boot = notBooted
-	} else if evidence&Kernel != 0 && s.boot != notBooted {
-		s.boot = booted
+		s.bootState = notBooted
+	} else if evidence&Kernel != 0 && s.bootState != notBooted {
+		s.bootState = booted
 	}
-	if s.boot == wasSilent {
+	if s.bootState == wasSilent {
 		// A backend has answered, but the speaker has not. Wait for a second answer before the node counts as alive,
 		// because the node may have come back just after this Check tried the speaker.
-		s.boot = backendAnswered
+		s.bootState = backendAnswered
 	} else if evidence&(Program|Backend) != 0 {
 		s.dead = false
-		s.servedAt = tick
+		s.lastCheckReplyTick = tick
 	}
-	s.missed = 0
-	s.passes++
-	if s.passes >= filteredAfter {
+	s.missedTicks = 0
+	s.passedChecks++
+	if s.passedChecks >= filteredAfter {
 		s.answersPings = false
 	}
 }
 
-// judge decides whether the path is dead. patience is the number of ticks for which it may miss pings.
-func (s *pathState) judge(tick, patience int) {
-	stoppedAnswering := s.answersPings && s.missed >= patience
-	staysDown := s.dead && s.missed >= deadTicks
-	onlyKernelAnswers := s.Speaker != SpeakerRuns && tick-s.servedAt >= s.pace.ticks(unservedTime)
+// updateLiveness decides whether the path is dead. patience is the number of ticks for which it may miss pings.
+func (s *pathState) updateLiveness(tick, patience int) {
+	stoppedAnswering := s.answersPings && s.missedTicks >= patience
+	staysDown := s.dead && s.missedTicks >= deadTicks
+	onlyKernelAnswers := s.Speaker != SpeakerRuns && tick-s.lastCheckReplyTick >= s.tickRate.toTicks(unservedTime)
 	switch {
 	case stoppedAnswering || staysDown:
 		s.dead = true
-		s.suspectBoot()
-		s.doubtUntil = tick + s.pace.ticks(doubtTime) // keep the node dead while it boots, even if it answers pings
-	case tick >= s.doubtUntil:
+		s.markMaybeRebooting()
+		s.distrustPingsUntil = tick + s.tickRate.toTicks(distrustPingsTime) // keep the node dead while it boots, even if it answers pings
+	case tick >= s.distrustPingsUntil:
 		s.dead = false
-		s.boot = notBooted
+		s.bootState = notBooted
 	case onlyKernelAnswers:
 		s.dead = true
 	}
 }
 
 // isSuspect reports whether a path that is not dead yet has missed its pings for at least suspectTicks ticks.
-func (s *pathState) isSuspect() bool { return s.answersPings && !s.dead && s.missed >= suspectTicks }
+func (s *pathState) isSuspect() bool {
+	return s.answersPings && !s.dead && s.missedTicks >= suspectTicks
+}
 
 // pathToCheck returns the path that the next Check should test, which is normally this path. The exception is a path to
 // the pod network that answers pings. The only open question is then whether the node's speaker or backends run, so the
 // Check may use the path to the node's own addresses.
 func (s *pathState) pathToCheck() Path {
-	answers := s.answersPings && s.sent <= 1
+	answers := s.answersPings && s.unansweredPings <= 1
 	if s.path.To == ToPods && answers {
 		return Path{Node: s.path.Node, To: ToNode}
 	}
@@ -162,16 +164,16 @@ func (s *pathState) pathToCheck() Path {
 
 // needsCheck reports whether pings alone cannot tell the node's state, and a Check is due.
 func (s *pathState) needsCheck(tick int) bool {
-	lostSpeaker := s.Speaker != SpeakerRuns && tick < s.doubtUntil
-	inDoubt := s.dead || s.isSuspect() || lostSpeaker || s.boot != notBooted
-	return inDoubt && tick >= max(s.checkAt, s.endsBy)
+	lostSpeaker := s.Speaker != SpeakerRuns && tick < s.distrustPingsUntil
+	inDoubt := s.dead || s.isSuspect() || lostSpeaker || s.bootState != notBooted
+	return inDoubt && tick >= max(s.nextCheckTick, s.shutdownDeadline)
 }
 
 // ping sends the pings of one tick. due is true if the node's regular ping is due, and mayRetry allows several pings
 // after a missed one. While no reply arrives, the pings rotate through the node's addresses.
 func (s *pathState) ping(conn Conn, due, mayRetry bool) {
 	count := 0
-	missedRecently := s.answersPings && s.missed > 0 && !s.dead
+	missedRecently := s.answersPings && s.missedTicks > 0 && !s.dead
 	switch {
 	case missedRecently && mayRetry:
 		count = retries
@@ -181,11 +183,11 @@ func (s *pathState) ping(conn Conn, due, mayRetry bool) {
 	anySent := false
 	for range count {
 		// A ping that could not be sent says nothing about the other node, so it does not count as missed.
-		err := conn.Send(s.Addresses[(s.answering+s.sent)%len(s.Addresses)])
+		err := conn.Send(s.Addresses[(s.lastReplyIndex+s.unansweredPings)%len(s.Addresses)])
 		anySent = anySent || err == nil
-		s.sent++
+		s.unansweredPings++
 	}
 	if anySent {
-		s.missed++
+		s.missedTicks++
 	}
 }

@@ -26,64 +26,64 @@ const (
 // direction until everything is delivered, even if the sender has disconnected. It then ends that direction the way the
 // sender did: with a FIN or with a reset.
 type connection struct {
-	client, backend side
-	share           *share
-	slots           int       // the units of slotSize bytes that it adds to its Service's usage
-	lastBacklog     int       // the result of backlog at the last sweep
-	lastActive      time.Time // when data was last forwarded, or the connection was accepted
-	connected       bool
-	longLived       bool // setLongLivedOptions has been called
-	closed          bool
-	queued          bool // it is in epollLoop.waiting
+	client, backend     peerSocket
+	service             *serviceUsage
+	memorySlots         int       // the units of slotSize bytes that it adds to its Service's usage
+	lastBufferedBytes   int       // the result of backlog at the last sweep
+	lastActive          time.Time // when data was last forwarded, or the connection was accepted
+	connected           bool
+	hasLongLivedOptions bool // setLongLivedOptions has been called
+	closed              bool
+	isQueued            bool // it is in epollLoop.readyConns
 }
 
-// side is one of the two sockets of a connection. Its peer is the client or the backend. epoll is edge-triggered
+// peerSocket is one of the two sockets of a connection. Its peer is the client or the backend. epoll is edge-triggered
 // (EPOLLET) and reports each change only once, so side stores the socket's state.
-type side struct {
+type peerSocket struct {
 	*connection
 	fd                 int
 	readable, writable bool
-	// readToEnd says that a FIN, an error or urgent data is pending. A short read then does not prove that the
+	// mustReadUntilEOF says that a FIN, an error or urgent data is pending. A short read then does not prove that the
 	// socket is empty.
-	readToEnd bool
+	mustReadUntilEOF bool
 	// eof says that the relay has read all that the peer has sent. finSent says that the relay has sent the peer a
 	// FIN.
 	eof, finSent bool
-	// gone is true if the peer cannot receive any more bytes. aborted is true if the peer disconnected without sending
+	// disconnected is true if the peer cannot receive any more bytes. aborted is true if the peer disconnected without sending
 	// a FIN.
-	gone, aborted bool
-	// header is the PROXY protocol header, until it is sent. unsent is data for the peer that the socket has not
+	disconnected, aborted bool
+	// proxyHeader is the PROXY protocol header, until it is sent. unsent is data for the peer that the socket has not
 	// accepted yet.
-	header, unsent []byte
-	// sent counts the bytes written to the socket. discarded counts the bytes that were dropped because the peer had
+	proxyHeader, unsent []byte
+	// bytesSent counts the bytes written to the socket. bytesDiscarded counts the bytes that were dropped because the peer had
 	// disconnected.
-	sent, discarded int
+	bytesSent, bytesDiscarded int
 }
 
 // recordEvents updates the socket's state from an epoll event mask.
-func (s *side) recordEvents(events uint32) {
-	s.readToEnd = s.readToEnd || events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR|unix.EPOLLPRI) != 0
-	s.readable = s.readable || s.readToEnd || events&unix.EPOLLIN != 0
+func (s *peerSocket) recordEvents(events uint32) {
+	s.mustReadUntilEOF = s.mustReadUntilEOF || events&(unix.EPOLLRDHUP|unix.EPOLLHUP|unix.EPOLLERR|unix.EPOLLPRI) != 0
+	s.readable = s.readable || s.mustReadUntilEOF || events&unix.EPOLLIN != 0
 	if events&unix.EPOLLERR != 0 {
-		s.markGone()
+		s.markDisconnected()
 	} else if events&unix.EPOLLOUT != 0 {
 		s.writable = true
 	}
 }
 
-// markGone records that the peer has disconnected, and drops the data that was waiting for it. The socket stays
+// markDisconnected records that the peer has disconnected, and drops the data that was waiting for it. The socket stays
 // readable, because it may still hold data from the peer.
-func (s *side) markGone() {
-	s.gone = true
+func (s *peerSocket) markDisconnected() {
+	s.disconnected = true
 	s.readable = true
-	s.readToEnd = true
-	s.discarded += len(s.unsent)
-	s.header, s.unsent = nil, nil
+	s.mustReadUntilEOF = true
+	s.bytesDiscarded += len(s.unsent)
+	s.proxyHeader, s.unsent = nil, nil
 }
 
-// advance copies data in both directions without blocking. more is true if data may be left, so the caller must call
+// copyAvailable copies data in both directions without blocking. more is true if data may be left, so the caller must call
 // advance again without waiting for an epoll event.
-func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
+func (c *connection) copyAvailable(buffer []byte, now time.Time) (more bool) {
 	if !c.connected && c.backend.writable {
 		c.connected = true
 		_ = setOptions(c.backend.fd, noDelay) // fails only for a broken socket
@@ -92,59 +92,65 @@ func (c *connection) advance(buffer []byte, now time.Time) (more bool) {
 	down := c.copy(&c.backend, &c.client, buffer, now)
 	// The backend's socket is never seen as writable if its first epoll event already brings both the response and a
 	// reset. So also count the backend as connected once any of its data has been forwarded to the client.
-	c.connected = c.connected || c.client.sent > 0
-	if c.client.sent+c.backend.sent > unsentLimit {
+	c.connected = c.connected || c.client.bytesSent > 0
+	if c.client.bytesSent+c.backend.bytesSent > unsentLimit {
 		c.setLongLivedOptions()
 	}
-	if !c.copied() || !c.kernelCanFinish() || c.longLived {
+	if !c.isCopyDone() || !c.canCloseEarly() || c.hasLongLivedOptions {
 		c.client.forwardFIN(&c.backend)
 		c.backend.forwardFIN(&c.client)
 	}
 	return up || down
 }
 
-// copied reports whether copying has finished in both directions: all data is written to the sockets, or its receiver
+// isCopyDone reports whether copying has finished in both directions: all data is written to the sockets, or its receiver
 // has disconnected.
-func (c *connection) copied() bool {
-	return c.backend.hasAllOf(&c.client) && c.client.hasAllOf(&c.backend)
+func (c *connection) isCopyDone() bool {
+	return c.backend.hasAllDataFrom(&c.client) && c.client.hasAllDataFrom(&c.backend)
 }
 
-// hasAllOf reports whether nothing is left to copy from the other side to this socket, because all data up to EOF is
+// hasAllDataFrom reports whether nothing is left to copy from the other side to this socket, because all data up to EOF is
 // written, or this socket's peer has disconnected.
-func (s *side) hasAllOf(from *side) bool { return s.gone || from.eof && len(s.unsent) == 0 }
+func (s *peerSocket) hasAllDataFrom(from *peerSocket) bool {
+	return s.disconnected || from.eof && len(s.unsent) == 0
+}
 
-// kernelCanFinish reports whether the relay can close both sockets now, and leave it to the kernel to deliver the data
+// canCloseEarly reports whether the relay can close both sockets now, and leave it to the kernel to deliver the data
 // that is not acknowledged yet. That is safe only if little data was sent and both peers are still connected. With more
 // data, a peer's receive window could stay zero, and the kernel would drop the closed socket after some minutes
 // (tcp_orphan_retries). A disconnected peer can lead to a reset, which discards the socket's unsent data.
-func (c *connection) kernelCanFinish() bool {
-	return !c.client.gone && !c.backend.gone && max(c.client.sent, c.backend.sent) <= smallestWindow
+func (c *connection) canCloseEarly() bool {
+	return !c.client.disconnected && !c.backend.disconnected && max(c.client.bytesSent, c.backend.bytesSent) <= smallestWindow
 }
 
-// delivered reports whether a connection that has finished copying can be closed without losing data.
-func (c *connection) delivered() bool {
-	return c.kernelCanFinish() || c.client.acknowledged() && c.backend.acknowledged()
+// isDelivered reports whether a connection that has finished copying can be closed without losing data.
+func (c *connection) isDelivered() bool {
+	return c.canCloseEarly() || c.client.isAllAcked() && c.backend.isAllAcked()
 }
 
-func (s *side) acknowledged() bool { return s.gone || queuedBytes(s.fd, unix.SIOCOUTQ) == 0 }
+func (s *peerSocket) isAllAcked() bool {
+	return s.disconnected || queuedBytes(s.fd, unix.SIOCOUTQ) == 0
+}
 
 // closesGracefully reports whether this socket is closed with a FIN instead of a reset. That requires that all data was
 // forwarded to its peer, that the other side did not abort, and that none of the peer's own data was lost.
-func (s *side) closesGracefully(other *side) bool {
-	lost := other.discarded > 0 || other.gone && !other.finSent && queuedBytes(other.fd, unix.SIOCOUTQ) > 0
-	return s.copied() && !other.aborted && !lost
+func (s *peerSocket) closesGracefully(other *peerSocket) bool {
+	lost := other.bytesDiscarded > 0 || other.disconnected && !other.finSent && queuedBytes(other.fd, unix.SIOCOUTQ) > 0
+	return s.isCopyDone() && !other.aborted && !lost
 }
 
-// sendsToGonePeer reports whether the client or the backend keeps sending although the other one has disconnected.
-func (c *connection) sendsToGonePeer() bool { return c.client.discarded+c.backend.discarded > slotSize }
+// sendsToClosedPeer reports whether the client or the backend keeps sending although the other one has disconnected.
+func (c *connection) sendsToClosedPeer() bool {
+	return c.client.bytesDiscarded+c.backend.bytesDiscarded > slotSize
+}
 
 // forwardFIN sends a FIN on the socket to, once the peer of s has sent a FIN and all its data has been forwarded.
-func (s *side) forwardFIN(to *side) {
-	if s.aborted || to.gone || to.finSent || !to.hasAllOf(s) {
+func (s *peerSocket) forwardFIN(to *peerSocket) {
+	if s.aborted || to.disconnected || to.finSent || !to.hasAllDataFrom(s) {
 		return
 	}
-	if s.longLived {
-		resetAtClose(to.fd, false)
+	if s.hasLongLivedOptions {
+		setResetOnClose(to.fd, false)
 	}
 	to.finSent = true
 	sendFIN(to.fd)
@@ -153,23 +159,23 @@ func (s *side) forwardFIN(to *side) {
 // copy copies data in one direction. The PROXY protocol header is sent in the same packet as the client's first bytes,
 // if they have arrived. Data for a disconnected peer is still read and then discarded, because its sender may not read
 // the response until it has sent everything.
-func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bool) {
+func (c *connection) copy(from, to *peerSocket, buffer []byte, now time.Time) (more bool) {
 	for range maxCopiesPerTurn {
-		if !to.writable && !to.gone {
+		if !to.writable && !to.disconnected {
 			return false
 		}
 		data := to.unsent
 		if len(data) == 0 {
-			n := copy(buffer, to.header)
+			n := copy(buffer, to.proxyHeader)
 			n += from.receive(buffer[n:])
 			data = buffer[:n]
-			to.header = nil
+			to.proxyHeader = nil
 		}
 		switch {
 		case len(data) == 0:
 			return false
-		case to.gone:
-			to.discarded += len(data)
+		case to.disconnected:
+			to.bytesDiscarded += len(data)
 		case to.send(data) > 0:
 			c.lastActive = now
 		}
@@ -178,9 +184,9 @@ func (c *connection) copy(from, to *side, buffer []byte, now time.Time) (more bo
 }
 
 // send writes data to the socket, and returns the number of bytes written. It keeps the rest in s.unsent.
-func (s *side) send(data []byte) int {
-	n, err := transfer(unix.SYS_SENDTO, s.fd, data)
-	s.sent += n
+func (s *peerSocket) send(data []byte) int {
+	n, err := sendOrReceive(unix.SYS_SENDTO, s.fd, data)
+	s.bytesSent += n
 	s.writable = n == len(data)
 	switch {
 	case s.writable:
@@ -194,24 +200,24 @@ func (s *side) send(data []byte) int {
 		// Record an abort now, because the kernel reports a reset only once, and the next read would look like a FIN.
 		// EPIPE is not an abort: it means that the reset came after a FIN (net/ipv4/tcp_input.c, tcp_reset).
 		s.aborted = s.aborted || !s.eof && !errors.Is(err, unix.EPIPE)
-		s.markGone()
+		s.markDisconnected()
 	}
 	return n
 }
 
 // receive reads from the socket, and returns the number of bytes read. The kernel reports a reset only after all
 // received data is read, and not at all if a FIN came first.
-func (s *side) receive(buffer []byte) int {
+func (s *peerSocket) receive(buffer []byte) int {
 	if !s.readable || s.eof {
 		return 0
 	}
-	n, err := transfer(unix.SYS_RECVFROM, s.fd, buffer)
-	if err != nil && (s.gone || !errors.Is(err, unix.EAGAIN)) {
+	n, err := sendOrReceive(unix.SYS_RECVFROM, s.fd, buffer)
+	if err != nil && (s.disconnected || !errors.Is(err, unix.EAGAIN)) {
 		s.aborted = true
-		s.markGone()
+		s.markDisconnected()
 	}
 	s.eof = n == 0 && (err == nil || s.aborted)
-	s.readable = n == len(buffer) || n > 0 && s.readToEnd
+	s.readable = n == len(buffer) || n > 0 && s.mustReadUntilEOF
 	return n
 }
 
@@ -219,22 +225,22 @@ func (s *side) receive(buffer []byte) int {
 // account for a third of a short connection's system calls. It also makes closing the sockets send a reset, so that a
 // peer cannot mistake a truncated stream for a complete one if the relay is killed.
 func (c *connection) setLongLivedOptions() {
-	if c.longLived {
+	if c.hasLongLivedOptions {
 		return
 	}
-	c.longLived = true
+	c.hasLongLivedOptions = true
 	// The errors are ignored, because these calls fail only for a broken socket.
 	_ = setOptions(c.backend.fd, longLivedOptions...)
-	_ = setOptions(c.backend.fd, option{unix.SOL_SOCKET, unix.SO_RCVBUF, backendWindow})
-	resetAtClose(c.client.fd, !c.client.finSent)
-	resetAtClose(c.backend.fd, !c.backend.finSent)
+	_ = setOptions(c.backend.fd, socketOption{unix.SOL_SOCKET, unix.SO_RCVBUF, backendWindow})
+	setResetOnClose(c.client.fd, !c.client.finSent)
+	setResetOnClose(c.backend.fd, !c.backend.finSent)
 }
 
-// backlog returns the number of bytes that are waiting for a slow receiver, in the relay's buffers and in its sockets.
-func (c *connection) backlog() (bytes int) {
-	for _, direction := range [][2]*side{{&c.client, &c.backend}, {&c.backend, &c.client}} {
+// bufferedBytes returns the number of bytes that are waiting for a slow receiver, in the relay's buffers and in its sockets.
+func (c *connection) bufferedBytes() (bytes int) {
+	for _, direction := range [][2]*peerSocket{{&c.client, &c.backend}, {&c.backend, &c.client}} {
 		from, to := direction[0], direction[1]
-		if !to.gone && (!to.writable || from.eof) {
+		if !to.disconnected && (!to.writable || from.eof) {
 			bytes += cap(to.unsent) + queuedBytes(from.fd, unix.SIOCINQ) + queuedBytes(to.fd, unix.SIOCOUTQ)
 		}
 	}

@@ -30,18 +30,18 @@ var nodeControlSockets = controlSockets{prefix: "@fairlead-relay/", relayUser: m
 // maxRelays is the number of socket names. A node has several relays while old ones serve their last connections.
 const maxRelays = 8
 
-// request is what a speaker sends to a relay.
-type request struct {
-	// Speaker names the sending program, to distinguish a speaker from fairlead-lb on the same host.
-	Speaker string `json:"speaker"`
+// controlRequest is what a speaker sends to a relay.
+type controlRequest struct {
+	// Sender names the sending program, to distinguish a speaker from fairlead-lb on the same host.
+	Sender string `json:"speaker"`
 	// Services maps each frontend to its Service. It is nil if the map has not changed since the last request.
 	Services model.RelayServices `json:"services,omitempty"`
 	// HasSuccessor is true if another relay on the node is listening and is not shutting down.
 	HasSuccessor bool `json:"relieved,omitempty"`
 }
 
-// report is the answer of a relay.
-type report struct {
+// controlReply is the answer of a relay.
+type controlReply struct {
 	Stopping bool `json:"stopping,omitempty"`
 	Closed   bool `json:"closed,omitempty"` // the relay has closed its listening ports
 	// Counts has the Services whose counts have changed since the last report.
@@ -111,21 +111,21 @@ func (r *Relay) serveSpeakers(ctx context.Context, listener *net.UnixListener) {
 func (r *Relay) serveSpeaker(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() { _ = conn.Close() }()
-	r.speakers.Add(1)
-	defer r.speakers.Add(-1)
+	r.connectedSpeakers.Add(1)
+	defer r.connectedSpeakers.Add(-1)
 	requests := json.NewDecoder(conn)
 	reports := json.NewEncoder(conn)
 	last := map[string]Counts{}
 	for {
-		var req request
+		var req controlRequest
 		if requests.Decode(&req) != nil {
 			return
 		}
 		r.hasSuccessor.Store(req.HasSuccessor)
 		if req.Services != nil {
-			r.shares.setServices(req.Speaker, req.Services)
+			r.limiter.setServices(req.Sender, req.Services)
 		}
-		if reports.Encode(report{Stopping: r.stopping.Load(), Closed: !r.isListening(), Counts: r.shares.changedCounts(last)}) != nil {
+		if reports.Encode(controlReply{Stopping: r.stopping.Load(), Closed: !r.isListening(), Counts: r.limiter.changedCounts(last)}) != nil {
 			return
 		}
 	}

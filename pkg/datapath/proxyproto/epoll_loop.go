@@ -41,19 +41,19 @@ const (
 // costs little more than its sockets.
 type epollLoop struct {
 	*Relay
-	epoll   int
-	sides   map[int32]*side // by descriptor
-	waiting []*connection   // connections that have events or data to process
-	ending  []*connection   // connections that wait for their last data to be acknowledged
-	buffer  []byte
-	now     time.Time
+	epollFD          int
+	socketsByFD      map[int32]*peerSocket // by descriptor
+	readyConns       []*connection         // connections that have events or data to process
+	connsAwaitingAck []*connection         // connections that wait for their last data to be acknowledged
+	buffer           []byte
+	now              time.Time
 }
 
 // runLoop serves until the context ends, and then ends its connections. It uses epoll and raw system calls: with
 // package net and splice, the relay handles a third fewer new connections than HAProxy, and needs six file descriptors
 // for each.
 func (r *Relay) runLoop(ctx context.Context) error {
-	l := &epollLoop{Relay: r, sides: map[int32]*side{}, buffer: make([]byte, bufferSize)}
+	l := &epollLoop{Relay: r, socketsByFD: map[int32]*peerSocket{}, buffer: make([]byte, bufferSize)}
 	file, err := l.openEpoll()
 	if err != nil {
 		return fmt.Errorf("wait for clients: %w", err)
@@ -68,11 +68,11 @@ func (r *Relay) runLoop(ctx context.Context) error {
 		err = raw.Read(func(fd uintptr) (due bool) {
 			for l.now = time.Now(); l.now.Before(next); l.now = time.Now() {
 				happened := pollEvents(fd, events)
-				if len(happened)+len(l.waiting) == 0 {
+				if len(happened)+len(l.readyConns) == 0 {
 					return false // park the goroutine until the epoll descriptor is readable
 				}
 				l.handleEvents(happened)
-				if len(l.ending) > 0 && next.Sub(l.now) > ackPollInterval {
+				if len(l.connsAwaitingAck) > 0 && next.Sub(l.now) > ackPollInterval {
 					next = l.now.Add(ackPollInterval)
 					_ = file.SetReadDeadline(next)
 				}
@@ -82,30 +82,30 @@ func (r *Relay) runLoop(ctx context.Context) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = nil
 		}
-		l.queueEnding()
+		l.queueConnsAwaitingAck()
 		if !time.Now().Before(nextSweep) {
-			l.sweep()
+			l.checkTimeoutsAndMemory()
 			nextSweep = time.Now().Add(sweepInterval)
 		}
 	}
-	for _, s := range l.sides {
-		l.end(s.connection)
+	for _, s := range l.socketsByFD {
+		l.closeFinished(s.connection)
 	}
 	return err
 }
 
 func (l *epollLoop) openEpoll() (file *os.File, err error) {
-	l.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	l.epollFD, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, err
 	}
-	err = unix.SetNonblock(l.epoll, true)
-	l.ports.RLock()
-	defer l.ports.RUnlock()
+	err = unix.SetNonblock(l.epollFD, true)
+	l.listenersMu.RLock()
+	defer l.listenersMu.RUnlock()
 	for fd := range l.listeners {
 		err = errors.Join(err, l.watch(fd, unix.EPOLLIN))
 	}
-	file = os.NewFile(uintptr(l.epoll), "epoll")
+	file = os.NewFile(uintptr(l.epollFD), "epoll")
 	err = errors.Join(err, file.SetReadDeadline(time.Time{}))
 	if err != nil {
 		_ = file.Close()
@@ -114,7 +114,7 @@ func (l *epollLoop) openEpoll() (file *os.File, err error) {
 }
 
 func (l *epollLoop) watch(fd int, events uint32) error {
-	return unix.EpollCtl(l.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
+	return unix.EpollCtl(l.epollFD, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
 }
 
 // handleEvents serves the connections that have events. It accepts new clients last, because they may get the
@@ -122,58 +122,58 @@ func (l *epollLoop) watch(fd int, events uint32) error {
 func (l *epollLoop) handleEvents(events []unix.EpollEvent) {
 	listeners := make([]int, 0, 2)
 	for _, event := range events {
-		if s := l.sides[event.Fd]; s != nil {
+		if s := l.socketsByFD[event.Fd]; s != nil {
 			s.recordEvents(event.Events)
 			l.enqueue(s.connection)
 		} else {
 			listeners = append(listeners, int(event.Fd))
 		}
 	}
-	turn := l.waiting
+	turn := l.readyConns
 	// Reusing the slice's array while the loop below reads it is safe. Each iteration appends at most one connection,
 	// so it never overwrites an element that has not been read yet.
-	l.waiting = l.waiting[:0]
+	l.readyConns = l.readyConns[:0]
 	for _, c := range turn {
-		c.queued = false
+		c.isQueued = false
 		if c.closed {
 			continue
 		}
-		more := c.advance(l.buffer, l.now)
-		copied := c.copied()
+		more := c.copyAvailable(l.buffer, l.now)
+		copied := c.isCopyDone()
 		switch {
-		case copied && c.delivered():
-			l.end(c)
+		case copied && c.isDelivered():
+			l.closeFinished(c)
 		case more:
 			l.enqueue(c)
 		case copied && l.now.Sub(c.lastActive) < sweepInterval:
-			l.ending = append(l.ending, c)
+			l.connsAwaitingAck = append(l.connsAwaitingAck, c)
 		}
 	}
-	clear(turn[len(l.waiting):])
+	clear(turn[len(l.readyConns):])
 	for _, fd := range listeners {
 		l.acceptClients(fd, 1+len(turn)/4)
 	}
 }
 
 func (l *epollLoop) enqueue(c *connection) {
-	if !c.queued {
-		c.queued = true
-		l.waiting = append(l.waiting, c)
+	if !c.isQueued {
+		c.isQueued = true
+		l.readyConns = append(l.readyConns, c)
 	}
 }
 
-// queueEnding queues the connections that wait for their last acknowledgement, so that handleEvents checks them again.
-func (l *epollLoop) queueEnding() {
-	for _, c := range l.ending {
+// queueConnsAwaitingAck queues the connections that wait for their last acknowledgement, so that handleEvents checks them again.
+func (l *epollLoop) queueConnsAwaitingAck() {
+	for _, c := range l.connsAwaitingAck {
 		l.enqueue(c)
 	}
-	l.ending = nil
+	l.connsAwaitingAck = nil
 }
 
 // acceptClients accepts clients up to a limit. If more clients are waiting, epoll reports the listener again.
 func (l *epollLoop) acceptClients(listener, limit int) {
-	l.ports.RLock()
-	defer l.ports.RUnlock()
+	l.listenersMu.RLock()
+	defer l.listenersMu.RUnlock()
 	version := l.listeners[listener]
 	if version == 0 { // the port is closed
 		return
@@ -195,40 +195,40 @@ func (l *epollLoop) acceptClients(listener, limit int) {
 // connectBackend opens a connection to the VIP and port that the client asked for, where IPVS chooses a backend. If
 // that is not possible, it resets the client's connection.
 func (l *epollLoop) connectBackend(fd int, client netip.AddrPort, version model.ProxyProtocol) {
-	frontend, err := l.frontendOf(fd, client.Addr().Is4())
+	frontend, err := l.originalDestination(fd, client.Addr().Is4())
 	if err != nil {
-		reset(fd)
+		closeWithReset(fd)
 		return
 	}
-	c := &connection{share: l.shares.admit(frontend), slots: 1, lastActive: l.now}
-	if c.share == nil {
-		reset(fd)
+	c := &connection{service: l.limiter.admitConnection(frontend), memorySlots: 1, lastActive: l.now}
+	if c.service == nil {
+		closeWithReset(fd)
 		return
 	}
-	c.client = side{connection: c, fd: fd}
-	c.backend = side{connection: c}
-	c.backend.header, err = proxyproto.HeaderProxyFromAddrs(byte(version), net.TCPAddrFromAddrPort(client),
+	c.client = peerSocket{connection: c, fd: fd}
+	c.backend = peerSocket{connection: c}
+	c.backend.proxyHeader, err = proxyproto.HeaderProxyFromAddrs(byte(version), net.TCPAddrFromAddrPort(client),
 		net.TCPAddrFromAddrPort(frontend)).Format()
 	if err == nil {
 		c.backend.fd, err = dial(frontend)
 	}
 	if err != nil {
-		reset(fd)
-		l.shares.release(c.share, c.slots, Exhausted)
+		closeWithReset(fd)
+		l.limiter.release(c.service, c.memorySlots, Exhausted)
 		return
 	}
 	const changes = unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLPRI | unix.EPOLLET
-	l.sides[int32(fd)] = &c.client
-	l.sides[int32(c.backend.fd)] = &c.backend
+	l.socketsByFD[int32(fd)] = &c.client
+	l.socketsByFD[int32(c.backend.fd)] = &c.backend
 	if errors.Join(l.watch(fd, changes), l.watch(c.backend.fd, changes)) != nil {
 		l.close(c, Exhausted)
 	}
 }
 
-// end closes a connection that has finished, or that is still open at shutdown. It counts a failure only if the backend
+// closeFinished closes a connection that has finished, or that is still open at shutdown. It counts a failure only if the backend
 // rejected the connection.
-func (l *epollLoop) end(c *connection) {
-	if !c.connected && c.backend.readToEnd {
+func (l *epollLoop) closeFinished(c *connection) {
+	if !c.connected && c.backend.mustReadUntilEOF {
 		l.close(c, NoBackend)
 	} else {
 		l.close(c, "")
@@ -237,44 +237,44 @@ func (l *epollLoop) end(c *connection) {
 
 func (l *epollLoop) close(c *connection, failure Failure) {
 	inOrder := [2]bool{c.client.closesGracefully(&c.backend), c.backend.closesGracefully(&c.client)}
-	for i, s := range []*side{&c.client, &c.backend} {
-		delete(l.sides, int32(s.fd))
+	for i, s := range []*peerSocket{&c.client, &c.backend} {
+		delete(l.socketsByFD, int32(s.fd))
 		if inOrder[i] && failure == "" {
 			closeSocket(s.fd)
 		} else {
-			reset(s.fd)
+			closeWithReset(s.fd)
 		}
 	}
 	c.closed = true
-	l.shares.release(c.share, c.slots, failure)
+	l.limiter.release(c.service, c.memorySlots, failure)
 }
 
-// sweep resets connections that have timed out. It also adds the data that is buffered for slow receivers to the memory
+// checkTimeoutsAndMemory resets connections that have timed out. It also adds the data that is buffered for slow receivers to the memory
 // usage of their Service, which is limited to a fair share of the relay's capacity.
-func (l *epollLoop) sweep() {
+func (l *epollLoop) checkTimeoutsAndMemory() {
 	l.now = time.Now()
-	for _, s := range l.sides {
+	for _, s := range l.socketsByFD {
 		c := s.connection
 		if s != &c.client {
 			continue
 		}
-		backlog := c.backlog()
-		if backlog < c.lastBacklog {
+		backlog := c.bufferedBytes()
+		if backlog < c.lastBufferedBytes {
 			c.lastActive = l.now
 		}
 		silent := l.now.Sub(c.lastActive)
 		slots := 1 + backlog/slotSize
-		exceeds := (slots > 1 || c.slots > 1) && l.shares.charge(c.share, slots-c.slots)
-		c.slots = slots
-		c.lastBacklog = backlog
+		exceeds := (slots > 1 || c.memorySlots > 1) && l.limiter.chargeMemory(c.service, slots-c.memorySlots)
+		c.memorySlots = slots
+		c.lastBufferedBytes = backlog
 		switch {
 		case !c.connected && silent > connectTimeout:
 			l.close(c, NoBackend)
 		case exceeds && slots > 1 && silent > stallTimeout:
 			l.close(c, Stalled)
-		case c.sendsToGonePeer() && silent > discardTimeout:
+		case c.sendsToClosedPeer() && silent > discardTimeout:
 			l.close(c, Stalled)
-		case c.copied():
+		case c.isCopyDone():
 			l.enqueue(c)
 		default:
 			c.setLongLivedOptions()

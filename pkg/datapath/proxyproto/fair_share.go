@@ -44,56 +44,56 @@ func (c Counts) equal(other Counts) bool {
 	return c.Open == other.Open && c.Accepted == other.Accepted && maps.Equal(c.Failed, other.Failed)
 }
 
-// shares divides the relay's capacity fairly among Services. A connection uses one slot, and one more for each slotSize
+// fairShareLimiter divides the relay's capacity fairly among Services. A connection uses one slot, and one more for each slotSize
 // bytes that are buffered for a slow receiver. A Service may open a new connection while it uses fewer slots than are
 // free. Switches share their buffers in the same way (Choudhury and Hahne, dynamic thresholds). Half of the slots of
 // the other Services in its namespace also count against a Service. So one Service can use at most half of the relay, a
 // namespace two thirds, and there is always room for another Service.
-type shares struct {
-	mu   sync.Mutex
-	free int
+type fairShareLimiter struct {
+	mu        sync.Mutex
+	freeSlots int
 	// reservedSlots is the number of slots (units of slotSize bytes of memory) that always count as free. Without this
 	// reserve, open connections whose buffers grow could use up all slots, and block new connections for every Service.
 	reservedSlots int
 	// freeConnections is the number of further connections for which the process has file descriptors. It is divided
 	// among Services by the same rule as the slots.
 	freeConnections int
-	// services maps each frontend to its Service. There is one map for each program that has sent one, because a
+	// servicesBySpeaker maps each frontend to its Service. There is one map for each program that has sent one, because a
 	// speaker and fairlead-lb may share a host.
-	services   map[string]model.RelayServices
-	byName     map[string]*share
-	namespaces map[string]*usage
+	servicesBySpeaker map[string]model.RelayServices
+	usageByService    map[string]*serviceUsage
+	usageByNamespace  map[string]*resourceUsage
 }
 
-// usage is the number of slots and connections that a Service or a namespace uses.
-type usage struct{ slots, connections int }
+// resourceUsage is the number of slots and connections that a Service or a namespace uses.
+type resourceUsage struct{ memorySlots, connections int }
 
-// share holds the usage and the counters of one Service.
-type share struct {
-	slots     int
-	namespace *usage
+// serviceUsage holds the usage and the counters of one Service.
+type serviceUsage struct {
+	memorySlots    int
+	namespaceUsage *resourceUsage
 	Counts
 }
 
-// load returns the usage that counts against a Service's limit: its own, plus half of the usage of the other Services
+// weightedUsage returns the usage that counts against a Service's limit: its own, plus half of the usage of the other Services
 // in its namespace.
-func (s *share) load() usage {
-	return usage{slots: (s.slots + s.namespace.slots) / 2, connections: (int(s.Open) + s.namespace.connections) / 2}
+func (s *serviceUsage) weightedUsage() resourceUsage {
+	return resourceUsage{memorySlots: (s.memorySlots + s.namespaceUsage.memorySlots) / 2, connections: (int(s.Open) + s.namespaceUsage.connections) / 2}
 }
 
-func newShares(slots int, room int64) *shares {
-	return &shares{
-		free: slots, reservedSlots: slots / 32, freeConnections: int(room),
-		services: map[string]model.RelayServices{}, byName: map[string]*share{}, namespaces: map[string]*usage{},
+func newFairShareLimiter(slots int, room int64) *fairShareLimiter {
+	return &fairShareLimiter{
+		freeSlots: slots, reservedSlots: slots / 32, freeConnections: int(room),
+		servicesBySpeaker: map[string]model.RelayServices{}, usageByService: map[string]*serviceUsage{}, usageByNamespace: map[string]*resourceUsage{},
 	}
 }
 
-// shareOf returns the usage record of the Service that a frontend belongs to. If no speaker has told the relay which
+// usageOf returns the usage record of the Service that a frontend belongs to. If no speaker has told the relay which
 // Service that is, the VIP is used as the Service's name, and all such VIPs count as one namespace. The caller holds
 // mu.
-func (s *shares) shareOf(frontend netip.AddrPort) *share {
+func (s *fairShareLimiter) usageOf(frontend netip.AddrPort) *serviceUsage {
 	name := ""
-	for _, services := range s.services {
+	for _, services := range s.servicesBySpeaker {
 		name = max(name, services[frontend])
 	}
 	namespace, _, _ := strings.Cut(name, "/")
@@ -104,35 +104,35 @@ func (s *shares) shareOf(frontend netip.AddrPort) *share {
 		// has no namespaces, so each of its entries counts as a namespace of its own.
 		namespace = name
 	}
-	if s.byName[name] == nil {
-		if s.namespaces[namespace] == nil {
-			s.namespaces[namespace] = &usage{}
+	if s.usageByService[name] == nil {
+		if s.usageByNamespace[namespace] == nil {
+			s.usageByNamespace[namespace] = &resourceUsage{}
 		}
-		s.byName[name] = &share{namespace: s.namespaces[namespace], Counts: Counts{Failed: map[Failure]int64{}}}
+		s.usageByService[name] = &serviceUsage{namespaceUsage: s.usageByNamespace[namespace], Counts: Counts{Failed: map[Failure]int64{}}}
 	}
-	return s.byName[name]
+	return s.usageByService[name]
 }
 
 // addUsage adds slots and connections to the usage of a Service and its namespace. Negative numbers release them. The
 // caller holds mu.
-func (s *shares) addUsage(own *share, slots, connections int) {
-	own.slots += slots
+func (s *fairShareLimiter) addUsage(own *serviceUsage, slots, connections int) {
+	own.memorySlots += slots
 	own.Open += int64(connections)
-	own.namespace.slots += slots
-	own.namespace.connections += connections
-	s.free -= slots
+	own.namespaceUsage.memorySlots += slots
+	own.namespaceUsage.connections += connections
+	s.freeSlots -= slots
 	s.freeConnections -= connections
 }
 
-// admit accounts for a new connection, and returns the share of its Service. It returns nil if the Service is over its
+// admitConnection accounts for a new connection, and returns the share of its Service. It returns nil if the Service is over its
 // limit.
-func (s *shares) admit(frontend netip.AddrPort) *share {
+func (s *fairShareLimiter) admitConnection(frontend netip.AddrPort) *serviceUsage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own := s.shareOf(frontend)
+	own := s.usageOf(frontend)
 	own.Accepted++
-	load := own.load()
-	if load.slots >= max(s.free, s.reservedSlots) || load.connections >= s.freeConnections {
+	load := own.weightedUsage()
+	if load.memorySlots >= max(s.freeSlots, s.reservedSlots) || load.connections >= s.freeConnections {
 		own.Failed[OverLimit]++
 		return nil
 	}
@@ -140,17 +140,17 @@ func (s *shares) admit(frontend netip.AddrPort) *share {
 	return own
 }
 
-// charge adds memory, in units of slotSize bytes, to a Service's usage, and reports whether the Service is now over its
+// chargeMemory adds memory, in units of slotSize bytes, to a Service's usage, and reports whether the Service is now over its
 // limit. slots may be negative.
-func (s *shares) charge(own *share, slots int) (exceeds bool) {
+func (s *fairShareLimiter) chargeMemory(own *serviceUsage, slots int) (exceeds bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.addUsage(own, slots, 0)
-	return own.load().slots > max(s.free, s.reservedSlots)
+	return own.weightedUsage().memorySlots > max(s.freeSlots, s.reservedSlots)
 }
 
 // release frees the slots of a closed connection, and counts the failure unless it is empty.
-func (s *shares) release(own *share, slots int, failure Failure) {
+func (s *fairShareLimiter) release(own *serviceUsage, slots int, failure Failure) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.addUsage(own, -slots, -1)
@@ -161,40 +161,40 @@ func (s *shares) release(own *share, slots int, failure Failure) {
 
 // setServices stores the Services that a speaker has sent. It drops the counters of Services that are no longer listed
 // and have no open connections.
-func (s *shares) setServices(speaker string, services model.RelayServices) {
+func (s *fairShareLimiter) setServices(speaker string, services model.RelayServices) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.services[speaker] = services
+	s.servicesBySpeaker[speaker] = services
 	known := map[string]bool{}
-	for _, services := range s.services {
+	for _, services := range s.servicesBySpeaker {
 		for _, name := range services {
 			known[name] = true
 		}
 	}
-	maps.DeleteFunc(s.byName, func(name string, own *share) bool { return own.Open == 0 && !known[name] })
-	used := map[*usage]bool{}
-	for _, own := range s.byName {
-		used[own.namespace] = true
+	maps.DeleteFunc(s.usageByService, func(name string, own *serviceUsage) bool { return own.Open == 0 && !known[name] })
+	used := map[*resourceUsage]bool{}
+	for _, own := range s.usageByService {
+		used[own.namespaceUsage] = true
 	}
-	maps.DeleteFunc(s.namespaces, func(_ string, namespace *usage) bool { return !used[namespace] })
+	maps.DeleteFunc(s.usageByNamespace, func(_ string, namespace *resourceUsage) bool { return !used[namespace] })
 }
 
-func (s *shares) openConnections() (connections int64) {
+func (s *fairShareLimiter) openConnections() (connections int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, own := range s.byName {
+	for _, own := range s.usageByService {
 		connections += own.Open
 	}
 	return connections
 }
 
 // changedCounts returns the counters of the Services that differ from last, and updates last.
-func (s *shares) changedCounts(last map[string]Counts) map[string]Counts {
+func (s *fairShareLimiter) changedCounts(last map[string]Counts) map[string]Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := map[string]Counts{}
-	maps.DeleteFunc(last, func(name string, _ Counts) bool { return s.byName[name] == nil })
-	for name, own := range s.byName {
+	maps.DeleteFunc(last, func(name string, _ Counts) bool { return s.usageByService[name] == nil })
+	for name, own := range s.usageByService {
 		counts := own.Counts
 		if !counts.equal(last[name]) {
 			counts.Failed = maps.Clone(counts.Failed)

@@ -9,9 +9,9 @@ import (
 
 // Fake replaces a Watcher in tests. Its node has a relay unless the test says otherwise.
 type Fake struct {
-	mu      sync.Mutex
-	needed  bool
-	problem model.RelayProblem
+	mu          sync.Mutex
+	relayNeeded bool
+	problem     model.RelayProblem
 }
 
 // SetProblem sets the state of the node's relay. It does not call a notify function, so the test must notify the
@@ -26,14 +26,14 @@ func (f *Fake) SetProblem(problem model.RelayProblem) {
 func (f *Fake) SetServices(services model.RelayServices) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.needed = len(services) > 0
+	f.relayNeeded = len(services) > 0
 }
 
 // Problem works like Watcher.Problem.
 func (f *Fake) Problem() model.RelayProblem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.needed {
+	if !f.relayNeeded {
 		return ""
 	}
 	return f.problem

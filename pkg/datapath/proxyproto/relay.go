@@ -47,7 +47,7 @@ const (
 // Config configures a relay.
 type Config struct {
 	// MaxConnections limits the connections of all Services together. The relay divides this capacity fairly among the
-	// Services (see the type shares).
+	// Services (see fairShareLimiter).
 	MaxConnections int
 	// DrainTimeout is how long a stopping relay waits for its open connections to finish.
 	DrainTimeout time.Duration
@@ -55,19 +55,19 @@ type Config struct {
 
 // Relay accepts client connections on a node, and forwards them to backends with a PROXY protocol header.
 type Relay struct {
-	config    Config
-	control   controlSockets
-	listeners map[int]model.ProxyProtocol // by descriptor
-	shares    *shares
-	maxOpen   int64 // the most connections that fit within the process's limit of open files
-	// frontendOf returns the address and port that the client of a socket asked for.
-	frontendOf func(fd int, is4 bool) (netip.AddrPort, error)
+	config         Config
+	control        controlSockets
+	listeners      map[int]model.ProxyProtocol // by descriptor
+	limiter        *fairShareLimiter
+	maxConnections int64 // the most connections that fit within the process's limit of open files
+	// originalDestination returns the address and port that the client of a socket asked for.
+	originalDestination func(fd int, is4 bool) (netip.AddrPort, error)
 
-	// ports protects listeners. closePorts takes the write lock, so that no loop accepts on a closed descriptor.
-	ports        sync.RWMutex
-	stopping     atomic.Bool
-	hasSuccessor atomic.Bool // another relay takes the new connections
-	speakers     atomic.Int32
+	// listenersMu protects listeners. closeListeners takes the write lock, so that no loop accepts on a closed descriptor.
+	listenersMu       sync.RWMutex
+	stopping          atomic.Bool
+	hasSuccessor      atomic.Bool // another relay takes the new connections
+	connectedSpeakers atomic.Int32
 }
 
 // Listen opens the ports of the relay. It fails if another program has one of them.
@@ -86,8 +86,8 @@ func listen(config Config, control controlSockets, ports map[model.ProxyProtocol
 	}
 	maxOpen := int64(min(uint64(config.MaxConnections), (max(files.Cur, spareFiles)-spareFiles)/2))
 	r := &Relay{
-		config: config, control: control, listeners: map[int]model.ProxyProtocol{}, shares: newShares(config.MaxConnections, maxOpen),
-		maxOpen: maxOpen, frontendOf: originalDestination,
+		config: config, control: control, listeners: map[int]model.ProxyProtocol{}, limiter: newFairShareLimiter(config.MaxConnections, maxOpen),
+		maxConnections: maxOpen, originalDestination: originalDestination,
 	}
 	for version, port := range ports {
 		fd, err := listenOn(port)
@@ -96,7 +96,7 @@ func listen(config Config, control controlSockets, ports map[model.ProxyProtocol
 				"port", err, port)
 		}
 		if err != nil {
-			r.closePorts()
+			r.closeListeners()
 			return nil, fmt.Errorf("listen on TCP port %d: %w", port, err)
 		}
 		r.listeners[fd] = version
@@ -107,7 +107,7 @@ func listen(config Config, control controlSockets, ports map[model.ProxyProtocol
 // Run relays connections until the context ends. It then waits for the open connections to finish, for at most
 // Config.DrainTimeout.
 func (r *Relay) Run(ctx context.Context) error {
-	defer r.closePorts()
+	defer r.closeListeners()
 	logger := klog.FromContext(ctx)
 	control, err := r.control.listen()
 	if err != nil {
@@ -123,13 +123,13 @@ func (r *Relay) Run(ctx context.Context) error {
 		r.serveSpeakers(working, control)
 		return nil
 	})
-	logger.Info("Starting the relay", "maxConnections", r.maxOpen)
+	logger.Info("Starting the relay", "maxConnections", r.maxConnections)
 	select {
 	case <-ctx.Done():
 		logger.Info("Stopping after the open connections have "+
-			"closed", "connections", r.shares.openConnections(), "within", r.config.DrainTimeout)
+			"closed", "connections", r.limiter.openConnections(), "within", r.config.DrainTimeout)
 		r.drain(working)
-		logger.Info("Stopped", "connectionsCut", r.shares.openConnections())
+		logger.Info("Stopped", "connectionsCut", r.limiter.openConnections())
 	case <-working.Done():
 	}
 	stop()
@@ -158,19 +158,19 @@ func (r *Relay) drain(ctx context.Context) {
 		}
 		replaced := time.Since(lastNeeded) > handshakeGrace
 		if replaced {
-			r.closePorts()
+			r.closeListeners()
 		}
 		waited := time.Since(began)
-		if r.shares.openConnections() == 0 &&
-			(replaced || waited > successorTimeout+vipMoveTime || waited > handshakeGrace && r.speakers.Load() == 0) {
+		if r.limiter.openConnections() == 0 &&
+			(replaced || waited > successorTimeout+vipMoveTime || waited > handshakeGrace && r.connectedSpeakers.Load() == 0) {
 			return
 		}
 	}
 }
 
-func (r *Relay) closePorts() {
-	r.ports.Lock()
-	defer r.ports.Unlock()
+func (r *Relay) closeListeners() {
+	r.listenersMu.Lock()
+	defer r.listenersMu.Unlock()
 	for fd := range r.listeners {
 		closeSocket(fd)
 	}
@@ -178,7 +178,7 @@ func (r *Relay) closePorts() {
 }
 
 func (r *Relay) isListening() bool {
-	r.ports.RLock()
-	defer r.ports.RUnlock()
+	r.listenersMu.RLock()
+	defer r.listenersMu.RUnlock()
 	return len(r.listeners) > 0
 }

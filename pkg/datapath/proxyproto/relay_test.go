@@ -71,7 +71,7 @@ func (h *host) start(config Config) (r *Relay, stop func(), ended chan struct{})
 	for fd, header := range r.listeners {
 		h.ports[header] = localOf(fd).Port()
 	}
-	r.frontendOf = func(fd int, _ bool) (netip.AddrPort, error) {
+	r.originalDestination = func(fd int, _ bool) (netip.AddrPort, error) {
 		return h.frontend(int(localOf(fd).Addr().As4()[3]) - 1), nil
 	}
 	ctx, stop := context.WithCancel(h.Context())
@@ -147,9 +147,9 @@ func (h *host) watch() *Watcher {
 }
 
 func (r *Relay) knowsServices() bool {
-	r.shares.mu.Lock()
-	defer r.shares.mu.Unlock()
-	return len(r.shares.services) > 0
+	r.limiter.mu.Lock()
+	defer r.limiter.mu.Unlock()
+	return len(r.limiter.servicesBySpeaker) > 0
 }
 
 func TestBothStreamsArriveWholeBehindTheHeader(t *testing.T) {
@@ -184,7 +184,7 @@ func TestAResetStaysAReset(t *testing.T) {
 	client.SetLinger(0)
 	client.Close()
 	h.wantReset(backend.stream, nil)
-	eventually(t, "the relay has no connection", func() bool { return r.shares.openConnections() == 0 })
+	eventually(t, "the relay has no connection", func() bool { return r.limiter.openConnections() == 0 })
 }
 
 func TestOnlyADNATedPortIsAFrontend(t *testing.T) {
@@ -216,14 +216,14 @@ func TestAServiceLeavesRoomForOthers(t *testing.T) {
 	eventually(t, fmt.Sprint("the counts are ", want), func() bool { return fmt.Sprint(w.Counts()) == fmt.Sprint(want) })
 	client.SetLinger(0)
 	client.Close()
-	eventually(t, "the connection has ended", func() bool { return r.shares.openConnections() == 4 })
+	eventually(t, "the connection has ended", func() bool { return r.limiter.openConnections() == 4 })
 	h.connect(0, 2)
 }
 
 func TestDescriptorsAreSharedApartFromMemory(t *testing.T) {
-	s, frontend := newShares(1000, 4), netip.MustParseAddrPort("192.0.2.1:80")
-	own := s.admit(frontend)
-	if s.charge(own, 100) || s.admit(frontend) == nil || s.admit(frontend) != nil {
+	s, frontend := newFairShareLimiter(1000, 4), netip.MustParseAddrPort("192.0.2.1:80")
+	own := s.admitConnection(frontend)
+	if s.chargeMemory(own, 100) || s.admitConnection(frontend) == nil || s.admitConnection(frontend) != nil {
 		t.Errorf("with descriptors for 4 connections a Service has %+v, want 2 connections and room for slow ones", own)
 	}
 }
@@ -266,8 +266,8 @@ func TestANewRelayTakesOverAndTheOldOneFinishes(t *testing.T) {
 		b.Close()
 		return !old.isListening()
 	})
-	if w.Problem() != "" || !successor.isListening() || old.shares.openConnections() != 2 {
-		t.Errorf("the lack is %q, and the old relay has %d connections; want none and 2", w.Problem(), old.shares.openConnections())
+	if w.Problem() != "" || !successor.isListening() || old.limiter.openConnections() != 2 {
+		t.Errorf("the lack is %q, and the old relay has %d connections; want none and 2", w.Problem(), old.limiter.openConnections())
 	}
 	fmt.Fprintln(client, "still here")
 	must(backend.stream.ReadString('\n'))

@@ -25,26 +25,26 @@ const (
 	keepaliveIdle, keepaliveEvery, keepaliveCount = 30, 10, 3
 )
 
-type option struct{ level, name, value int }
+type socketOption struct{ level, name, value int }
 
 var (
-	noDelay = option{unix.IPPROTO_TCP, unix.TCP_NODELAY, 1}
+	noDelay = socketOption{unix.IPPROTO_TCP, unix.TCP_NODELAY, 1}
 	// longLivedOptions are the options that only matter for a long or large connection.
-	longLivedOptions = []option{
+	longLivedOptions = []socketOption{
 		{unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentLimit}, {unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, keepaliveIdle},
 		{unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, keepaliveEvery}, {unix.IPPROTO_TCP, unix.TCP_KEEPCNT, keepaliveCount},
 		{unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1},
 	}
 )
 
-func errorOf(errno unix.Errno) error {
+func errnoToError(errno unix.Errno) error {
 	if errno == 0 {
 		return nil
 	}
 	return errno
 }
 
-func setOptions(fd int, options ...option) error {
+func setOptions(fd int, options ...socketOption) error {
 	for _, o := range options {
 		value := int32(o.value)
 		if _, _, errno := unix.RawSyscall6(unix.SYS_SETSOCKOPT, uintptr(fd), uintptr(o.level), uintptr(o.name),
@@ -63,7 +63,7 @@ func newSocket(family int) (int, error) {
 // can share the port during an upgrade, and then gets all new connections. The BPF filter does this by returning socket
 // index 1, which the kernel ignores while there is only one socket (socket(7), SO_ATTACH_REUSEPORT_CBPF).
 func listenOn(port uint16) (int, error) {
-	options := append([]option{{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1}, {unix.SOL_SOCKET, unix.SO_REUSEPORT, 1}, noDelay},
+	options := append([]socketOption{{unix.SOL_SOCKET, unix.SO_REUSEADDR, 1}, {unix.SOL_SOCKET, unix.SO_REUSEPORT, 1}, noDelay},
 		longLivedOptions...)
 	var everywhere unix.Sockaddr = &unix.SockaddrInet6{Port: int(port)}
 	fd, err := newSocket(unix.AF_INET6)
@@ -71,7 +71,7 @@ func listenOn(port uint16) (int, error) {
 		everywhere = &unix.SockaddrInet4{Port: int(port)}
 		fd, err = newSocket(unix.AF_INET)
 	} else {
-		options = append(options, option{unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 0})
+		options = append(options, socketOption{unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, 0})
 	}
 	if err != nil {
 		return 0, err
@@ -94,10 +94,10 @@ func listenOn(port uint16) (int, error) {
 	return fd, err
 }
 
-// address is a struct sockaddr_in or sockaddr_in6.
-type address [unix.SizeofSockaddrInet6]byte
+// rawSockaddr is a struct sockaddr_in or sockaddr_in6.
+type rawSockaddr [unix.SizeofSockaddrInet6]byte
 
-func (a *address) parse() netip.AddrPort {
+func (a *rawSockaddr) parse() netip.AddrPort {
 	port := binary.BigEndian.Uint16(a[2:])
 	if binary.NativeEndian.Uint16(a[:]) == unix.AF_INET {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(a[4:])), port)
@@ -106,11 +106,11 @@ func (a *address) parse() netip.AddrPort {
 }
 
 func accept(listener int) (int, netip.AddrPort, error) {
-	var client address
+	var client rawSockaddr
 	size := uint32(len(client))
 	fd, _, errno := unix.RawSyscall6(unix.SYS_ACCEPT4, uintptr(listener), uintptr(unsafe.Pointer(&client)),
 		uintptr(unsafe.Pointer(&size)), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0, 0)
-	return int(fd), client.parse(), errorOf(errno)
+	return int(fd), client.parse(), errnoToError(errno)
 }
 
 var errNoFrontend = errors.New("the connection was not addressed to a VIP port that uses the PROXY protocol")
@@ -124,7 +124,7 @@ func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 	if is4 {
 		level = unix.SOL_IP
 	}
-	var original, local address
+	var original, local rawSockaddr
 	size := uint32(len(original))
 	if _, _, errno := unix.RawSyscall6(unix.SYS_GETSOCKOPT, uintptr(fd), uintptr(level), unix.SO_ORIGINAL_DST,
 		uintptr(unsafe.Pointer(&original)), uintptr(unsafe.Pointer(&size)), 0); errno != 0 {
@@ -142,7 +142,7 @@ func originalDestination(fd int, is4 bool) (netip.AddrPort, error) {
 
 // dial starts a non-blocking connect, and returns the socket.
 func dial(to netip.AddrPort) (int, error) {
-	var a address
+	var a rawSockaddr
 	family, at := unix.AF_INET6, 8
 	if to.Addr().Is4() {
 		family, at = unix.AF_INET, 4
@@ -162,9 +162,9 @@ func dial(to netip.AddrPort) (int, error) {
 	return fd, nil
 }
 
-// transfer calls recvfrom or sendto, as selected by call. It returns the number of bytes, which is 0 if there is an
+// sendOrReceive calls recvfrom or sendto, as selected by call. It returns the number of bytes, which is 0 if there is an
 // error.
-func transfer(call uintptr, fd int, data []byte) (int, error) {
+func sendOrReceive(call uintptr, fd int, data []byte) (int, error) {
 	n, _, errno := unix.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&data[0])), uintptr(len(data)),
 		unix.MSG_NOSIGNAL, 0, 0)
 	if errno != 0 {
@@ -184,15 +184,15 @@ func sendFIN(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd),
 
 func closeSocket(fd int) { _, _, _ = unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }
 
-// reset closes a socket with a TCP reset, so that its peer cannot mistake the close for the normal end of the stream.
-func reset(fd int) {
-	resetAtClose(fd, true)
+// closeWithReset closes a socket with a TCP reset, so that its peer cannot mistake the close for the normal end of the stream.
+func closeWithReset(fd int) {
+	setResetOnClose(fd, true)
 	closeSocket(fd)
 }
 
-// resetAtClose sets whether closing a socket sends a TCP reset (SO_LINGER). This also applies when the kernel closes
+// setResetOnClose sets whether closing a socket sends a TCP reset (SO_LINGER). This also applies when the kernel closes
 // the socket because the process exits.
-func resetAtClose(fd int, on bool) {
+func setResetOnClose(fd int, on bool) {
 	var linger unix.Linger
 	if on {
 		linger.Onoff = 1

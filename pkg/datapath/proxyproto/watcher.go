@@ -28,35 +28,35 @@ const (
 // Watcher runs in the speaker and monitors the PROXY protocol relay processes on the same node. It does nothing while
 // no frontend needs a relay.
 type Watcher struct {
-	speaker string
-	control controlSockets
-	notify  func()
-	wake    chan struct{}
-	work    sync.WaitGroup
+	speakerName string
+	control     controlSockets
+	notify      func()
+	wake        chan struct{}
+	wg          sync.WaitGroup
 
-	mu       sync.Mutex
-	services model.RelayServices
-	links    [maxRelays]*link
-	problem  model.RelayProblem
-	totals   map[string]Counts // by Service; Open is not set, because the method Counts computes it
+	mu          sync.Mutex
+	services    model.RelayServices
+	relays      [maxRelays]*relayConn
+	problem     model.RelayProblem
+	totalCounts map[string]Counts // by Service; Open is not set, because the method Counts computes it
 }
 
-// link is the connection to one relay.
-type link struct {
-	conn          net.Conn
-	requests      chan request // buffers one request
-	hasServices   bool         // the current Watcher.services were sent to this relay
-	unanswered    int
-	stoppingSince time.Time
-	closed        bool
-	counts        map[string]Counts
+// relayConn is the connection to one relay.
+type relayConn struct {
+	conn               net.Conn
+	requests           chan controlRequest // buffers one request
+	servicesSent       bool                // the current Watcher.services were sent to this relay
+	unansweredRequests int
+	stoppingSince      time.Time
+	listenersClosed    bool
+	counts             map[string]Counts
 }
 
 // NewWatcher returns a Watcher. program must be unique on the host, so that a relay can distinguish a speaker from
 // fairlead-lb. notify is called when the result of Problem changes.
 func NewWatcher(program string, notify func()) *Watcher {
-	return &Watcher{speaker: program, control: nodeControlSockets, notify: notify, wake: make(chan struct{}, 1),
-		totals: map[string]Counts{}}
+	return &Watcher{speakerName: program, control: nodeControlSockets, notify: notify, wake: make(chan struct{}, 1),
+		totalCounts: map[string]Counts{}}
 }
 
 // SetServices sets the frontends that need a PROXY protocol relay. It connects to the running relays before it returns,
@@ -71,19 +71,19 @@ func (w *Watcher) SetServices(services model.RelayServices) {
 	w.services = services
 	totals := map[string]Counts{}
 	for _, name := range services {
-		totals[name] = w.totals[name]
+		totals[name] = w.totalCounts[name]
 	}
-	w.totals = totals
-	for _, l := range w.links {
+	w.totalCounts = totals
+	for _, l := range w.relays {
 		if l != nil {
-			l.hasServices = false
+			l.servicesSent = false
 			maps.DeleteFunc(l.counts, func(name string, _ Counts) bool {
 				_, needed := totals[name]
 				return !needed
 			})
 		}
 	}
-	w.syncLinks()
+	w.syncRelayConns()
 	model.Wake(w.wake)
 }
 
@@ -98,10 +98,10 @@ func (w *Watcher) Problem() model.RelayProblem {
 func (w *Watcher) Counts() map[string]Counts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	all := make(map[string]Counts, len(w.totals))
-	for name, counts := range w.totals {
+	all := make(map[string]Counts, len(w.totalCounts))
+	for name, counts := range w.totalCounts {
 		counts.Failed = maps.Clone(counts.Failed)
-		for _, l := range w.links {
+		for _, l := range w.relays {
 			if l != nil {
 				counts.Open += l.counts[name].Open
 			}
@@ -125,38 +125,38 @@ func (w *Watcher) Run(ctx context.Context) {
 		}
 	}
 	w.SetServices(nil)
-	w.work.Wait()
+	w.wg.Wait()
 }
 
 // pollRelays sends each relay a request, and reports whether any frontend needs a relay.
 func (w *Watcher) pollRelays() (needed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.syncLinks()
-	for _, l := range w.links {
+	w.syncRelayConns()
+	for _, l := range w.relays {
 		if l == nil {
 			continue
 		}
-		hasSuccessor := slices.ContainsFunc(w.links[:], func(other *link) bool {
-			return other != nil && other != l && other.unanswered <= 1 && other.counts != nil && other.stoppingSince.IsZero()
+		hasSuccessor := slices.ContainsFunc(w.relays[:], func(other *relayConn) bool {
+			return other != nil && other != l && other.unansweredRequests <= 1 && other.counts != nil && other.stoppingSince.IsZero()
 		})
-		req := request{Speaker: w.speaker, HasSuccessor: hasSuccessor}
-		if !l.hasServices {
+		req := controlRequest{Sender: w.speakerName, HasSuccessor: hasSuccessor}
+		if !l.servicesSent {
 			req.Services = w.services
 		}
 		select {
 		case l.requests <- req:
-			l.hasServices = true
+			l.servicesSent = true
 		default:
 		}
-		l.unanswered++
+		l.unansweredRequests++
 	}
 	return len(w.services) > 0
 }
 
-// syncLinks connects to new relays, or disconnects from all if none is needed. The caller holds mu.
-func (w *Watcher) syncLinks() {
-	for index, l := range w.links {
+// syncRelayConns connects to new relays, or disconnects from all if none is needed. The caller holds mu.
+func (w *Watcher) syncRelayConns() {
+	for index, l := range w.relays {
 		if len(w.services) == 0 {
 			w.disconnect(index, l)
 		} else if l == nil {
@@ -171,25 +171,25 @@ func (w *Watcher) connect(index int) {
 	if conn == nil {
 		return
 	}
-	l := &link{conn: conn, requests: make(chan request, 1)}
-	w.links[index] = l
-	w.work.Go(func() {
+	l := &relayConn{conn: conn, requests: make(chan controlRequest, 1)}
+	w.relays[index] = l
+	w.wg.Go(func() {
 		for req := range l.requests {
 			// The error is ignored, because the reading goroutine below also notices a closed connection.
 			_ = json.NewEncoder(conn).Encode(req)
 		}
 	})
-	w.work.Go(func() {
+	w.wg.Go(func() {
 		reports := json.NewDecoder(conn)
 		for w.readReport(l, reports) {
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.disconnect(index, l)
-		// A new relay may have started since the last syncLinks, so connect to it before reporting that the relay is
+		// A new relay may have started since the last syncRelayConns, so connect to it before reporting that the relay is
 		// missing.
-		for other := range w.links {
-			if other != index && w.links[other] == nil && len(w.services) > 0 {
+		for other := range w.relays {
+			if other != index && w.relays[other] == nil && len(w.services) > 0 {
 				w.connect(other)
 			}
 		}
@@ -197,24 +197,24 @@ func (w *Watcher) connect(index int) {
 	})
 }
 
-func (w *Watcher) disconnect(index int, l *link) {
-	if l != nil && w.links[index] == l {
-		w.links[index] = nil
+func (w *Watcher) disconnect(index int, l *relayConn) {
+	if l != nil && w.relays[index] == l {
+		w.relays[index] = nil
 		close(l.requests)
 		_ = l.conn.Close()
 	}
 }
 
 // readReport waits for a report, and returns false at the end of the connection.
-func (w *Watcher) readReport(l *link, reports *json.Decoder) bool {
-	var r report
+func (w *Watcher) readReport(l *relayConn, reports *json.Decoder) bool {
+	var r controlReply
 	if reports.Decode(&r) != nil {
 		return false
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	l.unanswered = 0
-	l.closed = r.Closed
+	l.unansweredRequests = 0
+	l.listenersClosed = r.Closed
 	if r.Stopping && l.stoppingSince.IsZero() {
 		l.stoppingSince = time.Now()
 	}
@@ -222,8 +222,8 @@ func (w *Watcher) readReport(l *link, reports *json.Decoder) bool {
 		l.counts = map[string]Counts{}
 	}
 	for name, now := range r.Counts {
-		if total, needed := w.totals[name]; needed {
-			w.totals[name] = total.plus(now, l.counts[name])
+		if total, needed := w.totalCounts[name]; needed {
+			w.totalCounts[name] = total.plusIncrease(now, l.counts[name])
 			l.counts[name] = now
 		}
 	}
@@ -231,8 +231,8 @@ func (w *Watcher) readReport(l *link, reports *json.Decoder) bool {
 	return true
 }
 
-// plus returns c plus the amounts by which a relay's counters have grown from its report before to its report now.
-func (c Counts) plus(now, before Counts) Counts {
+// plusIncrease returns c plus the amounts by which a relay's counters have grown from its report before to its report now.
+func (c Counts) plusIncrease(now, before Counts) Counts {
 	c.Accepted += max(0, now.Accepted-before.Accepted)
 	if c.Failed == nil {
 		c.Failed = map[Failure]int64{}
@@ -250,10 +250,10 @@ func (w *Watcher) updateProblem() {
 	if len(w.services) > 0 {
 		problem = model.RelayMissing
 	}
-	for _, l := range w.links {
+	for _, l := range w.relays {
 		switch {
-		case l == nil || l.closed || problem == model.RelaySilent:
-		case l.unanswered > maxUnanswered:
+		case l == nil || l.listenersClosed || problem == model.RelaySilent:
+		case l.unansweredRequests > maxUnanswered:
 			problem = model.RelaySilent
 		case l.stoppingSince.IsZero() || time.Since(l.stoppingSince) < successorTimeout:
 			problem = ""

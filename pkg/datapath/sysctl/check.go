@@ -88,7 +88,7 @@ func Check(cfg Config) []Finding {
 			"/etc/modules-load.d",
 	})
 	if inUserNamespace(proc) {
-		balancer = withoutIPVS(balancer)
+		balancer = blameUserNamespace(balancer)
 	}
 	findings = append(findings, balancer,
 		runCheck(cfg.NFTables, Finding{

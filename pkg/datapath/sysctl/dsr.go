@@ -23,7 +23,7 @@ var policyLoopSettings = []setting{loopFilter, loopAcceptLocal}
 // the VIP or through a tunnel, and replies go directly to the clients. Like Apply, ConfigureDSR returns the names of
 // the changed sysctls.
 func (s *Sysctls) ConfigureDSR() (changed []string, err error) {
-	return s.setAll(slices.Concat(strictARPSettings, s.ofExistingDevices(tunnelSettings)))
+	return s.setAll(slices.Concat(strictARPSettings, s.filterExistingDevices(tunnelSettings)))
 }
 
 // ConfigureDecap sets the sysctls for pods that see the source IP of their clients, and returns the changes like Apply.
@@ -38,13 +38,13 @@ func (s *Sysctls) ConfigureDecap(tunnels, sctp bool) (changed []string, err erro
 		settings = []setting{sloppySCTP}
 	}
 	if tunnels {
-		settings = append(settings, s.ofExistingDevices(tunnelSettings)...)
+		settings = append(settings, s.filterExistingDevices(tunnelSettings)...)
 	}
-	return s.setAll(s.onlyNeeded(settings))
+	return s.setAll(s.filterNeeded(settings))
 }
 
-// ofExistingDevices returns the settings of the devices that exist.
-func (s *Sysctls) ofExistingDevices(settings []setting) []setting {
+// filterExistingDevices returns the settings of the devices that exist.
+func (s *Sysctls) filterExistingDevices(settings []setting) []setting {
 	return slices.DeleteFunc(slices.Clone(settings), func(setting setting) bool {
 		_, err := s.read(setting.path)
 		return errors.Is(err, fs.ErrNotExist)

@@ -9,13 +9,13 @@ import (
 // Fake is an in-memory replacement of Sysctls for tests. All values are correct unless the test
 // says otherwise.
 type Fake struct {
-	mu      sync.Mutex
-	pending []string
-	err     error
+	mu             sync.Mutex
+	pendingChanges []string
+	err            error
 }
 
 // NewFake returns a Fake whose first successful Apply reports the pending sysctls as changed.
-func NewFake(pending ...string) *Fake { return &Fake{pending: pending} }
+func NewFake(pending ...string) *Fake { return &Fake{pendingChanges: pending} }
 
 // FailWith makes Apply and the Configure methods return err. Nil ends the failures.
 func (f *Fake) FailWith(err error) {
@@ -56,7 +56,7 @@ func (f *Fake) Apply() (changed []string, err error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	changed = f.pending
-	f.pending = nil
+	changed = f.pendingChanges
+	f.pendingChanges = nil
 	return changed, nil
 }

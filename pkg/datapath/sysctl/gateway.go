@@ -6,7 +6,7 @@ package sysctl
 func (s *Sysctls) ConfigureGateways(interfaces []string) (changed []string, err error) {
 	var all []setting
 	for _, name := range interfaces {
-		all = append(all, validMark.on(name))
+		all = append(all, validMark.forInterface(name))
 	}
-	return s.setAll(s.ofExistingDevices(all))
+	return s.setAll(s.filterExistingDevices(all))
 }

@@ -27,28 +27,28 @@ func (s *Sysctls) HasLooseConntrack() bool {
 
 // LimitTo makes later calls set only the sysctls of the features in needs. It does not restore the other sysctls,
 // because pods, containers or a speaker may depend on them by now.
-func (s *Sysctls) LimitTo(needs model.Needs) { s.needs = &needs }
+func (s *Sysctls) LimitTo(needs model.Needs) { s.requiredFeatures = &needs }
 
 func (s *Sysctls) isNeeded(want setting) bool {
 	switch {
-	case s.NoIPVS && want.ifMissing == noIPVS:
+	case s.NoIPVS && want.missingFileCause == noIPVS:
 		return false
-	case s.needs == nil:
+	case s.requiredFeatures == nil:
 		return true
 	case want == ipvsConntrack:
-		return s.needs.IPVSConntrack
+		return s.requiredFeatures.IPVSConntrack
 	case want == forwarding4:
-		return s.needs.Forward4
+		return s.requiredFeatures.Forward4
 	case want == forwarding6:
-		return s.needs.Forward6
+		return s.requiredFeatures.Forward6
 	}
-	return s.needs.IPVS
+	return s.requiredFeatures.IPVS
 }
 
 // SurveyRouting returns a note for each IP family in which Fairlead will turn on forwarding, or has done so, because
 // that makes the host a router.
 func (s *Sysctls) SurveyRouting() (findings []Finding) {
-	changes, _ := s.readRecord() // Apply reports a damaged record
+	changes, _ := s.readChangeLog() // Apply reports a damaged record
 	for _, want := range []setting{forwarding4, forwarding6} {
 		value, err := s.read(want.path)
 		isOn := value == want.value

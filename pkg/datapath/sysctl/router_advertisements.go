@@ -14,12 +14,12 @@ import (
 // With accept_ra=1, the default, an interface accepts router advertisements only while it does not forward
 // (ip-sysctl.rst). So it gets accept_ra=2 before Fairlead turns forwarding on, even if no router has advertised yet.
 
-// keepAllAdvertisements makes all interfaces keep accepting router advertisements after IPv6 forwarding is turned on.
-func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
+// keepAcceptRAOnAll makes all interfaces keep accepting router advertisements after IPv6 forwarding is turned on.
+func (s *Sysctls) keepAcceptRAOnAll() (changed []string, err error) {
 	if s.Side == Inside {
 		return nil, nil // the datapath's namespace has only static routes
 	}
-	entries, err := os.ReadDir(s.file("ipv6/conf"))
+	entries, err := os.ReadDir(s.filePath("ipv6/conf"))
 	if err != nil {
 		return nil, fmt.Errorf("list the interfaces with IPv6: %w", err)
 	}
@@ -32,29 +32,29 @@ func (s *Sysctls) keepAllAdvertisements() (changed []string, err error) {
 			names = append(names, name)
 		}
 	}
-	return s.keepAdvertisements(names)
+	return s.keepAcceptRA(names)
 }
 
-// keepAdvertisementsOn sets accept_ra=2 on an interface, so that it still accepts router advertisements after
+// keepAcceptRAOn sets accept_ra=2 on an interface, so that it still accepts router advertisements after
 // forwarding is turned on for it. It does the same for all other interfaces that have routes from router
 // advertisements, because turning on forwarding for one interface makes the kernel delete their routes too
 // (rt6_purge_dflt_routers in net/ipv6/route.c).
-func (s *Sysctls) keepAdvertisementsOn(name string) error {
-	others, err := s.advertisedInterfaces()
+func (s *Sysctls) keepAcceptRAOn(name string) error {
+	others, err := s.interfacesWithRARoutes()
 	if err != nil {
 		return err
 	}
-	_, err = s.keepAdvertisements(append(others, name))
+	_, err = s.keepAcceptRA(append(others, name))
 	return err
 }
 
-// keepAdvertisements sets accept_ra=2 on those of the interfaces that would stop accepting advertisements.
-func (s *Sysctls) keepAdvertisements(names []string) (changed []string, err error) {
+// keepAcceptRA sets accept_ra=2 on those of the interfaces that would stop accepting advertisements.
+func (s *Sysctls) keepAcceptRA(names []string) (changed []string, err error) {
 	for _, name := range names {
-		if !s.acceptsUntilItForwards(name) {
+		if !s.losesRAIfForwarding(name) {
 			continue
 		}
-		want := acceptAdvertisements.on(name)
+		want := acceptAdvertisements.forInterface(name)
 		done, err := s.set(want)
 		// A missing sysctl is not an error, because a pod's interface may just have been deleted.
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -67,15 +67,15 @@ func (s *Sysctls) keepAdvertisements(names []string) (changed []string, err erro
 	return changed, nil
 }
 
-// acceptsUntilItForwards reports whether an interface exists, and accepts advertisements only because it does not forward.
-func (s *Sysctls) acceptsUntilItForwards(name string) bool {
+// losesRAIfForwarding reports whether an interface exists, and accepts advertisements only because it does not forward.
+func (s *Sysctls) losesRAIfForwarding(name string) bool {
 	accepts, _ := s.read("ipv6/conf/" + name + "/accept_ra")
 	forwards, _ := s.read("ipv6/conf/" + name + "/forwarding")
 	return accepts == "1" && forwards == "0"
 }
 
-// advertisedInterfaces returns the interfaces that have routes from router advertisements.
-func (s *Sysctls) advertisedInterfaces() ([]string, error) {
+// interfacesWithRARoutes returns the interfaces that have routes from router advertisements.
+func (s *Sysctls) interfacesWithRARoutes() ([]string, error) {
 	name := cmp.Or(s.Routes, "/proc/thread-self/net/ipv6_route")
 	table, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -84,7 +84,7 @@ func (s *Sysctls) advertisedInterfaces() ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the routes from router advertisements: %w", err)
 	}
-	return parseAdvertised(string(table)), nil
+	return parseRAInterfaces(string(table)), nil
 }
 
 // routeAddrconf is RTF_ADDRCONF (linux/ipv6_route.h): the kernel made the route from a router
@@ -100,9 +100,9 @@ const (
 	routeDevice  = 9
 )
 
-// parseAdvertised returns the interfaces that have a route from a router advertisement, sorted by
+// parseRAInterfaces returns the interfaces that have a route from a router advertisement, sorted by
 // name. It skips lines that it cannot parse.
-func parseAdvertised(table string) []string {
+func parseRAInterfaces(table string) []string {
 	var names []string
 	for line := range strings.Lines(table) {
 		columns := strings.Fields(line)

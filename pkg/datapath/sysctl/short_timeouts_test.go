@@ -8,7 +8,7 @@ import (
 
 func TestOnlyAnAdministratorsCloseWaitTimeoutIsShort(t *testing.T) {
 	s := &Sysctls{Root: t.TempDir()}
-	file := s.file(halfClosed.path)
+	file := s.filePath(halfClosed.path)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -16,20 +16,20 @@ func (s *Sysctls) Survey() []Finding {
 	}
 	findings := make([]Finding, 0, len(wanted))
 	for _, setting := range wanted {
-		findings = append(findings, s.survey(setting))
+		findings = append(findings, s.checkSetting(setting))
 	}
 	return findings
 }
 
-func (s *Sysctls) survey(want setting) Finding {
+func (s *Sysctls) checkSetting(want setting) Finding {
 	name := sysctlName(want.path)
 	finding := Finding{
-		What: "sysctl " + name, State: OK, Why: want.why,
+		What: "sysctl " + name, State: OK, Why: want.reason,
 		Remedy: fmt.Sprintf("run sysctl -w %s=%s", name, want.value),
 	}
 	current, err := s.read(want.path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && want.ifMissing != "":
+	case errors.Is(err, fs.ErrNotExist) && want.missingFileCause != "":
 		finding.State = AtStart
 		finding.Detail = "the kernel module is not loaded yet"
 	case err != nil:
@@ -49,5 +49,5 @@ func (s *Sysctls) survey(want setting) Finding {
 }
 
 func (s *Sysctls) isWritable(want setting) bool {
-	return unix.Access(s.file(want.path), unix.W_OK) == nil
+	return unix.Access(s.filePath(want.path), unix.W_OK) == nil
 }

@@ -25,7 +25,7 @@ func TestSurveyChangesNothing(t *testing.T) {
 		}
 	}
 	for path, want := range before {
-		if content, err := os.ReadFile(s.file(path)); string(content) != want {
+		if content, err := os.ReadFile(s.filePath(path)); string(content) != want {
 			t.Errorf("%s was %q, and is %q (error %v)", path, want, content, err)
 		}
 	}
@@ -39,7 +39,7 @@ func TestSurveyAcceptsTheValueThatKeepsConnections(t *testing.T) {
 	if err := s.KeepConnections(true); err != nil {
 		t.Fatal(err)
 	}
-	if got := (&Sysctls{Root: s.Root}).survey(expireConnections); got.State != OK {
+	if got := (&Sysctls{Root: s.Root}).checkSetting(expireConnections); got.State != OK {
 		t.Errorf("another process finds %+v", got)
 	}
 }

@@ -84,7 +84,7 @@ func TestApplyWritesOnlyDifferences(t *testing.T) {
 	}
 	long := time.Now().Add(-time.Hour).Truncate(time.Second)
 	for path := range fresh() {
-		if err := os.Chtimes(s.file(path), long, long); err != nil {
+		if err := os.Chtimes(s.filePath(path), long, long); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -92,7 +92,7 @@ func TestApplyWritesOnlyDifferences(t *testing.T) {
 		t.Errorf("a second Apply changed %v, error %v", changed, err)
 	}
 	for path := range fresh() {
-		if info, err := os.Stat(s.file(path)); err != nil || !info.ModTime().Equal(long) {
+		if info, err := os.Stat(s.filePath(path)); err != nil || !info.ModTime().Equal(long) {
 			t.Errorf("a second Apply wrote %s (error %v)", path, err)
 		}
 	}
@@ -186,7 +186,7 @@ func TestSysctlNameOfAPath(t *testing.T) {
 func FuzzParseAdvertised(f *testing.F) {
 	f.Add(advertisedRoutes)
 	f.Fuzz(func(t *testing.T, table string) {
-		for _, name := range parseAdvertised(table) {
+		for _, name := range parseRAInterfaces(table) {
 			if name == "" || strings.ContainsAny(name, "/ \n") || !strings.Contains(table, name) {
 				t.Errorf("interface %q in %q", name, table)
 			}

@@ -14,8 +14,8 @@ import (
 // sysctlChange records the value of a sysctl before Fairlead first changed it, and the value that
 // Fairlead set.
 type sysctlChange struct {
-	Was string `json:"was"`
-	Set string `json:"set"`
+	Original string `json:"was"`
+	Written  string `json:"set"`
 }
 
 // recordChange records a value that is about to change. It keeps the oldest recorded value as the original, because
@@ -24,20 +24,20 @@ func (s *Sysctls) recordChange(path, old, new string) error {
 	if s.Record == "" {
 		return nil
 	}
-	changes, err := s.readRecord()
+	changes, err := s.readChangeLog()
 	if err != nil {
 		return err
 	}
 	entry, recorded := changes[path]
 	if !recorded {
-		entry.Was = old
+		entry.Original = old
 	}
-	entry.Set = new
+	entry.Written = new
 	changes[path] = entry
-	return s.writeRecord(changes)
+	return s.writeChangeLog(changes)
 }
 
-func (s *Sysctls) readRecord() (map[string]sysctlChange, error) {
+func (s *Sysctls) readChangeLog() (map[string]sysctlChange, error) {
 	changes := map[string]sysctlChange{}
 	text, err := os.ReadFile(s.Record)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -53,8 +53,8 @@ func (s *Sysctls) readRecord() (map[string]sysctlChange, error) {
 	return changes, nil
 }
 
-// writeRecord replaces the file with the original sysctl values, or deletes the file if there are no changes.
-func (s *Sysctls) writeRecord(changes map[string]sysctlChange) error {
+// writeChangeLog replaces the file with the original sysctl values, or deletes the file if there are no changes.
+func (s *Sysctls) writeChangeLog(changes map[string]sysctlChange) error {
 	fail := func(err error) error {
 		if errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w. Make the directory writable for root. With SELinux, the pod needs seLinuxOptions.type spc_t", err)
@@ -83,9 +83,9 @@ func (s *Sysctls) writeRecord(changes map[string]sysctlChange) error {
 	return nil
 }
 
-// isShared reports whether pods and containers of the node may depend on a sysctl. Such a sysctl
+// podsMayDependOn reports whether pods and containers of the node may depend on a sysctl. Such a sysctl
 // is never restored, even if Fairlead changed it.
-func isShared(path string) bool {
+func podsMayDependOn(path string) bool {
 	routes, _ := filepath.Match("ipv6/conf/*/accept_ra", path)
 	forwards, _ := filepath.Match("ipv6/conf/*/forwarding", path)
 	return routes || forwards || path == "ipv4/ip_forward" || path == halfClosed.path
@@ -98,7 +98,7 @@ func (s *Sysctls) Undo() (lines []string, err error) {
 	if s.Record == "" {
 		return nil, nil
 	}
-	changes, err := s.readRecord()
+	changes, err := s.readChangeLog()
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (s *Sysctls) Undo() (lines []string, err error) {
 			lines = append(lines, line)
 		}
 	}
-	return lines, errors.Join(append(failures, s.writeRecord(changes))...)
+	return lines, errors.Join(append(failures, s.writeChangeLog(changes))...)
 }
 
 func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) {
@@ -126,15 +126,15 @@ func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) 
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("restore sysctl %s: %w", name, err)
-	case current != c.Set:
+	case current != c.Written:
 		return fmt.Sprintf("did not restore sysctl %s=%s, because another program changed it (the original value was %s, and "+
-			"Fairlead set %s)", name, current, c.Was, c.Set), nil
-	case isShared(path):
+			"Fairlead set %s)", name, current, c.Original, c.Written), nil
+	case podsMayDependOn(path):
 		return fmt.Sprintf("did not restore sysctl %s=%s, because pods and containers may need it. To restore it, run: sysctl -w "+
-			"%s=%s", name, current, name, c.Was), nil
+			"%s=%s", name, current, name, c.Original), nil
 	}
-	if err := os.WriteFile(s.file(path), []byte(c.Was+"\n"), 0); err != nil {
-		return "", fmt.Errorf("restore sysctl %s to %s: %w", name, c.Was, err)
+	if err := os.WriteFile(s.filePath(path), []byte(c.Original+"\n"), 0); err != nil {
+		return "", fmt.Errorf("restore sysctl %s to %s: %w", name, c.Original, err)
 	}
-	return fmt.Sprintf("restored sysctl %s=%s", name, c.Was), nil
+	return fmt.Sprintf("restored sysctl %s=%s", name, c.Original), nil
 }

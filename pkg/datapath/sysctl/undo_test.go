@@ -31,11 +31,11 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 		}
 	}
 	// Another program changes a value that Fairlead has set.
-	if err := os.WriteFile(s.file("ipv4/vs/sloppy_tcp"), []byte("5\n"), 0); err != nil {
+	if err := os.WriteFile(s.filePath("ipv4/vs/sloppy_tcp"), []byte("5\n"), 0); err != nil {
 		t.Fatal(err)
 	}
 	// The interface was removed
-	if err := os.Remove(s.file("ipv6/neigh/eth0/proxy_delay")); err != nil {
+	if err := os.Remove(s.filePath("ipv6/neigh/eth0/proxy_delay")); err != nil {
 		t.Fatal(err)
 	}
 	lines, err := s.Undo()

@@ -21,9 +21,9 @@ func inUserNamespace(proc string) bool {
 // UserNamespaceRemedy says how to get out of a user namespace.
 const UserNamespaceRemedy = "use a virtual machine or a privileged container"
 
-// withoutIPVS rewrites the IPVS finding to say that the user namespace is the cause. The usual remedy would be wrong,
+// blameUserNamespace rewrites the IPVS finding to say that the user namespace is the cause. The usual remedy would be wrong,
 // because neither loading a module nor adding a capability helps there.
-func withoutIPVS(finding Finding) Finding {
+func blameUserNamespace(finding Finding) Finding {
 	finding.State = NeedsYou
 	finding.Remedy = UserNamespaceRemedy
 	finding.Detail = "the kernel does not allow IPVS in a user namespace, such as in an unprivileged container"

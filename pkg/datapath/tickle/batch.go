@@ -23,16 +23,16 @@ const (
 	// handover.
 	packetsPerSecond = 20_000
 	packetsAtOnce    = 100
-	// maxRemembered limits the number of clients in all batches together, and so their memory to about 10 MB.
-	maxRemembered = 100_000
-	// trackedWithin limits the time for reading the conntrack table, which may have millions of entries. If it is too
+	// maxStoredClients limits the number of clients in all batches together, and so their memory to about 10 MB.
+	maxStoredClients = 100_000
+	// conntrackReadTimeout limits the time for reading the conntrack table, which may have millions of entries. If it is too
 	// short, some clients get no tickle ACK. If it is too long, the VIP may be gone before any is sent.
-	trackedWithin = time.Second
-	// patience is how long tickle ACKs are held back while no node or backend exists that could answer the clients'
-	// responses. lookEvery is how often that is checked. patience must exceed the five minutes after which Kubernetes
+	conntrackReadTimeout = time.Second
+	// maxHoldBack is how long tickle ACKs are held back while no node or backend exists that could answer the clients'
+	// responses. pollInterval is how often that is checked. maxHoldBack must exceed the five minutes after which Kubernetes
 	// replaces the pods of a dead node.
-	patience  = 10 * time.Minute
-	lookEvery = time.Second
+	maxHoldBack  = 10 * time.Minute
+	pollInterval = time.Second
 )
 
 // client identifies a TCP connection by the client's address, which gets the tickle ACKs, and the VIP and port that it
@@ -41,50 +41,50 @@ type client struct {
 	addr, frontend netip.AddrPort
 }
 
-// isFromVIP reports whether the client is a process on the node that has the VIP. Linux gives such a connection the VIP
+// hasVIPAsSource reports whether the client is a process on the node that has the VIP. Linux gives such a connection the VIP
 // as source IP.
-func (c client) isFromVIP() bool { return c.addr.Addr() == c.frontend.Addr() }
+func (c client) hasVIPAsSource() bool { return c.addr.Addr() == c.frontend.Addr() }
 
-// batch is a group of clients that get their tickle ACKs together, for one cause. Its outcome is logged in one line.
-type batch struct {
+// clientBatch is a group of clients that get their tickle ACKs together, for one cause. Its outcome is logged in one line.
+type clientBatch struct {
 	*Tickler
 	cause   string
 	clients []client
 
-	reserved    int // how much this batch has added to Tickler.remembered
-	found, told int
-	err         error // the first error of this batch
+	storedCount               int // how much this batch has added to Tickler.storedClients
+	foundCount, notifiedCount int
+	err                       error // the first error of this batch
 }
 
-func (b *batch) add(c model.Connection) {
-	b.found++
-	if b.remembered.Load() < maxRemembered {
-		b.remembered.Add(1)
-		b.reserved++
+func (b *clientBatch) add(c model.Connection) {
+	b.foundCount++
+	if b.storedClients.Load() < maxStoredClients {
+		b.storedClients.Add(1)
+		b.storedCount++
 		b.clients = append(b.clients, client{c.Client, c.To})
 	}
 }
 
-// drop removes the clients for which needless returns true, so that they get no tickle ACK and are not counted.
-func (b *batch) drop(needless func(client) bool) {
+// removeIf removes the clients for which needless returns true, so that they get no tickle ACK and are not counted.
+func (b *clientBatch) removeIf(needless func(client) bool) {
 	before := len(b.clients)
 	b.clients = slices.DeleteFunc(b.clients, needless)
-	b.found -= before - len(b.clients)
+	b.foundCount -= before - len(b.clients)
 }
 
-// start calls the function tell, which sends the batch's tickle ACKs, in a new goroutine, and then logs the outcome.
+// sendInBackground calls the function tell, which sends the batch's tickle ACKs, in a new goroutine, and then logs the outcome.
 // tell is not called if the batch has no clients.
-func (b *batch) start(ctx context.Context, tell func()) {
-	b.work.Go(func() {
+func (b *clientBatch) sendInBackground(ctx context.Context, tell func()) {
+	b.wg.Go(func() {
 		if len(b.clients) > 0 {
 			tell()
 		}
-		b.remembered.Add(-int64(b.reserved))
-		outcome := []any{"cause", b.cause, "connections", b.told, "leftOut", b.found - b.told}
+		b.storedClients.Add(-int64(b.storedCount))
+		outcome := []any{"cause", b.cause, "connections", b.notifiedCount, "leftOut", b.foundCount - b.notifiedCount}
 		if b.err != nil {
 			klog.FromContext(ctx).Error(b.err, "Cannot prompt all idle TCP clients to reconnect (with a tickle ACK), "+
 				"so some of their connections may hang", outcome...)
-		} else if b.found > 0 {
+		} else if b.foundCount > 0 {
 			klog.FromContext(ctx).Info("Sent tickle ACKs to idle TCP clients", outcome...)
 		}
 	})
@@ -92,7 +92,7 @@ func (b *batch) start(ctx context.Context, tell func()) {
 
 // send sends up to three rounds of tickle ACKs to the batch's clients. It skips a client if allowed returns false for
 // its VIP at the time of sending.
-func (b *batch) send(ctx context.Context, allowed func(vip netip.Addr) bool) {
+func (b *clientBatch) send(ctx context.Context, allowed func(vip netip.Addr) bool) {
 	reached := make([]bool, len(b.clients))
 	next := time.Now()
 	for round := range rounds {
@@ -103,13 +103,13 @@ func (b *batch) send(ctx context.Context, allowed func(vip netip.Addr) bool) {
 		next = time.Now().Add(roundEvery)
 		for from := 0; from < len(b.clients); from += packetsAtOnce {
 			to := min(from+packetsAtOnce, len(b.clients))
-			sent := b.sendOnce(b.clients[from:to], reached[from:to], cached(allowed))
-			sleep(ctx, b.pace.ReserveN(time.Now(), sent).Delay())
+			sent := b.sendRound(b.clients[from:to], reached[from:to], memoize(allowed))
+			sleep(ctx, b.rateLimiter.ReserveN(time.Now(), sent).Delay())
 		}
 	}
 }
 
-func (b *batch) sendOnce(clients []client, reached []bool, allowed func(netip.Addr) bool) (sent int) {
+func (b *clientBatch) sendRound(clients []client, reached []bool, allowed func(netip.Addr) bool) (sent int) {
 	for i, c := range clients {
 		if !allowed(c.frontend.Addr()) {
 			continue
@@ -119,36 +119,36 @@ func (b *batch) sendOnce(clients []client, reached []bool, allowed func(netip.Ad
 			b.err = cmp.Or(b.err, err)
 		} else if !reached[i] {
 			reached[i] = true
-			b.count(1)
+			b.countNotified(1)
 		}
 	}
 	return sent
 }
 
-func (b *batch) count(told int) {
-	b.told += told
+func (b *clientBatch) countNotified(told int) {
+	b.notifiedCount += told
 	b.Count(told)
 }
 
 // destroySockets handles the clients that are processes on this node and use the VIP as source IP. It aborts their
 // sockets, except those for which spared returns true, and removes these clients from the batch. A tickle ACK could not
 // reach them, because nftables blocks their port on the VIP, or the node no longer has the VIP.
-func (b *batch) destroySockets(ctx context.Context, spared func(model.Socket) bool) {
+func (b *clientBatch) destroySockets(ctx context.Context, spared func(model.Socket) bool) {
 	own := map[client]bool{}
 	for _, c := range b.clients {
-		if c.isFromVIP() {
+		if c.hasVIPAsSource() {
 			own[c] = true
 		}
 	}
 	if len(own) == 0 {
 		return
 	}
-	b.clients = slices.DeleteFunc(b.clients, client.isFromVIP)
+	b.clients = slices.DeleteFunc(b.clients, client.hasVIPAsSource)
 	destroyed, err := b.Kernel.DestroySockets(func(s model.Socket) bool { return own[client{s.Local, s.Remote}] && !spared(s) })
-	b.count(destroyed)
+	b.countNotified(destroyed)
 	switch {
 	case err == nil:
-		b.found -= len(own) - destroyed
+		b.foundCount -= len(own) - destroyed
 	case errors.Is(err, errors.ErrUnsupported):
 		klog.FromContext(ctx).Info("The kernel does not have CONFIG_INET_DIAG_DESTROY, so this host's own connections to the VIP may " +
 			"hang")
@@ -157,8 +157,8 @@ func (b *batch) destroySockets(ctx context.Context, spared func(model.Socket) bo
 	}
 }
 
-// cached wraps ask so that it is called only once for each address.
-func cached(ask func(netip.Addr) bool) func(netip.Addr) bool {
+// memoize wraps ask so that it is called only once for each address.
+func memoize(ask func(netip.Addr) bool) func(netip.Addr) bool {
 	answers := map[netip.Addr]bool{}
 	return func(vip netip.Addr) bool {
 		if _, known := answers[vip]; !known {
@@ -168,10 +168,10 @@ func cached(ask func(netip.Addr) bool) func(netip.Addr) bool {
 	}
 }
 
-// await polls until condition is true, the context ends, or the timeout patience has passed.
-func await(ctx context.Context, condition func() bool) {
-	end := time.Now().Add(patience)
+// pollUntil polls until condition is true, the context ends, or the timeout patience has passed.
+func pollUntil(ctx context.Context, condition func() bool) {
+	end := time.Now().Add(maxHoldBack)
 	for !condition() && ctx.Err() == nil && time.Now().Before(end) {
-		sleep(ctx, lookEvery)
+		sleep(ctx, pollInterval)
 	}
 }

@@ -20,7 +20,7 @@ type Host struct {
 	Inside func(func() error) error
 }
 
-func (h Host) besideIPVS(do func() error) error {
+func (h Host) inIPVSNamespace(do func() error) error {
 	if h.Inside == nil {
 		return do()
 	}
@@ -43,7 +43,7 @@ func (h Host) Tracked(deadline time.Time, visit func(model.Connection)) (all boo
 
 // Balanced implements Kernel.
 func (h Host) Balanced(deadline time.Time, visit func(model.Connection)) (all bool, err error) {
-	err = h.besideIPVS(func() (err error) {
+	err = h.inIPVSNamespace(func() (err error) {
 		all, err = ipvs.EachEstablished(deadline, visit)
 		return err
 	})
@@ -63,7 +63,7 @@ func (Host) Forget(match func(model.Connection) bool) error { return nftables.De
 
 // Prolong implements Kernel.
 func (h Host) Prolong(match func(model.Connection) bool, timeout time.Duration) error {
-	return h.besideIPVS(func() error { return nftables.ProlongEstablished(match, timeout) })
+	return h.inIPVSNamespace(func() error { return nftables.ProlongEstablished(match, timeout) })
 }
 
 // IsLocal implements Kernel.

@@ -31,53 +31,53 @@ const (
 // Released reports that VIPs have left this node. Their clients on this node get tickle ACKs as soon as another node
 // serves the VIPs.
 func (t *Tickler) Released(vips ...*model.VIP) {
-	t.releases.add(slices.DeleteFunc(vips, func(vip *model.VIP) bool { return !hasTCP(vip) })...)
+	t.releasedVIPs.add(slices.DeleteFunc(vips, func(vip *model.VIP) bool { return !hasTCPFrontend(vip) })...)
 }
 
 func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
-	b := &batch{Tickler: t, cause: "a VIP moved away from this node, and clients on this node were connected to it"}
-	isLocal := t.localClients(ctx)
+	b := &clientBatch{Tickler: t, cause: "a VIP moved away from this node, and clients on this node were connected to it"}
+	isLocal := t.localClientMatcher(ctx)
 	used := map[netip.Addr]bool{}
-	t.eachAffected(ctx, vips, func(c model.Connection) {
-		if isLocal(c) && !staysWithServiceProxy(c) {
+	t.eachNATedConnection(ctx, vips, func(c model.Connection) {
+		if isLocal(c) && !isDNATedByKubeProxy(c) {
 			b.add(c)
 			used[c.To.Addr()] = true
 		}
 	})
-	b.start(ctx, func() {
+	b.sendInBackground(ctx, func() {
 		sleep(ctx, t.LateReplies)
-		await(ctx, func() bool { return t.anyHasNode(used) })
+		pollUntil(ctx, func() bool { return t.anyVIPIsServed(used) })
 		// Skip the VIPs that are still local addresses of this node. Such a VIP may have moved back, or the node may
 		// keep the address because it is a DSR backend or runs kube-proxy in ipvs mode.
-		isGone := cached(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
-		b.drop(func(c client) bool { return !isGone(c.frontend.Addr()) })
+		isGone := memoize(func(vip netip.Addr) bool { return t.ServedElsewhere(vip) && !t.Kernel.IsLocal(vip) })
+		b.removeIf(func(c client) bool { return !isGone(c.frontend.Addr()) })
 		// Do not destroy the sockets of Fairlead's PROXY protocol relay. The relay would react by sending its clients
 		// resets from a VIP that this node no longer has, and these clients have already been prompted to reconnect.
 		b.destroySockets(ctx, func(s model.Socket) bool { return s.User == model.RelayUser })
-		b.forgetNAT()
+		b.deleteConntrackEntries()
 		b.send(ctx, isGone)
 	})
 }
 
-// staysWithServiceProxy reports whether kube-proxy has DNATed a local client's connection directly to a pod. Such a
+// isDNATedByKubeProxy reports whether kube-proxy has DNATed a local client's connection directly to a pod. Such a
 // connection is not affected when the VIP moves.
-func staysWithServiceProxy(c model.Connection) bool {
+func isDNATedByKubeProxy(c model.Connection) bool {
 	vip := c.To.Addr()
 	return c.DNAT && c.Backend.Addr() != vip && c.Client.Addr() != vip
 }
 
-func (t *Tickler) anyHasNode(vips map[netip.Addr]bool) bool {
+func (t *Tickler) anyVIPIsServed(vips map[netip.Addr]bool) bool {
 	for vip := range vips {
-		if t.serves(vip) || t.ServedElsewhere(vip) {
+		if t.servesVIP(vip) || t.ServedElsewhere(vip) {
 			return true
 		}
 	}
 	return false
 }
 
-// forgetNAT deletes the conntrack entries of the batch's clients. These entries expect replies from the backend's
+// deleteConntrackEntries deletes the conntrack entries of the batch's clients. These entries expect replies from the backend's
 // address, so they would not match a tickle ACK from the VIP.
-func (b *batch) forgetNAT() {
+func (b *clientBatch) deleteConntrackEntries() {
 	if len(b.clients) == 0 {
 		return
 	}
@@ -86,7 +86,7 @@ func (b *batch) forgetNAT() {
 	b.err = cmp.Or(b.err, err)
 }
 
-type arrival struct {
+type vipArrival struct {
 	at          time.Time
 	vips        []netip.Addr
 	connections []model.Connection
@@ -96,13 +96,13 @@ type arrival struct {
 // through the previous node then get tickle ACKs from this node. The previous node's tickle ACKs cannot reach these
 // clients, because the kernel drops incoming packets whose source, the VIP, is now a local address.
 func (t *Tickler) Arrived(vips []netip.Addr, connections []model.Connection) {
-	t.arrivals.add(arrival{time.Now(), vips, connections})
+	t.arrivals.add(vipArrival{time.Now(), vips, connections})
 }
 
-func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
+func (t *Tickler) handleArrivals(ctx context.Context, arrivals []vipArrival) {
 	sleep(ctx, afterArrival-time.Since(arrivals[0].at))
-	b := &batch{Tickler: t, cause: "a VIP moved to this node, and clients on this node were connected to it"}
-	isLocal := t.localClients(ctx)
+	b := &clientBatch{Tickler: t, cause: "a VIP moved to this node, and clients on this node were connected to it"}
+	isLocal := t.localClientMatcher(ctx)
 	withSNAT := map[netip.Addr]bool{}
 	for _, a := range append(arrivals, t.arrivals.take()...) {
 		for _, c := range a.connections {
@@ -111,26 +111,26 @@ func (t *Tickler) handleArrivals(ctx context.Context, arrivals []arrival) {
 			}
 		}
 		for _, vip := range a.vips {
-			if isSourceIP(t.Served(vip)) {
+			if usesSNATToVIP(t.Served(vip)) {
 				withSNAT[vip] = true
 			}
 		}
 	}
 	// Connections from the VIP itself did not go through the previous holder, so they need no tickle ACK.
-	b.drop(client.isFromVIP)
-	b.start(ctx, func() {
-		b.reroute()
-		b.send(ctx, t.serves)
+	b.removeIf(client.hasVIPAsSource)
+	b.sendInBackground(ctx, func() {
+		b.refreshIPv6Routes()
+		b.send(ctx, t.servesVIP)
 	})
 	if len(withSNAT) > 0 {
-		t.work.Go(func() { t.keepIdleConnections(ctx, withSNAT) })
+		t.wg.Go(func() { t.keepIdleConnections(ctx, withSNAT) })
 	}
 }
 
-// reroute makes this node's IPv6 sockets look up their route to the VIP again. With their cached route, they would send
+// refreshIPv6Routes makes this node's IPv6 sockets look up their route to the VIP again. With their cached route, they would send
 // their responses to the tickle ACKs to the node that had the VIP before.
-func (b *batch) reroute() {
-	isProgram, done := cached(b.Kernel.IsLocal), map[netip.Addr]bool{}
+func (b *clientBatch) refreshIPv6Routes() {
+	isProgram, done := memoize(b.Kernel.IsLocal), map[netip.Addr]bool{}
 	for _, c := range b.clients {
 		if vip := c.frontend.Addr(); vip.Is6() && !done[vip] && isProgram(c.addr.Addr()) {
 			done[vip] = true
@@ -139,8 +139,8 @@ func (b *batch) reroute() {
 	}
 }
 
-// isSourceIP reports whether TCP connections to the VIP's backends are SNATed to the VIP. vip may be nil.
-func isSourceIP(vip *model.VIP) bool {
+// usesSNATToVIP reports whether TCP connections to the VIP's backends are SNATed to the VIP. vip may be nil.
+func usesSNATToVIP(vip *model.VIP) bool {
 	return vip != nil && slices.ContainsFunc(vip.SNATs, func(s model.SNAT) bool { return s.Proto == model.TCP && s.Source == model.FromVIP })
 }
 
@@ -160,9 +160,9 @@ func (t *Tickler) keepIdleConnections(ctx context.Context, vips map[netip.Addr]b
 	}
 }
 
-// localClients returns a function that reports whether a connection comes from a process or pod on this node. The
+// localClientMatcher returns a function that reports whether a connection comes from a process or pod on this node. The
 // function reads the node's routes when it first needs them.
-func (t *Tickler) localClients(ctx context.Context) func(model.Connection) bool {
+func (t *Tickler) localClientMatcher(ctx context.Context) func(model.Connection) bool {
 	networks := sync.OnceValue(func() []netip.Prefix {
 		networks, err := t.Kernel.LocalClients()
 		if err != nil {

@@ -28,18 +28,18 @@ type Sender struct {
 func (s *Sender) Send(from, to netip.AddrPort) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	family, source, destination := routingOf(from.Addr(), to.Addr())
+	family, source, destination := sendmsgArgs(from.Addr(), to.Addr())
 	socket, err := s.open(family)
 	if err != nil {
 		return fmt.Errorf("open a raw socket: %w (needed: CAP_NET_RAW)", err)
 	}
-	if err := unix.Sendmsg(socket, packet(from, to), source, destination, 0); err != nil {
+	if err := unix.Sendmsg(socket, ticklePacket(from, to), source, destination, 0); err != nil {
 		return fmt.Errorf("send a SYN-ACK from %s to %s: %w", from, to, err)
 	}
 	return nil
 }
 
-func routingOf(from, to netip.Addr) (family int, source []byte, destination unix.Sockaddr) {
+func sendmsgArgs(from, to netip.Addr) (family int, source []byte, destination unix.Sockaddr) {
 	if to.Is4() {
 		return unix.AF_INET, unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: from.As4()}), &unix.SockaddrInet4{Addr: to.As4()}
 	}
@@ -77,9 +77,9 @@ func (s *Sender) Close() {
 	s.sockets = nil
 }
 
-// packet returns the tickle, which is a SYN-ACK with random sequence numbers. A stateful Linux firewall allows that,
+// ticklePacket returns the tickle, which is a SYN-ACK with random sequence numbers. A stateful Linux firewall allows that,
 // but would drop a bare ACK outside the TCP window. The kernel fills in the length and the checksum of an IPv4 header.
-func packet(from, to netip.AddrPort) []byte {
+func ticklePacket(from, to netip.AddrPort) []byte {
 	const length, synAck, window, ttl = 20, 0x12, 1024, 64
 	segment := make([]byte, length)
 	binary.BigEndian.PutUint16(segment, from.Port())

@@ -93,15 +93,15 @@ func TestTheClientsOfTheServiceProxyGetNoTickleIfTheVIPReturns(t *testing.T) {
 }
 
 func TestManyClientsArePaced(t *testing.T) {
-	for count, allTold := range map[int]bool{20_000: true, 2 * maxRemembered: false} {
+	for count, allTold := range map[int]bool{20_000: true, 2 * maxStoredClients: false} {
 		var all []model.Connection
 		for addr := outsider.Addr(); len(all) < count; addr = addr.Next() {
 			all = append(all, masqueraded(netip.AddrPortFrom(addr, 40000)))
 		}
 		onNode(t, all, func(t *testing.T, n *node) {
 			n.handOver(vipWith(pod))
-			if n.counted != len(n.sent) || (n.counted == count) != allTold || n.remembered.Load() != 0 {
-				t.Errorf("of %d clients %d are told, %d counted and %d remembered", count, len(n.sent), n.counted, n.remembered.Load())
+			if n.counted != len(n.sent) || (n.counted == count) != allTold || n.storedClients.Load() != 0 {
+				t.Errorf("of %d clients %d are told, %d counted and %d remembered", count, len(n.sent), n.counted, n.storedClients.Load())
 			}
 			if took := n.sent[all[10_000].Client][0] - n.sent[all[0].Client][0]; took < 450*time.Millisecond {
 				t.Errorf("10,000 tickles took %v, want half a second", took)
@@ -248,7 +248,7 @@ func TestARemovalNeitherReadsNorWaitsInVain(t *testing.T) {
 			t.Error("the table was read for a backend without connections")
 		}
 		n.reconcile(vipWith())
-		n.after(keptAtMost)
+		n.after(maxKeepTime)
 		if got := n.reconcile(vipWith()); len(got) > 0 {
 			t.Errorf("the backends %v still wait for a reading that hangs", got)
 		}

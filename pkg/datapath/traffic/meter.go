@@ -92,13 +92,13 @@ const (
 type Meter struct {
 	config Config
 
-	mu      sync.Mutex
-	last    Reading
-	endedAt time.Time // when the last reading finished
-	tallies map[tallyKey]*tally
+	mu          sync.Mutex
+	lastReading Reading
+	lastReadAt  time.Time // when the last reading finished
+	totals      map[totalKey]*runningTotal
 }
 
-type tallyKey struct {
+type totalKey struct {
 	frontend model.Frontend
 	backend  netip.AddrPort
 }
@@ -114,15 +114,15 @@ func (m *Meter) Read() (Reading, error) { return m.read(freshFor) }
 func (m *Meter) read(age time.Duration) (Reading, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if time.Since(m.endedAt) < age {
-		return m.last, nil
+	if time.Since(m.lastReadAt) < age {
+		return m.lastReading, nil
 	}
 	counter, err := m.config.Open()
 	if err != nil {
 		return Reading{}, err
 	}
 	defer counter.Close()
-	r := reader{counter: counter, before: m.tallies, tallies: map[tallyKey]*tally{}}
+	r := readingBuilder{counter: counter, previousTotals: m.totals, totals: map[totalKey]*runningTotal{}}
 	r.At = time.Now()
 	r.services, err = counter.Services()
 	if err != nil {
@@ -133,56 +133,56 @@ func (m *Meter) read(age time.Duration) (Reading, error) {
 			return Reading{}, err
 		}
 	}
-	m.last = r.Reading
-	m.tallies = r.tallies
-	m.endedAt = time.Now()
-	return m.last, nil
+	m.lastReading = r.Reading
+	m.totals = r.totals
+	m.lastReadAt = time.Now()
+	return m.lastReading, nil
 }
 
-// reader holds the state of a Meter while it takes one reading of the IPVS counters.
-type reader struct {
+// readingBuilder holds the state of a Meter while it takes one reading of the IPVS counters.
+type readingBuilder struct {
 	Reading
-	counter         Counter
-	services        map[model.Frontend]ipvs.Counters
-	before, tallies map[tallyKey]*tally
+	counter                Counter
+	services               map[model.Frontend]ipvs.Counters
+	previousTotals, totals map[totalKey]*runningTotal
 }
 
-// tally returns the running totals of a port or backend, and carries them over to the next reading.
-func (r *reader) tally(key tallyKey, service types.NamespacedName) *tally {
-	t := r.before[key]
+// totalFor returns the running totals of a port or backend, and carries them over to the next reading.
+func (r *readingBuilder) totalFor(key totalKey, service types.NamespacedName) *runningTotal {
+	t := r.previousTotals[key]
 	if t == nil {
-		t = &tally{}
+		t = &runningTotal{}
 	}
 	// Start from zero if the port now belongs to another Service, because the kernel does not reset its counters then.
 	if t.service != service {
 		t.service = service
 		t.total = ipvs.Counters{}
 	}
-	r.tallies[key] = t
+	r.totals[key] = t
 	return t
 }
 
 // readPort adds the rows of a port.
-func (r *reader) readPort(port Port, backends bool) error {
+func (r *readingBuilder) readPort(port Port, backends bool) error {
 	row := Row{Service: port.Service, Frontend: port.VirtualServices[0].ByAddress()}
-	portTally := r.tally(tallyKey{frontend: row.Frontend}, port.Service)
+	portTally := r.totalFor(totalKey{frontend: row.Frontend}, port.Service)
 	// Treat the port as having traffic if it had some shortly before this reading, because the kernel may update the
 	// counters of backends a moment after those of their virtual service.
-	recentTraffic := portTally.unsettled
+	recentTraffic := portTally.countersMayLag
 	for _, virtualService := range port.VirtualServices {
 		now, found := r.services[ipvs.Key(virtualService.Frontend)]
 		if found && portTally.add(virtualService.Mark, now) {
-			portTally.roseAt = r.At
+			portTally.lastIncreaseAt = r.At
 			recentTraffic = true
 		}
 	}
-	portTally.unsettled = recentTraffic && r.At.Sub(portTally.roseAt) < 2*ipvs.CountEvery
+	portTally.countersMayLag = recentTraffic && r.At.Sub(portTally.lastIncreaseAt) < 2*ipvs.CountEvery
 	if !port.Held && portTally.total == (ipvs.Counters{}) {
 		return nil
 	}
 	row.Counters = portTally.total
 	row.DSR = port.DSR && portTally.total.PacketsOut == 0
-	row.Active = port.Held || r.At.Sub(portTally.roseAt) < activeFor
+	row.Active = port.Held || r.At.Sub(portTally.lastIncreaseAt) < activeFor
 	r.Rows = append(r.Rows, row)
 	if !backends {
 		return nil
@@ -191,7 +191,7 @@ func (r *reader) readPort(port Port, backends bool) error {
 }
 
 // readBackends adds rows for the backends of a port. It asks the kernel only if the port had traffic recently.
-func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
+func (r *readingBuilder) readBackends(row Row, port Port, recentTraffic bool) error {
 	counted := make([]map[netip.AddrPort]ipvs.BackendCounters, len(port.VirtualServices))
 	for i := 0; recentTraffic && i < len(counted); i++ {
 		var err error
@@ -201,7 +201,7 @@ func (r *reader) readBackends(row Row, port Port, recentTraffic bool) error {
 		}
 	}
 	for _, backend := range port.VirtualServices[0].Backends {
-		t := r.tally(tallyKey{row.Frontend, backend.Addr}, row.Service)
+		t := r.totalFor(totalKey{row.Frontend, backend.Addr}, row.Service)
 		for i, virtualService := range port.VirtualServices {
 			now, found := counted[i][backend.Addr]
 			if !found { // the backends of a port range have no port

@@ -9,17 +9,17 @@ import (
 
 // collector exports the active rows of a Meter.
 type collector struct {
-	meter          *Meter
-	logger         klog.Logger
-	ports, backend descriptions
+	meter                   *Meter
+	logger                  klog.Logger
+	portDescs, backendDescs metricDescs
 }
 
-type descriptions struct{ connections, packets, bytes *prometheus.Desc }
+type metricDescs struct{ connections, packets, bytes *prometheus.Desc }
 
 // NewCollector returns the metrics of a Meter. The labels are called service_namespace and service_name, because
 // Prometheus sets the label namespace to the speaker's namespace.
 func NewCollector(meter *Meter, logger klog.Logger) prometheus.Collector {
-	return &collector{meter: meter, logger: logger, ports: descriptions{
+	return &collector{meter: meter, logger: logger, portDescs: metricDescs{
 		prometheus.NewDesc("fairlead_service_connections_total",
 			"New connections to a port of a VIP through this node.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol"}, nil),
@@ -29,7 +29,7 @@ func NewCollector(meter *Meter, logger klog.Logger) prometheus.Collector {
 		prometheus.NewDesc("fairlead_service_bytes_total",
 			"Bytes for a port of a VIP, including IP headers, by direction: in (from clients) or out (to clients).",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "direction"}, nil),
-	}, backend: descriptions{
+	}, backendDescs: metricDescs{
 		prometheus.NewDesc("fairlead_backend_connections_total",
 			"New connections to a backend through this node. Only with --traffic-metrics=backends.",
 			[]string{"service_namespace", "service_name", "vip", "port", "protocol", "backend"}, nil),
@@ -44,7 +44,7 @@ func NewCollector(meter *Meter, logger klog.Logger) prometheus.Collector {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []descriptions{c.ports, c.backend} {
+	for _, d := range []metricDescs{c.portDescs, c.backendDescs} {
 		out <- d.connections
 		out <- d.packets
 		out <- d.bytes
@@ -68,13 +68,13 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		if !row.Active {
 			continue
 		}
-		d := c.ports
+		d := c.portDescs
 		f := row.Frontend
 		labels := []string{
 			row.Service.Namespace, row.Service.Name, f.Addr.String(), strconv.Itoa(int(f.Port)), string(f.Proto),
 		}
 		if row.Backend.IsValid() {
-			d = c.backend
+			d = c.backendDescs
 			labels = append(labels, row.Backend.String())
 		}
 		send(d.connections, row.Connections, labels...)

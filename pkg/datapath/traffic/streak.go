@@ -15,24 +15,26 @@ const (
 
 // Streak tracks in how many measuring intervals, and for how long, a failure has kept occurring.
 type Streak struct {
-	first, last time.Time
-	intervals   int
+	firstFailure, lastFailure time.Time
+	failedIntervals           int
 }
 
 // Record notes whether the failure occurred in the interval that ends at now.
 func (s *Streak) Record(failed bool, now time.Time) {
-	if now.Sub(s.last) > forgetAfter {
+	if now.Sub(s.lastFailure) > forgetAfter {
 		*s = Streak{}
 	}
 	if !failed {
 		return
 	}
-	if s.intervals == 0 {
-		s.first = now
+	if s.failedIntervals == 0 {
+		s.firstFailure = now
 	}
-	s.last = now
-	s.intervals++
+	s.lastFailure = now
+	s.failedIntervals++
 }
 
 // Lasts reports whether the failures have lasted long enough to be reported (minIntervals and minSpan).
-func (s *Streak) Lasts() bool { return s.intervals >= minIntervals && s.last.Sub(s.first) >= minSpan }
+func (s *Streak) Lasts() bool {
+	return s.failedIntervals >= minIntervals && s.lastFailure.Sub(s.firstFailure) >= minSpan
+}

@@ -13,89 +13,89 @@ import (
 // connectionBytes is the size of the kernel's struct ip_vs_conn in /proc/slabinfo, on 64-bit machines.
 const connectionBytes = 320
 
-// tables exports how full the connection tables of the kernel are.
-type tables struct {
+// tablesCollector exports how full the connection tables of the kernel are.
+type tablesCollector struct {
 	kernel Kernel
 	logger klog.Logger
 
-	entries, limit, insertFailures, connections, memory *prometheus.Desc
+	entriesDesc, limitDesc, insertFailuresDesc, connectionsDesc, memoryDesc *prometheus.Desc
 
-	mu     sync.Mutex
-	last   []prometheus.Metric
-	readAt time.Time
+	mu            sync.Mutex
+	cachedMetrics []prometheus.Metric
+	readAt        time.Time
 }
 
 // NewTablesCollector returns the metrics of the conntrack table and the IPVS connection table.
 func NewTablesCollector(kernel Kernel, logger klog.Logger) prometheus.Collector {
-	return &tables{
+	return &tablesCollector{
 		kernel: kernel, logger: logger,
-		entries: prometheus.NewDesc("fairlead_speaker_conntrack_entries", "Entries in this node's conntrack table.", nil, nil),
-		limit: prometheus.NewDesc("fairlead_speaker_conntrack_limit",
+		entriesDesc: prometheus.NewDesc("fairlead_speaker_conntrack_entries", "Entries in this node's conntrack table.", nil, nil),
+		limitDesc: prometheus.NewDesc("fairlead_speaker_conntrack_limit",
 			"Maximum size of this node's conntrack table (nf_conntrack_max). When it is reached, new connections are "+
 				"dropped.", nil, nil),
-		insertFailures: prometheus.NewDesc("fairlead_speaker_conntrack_insert_failures_total",
+		insertFailuresDesc: prometheus.NewDesc("fairlead_speaker_conntrack_insert_failures_total",
 			"New connections that conntrack dropped on this node, usually because SNAT found no free source port.", nil, nil),
-		connections: prometheus.NewDesc("fairlead_speaker_ipvs_connections",
+		connectionsDesc: prometheus.NewDesc("fairlead_speaker_ipvs_connections",
 			"Entries in this node's IPVS connection table, by state: active (open) or inactive (closed, or "+
 				"UDP).", []string{"state"}, nil),
-		memory: prometheus.NewDesc("fairlead_speaker_ipvs_memory_ratio",
+		memoryDesc: prometheus.NewDesc("fairlead_speaker_ipvs_memory_ratio",
 			"Estimated fraction of this node's memory that the IPVS connection table uses. The table has no size limit.", nil, nil),
 	}
 }
 
 // Describe implements prometheus.Collector.
-func (t *tables) Describe(out chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{t.entries, t.limit, t.insertFailures, t.connections, t.memory} {
+func (t *tablesCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{t.entriesDesc, t.limitDesc, t.insertFailuresDesc, t.connectionsDesc, t.memoryDesc} {
 		out <- desc
 	}
 }
 
 // Collect implements prometheus.Collector. Scrapes at the same time share one reading.
-func (t *tables) Collect(out chan<- prometheus.Metric) {
+func (t *tablesCollector) Collect(out chan<- prometheus.Metric) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if time.Since(t.readAt) >= freshFor {
-		t.last = nil
+		t.cachedMetrics = nil
 		if err := errors.Join(t.readConntrack(), t.readIPVS()); err != nil {
 			t.logger.Error(err, "Cannot read the conntrack or IPVS connection table, so its metrics are missing")
 		}
 		t.readAt = time.Now()
 	}
-	for _, metric := range t.last {
+	for _, metric := range t.cachedMetrics {
 		out <- metric
 	}
 }
 
-func (t *tables) addGauge(desc *prometheus.Desc, value float64, labels ...string) {
-	t.last = append(t.last, prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...))
+func (t *tablesCollector) addGauge(desc *prometheus.Desc, value float64, labels ...string) {
+	t.cachedMetrics = append(t.cachedMetrics, prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labels...))
 }
 
-func (t *tables) readConntrack() error {
+func (t *tablesCollector) readConntrack() error {
 	if entries, limit := t.kernel.ConntrackFill(); limit > 0 {
-		t.addGauge(t.entries, float64(entries))
-		t.addGauge(t.limit, float64(limit))
+		t.addGauge(t.entriesDesc, float64(entries))
+		t.addGauge(t.limitDesc, float64(limit))
 	}
 	failures, _, err := t.kernel.ConntrackLosses()
 	if err != nil {
 		return err
 	}
-	t.last = append(t.last, prometheus.MustNewConstMetric(t.insertFailures, prometheus.CounterValue, float64(failures)))
+	t.cachedMetrics = append(t.cachedMetrics, prometheus.MustNewConstMetric(t.insertFailuresDesc, prometheus.CounterValue, float64(failures)))
 	return nil
 }
 
-func (t *tables) readIPVS() error {
+func (t *tablesCollector) readIPVS() error {
 	active, inactive, err := countConnections(t.kernel)
 	if err != nil {
 		return err
 	}
-	t.addGauge(t.connections, float64(active), "active")
-	t.addGauge(t.connections, float64(inactive), "inactive")
+	t.addGauge(t.connectionsDesc, float64(active), "active")
+	t.addGauge(t.connectionsDesc, float64(inactive), "inactive")
 	var machine unix.Sysinfo_t
 	if err := unix.Sysinfo(&machine); err != nil {
 		return err
 	}
 	memory := float64(machine.Totalram) * float64(machine.Unit)
-	t.addGauge(t.memory, float64(active+inactive)*connectionBytes/memory)
+	t.addGauge(t.memoryDesc, float64(active+inactive)*connectionBytes/memory)
 	return nil
 }
 

@@ -9,32 +9,32 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// tally adds up the increases of the IPVS counters of a port or backend between readings. A plain sum of the counters
+// runningTotal adds up the increases of the IPVS counters of a port or backend between readings. A plain sum of the counters
 // would fall when one of the port's IPVS services is removed or recreated. Prometheus would see that as a counter
 // reset, and count the remaining sum as new traffic.
-type tally struct {
-	service types.NamespacedName
-	total   ipvs.Counters
-	roseAt  time.Time
-	// unsettled is true shortly after traffic, while the kernel may not have updated the backends' counters yet.
-	unsettled bool
+type runningTotal struct {
+	service        types.NamespacedName
+	total          ipvs.Counters
+	lastIncreaseAt time.Time
+	// countersMayLag is true shortly after traffic, while the kernel may not have updated the backends' counters yet.
+	countersMayLag bool
 	// These fields hold the last counters of each IPVS virtual service that a port can have.
-	byAddress, outside, syns, decap, portRange ipvs.Counters
+	lastByAddress, lastExternal, lastSYNs, lastDecap, lastPortRange ipvs.Counters
 }
 
 // add updates the totals from the counters of the IPVS service that has the given firewall mark, and reports whether
 // they have changed.
-func (t *tally) add(mark model.Mark, now ipvs.Counters) bool {
-	last := &t.outside
+func (t *runningTotal) add(mark model.Mark, now ipvs.Counters) bool {
+	last := &t.lastExternal
 	switch {
 	case mark == 0:
-		last = &t.byAddress
+		last = &t.lastByAddress
 	case mark.IsRange():
-		last = &t.portRange
+		last = &t.lastPortRange
 	case mark.IsForSYNs():
-		last = &t.syns
+		last = &t.lastSYNs
 	case mark.IsDecap():
-		last = &t.decap
+		last = &t.lastDecap
 	}
 	more := counterDelta(*last, now)
 	*last = now

@@ -15,7 +15,7 @@ func (p Port) Frontend() model.Frontend { return p.VirtualServices[0].ByAddress(
 // IsRange reports whether this is a port range. Most ports of a range may be closed on the backends.
 func (p Port) IsRange() bool { return p.hasMark(model.Mark.IsRange) }
 
-func (p Port) serves() bool { return p.Held || p.Routed }
+func (p Port) isServedHere() bool { return p.Held || p.Routed }
 
 func (p Port) hasMark(matches func(model.Mark) bool) bool {
 	return slices.ContainsFunc(p.VirtualServices, func(s model.VirtualService) bool { return matches(s.Mark) })
@@ -24,7 +24,7 @@ func (p Port) hasMark(matches func(model.Mark) bool) bool {
 // isWatched reports whether a Watcher tracks the port. It does for TCP and UDP if client connections pass through this
 // node, either directly or from a tunnel.
 func (p Port) isWatched() bool {
-	return p.Frontend().Proto != model.SCTP && (p.serves() || p.hasMark(model.Mark.IsDecap))
+	return p.Frontend().Proto != model.SCTP && (p.isServedHere() || p.hasMark(model.Mark.IsDecap))
 }
 
 // VisibleBackends returns the backends whose replies pass through this node, and the total number of backends. Both
@@ -52,42 +52,42 @@ func (p Port) VisibleBackends() (visible []netip.AddrPort, all int) {
 // watchedPort is what a Watcher remembers of a port.
 type watchedPort struct {
 	Port
-	packets  uint64 // packets from clients, at the last reading
-	changed  bool   // true if the field packets changed at the last reading
-	counted  map[destination]ipvs.Counters
-	backends map[netip.Addr]*watchedBackend // the backends whose replies pass this node
-	whole    bool                           // the last sample covered the whole conntrack table
+	lastPacketCount  uint64 // packets from clients, at the last reading
+	hadTraffic       bool   // true if lastPacketCount changed at the last reading
+	lastCounters     map[backendKey]ipvs.Counters
+	backends         map[netip.Addr]*watchedBackend // the backends whose replies pass this node
+	sampleIsComplete bool                           // the last sample covered the whole conntrack table
 }
 
-// destination is a backend in one of the port's virtual services.
-type destination struct {
+// backendKey is a backend in one of the port's virtual services.
+type backendKey struct {
 	mark    model.Mark
 	backend netip.AddrPort
 }
 
 type watchedBackend struct {
-	counters  ipvs.Counters // the traffic of the current interval
-	sample    sample
-	uncounted uint64 // replies in conntrack that the IPVS counters do not include yet
+	counters         ipvs.Counters // the traffic of the current interval
+	lastSample       conntrackSample
+	uncountedReplies uint64 // replies in conntrack that the IPVS counters do not include yet
 }
 
-// read counts the port's traffic in one interval. It reads the backends' counters only if the port had traffic in this
+// readCounters counts the port's traffic in one interval. It reads the backends' counters only if the port had traffic in this
 // interval or the previous one. Traffic in the previous interval matters, because the kernel may update the backends'
 // counters shortly after those of their service.
-func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Counters) error {
+func (p *watchedPort) readCounters(counter Counter, services map[model.Frontend]ipvs.Counters) error {
 	var packets uint64
 	for _, service := range p.VirtualServices {
 		packets += services[ipvs.Key(service.Frontend)].PacketsIn
 	}
-	unsettled := p.changed
-	p.changed = packets != p.packets
-	p.packets = packets
-	if !p.changed && !unsettled {
+	unsettled := p.hadTraffic
+	p.hadTraffic = packets != p.lastPacketCount
+	p.lastPacketCount = packets
+	if !p.hadTraffic && !unsettled {
 		return nil
 	}
-	p.followPlan()
-	before := p.counted
-	p.counted = make(map[destination]ipvs.Counters, len(before))
+	p.syncBackends()
+	before := p.lastCounters
+	p.lastCounters = make(map[backendKey]ipvs.Counters, len(before))
 	for _, service := range p.VirtualServices {
 		counted, err := counter.Backends(service.Frontend)
 		if err != nil {
@@ -98,8 +98,8 @@ func (p *watchedPort) read(counter Counter, services map[model.Frontend]ipvs.Cou
 	return nil
 }
 
-// followPlan updates p.backends to the current VisibleBackends, and drops the state of draining and removed backends.
-func (p *watchedPort) followPlan() {
+// syncBackends updates p.backends to the current VisibleBackends, and drops the state of draining and removed backends.
+func (p *watchedPort) syncBackends() {
 	before := p.backends
 	visible, _ := p.VisibleBackends()
 	p.backends = make(map[netip.Addr]*watchedBackend, len(visible))
@@ -109,10 +109,10 @@ func (p *watchedPort) followPlan() {
 }
 
 // addCounters adds the traffic of one virtual service to the interval.
-func (p *watchedPort) addCounters(mark model.Mark, before map[destination]ipvs.Counters, counted map[netip.AddrPort]ipvs.BackendCounters) {
+func (p *watchedPort) addCounters(mark model.Mark, before map[backendKey]ipvs.Counters, counted map[netip.AddrPort]ipvs.BackendCounters) {
 	for addr, now := range counted {
-		key := destination{mark, addr}
-		p.counted[key] = now.Counters
+		key := backendKey{mark, addr}
+		p.lastCounters[key] = now.Counters
 		last, known := before[key]
 		// Without a previous reading to subtract, the backend's counters may include traffic from days ago. So use them
 		// only if every connection that they count is still in the IPVS table, which shows that the traffic is recent.
@@ -136,9 +136,9 @@ func (p *watchedPort) needsConntrack() bool {
 	return false
 }
 
-// samples selects the port's entries from the conntrack entries of its VIP, and groups them by backend.
-func (p *watchedPort) samples(entries []model.ConntrackEntry) map[netip.Addr]sample {
-	samples := map[netip.Addr]sample{}
+// samplesByBackend selects the port's entries from the conntrack entries of its VIP, and groups them by backend.
+func (p *watchedPort) samplesByBackend(entries []model.ConntrackEntry) map[netip.Addr]conntrackSample {
+	samples := map[netip.Addr]conntrackSample{}
 	frontend, isRange := p.Frontend(), p.IsRange()
 	for _, entry := range entries {
 		belongs := entry.To == frontend || (isRange && entry.To.Proto == frontend.Proto)
@@ -146,7 +146,7 @@ func (p *watchedPort) samples(entries []model.ConntrackEntry) map[netip.Addr]sam
 			continue
 		}
 		if samples[entry.Server] == nil {
-			samples[entry.Server] = sample{}
+			samples[entry.Server] = conntrackSample{}
 		}
 		samples[entry.Server].add(entry)
 	}
@@ -159,32 +159,32 @@ func (p *watchedPort) endInterval(entries []model.ConntrackEntry, share float64)
 	if len(p.backends) == 0 {
 		return nil
 	}
-	samples := p.samples(entries)
+	samples := p.samplesByBackend(entries)
 	all := map[netip.Addr]Evidence{}
 	for addr, backend := range p.backends {
-		if found := p.weigh(backend, samples[addr], share); found != (Evidence{}) {
+		if found := p.evaluateBackend(backend, samples[addr], share); found != (Evidence{}) {
 			all[addr] = found
 		}
 		backend.counters = ipvs.Counters{}
 		if share > 0 {
-			backend.sample = samples[addr]
+			backend.lastSample = samples[addr]
 		}
 	}
-	p.whole = share == 1
+	p.sampleIsComplete = share == 1
 	return all
 }
 
-func (p *watchedPort) weigh(backend *watchedBackend, now sample, share float64) (found Evidence) {
-	counted := interval{Counters: backend.counters, is4: p.Frontend().Addr.Is4()}
-	fresh := now.since(backend.sample)
+func (p *watchedPort) evaluateBackend(backend *watchedBackend, now conntrackSample, share float64) (found Evidence) {
+	counted := intervalCounters{Counters: backend.counters, is4: p.Frontend().Addr.Is4()}
+	fresh := now.changesSince(backend.lastSample)
 	switch isTCP := p.Frontend().Proto == model.TCP; {
 	// In a port range, rejected connections do not count as failures, because many of its ports may be closed.
 	case isTCP && p.IsRange():
-		found, _ = counted.weighTCP(fresh, 0, 0)
+		found, _ = counted.evaluateTCP(fresh, 0, 0)
 	case isTCP:
-		found, backend.uncounted = counted.weighTCP(fresh, counted.expectedEntries(share), backend.uncounted)
+		found, backend.uncountedReplies = counted.evaluateTCP(fresh, counted.expectedEntries(share), backend.uncountedReplies)
 	case !p.IsRange():
-		found = counted.weighUDP(now.since(nil), fresh, share == 1)
+		found = counted.evaluateUDP(now.changesSince(nil), fresh, share == 1)
 	}
 	return found
 }
@@ -195,6 +195,6 @@ func (p *watchedPort) lacksReply(c ipvs.Connection) bool {
 	if backend == nil {
 		return false
 	}
-	tracked, found := backend.sample[c.Client]
-	return !tracked.replied && (found || p.whole)
+	tracked, found := backend.lastSample[c.Client]
+	return !tracked.replied && (found || p.sampleIsComplete)
 }

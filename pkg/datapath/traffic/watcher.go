@@ -21,16 +21,16 @@ const (
 // whether a backend is broken, because the Watcher cannot know whether an unanswered client was meant to be served. The
 // Watcher does not see packets that a firewall drops before IPVS. Only one goroutine may use it.
 type Watcher struct {
-	kernel Kernel
-	list   func() []Port
+	kernel    Kernel
+	listPorts func() []Port
 
-	totals string
-	listed int
-	ports  map[model.Frontend]*watchedPort
-	// dropped is conntrack's drop counter, as last read while the table was full. full tracks the intervals in which
+	lastIPVSTotals string
+	serviceCount   int
+	ports          map[model.Frontend]*watchedPort
+	// conntrackDrops is conntrack's drop counter, as last read while the table was full. conntrackFullStreak tracks the intervals in which
 	// that counter has risen.
-	dropped uint64
-	full    Streak
+	conntrackDrops      uint64
+	conntrackFullStreak Streak
 }
 
 // Observation is what has happened at a port between two calls of Look.
@@ -46,33 +46,33 @@ type Observation struct {
 
 // NewWatcher returns a Watcher for the ports that a function lists.
 func NewWatcher(kernel Kernel, ports func() []Port) *Watcher {
-	return &Watcher{kernel: kernel, list: ports}
+	return &Watcher{kernel: kernel, listPorts: ports}
 }
 
 // Interval returns the time between two calls of Look.
 func (w *Watcher) Interval() time.Duration {
-	return window * time.Duration(min(1+w.listed/portsPerWindow, maxWindows))
+	return window * time.Duration(min(1+w.serviceCount/portsPerWindow, maxWindows))
 }
 
 // IsIdle reports whether IPVS has had no traffic since the last call of Look, and conntrack is not full. It is cheap:
 // it reads three small files, whatever the number of ports.
 func (w *Watcher) IsIdle() bool {
 	totals := w.kernel.Totals()
-	return totals != "" && totals == w.totals && !w.isConntrackFull()
+	return totals != "" && totals == w.lastIPVSTotals && !w.isConntrackFull()
 }
 
 // Look returns an observation of each port whose clients pass this node. The result is usable even if an error is
 // returned.
 func (w *Watcher) Look(now time.Time) ([]Observation, error) {
-	w.totals = w.kernel.Totals()
-	w.followPorts()
+	w.lastIPVSTotals = w.kernel.Totals()
+	w.syncPorts()
 	errDrops := w.readConntrackDrops(now)
 	errCounters := w.readCounters()
 	entries, share, errConntrack := w.readConntrack()
 	seen := make([]Observation, 0, len(w.ports))
 	for frontend, port := range w.ports {
 		backends := port.endInterval(entries[frontend.Addr], share)
-		seen = append(seen, Observation{Port: port.Port, Backends: backends, ConntrackFull: w.full.Lasts() && port.serves()})
+		seen = append(seen, Observation{Port: port.Port, Backends: backends, ConntrackFull: w.conntrackFullStreak.Lasts() && port.isServedHere()})
 	}
 	return seen, errors.Join(errDrops, errCounters, errConntrack)
 }
@@ -91,18 +91,18 @@ func (w *Watcher) FailingClients() (map[model.Frontend][]netip.Addr, error) {
 	return clients, err
 }
 
-// followPorts updates the set of tracked ports. It resets the state of a port whose VIP has moved to or from this node.
-func (w *Watcher) followPorts() {
+// syncPorts updates the set of tracked ports. It resets the state of a port whose VIP has moved to or from this node.
+func (w *Watcher) syncPorts() {
 	before := w.ports
 	w.ports = make(map[model.Frontend]*watchedPort, len(before))
-	ports := w.list()
-	w.listed = len(ports)
+	ports := w.listPorts()
+	w.serviceCount = len(ports)
 	for _, port := range ports {
 		if !port.isWatched() {
 			continue
 		}
 		watched := before[port.Frontend()]
-		if watched == nil || watched.serves() != port.serves() {
+		if watched == nil || watched.isServedHere() != port.isServedHere() {
 			watched = &watchedPort{}
 		}
 		watched.Port = port
@@ -124,7 +124,7 @@ func (w *Watcher) readCounters() error {
 		return err
 	}
 	for _, port := range w.ports {
-		if err := port.read(counter, services); err != nil {
+		if err := port.readCounters(counter, services); err != nil {
 			return err
 		}
 	}
@@ -164,14 +164,14 @@ func (w *Watcher) isConntrackFull() bool {
 // not trigger this, because the kernel then evicts old entries instead of dropping packets.
 func (w *Watcher) readConntrackDrops(now time.Time) error {
 	if !w.isConntrackFull() {
-		w.full = Streak{}
+		w.conntrackFullStreak = Streak{}
 		return nil
 	}
 	_, dropped, err := w.kernel.ConntrackLosses()
 	if err != nil {
 		return err
 	}
-	w.full.Record(dropped != w.dropped, now)
-	w.dropped = dropped
+	w.conntrackFullStreak.Record(dropped != w.conntrackDrops, now)
+	w.conntrackDrops = dropped
 	return nil
 }

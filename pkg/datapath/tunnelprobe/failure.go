@@ -19,16 +19,16 @@ const (
 // minMTU6 is the smallest MTU with which IPVS sends IPv6 through a tunnel.
 const minMTU6 = 1280 + 40
 
-// failure is the first step that the packets of a tunnel probe did not pass.
-type failure struct {
-	step    model.ProbeStep
-	partner string // set if the cause may be on the partner node, or on the way there
-	detail  string
+// probeFailure is the first step that the packets of a tunnel probe did not pass.
+type probeFailure struct {
+	step        model.ProbeStep
+	partnerNode string // set if the cause may be on the partner node, or on the way there
+	detail      string
 }
 
 // concernsAllFrontends reports whether the failed step is independent of the VIP and port, so that it affects all
 // frontends of the IP family.
-func (f failure) concernsAllFrontends() bool {
+func (f probeFailure) concernsAllFrontends() bool {
 	return !slices.Contains([]model.ProbeStep{model.StepRouted, model.StepAdmitted, model.StepAnswered, stepSYNACK, model.StepClientACK}, f.step)
 }
 
@@ -78,12 +78,12 @@ var (
 	}
 )
 
-func (f failure) explain(is6 bool) model.TunnelFailure {
+func (f probeFailure) explain(is6 bool) model.TunnelFailure {
 	ofFamily := placeholders4
 	if is6 {
 		ofFamily = placeholders6
 	}
-	placeholders := append([]string{"PARTNER", f.partner, "DETAIL", f.detail}, ofFamily...)
+	placeholders := append([]string{"PARTNER", f.partnerNode, "DETAIL", f.detail}, ofFamily...)
 	fill := strings.NewReplacer(placeholders...).Replace
 	return model.NewTunnelFailure(is6, fill(explanations[f.step].cause), fill(explanations[f.step].remedy))
 }

@@ -31,10 +31,10 @@ const fragmentData = 1232
 // that can receive such datagrams.
 type fragmenter struct {
 	prober    *Prober
-	from      int // payload length from which datagrams are fragmented
-	device    int
+	threshold int // payload length from which datagrams are fragmented
+	ifIndex   int
 	conn      *packet.Conn
-	ended     chan struct{}
+	done      chan struct{}
 	lastError string
 }
 
@@ -45,7 +45,7 @@ func (s *fragmenter) sync(ctx context.Context) {
 		if target.Proto != model.UDP {
 			continue
 		}
-		mtu, _ := s.prober.config.Route(target.backend)
+		mtu, _ := s.prober.config.Route(target.localBackend)
 		if mtu > 0 && (from == 0 || fragmentThreshold(mtu) < from) {
 			from = fragmentThreshold(mtu)
 		}
@@ -61,7 +61,7 @@ func (s *fragmenter) sync(ctx context.Context) {
 		return
 	}
 	device, err := net.InterfaceByName("ip6tnl0")
-	if err != nil || from == s.from && device.Index == s.device {
+	if err != nil || from == s.threshold && device.Index == s.ifIndex {
 		return
 	}
 	s.stop()
@@ -94,9 +94,9 @@ func (s *fragmenter) start(device *net.Interface, from int) error {
 	}
 	ended := make(chan struct{})
 	s.conn = conn
-	s.from = from
-	s.device = device.Index
-	s.ended = ended
+	s.threshold = from
+	s.ifIndex = device.Index
+	s.done = ended
 	go func() {
 		defer close(ended)
 		buffer := make([]byte, 1<<17)
@@ -118,11 +118,11 @@ func (s *fragmenter) start(device *net.Interface, from int) error {
 func (s *fragmenter) stop() {
 	if s.conn != nil {
 		_ = s.conn.SetReadDeadline(time.Now()) // fails only for a closed socket
-		<-s.ended
+		<-s.done
 		_ = s.conn.Close()
 	}
 	s.conn = nil
-	s.from = 0
+	s.threshold = 0
 }
 
 // resendInFragments sends a datagram for a pod of this node through the tunnel again, in fragments.
@@ -142,14 +142,14 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 	}) {
 		return
 	}
-	for _, fragment := range fragments(datagram, rand.Uint32()) {
+	for _, fragment := range splitIntoFragments(datagram, rand.Uint32()) {
 		// The error is ignored, because UDP applications must tolerate a lost datagram.
 		_ = pr.config.Send(encapsulate(w.TunnelPeers[other], w.endpoint(true), fragment))
 	}
 }
 
-// fragments splits an IPv6 packet without extension headers (RFC 8200, section 4.5).
-func fragments(packet []byte, id uint32) (out [][]byte) {
+// splitIntoFragments splits an IPv6 packet without extension headers (RFC 8200, section 4.5).
+func splitIntoFragments(packet []byte, id uint32) (out [][]byte) {
 	header, payload := packet[:ipv6Header], packet[ipv6Header:]
 	for offset := 0; offset < len(payload); offset += fragmentData {
 		data := payload[offset:min(offset+fragmentData, len(payload))]

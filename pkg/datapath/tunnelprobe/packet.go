@@ -38,12 +38,12 @@ type packetSpec struct {
 // clientPacket returns the first packet of a client's connection.
 func clientPacket(p requestedPacket, number uint32, size int) []byte {
 	return packetSpec{netip.AddrPortFrom(p.Client, probePort), netip.AddrPortFrom(p.VIP, p.Port), p.Proto, syn}.
-		packet(number, size)
+		marshal(number, size)
 }
 
-// packet returns the bytes of the packet, which number identifies. The packet is padded to size, if that is larger than
+// marshal returns the bytes of the packet, which number identifies. The packet is padded to size, if that is larger than
 // the packet.
-func (s packetSpec) packet(number uint32, size int) []byte {
+func (s packetSpec) marshal(number uint32, size int) []byte {
 	from, to := s.from.Addr(), s.to.Addr()
 	header := ipv4Header
 	if to.Is6() {
@@ -76,19 +76,19 @@ func (s packetSpec) packet(number uint32, size int) []byte {
 		be.PutUint16(body[4:], uint16(len(body)))
 		be.PutUint16(body[6:], checksum.OfSegment(pseudoHeader(from, to, proto, body), body))
 	}
-	return withHeader(from, to, proto, body)
+	return withIPHeader(from, to, proto, body)
 }
 
 // encapsulate wraps a packet in an outer header of the same IP family (IPIP or IPv6-in-IPv6).
 func encapsulate(from, to netip.Addr, packet []byte) []byte {
 	if to.Is4() {
-		return withHeader(from, to, unix.IPPROTO_IPIP, packet)
+		return withIPHeader(from, to, unix.IPPROTO_IPIP, packet)
 	}
-	return withHeader(from, to, unix.IPPROTO_IPV6, packet)
+	return withIPHeader(from, to, unix.IPPROTO_IPV6, packet)
 }
 
-// withHeader prepends an IP header to body. For IPv4 it sets Don't Fragment, so that the probe also tests the MTU.
-func withHeader(from, to netip.Addr, proto byte, body []byte) []byte {
+// withIPHeader prepends an IP header to body. For IPv4 it sets Don't Fragment, so that the probe also tests the MTU.
+func withIPHeader(from, to netip.Addr, proto byte, body []byte) []byte {
 	if to.Is6() {
 		start := append(be.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(len(body))), proto, probeTTL)
 		return slices.Concat(start, from.AsSlice(), to.AsSlice(), body)

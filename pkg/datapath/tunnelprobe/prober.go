@@ -105,24 +105,24 @@ type Prober struct {
 	config      Config
 	input       atomic.Pointer[probeInput]
 	result      atomic.Pointer[Result]
-	requests    chan received[*request]
+	requests    chan receivedMessage[*probeRequest]
 	lastReplyAt atomic.Pointer[time.Time] // when the last reply came, even a late one
-	lanes       [2]lane                   // IPv4 and IPv6
+	channels    [2]familyChannels         // IPv4 and IPv6
 
 	mu sync.Mutex // held while the result changes
 }
 
-// lane has the channels of the goroutine that probes one address family.
-type lane struct {
+// familyChannels has the channels of the goroutine that probes one address family.
+type familyChannels struct {
 	wake    chan struct{}
-	replies chan received[*reply]
+	replies chan receivedMessage[*probeReply]
 }
 
 // New returns a Prober that does nothing before Run.
 func New(config Config) *Prober {
-	pr := &Prober{config: config, requests: make(chan received[*request], 256)}
-	for i := range pr.lanes {
-		pr.lanes[i] = lane{make(chan struct{}, 1), make(chan received[*reply], 16)}
+	pr := &Prober{config: config, requests: make(chan receivedMessage[*probeRequest], 256)}
+	for i := range pr.channels {
+		pr.channels[i] = familyChannels{make(chan struct{}, 1), make(chan receivedMessage[*probeReply], 16)}
 	}
 	pr.input.Store(&probeInput{})
 	pr.result.Store(&Result{})
@@ -130,19 +130,19 @@ func New(config Config) *Prober {
 	return pr
 }
 
-func (pr *Prober) lane(is6 bool) lane {
+func (pr *Prober) channelsFor(is6 bool) familyChannels {
 	if is6 {
-		return pr.lanes[1]
+		return pr.channels[1]
 	}
-	return pr.lanes[0]
+	return pr.channels[0]
 }
 
 // Set tells the Prober which frontends to probe. table is the node state that is currently programmed in nftables. Set
 // does not block.
 func (pr *Prober) Set(table model.NodeState, cluster Cluster) {
 	pr.input.Store(&probeInput{table, cluster})
-	for _, l := range pr.lanes {
-		offer(l.wake, struct{}{})
+	for _, l := range pr.channels {
+		tryEnqueue(l.wake, struct{}{})
 	}
 }
 
@@ -178,10 +178,10 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 			isFirstEndpoint := endpoint.IsValid() && !f.endpoint.IsValid()
 			f = &familyState{endpoint: endpoint}
 			if isFirstEndpoint {
-				f.due = time.Now().Add(idleStartDelay)
+				f.nextRoundAt = time.Now().Add(idleStartDelay)
 			}
 		}
-		if hasBackends && !f.hadBackends || !time.Now().Before(f.due) {
+		if hasBackends && !f.hadBackends || !time.Now().Before(f.nextRoundAt) {
 			pause := idleInterval
 			if endpoint.IsValid() && !pr.runRound(ctx, w, f) {
 				pause = retryInterval
@@ -189,15 +189,15 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 				pause = probeInterval
 			}
 			f.hadBackends = hasBackends
-			f.due = time.Now().Add(pause)
+			f.nextRoundAt = time.Now().Add(pause)
 			if is6 {
 				fragmenter.sync(ctx)
 			}
-			pr.publishResult(f, is6, fragmenter.from)
+			pr.publishResult(f, is6, fragmenter.threshold)
 		}
 		// Always pause briefly, because in a busy cluster Set would wake this loop constantly.
 		sleep(ctx, nil, retryInterval/5)
-		sleep(ctx, pr.lane(is6).wake, time.Until(f.due))
+		sleep(ctx, pr.channelsFor(is6).wake, time.Until(f.nextRoundAt))
 	}
 }
 
@@ -209,12 +209,12 @@ func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
 	next := *last
 	others := slices.DeleteFunc(slices.Clone(last.TunnelFailures), func(c model.TunnelFailure) bool { return c.IPv6 == is6 })
 	if is6 {
-		next.Probed6 = f.probed
+		next.Probed6 = f.hasResult
 		next.TunnelMTU.MTU6 = f.mtu
 		next.TunnelMTU.FragmentFrom = fragmentFrom
 		next.TunnelFailures = slices.Concat(others, f.tunnelFailures())
 	} else {
-		next.Probed4 = f.probed
+		next.Probed4 = f.hasResult
 		next.TunnelMTU.MTU4 = f.mtu
 		next.TunnelFailures = slices.Concat(f.tunnelFailures(), others)
 	}

@@ -37,47 +37,47 @@ const (
 // probeSteps lists, in order, the points on this node at which nftables records a tunnel probe.
 var probeSteps = []model.ProbeStep{model.StepArrived, model.StepDecapsulated, model.StepRouted, model.StepAdmitted}
 
-// probe is the progress of one frontend in a round, over all attempts.
-type probe struct {
-	target
-	client    netip.Addr
-	handshake handshake
+// frontendProbe is the progress of one frontend in a round, over all attempts.
+type frontendProbe struct {
+	probeTarget
+	clientIP  netip.Addr
+	handshake handshakeResult
 
-	attempts                  int
-	stepsFullSize, stepsSmall int // how many probeSteps a packet of each size has passed
-	answered                  bool
-	sendError                 string // the error with which the partner failed to send
-	mtu                       int
+	attempts                              int
+	fullSizeStepsPassed, smallStepsPassed int // how many probeSteps a packet of each size has passed
+	replyArrived                          bool
+	sendError                             string // the error with which the partner failed to send
+	mtu                                   int
 }
 
 // mtuTooSmall reports whether the MTU of the partner's route is too small for tunneled IPv6.
-func (p *probe) mtuTooSmall() bool { return p.Addr.Is6() && p.mtu < minMTU6 }
+func (p *frontendProbe) mtuTooSmall() bool { return p.Addr.Is6() && p.mtu < minMTU6 }
 
-func (p *probe) passed() bool {
-	return p.stepsFullSize == len(probeSteps) && p.answered && !p.mtuTooSmall() && (p.Proto != model.TCP || p.handshake.works(p.attempts))
+func (p *frontendProbe) passed() bool {
+	return p.fullSizeStepsPassed == len(probeSteps) && p.replyArrived && !p.mtuTooSmall() && (p.Proto != model.TCP || p.handshake.isWorking(p.attempts))
 }
 
-// failure returns the first step that the frontend did not pass.
-func (p *probe) failure(partner string) (why failure, failed bool) {
-	reached := max(p.stepsFullSize, p.stepsSmall)
+// firstFailure returns the first step that the frontend did not pass.
+func (p *frontendProbe) firstFailure(partner string) (why probeFailure, failed bool) {
+	reached := max(p.fullSizeStepsPassed, p.smallStepsPassed)
 	switch {
 	case p.mtuTooSmall():
-		why = failure{stepIPv6MTU, partner, strconv.Itoa(p.mtu)}
+		why = probeFailure{stepIPv6MTU, partner, strconv.Itoa(p.mtu)}
 	case reached == 0 && p.sendError != "":
-		why = failure{stepSent, partner, p.sendError}
-	case p.stepsFullSize == 0 && p.stepsSmall > 0:
-		why = failure{stepFullSize, partner, strconv.Itoa(p.mtu)}
+		why = probeFailure{stepSent, partner, p.sendError}
+	case p.fullSizeStepsPassed == 0 && p.smallStepsPassed > 0:
+		why = probeFailure{stepFullSize, partner, strconv.Itoa(p.mtu)}
 	case reached < len(probeSteps):
 		why.step = probeSteps[reached]
 		if why.concernsAllFrontends() {
-			why.partner = partner
+			why.partnerNode = partner
 		}
-	case !p.answered:
-		why = failure{step: model.StepAnswered, partner: partner}
-	case p.handshake.answer.blocked():
-		why = failure{step: stepSYNACK, partner: partner}
-	case p.handshake.client.blocked():
-		why = failure{step: model.StepClientACK, partner: partner}
+	case !p.replyArrived:
+		why = probeFailure{step: model.StepAnswered, partnerNode: partner}
+	case p.handshake.synAck.isBlocked():
+		why = probeFailure{step: stepSYNACK, partnerNode: partner}
+	case p.handshake.clientAck.isBlocked():
+		why = probeFailure{step: model.StepClientACK, partnerNode: partner}
 	}
 	return why, why.step != ""
 }
@@ -89,39 +89,39 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 	targets := f.chooseTargets(w.targets(is6))
 	partner := f.choosePartner(w, targets, pr.config.Node)
 	address := firstOfFamily(w.cluster.Addresses(partner), is6)
-	var probes []*probe
+	var probes []*frontendProbe
 	for _, target := range targets {
-		if client := pr.chooseClient(w, target.Frontend, address); client.IsValid() {
-			_, failed := f.failing[target.Frontend]
+		if client := pr.chooseClientIP(w, target.Frontend, address); client.IsValid() {
+			_, failed := f.frontendFailures[target.Frontend]
 			entry := slices.Contains(w.cluster.Entries(target.Addr), partner)
 			probes = append(probes,
-				&probe{target: target, client: client, handshake: handshake{entry: entry, failedBefore: failed}})
+				&frontendProbe{probeTarget: target, clientIP: client, handshake: handshakeResult{partnerIsEntry: entry, failedBefore: failed}})
 		}
 	}
 	pr.measureMTU(w, f, address)
 	if partner == "" || len(probes) == 0 || !pr.IsPartner() || pr.config.Disabled {
 		// Nothing can be probed, so the tunnels count as working.
-		f.probed = true
+		f.hasResult = true
 		f.familyFailure = model.TunnelFailure{}
-		f.failing = nil
+		f.frontendFailures = nil
 		return true
 	}
 	started := time.Now()
 	if pr.sendUntilPassed(ctx, f, partner, address, probes) {
 		return pr.handleSilentPartner(w, f, partner, started)
 	}
-	f.silentRounds = 0
+	f.unansweredRounds = 0
 	// Ignore the failure of a frontend that was removed while it was being probed. Also ignore it if some attempts were
 	// skipped, because the node that should send the probe packets does not know the frontend yet.
 	current := pr.input.Load().targets(is6)
-	probes = slices.DeleteFunc(probes, func(p *probe) bool {
+	probes = slices.DeleteFunc(probes, func(p *frontendProbe) bool {
 		return !p.passed() && (p.attempts < maxAttempts ||
-			!slices.ContainsFunc(current, func(now target) bool { return now.Frontend == p.Frontend }))
+			!slices.ContainsFunc(current, func(now probeTarget) bool { return now.Frontend == p.Frontend }))
 	})
 	if len(probes) > 0 && ctx.Err() == nil {
 		f.recordRound(w, partner, probes)
 	}
-	return f.probed
+	return f.hasResult
 }
 
 // measureMTU estimates the MTU of other nodes' routes to this node. It records the MTU of this node's own routes to the
@@ -138,24 +138,24 @@ func (pr *Prober) measureMTU(w *probeInput, f *familyState, partner netip.Addr) 
 // sendUntilPassed repeats the attempts until each probe has passed, or maxAttempts is reached. It returns true if it
 // gave up because the partner did not reply.
 func (pr *Prober) sendUntilPassed(
-	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe,
+	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*frontendProbe,
 ) (silent bool) {
 	pending := slices.Clone(probes)
 	pause := firstPause
 	for made, lost := 0, 0; ctx.Err() == nil; {
-		if !pr.attempt(ctx, f, partner, address, pending, made == maxAttempts-1) {
+		if !pr.attemptProbes(ctx, f, partner, address, pending, made == maxAttempts-1) {
 			lost++
 			if lost == maxLostReplies {
 				return true
 			}
 			continue
 		}
-		pending = slices.DeleteFunc(pending, (*probe).passed)
+		pending = slices.DeleteFunc(pending, (*frontendProbe).passed)
 		made++
 		if len(pending) == 0 || made == maxAttempts {
 			break
 		}
-		if made == 2 && f.familyFailure.Why == "" && len(f.failing) == 0 {
+		if made == 2 && f.familyFailure.Why == "" && len(f.frontendFailures) == 0 {
 			pr.config.Failed()
 		}
 		sleep(ctx, nil, pause)
@@ -164,65 +164,65 @@ func (pr *Prober) sendUntilPassed(
 	return false
 }
 
-// attempt tries each probe once: this node sends its packets to the partner node, and the partner sends encapsulated
-// packets to this node. attempt records which of them arrived, and reports whether the partner has replied.
-func (pr *Prober) attempt(
-	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, small bool,
+// attemptProbes tries each probe once: this node sends its packets to the partner node, and the partner sends encapsulated
+// packets to this node. attemptProbes records which of them arrived, and reports whether the partner has replied.
+func (pr *Prober) attemptProbes(
+	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*frontendProbe, small bool,
 ) bool {
 	started := time.Now()
-	got := pr.exchange(ctx, f, partner, address, probes, small, (*probe).answers)
+	got := pr.exchangePackets(ctx, f, partner, address, probes, small, (*frontendProbe).replyPackets)
 	if got == nil {
 		return false
 	}
 	f.recordMTU(got.MTU)
-	var unanswered []*probe
+	var unanswered []*frontendProbe
 	for i, result := range got.Packets {
-		reached, err := pr.stepsPassed(got.Number + uint32(i))
-		if result.Unknown || err != nil || time.Since(started) > attemptTimeout {
+		reached, err := pr.stepsPassed(got.ProbeID + uint32(i))
+		if result.UnknownVIP || err != nil || time.Since(started) > attemptTimeout {
 			continue
 		}
 		p := probes[i]
 		p.attempts++
-		p.answered = p.answered || result.Answered
+		p.replyArrived = p.replyArrived || result.ReplyArrived
 		p.sendError = result.SendError
 		p.mtu = got.MTU
 		if small {
-			p.stepsSmall = reached
+			p.smallStepsPassed = reached
 		} else {
-			p.stepsFullSize = max(p.stepsFullSize, reached)
+			p.fullSizeStepsPassed = max(p.fullSizeStepsPassed, reached)
 		}
-		p.handshake.answer.record(result.Answered, false)
-		p.handshake.client.record(result.ACK, result.SYN)
-		if p.Proto == model.TCP && p.handshake.answer == (leg{}) {
+		p.handshake.synAck.record(result.ReplyArrived, false)
+		p.handshake.clientAck.record(result.ACKPassed, result.SYNPassed)
+		if p.Proto == model.TCP && p.handshake.synAck == (packetOutcome{}) {
 			unanswered = append(unanswered, p)
 		}
 	}
-	arrived, unanswered, replied := pr.sendSubstitute(ctx, f, partner, address, unanswered, (*probe).control)
+	arrived, unanswered, replied := pr.sendControlPackets(ctx, f, partner, address, unanswered, (*frontendProbe).controlSYN)
 	for _, p := range arrived {
-		p.handshake.answer.control = true
+		p.handshake.synAck.controlArrived = true
 	}
 	if replied {
-		_, _, replied = pr.sendSubstitute(ctx, f, partner, address, unanswered, (*probe).datagram)
+		_, _, replied = pr.sendControlPackets(ctx, f, partner, address, unanswered, (*frontendProbe).controlDatagram)
 	}
 	return replied
 }
 
-// sendSubstitute is called for the probes whose SYN-ACK did not reach the partner node. To find out what is being
+// sendControlPackets is called for the probes whose SYN-ACK did not reach the partner node. To find out what is being
 // filtered, it sends another kind of packet for each, which the function instead builds. It returns the probes whose
 // packet arrived, those whose packet was lost, and whether the partner has replied.
-func (pr *Prober) sendSubstitute(
-	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, instead packetsFunc,
-) (arrived, lost []*probe, replied bool) {
+func (pr *Prober) sendControlPackets(
+	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*frontendProbe, instead packetsFunc,
+) (arrived, lost []*frontendProbe, replied bool) {
 	if len(probes) == 0 {
 		return nil, nil, true
 	}
-	got := pr.exchange(ctx, f, partner, address, probes, true, instead)
+	got := pr.exchangePackets(ctx, f, partner, address, probes, true, instead)
 	if got == nil {
 		return nil, nil, false
 	}
 	for i, result := range got.Packets {
-		if result.Answered {
-			probes[i].answered = true
+		if result.ReplyArrived {
+			probes[i].replyArrived = true
 			arrived = append(arrived, probes[i])
 		} else {
 			lost = append(lost, probes[i])
@@ -232,25 +232,25 @@ func (pr *Prober) sendSubstitute(
 }
 
 // packetsFunc returns the packets that a probe sends to the partner.
-type packetsFunc func(p *probe, partner netip.Addr) []packetSpec
+type packetsFunc func(p *frontendProbe, partner netip.Addr) []packetSpec
 
-// exchange calls the function own to build this node's packets for each probe, and sends them to the partner node. It
+// exchangePackets calls the function own to build this node's packets for each probe, and sends them to the partner node. It
 // then asks the partner to send its encapsulated packets to this node. It returns the partner's reply, or nil.
-func (pr *Prober) exchange(
-	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*probe, small bool, own packetsFunc,
-) *reply {
-	req := &request{Number: rand.Uint32(), To: f.endpoint, MTU: cmp.Or(f.mtu, model.EthernetMTU), Small: small}
+func (pr *Prober) exchangePackets(
+	ctx context.Context, f *familyState, partner string, address netip.Addr, probes []*frontendProbe, small bool, own packetsFunc,
+) *probeReply {
+	req := &probeRequest{ProbeID: rand.Uint32(), TunnelEndpoint: f.endpoint, MTU: cmp.Or(f.mtu, model.EthernetMTU), SmallPackets: small}
 	for i, p := range probes {
-		req.Packets = append(req.Packets, requestedPacket{p.Addr, p.Port, p.Proto, p.client})
-		if p.backend.IsValid() {
-			req.Backend = p.backend
+		req.Packets = append(req.Packets, requestedPacket{p.Addr, p.Port, p.Proto, p.clientIP})
+		if p.localBackend.IsValid() {
+			req.Backend = p.localBackend
 		}
 		for _, spec := range own(p, address) {
 			// The error is ignored, because the partner then reports that the packet did not arrive.
-			_ = pr.config.Send(spec.packet(req.Number+uint32(i), 0))
+			_ = pr.config.Send(spec.marshal(req.ProbeID+uint32(i), 0))
 		}
 	}
-	pr.sendMessage(partner, message{Request: req})
+	pr.sendMessage(partner, probeMessage{Request: req})
 	got := pr.awaitReply(ctx, partner, req)
 	if got == nil || len(got.Packets) != len(probes) && len(got.Packets) > 0 {
 		return nil
@@ -259,15 +259,15 @@ func (pr *Prober) exchange(
 }
 
 // awaitReply returns the reply to a request, or nil.
-func (pr *Prober) awaitReply(ctx context.Context, partner string, req *request) *reply {
+func (pr *Prober) awaitReply(ctx context.Context, partner string, req *probeRequest) *probeReply {
 	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case got := <-pr.lane(req.To.Is6()).replies:
-			if got.from == partner && got.body.Number == req.Number {
+		case got := <-pr.channelsFor(req.TunnelEndpoint.Is6()).replies:
+			if got.fromNode == partner && got.body.ProbeID == req.ProbeID {
 				return got.body
 			}
 		}
@@ -288,14 +288,14 @@ func (pr *Prober) stepsPassed(number uint32) (int, error) {
 // tunnels. But if the partner is alive and no reply arrives for several rounds, a firewall probably blocks the
 // speakers' UDP port, and that is reported as a failure.
 func (pr *Prober) handleSilentPartner(w *probeInput, f *familyState, partner string, started time.Time) (settled bool) {
-	f.silentRounds++
-	if f.silentRounds == 1 || pr.lastReplyAt.Load().After(f.silentSince) {
-		f.silentRounds = 1
-		f.silentSince = started
+	f.unansweredRounds++
+	if f.unansweredRounds == 1 || pr.lastReplyAt.Load().After(f.unansweredSince) {
+		f.unansweredRounds = 1
+		f.unansweredSince = started
 	}
-	if f.silentRounds >= maxSilentRounds && f.familyFailure.Why == "" &&
-		w.cluster.LivedSince(partner, time.Since(f.silentSince)-replyTimeout) {
-		f.probed = true
+	if f.unansweredRounds >= maxSilentRounds && f.familyFailure.Why == "" &&
+		w.cluster.LivedSince(partner, time.Since(f.unansweredSince)-replyTimeout) {
+		f.hasResult = true
 		f.familyFailure = pr.silentPartnerFailure(partner, f.endpoint.Is6())
 	}
 	return f.familyFailure.Why != ""

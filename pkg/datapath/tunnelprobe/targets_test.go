@@ -13,7 +13,7 @@ func TestProbesIgnoreDrainingPodsOfOtherNodes(t *testing.T) {
 		Frontend: model.Frontend{Addr: vip6, Port: 80, Proto: model.TCP}.Decap(),
 		Backends: []model.Backend{{Addr: remote, Forwarding: model.Tunnel}, {Addr: local, Weight: 1}},
 	})}}
-	if targets := input.targets(true); len(targets) != 1 || targets[0].backend != local.Addr() {
+	if targets := input.targets(true); len(targets) != 1 || targets[0].localBackend != local.Addr() {
 		t.Errorf("the targets are %v, want the pod %s", targets, local.Addr())
 	}
 }
