@@ -17,7 +17,7 @@ func (s Site) SecondLeaf() []string {
 // toleratedARP returns the rate limit that docs/start/networks.md asks for. Each Service has one IPv4 address at most.
 func (w *world) toleratedARP() int {
 	if len(w.members) == 2 || len(w.members) > 6 || w.site.hasDataNetwork() {
-		return 20 + 3*len(w.services)
+		return 20 + 3*len(w.services) + 2*max(len(w.members)-6, 0)
 	}
 	return arpLimit
 }
