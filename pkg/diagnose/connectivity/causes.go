@@ -128,16 +128,9 @@ func (j *judge) answersAt(way *Target, f *v1alpha1.Frontend, pod string) bool {
 
 // whyNoReply explains a backend that accepts a connection and fails the request.
 func (j *judge) whyNoReply(t *probedBackend, from string, symptom Symptom, ownPasses bool) reason.Finding {
-	isSetByPool := j.backendKind() == v1alpha1.BackendNodes || j.backendKind() == v1alpha1.BackendStatic
 	switch {
-	case symptom == NeedsProxyProtocol && isSetByPool:
-		return reason.NeedsHeader.For(t.shortName()).WithRemedy(reason.SetHeaderInPool.For())
-	case symptom == RefusesProxyProtocol && isSetByPool:
-		return reason.RefusesHeader.For(t.shortName()).WithRemedy(reason.UnsetHeaderInPool.For())
-	case symptom == NeedsProxyProtocol:
-		return reason.NeedsHeader.For(t.shortName())
-	case symptom == RefusesProxyProtocol:
-		return reason.RefusesHeader.For(t.shortName())
+	case symptom == NeedsProxyProtocol, symptom == RefusesProxyProtocol:
+		return j.whyWrongHeader(t, symptom)
 	case symptom == ServerError:
 		return reason.ServerErrors.For(t.shortName())
 	case symptom == LargeFails:

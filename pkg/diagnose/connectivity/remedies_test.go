@@ -48,6 +48,9 @@ func TestTheFindingsChooseTheRemedy(t *testing.T) {
 			s.frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendStatic}
 			s.port.Backends[1].Outcome, s.port.Backends[1].Symptom = Unhealthy, NeedsProxyProtocol
 		}, "broken backend", "Remedy: Set spec.proxyProtocol of the VIPPool"},
+		"the header comes from the pool": {func(s *fixture) {
+			s.port.Backends[1].Outcome, s.port.Backends[1].Symptom = Unhealthy, RefusesProxyProtocol
+		}, "broken backend", "fairlead.dev/proxy-protocol=none"},
 		"no Static backend has the IP family": {func(s *fixture) {
 			s.frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"2001:db8::21"}}
 			s.port.Backends = nil

@@ -30,6 +30,10 @@ var (
 		Remedy: `enable the PROXY protocol in the server, or remove {spec.proxyProtocol from the VIPPool|the field "proxyProtocol"}`}
 )
 
+// OverrideHeaderOfPool is the remedy of RefusesHeader if the Service has the setting from its pool.
+var OverrideHeaderOfPool = &Reason{
+	Remedy: "enable the PROXY protocol in the server, or set the annotation fairlead.dev/proxy-protocol=none on the Service"}
+
 // Remedies for replies that do not reach a client. The first two take the node, the client and an interface.
 var (
 	CorrectLocalRoute = &Reason{Remedy: "correct the route that %[1]s uses for %[2]s, because that client is in the subnet of %[3]s. " +
