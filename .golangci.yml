@@ -13,6 +13,7 @@ linters:
     - gocritic
     - govet
     - ineffassign
+    - lll
     - misspell
     - nilerr
     - revive
@@ -44,6 +45,8 @@ linters:
           msg: use the logger of the context
         - pattern: ^os\.Exit$
           msg: return an error; main ends the process
+    lll:
+      line-length: 160
     revive:
       rules:
         - name: exported
@@ -59,6 +62,9 @@ linters:
         linters: [errcheck, unparam]
       - path: main\.go
         linters: [forbidigo]
+      # A marker of controller-gen cannot be split.
+      - source: '^\s*// \+kubebuilder:'
+        linters: [lll]
 formatters:
   enable: [gofmt, goimports]
   settings:
