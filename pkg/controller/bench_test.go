@@ -69,7 +69,10 @@ func newBench(tb testing.TB) *bench {
 		tb.Fatal(err)
 	}
 	b.Controller, b.services = c, c.coreInformers.Core().V1().Services().Informer().GetIndexer()
-	b.allocator.SetPools([]*v1alpha1.VIPPool{{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{"10.0.0.0/8"}}}})
+	b.allocator.SetPools([]*v1alpha1.VIPPool{{
+		ObjectMeta: metav1.ObjectMeta{Name: "a"},
+		Spec:       v1alpha1.VIPPoolSpec{Addresses: []v1alpha1.AddressRange{"10.0.0.0/8"}},
+	}})
 	return b
 }
 

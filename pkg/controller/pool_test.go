@@ -52,7 +52,8 @@ func TestPoolStatusReportsUsageAndProblems(t *testing.T) {
 		w.wantEvent("Warning Overlap", `older VIPPool "a"`)
 		w.create(service("one", "IPv4 IPv6"))
 		w.create(service("two", "IPv4"))
-		w.wantPool("a", "2/2/0 18446744073709551616/1/18446744073709551615", "True AddressesAvailable: IPv6 addresses are available; all IPv4 addresses are allocated (2 of 2)")
+		w.wantPool("a", "2/2/0 18446744073709551616/1/18446744073709551615",
+			"True AddressesAvailable: IPv6 addresses are available; all IPv4 addresses are allocated (2 of 2)")
 		w.wantPool("b", "13/1/12", "False Overlap")
 		w.wantEvent("Normal AddressesAvailable", "all IPv4 addresses are allocated (2 of 2)")
 		if err := w.fairlead.FairleadV1alpha1().VIPPools().Delete(w.ctx, "a", metav1.DeleteOptions{}); err != nil {

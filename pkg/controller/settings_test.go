@@ -124,15 +124,17 @@ func TestPoolRestrictsThePortsOfNodeBackends(t *testing.T) {
 		want        *v1alpha1.Backends
 		problem     string
 	}{
-		"no port chosen":                  {own: nodes(8080, "edge"), chosen: nodes(0, ""), port: 80, want: nodes(8080, "edge")},
-		"port of the pool chosen":         {own: nodes(8080, "edge"), chosen: nodes(8080, "edge"), port: 80, want: nodes(8080, "edge")},
-		"kubelet port chosen":             {own: nodes(8080, ""), chosen: nodes(10250, ""), port: 80, want: nodes(8080, ""), problem: "differ from the backends of VIPPool \"a\""},
+		"no port chosen":          {own: nodes(8080, "edge"), chosen: nodes(0, ""), port: 80, want: nodes(8080, "edge")},
+		"port of the pool chosen": {own: nodes(8080, "edge"), chosen: nodes(8080, "edge"), port: 80, want: nodes(8080, "edge")},
+		"kubelet port chosen": {own: nodes(8080, ""), chosen: nodes(10250, ""), port: 80, want: nodes(8080, ""),
+			problem: "differ from the backends of VIPPool \"a\""},
 		"other nodes chosen":              {own: nodes(8080, "edge"), chosen: nodes(0, "db"), port: 80, want: nodes(8080, "edge"), problem: "Nodes to"},
 		"kubelet port chosen and allowed": {own: nodes(8080, ""), chosen: nodes(10250, ""), listed: true, port: 80, want: nodes(10250, "")},
 		"port 443 of nodes":               {own: nodes(0, ""), port: 443, want: nodes(0, "")},
 		"port 10250 of nodes":             {own: nodes(0, ""), port: 10250, want: pods, problem: "allows forwarding to the nodes only on ports 80 and 443"},
-		"port 10250 of nodes, chosen":     {own: nodes(0, ""), chosen: nodes(0, ""), port: 10250, want: pods, problem: "10250/TCP is forwarded to the Service's pods"},
-		"port 10250 of nodes, allowed":    {own: nodes(0, ""), listed: true, port: 10250, want: nodes(0, "")},
+		"port 10250 of nodes, chosen": {own: nodes(0, ""), chosen: nodes(0, ""), port: 10250, want: pods,
+			problem: "10250/TCP is forwarded to the Service's pods"},
+		"port 10250 of nodes, allowed": {own: nodes(0, ""), listed: true, port: 10250, want: nodes(0, "")},
 	} {
 		pool := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: v1alpha1.VIPPoolSpec{Backends: test.own}}
 		if test.listed {

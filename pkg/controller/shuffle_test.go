@@ -25,7 +25,8 @@ var shuffled = []struct {
 	{name: "IPv4", svc: func(n string) *corev1.Service { return service(n, "IPv4") }, want: "192.0.2.0", says: "True Allocated"},
 	{name: "IPv6", svc: func(n string) *corev1.Service { return service(n, "IPv6") }, want: "2001:db8::", says: "True Allocated"},
 	{name: "dual-stack", svc: func(n string) *corev1.Service { return service(n, "IPv6 IPv4") }, want: "2001:db8::,192.0.2.0", says: "True Allocated"},
-	{name: "RequireDualStack", svc: func(n string) *corev1.Service { return service(n, "IPv4 IPv6", required) }, want: "192.0.2.0,2001:db8::", says: "True Allocated"},
+	{name: "RequireDualStack", svc: func(n string) *corev1.Service { return service(n, "IPv4 IPv6", required) },
+		want: "192.0.2.0,2001:db8::", says: "True Allocated"},
 	{name: "requested address", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3"))
 	}, want: "192.0.2.3", says: "True Allocated"},
