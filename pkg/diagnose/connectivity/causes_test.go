@@ -240,7 +240,8 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 			s.byServiceProxy(*s.call)
 			s.port.UnknownBackends = []netip.Addr{web2.Addr(), farIP}
 		}, "failed this machine, untried firewall, broken service proxy", "StaleServiceProxy & 203.0.113.9"},
-		"kube-proxy loses a share": {func(s *fixture) { s.someConnectionsFail(); s.byServiceProxy(*s.call) }, "failed this machine, untried firewall, broken service proxy", "kube-proxy"},
+		"kube-proxy loses a share": {func(s *fixture) { s.someConnectionsFail(); s.byServiceProxy(*s.call) },
+			"failed this machine, untried firewall, broken service proxy", "kube-proxy"},
 
 		"real clients get no answer by another gateway": {func(s *fixture) {
 			s.routed()

@@ -42,7 +42,8 @@ func TestRunSeesABannedClientWhileItsOwnConnectionsPass(t *testing.T) {
 		traced []model.TraceEvent
 		want   string
 	}{
-		"a ban":                                {drop(farIP, vipPort, ""), "warning  firewall      n1: table ip filter, chain cali-deny drops packets from 203.0.113.9"},
+		"a ban": {drop(farIP, vipPort, ""),
+			"warning  firewall      n1: table ip filter, chain cali-deny drops packets from 203.0.113.9"},
 		"the source ranges":                    {drop(farIP, vipPort, "source ranges"), green},
 		"a sender that goes straight to a pod": {drop(farIP, web2, ""), green},
 		"no drop":                              {nil, "active during the test"},

@@ -144,7 +144,8 @@ Speakers:   n3: the speaker is restarting, and the other speakers are waiting fo
 Events:     8m ago  Announced: node n2 announces it on eth0
 `
 
-const wantAlone = `192.0.2.10 is in an unknown state. It was last on node n2 and may still work there, but the speaker has not renewed its Lease for 20s. Test the address from a client.
+const wantAlone = "192.0.2.10 is in an unknown state. It was last on node n2 and may still work there, " +
+	`but the speaker has not renewed its Lease for 20s. Test the address from a client.
 Connectivity was not tested. To test it, run: kubectl fairlead test shop/web
 
 Services:   shop/web
