@@ -64,7 +64,10 @@ func (input ActiveListInput) Choose() map[string]bool {
 		ActiveListInput: input, subnetsForConflictProbes: LinksOf(input.Nodes, ""), nodeGroupsByVIPSettings: map[string]*eligibleNodeGroup{},
 		nodeIndex: indexNodes(input.Nodes), chosenNodes: map[string]bool{},
 	}
-	c.nodeChooser = nodeChooser{nodesHoldingVIPs: map[string]bool{}, isAlreadyChosenForElection: func(node string) bool { return c.chosenNodes[node] || input.PreviousActiveNodes[node] }}
+	c.nodeChooser = nodeChooser{
+		nodesHoldingVIPs:           map[string]bool{},
+		isAlreadyChosenForElection: func(node string) bool { return c.chosenNodes[node] || input.PreviousActiveNodes[node] },
+	}
 	c.eligibilityCache.reset(input.Nodes)
 	for _, vip := range input.VIPs {
 		c.nodesHoldingVIPs[vip.Status.Node] = true
