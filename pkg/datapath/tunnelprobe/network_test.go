@@ -29,6 +29,8 @@ type faults struct {
 	podMTU int
 	// closesTCP says that no TCP passes between the nodes.
 	closesTCP bool
+	// rejectsClient reports whether source ranges drop a tunneled packet with a source address.
+	rejectsClient func(netip.Addr) bool
 }
 
 // network connects the Probers of some nodes, and simulates their kernels. Each node has a pod for each port.
@@ -141,8 +143,11 @@ func (n *network) send(from string, packet []byte) error {
 	switch {
 	case proto == unix.IPPROTO_UDP:
 	case proto != unix.IPPROTO_TCP:
-		_, _, body = parse(body)
 		steps = append([]model.ProbeStep{stepSent}, probeSteps...)
+		if rejects := n.now().rejectsClient; rejects != nil && to.Is4() && rejects(netip.AddrFrom4([4]byte(body[12:]))) {
+			steps = steps[:slices.Index(steps, model.StepRouted)]
+		}
+		_, _, body = parse(body)
 	case n.now().closesTCP:
 		return nil
 	case body[13] == syn|ack:

@@ -111,12 +111,15 @@ func (pr *Prober) runRound(ctx context.Context, w *probeInput, f *familyState) (
 		return pr.handleSilentPartner(w, f, partner, started)
 	}
 	f.unansweredRounds = 0
-	// Ignore the failure of a frontend that was removed while it was being probed. Also ignore it if some attempts were
-	// skipped, because the node that should send the probe packets does not know the frontend yet.
-	current := pr.input.Load().targets(is6)
+	// Ignore the failure of a frontend that was removed, or whose source ranges changed, while it was being probed. Also
+	// ignore it if some attempts were skipped, because the node that should send the probe packets does not know the
+	// frontend yet.
+	latest := pr.input.Load()
+	current := latest.targets(is6)
 	probes = slices.DeleteFunc(probes, func(p *frontendProbe) bool {
 		return !p.passed() && (p.attempts < maxAttempts ||
-			!slices.ContainsFunc(current, func(now probeTarget) bool { return now.Frontend == p.Frontend }))
+			!slices.ContainsFunc(current, func(now probeTarget) bool { return now.Frontend == p.Frontend }) ||
+			pr.chooseClientIP(latest, p.Frontend, address) != p.clientIP)
 	})
 	if len(probes) > 0 && ctx.Err() == nil {
 		f.recordRound(w, partner, probes)
