@@ -29,7 +29,7 @@ func run() int {
 	root.AddCommand(runCommand(), shellCommand(), vmCommand())
 	root.AddCommand(hostsCommand(), execCommand(), logsCommand(), podCommand(), faultCommand(),
 		secondCommand(), membersCommand())
-	root.AddCommand(publishCommand(), subscribeCommand())
+	root.AddCommand(publishCommand(), subscribeCommand(), trafficCommand())
 	root.AddCommand(serveCommand(), probeCommand(), talkCommand(), scanCommand(), loadCommand(), segmentsCommand(),
 		agentCommand())
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
