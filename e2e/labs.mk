@@ -2,6 +2,8 @@
 
 # in_lab FLAGS,PATTERN runs the tests of a pattern in a lab with some flags.
 in_lab = FAIRLEAD_E2E=1 $(GO) test -count=1 -timeout 90m -exec "$(CURDIR)/bin/lab run $(1) $(LAB_ARGS) --" ./e2e/tests -v -run '$(2)' $(E2E_ARGS)
+# in_table FLAGS,TEST runs a table of open connections.
+in_table = $(subst ./e2e/tests,./e2e/connections,$(call in_lab,$(1),^$(2)$$))
 strictly = FAIRLEAD_STRICT=1 $(in_lab)
 isolated := --manifests $(CURDIR)/manifests/isolated
 
@@ -16,6 +18,19 @@ lab.rest-isolated = $(call in_lab,--nodes 5 $(isolated),^TestRest)
 define lab.real-nodes
 $(call in_lab,--families ipv4 --control-planes 3,^TestRealNode)
 $(call in_lab,--families ipv4 --control-planes 1,^TestRealNode)
+endef
+
+# The tables of open connections. Each has its own name, so that two can run at once.
+patient := --manifests $(CURDIR)/e2e/connections/testdata
+layer2_table := --servers none $(patient)
+bgp_table := --servers frr --kube-proxy iptables $(patient)
+lab.connections-layer2 = $(call in_table,$(layer2_table),TestLayer2)
+lab.connections-bgp = $(call in_table,$(bgp_table),TestBGP)
+lab.connections-lb = $(call in_table,--nodes 4 --product none --kube-proxy none --servers none,TestStandalone)
+define lab.connections
+$(lab.connections-layer2)
+$(lab.connections-bgp)
+$(lab.connections-lb)
 endef
 
 # Real network plugins and firewalls.
@@ -82,6 +97,16 @@ test-upgrade: setup
 	  FAIRLEAD_RELEASED_DAYS=$(CURDIR)/bin/released-days.md $(GO) test -count=1 ./e2e/scripts -v -run '^TestNoDayIsWorse'
 	set -e; for commit in $(RELEASE); do echo "upgrading from $$commit"; release=$$(e2e/release.sh $$commit); \
 	  FAIRLEAD_UPGRADE=1 $(call in_lab,--nodes 3 --release $$release,AnUpgrade); done
+	$(MAKE) --no-print-directory --old-file=setup test-upgrade-connections
+
+# The connections of the tables stay open during an upgrade from the last release. The log says what the old speakers break.
+# Releases before fec3a5c break more, as their upgrade notes say.
+.PHONY: test-upgrade-connections
+test-upgrade-connections: setup
+	set -e; last=$(lastword $(RELEASE)); release=$$(e2e/release.sh $$last); \
+	  if ! git merge-base --is-ancestor fec3a5c $$last; then echo "$$last is too old for the table of open connections"; exit; fi; \
+	  FAIRLEAD_UPGRADE=1 $(call in_table,$(layer2_table) --release $$release,TestUpgradeInLayer2); \
+	  FAIRLEAD_UPGRADE=1 $(call in_table,$(bgp_table) --release $$release,TestUpgradeWithBGP)
 
 # A host with fairlead-lb of each release beside a host with that of this tree.
 .PHONY: test-upgrade-lb

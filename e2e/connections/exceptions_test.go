@@ -1,0 +1,98 @@
+package connections
+
+import "github.com/fairlead/fairlead/e2e/lab/traffic"
+
+// The kinds of failures that the exceptions allow.
+var (
+	// breaks is the end of open connections. A UDP flow starts again at any backend.
+	breaks = []traffic.Kind{traffic.Reset, traffic.Hang, traffic.FlowMoved}
+	// cutsOff also hits a short connection that is in progress.
+	cutsOff = append([]traffic.Kind{traffic.NewFailed}, breaks...)
+)
+
+func everyRow(row) bool { return true }
+
+func isTransparent(r row) bool { return r.forwarding == transparent }
+
+func isInternal(r row) bool { return r.host == userPod }
+
+// needsNAT reports whether the connections of a row depend on the NAT entries of one node.
+func needsNAT(r row) bool { return r.forwarding == masquerade || r.forwarding == serviceProxy }
+
+// Backends leave.
+var (
+	podStops = cite("operate/planned-moves.md", "A connection still ends when its pod stops.", everyRow, breaks...)
+
+	flowsLeave = cite("reference/resources.md", "Pods that no longer exist, and UDP and SCTP backends, are always removed at once.",
+		everyRow, traffic.FlowMoved)
+
+	nodePortEnds = cite("operate/planned-moves.md", "This only ends connections to backends on the drained node.",
+		func(r row) bool { return r.backends == nodePorts }, cutsOff...)
+
+	neighborStops = cite("reference/limits.md", "If several pods run on one node, the exit of one can reset a few connections to the others.",
+		isTransparent, traffic.Reset)
+
+	podsChange = []exception{
+		flowsLeave,
+		cite("tasks/source-ip.md", "When pods change, a few new connections and UDP packets briefly get SNAT.",
+			isTransparent, traffic.WrongSource, traffic.FlowSource),
+	}
+)
+
+// A VIP moves in Layer 2 mode.
+var moveResets = []exception{
+	cite("operate/planned-moves.md", "| `Masquerade` (the Layer 2 default), `ServiceProxy` | **All connections to pods are reset** |",
+		func(r row) bool { return needsNAT(r) && r.backends == "" }, cutsOff...),
+	cite("operate/planned-moves.md", "| Any mode with `externalTrafficPolicy: Local` | **All connections to pods are reset** |",
+		func(r row) bool { return r.local }, cutsOff...),
+	cite("operate/planned-moves.md", "Connections from clients inside the cluster (pods and nodes) are always reset when the VIP moves.",
+		isInternal, cutsOff...),
+	cite("reference/move-limits.md", "**The old or new holder is the backend.**",
+		func(r row) bool { return needsNAT(r) && r.backends == nodePorts }, cutsOff...),
+}
+
+// A standby takes over from a holder whose speaker has died.
+var takeover = with(moveResets,
+	cite("concepts/failover.md", "Whenever a standby takes over, [open connections may break]", func(r row) bool { return r.isDSR() }, breaks...).to("n1"),
+	cite("tasks/egress.md", "**Pods on other nodes keep their node's address**",
+		func(r row) bool { return r.host == egressPod }, traffic.WrongSource, traffic.FlowSource),
+	cite("tasks/egress.md", "Open connections break when the VIP moves.", func(r row) bool { return r.egress }, cutsOff...),
+)
+
+// Routers send connections to another node.
+var (
+	rerouted = cite("concepts/bgp.md",
+		"Rerouted connections to pods always break if you use `externalTrafficPolicy: Local`, the forwarding mode `Masquerade` or `ServiceProxy`",
+		func(r row) bool { return r.local || needsNAT(r) }, cutsOff...)
+
+	reroutedPods = cite("operate/planned-moves.md", "Connections from clients inside the cluster (pods and nodes) are always reset when the VIP moves.",
+		isInternal, cutsOff...)
+
+	anotherAnnouncer = cite("operate/upgrade.md", "With `maxAnnouncers`, another node announces while an announcer's speaker restarts, which reroutes connections.",
+		func(r row) bool { return r.pool == oneAnnouncer }, cutsOff...)
+)
+
+// kube-proxy restarts in nftables mode.
+var kubeProxyRestarts = []exception{
+	cite("operate/firewalls.md", "The repair can reset [a few connections]", everyRow, traffic.Reset, traffic.FlowMoved).atMost(10),
+	cite("develop/benchmarks.md", "Single requests may fail for another second.", everyRow, traffic.NewFailed),
+}
+
+// A node loses its speaker for good.
+var (
+	tunnelsEnd = cite("operate/maintenance.md", "`Transparent` connections and UDP flows to its pods break",
+		isTransparent, append([]traffic.Kind{traffic.FlowLost}, cutsOff...)...)
+
+	dsrEnds = cite("operate/maintenance.md", "Its DSR backends stop working at the cleanup", func(r row) bool { return r.isDSR() }, breaks...)
+
+	noTunnel = cite("operate/tunnels.md", "While a node's probe fails, new connections to its backends get SNAT",
+		isTransparent, traffic.WrongSource, traffic.FlowSource)
+
+	ownClientsCut = cite("operate/maintenance.md", "So do its pods' connections to BGP VIPs.", isInternal, cutsOff...)
+)
+
+// A speaker of the last release stops.
+var oldSpeakerStops = []exception{
+	cite("operate/upgrade-from-commits.md", "An old speaker that announces no route resets its pods' connections to BGP VIPs when it stops.",
+		func(r row) bool { return isInternal(r) && r.local }, cutsOff...),
+}

@@ -1,0 +1,29 @@
+package connections
+
+import (
+	"os"
+	"testing"
+
+	"github.com/fairlead/fairlead/e2e/cluster"
+)
+
+func TestUpgradeInLayer2(t *testing.T) { upgrade(t, layer2Site) }
+
+func TestUpgradeWithBGP(t *testing.T) { upgrade(t, bgpSite) }
+
+// upgrade replaces the programs of the last release while the connections stay open. Its log says what the old speakers break.
+func upgrade(t *testing.T, site func(*testing.T) *run) {
+	if os.Getenv("FAIRLEAD_UPGRADE") == "" {
+		t.Skip("needs a lab with a release: run make test-upgrade")
+	}
+	r := site(t)
+	r.attempts = 1
+	r.play([]operation{{"upgrade", func(r *run) {
+		r.fault(cluster.Upgrade, "")
+		r.kubectl("-n", "fairlead-system", "rollout", "restart", "daemonset/fairlead-relay")
+		r.check("the controllers and the relay are upgraded")
+		for _, node := range []string{"n3", "n1", "n2"} {
+			restartSpeaker(cluster.StopSpeaker, node, with(oldSpeakerStops, anotherAnnouncer)...)(r)
+		}
+	}}})
+}
