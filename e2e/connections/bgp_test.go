@@ -172,7 +172,7 @@ func retireNextHop(r *run) {
 	r.checkUntil("they exit", recovered(), rerouted, podStops.to("web-1", "n1"))
 	n1 := r.retire("n1")
 	r.check("n1 is switched off and deleted")
-	r.join(n1)
+	r.join(n1, "web-2")
 	r.must(r.router.WaitForHops(r.ctx, 2, r.mode("transparent").addresses...))
 	r.checkUntil("it joins again", recovered(), rerouted, reroutedPods)
 	r.addPod("web-1", "n1", "app=web,edge=yes")

@@ -36,6 +36,8 @@ var (
 		flowsLeave,
 		cite("tasks/source-ip.md", "When pods change, a few new connections and UDP packets briefly get SNAT.",
 			isTransparent, traffic.WrongSource, traffic.FlowSource),
+		cite("tasks/dsr.md", "A few new connections can then fail when backends change.",
+			func(r row) bool { return r.isDSR() && r.hops > 1 }, traffic.NewFailed).atMost(4),
 	}
 )
 
@@ -68,7 +70,8 @@ var (
 	reroutedPods = cite("operate/planned-moves.md", "Connections from clients inside the cluster (pods and nodes) are always reset when the VIP moves.",
 		isInternal, cutsOff...)
 
-	anotherAnnouncer = cite("operate/upgrade.md", "With `maxAnnouncers`, another node announces while an announcer's speaker restarts, which reroutes connections.",
+	anotherAnnouncer = cite("operate/upgrade.md",
+		"With `maxAnnouncers`, another node announces while an announcer's speaker restarts, which reroutes connections.",
 		func(r row) bool { return r.pool == oneAnnouncer }, cutsOff...)
 )
 

@@ -244,7 +244,7 @@ func retireStandby(r *run) {
 	r.check("its pods exit", with(podsChange, podStops.to("web-3", "n3"))...)
 	n3 := r.retire("n3")
 	r.check("it is switched off and deleted", nodePortEnds)
-	r.join(n3)
+	r.join(n3, "web-1", "web-2")
 	r.addPod("web-3", "n3", "app=web")
 	r.addHostPod("n3")
 	r.label("n3", "ingress: 'yes'")

@@ -109,20 +109,26 @@ func (r *run) removePods(names ...string) {
 // awaitKubeProxy waits until no kube-proxy has a rule for some pods. On a busy machine, it follows the speakers by seconds.
 func (r *run) awaitKubeProxy(pods ...string) {
 	r.t.Helper()
-	const list = `{ nft list table ip kube-proxy && nft list table ip6 kube-proxy ||
-  { iptables-save -t nat; ip6tables-save -t nat; }; } 2>/dev/null | grep -i dnat`
 	for _, node := range nodes {
-		r.until(func() error {
-			rules := r.shell(node, list)
-			for _, pod := range pods {
-				if slices.ContainsFunc(r.addressesOf(pod), func(ip netip.Addr) bool { return scenario.Mentions(rules, ip) }) {
-					time.Sleep(500 * time.Millisecond)
-					return fmt.Errorf("kube-proxy of %s still sends connections to %s", node, pod)
-				}
-			}
-			return nil
-		})
+		r.awaitRules(node, false, pods)
 	}
+}
+
+// awaitRules waits until the kube-proxy of a node has rules for all addresses of some pods, or for none.
+func (r *run) awaitRules(node string, want bool, pods []string) {
+	r.t.Helper()
+	const list = `{ nft list table ip kube-proxy && nft list table ip6 kube-proxy ||
+  { iptables-save -t nat; ip6tables-save -t nat; }; } 2>/dev/null | grep -i dnat || true`
+	r.until(func() error {
+		rules := r.shell(node, list)
+		for _, pod := range pods {
+			if slices.ContainsFunc(r.addressesOf(pod), func(ip netip.Addr) bool { return scenario.Mentions(rules, ip) != want }) {
+				time.Sleep(500 * time.Millisecond)
+				return fmt.Errorf("kube-proxy of %s has rules for %s: %v, want %v", node, pod, !want, want)
+			}
+		}
+		return nil
+	})
 }
 
 // serve starts a server on a host. It answers with the name of the host.
@@ -222,13 +228,14 @@ func (r *run) retire(node string) *corev1.Node {
 	return object
 }
 
-// join creates a Node, and boots its machine. The Node becomes Ready when its programs run.
-func (r *run) join(node *corev1.Node) {
+// join creates a Node, and boots its machine. The Node becomes Ready when its speaker runs, and its kube-proxy knows some pods.
+func (r *run) join(node *corev1.Node, pods ...string) {
 	r.t.Helper()
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionFalse}}
 	_, err := r.Core.CoreV1().Nodes().Create(r.ctx, node, metav1.CreateOptions{})
 	r.must(err)
 	r.fault(cluster.PowerOn, node.Name)
 	r.awaitSpeaker(node.Name)
+	r.awaitRules(node.Name, true, pods)
 	r.must(r.ShutDown(r.ctx, node.Name, false))
 }
