@@ -43,6 +43,9 @@ type run struct {
 
 // newRun connects to the lab, and gives the modes addresses in two subnets.
 func newRun(t *testing.T, outside, subnet4, subnet6 string, modes []mode) *run {
+	if os.Getenv("FAIRLEAD_E2E") == "" {
+		t.Skip("needs a lab: run make test-lab NAME=connections")
+	}
 	s, ctx := scenario.Connect(t)
 	s.Settled = true
 	r := &run{Scenario: s, t: t, root: t, ctx: ctx, outside: outside, servers: map[string]*scenario.HostServer{}, clients: map[string]*clients{}}
