@@ -152,9 +152,12 @@ func editRouting(r *run) {
 
 // retireNextHop takes the worker's speaker away, and then the node through which the worker's pods reach the VIPs.
 func retireNextHop(r *run) {
-	if route := r.shell("n3", "ip route show table all "+r.mode("masquerade").addresses[0].String()); !strings.Contains(route, "via 10.87.0.1 ") {
-		r.t.Fatalf("the worker's route %q does not lead through n1", route)
-	}
+	r.until(func() error {
+		if route := r.shell("n3", "ip route show table all "+r.mode("masquerade").addresses[0].String()); !strings.Contains(route, "via 10.87.0.1 ") {
+			return fmt.Errorf("the worker's route %q does not lead through n1", route)
+		}
+		return nil
+	})
 	r.must(r.SetPodReady(r.ctx, "web-3", false))
 	r.setHostPodReady("n3", corev1.ConditionFalse)
 	r.checkUntil("the worker's backends are not ready", unused("web-3", "n3"), podsChange...)
