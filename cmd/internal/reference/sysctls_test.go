@@ -79,7 +79,7 @@ func withoutRepeats(cells, above []string) []string {
 
 const sysctlPackage = "/pkg/datapath/sysctl/"
 
-// TestSysctlsAreDeclared fails if package sysctl creates or changes a setting without calling declare, because List
+// TestSysctlsAreDeclared fails if package sysctl creates or changes a setting without calling registerSetting, because List
 // would then miss it.
 func TestSysctlsAreDeclared(t *testing.T) {
 	declared := 0
@@ -89,9 +89,9 @@ func TestSysctlsAreDeclared(t *testing.T) {
 		}
 		switch n := node.(type) {
 		case *ast.FuncDecl:
-			return n.Name.Name != "on" // skip the method "on", which only fills in an interface name
+			return n.Name.Name != "forInterface" // skip the method "on", which only fills in an interface name
 		case *ast.CallExpr:
-			if types.ExprString(n.Fun) == "declare" {
+			if types.ExprString(n.Fun) == "registerSetting" {
 				declared++
 				return false
 			}
@@ -109,7 +109,7 @@ func TestSysctlsAreDeclared(t *testing.T) {
 		return true
 	})
 	if listed := len(sysctl.List()); declared != listed {
-		t.Errorf("declare is called in %d places, but List has %d entries: call it once for each package variable", declared, listed)
+		t.Errorf("registerSetting is called in %d places, but List has %d entries: call it once for each package variable", declared, listed)
 	}
 }
 

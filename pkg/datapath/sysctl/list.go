@@ -6,7 +6,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// setting is a sysctl with the value that Fairlead writes. Always create a setting with declare, so that List includes
+// setting is a sysctl with the value that Fairlead writes. Always create a setting with registerSetting, so that List includes
 // it.
 type setting struct {
 	path             string // below /proc/sys/net
