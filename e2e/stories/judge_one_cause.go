@@ -30,7 +30,8 @@ func (s service) takesAlone(f Fault) time.Duration {
 	takes := s.takes(f)
 	if slices.Contains(deaths, f.Kind) && takes == kinds[f.Kind].takes {
 		takes = failoverTime
-		if s.hasBackendOn(f.Target) {
+		losesTunnels := f.cutsLAN() && s.site.Networks == 2 && s.usesDSR() // the holder stays, and its pings must notice that
+		if s.hasBackendOn(f.Target) || losesTunnels {
 			takes = deadNodeTime
 		}
 	}
