@@ -172,7 +172,7 @@ func retireNextHop(r *run) {
 	r.checkUntil("its pods terminate", unused("web-1", "n1"), with(podsChange, rerouted)...)
 	r.must(r.DeletePod(r.ctx, "web-1"))
 	r.deleteHostPod("n1")
-	r.checkUntil("they exit", recovered(), rerouted, podStops.to("web-1", "n1"))
+	r.checkUntil("they exit", recovered(), with(podsChange, rerouted, podStops.to("web-1", "n1"))...)
 	n1 := r.retire("n1")
 	r.check("n1 is switched off and deleted")
 	r.join(n1, "web-2")

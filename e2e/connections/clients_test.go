@@ -97,7 +97,7 @@ func (r *run) judge(step string, o outcome, exceptions []exception) {
 	r.t.Helper()
 	r.t.Logf("%s: %s", step, o.summary(exceptions))
 	if err := o.verdict(exceptions); err != nil {
-		r.violations = append(r.violations, fmt.Errorf("%s: %w", step, err))
+		r.violations[step] = errors.Join(r.violations[step], err)
 	}
 }
 

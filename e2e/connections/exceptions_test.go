@@ -8,6 +8,8 @@ var (
 	breaks = []traffic.Kind{traffic.Reset, traffic.Hang, traffic.FlowMoved}
 	// cutsOff also hits a short connection that is in progress.
 	cutsOff = append([]traffic.Kind{traffic.NewFailed}, breaks...)
+	// losesPath also ends UDP flows.
+	losesPath = append([]traffic.Kind{traffic.FlowLost}, cutsOff...)
 )
 
 func everyRow(row) bool { return true }
@@ -84,14 +86,14 @@ var kubeProxyRestarts = []exception{
 // A node loses its speaker for good.
 var (
 	tunnelsEnd = cite("operate/maintenance.md", "`Transparent` connections and UDP flows to its pods break",
-		isTransparent, append([]traffic.Kind{traffic.FlowLost}, cutsOff...)...)
+		isTransparent, losesPath...)
 
 	dsrEnds = cite("operate/maintenance.md", "Its DSR backends stop working at the cleanup", func(r row) bool { return r.isDSR() }, breaks...)
 
 	noTunnel = cite("operate/tunnels.md", "While a node's probe fails, new connections to its backends get SNAT",
 		isTransparent, traffic.WrongSource, traffic.FlowSource)
 
-	ownClientsCut = cite("operate/maintenance.md", "So do its pods' connections to BGP VIPs.", isInternal, cutsOff...)
+	ownClientsCut = cite("operate/maintenance.md", "So do its pods' connections to BGP VIPs.", isInternal, losesPath...)
 )
 
 // A speaker of the last release stops.

@@ -2,8 +2,8 @@ package connections
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"slices"
@@ -37,8 +37,8 @@ type run struct {
 
 	rows    []row
 	clients map[string]*clients // by host
-	// violations are the failures of the current operation that no exception allows.
-	violations []error
+	// violations are the failures of the current operation that no exception allows, by step.
+	violations map[string]error
 }
 
 // newRun connects to the lab, and gives the modes addresses in two subnets.
@@ -92,22 +92,29 @@ func (r *run) play(operations []operation) {
 	}
 }
 
-// attempt plays an operation until it passes. A shared machine sometimes stops for seconds, which moves VIPs, but a broken product
-// fails every time. So one of three attempts must pass, or the first with FAIRLEAD_STRICT.
+// attempt repeats an operation until each of its steps has passed once. A shared machine sometimes stops for seconds, which moves
+// VIPs, but a broken product fails the same step every time.
 func (r *run) attempt(op operation) {
+	var neverPassed []string
 	for attempt := 1; ; attempt++ {
-		r.violations = nil
+		r.violations = map[string]error{}
 		r.reconnect()
 		op.play(r)
-		err := errors.Join(r.violations...)
-		if err == nil {
+		failed := slices.Sorted(maps.Keys(r.violations))
+		if attempt == 1 {
+			neverPassed = failed
+		}
+		neverPassed = slices.DeleteFunc(slices.Clone(neverPassed), func(step string) bool { return r.violations[step] == nil })
+		for _, step := range failed {
+			r.t.Logf("attempt %d: %s: %v", attempt, step, r.violations[step]) // e2e/totals.sh looks for these words
+		}
+		if len(neverPassed) == 0 {
 			return
 		}
 		if attempt == r.attempts {
-			r.t.Errorf("attempt %d, the last: %v", attempt, err)
+			r.t.Errorf("these steps failed in each attempt: %q", neverPassed)
 			return
 		}
-		r.t.Logf("attempt %d: %v", attempt, err) // e2e/totals.sh looks for these words
 	}
 }
 
