@@ -17,6 +17,9 @@ func (c Candidacy) Causes() reason.Finding {
 	var causes []reason.Finding
 	for _, name := range slices.Sorted(maps.Keys(c.Excluded)) {
 		found := c.Excluded[name]
+		if remedy := found.ChosenRemedy(); remedy.Reason == reason.NoPodAnywhere {
+			return remedy // a list of nodes would rewrite the status of every idle Service whenever a node changes
+		}
 		if nodes[found] == nil {
 			causes = append(causes, found)
 		}
@@ -71,7 +74,7 @@ func noLocalPodReason(podNodesByService map[types.NamespacedName]map[string]bool
 	found := reason.NoPodThere.For(service)
 	for name, nodes := range podNodesByService {
 		if len(nodes) == 0 && name.String() == service {
-			return found.WithRemedy(reason.NoPodAnywhere.For())
+			return found.WithRemedy(reason.NoPodAnywhere.For(service))
 		}
 	}
 	return found

@@ -53,6 +53,12 @@ func (f Finding) WithRemedy(chosen Finding) Finding {
 	return f
 }
 
+// ChosenRemedy returns the argument of WithRemedy, or the zero value.
+func (f Finding) ChosenRemedy() Finding {
+	chosen, _ := f.remedy.(Finding)
+	return chosen
+}
+
 // Found reports whether f is not the zero Finding.
 func (f Finding) Found() bool { return f.Reason != nil }
 
