@@ -31,6 +31,7 @@ func openPortPath(facts *Facts, way *Target) Path {
 		s.State = Broken
 		s = s.because(reason.OpenPortFails.For(path.Port))
 	}
+	path.unknown = path.unknown || s.State == Untried
 	path.Steps = append([]Step{s}, path.Steps...)
 	j.frontend = way.Frontends[0]
 	path.depth = j.probeDepth()

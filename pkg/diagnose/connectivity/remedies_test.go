@@ -120,6 +120,7 @@ func TestAStandbyDoesNotPassWithoutEvidence(t *testing.T) {
 func TestAnOpenPortIsTested(t *testing.T) {
 	for outcome, want := range map[Outcome]string{
 		Answered: "No step is broken", Refused: "Remedy: Configure the server on each node to listen", Unreached: "Remedy: Check the firewall",
+		NotTried: "Unknown: no test results",
 	} {
 		s := newFixture()
 		s.floating()
