@@ -241,3 +241,14 @@ func TestTheAdviceForAFullPoolRevealsNoNameOfAnotherNamespace(t *testing.T) {
 		w.wantCondition("dns", "300 seconds). Wait until")
 	})
 }
+
+func TestALargerRequestedPoolIsExtendedBeforeAServiceMoves(t *testing.T) {
+	withAndWithoutRestarts(t, "advice", func(w *invalidWorld) {
+		w.pool("lan", 0, "192.0.2.8/31")
+		w.create(service("media", "IPv4"))
+		w.create(service("game", "IPv4"))
+		w.pool("spare", 0, "192.0.2.40/32")
+		w.create(service("dns", "IPv4", wantsPool("lan")))
+		w.wantCondition("dns", "allocated). Add a range", "you can instead give that Service another address")
+	})
+}

@@ -80,8 +80,10 @@ func (a Allocation) howToKeep() string {
 	switch {
 	case excluded.Contains(addr):
 		return "take it out of the pool's spec.exclude"
+	case listed.Contains(addr) && listed.Avoiding(iprange.AvoidBuggy).Contains(addr):
+		return "put the routers' addresses into the pool's spec.exclude, and then set spec.avoidGatewayIPs to false"
 	case listed.Contains(addr):
-		return "set the pool's spec.avoidBuggyIPs and spec.avoidGatewayIPs to false"
+		return "set the pool's spec.avoidBuggyIPs to false"
 	}
 	return "add it to the pool's spec.addresses again"
 }
