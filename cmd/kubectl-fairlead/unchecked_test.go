@@ -26,7 +26,7 @@ func newHealthyCluster(t *testing.T) *fakeCluster {
 func TestStatusSaysThatItSkippedTheConfigMaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHealthyCluster(t)
-		f.core.PrependReactor("list", "configmaps", forbidding)
+		f.core.PrependReactor("list", "configmaps", forbidReaction)
 		if out, status, err := f.run(t, "status"); status != 0 || !strings.Contains(out, "Not read: configmaps is forbidden") {
 			t.Errorf("status %d, error %v, output\n%s", status, err, out)
 		}
@@ -67,7 +67,7 @@ func TestWhyForAllServicesIncludesThoseWithoutAVIP(t *testing.T) {
 func TestWhyForAllServicesSaysThatItCannotListThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCluster()
-		f.core.PrependReactor("list", "services", forbidding)
+		f.core.PrependReactor("list", "services", forbidReaction)
 		if out, status, err := f.run(t, "why", "-A"); status != 0 || !strings.Contains(out, "Services without a VIP are not shown") {
 			t.Errorf("status %d, error %v, output\n%s", status, err, out)
 		}

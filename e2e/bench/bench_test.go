@@ -54,7 +54,7 @@ func BenchmarkFirstAnswer(b *testing.B) {
 		for range 50 {
 			took = append(took, timeFirstAnswer(b, s, "first", v4, v6))
 			must(b, s.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "first", metav1.DeleteOptions{}))
-			must(b, s.Gone(withTimeout(ctx, b), v4, v6))
+			must(b, s.WaitUntilRemoved(withTimeout(ctx, b), v4, v6))
 			v4, v6 = v4.Next(), v6.Next()
 		}
 		reportDurations(b, took)

@@ -12,12 +12,12 @@ import (
 var deaths = []struct {
 	name    string
 	servers int
-	scenario.Death
+	scenario.NodeFailure
 }{
-	{"watched-api-server", 3, scenario.Death{Pinned: true}},
-	{"etcd-leader", 3, scenario.Death{Leader: true}},
-	{"only-api-server", 1, scenario.Death{Pinned: true, Leader: true}},
-	{"slow-etcd", 1, scenario.Death{SlowStore: true}},
+	{"watched-api-server", 3, scenario.NodeFailure{Pinned: true}},
+	{"etcd-leader", 3, scenario.NodeFailure{IsEtcdLeader: true}},
+	{"only-api-server", 1, scenario.NodeFailure{Pinned: true, IsEtcdLeader: true}},
+	{"slow-etcd", 1, scenario.NodeFailure{SlowEtcd: true}},
 }
 
 // restBeforeDeath lets speakers forget the arrangements for a death. Pinning resets all API connections, so peer keepalives are
@@ -29,7 +29,7 @@ const restBeforeDeath = 10 * time.Second
 // the pods. It needs a lab with --control-planes.
 func BenchmarkRealNode(b *testing.B) {
 	s, _ := connectForFailover(b)
-	members, err := s.Members(b.Context())
+	members, err := s.ControlPlaneMembers(b.Context())
 	must(b, err)
 	if len(members) == 0 {
 		b.Skip("needs a lab with --control-planes: run make bench-failover")
@@ -39,14 +39,14 @@ func BenchmarkRealNode(b *testing.B) {
 		if death.servers != len(members) {
 			continue
 		}
-		death.Rest = restBeforeDeath
+		death.IdleBefore = restBeforeDeath
 		b.Run("fault="+death.name, func(b *testing.B) {
 			var gaps, failing []time.Duration
 			for run := range failoverRuns(b) {
 				began := time.Now()
-				seen := site.KillHolder(b, death.Death)
-				site.Revive(b, seen.Dead)
-				progress("%s %d, %s: %v, played in %.0f s", death.name, run+1, seen.Dead, seen, time.Since(began).Seconds())
+				seen := site.KillHolder(b, death.NodeFailure)
+				site.PowerOnAndWait(b, seen.DeadNode)
+				progress("%s %d, %s: %v, played in %.0f s", death.name, run+1, seen.DeadNode, seen, time.Since(began).Seconds())
 				gaps = append(gaps, time.Duration(seen.Outside.LongestGapMS*float64(time.Millisecond)))
 				failing = append(failing, time.Duration(seen.Pods.FailedForMS*float64(time.Millisecond)))
 			}

@@ -88,7 +88,7 @@ func (c *packetbed) downloadsBy(b *testing.B, forwarding v1alpha1.Forwarding, po
 	answered := map[string]bool{}
 	must(b, scenario.Until(ctx, func() error {
 		answer, err := c.Output(ctx, "client", "sh", "-c", "echo | lab talk "+url)
-		if err == nil && scenario.Mentions(answer, client) == (forwarding == v1alpha1.ForwardTransparent) {
+		if err == nil && scenario.ContainsAddress(answer, client) == (forwarding == v1alpha1.ForwardTransparent) {
 			pod, _, _ := strings.Cut(answer, " ")
 			answered[pod] = true
 		}

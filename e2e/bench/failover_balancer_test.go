@@ -45,7 +45,7 @@ vips:
     healthCheck: {type: TCP}
 `, strings.Join(own, ", "), c.addr, s.HostAddress(b, failoverServer, true), failoverPort)
 	for _, node := range balancerNodes {
-		c.balancers[node] = s.BalanceDuring(b, node, "/run/lb.yaml", c.text)
+		c.balancers[node] = s.StartBalancerForTest(b, node, "/run/lb.yaml", c.text)
 	}
 	_, err := c.holder(withTimeout(b.Context(), b), "")
 	must(b, err)
@@ -75,7 +75,7 @@ func (c *balancerContender) holder(ctx context.Context, not string) (holder stri
 
 func (c *balancerContender) inject(ctx context.Context, failure failure, node string) error {
 	if failure.signal != 0 {
-		return c.balancers[node].End(ctx, failure.signal)
+		return c.balancers[node].Terminate(ctx, failure.signal)
 	}
 	return failure.inject(ctx, c.Scenario, node)
 }
@@ -87,7 +87,7 @@ func (c *balancerContender) repair(ctx context.Context, failure failure, node st
 			return err
 		}
 	} else {
-		c.balancers[node] = c.BalanceDuring(c.b, node, "/run/lb.yaml", c.text)
+		c.balancers[node] = c.StartBalancerForTest(c.b, node, "/run/lb.yaml", c.text)
 	}
 	return scenario.Until(ctx, func() error {
 		for _, node := range balancerNodes {

@@ -68,9 +68,9 @@ func newHostPair(b *testing.B, s *scenario.Scenario, timers hostTimers) *hostPai
 	file := fmt.Sprintf("{hosts: [10.87.0.1, 10.87.0.2], failoverTimeout: %s, vips: [{address: %s, preempt: true}]}",
 		timers.failoverTimeout, balancerOnHost)
 	h.boot(b, "n1", 101)
-	s.BalanceDuring(b, "n1", "/run/lb.yaml", file)
+	s.StartBalancerForTest(b, "n1", "/run/lb.yaml", file)
 	backup := h.boot(b, "n2", 100)
-	standby := s.BalanceDuring(b, "n2", "/run/lb.yaml", file)
+	standby := s.StartBalancerForTest(b, "n2", "/run/lb.yaml", file)
 	h.programs = []*hostProgram{
 		{
 			name: "keepalived", addr: netip.MustParseAddr(keepalivedOnHost), figures: map[string]float64{},

@@ -37,7 +37,7 @@ func BenchmarkBalancer(b *testing.B) {
 		servers = append(servers, s.HostAddress(b, host, true).String())
 	}
 	vip := netip.MustParseAddr("10.87.241.10")
-	s.BalanceDuring(b, nodeBalancer, "/run/lb.yaml", fmt.Sprintf(`hosts: [%s]
+	s.StartBalancerForTest(b, nodeBalancer, "/run/lb.yaml", fmt.Sprintf(`hosts: [%s]
 vips:
 - address: %s
   frontends:

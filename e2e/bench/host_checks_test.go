@@ -50,7 +50,7 @@ func BenchmarkDeadServer(b *testing.B) {
 	for i, host := range []string{"n1", "n2"} {
 		keepalivedConf, lbYAML := trackingFiles(101 - i)
 		runKeepalived(b, s, host, "", keepalivedConf)
-		s.BalanceDuring(b, host, "/run/lb.yaml", lbYAML)
+		s.StartBalancerForTest(b, host, "/run/lb.yaml", lbYAML)
 	}
 	gaps := map[string][]time.Duration{}
 	for range failoverRuns(b) {

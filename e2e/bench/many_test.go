@@ -225,7 +225,7 @@ func (m *manyVIPs) checkHolder(ctx context.Context, node string) error {
 
 // checkProgrammed returns an error unless the IPVS of a node has all VIPs.
 func (m *manyVIPs) checkProgrammed(ctx context.Context, node string) error {
-	out, err := m.Output(ctx, node, "sh", "-c", scenario.Everywhere("ipvsadm -Ln"))
+	out, err := m.Output(ctx, node, "sh", "-c", scenario.InAllNamespaces("ipvsadm -Ln"))
 	if servers := strings.Count(out, "TCP  10.87."); err == nil && servers != len(m.addrs) {
 		time.Sleep(time.Second) // a list of a thousand VIPs occupies the only processor of the lab
 		err = fmt.Errorf("IPVS of node %s has %d of %d VIPs", node, servers, len(m.addrs))

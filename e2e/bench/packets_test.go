@@ -221,7 +221,7 @@ func (c *packetbed) awaitFewConnections(b *testing.B) {
 	b.Helper()
 	ctx := withTimeout(b.Context(), b)
 	must(b, scenario.Until(ctx, func() error {
-		text, err := c.Output(ctx, nodeHolder, "sh", "-c", "sleep 2; "+scenario.Everywhere("ipvsadm -Ln")+
+		text, err := c.Output(ctx, nodeHolder, "sh", "-c", "sleep 2; "+scenario.InAllNamespaces("ipvsadm -Ln")+
 			` | awk '$1 == "->" {n += $5 + $6} END {print n + 0}'`)
 		if n, _ := strconv.Atoi(text); n > idleConnections/100 {
 			return fmt.Errorf("IPVS has %d connections", n)
@@ -237,7 +237,7 @@ func (c *packetbed) openIdleConnections(b *testing.B, d duel) {
 		"echo 262144 >nf_conntrack_buckets && echo 1048576 >nf_conntrack_max")
 	for _, node := range []string{nodeHolder, nodePlain} {
 		_, err := c.Output(b.Context(), node, "sh", "-c",
-			scenario.Everywhere("sysctl -qw net.netfilter.nf_conntrack_udp_timeout=300"))
+			scenario.InAllNamespaces("sysctl -qw net.netfilter.nf_conntrack_udp_timeout=300"))
 		must(b, err)
 	}
 	var targets []netip.AddrPort

@@ -95,7 +95,7 @@ func BenchmarkHostsAtRest(b *testing.B) {
 					"- {address: %s, frontends: [{port: 80, backends: {addresses: [%s]}}]}\n", vip, server)
 			}
 			for _, host := range hosts {
-				s.BalanceDuring(b, host, "/run/lb.yaml", string(file))
+				s.StartBalancerForTest(b, host, "/run/lb.yaml", string(file))
 			}
 			s.WaitForAnswer(b, "client", vip, 80)
 			measureRest(b, s, "fairlead-lb", empty, hosts)

@@ -119,7 +119,7 @@ func (p *rivalPod) readVolume(ctx context.Context, volume corev1.Volume) (map[st
 
 // apiServer returns the address that Fairlead's programs would use in this lab.
 func (p *rivalPod) apiServer(b *testing.B) netip.AddrPort {
-	members, err := p.Members(b.Context())
+	members, err := p.ControlPlaneMembers(b.Context())
 	must(b, err)
 	if len(members) > 0 && p.pod.Spec.NodeName != topology.ControlPlane {
 		return netip.AddrPortFrom(topology.Families{V4: true}.KubernetesService(), control.ServicePort)

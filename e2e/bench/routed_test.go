@@ -51,10 +51,10 @@ func BenchmarkRouted(b *testing.B) {
 	s.HostAddress(b, lastNode, true) // skips the benchmark in a smaller lab
 	r := &routed{Scenario: s}
 	before := r.memory(b)
-	s.Edge(b, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
+	s.CreateBGPPoolAndPeer(b, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
 	config, err := exec.CommandContext(ctx, "../../bin/kubectl-fairlead", "router-config", "--asn", "64513").Output()
 	must(b, err)
-	r.router = s.RouteDuring(b, "router", string(config))
+	r.router = s.StartRouterForTest(b, "router", string(config))
 
 	r.expose(b, "far-pod", lastNode)
 	b.Run("requests", r.requests)

@@ -116,14 +116,14 @@ func (c *testbed) addressesOf(b *testing.B, host string) addressPair {
 func (c *testbed) removeFairlead(b *testing.B, node string) {
 	b.Helper()
 	ctx := withTimeout(b.Context(), b)
-	must(b, c.Maintain(ctx, node, true))
+	must(b, c.SetMaintenance(ctx, node, true))
 	must(b, c.Fault(ctx, cluster.StopSpeaker, node))
 	_, err := c.Output(ctx, node, "sh", "-c",
 		"ipvsadm -C && nft add table inet fairlead && nft delete table inet fairlead")
 	must(b, err)
 	b.Cleanup(func() {
 		must(b, c.Fault(context.Background(), cluster.StartSpeaker, node))
-		must(b, c.Maintain(context.Background(), node, false))
+		must(b, c.SetMaintenance(context.Background(), node, false))
 	})
 }
 

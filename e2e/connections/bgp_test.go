@@ -73,7 +73,7 @@ const noRedirects = "for file in /proc/sys/net/ipv4/conf/*/send_redirects /proc/
 func bgpSite(t *testing.T) *run {
 	r := newRun(t, "far", "198.51.100.", "fd51::", bgpModes)
 	r.restore = r.awaitRoutes
-	r.router = r.RouteDuring(t, "router", routerConfig)
+	r.router = r.StartRouterForTest(t, "router", routerConfig)
 	r.shell("router", noRedirects)
 	r.shell("fabric", noRedirects+"; ip route add 198.51.100.0/24 via 10.87.254.1; ip route add fd51::/64 via fd87::fe:1")
 	r.addPeer("router", "10.87.254.1")

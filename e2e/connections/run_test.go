@@ -47,7 +47,7 @@ func newRun(t *testing.T, outside, subnet4, subnet6 string, modes []mode) *run {
 		t.Skip("needs a lab: run make test-lab NAME=connections")
 	}
 	s, ctx := scenario.Connect(t)
-	s.Settled = true
+	s.WaitsForReady = true
 	r := &run{Scenario: s, t: t, root: t, ctx: ctx, outside: outside, servers: map[string]*scenario.HostServer{}, clients: map[string]*clients{}}
 	if r.attempts = 3; os.Getenv("FAIRLEAD_STRICT") != "" {
 		r.attempts = 1

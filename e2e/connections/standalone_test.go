@@ -67,7 +67,7 @@ func standaloneSite(t *testing.T) *standalone {
 // start starts fairlead-lb on a host, and waits until it is ready.
 func (s *standalone) start(host string) {
 	s.t.Helper()
-	s.balancers[host] = s.BalanceDuring(s.root, host, lbPath, lbFile{}.text(s.modes))
+	s.balancers[host] = s.StartBalancerForTest(s.root, host, lbPath, lbFile{}.text(s.modes))
 	s.shell(host, "curl -sf --retry 180 --retry-delay 1 --retry-all-errors http://localhost:7474/readyz")
 }
 
@@ -76,7 +76,7 @@ func (s *standalone) findHolder() {
 	s.t.Helper()
 	vip := s.modes[0].addresses[0]
 	s.until(func() error {
-		onN1, onN2 := scenario.Mentions(s.shell("n1", "ip -o address"), vip), scenario.Mentions(s.shell("n2", "ip -o address"), vip)
+		onN1, onN2 := scenario.ContainsAddress(s.shell("n1", "ip -o address"), vip), scenario.ContainsAddress(s.shell("n2", "ip -o address"), vip)
 		if onN1 == onN2 {
 			return fmt.Errorf("both hosts or none have %s", vip)
 		}
@@ -89,14 +89,14 @@ func (s *standalone) findHolder() {
 }
 
 func (s *standalone) restart(host string) {
-	s.must(s.balancers[host].End(s.ctx, syscall.SIGTERM))
+	s.must(s.balancers[host].Terminate(s.ctx, syscall.SIGTERM))
 	s.check("fairlead-lb on " + host + " has stopped")
 	s.start(host)
 	s.check("it runs again")
 }
 
 func (s *standalone) killHolder(*run) {
-	s.must(s.balancers[s.holder].End(s.ctx, syscall.SIGKILL))
+	s.must(s.balancers[s.holder].Terminate(s.ctx, syscall.SIGKILL))
 	s.start(s.holder)
 	s.check("fairlead-lb on the holder is killed, and starts at once")
 }

@@ -122,7 +122,7 @@ func (r *run) awaitRules(node string, want bool, pods []string) {
 	r.until(func() error {
 		rules := r.shell(node, list)
 		for _, pod := range pods {
-			if slices.ContainsFunc(r.addressesOf(pod), func(ip netip.Addr) bool { return scenario.Mentions(rules, ip) != want }) {
+			if slices.ContainsFunc(r.addressesOf(pod), func(ip netip.Addr) bool { return scenario.ContainsAddress(rules, ip) != want }) {
 				time.Sleep(500 * time.Millisecond)
 				return fmt.Errorf("kube-proxy of %s has rules for %s: %v, want %v", node, pod, !want, want)
 			}
@@ -237,5 +237,5 @@ func (r *run) join(node *corev1.Node, pods ...string) {
 	r.fault(cluster.PowerOn, node.Name)
 	r.awaitSpeaker(node.Name)
 	r.awaitRules(node.Name, true, pods)
-	r.must(r.ShutDown(r.ctx, node.Name, false))
+	r.must(r.SetShuttingDown(r.ctx, node.Name, false))
 }

@@ -64,7 +64,7 @@ func (b *balancerDemo) start(ctx context.Context) error {
 	b.hosts = map[string]*scenario.Balancer{}
 	for _, host := range []string{"n1", "n2"} {
 		b.story.say("$ lab exec %s fairlead-lb --config %s", host, aliveFile)
-		b.hosts[host] = b.Balance(host, aliveFile, b.text)
+		b.hosts[host] = b.StartBalancer(host, aliveFile, b.text)
 	}
 	if err := scenario.Until(ctx, probe.Up); err != nil {
 		return err
@@ -166,7 +166,7 @@ func (b *balancerDemo) move(ctx context.Context) error {
 
 func (b *balancerDemo) end(ctx context.Context) error {
 	for host, balancer := range b.hosts {
-		if err := balancer.End(ctx, syscall.SIGTERM); err != nil {
+		if err := balancer.Terminate(ctx, syscall.SIGTERM); err != nil {
 			return err
 		}
 		output, err := b.Output(ctx, host, "fairlead-lb", "cleanup")

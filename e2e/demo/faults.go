@@ -69,7 +69,7 @@ func (p *clusterDemo) deleteService(ctx context.Context) error {
 	if _, err := kubectl(ctx, "", "delete", "service", "web"); err != nil {
 		return err
 	}
-	if err := p.Gone(ctx, p.vips...); err != nil {
+	if err := p.WaitUntilRemoved(ctx, p.vips...); err != nil {
 		return err
 	}
 	p.story.figure("gone_ms", milliseconds(time.Since(started)))

@@ -44,5 +44,5 @@ func (p *clusterDemo) unmapAddress(ctx context.Context) error {
 	if err := p.story.kubectl(ctx, "-n", scenario.SystemNamespace, "delete", "configmap", "fairlead-vips"); err != nil {
 		return err
 	}
-	return p.Gone(ctx, mapped)
+	return p.WaitUntilRemoved(ctx, mapped)
 }

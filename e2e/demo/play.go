@@ -64,7 +64,7 @@ func (p *clusterDemo) showCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	members, err := p.Members(ctx)
+	members, err := p.ControlPlaneMembers(ctx)
 	if err != nil {
 		return err
 	}

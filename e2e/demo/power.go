@@ -88,7 +88,7 @@ func (p *clusterDemo) leadControlPlane(ctx context.Context, node string) error {
 	if err := p.Fault(ctx, cluster.LeadStore, node); err != nil {
 		return err
 	}
-	return p.PinAPI(ctx, node)
+	return p.PinAPIServer(ctx, node)
 }
 
 // powerOff switches off a node, and shows the holders before and after.

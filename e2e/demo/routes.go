@@ -72,7 +72,7 @@ func (r *routedDemo) startRouter(ctx context.Context) error {
 		return err
 	}
 	r.story.show("kubectl "+strings.Join(command, " "), config)
-	r.router, err = r.Route(ctx, "router", config)
+	r.router, err = r.StartRouter(ctx, "router", config)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (r *routedDemo) sendRequests(ctx context.Context) error {
 	url := scenario.URL(r.vips[0], 80)
 	const count = 60
 	var answer string
-	entered, err := r.Entrances(ctx, r.vips[0], r.nodes, func() (err error) {
+	entered, err := r.CountByEntryNode(ctx, r.vips[0], r.nodes, func() (err error) {
 		for i := 0; i < count && err == nil; i++ {
 			answer, err = r.Output(ctx, "far", "curl", "-s", "--max-time", "2", url)
 		}
@@ -176,5 +176,5 @@ func (r *routedDemo) deleteService(ctx context.Context) error {
 	if err := r.router.WaitForHops(ctx, 0, r.vips...); err != nil {
 		return err
 	}
-	return r.Gone(ctx, r.vips...)
+	return r.WaitUntilRemoved(ctx, r.vips...)
 }

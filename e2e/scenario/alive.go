@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// instance is a VIP of an alive.yaml, with the keys that users of the soft data-centre load
+// aliveVIPTemplate is a VIP of an alive.yaml, with the keys that users of the soft data-centre load
 // balancer know.
-const instance = `- vip:
+const aliveVIPTemplate = `- vip:
     vip: "%s"
     id: %d
     interface: "eth0"
@@ -55,6 +55,6 @@ func (s *Scenario) AliveYAML(
 		}
 	}
 	return "instances:\n" +
-		fmt.Sprintf(instance, vip4, 20, `"10.87.0.1", "10.87.0.2"`, strings.Join(servers4, ", ")) +
-		fmt.Sprintf(instance, vip6, 102, `"fd87::2", "fd87::1"`, strings.Join(servers6, ", ")), nil
+		fmt.Sprintf(aliveVIPTemplate, vip4, 20, `"10.87.0.1", "10.87.0.2"`, strings.Join(servers4, ", ")) +
+		fmt.Sprintf(aliveVIPTemplate, vip6, 102, `"fd87::2", "fd87::1"`, strings.Join(servers6, ", ")), nil
 }

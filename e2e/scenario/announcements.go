@@ -95,9 +95,9 @@ func parseAnnouncement(line string) (Announcement, bool) {
 	return Announcement{At: at, Addr: addr, MAC: fields[2]}, err == nil
 }
 
-// Overlap returns the longest time for which a host continued to announce an address after the
+// AnnouncementOverlap returns the longest time for which a host continued to announce an address after the
 // next host had started, and the number of hosts that announced it.
-func Overlap(all []Announcement, addr netip.Addr) (longest time.Duration, hosts int) {
+func AnnouncementOverlap(all []Announcement, addr netip.Addr) (longest time.Duration, hosts int) {
 	first, last := map[string]time.Duration{}, map[string]time.Duration{}
 	for _, a := range all {
 		if a.Addr != addr {

@@ -42,7 +42,7 @@ func TestOverlapLastsUntilTheOldHostsLastAnnouncement(t *testing.T) {
 	}
 	check := func(want time.Duration, hosts int) {
 		t.Helper()
-		if got, n := Overlap(all, vip); got != want || n != hosts {
+		if got, n := AnnouncementOverlap(all, vip); got != want || n != hosts {
 			t.Errorf("%v: overlap %v by %d hosts, want %v by %d", all, got, n, want, hosts)
 		}
 	}

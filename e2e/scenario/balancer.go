@@ -18,25 +18,25 @@ import (
 type Balancer struct {
 	Host    string
 	signals chan os.Signal
-	ended   chan struct{}
+	done    chan struct{}
 	stop    context.CancelFunc
 
-	mu      sync.Mutex
-	restart bool
-	log     bytes.Buffer // of the last process
+	mu            sync.Mutex
+	shouldRestart bool
+	log           bytes.Buffer // of the last process
 }
 
-// Balance runs fairlead-lb on a host until End. Every start writes the file with the VIPs to path,
+// StartBalancer runs fairlead-lb on a host until End. Every start writes the file with the VIPs to path,
 // because a host that loses power loses the directory /run.
-func (s *Scenario) Balance(host, path, text string) *Balancer {
+func (s *Scenario) StartBalancer(host, path, text string) *Balancer {
 	ctx, stop := context.WithCancel(context.Background())
 	b := &Balancer{
-		Host: host, signals: make(chan os.Signal), ended: make(chan struct{}), stop: stop,
-		restart: true,
+		Host: host, signals: make(chan os.Signal), done: make(chan struct{}), stop: stop,
+		shouldRestart: true,
 	}
 	go func() {
-		defer close(b.ended)
-		for b.starts() && ctx.Err() == nil {
+		defer close(b.done)
+		for b.beginNextRun() && ctx.Err() == nil {
 			stdio := cluster.Stdio{In: strings.NewReader(text), Out: b, Err: b, Signals: b.signals}
 			_ = s.Exec(ctx, host, stdio, "sh", "-c", // the log has the error
 				"cat > "+path+" && exec fairlead-lb --config="+path)
@@ -46,14 +46,14 @@ func (s *Scenario) Balance(host, path, text string) *Balancer {
 	return b
 }
 
-// BalanceDuring runs fairlead-lb on a host until the end of a test, and removes its VIPs then.
-func (s *Scenario) BalanceDuring(t testing.TB, host, path, text string) *Balancer {
+// StartBalancerForTest runs fairlead-lb on a host until the end of a test, and removes its VIPs then.
+func (s *Scenario) StartBalancerForTest(t testing.TB, host, path, text string) *Balancer {
 	t.Helper()
-	b := s.Balance(host, path, text)
+	b := s.StartBalancer(host, path, text)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 		defer cancel()
-		Must(t, b.End(ctx, syscall.SIGTERM))
+		Must(t, b.Terminate(ctx, syscall.SIGTERM))
 		Must(t, s.Exec(ctx, host, cluster.Stdio{}, "fairlead-lb", "cleanup"))
 		if t.Failed() {
 			t.Logf("fairlead-lb on %s:\n%s", host, b.Log())
@@ -62,14 +62,14 @@ func (s *Scenario) BalanceDuring(t testing.TB, host, path, text string) *Balance
 	return b
 }
 
-// starts reports whether another process starts, and begins its log.
-func (b *Balancer) starts() bool {
+// beginNextRun reports whether another process starts, and begins its log.
+func (b *Balancer) beginNextRun() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.restart {
+	if b.shouldRestart {
 		b.log.Reset()
 	}
-	return b.restart
+	return b.shouldRestart
 }
 
 // Write keeps the log.
@@ -96,19 +96,19 @@ func (b *Balancer) Signal(ctx context.Context, signal os.Signal) error {
 	}
 }
 
-// End ends the program for good, and waits for its end.
-func (b *Balancer) End(ctx context.Context, signal os.Signal) error {
+// Terminate ends the program for good, and waits for its end.
+func (b *Balancer) Terminate(ctx context.Context, signal os.Signal) error {
 	b.mu.Lock()
-	b.restart = false
+	b.shouldRestart = false
 	b.mu.Unlock()
 	defer b.stop()
 	for {
 		select {
-		case <-b.ended:
+		case <-b.done:
 			return nil
 		case b.signals <- signal:
 			select { // a second signal is only for a process that was just starting
-			case <-b.ended:
+			case <-b.done:
 				return nil
 			case <-time.After(30 * time.Second):
 			case <-ctx.Done():

@@ -13,15 +13,15 @@ import (
 // nodeASN is the AS number of the nodes.
 const nodeASN = 64512
 
-// Edge creates the pool edge, which is announced by BGP, and the BGPPeer fabric for the lab's
+// CreateBGPPoolAndPeer creates the pool edge, which is announced by BGP, and the BGPPeer fabric for the lab's
 // router. change may modify the BGPPeer, or be nil.
-func (s *Scenario) Edge(t testing.TB, change func(*v1alpha1.BGPPeerSpec)) {
+func (s *Scenario) CreateBGPPoolAndPeer(t testing.TB, change func(*v1alpha1.BGPPeerSpec)) {
 	t.Helper()
 	s.NamedPool(t, "edge", func(pool *v1alpha1.VIPPool) {
 		pool.Spec.Announce = []v1alpha1.Announcement{v1alpha1.AnnounceBGP}
 		pool.Spec.Priority = 1
 	}, "198.51.100.0/28", "fd51::/124")
-	s.PeerWith(t, "fabric", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "fabric", func(spec *v1alpha1.BGPPeerSpec) {
 		router := s.HostAddress(t, "router", true)
 		spec.Addresses = []v1alpha1.RouterAddress{v1alpha1.RouterAddress(router.String())}
 		if change != nil {
@@ -30,8 +30,8 @@ func (s *Scenario) Edge(t testing.TB, change func(*v1alpha1.BGPPeerSpec)) {
 	})
 }
 
-// PeerWith creates a BGPPeer that ends with the test.
-func (s *Scenario) PeerWith(t testing.TB, name string, change func(*v1alpha1.BGPPeerSpec)) {
+// CreateBGPPeer creates a BGPPeer that ends with the test.
+func (s *Scenario) CreateBGPPeer(t testing.TB, name string, change func(*v1alpha1.BGPPeerSpec)) {
 	t.Helper()
 	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	peer.Spec.LocalASN = nodeASN

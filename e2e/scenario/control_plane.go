@@ -8,8 +8,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Members lists the nodes that run an API server and an etcd member. Only a lab with --control-planes has any.
-func (s *Scenario) Members(ctx context.Context) ([]cluster.Member, error) {
+// ControlPlaneMembers lists the nodes that run an API server and an etcd member. Only a lab with --control-planes has any.
+func (s *Scenario) ControlPlaneMembers(ctx context.Context) ([]cluster.Member, error) {
 	lab, ok := s.Cluster.(*cluster.Lab)
 	if !ok {
 		return nil, nil
@@ -17,18 +17,18 @@ func (s *Scenario) Members(ctx context.Context) ([]cluster.Member, error) {
 	return lab.Members(ctx)
 }
 
-// NeedMembers skips a test unless so many nodes are members of the control plane.
-func (s *Scenario) NeedMembers(t testing.TB, count int) {
+// RequireControlPlanes skips a test unless so many nodes are members of the control plane.
+func (s *Scenario) RequireControlPlanes(t testing.TB, count int) {
 	t.Helper()
-	members, err := s.Members(t.Context())
+	members, err := s.ControlPlaneMembers(t.Context())
 	Must(t, err)
 	if len(members) != count {
 		t.Skipf("needs a lab with --control-planes %d: run make test-lab NAME=real-nodes", count)
 	}
 }
 
-// PinAPI leads all connections of speakers and controllers to the API server of a node. It waits until all use it.
-func (s *Scenario) PinAPI(ctx context.Context, node string) error {
+// PinAPIServer leads all connections of speakers and controllers to the API server of a node. It waits until all use it.
+func (s *Scenario) PinAPIServer(ctx context.Context, node string) error {
 	if err := s.Fault(ctx, cluster.PinAPI, node); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (s *Scenario) PinAPI(ctx context.Context, node string) error {
 // CheckPinned returns an error unless all speakers and controllers are connected to the API server of a node, and
 // to no other.
 func (s *Scenario) CheckPinned(ctx context.Context, node string) error {
-	members, err := s.Members(ctx)
+	members, err := s.ControlPlaneMembers(ctx)
 	if err != nil {
 		return err
 	}
@@ -61,9 +61,9 @@ func (s *Scenario) CheckPinned(ctx context.Context, node string) error {
 	return nil
 }
 
-// StoreLeader returns the node whose etcd member leads.
-func (s *Scenario) StoreLeader(ctx context.Context) (string, error) {
-	members, err := s.Members(ctx)
+// EtcdLeader returns the node whose etcd member leads.
+func (s *Scenario) EtcdLeader(ctx context.Context) (string, error) {
+	members, err := s.ControlPlaneMembers(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -75,9 +75,9 @@ func (s *Scenario) StoreLeader(ctx context.Context) (string, error) {
 	return "", fmt.Errorf("etcd has no leader: %+v", members)
 }
 
-// checkEndpoints returns an error unless all API servers are endpoints of the Service kubernetes.
-func (s *Scenario) checkEndpoints(ctx context.Context) error {
-	members, err := s.Members(ctx)
+// checkAPIEndpoints returns an error unless all API servers are endpoints of the Service kubernetes.
+func (s *Scenario) checkAPIEndpoints(ctx context.Context) error {
+	members, err := s.ControlPlaneMembers(ctx)
 	for _, member := range members {
 		if !member.Endpoint {
 			return fmt.Errorf("the API server of %s is no endpoint of the Service kubernetes", member.Node)

@@ -10,27 +10,27 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// Death says what else fails when the holder of a Site loses power. One of the pods always does.
-type Death struct {
+// NodeFailure says what else fails when the holder of a Site loses power. One of the pods always does.
+type NodeFailure struct {
 	// Pinned means that all connections of speakers and controllers lead to the holder's API server.
 	Pinned bool
-	// Leader means that the holder's etcd member leads. Otherwise another does.
-	Leader bool
-	// SlowStore means that etcd is slow from the same moment until the VIP answers again.
-	SlowStore bool
-	// Rest is how long the cluster is left alone between these arrangements and the death.
-	Rest time.Duration
+	// IsEtcdLeader means that the holder's etcd member leads. Otherwise another does.
+	IsEtcdLeader bool
+	// SlowEtcd means that etcd is slow from the same moment until the VIP answers again.
+	SlowEtcd bool
+	// IdleBefore is how long the cluster is left alone between these arrangements and the death.
+	IdleBefore time.Duration
 }
 
-// Seen is what a client saw of a Site.
-type Seen struct {
-	// Dead is the node that lost power.
-	Dead string
+// FailoverResult is what a client saw of a Site.
+type FailoverResult struct {
+	// DeadNode is the node that lost power.
+	DeadNode string
 	// Outside are the requests to the server outside the cluster, and Pods those to the pods.
 	Outside, Pods cluster.ProbeSummary
 }
 
-func (s Seen) String() string {
+func (s FailoverResult) String() string {
 	return fmt.Sprintf("no holder for %.0f ms; %d of %d requests to pods failed %v, within %.0f ms from %s "+
 		"(longest pause of the probe %.0f ms)", s.Outside.LongestGapMS, s.Pods.Failed, s.Pods.Sent, s.Pods.Why,
 		s.Pods.FailedForMS, s.Pods.FirstFailed, s.Pods.LongestPauseMS)
@@ -40,23 +40,23 @@ func (s Seen) String() string {
 const shortestWatch, longestWatch = 6 * time.Second, 20 * time.Second
 
 // KillHolder switches the holder off while a client sends requests. The node stays off until Revive.
-func (s *Site) KillHolder(t testing.TB, death Death) Seen {
+func (s *Site) KillHolder(t testing.TB, death NodeFailure) FailoverResult {
 	t.Helper()
 	ctx := WithTimeout(t.Context(), t)
 	var probe *cluster.Probe
 	var node string
 	// On a busy machine, the leader of etcd or the holder may change meanwhile.
 	Must(t, Until(ctx, func() (err error) {
-		node, err = s.arrange(ctx, death)
+		node, err = s.prepareFailure(ctx, death)
 		if err != nil {
 			return err
 		}
-		time.Sleep(death.Rest)
-		probe = s.Watch(t)
+		time.Sleep(death.IdleBefore)
+		probe = s.StartProbe(t)
 		time.Sleep(time.Second) // for the watches that pinning has ended
-		err = s.checkArranged(ctx, death, node)
+		err = s.checkPrepared(ctx, death, node)
 		if err != nil {
-			s.Stop(t, probe)
+			s.StopProbe(t, probe)
 		}
 		return err
 	}))
@@ -66,7 +66,7 @@ func (s *Site) KillHolder(t testing.TB, death Death) Seen {
 			Must(t, s.Fault(context.Background(), cluster.Heal, node))
 		}
 	})
-	if death.SlowStore {
+	if death.SlowEtcd {
 		Must(t, s.Fault(ctx, cluster.SlowStore, ""))
 	}
 	end := time.Now().Add(shortestWatch)
@@ -75,14 +75,14 @@ func (s *Site) KillHolder(t testing.TB, death Death) Seen {
 	silent, cancel := context.WithTimeout(ctx, longestWatch-shortestWatch)
 	defer cancel()
 	_ = Until(silent, probe.Up) // the summary tells of a failure
-	seen := s.Stop(t, probe)
-	seen.Dead = node
+	seen := s.StopProbe(t, probe)
+	seen.DeadNode = node
 	Must(t, s.Fault(ctx, cluster.QuickStore, ""))
 	return seen
 }
 
-// Watch starts a client, and waits for its first answers.
-func (s *Site) Watch(t testing.TB) *cluster.Probe {
+// StartProbe starts a client, and waits for its first answers.
+func (s *Site) StartProbe(t testing.TB) *cluster.Probe {
 	t.Helper()
 	probe, err := s.Probe(t.Context(), "client", cluster.ProbeOptions{}, URL(s.Addr, podsPort), URL(s.Addr, outsidePort))
 	Must(t, err)
@@ -90,27 +90,27 @@ func (s *Site) Watch(t testing.TB) *cluster.Probe {
 	return probe
 }
 
-// Stop ends a client of Watch.
-func (s *Site) Stop(t testing.TB, probe *cluster.Probe) Seen {
+// StopProbe ends a client of Watch.
+func (s *Site) StopProbe(t testing.TB, probe *cluster.Probe) FailoverResult {
 	t.Helper()
 	summaries, err := probe.Stop()
 	Must(t, err)
 	if len(summaries) != 2 {
 		t.Fatalf("the probe returned %d summaries, want 2", len(summaries))
 	}
-	return Seen{Pods: summaries[0], Outside: summaries[1]} // in the order of the URLs
+	return FailoverResult{Pods: summaries[0], Outside: summaries[1]} // in the order of the URLs
 }
 
-// Revive switches a node on, and waits until the cluster is whole.
-func (s *Site) Revive(t testing.TB, node string) {
+// PowerOnAndWait switches a node on, and waits until the cluster is whole.
+func (s *Site) PowerOnAndWait(t testing.TB, node string) {
 	t.Helper()
 	Must(t, s.Fault(WithTimeout(t.Context(), t), cluster.PowerOn, node))
-	Must(t, s.Settle(WithTimeout(t.Context(), t)))
+	Must(t, s.WaitUntilHealthy(WithTimeout(t.Context(), t)))
 }
 
-// arrange creates the conditions of a death, and returns the holder.
-func (s *Site) arrange(ctx context.Context, death Death) (node string, err error) {
-	members, err := s.Members(ctx)
+// prepareFailure creates the conditions of a death, and returns the holder.
+func (s *Site) prepareFailure(ctx context.Context, death NodeFailure) (node string, err error) {
+	members, err := s.ControlPlaneMembers(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -120,32 +120,32 @@ func (s *Site) arrange(ctx context.Context, death Death) (node string, err error
 	}
 	other := s.nodes[(slices.Index(s.nodes, node)+1)%len(s.nodes)]
 	switch {
-	case len(members) == 1 && death.Leader && node != members[0].Node:
+	case len(members) == 1 && death.IsEtcdLeader && node != members[0].Node:
 		node, err = members[0].Node, s.Move(ctx, s.Addr, members[0].Node)
-	case len(members) == 1 && !death.Leader && node == members[0].Node:
+	case len(members) == 1 && !death.IsEtcdLeader && node == members[0].Node:
 		node, err = other, s.Move(ctx, s.Addr, other)
-	case len(members) > 1 && death.Leader:
+	case len(members) > 1 && death.IsEtcdLeader:
 		err = s.Fault(ctx, cluster.LeadStore, node)
 	case len(members) > 1:
 		err = s.Fault(ctx, cluster.LeadStore, other)
 	}
 	if err == nil && death.Pinned {
-		err = s.PinAPI(ctx, node)
+		err = s.PinAPIServer(ctx, node)
 	}
 	return node, err
 }
 
-// checkArranged returns an error unless a node's death would have its conditions.
-func (s *Site) checkArranged(ctx context.Context, death Death, node string) error {
+// checkPrepared returns an error unless a node's death would have its conditions.
+func (s *Site) checkPrepared(ctx context.Context, death NodeFailure, node string) error {
 	holder, err := s.Holder(ctx, s.Addr, "")
 	if err != nil {
 		return err
 	}
-	leader, err := s.StoreLeader(ctx)
+	leader, err := s.EtcdLeader(ctx)
 	if err != nil {
 		return err
 	}
-	if holder != node || (leader == node) != death.Leader {
+	if holder != node || (leader == node) != death.IsEtcdLeader {
 		return fmt.Errorf("%s should die, but %s holds the VIP and %s leads etcd", node, holder, leader)
 	}
 	if death.Pinned {

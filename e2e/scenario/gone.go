@@ -13,9 +13,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// Gone waits until nothing is left of the addresses: no VIP object, no holder Lease, and on no
+// WaitUntilRemoved waits until nothing is left of the addresses: no VIP object, no holder Lease, and on no
 // node a bound address, a proxy neighbour entry, an IPVS service or an element of an nftables set.
-func (s *Scenario) Gone(ctx context.Context, addresses ...netip.Addr) error {
+func (s *Scenario) WaitUntilRemoved(ctx context.Context, addresses ...netip.Addr) error {
 	return Until(ctx, func() error {
 		for _, addr := range addresses {
 			if _, err := s.VIP(ctx, addr); !apierrors.IsNotFound(err) {
@@ -53,7 +53,7 @@ func (s *Scenario) Gone(ctx context.Context, addresses ...netip.Addr) error {
 }
 
 // kernelState is a kind of kernel state and the command that lists it.
-type kernelState struct{ what, command string }
+type kernelState struct{ description, command string }
 
 // kernelStates lists where a node's kernel may store an address. For an isolated datapath, the
 // host answers for addresses while the fence exists.
@@ -62,12 +62,12 @@ var kernelStates = []kernelState{
 		"if nft list set inet fairlead-outside live 2>/dev/null | grep -q expires; then ip -6 " +
 		"neigh show proxy; fi"},
 	// A lab that does not use IPVS has no ipvsadm.
-	{"IPVS service", Everywhere(`if grep -qsE "^(TCP|UDP|SCTP|FWM)" /proc/net/ip_vs; then ipvsadm -Ln; fi`)},
-	{"nftables element", Everywhere("nft list table inet fairlead 2>/dev/null || true")},
+	{"IPVS service", InAllNamespaces(`if grep -qsE "^(TCP|UDP|SCTP|FWM)" /proc/net/ip_vs; then ipvsadm -Ln; fi`)},
+	{"nftables element", InAllNamespaces("nft list table inet fairlead 2>/dev/null || true")},
 }
 
-// Traces returns the kinds of kernel state that contain one of the addresses.
-func Traces(
+// FindKernelState returns the kinds of kernel state that contain one of the addresses.
+func FindKernelState(
 	ctx context.Context, c cluster.Cluster, node string, addresses ...netip.Addr,
 ) (traces []string, err error) {
 	return findInKernel(ctx, c, node, kernelStates, addresses)
@@ -83,17 +83,17 @@ func findInKernel(
 			return nil, err
 		}
 		for _, addr := range addresses {
-			if Mentions(text, addr) {
-				traces = append(traces, state.what+" "+addr.String())
+			if ContainsAddress(text, addr) {
+				traces = append(traces, state.description+" "+addr.String())
 			}
 		}
 	}
 	return traces, nil
 }
 
-// Mentions reports whether a text contains an address. A longer address with the same beginning or
+// ContainsAddress reports whether a text contains an address. A longer address with the same beginning or
 // end does not count.
-func Mentions(text string, addr netip.Addr) bool {
+func ContainsAddress(text string, addr netip.Addr) bool {
 	fields := strings.FieldsFunc(text, func(r rune) bool {
 		return !strings.ContainsRune("0123456789abcdef.:", r)
 	})

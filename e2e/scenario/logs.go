@@ -19,8 +19,8 @@ const logLines = 60
 // and how busy the machine was.
 func logOnFailure(t testing.TB, s *Scenario) {
 	t.Helper()
-	before, sizes := readProcessorTimes(), map[string]int64{}
-	for name, path := range productLogs(t, s) {
+	before, sizes := readCPUTimes(), map[string]int64{}
+	for name, path := range productLogPaths(t, s) {
 		if info, err := os.Stat(path); err == nil {
 			sizes[name] = info.Size()
 		}
@@ -29,8 +29,8 @@ func logOnFailure(t testing.TB, s *Scenario) {
 		if !t.Failed() {
 			return
 		}
-		t.Logf("processors during the test: %s", readProcessorTimes().since(before))
-		for name, path := range productLogs(t, s) {
+		t.Logf("processors during the test: %s", readCPUTimes().describeSince(before))
+		for name, path := range productLogPaths(t, s) {
 			lines, err := lastLines(path, sizes[name])
 			if err != nil {
 				t.Logf("read the log of %s: %v", name, err)
@@ -41,13 +41,13 @@ func logOnFailure(t testing.TB, s *Scenario) {
 	})
 }
 
-// processorTimes are hundredths of a second, as in the first line of /proc/stat (proc(5)): user,
+// cpuTimes are hundredths of a second, as in the first line of /proc/stat (proc(5)): user,
 // nice, system, idle, iowait, irq, softirq, steal.
-type processorTimes [8]float64
+type cpuTimes [8]float64
 
-// readProcessorTimes reads the times of this machine. The guest of the lab is one of its
+// readCPUTimes reads the times of this machine. The guest of the lab is one of its
 // processes.
-func readProcessorTimes() (t processorTimes) {
+func readCPUTimes() (t cpuTimes) {
 	text, _ := os.ReadFile("/proc/stat")
 	for i, field := range strings.Fields(string(text)) {
 		if 0 < i && i <= len(t) {
@@ -57,7 +57,7 @@ func readProcessorTimes() (t processorTimes) {
 	return t
 }
 
-func (t processorTimes) since(before processorTimes) string {
+func (t cpuTimes) describeSince(before cpuTimes) string {
 	var all float64
 	for i := range t {
 		t[i] -= before[i]
@@ -66,8 +66,8 @@ func (t processorTimes) since(before processorTimes) string {
 	return fmt.Sprintf("%.0f %% idle, %.0f %% taken by the hypervisor", 100*t[3]/all, 100*t[7]/all)
 }
 
-// productLogs returns the paths of the product's logs by process.
-func productLogs(t testing.TB, s *Scenario) map[string]string {
+// productLogPaths returns the paths of the product's logs by process.
+func productLogPaths(t testing.TB, s *Scenario) map[string]string {
 	t.Helper()
 	processes, err := s.Processes(context.Background())
 	Must(t, err)

@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// Maintain puts a node into maintenance, so that its VIPs move away, or ends the maintenance.
-func (s *Scenario) Maintain(ctx context.Context, node string, maintained bool) error {
+// SetMaintenance puts a node into maintenance, so that its VIPs move away, or ends the maintenance.
+func (s *Scenario) SetMaintenance(ctx context.Context, node string, maintained bool) error {
 	var value any // null removes a label
 	if maintained {
 		value = "true"
@@ -31,9 +31,9 @@ func (s *Scenario) Cordon(ctx context.Context, node string, cordoned bool) error
 		map[string]any{"spec": map[string]any{"unschedulable": cordoned}})
 }
 
-// ShutDown sets the node condition that a kubelet reports during a shutdown (KEP-2000), or sets
+// SetShuttingDown sets the node condition that a kubelet reports during a shutdown (KEP-2000), or sets
 // the node ready again.
-func (s *Scenario) ShutDown(ctx context.Context, node string, down bool) error {
+func (s *Scenario) SetShuttingDown(ctx context.Context, node string, down bool) error {
 	condition := corev1.NodeCondition{
 		Type: corev1.NodeReady, Status: corev1.ConditionTrue, Reason: "KubeletReady",
 	}

@@ -18,9 +18,9 @@ func Isolated(ctx context.Context, c cluster.Cluster, node string) (bool, error)
 	return strings.TrimSpace(out) == "isolated", err
 }
 
-// Everywhere returns a shell command that runs a command on a node and, for an isolated datapath,
+// InAllNamespaces returns a shell command that runs a command on a node and, for an isolated datapath,
 // also in its network namespace.
-func Everywhere(command string) string {
+func InAllNamespaces(command string) string {
 	return fmt.Sprintf("%s; if [ -e %s ]; then nsenter --net=%s sh -c '%s'; fi",
 		command, isolatedNamespace, isolatedNamespace, command)
 }

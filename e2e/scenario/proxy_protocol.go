@@ -22,8 +22,8 @@ const ProxyProtocolPort = 8443
 // NginxLog is the file on its host in which Nginx notes the path and the client of each request.
 const NginxLog = "/run/nginx-requests"
 
-// RunDuring runs a shell command with an input on a host. It ends with the test, or by stop, with SIGTERM.
-func (s *Scenario) RunDuring(t testing.TB, host, input, command string) (stop func()) {
+// RunInBackground runs a shell command with an input on a host. It ends with the test, or by stop, with SIGTERM.
+func (s *Scenario) RunInBackground(t testing.TB, host, input, command string) (stop func()) {
 	t.Helper()
 	signals, ended := make(chan os.Signal, 1), make(chan error, 1)
 	var out bytes.Buffer
@@ -51,7 +51,7 @@ func (s *Scenario) RunDuring(t testing.TB, host, input, command string) (stop fu
 // Nginx runs Debian's nginx on a host: see ProxyProtocolPort.
 func (s *Scenario) Nginx(t testing.TB, host string) {
 	t.Helper()
-	s.RunDuring(t, host, fmt.Sprintf(`daemon off; master_process off; pid /run/nginx.pid; events {}
+	s.RunInBackground(t, host, fmt.Sprintf(`daemon off; master_process off; pid /run/nginx.pid; events {}
 http {
   log_format short "$uri $proxy_protocol_addr"; access_log %s short;
   server {
@@ -74,7 +74,7 @@ func (s *Scenario) HAProxy(t testing.TB, host string) {
 // RunHAProxy runs haproxy with some sections of its configuration.
 func (s *Scenario) RunHAProxy(t testing.TB, host, sections string) {
 	t.Helper()
-	s.RunDuring(t, host, "global\n maxconn 1000\n maxpipes 200\ndefaults\n timeout connect 10s\n timeout client 1m\n timeout server 1m\n"+
+	s.RunInBackground(t, host, "global\n maxconn 1000\n maxpipes 200\ndefaults\n timeout connect 10s\n timeout client 1m\n timeout server 1m\n"+
 		sections, "cat > /run/haproxy.cfg && exec haproxy -db -f /run/haproxy.cfg")
 }
 
@@ -88,13 +88,13 @@ func (s *Scenario) AddRelays(t testing.TB) {
 	}
 	t.Cleanup(func() {
 		kubectl("delete", "--ignore-not-found")
-		Must(t, s.Relays(WithTimeout(context.Background(), t), 0))
+		Must(t, s.WaitForRelays(WithTimeout(context.Background(), t), 0))
 	})
 	kubectl("apply")
 }
 
-// Relays waits until the lab has a number of relays, in any state.
-func (s *Scenario) Relays(ctx context.Context, want int) error {
+// WaitForRelays waits until the lab has a number of relays, in any state.
+func (s *Scenario) WaitForRelays(ctx context.Context, want int) error {
 	return Until(ctx, func() error {
 		processes, err := s.Processes(ctx)
 		relays := 0

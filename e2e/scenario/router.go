@@ -35,8 +35,8 @@ for daemon in zebra bfdd bgpd; do
   /usr/lib/frr/$daemon -d -f $PWD/frr.conf -i $PWD/$daemon.pid --log file:$PWD/$daemon.log
 done`
 
-// Route starts FRR on a host with a configuration.
-func (s *Scenario) Route(ctx context.Context, host, config string) (*Router, error) {
+// StartRouter starts FRR on a host with a configuration.
+func (s *Scenario) StartRouter(ctx context.Context, host, config string) (*Router, error) {
 	var errs strings.Builder
 	stdio := cluster.Stdio{In: strings.NewReader(config), Err: &errs}
 	err := s.Exec(ctx, host, stdio, "sh", "-c", routerScript)
@@ -46,10 +46,10 @@ func (s *Scenario) Route(ctx context.Context, host, config string) (*Router, err
 	return &Router{Scenario: s, Host: host}, nil
 }
 
-// RouteDuring starts FRR for the time of a test.
-func (s *Scenario) RouteDuring(t testing.TB, host, config string) *Router {
+// StartRouterForTest starts FRR for the time of a test.
+func (s *Scenario) StartRouterForTest(t testing.TB, host, config string) *Router {
 	t.Helper()
-	router, err := s.Route(WithTimeout(t.Context(), t), host, config)
+	router, err := s.StartRouter(WithTimeout(t.Context(), t), host, config)
 	Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -79,8 +79,8 @@ func (r *Router) Show(ctx context.Context, commands ...string) (string, error) {
 	return r.Output(ctx, r.Host, args...)
 }
 
-// Hops returns the next hops of an address in the kernel of the router.
-func (r *Router) Hops(ctx context.Context, addr netip.Addr) (hops []string, err error) {
+// NextHops returns the next hops of an address in the kernel of the router.
+func (r *Router) NextHops(ctx context.Context, addr netip.Addr) (hops []string, err error) {
 	family := "-4"
 	if addr.Is6() {
 		family = "-6"
@@ -102,7 +102,7 @@ func (r *Router) Hops(ctx context.Context, addr netip.Addr) (hops []string, err 
 func (r *Router) WaitForHops(ctx context.Context, count int, addresses ...netip.Addr) error {
 	return Until(ctx, func() error {
 		for _, addr := range addresses {
-			hops, err := r.Hops(ctx, addr)
+			hops, err := r.NextHops(ctx, addr)
 			if err != nil {
 				return err
 			}
@@ -131,9 +131,9 @@ func (r *Router) WaitForBFD(ctx context.Context, sessions int) error {
 	})
 }
 
-// entranceScript counts the connections that a node takes from the router. Packets that another
+// entryCounterScript counts the connections that a node takes from the router. Packets that another
 // node sent through a tunnel arrive at another interface.
-const entranceScript = `nft -f - <<END
+const entryCounterScript = `nft -f - <<END
 table inet entrance {
   chain in {
     type filter hook prerouting priority -400;
@@ -142,8 +142,8 @@ table inet entrance {
 }
 END`
 
-// Entrances returns how many connections to an address entered through each node during an action.
-func (s *Scenario) Entrances(
+// CountByEntryNode returns how many connections to an address entered through each node during an action.
+func (s *Scenario) CountByEntryNode(
 	ctx context.Context, addr netip.Addr, nodes []string, action func() error,
 ) (map[string]int, error) {
 	family := "ip"
@@ -151,7 +151,7 @@ func (s *Scenario) Entrances(
 		family = "ip6"
 	}
 	for _, node := range nodes {
-		script := fmt.Sprintf(entranceScript, family, addr)
+		script := fmt.Sprintf(entryCounterScript, family, addr)
 		if _, err := s.Output(ctx, node, "sh", "-c", script); err != nil {
 			return nil, err
 		}

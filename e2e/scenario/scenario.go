@@ -36,9 +36,9 @@ type Scenario struct {
 	cluster.Cluster
 	Core     kubernetes.Interface
 	Fairlead versioned.Interface
-	// Settled makes Fault and Probe wait until what they start is ready, and gives commands a deadline. Tests set it.
+	// WaitsForReady makes Fault and Probe wait until what they start is ready, and gives commands a deadline. Tests set it.
 	// Benchmarks, stories and the demo do not, because they measure or act during a start.
-	Settled bool
+	WaitsForReady bool
 }
 
 // New connects to a cluster as its administrator.

@@ -23,7 +23,7 @@ func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Con
 
 // Fault injects or ends a fault. If the Scenario is Settled, a fault that starts kube-proxy returns when kube-proxy is ready.
 func (s *Scenario) Fault(ctx context.Context, kind cluster.FaultKind, target string) error {
-	if !s.Settled {
+	if !s.WaitsForReady {
 		return s.Cluster.Fault(ctx, kind, target)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, Timeout)
@@ -52,7 +52,7 @@ func (s *Scenario) WaitForKubeProxy(ctx context.Context, node string) error {
 // Probe starts a probe. If the Scenario is Settled, Probe returns when a first request to each URL has succeeded or failed.
 func (s *Scenario) Probe(ctx context.Context, host string, options cluster.ProbeOptions, urls ...string) (*cluster.Probe, error) {
 	probe, err := s.Cluster.Probe(ctx, host, options, urls...)
-	if err != nil || !s.Settled {
+	if err != nil || !s.WaitsForReady {
 		return probe, err
 	}
 	return probe, Until(ctx, probe.Started)
@@ -60,7 +60,7 @@ func (s *Scenario) Probe(ctx context.Context, host string, options cluster.Probe
 
 // Output runs a command and returns its standard output. If the Scenario is Settled, the command has a deadline.
 func (s *Scenario) Output(ctx context.Context, host string, command ...string) (string, error) {
-	if !s.Settled {
+	if !s.WaitsForReady {
 		return s.Cluster.Output(ctx, host, command...)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, commandTimeout)
@@ -71,7 +71,7 @@ func (s *Scenario) Output(ctx context.Context, host string, command ...string) (
 // Exec runs a command. If the Scenario is Settled, the command has a deadline, unless the caller controls it by signals or
 // by its input.
 func (s *Scenario) Exec(ctx context.Context, host string, stdio cluster.Stdio, command ...string) error {
-	if !s.Settled || stdio.Signals != nil || stdio.In != nil {
+	if !s.WaitsForReady || stdio.Signals != nil || stdio.In != nil {
 		return s.Cluster.Exec(ctx, host, stdio, command...)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, commandTimeout)

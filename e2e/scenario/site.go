@@ -63,14 +63,14 @@ func (s *Scenario) NewSite(t testing.TB, name string) *Site {
 	addresses, err := s.Addresses(ctx, name, 1)
 	Must(t, err)
 	site := &Site{Scenario: s, Addr: addresses[0], nodes: nodes}
-	Must(t, site.Settle(ctx))
+	Must(t, site.WaitUntilHealthy(ctx))
 	return site
 }
 
-// Settle waits until the cluster is whole: all API servers and pods get connections, and one node has the VIP.
-func (s *Site) Settle(ctx context.Context) error {
+// WaitUntilHealthy waits until the cluster is whole: all API servers and pods get connections, and one node has the VIP.
+func (s *Site) WaitUntilHealthy(ctx context.Context) error {
 	return Until(ctx, func() error {
-		if err := s.checkEndpoints(ctx); err != nil {
+		if err := s.checkAPIEndpoints(ctx); err != nil {
 			return err
 		}
 		for _, node := range s.nodes {
@@ -78,7 +78,7 @@ func (s *Site) Settle(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := s.checkPods(ctx); err != nil {
+		if err := s.checkPodsAnswer(ctx); err != nil {
 			return err
 		}
 		return s.CheckOneHolder(ctx, s.Addr)
@@ -101,8 +101,8 @@ func (s *Scenario) CheckKubeProxy(ctx context.Context, node string) error {
 	return nil
 }
 
-// checkPods returns an error unless the pods of all nodes answer, and no request fails.
-func (s *Site) checkPods(ctx context.Context) error {
+// checkPodsAnswer returns an error unless the pods of all nodes answer, and no request fails.
+func (s *Site) checkPodsAnswer(ctx context.Context) error {
 	probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Count: 25, Timeout: time.Second}, URL(s.Addr, podsPort))
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ func (s VirtualService) String() string {
 func ReadVirtualService(
 	ctx context.Context, c cluster.Cluster, node string, frontend netip.AddrPort,
 ) (server VirtualService, found bool, err error) {
-	text, err := c.Output(ctx, node, "sh", "-c", Everywhere("ipvsadm -Ln"))
+	text, err := c.Output(ctx, node, "sh", "-c", InAllNamespaces("ipvsadm -Ln"))
 	if err != nil {
 		return VirtualService{}, false, err
 	}

@@ -18,21 +18,21 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// contract is one test against an API server, with a Lease of its own.
-type contract struct {
+// contractTest is one test against an API server, with a Lease of its own.
+type contractTest struct {
 	*testing.T
-	leases  leasesv1.LeaseInterface
-	setFull func(bool)
-	first   *coordinationv1.Lease
+	leases       leasesv1.LeaseInterface
+	setFull      func(bool)
+	initialLease *coordinationv1.Lease
 }
 
-func (c contract) write(from *coordinationv1.Lease, label string) (*coordinationv1.Lease, error) {
+func (c contractTest) write(from *coordinationv1.Lease, label string) (*coordinationv1.Lease, error) {
 	lease := from.DeepCopy()
 	lease.Labels["state"] = label
 	return c.leases.Update(c.Context(), lease, metav1.UpdateOptions{})
 }
 
-func (c contract) expect(holds bool, got any) {
+func (c contractTest) expect(holds bool, got any) {
 	c.Helper()
 	if !holds {
 		c.Errorf("got %v", got)
@@ -40,10 +40,10 @@ func (c contract) expect(holds bool, got any) {
 }
 
 // expectEvents watches from the Lease's first version.
-func (c contract) expectEvents(selector string, want ...string) {
+func (c contractTest) expectEvents(selector string, want ...string) {
 	c.Helper()
 	w := must(c.leases.Watch(c.Context(), metav1.ListOptions{
-		ResourceVersion: c.first.ResourceVersion, FieldSelector: "metadata.name=" + c.first.Name, LabelSelector: selector,
+		ResourceVersion: c.initialLease.ResourceVersion, FieldSelector: "metadata.name=" + c.initialLease.Name, LabelSelector: selector,
 	}))
 	defer w.Stop()
 	var got []string
@@ -60,47 +60,47 @@ func (c contract) expectEvents(selector string, want ...string) {
 func isFull(err error) bool { return strings.Contains(fmt.Sprint(err), "database space exceeded") }
 
 // contracts are what Fairlead relies on, so the fake must do it as the real API server does.
-var contracts = map[string]func(contract){
-	"equal-write-keeps-the-version": func(c contract) {
-		again := must(c.write(c.first, "a"))
-		c.expect(again.ResourceVersion == c.first.ResourceVersion, again)
+var contracts = map[string]func(contractTest){
+	"equal-write-keeps-the-version": func(c contractTest) {
+		again := must(c.write(c.initialLease, "a"))
+		c.expect(again.ResourceVersion == c.initialLease.ResourceVersion, again)
 	},
-	"old-version-conflicts": func(c contract) {
-		must(c.write(c.first, "b"))
-		_, err := c.write(c.first, "b")
+	"old-version-conflicts": func(c contractTest) {
+		must(c.write(c.initialLease, "b"))
+		_, err := c.write(c.initialLease, "b")
 		c.expect(apierrors.IsConflict(err), err)
-		err = c.leases.Delete(c.Context(), c.first.Name, *metav1.NewRVDeletionPrecondition(c.first.ResourceVersion))
+		err = c.leases.Delete(c.Context(), c.initialLease.Name, *metav1.NewRVDeletionPrecondition(c.initialLease.ResourceVersion))
 		c.expect(apierrors.IsConflict(err), err)
 	},
-	"full-store-refuses-only-changes": func(c contract) {
+	"full-store-refuses-only-changes": func(c contractTest) {
 		c.setFull(true)
 		defer c.setFull(false)
-		_, err := c.write(c.first, "b")
+		_, err := c.write(c.initialLease, "b")
 		c.expect(isFull(err), err)
-		_, err = c.leases.Create(c.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: c.first.Name}}, metav1.CreateOptions{})
+		_, err = c.leases.Create(c.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: c.initialLease.Name}}, metav1.CreateOptions{})
 		c.expect(isFull(err), err)
-		_, err = c.write(c.first, "a")
+		_, err = c.write(c.initialLease, "a")
 		c.expect(err == nil, err)
-		_, err = c.leases.Get(c.Context(), c.first.Name, metav1.GetOptions{})
+		_, err = c.leases.Get(c.Context(), c.initialLease.Name, metav1.GetOptions{})
 		c.expect(err == nil, err)
-		err = c.leases.Delete(c.Context(), c.first.Name, metav1.DeleteOptions{})
+		err = c.leases.Delete(c.Context(), c.initialLease.Name, metav1.DeleteOptions{})
 		c.expect(err == nil, err)
 	},
-	"watch-resumes": func(c contract) {
-		must(c.write(must(c.write(c.first, "b")), "b"))
-		check(c.leases.Delete(c.Context(), c.first.Name, metav1.DeleteOptions{}))
+	"watch-resumes": func(c contractTest) {
+		must(c.write(must(c.write(c.initialLease, "b")), "b"))
+		mustSucceed(c.leases.Delete(c.Context(), c.initialLease.Name, metav1.DeleteOptions{}))
 		c.expectEvents("", "MODIFIED", "DELETED")
 	},
-	"watch-follows-labels": func(c contract) {
-		must(c.write(must(c.write(c.first, "b")), "a"))
+	"watch-follows-labels": func(c contractTest) {
+		must(c.write(must(c.write(c.initialLease, "b")), "a"))
 		c.expectEvents("state=a", "DELETED", "ADDED")
 	},
 }
 
 func checkContract(t *testing.T, name string, client kubernetes.Interface, setFull func(bool)) {
-	c := contract{T: t, leases: client.CoordinationV1().Leases("default"), setFull: setFull}
+	c := contractTest{T: t, leases: client.CoordinationV1().Leases("default"), setFull: setFull}
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"state": "a"}}}
-	c.first = must(c.leases.Create(t.Context(), lease, metav1.CreateOptions{}))
+	c.initialLease = must(c.leases.Create(t.Context(), lease, metav1.CreateOptions{}))
 	contracts[name](c)
 }
 
@@ -125,7 +125,7 @@ func TestTheRealAPIServer(t *testing.T) {
 		if full {
 			fault = cluster.FullStore
 		}
-		check(lab.Fault(t.Context(), fault, ""))
+		mustSucceed(lab.Fault(t.Context(), fault, ""))
 	}
 	for name := range contracts {
 		t.Run(name, func(t *testing.T) {

@@ -56,7 +56,7 @@ func (p *process) clients() *kube.Clients {
 
 // reachesAPI reports whether packets pass between the process and the API server. The caller holds mu.
 func (p *process) reachesAPI() bool {
-	if len(p.servers) == 1 && p.servers[0] == p.node { // it needs no network
+	if len(p.controlPlaneNodes) == 1 && p.controlPlaneNodes[0] == p.node { // it needs no network
 		return !p.apiDown && !p.node.isCut("api")
 	}
 	return p.hasAPI() && (p.node == nil || !p.node.isCut("api", "lan", "carrier", "in", "out"))
@@ -64,19 +64,19 @@ func (p *process) reachesAPI() bool {
 
 // hasAPI reports whether the control plane works, and the connections lead to a living server. The caller holds mu.
 func (w *world) hasAPI() bool {
-	dead := len(w.servers) - len(w.livingServers())
-	return !w.apiDown && (dead == 0 || 2*dead < len(w.servers)) && !time.Now().Before(w.silentUntil)
+	dead := len(w.controlPlaneNodes) - len(w.liveAPIServers())
+	return !w.apiDown && (dead == 0 || 2*dead < len(w.controlPlaneNodes)) && !time.Now().Before(w.apiSilentUntil)
 }
 
-func (w *world) livingServers() []*node {
-	return slices.DeleteFunc(slices.Clone(w.servers), func(n *node) bool { return n.isCut("lan", "carrier", "in", "out") })
+func (w *world) liveAPIServers() []*node {
+	return slices.DeleteFunc(slices.Clone(w.controlPlaneNodes), func(n *node) bool { return n.isCut("lan", "carrier", "in", "out") })
 }
 
-// loseServer is for a node that is about to lose power. All connections lead to the first living API server, and
+// failAPIServer is for a node that is about to lose power. All connections lead to the first living API server, and
 // its death leaves them silent for as long as package kube allows. The caller holds mu.
-func (w *world) loseServer(n *node) {
-	if living := w.livingServers(); len(living) > 0 && living[0] == n {
-		w.silentUntil = time.Now().Add(kube.SilenceLimit)
+func (w *world) failAPIServer(n *node) {
+	if living := w.liveAPIServers(); len(living) > 0 && living[0] == n {
+		w.apiSilentUntil = time.Now().Add(kube.SilenceLimit)
 		time.AfterFunc(kube.SilenceLimit, w.notify)
 	}
 }
@@ -91,7 +91,7 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	p.locked(func() {
 		if r.Method != http.MethodGet && p.name != administrator {
 			delay += p.writeDelay
-			p.count("writes")
+			p.countCost("writes")
 		}
 	})
 	if err := errors.Join(sleep(ctx, delay), p.await(ctx, p.reachesAPI)); err != nil {
@@ -106,7 +106,7 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		return response, nil
 	}
-	answer, err := p.serve(r, k, subresource, p.skewed(body))
+	answer, err := p.serve(r, k, subresource, p.applyClockSkew(body))
 	if failure, failed := errors.AsType[*apierrors.StatusError](err); failed {
 		status := statusOf(failure)
 		response.StatusCode, answer = int(status.Code), status
@@ -115,30 +115,30 @@ func (p *process) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, p.await(ctx, p.reachesAPI)
 }
 
-// count notes a cost of a speaker. The caller holds mu.
-func (p *process) count(cost string) {
+// countCost notes a cost of a speaker. The caller holds mu.
+func (p *process) countCost(cost string) {
 	if p.node != nil {
 		p.node.costs[cost]++
 	}
 }
 
-// skewed gives a Lease the times of the node's wall clock.
-func (p *process) skewed(body []byte) []byte {
+// applyClockSkew gives a Lease the times of the node's wall clock.
+func (p *process) applyClockSkew(body []byte) []byte {
 	var skew time.Duration
 	if p.node != nil {
-		p.locked(func() { skew = p.node.skew })
+		p.locked(func() { skew = p.node.clockSkew })
 	}
 	lease := &object{}
 	if skew == 0 || lease.UnmarshalJSON(body) != nil || lease.GetKind() != "Lease" {
 		return body
 	}
 	for _, field := range []string{"renewTime", "acquireTime"} {
-		check(unstructured.SetNestedField(lease.Object, time.Now().Add(skew).UTC().Format(metav1.RFC3339Micro), "spec", field))
+		mustSucceed(unstructured.SetNestedField(lease.Object, time.Now().Add(skew).UTC().Format(metav1.RFC3339Micro), "spec", field))
 	}
 	return must(json.Marshal(lease))
 }
 
-func parsePath(path string) (k key, subresource string) {
+func parsePath(path string) (k objectKey, subresource string) {
 	words := strings.Split(path, "/")
 	words = words[slices.IndexFunc(words, func(word string) bool { return strings.HasPrefix(word, "v1") })+1:]
 	if len(words) > 2 && words[0] == "namespaces" {
@@ -149,7 +149,7 @@ func parsePath(path string) (k key, subresource string) {
 	return k, words[2]
 }
 
-func (p *process) serve(r *http.Request, k key, subresource string, body []byte) (any, error) {
+func (p *process) serve(r *http.Request, k objectKey, subresource string, body []byte) (any, error) {
 	switch {
 	case kinds[k.resource][0] == "":
 		return nil, apierrors.NewBadRequest("the scripts do not know the resource " + k.resource)
@@ -158,8 +158,8 @@ func (p *process) serve(r *http.Request, k key, subresource string, body []byte)
 			return nil, err
 		}
 		all, version := p.store.list(k)
-		list := emptyOf(k, "List", version)
-		list.Object["items"] = slices.DeleteFunc(all, excluding(r.URL.Query()))
+		list := emptyObject(k, "List", version)
+		list.Object["items"] = slices.DeleteFunc(all, selectorExcludes(r.URL.Query()))
 		return list.Object, nil
 	case r.Method == http.MethodGet:
 		return p.store.get(k)
@@ -167,7 +167,7 @@ func (p *process) serve(r *http.Request, k key, subresource string, body []byte)
 		return nil, errFull
 	case r.Method == http.MethodPost:
 		o := &object{}
-		check(o.UnmarshalJSON(body))
+		mustSucceed(o.UnmarshalJSON(body))
 		if k.resource != "nodes" { // a kubelet registers its Node with a status
 			delete(o.Object, "status")
 		}
@@ -175,7 +175,7 @@ func (p *process) serve(r *http.Request, k key, subresource string, body []byte)
 		return p.store.create(k, o)
 	case r.Method == http.MethodDelete:
 		var options metav1.DeleteOptions
-		check(json.Unmarshal(body, &options))
+		mustSucceed(json.Unmarshal(body, &options))
 		return p.store.delete(k, options.Preconditions)
 	case subresource == "status":
 		return p.store.update(k, body, r.Method == http.MethodPatch, onlyStatus)
@@ -183,14 +183,14 @@ func (p *process) serve(r *http.Request, k key, subresource string, body []byte)
 	return p.store.update(k, body, r.Method == http.MethodPatch, allButStatus)
 }
 
-func emptyOf(k key, suffix string, version int) *object {
+func emptyObject(k objectKey, suffix string, version int) *object {
 	o := &object{Object: map[string]any{"apiVersion": kinds[k.resource][0], "kind": kinds[k.resource][1] + suffix}}
 	o.SetResourceVersion(strconv.Itoa(version))
 	return o
 }
 
-// excluding returns a function that reports whether the selectors of a request leave an object out.
-func excluding(query url.Values) func(*object) bool {
+// selectorExcludes returns a function that reports whether the selectors of a request leave an object out.
+func selectorExcludes(query url.Values) func(*object) bool {
 	byLabel, byField := must(labels.Parse(query.Get("labelSelector"))), must(fields.ParseSelector(query.Get("fieldSelector")))
 	return func(o *object) bool {
 		node, _, _ := unstructured.NestedString(o.Object, "spec", "nodeName")
@@ -205,10 +205,10 @@ func excluding(query url.Values) func(*object) bool {
 // awaitVersion waits in vain if a list must have a version from before a restore.
 func (p *process) awaitVersion(ctx context.Context, query url.Values) *apierrors.StatusError {
 	version, _ := strconv.Atoi(query.Get("resourceVersion"))
-	if p.store.refuseFuture(version) != nil {
+	if p.store.rejectFutureVersion(version) != nil {
 		_ = sleep(ctx, freshnessWait) // nobody reads the answer to a cancelled request
 	}
-	return p.store.refuseFuture(version)
+	return p.store.rejectFutureVersion(version)
 }
 
 func statusOf(failure *apierrors.StatusError) *metav1.Status {

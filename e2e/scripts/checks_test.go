@@ -15,23 +15,23 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-func (p *play) checkCommands() map[string]command {
+func (p *scriptRun) assertionCommands() map[string]command {
 	return map[string]command{
-		"after": silently("TIME", func(args []string) error {
+		"after": silentCommand("TIME", func(args []string) error {
 			d, err := time.ParseDuration(args[0])
-			p.pass(d)
+			p.advanceTime(d)
 			return err
 		}),
-		"client":     silently("[FRONTEND...]", p.startClient),
-		"answers":    silently("FRONTEND", p.answers),
-		"connect":    silently("FRONTEND...", p.connect),
-		"disconnect": silently("FRONTEND...", p.disconnect),
-		"gap":        p.within(func(least, most time.Duration) error { return p.takeGaps(least, most) }),
-		"overlap":    p.within(func(least, most time.Duration) error { return p.takeOverlaps(least, most) }),
-		"holder":     silently("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.holders) }),
-		"ways":       silently("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.ways) }),
+		"client":     silentCommand("[FRONTEND...]", p.startClient),
+		"answers":    silentCommand("FRONTEND", p.expectAnswer),
+		"connect":    silentCommand("FRONTEND...", p.connect),
+		"disconnect": silentCommand("FRONTEND...", p.disconnect),
+		"gap":        p.durationCommand(func(least, most time.Duration) error { return p.checkGaps(least, most) }),
+		"overlap":    p.durationCommand(func(least, most time.Duration) error { return p.checkOverlaps(least, most) }),
+		"holder":     silentCommand("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.holders) }),
+		"ways":       silentCommand("ADDRESS [NODE...]", func(args []string) error { return p.expectNodes(args, p.nextHopNodes) }),
 		"print":      {"WHAT...", p.print},
-		"show":       silently("WHAT...", p.show),
+		"show":       silentCommand("WHAT...", p.show),
 	}
 }
 
@@ -42,7 +42,7 @@ func parseFrontend(text string) (model.Frontend, error) {
 	return model.Frontend{Addr: at.Addr(), Port: at.Port(), Proto: cmp.Or(model.Protocol(protocol), model.TCP)}, err
 }
 
-func (p *play) answers(args []string) (err error) {
+func (p *scriptRun) expectAnswer(args []string) (err error) {
 	f := must(parseFrontend(args[0]))
 	p.locked(func() { err = p.request(f) })
 	return err
@@ -50,26 +50,26 @@ func (p *play) answers(args []string) (err error) {
 
 // startClient replaces the frontends that the client asks all the time. It returns when the client
 // would believe an announcement.
-func (p *play) startClient(args []string) (err error) {
+func (p *scriptRun) startClient(args []string) (err error) {
 	p.locked(func() {
-		err = p.takeGaps(0, 0)
+		err = p.checkGaps(0, 0)
 		clear(p.client.gaps)
 		for _, text := range args {
 			f := must(parseFrontend(text))
-			p.client.gaps[f], err = &spell{}, errors.Join(err, p.request(f))
+			p.client.gaps[f], err = &outageTimer{}, errors.Join(err, p.request(f))
 		}
 	})
-	p.pass(lockTime)
+	p.advanceTime(lockTime)
 	return err
 }
 
-// within makes a command with an upper limit, and perhaps a lower one.
-func (p *play) within(take func(least, most time.Duration) error) command {
+// durationCommand makes a command with an upper limit, and perhaps a lower one.
+func (p *scriptRun) durationCommand(take func(least, most time.Duration) error) command {
 	return command{"MOST [LEAST]", func(args []string) (longest string, err error) {
 		most, least := must(time.ParseDuration(args[0])), must(time.ParseDuration(append(args, "0")[1]))
 		p.locked(func() {
 			for f, s := range p.client.gaps {
-				longest += fmt.Sprintf("%s: gap %v, overlap %v\n", f.Name(), s.longest, cmp.Or(p.client.overlaps[f.Addr], &spell{}).longest)
+				longest += fmt.Sprintf("%s: gap %v, overlap %v\n", f.Name(), s.longest, cmp.Or(p.client.overlaps[f.Addr], &outageTimer{}).longest)
 			}
 			err = take(least, most)
 		})
@@ -77,43 +77,43 @@ func (p *play) within(take func(least, most time.Duration) error) command {
 	}}
 }
 
-// take returns an error unless the longest spell is within limits and has ended. The next one counts anew.
-func (s *spell) take(what string, least, most time.Duration) error {
+// checkAndReset returns an error unless the longest outage is within limits and has ended. The next one counts anew.
+func (s *outageTimer) checkAndReset(what string, least, most time.Duration) error {
 	last := *s
-	*s = (spell{})
+	*s = (outageTimer{})
 	switch {
 	case last.longest > most || last.longest < least:
-		return fmt.Errorf("%s for %v (%s), want %v to %v", what, last.longest, last.why, least, most)
-	case last.now > 0:
+		return fmt.Errorf("%s for %v (%s), want %v to %v", what, last.longest, last.longestCause, least, most)
+	case last.current > 0:
 		return fmt.Errorf("%s even now", what)
 	}
 	return nil
 }
 
-func (w *world) takeGaps(least, most time.Duration) (err error) {
+func (w *world) checkGaps(least, most time.Duration) (err error) {
 	for f, gap := range w.client.gaps {
-		err = errors.Join(err, gap.take(f.Name()+" had no answer", least, most))
+		err = errors.Join(err, gap.checkAndReset(f.Name()+" had no answer", least, most))
 	}
 	return err
 }
 
-// takeOverlaps applies the lower limit only to the addresses that the client asks.
-func (w *world) takeOverlaps(least, most time.Duration) (err error) {
+// checkOverlaps applies the lower limit only to the addresses that the client asks.
+func (w *world) checkOverlaps(least, most time.Duration) (err error) {
 	asked := map[netip.Addr]time.Duration{}
 	for f := range w.client.gaps {
 		asked[f.Addr] = least
 	}
 	for addr, overlap := range w.client.overlaps {
-		err = errors.Join(err, overlap.take(addr.String()+" had two holders", asked[addr], most))
+		err = errors.Join(err, overlap.checkAndReset(addr.String()+" had two holders", asked[addr], most))
 	}
 	return err
 }
 
 func (w *world) holders(addr netip.Addr) []*node {
-	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.has(addr) })
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.answersARPFor(addr) })
 }
 
-func (p *play) expectNodes(args []string, find func(netip.Addr) []*node) error {
+func (p *scriptRun) expectNodes(args []string, find func(netip.Addr) []*node) error {
 	var names []string
 	p.locked(func() {
 		for _, n := range find(netip.MustParseAddr(args[0])) {
@@ -127,14 +127,14 @@ func (p *play) expectNodes(args []string, find func(netip.Addr) []*node) error {
 }
 
 // show compares the result of print with the next section that has the arguments as its name.
-func (p *play) show(args []string) error {
+func (p *scriptRun) show(args []string) error {
 	got, err := p.print(args)
 	if err != nil {
 		return err
 	}
 	name := strings.Join(args, " ")
-	skip := p.shown[name]
-	p.shown[name]++
+	skip := p.sectionsCompared[name]
+	p.sectionsCompared[name]++
 	for i, f := range p.archive.Files {
 		if f.Name != name {
 			continue

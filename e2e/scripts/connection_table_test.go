@@ -19,7 +19,7 @@ type tableEntry struct {
 	model.Connection
 	service   model.Frontend // zero: IPVS does not know the connection
 	untracked bool           // conntrack does not
-	counted   bool           // see keepWaiting
+	counted   bool           // see openIdleConnections
 }
 
 func (e tableEntry) isBalanced() bool { return e.service.Addr.IsValid() }
@@ -42,8 +42,8 @@ func (t *connectionTable) remove(match func(tableEntry) bool) {
 	t.entries = slices.DeleteFunc(t.entries, match)
 }
 
-// follow forgets the connections of removed backends, as with expire_nodest_conn, and lets IPVS count the others.
-func (t *connectionTable) follow(servers *ipvs.Fake) {
+// syncWithIPVS forgets the connections of removed backends, as with expire_nodest_conn, and lets IPVS count the others.
+func (t *connectionTable) syncWithIPVS(servers *ipvs.Fake) {
 	t.remove(func(e tableEntry) bool {
 		server, _, _ := servers.VirtualService(e.service)
 		return e.isBalanced() && !slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Addr == e.Backend })
@@ -55,19 +55,19 @@ func (t *connectionTable) follow(servers *ipvs.Fake) {
 	}
 }
 
-// schedule returns the entry that the node's kernel would make for a packet of an unknown connection.
-func (n *node) schedule(client, to netip.AddrPort, isSYN bool) (entry tableEntry, answered bool) {
+// scheduleConnection returns the entry that the node's kernel would make for a packet of an unknown connection.
+func (n *node) scheduleConnection(client, to netip.AddrPort, isSYN bool) (entry tableEntry, answered bool) {
 	entry.Connection = model.Connection{Client: client, To: to, SourceIP: n.sourceIP(to.Addr()), Replied: true}
 	f := entry.Frontend()
 	vip := n.kernel.table.State().VIPs.Find(f.Addr)
 	outside := f.Outside()
 	if isSYN {
-		outside = n.outsideSYNs(f)
+		outside = n.externalSYNService(f)
 	}
-	server, marked, _ := n.kernel.servers.VirtualService(outside)
+	server, marked, _ := n.kernel.ipvs.VirtualService(outside)
 	isOutside := client.Addr() == outsideAddress(f.Addr)
 	if !marked || !isOutside {
-		server, _, _ = n.kernel.servers.VirtualService(f)
+		server, _, _ = n.kernel.ipvs.VirtualService(f)
 	}
 	if vip.UsesServiceProxy(f) { // any address stands for the choice of this node's kube-proxy
 		entry.Backend, entry.DNAT = netip.AddrPortFrom(n.podNetworks[f.Addr.BitLen()/128].Addr(), f.Port), true
@@ -101,14 +101,14 @@ func chooseByHash(client netip.AddrPort, backends []model.Backend) model.Backend
 	return slices.MaxFunc(backends, func(a, b model.Backend) int { return cmp.Compare(score(a), score(b)) })
 }
 
-// flushing is a process's way to the nftables table. Unlike the fake, it removes entries from conntrack.
-type flushing struct {
+// flushingTable is a process's way to the nftables table. Unlike the fake, it removes entries from conntrack.
+type flushingTable struct {
 	*nftables.Fake
 	kernel  *kernel
 	process *process
 }
 
-func (f flushing) Flush(stale model.StaleFlows) error {
+func (f flushingTable) Flush(stale model.StaleFlows) error {
 	f.process.locked(func() {
 		f.kernel.connections.remove(func(e tableEntry) bool {
 			toLastHolder := !f.process.dead && e.Backend == e.To && slices.Contains(stale.Bound, e.To.Addr())

@@ -11,21 +11,21 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// handshakeLasts is how long IPVS remembers an unfinished handshake.
-const handshakeLasts = time.Minute
+// handshakeTimeout is how long IPVS remembers an unfinished handshake.
+const handshakeTimeout = time.Minute
 
-// counters is what IPVS and conntrack of one kernel know of the requests of a story's client. The world's mu guards it.
-type counters struct {
+// kernelCounters is what IPVS and conntrack of one kernel know of the requests of a story's client. The world's mu guards it.
+type kernelCounters struct {
 	requests    int
-	backends    map[destination]*countedBackend
+	backends    map[backendKey]*countedBackend
 	sourcePorts map[model.Frontend]uint16 // of the last request
 }
 
-func newCounters() *counters {
-	return &counters{backends: map[destination]*countedBackend{}, sourcePorts: map[model.Frontend]uint16{}}
+func newKernelCounters() *kernelCounters {
+	return &kernelCounters{backends: map[backendKey]*countedBackend{}, sourcePorts: map[model.Frontend]uint16{}}
 }
 
-type destination struct {
+type backendKey struct {
 	service model.Frontend
 	backend netip.AddrPort
 }
@@ -37,11 +37,11 @@ type countedBackend struct {
 
 type flow struct {
 	model.ConntrackEntry
-	began time.Time
+	startedAt time.Time
 }
 
-// packetsOf returns the packets of a request in both directions, by their bytes after the IP header.
-func packetsOf(proto model.Protocol, answered bool) (in, out []uint64) {
+// packetSizes returns the packets of a request in both directions, by their bytes after the IP header.
+func packetSizes(proto model.Protocol, answered bool) (in, out []uint64) {
 	const syn, ack, question, answer = 40, 32, 110, 220
 	switch {
 	case proto == model.UDP && answered:
@@ -55,7 +55,7 @@ func packetsOf(proto model.Protocol, answered bool) (in, out []uint64) {
 }
 
 // add counts a request of a client. answered says that the answer has passed this kernel.
-func (c *counters) add(client netip.Addr, to model.Frontend, at destination, answered bool) {
+func (c *kernelCounters) add(client netip.Addr, to model.Frontend, at backendKey, answered bool) {
 	c.requests++
 	c.sourcePorts[to]++
 	if c.backends[at] == nil {
@@ -67,7 +67,7 @@ func (c *counters) add(client netip.Addr, to model.Frontend, at destination, ans
 		ipHeader = 20
 	}
 	b.Connections++
-	in, out := packetsOf(to.Proto, answered)
+	in, out := packetSizes(to.Proto, answered)
 	for _, size := range in {
 		b.PacketsIn++
 		b.BytesIn += ipHeader + size
@@ -83,12 +83,12 @@ func (c *counters) add(client netip.Addr, to model.Frontend, at destination, ans
 	if answered {
 		entry.Progress = model.ProgressCompleted
 	}
-	b.flows = append(b.remembered(), flow{entry, time.Now()})
+	b.flows = append(b.recentFlows(), flow{entry, time.Now()})
 }
 
-func (b *countedBackend) remembered() []flow {
+func (b *countedBackend) recentFlows() []flow {
 	flows := b.flows
-	for len(flows) > 0 && time.Since(flows[0].began) > handshakeLasts {
+	for len(flows) > 0 && time.Since(flows[0].startedAt) > handshakeTimeout {
 		flows = flows[1:]
 	}
 	return flows
@@ -99,7 +99,7 @@ func (b *countedBackend) read() (counted ipvs.BackendCounters) {
 		return counted
 	}
 	counted.Counters = b.Counters
-	for _, f := range b.remembered() {
+	for _, f := range b.recentFlows() {
 		if f.To.Proto == model.TCP && !f.Replied {
 			counted.Active++
 		} else {
@@ -124,7 +124,7 @@ func (counterReader) ConntrackFill() (entries, limit int) { return 0, 0 }
 func (counterReader) ConntrackLosses() (insertFailed, dropped uint64, err error) { return 0, 0, nil }
 
 func (r counterReader) Totals() (text string) {
-	r.process.thawed()
+	r.process.waitWhileFrozen()
 	r.process.locked(func() { text = strconv.Itoa(r.kernel.counters.requests) })
 	return text
 }
@@ -141,11 +141,11 @@ func (r counterReader) Services() (map[model.Frontend]ipvs.Counters, error) {
 }
 
 func (r counterReader) Backends(f model.Frontend) (map[netip.AddrPort]ipvs.BackendCounters, error) {
-	service, _, err := r.kernel.servers.VirtualService(f)
+	service, _, err := r.kernel.ipvs.VirtualService(f)
 	backends := map[netip.AddrPort]ipvs.BackendCounters{}
 	r.process.locked(func() {
 		for _, b := range service.Backends {
-			backends[b.Addr] = r.kernel.counters.backends[destination{f, b.Addr}].read()
+			backends[b.Addr] = r.kernel.counters.backends[backendKey{f, b.Addr}].read()
 		}
 	})
 	return backends, err
@@ -156,7 +156,7 @@ func (r counterReader) Conntrack(vips []netip.Addr) (entries []model.ConntrackEn
 		var lists [][]flow
 		count := 0
 		for at, b := range r.kernel.counters.backends {
-			if flows := b.remembered(); slices.Contains(vips, at.service.Addr) {
+			if flows := b.recentFlows(); slices.Contains(vips, at.service.Addr) {
 				lists, count = append(lists, flows), count+len(flows)
 			}
 		}
@@ -173,7 +173,7 @@ func (r counterReader) Conntrack(vips []netip.Addr) (entries []model.ConntrackEn
 func (r counterReader) Unestablished() (connections []ipvs.Connection, err error) {
 	r.process.locked(func() {
 		for _, b := range r.kernel.counters.backends {
-			for _, f := range b.remembered() {
+			for _, f := range b.recentFlows() {
 				if f.To.Proto == model.TCP && !f.Replied {
 					connections = append(connections, ipvs.Connection{Client: f.Client, To: f.To, Backend: f.Server})
 				}

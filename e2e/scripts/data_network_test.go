@@ -30,18 +30,18 @@ func (n *node) sendsOn(link string) bool {
 	if link == dataInterface {
 		return !n.isCut("data", "data-carrier")
 	}
-	return n.sends()
+	return n.canSend()
 }
 
 func (n *node) receivesOn(link string) bool {
 	if link == dataInterface {
 		return n.sendsOn(link)
 	}
-	return n.receives()
+	return n.canReceive()
 }
 
-// isOn reports whether packets pass in both directions on the node's link to an address.
-func (n *node) isOn(addr netip.Addr) bool {
+// isLinkUpTo reports whether packets pass in both directions on the node's link to an address.
+func (n *node) isLinkUpTo(addr netip.Addr) bool {
 	return n.sendsOn(n.linkOf(addr)) && n.receivesOn(n.linkOf(addr))
 }
 
@@ -63,25 +63,27 @@ func (n *node) gatewayTo(pod netip.Addr) (hop netip.Addr) {
 	return hop
 }
 
-// reaches returns why a packet of the node to a pod or another node gets no answer from the kernel there.
-func (n *node) reaches(addr netip.Addr) error {
+// checkReaches returns why a packet of the node to a pod or another node gets no answer from the kernel there.
+func (n *node) checkReaches(addr netip.Addr) error {
 	switch host := n.hostOf(addr); {
 	case host == nil || host == n:
 	case host.kernel == nil:
 		return fmt.Errorf("%s has no power", host.name)
-	case !n.isOn(addr) || !host.isOn(addr), isIn(host.podNetworks, addr) && (n.isCut("overlay") || host.isCut("overlay")):
+	case !n.isLinkUpTo(addr) || !host.isLinkUpTo(addr), isIn(host.podNetworks, addr) && (n.isCut("overlay") || host.isCut("overlay")):
 		return fmt.Errorf("the way to %s is cut", host.name)
 	}
 	return nil
 }
 
-// connectsTo returns why a backend does not accept a connection of the node.
-func (n *node) connectsTo(backend netip.Addr) error {
-	if host := n.hostOf(backend); host != nil && (host.isCut("pods") || host.hung) {
+// checkConnects returns why a backend does not accept a connection of the node.
+func (n *node) checkConnects(backend netip.Addr) error {
+	if host := n.hostOf(backend); host != nil && (host.isCut("pods") || host.backendsHang) {
 		return fmt.Errorf("no pod answers on %s", host.name)
 	}
-	return n.reaches(backend)
+	return n.checkReaches(backend)
 }
 
-// meetsPolicy reports whether a NetworkPolicy drops the node's own packets to a pod.
-func (n *node) meetsPolicy(pod netip.Addr) bool { return n.guarded[pod] && n.hostOf(pod) != n }
+// isBlockedByPolicy reports whether a NetworkPolicy drops the node's own packets to a pod.
+func (n *node) isBlockedByPolicy(pod netip.Addr) bool {
+	return n.podsWithPolicy[pod] && n.hostOf(pod) != n
+}

@@ -9,26 +9,26 @@ import (
 	"github.com/fairlead/fairlead/e2e/stories"
 )
 
-// act is something that people do on purpose.
-type act struct {
-	name, text string
-	fits       func(daySite) bool
-	play       func(*day)
+// operation is something that people do on purpose.
+type operation struct {
+	name, description string
+	appliesTo         func(daySite) bool
+	run               func(*dayRun)
 }
 
 // statusMargin returns how much the times of status may vary. In the controllers' election client-go waits at random
 // for up to 4.4 s.
-func (a act) statusMargin() time.Duration {
+func (a operation) statusMargin() time.Duration {
 	if a.name == "new-controller" || strings.HasPrefix(a.name, "boot-") {
 		return 5 * time.Second
 	}
 	return statusEvery // one look may come before or after a change
 }
 
-func anySite(daySite) bool        { return true }
-func severalNodes(s daySite) bool { return s.nodes > 1 }
-func withLine(s daySite) bool     { return s.line }
-func withBGP(s daySite) bool      { return s.bgp }
+func anySite(daySite) bool         { return true }
+func severalNodes(s daySite) bool  { return s.nodes > 1 }
+func withConfigMap(s daySite) bool { return s.usesConfigMap }
+func withBGP(s daySite) bool       { return s.bgp }
 
 const (
 	// pause is the time between two commands of a person.
@@ -37,64 +37,64 @@ const (
 	bootTime = 20 * time.Second
 )
 
-var acts = []act{
+var operations = []operation{
 	{"rollout-5s", "The speakers are replaced in turn, and each image pull takes 5 s.", anySite, rollOut(5 * time.Second)},
 	{"rollout-45s", "Each pull takes 45 s.", anySite, rollOut(45 * time.Second)},
 	{"rollout-100s", "Each pull takes 100 s.", anySite, rollOut(100 * time.Second)},
-	{"new-controller", "Both controllers are replaced in turn.", anySite, (*day).replaceControllers},
+	{"new-controller", "Both controllers are replaced in turn.", anySite, (*dayRun).replaceControllers},
 	{"update-pods", "Each pod gets a successor on its node, and ends 5 s later.", anySite, updatePods(0)},
 	{"update-pods-elsewhere", "Each successor is on the next node.", severalNodes, updatePods(1)},
-	{"cordon", "n1 is cordoned, and uncordoned.", anySite, func(d *day) {
+	{"cordon", "n1 is cordoned, and uncordoned.", anySite, func(d *dayRun) {
 		d.cordon(true)
 		d.cordon(false)
 	}},
 	{"drain", "n1 is cordoned, and its pod terminates at once. The successor is ready 3 s later, and the pod ends after 12 s. Some clients are idle.",
-		severalNodes, (*day).drain},
-	{"reboot", "n1 is cordoned, drained, off for 20 s, and uncordoned.", anySite, (*day).reboot},
-	{"join", "A node joins, and gets no pod.", anySite, func(d *day) { check(d.Join("n4")) }},
-	{"retire", "n1 is drained and shut down, and its Node is deleted 5 s later.", severalNodes, (*day).retire},
+		severalNodes, (*dayRun).drain},
+	{"reboot", "n1 is cordoned, drained, off for 20 s, and uncordoned.", anySite, (*dayRun).reboot},
+	{"join", "A node joins, and gets no pod.", anySite, func(d *dayRun) { mustSucceed(d.Join("n4")) }},
+	{"retire", "n1 is drained and shut down, and its Node is deleted 5 s later.", severalNodes, (*dayRun).retireNode},
 
-	{"edit-service", "The Service gets a second port.", anySite, (*day).addPort},
-	{"recreate-service", "The Service is deleted, and applied again 5 s later.", anySite, recreate("service", pause)},
-	{"recreate-wanted-service", "The same, while a Service of another team waits for the address for 15 s.", anySite, (*day).recreateWanted},
-	{"edit-pool", "The pool grows.", anySite, func(d *day) { check(d.put([]byte(d.place.pool(119)))) }},
-	{"recreate-pool", "The pool is deleted, and applied again 5 s later.", anySite, recreate("vippool", pause)},
-	{"edit-configmap", "The ConfigMap gets another line.", withLine, edit("configmap", "data: {192.0.2.101: default/web}")},
-	{"take-team-out", "A team joins the line, asks for its address, is taken out, and gives up 5 s later.", withLine, (*day).takeTeamOut},
-	{"recreate-configmap", "The ConfigMap is deleted, and applied again 5 s later.", withLine, recreate("configmap", pause)},
-	{"label-bgppeer", "The BGPPeer gets a label.", withBGP, edit("bgppeer", "metadata: {labels: {rack: a}}")},
-	{"edit-bgppeer", "The BGPPeer gets another hold time, which needs new sessions.", withBGP, edit("bgppeer", "spec: {holdSeconds: 30}")},
-	{"recreate-bgppeer", "The only BGPPeer is deleted, and applied again 20 s later.", withBGP, recreate("bgppeer", 4*pause)},
+	{"edit-service", "The Service gets a second port.", anySite, (*dayRun).addPort},
+	{"recreate-service", "The Service is deleted, and applied again 5 s later.", anySite, recreateOperation("service", pause)},
+	{"recreate-wanted-service", "The same, while a Service of another team waits for the address for 15 s.", anySite, (*dayRun).recreateContestedService},
+	{"edit-pool", "The pool grows.", anySite, func(d *dayRun) { mustSucceed(d.createOrMerge([]byte(d.daySite.pool(119)))) }},
+	{"recreate-pool", "The pool is deleted, and applied again 5 s later.", anySite, recreateOperation("vippool", pause)},
+	{"edit-configmap", "The ConfigMap gets another line.", withConfigMap, editOperation("configmap", "data: {192.0.2.101: default/web}")},
+	{"take-team-out", "A team joins the line, asks for its address, is taken out, and gives up 5 s later.", withConfigMap, (*dayRun).removeServiceFromMap},
+	{"recreate-configmap", "The ConfigMap is deleted, and applied again 5 s later.", withConfigMap, recreateOperation("configmap", pause)},
+	{"label-bgppeer", "The BGPPeer gets a label.", withBGP, editOperation("bgppeer", "metadata: {labels: {rack: a}}")},
+	{"edit-bgppeer", "The BGPPeer gets another hold time, which needs new sessions.", withBGP, editOperation("bgppeer", "spec: {holdSeconds: 30}")},
+	{"recreate-bgppeer", "The only BGPPeer is deleted, and applied again 20 s later.", withBGP, recreateOperation("bgppeer", 4*pause)},
 
 	{"boot-nodes-last", "After a power cut the router, the API server and the nodes start. Times count from the last start.",
-		anySite, boot("router", "api", "nodes")},
-	{"boot-api-last", "The order is router, nodes, API server.", anySite, boot("router", "nodes", "api")},
-	{"boot-router-last", "The order is API server, nodes, router.", anySite, boot("api", "nodes", "router")},
+		anySite, bootInOrder("router", "api", "nodes")},
+	{"boot-api-last", "The order is router, nodes, API server.", anySite, bootInOrder("router", "nodes", "api")},
+	{"boot-router-last", "The order is API server, nodes, router.", anySite, bootInOrder("api", "nodes", "router")},
 	{"boot-holder-late", "The order is router, API server, other nodes. Times count from then, and n1 follows 40 s later.",
-		severalNodes, (*day).bootHolderLate},
+		severalNodes, (*dayRun).bootHolderLate},
 }
 
 // stop ends a speaker for a restart or a shutdown, and waits for its end as kubelet does.
-func (d *day) stop(n *node, why string) {
-	d.set(why, true, n.name)
-	for end := time.Now().Add(30 * time.Second); n.speaker.runs() && time.Now().Before(end); {
-		d.wait(moment)
+func (d *dayRun) stop(n *node, why string) {
+	d.setFault(why, true, n.name)
+	for end := time.Now().Add(30 * time.Second); n.speaker.isRunning() && time.Now().Before(end); {
+		d.wait(requestInterval)
 	}
 	n.kill()
 }
 
-func rollOut(pull time.Duration) func(*day) {
-	return func(d *day) {
+func rollOut(pull time.Duration) func(*dayRun) {
+	return func(d *dayRun) {
 		for _, n := range d.members {
 			d.stop(n, "restart")
 			d.wait(pull)
-			d.set("restart", false, n.name)
+			d.setFault("restart", false, n.name)
 			d.wait(pause)
 		}
 	}
 }
 
-func (d *day) replaceControllers() {
+func (d *dayRun) replaceControllers() {
 	for _, old := range slices.Clone(d.controllers) {
 		d.startController()
 		d.wait(pause)
@@ -103,48 +103,48 @@ func (d *day) replaceControllers() {
 }
 
 // updatePods is a rolling update. The successor of a pod is some nodes further.
-func updatePods(further int) func(*day) {
-	return func(d *day) {
+func updatePods(further int) func(*dayRun) {
+	return func(d *dayRun) {
 		for i, old := range d.podList() {
 			d.addPod("web", d.members[(i+further)%len(d.members)].name)
-			d.wait(2 * moment) // the Deployment sees that the pod is ready
+			d.wait(2 * requestInterval) // the Deployment sees that the pod is ready
 			d.endPod(old)
 		}
 	}
 }
 
-func (d *day) cordon(on bool) {
+func (d *dayRun) cordon(on bool) {
 	d.record("cordon of n1: %t", on)
-	check(d.patch(keyOf("node", "n1"), fmt.Sprintf("spec: {unschedulable: %t}", on)))
+	mustSucceed(d.patch(keyOf("node", "n1"), fmt.Sprintf("spec: {unschedulable: %t}", on)))
 	d.wait(pause)
 }
 
 // drain is kubectl drain with a Deployment: the successor of a pod starts only when that pod terminates.
-func (d *day) drain() {
+func (d *dayRun) drain() {
 	d.locked(func() {
 		for _, f := range d.frontends {
-			check(d.subscribe(f.At.String(), outsideHost))
+			mustSucceed(d.subscribe(f.At.String(), outsideHost))
 		}
 	})
 	d.record("n1 is drained")
-	check(d.patch(keyOf("node", "n1"), "spec: {unschedulable: true}"))
+	mustSucceed(d.patch(keyOf("node", "n1"), "spec: {unschedulable: true}"))
 	pods := d.podList()
 	pods[0].Terminating = true
-	check(d.SetPods(pods))
+	mustSucceed(d.SetPods(pods))
 	d.wait(3 * time.Second)
 	d.addPod("web", "n2")
 	d.wait(9 * time.Second)
 	d.locked(func() {
-		if err := d.expectFate("served", outsideHost); err != nil {
-			d.cell.broke = true
+		if err := d.expectOutcome("served", outsideHost); err != nil {
+			d.result.connectionBroke = true
 			d.record("an idle connection broke: %v", err)
 		}
 	})
-	check(d.SetPods(d.podList()[1:]))
+	mustSucceed(d.SetPods(d.podList()[1:]))
 }
 
 // drainAndShutDown empties n1, and switches it off. The successor of its pod is ready in time, if there is another node.
-func (d *day) drainAndShutDown() {
+func (d *dayRun) drainAndShutDown() {
 	d.cordon(true)
 	if len(d.members) > 1 {
 		d.addPod("web", "n2")
@@ -152,14 +152,14 @@ func (d *day) drainAndShutDown() {
 	d.endPod(d.pods[0].Pod)
 	d.wait(pause)
 	d.stop(d.members[0], "shutdown")
-	d.set("poweroff", true, "n1")
-	d.set("shutdown", false, "n1")
+	d.setFault("poweroff", true, "n1")
+	d.setFault("shutdown", false, "n1")
 }
 
-func (d *day) reboot() {
+func (d *dayRun) reboot() {
 	d.drainAndShutDown()
 	d.wait(bootTime)
-	d.set("poweroff", false, "n1")
+	d.setFault("poweroff", false, "n1")
 	d.wait(pause)
 	d.cordon(false)
 	if len(d.pods) == 0 {
@@ -167,57 +167,57 @@ func (d *day) reboot() {
 	}
 }
 
-func (d *day) retire() {
+func (d *dayRun) retireNode() {
 	d.drainAndShutDown()
 	d.wait(pause)
-	check(d.Remove("n1"))
+	mustSucceed(d.Remove("n1"))
 }
 
-func edit(kind, change string) func(*day) {
-	return func(d *day) { check(d.patch(keyOf(kind, objectNames[kind]), change)) }
+func editOperation(kind, change string) func(*dayRun) {
+	return func(d *dayRun) { mustSucceed(d.patch(keyOf(kind, objectNames[kind]), change)) }
 }
 
-func (d *day) addPort() {
-	edit("service", fmt.Sprintf("spec: {ports: [%s, %s]}", d.place.port("http", 80, 8080), d.place.port("https", 443, 8443)))(d)
+func (d *dayRun) addPort() {
+	editOperation("service", fmt.Sprintf("spec: {ports: [%s, %s]}", d.daySite.port("http", 80, 8080), d.daySite.port("https", 443, 8443)))(d)
 }
 
-func recreate(kind string, after time.Duration) func(*day) {
-	return func(d *day) {
+func recreateOperation(kind string, after time.Duration) func(*dayRun) {
+	return func(d *dayRun) {
 		d.record("the %s is deleted", kind)
 		must(d.store.delete(keyOf(kind, objectNames[kind]), nil))
 		d.wait(after)
-		check(d.put([]byte(d.place.manifest(kind))))
+		mustSucceed(d.createOrMerge([]byte(d.daySite.manifest(kind))))
 	}
 }
 
-func (d *day) recreateWanted() {
+func (d *dayRun) recreateContestedService() {
 	d.addPod("cart", "n1")
-	check(d.put([]byte(d.place.otherTeam(80))))
+	mustSucceed(d.createOrMerge([]byte(d.daySite.competingService(80))))
 	d.wait(pause)
-	recreate("service", pause)(d)
+	recreateOperation("service", pause)(d)
 	d.wait(pause)
 	must(d.store.delete(keyOf("service", "shop/cart"), nil))
 }
 
-func (d *day) takeTeamOut() {
+func (d *dayRun) removeServiceFromMap() {
 	d.addPod("cart", "n1")
-	check(d.put([]byte(d.place.configMap("default/web, shop/cart"))))
-	d.wait(moment)
-	check(d.put([]byte(d.place.otherTeam(81))))
+	mustSucceed(d.createOrMerge([]byte(d.daySite.configMap("default/web, shop/cart"))))
+	d.wait(requestInterval)
+	mustSucceed(d.createOrMerge([]byte(d.daySite.competingService(81))))
 	d.wait(pause)
-	check(d.put([]byte(d.place.configMap("default/web"))))
+	mustSucceed(d.createOrMerge([]byte(d.daySite.configMap("default/web"))))
 	d.wait(pause)
 	must(d.store.delete(keyOf("service", "shop/cart"), nil))
 }
 
-func boot(order ...string) func(*day) {
-	return func(d *day) {
+func bootInOrder(order ...string) func(*dayRun) {
+	return func(d *dayRun) {
 		nodes := d.site.NodeNames()
 		setOff := map[string]func(off bool){
-			"router": func(off bool) { d.set("router-down", off, stories.Cluster) },
-			"api":    func(off bool) { d.set("api-down", off, stories.Cluster) },
-			"nodes":  func(off bool) { d.set("poweroff", off, nodes...) },
-			"others": func(off bool) { d.set("poweroff", off, nodes[1:]...) },
+			"router": func(off bool) { d.setFault("router-down", off, stories.Cluster) },
+			"api":    func(off bool) { d.setFault("api-down", off, stories.Cluster) },
+			"nodes":  func(off bool) { d.setFault("poweroff", off, nodes...) },
+			"others": func(off bool) { d.setFault("poweroff", off, nodes[1:]...) },
 		}
 		for _, part := range []string{"router", "api", "nodes"} {
 			setOff[part](true)
@@ -230,13 +230,13 @@ func boot(order ...string) func(*day) {
 			setOff[part](false)
 		}
 		d.startCounting()
-		d.cell.broke = false // the power cut has ended all earlier connections
+		d.result.connectionBroke = false // the power cut has ended all earlier connections
 		d.wait(bootTime)
 	}
 }
 
-func (d *day) bootHolderLate() {
-	boot("router", "api", "others")(d)
+func (d *dayRun) bootHolderLate() {
+	bootInOrder("router", "api", "others")(d)
 	d.wait(bootTime)
-	d.set("poweroff", false, "n1")
+	d.setFault("poweroff", false, "n1")
 }

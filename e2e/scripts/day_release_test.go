@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// lossesSince lists the rows of an older table that are missing or worse.
-func (table dayTable) lossesSince(old dayTable) (losses []string) {
+// regressionsSince lists the rows of an older table that are missing or worse.
+func (table dayTable) regressionsSince(old dayTable) (losses []string) {
 	for at, was := range old.cells {
 		is, known := table.cells[at]
 		switch {
 		case !known:
 			losses = append(losses, fmt.Sprintf("The row %s/%s is missing.", at[0], at[1]))
-		case is.isWorseThan(was) || is.misleadsMoreThan(was, act{name: at[0]}.statusMargin()):
+		case is.isWorseThan(was) || is.misleadsMoreThan(was, operation{name: at[0]}.statusMargin()):
 			losses = append(losses, fmt.Sprintf("The row %s/%s is worse.\nwas: %v\nis:  %v", at[0], at[1], was, is))
 		}
 	}
@@ -33,7 +33,7 @@ func TestNoDayIsWorseThanInTheRelease(t *testing.T) {
 	if len(released.cells) == 0 {
 		t.Fatalf("%s has no row that parseDays can read", path)
 	}
-	for _, loss := range parseDays(string(must(os.ReadFile(daysFile)))).lossesSince(released) {
+	for _, loss := range parseDays(string(must(os.ReadFile(daysFile)))).regressionsSince(released) {
 		t.Error(loss)
 	}
 }
@@ -47,7 +47,7 @@ func TestAnEditOfTheTableHidesNoLoss(t *testing.T) {
 		strings.Replace(row, "ok", "fail 13.4 s", 1): 1,
 		strings.Replace(row, "green", "red 5 s", 1):  1,
 	} {
-		if losses := table(edited).lossesSince(table(row)); len(losses) != want {
+		if losses := table(edited).regressionsSince(table(row)); len(losses) != want {
 			t.Errorf("the row %q gives the losses %q, want %d", edited, losses, want)
 		}
 	}

@@ -7,11 +7,11 @@ import (
 
 // daySite is a site of the table of ordinary days. Its Service web has both families, and a pod on each of the first nodes.
 type daySite struct {
-	name                    string
-	nodes, pods             int
-	local, line, bgp, proxy bool
-	transparent             bool   // on the LAN; with BGP it is the default
-	backends                string // their kind, unless they are pods
+	name                             string
+	nodes, pods                      int
+	local, usesConfigMap, bgp, proxy bool
+	transparent                      bool   // on the LAN; with BGP it is the default
+	backends                         string // their kind, unless they are pods
 }
 
 var daySites = []daySite{
@@ -19,7 +19,7 @@ var daySites = []daySite{
 	{name: "two nodes", nodes: 2, pods: 2},
 	{name: "three nodes", nodes: 3, pods: 3},
 	{name: "Local, one pod", nodes: 3, pods: 1, local: true},
-	{name: "ConfigMap", nodes: 3, pods: 3, line: true},
+	{name: "ConfigMap", nodes: 3, pods: 3, usesConfigMap: true},
 	{name: "ServiceProxy", nodes: 3, pods: 3, proxy: true},
 	{name: "Transparent", nodes: 3, pods: 3, transparent: true},
 	{name: "Nodes", nodes: 3, pods: 3, backends: "Nodes"},
@@ -28,8 +28,8 @@ var daySites = []daySite{
 	{name: "BGP, Local, one pod", nodes: 3, pods: 1, bgp: true, local: true},
 }
 
-// networks returns the beginnings of the VIPs of both families.
-func (s daySite) networks() (v4, v6 string) {
+// vipPrefixes returns the beginnings of the VIPs of both families.
+func (s daySite) vipPrefixes() (v4, v6 string) {
 	if s.bgp {
 		return "198.51.100.", "2001:db8:b::"
 	}
@@ -38,7 +38,7 @@ func (s daySite) networks() (v4, v6 string) {
 
 // addresses returns the VIPs of web.
 func (s daySite) addresses() []string {
-	v4, v6 := s.networks()
+	v4, v6 := s.vipPrefixes()
 	return []string{v4 + "100", v6 + "100"}
 }
 
@@ -49,7 +49,7 @@ func (s daySite) manifest(kind string) string {
 		return s.pool(109)
 	case kind == "service":
 		return s.service()
-	case kind == "configmap" && s.line:
+	case kind == "configmap" && s.usesConfigMap:
 		return s.configMap("default/web")
 	case kind == "bgppeer" && s.bgp:
 		return "{apiVersion: fairlead.dev/v1alpha1, kind: BGPPeer, metadata: {name: tor}, spec: {localASN: 64512}}"
@@ -75,7 +75,7 @@ func (s daySite) pool(last int) string {
 	if s.backends != "" {
 		settings += ", backends: {kind: " + s.backends + "}"
 	}
-	v4, v6 := s.networks()
+	v4, v6 := s.vipPrefixes()
 	return fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, metadata: {name: main},
   spec: {addresses: [%[1]s100-%[1]s%[3]d, "%[2]s100-%[2]s%[3]d"], %[4]s}}`, v4, v6, last, settings)
 }
@@ -94,7 +94,7 @@ func (s daySite) port(name string, number, target int) string {
 
 func (s daySite) service() string {
 	settings := "type: LoadBalancer"
-	if s.line {
+	if s.usesConfigMap {
 		settings = "type: ClusterIP"
 	}
 	if s.local {
@@ -103,8 +103,8 @@ func (s daySite) service() string {
 	return fmt.Sprintf(dayServiceFormat, "name: web", settings, s.port("http", 80, 8080))
 }
 
-// otherTeam returns the Service shop/cart, which asks for the addresses of web.
-func (s daySite) otherTeam(port int) string {
+// competingService returns the Service shop/cart, which asks for the addresses of web.
+func (s daySite) competingService(port int) string {
 	metadata := fmt.Sprintf("namespace: shop, name: cart, annotations: {fairlead.dev/addresses: %q}", strings.Join(s.addresses(), ","))
 	return fmt.Sprintf(dayServiceFormat, metadata, "type: LoadBalancer", s.port("http", port, 8080))
 }

@@ -13,53 +13,53 @@ import (
 
 const daysFile = "ordinary-days.md"
 
-// cell is the result of one act at one site.
-type cell struct {
-	failed             time.Duration // in the worse family
-	broke, lostAddress bool
-	red, warned        time.Duration
-	status             string // the last one
+// dayResult is the result of one act at one site.
+type dayResult struct {
+	failedFor                        time.Duration // in the worse family
+	connectionBroke, lostAddress     bool
+	statusFailedFor, statusWarnedFor time.Duration
+	status                           string // the last one
 }
 
 // failedMargin is for the order of goroutines. A first failed request has no margin.
 const failedMargin = time.Second
 
-func (c cell) isWorseThan(old cell) bool {
-	failsMore := c.failed > old.failed+failedMargin || old.failed == 0 && c.failed > 0
-	losesMore := c.broke && !old.broke || c.lostAddress && !old.lostAddress
+func (c dayResult) isWorseThan(old dayResult) bool {
+	failsMore := c.failedFor > old.failedFor+failedMargin || old.failedFor == 0 && c.failedFor > 0
+	losesMore := c.connectionBroke && !old.connectionBroke || c.lostAddress && !old.lostAddress
 	return failsMore || losesMore || old.status == "green" && c.status != "green"
 }
 
 // misleadsMoreThan reports whether status is red for longer without an outage, or says less about the same outage.
-func (c cell) misleadsMoreThan(old cell, statusMargin time.Duration) bool {
-	if c.failed == 0 {
-		return c.red > old.red+statusMargin
+func (c dayResult) misleadsMoreThan(old dayResult, statusMargin time.Duration) bool {
+	if c.failedFor == 0 {
+		return c.statusFailedFor > old.statusFailedFor+statusMargin
 	}
-	saysLess := c.red+c.warned < old.red+old.warned-statusMargin
-	return saysLess && c.red+c.warned < c.failed-statusMargin
+	saysLess := c.statusFailedFor+c.statusWarnedFor < old.statusFailedFor+old.statusWarnedFor-statusMargin
+	return saysLess && c.statusFailedFor+c.statusWarnedFor < c.failedFor-statusMargin
 }
 
-func (c cell) resembles(other cell, statusMargin time.Duration) bool {
-	saysTheSame := (c.red-other.red).Abs() <= statusMargin && (c.warned-other.warned).Abs() <= statusMargin
+func (c dayResult) resembles(other dayResult, statusMargin time.Duration) bool {
+	saysTheSame := (c.statusFailedFor-other.statusFailedFor).Abs() <= statusMargin && (c.statusWarnedFor-other.statusWarnedFor).Abs() <= statusMargin
 	return saysTheSame && !c.isWorseThan(other) && !other.isWorseThan(c)
 }
 
-func (c cell) String() string {
+func (c dayResult) String() string {
 	requests, connections, address, meanwhile := "ok", "ok", "stays", "green"
-	if c.failed > 0 {
-		requests = "fail " + formatSeconds(c.failed)
+	if c.failedFor > 0 {
+		requests = "fail " + formatSeconds(c.failedFor)
 	}
-	if c.broke {
+	if c.connectionBroke {
 		connections = "break"
 	}
 	if c.lostAddress {
 		address = "lost"
 	}
-	if c.red > 0 {
-		meanwhile = "red " + formatSeconds(c.red)
+	if c.statusFailedFor > 0 {
+		meanwhile = "red " + formatSeconds(c.statusFailedFor)
 	}
-	if c.warned > 0 {
-		meanwhile = strings.TrimPrefix(meanwhile+", warns "+formatSeconds(c.warned), "green, ")
+	if c.statusWarnedFor > 0 {
+		meanwhile = strings.TrimPrefix(meanwhile+", warns "+formatSeconds(c.statusWarnedFor), "green, ")
 	}
 	return fmt.Sprintf("%-11s | %-11s | %-7s | %-18s | %-10s", requests, connections, address, meanwhile, c.status)
 }
@@ -80,7 +80,7 @@ func secondsAfter(text, word string) time.Duration {
 // dayTable is the content of daysFile.
 type dayTable struct {
 	introduction string
-	cells        map[[2]string]cell // by act and site
+	cells        map[[2]string]dayResult // by act and site
 }
 
 const dayColumns = `| site                | requests    | connections | address | status meanwhile   | afterwards |
@@ -89,16 +89,16 @@ const dayColumns = `| site                | requests    | connections | address 
 
 func parseDays(text string) dayTable {
 	sections := strings.Split(text, "\n### ")
-	table := dayTable{sections[0], map[[2]string]cell{}}
+	table := dayTable{sections[0], map[[2]string]dayResult{}}
 	for _, section := range sections[1:] {
 		name, _, _ := strings.Cut(section, "\n")
 		_, rows, _ := strings.Cut(section, dayColumns)
 		for row := range strings.Lines(rows) {
 			columns := strings.Split(row, "|")
-			table.cells[[2]string{name, strings.TrimSpace(columns[1])}] = cell{
-				failed: secondsAfter(columns[2], "fail"), broke: strings.Contains(columns[3], "break"),
+			table.cells[[2]string{name, strings.TrimSpace(columns[1])}] = dayResult{
+				failedFor: secondsAfter(columns[2], "fail"), connectionBroke: strings.Contains(columns[3], "break"),
 				lostAddress: strings.Contains(columns[4], "lost"), status: strings.TrimSpace(columns[6]),
-				red: secondsAfter(columns[5], "red"), warned: secondsAfter(columns[5], "warns"),
+				statusFailedFor: secondsAfter(columns[5], "red"), statusWarnedFor: secondsAfter(columns[5], "warns"),
 			}
 		}
 	}
@@ -108,10 +108,10 @@ func parseDays(text string) dayTable {
 func (table dayTable) String() string {
 	var out strings.Builder
 	out.WriteString(table.introduction)
-	for _, a := range acts {
-		fmt.Fprintf(&out, "\n### %s\n\n%s\n\n%s", a.name, a.text, dayColumns)
+	for _, a := range operations {
+		fmt.Fprintf(&out, "\n### %s\n\n%s\n\n%s", a.name, a.description, dayColumns)
 		for _, site := range daySites {
-			if c, known := table.cells[[2]string{a.name, site.name}]; known && a.fits(site) {
+			if c, known := table.cells[[2]string{a.name, site.name}]; known && a.appliesTo(site) {
 				fmt.Fprintf(&out, "| %-19s | %v |\n", site.name, c)
 			}
 		}
@@ -126,22 +126,22 @@ func TestOrdinaryDays(t *testing.T) {
 	useOneThread(t)
 	text := string(must(os.ReadFile(daysFile)))
 	table := parseDays(text)
-	for _, a := range acts {
+	for _, a := range operations {
 		for _, site := range daySites {
-			if a.fits(site) {
+			if a.appliesTo(site) {
 				t.Run(a.name+"/"+site.name, func(t *testing.T) { table.compare(t, a, site) })
 			}
 		}
 	}
 	if *update {
-		check(os.WriteFile(daysFile, []byte(table.String()), 0o644))
+		mustSucceed(os.WriteFile(daysFile, []byte(table.String()), 0o644))
 	} else if table.String() != text {
 		t.Errorf("%s has other acts or sites than the test: run it with -update", daysFile)
 	}
 }
 
 // compare plays one cell. With -update it records the result, unless that is worse.
-func (table dayTable) compare(t *testing.T, a act, site daySite) {
+func (table dayTable) compare(t *testing.T, a operation, site daySite) {
 	got, diary := playDay(t, a, site)
 	at := [2]string{a.name, site.name}
 	want, known := table.cells[at]
@@ -157,16 +157,16 @@ func (table dayTable) compare(t *testing.T, a act, site daySite) {
 	}
 }
 
-func playDay(t *testing.T, a act, site daySite) (result cell, diary string) {
+func playDay(t *testing.T, a operation, site daySite) (result dayResult, diary string) {
 	logs.Reset()
 	synctest.Test(t, func(t *testing.T) {
-		d := newDay(t.Context(), site)
-		defer d.end()
-		if len(d.open) == 0 || d.cell.status != "green" {
-			t.Fatalf("Before the act, %d connections are open, and status is %s: %v", len(d.open), d.cell.status, d.failing)
+		d := newDayRun(t.Context(), site)
+		defer d.killAll()
+		if len(d.openConnections) == 0 || d.result.status != "green" {
+			t.Fatalf("Before the act, %d connections are open, and status is %s: %v", len(d.openConnections), d.result.status, d.lastFailure)
 		}
-		a.play(d)
-		result, diary = d.finish(), strings.Join(d.diary, "\n")
+		a.run(d)
+		result, diary = d.finish(), strings.Join(d.log, "\n")
 		for _, err := range d.failures {
 			t.Error(err)
 		}

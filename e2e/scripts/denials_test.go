@@ -11,9 +11,9 @@ import (
 // A denial is a step that starts with "!". It passes whenever its command fails, which a typo also causes.
 // The checks in this file make sure that each denial could have failed.
 
-// checkDenials returns an error for each alternative in a pattern of "! stdout" that is invalid, or matches nothing
+// checkNegatedPatterns returns an error for each alternative in a pattern of "! stdout" that is invalid, or matches nothing
 // that the scripts have printed. Each error starts with a line number.
-func checkDenials(script string, printed map[string]bool) (errs []error) {
+func checkNegatedPatterns(script string, printed map[string]bool) (errs []error) {
 	for i, line := range strings.Split(script, "\n") {
 		pattern, isDenial := strings.CutPrefix(strings.Join(strings.Fields(line), " "), "! stdout ")
 		if !isDenial {
@@ -51,9 +51,9 @@ func matchesAny(pattern *regexp.Regexp, texts map[string]bool) bool {
 
 // exists returns an error if the API server does not have an object. If it never had the object, the name is probably
 // misspelled, and the script fails even if it expects the error.
-func (p *play) exists(k key) error {
+func (p *scriptRun) exists(k objectKey) error {
 	_, err := p.store.get(k)
-	if !slices.ContainsFunc(p.store.since(0), func(c change) bool { return c.key == k }) {
+	if !slices.ContainsFunc(p.store.changesSince(0), func(c storeChange) bool { return c.objectKey == k }) {
 		p.locked(func() {
 			p.failures = append(p.failures, fmt.Errorf("the object %v has never existed: check its name", k))
 		})
@@ -72,7 +72,7 @@ func TestADenialThatCannotFailIsReported(t *testing.T) {
 		"! stdout 'Node(Dead|Alive)'": 0,
 		"! stdout 'NodeDead['":        1,
 	} {
-		if errs := checkDenials(line, printed); len(errs) != want {
+		if errs := checkNegatedPatterns(line, printed); len(errs) != want {
 			t.Errorf("%s: got the errors %v, want %d", line, errs, want)
 		}
 	}

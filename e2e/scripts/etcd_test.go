@@ -22,21 +22,21 @@ const (
 
 // backup is a snapshot of etcd.
 type backup struct {
-	objects map[key]*object
+	objects map[objectKey]*object
 	version int
 }
 
-// era is the time since the API servers started, which they do after each restore. They know no earlier changes.
-type era struct {
+// apiServerRun is the time since the API servers started, which they do after each restore. They know no earlier changes.
+type apiServerRun struct {
 	restores int
 	// version is that of the store at the beginning, and index the length of its history.
-	version, index int
+	version, historyLength int
 }
 
-func (s *store) currentEra() era {
+func (s *store) getCurrentRun() apiServerRun {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.era
+	return s.currentRun
 }
 
 func (s *store) backUp() {
@@ -53,18 +53,18 @@ func (s *store) restore(bump bool) error {
 		return errors.New("there is no backup")
 	}
 	s.objects, s.version = maps.Clone(s.backup.objects), s.backup.version
-	s.era.restores++
+	s.currentRun.restores++
 	if bump {
-		s.version += s.era.restores * revisionBump
+		s.version += s.currentRun.restores * revisionBump
 	}
-	s.era.version, s.era.index = s.version, len(s.history)
+	s.currentRun.version, s.currentRun.historyLength = s.version, len(s.history)
 	s.mayHaveGarbage = true
 	s.notify()
 	return nil
 }
 
-// refuseFuture returns the error for a list that must be newer than the store is.
-func (s *store) refuseFuture(version int) *apierrors.StatusError {
+// rejectFutureVersion returns the error for a list that must be newer than the store is.
+func (s *store) rejectFutureVersion(version int) *apierrors.StatusError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if version <= s.version {
@@ -95,8 +95,8 @@ func (s *store) collectGarbage() {
 	}
 }
 
-func (p *play) restoreEtcd(args []string) error {
-	if err := oneOf(args[0], "bumped", "unbumped"); err != nil {
+func (p *scriptRun) restoreEtcd(args []string) error {
+	if err := checkOneOf(args[0], "bumped", "unbumped"); err != nil {
 		return err
 	}
 	return p.store.restore(args[0] == "bumped")

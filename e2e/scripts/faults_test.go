@@ -16,15 +16,15 @@ import (
 // nodeNamed returns the node with a name, or the holder of an address.
 func (w *world) nodeNamed(name string) (*node, error) {
 	vip, _ := netip.ParseAddr(name) // no node has the zero address
-	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name || n.has(vip) }); i >= 0 {
+	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name || n.answersARPFor(vip) }); i >= 0 {
 		return w.nodes[i], nil
 	}
 	return nil, fmt.Errorf("there is no node %s", name)
 }
 
-// onNode makes a command whose first argument is a node.
-func (p *play) onNode(usage string, run func(n *node, args []string) error) command {
-	return silently("NODE"+usage, func(args []string) error {
+// nodeCommand makes a command whose first argument is a node.
+func (p *scriptRun) nodeCommand(usage string, run func(n *node, args []string) error) command {
+	return silentCommand("NODE"+usage, func(args []string) error {
 		n, err := p.nodeNamed(args[0])
 		if err != nil {
 			return err
@@ -33,67 +33,70 @@ func (p *play) onNode(usage string, run func(n *node, args []string) error) comm
 	})
 }
 
-// altering makes a command that only changes a node's fields.
-func (p *play) altering(usage string, change func(n *node, args []string)) command {
-	return p.onNode(usage, func(n *node, args []string) error {
-		p.alter(func() { change(n, args) })
+// nodeFieldCommand makes a command that only changes a node's fields.
+func (p *scriptRun) nodeFieldCommand(usage string, change func(n *node, args []string)) command {
+	return p.nodeCommand(usage, func(n *node, args []string) error {
+		p.changeAndNotify(func() { change(n, args) })
 		return nil
 	})
 }
 
-// alteringKernel makes a command that changes fields which the node's kernel follows.
-func (p *play) alteringKernel(usage string, change func(n *node, args []string)) command {
-	return p.altering(usage, func(n *node, args []string) {
+// kernelFieldCommand makes a command that changes fields which the node's kernel follows.
+func (p *scriptRun) kernelFieldCommand(usage string, change func(n *node, args []string)) command {
+	return p.nodeFieldCommand(usage, func(n *node, args []string) {
 		change(n, args)
-		n.kernel.follow(n)
+		n.kernel.syncWithNode(n)
 	})
 }
 
-func oneOf(word string, words ...string) error {
+func checkOneOf(word string, words ...string) error {
 	if !slices.Contains(words, word) {
 		return fmt.Errorf("%q: write one of %v", word, words)
 	}
 	return nil
 }
 
-func (p *play) faultCommands() map[string]command {
+func (p *scriptRun) faultCommands() map[string]command {
 	all := map[string]command{
-		"kill":         p.onNode("", func(n *node, _ []string) error { n.kill(); return nil }),
-		"stop":         p.onNode(" [shutdown]", p.stopSpeaker),
-		"start":        p.onNode(" [Release]", p.startSpeaker),
-		"freeze":       p.altering("", func(n *node, _ []string) { n.speaker.frozen = true }),
-		"thaw":         p.altering(" [tickles]", thaw),
-		"poweroff":     p.onNode("", p.powerOff),
-		"boot":         p.altering("", func(n *node, _ []string) { n.kernel, n.cuts = newKernel(n), []string{"pods"} }),
-		"data-network": silently("", func([]string) error { p.twoNetworks = true; return nil }),
-		"cut":          p.onNode(" WAY", p.cut),
-		"heal":         p.altering("", func(n *node, _ []string) { n.cuts, n.drops = nil, ""; n.kernel.addresses.SetInterfaces(n.links()...) }),
-		"drop":         p.altering(" STEP", func(n *node, args []string) { n.drops = model.ProbeStep(args[0]) }),
-		"skew":         p.altering(" TIME", func(n *node, args []string) { n.skew = must(time.ParseDuration(args[0])) }),
-		"lack":         p.alteringKernel(" [SCHEDULER...]", func(n *node, args []string) { n.lacks = args }),
-		"noloop":       p.alteringKernel("", func(n *node, _ []string) { n.noLoop = true }),
-		"own":          p.alteringKernel(" ADDRESS", func(n *node, args []string) { n.unlisted = []netip.Addr{netip.MustParseAddr(args[0])} }),
-		"relay":        p.onNode(" [LACK]", setRelay),
-		"damage":       p.onNode(" LAYER", damage),
-		"hostport": p.alteringKernel(" [FRONTEND...]", func(n *node, args []string) {
+		"kill":         p.nodeCommand("", func(n *node, _ []string) error { n.kill(); return nil }),
+		"stop":         p.nodeCommand(" [shutdown]", p.stopSpeaker),
+		"start":        p.nodeCommand(" [Release]", p.startSpeaker),
+		"freeze":       p.nodeFieldCommand("", func(n *node, _ []string) { n.speaker.frozen = true }),
+		"thaw":         p.nodeFieldCommand(" [tickles]", thaw),
+		"poweroff":     p.nodeCommand("", p.powerOff),
+		"boot":         p.nodeFieldCommand("", func(n *node, _ []string) { n.kernel, n.cuts = newKernel(n), []string{"pods"} }),
+		"data-network": silentCommand("", func([]string) error { p.twoNetworks = true; return nil }),
+		"cut":          p.nodeCommand(" WAY", p.cut),
+		"heal": p.nodeFieldCommand("", func(n *node, _ []string) {
+			n.cuts, n.dropStep = nil, ""
+			n.kernel.addresses.SetInterfaces(n.links()...)
+		}),
+		"drop":   p.nodeFieldCommand(" STEP", func(n *node, args []string) { n.dropStep = model.ProbeStep(args[0]) }),
+		"skew":   p.nodeFieldCommand(" TIME", func(n *node, args []string) { n.clockSkew = must(time.ParseDuration(args[0])) }),
+		"lack":   p.kernelFieldCommand(" [SCHEDULER...]", func(n *node, args []string) { n.missingModules = args }),
+		"noloop": p.kernelFieldCommand("", func(n *node, _ []string) { n.noPolicyLoop = true }),
+		"own":    p.kernelFieldCommand(" ADDRESS", func(n *node, args []string) { n.unlistedAddresses = []netip.Addr{netip.MustParseAddr(args[0])} }),
+		"relay":  p.nodeCommand(" [LACK]", setRelay),
+		"damage": p.nodeCommand(" LAYER", damageKernelState),
+		"hostport": p.kernelFieldCommand(" [FRONTEND...]", func(n *node, args []string) {
 			n.hostPorts = nil
 			for _, arg := range args {
 				n.hostPorts = append(n.hostPorts, must(parseFrontend(arg)))
 			}
 		}),
-		"connections": p.altering(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
-			n.kernel.servers.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))
+		"connections": p.nodeFieldCommand(" FRONTEND BACKEND COUNT", func(n *node, args []string) {
+			n.kernel.ipvs.Connect(must(parseFrontend(args[0])), netip.MustParseAddrPort(args[1]), must(strconv.Atoi(args[2])))
 		}),
 	}
-	maps.Copy(all, p.outsideCommands())
+	maps.Copy(all, p.clusterFaultCommands())
 	return all
 }
 
-// outsideCommands are faults of anything but a node.
-func (p *play) outsideCommands() map[string]command {
+// clusterFaultCommands are faults of anything but a node.
+func (p *scriptRun) clusterFaultCommands() map[string]command {
 	altering := func(usage string, change func(args []string) error) command {
-		return silently(usage, func(args []string) (err error) {
-			p.alter(func() { err = change(args) })
+		return silentCommand(usage, func(args []string) (err error) {
+			p.changeAndNotify(func() { err = change(args) })
 			return err
 		})
 	}
@@ -104,7 +107,7 @@ func (p *play) outsideCommands() map[string]command {
 			if args[0] == "slow" {
 				p.writeDelay, err = time.ParseDuration(args[len(args)-1])
 			}
-			return errors.Join(err, oneOf(args[0], "up", "down", "full", "slow"))
+			return errors.Join(err, checkOneOf(args[0], "up", "down", "full", "slow"))
 		}),
 		"control-planes": altering("NODE...", func(args []string) error {
 			for _, name := range args {
@@ -112,13 +115,13 @@ func (p *play) outsideCommands() map[string]command {
 				if err != nil {
 					return err
 				}
-				p.servers = append(p.servers, n)
+				p.controlPlaneNodes = append(p.controlPlaneNodes, n)
 			}
 			return nil
 		}),
 		"stale-watches": altering("TIME", func(args []string) error {
 			lasts, err := time.ParseDuration(args[0])
-			p.staleUntil = time.Now().Add(lasts)
+			p.watchesStaleUntil = time.Now().Add(lasts)
 			time.AfterFunc(lasts, p.notify)
 			return err
 		}),
@@ -127,8 +130,8 @@ func (p *play) outsideCommands() map[string]command {
 			return nil
 		}),
 		"router": altering("STATE", func(args []string) error {
-			p.router.down, p.router.refuses = args[0] == "down", args[0] == "refuses"
-			return oneOf(args[0], "up", "down", "refuses")
+			p.router.down, p.router.rejectsRoutes = args[0] == "down", args[0] == "refuses"
+			return checkOneOf(args[0], "up", "down", "refuses")
 		}),
 		"flags": altering("[FLAG...]", func(args []string) error {
 			p.flags = args
@@ -143,25 +146,25 @@ func (p *play) outsideCommands() map[string]command {
 			return nil
 		}),
 		"stranger": altering("[ADDRESS...]", func(args []string) error {
-			p.strangers = addressSet(args)
+			p.foreignAddresses = addressSet(args)
 			return nil
 		}),
 		"silent": altering("[ADDRESS...]", func(args []string) error {
-			p.silent = addressSet(args)
+			p.silentBackends = addressSet(args)
 			return nil
 		}),
 		"policy": altering("[ADDRESS...]", func(args []string) error {
-			p.guarded = addressSet(args)
+			p.podsWithPolicy = addressSet(args)
 			return nil
 		}),
 		"rule": altering("[ADDRESS...]", func(args []string) error {
-			p.rejected = addressSet(args)
+			p.firewalledAddresses = addressSet(args)
 			return nil
 		}),
-		"kill-controller": silently("", func([]string) error {
+		"kill-controller": silentCommand("", func([]string) error {
 			p.startController()
-			p.pass(time.Second)
-			p.controllers[slices.IndexFunc(p.controllers, (*process).runs)].kill()
+			p.advanceTime(time.Second)
+			p.controllers[slices.IndexFunc(p.controllers, (*process).isRunning)].kill()
 			return nil
 		}),
 	}
@@ -180,21 +183,21 @@ const podFormat = `{apiVersion: v1, kind: Pod, spec: {nodeName: %[1]s}, status: 
   ownerReferences: [{kind: DaemonSet, name: fairlead-speaker, controller: true}]}}`
 
 // terminate sends SIGTERM to a speaker. Its pod is being deleted unless the node shuts down.
-func (p *play) terminate(n *node, shutdown bool) error {
+func (p *scriptRun) terminate(n *node, shutdown bool) error {
 	deleted := time.Now().UTC().Format(`"` + time.RFC3339 + `"`)
 	if shutdown {
 		deleted = "null"
 	}
 	defer n.speaker.stop()
-	return p.put(fmt.Appendf(nil, podFormat, n.name, deleted))
+	return p.createOrMerge(fmt.Appendf(nil, podFormat, n.name, deleted))
 }
 
 // stopSpeaker waits for the end of the speaker, as kubelet does.
-func (p *play) stopSpeaker(n *node, args []string) error {
+func (p *scriptRun) stopSpeaker(n *node, args []string) error {
 	if err := p.terminate(n, len(args) > 0); err != nil {
 		return err
 	}
-	for end := time.Now().Add(30 * time.Second); n.speaker.runs(); p.pass(step) {
+	for end := time.Now().Add(30 * time.Second); n.speaker.isRunning(); p.advanceTime(step) {
 		if time.Now().After(end) {
 			return errors.New("the speaker has not ended within its grace period")
 		}
@@ -202,11 +205,11 @@ func (p *play) stopSpeaker(n *node, args []string) error {
 	return nil
 }
 
-func (p *play) startSpeaker(n *node, args []string) error {
-	if n.speaker.runs() {
+func (p *scriptRun) startSpeaker(n *node, args []string) error {
+	if n.speaker.isRunning() {
 		return fmt.Errorf("the speaker of %s still runs", n.name)
 	}
-	p.alter(func() {
+	p.changeAndNotify(func() {
 		if n.kernel == nil {
 			n.kernel = newKernel(n)
 		}
@@ -215,27 +218,27 @@ func (p *play) startSpeaker(n *node, args []string) error {
 	return nil
 }
 
-func (p *play) powerOff(n *node, _ []string) error {
-	p.locked(func() { p.loseServer(n) })
-	p.alter(func() { n.cuts = []string{"lan"} }) // the router hears no end of the session
+func (p *scriptRun) powerOff(n *node, _ []string) error {
+	p.locked(func() { p.failAPIServer(n) })
+	p.changeAndNotify(func() { n.cuts = []string{"lan"} }) // the router hears no end of the session
 	n.kill()
-	p.alter(func() { n.kernel, n.cuts = nil, nil })
+	p.changeAndNotify(func() { n.kernel, n.cuts = nil, nil })
 	return nil
 }
 
-func (p *play) cut(n *node, args []string) error {
-	p.alter(func() {
+func (p *scriptRun) cut(n *node, args []string) error {
+	p.changeAndNotify(func() {
 		n.cuts = append(n.cuts, args[0])
 		n.kernel.addresses.SetInterfaces(n.links()...)
 	})
-	return oneOf(args[0], "api", "lan", "carrier", "in", "out", "port", "ping", "ping4", "tcp", "gateway",
+	return checkOneOf(args[0], "api", "lan", "carrier", "in", "out", "port", "ping", "ping4", "tcp", "gateway",
 		"data", "data-carrier", "overlay", "pods", "hosts")
 }
 
 // thaw lets a speaker go on, or only its tickles: after a stall any goroutine may be the first.
 func thaw(n *node, args []string) {
 	onlyTickles := len(args) > 0
-	n.speaker.frozen, n.speaker.ticklesFirst = onlyTickles, onlyTickles
+	n.speaker.frozen, n.speaker.ticklesWhileFrozen = onlyTickles, onlyTickles
 }
 
 func setRelay(n *node, args []string) error {
@@ -244,8 +247,8 @@ func setRelay(n *node, args []string) error {
 	return nil
 }
 
-// damage plays another program of the node.
-func damage(n *node, args []string) (err error) {
+// damageKernelState plays another program of the node.
+func damageKernelState(n *node, args []string) (err error) {
 	switch k := n.kernel; args[0] {
 	case "nft":
 		k.tableDeleted.Store(true)
@@ -253,9 +256,9 @@ func damage(n *node, args []string) (err error) {
 	case "addresses":
 		k.addresses.Expire(must(k.addresses.Bound())...)
 	case "ipvs":
-		for _, frontend := range must(k.servers.Frontends()) {
-			must(k.servers.Apply([]ipvs.Change{{Op: ipvs.DeleteService, Frontend: frontend}}))
+		for _, frontend := range must(k.ipvs.Frontends()) {
+			must(k.ipvs.Apply([]ipvs.Change{{Op: ipvs.DeleteService, Frontend: frontend}}))
 		}
 	}
-	return oneOf(args[0], "nft", "addresses", "ipvs")
+	return checkOneOf(args[0], "nft", "addresses", "ipvs")
 }

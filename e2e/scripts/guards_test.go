@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// unguarded returns what a kernel has open without its guard: see docs/operate/security.md.
-func (k *kernel) unguarded() error {
+// findUnguardedState returns what a kernel has open without its guard: see docs/operate/security.md.
+func (k *kernel) findUnguardedState() error {
 	table := k.table.State()
 	for _, device := range k.addresses.TunnelsUp() {
 		if !k.table.HasPart("tunnels") || !slices.Contains(table.OwnTunnelDevices, device) {
@@ -43,7 +43,7 @@ func (p *process) checkGuards(k *kernel) {
 	if k.tableDeleted.Load() {
 		return
 	}
-	if err := k.unguarded(); err != nil {
+	if err := k.findUnguardedState(); err != nil {
 		p.locked(func() {
 			if !p.dead {
 				p.failures = append(p.failures, fmt.Errorf("on %s at %s, %w", p.name, time.Now().Format("04:05.00"), err))
@@ -53,51 +53,51 @@ func (p *process) checkGuards(k *kernel) {
 }
 
 // guardedTable and guardedAddresses check the guards after the writes of a speaker.
-type guardedTable struct{ flushing }
+type guardedTable struct{ flushingTable }
 
 func (t guardedTable) Sync(ctx context.Context, want model.NodeState) (bool, error) {
-	defer t.written()
-	return t.flushing.Sync(ctx, want)
+	defer t.afterWrite()
+	return t.flushingTable.Sync(ctx, want)
 }
 
 func (t guardedTable) Apply(ctx context.Context, from, to model.NodeState) error {
-	defer t.written()
-	return t.flushing.Apply(ctx, from, to)
+	defer t.afterWrite()
+	return t.flushingTable.Apply(ctx, from, to)
 }
 
-func (t guardedTable) written() {
+func (t guardedTable) afterWrite() {
 	t.kernel.tableDeleted.Store(false)
 	t.process.checkGuards(t.kernel)
 }
 
-type guardedAddresses struct{ timed }
+type guardedAddresses struct{ expiringAddresses }
 
 func (a guardedAddresses) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
 	defer a.process.checkGuards(a.kernel)
-	return a.timed.Bind(bindings, lifetime)
+	return a.expiringAddresses.Bind(bindings, lifetime)
 }
 
 func (a guardedAddresses) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
 	defer a.process.checkGuards(a.kernel)
-	return a.timed.Route(vips, lifetime)
+	return a.expiringAddresses.Route(vips, lifetime)
 }
 
 func (a guardedAddresses) ConfigureDSR(backends []model.DSRBackend) (int, error) {
 	defer a.process.checkGuards(a.kernel)
-	return a.timed.ConfigureDSR(backends)
+	return a.expiringAddresses.ConfigureDSR(backends)
 }
 
 func (a guardedAddresses) ConfigureDecap(vips, endpoints []netip.Addr) (int, error) {
 	defer a.process.checkGuards(a.kernel)
-	return a.timed.ConfigureDecap(vips, endpoints)
+	return a.expiringAddresses.ConfigureDecap(vips, endpoints)
 }
 
 func (a guardedAddresses) BringUpTunnel(name string) (int, error) {
 	defer a.process.checkGuards(a.kernel)
-	return a.timed.BringUpTunnel(name)
+	return a.expiringAddresses.BringUpTunnel(name)
 }
 
 func (a guardedAddresses) AddLoopPlaceholder() (int, error) {
 	defer a.process.checkGuards(a.kernel)
-	return a.timed.AddLoopPlaceholder()
+	return a.expiringAddresses.AddLoopPlaceholder()
 }

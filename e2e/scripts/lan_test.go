@@ -10,9 +10,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/election/liveness"
 )
 
-// carry lets a packet arrive after its time on the LAN, unless it gets lost. The caller holds mu, and so
+// deliverAfterDelay lets a packet arrive after its time on the LAN, unless it gets lost. The caller holds mu, and so
 // does arrive.
-func (w *world) carry(arrive func()) {
+func (w *world) deliverAfterDelay(arrive func()) {
 	if w.random.Float64() >= w.loss {
 		time.AfterFunc(time.Millisecond+time.Duration(w.random.Int64N(int64(w.jitter)+1)), func() { w.locked(arrive) })
 	}
@@ -26,7 +26,7 @@ type socket struct {
 	closed chan struct{}
 }
 
-func (p *program) listen(_ context.Context, _ netip.AddrPort, handle func(liveness.Datagram)) (liveness.Conn, error) {
+func (p *speakerProcess) listen(_ context.Context, _ netip.AddrPort, handle func(liveness.Datagram)) (liveness.Conn, error) {
 	s := &socket{p.process, handle, make(chan liveness.Datagram, 256), make(chan struct{})}
 	p.locked(func() { p.socket = s })
 	return s, nil
@@ -38,7 +38,7 @@ func (s *socket) Run() {
 		case <-s.closed:
 			return
 		case d := <-s.inbox:
-			s.thawed()
+			s.waitWhileFrozen()
 			s.handle(d)
 		}
 	}
@@ -65,30 +65,30 @@ func (s *socket) Close() error {
 
 // Send delivers a datagram. A node without a speaker refuses it.
 func (s *socket) Send(to netip.AddrPort, data []byte) error {
-	s.thawed()
+	s.waitWhileFrozen()
 	s.locked(func() {
 		if !bytes.Contains(data, []byte(`"note"`)) {
 			s.node.costs["signs of life"]++
 		}
-		i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.own[0] == to.Addr() })
-		if i < 0 || s.dead || !s.node.sends() || s.node.isCut("port") {
+		i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.addresses[0] == to.Addr() })
+		if i < 0 || s.dead || !s.node.canSend() || s.node.isCut("port") {
 			return
 		}
 		from, n := s.node, s.nodes[i]
-		s.carry(func() {
+		s.deliverAfterDelay(func() {
 			switch p := n.speaker; {
-			case !n.receives() || n.isCut("port"):
+			case !n.canReceive() || n.isCut("port"):
 			case p != nil && !p.dead && p.socket != nil:
-				p.socket.put(liveness.Datagram{From: from.own[0], Hops: liveness.OnLinkTTL, Data: data})
-			case n.sends() && from.receives():
-				s.carry(func() { s.put(liveness.Datagram{From: n.own[0], PortUnreachable: true}) })
+				p.socket.enqueue(liveness.Datagram{From: from.addresses[0], Hops: liveness.OnLinkTTL, Data: data})
+			case n.canSend() && from.canReceive():
+				s.deliverAfterDelay(func() { s.enqueue(liveness.Datagram{From: n.addresses[0], PortUnreachable: true}) })
 			}
 		})
 	})
 	return nil
 }
 
-func (s *socket) put(d liveness.Datagram) {
+func (s *socket) enqueue(d liveness.Datagram) {
 	select {
 	case s.inbox <- d:
 	default: // the buffer is full

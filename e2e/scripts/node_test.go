@@ -22,8 +22,8 @@ import (
 
 const lanInterface = "eth0"
 
-// nodesMost is the number of candidates in a large cluster.
-const nodesMost = 16
+// maxNodes is the number of candidates in a large cluster.
+const maxNodes = 16
 
 var lanNetworks = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/64")}
 
@@ -31,38 +31,38 @@ var lanNetworks = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.Mu
 // 10.244.K.0/24 and fd00:244:K::/64. The world's mu guards the fields that change.
 type node struct {
 	*world
-	name   string
-	number int
-	own    []netip.Addr
-	mac    string
+	name      string
+	number    int
+	addresses []netip.Addr
+	mac       string
 
 	podNetworks []netip.Prefix
 
-	kernel  *kernel  // nil: the node has no power
-	speaker *program // the last one
-	relay   proxyproto.Fake
-	cuts    []string
-	skew    time.Duration   // of the wall clock
-	drops   model.ProbeStep // packets in tunnels do not come this far
-	lacks   []string        // schedulers, or ip_vs
-	costs   map[string]int  // see printCosts
-	logRead int             // see printPhases
-	arpSent arpMeter
+	kernel         *kernel         // nil: the node has no power
+	speaker        *speakerProcess // the last one
+	relay          proxyproto.Fake
+	cuts           []string
+	clockSkew      time.Duration   // of the wall clock
+	dropStep       model.ProbeStep // packets in tunnels do not come this far
+	missingModules []string        // schedulers, or ip_vs
+	costs          map[string]int  // see printCosts
+	logOffset      int             // see printPhases
+	arpSent        arpMeter
 
-	hung      bool         // its pods and servers do not answer
-	noLoop    bool         // the kernel refuses the devices of the policy loop
-	unlisted  []netip.Addr // its addresses that the Node lacks
-	hostPorts []model.Frontend
+	backendsHang      bool         // its pods and servers do not answer
+	noPolicyLoop      bool         // the kernel refuses the devices of the policy loop
+	unlistedAddresses []netip.Addr // its addresses that the Node lacks
+	hostPorts         []model.Frontend
 }
 
 func newNode(w *world, name string) (*node, error) {
 	number, err := strconv.Atoi(strings.TrimPrefix(name, "n"))
-	if err != nil || number < 1 || number > nodesMost {
-		return nil, fmt.Errorf("node %q: write n1 to n%d", name, nodesMost)
+	if err != nil || number < 1 || number > maxNodes {
+		return nil, fmt.Errorf("node %q: write n1 to n%d", name, maxNodes)
 	}
 	return &node{
 		world: w, costs: map[string]int{}, name: name, number: number, mac: fmt.Sprintf("02:00:00:00:00:%02d", number),
-		own: []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", number)), netip.MustParseAddr(fmt.Sprint("2001:db8::", number))},
+		addresses: []netip.Addr{netip.MustParseAddr(fmt.Sprint("192.0.2.", number)), netip.MustParseAddr(fmt.Sprint("2001:db8::", number))},
 		podNetworks: []netip.Prefix{
 			netip.MustParsePrefix(fmt.Sprintf("10.244.%d.0/24", number)), netip.MustParsePrefix(fmt.Sprintf("fd00:244:%d::/64", number)),
 		},
@@ -73,11 +73,11 @@ func (n *node) isCut(ways ...string) bool {
 	return n.kernel == nil || slices.ContainsFunc(n.cuts, func(cut string) bool { return slices.Contains(ways, cut) })
 }
 
-func (n *node) sends() bool    { return !n.isCut("lan", "carrier", "hosts", "out") }
-func (n *node) receives() bool { return !n.isCut("lan", "carrier", "hosts", "in") }
+func (n *node) canSend() bool    { return !n.isCut("lan", "carrier", "hosts", "out") }
+func (n *node) canReceive() bool { return !n.isCut("lan", "carrier", "hosts", "in") }
 
-// has reports whether the node's kernel answers ARP or NDP for a VIP.
-func (n *node) has(vip netip.Addr) bool {
+// answersARPFor reports whether the node's kernel answers ARP or NDP for a VIP.
+func (n *node) answersARPFor(vip netip.Addr) bool {
 	return n.kernel != nil && model.Binds(must(n.kernel.addresses.Bound()), vip)
 }
 
@@ -91,27 +91,27 @@ func (n *node) link() netif.Interface {
 // sourceIP is the node's own address in the family of a pod.
 func (n *node) sourceIP(pod netip.Addr) netip.Addr {
 	if pod.Is4() {
-		return n.own[0]
+		return n.addresses[0]
 	}
-	return n.own[1]
+	return n.addresses[1]
 }
 
-func (n *node) blockers(context.Context) (map[netip.Addr]string, error) {
+func (n *node) blockingChains(context.Context) (map[netip.Addr]string, error) {
 	chains := map[netip.Addr]string{}
 	n.locked(func() {
-		for addr := range n.rejected {
+		for addr := range n.firewalledAddresses {
 			chains[addr] = "chain input"
 		}
 	})
 	return chains, nil
 }
 
-// lack tells what the kernel lacks, as a speaker finds it out at its start and at each resync.
-func (n *node) lack() (lack model.MissingModule) {
+// missingModule tells what the kernel lacks, as a speaker finds it out at its start and at each resync.
+func (n *node) missingModule() (lack model.MissingModule) {
 	n.locked(func() {
-		if slices.Contains(n.lacks, model.ModuleIPVS) {
+		if slices.Contains(n.missingModules, model.ModuleIPVS) {
 			lack.Module = model.ModuleIPVS
-		} else if slices.Contains(n.lacks, "mh") {
+		} else if slices.Contains(n.missingModules, "mh") {
 			lack = model.MissingModule{Module: model.ModuleMaglev, Instead: "wrr"}
 		}
 	})
@@ -125,7 +125,7 @@ func (n *node) kill() {
 		n.locked(func() {
 			if !p.dead {
 				p.dead, n.kernel = true, n.kernel.clone(n)
-				n.router.lose(n)
+				n.router.onSpeakerExit(n)
 			}
 		})
 		p.kill()
@@ -135,35 +135,35 @@ func (n *node) kill() {
 // kernel is the state of a node that outlives its speaker. Unlike the fakes, it ends lifetimes.
 type kernel struct {
 	table     *nftables.Fake
-	servers   *ipvs.Fake
+	ipvs      *ipvs.Fake
 	addresses *netif.Fake
-	counters  *counters
+	counters  *kernelCounters
 	// tableDeleted says that another program has deleted the table, and no speaker has restored it.
 	tableDeleted atomic.Bool
 
 	connections *connectionTable
 
 	mu          sync.Mutex
-	until       map[model.Binding]time.Time
+	expiresAt   map[model.Binding]time.Time
 	routedUntil time.Time
 }
 
 func newKernel(n *node) *kernel {
 	k := &kernel{
-		table: nftables.NewFake(), servers: ipvs.NewFake(), addresses: netif.NewFake(n.links()...),
-		counters: newCounters(), connections: &connectionTable{}, until: map[model.Binding]time.Time{},
+		table: nftables.NewFake(), ipvs: ipvs.NewFake(), addresses: netif.NewFake(n.links()...),
+		counters: newKernelCounters(), connections: &connectionTable{}, expiresAt: map[model.Binding]time.Time{},
 	}
-	k.follow(n)
+	k.syncWithNode(n)
 	return k
 }
 
-// follow gives the kernel the interfaces and the faults of its node.
-func (k *kernel) follow(n *node) {
-	k.addresses.SetOwn(slices.Concat(n.own, n.unlisted)...)
+// syncWithNode gives the kernel the interfaces and the faults of its node.
+func (k *kernel) syncWithNode(n *node) {
+	k.addresses.SetOwn(slices.Concat(n.addresses, n.unlistedAddresses)...)
 	k.addresses.SetInterfaces(n.links()...)
-	k.servers.RemoveSchedulers(n.lacks...)
+	k.ipvs.RemoveSchedulers(n.missingModules...)
 	k.table.SetHostPorts(n.hostPorts...)
-	noLoop := n.noLoop
+	noLoop := n.noPolicyLoop
 	k.addresses.FailOn(func(b model.Binding) error {
 		if noLoop && b.Interface == model.LoopOut {
 			return errors.New("run modprobe veth")
@@ -178,8 +178,8 @@ func (k *kernel) clone(n *node) *kernel {
 	if len(k.table.List().Parts) > 0 {
 		c.table = nftables.NewFake(k.table.State())
 	}
-	c.servers = ipvs.NewFake(must(k.servers.VirtualServices())...)
-	c.follow(n)
+	c.ipvs = ipvs.NewFake(must(k.ipvs.VirtualServices())...)
+	c.syncWithNode(n)
 	must(c.addresses.SyncNextHops(k.addresses.NextHops()))
 	bound := must(k.addresses.Bound())
 	c.addresses.Bind(bound, time.Second)
@@ -193,7 +193,7 @@ func (k *kernel) clone(n *node) *kernel {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, b := range bound {
-		c.until[b] = k.until[b]
+		c.expiresAt[b] = k.expiresAt[b]
 	}
 	c.routedUntil = k.routedUntil
 	return c
@@ -203,9 +203,9 @@ func (k *kernel) clone(n *node) *kernel {
 func (k *kernel) expire() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for b, until := range k.until {
+	for b, until := range k.expiresAt {
 		if !time.Now().Before(until) {
-			delete(k.until, b)
+			delete(k.expiresAt, b)
 			k.addresses.Expire(b)
 		}
 	}
@@ -214,42 +214,42 @@ func (k *kernel) expire() {
 	}
 }
 
-// timed is a process's way to the addresses of a kernel. A frozen process prolongs no lifetime.
-type timed struct {
+// expiringAddresses is a process's way to the addresses of a kernel. A frozen process prolongs no lifetime.
+type expiringAddresses struct {
 	*netif.Fake
 	kernel  *kernel
 	process *process
 }
 
-func (t timed) prolong(bindings []model.Binding, lifetime time.Duration) {
+func (t expiringAddresses) prolong(bindings []model.Binding, lifetime time.Duration) {
 	t.kernel.mu.Lock()
 	defer t.kernel.mu.Unlock()
 	for _, b := range bindings {
-		t.kernel.until[b] = time.Now().Add(t.Lifetime(b))
+		t.kernel.expiresAt[b] = time.Now().Add(t.Lifetime(b))
 	}
 	if bindings == nil && lifetime > 0 {
 		t.kernel.routedUntil = time.Now().Add(lifetime)
 	}
 }
 
-func (t timed) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
-	if !t.process.runs() {
+func (t expiringAddresses) Bind(bindings []model.Binding, lifetime time.Duration) map[netip.Addr]error {
+	if !t.process.isRunning() {
 		return nil
 	}
 	defer t.prolong(bindings, 0)
 	return t.Fake.Bind(bindings, lifetime)
 }
 
-func (t timed) Refresh(bindings []model.Binding, lifetime time.Duration) error {
-	if !t.process.runs() {
+func (t expiringAddresses) Refresh(bindings []model.Binding, lifetime time.Duration) error {
+	if !t.process.isRunning() {
 		return nil
 	}
 	defer t.prolong(bindings, 0)
 	return t.Fake.Refresh(bindings, lifetime)
 }
 
-func (t timed) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
-	if !t.process.runs() {
+func (t expiringAddresses) Route(vips []netip.Addr, lifetime time.Duration) (int, error) {
+	if !t.process.isRunning() {
 		return 0, nil
 	}
 	t.prolong(nil, lifetime)
@@ -261,7 +261,7 @@ func (n *node) DefaultGateways() ([]model.Gateway, error) {
 	return []model.Gateway{{Addr: routerAddress, Interface: lanInterface}}, nil
 }
 
-func (n *node) AddressesOf(string) ([]netip.Addr, error) { return n.own, nil }
+func (n *node) AddressesOf(string) ([]netip.Addr, error) { return n.addresses, nil }
 
 func (n *node) Discard([]netip.Prefix, []string) error { return nil }
 
@@ -270,7 +270,7 @@ func (n *node) HasNeighbour(_ string, addr netip.Addr) (bool, error) {
 }
 
 func (n *node) LacksRoute(_ string, _, _, _ netip.Addr) (lacks bool, err error) {
-	n.locked(func() { lacks = n.router.refuses })
+	n.locked(func() { lacks = n.router.rejectsRoutes })
 	return lacks, nil
 }
 
@@ -289,9 +289,9 @@ func (n *node) FirstGatewaySlot() int { return 0 }
 func (p *process) probe(ctx context.Context, target model.Target) error {
 	silent := false
 	p.locked(func() {
-		p.count("checks of " + target.Addr.String())
+		p.countCost("checks of " + target.Addr.String())
 		backend := target.Addr.Addr()
-		silent = p.silent[backend] || p.node.connectsTo(backend) != nil || p.node.meetsPolicy(backend)
+		silent = p.silentBackends[backend] || p.node.checkConnects(backend) != nil || p.node.isBlockedByPolicy(backend)
 	})
 	if !silent {
 		return nil

@@ -27,23 +27,23 @@ import (
 // settleTime lets all speakers join the election, and hear each other.
 const settleTime = 3 * time.Second
 
-func (p *play) objectCommands() map[string]command {
+func (p *scriptRun) objectCommands() map[string]command {
 	return map[string]command{
-		"nodes":   silently("NODE...", p.addNodes),
-		"remove":  p.onNode("", p.removeNode),
-		"backup":  silently("", func([]string) error { p.store.backUp(); return nil }),
-		"restore": silently("REVISION", p.restoreEtcd),
-		"exists":  silently("RESOURCE NAME", func(args []string) error { return p.exists(keyOf(args[0], args[1])) }),
-		"apply":   silently("FILE...", p.apply),
-		"patch":   silently("RESOURCE NAME YAML", func(args []string) error { return p.patch(keyOf(args[0], args[1]), args[2]) }),
-		"delete":  silently("RESOURCE NAME", func(args []string) error { _, err := p.store.delete(keyOf(args[0], args[1]), nil); return err }),
-		"pods":    silently("SERVICE [POD...]", p.setPods),
+		"nodes":   silentCommand("NODE...", p.addNodes),
+		"remove":  p.nodeCommand("", p.removeNode),
+		"backup":  silentCommand("", func([]string) error { p.store.backUp(); return nil }),
+		"restore": silentCommand("REVISION", p.restoreEtcd),
+		"exists":  silentCommand("RESOURCE NAME", func(args []string) error { return p.exists(keyOf(args[0], args[1])) }),
+		"apply":   silentCommand("FILE...", p.apply),
+		"patch":   silentCommand("RESOURCE NAME YAML", func(args []string) error { return p.patch(keyOf(args[0], args[1]), args[2]) }),
+		"delete":  silentCommand("RESOURCE NAME", func(args []string) error { _, err := p.store.delete(keyOf(args[0], args[1]), nil); return err }),
+		"pods":    silentCommand("SERVICE [POD...]", p.setPods),
 	}
 }
 
 // keyOf returns the key of NAME or NAMESPACE/NAME.
-func keyOf(resource, name string) key {
-	k := key{resource: strings.ToLower(resource) + "s", name: name}
+func keyOf(resource, name string) objectKey {
+	k := objectKey{resource: strings.ToLower(resource) + "s", name: name}
 	if namespace, name, qualified := strings.Cut(name, "/"); qualified {
 		k.namespace, k.name = namespace, name
 	} else if slices.Contains([]string{"services", "endpointslices", "configmaps"}, k.resource) {
@@ -54,12 +54,12 @@ func keyOf(resource, name string) key {
 
 var knownTypes = sync.OnceValue(func() *runtime.Scheme {
 	types := runtime.NewScheme()
-	check(errors.Join(appsv1.AddToScheme(types), corev1.AddToScheme(types), discoveryv1.AddToScheme(types), v1alpha1.AddToScheme(types)))
+	mustSucceed(errors.Join(appsv1.AddToScheme(types), corev1.AddToScheme(types), discoveryv1.AddToScheme(types), v1alpha1.AddToScheme(types)))
 	return types
 })
 
-// strict returns an error if an object has a field that its type lacks.
-func strict(o *object) error {
+// checkUnknownFields returns an error if an object has a field that its type lacks.
+func checkUnknownFields(o *object) error {
 	typed, err := knownTypes().New(o.GroupVersionKind())
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func strict(o *object) error {
 	return runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(o.Object, typed, true)
 }
 
-func (p *play) patch(k key, text string) error {
+func (p *scriptRun) patch(k objectKey, text string) error {
 	data, err := yaml.YAMLToJSON([]byte("{" + text + "}"))
 	if err != nil {
 		return err
@@ -76,11 +76,11 @@ func (p *play) patch(k key, text string) error {
 	if err != nil {
 		return err
 	}
-	return strict(o)
+	return checkUnknownFields(o)
 }
 
-// put creates an object, or merges it into the existing one.
-func (p *play) put(text []byte) error {
+// createOrMerge creates an object, or merges it into the existing one.
+func (p *scriptRun) createOrMerge(text []byte) error {
 	o := &object{}
 	data, err := yaml.YAMLToJSON(text)
 	if err := errors.Join(err, o.UnmarshalJSON(data)); err != nil {
@@ -93,26 +93,26 @@ func (p *play) put(text []byte) error {
 	} else {
 		_, err = p.store.create(k, o)
 	}
-	return errors.Join(err, strict(o))
+	return errors.Join(err, checkUnknownFields(o))
 }
 
 // apply puts the objects of sections, or of files in testdata/common.
-func (p *play) apply(names []string) (err error) {
+func (p *scriptRun) apply(names []string) (err error) {
 	for i, name := range names {
 		if i > 0 {
-			p.pass(100 * time.Millisecond) // as between two commands of kubectl
+			p.advanceTime(100 * time.Millisecond) // as between two commands of kubectl
 		}
 		text, missing := os.ReadFile(filepath.Join("testdata", "common", name))
 		for _, f := range p.archive.Files {
 			if f.Name == name {
-				text, missing, p.shown[name] = f.Data, nil, 1
+				text, missing, p.sectionsCompared[name] = f.Data, nil, 1
 			}
 		}
 		if missing != nil {
 			return missing
 		}
 		for document := range strings.SplitSeq(string(text), "\n---\n") {
-			err = errors.Join(err, p.put([]byte(document)))
+			err = errors.Join(err, p.createOrMerge([]byte(document)))
 		}
 	}
 	return err
@@ -124,10 +124,10 @@ const nodeFormat = `{apiVersion: v1, kind: Node, metadata: {name: %[1]s, labels:
     addresses: [{type: InternalIP, address: %[3]s}, {type: InternalIP, address: "%[4]s"}]}}`
 
 // addNodes boots nodes with a speaker each, and the first time also a controller.
-func (p *play) addNodes(names []string) error {
+func (p *scriptRun) addNodes(names []string) error {
 	if len(p.controllers) == 0 {
 		for _, name := range []string{"default", "shop", namespace} {
-			check(p.put(fmt.Appendf(nil, "{apiVersion: v1, kind: Namespace, metadata: {name: %s}}", name)))
+			mustSucceed(p.createOrMerge(fmt.Appendf(nil, "{apiVersion: v1, kind: Namespace, metadata: {name: %s}}", name)))
 		}
 		p.startController()
 	}
@@ -136,17 +136,17 @@ func (p *play) addNodes(names []string) error {
 			return err
 		}
 	}
-	p.pass(settleTime)
+	p.advanceTime(settleTime)
 	return nil
 }
 
 // join boots a new machine. It may have the name of one that was removed.
-func (p *play) join(name string) error {
+func (p *scriptRun) join(name string) error {
 	n, err := newNode(p.world, name)
 	if err != nil {
 		return err
 	}
-	check(p.put(fmt.Appendf(nil, nodeFormat, name, n.number, n.own[0], n.own[1])))
+	mustSucceed(p.createOrMerge(fmt.Appendf(nil, nodeFormat, name, n.number, n.addresses[0], n.addresses[1])))
 	p.locked(func() {
 		n.kernel = newKernel(n)
 		p.nodes = slices.DeleteFunc(slices.Clone(p.nodes), func(old *node) bool { return old.name == name && old.kernel == nil })
@@ -157,19 +157,19 @@ func (p *play) join(name string) error {
 }
 
 // removeNode shuts a machine down unless it is off, and deletes its Node and the pod of its speaker.
-func (p *play) removeNode(n *node, _ []string) error {
+func (p *scriptRun) removeNode(n *node, _ []string) error {
 	if err := p.stopSpeaker(n, []string{"shutdown"}); err != nil {
 		return err
 	}
-	check(p.powerOff(n, nil))
-	must(p.store.delete(key{"pods", namespace, "speaker-" + n.name}, nil))
+	mustSucceed(p.powerOff(n, nil))
+	must(p.store.delete(objectKey{"pods", namespace, "speaker-" + n.name}, nil))
 	_, err := p.store.delete(keyOf("node", n.name), nil)
 	return err
 }
 
 // setPods writes the EndpointSlices of a Service. The Ith pod of the list on node nK has the addresses
 // 10.244.K.I and fd00:244:K::I, plus 10 for each Service before it, and listens at the target ports.
-func (p *play) setPods(args []string) error {
+func (p *scriptRun) setPods(args []string) error {
 	k := keyOf("service", args[0])
 	stored, err := p.store.get(k)
 	if err != nil {
@@ -200,7 +200,7 @@ func podAddress(node string, number int, ipv4 bool) netip.Addr {
 	return netip.MustParseAddr("fd00:244:" + node[1:] + "::" + strconv.Itoa(number))
 }
 
-func (p *play) putSlices(service *corev1.Service, pods []storyPod) (err error) {
+func (p *scriptRun) putSlices(service *corev1.Service, pods []storyPod) (err error) {
 	for _, family := range service.Spec.IPFamilies {
 		slice := discoveryv1.EndpointSlice{
 			TypeMeta:    metav1.TypeMeta{APIVersion: "discovery.k8s.io/v1", Kind: "EndpointSlice"},
@@ -221,20 +221,20 @@ func (p *play) putSlices(service *corev1.Service, pods []storyPod) (err error) {
 				},
 			})
 		}
-		err = errors.Join(err, p.put(must(json.Marshal(slice))))
+		err = errors.Join(err, p.createOrMerge(must(json.Marshal(slice))))
 	}
 	return err
 }
 
 func convert[T any](o *object) *T {
 	typed := new(T)
-	check(runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, typed))
+	mustSucceed(runtime.DefaultUnstructuredConverter.FromUnstructured(o.Object, typed))
 	return typed
 }
 
-// all returns the objects of a resource, in the order of their names.
-func all[T any](w *world, resource string) (typed []*T) {
-	objects, _ := w.store.list(key{resource: resource})
+// listObjects returns the objects of a resource, in the order of their names.
+func listObjects[T any](w *world, resource string) (typed []*T) {
+	objects, _ := w.store.list(objectKey{resource: resource})
 	for _, o := range objects {
 		typed = append(typed, convert[T](o))
 	}

@@ -15,7 +15,7 @@ func TestABrokenPodStaysOnlyWithoutOutlierDetection(t *testing.T) {
 	for flag, brokenPromise := range map[string]string{"--no-outlier-detection=false": "", "--no-outlier-detection": "served"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newStage(t.Context(), story.Site, flag)
-			defer s.end()
+			defer s.killAll()
 			if verdict := stories.Play(t.Context(), story, s); verdict.Promise != brokenPromise {
 				t.Errorf("%s: want the broken promise %q:\n%s", flag, brokenPromise, stories.Report(story, verdict))
 			}

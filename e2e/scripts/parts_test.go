@@ -18,10 +18,10 @@ func TestTheSimulatedMachineHasEveryOptionalPart(t *testing.T) {
 		w := newWorld(t.Context())
 		n := must(newNode(w, "n1"))
 		n.kernel = newKernel(n)
-		p := &program{}
+		p := &speakerProcess{}
 		p.process, _ = w.spawn(n.name, n)
 		defer p.kill()
-		machine := p.machine(must(agent.ParseFlags("--node-name=n1")))
+		machine := p.fakeMachine(must(agent.ParseFlags("--node-name=n1")))
 		for _, part := range []any{machine, machine.Kernel.Datapath(layer2.NewFake(layer2.Config{}))} {
 			for _, name := range nilFields(reflect.ValueOf(part)) {
 				t.Errorf("the simulated machine lacks %s: add a fake in speaker_test.go", name)

@@ -18,8 +18,8 @@ const awaitsRenewal = "the Lease assigns the VIP to this node, but this node has
 func (n *node) printPhases(out *strings.Builder) {
 	logs.Lock()
 	defer logs.Unlock()
-	unread := logs.String()[n.logRead:]
-	n.logRead = logs.Len()
+	unread := logs.String()[n.logOffset:]
+	n.logOffset = logs.Len()
 	phases := map[string]string{}
 	for _, match := range phaseLine.FindAllStringSubmatch(unread, -1) {
 		node, vips, reason, phase := match[1], match[2], match[3], match[4]

@@ -11,10 +11,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/speaker/agent"
 )
 
-func (p *program) fakePings() *agent.Pings {
+func (p *speakerProcess) fakePings() *agent.Pings {
 	return &agent.Pings{
 		Open: func() (nodeping.Conn, error) { return &pingSocket{process: p.process}, nil },
-		TCP:  func(uint16) nodeping.Check { return p.connects },
+		TCP:  func(uint16) nodeping.Check { return p.checkSpeakerPort },
 
 		NeighbourLimit: func() int { return 1024 }, // the default of gc_thresh3
 	}
@@ -27,9 +27,9 @@ type pingSocket struct {
 }
 
 func (s *pingSocket) Send(to netip.Addr) error {
-	s.thawed()
+	s.waitWhileFrozen()
 	s.locked(func() {
-		s.count("pings")
+		s.countCost("pings")
 		ways := []string{"ping"}
 		if to.Is4() {
 			ways = append(ways, "ping4")
@@ -40,19 +40,19 @@ func (s *pingSocket) Send(to netip.Addr) error {
 }
 
 func (s *pingSocket) Replies() (replies []netip.Addr) {
-	s.thawed()
+	s.waitWhileFrozen()
 	s.locked(func() { replies, s.replies = s.replies, nil })
 	return replies
 }
 
 func (s *pingSocket) Close() {}
 
-// connects is a TCP connection to the port of a node's speaker, which its kernel accepts or refuses.
-func (p *process) connects(ctx context.Context, _ nodeping.Path, to netip.Addr) nodeping.Evidence {
+// checkSpeakerPort is a TCP connection to the port of a node's speaker, which its kernel accepts or refuses.
+func (p *process) checkSpeakerPort(ctx context.Context, _ nodeping.Path, to netip.Addr) nodeping.Evidence {
 	answer := make(chan nodeping.Evidence, 1)
 	p.locked(func() {
 		p.exchange(to, []string{"tcp"}, func() {
-			if n := p.hostOf(to); n.speaker.dead || !slices.Contains(n.own, to) {
+			if n := p.hostOf(to); n.speaker.dead || !slices.Contains(n.addresses, to) {
 				answer <- nodeping.Kernel
 			} else {
 				answer <- nodeping.Program
@@ -74,9 +74,9 @@ func (p *process) exchange(to netip.Addr, ways []string, answered func()) {
 	if n == nil || p.dead {
 		return
 	}
-	p.carry(func() {
-		if p.node.reaches(to) == nil && !n.isCut(ways...) && !p.node.meetsPolicy(to) {
-			p.carry(answered)
+	p.deliverAfterDelay(func() {
+		if p.node.checkReaches(to) == nil && !n.isCut(ways...) && !p.node.isBlockedByPolicy(to) {
+			p.deliverAfterDelay(answered)
 		}
 	})
 }
@@ -85,7 +85,7 @@ func (p *process) exchange(to netip.Addr, ways []string, answered func()) {
 func (w *world) hostOf(addr netip.Addr) *node {
 	for _, n := range w.nodes {
 		inPods := func(network netip.Prefix) bool { return network.Contains(addr) }
-		if slices.Contains(n.own, addr) || slices.ContainsFunc(n.podNetworks, inPods) {
+		if slices.Contains(n.addresses, addr) || slices.ContainsFunc(n.podNetworks, inPods) {
 			return n
 		}
 	}
@@ -95,9 +95,9 @@ func (w *world) hostOf(addr netip.Addr) *node {
 // sendsToDeadNode returns an error if a backend that the node does not reach gets new connections of a frontend.
 func (n *node) sendsToDeadNode(f model.Frontend) error {
 	for _, key := range []model.Frontend{f, f.Outside()} {
-		server, _, _ := n.kernel.servers.VirtualService(key)
+		server, _, _ := n.kernel.ipvs.VirtualService(key)
 		for _, b := range server.Backends {
-			if err := n.connectsTo(b.Addr.Addr()); b.Weight > 0 && err != nil {
+			if err := n.checkConnects(b.Addr.Addr()); b.Weight > 0 && err != nil {
 				return fmt.Errorf("%s sends connections to %s, but %w", n.name, b.Addr, err)
 			}
 		}

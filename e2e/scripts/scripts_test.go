@@ -58,14 +58,14 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// play is one run of a script.
-type play struct {
+// scriptRun is one run of a script.
+type scriptRun struct {
 	*world
-	archive       *txtar.Archive
-	shown         map[string]int // how often each section was compared
-	services      []key          // in the order in which they got pods
-	told, written int            // how many events and writes were printed
-	onPrint       func(string)   // optional; gets the text of each print and show
+	archive                      *txtar.Archive
+	sectionsCompared             map[string]int // how often each section was compared
+	services                     []objectKey    // in the order in which they got pods
+	eventsPrinted, writesPrinted int            // how many events and writes were printed
+	onPrint                      func(string)   // optional; gets the text of each print and show
 }
 
 // useOneThread saves a fifth of the CPU time, because the programs take turns on the virtual clock.
@@ -85,26 +85,26 @@ func TestScripts(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			ran++
 			logs.Reset()
-			synctest.Test(t, func(t *testing.T) { run(t, file, printed) })
+			synctest.Test(t, func(t *testing.T) { runScript(t, file, printed) })
 		})
 	}
 	if ran < len(files) || t.Failed() {
 		return // The denials can be checked only against the output of all scripts.
 	}
 	for _, file := range files {
-		for _, err := range checkDenials(string(must(txtar.ParseFile(file)).Comment), printed) {
+		for _, err := range checkNegatedPatterns(string(must(txtar.ParseFile(file)).Comment), printed) {
 			t.Errorf("%s:%v", file, err)
 		}
 	}
 }
 
-// execute runs a script, and returns the log of its steps.
-func execute(t *testing.T, commands map[string]command, name string, text []byte) (string, error) {
+// executeScript runs a script, and returns the log of its steps.
+func executeScript(t *testing.T, commands map[string]command, name string, text []byte) (string, error) {
 	engine := &script.Engine{Cmds: map[string]script.Cmd{"stdout": script.Stdout()}, Quiet: !testing.Verbose()}
 	for name, c := range commands {
 		engine.Cmds[name] = script.Command(script.CmdUsage{Args: c.usage},
 			func(_ *script.State, args ...string) (script.WaitFunc, error) {
-				if len(args) < c.least() {
+				if len(args) < c.requiredArgs() {
 					return nil, script.ErrUsage
 				}
 				out, err := c.run(args)
@@ -121,23 +121,23 @@ func execute(t *testing.T, commands map[string]command, name string, text []byte
 	return steps.String(), err
 }
 
-// run plays a script, and adds its output to printed.
-func run(t *testing.T, file string, printed map[string]bool) {
-	p := &play{world: newWorld(t.Context()), archive: must(txtar.ParseFile(file)), shown: map[string]int{}}
+// runScript plays a script, and adds its output to printed.
+func runScript(t *testing.T, file string, printed map[string]bool) {
+	p := &scriptRun{world: newWorld(t.Context()), archive: must(txtar.ParseFile(file)), sectionsCompared: map[string]int{}}
 	p.onPrint = func(text string) { printed[text] = true }
-	steps, err := execute(t, p.commands(), file, p.archive.Comment)
+	steps, err := executeScript(t, p.commands(), file, p.archive.Comment)
 	if err == nil {
-		err = p.unexplained()
+		err = p.unexpectedFailures()
 	}
 	text := readLogs()
-	p.end()
+	p.killAll()
 	if err != nil {
 		t.Errorf("%v\n\n%s\nThe logs:\n%s", err, steps, text)
 	} else if testing.Verbose() {
 		t.Log("\n" + steps)
 	}
 	if *update {
-		check(os.WriteFile(file, txtar.Format(p.archive), 0o644))
+		mustSucceed(os.WriteFile(file, txtar.Format(p.archive), 0o644))
 	}
 }
 
@@ -147,31 +147,31 @@ type command struct {
 	run   func(args []string) (stdout string, err error)
 }
 
-func (c command) least() int {
+func (c command) requiredArgs() int {
 	required, _, _ := strings.Cut(c.usage, "[")
 	return len(strings.Fields(required))
 }
 
-// silently makes a command that prints nothing.
-func silently(usage string, run func(args []string) error) command {
+// silentCommand makes a command that prints nothing.
+func silentCommand(usage string, run func(args []string) error) command {
 	return command{usage, func(args []string) (string, error) { return "", run(args) }}
 }
 
-func (p *play) commands() map[string]command {
+func (p *scriptRun) commands() map[string]command {
 	all := p.objectCommands()
 	maps.Copy(all, p.faultCommands())
-	maps.Copy(all, p.checkCommands())
+	maps.Copy(all, p.assertionCommands())
 	maps.Copy(all, p.switchCommands())
 	maps.Copy(all, p.subscriberCommands())
 	return all
 }
 
-// unexplained returns what went wrong although the script did not expect it.
-func (p *play) unexplained() error {
+// unexpectedFailures returns what went wrong although the script did not expect it.
+func (p *scriptRun) unexpectedFailures() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	errs := append([]error{p.takeGaps(0, 0), p.takeOverlaps(0, 0)}, p.failures...)
-	for f := range p.client.open {
+	errs := append([]error{p.checkGaps(0, 0), p.checkOverlaps(0, 0)}, p.failures...)
+	for f := range p.client.openConnections {
 		errs = append(errs, p.client.disconnect(f))
 	}
 	for _, event := range p.events {
@@ -182,7 +182,7 @@ func (p *play) unexplained() error {
 	sections := map[string]int{}
 	for _, f := range p.archive.Files {
 		sections[f.Name]++
-		if sections[f.Name] > p.shown[f.Name] {
+		if sections[f.Name] > p.sectionsCompared[f.Name] {
 			errs = append(errs, fmt.Errorf("no command uses the section %q", f.Name))
 		}
 	}
@@ -191,7 +191,7 @@ func (p *play) unexplained() error {
 
 func TestREADMEListsEachCommand(t *testing.T) {
 	readme := string(must(os.ReadFile("README.md")))
-	for name, c := range (&play{}).commands() {
+	for name, c := range (&scriptRun{}).commands() {
 		if usage := strings.TrimSpace(name + " " + c.usage); !strings.Contains(readme, "`"+usage+"`") {
 			t.Errorf("README.md lacks `%s`", usage)
 		}

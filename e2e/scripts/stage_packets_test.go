@@ -12,14 +12,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// journey follows new connections to a frontend through the kernels, on every way that they can take.
-type journey struct {
+// packetTrace follows new connections to a frontend through the kernels, on every way that they can take.
+type packetTrace struct {
 	*stage
 	reply    stories.Reply
 	frontend model.Frontend
 	client   netip.Addr
-	// first is the first way through IPVS that has led to an answer.
-	first *namedConnection
+	// firstConnection is the first way through IPVS that has led to an answer.
+	firstConnection *namedConnection
 }
 
 // namedConnection is the client's long connection to a frontend, with the name of its backend.
@@ -28,37 +28,37 @@ type namedConnection struct {
 	name string
 }
 
-// ask returns what the client sees of a frontend. The caller holds mu.
-func (s *stage) ask(f stories.Frontend) stories.Reply {
-	j := &journey{stage: s, reply: stories.Reply{Frontend: f}, frontend: model.Frontend{Addr: f.At.Addr(), Port: f.At.Port(), Proto: model.TCP}}
+// sendRequest returns what the client sees of a frontend. The caller holds mu.
+func (s *stage) sendRequest(f stories.Frontend) stories.Reply {
+	j := &packetTrace{stage: s, reply: stories.Reply{Frontend: f}, frontend: model.Frontend{Addr: f.At.Addr(), Port: f.At.Port(), Proto: model.TCP}}
 	if f.UDP {
 		j.frontend.Proto = model.UDP
 	}
 	j.client = netip.MustParseAddr(s.Layout().Client[f.At.Addr().BitLen()/128])
-	entries := s.entries(f.At.Addr())
+	entries := s.entryNodes(f.At.Addr())
 	if len(entries) == 0 {
 		j.fail(errors.New("no node announces the address"))
 	}
 	for _, n := range entries {
 		j.reply.Via = append(j.reply.Via, n.name)
-		j.fail(j.enter(n))
+		j.fail(j.enterNode(n))
 	}
 	if !f.UDP {
 		j.keepConnection()
-		s.keepWaiting(j.frontend)
+		s.openIdleConnections(j.frontend)
 	}
 	return j.reply
 }
 
-func (j *journey) fail(err error) {
+func (j *packetTrace) fail(err error) {
 	if err != nil && j.reply.Failure == "" {
 		j.reply.Failure = err.Error()
 	}
 }
 
-func (j *journey) enter(n *node) error {
+func (j *packetTrace) enterNode(n *node) error {
 	f := j.frontend
-	if !n.isOn(f.Addr) {
+	if !n.isLinkUpTo(f.Addr) {
 		return fmt.Errorf("packets do not reach %s and return", n.name)
 	}
 	if !n.isLocal(f.Addr) {
@@ -82,34 +82,34 @@ func (j *journey) enter(n *node) error {
 		return fmt.Errorf("%s has the port closed", n.name)
 	case slices.ContainsFunc(vip.Relayed, lacksRelay):
 		return fmt.Errorf("%s refuses clients of the relay", n.name)
-	case vip.UsesServiceProxy(f) && n.losesToHostPort(f):
+	case vip.UsesServiceProxy(f) && n.isTakenByHostPort(f):
 		return fmt.Errorf("a host port of %s takes the connection", n.name)
 	case vip.UsesServiceProxy(f):
-		return j.proxy(n, true)
+		return j.viaKubeProxy(n, true)
 	}
 	leader := vip.LeaderOf(f)
-	for _, key := range []model.Frontend{n.outsideSYNs(leader), leader.Range(), f} {
+	for _, key := range []model.Frontend{n.externalSYNService(leader), leader.Range(), f} {
 		if _, marked := vip.VirtualService(key); marked {
 			return j.balance(n, vip, key)
 		}
 	}
-	return j.arrive(n, n.sourceIP(f.Addr), f.Port, true)
+	return j.deliverToServer(n, n.sourceIP(f.Addr), f.Port, true)
 }
 
-// losesToHostPort reports whether a host port has the number of a frontend, and no rule leads past it.
-func (n *node) losesToHostPort(f model.Frontend) bool {
+// isTakenByHostPort reports whether a host port has the number of a frontend, and no rule leads past it.
+func (n *node) isTakenByHostPort(f model.Frontend) bool {
 	takes := func(port model.Frontend) bool { return port.Port == f.Port && port.Proto == f.Proto }
 	avoids := func(r model.HostPortRedirect) bool { return r.Frontend == f && r.NodePort != 0 }
 	return slices.ContainsFunc(n.hostPorts, takes) && !slices.ContainsFunc(n.kernel.table.State().HostPortRedirects, avoids)
 }
 
 // balance follows the backends of a virtual service.
-func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
-	server, _, _ := n.kernel.servers.VirtualService(key)
-	if !server.TakesConnections() || slices.Contains(n.lacks, model.ModuleIPVS) {
+func (j *packetTrace) balance(n *node, vip *model.VIP, key model.Frontend) error {
+	server, _, _ := n.kernel.ipvs.VirtualService(key)
+	if !server.TakesConnections() || slices.Contains(n.missingModules, model.ModuleIPVS) {
 		return fmt.Errorf("%s has no backend", n.name)
 	}
-	j.noteSpared(n, server)
+	j.recordZeroWeight(n, server)
 	backends := slices.DeleteFunc(server.Backends, func(b model.Backend) bool { return b.Weight == 0 })
 	chosen := n.number % len(backends) // the client's backend with persistence
 	hashesAddress := server.Scheduler == model.Maglev || server.Scheduler == model.SourceHash
@@ -120,13 +120,13 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 		before := len(j.reply.Answers)
 		if err := j.forward(n, vip, key, b); err != nil {
 			j.fail(fmt.Errorf("%s sends connections to %v, but %w", n.name, b.Addr, err))
-		} else if j.first == nil && !key.Mark.IsDecap() && len(j.reply.Answers) == before+1 {
-			j.first = &namedConnection{connection{entry: n, vip: vip.Addr, service: key, backend: b.Addr}, j.reply.Answers[before].Backend}
+		} else if j.firstConnection == nil && !key.Mark.IsDecap() && len(j.reply.Answers) == before+1 {
+			j.firstConnection = &namedConnection{connection{entryNode: n, vip: vip.Addr, service: key, backend: b.Addr}, j.reply.Answers[before].Backend}
 		}
 		seesAnswer := b.Forwarding == model.Masquerade && len(j.reply.Answers) > before
-		n.kernel.counters.add(j.client, j.frontend, destination{key, b.Addr}, seesAnswer)
+		n.kernel.counters.add(j.client, j.frontend, backendKey{key, b.Addr}, seesAnswer)
 		if j.faults.Has(stories.Cluster, "outsider") {
-			n.kernel.counters.add(j.client.Next(), j.frontend, destination{key, b.Addr}, false)
+			n.kernel.counters.add(j.client.Next(), j.frontend, backendKey{key, b.Addr}, false)
 		}
 		if (server.Persistence > 0 || hashesAddress) && i != chosen && j.reply.Failure == "" {
 			j.reply.Answers = j.reply.Answers[:before]
@@ -135,28 +135,28 @@ func (j *journey) balance(n *node, vip *model.VIP, key model.Frontend) error {
 	return nil
 }
 
-// noteSpared lists the pods that get no connections. A pod that drains beside a NodePort gets them through kube-proxy.
-func (j *journey) noteSpared(n *node, server model.VirtualService) {
+// recordZeroWeight lists the pods that get no connections. A pod that drains beside a NodePort gets them through kube-proxy.
+func (j *packetTrace) recordZeroWeight(n *node, server model.VirtualService) {
 	if slices.ContainsFunc(server.Backends, func(b model.Backend) bool { return b.Weight > 0 && b.Addr.Port() >= firstNodePort }) {
 		return
 	}
 	for _, b := range server.Backends {
 		for _, p := range j.pods {
 			if b.Weight == 0 && p.address(j.client.Is4()) == b.Addr.Addr() {
-				j.reply.Spared = append(j.reply.Spared, stories.SparedPod{Name: p.Name, By: n.name})
+				j.reply.ZeroWeight = append(j.reply.ZeroWeight, stories.ZeroWeightPod{Name: p.Name, Node: n.name})
 			}
 		}
 	}
 }
 
-func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.Backend) error {
+func (j *packetTrace) forward(n *node, vip *model.VIP, key model.Frontend, b model.Backend) error {
 	addr := b.Addr.Addr()
 	host := n.hostOf(addr)
 	if b.Forwarding == model.Masquerade || host == nil || host == n {
 		keepsSource := func(t model.SNAT) bool { return t.Backend.Addr() == addr && t.Source == model.FromClient }
-		return j.arrive(n, addr, b.Addr.Port(), b.Forwarding != model.Masquerade || slices.ContainsFunc(vip.SNATs, keepsSource))
+		return j.deliverToServer(n, addr, b.Addr.Port(), b.Forwarding != model.Masquerade || slices.ContainsFunc(vip.SNATs, keepsSource))
 	}
-	if err := n.reaches(host.own[0]); err != nil {
+	if err := n.checkReaches(host.addresses[0]); err != nil {
 		return err
 	}
 	there := host.kernel.table.State().VIPs.Find(key.Addr)
@@ -166,14 +166,14 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 		unwraps = true // also after a health check has removed its last pod
 	}
 	switch {
-	case b.Forwarding != model.Direct && host.drops != "" && host.drops != model.StepAnswered:
+	case b.Forwarding != model.Direct && host.dropStep != "" && host.dropStep != model.StepAnswered:
 		return fmt.Errorf("%s drops packets in tunnels", host.name)
 	case b.Forwarding == model.Tunnel && !slices.Contains(host.kernel.addresses.TunnelsUp(), model.TunnelDevice(key.Addr, addr)):
 		return fmt.Errorf("the tunnel device of %s is down", host.name)
-	case !host.isOn(key.Addr):
+	case !host.isLinkUpTo(key.Addr):
 		return fmt.Errorf("the replies of %s do not reach the client", host.name)
-	case there.IsDSRBackend(key.ByAddress()), slices.Contains(host.own, addr) && host.choosesItself(key):
-		return j.arrive(host, addr, b.Addr.Port(), true)
+	case there.IsDSRBackend(key.ByAddress()), slices.Contains(host.addresses, addr) && host.choosesItself(key):
+		return j.deliverToServer(host, addr, b.Addr.Port(), true)
 	case unwraps && slices.Contains(host.kernel.table.State().TunnelPeers, n.sourceIP(addr)):
 		if !decap.TakesConnections() { // nftables sets no mark, so IPVS goes by the address
 			return j.balance(host, there, key.ByAddress())
@@ -185,20 +185,20 @@ func (j *journey) forward(n *node, vip *model.VIP, key model.Frontend, b model.B
 
 // choosesItself reports whether a node that balances a forwarded packet again keeps it. A hash repeats the sender's choice.
 func (n *node) choosesItself(key model.Frontend) bool {
-	server, exists, _ := n.kernel.servers.VirtualService(key)
-	isOther := func(b model.Backend) bool { return b.Weight > 0 && !slices.Contains(n.own, b.Addr.Addr()) }
+	server, exists, _ := n.kernel.ipvs.VirtualService(key)
+	isOther := func(b model.Backend) bool { return b.Weight > 0 && !slices.Contains(n.addresses, b.Addr.Addr()) }
 	return exists && n.isLocal(key.Addr) && (server.Scheduler.Slots() > 0 || !slices.ContainsFunc(server.Backends, isOther))
 }
 
 // firstNodePort is the beginning of Kubernetes' default range.
 const firstNodePort = 30000
 
-// arrive finds the server that listens at an address.
-func (j *journey) arrive(from *node, addr netip.Addr, port uint16, sawClient bool) error {
-	if err := from.connectsTo(addr); err != nil {
+// deliverToServer finds the server that listens at an address.
+func (j *packetTrace) deliverToServer(from *node, addr netip.Addr, port uint16, sawClient bool) error {
+	if err := from.checkConnects(addr); err != nil {
 		return err
 	}
-	if !sawClient && from.meetsPolicy(addr) {
+	if !sawClient && from.isBlockedByPolicy(addr) {
 		return errors.New("a NetworkPolicy drops connections with SNAT")
 	}
 	name := "server"
@@ -207,10 +207,10 @@ func (j *journey) arrive(from *node, addr netip.Addr, port uint16, sawClient boo
 	case pod >= 0:
 		name = j.pods[pod].Name
 	case host == nil:
-	case !slices.Contains(host.own, addr):
+	case !slices.Contains(host.addresses, addr):
 		return errors.New("no pod has the address")
 	case port >= firstNodePort:
-		return j.proxy(host, false)
+		return j.viaKubeProxy(host, false)
 	default:
 		name = host.name
 	}
@@ -218,8 +218,8 @@ func (j *journey) arrive(from *node, addr netip.Addr, port uint16, sawClient boo
 	return nil
 }
 
-// proxy is kube-proxy. It prefers ready pods to those that terminate.
-func (j *journey) proxy(n *node, atVIP bool) error {
+// viaKubeProxy is kube-proxy. It prefers ready pods to those that terminate.
+func (j *packetTrace) viaKubeProxy(n *node, atVIP bool) error {
 	services := j.Services()
 	at := slices.IndexFunc(services, func(s *corev1.Service) bool { return s.Name == j.reply.Service })
 	if at < 0 {
@@ -233,7 +233,7 @@ func (j *journey) proxy(n *node, atVIP bool) error {
 	local := service.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 	for _, terminating := range []bool{false, true} {
 		pods := slices.DeleteFunc(slices.Clone(j.pods), func(p storyPod) bool {
-			return p.Service != service.Name || p.Unready || j.givenUp[p.Node] || p.Terminating != terminating || local && p.Node != n.name
+			return p.Service != service.Name || p.Unready || j.notReady[p.Node] || p.Terminating != terminating || local && p.Node != n.name
 		})
 		if len(pods) == 0 {
 			continue
@@ -242,7 +242,7 @@ func (j *journey) proxy(n *node, atVIP bool) error {
 			pods = pods[n.number%len(pods):][:1]
 		}
 		for _, p := range pods {
-			j.fail(j.arrive(n, p.address(j.client.Is4()), 0, local && atVIP))
+			j.fail(j.deliverToServer(n, p.address(j.client.Is4()), 0, local && atVIP))
 		}
 		return nil
 	}
@@ -250,36 +250,36 @@ func (j *journey) proxy(n *node, atVIP bool) error {
 }
 
 // keepConnection notices that the long connection has lost its node or its backend, and opens the next one.
-func (j *journey) keepConnection() {
+func (j *packetTrace) keepConnection() {
 	f := j.reply.Frontend
 	if c := j.connections[f]; c != nil {
-		c.follow()
+		c.updateState()
 		if c.broken != nil {
 			j.reply.Broken = stories.Break{Backend: c.brokenBackend(), Why: c.broken.Error()}
-		} else if j.goesOn(c) {
+		} else if j.staysOpen(c) {
 			return
 		}
-		c.setCount(0)
+		c.setIPVSCount(0)
 	}
-	j.connections[f] = j.first
+	j.connections[f] = j.firstConnection
 }
 
 // brokenBackend names the pod of a connection, or the node if the backend is a NodePort that has lost its power.
 func (c *namedConnection) brokenBackend() string {
-	host := c.entry.hostOf(c.backend.Addr())
-	if host != nil && host.kernel == nil && slices.Contains(host.own, c.backend.Addr()) {
+	host := c.entryNode.hostOf(c.backend.Addr())
+	if host != nil && host.kernel == nil && slices.Contains(host.addresses, c.backend.Addr()) {
 		return host.name
 	}
 	return c.name
 }
 
-// goesOn reports whether both ends keep a connection. The client leaves a backend that an edit has replaced.
-func (j *journey) goesOn(c *namedConnection) bool {
+// staysOpen reports whether both ends keep a connection. The client leaves a backend that an edit has replaced.
+func (j *packetTrace) staysOpen(c *namedConnection) bool {
 	weight, _ := c.weight()
-	isWanted := weight > 0 || j.drains(c.name) || len(j.faults) > 0
-	return isWanted && !j.silent[c.backend.Addr()]
+	isWanted := weight > 0 || j.isDraining(c.name) || len(j.faults) > 0
+	return isWanted && !j.silentBackends[c.backend.Addr()]
 }
 
-func (j *journey) drains(pod string) bool {
+func (j *packetTrace) isDraining(pod string) bool {
 	return slices.ContainsFunc(j.pods, func(p storyPod) bool { return p.Name == pod && (p.Unready || p.Terminating) })
 }

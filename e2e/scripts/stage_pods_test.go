@@ -15,12 +15,12 @@ import (
 // nodeMonitorGrace is how long Kubernetes waits for a silent kubelet.
 const nodeMonitorGrace = 45 * time.Second
 
-// kubernetesRoles has the state of the kubelets, the network plugin and the controllers of Nodes and EndpointSlices.
-type kubernetesRoles struct {
-	pods     []storyPod
-	heardAt  map[string]time.Time
-	givenUp  map[string]bool
-	slicesOf map[string]string // what the EndpointSlices of each Service were made from
+// fakeKubernetes has the state of the kubelets, the network plugin and the controllers of Nodes and EndpointSlices.
+type fakeKubernetes struct {
+	pods          []storyPod
+	kubeletSeenAt map[string]time.Time
+	notReady      map[string]bool
+	sliceInputs   map[string]string // what the EndpointSlices of each Service were made from
 }
 
 type storyPod struct {
@@ -28,8 +28,8 @@ type storyPod struct {
 	number int // the last part of its addresses
 }
 
-func newKubernetesRoles() kubernetesRoles {
-	return kubernetesRoles{heardAt: map[string]time.Time{}, givenUp: map[string]bool{}, slicesOf: map[string]string{}}
+func newFakeKubernetes() fakeKubernetes {
+	return fakeKubernetes{kubeletSeenAt: map[string]time.Time{}, notReady: map[string]bool{}, sliceInputs: map[string]string{}}
 }
 
 func (p storyPod) address(ipv4 bool) netip.Addr { return podAddress(p.Node, p.number, ipv4) }
@@ -52,34 +52,34 @@ func (s *stage) SetPods(pods []stories.Pod) error {
 	}
 	s.locked(func() {
 		for i, p := range slices.Concat(s.pods, next) {
-			s.silent[p.address(true)], s.silent[p.address(false)] = i < len(s.pods), i < len(s.pods)
+			s.silentBackends[p.address(true)], s.silentBackends[p.address(false)] = i < len(s.pods), i < len(s.pods)
 		}
 	})
 	s.pods = next
-	s.locked(s.guardPods)
+	s.locked(s.applyNetworkPolicy)
 	return nil
 }
 
-// guardPods applies the fault policy to all pods. The caller holds mu.
-func (s *stage) guardPods() {
-	s.guarded = map[netip.Addr]bool{}
+// applyNetworkPolicy applies the fault policy to all pods. The caller holds mu.
+func (s *stage) applyNetworkPolicy() {
+	s.podsWithPolicy = map[netip.Addr]bool{}
 	for _, p := range s.pods {
 		for _, ipv4 := range []bool{true, false} {
-			s.guarded[p.address(ipv4)] = s.faults.Has(stories.Cluster, "policy")
+			s.podsWithPolicy[p.address(ipv4)] = s.faults.Has(stories.Cluster, "policy")
 		}
 	}
 }
 
-// followKubernetes writes the conditions of Nodes, and the EndpointSlices.
-func (s *stage) followKubernetes() {
+// syncNodesAndSlices writes the conditions of Nodes, and the EndpointSlices.
+func (s *stage) syncNodesAndSlices() {
 	works := s.APIWorks()
 	for _, n := range s.members {
 		heard := s.faults.HasKubelet(n.name)
 		if heard || !works {
-			s.heardAt[n.name] = time.Now()
+			s.kubeletSeenAt[n.name] = time.Now()
 		}
-		givenUp := !heard && (s.givenUp[n.name] || time.Since(s.heardAt[n.name]) > nodeMonitorGrace)
-		if !works || givenUp == s.givenUp[n.name] {
+		givenUp := !heard && (s.notReady[n.name] || time.Since(s.kubeletSeenAt[n.name]) > nodeMonitorGrace)
+		if !works || givenUp == s.notReady[n.name] {
 			continue
 		}
 		status := corev1.ConditionTrue
@@ -87,32 +87,32 @@ func (s *stage) followKubernetes() {
 			status = corev1.ConditionUnknown
 		}
 		if s.patch(keyOf("node", n.name), fmt.Sprintf(`status: {conditions: [{type: Ready, status: "%s"}]}`, status)) == nil {
-			s.givenUp[n.name] = givenUp
+			s.notReady[n.name] = givenUp
 		}
 	}
 	if works {
-		s.followServices()
+		s.syncEndpointSlices()
 	}
 }
 
-func (s *stage) followServices() {
-	deleted := maps.Clone(s.slicesOf)
+func (s *stage) syncEndpointSlices() {
+	deleted := maps.Clone(s.sliceInputs)
 	for _, service := range s.Services() {
 		delete(deleted, service.Name)
 		var endpoints []storyPod
 		for _, p := range s.pods {
 			if p.Service == service.Name {
-				p.Unready = p.Unready || s.givenUp[p.Node]
+				p.Unready = p.Unready || s.notReady[p.Node]
 				endpoints = append(endpoints, p)
 			}
 		}
-		if source := fmt.Sprint(service.UID, service.Generation, endpoints); source != s.slicesOf[service.Name] {
-			s.slicesOf[service.Name] = source
-			check(s.putSlices(service, endpoints))
+		if source := fmt.Sprint(service.UID, service.Generation, endpoints); source != s.sliceInputs[service.Name] {
+			s.sliceInputs[service.Name] = source
+			mustSucceed(s.putSlices(service, endpoints))
 		}
 	}
 	for name := range deleted {
-		delete(s.slicesOf, name)
+		delete(s.sliceInputs, name)
 		for _, family := range []string{"-ipv4", "-ipv6"} {
 			_, _ = s.store.delete(keyOf("endpointslice", name+family), nil) // the Service may have had one family
 		}
@@ -127,7 +127,7 @@ func (s *stage) SourceOf(pod stories.Pod, ipv4 bool) (netip.Addr, error) {
 			continue
 		}
 		var entries []*node
-		s.locked(func() { entries = s.entries(egress.VIP) })
+		s.locked(func() { entries = s.entryNodes(egress.VIP) })
 		if !slices.Equal(entries, []*node{n}) {
 			return egress.VIP, fmt.Errorf("replies to %v do not all come to %s", egress.VIP, n.name)
 		}

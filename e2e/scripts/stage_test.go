@@ -23,33 +23,33 @@ import (
 
 // stage plays a story in the world of the scripts.
 type stage struct {
-	*play
+	*scriptRun
 	site    stories.Site
 	admin   *process
 	reader  *collect.Reader
 	faults  stories.Faults
 	members []*node
-	kubernetesRoles
-	connections map[stories.Frontend]*namedConnection
-	converted   map[*object]*corev1.Service
+	fakeKubernetes
+	connections  map[stories.Frontend]*namedConnection
+	serviceCache map[*object]*corev1.Service
 }
 
 func newStage(ctx context.Context, site stories.Site, flags ...string) *stage {
 	s := &stage{
-		play: &play{world: newWorld(ctx)}, site: site, connections: map[stories.Frontend]*namedConnection{},
-		converted: map[*object]*corev1.Service{}, kubernetesRoles: newKubernetesRoles(),
+		scriptRun: &scriptRun{world: newWorld(ctx)}, site: site, connections: map[stories.Frontend]*namedConnection{},
+		serviceCache: map[*object]*corev1.Service{}, fakeKubernetes: newFakeKubernetes(),
 	}
 	s.twoNetworks, s.candidates = site.Networks == 2, site.Candidates
-	s.fabric.habits = []string{site.Switch}
+	s.lanSwitch.behaviors = []string{site.Switch}
 	s.flags = append([]string{fmt.Sprint("--no-conflict-detection=", site.Switch == "proxy-arp")}, flags...)
-	check(s.setSecondLeaf(site.SecondLeaf()))
-	check(s.addNodes(site.NodeNames()))
+	mustSucceed(s.setSecondLeaf(site.SecondLeaf()))
+	mustSucceed(s.addNodes(site.NodeNames()))
 	s.members = slices.Clone(s.nodes)
 	s.startController()
-	s.locked(func() { s.servers = s.nodes[:site.ControlPlanes] })
+	s.locked(func() { s.controlPlaneNodes = s.nodes[:site.ControlPlanes] })
 	s.admin, _ = s.spawn(administrator, nil)
 	s.reader = &collect.Reader{Clients: s.admin.clients(), SystemNamespace: namespace, Now: time.Now}
-	must(s.store.create(key{"daemonsets", namespace, "fairlead-speaker"}, &object{Object: map[string]any{
+	must(s.store.create(objectKey{"daemonsets", namespace, "fairlead-speaker"}, &object{Object: map[string]any{
 		"apiVersion": "apps/v1", "kind": "DaemonSet",
 		"metadata": map[string]any{"name": "fairlead-speaker", "labels": map[string]any{"app.kubernetes.io/name": "fairlead"}},
 	}}))
@@ -81,12 +81,12 @@ func (s *stage) APIWorks() (works bool) {
 }
 
 func (s *stage) Services() (services []*corev1.Service) {
-	objects, _ := s.store.list(key{resource: "services"})
+	objects, _ := s.store.list(objectKey{resource: "services"})
 	for _, o := range objects {
-		if s.converted[o] == nil {
-			s.converted[o] = convert[corev1.Service](o)
+		if s.serviceCache[o] == nil {
+			s.serviceCache[o] = convert[corev1.Service](o)
 		}
-		services = append(services, s.converted[o])
+		services = append(services, s.serviceCache[o])
 	}
 	return services
 }
@@ -94,16 +94,16 @@ func (s *stage) Services() (services []*corev1.Service) {
 func (s *stage) SetFaults(before, after stories.Faults) {
 	s.faults = after
 	s.setBackup(before)
-	s.alter(s.setCluster)
+	s.changeAndNotify(s.setCluster)
 	for _, n := range s.members {
 		s.setNode(n, before)
 	}
 	for f := range after {
 		if layer, is := strings.CutPrefix(f.Kind, "damage-"); is && !before[f] && !after.Has(f.Target, "poweroff") {
-			check(damage(must(s.nodeNamed(f.Target)), []string{layer}))
+			mustSucceed(damageKernelState(must(s.nodeNamed(f.Target)), []string{layer}))
 		} else if f.Kind == "kill-controller" && !before[f] {
 			s.startController()
-			s.controllers[slices.IndexFunc(s.controllers, (*process).runs)].kill()
+			s.controllers[slices.IndexFunc(s.controllers, (*process).isRunning)].kill()
 		}
 	}
 	synctest.Wait()
@@ -116,13 +116,13 @@ func (s *stage) setBackup(before stories.Faults) {
 		s.store.backUp()
 	}
 	if had && !has {
-		check(s.store.restore(before.Any("restore")))
-		clear(s.slicesOf)
+		mustSucceed(s.store.restore(before.Any("restore")))
+		clear(s.sliceInputs)
 	}
 }
 
 func (s *stage) Join(name string) error {
-	check(s.join(name))
+	mustSucceed(s.join(name))
 	s.members = append(s.members, must(s.nodeNamed(name)))
 	return nil
 }
@@ -153,58 +153,58 @@ func (s *stage) setCluster() {
 	s.apiDown = has("api-down")
 	s.store.full.Store(has("api-full"))
 	s.router.down = has("router-down")
-	s.router.refuses = has("router-refuses")
+	s.router.rejectsRoutes = has("router-refuses")
 	s.writeDelay = 0
 	if has("api-slow") {
 		s.writeDelay = time.Second
 	}
-	s.staleUntil = time.Time{}
+	s.watchesStaleUntil = time.Time{}
 	if has("stale-watches") {
-		s.staleUntil = time.Now().Add(time.Hour)
+		s.watchesStaleUntil = time.Now().Add(time.Hour)
 	}
 	s.loss, s.jitter = 0, 0
 	if has("lose") {
 		s.loss, s.jitter = 0.1, 50*time.Millisecond
 	}
-	s.rejected = map[netip.Addr]bool{}
+	s.firewalledAddresses = map[netip.Addr]bool{}
 	for _, addr := range s.Layout().FirstAddresses() {
-		s.strangers[addr] = has("stranger")
+		s.foreignAddresses[addr] = has("stranger")
 		if has("rule") {
-			s.rejected[addr] = true
+			s.firewalledAddresses[addr] = true
 		}
 	}
-	s.guardPods()
+	s.applyNetworkPolicy()
 }
 
 func (s *stage) setNode(n *node, before stories.Faults) {
 	if s.faults.Has(n.name, "kill-relay") {
-		check(setRelay(n, []string{"missing"}))
+		mustSucceed(setRelay(n, []string{"missing"}))
 	} else if before.Has(n.name, "kill-relay") {
-		check(setRelay(n, nil))
+		mustSucceed(setRelay(n, nil))
 	}
 	fault := s.faults.Speaker(n.name)
 	switch fault {
 	case before.Speaker(n.name):
 	case "poweroff":
-		check(s.powerOff(n, nil))
+		mustSucceed(s.powerOff(n, nil))
 	case "kill":
 		n.kill()
 	case "shutdown", "restart":
-		check(s.terminate(n, fault == "shutdown"))
+		mustSucceed(s.terminate(n, fault == "shutdown"))
 	}
 	if fault == "poweroff" {
 		return
 	}
-	s.alter(func() {
+	s.changeAndNotify(func() {
 		n.speaker.frozen = fault == "freeze"
-		n.cuts, n.skew = nil, 0
+		n.cuts, n.clockSkew = nil, 0
 		for f := range s.faults {
 			if _, way, _ := strings.Cut(f.Kind, "-"); f.Target == n.name && (strings.HasPrefix(f.Kind, "cut-") || f.Kind == "no-pods") {
 				n.cuts = append(n.cuts, way)
 			}
 		}
 		if s.faults.Has(n.name, "skew") {
-			n.skew = time.Hour
+			n.clockSkew = time.Hour
 		}
 		if n.kernel == nil {
 			n.kernel = newKernel(n)
@@ -221,20 +221,20 @@ var modules = map[string][]string{
 // setKernel sets the faults of a node's kernel and of the other programs there. The caller holds mu.
 func (s *stage) setKernel(n *node) {
 	has := func(kind string) bool { return s.faults.Has(n.name, kind) }
-	n.hung, n.noLoop = has("silent"), has("noloop")
-	n.lacks, n.drops, n.unlisted, n.hostPorts = nil, "", nil, nil
+	n.backendsHang, n.noPolicyLoop = has("silent"), has("noloop")
+	n.missingModules, n.dropStep, n.unlistedAddresses, n.hostPorts = nil, "", nil, nil
 	for kind, lacks := range modules {
 		if has(kind) {
-			n.lacks = append(n.lacks, lacks...)
+			n.missingModules = append(n.missingModules, lacks...)
 		}
 	}
 	for _, step := range []model.ProbeStep{model.StepAnswered, model.StepAdmitted, model.StepArrived} {
 		if has("drop-" + string(step)) {
-			n.drops = step
+			n.dropStep = step
 		}
 	}
 	if has("own") {
-		n.unlisted = s.Layout().FirstAddresses()
+		n.unlistedAddresses = s.Layout().FirstAddresses()
 	}
 	if has("hostport") {
 		port, _ := stories.Ports("a")
@@ -242,37 +242,37 @@ func (s *stage) setKernel(n *node) {
 			n.hostPorts = append(n.hostPorts, model.Frontend{Addr: podAddress(n.name, 99, ipv4), Port: port, Proto: model.TCP})
 		}
 	}
-	n.kernel.follow(n)
+	n.kernel.syncWithNode(n)
 }
 
-// moment is the time between two requests of a story's client.
-const moment = 50 * time.Millisecond
+// requestInterval is the time between two requests of a story's client.
+const requestInterval = 50 * time.Millisecond
 
 func (s *stage) Ask(frontends []stories.Frontend) (replies []stories.Reply) {
 	for _, n := range s.members {
-		if s.faults.Speaker(n.name) == "" && !n.speaker.runs() {
+		if s.faults.Speaker(n.name) == "" && !n.speaker.isRunning() {
 			n.start()
 		}
 	}
-	s.followKubernetes()
-	s.passStep(moment)
+	s.syncNodesAndSlices()
+	s.advanceOneStep(requestInterval)
 	s.locked(func() {
 		for _, f := range frontends {
-			replies = append(replies, s.ask(f))
+			replies = append(replies, s.sendRequest(f))
 		}
 	})
 	return replies
 }
 
 func (s *stage) Status() bool {
-	ctx, cancel := context.WithTimeout(s.ctx, moment)
+	ctx, cancel := context.WithTimeout(s.ctx, requestInterval)
 	defer cancel()
 	status, _, err := s.reader.Status(ctx, false)
 	return err == nil && status.Healthy
 }
 
 func (s *stage) Why(addr netip.Addr) string {
-	ctx, cancel := context.WithTimeout(s.ctx, moment)
+	ctx, cancel := context.WithTimeout(s.ctx, requestInterval)
 	defer cancel()
 	answers, err := s.reader.Why(ctx, addr.String())
 	if err != nil {
@@ -289,7 +289,7 @@ func (s *stage) Kernel(name string) []string {
 			lines = append(lines, set+" "+element)
 		}
 	}
-	for _, server := range must(n.kernel.servers.VirtualServices()) {
+	for _, server := range must(n.kernel.ipvs.VirtualServices()) {
 		if server.Mark.IsForSYNs() && n.hasConnections(server.Frontend) {
 			// The manual keeps this service until its connections are closed, and a fresh start cannot know of them.
 			lines = slices.DeleteFunc(lines, func(line string) bool { return line == fmt.Sprintf("marks %#x", uint32(server.Mark)) })
@@ -309,6 +309,6 @@ func (s *stage) Kernel(name string) []string {
 }
 
 func (n *node) hasConnections(service model.Frontend) bool {
-	counts := must(n.kernel.servers.Connections(service))
+	counts := must(n.kernel.ipvs.Connections(service))
 	return slices.ContainsFunc(slices.Collect(maps.Values(counts)), func(count int) bool { return count > 0 })
 }

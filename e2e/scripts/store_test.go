@@ -26,17 +26,17 @@ import (
 
 type object = unstructured.Unstructured
 
-// key names an object. Without a name it stands for all objects of a resource.
-type key struct{ resource, namespace, name string }
+// objectKey names an object. Without a name it stands for all objects of a resource.
+type objectKey struct{ resource, namespace, name string }
 
-func (k key) covers(other key) bool {
+func (k objectKey) covers(other objectKey) bool {
 	return k.resource == other.resource && (k.namespace == "" || k.namespace == other.namespace) &&
 		(k.name == "" || k.name == other.name)
 }
 
-// change is an entry of the store's history.
-type change struct {
-	key
+// storeChange is an entry of the store's history.
+type storeChange struct {
+	objectKey
 	before, object *object
 	event          func() []byte // for watches
 }
@@ -47,28 +47,28 @@ type store struct {
 	notify func()
 	full   atomic.Bool // it refuses new and changed objects, except those of the scripts
 
-	mu      sync.Mutex
-	objects map[key]*object
-	history []change
-	version int
-	era     era
-	backup  *backup
+	mu         sync.Mutex
+	objects    map[objectKey]*object
+	history    []storeChange
+	version    int
+	currentRun apiServerRun
+	backup     *backup
 
 	mayHaveGarbage bool
 }
 
 var errFull = apierrors.NewInternalError(errors.New("etcdserver: mvcc: database space exceeded"))
 
-// part is what a write may change.
-type part int
+// writeScope is what a write may change.
+type writeScope int
 
 const (
-	allButStatus part = iota
+	allButStatus writeScope = iota
 	onlyStatus
 	everything // for scripts, which also play kubelet
 )
 
-func (s *store) get(k key) (*object, error) {
+func (s *store) get(k objectKey) (*object, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.objects[k] == nil {
@@ -78,7 +78,7 @@ func (s *store) get(k key) (*object, error) {
 }
 
 // list returns objects in the order of their names, and the version of the store.
-func (s *store) list(k key) (found []*object, version int) {
+func (s *store) list(k objectKey) (found []*object, version int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for other, o := range s.objects {
@@ -90,14 +90,14 @@ func (s *store) list(k key) (found []*object, version int) {
 	return found, s.version
 }
 
-// since returns the history from an index on.
-func (s *store) since(index int) []change {
+// changesSince returns the history from an index on.
+func (s *store) changesSince(index int) []storeChange {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.history[min(index, len(s.history)):]
 }
 
-func (s *store) create(k key, o *object) (*object, error) {
+func (s *store) create(k objectKey, o *object) (*object, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.objects[k] != nil {
@@ -112,7 +112,7 @@ func (s *store) create(k key, o *object) (*object, error) {
 }
 
 // update replaces an object, or merges a patch into it.
-func (s *store) update(k key, data []byte, merge bool, may part) (*object, error) {
+func (s *store) update(k objectKey, data []byte, merge bool, may writeScope) (*object, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, o, group := s.objects[k], &object{}, schema.GroupResource{Resource: k.resource}
@@ -158,7 +158,7 @@ func (s *store) update(k key, data []byte, merge bool, may part) (*object, error
 	return s.record(k, watch.Modified, o), nil
 }
 
-func (s *store) delete(k key, only *metav1.Preconditions) (*object, error) {
+func (s *store) delete(k objectKey, only *metav1.Preconditions) (*object, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch old, group := s.objects[k], (schema.GroupResource{Resource: k.resource}); {
@@ -172,12 +172,12 @@ func (s *store) delete(k key, only *metav1.Preconditions) (*object, error) {
 	}
 }
 
-func (s *store) record(k key, kind watch.EventType, o *object) *object {
+func (s *store) record(k objectKey, kind watch.EventType, o *object) *object {
 	s.version++
 	o.SetResourceVersion(strconv.Itoa(s.version))
 	s.mayHaveGarbage = s.mayHaveGarbage || kind == watch.Deleted || len(o.GetOwnerReferences()) > 0
 	event := sync.OnceValue(func() []byte { return encodeEvent(kind, o) })
-	s.objects[k], s.history = o, append(s.history, change{k, s.objects[k], o, event})
+	s.objects[k], s.history = o, append(s.history, storeChange{k, s.objects[k], o, event})
 	if kind == watch.Deleted {
 		delete(s.objects, k)
 	}
@@ -185,32 +185,32 @@ func (s *store) record(k key, kind watch.EventType, o *object) *object {
 	return o
 }
 
-// shape is the part of an OpenAPI schema that has the defaults.
-type shape struct {
+// defaultsSchema is the part of an OpenAPI schema that has the defaults.
+type defaultsSchema struct {
 	Default    any
-	Properties map[string]*shape
-	Items      *shape
+	Properties map[string]*defaultsSchema
+	Items      *defaultsSchema
 }
 
-// serviceShape has the defaults of Kubernetes that Fairlead reads.
-const serviceShape = `properties: {spec: {properties: {
+// serviceDefaults has the defaults of Kubernetes that Fairlead reads.
+const serviceDefaults = `properties: {spec: {properties: {
   ipFamilies: {default: [IPv4]}, ipFamilyPolicy: {default: SingleStack}, sessionAffinity: {default: None},
   externalTrafficPolicy: {default: Cluster}, ports: {items: {properties: {protocol: {default: TCP}}}}}}}`
 
 // schemas returns the shapes of the CRDs that users install, and of Services, by resource.
-var schemas = sync.OnceValue(func() map[string]*shape {
-	all := map[string]*shape{"services": {}}
-	check(yaml.Unmarshal([]byte(serviceShape), all["services"]))
+var schemas = sync.OnceValue(func() map[string]*defaultsSchema {
+	all := map[string]*defaultsSchema{"services": {}}
+	mustSucceed(yaml.Unmarshal([]byte(serviceDefaults), all["services"]))
 	for _, file := range must(filepath.Glob("../../manifests/crds/fairlead.dev_*.yaml")) {
 		var crd struct {
 			Spec struct {
 				Names    struct{ Plural string }
 				Versions []struct {
-					Schema struct{ OpenAPIV3Schema *shape }
+					Schema struct{ OpenAPIV3Schema *defaultsSchema }
 				}
 			}
 		}
-		check(yaml.Unmarshal(must(os.ReadFile(file)), &crd))
+		mustSucceed(yaml.Unmarshal(must(os.ReadFile(file)), &crd))
 		all[crd.Spec.Names.Plural] = crd.Spec.Versions[0].Schema.OpenAPIV3Schema
 	}
 	if all["vips"] == nil {
@@ -219,7 +219,7 @@ var schemas = sync.OnceValue(func() map[string]*shape {
 	return all
 })
 
-func fillDefaults(value any, s *shape) {
+func fillDefaults(value any, s *defaultsSchema) {
 	if s == nil {
 		return
 	}
@@ -241,11 +241,11 @@ func fillDefaults(value any, s *shape) {
 }
 
 func must[T any](value T, err error) T {
-	check(err)
+	mustSucceed(err)
 	return value
 }
 
-func check(err error) {
+func mustSucceed(err error) {
 	if err != nil {
 		panic(err)
 	}

@@ -37,10 +37,10 @@ func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logg
 		if verdict.Promise != "" {
 			fmt.Fprint(logWriter{}, must(s.print([]string{"conditions"})))
 		} else if len(s.failures) > 0 {
-			verdict.Promise, verdict.How = "runs", fmt.Sprint(s.failures)
+			verdict.Promise, verdict.Details = "runs", fmt.Sprint(s.failures)
 		}
 		logged = logs.String()
-		s.end()
+		s.killAll()
 	})
 	return verdict, logged
 }
@@ -48,9 +48,9 @@ func playStory(t *testing.T, story stories.Story) (verdict stories.Verdict, logg
 // The least shares, in percent, of the requests that are owed after a fault has hit their path, if a node can serve them. A
 // new excuse in the judge lowers the share. Raise these numbers when the share rises.
 const (
-	owedInFirstSeeds = 66
-	// owedInAnySeeds leaves room for chance, which is small from manyStories on.
-	owedInAnySeeds, manyStories = 50, 500
+	requiredInFirstSeeds = 66
+	// requiredInAnySeeds leaves room for chance, which is small from manyStories on.
+	requiredInAnySeeds, manyStories = 50, 500
 )
 
 func TestStories(t *testing.T) {
@@ -63,7 +63,7 @@ func TestStories(t *testing.T) {
 	first, count := storySeeds(t)
 	seed, played, requests := first, uint64(0), stories.NewTally()
 	alarms := 0
-	for began := time.Now(); wantsMore(played, count, began); seed++ {
+	for began := time.Now(); shouldPlayMore(played, count, began); seed++ {
 		story := settings.Draw(seed)
 		if *oneCause && !story.HasOneCause() {
 			continue
@@ -75,11 +75,11 @@ func TestStories(t *testing.T) {
 		}
 		requests.Add(verdict.Requests)
 		if verdict.Promise != "" {
-			report(t, known, seed, story, verdict)
+			reportFailure(t, known, seed, story, verdict)
 		}
 	}
 	t.Logf("Played %d stories of the seeds %d to %d. In %d, a Service reported unanswered connections.\n%v", played, first, seed-1, alarms, requests)
-	if share, least := requests.AfterHit.OwedPercent(), leastOwed(first, played); share < least {
+	if share, least := requests.AfterHit.RequiredPercent(), minRequiredPercent(first, played); share < least {
 		t.Errorf("After a hit the judge demanded %d %% of the possible answers, and must demand %d %%: see e2e/stories/README.md", share, least)
 	}
 }
@@ -92,25 +92,25 @@ func storySeeds(t *testing.T) (first, count uint64) {
 	return seeds.Range(t, 1, defaultStories)
 }
 
-func wantsMore(played, count uint64, began time.Time) bool {
+func shouldPlayMore(played, count uint64, began time.Time) bool {
 	if *storyTime > 0 {
 		return time.Since(began) < *storyTime
 	}
 	return played < count
 }
 
-func leastOwed(first, played uint64) int {
+func minRequiredPercent(first, played uint64) int {
 	switch {
 	case first == 1 && played == defaultStories:
-		return owedInFirstSeeds
+		return requiredInFirstSeeds
 	case played >= manyStories:
-		return owedInAnySeeds
+		return requiredInAnySeeds
 	}
 	return 0
 }
 
-// report prints a failed story at once, because a run may take an hour.
-func report(t *testing.T, known stories.KnownFailures, seed uint64, story stories.Story, verdict stories.Verdict) {
+// reportFailure prints a failed story at once, because a run may take an hour.
+func reportFailure(t *testing.T, known stories.KnownFailures, seed uint64, story stories.Story, verdict stories.Verdict) {
 	if *shrink {
 		story, verdict = stories.Shrink(story, verdict, func(smaller stories.Story) stories.Verdict {
 			next, _ := playStory(t, smaller)

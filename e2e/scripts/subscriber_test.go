@@ -14,21 +14,21 @@ import (
 type subscriber struct {
 	model.Connection // as it began
 	host             string
-	home             *node // nil for the client outside the cluster
-	reset            bool
+	node             *node // nil for the client outside the cluster
+	wasReset         bool
 }
 
 const (
 	outsideHost = "client"
-	// Subscribers have the ports from firstPort on. Those below belong to keepWaiting.
+	// Subscribers have the ports from firstPort on. Those below belong to openIdleConnections.
 	firstPort = 40000
 	// portsTried is enough for the hash to choose each backend of a script.
 	portsTried = 64
 )
 
-func (p *play) subscriberCommands() map[string]command {
+func (p *scriptRun) subscriberCommands() map[string]command {
 	onHosts := func(usage string, run func(word, host string) error) command {
-		return silently(usage+" HOST...", func(args []string) error {
+		return silentCommand(usage+" HOST...", func(args []string) error {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			for _, host := range args[1:] {
@@ -39,7 +39,7 @@ func (p *play) subscriberCommands() map[string]command {
 			return nil
 		})
 	}
-	return map[string]command{"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("FATE", p.expectFate)}
+	return map[string]command{"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("FATE", p.expectOutcome)}
 }
 
 // outsideAddress returns the address of the client in the family of a VIP.
@@ -78,9 +78,9 @@ func (w *world) subscribe(frontend, host string) error {
 	taken := map[string]bool{}
 	for range portsTried {
 		w.client.portsUsed++
-		s := &subscriber{host: host, home: home}
+		s := &subscriber{host: host, node: home}
 		s.Client, s.To = netip.AddrPortFrom(addr, firstPort+w.client.portsUsed), to
-		n, opened, answered := w.reach(s)
+		n, opened, answered := w.routeSubscriber(s)
 		if !answered || taken[n.name+opened.Backend.String()] {
 			continue
 		}
@@ -98,21 +98,21 @@ func (w *world) subscribe(frontend, host string) error {
 	return nil
 }
 
-// reach returns the node that takes the next packet of a subscriber, with the entry that it has or would make.
-func (w *world) reach(s *subscriber) (n *node, entry tableEntry, answered bool) {
+// routeSubscriber returns the node that takes the next packet of a subscriber, with the entry that it has or would make.
+func (w *world) routeSubscriber(s *subscriber) (n *node, entry tableEntry, answered bool) {
 	vip := s.To.Addr()
-	if ways := w.entries(vip); s.home != nil && s.home.kernel != nil && s.home.isLocal(vip) {
-		n = s.home
+	if ways := w.entryNodes(vip); s.node != nil && s.node.kernel != nil && s.node.isLocal(vip) {
+		n = s.node
 	} else if len(ways) > 0 {
 		n = ways[int(s.Client.Port())%len(ways)]
 	}
-	if n == nil || !n.isOn(vip) || !n.isLocal(vip) {
+	if n == nil || !n.isLinkUpTo(vip) || !n.isLocal(vip) {
 		return nil, entry, false
 	}
 	if known, found := n.kernel.connections.find(s.Client, s.To); found && known.Backend != s.To {
 		return n, known, true
 	}
-	entry, answered = n.schedule(s.Client, s.To, !s.Backend.IsValid())
+	entry, answered = n.scheduleConnection(s.Client, s.To, !s.Backend.IsValid())
 	entry.counted = true
 	return n, entry, answered
 }
@@ -124,20 +124,20 @@ func (s *subscriber) continuesWith(e tableEntry) bool {
 
 // answerTickle sends the ACK of a subscriber.
 func (w *world) answerTickle(s *subscriber) {
-	n, entry, answered := w.reach(s)
+	n, entry, answered := w.routeSubscriber(s)
 	switch {
-	case s.reset || !answered:
+	case s.wasReset || !answered:
 	case s.continuesWith(entry):
 		n.kernel.connections.add(entry)
 	default:
-		s.reset = true
+		s.wasReset = true
 	}
 }
 
-func (w *world) fateOf(s *subscriber) string {
-	_, entry, answered := w.reach(s)
+func (w *world) subscriberOutcome(s *subscriber) string {
+	_, entry, answered := w.routeSubscriber(s)
 	switch {
-	case s.reset:
+	case s.wasReset:
 		return "reset"
 	case answered && s.continuesWith(entry):
 		return "served"
@@ -145,26 +145,26 @@ func (w *world) fateOf(s *subscriber) string {
 	return "untold"
 }
 
-func (w *world) expectFate(fate, host string) error {
-	var fates []string
+func (w *world) expectOutcome(want, host string) error {
+	var outcomes []string
 	for _, s := range w.client.subscribers {
 		if s.host == host {
-			fates = append(fates, w.fateOf(s))
+			outcomes = append(outcomes, w.subscriberOutcome(s))
 		}
 	}
-	if len(fates) == 0 || slices.ContainsFunc(fates, func(got string) bool { return got != fate }) {
-		return fmt.Errorf("the subscribers are %v", fates)
+	if len(outcomes) == 0 || slices.ContainsFunc(outcomes, func(got string) bool { return got != want }) {
+		return fmt.Errorf("the subscribers are %v", outcomes)
 	}
 	return nil
 }
 
-// keepWaiting gives each node that serves a frontend an idle connection of the client, so that every move has somebody to
+// openIdleConnections gives each node that serves a frontend an idle connection of the client, so that every move has somebody to
 // tickle. IPVS does not count it, because it would prolong each drain.
-func (w *world) keepWaiting(f model.Frontend) {
+func (w *world) openIdleConnections(f model.Frontend) {
 	if f.Proto != model.TCP {
 		return
 	}
-	for _, n := range w.entries(f.Addr) {
+	for _, n := range w.entryNodes(f.Addr) {
 		if n.kernel == nil {
 			continue
 		}
@@ -172,7 +172,7 @@ func (w *world) keepWaiting(f model.Frontend) {
 		if _, found := n.kernel.connections.find(client, to); found || !n.isLocal(f.Addr) {
 			continue
 		}
-		if entry, answered := n.schedule(client, to, true); answered {
+		if entry, answered := n.scheduleConnection(client, to, true); answered {
 			n.kernel.connections.add(entry)
 		}
 	}

@@ -10,38 +10,40 @@ import (
 )
 
 const (
-	// strangerMAC belongs to the host outside the cluster.
-	strangerMAC = "02:00:00:00:00:99"
-	routerMAC   = "02:00:00:00:00:fe"
-	switchMAC   = "02:aa:00:00:00:01"
+	// foreignHostMAC belongs to the host outside the cluster.
+	foreignHostMAC = "02:00:00:00:00:99"
+	routerMAC      = "02:00:00:00:00:fe"
+	switchMAC      = "02:aa:00:00:00:01"
 	// trackEvery is the default of Cisco's IP device tracking.
 	trackEvery = 30 * time.Second
 )
 
-// fabric is the switch of all links. README.md describes its habits. The world's mu guards it.
-type fabric struct {
-	habits     []string
+// networkSwitch is the switch of all links. README.md describes its habits. The world's mu guards it.
+type networkSwitch struct {
+	behaviors  []string
 	secondLeaf []string // MAC addresses
 	trackedAt  time.Time
-	// table has the MAC address that has claimed each IP address last, and changes counts how often that was a new one.
-	table   map[netip.Addr]string
-	changes map[netip.Addr]int
+	// macTable has the MAC address that has claimed each IP address last, and changes counts how often that was a new one.
+	macTable   map[netip.Addr]string
+	macChanges map[netip.Addr]int
 }
 
-func newFabric() fabric { return fabric{table: map[netip.Addr]string{}, changes: map[netip.Addr]int{}} }
+func newNetworkSwitch() networkSwitch {
+	return networkSwitch{macTable: map[netip.Addr]string{}, macChanges: map[netip.Addr]int{}}
+}
 
-func (s *fabric) does(habit string) bool { return slices.Contains(s.habits, habit) }
+func (s *networkSwitch) hasBehavior(habit string) bool { return slices.Contains(s.behaviors, habit) }
 
-func (s *fabric) learn(addr netip.Addr, mac string) {
-	if known := s.table[addr]; known != "" && known != mac {
-		s.changes[addr]++
+func (s *networkSwitch) learn(addr netip.Addr, mac string) {
+	if known := s.macTable[addr]; known != "" && known != mac {
+		s.macChanges[addr]++
 	}
-	s.table[addr] = mac
+	s.macTable[addr] = mac
 }
 
-// passes reports whether a frame comes to the port of a host.
-func (s *fabric) passes(f frame, mac string) bool {
-	if f.to != everybody {
+// forwardsTo reports whether a frame comes to the port of a host.
+func (s *networkSwitch) forwardsTo(f frame, mac string) bool {
+	if f.to != broadcastMAC {
 		return f.to == mac
 	}
 	sameLeaf := slices.Contains(s.secondLeaf, f.from) == slices.Contains(s.secondLeaf, mac)
@@ -50,12 +52,12 @@ func (s *fabric) passes(f frame, mac string) bool {
 }
 
 // cachedAnswer returns the MAC address with which the switch answers in the place of a host (RFC 9161), or "".
-func (s *fabric) cachedAnswer(f frame) string {
-	asksAll := f.question && f.to == everybody
-	if !s.does("caches") || !asksAll || s.table[f.addr] == f.from {
+func (s *networkSwitch) cachedAnswer(f frame) string {
+	asksAll := f.isRequest && f.to == broadcastMAC
+	if !s.hasBehavior("caches") || !asksAll || s.macTable[f.addr] == f.from {
 		return ""
 	}
-	return s.table[f.addr]
+	return s.macTable[f.addr]
 }
 
 // arpMeter counts the ARP packets of a port, as ARP inspection does.
@@ -74,7 +76,7 @@ func (m *arpMeter) count() {
 }
 
 // sendFrame is the packet socket of a speaker.
-func (p *program) sendFrame(link string, data []byte) {
+func (p *speakerProcess) sendFrame(link string, data []byte) {
 	p.locked(func() {
 		if !p.frozen && !p.dead {
 			p.node.transmit(parseFrame(link, data))
@@ -95,54 +97,54 @@ func (n *node) transmit(f frame) {
 
 // switchFrame handles a frame that a host has sent.
 func (w *world) switchFrame(f frame) {
-	if f.isProbe() && w.fabric.does("drops-probes") {
+	if f.isProbe() && w.lanSwitch.hasBehavior("drops-probes") {
 		return
 	}
-	if mac := w.fabric.cachedAnswer(f); mac != "" {
+	if mac := w.lanSwitch.cachedAnswer(f); mac != "" {
 		w.answerAtPort(f, mac)
 		return
 	}
 	w.deliver(f)
-	if !f.question {
-		w.fabric.learn(f.addr, f.from)
+	if !f.isRequest {
+		w.lanSwitch.learn(f.addr, f.from)
 		return
 	}
-	if w.strangers[f.addr] && w.fabric.passes(f, strangerMAC) {
-		w.answerAsStranger(f)
+	if w.foreignAddresses[f.addr] && w.lanSwitch.forwardsTo(f, foreignHostMAC) {
+		w.answerAsForeignHost(f)
 	}
-	routerAnswers := f.addr == routerAddress || w.fabric.does("proxy-arp")
-	if routerAnswers && !w.router.down && w.fabric.passes(f, routerMAC) {
-		w.carry(func() { w.answerAtPort(f, routerMAC) })
+	routerAnswers := f.addr == routerAddress || w.lanSwitch.hasBehavior("proxy-arp")
+	if routerAnswers && !w.router.down && w.lanSwitch.forwardsTo(f, routerMAC) {
+		w.deliverAfterDelay(func() { w.answerAtPort(f, routerMAC) })
 	}
 }
 
-// answerAsStranger answers for the host outside the cluster. On Wi-Fi its access point answers broadcasts while it sleeps.
-func (w *world) answerAsStranger(question frame) {
-	answer := func() { w.switchFrame(question.answer(strangerMAC)) }
-	if w.fabric.does("wifi") && question.to != everybody {
+// answerAsForeignHost answers for the host outside the cluster. On Wi-Fi its access point answers broadcasts while it sleeps.
+func (w *world) answerAsForeignHost(question frame) {
+	answer := func() { w.switchFrame(question.reply(foreignHostMAC)) }
+	if w.lanSwitch.hasBehavior("wifi") && question.to != broadcastMAC {
 		time.AfterFunc(300*time.Millisecond, func() { w.locked(answer) })
 		return
 	}
-	w.carry(answer)
+	w.deliverAfterDelay(answer)
 }
 
 // answerAtPort gives an answer only to the node that has asked.
 func (w *world) answerAtPort(question frame, mac string) {
 	for _, n := range w.nodes {
 		if n.mac == question.from {
-			w.carry(func() { n.receive(question.answer(mac)) })
+			w.deliverAfterDelay(func() { n.receive(question.reply(mac)) })
 		}
 	}
 }
 
 // deliver passes a frame on. The client follows the last announcement on any leaf, as a gateway does.
 func (w *world) deliver(f frame) {
-	if f.overrides && f.to == everybody {
-		w.carry(func() { w.client.learn(f.addr, f.from) })
+	if f.overrides && f.to == broadcastMAC {
+		w.deliverAfterDelay(func() { w.client.learn(f.addr, f.from) })
 	}
 	for _, n := range w.nodes {
-		if w.fabric.passes(f, n.mac) {
-			w.carry(func() { n.receive(f) })
+		if w.lanSwitch.forwardsTo(f, n.mac) {
+			w.deliverAfterDelay(func() { n.receive(f) })
 		}
 	}
 }
@@ -153,50 +155,50 @@ func (n *node) receive(f frame) {
 		return
 	}
 	listens := n.speaker != nil && !n.speaker.dead && !n.speaker.frozen
-	filtered := f.addr.Is6() && f.question && !f.isProbe()
+	filtered := f.addr.Is6() && f.isRequest && !f.isProbe()
 	if listens && !filtered {
 		n.speaker.announcer.Hear(f.link, f.data)
 	}
-	if f.question && (n.has(f.addr) || slices.Contains(n.own, f.addr)) {
-		n.transmit(f.answer(n.mac))
+	if f.isRequest && (n.answersARPFor(f.addr) || slices.Contains(n.addresses, f.addr)) {
+		n.transmit(f.reply(n.mac))
 	}
 }
 
 // trackDevices sends a unicast probe for each address in the switch's table, when that is due.
 func (w *world) trackDevices() {
-	if !w.fabric.does("tracks") || time.Since(w.fabric.trackedAt) < trackEvery || len(w.fabric.table) == 0 {
+	if !w.lanSwitch.hasBehavior("tracks") || time.Since(w.lanSwitch.trackedAt) < trackEvery || len(w.lanSwitch.macTable) == 0 {
 		return
 	}
-	w.fabric.trackedAt = time.Now()
-	for addr, mac := range w.fabric.table {
-		probe := frame{link: w.linkOf(addr), from: switchMAC, to: mac, question: true, addr: addr, asker: netip.IPv6Unspecified()}
+	w.lanSwitch.trackedAt = time.Now()
+	for addr, mac := range w.lanSwitch.macTable {
+		probe := frame{link: w.linkOf(addr), from: switchMAC, to: mac, isRequest: true, addr: addr, requesterIP: netip.IPv6Unspecified()}
 		if addr.Is4() {
-			probe.asker = netip.IPv4Unspecified()
+			probe.requesterIP = netip.IPv4Unspecified()
 		}
 		w.deliver(probe.encoded())
 	}
 }
 
-func (p *play) switchCommands() map[string]command {
+func (p *scriptRun) switchCommands() map[string]command {
 	return map[string]command{
-		"switch":      silently("[HABIT...]", p.setHabits),
-		"leaf":        silently("[NODE...]", p.setSecondLeaf),
-		"announced":   p.altering(" ADDRESS", func(n *node, args []string) { p.fabric.learn(netip.MustParseAddr(args[0]), n.mac) }),
-		"arp-rate":    {"[MOST]", p.takeARPRates},
-		"mac-changes": silently("ADDRESS COUNT", p.takeMACChanges),
+		"switch":      silentCommand("[HABIT...]", p.setSwitchBehaviors),
+		"leaf":        silentCommand("[NODE...]", p.setSecondLeaf),
+		"announced":   p.nodeFieldCommand(" ADDRESS", func(n *node, args []string) { p.lanSwitch.learn(netip.MustParseAddr(args[0]), n.mac) }),
+		"arp-rate":    {"[MOST]", p.checkARPRates},
+		"mac-changes": silentCommand("ADDRESS COUNT", p.checkMACChanges),
 	}
 }
 
-func (p *play) setHabits(habits []string) (err error) {
+func (p *scriptRun) setSwitchBehaviors(habits []string) (err error) {
 	for _, habit := range habits {
-		err = errors.Join(err, oneOf(habit, "drops-probes", "caches", "proxy-arp", "tracks", "wifi"))
+		err = errors.Join(err, checkOneOf(habit, "drops-probes", "caches", "proxy-arp", "tracks", "wifi"))
 	}
-	p.locked(func() { p.fabric.habits = habits })
+	p.locked(func() { p.lanSwitch.behaviors = habits })
 	return err
 }
 
 // setSecondLeaf also takes nodes that boot later.
-func (p *play) setSecondLeaf(names []string) error {
+func (p *scriptRun) setSecondLeaf(names []string) error {
 	var macs []string
 	for _, name := range names {
 		n, err := newNode(p.world, name)
@@ -205,11 +207,11 @@ func (p *play) setSecondLeaf(names []string) error {
 		}
 		macs = append(macs, n.mac)
 	}
-	p.locked(func() { p.fabric.secondLeaf = macs })
+	p.locked(func() { p.lanSwitch.secondLeaf = macs })
 	return nil
 }
 
-func (p *play) takeARPRates(args []string) (peaks string, err error) {
+func (p *scriptRun) checkARPRates(args []string) (peaks string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.nodes {
@@ -223,12 +225,12 @@ func (p *play) takeARPRates(args []string) (peaks string, err error) {
 	return peaks, err
 }
 
-func (p *play) takeMACChanges(args []string) error {
+func (p *scriptRun) checkMACChanges(args []string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	addr := netip.MustParseAddr(args[0])
-	changes := p.fabric.changes[addr]
-	delete(p.fabric.changes, addr)
+	changes := p.lanSwitch.macChanges[addr]
+	delete(p.lanSwitch.macChanges, addr)
 	if strconv.Itoa(changes) != args[1] {
 		return fmt.Errorf("the MAC address has changed %d times", changes)
 	}

@@ -9,17 +9,17 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// tickling is a process's tickle.Kernel. A frozen process stands still at its next reading, and sends nothing.
-type tickling struct {
+// tickleKernel is a process's tickle.Kernel. A frozen process stands still at its next reading, and sends nothing.
+type tickleKernel struct {
 	kernel  *kernel
 	process *process
 }
 
-// change calls a function with the world's mu, unless the process has no effects. It reports whether the process is held.
-func (t tickling) change(do func()) (held bool) {
+// runIfActive calls a function with the world's mu, unless the process has no effects. It reports whether the process is held.
+func (t tickleKernel) runIfActive(do func()) (held bool) {
 	p := t.process
 	p.locked(func() {
-		held = p.frozen && !p.ticklesFirst && !p.dead
+		held = p.frozen && !p.ticklesWhileFrozen && !p.dead
 		if !held && !p.dead {
 			do()
 		}
@@ -27,10 +27,10 @@ func (t tickling) change(do func()) (held bool) {
 	return held
 }
 
-func (t tickling) entries() (entries []tableEntry) {
+func (t tickleKernel) entries() (entries []tableEntry) {
 	for {
 		changed := *t.process.changed.Load()
-		held := t.change(func() { entries = slices.Clone(t.kernel.connections.entries) })
+		held := t.runIfActive(func() { entries = slices.Clone(t.kernel.connections.entries) })
 		if !held {
 			return entries
 		}
@@ -38,7 +38,7 @@ func (t tickling) entries() (entries []tableEntry) {
 	}
 }
 
-func (t tickling) Tracked(_ time.Time, visit func(model.Connection)) (bool, error) {
+func (t tickleKernel) Tracked(_ time.Time, visit func(model.Connection)) (bool, error) {
 	for _, e := range t.entries() {
 		if !e.untracked {
 			visit(e.Connection)
@@ -47,7 +47,7 @@ func (t tickling) Tracked(_ time.Time, visit func(model.Connection)) (bool, erro
 	return true, nil
 }
 
-func (t tickling) Balanced(_ time.Time, visit func(model.Connection)) (bool, error) {
+func (t tickleKernel) Balanced(_ time.Time, visit func(model.Connection)) (bool, error) {
 	for _, e := range t.entries() {
 		if e.isBalanced() {
 			visit(model.Connection{Client: e.Client, To: e.To, Backend: e.Backend})
@@ -56,7 +56,7 @@ func (t tickling) Balanced(_ time.Time, visit func(model.Connection)) (bool, err
 	return true, nil
 }
 
-func (t tickling) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {
+func (t tickleKernel) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, error) {
 	counts := map[netip.AddrPort]int{}
 	for _, e := range t.entries() {
 		if e.service == f {
@@ -66,38 +66,38 @@ func (t tickling) OpenConnections(f model.Frontend) (map[netip.AddrPort]int, err
 	return counts, nil
 }
 
-func (t tickling) Forget(match func(model.Connection) bool) error {
-	t.change(func() { t.kernel.connections.remove(func(e tableEntry) bool { return match(e.Connection) }) })
+func (t tickleKernel) Forget(match func(model.Connection) bool) error {
+	t.runIfActive(func() { t.kernel.connections.remove(func(e tableEntry) bool { return match(e.Connection) }) })
 	return nil
 }
 
 // Prolong changes nothing, because entries have no timeout.
-func (tickling) Prolong(func(model.Connection) bool, time.Duration) error { return nil }
+func (tickleKernel) Prolong(func(model.Connection) bool, time.Duration) error { return nil }
 
 // Reroute changes nothing, because sockets keep no routes.
-func (tickling) Reroute(netip.Addr) error { return nil }
+func (tickleKernel) Reroute(netip.Addr) error { return nil }
 
-func (t tickling) IsLocal(addr netip.Addr) (is bool) {
+func (t tickleKernel) IsLocal(addr netip.Addr) (is bool) {
 	n := t.process.node
 	isDSRBackend := func(b model.DSRBackend) bool { return b.Addr == addr }
-	t.change(func() {
-		is = n.isLocal(addr) || slices.Contains(n.own, addr) || slices.ContainsFunc(t.kernel.addresses.DSRBackends(), isDSRBackend)
+	t.runIfActive(func() {
+		is = n.isLocal(addr) || slices.Contains(n.addresses, addr) || slices.ContainsFunc(t.kernel.addresses.DSRBackends(), isDSRBackend)
 	})
 	return is
 }
 
-func (t tickling) LocalClients() ([]netip.Prefix, error) {
+func (t tickleKernel) LocalClients() ([]netip.Prefix, error) {
 	n := t.process.node
-	own := model.Map(n.own, func(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) })
+	own := model.Map(n.addresses, func(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) })
 	return slices.Concat(own, n.podNetworks), nil
 }
 
-func (t tickling) DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
+func (t tickleKernel) DestroySockets(match func(model.Socket) bool) (destroyed int, err error) {
 	n := t.process.node
-	t.change(func() {
+	t.runIfActive(func() {
 		for _, s := range n.client.subscribers {
-			if s.host == n.name && !s.reset && match(model.Socket{Local: s.Client, Remote: s.To}) {
-				s.reset = true
+			if s.host == n.name && !s.wasReset && match(model.Socket{Local: s.Client, Remote: s.To}) {
+				s.wasReset = true
 				destroyed++
 			}
 		}
@@ -106,9 +106,9 @@ func (t tickling) DestroySockets(match func(model.Socket) bool) (destroyed int, 
 }
 
 // Send also checks the rule that holds in every script and story.
-func (t tickling) Send(from, to netip.AddrPort) error {
+func (t tickleKernel) Send(from, to netip.AddrPort) error {
 	n := t.process.node
-	t.change(func() {
+	t.runIfActive(func() {
 		leavesNode := n.hostOf(to.Addr()) != n && to.Addr() != from.Addr()
 		entry, _ := n.kernel.connections.find(to, from)
 		if leavesNode && !n.isLocal(from.Addr()) && !entry.DNAT { // the replies of kube-proxy leave from the VIP anyway
@@ -126,12 +126,12 @@ func (t tickling) Send(from, to netip.AddrPort) error {
 // tickleReaches reports whether a tickle of the node arrives at a subscriber's socket.
 func (n *node) tickleReaches(s *subscriber) bool {
 	vip := s.To.Addr()
-	switch s.home {
+	switch s.node {
 	case nil:
-		return n.isOn(vip)
+		return n.isLinkUpTo(vip)
 	case n: // after a release, the NAT of conntrack expects the backend as sender
 		entry, _ := n.kernel.connections.find(s.Client, s.To)
 		return s.Client.Addr() != vip && (n.isLocal(vip) || !entry.isBalanced())
 	}
-	return n.isOn(vip) && s.home.isOn(vip) && !s.home.isLocal(vip) // or else it is a martian
+	return n.isLinkUpTo(vip) && s.node.isLinkUpTo(vip) && !s.node.isLocal(vip) // or else it is a martian
 }

@@ -55,7 +55,7 @@ func TestCommonTroubles(t *testing.T) {
 	case played < number: // -run has chosen some
 		t.Log(page)
 	case *update:
-		check(os.WriteFile(troublesFile, []byte(page), 0o644))
+		mustSucceed(os.WriteFile(troublesFile, []byte(page), 0o644))
 	default:
 		if diff := gocmp.Diff(strings.Split(string(must(os.ReadFile(troublesFile))), "\n"), strings.Split(page, "\n")); diff != "" {
 			t.Errorf("%s is out of date: run the test with -update, and read the result (-want +got):\n%s", troublesFile, diff)
@@ -63,28 +63,28 @@ func TestCommonTroubles(t *testing.T) {
 	}
 }
 
-// trouble is one run of a script of troubles.txt.
-type trouble struct {
-	*play
-	service string
-	text    string
-	logRead int // the logs before the trouble
+// troubleRun is one run of a script of troubles.txt.
+type troubleRun struct {
+	*scriptRun
+	service   string
+	text      string
+	logOffset int // the logs before the trouble
 	// working has the addresses that answer during the trouble. The advice must not take them down.
 	working []string
 }
 
 // playTrouble returns what a user sees of a trouble, and checks that the rest of its script cures it.
 func playTrouble(t *testing.T, archive *txtar.Archive, section txtar.File) string {
-	tr := &trouble{play: &play{world: newWorld(t.Context()), archive: archive, shown: map[string]int{}}}
-	defer tr.end()
+	tr := &troubleRun{scriptRun: &scriptRun{world: newWorld(t.Context()), archive: archive, sectionsCompared: map[string]int{}}}
+	defer tr.killAll()
 	tr.verbosity = shippedVerbosity
-	check(tr.addNodes([]string{"n1", "n2", "n3"}))
-	check(tr.put([]byte(speakerDaemonSet)))
-	tr.logRead = len(readLogs())
+	mustSucceed(tr.addNodes([]string{"n1", "n2", "n3"}))
+	mustSucceed(tr.createOrMerge([]byte(speakerDaemonSet)))
+	tr.logOffset = len(readLogs())
 	commands := tr.commands()
-	commands["look"] = silently("SERVICE CODE", tr.look)
-	_, err := execute(t, commands, section.Name, section.Data)
-	err = errors.Join(err, tr.checkCure())
+	commands["look"] = silentCommand("SERVICE CODE", tr.captureOutputs)
+	_, err := executeScript(t, commands, section.Name, section.Data)
+	err = errors.Join(err, tr.checkFixed())
 	if err != nil {
 		t.Errorf("%s: %v", section.Name, err)
 	}
@@ -95,48 +95,48 @@ const speakerDaemonSet = `{apiVersion: apps/v1, kind: DaemonSet,
   metadata: {name: fairlead-speaker, namespace: fairlead-system, labels: {app.kubernetes.io/name: fairlead}}}`
 
 // wait lets time pass in longer steps than pass, because no client watches for gaps.
-func (tr *trouble) wait() {
+func (tr *troubleRun) wait() {
 	for end := time.Now().Add(reportTime); time.Now().Before(end); {
-		tr.passStep(100 * time.Millisecond)
+		tr.advanceOneStep(100 * time.Millisecond)
 	}
 }
 
-func (tr *trouble) look(args []string) error {
+func (tr *troubleRun) captureOutputs(args []string) error {
 	tr.service = args[0]
 	tr.wait()
-	written := len(tr.store.since(0))
+	written := len(tr.store.changesSince(0))
 	tr.wait()
 	var errs []error
-	for _, c := range tr.store.since(written) {
+	for _, c := range tr.store.changesSince(written) {
 		if c.resource != "leases" {
 			errs = append(errs, fmt.Errorf("%s %s is written although nothing changes", c.resource, c.name))
 		}
 	}
 	errs = append(errs, tr.checkAgreement())
 	tr.working = tr.answeringAddresses()
-	screens := tr.screens()
+	screens := tr.outputs()
 	for _, s := range screens {
 		tr.text += s.String()
 		errs = append(errs, s.checkWording())
 	}
 	tr.text = strings.TrimPrefix(tr.text, "\n")
-	showsReason := func(s screen) bool {
+	showsReason := func(s commandOutput) bool {
 		return strings.HasPrefix(s.command, "kubectl get") && strings.Contains(s.String(), args[1])
 	}
 	if !slices.ContainsFunc(screens, showsReason) {
 		errs = append(errs, fmt.Errorf("kubectl get does not show the reason %s", args[1]))
 	}
-	if tr.complaints() == nil {
+	if tr.statusProblems() == nil {
 		errs = append(errs, errors.New("status reports no trouble"))
 	}
 	return errors.Join(errs...)
 }
 
 // answeringAddresses returns the addresses of all Services that answer on port 80.
-func (tr *trouble) answeringAddresses() (addresses []string) {
-	for _, service := range all[corev1.Service](tr.world, "services") {
+func (tr *troubleRun) answeringAddresses() (addresses []string) {
+	for _, service := range listObjects[corev1.Service](tr.world, "services") {
 		for _, ingress := range service.Status.LoadBalancer.Ingress {
-			if tr.answers([]string{net.JoinHostPort(ingress.IP, "80")}) == nil {
+			if tr.expectAnswer([]string{net.JoinHostPort(ingress.IP, "80")}) == nil {
 				addresses = append(addresses, ingress.IP)
 			}
 		}
@@ -146,7 +146,7 @@ func (tr *trouble) answeringAddresses() (addresses []string) {
 
 // checkAgreement returns an error if why and the Service's condition Reachable differ. They may if no router has the route,
 // because only why reads the errors of the sessions.
-func (tr *trouble) checkAgreement() error {
+func (tr *troubleRun) checkAgreement() error {
 	service := convert[corev1.Service](must(tr.store.get(keyOf("service", tr.service))))
 	condition := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionReachable)
 	if condition == nil || condition.Reason == v1alpha1.VIPReasonNoRoute {
@@ -160,8 +160,8 @@ func (tr *trouble) checkAgreement() error {
 	return nil
 }
 
-// complaints returns the problems and notes of status.
-func (tr *trouble) complaints() (err error) {
+// statusProblems returns the problems and notes of status.
+func (tr *troubleRun) statusProblems() (err error) {
 	for _, part := range tr.status().Parts {
 		for _, note := range append(part.Problems, part.Notes...) {
 			err = errors.Join(err, fmt.Errorf("status reports %s", note))
@@ -170,8 +170,8 @@ func (tr *trouble) complaints() (err error) {
 	return err
 }
 
-// checkCure returns an error unless status has nothing to report, a client gets an answer, and no working address is lost.
-func (tr *trouble) checkCure() error {
+// checkFixed returns an error unless status has nothing to report, a client gets an answer, and no working address is lost.
+func (tr *troubleRun) checkFixed() error {
 	if tr.service == "" {
 		return errors.New("the script has not reached the command look")
 	}
@@ -179,7 +179,7 @@ func (tr *trouble) checkCure() error {
 	service := convert[corev1.Service](must(tr.store.get(keyOf("service", tr.service))))
 	err := errors.New("the Service has no address")
 	if ingress := service.Status.LoadBalancer.Ingress; len(ingress) > 0 {
-		err = tr.answers([]string{ingress[0].IP + ":80"})
+		err = tr.expectAnswer([]string{ingress[0].IP + ":80"})
 	}
 	answering := tr.answeringAddresses()
 	for _, address := range tr.working {
@@ -187,12 +187,12 @@ func (tr *trouble) checkCure() error {
 			err = errors.Join(err, fmt.Errorf("the working address %s is lost", address))
 		}
 	}
-	for _, pool := range all[v1alpha1.VIPPool](tr.world, "vippools") {
+	for _, pool := range listObjects[v1alpha1.VIPPool](tr.world, "vippools") {
 		if meta.FindStatusCondition(pool.Status.Conditions, v1alpha1.PoolAnnounceable) != nil {
 			err = errors.Join(err, fmt.Errorf("pool %s still has the condition Announceable", pool.Name))
 		}
 	}
-	err = errors.Join(err, tr.complaints())
+	err = errors.Join(err, tr.statusProblems())
 	if err != nil {
 		return fmt.Errorf("after the first advice: %w", err)
 	}

@@ -22,7 +22,7 @@ const shortestSentence = 24
 
 // checkWording returns an error for a failed format, for a sentence with two colons, and for a sentence that a screen of the
 // plugin repeats. Events and logs repeat a cause, because their readers see only one object or program.
-func (s screen) checkWording() (err error) {
+func (s commandOutput) checkWording() (err error) {
 	seen := map[string]bool{}
 	for _, line := range s.lines {
 		if strings.Contains(line, "%!") {
@@ -47,7 +47,7 @@ func (s screen) checkWording() (err error) {
 }
 
 // isProse is false for tables and logs.
-func (s screen) isProse() bool {
+func (s commandOutput) isProse() bool {
 	return s.command == "kubectl get events" || strings.HasPrefix(s.command, "kubectl fairlead")
 }
 
@@ -58,7 +58,7 @@ func TestTheCheckOfWordingFindsEachFault(t *testing.T) {
 		"repeated":        {cause, "Problems:   NoCandidate, for 25s: " + cause},
 		"wrong arguments": {"0 of %!d(MISSING) endpoints are ready."},
 	} {
-		if err := (screen{command: "kubectl fairlead why", lines: lines}).checkWording(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := (commandOutput{command: "kubectl fairlead why", lines: lines}).checkWording(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want an error about %s", lines, err, want)
 		}
 	}

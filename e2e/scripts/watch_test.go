@@ -23,8 +23,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-// stream is the body of a watch.
-type stream struct {
+// watchStream is the body of a watch.
+type watchStream struct {
 	bytes.Buffer
 	fill func() error // waits for events, and writes them
 	stop func()
@@ -44,7 +44,7 @@ func protobufEvent(kind watch.EventType, o runtime.Object) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(event))), event...)
 }
 
-func (s *stream) Read(data []byte) (int, error) {
+func (s *watchStream) Read(data []byte) (int, error) {
 	for s.Len() == 0 {
 		if s.fill() != nil {
 			return 0, io.EOF
@@ -53,14 +53,14 @@ func (s *stream) Read(data []byte) (int, error) {
 	return s.Buffer.Read(data)
 }
 
-func (s *stream) Close() error {
+func (s *watchStream) Close() error {
 	s.stop()
 	return nil
 }
 
 // eventFor returns what a watch sees of a change. An object that enters or leaves its selectors is added or deleted.
-func (c change) eventFor(k key, excludes func(*object) bool) []byte {
-	if !k.covers(c.key) {
+func (c storeChange) eventFor(k objectKey, excludes func(*object) bool) []byte {
+	if !k.covers(c.objectKey) {
 		return nil
 	}
 	switch was, is := !excludes(cmp.Or(c.before, c.object)), !excludes(c.object); {
@@ -74,8 +74,8 @@ func (c change) eventFor(k key, excludes func(*object) bool) []byte {
 	return nil
 }
 
-// failing returns a stream that has only an error.
-func (s *stream) failing(k key, failure *apierrors.StatusError) *stream {
+// withError returns a stream that has only an error.
+func (s *watchStream) withError(k objectKey, failure *apierrors.StatusError) *watchStream {
 	if k.resource == "leases" {
 		s.Write(protobufEvent(watch.Error, statusOf(failure)))
 	} else {
@@ -86,45 +86,45 @@ func (s *stream) failing(k key, failure *apierrors.StatusError) *stream {
 }
 
 // watch returns the changes after a version. If that version lies ahead, the watch is silent until the store has passed it.
-func (p *process) watch(ctx context.Context, k key, query url.Values) *stream {
+func (p *process) watch(ctx context.Context, k objectKey, query url.Values) *watchStream {
 	ctx, stop := context.WithCancel(ctx)
-	s, excludes := &stream{stop: stop}, excluding(query)
+	s, excludes := &watchStream{stop: stop}, selectorExcludes(query)
 	version, _ := strconv.Atoi(query.Get("resourceVersion"))
 	if query.Get("sendInitialEvents") == "true" {
 		if err := p.awaitVersion(ctx, query); err != nil {
-			return s.failing(k, err)
+			return s.withError(k, err)
 		}
 		var all []*object
 		all, version = p.store.list(k)
 		for _, o := range slices.DeleteFunc(all, excludes) {
 			s.Write(encodeEvent(watch.Added, o))
 		}
-		end := emptyOf(k, "", version)
+		end := emptyObject(k, "", version)
 		end.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 		s.Write(encodeEvent(watch.Bookmark, end))
 	}
-	began := p.store.currentEra()
+	began := p.store.getCurrentRun()
 	if version > 0 && version < began.version {
-		return s.failing(k, apierrors.NewResourceExpired("too old resource version"))
+		return s.withError(k, apierrors.NewResourceExpired("too old resource version"))
 	}
-	next := began.index + max(version-began.version, 0)
+	next := began.historyLength + max(version-began.version, 0)
 	s.fill = func() error {
 		arrives := func() bool {
-			hasNews := len(p.store.since(next)) > 0 || p.store.currentEra() != began
-			return hasNews && p.reachesAPI() && !time.Now().Before(p.staleUntil)
+			hasNews := len(p.store.changesSince(next)) > 0 || p.store.getCurrentRun() != began
+			return hasNews && p.reachesAPI() && !time.Now().Before(p.watchesStaleUntil)
 		}
 		if err := p.await(ctx, arrives); err != nil {
 			return err
 		}
-		if p.store.currentEra() != began {
+		if p.store.getCurrentRun() != began {
 			return io.EOF
 		}
-		for _, c := range p.store.since(next) {
+		for _, c := range p.store.changesSince(next) {
 			next++
 			if event := c.eventFor(k, excludes); event != nil {
 				s.Write(event)
 				if k.resource == "leases" && c.name != election.ActiveListName {
-					p.locked(func() { p.count("events of other Leases than the roster") })
+					p.locked(func() { p.countCost("events of other Leases than the roster") })
 				}
 			}
 		}

@@ -31,38 +31,38 @@ type world struct {
 	running sync.WaitGroup
 	changed atomic.Pointer[chan struct{}] // closed at the next change of the store or of a fault
 
-	mu          sync.Mutex
-	nodes       []*node
-	controllers []*process
-	events      []string
-	failures    []error  // of processes
-	candidates  int      // the flag of speakers that start
-	flags       []string // their other flags
-	verbosity   int      // of their logs
-	twoNetworks bool     // set before the first node
-	apiDown     bool
-	servers     []*node   // have the API servers and the members of etcd; none: these run elsewhere
-	silentUntil time.Time // all connections lead to a dead API server
-	staleUntil  time.Time // only the watches do
-	writeDelay  time.Duration
-	loss        float64       // the share of lost packets on the LAN
-	jitter      time.Duration // the longest delay of a packet
-	random      *rand.Rand
-	strangers   map[netip.Addr]bool // addresses of another host on the LAN
-	silent      map[netip.Addr]bool // backends that do not answer
-	rejected    map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
-	guarded     map[netip.Addr]bool // pods that answer no checks of other nodes
-	router      router
-	fabric      fabric
-	client      client
+	mu                  sync.Mutex
+	nodes               []*node
+	controllers         []*process
+	events              []string
+	failures            []error  // of processes
+	candidates          int      // the flag of speakers that start
+	flags               []string // their other flags
+	verbosity           int      // of their logs
+	twoNetworks         bool     // set before the first node
+	apiDown             bool
+	controlPlaneNodes   []*node   // have the API servers and the members of etcd; none: these run elsewhere
+	apiSilentUntil      time.Time // all connections lead to a dead API server
+	watchesStaleUntil   time.Time // only the watches do
+	writeDelay          time.Duration
+	loss                float64       // the share of lost packets on the LAN
+	jitter              time.Duration // the longest delay of a packet
+	random              *rand.Rand
+	foreignAddresses    map[netip.Addr]bool // addresses of another host on the LAN
+	silentBackends      map[netip.Addr]bool // backends that do not answer
+	firewalledAddresses map[netip.Addr]bool // all firewalls have a rule against them, which stops no packet
+	podsWithPolicy      map[netip.Addr]bool // pods that answer no checks of other nodes
+	router              router
+	lanSwitch           networkSwitch
+	client              client
 }
 
 func newWorld(ctx context.Context) *world {
 	w := &world{
-		ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), strangers: map[netip.Addr]bool{}, silent: map[netip.Addr]bool{},
-		client: newClient(), fabric: newFabric(), candidates: 16,
+		ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), foreignAddresses: map[netip.Addr]bool{}, silentBackends: map[netip.Addr]bool{},
+		client: newClient(), lanSwitch: newNetworkSwitch(), candidates: 16,
 	}
-	w.store = &store{notify: w.notify, objects: map[key]*object{}}
+	w.store = &store{notify: w.notify, objects: map[objectKey]*object{}}
 	w.changed.Store(new(make(chan struct{})))
 	return w
 }
@@ -75,14 +75,14 @@ func (w *world) locked(f func()) {
 	f()
 }
 
-// alter changes a fault, and wakes all who wait.
-func (w *world) alter(f func()) {
+// changeAndNotify changes a fault, and wakes all who wait.
+func (w *world) changeAndNotify(f func()) {
 	w.locked(f)
 	w.notify()
 }
 
-// end kills all processes.
-func (w *world) end() {
+// killAll kills all processes.
+func (w *world) killAll() {
 	for _, n := range w.nodes {
 		n.kill()
 	}
@@ -95,11 +95,11 @@ func (w *world) end() {
 // process is a speaker or a controller. The world's mu guards its flags.
 type process struct {
 	*world
-	node         *node // nil for a controller
-	name         string
-	stop         context.CancelFunc // like SIGTERM
-	frozen, dead bool
-	ticklesFirst bool // its tickles go on while it is frozen
+	node               *node // nil for a controller
+	name               string
+	stop               context.CancelFunc // like SIGTERM
+	frozen, dead       bool
+	ticklesWhileFrozen bool // its tickles go on while it is frozen
 }
 
 var errDead = errors.New("the process has ended")
@@ -116,12 +116,12 @@ func (w *world) spawn(name string, n *node) (*process, context.Context) {
 
 // kill ends all effects of a process at once. Its goroutines end later.
 func (p *process) kill() {
-	p.alter(func() { p.dead = true })
+	p.changeAndNotify(func() { p.dead = true })
 	p.stop()
 }
 
-// runs reports whether the process has effects.
-func (p *process) runs() (runs bool) {
+// isRunning reports whether the process has effects.
+func (p *process) isRunning() (runs bool) {
 	p.locked(func() { runs = !p.frozen && !p.dead })
 	return runs
 }
@@ -146,8 +146,8 @@ func (p *process) await(ctx context.Context, condition func() bool) error {
 	}
 }
 
-// thawed returns when the process is not frozen.
-func (p *process) thawed() { _ = p.await(context.Background(), func() bool { return true }) }
+// waitWhileFrozen returns when the process is not frozen.
+func (p *process) waitWhileFrozen() { _ = p.await(context.Background(), func() bool { return true }) }
 
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
@@ -158,8 +158,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// ended records the result of a process that nobody killed.
-func (p *process) ended(err error) {
+// recordExit records the result of a process that nobody killed.
+func (p *process) recordExit(err error) {
 	p.locked(func() {
 		if err != nil && !p.dead {
 			p.failures = append(p.failures, fmt.Errorf("%s ended: %w", p.name, err))
@@ -204,25 +204,25 @@ func (w *world) startController() {
 // step is the time between two looks of the client.
 const step = 10 * time.Millisecond
 
-// pass lets time pass. The client looks whenever all goroutines rest.
-func (w *world) pass(d time.Duration) {
+// advanceTime lets time pass. The client looks whenever all goroutines rest.
+func (w *world) advanceTime(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		w.passStep(step)
+		w.advanceOneStep(step)
 	}
 }
 
-func (w *world) passStep(d time.Duration) {
+func (w *world) advanceOneStep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
-	w.locked(w.look)
-	w.locked(w.doChores)
-	if !slices.ContainsFunc(w.controllers, (*process).runs) {
+	w.locked(w.probeVIPs)
+	w.locked(w.runPeriodicTasks)
+	if !slices.ContainsFunc(w.controllers, (*process).isRunning) {
 		w.startController()
 	}
 }
 
-// doChores does the regular work of the switch and of Kubernetes. The caller holds mu.
-func (w *world) doChores() {
+// runPeriodicTasks does the regular work of the switch and of Kubernetes. The caller holds mu.
+func (w *world) runPeriodicTasks() {
 	w.trackDevices()
 	if w.hasAPI() {
 		w.store.collectGarbage()

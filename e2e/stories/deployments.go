@@ -9,28 +9,28 @@ import (
 // podStep is how long a pod takes to become ready, and half the time for which it terminates.
 const podStep = 2 * second
 
-// deployments play the Deployments, the scheduler and kubectl drain.
-type deployments struct {
-	pods  []*replica
-	begun map[Event]bool
-	count int
+// deploymentSimulator play the Deployments, the scheduler and kubectl drain.
+type deploymentSimulator struct {
+	pods          []*replica
+	startedEvents map[Event]bool
+	podCount      int
 }
 
 // replica is a pod with its future.
 type replica struct {
 	Pod
-	since             time.Duration
+	stateSince        time.Duration
 	started, outdated bool
-	fresh             bool // it has not been ready yet
+	neverReady        bool // it has not been ready yet
 }
 
-func (d *deployments) add(service, node string) {
-	d.count++
-	d.pods = append(d.pods, &replica{Pod: Pod{Name: fmt.Sprint(service, "-", d.count), Service: service, Node: node}, fresh: true})
+func (d *deploymentSimulator) add(service, node string) {
+	d.podCount++
+	d.pods = append(d.pods, &replica{Pod: Pod{Name: fmt.Sprint(service, "-", d.podCount), Service: service, Node: node}, neverReady: true})
 }
 
-// begin adds the pods that an event asks for, and marks those that they replace.
-func (d *deployments) begin(e Event, w *world) {
+// startEvent adds the pods that an event asks for, and marks those that they replace.
+func (d *deploymentSimulator) startEvent(e Event, w *world) {
 	nodes := w.members
 	for _, r := range d.pods {
 		if e.Kind == "roll" && r.Service == e.Target {
@@ -47,7 +47,7 @@ func (d *deployments) begin(e Event, w *world) {
 }
 
 // reschedule replaces the pods of removed nodes.
-func (d *deployments) reschedule(members []string) {
+func (d *deploymentSimulator) reschedule(members []string) {
 	isLost := func(r *replica) bool { return !slices.Contains(members, r.Node) }
 	for _, r := range d.pods {
 		if isLost(r) && !r.outdated {
@@ -59,18 +59,18 @@ func (d *deployments) reschedule(members []string) {
 
 // advance returns the pods that should run now. A pod changes only while its kubelet reaches the API server, and an
 // outdated pod terminates when a new one is ready.
-func (d *deployments) advance(events []Event, w *world) (pods []Pod) {
+func (d *deploymentSimulator) advance(events []Event, w *world) (pods []Pod) {
 	unready, replaced := map[string]bool{}, map[string]bool{}
 	for _, e := range events {
 		unready[e.Target] = unready[e.Target] || e.Kind == "unready"
-		if !d.begun[e] {
-			d.begun[e] = true
-			d.begin(e, w)
+		if !d.startedEvents[e] {
+			d.startedEvents[e] = true
+			d.startEvent(e, w)
 		}
 	}
 	d.reschedule(w.members)
 	for _, r := range d.pods {
-		replaced[r.Service] = replaced[r.Service] || !r.outdated && !r.fresh
+		replaced[r.Service] = replaced[r.Service] || !r.outdated && !r.neverReady
 	}
 	d.pods = slices.DeleteFunc(d.pods, func(r *replica) bool {
 		return w.faults.HasKubelet(r.Node) && !r.advance(w.now, unready[r.Service], replaced[r.Service])
@@ -87,14 +87,14 @@ func (d *deployments) advance(events []Event, w *world) (pods []Pod) {
 func (r *replica) advance(now time.Duration, unready, replaced bool) bool {
 	switch {
 	case !r.started:
-		r.started, r.since = true, now
+		r.started, r.stateSince = true, now
 	case r.Terminating:
-		return now < r.since+2*podStep
+		return now < r.stateSince+2*podStep
 	case r.outdated && replaced:
-		r.Terminating, r.since = true, now
-	case now >= r.since+podStep:
-		r.fresh = false
+		r.Terminating, r.stateSince = true, now
+	case now >= r.stateSince+podStep:
+		r.neverReady = false
 	}
-	r.Unready = r.fresh || unready
+	r.Unready = r.neverReady || unready
 	return true
 }

@@ -9,43 +9,43 @@ import (
 	"time"
 )
 
-// dice draw one story.
-type dice struct {
+// generator draw one story.
+type generator struct {
 	*rand.Rand
 	Story
 	settings Settings
 	oneCause bool
 }
 
-func pick[T any](d *dice, among ...T) T { return among[d.IntN(len(among))] }
+func pick[T any](d *generator, among ...T) T { return among[d.IntN(len(among))] }
 
 // Draw returns the story of a seed. That of an even seed has one cause.
 func (settings Settings) Draw(seed uint64) Story {
-	d := &dice{Rand: rand.New(rand.NewPCG(seed, 0)), settings: settings, oneCause: seed%2 == 0}
-	d.drawSite()
+	d := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), settings: settings, oneCause: seed%2 == 0}
+	d.chooseSite()
 	services := []string{"a", "b", "c"}[:1+d.IntN(3)]
 	causes, mustServe := 2+d.IntN(3), 1
 	if d.oneCause {
 		causes, mustServe = 1, len(services)
 	}
-	for len(d.servable()) < mustServe {
-		d.drawObjects(services)
+	for len(d.servableServices()) < mustServe {
+		d.addObjects(services)
 	}
 	if d.oneCause {
-		d.drawArrival()
-		d.drawSwitch()
+		d.addMigration()
+		d.chooseSwitch()
 	}
 	var at time.Duration
 	for range causes {
-		at += d.duration(pick(d, second/2, 3*second, 12*second))
-		d.drawEvent(at)
+		at += d.randomDuration(pick(d, second/2, 3*second, 12*second))
+		d.addEvent(at)
 	}
-	d.drawEpilogue()
+	d.addEpilogue()
 	return d.Story
 }
 
-// drawEpilogue lets a quarter of the stories end with a refused client and a broken pod.
-func (d *dice) drawEpilogue() {
+// addEpilogue lets a quarter of the stories end with a refused client and a broken pod.
+func (d *generator) addEpilogue() {
 	if d.IntN(4) > 0 {
 		return
 	}
@@ -53,20 +53,20 @@ func (d *dice) drawEpilogue() {
 	d.Events = append(d.Events, Event{Kind: "epilogue", Target: pick(d, strings.Fields(first.Detail)...)})
 }
 
-func (d *dice) drawObjects(services []string) {
+func (d *generator) addObjects(services []string) {
 	d.Events = nil
-	d.drawSettings("pool", 6)
+	d.addSettings("pool", 6)
 	if d.Site.BGP() {
-		d.drawSettings("peer", 2)
+		d.addSettings("peer", 2)
 	}
 	for _, name := range services {
-		d.Events = append(d.Events, Event{Kind: "service", Target: name, Detail: d.podNodes()})
-		d.drawSettings(name, 4)
+		d.Events = append(d.Events, Event{Kind: "service", Target: name, Detail: d.randomPodNodes()})
+		d.addSettings(name, 4)
 	}
 }
 
-// drawArrival lets some clusters begin with a migration. Its Services name no pool.
-func (d *dice) drawArrival() {
+// addMigration lets some clusters begin with a migration. Its Services name no pool.
+func (d *generator) addMigration() {
 	order := append(d.services(), "pool", otherPool)
 	if d.Site.BGP() {
 		order = append(order, "peer")
@@ -77,13 +77,13 @@ func (d *dice) drawArrival() {
 	}
 }
 
-func (d *dice) drawSwitch() {
+func (d *generator) chooseSwitch() {
 	if !d.Site.BGP() {
-		d.Site.Switch = pick(d, "", pick(d, habits...))
+		d.Site.Switch = pick(d, "", pick(d, switchBehaviors...))
 	}
 }
 
-func (d *dice) drawSite() {
+func (d *generator) chooseSite() {
 	site := Site{
 		Nodes: pick(d, 1, 2, 2, 3, 3, 3, 3, 3, 4, 4, 5, 6, 7, 8), ControlPlanes: pick(d, 0, 1, 3), Networks: pick(d, 1, 1, 2),
 		Announce: pick(d, "LAN", "LAN", "LAN", "BGP"), Families: pick(d, "ipv4", "ipv6", "dual"), Candidates: pick(d, 3, 16),
@@ -97,13 +97,13 @@ func (d *dice) drawSite() {
 	d.Site = site
 }
 
-// duration returns a multiple of a tenth of a second.
-func (d *dice) duration(most time.Duration) time.Duration {
+// randomDuration returns a multiple of a tenth of a second.
+func (d *generator) randomDuration(most time.Duration) time.Duration {
 	const unit = second / 10
 	return unit * time.Duration(1+d.IntN(int(most/unit)))
 }
 
-func (d *dice) podNodes() string {
+func (d *generator) randomPodNodes() string {
 	var nodes []string
 	for range pick(d, 1, 1, 2, 3, 4) {
 		nodes = append(nodes, pick(d, d.Site.NodeNames()...))
@@ -112,13 +112,13 @@ func (d *dice) podNodes() string {
 	return strings.Join(nodes, " ")
 }
 
-func (d *dice) drawSettings(target string, most int) {
+func (d *generator) addSettings(target string, most int) {
 	for range d.IntN(most + 1) {
-		d.Events = append(d.Events, Event{Kind: "set", Target: target, Detail: d.setting(target)})
+		d.Events = append(d.Events, Event{Kind: "set", Target: target, Detail: d.randomSetting(target)})
 	}
 }
 
-func (d *dice) setting(target string) string {
+func (d *generator) randomSetting(target string) string {
 	all, found := d.settings[target]
 	if !found {
 		all = d.settings["service"]
@@ -127,22 +127,22 @@ func (d *dice) setting(target string) string {
 	return s.path + " " + pick(d, s.values...)
 }
 
-func (d *dice) mayDraw(name string) bool {
-	return kinds[name].fits(d.Site) && (d.oneCause || !kinds[name].alone)
+func (d *generator) isAllowedEvent(name string) bool {
+	return eventKinds[name].isPossibleIn(d.Site) && (d.oneCause || !eventKinds[name].singleCauseOnly)
 }
 
-func (d *dice) drawEvent(at time.Duration) {
+func (d *generator) addEvent(at time.Duration) {
 	var names []string
-	for _, name := range slices.Sorted(maps.Keys(kinds)) {
-		if d.mayDraw(name) {
-			names = append(names, slices.Repeat([]string{name}, kinds[name].weight)...)
+	for _, name := range slices.Sorted(maps.Keys(eventKinds)) {
+		if d.isAllowedEvent(name) {
+			names = append(names, slices.Repeat([]string{name}, eventKinds[name].weight)...)
 		}
 	}
 	e := Event{At: at, Kind: pick(d, names...), Target: Cluster}
-	k := kinds[e.Kind]
-	e.For = k.least + d.duration(cmp.Or(k.longest, pick(d, 3*second, 20*second, 30*second, 60*second)))
+	k := eventKinds[e.Kind]
+	e.For = k.minDuration + d.randomDuration(cmp.Or(k.maxDuration, pick(d, 3*second, 20*second, 30*second, 60*second)))
 	switch {
-	case k.everywhere && d.IntN(4) == 0:
+	case k.canHitAllNodes && d.IntN(4) == 0:
 		e.Target = "all"
 	case k.scope == ofNode, k.scope == ofNodeObject:
 		e.Target = pick(d, d.Site.NodeNames()...)
@@ -153,9 +153,9 @@ func (d *dice) drawEvent(at time.Duration) {
 	}
 	switch e.Kind {
 	case "set":
-		e.Detail = d.setting(e.Target)
+		e.Detail = d.randomSetting(e.Target)
 	case "roll":
-		e.Detail = d.podNodes()
+		e.Detail = d.randomPodNodes()
 	case "flap":
 		e.Target = pick(d, e.Target, "all", "all")
 	case "remove":

@@ -8,41 +8,41 @@ import (
 // Cluster is the target of faults that belong to no node.
 const Cluster = "cluster"
 
-// scope is what an event happens to.
-type scope int
+// eventScope is what an event happens to.
+type eventScope int
 
 const (
-	ofNode    scope = iota // a fault of a machine, its programs or its cables
-	ofCluster              // any other fault
+	ofNode    eventScope = iota // a fault of a machine, its programs or its cables
+	ofCluster                   // any other fault
 	ofNodeObject
 	ofSite // nodes or objects arrive
 	ofService
 	ofObject // a Service, the pool or the BGPPeer
 )
 
-// kind describes the events with one name.
-type kind struct {
-	scope scope
+// eventKind describes the events with one name.
+type eventKind struct {
+	scope eventScope
 	// weight is how often the generator draws it.
 	weight int
-	// takes is the manual's time for which clients may notice it, if nothing else is wrong.
-	takes time.Duration
+	// allowedOutage is the manual's time for which clients may notice it, if nothing else is wrong.
+	allowedOutage time.Duration
 	// The drawn duration is least, and then at most longest, if that is set.
-	least, longest time.Duration
-	// everywhere says that it also happens to all nodes at once.
-	everywhere bool
-	// needs selects the sites in which it can happen, if these are not all.
-	needs func(Site) bool
-	// alone says that it is drawn only as the one cause of a story.
-	alone bool
-	// ofKernel says that it begins with a boot, and ends with a restart of the speaker.
-	ofKernel bool
-	// concerns selects the Services that it can harm, if these are not all.
-	concerns func(service) bool
+	minDuration, maxDuration time.Duration
+	// canHitAllNodes says that it also happens to all nodes at once.
+	canHitAllNodes bool
+	// siteFilter selects the sites in which it can happen, if these are not all.
+	siteFilter func(Site) bool
+	// singleCauseOnly says that it is drawn only as the one cause of a story.
+	singleCauseOnly bool
+	// needsReboot says that it begins with a boot, and ends with a restart of the speaker.
+	needsReboot bool
+	// affectsService selects the Services that it can harm, if these are not all.
+	affectsService func(serviceView) bool
 }
 
-func (k kind) fits(site Site) bool { return k.needs == nil || k.needs(site) }
-func (k kind) isFault() bool       { return k.scope == ofNode || k.scope == ofCluster }
+func (k eventKind) isPossibleIn(site Site) bool { return k.siteFilter == nil || k.siteFilter(site) }
+func (k eventKind) isFault() bool               { return k.scope == ofNode || k.scope == ofCluster }
 
 const (
 	second = time.Second
@@ -50,80 +50,80 @@ const (
 	bootTime, probeTime = 6 * second, 6 * second
 )
 
-var kinds = map[string]kind{
-	"poweroff": {weight: 10, least: bootTime, takes: 2 * second, everywhere: true},
-	"reboot":   {weight: 8, least: bootTime},
-	"shutdown": {takes: 3 * second},
-	"no-pods":  {takes: 3 * second},
+var eventKinds = map[string]eventKind{
+	"poweroff": {weight: 10, minDuration: bootTime, allowedOutage: 2 * second, canHitAllNodes: true},
+	"reboot":   {weight: 8, minDuration: bootTime},
+	"shutdown": {allowedOutage: 3 * second},
+	"no-pods":  {allowedOutage: 3 * second},
 
 	"kill":    {weight: 5},
-	"restart": {weight: 6, longest: 10 * second, everywhere: true},
-	"freeze":  {weight: 3, takes: 6 * second},
+	"restart": {weight: 6, maxDuration: 10 * second, canHitAllNodes: true},
+	"freeze":  {weight: 3, allowedOutage: 6 * second},
 	"skew":    {weight: 1},
 
-	"kill-relay": {weight: 2, takes: recoveryTime, everywhere: true},
+	"kill-relay": {weight: 2, allowedOutage: recoveryTime, canHitAllNodes: true},
 
-	"lack-ipvs":       {weight: 1, least: bootTime, ofKernel: true},
-	"lack-mh":         {weight: 1, least: bootTime, ofKernel: true},
-	"lack-schedulers": {weight: 1, least: bootTime, ofKernel: true},
-	"noloop":          {weight: 1, least: bootTime, ofKernel: true},
+	"lack-ipvs":       {weight: 1, minDuration: bootTime, needsReboot: true},
+	"lack-mh":         {weight: 1, minDuration: bootTime, needsReboot: true},
+	"lack-schedulers": {weight: 1, minDuration: bootTime, needsReboot: true},
+	"noloop":          {weight: 1, minDuration: bootTime, needsReboot: true},
 
-	"drop-arrived":  {weight: 2, takes: probeTime, concerns: service.usesDSR, everywhere: true},
-	"drop-admitted": {weight: 1, takes: probeTime, concerns: service.usesDSR, everywhere: true},
+	"drop-arrived":  {weight: 2, allowedOutage: probeTime, affectsService: serviceView.usesDSR, canHitAllNodes: true},
+	"drop-admitted": {weight: 1, allowedOutage: probeTime, affectsService: serviceView.usesDSR, canHitAllNodes: true},
 	"drop-answered": {weight: 1},
-	"hostport":      {weight: 1, takes: second, concerns: service.usesKubeProxy, everywhere: true},
-	"silent":        {weight: 3, takes: recoveryTime},
+	"hostport":      {weight: 1, allowedOutage: second, affectsService: serviceView.usesKubeProxy, canHitAllNodes: true},
+	"silent":        {weight: 3, allowedOutage: recoveryTime},
 	"own":           {weight: 1},
 
-	"flap":             {weight: 6, longest: 4 * second},
-	"cut-lan":          {weight: 5, takes: 2 * second, everywhere: true},
-	"cut-carrier":      {weight: 6, takes: 2 * second, everywhere: true},
-	"cut-in":           {weight: 1, takes: 2 * second},
-	"cut-out":          {weight: 1, takes: 2 * second},
-	"cut-data":         {weight: 8, takes: 2 * second, everywhere: true, needs: Site.hasDataNetwork},
-	"cut-data-carrier": {weight: 5, takes: 2 * second, everywhere: true, needs: Site.hasDataNetwork},
-	"cut-overlay":      {weight: 3, takes: 5 * second, needs: Site.hasDataNetwork},
+	"flap":             {weight: 6, maxDuration: 4 * second},
+	"cut-lan":          {weight: 5, allowedOutage: 2 * second, canHitAllNodes: true},
+	"cut-carrier":      {weight: 6, allowedOutage: 2 * second, canHitAllNodes: true},
+	"cut-in":           {weight: 1, allowedOutage: 2 * second},
+	"cut-out":          {weight: 1, allowedOutage: 2 * second},
+	"cut-data":         {weight: 8, allowedOutage: 2 * second, canHitAllNodes: true, siteFilter: Site.hasDataNetwork},
+	"cut-data-carrier": {weight: 5, allowedOutage: 2 * second, canHitAllNodes: true, siteFilter: Site.hasDataNetwork},
+	"cut-overlay":      {weight: 3, allowedOutage: 5 * second, siteFilter: Site.hasDataNetwork},
 	"cut-api":          {weight: 4},
-	"cut-port":         {weight: 1, everywhere: true},
-	"cut-ping":         {weight: 1, everywhere: true},
-	"cut-ping4":        {weight: 1, everywhere: true},
-	"cut-tcp":          {weight: 1, everywhere: true},
-	"cut-gateway":      {weight: 1, everywhere: true},
-	"cut-hosts":        {weight: 1, takes: recoveryTime},
+	"cut-port":         {weight: 1, canHitAllNodes: true},
+	"cut-ping":         {weight: 1, canHitAllNodes: true},
+	"cut-ping4":        {weight: 1, canHitAllNodes: true},
+	"cut-tcp":          {weight: 1, canHitAllNodes: true},
+	"cut-gateway":      {weight: 1, canHitAllNodes: true},
+	"cut-hosts":        {weight: 1, allowedOutage: recoveryTime},
 
-	"damage-ipvs":      {weight: 1, takes: 2 * second, longest: second},
-	"damage-nft":       {weight: 1, takes: 2 * second, longest: second},
-	"damage-addresses": {weight: 1, takes: 2 * second, longest: second},
+	"damage-ipvs":      {weight: 1, allowedOutage: 2 * second, maxDuration: second},
+	"damage-nft":       {weight: 1, allowedOutage: 2 * second, maxDuration: second},
+	"damage-addresses": {weight: 1, allowedOutage: 2 * second, maxDuration: second},
 
 	"api-down":        {scope: ofCluster, weight: 6},
 	"api-full":        {scope: ofCluster, weight: 5},
 	"api-slow":        {scope: ofCluster, weight: 2},
 	"router-down":     {scope: ofCluster, weight: 2},
 	"router-refuses":  {scope: ofCluster, weight: 1},
-	"stale-watches":   {scope: ofCluster, weight: 2, longest: 20 * second},
+	"stale-watches":   {scope: ofCluster, weight: 2, maxDuration: 20 * second},
 	"lose":            {scope: ofCluster, weight: 2},
 	"stranger":        {scope: ofCluster, weight: 2},
 	"policy":          {scope: ofCluster, weight: 1},
 	"outsider":        {scope: ofCluster},
 	"rule":            {scope: ofCluster, weight: 1},
-	"kill-controller": {scope: ofCluster, weight: 2, longest: second},
+	"kill-controller": {scope: ofCluster, weight: 2, maxDuration: second},
 
 	"cordon":      {scope: ofNodeObject, weight: 2},
 	"drain":       {scope: ofNodeObject, weight: 5},
 	"maintenance": {scope: ofNodeObject, weight: 2},
-	"delete-node": {scope: ofNodeObject, weight: 2, takes: 3 * second, longest: 20 * second},
+	"delete-node": {scope: ofNodeObject, weight: 2, allowedOutage: 3 * second, maxDuration: 20 * second},
 
-	"join":      {scope: ofSite, weight: 3, least: 3 * second, longest: 10 * second},
-	"autoscale": {scope: ofSite, weight: 4, least: leaveTime + 3*second, longest: 15 * second, needs: Site.isSmall, alone: true},
-	"remove":    {scope: ofNodeObject, weight: 4, least: leaveTime, longest: second, needs: Site.hasSpareWorker},
+	"join":      {scope: ofSite, weight: 3, minDuration: 3 * second, maxDuration: 10 * second},
+	"autoscale": {scope: ofSite, weight: 4, minDuration: leaveTime + 3*second, maxDuration: 15 * second, siteFilter: Site.isSmall, singleCauseOnly: true},
+	"remove":    {scope: ofNodeObject, weight: 4, minDuration: leaveTime, maxDuration: second, siteFilter: Site.hasSpareWorker},
 	"arrive":    {scope: ofSite},
 	"epilogue":  {scope: ofSite},
 
-	"restore":          {scope: ofCluster, weight: 4, least: 12 * second, longest: 30 * second, alone: true},
-	"restore-unbumped": {scope: ofCluster, weight: 3, least: 12 * second, longest: 30 * second, alone: true},
+	"restore":          {scope: ofCluster, weight: 4, minDuration: 12 * second, maxDuration: 30 * second, singleCauseOnly: true},
+	"restore-unbumped": {scope: ofCluster, weight: 3, minDuration: 12 * second, maxDuration: 30 * second, singleCauseOnly: true},
 
 	"service": {scope: ofService},
-	"roll":    {scope: ofService, weight: 8, longest: 10 * second},
+	"roll":    {scope: ofService, weight: 8, maxDuration: 10 * second},
 	"unready": {scope: ofService, weight: 2},
 	"set":     {scope: ofObject, weight: 12},
 	"create":  {scope: ofObject},

@@ -7,10 +7,10 @@ import (
 
 // checkConnection wants a connection to last as long as its backend. With one cause only a VIP that had to move may break it.
 // With more causes the promise holds while nothing happens to the Service.
-func (j *judge) checkConnection(s service, t *track, reply Reply) {
+func (j *judge) checkConnection(s serviceView, t *frontendState, reply Reply) {
 	if j.oneCause {
 		loses := func(node string) bool { return t.mayUse(node) && j.losesConnections(s, node) }
-		isOfNode := j.faults.Any("own") && j.isStolen(reply.At.Addr())
+		isOfNode := j.faults.Any("own") && j.isUsedByOtherHost(reply.At.Addr())
 		t.hadToMove = t.hadToMove || isOfNode || j.anyNode(loses)
 	}
 	broken := reply.Broken
@@ -20,21 +20,21 @@ func (j *judge) checkConnection(s service, t *track, reply Reply) {
 	at := j.now - broken.Waited
 	excused := t.hadToMove
 	if !j.oneCause {
-		excused = len(j.faults) > 0 || at < t.movingUntil || j.anyMissedEdit(s)
+		excused = len(j.faults) > 0 || at < t.mayBreakUntil || j.anyMissedEdit(s)
 	}
 	if !excused && at > j.drainsUntil[s.name] {
-		j.broken("connections", "a connection to %s through %v broke: %s", broken.Backend, reply.Frontend, broken.Why)
+		j.reportViolation("connections", "a connection to %s through %v broke: %s", broken.Backend, reply.Frontend, broken.Why)
 	}
 }
 
 // keepsConnections reports whether a pod, a node or the server has run all the time, and no setting ends its connections.
-func (s service) keepsConnections(backend string) bool {
-	if s.oneCause && s.pool["healthCheck.removeAfterSeconds"] != "" {
+func (s serviceView) keepsConnections(backend string) bool {
+	if s.oneCause && s.poolSettings["healthCheck.removeAfterSeconds"] != "" {
 		return false
 	}
 	// A holder that has used the pods for lack of NodePorts drains them when a NodePort returns.
-	mayHaveReturned := s.asks("backend", "backends.kind", "NodePort") && s.now < s.changedAt+recoveryTime
-	if mayHaveReturned && s.pool["drainSeconds"] != "" && strings.Contains(backend, "-") {
+	mayHaveReturned := s.hasSetting("backend", "backends.kind", "NodePort") && s.now < s.changedAt+recoveryTime
+	if mayHaveReturned && s.poolSettings["drainSeconds"] != "" && strings.Contains(backend, "-") {
 		return false
 	}
 	hasRun := func(node string) bool { return !s.oneCause || !s.nodes[node].wasDown }
@@ -42,7 +42,7 @@ func (s service) keepsConnections(backend string) bool {
 		return s.oneCause && (!isNode(backend) || hasRun(backend))
 	}
 	return s.anyPod(func(p Pod) bool {
-		drains := s.pool["drainSeconds"] == "" && s.now < s.editedAt[s.name]+drainTime
+		drains := s.poolSettings["drainSeconds"] == "" && s.now < s.editedAt[s.name]+drainTime
 		stays := s.isReady(p) || drains
 		if s.dropsFailedPods() && (p.Unready || !s.faults.OnLAN(p.Node) || !s.onLink(p.Node)) {
 			return false
@@ -52,15 +52,15 @@ func (s service) keepsConnections(backend string) bool {
 }
 
 // dropsFailedPods reports whether TCP shares its affinity with UDP. The manual then lets both leave a failed pod at once.
-func (s service) dropsFailedPods() bool {
-	ranges := s.own["fairlead.dev/port-ranges"]
-	hasUDP := strings.HasSuffix(ranges, "UDP") || s.own["ports"] != ""
-	return s.own["sessionAffinity"] != "" && ranges != "" && hasUDP
+func (s serviceView) dropsFailedPods() bool {
+	ranges := s.settings["fairlead.dev/port-ranges"]
+	hasUDP := strings.HasSuffix(ranges, "UDP") || s.settings["ports"] != ""
+	return s.settings["sessionAffinity"] != "" && ranges != "" && hasUDP
 }
 
 // losesConnections reports whether a plain announcer on a node would lose its connections now, or the manual lets
 // the VIP move from there.
-func (j *judge) losesConnections(s service, node string) bool {
+func (j *judge) losesConnections(s serviceView, node string) bool {
 	if j.faults.Has(node, "poweroff", "shutdown", "damage-ipvs", "damage-nft") || j.objects[node] == nil {
 		return true
 	}
@@ -76,12 +76,12 @@ func (j *judge) losesConnections(s service, node string) bool {
 	return s.mustLeave(node) && s.hasSuccessor(node)
 }
 
-func (s service) hasSuccessor(node string) bool {
+func (s serviceView) hasSuccessor(node string) bool {
 	return s.anyNode(func(other string) bool { return other != node && s.mayTakeOver(other) })
 }
 
 // mustLeave reports whether the manual moves a VIP away from a node, if another node can serve.
-func (s service) mustLeave(node string) bool {
+func (s serviceView) mustLeave(node string) bool {
 	if isEmptied := len(s.objects[node]) > 0; isEmptied {
 		return true
 	}
@@ -89,28 +89,28 @@ func (s service) mustLeave(node string) bool {
 		return true
 	}
 	withdrawsRoutes := s.site.BGP() && s.faults.Has(node, "restart") && s.objects["peer"]["gracefulRestart"] == "false"
-	if withdrawsRoutes || s.lacksGatewayAlone(node) {
+	if withdrawsRoutes || s.aloneLostGateway(node) {
 		return true
 	}
-	return slices.ContainsFunc(s.sharers(), func(o service) bool {
+	return slices.ContainsFunc(s.servicesSharingVIP(), func(o serviceView) bool {
 		followsPods := o.hasEgress() && s.now < s.editedAt[o.name]+editTime
 		othersDoBetter := !o.canServe(node) && o.anyNode(o.canServe)
 		return followsPods || othersDoBetter
 	})
 }
 
-// lacksGatewayAlone reports whether a node has lost the pool's gateway, and another one reaches it.
-func (s service) lacksGatewayAlone(node string) bool {
+// aloneLostGateway reports whether a node has lost the pool's gateway, and another one reaches it.
+func (s serviceView) aloneLostGateway(node string) bool {
 	reaches := func(node string) bool { return !s.faults.Has(node, "cut-gateway") }
-	return s.pool["gateways"] != "" && !reaches(node) && s.anyNode(reaches)
+	return s.poolSettings["gateways"] != "" && !reaches(node) && s.anyNode(reaches)
 }
 
 // mayTakeOver reports whether a node is sound, and a candidate for the VIP. When a switch fails, no node is.
-func (s service) mayTakeOver(node string) bool {
+func (s serviceView) mayTakeOver(node string) bool {
 	isSound := s.onLink(node) && s.faults.OnLAN(node) && s.faults.Speaker(node) == ""
-	needsPod := s.isLocal() && !s.asks("backend", "backends.kind", "Nodes", "NodePort", "Static")
+	needsPod := s.isLocal() && !s.hasSetting("backend", "backends.kind", "Nodes", "NodePort", "Static")
 	if needsPod && !s.hasPodOn(node) {
 		return false
 	}
-	return isSound && selects(s.pool["nodeSelector"], node)
+	return isSound && selectorMatches(s.poolSettings["nodeSelector"], node)
 }

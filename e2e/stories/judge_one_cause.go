@@ -19,16 +19,16 @@ const (
 	bfdTime = second
 )
 
-// deaths are the faults in which a node vanishes from its first network.
-var deaths = []string{"poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out"}
+// nodeLossFaults are the faults in which a node vanishes from its first network.
+var nodeLossFaults = []string{"poweroff", "cut-lan", "cut-carrier", "cut-in", "cut-out"}
 
-// takesAlone returns the manual's time for a part of the story's only cause.
-func (s service) takesAlone(f Fault) time.Duration {
-	if s.kernelServesOn(f.Target) {
+// singleCauseOutage returns the manual's time for a part of the story's only cause.
+func (s serviceView) singleCauseOutage(f Fault) time.Duration {
+	if s.kernelKeepsServing(f.Target) {
 		return 0
 	}
-	takes := s.takes(f)
-	if slices.Contains(deaths, f.Kind) && takes == kinds[f.Kind].takes {
+	takes := s.allowedOutage(f)
+	if slices.Contains(nodeLossFaults, f.Kind) && takes == eventKinds[f.Kind].allowedOutage {
 		takes = failoverTime
 		losesTunnels := f.cutsLAN() && s.site.Networks == 2 && s.usesDSR() // the holder stays, and its pings must notice that
 		if s.hasBackendOn(f.Target) || losesTunnels {
@@ -38,8 +38,8 @@ func (s service) takesAlone(f Fault) time.Duration {
 	return takes
 }
 
-// kernelServesOn reports whether the one cause has lately stalled the speaker of the only node that may hold the VIP.
-func (s service) kernelServesOn(node string) bool {
+// kernelKeepsServing reports whether the one cause has lately stalled the speaker of the only node that may hold the VIP.
+func (s serviceView) kernelKeepsServing(node string) bool {
 	if !s.oneCause || s.site.BGP() || !s.faults.Has(node, "kill", "freeze") {
 		return false
 	}
@@ -47,8 +47,8 @@ func (s service) kernelServesOn(node string) bool {
 	return !s.hasSuccessor(node) && s.now < stalledAt+kernelServesFor
 }
 
-// routerTime returns how long the router may use a node that it does not hear.
-func (s service) routerTime() time.Duration {
+// routerDetectionTime returns how long the router may use a node that it does not hear.
+func (s serviceView) routerDetectionTime() time.Duration {
 	switch peer := s.objects["peer"]; {
 	case !s.site.BGP():
 		return 0
@@ -60,19 +60,19 @@ func (s service) routerTime() time.Duration {
 	return holdTime
 }
 
-// timeToReturn returns how long clients may still wait when a node can serve again, or a limit ends.
-func (s service) timeToReturn() time.Duration {
-	if !s.oneCause || s.isChecked() {
-		return s.longer(recoveryTime)
+// recoveryDelay returns how long clients may still wait when a node can serve again, or a limit ends.
+func (s serviceView) recoveryDelay() time.Duration {
+	if !s.oneCause || s.hasHealthCheck() {
+		return s.addDetectionTimes(recoveryTime)
 	}
 	return returnTime
 }
 
 // checkFrozenGap wants a short gap, although that begins only some seconds after a speaker has frozen.
-func (j *judge) checkFrozenGap(t *track, reply Reply) {
+func (j *judge) checkFrozenGap(t *frontendState, reply Reply) {
 	applies := j.oneCause && !j.site.BGP() && j.faults.Any("freeze")
 	if applies && j.now > t.answeredAt+frozenGap+j.slack {
-		j.broken("served", "%v has been silent for %v: %s", reply.Frontend, j.now-t.answeredAt, reply.Failure)
+		j.reportViolation("served", "%v has been silent for %v: %s", reply.Frontend, j.now-t.answeredAt, reply.Failure)
 	}
 }
 
@@ -80,7 +80,7 @@ func (j *judge) checkFrozenGap(t *track, reply Reply) {
 func (j *judge) checkServable(names []string) {
 	for _, name := range names {
 		if len(j.addressesOf(name)) == 0 {
-			j.broken("served", "Service %s has valid settings, and no address: %v", name, j.stored[name].Status.Conditions)
+			j.reportViolation("served", "Service %s has valid settings, and no address: %v", name, j.storedServices[name].Status.Conditions)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func (s Story) epilogue() (steps []Event, length time.Duration) {
 }
 
 // hasOnlyPodFaults reports whether nothing but broken pods and refused clients has happened of late.
-func (s service) hasOnlyPodFaults() bool {
+func (s serviceView) hasOnlyPodFaults() bool {
 	isOther := func(f Fault) bool { return f.Kind != "silent" && f.Kind != "outsider" }
 	for f := range s.beganAt {
 		if isOther(f) && (s.faults[f] || s.now < s.endedAt[f]+2*recoveryTime) {
@@ -31,14 +31,14 @@ func (s service) hasOnlyPodFaults() bool {
 }
 
 // mustHaveEjected reports whether the manual promises by now that the broken pods get no connections to a frontend.
-func (s service) mustHaveEjected(f Frontend) bool {
-	isPlainTCP := !f.UDP && s.own["fairlead.dev/port-ranges"] == ""
+func (s serviceView) mustHaveEjected(f Frontend) bool {
+	isPlainTCP := !f.UDP && s.settings["fairlead.dev/port-ranges"] == ""
 	seesClients := s.isLocal() || s.usesDSR()
 	hasOtherBackends := s.usesNodes() || s.usesKubeProxy()
 	if !isPlainTCP || seesClients || hasOtherBackends || !s.hasOnlyPodFaults() {
 		return false
 	}
-	if s.own["sessionAffinity"] != "" { // the probes of a silent pod time out
+	if s.settings["sessionAffinity"] != "" { // the probes of a silent pod time out
 		return false
 	}
 	broken, sound := 0, 0
@@ -56,26 +56,26 @@ func (s service) mustHaveEjected(f Frontend) bool {
 	return broken > 0 && broken <= sound
 }
 
-// owesConnections reports whether a node must use a sound pod. With Local, a node that has a pod uses those of no other node.
-func (s service) owesConnections(node string, p Pod) bool {
+// mustUsePod reports whether a node must use a sound pod. With Local, a node that has a pod uses those of no other node.
+func (s serviceView) mustUsePod(node string, p Pod) bool {
 	return !s.isLocal() || node == p.Node || !s.hasPodOn(node)
 }
 
-// checkSoundPods wants connections for each sound pod, whatever clients and other pods do.
-func (j *judge) checkSoundPods(s service, reply Reply) {
-	if len(reply.Spared) == 0 || !s.hasOnlyPodFaults() {
+// checkHealthyPods wants connections for each sound pod, whatever clients and other pods do.
+func (j *judge) checkHealthyPods(s serviceView, reply Reply) {
+	if len(reply.ZeroWeight) == 0 || !s.hasOnlyPodFaults() {
 		return
 	}
 	// A quorum or an edit of the backends may spare sound pods.
-	if s.isChecked() || j.drainsUntil[s.name] > 0 {
+	if s.hasHealthCheck() || j.drainsUntil[s.name] > 0 {
 		return
 	}
 	for _, p := range j.pods {
 		fault := Fault{"silent", p.Node}
 		wasBroken := j.faults[fault] || (j.endedAt[fault] > 0 && j.now < j.endedAt[fault]+returnTime)
-		isDenied := func(spared SparedPod) bool { return spared.Name == p.Name && s.owesConnections(spared.By, p) }
-		if p.Service == s.name && s.isReady(p) && !wasBroken && slices.ContainsFunc(reply.Spared, isDenied) {
-			j.broken("bystanders", "pod %s is sound, and gets no connections to %v", p.Name, reply.Frontend)
+		isDenied := func(spared ZeroWeightPod) bool { return spared.Name == p.Name && s.mustUsePod(spared.Node, p) }
+		if p.Service == s.name && s.isReady(p) && !wasBroken && slices.ContainsFunc(reply.ZeroWeight, isDenied) {
+			j.reportViolation("bystanders", "pod %s is sound, and gets no connections to %v", p.Name, reply.Frontend)
 		}
 	}
 }

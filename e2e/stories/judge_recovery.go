@@ -14,18 +14,18 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// snapshot is the state of a cluster at rest, as lines.
-type snapshot struct {
+// clusterSnapshot is the state of a cluster at rest, as lines.
+type clusterSnapshot struct {
 	holders, state, versions []string
-	// named has the node in the status of each VIP, and leases the names of all Leases.
-	named  map[netip.Addr]string
-	leases []string
+	// statusHolders has the node in the status of each VIP, and leases the names of all Leases.
+	statusHolders map[netip.Addr]string
+	leases        []string
 }
 
 // checkRecovery wants the cluster to be at rest, as it would be after a fresh start, and empty without its Services.
-func (d *director) checkRecovery(story Story, lasting []Event) {
+func (d *runner) checkRecovery(story Story, lasting []Event) {
 	for d.verdict.Promise == "" && d.isRecovering() {
-		d.play(lasting, second)
+		d.playSteps(lasting, second)
 	}
 	if d.verdict.Promise != "" {
 		return
@@ -35,50 +35,50 @@ func (d *director) checkRecovery(story Story, lasting []Event) {
 	defer func() { d.verdict.Requests = counted }() // the restart below is no part of the story
 	recovered := d.snapshot()
 	d.checkHolders(recovered)
-	d.play(lasting, 3*second)
-	if written := missing(d.snapshot().versions, recovered.versions); written != nil {
-		d.broken("recovers", "objects are written at rest: %v", written)
+	d.playSteps(lasting, 3*second)
+	if written := missingLines(d.snapshot().versions, recovered.versions); written != nil {
+		d.reportViolation("recovers", "objects are written at rest: %v", written)
 	}
 	restart := Story{Site: Site{Nodes: len(d.nodes)}, Events: []Event{
 		{For: 2 * second, Kind: "restart", Target: "all"},
 		{At: second, For: second / 2, Kind: "damage-ipvs", Target: "all"},
 		{At: second, For: second / 2, Kind: "damage-nft", Target: "all"},
 	}}
-	d.play(append(restart.steps(), lasting...), 2*second)
-	d.settle(lasting)
-	if d.mayRest() {
-		d.play(lasting, 5*second) // a new speaker rests only after ten seconds
+	d.playSteps(append(restart.steps(), lasting...), 2*second)
+	d.playUntilStable(lasting)
+	if d.mayHaveInactiveSpeakers() {
+		d.playSteps(lasting, 5*second) // a new speaker rests only after ten seconds
 	}
 	fresh := d.snapshot()
-	extra := recovered.withoutDrains(missing(recovered.state, fresh.state))
-	lacking := fresh.withoutDrains(recovered.withoutDrains(missing(fresh.state, recovered.state)))
+	extra := recovered.withoutDrains(missingLines(recovered.state, fresh.state))
+	lacking := fresh.withoutDrains(recovered.withoutDrains(missingLines(fresh.state, recovered.state)))
 	if slices.Equal(recovered.holders, fresh.holders) && len(extra)+len(lacking) > 0 {
-		d.broken("recovers", "unlike after a fresh start, the cluster had %q, and lacked %q", extra, lacking)
+		d.reportViolation("recovers", "unlike after a fresh start, the cluster had %q, and lacked %q", extra, lacking)
 	}
 	d.checkRemovedNodes(lasting)
 	epilogue, length := story.epilogue()
-	d.play(append(epilogue, lasting...), length)
+	d.playSteps(append(epilogue, lasting...), length)
 	d.checkRemoval(lasting)
 }
 
 // checkHolders wants each VIP on one node, which its status names.
-func (d *director) checkHolders(atRest snapshot) {
+func (d *runner) checkHolders(atRest clusterSnapshot) {
 	for addr, holders := range d.stage.Link().Holders {
-		if named := atRest.named[addr]; !slices.Equal(holders, []string{named}) {
-			d.broken("recovers", "%v is on %v, and its status names %q", addr, holders, named)
+		if named := atRest.statusHolders[addr]; !slices.Equal(holders, []string{named}) {
+			d.reportViolation("recovers", "%v is on %v, and its status names %q", addr, holders, named)
 		}
 	}
 }
 
 // checkRemovedNodes wants the Leases of removed nodes to go within a minute.
-func (d *director) checkRemovedNodes(lasting []Event) {
+func (d *runner) checkRemovedNodes(lasting []Event) {
 	end := d.now + time.Minute + d.slack
-	for node := range d.leaving {
+	for node := range d.leavingNodes {
 		isLeft := func(lease string) bool { return strings.HasSuffix(lease, "-"+node) }
 		for d.verdict.Promise == "" && slices.ContainsFunc(d.snapshot().leases, isLeft) {
-			d.play(lasting, second)
+			d.playSteps(lasting, second)
 			if d.now > end {
-				d.broken("recovers", "the removed node %s has left a Lease", node)
+				d.reportViolation("recovers", "the removed node %s has left a Lease", node)
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func (d *director) checkRemovedNodes(lasting []Event) {
 
 // isRecovering reports whether the manual gives a health check, a router, an address conflict or the next controller
 // more than ten seconds.
-func (d *director) isRecovering() bool {
+func (d *runner) isRecovering() bool {
 	for _, f := range []Fault{noAPI, {"kill-controller", Cluster}} {
 		if at, ended := d.endedAt[f]; ended && d.now < at+controllerTime+d.slack {
 			return true
@@ -96,19 +96,19 @@ func (d *director) isRecovering() bool {
 		return true
 	}
 	return slices.ContainsFunc(d.services, func(name string) bool {
-		end := d.changedAt + d.service(name).longer(recoveryTime)
-		if meta.FindStatusCondition(d.stored[name].Status.Conditions, "fairlead.dev/Reachable") != nil {
+		end := d.changedAt + d.serviceView(name).addDetectionTimes(recoveryTime)
+		if meta.FindStatusCondition(d.storedServices[name].Status.Conditions, "fairlead.dev/Reachable") != nil {
 			end += controllerTime + d.slack // it follows the VIPs only when they have been stable for ten seconds
 		}
 		// IPVS drains the connections of an earlier forwarding. A speaker may read the edit only when its fault ends.
-		if d.service(name).forwarding() == "ServiceProxy" && d.drainsUntil[name] > 0 {
+		if d.serviceView(name).forwarding() == "ServiceProxy" && d.drainsUntil[name] > 0 {
 			end = max(end, d.drainsUntil[name], d.changedAt+editTime+drainTime)
 		}
 		return d.isChanging(name) || d.now < end
 	})
 }
 
-func (d *director) checkRemoval(lasting []Event) {
+func (d *runner) checkRemoval(lasting []Event) {
 	events := slices.Clone(lasting)
 	var addresses []string
 	for _, name := range d.services {
@@ -121,20 +121,20 @@ func (d *director) checkRemoval(lasting []Event) {
 		return isNode(line) && slices.ContainsFunc(addresses, func(addr string) bool { return strings.Contains(line, addr) })
 	}
 	for end := d.now + recoveryTime + d.slack; d.verdict.Promise == ""; {
-		d.play(events, second)
+		d.playSteps(events, second)
 		state := d.snapshot().state
 		i := slices.IndexFunc(state, isLeft)
 		if i < 0 {
 			return
 		}
 		if d.now > end {
-			d.broken("recovers", "a deleted Service has left %q", state[i])
+			d.reportViolation("recovers", "a deleted Service has left %q", state[i])
 		}
 	}
 }
 
-func (d *director) snapshot() (s snapshot) {
-	s.named = map[netip.Addr]string{}
+func (d *runner) snapshot() (s clusterSnapshot) {
+	s.statusHolders = map[netip.Addr]string{}
 	for _, node := range d.members {
 		for _, line := range d.stage.Kernel(node) {
 			if !strings.HasPrefix(line, "untracked") { // the shortcut past conntrack begins later, and changes no result
@@ -142,14 +142,14 @@ func (d *director) snapshot() (s snapshot) {
 			}
 		}
 	}
-	a := d.admin
+	a := d.writer
 	for _, resource := range []dynamic.ResourceInterface{
 		a.resource("", "v1", "services"), a.resource("fairlead.dev", "v1alpha1", "vips"), a.resource("fairlead.dev", "v1alpha1", "vippools"),
 		a.resource("fairlead.dev", "v1alpha1", "bgppeers"), a.resource("coordination.k8s.io", "v1", "leases"),
 	} {
 		list, err := resource.List(d.ctx, metav1.ListOptions{})
 		if err != nil {
-			d.broken("stage", "%v", err)
+			d.reportViolation("stage", "%v", err)
 			return s
 		}
 		for _, o := range list.Items {
@@ -159,7 +159,7 @@ func (d *director) snapshot() (s snapshot) {
 	return s
 }
 
-func (s *snapshot) add(o unstructured.Unstructured) {
+func (s *clusterSnapshot) add(o unstructured.Unstructured) {
 	name, lease := o.GetKind()+" "+o.GetName(), o.GetLabels()["fairlead.dev/lease"]
 	if lease != "" {
 		s.leases = append(s.leases, o.GetName())
@@ -180,7 +180,7 @@ func (s *snapshot) add(o unstructured.Unstructured) {
 	status, _ := o.Object["status"].(map[string]any)
 	node, _ := status["node"].(string)
 	if address, found, _ := unstructured.NestedString(o.Object, "spec", "address"); found {
-		s.named[netip.MustParseAddr(address)] = node
+		s.statusHolders[netip.MustParseAddr(address)] = node
 	}
 	s.state = append(s.state, fmt.Sprint(name, " ", node, " ", status["backends"], " ", status["sessions"]))
 	conditions, _ := status["conditions"].([]any)
@@ -193,8 +193,8 @@ func (s *snapshot) add(o unstructured.Unstructured) {
 	}
 }
 
-// missing returns the lines that another list lacks.
-func missing(lines, other []string) (found []string) {
+// missingLines returns the lines that another list lacks.
+func missingLines(lines, other []string) (found []string) {
 	for _, line := range lines {
 		if !slices.Contains(other, line) {
 			found = append(found, line)
@@ -206,7 +206,7 @@ func missing(lines, other []string) (found []string) {
 var draining = regexp.MustCompile(`^(n\d+): .* -r .* -w 0`)
 
 // withoutDrains leaves out the nodes on which a former backend still drains. A fresh start cannot know of it.
-func (s *snapshot) withoutDrains(lines []string) []string {
+func (s *clusterSnapshot) withoutDrains(lines []string) []string {
 	drains := map[string]bool{}
 	for _, line := range s.state {
 		if match := draining.FindStringSubmatch(line); match != nil {

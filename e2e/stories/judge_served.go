@@ -25,117 +25,121 @@ const (
 )
 
 // checkServed wants every request answered that a node can serve, except for the manual's times and limits.
-func (j *judge) checkServed(s service, t *track, reply Reply) {
-	if j.hasReturned(t, j.changedAt) {
-		t.steadyAt = j.now
+func (j *judge) checkServed(s serviceView, t *frontendState, reply Reply) {
+	if j.hasRecovered(t, j.changedAt) {
+		t.lastStableAt = j.now
 	}
-	if j.hasReturned(t, t.excusedAt) {
-		t.excusedUntil = min(t.excusedUntil, j.now)
+	if j.hasRecovered(t, t.outageAllowedAt) {
+		t.mayFailUntil = min(t.mayFailUntil, j.now)
 	}
-	outcome := j.classify(s, t, reply.Frontend)
-	j.count(t, outcome)
-	exempt := outcome != owed && outcome != allowed
+	outcome := j.classifyRequest(s, t, reply.Frontend)
+	j.countOutcome(t, outcome)
+	exempt := outcome != mustBeServed && outcome != allowed
 	if exempt && (len(j.faults) > 0 || reply.Failure != "") {
-		j.excuse(t, s.timeToReturn())
+		j.allowOutage(t, s.recoveryDelay())
 	}
 	if exempt || reply.Failure == "" {
 		return
 	}
-	j.awaitedAt = j.now
+	j.lastAvoidableFailure = j.now
 	if outcome == allowed {
 		j.checkFrozenGap(t, reply)
 		return
 	}
-	if j.now > t.wrongAt+j.slack/2 {
-		t.wrongSince = j.now
+	if j.now > t.lastViolationAt+j.slack/2 {
+		t.violationSince = j.now
 	}
-	t.wrongAt = j.now
-	if j.now >= t.wrongSince+j.slack {
-		j.broken("served", "%v: %s", reply.Frontend, reply.Failure)
+	t.lastViolationAt = j.now
+	if j.now >= t.violationSince+j.slack {
+		j.reportViolation("served", "%v: %s", reply.Frontend, reply.Failure)
 	}
 }
 
-// classify returns whether a request is owed an answer, or why not.
-func (j *judge) classify(s service, t *track, f Frontend) string {
-	canServe := func(node string) bool { return t.canServe(s, node) && t.canServe(j.asAccepted(s), node) }
-	if !j.isOpen(f) || !j.anyNode(canServe) {
-		return nobodyCan
+// classifyRequest returns whether a request is owed an answer, or why not.
+func (j *judge) classifyRequest(s serviceView, t *frontendState, f Frontend) string {
+	canServe := func(node string) bool { return t.canServe(s, node) && t.canServe(j.withAcceptedSettings(s), node) }
+	if !j.allowsClient(f) || !j.anyNode(canServe) {
+		return noNodeCanServe
 	}
-	if j.isStolen(f.At.Addr()) {
+	if j.isUsedByOtherHost(f.At.Addr()) {
 		return addressLost
 	}
-	if s.faults.Any("silent") && !s.isChecked() && s.mustHaveEjected(f) {
-		return owed
+	if s.faults.Any("silent") && !s.hasHealthCheck() && s.mustHaveEjected(f) {
+		return mustBeServed
 	}
 	if name := findLimit(s, t); name != "" {
 		return name
 	}
-	if j.now < t.excusedUntil || j.isChanging(s.name) {
+	if j.now < t.mayFailUntil || j.isChanging(s.name) {
 		return allowed
 	}
-	return owed
+	return mustBeServed
 }
 
-func (j *judge) count(t *track, outcome string) {
+func (j *judge) countOutcome(t *frontendState, outcome string) {
 	if len(j.faults) == 0 {
-		t.hit = false
+		t.affectedByFault = false
 		return
 	}
 	j.verdict.Requests.InFaults[outcome]++
-	if t.hit {
+	if t.affectedByFault {
 		j.verdict.Requests.AfterHit[outcome]++
 	}
 }
 
-// hasReturned reports whether a frontend has answered steadily after some time, so that its allowance ends.
-func (j *judge) hasReturned(t *track, since time.Duration) bool {
+// hasRecovered reports whether a frontend has answered steadily after some time, so that its allowance ends.
+func (j *judge) hasRecovered(t *frontendState, since time.Duration) bool {
 	if j.now < max(t.failedAt, since)+steadyTime+j.slack {
 		return false
 	}
-	return !j.anyNode(func(node string) bool { return t.mayUse(node) && j.servesOnlyForNow(node) })
+	return !j.anyNode(func(node string) bool { return t.mayUse(node) && j.mayStopServing(node) })
 }
 
-// servesOnlyForNow reports whether the gap of a fault may still lie ahead. The addresses and routes of a node without a working
+// mayStopServing reports whether the gap of a fault may still lie ahead. The addresses and routes of a node without a working
 // speaker expire, and a speaker that has just read of its successor lets go after the handover.
-func (j *judge) servesOnlyForNow(node string) bool {
-	informedFor := j.now - j.nodes[node].uninformed
+func (j *judge) mayStopServing(node string) bool {
+	informedFor := j.now - j.nodes[node].unsyncedAt
 	catchesUp := informedFor > 0 && informedFor < handoverTime+j.slack
 	return j.faults.Speaker(node) != "" || catchesUp
 }
 
-// asAccepted returns a Service with the settings that it keeps while its last edit is refused.
-func (j *judge) asAccepted(s service) service {
-	if j.isRefused(s.name) && j.accepted[s.name] != nil {
-		s.own = j.accepted[s.name]
+// withAcceptedSettings returns a Service with the settings that it keeps while its last edit is refused.
+func (j *judge) withAcceptedSettings(s serviceView) serviceView {
+	if j.isEditRejected(s.name) && j.acceptedSettings[s.name] != nil {
+		s.settings = j.acceptedSettings[s.name]
 	}
 	return s
 }
 
-// isStolen reports whether a stranger or a node uses an address. It takes the first one of the pool.
-func (j *judge) isStolen(addr netip.Addr) bool {
-	hadIt := func(node string) bool { return j.nodes[node].owned > 0 && j.now < j.nodes[node].owned+ownedTime }
+// isUsedByOtherHost reports whether a stranger or a node uses an address. It takes the first one of the pool.
+func (j *judge) isUsedByOtherHost(addr netip.Addr) bool {
+	hadIt := func(node string) bool {
+		return j.nodes[node].ownedAddressAt > 0 && j.now < j.nodes[node].ownedAddressAt+ownedTime
+	}
 	return (j.faults.Any("stranger") || j.anyNode(hadIt)) && slices.Contains(j.stage.Layout().FirstAddresses(), addr)
 }
 
 // canServe also wants a speaker on the node. While that restarts, the kernel serves what it has.
-func (t *track) canServe(s service, node string) bool {
+func (t *frontendState) canServe(s serviceView, node string) bool {
 	speaker := s.faults.Speaker(node)
-	inherited := speaker == "restart" && slices.Contains(t.via, node) && !t.isHarmed(s)
-	runs := speaker == "" || inherited || s.kernelServesOn(node)
+	inherited := speaker == "restart" && slices.Contains(t.entryNodes, node) && !t.isAffected(s)
+	runs := speaker == "" || inherited || s.kernelKeepsServing(node)
 	return runs && s.canServe(node)
 }
 
-func (t *track) mayUse(node string) bool { return t.via == nil || slices.Contains(t.via, node) }
+func (t *frontendState) mayUse(node string) bool {
+	return t.entryNodes == nil || slices.Contains(t.entryNodes, node)
+}
 
-// harms reports whether a fault would also cost requests with an announcer that stays where it is.
-func (t *track) harms(s service, f Fault) bool {
+// isAffectedBy reports whether a fault would also cost requests with an announcer that stays where it is.
+func (t *frontendState) isAffectedBy(s serviceView, f Fault) bool {
 	if f.Kind == "kill-relay" {
 		return s.usesRelay() && t.mayUse(f.Target)
 	}
-	if concerns := kinds[f.Kind].concerns; concerns != nil && !concerns(s) {
+	if concerns := eventKinds[f.Kind].affectsService; concerns != nil && !concerns(s) {
 		return false
 	}
-	isHarmless := s.takes(f) == 0 && f.Kind != "kill"
+	isHarmless := s.allowedOutage(f) == 0 && f.Kind != "kill"
 	cutsUnusedNetwork := f.cutsLAN() && s.site.Networks == 2 && !s.usesNodeAddresses()
 	if isHarmless || cutsUnusedNetwork {
 		return false
@@ -143,65 +147,65 @@ func (t *track) harms(s service, f Fault) bool {
 	return t.mayUse(f.Target) || s.hasBackendOn(f.Target)
 }
 
-func (t *track) isHarmed(s service) bool {
+func (t *frontendState) isAffected(s serviceView) bool {
 	for f := range s.faults {
-		if t.harms(s, f) {
+		if t.isAffectedBy(s, f) {
 			return true
 		}
 	}
-	return t.failedAt >= t.answeredAt && s.now < t.excusedUntil
+	return t.failedAt >= t.answeredAt && s.now < t.mayFailUntil
 }
 
-func (j *judge) excuse(t *track, d time.Duration) {
+func (j *judge) allowOutage(t *frontendState, d time.Duration) {
 	if d > 0 {
-		t.excusedAt = j.now
-		t.excusedUntil = max(t.excusedUntil, j.now+d+j.slack)
+		t.outageAllowedAt = j.now
+		t.mayFailUntil = max(t.mayFailUntil, j.now+d+j.slack)
 	}
-	t.movingUntil = max(t.movingUntil, t.excusedUntil, j.now+recoveryTime+j.slack)
+	t.mayBreakUntil = max(t.mayBreakUntil, t.mayFailUntil, j.now+recoveryTime+j.slack)
 }
 
-// takes returns the manual's time for a fault alone.
-func (s service) takes(f Fault) time.Duration {
+// allowedOutage returns the manual's time for a fault alone.
+func (s serviceView) allowedOutage(f Fault) time.Duration {
 	if (f.Kind == "kill" || f.Kind == "restart") && s.objects["peer"]["gracefulRestart"] == "false" {
 		return second
 	}
-	if kinds[f.Kind].takes > 0 && s.awaitsEgressNode() { // only a heartbeat decides
-		return max(kinds[f.Kind].takes, kinds["freeze"].takes)
+	if eventKinds[f.Kind].allowedOutage > 0 && s.awaitsEgressNode() { // only a heartbeat decides
+		return max(eventKinds[f.Kind].allowedOutage, eventKinds["freeze"].allowedOutage)
 	}
 	if f.cutsLAN() && s.site.Networks == 2 && s.usesNodes() { // the holder keeps the clients, and loses the way to its backends
-		return max(kinds[f.Kind].takes, kinds["cut-overlay"].takes)
+		return max(eventKinds[f.Kind].allowedOutage, eventKinds["cut-overlay"].allowedOutage)
 	}
-	return kinds[f.Kind].takes
+	return eventKinds[f.Kind].allowedOutage
 }
 
 // awaitsEgressNode reports whether the VIP follows pods with egress, and its backends may be on nodes that do not stand by.
-func (s service) awaitsEgressNode() bool {
-	isExcluded := func(p Pod) bool { return !selects(s.pool["nodeSelector"], p.Node) }
-	return slices.ContainsFunc(s.sharers(), service.hasEgress) && (len(s.sharers()) > 1 || s.anyPod(isExcluded))
+func (s serviceView) awaitsEgressNode() bool {
+	isExcluded := func(p Pod) bool { return !selectorMatches(s.poolSettings["nodeSelector"], p.Node) }
+	return slices.ContainsFunc(s.servicesSharingVIP(), serviceView.hasEgress) && (len(s.servicesSharingVIP()) > 1 || s.anyPod(isExcluded))
 }
 
 // refusesAfterReturn reports whether a node that a fault has cut off may get clients before its health checks pass again.
-func (s service) refusesAfterReturn(f Fault) bool {
-	withdraws := s.site.BGP() && s.pool["withdrawWithoutBackends"] == "true"
-	return s.pool["healthCheck.whenAllFail"] == "Closed" && !withdraws && f.cutsLAN()
+func (s serviceView) refusesAfterReturn(f Fault) bool {
+	withdraws := s.site.BGP() && s.poolSettings["withdrawWithoutBackends"] == "true"
+	return s.poolSettings["healthCheck.whenAllFail"] == "Closed" && !withdraws && f.cutsLAN()
 }
 
-// longer adds the times of routers and health checks.
-func (s service) longer(d time.Duration) time.Duration {
+// addDetectionTimes adds the times of routers and health checks.
+func (s serviceView) addDetectionTimes(d time.Duration) time.Duration {
 	if d >= recoveryTime {
 		d += second // a revocation waits for ten seconds after an outage, and the takeover follows
 	}
-	if d >= recoveryTime && s.isChecked() {
+	if d >= recoveryTime && s.hasHealthCheck() {
 		d += checkTime
 	}
 	if d > 0 {
-		d += s.routerTime()
+		d += s.routerDetectionTime()
 	}
 	return d
 }
 
-// isAlone reports whether no fault of another node or kind exists, or has just ended. The steps of a reboot count as one.
-func (w *world) isAlone(f Fault) bool {
+// isOnlyFault reports whether no fault of another node or kind exists, or has just ended. The steps of a reboot count as one.
+func (w *world) isOnlyFault(f Fault) bool {
 	reboot := []string{"shutdown", "no-pods", "poweroff"}
 	recent := maps.Clone(w.faults)
 	for other, at := range w.endedAt {
@@ -232,42 +236,42 @@ func (j *judge) faultsChanged(faults Faults) {
 		}
 	}
 	j.faults = faults
-	for frontend, t := range j.tracks {
-		s := j.service(frontend.Service)
+	for frontend, t := range j.frontendStates {
+		s := j.serviceView(frontend.Service)
 		for _, f := range changed {
-			t.hit = t.hit || t.harms(s, f)
-			j.excuse(t, s.longer(t.allowance(s, f)))
+			t.affectedByFault = t.affectedByFault || t.isAffectedBy(s, f)
+			j.allowOutage(t, s.addDetectionTimes(t.allowedOutage(s, f)))
 		}
 	}
 }
 
-// allowance returns for how long the beginning or the end of a fault may cost requests.
-func (t *track) allowance(s service, f Fault) time.Duration {
+// allowedOutage returns for how long the beginning or the end of a fault may cost requests.
+func (t *frontendState) allowedOutage(s serviceView, f Fault) time.Duration {
 	began := s.faults[f]
 	if !began && s.refusesAfterReturn(f) {
 		return recoveryTime
 	}
-	if !t.harms(s, f) && !t.isHarmed(s) && s.now >= t.excusedUntil {
+	if !t.isAffectedBy(s, f) && !t.isAffected(s) && s.now >= t.mayFailUntil {
 		return 0
 	}
-	meetsAnother := !s.isAlone(f) || s.now < s.editedAt[s.name]+editTime
+	meetsAnother := !s.isOnlyFault(f) || s.now < s.editedAt[s.name]+editTime
 	if meetsAnother && !s.oneCause {
 		return recoveryTime
 	}
-	if !began && !t.isHarmed(s) {
+	if !began && !t.isAffected(s) {
 		return 0
 	}
 	if s.oneCause {
-		return s.takesAlone(f)
+		return s.singleCauseOutage(f)
 	}
-	return s.takes(f)
+	return s.allowedOutage(f)
 }
 
 // objectChanged excuses the Services that an edit is about, and no bystander.
-func (j *judge) objectChanged(name string, before, after values) {
+func (j *judge) objectChanged(name string, before, after objectSettings) {
 	const key = "fairlead.dev/share-key"
-	if !j.isRefused(name) {
-		j.accepted[name] = before
+	if !j.isEditRejected(name) {
+		j.acceptedSettings[name] = before
 	}
 	takes := editTime
 	for _, f := range []Fault{noAPI, {"kill-controller", Cluster}, {"api-slow", Cluster}, {"stale-watches", Cluster}} {
@@ -279,17 +283,17 @@ func (j *judge) objectChanged(name string, before, after values) {
 		shares := j.objects[other][key] != "" && before[key]+after[key] != ""
 		switch {
 		case isNode(name) && (before == nil || after == nil):
-			j.edited(other, kinds["delete-node"].takes, true)
-			if j.service(other).usesKubeProxy() { // it ends with its Node, and returns after a back-off
-				j.changingUntil[other] = j.now + 45*second
+			j.recordEdit(other, eventKinds["delete-node"].allowedOutage, true)
+			if j.serviceView(other).usesKubeProxy() { // it ends with its Node, and returns after a back-off
+				j.editSettlesAt[other] = j.now + 45*second
 			}
 		case isNode(name):
-			j.edited(other, 0, true)
+			j.recordEdit(other, 0, true)
 		case name == other || name == "pool" || name == "peer" || shares:
-			j.changingUntil[other] = max(j.changingUntil[other], j.now+takes)
-			j.edited(other, 0, true)
+			j.editSettlesAt[other] = max(j.editSettlesAt[other], j.now+takes)
+			j.recordEdit(other, 0, true)
 			if before != nil {
-				j.drainsUntil[other] = j.changingUntil[other] + drainTime
+				j.drainsUntil[other] = j.editSettlesAt[other] + drainTime
 			}
 		}
 	}
@@ -302,28 +306,28 @@ func (j *judge) podsChanged(pods []Pod) {
 		if slices.Contains(before, p) == slices.Contains(pods, p) {
 			continue
 		}
-		owner := j.service(p.Service)
+		owner := j.serviceView(p.Service)
 		if !owner.isLocal() && !owner.hasEgress() {
-			j.edited(p.Service, 0, false)
+			j.recordEdit(p.Service, 0, false)
 			continue
 		}
-		for _, s := range owner.sharers() {
-			j.edited(s.name, 0, true)
+		for _, s := range owner.servicesSharingVIP() {
+			j.recordEdit(s.name, 0, true)
 		}
 	}
 }
 
-// edited notes a change in the API server that concerns a Service, and may move its VIPs.
-func (j *judge) edited(name string, takes time.Duration, moves bool) {
+// recordEdit notes a change in the API server that concerns a Service, and may move its VIPs.
+func (j *judge) recordEdit(name string, takes time.Duration, moves bool) {
 	j.editedAt[name] = j.now
-	s := j.service(name)
-	for f, t := range j.tracks {
+	s := j.serviceView(name)
+	for f, t := range j.frontendStates {
 		switch {
 		case f.Service != name:
-		case t.isHarmed(s) || j.faults.Has(Cluster, "api-slow"):
-			j.excuse(t, s.longer(recoveryTime))
+		case t.isAffected(s) || j.faults.Has(Cluster, "api-slow"):
+			j.allowOutage(t, s.addDetectionTimes(recoveryTime))
 		case moves:
-			j.excuse(t, takes)
+			j.allowOutage(t, takes)
 		}
 	}
 }

@@ -7,16 +7,16 @@ import (
 )
 
 // checkSettings wants source ranges, source IPs and affinity to hold, unless the Service's condition says why not.
-func (j *judge) checkSettings(s service, t *track, reply Reply) {
-	last := t.backend
-	t.backend = ""
+func (j *judge) checkSettings(s serviceView, t *frontendState, reply Reply) {
+	last := t.lastBackend
+	t.lastBackend = ""
 	if j.isChanging(s.name) || j.anyMissedEdit(s) {
 		return
 	}
-	if s.isClosed() && len(reply.Answers) > 0 && !j.wasDamaged() && !j.isRefused(s.name) {
-		j.broken("settings", "%v answers a client outside its source ranges", reply.Frontend)
+	if s.blocksClient() && len(reply.Answers) > 0 && !j.isTableMissing() && !j.isEditRejected(s.name) {
+		j.reportViolation("settings", "%v answers a client outside its source ranges", reply.Frontend)
 	}
-	if len(j.faults) > 0 || j.now < t.movingUntil {
+	if len(j.faults) > 0 || j.now < t.mayBreakUntil {
 		return
 	}
 	for _, answer := range reply.Answers {
@@ -24,35 +24,35 @@ func (j *judge) checkSettings(s service, t *track, reply Reply) {
 		keepsSource := s.isLocal() && isPod && !s.usesNodes() || slices.Contains([]string{"Transparent", "Direct", "Tunnel"}, s.forwarding())
 		switch {
 		case isPod && owner != s.name:
-			j.broken("bystanders", "pod %s answers at %v", answer.Backend, reply.Frontend)
-		case j.isExplained(s.name) || j.conditionLags(s) || j.now < j.editedAt[s.name]+editTime:
+			j.reportViolation("bystanders", "pod %s answers at %v", answer.Backend, reply.Frontend)
+		case j.conditionExplains(s.name) || j.conditionLags(s) || j.now < j.editedAt[s.name]+editTime:
 			return
 		case keepsSource && !s.usesRelay() && !answer.SawClient && s.anyPod(s.isReady):
-			j.broken("settings", "%v: %s does not see the client's source IP", reply.Frontend, answer.Backend)
-		case s.own["sessionAffinity"] != "" && last != "" && last != answer.Backend:
-			j.broken("settings", "%v has session affinity, and both %s and %s answer", reply.Frontend, last, answer.Backend)
+			j.reportViolation("settings", "%v: %s does not see the client's source IP", reply.Frontend, answer.Backend)
+		case s.settings["sessionAffinity"] != "" && last != "" && last != answer.Backend:
+			j.reportViolation("settings", "%v has session affinity, and both %s and %s answer", reply.Frontend, last, answer.Backend)
 		}
-		last, t.backend = answer.Backend, answer.Backend
+		last, t.lastBackend = answer.Backend, answer.Backend
 	}
 }
 
-// wasDamaged reports whether another program has removed a table of nftables, and no speaker has worked there since.
-func (j *judge) wasDamaged() bool {
+// isTableMissing reports whether another program has removed a table of nftables, and no speaker has worked there since.
+func (j *judge) isTableMissing() bool {
 	return j.anyNode(func(node string) bool {
 		f := Fault{"damage-nft", node}
-		return j.faults[f] || j.nodes[node].informed < j.endedAt[f]+kinds[f.Kind].takes+j.slack
+		return j.faults[f] || j.nodes[node].syncedAt < j.endedAt[f]+eventKinds[f.Kind].allowedOutage+j.slack
 	})
 }
 
 // conditionLags reports whether a Service has changed while no controller may have been leading.
-func (j *judge) conditionLags(s service) bool {
+func (j *judge) conditionLags(s serviceView) bool {
 	at, ended := j.endedAt[noAPI]
 	return ended && j.editedAt[s.name] >= at && j.now < at+controllerTime
 }
 
 // anyMissedEdit reports whether a speaker may not have read the last edit of a Service.
-func (j *judge) anyMissedEdit(s service) bool {
-	return j.anyNode(func(node string) bool { return j.nodes[node].informed+editTime < j.changingUntil[s.name]+second })
+func (j *judge) anyMissedEdit(s serviceView) bool {
+	return j.anyNode(func(node string) bool { return j.nodes[node].syncedAt+editTime < j.editSettlesAt[s.name]+second })
 }
 
 // checkEgress wants a way out for each pod, and a VIP as source IP only for the pods that asked for it.
@@ -63,21 +63,21 @@ func (j *judge) checkEgress() {
 			owners[addr] = append(owners[addr], name)
 		}
 	}
-	if !slices.ContainsFunc(j.services, func(name string) bool { return j.service(name).hasEgress() }) {
+	if !slices.ContainsFunc(j.services, func(name string) bool { return j.serviceView(name).hasEgress() }) {
 		return
 	}
 	for _, p := range j.pods {
-		s := j.service(p.Service)
+		s := j.serviceView(p.Service)
 		together := !s.anyPod(func(other Pod) bool { return other.Node != p.Node })
 		for _, vip := range j.addressesOf(p.Service) {
 			switch source, err := j.stage.SourceOf(p, vip.Is4()); {
 			case j.isChanging(p.Service):
 			case err != nil:
-				j.broken("settings", "pod %s has no way out: %v", p.Name, err)
+				j.reportViolation("settings", "pod %s has no way out: %v", p.Name, err)
 			case owners[source] != nil && (source != vip || !s.hasEgress()):
-				j.broken("settings", "pod %s leaves with the VIP of %v", p.Name, owners[source])
-			case s.hasEgress() && together && source != vip && !j.isExplained(p.Service) && !j.hasConflict(p.Service):
-				j.broken("settings", "pod %s leaves with %v instead of its VIP, and no condition says why", p.Name, source)
+				j.reportViolation("settings", "pod %s leaves with the VIP of %v", p.Name, owners[source])
+			case s.hasEgress() && together && source != vip && !j.conditionExplains(p.Service) && !j.hasConflict(p.Service):
+				j.reportViolation("settings", "pod %s leaves with %v instead of its VIP, and no condition says why", p.Name, source)
 			}
 		}
 	}

@@ -21,8 +21,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// values are the settings of an object, by their paths. They are nil if the object does not exist.
-type values map[string]string
+// objectSettings are the settings of an object, by their paths. They are nil if the object does not exist.
+type objectSettings map[string]string
 
 // Ports returns the port of a Service, and the last port of its range. They differ between Services, so that these can share a VIP.
 func Ports(service string) (port, lastOfRange uint16) {
@@ -38,18 +38,18 @@ const (
 )
 
 // objectsOf returns the objects that some events ask for.
-func objectsOf(site Site, nodes []string, events []Event) map[string]values {
-	all := map[string]values{"pool": {}}
+func objectsOf(site Site, nodes []string, events []Event) map[string]objectSettings {
+	all := map[string]objectSettings{"pool": {}}
 	if site.BGP() {
-		all["peer"] = values{}
+		all["peer"] = objectSettings{}
 	}
 	for _, node := range nodes {
-		all[node] = values{}
+		all[node] = objectSettings{}
 	}
 	for _, e := range events {
 		switch object := all[e.Target]; {
 		case e.Kind == "service", e.Kind == "create":
-			all[e.Target] = values{}
+			all[e.Target] = objectSettings{}
 		case object == nil:
 		case e.Kind == "set":
 			path, value, _ := strings.Cut(e.Detail, " ")
@@ -62,12 +62,12 @@ func objectsOf(site Site, nodes []string, events []Event) map[string]values {
 			delete(all, e.Target)
 		}
 	}
-	completePool(all["pool"])
+	fillPoolDefaults(all["pool"])
 	return all
 }
 
-// completePool adds the fields that others need, and drops those that the CRD would refuse.
-func completePool(pool values) {
+// fillPoolDefaults adds the fields that others need, and drops those that the CRD would refuse.
+func fillPoolDefaults(pool objectSettings) {
 	kind := pool["backends.kind"]
 	if kind != "Nodes" && kind != "NodePort" {
 		delete(pool, "backends.nodeSelector")
@@ -85,28 +85,28 @@ func completePool(pool values) {
 	}
 }
 
-// administrator writes the objects of a story.
-type administrator struct {
+// objectWriter writes the objects of a story.
+type objectWriter struct {
 	site   Site
 	layout Layout
 	api    dynamic.Interface
-	// deleted has the Nodes as they were, for their return.
-	deleted map[string]*unstructured.Unstructured
+	// deletedNodes has the Nodes as they were, for their return.
+	deletedNodes map[string]*unstructured.Unstructured
 }
 
-func (a *administrator) resource(group, version, name string) dynamic.NamespaceableResourceInterface {
+func (a *objectWriter) resource(group, version, name string) dynamic.NamespaceableResourceInterface {
 	return a.api.Resource(runtimeschema.GroupVersionResource{Group: group, Version: version, Resource: name})
 }
 
-// describe returns the resource of an object, and its text without settings.
-func (a *administrator) describe(name string) (dynamic.ResourceInterface, string) {
+// baseManifest returns the resource of an object, and its text without settings.
+func (a *objectWriter) baseManifest(name string) (dynamic.ResourceInterface, string) {
 	switch {
 	case name == "pool":
 		return a.resource("fairlead.dev", "v1alpha1", "vippools"),
 			"{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, spec: {addresses: $POOL, announce: [" + a.site.Announce + "]}}"
 	case name == otherPool:
 		return a.resource("fairlead.dev", "v1alpha1", "vippools"),
-			"{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, spec: {addresses: " + a.list([2]string{"198.18.0.16/28", "2001:db8:e::10/124"}) + "}}"
+			"{apiVersion: fairlead.dev/v1alpha1, kind: VIPPool, spec: {addresses: " + a.yamlList([2]string{"198.18.0.16/28", "2001:db8:e::10/124"}) + "}}"
 	case name == "peer":
 		return a.resource("fairlead.dev", "v1alpha1", "bgppeers"),
 			`{apiVersion: fairlead.dev/v1alpha1, kind: BGPPeer, spec: {localASN: 64512, addresses: ["` + a.layout.Router + `"]}}`
@@ -119,22 +119,22 @@ func (a *administrator) describe(name string) (dynamic.ResourceInterface, string
 	}
 	return a.resource("", "v1", "services").Namespace("default"), fmt.Sprintf(`{apiVersion: v1, kind: Service,
   metadata: {annotations: {fairlead.dev/pool: pool}}, spec: {type: LoadBalancer, selector: {app: %s}, ipFamilyPolicy: %s,
-  ipFamilies: %s, ports: [{name: tcp, port: $PORT, targetPort: $PORT, nodePort: $NODE_PORT}]}}`, name, policy, a.list([2]string{"IPv4", "IPv6"}))
+  ipFamilies: %s, ports: [{name: tcp, port: $PORT, targetPort: $PORT, nodePort: $NODE_PORT}]}}`, name, policy, a.yamlList([2]string{"IPv4", "IPv6"}))
 }
 
 func isNode(name string) bool { return name[0] == 'n' }
 
-// list returns the entries of the site's families in YAML.
-func (a *administrator) list(both [2]string) string {
-	return `["` + strings.Join(a.ofFamilies(both), `", "`) + `"]`
+// yamlList returns the entries of the site's families in YAML.
+func (a *objectWriter) yamlList(both [2]string) string {
+	return `["` + strings.Join(a.filterByFamily(both), `", "`) + `"]`
 }
 
-func (a *administrator) ofFamilies(both [2]string) []string {
+func (a *objectWriter) filterByFamily(both [2]string) []string {
 	return map[string][]string{"ipv4": both[:1], "ipv6": both[1:], "dual": both[:]}[a.site.Families]
 }
 
 // earlierAddressesOf returns what a Service had before a migration. These are not the first free addresses.
-func (a *administrator) earlierAddressesOf(service string) []string {
+func (a *objectWriter) earlierAddressesOf(service string) []string {
 	var both [2]string
 	for i, addr := range a.layout.FirstAddresses() {
 		for range 4 + service[0] - 'a' {
@@ -142,20 +142,20 @@ func (a *administrator) earlierAddressesOf(service string) []string {
 		}
 		both[i] = addr.String()
 	}
-	return a.ofFamilies(both)
+	return a.filterByFamily(both)
 }
 
 // render returns an object with its settings as JSON.
-func (a *administrator) render(name string, settings values) ([]byte, error) {
+func (a *objectWriter) render(name string, settings objectSettings) ([]byte, error) {
 	l := a.layout
 	port, last := Ports(name)
-	words := strings.NewReplacer("$POOL", a.list(l.Pool), "$GATEWAYS", a.list(l.Gateways), "$SERVER", a.list(l.Server),
-		"$LAST_RESORT", a.list([2]string{net.JoinHostPort(l.Server[0], "8080"), net.JoinHostPort(l.Server[1], "8080")}),
-		"$CLIENTS", a.list([2]string{l.Client[0] + "/32", l.Client[1] + "/128"}),
-		"$STRANGERS", a.list([2]string{"100.64.0.0/24", "2001:db8:5::/64"}),
+	words := strings.NewReplacer("$POOL", a.yamlList(l.Pool), "$GATEWAYS", a.yamlList(l.Gateways), "$SERVER", a.yamlList(l.Server),
+		"$LAST_RESORT", a.yamlList([2]string{net.JoinHostPort(l.Server[0], "8080"), net.JoinHostPort(l.Server[1], "8080")}),
+		"$CLIENTS", a.yamlList([2]string{l.Client[0] + "/32", l.Client[1] + "/128"}),
+		"$STRANGERS", a.yamlList([2]string{"100.64.0.0/24", "2001:db8:5::/64"}),
 		"$EARLIER", strings.Join(a.earlierAddressesOf(name), ","), "$INTERFACE", l.Interface, "$PORT", strconv.Itoa(int(port)),
 		"$NODE_PORT", strconv.Itoa(int(port)+22000), "$RANGE", fmt.Sprintf("%d-%d", last-9, last))
-	_, text := a.describe(name)
+	_, text := a.baseManifest(name)
 	var o unstructured.Unstructured
 	err := yaml.Unmarshal([]byte(words.Replace(text)), &o.Object)
 	o.SetName(name)
@@ -179,8 +179,8 @@ func (a *administrator) render(name string, settings values) ([]byte, error) {
 }
 
 // write creates, patches or deletes an object. It may be repeated after an error.
-func (a *administrator) write(ctx context.Context, name string, before, after values) error {
-	resource, _ := a.describe(name)
+func (a *objectWriter) write(ctx context.Context, name string, before, after objectSettings) error {
+	resource, _ := a.baseManifest(name)
 	if after == nil {
 		return a.delete(ctx, resource, name)
 	}
@@ -191,7 +191,7 @@ func (a *administrator) write(ctx context.Context, name string, before, after va
 		return err
 	}
 	if before == nil {
-		o := a.deleted[name]
+		o := a.deletedNodes[name]
 		if o == nil {
 			o = &unstructured.Unstructured{}
 			err = o.UnmarshalJSON(to)
@@ -204,7 +204,7 @@ func (a *administrator) write(ctx context.Context, name string, before, after va
 	return errors.Join(err, errPatch)
 }
 
-func (a *administrator) delete(ctx context.Context, resource dynamic.ResourceInterface, name string) error {
+func (a *objectWriter) delete(ctx context.Context, resource dynamic.ResourceInterface, name string) error {
 	o, err := resource.Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -215,7 +215,7 @@ func (a *administrator) delete(ctx context.Context, resource dynamic.ResourceInt
 		o.SetResourceVersion("")
 		unstructured.RemoveNestedField(o.Object, "spec", "unschedulable")
 		unstructured.RemoveNestedField(o.Object, "metadata", "labels", maintenanceLabel)
-		a.deleted[name] = o
+		a.deletedNodes[name] = o
 	}
 	return resource.Delete(ctx, name, metav1.DeleteOptions{})
 }

@@ -14,33 +14,33 @@ import (
 // Verdict is the result of a story.
 type Verdict struct {
 	// Promise names the promise that was broken first, and How says what happened. Both are empty if all were kept.
-	Promise, How string
-	// Diary lists what the stage was told and what the client saw, with times.
-	Diary []string
+	Promise, Details string
+	// Log lists what the stage was told and what the client saw, with times.
+	Log []string
 	// Requests counts the client's requests while a fault lasted, by what the judge made of them.
 	Requests Tally
 	// Alarmed says that the condition of a Service has reported connections without an answer.
 	Alarmed bool
 }
 
-// director plays a story.
-type director struct {
+// runner plays a story.
+type runner struct {
 	*judge
-	ctx         context.Context
-	admin       *administrator
-	deployments deployments
-	leaving     map[string]bool // nodes whose removal has begun
-	began       time.Time
-	// paused is the time that the stage took to do what it was told. The story waits meanwhile.
-	paused time.Duration
+	ctx          context.Context
+	writer       *objectWriter
+	deployments  deploymentSimulator
+	leavingNodes map[string]bool // nodes whose removal has begun
+	startedAt    time.Time
+	// pausedFor is the time that the stage took to do what it was told. The story waits meanwhile.
+	pausedFor time.Duration
 }
 
 // Play plays a story until a promise is broken.
 func Play(ctx context.Context, story Story, stage Stage) Verdict {
-	d := &director{
-		judge: newJudge(story, stage), ctx: ctx, began: time.Now(), deployments: deployments{begun: map[Event]bool{}},
-		admin:   &administrator{story.Site, stage.Layout(), stage.API(), map[string]*unstructured.Unstructured{}},
-		leaving: map[string]bool{},
+	d := &runner{
+		judge: newJudge(story, stage), ctx: ctx, startedAt: time.Now(), deployments: deploymentSimulator{startedEvents: map[Event]bool{}},
+		writer:       &objectWriter{story.Site, stage.Layout(), stage.API(), map[string]*unstructured.Unstructured{}},
+		leavingNodes: map[string]bool{},
 	}
 	steps := story.steps()
 	lasting := slices.DeleteFunc(slices.Clone(steps), Event.isCause)
@@ -48,40 +48,40 @@ func Play(ctx context.Context, story Story, stage Stage) Verdict {
 	for _, e := range steps {
 		end = max(end, e.At+e.For)
 	}
-	d.arrive(story, lasting)
-	d.settle(lasting)
-	d.checkServable(story.servable())
+	d.playMigration(story, lasting)
+	d.playUntilStable(lasting)
+	d.checkServable(story.servableServices())
 	d.oneCause = story.HasOneCause()
-	d.play(steps, end)
-	d.settle(lasting)
+	d.playSteps(steps, end)
+	d.playUntilStable(lasting)
 	d.checkRecovery(story, lasting)
 	return d.verdict
 }
 
-// arrive plays the event of that name. Each Service must get the addresses that it had before.
-func (d *director) arrive(story Story, lasting []Event) {
-	steps, length := story.arrival()
+// playMigration plays the event of that name. Each Service must get the addresses that it had before.
+func (d *runner) playMigration(story Story, lasting []Event) {
+	steps, length := story.migrationSteps()
 	if steps == nil {
 		return
 	}
-	d.play(slices.Concat(lasting, steps), length+2*d.slack)
-	for _, name := range story.servable() {
-		had, has := fmt.Sprint(d.admin.earlierAddressesOf(name)), fmt.Sprint(d.addressesOf(name))
+	d.playSteps(slices.Concat(lasting, steps), length+2*d.slack)
+	for _, name := range story.servableServices() {
+		had, has := fmt.Sprint(d.writer.earlierAddressesOf(name)), fmt.Sprint(d.addressesOf(name))
 		if had != has {
-			d.broken("bystanders", "Service %s had %s before the migration, and has %s", name, had, has)
+			d.reportViolation("bystanders", "Service %s had %s before the migration, and has %s", name, had, has)
 		}
 	}
-	d.play(lasting, second)
+	d.playSteps(lasting, second)
 	clear(d.drainsUntil) // the Services now name their pool, which changes no backend
 }
 
-// play lets some steps happen for a time.
-func (d *director) play(steps []Event, length time.Duration) {
-	start := time.Since(d.began) - d.paused
-	for t := time.Duration(0); t < length && d.verdict.Promise == ""; t = time.Since(d.began) - d.paused - start {
-		d.now = time.Since(d.began)
-		events := slices.DeleteFunc(slices.Clone(steps), func(e Event) bool { return !e.holdsAt(t) })
-		d.noteLeaving(events)
+// playSteps lets some steps happen for a time.
+func (d *runner) playSteps(steps []Event, length time.Duration) {
+	start := time.Since(d.startedAt) - d.pausedFor
+	for t := time.Duration(0); t < length && d.verdict.Promise == ""; t = time.Since(d.startedAt) - d.pausedFor - start {
+		d.now = time.Since(d.startedAt)
+		events := slices.DeleteFunc(slices.Clone(steps), func(e Event) bool { return !e.isActiveAt(t) })
+		d.markLeavingNodes(events)
 		events = d.eventsOfMembers(events)
 		before := d.now
 		d.setFaults(events)
@@ -90,46 +90,46 @@ func (d *director) play(steps []Event, length time.Duration) {
 			d.setObjects(objectsOf(d.site, d.members, events))
 			d.setPods(d.deployments.advance(events, d.world))
 		}
-		d.paused += d.now - before
-		d.look()
+		d.pausedFor += d.now - before
+		d.checkAll()
 	}
 }
 
-// settle plays until nothing has changed for the time of a recovery, and all frontends answer that must. No excuse
+// playUntilStable plays until nothing has changed for the time of a recovery, and all frontends answer that must. No excuse
 // outlasts it.
-func (d *director) settle(steps []Event) {
-	d.play(steps, second)
-	for end := d.now + 3*time.Minute; d.verdict.Promise == "" && (d.now < d.changedAt+recoveryTime+d.slack || d.now < d.awaitedAt+second); {
-		d.play(steps, second/2)
+func (d *runner) playUntilStable(steps []Event) {
+	d.playSteps(steps, second)
+	for end := d.now + 3*time.Minute; d.verdict.Promise == "" && (d.now < d.changedAt+recoveryTime+d.slack || d.now < d.lastAvoidableFailure+second); {
+		d.playSteps(steps, second/2)
 		if !d.apiWorks() {
 			d.changedAt = d.now
 		}
 		if d.now > end {
-			d.broken("stage", "the cluster does not come to rest")
+			d.reportViolation("stage", "the cluster does not come to rest")
 		}
 	}
-	for _, t := range d.tracks {
-		t.excusedUntil = 0
+	for _, t := range d.frontendStates {
+		t.mayFailUntil = 0
 	}
 	if d.verdict.Promise == "" {
 		d.checkEgress()
 	}
 }
 
-// record notes a change that the stage has just made.
-func (d *director) record(format string, args ...any) {
-	d.now = time.Since(d.began)
+// logChange notes a change that the stage has just made.
+func (d *runner) logChange(format string, args ...any) {
+	d.now = time.Since(d.startedAt)
 	d.changedAt = d.now
-	d.note(format, args...)
+	d.logf(format, args...)
 }
 
-// clock returns the time as the logs of the programs show it.
-func clock() string { return time.Now().Format("15:04:05.00") }
+// timestamp returns the time as the logs of the programs show it.
+func timestamp() string { return time.Now().Format("15:04:05.00") }
 
-func (d *director) setFaults(events []Event) {
+func (d *runner) setFaults(events []Event) {
 	faults := Faults{}
 	for _, e := range events {
-		if kinds[e.Kind].isFault() {
+		if eventKinds[e.Kind].isFault() {
 			faults[Fault{e.Kind, e.Target}] = true
 		}
 	}
@@ -142,23 +142,23 @@ func (d *director) setFaults(events []Event) {
 		faults[noAPI] = true
 	}
 	if !maps.Equal(faults, d.faults) {
-		d.record("faults %v", slices.Collect(maps.Keys(faults)))
+		d.logChange("faults %v", slices.Collect(maps.Keys(faults)))
 		d.faultsChanged(faults)
 	}
 }
 
-func (d *director) setObjects(wanted map[string]values) {
+func (d *runner) setObjects(wanted map[string]objectSettings) {
 	for _, name := range slices.Concat([]string{"peer", "pool", otherPool}, d.members, d.services) {
 		before, after := d.objects[name], wanted[name]
 		if maps.Equal(before, after) && (before == nil) == (after == nil) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(d.ctx, 10*second)
-		err := d.admin.write(ctx, name, before, after)
+		err := d.writer.write(ctx, name, before, after)
 		cancel()
-		d.record("object %s: exists %t, %v, error %v", name, after != nil, after, err)
+		d.logChange("object %s: exists %t, %v, error %v", name, after != nil, after, err)
 		if apierrors.IsInvalid(err) {
-			d.broken("stage", "the API server refuses %s: %v", name, err)
+			d.reportViolation("stage", "the API server refuses %s: %v", name, err)
 		}
 		d.objectChanged(name, before, after)
 		if err != nil {
@@ -168,12 +168,12 @@ func (d *director) setObjects(wanted map[string]values) {
 	}
 }
 
-func (d *director) setPods(pods []Pod) {
+func (d *runner) setPods(pods []Pod) {
 	if slices.Equal(pods, d.pods) {
 		return
 	}
 	err := d.stage.SetPods(pods)
-	d.record("pods %v, error %v", pods, err)
+	d.logChange("pods %v, error %v", pods, err)
 	if err == nil {
 		d.podsChanged(pods)
 	}

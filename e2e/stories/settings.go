@@ -24,8 +24,8 @@ type Settings map[string][]setting
 
 const someNodes = "{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [n1, n2]}]}"
 
-// taught has the values of all settings but booleans and enumerations, whose schemas name them.
-var taught = map[string][]string{
+// settingValues has the values of all settings but booleans and enumerations, whose schemas name them.
+var settingValues = map[string][]string{
 	"aggregate.ipv4Length": {"30"}, "aggregate.ipv6Length": {"126"}, "bgpPeers": {"[peer]"}, "communities": {`["64512:1"]`},
 	"maxAnnouncers": {"1", "2"}, "holdSeconds": {"3", "9"},
 
@@ -54,8 +54,8 @@ var taught = map[string][]string{
 		"{name: udp, protocol: UDP, port: $PORT, targetPort: $PORT, nodePort: $NODE_PORT}]"},
 }
 
-// notDrawn are the settings that a story never chooses, by the reason.
-var notDrawn = map[string][]string{
+// excludedSettings are the settings that a story never chooses, by the reason.
+var excludedSettings = map[string][]string{
 	"the site decides": {
 		"addresses", "announce", "exclude", "asn", "localASN", "sourceAddress", "sourceInterface", "peer nodeSelector",
 		"backends.addresses", "backends.port", "healthCheck.intervalSeconds", "healthCheck.timeoutSeconds",
@@ -120,12 +120,12 @@ func (settings Settings) addCRD(target, file string) error {
 }
 
 func (settings Settings) add(target, path string, s schema) (err error) {
-	for _, paths := range notDrawn {
+	for _, paths := range excludedSettings {
 		if slices.Contains(paths, path) || slices.Contains(paths, target+" "+path) {
 			return nil
 		}
 	}
-	values := taught[path]
+	values := settingValues[path]
 	switch {
 	case values != nil:
 	case s.Enum != nil:

@@ -12,8 +12,8 @@ import (
 func Shrink(story Story, verdict Verdict, play func(Story) Verdict) (Story, Verdict) {
 	for shrunk := true; shrunk; {
 		shrunk = false
-		for i := 0; i < len(story.smaller()); {
-			smaller := story.smaller()[i]
+		for i := 0; i < len(story.simplerVariants()); {
+			smaller := story.simplerVariants()[i]
 			if next := play(smaller); next.Promise == verdict.Promise {
 				story, verdict, shrunk = smaller, next, true
 			} else {
@@ -24,12 +24,12 @@ func Shrink(story Story, verdict Verdict, play func(Story) Verdict) (Story, Verd
 	return story, verdict
 }
 
-// smaller returns the valid stories that are one step simpler.
-func (s Story) smaller() (all []Story) {
+// simplerVariants returns the valid stories that are one step simpler.
+func (s Story) simplerVariants() (all []Story) {
 	try := func(change func(*Story)) {
 		other := Story{s.Site, slices.Clone(s.Events)}
 		change(&other)
-		if other.check() == nil && other.String() != s.String() {
+		if other.validate() == nil && other.String() != s.String() {
 			all = append(all, other)
 		}
 	}
@@ -74,7 +74,7 @@ func (s *Story) removeNode(node string) {
 // Report returns a failed story as a .txtar file.
 func Report(story Story, verdict Verdict) string {
 	return string(txtar.Format(&txtar.Archive{
-		Comment: fmt.Appendf(nil, "# Broken promise %q: %s\n%v", verdict.Promise, verdict.How, story),
-		Files:   []txtar.File{{Name: "diary", Data: []byte(strings.Join(verdict.Diary, "\n"))}},
+		Comment: fmt.Appendf(nil, "# Broken promise %q: %s\n%v", verdict.Promise, verdict.Details, story),
+		Files:   []txtar.File{{Name: "diary", Data: []byte(strings.Join(verdict.Log, "\n"))}},
 	}))
 }

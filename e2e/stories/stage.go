@@ -77,14 +77,14 @@ type Reply struct {
 	Answers []Answer
 	// Via has the nodes to which the client's packets go, if the stage knows them.
 	Via []string
-	// Spared has the pods to which these nodes give weight 0, if the stage knows them.
-	Spared []SparedPod
+	// ZeroWeight has the pods to which these nodes give weight 0, if the stage knows them.
+	ZeroWeight []ZeroWeightPod
 	// Broken is set if the client's long TCP connection has just broken.
 	Broken Break
 }
 
-// SparedPod is a pod to which the node By gives weight 0.
-type SparedPod struct{ Name, By string }
+// ZeroWeightPod is a pod to which the node By gives weight 0.
+type ZeroWeightPod struct{ Name, Node string }
 
 // Break is the end of a connection.
 type Break struct {

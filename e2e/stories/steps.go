@@ -23,12 +23,12 @@ func (s Story) steps() (steps []Event) {
 		if e.Target == "all" {
 			targets = s.Site.NodeNames()
 		}
-		if count := e.newNodes(s.Site); count > 0 {
+		if count := e.addedNodeCount(s.Site); count > 0 {
 			targets = nodeNames(machines + count)[machines:]
 			machines += count
 		}
 		for _, e.Target = range targets {
-			steps = append(steps, e.parts(s.Site)...)
+			steps = append(steps, e.splitIntoSteps(s.Site)...)
 		}
 	}
 	return steps
@@ -38,13 +38,13 @@ func (s Story) steps() (steps []Event) {
 func (s Story) Machines() []string {
 	count := s.Site.Nodes
 	for _, e := range s.Events {
-		count += e.newNodes(s.Site)
+		count += e.addedNodeCount(s.Site)
 	}
 	return nodeNames(count)
 }
 
-// newNodes counts the nodes that an event adds. After autoscale more nodes have left than remain.
-func (e Event) newNodes(site Site) int {
+// addedNodeCount counts the nodes that an event adds. After autoscale more nodes have left than remain.
+func (e Event) addedNodeCount(site Site) int {
 	switch e.Kind {
 	case "join":
 		return 1
@@ -54,45 +54,45 @@ func (e Event) newNodes(site Site) int {
 	return 0
 }
 
-func (e Event) parts(site Site) []Event {
+func (e Event) splitIntoSteps(site Site) []Event {
 	switch e.Kind {
 	case "reboot": // the programs have ended, the machine is off, and only its new kernel runs
-		return []Event{e.as("shutdown"), e.as("no-pods"), e.part("poweroff", e.For/3, e.For/3)}
+		return []Event{e.withKind("shutdown"), e.withKind("no-pods"), e.stepAfter("poweroff", e.For/3, e.For/3)}
 	case "flap":
 		if site.Networks == 2 {
-			return []Event{e.as("cut-data-carrier")}
+			return []Event{e.withKind("cut-data-carrier")}
 		}
-		return []Event{e.as("cut-carrier")}
+		return []Event{e.withKind("cut-carrier")}
 	case "autoscale":
-		return append(e.ending("remove", leaveTime).parts(site), e.part("join", 0, e.For-leaveTime))
+		return append(e.finalStep("remove", leaveTime).splitIntoSteps(site), e.stepAfter("join", 0, e.For-leaveTime))
 	case "remove":
-		return []Event{e, e.as("drain"), e.ending("shutdown", 4*second), e.ending("no-pods", 4*second), e.ending("poweroff", 2*second)}
+		return []Event{e, e.withKind("drain"), e.finalStep("shutdown", 4*second), e.finalStep("no-pods", 4*second), e.finalStep("poweroff", 2*second)}
 	case "restore", "restore-unbumped": // the node's VIPs move after the backup, so the restored Leases are wrong
-		move := e.part("maintenance", second, 3*second)
+		move := e.stepAfter("maintenance", second, 3*second)
 		e.Target = Cluster
-		return []Event{e, move, e.ending("api-down", restoreTime)}
+		return []Event{e, move, e.finalStep("api-down", restoreTime)}
 	}
-	if kinds[e.Kind].ofKernel {
-		return []Event{e, e.part("poweroff", 0, bootTime), e.part("restart", e.For, second)}
+	if eventKinds[e.Kind].needsReboot {
+		return []Event{e, e.stepAfter("poweroff", 0, bootTime), e.stepAfter("restart", e.For, second)}
 	}
 	return []Event{e}
 }
 
-// part returns a step that begins some time after the event.
-func (e Event) part(kind string, after, length time.Duration) Event {
+// stepAfter returns a step that begins some time after the event.
+func (e Event) stepAfter(kind string, after, length time.Duration) Event {
 	return Event{At: e.At + after, For: length, Kind: kind, Target: e.Target}
 }
 
-func (e Event) as(kind string) Event { return e.part(kind, 0, e.For) }
+func (e Event) withKind(kind string) Event { return e.stepAfter(kind, 0, e.For) }
 
-func (e Event) ending(kind string, length time.Duration) Event {
-	return e.part(kind, e.For-length, length)
+func (e Event) finalStep(kind string, length time.Duration) Event {
+	return e.stepAfter(kind, e.For-length, length)
 }
 
-func (e Event) holdsAt(t time.Duration) bool { return e.For == 0 || (e.At <= t && t < e.At+e.For) }
+func (e Event) isActiveAt(t time.Duration) bool { return e.For == 0 || (e.At <= t && t < e.At+e.For) }
 
-// arrival returns the steps of the event arrive, which come before the story, and their length.
-func (s Story) arrival() (steps []Event, length time.Duration) {
+// migrationSteps returns the steps of the event arrive, which come before the story, and their length.
+func (s Story) migrationSteps() (steps []Event, length time.Duration) {
 	i := slices.IndexFunc(s.Events, func(e Event) bool { return e.Kind == "arrive" })
 	if i < 0 {
 		return nil, 0

@@ -25,7 +25,7 @@ func TestASeedGivesOneStoryThatCanBeReadAgain(t *testing.T) {
 	settings, again := readSettings(t), readSettings(t)
 	for seed := range seeds.Each(t, 500) {
 		story := settings.Draw(seed)
-		read, err := Parse([]byte(Report(again.Draw(seed), Verdict{Promise: "served", Diary: []string{"faults"}})))
+		read, err := Parse([]byte(Report(again.Draw(seed), Verdict{Promise: "served", Log: []string{"faults"}})))
 		if err != nil || !reflect.DeepEqual(story, read) {
 			t.Fatalf("seed %d: %v\n%v\nwas read as\n%v", seed, err, story, read)
 		}
@@ -69,7 +69,7 @@ func TestTheJudgeImportsNothingOfFairlead(t *testing.T) {
 
 func TestTheManualHasEachException(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/failover-limits.md")
-	for _, l := range append([]limit{unreported}, limits...) {
+	for _, l := range append([]knownLimit{missingReportsLimit}, limits...) {
 		if !strings.Contains(string(page), "**"+l.name+".**") {
 			t.Errorf("failover-limits.md lacks %q: %v", l.name, err)
 		}
@@ -78,7 +78,7 @@ func TestTheManualHasEachException(t *testing.T) {
 
 func TestREADMEListsEachEvent(t *testing.T) {
 	page, err := os.ReadFile("README.md")
-	for _, name := range slices.AppendSeq(slices.Clone(habits), maps.Keys(kinds)) {
+	for _, name := range slices.AppendSeq(slices.Clone(switchBehaviors), maps.Keys(eventKinds)) {
 		if !strings.Contains(string(page), "`"+name) {
 			t.Errorf("README.md lacks %s: %v", name, err)
 		}
@@ -89,7 +89,7 @@ func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
 	settings, drawn := readSettings(t), map[string]bool{}
 	for seed := range seeds.Each(t, 2000) {
 		story := settings.Draw(seed)
-		if story.HasOneCause() != (seed%2 == 0) || len(story.servable()) == 0 {
+		if story.HasOneCause() != (seed%2 == 0) || len(story.servableServices()) == 0 {
 			t.Fatalf("seed %d has the wrong number of causes, or can serve nothing:\n%v", seed, story)
 		}
 		drawn[story.Site.Switch] = true
@@ -97,7 +97,7 @@ func TestHalfOfTheStoriesHaveOneCause(t *testing.T) {
 			drawn[e.Kind] = true
 		}
 	}
-	for _, name := range append([]string{"join", "remove", "autoscale", "restore", "restore-unbumped", "flap", "arrive", "epilogue"}, habits...) {
+	for _, name := range append([]string{"join", "remove", "autoscale", "restore", "restore-unbumped", "flap", "arrive", "epilogue"}, switchBehaviors...) {
 		if !drawn[name] && seeds.AreDefault() {
 			t.Errorf("no story has %s", name)
 		}

@@ -69,7 +69,7 @@ func (e Event) isCause() bool { return e.For > 0 }
 
 // podNodes returns the nodes on which the event starts pods.
 func (e Event) podNodes() []string {
-	if kinds[e.Kind].scope != ofService {
+	if eventKinds[e.Kind].scope != ofService {
 		return nil
 	}
 	return strings.Fields(e.Detail)
@@ -112,7 +112,7 @@ func Parse(text []byte) (s Story, err error) {
 			return s, fmt.Errorf("line %q: %w: see e2e/stories/README.md", line, err)
 		}
 	}
-	return s, s.check()
+	return s, s.validate()
 }
 
 func (s *Story) parseEvent(words []string) error {
@@ -148,22 +148,22 @@ func (s Story) causes() []Event {
 
 // HasOneCause reports whether at most one thing happens, in a site where every Service can be served.
 func (s Story) HasOneCause() bool {
-	return len(s.causes()) <= 1 && slices.Equal(s.servable(), s.services())
+	return len(s.causes()) <= 1 && slices.Equal(s.servableServices(), s.services())
 }
 
-// check returns an error if the story names something that its site lacks.
-func (s Story) check() error {
+// validate returns an error if the story names something that its site lacks.
+func (s Story) validate() error {
 	nodes := s.Site.NodeNames()
 	if len(s.services()) == 0 || s.Site.ControlPlanes > len(nodes) {
 		return errors.New("a story needs a Service, and a node for each control plane")
 	}
-	if s.Site.Switch != "" && !slices.Contains(habits, s.Site.Switch) {
-		return fmt.Errorf("switch=%s: write one of %v", s.Site.Switch, habits)
+	if s.Site.Switch != "" && !slices.Contains(switchBehaviors, s.Site.Switch) {
+		return fmt.Errorf("switch=%s: write one of %v", s.Site.Switch, switchBehaviors)
 	}
 	targets := slices.Concat(nodes, s.services(), []string{"all", "pool", "peer", Cluster})
 	for _, e := range s.Events {
-		k, known := kinds[e.Kind]
-		if !known || !k.fits(s.Site) || !slices.Contains(targets, e.Target) {
+		k, known := eventKinds[e.Kind]
+		if !known || !k.isPossibleIn(s.Site) || !slices.Contains(targets, e.Target) {
 			return fmt.Errorf("%q: the site has no such event or target", e)
 		}
 		if e.Kind == "remove" && !slices.Contains(s.Site.spareWorkers(), e.Target) {

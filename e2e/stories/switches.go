@@ -3,8 +3,8 @@ package stories
 // arpLimit is the number of ARP packets in a second above which ARP inspection shuts a port by default.
 const arpLimit = 15
 
-// habits are the values of Site.Switch. README.md describes them.
-var habits = []string{"leaves", "drops-probes", "caches", "proxy-arp", "tracks", "counts-arp"}
+// switchBehaviors are the values of Site.Switch. README.md describes them.
+var switchBehaviors = []string{"leaves", "drops-probes", "caches", "proxy-arp", "tracks", "counts-arp"}
 
 // SecondLeaf returns the nodes that are not on the first EVPN leaf.
 func (s Site) SecondLeaf() []string {

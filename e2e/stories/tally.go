@@ -9,10 +9,10 @@ import (
 
 // What the judge makes of a request. The name of a limit is a further outcome.
 const (
-	owed        = "owed"
-	allowed     = "within the manual's time"
-	nobodyCan   = "no node can serve"
-	addressLost = "another host has the address"
+	mustBeServed   = "owed"
+	allowed        = "within the manual's time"
+	noNodeCanServe = "no node can serve"
+	addressLost    = "another host has the address"
 )
 
 // Outcomes counts requests by what the judge made of them.
@@ -25,9 +25,9 @@ func (o Outcomes) total() (sum int) {
 	return sum
 }
 
-// OwedPercent returns which share of the requests that a node could serve had to be answered.
-func (o Outcomes) OwedPercent() int {
-	return 100 * o[owed] / max(o.total()-o[nobodyCan]-o[addressLost], 1)
+// RequiredPercent returns which share of the requests that a node could serve had to be answered.
+func (o Outcomes) RequiredPercent() int {
+	return 100 * o[mustBeServed] / max(o.total()-o[noNodeCanServe]-o[addressLost], 1)
 }
 
 // Tally says how much the judge has demanded.
@@ -54,8 +54,8 @@ func (t Tally) String() string {
 	for _, outcome := range slices.Sorted(maps.Keys(t.InFaults)) {
 		fmt.Fprintf(&out, row, t.InFaults[outcome], t.AfterHit[outcome], outcome)
 	}
-	ofAll := func(o Outcomes) int { return 100 * o[owed] / max(o.total(), 1) }
+	ofAll := func(o Outcomes) int { return 100 * o[mustBeServed] / max(o.total(), 1) }
 	fmt.Fprintf(&out, row, ofAll(t.InFaults), ofAll(t.AfterHit), "% of all were owed")
-	fmt.Fprintf(&out, row, t.InFaults.OwedPercent(), t.AfterHit.OwedPercent(), "% of those that a node could serve were owed")
+	fmt.Fprintf(&out, row, t.InFaults.RequiredPercent(), t.AfterHit.RequiredPercent(), "% of those that a node could serve were owed")
 	return out.String()
 }

@@ -26,7 +26,7 @@ func TestAStandbyPassesPacketsOn(t *testing.T) {
 		route := fmt.Sprint(addr, " via ", s.HostAddress(t, "n2", addr.Is4()))
 		changeHost(t, s, "router", "ip route add "+route, "ip route del "+route)
 		s.WaitForAnswer(t, "far", addr, 80)
-		if _, _, err := askOften(ctx, s, "far", addr, 12); err != nil {
+		if _, _, err := sendRequests(ctx, s, "far", addr, 12); err != nil {
 			t.Errorf("VIP %s through n2: %v", addr, err)
 		}
 	}
@@ -36,8 +36,8 @@ func TestAStandbyPassesPacketsOn(t *testing.T) {
 func TestOneSourcePortReachesTwoFrontends(t *testing.T) {
 	s, _ := connect(t)
 	s.TemporaryPool(t, scenario.OnNodes("n1"))
-	w := newSite(t, s, masqueradeWay, localWay, transparentWay)
-	for family := range w.vips[masqueradeWay] {
+	w := newSite(t, s, masqueradeService, localService, transparentService)
+	for family := range w.vips[masqueradeService] {
 		for port := range uint16(3) {
 			open := map[*connection]string{}
 			for _, addresses := range w.vips {
@@ -47,7 +47,7 @@ func TestOneSourcePortReachesTwoFrontends(t *testing.T) {
 				open[c] = server
 			}
 			for c, server := range open {
-				if answer := c.mustAsk(); answer != server {
+				if answer := c.mustRequest(); answer != server {
 					t.Errorf("%s continues a connection to %s", answer, server)
 				}
 			}
@@ -65,10 +65,10 @@ func TestPacketTooBigReachesTheSender(t *testing.T) {
 	for _, node := range everyNode {
 		addFilters(t, s, node, map[string]string{"input": "meta l4proto { 1, 58 } ct state invalid drop"})
 	}
-	w := newSite(t, s, localWay, transparentWay)
-	w.vips[masqueradeWay] = w.expose(t, masqueradeWay,
+	w := newSite(t, s, localService, transparentService)
+	w.vips[masqueradeService] = w.expose(t, masqueradeService,
 		annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardMasquerade)))
-	for _, vip := range w.vips[masqueradeWay] {
+	for _, vip := range w.vips[masqueradeService] {
 		pool := netip.PrefixFrom(vip, vip.BitLen()-4).Masked()
 		for _, change := range []string{
 			fmt.Sprint("route $do ", pool, " via ", s.HostAddress(t, "n2", vip.Is4())),

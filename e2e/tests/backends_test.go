@@ -17,9 +17,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// wantServer waits until IPVS on all listed nodes has this scheduler and these weights for port 80
+// waitForVirtualService waits until IPVS on all listed nodes has this scheduler and these weights for port 80
 // of an address. weights returns the weights of a node.
-func wantServer(
+func waitForVirtualService(
 	t *testing.T, s *scenario.Scenario, nodes []string, addr netip.Addr, scheduler string,
 	weights func(node, holder string) map[netip.AddrPort]int,
 ) {
@@ -51,7 +51,7 @@ func sameOnAllNodes(weights map[netip.AddrPort]int) func(string, string) map[net
 	return func(string, string) map[netip.AddrPort]int { return weights }
 }
 
-func wantBackends(t *testing.T, s *scenario.Scenario, addr netip.Addr, want string) {
+func waitForBackends(t *testing.T, s *scenario.Scenario, addr netip.Addr, want string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
@@ -66,13 +66,13 @@ func wantBackends(t *testing.T, s *scenario.Scenario, addr netip.Addr, want stri
 // waitUntilServed waits until a VIP on the LAN has its backends, such as "2/2", and the client reaches its holder. It opens no connection.
 func waitUntilServed(t *testing.T, s *scenario.Scenario, addr netip.Addr, backends string) {
 	t.Helper()
-	wantBackends(t, s, addr, backends)
+	waitForBackends(t, s, addr, backends)
 	waitForSuccess(t, s, "client", "ping -c 1 -W 1 "+addr.String())
 }
 
-// askOften sends requests, each on a new connection, and returns the answers: the name of the server,
+// sendRequests sends requests, each on a new connection, and returns the answers: the name of the server,
 // and the client's address as the server saw it.
-func askOften(
+func sendRequests(
 	ctx context.Context, s *scenario.Scenario, host string, addr netip.Addr, count int,
 ) (servers, clients map[string]bool, err error) {
 	ask := []string{"curl", "-sS", "--fail-early", "--max-time", "5", "--header", "Connection: close"}
@@ -92,7 +92,7 @@ func answeringServers(
 ) map[string]bool {
 	t.Helper()
 	s.WaitForAnswer(t, host, addr, 80)
-	servers, _, err := askOften(t.Context(), s, host, addr, 24)
+	servers, _, err := sendRequests(t.Context(), s, host, addr, 24)
 	if err != nil {
 		t.Errorf("requests to VIP %s from %s: %v", addr, host, err)
 	}
@@ -130,12 +130,12 @@ func TestBackendsThatAreNodePortsAnswer(t *testing.T) {
 					weights[netip.AddrPortFrom(s.HostAddress(t, other, addr.Is4()), port)] = 1
 				}
 			}
-			wantServer(t, s, []string{node}, addr, "mh", sameOnAllNodes(weights))
+			waitForVirtualService(t, s, []string{node}, addr, "mh", sameOnAllNodes(weights))
 			// kube-proxy has programmed the port.
 			s.WaitForAnswer(t, "client", s.HostAddress(t, node, addr.Is4()), int(port))
 			wanted = fmt.Sprintf("%d/%d", len(weights), len(weights))
 		}
-		wantBackends(t, s, addr, wanted)
+		waitForBackends(t, s, addr, wanted)
 		for _, host := range []string{"client", "far", "n1", "n2", "n3", "nodeports-1"} {
 			if servers := answeringServers(t, s, host, addr); len(servers) != 2 {
 				t.Errorf("24 requests to VIP %s from %s were answered by %v, not by both pods",
@@ -167,8 +167,8 @@ func TestBackendsThatAreNodesFollowTheirHealthPort(t *testing.T) {
 		t.Helper()
 		for _, addr := range addresses {
 			weights := hostWeights(t, s, addr, 8080, map[string]int{"n1": n1, "n2": n2})
-			wantServer(t, s, everyNode, addr, "mh", sameOnAllNodes(weights))
-			wantBackends(t, s, addr, ready)
+			waitForVirtualService(t, s, everyNode, addr, "mh", sameOnAllNodes(weights))
+			waitForBackends(t, s, addr, ready)
 		}
 	}
 	want(1, 1, "2/2")
@@ -225,7 +225,7 @@ func TestBackendsThatAreListedAnswer(t *testing.T) {
 		if answer := s.WaitForAnswer(t, "client", addr, 80); !strings.HasPrefix(answer, "far ") {
 			t.Errorf("VIP %s was answered by %q, not by the host far", addr, answer)
 		}
-		wantBackends(t, s, addr, "1/1")
+		waitForBackends(t, s, addr, "1/1")
 	}
 }
 
@@ -238,7 +238,7 @@ func TestBackendsArePickedByThePoolsScheduler(t *testing.T) {
 		for _, addr := range addresses {
 			weights := hostWeights(t, s, addr, 8080,
 				map[string]int{"scheduled-1": 1, "scheduled-2": 1})
-			wantServer(t, s, everyNode, addr, scheduler, sameOnAllNodes(weights))
+			waitForVirtualService(t, s, everyNode, addr, scheduler, sameOnAllNodes(weights))
 			s.WaitForAnswer(t, "client", addr, 80)
 		}
 	}

@@ -28,7 +28,7 @@ func TestNeighbourFirewall(t *testing.T) {
 	s, ctx := connect(t)
 	nodes := nodesWith(t, s, "--firewall", hasFirewall)
 	s.TemporaryPool(t)
-	w := newSite(t, s, masqueradeWay, localWay)
+	w := newSite(t, s, masqueradeService, localService)
 	played := map[string]bool{}
 	for _, node := range nodes {
 		if played[node.Firewall] {
@@ -45,19 +45,19 @@ func TestNeighbourFirewall(t *testing.T) {
 			}
 			// The firewall admits other nodes. So the VIPs work, and only the firewall stops the client.
 			wantServed(t, s, otherNode(node.Name), open)
-			must(t, askAll(ctx, s, "client", w.unserved()))
-			wantRulesOfBoot(t, s, node.Name)
+			must(t, checkServedBy(ctx, s, "client", w.noPodServes()))
+			wantFirewallUnchanged(t, s, node.Name)
 
-			followRemedy(t, s, node, w.vips[masqueradeWay])
-			w.wantAnswers(t, node.Name)
+			runFirewallRemedy(t, s, node, w.vips[masqueradeService])
+			w.waitForAllPods(t, node.Name)
 		})
 	}
 	t.Run("pods reach each other", w.wantPodsConnected)
 }
 
-// followRemedy runs the commands that check and an event name for the firewall of a node, for the pool of
+// runFirewallRemedy runs the commands that check and an event name for the firewall of a node, for the pool of
 // each VIP.
-func followRemedy(t *testing.T, s *scenario.Scenario, node cluster.Host, vips []netip.Addr) {
+func runFirewallRemedy(t *testing.T, s *scenario.Scenario, node cluster.Host, vips []netip.Addr) {
 	t.Helper()
 	checked := runSpeaker(t, s, node.Name, "check")
 	commands := remedies[node.Firewall].FindAllString(checked, -1)
@@ -79,24 +79,24 @@ func TestNeighbourFirewallAfterABoot(t *testing.T) {
 	s, ctx := connect(t)
 	node := nodesWith(t, s, "--firewall", hasFirewall)[0].Name
 	s.TemporaryPool(t)
-	w := newSite(t, s, masqueradeWay)
+	w := newSite(t, s, masqueradeService)
 	must(t, s.Fault(ctx, cluster.PowerOff, node))
 	must(t, s.Fault(ctx, cluster.PowerOn, node))
 	w.moveTo(t, node)
-	for _, addr := range w.vips[masqueradeWay] {
+	for _, addr := range w.vips[masqueradeService] {
 		s.WaitForAnswer(t, otherNode(node), addr, 80)
 	}
-	must(t, askAll(ctx, s, "client", w.unserved()))
-	wantRulesOfBoot(t, s, node)
+	must(t, checkServedBy(ctx, s, "client", w.noPodServes()))
+	wantFirewallUnchanged(t, s, node)
 	t.Run("cleanup", func(t *testing.T) {
 		cleanNode(t, s, node)
-		wantRulesOfBoot(t, s, node)
+		wantFirewallUnchanged(t, s, node)
 		w.wantPodsConnected(t)
 	})
 }
 
-// wantRulesOfBoot compares each chain of a node's firewall with the time before Fairlead started.
-func wantRulesOfBoot(t *testing.T, s *scenario.Scenario, node string) {
+// wantFirewallUnchanged compares each chain of a node's firewall with the time before Fairlead started.
+func wantFirewallUnchanged(t *testing.T, s *scenario.Scenario, node string) {
 	t.Helper()
 	atBoot, err := s.Output(t.Context(), node, "cat", cluster.FirewallRules)
 	must(t, err)

@@ -39,9 +39,9 @@ func hasFlannel(host cluster.Host) bool { return host.Plugin != "" }
 
 // The Services of a site, named after the way of their packets.
 const (
-	masqueradeWay  = "masquerade"
-	localWay       = "local"
-	transparentWay = "transparent"
+	masqueradeService  = "masquerade"
+	localService       = "local"
+	transparentService = "transparent"
 )
 
 // site is one pod on each node, and several Services for these pods.
@@ -68,14 +68,14 @@ func newSite(t *testing.T, s *scenario.Scenario, ways ...string) *site {
 		t.Cleanup(func() { must(t, s.DeletePod(context.Background(), sitePod(node))) })
 	}
 	changes := map[string]func(*corev1.Service){
-		masqueradeWay: func(*corev1.Service) {},
-		localWay: func(service *corev1.Service) {
+		masqueradeService: func(*corev1.Service) {},
+		localService: func(service *corev1.Service) {
 			service.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 		},
-		transparentWay: annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardTransparent)),
+		transparentService: annotate(viprequest.AnnotationForwarding, string(v1alpha1.ForwardTransparent)),
 	}
 	for _, way := range ways {
-		if way != transparentWay || !isIsolated(t, s) {
+		if way != transparentService || !isIsolated(t, s) {
 			w.vips[way] = w.expose(t, way, changes[way])
 		}
 	}
@@ -109,16 +109,16 @@ func (w *site) moveTo(t *testing.T, node string) {
 // podsBehind returns the pods that serve a Service while a node holds its VIPs.
 func (w *site) podsBehind(way, holder string) (pods []string) {
 	for _, node := range w.nodes {
-		if way != localWay || node == holder {
+		if way != localService || node == holder {
 			pods = append(pods, sitePod(node))
 		}
 	}
 	return pods
 }
 
-// wantAnswers waits until every VIP serves clients from all of its pods. Pods must see the client, except
+// waitForAllPods waits until every VIP serves clients from all of its pods. Pods must see the client, except
 // with Masquerade.
-func (w *site) wantAnswers(t *testing.T, holder string) {
+func (w *site) waitForAllPods(t *testing.T, holder string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	for way, addresses := range w.vips {
@@ -126,10 +126,10 @@ func (w *site) wantAnswers(t *testing.T, holder string) {
 			for _, host := range []string{"client", "far"} {
 				own := w.HostAddress(t, host, addr.Is4()).String()
 				must(t, scenario.Until(ctx, func() error {
-					servers, clients, err := askOften(ctx, w.Scenario, host, addr, 18)
+					servers, clients, err := sendRequests(ctx, w.Scenario, host, addr, 18)
 					got, want := slices.Sorted(maps.Keys(servers)), w.podsBehind(way, holder)
 					seen := clients[own] && len(clients) == 1
-					if err != nil || !slices.Equal(got, want) || way != masqueradeWay && !seen {
+					if err != nil || !slices.Equal(got, want) || way != masqueradeService && !seen {
 						return errors.Join(err, fmt.Errorf("%s VIP %s on %s: pods %v saw %s as %v, want pods %v",
 							way, addr, holder, got, host, clients, want))
 					}
@@ -147,7 +147,7 @@ func (w *site) wantPodsConnected(t *testing.T) {
 	for _, from := range w.nodes {
 		command, want := []string{"curl", "-sS", "--fail-early", "--max-time", "5"}, ""
 		for _, to := range w.nodes {
-			for _, family := range w.vips[masqueradeWay] {
+			for _, family := range w.vips[masqueradeService] {
 				command = append(command, scenario.URL(w.HostAddress(t, sitePod(to), family.Is4()), 8080))
 				want += fmt.Sprintln(sitePod(to), w.HostAddress(t, sitePod(from), family.Is4()))
 			}
@@ -186,15 +186,15 @@ func TestNeighbourFlannel(t *testing.T) {
 	s, ctx := connect(t)
 	nodesWith(t, s, "--plugin flannel", hasFlannel)
 	s.TemporaryPool(t)
-	w := newSite(t, s, masqueradeWay, localWay, transparentWay)
+	w := newSite(t, s, masqueradeService, localService, transparentService)
 	w.moveTo(t, "n1")
-	t.Run("clients get answers", func(t *testing.T) { w.wantAnswers(t, "n1") })
+	t.Run("clients get answers", func(t *testing.T) { w.waitForAllPods(t, "n1") })
 	t.Run("nodes and pods get answers", func(t *testing.T) {
 		for way, addresses := range w.vips {
 			for _, addr := range addresses {
 				for _, host := range []string{"n1", "n2", sitePod("n1"), sitePod("n2")} {
 					s.WaitForAnswer(t, host, addr, 80)
-					if _, _, err := askOften(ctx, s, host, addr, 12); err != nil {
+					if _, _, err := sendRequests(ctx, s, host, addr, 12); err != nil {
 						t.Errorf("%s VIP %s on n1 is not answered on %s: %v", way, addr, host, err)
 					}
 				}
@@ -249,9 +249,9 @@ func TestNeighbourFlannelStartsAgain(t *testing.T) {
 	s, ctx := connect(t)
 	plugin := nodesWith(t, s, "--plugin flannel", hasFlannel)[0].Plugin + "-n1"
 	s.TemporaryPool(t)
-	w := newSite(t, s, masqueradeWay, localWay, transparentWay)
+	w := newSite(t, s, masqueradeService, localService, transparentService)
 	w.moveTo(t, "n1")
-	w.wantAnswers(t, "n1")
+	w.waitForAllPods(t, "n1")
 
 	processes, err := s.Processes(ctx)
 	must(t, err)
@@ -262,7 +262,7 @@ func TestNeighbourFlannelStartsAgain(t *testing.T) {
 		strconv.Itoa(pid), "/run/flannel/subnet.env"))
 	node, err := s.Core.CoreV1().Nodes().Get(ctx, "n1", metav1.GetOptions{})
 	must(t, err)
-	for _, vip := range w.vips[masqueradeWay] {
+	for _, vip := range w.vips[masqueradeService] {
 		key := "flannel.alpha.coreos.com/public-ip"
 		if vip.Is6() {
 			key += "v6"
@@ -278,6 +278,6 @@ func TestNeighbourFlannelStartsAgain(t *testing.T) {
 	w.wantPodsConnected(t)
 	for _, holder := range []string{"n2", "n1"} {
 		w.moveTo(t, holder)
-		w.wantAnswers(t, holder)
+		w.waitForAllPods(t, holder)
 	}
 }

@@ -20,8 +20,8 @@ import (
 // servedBy has the pods that serve each URL.
 type servedBy map[string][]string
 
-// askAll sends many requests from a host to each URL, and returns an error if other pods answer than wanted.
-func askAll(ctx context.Context, s *scenario.Scenario, host string, want servedBy) error {
+// checkServedBy sends many requests from a host to each URL, and returns an error if other pods answer than wanted.
+func checkServedBy(ctx context.Context, s *scenario.Scenario, host string, want servedBy) error {
 	// 24 requests miss one of three pods in one of 17,000 cases.
 	options := cluster.ProbeOptions{Count: 24, Every: 100 * time.Millisecond, Timeout: 2 * time.Second}
 	probe, err := s.Probe(ctx, host, options, slices.Sorted(maps.Keys(want))...)
@@ -41,15 +41,15 @@ func askAll(ctx context.Context, s *scenario.Scenario, host string, want servedB
 	return err
 }
 
-// wantServed waits until askAll succeeds.
+// wantServed waits until checkServedBy succeeds.
 func wantServed(t *testing.T, s *scenario.Scenario, host string, want servedBy) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	must(t, scenario.Until(ctx, func() error { return askAll(ctx, s, host, want) }))
+	must(t, scenario.Until(ctx, func() error { return checkServedBy(ctx, s, host, want) }))
 }
 
-// unserved returns all VIPs without a pod.
-func (w *site) unserved() servedBy {
+// noPodServes returns all VIPs without a pod.
+func (w *site) noPodServes() servedBy {
 	none := servedBy{}
 	for _, addresses := range w.vips {
 		for _, url := range scenario.URLs(addresses) {
@@ -59,8 +59,8 @@ func (w *site) unserved() servedBy {
 	return none
 }
 
-// admit creates a NetworkPolicy that lets only some networks reach the pods of the site.
-func (w *site) admit(t *testing.T, networks ...string) {
+// allowOnlyNetworks creates a NetworkPolicy that lets only some networks reach the pods of the site.
+func (w *site) allowOnlyNetworks(t *testing.T, networks ...string) {
 	t.Helper()
 	var from []networkingv1.NetworkPolicyPeer
 	for _, network := range networks {
@@ -86,9 +86,9 @@ func (w *site) nodePort(t *testing.T, way, node string, vip netip.Addr) string {
 	return scenario.URL(w.HostAddress(t, node, vip.Is4()), int(service.Spec.Ports[0].NodePort))
 }
 
-// judged returns who serves a client at the VIPs on n1, and at the NodePorts that send packets the same
+// expectedUnderPolicy returns who serves a client at the VIPs on n1, and at the NodePorts that send packets the same
 // way. client and nodes say whether the policy admits the client, and the nodes' addresses towards pods.
-func (w *site) judged(t *testing.T, client, nodes bool) servedBy {
+func (w *site) expectedUnderPolicy(t *testing.T, client, nodes bool) servedBy {
 	t.Helper()
 	want := servedBy{}
 	add := func(admitted bool, node string, urls ...string) {
@@ -102,16 +102,16 @@ func (w *site) judged(t *testing.T, client, nodes bool) servedBy {
 	}
 	for _, node := range w.nodes {
 		// The first node judges a packet for its own pod before it masquerades the packet.
-		for _, vip := range w.vips[masqueradeWay] {
+		for _, vip := range w.vips[masqueradeService] {
 			add(node == "n1" && client || node != "n1" && nodes, node,
-				scenario.URL(vip, 80), w.nodePort(t, masqueradeWay, "n1", vip))
+				scenario.URL(vip, 80), w.nodePort(t, masqueradeService, "n1", vip))
 		}
-		for _, vip := range w.vips[localWay] {
+		for _, vip := range w.vips[localService] {
 			add(client && node == "n1", node, scenario.URL(vip, 80))
-			add(client, node, w.nodePort(t, localWay, node, vip))
+			add(client, node, w.nodePort(t, localService, node, vip))
 		}
 		// Transparent is like the NodePorts of Local on all nodes together.
-		for _, vip := range w.vips[transparentWay] {
+		for _, vip := range w.vips[transparentService] {
 			add(client, node, scenario.URL(vip, 80))
 		}
 	}
@@ -123,13 +123,13 @@ func (w *site) wantPoliciesEnforced(t *testing.T) {
 	s := w.Scenario
 	nodesWith(t, s, "--plugin k3s", func(host cluster.Host) bool { return host.Plugin == cluster.K3s })
 	t.Run("a policy admits one client", func(t *testing.T) {
-		w.admit(t, "10.88.0.0/24", "fd88::/64")
-		wantServed(t, s, "far", w.judged(t, true, false))
-		wantServed(t, s, "client", w.judged(t, false, false))
-		wantServed(t, s, sitePod("n2"), w.unserved())
+		w.allowOnlyNetworks(t, "10.88.0.0/24", "fd88::/64")
+		wantServed(t, s, "far", w.expectedUnderPolicy(t, true, false))
+		wantServed(t, s, "client", w.expectedUnderPolicy(t, false, false))
+		wantServed(t, s, sitePod("n2"), w.noPodServes())
 	})
 	t.Run("a policy admits the cluster", func(t *testing.T) {
-		w.admit(t, "10.244.0.0/16", "fd00:244::/32")
-		wantServed(t, s, "client", w.judged(t, false, true))
+		w.allowOnlyNetworks(t, "10.244.0.0/16", "fd00:244::/32")
+		wantServed(t, s, "client", w.expectedUnderPolicy(t, false, true))
 	})
 }

@@ -36,7 +36,7 @@ func TestNeighbourTunnels(t *testing.T) {
 	s.TemporaryPool(t, scenario.OnNodes("n1"))
 	opened := webService(t, s, "opened")
 	for _, node := range nodes {
-		followRemedy(t, s, node, opened)
+		runFirewallRemedy(t, s, node, opened)
 	}
 	must(t, s.AddWebPods(ctx, "walled", "n2"))
 	addresses := exposePods(t, s, scenario.Service("walled",
@@ -47,9 +47,9 @@ func TestNeighbourTunnels(t *testing.T) {
 	}
 	waitUntilSeenAs(t, s, passed, map[string]string{"walled-1": "far"})
 	waitForWhy(t, dropped.String(), "the failed tunnels to n2", func(a explain.Answer) bool {
-		return excludes(a.Speakers, "n2", model.TunnelDevice(dropped, dropped))
+		return listsExcludedNode(a.Speakers, "n2", model.TunnelDevice(dropped, dropped))
 	})
-	if _, _, err := askOften(ctx, s, "far", dropped, 12); err != nil {
+	if _, _, err := sendRequests(ctx, s, "far", dropped, 12); err != nil {
 		t.Errorf("VIP %s is not masqueraded: %v", dropped, err)
 	}
 	remedy, checked := tunnelRemedies[nodes[1].Firewall], runSpeaker(t, s, "n2", "check")

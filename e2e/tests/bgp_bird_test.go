@@ -26,13 +26,13 @@ cat >fairlead.conf
 bird -p -c bird.conf
 if [ -e pid ]; then birdc configure; else bird -c /run/bird/bird.conf -P /run/bird/pid; fi`
 
-// birdDuring runs BIRD on a host for the time of a test. The function gives it what router-config prints.
-func birdDuring(t *testing.T, s *scenario.Scenario, host string, args ...string) (router *scenario.Router, configure func()) {
+// startBIRD runs BIRD on a host for the time of a test. The function gives it what router-config prints.
+func startBIRD(t *testing.T, s *scenario.Scenario, host string, args ...string) (router *scenario.Router, configure func()) {
 	t.Helper()
 	configure = func() {
 		ctx := withTimeout(t.Context(), t)
 		var out strings.Builder
-		config := printedConfig(t, append(args, "--format=bird")...)
+		config := printedRouterConfig(t, append(args, "--format=bird")...)
 		if err := s.Exec(ctx, host, cluster.Stdio{In: strings.NewReader(config), Out: &out, Err: &out}, "sh", "-c", birdScript); err != nil {
 			t.Fatalf("BIRD refuses the configuration: %v\n%s\n%s", err, &out, config)
 		}
@@ -53,8 +53,8 @@ func birdDuring(t *testing.T, s *scenario.Scenario, host string, args ...string)
 func TestBIRDIsARouter(t *testing.T) {
 	s, ctx := connect(t)
 	ctx = withTimeout(ctx, t)
-	s.Edge(t, patientPeer)
-	router, configure := birdDuring(t, s, "router")
+	s.CreateBGPPoolAndPeer(t, longHoldTime)
+	router, configure := startBIRD(t, s, "router")
 	addresses := webService(t, s, "bird", "n1")
 	slices.SortFunc(addresses, netip.Addr.Compare)
 	must(t, router.WaitForHops(ctx, 3, addresses...))
@@ -70,7 +70,7 @@ func TestBIRDIsARouter(t *testing.T) {
 
 	must(t, s.Fault(ctx, cluster.StopSpeaker, "n3"))
 	time.Sleep(time.Second) // in which the route must stay
-	hops, err := router.Hops(ctx, addresses[0])
+	hops, err := router.NextHops(ctx, addresses[0])
 	must(t, errors.Join(err, s.Fault(ctx, cluster.StartSpeaker, "n3")))
 	if len(hops) != 3 {
 		t.Errorf("while a speaker restarts the router has the next hops %v, want three", hops)
@@ -79,15 +79,15 @@ func TestBIRDIsARouter(t *testing.T) {
 }
 
 // checkBIRD is check for BIRD.
-func (place routerPlace) checkBIRD(t *testing.T, s *scenario.Scenario) {
+func (place routerTopology) checkBIRD(t *testing.T, s *scenario.Scenario) {
 	ctx := withTimeout(t.Context(), t)
-	place.peer(t, s)
-	router, _ := birdDuring(t, s, place.host, place.args...)
+	place.createPeer(t, s)
+	router, _ := startBIRD(t, s, place.host, place.args...)
 	waitForSessions(t, s, "place", "3/3", "")
 	must(t, scenario.Until(ctx, func() error {
 		out, err := router.Output(ctx, place.host, "sh", "-c", "birdc show bfd sessions; ip route show 198.51.100.0/28")
-		if err == nil && (strings.Count(out, " Up ") != 3 || strings.Count(out, "via") != place.hops()) {
-			err = fmt.Errorf("want three sessions of BFD, and %d next hops:\n%s", place.hops(), out)
+		if err == nil && (strings.Count(out, " Up ") != 3 || strings.Count(out, "via") != place.nextHopCount()) {
+			err = fmt.Errorf("want three sessions of BFD, and %d next hops:\n%s", place.nextHopCount(), out)
 		}
 		return err
 	}))
@@ -96,8 +96,8 @@ func (place routerPlace) checkBIRD(t *testing.T, s *scenario.Scenario) {
 	}
 }
 
-// hops returns the number of next hops of the router. A far router reaches all nodes by one.
-func (place routerPlace) hops() int {
+// nextHopCount returns the number of next hops of the router. A far router reaches all nodes by one.
+func (place routerTopology) nextHopCount() int {
 	if place.host == "far" {
 		return 1
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// announceBy changes the ways in which a pool is announced.
-func announceBy(
+// setAnnounceModes changes the ways in which a pool is announced.
+func setAnnounceModes(
 	ctx context.Context, s *scenario.Scenario, pool string, ways ...v1alpha1.Announcement,
 ) error {
 	return s.ChangePool(ctx, pool, func(spec *v1alpha1.VIPPoolSpec) { spec.Announce = ways })
@@ -25,14 +25,14 @@ func TestAPoolMovesFromTheLANToBGP(t *testing.T) {
 	s, ctx := connect(t)
 	s.NamedPool(t, "edge", func(pool *v1alpha1.VIPPool) { pool.Spec.Priority = 1 },
 		"10.87.140.0/28", "fd87::140:0/124")
-	s.PeerWith(t, "fabric", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "fabric", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses = []v1alpha1.RouterAddress{
 			v1alpha1.RouterAddress(s.HostAddress(t, "router", true).String()),
 		}
 	})
-	must(t, announceBy(ctx, s, "edge", v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP))
-	router := s.RouteDuring(t, "router", routerConfig(t)) // allows the addresses of the pool
-	must(t, announceBy(ctx, s, "edge", v1alpha1.AnnounceLAN))
+	must(t, setAnnounceModes(ctx, s, "edge", v1alpha1.AnnounceLAN, v1alpha1.AnnounceBGP))
+	router := s.StartRouterForTest(t, "router", routerConfig(t)) // allows the addresses of the pool
+	must(t, setAnnounceModes(ctx, s, "edge", v1alpha1.AnnounceLAN))
 	addresses := webService(t, s, "change", "n1", "n2")
 	waitForSessions(t, s, "fabric", "3/3", "")
 	hops := func(ctx context.Context, count int) error {
@@ -42,10 +42,14 @@ func TestAPoolMovesFromTheLANToBGP(t *testing.T) {
 	thereAndBack := func(ctx context.Context, afterStep func()) error {
 		for _, step := range []func() error{
 			func() error { return hops(ctx, 0) },
-			func() error { return errors.Join(announceBy(ctx, s, "edge", lan, bgp), hops(ctx, 3)) },
-			func() error { return errors.Join(announceBy(ctx, s, "edge", bgp), notOnLAN(ctx, s, addresses)) },
-			func() error { return errors.Join(announceBy(ctx, s, "edge", lan, bgp), holders(ctx, s, addresses)) },
-			func() error { return errors.Join(announceBy(ctx, s, "edge", lan), hops(ctx, 0)) },
+			func() error { return errors.Join(setAnnounceModes(ctx, s, "edge", lan, bgp), hops(ctx, 3)) },
+			func() error {
+				return errors.Join(setAnnounceModes(ctx, s, "edge", bgp), waitUntilNotOnLAN(ctx, s, addresses))
+			},
+			func() error {
+				return errors.Join(setAnnounceModes(ctx, s, "edge", lan, bgp), waitForHolders(ctx, s, addresses))
+			},
+			func() error { return errors.Join(setAnnounceModes(ctx, s, "edge", lan), hops(ctx, 0)) },
 		} {
 			if err := step(); err != nil {
 				return err
@@ -55,18 +59,18 @@ func TestAPoolMovesFromTheLANToBGP(t *testing.T) {
 		return nil
 	}
 	// The default forwarding changes with the way, which may break a request in flight.
-	must(t, thereAndBack(withTimeout(ctx, t), func() { awaitAll(t, s, "far", scenario.URLs(addresses)) }))
-	must(t, s.ChangePool(ctx, "edge", transparent))
+	must(t, thereAndBack(withTimeout(ctx, t), func() { waitForAllURLs(t, s, "far", scenario.URLs(addresses)) }))
+	must(t, s.ChangePool(ctx, "edge", withTransparent))
 	for _, addr := range addresses {
 		waitUntilClientSeen(t, s, "far", addr, 2)
 	}
-	flawless(t, func() error {
-		return checkNoLoss(watchFar(t, s, addresses, func(ctx context.Context) error { return thereAndBack(ctx, func() {}) }))
+	retryOnStall(t, func() error {
+		return checkNoLoss(probeFromFarClient(t, s, addresses, func(ctx context.Context) error { return thereAndBack(ctx, func() {}) }))
 	})
 }
 
-// notOnLAN waits until no node holds the VIPs on the LAN.
-func notOnLAN(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) error {
+// waitUntilNotOnLAN waits until no node holds the VIPs on the LAN.
+func waitUntilNotOnLAN(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) error {
 	return scenario.Until(ctx, func() error {
 		claims, err := s.HolderLeases(ctx)
 		if err == nil && len(claims) > 0 {
@@ -81,8 +85,8 @@ func notOnLAN(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr)
 	})
 }
 
-// holders waits until a node holds each VIP.
-func holders(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) error {
+// waitForHolders waits until a node holds each VIP.
+func waitForHolders(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) error {
 	for _, addr := range addresses {
 		if _, err := s.Holder(ctx, addr, v1alpha1.BGPNode); err != nil {
 			return err
@@ -95,21 +99,21 @@ func holders(ctx context.Context, s *scenario.Scenario, addresses []netip.Addr) 
 func TestMissingSessionsAreExplained(t *testing.T) {
 	soakOnly(t, "waits for sessions to fail")
 	s, ctx := connect(t)
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	waitForSessions(t, s, "fabric", "3/3", "")
 	address := v1alpha1.RouterAddress(s.HostAddress(t, "router", true).String())
-	s.PeerWith(t, "twin", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "twin", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses = []v1alpha1.RouterAddress{address}
 	})
 	waitForSessions(t, s, "twin", "0/3", "fabric")
-	s.PeerWith(t, "nobody", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "nobody", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses = []v1alpha1.RouterAddress{
 			v1alpha1.RouterAddress(s.HostAddress(t, "client", true).String()),
 		}
 	})
 	waitForSessions(t, s, "nobody", "0/3", "refused")
-	s.PeerWith(t, "nowhere", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "nowhere", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.NodeSelector = &metav1.LabelSelector{MatchLabels: map[string]string{"no": "node"}}
 	})
 	waitForSessions(t, s, "nowhere", "0/0", "spec.nodeSelector")

@@ -52,17 +52,17 @@ func TestAllHostsAnnounceAVIP(t *testing.T) {
 			}
 		}
 	}
-	router := s.RouteDuring(t, "router", routerOfHosts)
+	router := s.StartRouterForTest(t, "router", routerOfHosts)
 	text := fmt.Sprintf(hostsFile, s.HostAddress(t, "router", true), server)
-	balancer := s.BalanceDuring(t, "n1", "/run/routed.yaml", text)
-	s.BalanceDuring(t, "n2", "/run/routed.yaml", text)
+	balancer := s.StartBalancerForTest(t, "n1", "/run/routed.yaml", text)
+	s.StartBalancerForTest(t, "n2", "/run/routed.yaml", text)
 	vip := netip.MustParseAddr("198.51.100.100")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, vip))
 	s.WaitForAnswer(t, "far", vip, 80)
 	waitForBalancedVIP(t, s, "n1", vip.String(), "a route to the router", func(vip standalone.VIPStatus) bool {
-		return !vip.Unrouted && scenario.Mentions(vip.Why, s.HostAddress(t, "router", true))
+		return !vip.Unrouted && scenario.ContainsAddress(vip.Why, s.HostAddress(t, "router", true))
 	})
-	must(t, balancer.End(withTimeout(ctx, t), syscall.SIGTERM))
+	must(t, balancer.Terminate(withTimeout(ctx, t), syscall.SIGTERM))
 	// A router that expects the host to restart keeps the route for RestartTime.
 	soon, cancel := context.WithTimeout(ctx, bgp.RestartTime/2)
 	defer cancel()
@@ -104,14 +104,14 @@ exit
 func TestAHostHasTheSettingsOfPoolsAndBGPPeers(t *testing.T) {
 	s, ctx := connect(t)
 	ctx = withTimeout(ctx, t)
-	onHosts(t, s, "ip addr add fe80::$1/64 dev eth0 nodad", "ip addr delete fe80::$1/64 dev eth0", "router")
-	onHosts(t, s, "ip addr add 10.87.9.$1/32 dev eth0", "ip addr delete 10.87.9.$1/32 dev eth0", "n1")
+	runWithCleanup(t, s, "ip addr add fe80::$1/64 dev eth0 nodad", "ip addr delete fe80::$1/64 dev eth0", "router")
+	runWithCleanup(t, s, "ip addr add 10.87.9.$1/32 dev eth0", "ip addr delete 10.87.9.$1/32 dev eth0", "n1")
 	local, err := s.Output(ctx, "n1", "sh", "-c", "ip -6 addr show dev eth0 scope link | grep -o 'fe80[^/]*'")
 	must(t, err)
-	near := s.RouteDuring(t, "router", fmt.Sprintf(routerOfSettings, local, "neighbor "+local+" interface eth0"))
-	other := s.RouteDuring(t, "client", fmt.Sprintf(routerOfSettings, "10.87.9.1", "!"))
+	near := s.StartRouterForTest(t, "router", fmt.Sprintf(routerOfSettings, local, "neighbor "+local+" interface eth0"))
+	other := s.StartRouterForTest(t, "client", fmt.Sprintf(routerOfSettings, "10.87.9.1", "!"))
 	server := s.Serve(t, "n3", "http:8080")
-	s.BalanceDuring(t, "n1", "/run/settings.yaml", fmt.Sprintf(settingsFile, s.HostAddress(t, "n3", true)))
+	s.StartBalancerForTest(t, "n1", "/run/settings.yaml", fmt.Sprintf(settingsFile, s.HostAddress(t, "n3", true)))
 	wantRoutes := func(router *scenario.Router, want string) {
 		t.Helper()
 		must(t, scenario.Until(ctx, func() error {

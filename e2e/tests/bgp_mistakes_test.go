@@ -16,8 +16,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/standalone"
 )
 
-// nowhere fails if one of some hosts has one of some addresses.
-func nowhere(t *testing.T, s *scenario.Scenario, hosts []string, addresses ...netip.Addr) {
+// wantNoHostHas fails if one of some hosts has one of some addresses.
+func wantNoHostHas(t *testing.T, s *scenario.Scenario, hosts []string, addresses ...netip.Addr) {
 	t.Helper()
 	for _, host := range hosts {
 		out, err := s.Output(t.Context(), host, "ip", "-o", "address")
@@ -42,28 +42,28 @@ func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 	}
 	switchOff(ctx, "1")
 	t.Cleanup(func() { switchOff(context.Background(), "0") })
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	good := webService(t, s, "good", "n1")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 3, good[0]))
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good[1]))
 	waitForWhy(t, good[1].String(), "that n2 has no route", func(a explain.Answer) bool {
 		return !slices.ContainsFunc(a.Announced, func(by explain.Announcer) bool { return by.Node == "n2" }) &&
-			excludes(slices.Concat(a.Unrouted, a.Withheld), "n2")
+			listsExcludedNode(slices.Concat(a.Unrouted, a.Withheld), "n2")
 	})
 
 	routerAddress, gateway := s.HostAddress(t, "router", true), netip.MustParseAddr("10.87.255.254")
-	s.PeerWith(t, "core", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "core", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.LocalASN, spec.Addresses = 64521, []v1alpha1.RouterAddress{v1alpha1.RouterAddress(routerAddress.String())}
 	})
 	waitForSessions(t, s, "core", "0/3", "fabric")
-	s.PeerWith(t, "twin", func(spec *v1alpha1.BGPPeerSpec) { spec.Addresses = []v1alpha1.RouterAddress{"10.88.0.1"} })
+	s.CreateBGPPeer(t, "twin", func(spec *v1alpha1.BGPPeerSpec) { spec.Addresses = []v1alpha1.RouterAddress{"10.88.0.1"} })
 	waitForSessions(t, s, "twin", "0/3", "address of router")
 
 	machine := []netip.Addr{netip.MustParseAddr("10.87.255.253"), netip.MustParseAddr("fd87::255:253")}
 	for _, addr := range machine {
-		takeAddress(t, s, addr)
-		t.Cleanup(func() { freeAddress(t, s, addr) })
+		addForeignAddress(t, s, addr)
+		t.Cleanup(func() { removeForeignAddress(t, s, addr) })
 	}
 	mac, err := s.Output(ctx, foreignHost, "cat", "/sys/class/net/eth0/address")
 	must(t, err)
@@ -81,7 +81,7 @@ func TestMistakesBesideBGPCostNoOtherService(t *testing.T) {
 			t.Errorf("the status of %s names node %s", addr, vip.Status.Node)
 		}
 	}
-	nowhere(t, s, nodes, machine...)
+	wantNoHostHas(t, s, nodes, machine...)
 	waitForSessions(t, s, "fabric", "3/3", "")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 3, good[0]))
 	s.WaitForAnswer(t, "far", good[0], 80)
@@ -103,10 +103,10 @@ vips:
 
 func TestHostsTakeNoAddressOfOthers(t *testing.T) {
 	s, ctx := connect(t)
-	router := s.RouteDuring(t, "router", routerOfHosts)
+	router := s.StartRouterForTest(t, "router", routerOfHosts)
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/mistakes.yaml", mistakesFile)
+		s.StartBalancerForTest(t, host, "/run/mistakes.yaml", mistakesFile)
 	}
 	good := netip.MustParseAddr("10.87.120.20")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, good))
@@ -118,6 +118,6 @@ func TestHostsTakeNoAddressOfOthers(t *testing.T) {
 				return vip.Holder == "" && (vip.Code == cause || strings.Contains(vip.Why, cause))
 			})
 		}
-		nowhere(t, s, hosts, netip.MustParseAddr(address))
+		wantNoHostHas(t, s, hosts, netip.MustParseAddr(address))
 	}
 }

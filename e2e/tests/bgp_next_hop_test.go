@@ -26,7 +26,7 @@ func TestRestingNodesReachARoutedAddress(t *testing.T) {
 	skipUnlessFiveNodes(t, s)
 	skipIfIsolated(t, s)
 	addresses := behindStatefulGateway(t, s, "n5")
-	waitForRest(t, s, "n5")
+	waitUntilResting(t, s, "n5")
 	waitUntilAllAnswered(t, s, addresses, "far", "n5", "beside-2")
 
 	nextHop := func(ctx context.Context) (node string, err error) {
@@ -60,14 +60,14 @@ func TestRestingNodesReachARoutedAddress(t *testing.T) {
 // to the VIPs lead to the router.
 func behindStatefulGateway(t *testing.T, s *scenario.Scenario, client string) []netip.Addr {
 	t.Helper()
-	s.Edge(t, patientPeer)
+	s.CreateBGPPoolAndPeer(t, longHoldTime)
 	must(t, s.ChangePool(t.Context(), "edge", scenario.OnNodes("n1", "n2")))
-	router := s.RouteDuring(t, "router", routerConfig(t))
-	shellDuring(t, s, "router", `nft 'table inet stateful { chain forward { type filter hook forward priority 0; ct state invalid drop; }; }'`,
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
+	runShellWithCleanup(t, s, "router", `nft 'table inet stateful { chain forward { type filter hook forward priority 0; ct state invalid drop; }; }'`,
 		"nft delete table inet stateful")
 	routes := fmt.Sprintf("ip route $1 198.51.100.0/28 via %s; ip route $1 fd51::/124 via %s",
 		s.HostAddress(t, "router", true), s.HostAddress(t, "router", false))
-	shellDuring(t, s, client, "set -- add; "+routes, "set -- delete; "+routes)
+	runShellWithCleanup(t, s, client, "set -- add; "+routes, "set -- delete; "+routes)
 	addresses := webService(t, s, "beside", "n3", client)
 	must(t, router.WaitForHops(withTimeout(t.Context(), t), 2, addresses...))
 	return addresses
@@ -80,7 +80,7 @@ func waitUntilAllAnswered(t *testing.T, s *scenario.Scenario, addresses []netip.
 	for _, addr := range addresses {
 		for _, client := range clients {
 			must(t, scenario.Until(ctx, func() error {
-				_, _, err := askOften(ctx, s, client, addr, 12)
+				_, _, err := sendRequests(ctx, s, client, addr, 12)
 				return err
 			}))
 		}

@@ -20,8 +20,8 @@ const wrongPassword = "password"
 // FRR accepts all sessions, and a BGPPeer with a password must say what is missing.
 func TestARouterWithAPassword(t *testing.T) {
 	s, ctx := connect(t)
-	s.Edge(t, nil)
-	s.RouteDuring(t, "router", strings.Replace(routerConfig(t),
+	s.CreateBGPPoolAndPeer(t, nil)
+	s.StartRouterForTest(t, "router", strings.Replace(routerConfig(t),
 		" ! neighbor fairlead-fabric password PASSWORD", " neighbor fairlead-fabric password right", 1))
 	supported := false
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {

@@ -28,11 +28,11 @@ func startRacks(t *testing.T, s *scenario.Scenario) []rack {
 	for i, host := range hosts {
 		racks[i].address = v1alpha1.RouterAddress(s.HostAddress(t, host, true).String())
 	}
-	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPoolAndPeer(t, func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses, spec.BFD = []v1alpha1.RouterAddress{racks[0].address, racks[1].address}, true
 	})
 	for i, host := range hosts {
-		racks[i].router = s.RouteDuring(t, host, configOf(t, routerASN+i))
+		racks[i].router = s.StartRouterForTest(t, host, routerConfigForASN(t, routerASN+i))
 	}
 	return racks
 }
@@ -62,9 +62,9 @@ func TestTwoRouters(t *testing.T) {
 			return err
 		}
 		t.Cleanup(func() { must(t, link(context.Background(), "up")) })
-		flawless(t, func() error {
+		retryOnStall(t, func() error {
 			waitForBFD(t, s, "fabric", "6/6") // it comes up later than the sessions
-			seen := watchFrom(t, s, "client", vips, func(ctx context.Context) error {
+			seen := probeFromHost(t, s, "client", vips, func(ctx context.Context) error {
 				if err := link(ctx, "down"); err != nil {
 					return err
 				}
@@ -81,7 +81,7 @@ func TestTwoRouters(t *testing.T) {
 	t.Run("each of them has the nodes that a BGPPeer selects", func(t *testing.T) {
 		for i, rack := range racks {
 			name, asn := "rack-"+rack.router.Host, v1alpha1.ASN(routerASN+i)
-			s.PeerWith(t, name, func(spec *v1alpha1.BGPPeerSpec) {
+			s.CreateBGPPeer(t, name, func(spec *v1alpha1.BGPPeerSpec) {
 				spec.ASN, spec.Addresses = &asn, []v1alpha1.RouterAddress{rack.address}
 				spec.NodeSelector = scenario.NodesNamed(rack.nodes...)
 			})
@@ -93,9 +93,9 @@ func TestTwoRouters(t *testing.T) {
 	t.Run("each of them is the default gateway of its nodes", func(t *testing.T) {
 		soakOnly(t, "builds another network")
 		for _, rack := range racks {
-			rack.separate(t, s)
+			rack.giveOwnSubnets(t, s)
 		}
-		s.PeerWith(t, "racks", func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
+		s.CreateBGPPeer(t, "racks", func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
 		waitForSessions(t, s, "racks", "3/3", "")
 		answer(t, 2, 1)
 		for _, rack := range racks {
@@ -128,8 +128,8 @@ ip route replace default via $2
 ip route del $5 dev eth0
 ip route del $6 dev eth0`
 
-// separate gives each node a network of its own. The router is the default gateway of its nodes.
-func (r rack) separate(t *testing.T, s *scenario.Scenario) {
+// giveOwnSubnets gives each node a network of its own. The router is the default gateway of its nodes.
+func (r rack) giveOwnSubnets(t *testing.T, s *scenario.Scenario) {
 	t.Helper()
 	pair := func(host string) []string {
 		t.Helper()

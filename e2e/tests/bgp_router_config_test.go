@@ -21,8 +21,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// printedConfig returns what router-config prints, once it has no doubts.
-func printedConfig(t *testing.T, args ...string) (config string) {
+// printedRouterConfig returns what router-config prints, once it has no doubts.
+func printedRouterConfig(t *testing.T, args ...string) (config string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
@@ -36,10 +36,10 @@ func printedConfig(t *testing.T, args ...string) (config string) {
 	return config
 }
 
-// paste gives what router-config prints to a running router, which must accept every line.
-func paste(t *testing.T, router *scenario.Router, args ...string) {
+// applyRouterConfig gives what router-config prints to a running router, which must accept every line.
+func applyRouterConfig(t *testing.T, router *scenario.Router, args ...string) {
 	t.Helper()
-	ctx, config := withTimeout(t.Context(), t), printedConfig(t, args...)
+	ctx, config := withTimeout(t.Context(), t), printedRouterConfig(t, args...)
 	var out strings.Builder
 	err := router.Exec(ctx, router.Host, cluster.Stdio{In: strings.NewReader(config), Out: &out},
 		"sh", "-c", "cat >/run/frr/pasted && vtysh -f /run/frr/pasted 2>&1")
@@ -48,14 +48,14 @@ func paste(t *testing.T, router *scenario.Router, args ...string) {
 	}
 }
 
-// pasteOverRunning is like paste, and also removes what the router's running configuration no longer needs.
-func pasteOverRunning(t *testing.T, router *scenario.Router) {
+// replaceRouterConfig is like paste, and also removes what the router's running configuration no longer needs.
+func replaceRouterConfig(t *testing.T, router *scenario.Router) {
 	t.Helper()
 	running, err := router.Show(t.Context(), "show running-config")
 	must(t, err)
 	file := t.TempDir() + "/running"
 	must(t, os.WriteFile(file, []byte(running), 0o600))
-	paste(t, router, "--running", file)
+	applyRouterConfig(t, router, "--running", file)
 }
 
 // sessionCounts returns for each neighbor of FRR how often its session was established and dropped.
@@ -70,8 +70,8 @@ func sessionCounts(t *testing.T, router *scenario.Router) []string {
 // routes that stay must not be interrupted.
 func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	s, ctx := connect(t)
-	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) {
-		patientPeer(spec)
+	s.CreateBGPPoolAndPeer(t, func(spec *v1alpha1.BGPPeerSpec) {
+		longHoldTime(spec)
 		spec.NodeSelector = scenario.NodesNamed("n1", "n2")
 	})
 	setAddresses := func(addresses ...v1alpha1.AddressRange) {
@@ -84,30 +84,30 @@ func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 		must(t, err)
 	}
 	setAddresses("198.51.100.0/28")
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	setAddresses("198.51.100.0/28", "fd51::/124")
 	addresses := allProtocolsService(t, s, "again", "n1")
 	slices.SortFunc(addresses, netip.Addr.Compare)
 	four, six := addresses[:1], addresses[1]
 	must(t, router.WaitForHops(ctx, 2, four...))
 	waitUntilClientSeen(t, s, "far", four[0], 1)
-	awaitAll(t, s, "far", udpURLs(four))
+	waitForAllURLs(t, s, "far", udpURLs(four))
 	before := sessionCounts(t, router) // FRR may reset a session while it starts
 
-	flawless(t, func() error {
-		seen := watchURLs(t, s, "far", udpURLs(four), patience, func(ctx context.Context) error {
+	retryOnStall(t, func() error {
+		seen := probeURLsDuring(t, s, "far", udpURLs(four), requestTimeout, func(ctx context.Context) error {
 			setAddresses("198.51.100.0/28", "fd51::/124")
 			setNodes(`"n1","n2","n3"`)
-			paste(t, router)
+			applyRouterConfig(t, router)
 			must(t, router.WaitForHops(ctx, 3, addresses...))
 			s.WaitForAnswer(t, "far", six, 80)
-			paste(t, router)
+			applyRouterConfig(t, router)
 			setAddresses("198.51.100.0/28") // the Service retains its address, and the router must refuse it
-			paste(t, router)
+			applyRouterConfig(t, router)
 			return router.WaitForHops(ctx, 0, six)
 		})
 		setNodes(`"n1","n2"`)
-		pasteOverRunning(t, router)
+		replaceRouterConfig(t, router)
 		must(t, router.WaitForHops(ctx, 2, four...))
 		return checkNoLoss(seen)
 	})
@@ -121,9 +121,9 @@ func TestARouterTakesItsConfigurationAgain(t *testing.T) {
 	}
 }
 
-// onHosts runs a script on some hosts, and another one at the end of the test. $1 is the number of a node,
+// runWithCleanup runs a script on some hosts, and another one at the end of the test. $1 is the number of a node,
 // or 254.
-func onHosts(t *testing.T, s *scenario.Scenario, script, undo string, hosts ...string) {
+func runWithCleanup(t *testing.T, s *scenario.Scenario, script, undo string, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		number := "254"
@@ -139,8 +139,8 @@ func onHosts(t *testing.T, s *scenario.Scenario, script, undo string, hosts ...s
 	}
 }
 
-// routerPlace is a way in which the nodes reach a router.
-type routerPlace struct {
+// routerTopology is a way in which the nodes reach a router.
+type routerTopology struct {
 	name, host string
 	router     v1alpha1.RouterAddress
 	source     string // interface
@@ -161,44 +161,44 @@ func TestTheConfigurationFitsTheRoutersPlace(t *testing.T) {
 	exposePods(t, s, scenario.Service("place", scenario.IPv4Only, func(svc *corev1.Service) {
 		svc.Annotations = map[string]string{viprequest.AnnotationPool: "edge"}
 	}), 1, 1)
-	for _, place := range []routerPlace{
+	for _, place := range []routerTopology{
 		{"some hops away", "far", "10.88.0.2", "", nil, func(*testing.T) {}},
 		{"on a second network", "router", "10.99.0.254", "", nil, func(t *testing.T) {
-			onHosts(t, s, "ip link add link eth0 name second up type vlan id 100; ip addr add 10.99.0.$1/24 dev second",
+			runWithCleanup(t, s, "ip link add link eth0 name second up type vlan id 100; ip addr add 10.99.0.$1/24 dev second",
 				"ip link delete second", "router", "n1", "n2", "n3")
 		}},
 		{"link-local", "router", "fe80::254%eth0", "", []string{"--interface", "eth0"}, func(t *testing.T) {
-			onHosts(t, s, "ip addr add fe80::$1/64 dev eth0 nodad", "ip addr delete fe80::$1/64 dev eth0", "router")
+			runWithCleanup(t, s, "ip addr add fe80::$1/64 dev eth0 nodad", "ip addr delete fe80::$1/64 dev eth0", "router")
 		}},
 		{"on a link without IPv4", "router", "fe80::254%bare", "", []string{"--interface", "bare"}, func(t *testing.T) {
-			onHosts(t, s, "ip link add link eth0 name bare type vlan id 100; ip link set bare addrgenmode none up; "+
+			runWithCleanup(t, s, "ip link add link eth0 name bare type vlan id 100; ip link set bare addrgenmode none up; "+
 				"ip addr add fe80::$1/64 dev bare nodad", "ip link delete bare", "router", "n1", "n2", "n3")
 		}},
 		{"reached from loopback addresses", "router", "10.87.254.1", "lo", nil, func(t *testing.T) {
-			onHosts(t, s, "ip addr add 10.98.0.$1/32 dev lo", "ip addr delete 10.98.0.$1/32 dev lo", everyNode...)
-			onHosts(t, s, "for n in 1 2 3; do ip route add 10.98.0.$n via 10.87.0.$n; done",
+			runWithCleanup(t, s, "ip addr add 10.98.0.$1/32 dev lo", "ip addr delete 10.98.0.$1/32 dev lo", everyNode...)
+			runWithCleanup(t, s, "for n in 1 2 3; do ip route add 10.98.0.$n via 10.87.0.$n; done",
 				"ip route flush root 10.98.0.0/24", "router")
 		}},
 	} {
-		t.Run("FRR "+place.name, func(t *testing.T) { place.check(t, s) })
+		t.Run("FRR "+place.name, func(t *testing.T) { place.checkFRR(t, s) })
 		t.Run("BIRD "+place.name, func(t *testing.T) { place.checkBIRD(t, s) })
 	}
 }
 
-// peer prepares the place, and creates a BGPPeer for its router.
-func (place routerPlace) peer(t *testing.T, s *scenario.Scenario) {
+// createPeer prepares the place, and creates a BGPPeer for its router.
+func (place routerTopology) createPeer(t *testing.T, s *scenario.Scenario) {
 	place.prepare(t)
-	s.PeerWith(t, "place", func(spec *v1alpha1.BGPPeerSpec) {
+	s.CreateBGPPeer(t, "place", func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses, spec.SourceInterface, spec.BFD = []v1alpha1.RouterAddress{place.router}, place.source, true
 	})
 }
 
-func (place routerPlace) check(t *testing.T, s *scenario.Scenario) {
+func (place routerTopology) checkFRR(t *testing.T, s *scenario.Scenario) {
 	ctx := withTimeout(t.Context(), t)
-	place.peer(t, s)
-	router := s.RouteDuring(t, place.host, "")
+	place.createPeer(t, s)
+	router := s.StartRouterForTest(t, place.host, "")
 	for range 2 {
-		paste(t, router, place.args...)
+		applyRouterConfig(t, router, place.args...)
 		waitForSessions(t, s, "place", "3/3", "")
 		must(t, router.WaitForBFD(ctx, 3))
 		must(t, scenario.Until(ctx, func() error {

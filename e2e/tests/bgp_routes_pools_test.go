@@ -46,8 +46,8 @@ func waitForOutput(t *testing.T, s *scenario.Scenario, host, script, want string
 func TestRoutesFollowServicesAndPools(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", unfilteredRouter(anyNode))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", unfilteredRouter(anyNode))
 	shared, local := webService(t, s, "shared", "n1"), webServiceWith(t, s, "own", onlyLocalPods, "n1", "n2")
 	hops := func(t *testing.T, count int, addresses []netip.Addr) {
 		t.Helper()

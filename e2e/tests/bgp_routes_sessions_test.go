@@ -17,8 +17,8 @@ func TestRoutersForgetARebootingNodeSoon(t *testing.T) {
 	soakOnly(t, "waits for a router to forget routes")
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD, spec.HoldSeconds = true, 6 })
-	router := s.RouteDuring(t, "router", unfilteredRouter(anyNode, "neighbor nodes bfd"))
+	s.CreateBGPPoolAndPeer(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD, spec.HoldSeconds = true, 6 })
+	router := s.StartRouterForTest(t, "router", unfilteredRouter(anyNode, "neighbor nodes bfd"))
 	shared, local := webService(t, s, "shared", "n1"), webServiceWith(t, s, "own", onlyLocalPods, "n1", "n3")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 3, shared...))
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, local...))
@@ -47,8 +47,8 @@ func TestALinkLocalRouterAndItsBFD(t *testing.T) {
 		neighbour := "neighbor " + linkLocal(node)
 		neighbours = append(neighbours, neighbour+" peer-group nodes", neighbour+" interface eth0")
 	}
-	router := s.RouteDuring(t, "router", unfilteredRouter(neighbours...))
-	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) {
+	router := s.StartRouterForTest(t, "router", unfilteredRouter(neighbours...))
+	s.CreateBGPPoolAndPeer(t, func(spec *v1alpha1.BGPPeerSpec) {
 		spec.Addresses, spec.BFD = []v1alpha1.RouterAddress{v1alpha1.RouterAddress(linkLocal("router") + "%eth0")}, true
 	})
 	addresses := webService(t, s, "link", "n1")
@@ -57,7 +57,7 @@ func TestALinkLocalRouterAndItsBFD(t *testing.T) {
 		s.WaitForAnswer(t, "far", addr, 80)
 	}
 	waitForSessions(t, s, "fabric", "3/3", "BFD")
-	s.RouteDuring(t, "n2", "")
+	s.StartRouterForTest(t, "n2", "")
 	waitForSessions(t, s, "fabric", "3/3", "program")
 	waitForOutput(t, s, "n2", "ss -Hlunp 'sport = 3784' | grep -vc bfdd", "0")
 }

@@ -16,10 +16,10 @@ import (
 const routerASN = 64513
 
 // routerConfig returns what kubectl fairlead router-config prints for the lab's router.
-func routerConfig(t *testing.T) string { return configOf(t, routerASN) }
+func routerConfig(t *testing.T) string { return routerConfigForASN(t, routerASN) }
 
-// configOf returns the configuration of a router with an AS number.
-func configOf(t *testing.T, asn int) string {
+// routerConfigForASN returns the configuration of a router with an AS number.
+func routerConfigForASN(t *testing.T, asn int) string {
 	t.Helper()
 	out, _, err := runPlugin(t.Context(), t, "router-config", "--asn", fmt.Sprint(asn))
 	must(t, err)
@@ -59,8 +59,8 @@ func waitForBFD(t *testing.T, s *scenario.Scenario, peer, sessions string) {
 // plugin prints for the router.
 func TestOneAddressThroughAllNodes(t *testing.T) {
 	s, ctx := connect(t)
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	addresses := webService(t, s, "edge", "n1", "n2", "n3")
 	waitForSessions(t, s, "fabric", "3/3", "")
 	must(t, router.WaitForHops(withTimeout(ctx, t), 3, addresses...))
@@ -75,7 +75,7 @@ func TestOneAddressThroughAllNodes(t *testing.T) {
 			}
 			return err
 		}))
-		enterEverywhere(t, s, addr, "n1", "n2", "n3")
+		wantEntryAtEachNode(t, s, addr, "n1", "n2", "n3")
 	}
 	claims, err := s.HolderLeases(ctx)
 	must(t, err)
@@ -84,10 +84,10 @@ func TestOneAddressThroughAllNodes(t *testing.T) {
 	}
 }
 
-// enterEverywhere sends 60 requests to an address. Some must enter through each node.
-func enterEverywhere(t *testing.T, s *scenario.Scenario, addr netip.Addr, nodes ...string) {
+// wantEntryAtEachNode sends 60 requests to an address. Some must enter through each node.
+func wantEntryAtEachNode(t *testing.T, s *scenario.Scenario, addr netip.Addr, nodes ...string) {
 	t.Helper()
-	entered, err := s.Entrances(withTimeout(t.Context(), t), addr, nodes, func() error {
+	entered, err := s.CountByEntryNode(withTimeout(t.Context(), t), addr, nodes, func() error {
 		for range 60 {
 			s.WaitForAnswer(t, "far", addr, 80)
 		}

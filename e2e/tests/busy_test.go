@@ -30,8 +30,8 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 	processors, err := strconv.Atoi(text)
 	must(t, err)
 	began := time.Now()
-	flawless(t, func() error {
-		w, before := startWatch(t, s, addresses), verdictsOnNodes(t, s)
+	retryOnStall(t, func() error {
+		w, before := startAvailabilityWatch(t, s, addresses), countLivenessChanges(t, s)
 		busy, stop := context.WithTimeout(ctx, scenario.EnvDuration(t, "FAIRLEAD_BUSY", 4*election.DefaultTiming().LeaseDuration))
 		defer stop()
 		var work sync.WaitGroup
@@ -43,7 +43,7 @@ func TestABusyMachineMovesNothing(t *testing.T) {
 		}
 		work.Wait()
 		err := w.stop()
-		if changes := verdictsOnNodes(t, s) - before; changes > 0 {
+		if changes := countLivenessChanges(t, s) - before; changes > 0 {
 			err = errors.Join(err, fmt.Errorf("speakers changed their list of dead nodes %d times", changes))
 		}
 		return err
@@ -67,8 +67,8 @@ func checkNoAlarmSince(t *testing.T, s *scenario.Scenario, since time.Time) {
 	}
 }
 
-// verdictsOnNodes counts how often speakers have called a node dead, or alive again.
-func verdictsOnNodes(t *testing.T, s *scenario.Scenario) (count int) {
+// countLivenessChanges counts how often speakers have called a node dead, or alive again.
+func countLivenessChanges(t *testing.T, s *scenario.Scenario) (count int) {
 	t.Helper()
 	nodes, err := s.Nodes(t.Context())
 	must(t, err)
@@ -90,8 +90,8 @@ func TestAVIPThatIsGoneForAMomentLosesNoRequest(t *testing.T) {
 	s.TemporaryPool(t, scenario.OnNodes("n3"))
 	addresses := webService(t, s, "lapse", "n1", "n2")
 	remove := fmt.Sprintf("for i in $(seq 12); do ip address delete %s/32 dev eth0; sleep 0.3; done", addresses[0])
-	flawless(t, func() error {
-		w := startWatch(t, s, addresses[:1])
+	retryOnStall(t, func() error {
+		w := startAvailabilityWatch(t, s, addresses[:1])
 		_, err := s.Output(ctx, "n3", "sh", "-c", remove)
 		must(t, err)
 		return w.stop()

@@ -19,15 +19,15 @@ import (
 
 // Calico does not run in the lab. Each test here imitates one of its habits.
 
-// shellDuring runs a script on a host, and another one when the test ends.
-func shellDuring(t *testing.T, s *scenario.Scenario, host, script, undo string) {
+// runShellWithCleanup runs a script on a host, and another one when the test ends.
+func runShellWithCleanup(t *testing.T, s *scenario.Scenario, host, script, undo string) {
 	t.Helper()
 	must(t, s.Exec(t.Context(), host, cluster.Stdio{}, "sh", "-ec", script))
 	t.Cleanup(func() { must(t, s.Exec(context.Background(), host, cluster.Stdio{}, "sh", "-ec", undo)) })
 }
 
-// forwardedBy annotates a Service, and puts it into a pool.
-func forwardedBy(forwarding v1alpha1.Forwarding, pool string) func(*corev1.Service) {
+// withForwarding annotates a Service, and puts it into a pool.
+func withForwarding(forwarding v1alpha1.Forwarding, pool string) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
 		svc.Annotations = map[string]string{viprequest.AnnotationForwarding: string(forwarding), viprequest.AnnotationPool: pool}
 	}
@@ -36,9 +36,9 @@ func forwardedBy(forwarding v1alpha1.Forwarding, pool string) func(*corev1.Servi
 // calicoIgnores matches the devices whose addresses Calico never takes. The lab's pod* are its cali*.
 var calicoIgnores = regexp.MustCompile(`^(lo$|dummy|tunl|veth|kube-ipvs|cni|pod)`)
 
-// firstFound returns the first global address of each device that Calico considers, for each family.
+// calicoCandidateIPs returns the first global address of each device that Calico considers, for each family.
 // Calico takes the address of the newest device.
-func firstFound(t *testing.T, s *scenario.Scenario, node string) (found []netip.Addr) {
+func calicoCandidateIPs(t *testing.T, s *scenario.Scenario, node string) (found []netip.Addr) {
 	t.Helper()
 	out, err := s.Output(t.Context(), node, "ip", "-o", "address")
 	must(t, err)
@@ -58,14 +58,14 @@ func TestImitatedCalicoFindsTheNodesOwnAddress(t *testing.T) {
 	s, ctx := connect(t)
 	const node = "n2"
 	own := []netip.Addr{s.HostAddress(t, node, true), s.HostAddress(t, node, false)}
-	addresses := webServiceWith(t, s, "found", forwardedBy(v1alpha1.ForwardTransparent,
+	addresses := webServiceWith(t, s, "found", withForwarding(v1alpha1.ForwardTransparent,
 		s.TemporaryPool(t, scenario.OnNodes(node))), "n1", node)
 	devices := []string{"fl-h"}
 	if !isIsolated(t, s) {
 		s.Serve(t, node, "http:80")
-		s.Edge(t, nil)
-		webServiceWith(t, s, "routed", forwardedBy(v1alpha1.ForwardTransparent, "edge"))
-		webServiceWith(t, s, "tunnel", forwardedBy(v1alpha1.ForwardTunnel,
+		s.CreateBGPPoolAndPeer(t, nil)
+		webServiceWith(t, s, "routed", withForwarding(v1alpha1.ForwardTransparent, "edge"))
+		webServiceWith(t, s, "tunnel", withForwarding(v1alpha1.ForwardTunnel,
 			s.TemporaryPool(t, scenario.OnNodes("n3"), func(spec *v1alpha1.VIPPoolSpec) {
 				spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, NodeSelector: scenario.NodesNamed(node)}
 			})))
@@ -82,7 +82,7 @@ func TestImitatedCalicoFindsTheNodesOwnAddress(t *testing.T) {
 		}
 		return err
 	}))
-	if found := firstFound(t, s, node); !slices.Equal(found, own) {
+	if found := calicoCandidateIPs(t, s, node); !slices.Equal(found, own) {
 		t.Errorf("Calico would choose among %v, and the node has %v", found, own)
 	}
 
@@ -107,14 +107,14 @@ func TestImitatedCalicoEnforcesItsPolicies(t *testing.T) {
 	s, ctx := connect(t)
 	pool := s.TemporaryPool(t, scenario.OnNodes("n1"))
 	addresses := slices.Concat(
-		webServiceWith(t, s, "masqueraded", forwardedBy(v1alpha1.ForwardMasquerade, pool), "n1"),
+		webServiceWith(t, s, "masqueraded", withForwarding(v1alpha1.ForwardMasquerade, pool), "n1"),
 		webServiceWith(t, s, "only-here", func(svc *corev1.Service) {
 			svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 		}, "n1"))
 	if isIsolated(t, s) {
 		addresses = addresses[2:] // the host sees masqueraded connections come from the namespace
 	} else {
-		more := webServiceWith(t, s, "everywhere", forwardedBy(v1alpha1.ForwardTransparent, pool), everyNode...)
+		more := webServiceWith(t, s, "everywhere", withForwarding(v1alpha1.ForwardTransparent, pool), everyNode...)
 		for _, addr := range more {
 			waitUntilClientSeen(t, s, "client", addr, len(everyNode))
 		}
@@ -124,25 +124,25 @@ func TestImitatedCalicoEnforcesItsPolicies(t *testing.T) {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
 	for _, node := range everyNode {
-		shellDuring(t, s, node, `nft 'table inet calico { chain forward { type filter hook forward priority 0;
+		runShellWithCleanup(t, s, node, `nft 'table inet calico { chain forward { type filter hook forward priority 0;
 			ct state established,related accept; oifname "pod*" ip saddr != 10.88.0.0/16 drop;
 			oifname "pod*" ip6 saddr != fd88::/64 drop; }; }'`, "nft delete table inet calico")
 	}
 	for _, addr := range addresses {
-		if _, _, err := askOften(ctx, s, "far", addr, 12); err != nil {
+		if _, _, err := sendRequests(ctx, s, "far", addr, 12); err != nil {
 			t.Errorf("VIP %s does not answer the admitted client: %v", addr, err)
 		}
 	}
 	for _, host := range []string{"client", "only-here-1"} {
-		if answers := askAtOnce(t, s, host, "", 9, addresses...); answers != "" {
+		if answers := sendParallelRequests(t, s, host, "", 9, addresses...); answers != "" {
 			t.Errorf("the policy forbids %s, which got the answers\n%s", host, answers)
 		}
 	}
 }
 
-// askAtOnce sends some requests to each address at the same time, and returns the answers that came within
+// sendParallelRequests sends some requests to each address at the same time, and returns the answers that came within
 // two seconds. from is the source address, or empty.
-func askAtOnce(t *testing.T, s *scenario.Scenario, host, from string, count int, addresses ...netip.Addr) string {
+func sendParallelRequests(t *testing.T, s *scenario.Scenario, host, from string, count int, addresses ...netip.Addr) string {
 	t.Helper()
 	if from != "" {
 		from = "--interface " + from
@@ -175,7 +175,7 @@ func TestImitatedCalicoPodsMeetTheSameSourceRangesOnAllNodes(t *testing.T) {
 				[]string{"", " nodad preferred_lft 0"}[f])))
 			must(t, s.Exec(ctx, node, cluster.Stdio{}, "sh", "-c", fmt.Sprintf("%s route add %s dev $(%[1]s -o route get "+
 				"%[3]s | grep -o 'pod[0-9]*')", ip, addr, s.HostAddress(t, pod, f == 0))))
-			shellDuring(t, s, nodes[1-i], fmt.Sprintf("%s route add %s via %s", ip, addr, s.HostAddress(t, node, f == 0)),
+			runShellWithCleanup(t, s, nodes[1-i], fmt.Sprintf("%s route add %s via %s", ip, addr, s.HostAddress(t, node, f == 0)),
 				ip+" route del "+addr)
 		}
 	}
@@ -187,7 +187,7 @@ func TestImitatedCalicoPodsMeetTheSameSourceRangesOnAllNodes(t *testing.T) {
 			must(t, scenario.Until(withTimeout(ctx, t), func() error {
 				for i, node := range nodes {
 					for f, from := range foreignPodAddresses(node) {
-						if got := askAtOnce(t, s, fmt.Sprint("ranged-", i+1), from, 1, addresses[f]); (got != "") != admitted {
+						if got := sendParallelRequests(t, s, fmt.Sprint("ranged-", i+1), from, 1, addresses[f]); (got != "") != admitted {
 							return fmt.Errorf("with ranges %s the pod %s on %s got the answer %q", ranges, from, node, got)
 						}
 					}
@@ -198,7 +198,7 @@ func TestImitatedCalicoPodsMeetTheSameSourceRangesOnAllNodes(t *testing.T) {
 	}
 	t.Run("without natOutgoing", check)
 	for _, node := range nodes {
-		shellDuring(t, s, node, `nft 'table inet calico { chain nat { type nat hook postrouting priority 100;
+		runShellWithCleanup(t, s, node, `nft 'table inet calico { chain nat { type nat hook postrouting priority 100;
 			ip saddr 192.168.0.0/16 masquerade; ip6 saddr fd99::/16 masquerade; }; }'`, "nft delete table inet calico")
 	}
 	t.Run("with natOutgoing", check)

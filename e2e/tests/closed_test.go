@@ -38,14 +38,14 @@ func scanPorts(t *testing.T, s *scenario.Scenario, addr netip.Addr, flags ...str
 // Ports of programs that listen on all addresses of a node.
 const sshd, kubelet, speaker, datagrams = 22, 10250, 7473, 10255
 
-// patient is a timeout of lab scan for a few ports.
-const patient = "10s"
+// longScanTimeout is a timeout of lab scan for a few ports.
+const longScanTimeout = "10s"
 
-// listenAsANode listens on the ports of a node's usual programs, unless these programs run.
-func listenAsANode(t *testing.T, s *scenario.Scenario, node string, own netip.Addr) {
+// listenOnNodePorts listens on the ports of a node's usual programs, unless these programs run.
+func listenOnNodePorts(t *testing.T, s *scenario.Scenario, node string, own netip.Addr) {
 	t.Helper()
 	tcp := []uint16{sshd, kubelet}
-	running := scanPorts(t, s, own, "--timeout", patient, "--ports", joinPorts(tcp)).Open
+	running := scanPorts(t, s, own, "--timeout", longScanTimeout, "--ports", joinPorts(tcp)).Open
 	for _, port := range tcp {
 		if !slices.Contains(running, port) {
 			s.Serve(t, node, fmt.Sprint("tcp:", port))
@@ -60,12 +60,12 @@ func wantOpenOnNode(
 ) {
 	t.Helper()
 	tcp := []uint16{sshd, speaker, kubelet, nodePort}
-	found := scanPorts(t, s, own, "--timeout", patient, "--ports", joinPorts(tcp))
+	found := scanPorts(t, s, own, "--timeout", longScanTimeout, "--ports", joinPorts(tcp))
 	if want := slices.Sorted(slices.Values(tcp)); !slices.Equal(found.Open, want) {
 		t.Fatalf("node %s, own address %s: open TCP ports %v, want %v", node, own,
 			found.Open, want)
 	}
-	found = scanPorts(t, s, own, "--timeout", patient, "--protocol", "udp", "--ports",
+	found = scanPorts(t, s, own, "--timeout", longScanTimeout, "--protocol", "udp", "--ports",
 		joinPorts([]uint16{datagrams}))
 	if len(found.Open) != 1 {
 		t.Fatalf("UDP port %d of %s is not open", datagrams, own)
@@ -88,7 +88,7 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 	must(t, err)
 	nodePort := uint16(other.Spec.Ports[0].NodePort)
 	listening, ports := map[string]bool{}, joinPorts([]uint16{kubelet, nodePort})+",1-1024,7470-7479,8080,9000"
-	if strict() {
+	if isStrictRun() {
 		ports = "1-65535"
 	}
 	for _, addr := range addresses {
@@ -98,7 +98,7 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 		own := s.HostAddress(t, holder, addr.Is4())
 		if !listening[holder] {
 			listening[holder] = true
-			listenAsANode(t, s, holder, own)
+			listenOnNodePorts(t, s, holder, own)
 		}
 		s.WaitForAnswer(t, "client", own, int(nodePort))
 		wantOpenOnNode(t, s, holder, own, nodePort)
@@ -116,7 +116,7 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 		}) {
 			t.Errorf("open TCP ports %v of VIP %s, want only %v", found.Open, addr, want)
 		}
-		found = scanPorts(t, s, addr, "--timeout", patient, "--ports",
+		found = scanPorts(t, s, addr, "--timeout", longScanTimeout, "--ports",
 			joinPorts(want))
 		if !slices.Equal(found.Open, want) {
 			t.Errorf("open TCP ports %v of VIP %s, want %v", found.Open, addr, want)
@@ -127,7 +127,7 @@ func TestAPortScanFindsOnlyTheFrontends(t *testing.T) {
 		if len(found.Open) > 0 {
 			t.Errorf("open UDP ports %v of VIP %s, want only 9000", found.Open, addr)
 		}
-		found = scanPorts(t, s, addr, "--timeout", patient, "--protocol", "udp", "--ports", "9000")
+		found = scanPorts(t, s, addr, "--timeout", longScanTimeout, "--protocol", "udp", "--ports", "9000")
 		if len(found.Open) != 1 {
 			t.Errorf("UDP port 9000 of VIP %s is not open", addr)
 		}
@@ -197,7 +197,7 @@ func TestAChangeOfSourceRangesLeavesNoMomentOpen(t *testing.T) {
 	}
 	// Times 8 and two families; more would leave the guest no processor beside nft.
 	count, changes := byte(63), 2
-	if strict() {
+	if isStrictRun() {
 		count, changes = 200, 10
 	}
 	client := []string{"10.87.1.1/32", "fd87::1:1/128"}
@@ -209,8 +209,8 @@ func TestAChangeOfSourceRangesLeavesNoMomentOpen(t *testing.T) {
 	wantReach("router", false)
 	wantReach("client", true)
 
-	flawless(t, func() error {
-		return probeBothSides(t, s, addresses, func() {
+	retryOnStall(t, func() error {
+		return probeAllowedAndDenied(t, s, addresses, func() {
 			for i := range changes {
 				setSourceRanges(t, s, "changing", [][]string{wide, narrow}[i%2])
 				wantReach("router", i%2 == 0)
@@ -219,9 +219,9 @@ func TestAChangeOfSourceRangesLeavesNoMomentOpen(t *testing.T) {
 	})
 }
 
-// probeBothSides sends requests during an action. The client behind the router must get no answer. The
+// probeAllowedAndDenied sends requests during an action. The client behind the router must get no answer. The
 // error says whether the client on the LAN lost a request.
-func probeBothSides(t *testing.T, s *scenario.Scenario, addresses []netip.Addr, action func()) (failed error) {
+func probeAllowedAndDenied(t *testing.T, s *scenario.Scenario, addresses []netip.Addr, action func()) (failed error) {
 	t.Helper()
 	urls := scenario.URLs(addresses)
 	inside, err := s.Probe(t.Context(), "client", cluster.ProbeOptions{Timeout: 5 * time.Second}, urls...)

@@ -23,18 +23,18 @@ import (
 // host.
 const conflictRecheck = 27 * time.Second
 
-// rivalCluster is one of two clusters on a LAN with the same pool.
-type rivalCluster struct {
+// competingCluster is one of two clusters on a LAN with the same pool.
+type competingCluster struct {
 	*scenario.Scenario
 	name  string
 	nodes []string
 	macs  map[string]string // by node
-	other *rivalCluster
+	other *competingCluster
 }
 
-// startRivals starts a second cluster with two nodes beside the first. It gives both clusters a
+// startCompetingClusters starts a second cluster with two nodes beside the first. It gives both clusters a
 // pool with the same two addresses.
-func startRivals(t *testing.T) (addresses []netip.Addr, first, second *rivalCluster) {
+func startCompetingClusters(t *testing.T) (addresses []netip.Addr, first, second *competingCluster) {
 	t.Helper()
 	s, ctx := connect(t)
 	addresses = []netip.Addr{
@@ -45,11 +45,11 @@ func startRivals(t *testing.T) (addresses []netip.Addr, first, second *rivalClus
 	t.Cleanup(func() { must(t, s.DeleteSecond(context.Background())) })
 	other, err := scenario.New(beside)
 	must(t, err)
-	other.Settled = true
-	first = &rivalCluster{Scenario: s, name: "first"}
-	second = &rivalCluster{Scenario: other, name: "second"}
+	other.WaitsForReady = true
+	first = &competingCluster{Scenario: s, name: "first"}
+	second = &competingCluster{Scenario: other, name: "second"}
 	first.other, second.other = second, first
-	for _, r := range []*rivalCluster{first, second} {
+	for _, r := range []*competingCluster{first, second} {
 		r.nodes, err = r.Nodes(ctx)
 		must(t, err)
 		r.macs = map[string]string{}
@@ -64,7 +64,7 @@ func startRivals(t *testing.T) (addresses []netip.Addr, first, second *rivalClus
 
 // addPod creates a pod for a Service with the name of the cluster. Pod and Service end with the
 // test.
-func (r *rivalCluster) addPod(t *testing.T, addresses []netip.Addr) {
+func (r *competingCluster) addPod(t *testing.T, addresses []netip.Addr) {
 	t.Helper()
 	must(t, r.AddWebPods(t.Context(), r.name, r.nodes[0]))
 	t.Cleanup(func() {
@@ -74,7 +74,7 @@ func (r *rivalCluster) addPod(t *testing.T, addresses []netip.Addr) {
 }
 
 // addService creates the pod and the Service of the cluster. The Service must get these addresses.
-func (r *rivalCluster) addService(t *testing.T, addresses []netip.Addr) {
+func (r *competingCluster) addService(t *testing.T, addresses []netip.Addr) {
 	t.Helper()
 	r.addPod(t, addresses)
 	ctx := withTimeout(t.Context(), t)
@@ -88,19 +88,19 @@ func (r *rivalCluster) addService(t *testing.T, addresses []netip.Addr) {
 }
 
 // deleteService deletes the Service of the cluster if the Service exists.
-func (r *rivalCluster) deleteService(t *testing.T, addresses []netip.Addr) {
+func (r *competingCluster) deleteService(t *testing.T, addresses []netip.Addr) {
 	t.Helper()
 	ctx := withTimeout(context.Background(), t)
 	err := r.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, r.name, metav1.DeleteOptions{})
 	if !apierrors.IsNotFound(err) {
 		must(t, err)
 	}
-	must(t, r.Gone(ctx, addresses...))
+	must(t, r.WaitUntilRemoved(ctx, addresses...))
 }
 
 // waitForHolder waits until the cluster holds an address on one node, and its pod answers. The
 // nodes of the other cluster must not have the address.
-func (r *rivalCluster) waitForHolder(t *testing.T, addr netip.Addr) (node string) {
+func (r *competingCluster) waitForHolder(t *testing.T, addr netip.Addr) (node string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
@@ -129,9 +129,9 @@ func (r *rivalCluster) waitForHolder(t *testing.T, addr netip.Addr) (node string
 	return node
 }
 
-// waitForRefusal waits until the cluster leaves an address to a node of the other cluster, and
+// waitForConflict waits until the cluster leaves an address to a node of the other cluster, and
 // says so in conditions, in an event and in metrics.
-func (r *rivalCluster) waitForRefusal(t *testing.T, addr netip.Addr, node string) {
+func (r *competingCluster) waitForConflict(t *testing.T, addr netip.Addr, node string) {
 	t.Helper()
 	mac := r.other.macs[node]
 	ctx := withTimeout(t.Context(), t)
@@ -163,7 +163,7 @@ func (r *rivalCluster) waitForRefusal(t *testing.T, addr netip.Addr, node string
 
 // wantOnlyAnnouncer performs an action. Meanwhile, only nodes of the cluster may announce the
 // addresses.
-func (r *rivalCluster) wantOnlyAnnouncer(t *testing.T, addresses []netip.Addr, action func()) {
+func (r *competingCluster) wantOnlyAnnouncer(t *testing.T, addresses []netip.Addr, action func()) {
 	t.Helper()
 	stop, err := r.RecordAnnouncements(t.Context(), "client")
 	must(t, err)
@@ -203,14 +203,14 @@ func checkNoConflict(ctx context.Context, s *scenario.Scenario, addr netip.Addr)
 // clusters have only the same two addresses.
 func TestTwoClustersWithOnePoolDoNotFight(t *testing.T) {
 	soakOnly(t, "waits for repeated probes")
-	addresses, first, second := startRivals(t)
+	addresses, first, second := startCompetingClusters(t)
 	first.addService(t, addresses)
-	flawless(t, func() error {
-		w := startWatch(t, first.Scenario, addresses)
+	retryOnStall(t, func() error {
+		w := startAvailabilityWatch(t, first.Scenario, addresses)
 		first.wantOnlyAnnouncer(t, addresses, func() {
 			second.addService(t, addresses)
 			for _, addr := range addresses {
-				second.waitForRefusal(t, addr, w.held[addr])
+				second.waitForConflict(t, addr, w.holders[addr])
 			}
 			time.Sleep(conflictRecheck)
 		})
@@ -223,7 +223,7 @@ func TestTwoClustersWithOnePoolDoNotFight(t *testing.T) {
 		}
 		time.Sleep(conflictRecheck)
 		for _, addr := range addresses {
-			second.waitForRefusal(t, addr, first.waitForHolder(t, addr))
+			second.waitForConflict(t, addr, first.waitForHolder(t, addr))
 		}
 	})
 	first.deleteService(t, addresses)
@@ -241,14 +241,14 @@ func TestTwoClustersWithOnePoolDoNotFight(t *testing.T) {
 // cluster takes the addresses.
 func TestAClusterThatWasGoneFindsItsAddressesTaken(t *testing.T) {
 	soakOnly(t, "waits for repeated probes")
-	addresses, first, second := startRivals(t)
+	addresses, first, second := startCompetingClusters(t)
 	first.addService(t, addresses)
 	for _, addr := range addresses {
 		node := first.waitForHolder(t, addr)
 		if addr == addresses[0] {
 			second.addService(t, addresses)
 		}
-		second.waitForRefusal(t, addr, node)
+		second.waitForConflict(t, addr, node)
 	}
 	for _, node := range first.nodes {
 		must(t, first.Fault(t.Context(), cluster.KillSpeaker, node))
@@ -261,23 +261,23 @@ func TestAClusterThatWasGoneFindsItsAddressesTaken(t *testing.T) {
 			must(t, first.Fault(t.Context(), cluster.StartSpeaker, node))
 		}
 		for _, addr := range addresses {
-			first.waitForRefusal(t, addr, second.waitForHolder(t, addr))
+			first.waitForConflict(t, addr, second.waitForHolder(t, addr))
 		}
 		time.Sleep(conflictRecheck)
 	})
 	for _, addr := range addresses {
-		first.waitForRefusal(t, addr, second.waitForHolder(t, addr))
+		first.waitForConflict(t, addr, second.waitForHolder(t, addr))
 	}
 }
 
 // TestTwoClustersThatWantAnAddressAtOnceAgree lets both clusters ask for an address before either
 // cluster has it.
 func TestTwoClustersThatWantAnAddressAtOnceAgree(t *testing.T) {
-	addresses, first, second := startRivals(t)
-	for _, r := range []*rivalCluster{first, second} {
+	addresses, first, second := startCompetingClusters(t)
+	for _, r := range []*competingCluster{first, second} {
 		r.addPod(t, addresses)
 	}
-	for _, r := range []*rivalCluster{first, second} {
+	for _, r := range []*competingCluster{first, second} {
 		_, err := r.CreateService(t.Context(), scenario.Service(r.name))
 		must(t, err)
 	}
@@ -286,20 +286,20 @@ func TestTwoClustersThatWantAnAddressAtOnceAgree(t *testing.T) {
 		winner, node := waitForWinner(t, addr, first, second)
 		t.Logf("VIP %s is held by node %s of the %s cluster after %.0f s", addr, node, winner.name,
 			time.Since(began).Seconds())
-		winner.other.waitForRefusal(t, addr, winner.waitForHolder(t, addr))
+		winner.other.waitForConflict(t, addr, winner.waitForHolder(t, addr))
 	}
 }
 
 // waitForWinner waits until one of two clusters holds an address and the other cluster refuses it.
 // Until then, the clusters may have met several times. It returns the winner and the holder.
 func waitForWinner(
-	t *testing.T, addr netip.Addr, first, second *rivalCluster,
-) (winner *rivalCluster, node string) {
+	t *testing.T, addr netip.Addr, first, second *competingCluster,
+) (winner *competingCluster, node string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*scenario.Timeout)
 	defer cancel()
 	must(t, scenario.Until(ctx, func() error {
-		for _, r := range []*rivalCluster{first, second} {
+		for _, r := range []*competingCluster{first, second} {
 			vip, err := r.VIP(ctx, addr)
 			if err != nil {
 				return err

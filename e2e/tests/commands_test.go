@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// program returns the path of a program of this build.
-func program(t *testing.T, name string) string {
+// programPath returns the path of a program of this build.
+func programPath(t *testing.T, name string) string {
 	t.Helper()
 	path, err := filepath.Abs("../../bin/" + name)
 	must(t, err)
@@ -22,7 +22,7 @@ func TestCleanupRefusesBesideARunningProgram(t *testing.T) {
 	s, ctx := connect(t)
 	vip := netip.MustParseAddr("10.87.120.12")
 	s.Serve(t, "n3", "http:8081")
-	s.BalanceDuring(t, "n1", "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+	s.StartBalancerForTest(t, "n1", "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	s.WaitForAnswer(t, "client", vip, 80)
 	for name, way := range map[string]string{"fairlead-speaker": "DaemonSet", "fairlead-lb": "systemctl stop"} {
 		const container = "unshare --pid --fork --mount-proc "
@@ -31,7 +31,7 @@ func TestCleanupRefusesBesideARunningProgram(t *testing.T) {
 			container + "%s cleanup": "lock",
 			container + "%s cleanup --state-dir=/run/other": "metrics",
 		} {
-			command = fmt.Sprintf(command, program(t, name))
+			command = fmt.Sprintf(command, programPath(t, name))
 			out, err := s.Output(ctx, "n1", "sh", "-c", command+" 2>&1; echo status $?")
 			must(t, err)
 			for _, part := range []string{sign, "nothing was removed", way, "status 1"} {
@@ -53,7 +53,7 @@ func TestCheckChangesNothing(t *testing.T) {
 		before=$(state); index=$(ip -o link show last | cut -d: -f1); ip link delete last
 		$0 check && $0 check --placement=isolated || exit
 		[ "$before" = "$(state)" ] && [ $((index + 1)) = $(ip -o link show last | cut -d: -f1) ] && echo unchanged`
-	out, err := s.Output(ctx, "client", "unshare", "--net", "--mount", "sh", "-c", script, program(t, "fairlead-speaker"))
+	out, err := s.Output(ctx, "client", "unshare", "--net", "--mount", "sh", "-c", script, programPath(t, "fairlead-speaker"))
 	if err != nil || !strings.HasSuffix(out, "unchanged") || !strings.Contains(out, "the value is 0, and") {
 		t.Errorf("error %v:\n%s", err, out)
 	}

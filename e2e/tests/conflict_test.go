@@ -18,9 +18,9 @@ import (
 // foreignHost is a host on the LAN outside of the cluster.
 const foreignHost = "router"
 
-// takeAddress gives an address to the foreign host. The host does not announce the address, but
+// addForeignAddress gives an address to the foreign host. The host does not announce the address, but
 // answers requests for it.
-func takeAddress(t *testing.T, s *scenario.Scenario, addr netip.Addr) {
+func addForeignAddress(t *testing.T, s *scenario.Scenario, addr netip.Addr) {
 	t.Helper()
 	command := []string{
 		"ip", "addr", "add", netip.PrefixFrom(addr, addr.BitLen()).String(), "dev", "eth0",
@@ -32,7 +32,7 @@ func takeAddress(t *testing.T, s *scenario.Scenario, addr netip.Addr) {
 	must(t, err)
 }
 
-func freeAddress(t *testing.T, s *scenario.Scenario, addr netip.Addr) {
+func removeForeignAddress(t *testing.T, s *scenario.Scenario, addr netip.Addr) {
 	t.Helper()
 	_, err := s.Output(context.Background(), foreignHost, "ip", "addr", "del",
 		netip.PrefixFrom(addr, addr.BitLen()).String(), "dev", "eth0")
@@ -79,7 +79,7 @@ func TestAHolderDefendsItsAddress(t *testing.T) {
 	// In the first seconds, the speaker would think that the other host was there before.
 	time.Sleep(15 * time.Second)
 	for _, addr := range addresses {
-		takeAddress(t, s, addr)
+		addForeignAddress(t, s, addr)
 	}
 	for _, addr := range addresses {
 		vip := waitForConflict(t, s, addr, mac)
@@ -89,7 +89,7 @@ func TestAHolderDefendsItsAddress(t *testing.T) {
 				vip.Status.Conditions)
 		}
 		waitForEvent(t, s, "VIP", vip.Name, v1alpha1.VIPReasonConflict, mac)
-		freeAddress(t, s, addr)
+		removeForeignAddress(t, s, addr)
 	}
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)

@@ -21,10 +21,10 @@ import (
 // connection is an established connection from a host to a server of the lab. The server answers
 // each line with its name.
 type connection struct {
-	t      *testing.T
-	write  *io.PipeWriter
-	answer *bufio.Scanner
-	end    func() // closes the connection; the end of the test does so, too
+	t       *testing.T
+	writer  *io.PipeWriter
+	replies *bufio.Scanner
+	close   func() // closes the connection; the end of the test does so, too
 }
 
 // openConnection connects from a host by TCP, and returns the name of the server.
@@ -70,34 +70,34 @@ func tryConnection(
 		stdin.CloseWithError(ended)
 		stdout.CloseWithError(ended)
 	}()
-	c := &connection{t: t, write: write, answer: bufio.NewScanner(answers)}
-	c.end = sync.OnceFunc(func() { write.Close(); answers.Close(); <-done })
-	t.Cleanup(c.end)
+	c := &connection{t: t, writer: write, replies: bufio.NewScanner(answers)}
+	c.close = sync.OnceFunc(func() { write.Close(); answers.Close(); <-done })
+	t.Cleanup(c.close)
 	server, err := c.readName()
 	return c, server, err
 }
 
 // readName reads an answer and returns the name of the server.
 func (c *connection) readName() (string, error) {
-	if !c.answer.Scan() {
-		return "", c.answer.Err()
+	if !c.replies.Scan() {
+		return "", c.replies.Err()
 	}
-	name, _, _ := strings.Cut(c.answer.Text(), " ")
+	name, _, _ := strings.Cut(c.replies.Text(), " ")
 	return name, nil
 }
 
-// ask sends a line and returns the name of the server.
-func (c *connection) ask() (string, error) {
-	if _, err := io.WriteString(c.write, "still there?\n"); err != nil {
+// request sends a line and returns the name of the server.
+func (c *connection) request() (string, error) {
+	if _, err := io.WriteString(c.writer, "still there?\n"); err != nil {
 		return "", err
 	}
 	return c.readName()
 }
 
-// mustAsk is like ask, but ends the test if the server does not answer.
-func (c *connection) mustAsk() string {
+// mustRequest is like ask, but ends the test if the server does not answer.
+func (c *connection) mustRequest() string {
 	c.t.Helper()
-	server, err := c.ask()
+	server, err := c.request()
 	must(c.t, err)
 	return server
 }

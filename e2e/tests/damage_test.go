@@ -18,56 +18,56 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// damage is an action of another program that breaks VIPs on their holder.
-type damage struct {
+// kernelDamage is an action of another program that breaks VIPs on their holder.
+type kernelDamage struct {
 	name string
-	// byProxy is true if the program is kube-proxy.
-	byProxy bool
-	// like names a similar damage. make test-all does only that one.
-	like string
+	// byKubeProxy is true if the program is kube-proxy.
+	byKubeProxy bool
+	// similarTo names a similar damage. make test-all does only that one.
+	similarTo string
 	// run does the damage on a node.
-	run func(context.Context, *combination, string) error
+	run func(context.Context, *labVariant, string) error
 	// cleanUp repairs the damage to other programs. It may be nil.
-	cleanUp func(context.Context, *combination, string) error
+	cleanUp func(context.Context, *labVariant, string) error
 	// layer is the layer that the speaker must report as repaired, and event is a part of the
 	// text. Only nodes where the command list shows an address must report: an isolated datapath
 	// leaves little to damage on the host.
-	layer, list, event string
+	layer, listCommand, event string
 	// proxyMode limits the report to a mode of kube-proxy. It may be empty.
 	proxyMode string
 }
 
-var damages = []damage{
+var damages = []kernelDamage{
 	{
-		name: "ipvsadm -C", layer: "ipvs", list: "ipvsadm -Ln", event: "IPVS",
+		name: "ipvsadm -C", layer: "ipvs", listCommand: "ipvsadm -Ln", event: "IPVS",
 		run: runShell("ipvsadm -C; " + foreignServers),
 	},
 	{
-		name: "delete table inet fairlead", like: "nft flush ruleset", layer: "nftables",
-		list: "nft list table inet fairlead 2>/dev/null || true", event: "inet fairlead",
+		name: "delete table inet fairlead", similarTo: "nft flush ruleset", layer: "nftables",
+		listCommand: "nft list table inet fairlead 2>/dev/null || true", event: "inet fairlead",
 		run: runShell("nft delete table inet fairlead 2>/dev/null || true"),
 	},
 	{
-		name: "flush table inet fairlead", like: "nft flush ruleset", layer: "nftables",
-		list: "nft list table inet fairlead 2>/dev/null || true", event: "inet fairlead",
+		name: "flush table inet fairlead", similarTo: "nft flush ruleset", layer: "nftables",
+		listCommand: "nft list table inet fairlead 2>/dev/null || true", event: "inet fairlead",
 		run: runShell("nft flush table inet fairlead 2>/dev/null || true"),
 	},
 	{
 		// The lab needs its own tables, so the script restores them at once.
-		name: "nft flush ruleset", layer: "nftables", list: "nft list ruleset",
+		name: "nft flush ruleset", layer: "nftables", listCommand: "nft list ruleset",
 		event: "inet fairlead",
 		run: runShell("keep=$(nft list table inet lab-network; nft list table inet foreign); " +
 			`nft flush ruleset; echo "$keep" | nft -f -`),
-		cleanUp: func(ctx context.Context, c *combination, node string) error {
-			if c.proxy == "" {
+		cleanUp: func(ctx context.Context, c *labVariant, node string) error {
+			if c.kubeProxyFlags == "" {
 				return nil
 			}
 			return c.Fault(ctx, cluster.RestartKubeProxy, node)
 		},
 	},
 	{
-		name: "ip addr del", layer: "addresses", list: "ip -o addr show", event: reason.RepairedAddresses.Sentence,
-		run: func(ctx context.Context, c *combination, node string) error {
+		name: "ip addr del", layer: "addresses", listCommand: "ip -o addr show", event: reason.RepairedAddresses.Sentence,
+		run: func(ctx context.Context, c *labVariant, node string) error {
 			for _, addr := range c.addresses {
 				prefix := netip.PrefixFrom(addr, addr.BitLen())
 				link := "eth0"
@@ -85,17 +85,17 @@ var damages = []damage{
 	{
 		// In nftables mode, kube-proxy empties the IPVS table at its start, if modprobe ip_vs
 		// succeeds.
-		name: "kube-proxy restarts", like: "ipvsadm -C", byProxy: true, layer: "ipvs", list: "ipvsadm -Ln",
+		name: "kube-proxy restarts", similarTo: "ipvsadm -C", byKubeProxy: true, layer: "ipvs", listCommand: "ipvsadm -Ln",
 		event:     "kube-proxy",
 		proxyMode: "--proxy-mode=nftables",
-		run: func(ctx context.Context, c *combination, node string) error {
+		run: func(ctx context.Context, c *labVariant, node string) error {
 			return c.Fault(ctx, cluster.RestartKubeProxy, node)
 		},
 	},
 	{
 		// In ipvs mode, a sync of kube-proxy deletes the IPVS services of other programs.
-		name: "kube-proxy syncs", like: "ipvsadm -C", byProxy: true,
-		run: func(ctx context.Context, c *combination, node string) error {
+		name: "kube-proxy syncs", similarTo: "ipvsadm -C", byKubeProxy: true,
+		run: func(ctx context.Context, c *labVariant, node string) error {
 			name := "sync-" + node
 			service := scenario.Service(name, func(service *corev1.Service) {
 				service.Spec.Type = corev1.ServiceTypeClusterIP
@@ -110,8 +110,8 @@ var damages = []damage{
 }
 
 // runShell returns a function that runs a script on a node.
-func runShell(script string) func(context.Context, *combination, string) error {
-	return func(ctx context.Context, c *combination, node string) error {
+func runShell(script string) func(context.Context, *labVariant, string) error {
+	return func(ctx context.Context, c *labVariant, node string) error {
 		_, err := c.Output(ctx, node, "sh", "-c", script)
 		return err
 	}
@@ -123,9 +123,9 @@ const repairLimit = 5 * time.Second
 
 // checkRepair damages the holders while a client sends requests. It waits until the kernel state
 // is as before, and until the speakers have reported the repair.
-func (c *combination) checkRepair(t *testing.T, d damage) {
-	if d.like != "" {
-		soakOnly(t, "make test-all has "+d.like)
+func (c *labVariant) checkRepair(t *testing.T, d kernelDamage) {
+	if d.similarTo != "" {
+		soakOnly(t, "make test-all has "+d.similarTo)
 	}
 	ctx := withTimeout(t.Context(), t)
 	before := c.kernelState(t)
@@ -136,8 +136,8 @@ func (c *combination) checkRepair(t *testing.T, d damage) {
 		must(t, err)
 		holders[addr] = node
 		repairsBefore[node] = repairCount(t, c.Scenario, node, d.layer)
-		if d.list != "" && strings.Contains(c.proxy, d.proxyMode) {
-			listed, err := c.Output(ctx, node, "sh", "-c", d.list)
+		if d.listCommand != "" && strings.Contains(c.kubeProxyFlags, d.proxyMode) {
+			listed, err := c.Output(ctx, node, "sh", "-c", d.listCommand)
 			must(t, err)
 			mustReport[node] = mustReport[node] || strings.Contains(listed, addr.String())
 		}
@@ -157,7 +157,7 @@ func (c *combination) checkRepair(t *testing.T, d damage) {
 	for addr, node := range holders {
 		now, err := c.Holder(ctx, addr, "")
 		must(t, err)
-		if now != node && strict() { // a slow machine may move it
+		if now != node && isStrictRun() { // a slow machine may move it
 			t.Errorf("VIP %s moved from %s to %s during the repair", addr, node, now)
 		}
 		if now != node { // a speaker does not bind a VIP that has moved away
@@ -166,7 +166,7 @@ func (c *combination) checkRepair(t *testing.T, d damage) {
 	}
 	for node := range mustReport {
 		if mustReport[node] {
-			c.wantReport(t, d, node, repairsBefore[node])
+			c.waitForRepairReport(t, d, node, repairsBefore[node])
 		}
 	}
 	for node := range repairsBefore {
@@ -178,7 +178,7 @@ func (c *combination) checkRepair(t *testing.T, d damage) {
 		time.Sleep(time.Second)
 		return c.checkProxy(ctx)
 	}))
-	if strings.Contains(c.proxy, "--proxy-mode=nftables") {
+	if strings.Contains(c.kubeProxyFlags, "--proxy-mode=nftables") {
 		// kube-proxy may have emptied the IPVS table at its start.
 		for node := range repairsBefore {
 			must(t, runShell(foreignServers)(ctx, c, node))
@@ -187,7 +187,7 @@ func (c *combination) checkRepair(t *testing.T, d damage) {
 }
 
 // waitForRepair waits until the URLs of a probe answer and the kernel state is as before.
-func (c *combination) waitForRepair(
+func (c *labVariant) waitForRepair(
 	ctx context.Context, t *testing.T, probe *cluster.Probe, before map[string]string,
 ) {
 	t.Helper()
@@ -209,7 +209,7 @@ func (c *combination) waitForRepair(
 }
 
 // stopProbe ends the probe and records what the client saw.
-func (c *combination) stopProbe(t *testing.T, d damage, probe *cluster.Probe) {
+func (c *labVariant) stopProbe(t *testing.T, d kernelDamage, probe *cluster.Probe) {
 	t.Helper()
 	summaries, err := probe.Stop()
 	must(t, err)
@@ -227,11 +227,11 @@ func (c *combination) stopProbe(t *testing.T, d damage, probe *cluster.Probe) {
 	}
 }
 
-// wantReport waits until the speaker of a node has counted a repair and has written an event.
-func (c *combination) wantReport(t *testing.T, d damage, node string, before int) {
+// waitForRepairReport waits until the speaker of a node has counted a repair and has written an event.
+func (c *labVariant) waitForRepairReport(t *testing.T, d kernelDamage, node string, before int) {
 	t.Helper()
 	part := d.event
-	if d.layer == "ipvs" && strings.Contains(c.proxy, "--proxy-mode=ipvs") {
+	if d.layer == "ipvs" && strings.Contains(c.kubeProxyFlags, "--proxy-mode=ipvs") {
 		part = "--ipvs-exclude-cidrs"
 	}
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {

@@ -39,8 +39,8 @@ var dmzGateways = []v1alpha1.GatewayAddress{"10.89.0.254/24", "fd89::254/64"}
 // buildDMZ connects the router and the nodes with the DMZ.
 func buildDMZ(t *testing.T, s *scenario.Scenario) {
 	t.Helper()
-	onHosts(t, s, dmzLink, "ip link delete dmz", append([]string{"router"}, everyNode...)...)
-	shellDuring(t, s, "router", dmzFirewall, "nft delete table inet dmz")
+	runWithCleanup(t, s, dmzLink, "ip link delete dmz", append([]string{"router"}, everyNode...)...)
+	runShellWithCleanup(t, s, "router", dmzFirewall, "nft delete table inet dmz")
 }
 
 // dmzPool creates a pool with addresses of the DMZ.
@@ -61,11 +61,11 @@ func throughDMZ(spec *v1alpha1.VIPPoolSpec) { spec.Gateways = dmzGateways }
 // cutDMZ drops all that a node sends into the DMZ, until the end of the test.
 func cutDMZ(t *testing.T, s *scenario.Scenario, node string) {
 	t.Helper()
-	shellDuring(t, s, node, "tc qdisc add dev dmz root netem loss 100%", "tc qdisc delete dev dmz root")
+	runShellWithCleanup(t, s, node, "tc qdisc add dev dmz root netem loss 100%", "tc qdisc delete dev dmz root")
 }
 
-// losePower switches a node off during a check, and then brings it back into the cluster and the DMZ.
-func losePower(t *testing.T, s *scenario.Scenario, node string, check func()) {
+// whilePoweredOff switches a node off during a check, and then brings it back into the cluster and the DMZ.
+func whilePoweredOff(t *testing.T, s *scenario.Scenario, node string, check func()) {
 	t.Helper()
 	_, noDMZ := s.Output(t.Context(), node, "ip", "link", "show", "dmz")
 	must(t, s.Fault(t.Context(), cluster.PowerOff, node))
@@ -81,11 +81,11 @@ func losePower(t *testing.T, s *scenario.Scenario, node string, check func()) {
 	check()
 }
 
-// reply is the answer of a server of the lab: its name, and the source IP that it has seen.
-type reply struct{ server, client string }
+// serverReply is the answer of a server of the lab: its name, and the source IP that it has seen.
+type serverReply struct{ server, client string }
 
-// askHTTP sends some requests to each URL at the same time, each on its own connection. All must be answered.
-func askHTTP(ctx context.Context, s *scenario.Scenario, host string, count int, urls ...string) (replies []reply, err error) {
+// sendHTTPRequests sends some requests to each URL at the same time, each on its own connection. All must be answered.
+func sendHTTPRequests(ctx context.Context, s *scenario.Scenario, host string, count int, urls ...string) (replies []serverReply, err error) {
 	command := []string{"curl", "-sg", "-m", "3", "-Z", "--parallel-immediate", "-H", "Connection: close"}
 	for _, url := range urls {
 		command = append(command, slices.Repeat([]string{url}, count)...)
@@ -93,7 +93,7 @@ func askHTTP(ctx context.Context, s *scenario.Scenario, host string, count int, 
 	out, err := s.Output(ctx, host, command...)
 	for line := range strings.Lines(out) {
 		if words := strings.Fields(line); len(words) == 2 {
-			replies = append(replies, reply{words[0], words[1]})
+			replies = append(replies, serverReply{words[0], words[1]})
 		}
 	}
 	if len(replies) != count*len(urls) {
@@ -103,11 +103,11 @@ func askHTTP(ctx context.Context, s *scenario.Scenario, host string, count int, 
 }
 
 // waitForAllAnswers waits until a host gets an answer to each of eight requests to each address.
-func waitForAllAnswers(t *testing.T, s *scenario.Scenario, host string, addresses ...netip.Addr) (replies []reply) {
+func waitForAllAnswers(t *testing.T, s *scenario.Scenario, host string, addresses ...netip.Addr) (replies []serverReply) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() (err error) {
-		replies, err = askHTTP(ctx, s, host, 8, scenario.URLs(addresses)...)
+		replies, err = sendHTTPRequests(ctx, s, host, 8, scenario.URLs(addresses)...)
 		return err
 	}))
 	return replies

@@ -25,8 +25,8 @@ var (
 type pageStep struct {
 	heading  string
 	commands string
-	// shown is the output on the page, from a following block that is marked "text lab".
-	shown string
+	// expectedOutput is the output on the page, from a following block that is marked "text lab".
+	expectedOutput string
 }
 
 func readPage(t *testing.T, page string) string {
@@ -51,23 +51,25 @@ func stepsOfPage(t *testing.T, page string) (steps []pageStep) {
 		case mark == "text lab" && len(steps) == 0:
 			t.Fatalf("%s shows an output before its first command", page)
 		case mark == "text lab":
-			steps[len(steps)-1].shown = block
+			steps[len(steps)-1].expectedOutput = block
 		}
 	}
 	return steps
 }
 
-func (p pageStep) isCheck() bool { return p.shown != "" || strings.HasPrefix(p.heading, "Check") }
+func (p pageStep) isCheck() bool {
+	return p.expectedOutput != "" || strings.HasPrefix(p.heading, "Check")
+}
 
-// follow runs the step, and returns its output. A change must work at once. A check is repeated until it passes.
-func (p pageStep) follow(ctx context.Context, t *testing.T) (out string) {
+// run runs the step, and returns its output. A change must work at once. A check is repeated until it passes.
+func (p pageStep) run(ctx context.Context, t *testing.T) (out string) {
 	t.Helper()
 	ctx = withTimeout(ctx, t)
 	try := func() (err error) {
 		if out, err = outputOfCommands(ctx, p.commands); err != nil {
 			return err
 		}
-		return checkShown(out, p.shown)
+		return checkOutputMatches(out, p.expectedOutput)
 	}
 	if p.isCheck() {
 		must(t, scenario.Until(ctx, try))
@@ -78,9 +80,9 @@ func (p pageStep) follow(ctx context.Context, t *testing.T) (out string) {
 	return out
 }
 
-// checkShown returns an error unless an output has the shown lines, in their order. "…" stands for any text.
+// checkOutputMatches returns an error unless an output has the shown lines, in their order. "…" stands for any text.
 // The widths of columns, the names of nodes and an age in the last column may differ.
-func checkShown(out, shown string) error {
+func checkOutputMatches(out, shown string) error {
 	var rest string
 	for line := range strings.Lines(out) {
 		rest += comparableLine(line) + "\n"
@@ -114,7 +116,7 @@ func TestShownOutputIsCompared(t *testing.T) {
 		"web …\nNAME …":    false,
 		"web …\nweb …":     false,
 	} {
-		if err := checkShown(out, shown); (err == nil) != want {
+		if err := checkOutputMatches(out, shown); (err == nil) != want {
 			t.Errorf("%q: got %v, want a match: %t", shown, err, want)
 		}
 	}

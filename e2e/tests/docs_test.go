@@ -63,7 +63,7 @@ func TestExamplesOfTheTasksWork(t *testing.T) {
 		}
 		passed := t.Run(filepath.Base(page), func(t *testing.T) {
 			for i, step := range steps {
-				step.follow(ctx, t)
+				step.run(ctx, t)
 				if step.isCheck() || i == len(steps)-1 {
 					s.WaitForAnswer(t, "client", addr, 80)
 				}
@@ -77,10 +77,10 @@ func TestExamplesOfTheTasksWork(t *testing.T) {
 		}
 	}
 	pageStep{
-		heading:  "no task has undone an earlier one",
-		commands: "kubectl get vippool lan -o jsonpath='{.spec.exclude[0]} {.spec.forwarding} {.spec.healthCheck.type}'",
-		shown:    "10.87.200.110 Transparent HTTP",
-	}.follow(ctx, t)
+		heading:        "no task has undone an earlier one",
+		commands:       "kubectl get vippool lan -o jsonpath='{.spec.exclude[0]} {.spec.forwarding} {.spec.healthCheck.type}'",
+		expectedOutput: "10.87.200.110 Transparent HTTP",
+	}.run(ctx, t)
 }
 
 // TestExamplesOfTheTasksAreValid lets the API server, or fairlead-lb, check every block of YAML. Of the recipes
@@ -128,7 +128,7 @@ func undoQuickStart(t *testing.T, s *scenario.Scenario, addresses ...netip.Addr)
 	runCommands(ctx, t, `kubectl patch vippool lan --type=merge -p '{"spec":{"reuseDelaySeconds":0}}'
 		kubectl -n fairlead-system delete configmap fairlead-vips --ignore-not-found
 		kubectl delete service,deployment web`)
-	must(t, s.Gone(ctx, addresses...))
+	must(t, s.WaitUntilRemoved(ctx, addresses...))
 	runCommands(ctx, t, "kubectl delete vippool lan")
 }
 

@@ -51,38 +51,38 @@ func TestTutorial(t *testing.T) {
 	}
 	t.Cleanup(func() { runCommands(context.Background(), t, "kubectl delete vippool lan --ignore-not-found") })
 
-	r.followThrough(t, "create ingress")
+	r.runStepsThrough(t, "create ingress")
 	for _, node := range nodes {
 		r.addPods(t, node.Name)
 		r.startContainers(t, node.Name)
 	}
-	if log := r.followThrough(t, "grep first"); strings.Contains(log, labAddresses.Replace("192.0.2.200")) {
+	if log := r.runStepsThrough(t, "grep first"); strings.Contains(log, labAddresses.Replace("192.0.2.200")) {
 		t.Errorf("Traefik sees the client with Masquerade: %s", log)
 	}
 	// external-dns reads the address from the Ingress.
 	runCommands(ctx, t, "kubectl -n tutorial wait ingress/site --for=jsonpath='{.status.loadBalancer.ingress[0].ip}'="+r.vip.String())
 
-	r.followThrough(t, "grep second")
+	r.runStepsThrough(t, "grep second")
 	url := scenario.URL(r.vip, 80)
 	wantServed(t, s, "client", servedBy{url: {"nginx"}})
-	r.followThrough(t, "kind: NetworkPolicy")
+	r.runStepsThrough(t, "kind: NetworkPolicy")
 	wantServed(t, s, "client", servedBy{url: nil})
 
-	r.followThrough(t, "get vips")
+	r.runStepsThrough(t, "get vips")
 	r.switchHolderOffAndOn(t)
-	r.followThrough(t, "delete namespace")
+	r.runStepsThrough(t, "delete namespace")
 	if len(r.steps) > 0 {
 		t.Errorf("%s has steps after its cleanup: %v", tutorialPage, r.steps)
 	}
 }
 
-// followThrough runs the next steps, up to the one with a text in its commands, and returns that step's output.
-func (r *tutorial) followThrough(t *testing.T, text string) string {
+// runStepsThrough runs the next steps, up to the one with a text in its commands, and returns that step's output.
+func (r *tutorial) runStepsThrough(t *testing.T, text string) string {
 	t.Helper()
 	for i, step := range r.steps {
 		last := strings.Contains(step.commands, text)
 		step.commands = r.prelude + step.commands
-		if out := step.follow(t.Context(), t); last {
+		if out := step.run(t.Context(), t); last {
 			r.steps = r.steps[i+1:]
 			return out
 		}
@@ -107,7 +107,7 @@ func (r *tutorial) addPods(t *testing.T, node string) {
 func (r *tutorial) startContainers(t *testing.T, node string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	r.RunDuring(t, "site-"+node, `daemon off; master_process off; pid /run/nginx.pid; events {}
+	r.RunInBackground(t, "site-"+node, `daemon off; master_process off; pid /run/nginx.pid; events {}
 		http { access_log off; server { listen 80; return 200 "nginx $remote_addr\n"; } }`,
 		"cat > /run/nginx.conf && exec nginx -e stderr -c /run/nginx.conf")
 
@@ -119,7 +119,7 @@ func (r *tutorial) startContainers(t *testing.T, node string) {
 	authority, err := outputOfCommands(ctx,
 		"kubectl config view --flatten -o jsonpath='{.clusters[0].cluster.certificate-authority-data}'")
 	must(t, err)
-	r.RunDuring(t, pod, token, fmt.Sprintf(`account=/run/secrets/kubernetes.io/serviceaccount
+	r.RunInBackground(t, pod, token, fmt.Sprintf(`account=/run/secrets/kubernetes.io/serviceaccount
 		mkdir -p $account && cat > $account/token && echo %s | base64 -d > $account/ca.crt &&
 		exec env -i KUBERNETES_SERVICE_HOST=10.96.0.1 KUBERNETES_SERVICE_PORT=443 %q %s > /run/traefik.log`,
 		authority, r.traefik, strings.Join(spec.Containers[0].Args, " ")))
@@ -140,9 +140,9 @@ func (r *tutorial) switchHolderOffAndOn(t *testing.T) {
 	off := make(chan error, 1)
 	timer := time.AfterFunc(3*time.Second, func() { off <- r.Fault(ctx, cluster.PowerOff, holder) })
 	defer timer.Stop()
-	marks := r.followThrough(t, "/ping")
+	marks := r.runStepsThrough(t, "/ping")
 	must(t, <-off)
-	// A failure takes 0.7 s, so three of them are as long as deadPods.
+	// A failure takes 0.7 s, so three of them are as long as maxDeadPodTime.
 	if !regexp.MustCompile(`^\.+X[.X]{0,9}\.+\n$`).MatchString(marks) || strings.Count(marks, "X") > 3 {
 		t.Errorf("the loop printed %s, want one gap with at most three failures", marks)
 	}
@@ -151,7 +151,7 @@ func (r *tutorial) switchHolderOffAndOn(t *testing.T) {
 
 	must(t, r.Fault(ctx, cluster.PowerOn, holder))
 	r.startContainers(t, holder)
-	r.followThrough(t, "fairlead test")
+	r.runStepsThrough(t, "fairlead test")
 	if now, err := r.Holder(t.Context(), r.vip, ""); err != nil || now != successor {
 		t.Errorf("the holder is %s (%v), want the VIP to stay on %s", now, err, successor)
 	}

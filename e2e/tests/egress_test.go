@@ -26,7 +26,7 @@ func waitForSource(t *testing.T, s *scenario.Scenario, pod, server string, vips 
 	for _, vip := range vips {
 		url := scenario.URL(s.HostAddress(t, server, vip.Is4()), 8080)
 		must(t, scenario.Until(ctx, func() error {
-			replies, err := askHTTP(ctx, s, pod, 1, url)
+			replies, err := sendHTTPRequests(ctx, s, pod, 1, url)
 			if err == nil && (replies[0].client == vip.String()) != wantVIP {
 				err = fmt.Errorf("%s sees %s as %s; the VIP is %s, and wanted: %v", server, pod, replies[0].client, vip, wantVIP)
 			}
@@ -65,9 +65,9 @@ func TestEgressLeavesWithTheVIP(t *testing.T) {
 		awaitHolder(t, s, vip, "n2")
 	}
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
-		flow.mustAsk()
-		if !strings.Contains(flow.answer.Text(), " "+vips[0].String()) {
-			return fmt.Errorf("a UDP flow from before keeps its source IP: %s", flow.answer.Text())
+		flow.mustRequest()
+		if !strings.Contains(flow.replies.Text(), " "+vips[0].String()) {
+			return fmt.Errorf("a UDP flow from before keeps its source IP: %s", flow.replies.Text())
 		}
 		return nil
 	}))
@@ -82,7 +82,7 @@ func TestEgressLeavesWithTheVIP(t *testing.T) {
 		testStep{"egress", connectivity.Warning, reason.EgressIncomplete.Code, nil})
 	waitForSource(t, s, "mail-b", "far", vips, false)
 	for i, addr := range second.Addresses {
-		replies, err := askHTTP(t.Context(), s, "mail-a", 1, scenario.URL(addr, 8080), scenario.URL(other.Addresses[i], 8080))
+		replies, err := sendHTTPRequests(t.Context(), s, "mail-a", 1, scenario.URL(addr, 8080), scenario.URL(other.Addresses[i], 8080))
 		must(t, err)
 		if replies[0].client == vips[i].String() || replies[1].client == vips[i].String() {
 			t.Errorf("pods see another pod as the VIP: %v", replies)
@@ -131,7 +131,7 @@ func TestEgressThroughAGatewayFollowsThePods(t *testing.T) {
 	must(t, errors.Join(s.DeletePod(t.Context(), "mail-a"), s.Cordon(t.Context(), "n3", false)))
 
 	addEgressPod(t, s, "mail", "mail-c", "n2")
-	losePower(t, s, "n1", func() {
+	whilePoweredOff(t, s, "n1", func() {
 		started := time.Now()
 		waitForSource(t, s, "mail-c", "far", vips, true)
 		t.Logf("the pod of another node has the VIP %s after the loss of power", time.Since(started).Round(100*time.Millisecond))
@@ -142,26 +142,26 @@ func TestEgressThroughAGatewayFollowsThePods(t *testing.T) {
 func TestEgressByBGPHasOneAnnouncer(t *testing.T) {
 	soakOnly(t, "it takes a minute")
 	s, ctx := connect(t)
-	s.Edge(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
+	s.CreateBGPPoolAndPeer(t, func(spec *v1alpha1.BGPPeerSpec) { spec.BFD = true })
 	must(t, s.ChangePool(ctx, "edge", allowEgress))
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	waitForSessions(t, s, "fabric", "3/3", "") // the announcer may change with each new session
 	s.Serve(t, "far", "http:8080")
 	vips := serviceWithPods(t, s, "mail", []string{"n1", "n2"}, nil, annotate(viprequest.AnnotationEgress, "true"))
 	announcer := func() (number string) {
 		t.Helper()
 		must(t, router.WaitForHops(withTimeout(t.Context(), t), 1, vips...))
-		hops, err := router.Hops(t.Context(), vips[0])
+		hops, err := router.NextHops(t.Context(), vips[0])
 		must(t, err)
 		return hops[0][strings.LastIndexAny(hops[0], ".:")+1:]
 	}
-	waitForRemark(t, s, "mail", vips[0], reason.NoEgress, vips[0].String(), "podAffinity")
+	waitForForwardingProblem(t, s, "mail", vips[0], reason.NoEgress, vips[0].String(), "podAffinity")
 	first := announcer()
 	second := map[string]string{"1": "2", "2": "1"}[first]
 	waitForSource(t, s, "mail-"+first, "far", vips, true)
 	waitForSource(t, s, "mail-"+second, "far", vips, false)
 	waitForAllAnswers(t, s, "far", vips...)
-	losePower(t, s, "n"+first, func() {
+	whilePoweredOff(t, s, "n"+first, func() {
 		started := time.Now()
 		waitForSource(t, s, "mail-"+second, "far", vips, true)
 		t.Logf("the pod of another node has the VIP %s after the loss of power", time.Since(started).Round(100*time.Millisecond))

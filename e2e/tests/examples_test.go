@@ -10,8 +10,8 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
-// inTheLab has the lab's networks in the place of those for documentation.
-var inTheLab = strings.NewReplacer(
+// labNetworkReplacer has the lab's networks in the place of those for documentation.
+var labNetworkReplacer = strings.NewReplacer(
 	"198.51.100.16", "10.89.0.16", "198.51.100.1", "10.89.0.254", "2001:db8:5::100", "fd89::1:0", "2001:db8:5::1", "fd89::254",
 	"eth0.89", "dmz", "2001:db8::", "fd87::200:")
 
@@ -19,21 +19,21 @@ var inTheLab = strings.NewReplacer(
 func applyExample(t *testing.T, s *scenario.Scenario, page, service string, families int) (vips []netip.Addr) {
 	t.Helper()
 	page = "docs/tasks/" + page
-	objects := inTheLab.Replace(blocksOf(t, page, "yaml")[0])
+	objects := labNetworkReplacer.Replace(blocksOf(t, page, "yaml")[0])
 	objects = strings.Replace(objects, "\nspec:\n", "\nspec:\n  reuseDelaySeconds: 0\n", 1)
 	ctx := withTimeout(t.Context(), t)
 	runCommands(ctx, t, withInput("kubectl apply -f -", objects))
 	t.Cleanup(func() {
 		ctx := withTimeout(context.Background(), t)
 		runCommands(ctx, t, "kubectl delete service "+service)
-		must(t, s.Gone(ctx, vips...))
+		must(t, s.WaitUntilRemoved(ctx, vips...))
 		runCommands(ctx, t, withInput("kubectl delete --ignore-not-found -f -", objects))
 	})
 	vips, err := s.Addresses(ctx, service, families)
 	must(t, err)
 	check := stepsOfPage(t, page)[0]
-	check.commands, check.shown = inTheLab.Replace(check.commands), inTheLab.Replace(check.shown)
-	check.follow(ctx, t)
+	check.commands, check.expectedOutput = labNetworkReplacer.Replace(check.commands), labNetworkReplacer.Replace(check.expectedOutput)
+	check.run(ctx, t)
 	return vips
 }
 
@@ -51,7 +51,7 @@ func TestExampleOfPortRangesCarriesACall(t *testing.T) {
 	s, _ := connect(t)
 	pod := addEgressPod(t, s, "phone", "phone", "n2")
 	const sipp = "cd /run; exec sipp -nostdin -timer_resol 50 -p 5060 "
-	s.RunDuring(t, "phone", "", sipp+"-sn uas -rtp_echo -mp 10000 -i "+pod.Addresses[0].String())
+	s.RunInBackground(t, "phone", "", sipp+"-sn uas -rtp_echo -mp 10000 -i "+pod.Addresses[0].String())
 	s.Serve(t, "far", "udp:9000")
 	vip := applyExample(t, s, "port-ranges.md", "phone", 1)[0]
 	far := s.HostAddress(t, "far", true)
@@ -74,8 +74,8 @@ loop.run_forever()
 func TestExampleOfEgressRelaysMail(t *testing.T) {
 	s, _ := connect(t)
 	addEgressPod(t, s, "mail", "mail", "n2")
-	s.RunDuring(t, "far", mailRelay, "exec /usr/bin/python3 -u - >/run/mailbox")
-	s.RunDuring(t, "mail", mailRelay, "exec /usr/bin/python3 - "+s.HostAddress(t, "far", true).String())
+	s.RunInBackground(t, "far", mailRelay, "exec /usr/bin/python3 -u - >/run/mailbox")
+	s.RunInBackground(t, "mail", mailRelay, "exec /usr/bin/python3 - "+s.HostAddress(t, "far", true).String())
 	vip := applyExample(t, s, "egress.md", "mail", familyCount(t, s))[0]
 	// The relay accepts a mail that it cannot deliver, and tries only once.
 	waitForSuccess(t, s, "far", "ss -Hltn sport = :25 | grep .")
@@ -89,11 +89,11 @@ func TestExampleOfGatewaysServesTheOffice(t *testing.T) {
 	s, _ := connect(t)
 	buildDMZ(t, s)
 	const routes = "ip route %[1]s 10.89.0.0/24 via 10.87.254.1; ip route %[1]s fd89::/64 via fd87::fe:1"
-	shellDuring(t, s, "client", fmt.Sprintf(routes, "add"), fmt.Sprintf(routes, "delete"))
+	runShellWithCleanup(t, s, "client", fmt.Sprintf(routes, "add"), fmt.Sprintf(routes, "delete"))
 	s.Serve(t, "client", "http:8080")
 	s.Serve(t, "far", "tcp:9000")
 	addEgressPod(t, s, "shop", "shop", "n1")
-	s.RunDuring(t, "shop", `daemon off; master_process off; pid /run/nginx.pid; events {}
+	s.RunInBackground(t, "shop", `daemon off; master_process off; pid /run/nginx.pid; events {}
 		http { access_log off; server { listen [::]:80 ipv6only=off; return 200 "nginx $remote_addr\n"; } }`,
 		"cat >/run/nginx.conf; exec nginx -e stderr -c /run/nginx.conf")
 	vips := applyExample(t, s, "gateway.md", "shop", familyCount(t, s))
@@ -101,11 +101,11 @@ func TestExampleOfGatewaysServesTheOffice(t *testing.T) {
 	waitForAllAnswers(t, s, "client", vips...)
 
 	before, _ := openConnection(t, s, "shop", s.HostAddress(t, "far", true), 9000)
-	shellDuring(t, s, "router", "nft add rule inet dmz forward iifname dmz ip saddr != 10.89.0.0/24 drop", "true")
+	runShellWithCleanup(t, s, "router", "nft add rule inet dmz forward iifname dmz ip saddr != 10.89.0.0/24 drop", "true")
 	must(t, s.ChangePool(t.Context(), "dmz", allowEgress))
 	patchService(t, s, "shop", `{"metadata": {"annotations": {"fairlead.dev/egress": "true"}}}`)
 	waitForSource(t, s, "shop", "client", vips, true)
-	before.mustAsk()
+	before.mustRequest()
 
 	// Node n3 has no address in the DMZ. A router that checks its address would take ARP probes for a conflict.
 	waitForSuccess(t, s, "n3", "ip neighbour show 10.89.0.254 dev dmz | grep REACHABLE")

@@ -45,7 +45,7 @@ func failHolder(
 	})
 	announcements, err := stop()
 	must(t, err)
-	overlap, hosts := scenario.Overlap(announcements, addr)
+	overlap, hosts := scenario.AnnouncementOverlap(announcements, addr)
 	if hosts < 1 || overlap > election.DefaultTiming().LeaseDuration {
 		t.Errorf("VIP %s was announced by %d hosts, with an overlap of %v: %v", addr, hosts,
 			overlap, announcements)
@@ -70,7 +70,7 @@ func serviceWithRemotePod(t testing.TB, s *scenario.Scenario, name string) []net
 }
 
 func checkNotBound(ctx context.Context, s *scenario.Scenario, node string, addr netip.Addr) error {
-	traces, err := scenario.Traces(ctx, s.Cluster, node, addr)
+	traces, err := scenario.FindKernelState(ctx, s.Cluster, node, addr)
 	if err == nil && slices.Contains(traces, "address "+addr.String()) {
 		err = fmt.Errorf("node %s still has address %s", node, addr)
 	}
@@ -122,7 +122,7 @@ func TestAnotherControllerTakesOver(t *testing.T) {
 	t.Cleanup(func() { must(t, s.Fault(context.Background(), cluster.StartController, "")) })
 	must(t, s.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "orphan",
 		metav1.DeleteOptions{}))
-	must(t, s.Gone(withTimeout(ctx, t), addresses...))
+	must(t, s.WaitUntilRemoved(withTimeout(ctx, t), addresses...))
 	for _, addr := range webService(t, s, "leaderless", "n1") {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
@@ -134,12 +134,12 @@ func TestConnectionsOutliveAnEmptiedIPVSTable(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	const connections = 40
-	for _, addr := range linesService(t, s, "emptied", v1alpha1.ForwardMasquerade, "n1", "n2") {
+	for _, addr := range echoService(t, s, "emptied", v1alpha1.ForwardMasquerade, "n1", "n2") {
 		waitForListener(t, s, addr)
 		node, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)
 		end := holdConnections(t, s, addr, connections, time.Minute)
-		awaitIPVSAtRest(t, s, node)
+		waitForIPVSIdle(t, s, node)
 		_, err = s.Output(ctx, node, "sh", "-c", "for i in $(seq 10); do ipvsadm -C; sleep 0.4; done")
 		must(t, err)
 		waitForListener(t, s, addr)
@@ -149,8 +149,8 @@ func TestConnectionsOutliveAnEmptiedIPVSTable(t *testing.T) {
 	}
 }
 
-// awaitIPVSAtRest waits until IPVS keeps the connections of removed backends: see pkg/datapath/keep_connections.go.
-func awaitIPVSAtRest(t *testing.T, s *scenario.Scenario, node string) {
+// waitForIPVSIdle waits until IPVS keeps the connections of removed backends: see pkg/datapath/keep_connections.go.
+func waitForIPVSIdle(t *testing.T, s *scenario.Scenario, node string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {

@@ -31,12 +31,12 @@ func TestAFailedHolderLosesItsAddress(t *testing.T) {
 			if i >= 3 {
 				soakOnly(t, "make test-all has three faults")
 			}
-			flawless(t, func() error {
+			retryOnStall(t, func() error {
 				// A node that returns counts as cut off for so long, and is the only standby.
 				time.Sleep(time.Until(repaired.Add(election.DefaultTiming().LeaseDuration)))
 				seen := failAndRepair(t, s, addr, faults)
 				repaired = time.Now()
-				return checkGap(seen, takeover)
+				return checkGap(seen, maxTakeoverGap)
 			})
 		})
 	}
@@ -149,8 +149,8 @@ func TestASlowStoreMovesNothing(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
 	addresses := webService(t, s, "slow-store", "n1", "n2")
-	flawless(t, func() error {
-		w := startWatch(t, s, addresses)
+	retryOnStall(t, func() error {
+		w := startAvailabilityWatch(t, s, addresses)
 		must(t, s.Fault(ctx, cluster.SlowStore, ""))
 		defer func() { must(t, s.Fault(context.WithoutCancel(ctx), cluster.QuickStore, "")) }()
 		time.Sleep(30 * time.Second)
@@ -177,8 +177,8 @@ func TestClocksThatJumpMoveNothing(t *testing.T) {
 			fmt.Sprintf("date --set=@$(($(date +%%s) + %d))", hours*3600))
 		must(t, err)
 	}
-	flawless(t, func() error {
-		w := startWatch(t, s, addresses)
+	retryOnStall(t, func() error {
+		w := startAvailabilityWatch(t, s, addresses)
 		shiftClocks(3)
 		time.Sleep(8 * time.Second)
 		shiftClocks(-3)

@@ -50,13 +50,13 @@ func checkNoFlow(
 	ctx context.Context, s *scenario.Scenario, node string, vip, pod netip.Addr,
 ) error {
 	entries, err := s.Output(ctx, node, "sh", "-c",
-		scenario.Everywhere("for family in ipv4 ipv6; do conntrack -L -f $family; done 2>&-; "+
+		scenario.InAllNamespaces("for family in ipv4 ipv6; do conntrack -L -f $family; done 2>&-; "+
 			"ipvsadm -Lnc"))
 	if err != nil {
 		return err
 	}
 	for line := range strings.Lines(entries) {
-		if scenario.Mentions(line, vip) && scenario.Mentions(line, pod) {
+		if scenario.ContainsAddress(line, vip) && scenario.ContainsAddress(line, pod) {
 			return fmt.Errorf("node %s forwards a flow of VIP %s to a terminating pod: %s", node,
 				vip, line)
 		}
@@ -92,7 +92,7 @@ func openFlow(
 		if server == want {
 			return f
 		}
-		f.end()
+		f.close()
 		seen[server]++
 	}
 	t.Fatalf("%s to %s is answered by %v, never by %s", protocol, to, seen, want)
@@ -105,7 +105,7 @@ func openFlow(
 func (f *flow) waitForMove(t *testing.T, s *scenario.Scenario, want string) {
 	t.Helper()
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-		server, err := f.ask()
+		server, err := f.request()
 		if f.protocol == "sctp" && errors.As(err, new(*cluster.ExitError)) {
 			t.Logf("SCTP %s: %v", f.to, err)
 			return nil
@@ -116,7 +116,7 @@ func (f *flow) waitForMove(t *testing.T, s *scenario.Scenario, want string) {
 		}
 		return err
 	}))
-	f.end()
+	f.close()
 	if _, server := openConnectionFrom(t, s, "client", f.protocol, f.from, f.to); server != want {
 		t.Errorf("%s to %s from the same port is answered by %s, not by %s", f.protocol, f.to,
 			server, want)

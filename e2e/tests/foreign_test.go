@@ -22,16 +22,16 @@ const foreignServers = "ipvsadm -A -t 192.0.2.1:80 -s rr && " +
 
 // foreignState is the kernel state of other programs on each node, as commands print it.
 type foreignState struct {
-	*combination
+	*labVariant
 	state map[string]string
 }
 
 // addForeignState creates kernel state on every node that Fairlead must not touch: IPVS services
 // with backends, addresses on the LAN interface and on a dummy interface, and an nftables table.
 // The state ends with the test.
-func addForeignState(t *testing.T, c *combination) foreignState {
+func addForeignState(t *testing.T, c *labVariant) foreignState {
 	t.Helper()
-	f := foreignState{combination: c, state: map[string]string{}}
+	f := foreignState{labVariant: c, state: map[string]string{}}
 	for i, node := range c.nodes {
 		script := "set -e; ip link add foreign0 type dummy; ip link set foreign0 up; nft '" +
 			foreignTable + "'; " + foreignServers
@@ -110,7 +110,7 @@ func (f foreignState) check(t *testing.T) {
 				node, linesOnlyIn(before, now), linesOnlyIn(now, before), now)
 		}
 	}
-	if f.proxy == "" {
+	if f.kubeProxyFlags == "" {
 		return
 	}
 	service, err := f.Core.CoreV1().Services(scenario.Namespace).Get(t.Context(), "matrix",

@@ -30,14 +30,14 @@ type forwardingRow struct {
 	name       string
 	forwarding v1alpha1.Forwarding
 	backends   *v1alpha1.Backends
-	sees       int
-	// goesOn is the beginning of the names of the servers whose connections outlive a move.
-	goesOn string
-	// waits says that a move loses packets for backends on the two holders.
-	waits bool
+	seenSource int
+	// survivingServers is the beginning of the names of the servers whose connections outlive a move.
+	survivingServers string
+	// losesPackets says that a move loses packets for backends on the two holders.
+	losesPackets bool
 }
 
-// Values of goesOn.
+// Values of survivingServers.
 const (
 	everyServer = ""
 	noServer    = "no server"
@@ -59,7 +59,7 @@ func TestEachForwardingKeepsItsPromises(t *testing.T) {
 	}
 	s.Serve(t, "client", listen...)
 	// An ICMP error that arrives while the client is still inside connect only makes Linux repeat the SYN.
-	shellDuring(t, s, "far", "tc qdisc add dev eth0 root netem delay 1ms", "tc qdisc delete dev eth0 root")
+	runShellWithCleanup(t, s, "far", "tc qdisc add dev eth0 root netem delay 1ms", "tc qdisc delete dev eth0 root")
 	nodes := func(kind v1alpha1.BackendKind, names ...string) *v1alpha1.Backends {
 		out := &v1alpha1.Backends{Kind: kind, NodeSelector: scenario.NodesNamed(names...)}
 		if kind == v1alpha1.BackendNodes {
@@ -83,7 +83,7 @@ func TestEachForwardingKeepsItsPromises(t *testing.T) {
 		{"direct", v1alpha1.ForwardDirect, all, seesClient, everyServer, false},
 		{"tunnel", v1alpha1.ForwardTunnel, all, seesClient, everyServer, false},
 	}
-	if !strict() {
+	if !isStrictRun() {
 		moveRows(t, s, rows...)
 		return
 	}
@@ -99,7 +99,7 @@ func moveRows(t *testing.T, s *scenario.Scenario, rows ...forwardingRow) {
 	for _, row := range rows {
 		addresses[row.name] = row.expose(t, s)
 	}
-	flawless(t, func() error { return watchMove(t, s, rows, addresses) })
+	retryOnStall(t, func() error { return watchMove(t, s, rows, addresses) })
 }
 
 // watchMove moves the addresses of some rows from n1 to n2, and returns the broken promises.
@@ -109,20 +109,20 @@ func watchMove(t *testing.T, s *scenario.Scenario, rows []forwardingRow, address
 	for _, row := range rows {
 		all = append(all, addresses[row.name]...)
 	}
-	open := map[string]*crowd{}
+	open := map[string]*connectionSet{}
 	must(t, moveAll(withTimeout(t.Context(), t), s, all, "n1"))
 	urls := tcpURLs(all)
-	if strict() { // a holder that stalls loses its VIPs, and datagrams
+	if isStrictRun() { // a holder that stalls loses its VIPs, and datagrams
 		urls = append(urls, udpURLs(all)...)
 	}
-	awaitAll(t, s, "far", urls)
+	waitForAllURLs(t, s, "far", urls)
 	for _, row := range rows {
 		must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-			open[row.name] = openCrowd(t, s, "far", 15, addresses[row.name]...)
-			return row.checkSeen(t, s, open[row.name].first, addresses[row.name])
+			open[row.name] = openConnectionSet(t, s, "far", 15, addresses[row.name]...)
+			return row.checkSourceIPs(t, s, open[row.name].firstAnswers, addresses[row.name])
 		}))
 	}
-	seen := watchURLs(t, s, "far", urls, patience, func(ctx context.Context) error {
+	seen := probeURLsDuring(t, s, "far", urls, requestTimeout, func(ctx context.Context) error {
 		return moveAll(ctx, s, all, "n2")
 	})
 	for _, row := range rows {
@@ -183,14 +183,14 @@ func (row forwardingRow) expose(t *testing.T, s *scenario.Scenario) []netip.Addr
 	}), 2, 0)
 }
 
-// checkSeen checks whom the servers took for the client while n1 was the holder.
-func (row forwardingRow) checkSeen(t *testing.T, s *scenario.Scenario, answers []string, vips []netip.Addr) error {
+// checkSourceIPs checks whom the servers took for the client while n1 was the holder.
+func (row forwardingRow) checkSourceIPs(t *testing.T, s *scenario.Scenario, answers []string, vips []netip.Addr) error {
 	t.Helper()
 	clients := []netip.Addr{s.HostAddress(t, "far", true), s.HostAddress(t, "far", false)}
 	for _, answer := range answers {
 		server, text, _ := strings.Cut(answer, " ")
 		addr, err := netip.ParseAddr(text)
-		got, want := seesNode, row.sees
+		got, want := seesNode, row.seenSource
 		if slices.Contains(clients, addr) {
 			got = seesClient
 		} else if slices.Contains(vips, addr) {
@@ -207,13 +207,13 @@ func (row forwardingRow) checkSeen(t *testing.T, s *scenario.Scenario, answers [
 }
 
 // checkMove checks what a move did to connections and requests.
-func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr, seen noticed) error {
+func (row forwardingRow) checkMove(t *testing.T, open *connectionSet, vips []netip.Addr, seen clientResult) error {
 	t.Helper()
 	var broken []error
 	servers, err := open.brokenServers()
 	must(t, err)
-	t.Logf("%s: %d of %d connections broke", row.name, len(servers), len(open.first))
-	if slices.ContainsFunc(servers, func(server string) bool { return strings.HasPrefix(server, row.goesOn) }) {
+	t.Logf("%s: %d of %d connections broke", row.name, len(servers), len(open.firstAnswers))
+	if slices.ContainsFunc(servers, func(server string) bool { return strings.HasPrefix(server, row.survivingServers) }) {
 		broken = append(broken, fmt.Errorf("%s: connections to %v broke", row.name, servers))
 	}
 	// A masqueraded answer that is on its way to the old holder is lost, and this client sends nothing more.
@@ -221,14 +221,14 @@ func (row forwardingRow) checkMove(t *testing.T, open *crowd, vips []netip.Addr,
 	for _, url := range tcpURLs(vips) {
 		for reason, count := range seen.byURL[url].Why {
 			established := strings.HasPrefix(reason, "read: ") || strings.HasSuffix(reason, "reset by peer")
-			if lossless || !established || count > 2 && !row.waits && strict() {
+			if lossless || !established || count > 2 && !row.losesPackets && isStrictRun() {
 				broken = append(broken, fmt.Errorf("%s: %d requests to %s failed: %s", row.name, count, url, reason))
 			}
 		}
 	}
 	for _, url := range udpURLs(vips) {
 		if summary := seen.byURL[url]; summary.Failed > 0 && row.forwarding == v1alpha1.ForwardTransparent ||
-			summary.FailedForMS > 200 && !row.waits || summary.FailedForMS > 4000 {
+			summary.FailedForMS > 200 && !row.losesPackets || summary.FailedForMS > 4000 {
 			broken = append(broken, fmt.Errorf("%s: %d datagrams to %s were lost within %.0f ms", row.name,
 				summary.Failed, url, summary.FailedForMS))
 		}

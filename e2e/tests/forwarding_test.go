@@ -33,7 +33,7 @@ func wantClientSeen(t *testing.T, s *scenario.Scenario, host string, addr netip.
 	var servers map[string]bool
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() (err error) {
 		var clients map[string]bool
-		servers, clients, err = askOften(t.Context(), s, host, addr, 24)
+		servers, clients, err = sendRequests(t.Context(), s, host, addr, 24)
 		delete(clients, own.String())
 		if len(clients) > 0 {
 			t.Errorf("VIP %s asked by %s: servers saw the client as %v, want %s", addr, host, clients, own)
@@ -166,7 +166,7 @@ func TestAServiceChoosesItsBackends(t *testing.T) {
 		[]byte(`{"spec":{"serviceBackends":["Nodes"]}}`), metav1.PatchOptions{})
 	must(t, err)
 	for _, addr := range addresses {
-		wantServer(t, s, []string{"n3"}, addr, "wlc", sameOnAllNodes(map[netip.AddrPort]int{
+		waitForVirtualService(t, s, []string{"n3"}, addr, "wlc", sameOnAllNodes(map[netip.AddrPort]int{
 			netip.AddrPortFrom(s.HostAddress(t, "n2", addr.Is4()), 8080): 1,
 		}))
 		must(t, scenario.Until(withTimeout(ctx, t), func() error {
@@ -189,7 +189,7 @@ func TestAServiceSetsItsHealthCheck(t *testing.T) {
 		}
 	}, "n1", "n2")
 	for _, addr := range addresses {
-		wantBackends(t, s, addr, "0/2") // both pods answer with status 200
+		waitForBackends(t, s, addr, "0/2") // both pods answer with status 200
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
 	services := s.Core.CoreV1().Services(scenario.Namespace)
@@ -205,7 +205,7 @@ func TestAServiceSetsItsHealthCheck(t *testing.T) {
 		`healthCheck.type: Unsupported value: "GUESS"`)
 	annotate("{type: HTTP, intervalSeconds: 5, rise: 1}")
 	for _, addr := range addresses {
-		wantBackends(t, s, addr, "2/2")
+		waitForBackends(t, s, addr, "2/2")
 	}
 }
 
@@ -227,7 +227,7 @@ func TestAClientKeepsItsBackend(t *testing.T) {
 		holder, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)
 		out, err := s.Output(ctx, holder, "sh", "-c",
-			scenario.Everywhere("ipvsadm -Ln -t "+netip.AddrPortFrom(addr, 80).String()))
+			scenario.InAllNamespaces("ipvsadm -Ln -t "+netip.AddrPortFrom(addr, 80).String()))
 		must(t, err)
 		if !strings.Contains(out, "mh (mh-fallback) persistent 120") {
 			t.Errorf("IPVS has\n%s", out)

@@ -19,8 +19,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// forPods lets a Service select the pods of another one.
-func forPods(app string) func(*corev1.Service) {
+// selectPodsOf lets a Service select the pods of another one.
+func selectPodsOf(app string) func(*corev1.Service) {
 	return func(service *corev1.Service) { service.Spec.Selector = map[string]string{"app": app} }
 }
 
@@ -48,7 +48,7 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 	moveTogether(t, s, "n1", addresses...)
 	waitForAllAnswers(t, s, "router", addresses...)
 	for _, addr := range addresses {
-		if replies, _ := askHTTP(ctx, s, "far", 2, scenario.URL(addr, 80)); len(replies) > 0 {
+		if replies, _ := sendHTTPRequests(ctx, s, "far", 2, scenario.URL(addr, 80)); len(replies) > 0 {
 			t.Fatalf("%s answers far without a gateway, so the test would prove nothing", addr)
 		}
 	}
@@ -56,11 +56,11 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 		testStep{"gateway", connectivity.Warning, reason.AsymmetricRoute.Code, []string{"dmz", "eth0", "spec.gateways"}})
 	must(t, s.ChangePool(ctx, "dmz", throughDMZ))
 	waitForTest(t, "dmz --no-connect", passes, okStep("gateway", "10.89.0.254", "dmz"), okStep("gateway", "fd89::254", "dmz"))
-	transparent := scenario.Service("transparent", forPods("dmz"), annotate(viprequest.AnnotationForwarding, "Transparent"))
+	transparent := scenario.Service("transparent", selectPodsOf("dmz"), annotate(viprequest.AnnotationForwarding, "Transparent"))
 	all := slices.Concat(addresses, exposePods(t, s, transparent, len(addresses), 0))
 	if hasKubeProxy(t, s) {
 		temporaryService(t, s, "proxied", func(service *corev1.Service) {
-			forPods("dmz")(service)
+			selectPodsOf("dmz")(service)
 			annotate(viprequest.AnnotationForwarding, "ServiceProxy")(service)
 		})
 		proxied, err := s.AddressesIn(ctx, corev1.LoadBalancerIPModeVIP, "proxied", len(addresses))
@@ -85,7 +85,7 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 		}
 		waitForAllAnswers(t, s, "far", all...)
 		waitForWhy(t, addresses[0].String(), "that n1 does not reach the gateway", func(a explain.Answer) bool {
-			return excludes(a.Excluded, "n1", "10.89.0.254")
+			return listsExcludedNode(a.Excluded, "n1", "10.89.0.254")
 		})
 	})
 	t.Run("a drain and a loss of power", func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestGatewayOfThePoolGetsTheAnswers(t *testing.T) {
 		holder, err := s.Holder(withTimeout(t.Context(), t), addresses[0], "n2")
 		must(t, errors.Join(err, s.Cordon(t.Context(), "n2", false)))
 		waitForAllAnswers(t, s, "far", addresses...)
-		losePower(t, s, holder, func() { waitForAllAnswers(t, s, "far", all[:2*len(addresses)]...) })
+		whilePoweredOff(t, s, holder, func() { waitForAllAnswers(t, s, "far", all[:2*len(addresses)]...) })
 		waitForAllAnswers(t, s, "far", all...)
 	})
 	must(t, s.ChangePool(t.Context(), "dmz", func(spec *v1alpha1.VIPPoolSpec) { spec.Gateways = nil }))
@@ -138,15 +138,15 @@ func TestGatewayOfAPoolByBGP(t *testing.T) {
 	soakOnly(t, "it takes half a minute")
 	s, ctx := connect(t)
 	const routes = "ip route %[1]s 10.88.0.0/24 via 10.87.254.1; ip route %[1]s fd88::/64 via fd87::fe:1"
-	onHosts(t, s, fmt.Sprintf(routes, "delete"), fmt.Sprintf(routes, "replace"), everyNode...)
-	shellDuring(t, s, "fabric", `nft 'table inet far { chain forward { type filter hook forward priority 0
+	runWithCleanup(t, s, fmt.Sprintf(routes, "delete"), fmt.Sprintf(routes, "replace"), everyNode...)
+	runShellWithCleanup(t, s, "fabric", `nft 'table inet far { chain forward { type filter hook forward priority 0
 		ip daddr 10.88.0.0/24 drop; ip6 daddr fd88::/64 drop; }; }'`, "nft delete table inet far")
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	addresses := serviceWithPods(t, s, "routed", everyNode, nil)
 	must(t, router.WaitForHops(withTimeout(t.Context(), t), len(everyNode), addresses...))
 	for _, addr := range addresses {
-		if replies, _ := askHTTP(ctx, s, "far", 4, scenario.URL(addr, 80)); len(replies) > 0 {
+		if replies, _ := sendHTTPRequests(ctx, s, "far", 4, scenario.URL(addr, 80)); len(replies) > 0 {
 			t.Fatalf("%s answers far without a gateway, so the test would prove nothing", addr)
 		}
 	}
@@ -173,7 +173,7 @@ func TestGatewayAndPortRangeInLbYAML(t *testing.T) {
 `, addr, dmzGateways[i], s.HostAddress(t, "client", addr.Is4()))
 	}
 	for _, host := range []string{"n1", "n3"} {
-		s.BalanceDuring(t, host, filepath.Join("/run", "lb.yaml"), text)
+		s.StartBalancerForTest(t, host, filepath.Join("/run", "lb.yaml"), text)
 	}
 	check := func(holder string) {
 		t.Helper()

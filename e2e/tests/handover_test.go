@@ -23,8 +23,8 @@ func moveAway(t testing.TB, s *scenario.Scenario, addr netip.Addr) (from, to str
 	ctx := withTimeout(t.Context(), t)
 	from, err := s.Holder(ctx, addr, "")
 	must(t, err)
-	must(t, s.Maintain(ctx, from, true))
-	defer func() { must(t, s.Maintain(context.WithoutCancel(ctx), from, false)) }()
+	must(t, s.SetMaintenance(ctx, from, true))
+	defer func() { must(t, s.SetMaintenance(context.WithoutCancel(ctx), from, false)) }()
 	to, err = s.Holder(ctx, addr, from)
 	must(t, err)
 	return from, to
@@ -74,10 +74,10 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 		{
 			"the node is in maintenance",
 			func(ctx context.Context, _ netip.Addr, node string) error {
-				return s.Maintain(ctx, node, true)
+				return s.SetMaintenance(ctx, node, true)
 			},
 			func(ctx context.Context, _ netip.Addr, node string) error {
-				return s.Maintain(ctx, node, false)
+				return s.SetMaintenance(ctx, node, false)
 			},
 		},
 		{
@@ -94,15 +94,15 @@ func TestPlannedMovesFailNoConnection(t *testing.T) {
 			stopSpeaker(s, s.Cordon, false),
 		},
 		{
-			"the node shuts down", stopSpeaker(s, s.ShutDown, true),
-			stopSpeaker(s, s.ShutDown, false),
+			"the node shuts down", stopSpeaker(s, s.SetShuttingDown, true),
+			stopSpeaker(s, s.SetShuttingDown, false),
 		},
 	} {
 		t.Run(move.name, func(t *testing.T) {
 			if i%3 != 0 { // these stay: a running speaker with IPv4, and one that stops with IPv6
 				soakOnly(t, "make test-all has two reasons for a move")
 			}
-			flawless(t, func() error { return move.check(t, s, addresses[i%2]) })
+			retryOnStall(t, func() error { return move.check(t, s, addresses[i%2]) })
 		})
 	}
 }
@@ -176,8 +176,8 @@ func TestAReplacedSpeakerLeavesNoGap(t *testing.T) {
 	nodes, err := s.Nodes(ctx)
 	must(t, err)
 	addresses := webService(t, s, "replaced", nodes[0], nodes[1])
-	flawless(t, func() error {
-		if strict() {
+	retryOnStall(t, func() error {
+		if isStrictRun() {
 			return replaceSpeakers(t, s, nodes, addresses)
 		}
 		holder, err := s.Holder(withTimeout(ctx, t), addresses[0], "")
@@ -192,8 +192,8 @@ func replaceSpeakers(
 ) (failed error) {
 	t.Helper()
 	ctx := t.Context()
-	w := startWatch(t, s, addresses)
-	w.gap = noGap
+	w := startAvailabilityWatch(t, s, addresses)
+	w.maxGap = noGap
 	for _, node := range nodes {
 		must(t, s.Fault(ctx, cluster.StopSpeaker, node))
 		// The others wait less for a speaker that did not announce its restart.
@@ -245,26 +245,26 @@ func TestASpeakerThatIsReplacedTwiceInARowLeavesNoGap(t *testing.T) {
 	s.WaitForAnswer(t, "client", addr, 80)
 }
 
-// watch sends requests to addresses all the time, and remembers their holders.
-type watch struct {
+// availabilityWatch sends requests to addresses all the time, and remembers their holders.
+type availabilityWatch struct {
 	*testing.T
 	*scenario.Scenario
-	held  map[netip.Addr]string
-	probe *cluster.Probe
-	gap   time.Duration // if set, the longest time without an answer: see checkGap
+	holders map[netip.Addr]string
+	probe   *cluster.Probe
+	maxGap  time.Duration // if set, the longest time without an answer: see checkGap
 }
 
-// startWatch waits until the addresses answer, and starts a watch.
-func startWatch(t *testing.T, s *scenario.Scenario, addresses []netip.Addr) *watch {
+// startAvailabilityWatch waits until the addresses answer, and starts a watch.
+func startAvailabilityWatch(t *testing.T, s *scenario.Scenario, addresses []netip.Addr) *availabilityWatch {
 	t.Helper()
 	ctx := t.Context()
-	w := &watch{T: t, Scenario: s, held: map[netip.Addr]string{}}
+	w := &availabilityWatch{T: t, Scenario: s, holders: map[netip.Addr]string{}}
 	var urls []string
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 		holder, err := s.Holder(withTimeout(ctx, t), addr, "")
 		must(t, err)
-		w.held[addr] = holder
+		w.holders[addr] = holder
 		urls = append(urls, scenario.URL(addr, 80))
 	}
 	var err error
@@ -276,7 +276,7 @@ func startWatch(t *testing.T, s *scenario.Scenario, addresses []netip.Addr) *wat
 }
 
 // stop ends the watch. It returns an error if a request failed or an address moved.
-func (w *watch) stop() (failed error) {
+func (w *availabilityWatch) stop() (failed error) {
 	w.Helper()
 	summaries, err := w.probe.Stop()
 	must(w.T, err)
@@ -284,11 +284,11 @@ func (w *watch) stop() (failed error) {
 		w.Logf("%s: longest time without an answer %.0f ms, %d of %d requests failed; answers took %.0f ms (median), %.0f ms (99 %%)",
 			seen.URL, seen.LongestGapMS, seen.Failed, seen.Sent, seen.P50MS, seen.P99MS)
 		failed = errors.Join(failed, checkProbe(seen))
-		if w.gap > 0 {
-			failed = errors.Join(failed, checkGap(seen, w.gap))
+		if w.maxGap > 0 {
+			failed = errors.Join(failed, checkGap(seen, w.maxGap))
 		}
 	}
-	return errors.Join(failed, checkHolders(w.T, w.Scenario, w.held))
+	return errors.Join(failed, checkHolders(w.T, w.Scenario, w.holders))
 }
 
 // checkProbe returns an error if a request failed.

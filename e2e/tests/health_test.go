@@ -69,7 +69,7 @@ func TestAPodThatTerminatesKeepsItsConnections(t *testing.T) {
 	terminating, remaining := "draining-1", "draining-2"
 	var held []*connection
 	for _, addr := range addresses {
-		wantServer(t, s, everyNode, addr, "mh", sameOnAllNodes(hostWeights(t, s, addr, 9000,
+		waitForVirtualService(t, s, everyNode, addr, "mh", sameOnAllNodes(hostWeights(t, s, addr, 9000,
 			map[string]int{terminating: 1, remaining: 1})))
 		must(t, scenario.Until(withTimeout(ctx, t), func() error {
 			c, server := openConnection(t, s, "client", addr, 80)
@@ -82,14 +82,14 @@ func TestAPodThatTerminatesKeepsItsConnections(t *testing.T) {
 	}
 	must(t, s.TerminatePod(ctx, terminating))
 	for i, addr := range addresses {
-		wantServer(t, s, everyNode, addr, "mh", sameOnAllNodes(hostWeights(t, s, addr, 9000,
+		waitForVirtualService(t, s, everyNode, addr, "mh", sameOnAllNodes(hostWeights(t, s, addr, 9000,
 			map[string]int{terminating: 0, remaining: 1})))
 		for range 6 {
 			if _, server := openConnection(t, s, "client", addr, 80); server != remaining {
 				t.Errorf("a new connection to VIP %s went to %s, which terminates", addr, server)
 			}
 		}
-		if server := held[i].mustAsk(); server != terminating {
+		if server := held[i].mustRequest(); server != terminating {
 			t.Errorf("the established connection to VIP %s is answered by %s, not by %s", addr,
 				server, terminating)
 		}
@@ -100,7 +100,7 @@ func TestAPodThatTerminatesKeepsItsConnections(t *testing.T) {
 		patch, metav1.PatchOptions{})
 	must(t, err)
 	for _, addr := range addresses {
-		wantServer(t, s, everyNode, addr, "mh",
+		waitForVirtualService(t, s, everyNode, addr, "mh",
 			sameOnAllNodes(hostWeights(t, s, addr, 9000, map[string]int{remaining: 1})))
 		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonDrainEnded,
 			netip.AddrPortFrom(s.HostAddress(t, terminating, addr.Is4()), 9000).String(), "80/TCP", " 1 ", "drainSeconds")
@@ -114,7 +114,7 @@ func TestAPodThatTerminatesWithoutConnectionsIsRemovedByTheHolder(t *testing.T) 
 	want := func(holder, standby int) {
 		t.Helper()
 		for _, addr := range addresses {
-			wantServer(t, s, everyNode, addr, "mh",
+			waitForVirtualService(t, s, everyNode, addr, "mh",
 				func(node, nodeOnDuty string) map[netip.AddrPort]int {
 					weight := standby
 					if node == nodeOnDuty {
@@ -131,9 +131,9 @@ func TestAPodThatTerminatesWithoutConnectionsIsRemovedByTheHolder(t *testing.T) 
 	want(-1, 0)
 }
 
-// checkedByGRPC gives a pool two nodes as backends, with a gRPC check and a last resort. far has
+// withGRPCCheck gives a pool two nodes as backends, with a gRPC check and a last resort. far has
 // an IPv4 address for true and an IPv6 address for false.
-func checkedByGRPC(far map[bool]netip.Addr) func(*v1alpha1.VIPPoolSpec) {
+func withGRPCCheck(far map[bool]netip.Addr) func(*v1alpha1.VIPPoolSpec) {
 	return func(spec *v1alpha1.VIPPoolSpec) {
 		spec.Backends = &v1alpha1.Backends{
 			Kind: v1alpha1.BackendNodes, Port: 8080, NodeSelector: scenario.NodesNamed("n1", "n2"),
@@ -156,7 +156,7 @@ func TestBackendsThatFailByGRPCAreRemovedAndReplaced(t *testing.T) {
 	far := map[bool]netip.Addr{
 		true: s.HostAddress(t, "far", true), false: s.HostAddress(t, "far", false),
 	}
-	name := s.TemporaryPool(t, checkedByGRPC(far))
+	name := s.TemporaryPool(t, withGRPCCheck(far))
 	health := map[string]*scenario.HostServer{}
 	for _, node := range []string{"n1", "n2"} {
 		s.Serve(t, node, "http:8080")
@@ -174,7 +174,7 @@ func TestBackendsThatFailByGRPCAreRemovedAndReplaced(t *testing.T) {
 			for _, backend := range up {
 				weights[netip.AddrPortFrom(s.HostAddress(t, backend, addr.Is4()), 8080)] = 1
 			}
-			wantServer(t, s, everyNode, addr, "mh", sameOnAllNodes(weights))
+			waitForVirtualService(t, s, everyNode, addr, "mh", sameOnAllNodes(weights))
 		}
 	}
 	want(false, "n1", "n2")
@@ -252,10 +252,10 @@ func TestAUDPCheckComparesTheReply(t *testing.T) {
 		for i := range 2 {
 			must(t, s.DeletePod(ctx, fmt.Sprintf("resolver-%d", i+1)))
 		}
-		must(t, s.Gone(ctx, addresses...))
+		must(t, s.WaitUntilRemoved(ctx, addresses...))
 	})
 	for _, addr := range addresses {
-		wantBackends(t, s, addr, "1/2")
+		waitForBackends(t, s, addr, "1/2")
 		wrong := netip.AddrPortFrom(s.HostAddress(t, "resolver-2", addr.Is4()), 5300)
 		waitForEvent(t, s, "VIP", viprequest.VIPName(addr), v1alpha1.VIPReasonBackendDown, wrong.String(), "UDP", "expected")
 		// UDP flows do not leave a backend of weight 0, so IPVS must not have the backend.
@@ -320,7 +320,7 @@ func TestAnHTTPSCheckVerifiesTheCertificate(t *testing.T) {
 		must(t, err)
 		t.Logf("HTTPS check %s: want %s backends", check.name, check.want)
 		for _, addr := range addresses {
-			wantBackends(t, s, addr, check.want)
+			waitForBackends(t, s, addr, check.want)
 		}
 	}
 	for _, addr := range addresses {

@@ -87,7 +87,7 @@ func waitForKubeProxy(t *testing.T, s *scenario.Scenario, addr netip.Addr, clien
 	for _, client := range clients {
 		must(t, scenario.Until(ctx, func() error {
 			before := inIPVS()
-			servers, _, err := askOften(ctx, s, client, addr, 8)
+			servers, _, err := sendRequests(ctx, s, client, addr, 8)
 			if err != nil {
 				return err
 			}
@@ -108,17 +108,17 @@ func waitForKubeProxy(t *testing.T, s *scenario.Scenario, addr netip.Addr, clien
 func wantInternalTrafficRefused(t *testing.T, s *scenario.Scenario) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	w := newSite(t, s, masqueradeWay)
+	w := newSite(t, s, masqueradeService)
 	must(t, scenario.Until(ctx, func() error {
-		service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(ctx, masqueradeWay, metav1.GetOptions{})
+		service, err := s.Core.CoreV1().Services(scenario.Namespace).Get(ctx, masqueradeService, metav1.GetOptions{})
 		if err == nil && !strings.Contains(fmt.Sprint(service.Status.Conditions), "internalTraffic") {
 			err = fmt.Errorf("the conditions give no reason: %v", service.Status.Conditions)
 		}
 		return err
 	}))
-	_, err := s.AddressesIn(ctx, corev1.LoadBalancerIPModeProxy, masqueradeWay, familyCount(t, s))
+	_, err := s.AddressesIn(ctx, corev1.LoadBalancerIPModeProxy, masqueradeService, familyCount(t, s))
 	must(t, err)
-	for _, addr := range w.vips[masqueradeWay] {
+	for _, addr := range w.vips[masqueradeService] {
 		for _, client := range []string{"client", "n2", sitePod("n2")} {
 			s.WaitForAnswer(t, client, addr, 80)
 		}

@@ -69,8 +69,8 @@ vrrp_instance VI_1 {
 
 var apiHosts = []string{"n1", "n2", "n3"}
 
-// writeOn writes a file that only root may change.
-func writeOn(t *testing.T, s *scenario.Scenario, host, path, mode, text string) {
+// writeFileOnHost writes a file that only root may change.
+func writeFileOnHost(t *testing.T, s *scenario.Scenario, host, path, mode, text string) {
 	t.Helper()
 	must(t, s.Exec(t.Context(), host, cluster.Stdio{In: strings.NewReader(text)}, "sh", "-c", `cat > $0 && chmod $1 $0`, path, mode))
 }
@@ -83,11 +83,11 @@ type keepalivedSite struct {
 }
 
 func (k keepalivedSite) startHAProxy(host string) {
-	k.stopHAProxy[host] = k.RunDuring(k.t, host, apiHAProxy, "cat > /run/haproxy.cfg && exec haproxy -db -f /run/haproxy.cfg")
+	k.stopHAProxy[host] = k.RunInBackground(k.t, host, apiHAProxy, "cat > /run/haproxy.cfg && exec haproxy -db -f /run/haproxy.cfg")
 }
 
-// expect waits until only one of some hosts has the VIP, and the API answers there and at their localhost.
-func (k keepalivedSite) expect(holder string, hosts ...string) {
+// waitForHolder waits until only one of some hosts has the VIP, and the API answers there and at their localhost.
+func (k keepalivedSite) waitForHolder(holder string, hosts ...string) {
 	k.t.Helper()
 	ask := func(address string) string { return "curl -sSk -m 3 https://" + address + ":" + apiPort + "/version" }
 	waitForVIP(k.t, k.Scenario, netip.MustParseAddr(apiVIP), holder, hosts)
@@ -104,13 +104,13 @@ func (k keepalivedSite) start() string {
 	convert := []string{"fairlead-lb", "convert", "--hosts", "10.87.0.1,10.87.0.2,10.87.0.3"}
 	for i, host := range apiHosts {
 		config, path := fmt.Sprintf(apiKeepalived, 102-i), "/run/"+host+".conf"
-		writeOn(k.t, k.Scenario, host, "/run/check.sh", "755", apiCheck)
-		writeOn(k.t, k.Scenario, host, "/run/notify.sh", "755", apiNotify)
-		writeOn(k.t, k.Scenario, host, path, "644", config)
-		writeOn(k.t, k.Scenario, "client", path, "644", config)
+		writeFileOnHost(k.t, k.Scenario, host, "/run/check.sh", "755", apiCheck)
+		writeFileOnHost(k.t, k.Scenario, host, "/run/notify.sh", "755", apiNotify)
+		writeFileOnHost(k.t, k.Scenario, host, path, "644", config)
+		writeFileOnHost(k.t, k.Scenario, "client", path, "644", config)
 		convert = append(convert, path)
 		k.startHAProxy(host)
-		k.stopKeepalived[host] = k.RunDuring(k.t, host, "", "exec keepalived --dont-fork --log-console --vrrp --use-file "+path)
+		k.stopKeepalived[host] = k.RunInBackground(k.t, host, "", "exec keepalived --dont-fork --log-console --vrrp --use-file "+path)
 	}
 	var file, notes strings.Builder
 	err := k.Exec(k.t.Context(), "client", cluster.Stdio{Out: &file, Err: &notes}, convert...)
@@ -127,21 +127,21 @@ func TestKeepalivedIsReplacedHostByHost(t *testing.T) {
 	s, ctx := connect(t)
 	k := keepalivedSite{s, t, map[string]func(){}, map[string]func(){}}
 	file := k.start()
-	k.expect("n1", apiHosts...)
+	k.waitForHolder("n1", apiHosts...)
 	for _, host := range slices.Backward(apiHosts) {
-		writeOn(t, s, host, "/run/lb.yaml", "644", file)
+		writeFileOnHost(t, s, host, "/run/lb.yaml", "644", file)
 		_, err := s.Output(ctx, host, "fairlead-lb", "check", "/run/lb.yaml")
 		must(t, err)
 		k.stopKeepalived[host]()
-		s.RunDuring(t, host, "", "exec fairlead-lb --config /run/lb.yaml")
+		s.RunInBackground(t, host, "", "exec fairlead-lb --config /run/lb.yaml")
 		if host != "n1" {
 			waitForOutput(t, s, host, "fairlead-lb status", "uses the address")
 		}
-		k.expect("n1", apiHosts...)
+		k.waitForHolder("n1", apiHosts...)
 	}
 
 	k.stopHAProxy["n1"]()
-	k.expect("n2", "n2", "n3")
+	k.waitForHolder("n2", "n2", "n3")
 	waitForOutput(t, s, "n1", "cat /run/state", "INSTANCE VI_1 BACKUP 92")
 	waitForBalancedVIP(t, s, "n2", apiVIP, "the failed check of n1", func(vip standalone.VIPStatus) bool {
 		return vip.Holder == "n2" && containsAll(vip.Why, "n1", "check_apiserver")
@@ -155,8 +155,8 @@ func TestKeepalivedIsReplacedHostByHost(t *testing.T) {
 	for _, host := range apiHosts {
 		k.startHAProxy(host)
 	}
-	k.expect("n1", apiHosts...)
+	k.waitForHolder("n1", apiHosts...)
 
 	must(t, s.Fault(ctx, cluster.PowerOff, "n1"))
-	k.expect("n2", "n2", "n3")
+	k.waitForHolder("n2", "n2", "n3")
 }

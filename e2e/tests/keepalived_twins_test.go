@@ -48,8 +48,8 @@ vrrp_sync_group both {
     %s
 }
 `
-	// twinCalm is longer than a check and a takeover of either program.
-	twinCalm = 6 * time.Second
+	// twinSettleTime is longer than a check and a takeover of either program.
+	twinSettleTime = 6 * time.Second
 )
 
 var (
@@ -76,65 +76,65 @@ func twinConfig(program string, priority int) string {
 	return config
 }
 
-// twins are keepalived and fairlead-lb on the same hosts, with the same configuration for different VIPs.
-type twins struct {
+// sideBySide are keepalived and fairlead-lb on the same hosts, with the same configuration for different VIPs.
+type sideBySide struct {
 	*scenario.Scenario
-	t       *testing.T
-	powered []string
-	stops   map[string][]func()
+	t            *testing.T
+	poweredHosts []string
+	stopFuncs    map[string][]func()
 }
 
-func (w *twins) run(host, script string) string {
+func (w *sideBySide) run(host, script string) string {
 	w.t.Helper()
 	out, err := w.Output(w.t.Context(), host, "sh", "-c", script)
 	must(w.t, err)
 	return out
 }
 
-func (w *twins) install() {
+func (w *sideBySide) install() {
 	priorities := map[string]int{"n2": 105, "n3": 100}
 	for _, host := range twinHosts {
-		writeOn(w.t, w.Scenario, host, "/run/fit.sh", "755", twinCheck)
-		writeOn(w.t, w.Scenario, host, "/run/tell.sh", "755", twinNotify)
-		writeOn(w.t, w.Scenario, host, "/run/keepalived.conf", "644", twinConfig("keepalived", priorities[host]))
+		writeFileOnHost(w.t, w.Scenario, host, "/run/fit.sh", "755", twinCheck)
+		writeFileOnHost(w.t, w.Scenario, host, "/run/tell.sh", "755", twinNotify)
+		writeFileOnHost(w.t, w.Scenario, host, "/run/keepalived.conf", "644", twinConfig("keepalived", priorities[host]))
 		for name, priority := range priorities {
-			writeOn(w.t, w.Scenario, host, "/run/"+name+".conf", "644", twinConfig("fairlead-lb", priority))
+			writeFileOnHost(w.t, w.Scenario, host, "/run/"+name+".conf", "644", twinConfig("fairlead-lb", priority))
 		}
 		w.run(host, "cd /run && umask 022 && touch told.keepalived told.fairlead-lb && "+
 			"fairlead-lb convert --hosts 10.87.0.2,10.87.0.3 n2.conf n3.conf > lb.yaml")
 	}
 }
 
-func (w *twins) start(host string) {
-	w.stops[host] = []func(){
-		w.RunDuring(w.t, host, "", "exec fairlead-lb --config /run/lb.yaml"),
-		w.RunDuring(w.t, host, "", "exec keepalived --dont-fork --log-console --vrrp --use-file /run/keepalived.conf"),
+func (w *sideBySide) start(host string) {
+	w.stopFuncs[host] = []func(){
+		w.RunInBackground(w.t, host, "", "exec fairlead-lb --config /run/lb.yaml"),
+		w.RunInBackground(w.t, host, "", "exec keepalived --dont-fork --log-console --vrrp --use-file /run/keepalived.conf"),
 	}
 }
 
-func (w *twins) stop(host string) {
-	for _, stop := range w.stops[host] {
+func (w *sideBySide) stop(host string) {
+	for _, stop := range w.stopFuncs[host] {
 		stop()
 	}
 }
 
-func (w *twins) fail(host string) { w.run(host, "touch /run/bad") }
-func (w *twins) mend(host string) { w.run(host, "rm /run/bad") }
+func (w *sideBySide) failCheck(host string)    { w.run(host, "touch /run/bad") }
+func (w *sideBySide) restoreCheck(host string) { w.run(host, "rm /run/bad") }
 
-func (w *twins) flap(host string) {
+func (w *sideBySide) flapCheck(host string) {
 	w.run(host, `printf '%s\n' 1 1 0 0 1 1 0 0 1 1 0 | tee /run/flaps.keepalived > /run/flaps.fairlead-lb`)
 	waitForOutput(w.t, w.Scenario, host, "grep -q . /run/flaps.* || echo over", "over")
 }
 
-func (w *twins) powerOff(host string) {
+func (w *sideBySide) powerOff(host string) {
 	must(w.t, w.Fault(w.t.Context(), cluster.PowerOff, host))
-	w.powered = slices.DeleteFunc(w.powered, func(other string) bool { return other == host })
+	w.poweredHosts = slices.DeleteFunc(w.poweredHosts, func(other string) bool { return other == host })
 }
 
 // holders names the hosts with the VIP of each variant, or "--" for none.
-func (w *twins) holders(program string) string {
+func (w *sideBySide) holders(program string) string {
 	holders := slices.Repeat([]string{"--"}, len(twinVariants))
-	for _, host := range w.powered {
+	for _, host := range w.poweredHosts {
 		addresses := w.run(host, "ip -o address show dev eth0")
 		for i := range holders {
 			if strings.Contains(addresses, " "+twinVIP(program, i)+"/") {
@@ -145,47 +145,47 @@ func (w *twins) holders(program string) string {
 	return strings.Join(holders, " ")
 }
 
-// notice is a run of a notify command.
-type notice struct{ time, host, instance, state string }
+// notifyCall is a run of a notify command.
+type notifyCall struct{ time, host, instance, state string }
 
-// notices returns what a program has told all hosts, in order.
-func (w *twins) notices(program string) (all []notice) {
-	for _, host := range w.powered {
+// notifyCalls returns what a program has told all hosts, in order.
+func (w *sideBySide) notifyCalls(program string) (all []notifyCall) {
+	for _, host := range w.poweredHosts {
 		for line := range strings.Lines(w.run(host, "cat /run/told."+program)) {
 			words := strings.Fields(line)
-			all = append(all, notice{words[0], host, words[1], words[2]})
+			all = append(all, notifyCall{words[0], host, words[1], words[2]})
 		}
 	}
-	slices.SortFunc(all, func(a, b notice) int { return strings.Compare(a.time, b.time) })
+	slices.SortFunc(all, func(a, b notifyCall) int { return strings.Compare(a.time, b.time) })
 	return all
 }
 
-// told returns the states that a program has told each instance on each host.
-func (w *twins) told(program string) map[string]string {
+// notifiedStates returns the states that a program has told each instance on each host.
+func (w *sideBySide) notifiedStates(program string) map[string]string {
 	told := map[string]string{}
-	for _, n := range w.notices(program) {
+	for _, n := range w.notifyCalls(program) {
 		told[n.instance+" on "+n.host] += " " + n.state
 	}
 	return told
 }
 
 // compare returns an error unless both programs have the expected holders, and have told the same.
-func (w *twins) compare(holders string) error {
+func (w *sideBySide) compare(holders string) error {
 	for _, program := range twinPrograms {
 		if got := w.holders(program); got != holders {
 			return fmt.Errorf("%s has the holders %s, want %s", program, got, holders)
 		}
 	}
-	if diff := cmp.Diff(w.told("keepalived"), w.told("fairlead-lb")); diff != "" {
+	if diff := cmp.Diff(w.notifiedStates("keepalived"), w.notifiedStates("fairlead-lb")); diff != "" {
 		return fmt.Errorf("the notifications differ (-keepalived +fairlead-lb):\n%s", diff)
 	}
 	return nil
 }
 
 // checkOneMaster fails if fairlead-lb has told a host MASTER before it told the last master something else.
-func (w *twins) checkOneMaster() {
+func (w *sideBySide) checkOneMaster() {
 	masters := map[string]string{}
-	for _, n := range w.notices("fairlead-lb") {
+	for _, n := range w.notifyCalls("fairlead-lb") {
 		if masters[n.instance] == n.host {
 			delete(masters, n.instance)
 		}
@@ -205,7 +205,7 @@ func TestKeepalivedAndItsConvertedFileBehaveAlike(t *testing.T) {
 		t.Skip("needs a lab without speakers: run make test-lab NAME=keepalived")
 	}
 	s, _ := connect(t)
-	w := &twins{s, t, slices.Clone(twinHosts), map[string][]func(){}}
+	w := &sideBySide{s, t, slices.Clone(twinHosts), map[string][]func(){}}
 	w.install()
 	for _, event := range []struct {
 		host, name string
@@ -214,27 +214,27 @@ func TestKeepalivedAndItsConvertedFileBehaveAlike(t *testing.T) {
 	}{
 		{"n2", "starts alone", w.start, "n2 n2 n2 n2 n2"},
 		{"n3", "starts", w.start, "n2 n2 n2 n2 n2"},
-		{"n3", "fails as the standby", w.fail, "n2 n2 n2 n2 n2"},
-		{"n2", "fails too", w.fail, "-- n2 -- -- --"},
-		{"n2", "flaps, and fails again", w.flap, "-- n2 -- -- --"},
-		{"n2", "recovers first", w.mend, "n2 n2 n2 n2 n2"},
+		{"n3", "fails as the standby", w.failCheck, "n2 n2 n2 n2 n2"},
+		{"n2", "fails too", w.failCheck, "-- n2 -- -- --"},
+		{"n2", "flaps, and fails again", w.flapCheck, "-- n2 -- -- --"},
+		{"n2", "recovers first", w.restoreCheck, "n2 n2 n2 n2 n2"},
 		{"n2", "stops beside a failing standby", w.stop, "-- n3 -- -- --"},
 		{"n2", "starts again", w.start, "n2 n2 n2 n2 n2"},
-		{"n3", "recovers", w.mend, "n2 n2 n2 n2 n2"},
-		{"n2", "fails as the holder", w.fail, "n3 n3 n3 n3 n3"},
-		{"n2", "recovers", w.mend, "n2 n2 n3 n2 n2"},
-		{"n2", "flaps", w.flap, "n2 n2 n3 n2 n2"},
+		{"n3", "recovers", w.restoreCheck, "n2 n2 n2 n2 n2"},
+		{"n2", "fails as the holder", w.failCheck, "n3 n3 n3 n3 n3"},
+		{"n2", "recovers", w.restoreCheck, "n2 n2 n3 n2 n2"},
+		{"n2", "flaps", w.flapCheck, "n2 n2 n3 n2 n2"},
 		{"n3", "stops", w.stop, "n2 n2 n2 n2 n2"},
 		{"n3", "starts again", w.start, "n2 n2 n2 n2 n2"},
 		{"n2", "loses power", w.powerOff, "n3 n3 n3 n3 n3"},
 	} {
 		t.Log(event.host, event.name)
 		event.happen(event.host)
-		time.Sleep(twinCalm) // a move that must not happen has its chance
+		time.Sleep(twinSettleTime) // a move that must not happen has its chance
 		must(t, scenario.Until(withTimeout(t.Context(), t), func() error { return w.compare(event.holders) }))
 		w.checkOneMaster()
 	}
-	told := w.told("fairlead-lb")
+	told := w.notifiedStates("fairlead-lb")
 	if instancesAndGroup := len(twinVariants) + 1; len(told) != instancesAndGroup {
 		t.Errorf("only %v were told anything", slices.Sorted(maps.Keys(told)))
 	}

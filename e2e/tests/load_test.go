@@ -21,7 +21,7 @@ func TestMovesBesideLoadFromEverywhere(t *testing.T) {
 	skipUnlessQuiet(t)
 	s, _ := connect(t)
 	s.TemporaryPool(t)
-	c := newCombination(t, s)
+	c := newLabVariant(t, s)
 	if c.proxyDeletesServices() {
 		t.Skip("kube-proxy deletes the IPVS services again and again: " +
 			"requests fail without any move")
@@ -29,7 +29,7 @@ func TestMovesBesideLoadFromEverywhere(t *testing.T) {
 	moves := scenario.EnvNumber(t, "FAIRLEAD_MOVES", len(c.nodes))
 	for _, addr := range c.addresses {
 		t.Run(familyName(addr), func(t *testing.T) {
-			flawless(t, func() error {
+			retryOnStall(t, func() error {
 				probes := c.probeFromEverywhere(t, addr)
 				for range moves {
 					ctx := withTimeout(t.Context(), t)
@@ -55,7 +55,7 @@ func TestMovesBesideLoadFromEverywhere(t *testing.T) {
 // probeFromEverywhere probes every port of an address from the client, from every node and from
 // the pods there. It waits until all ports have answered all hosts, and returns the probes by
 // host.
-func (c *combination) probeFromEverywhere(
+func (c *labVariant) probeFromEverywhere(
 	t *testing.T, addr netip.Addr,
 ) map[string]*cluster.Probe {
 	t.Helper()

@@ -24,7 +24,7 @@ var (
 func connect(t testing.TB) (*scenario.Scenario, context.Context) {
 	t.Helper()
 	s, ctx := scenario.Connect(t)
-	s.Settled = true
+	s.WaitsForReady = true
 	return s, ctx
 }
 
@@ -64,7 +64,7 @@ func exposePods(
 		for i := range pods {
 			must(t, s.DeletePod(ctx, fmt.Sprintf("%s-%d", name, i+1)))
 		}
-		must(t, s.Gone(ctx, addresses...))
+		must(t, s.WaitUntilRemoved(ctx, addresses...))
 	})
 	return addresses
 }

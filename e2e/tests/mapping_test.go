@@ -80,10 +80,10 @@ func TestAConfigMapMapsAddressesToServices(t *testing.T) {
 	t.Logf("a change of the ConfigMap took effect after %v", time.Since(started))
 	s.WaitForAnswer(t, "client", v6, 80)
 	s.WaitForAnswer(t, "client", moved, 80)
-	must(t, s.Gone(withTimeout(ctx, t), unassigned))
+	must(t, s.WaitUntilRemoved(withTimeout(ctx, t), unassigned))
 	waitForEvent(t, s, "ConfigMap", name, controller.ReasonBadEntry, "10.87.110.500")
 
 	must(t, s.Core.CoreV1().ConfigMaps(scenario.SystemNamespace).Delete(ctx, name,
 		metav1.DeleteOptions{}))
-	must(t, s.Gone(withTimeout(ctx, t), v4, v6, moved))
+	must(t, s.WaitUntilRemoved(withTimeout(ctx, t), v4, v6, moved))
 }

@@ -17,16 +17,16 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
-// combination is a lab with a certain placement, mode of kube-proxy and choice of address
+// labVariant is a lab with a certain placement, mode of kube-proxy and choice of address
 // families. It has a Service of all protocols with a backend on every node. make test-matrix tests
 // all combinations, make test-all only the combination of its lab.
-type combination struct {
+type labVariant struct {
 	*scenario.Scenario
 	nodes     []string
 	addresses []netip.Addr
-	// proxy contains the flags of kube-proxy. It is empty without kube-proxy.
-	proxy string
-	gaps  []string
+	// kubeProxyFlags contains the flags of kube-proxy. It is empty without kube-proxy.
+	kubeProxyFlags string
+	gaps           []string
 }
 
 // matrixFile is the environment variable with the file for the measurements of make test-matrix.
@@ -35,11 +35,11 @@ const matrixFile = "FAIRLEAD_MATRIX"
 func TestMatrix(t *testing.T) {
 	s, ctx := connect(t)
 	s.TemporaryPool(t)
-	c := newCombination(t, s)
+	c := newLabVariant(t, s)
 	foreign := addForeignState(t, c)
 	t.Run("every client reaches every port", c.checkClients)
 	for _, d := range damages {
-		if c.proxy != "" || !d.byProxy {
+		if c.kubeProxyFlags != "" || !d.byKubeProxy {
 			t.Run(d.name, func(t *testing.T) { c.checkRepair(t, d) })
 		}
 	}
@@ -47,8 +47,8 @@ func TestMatrix(t *testing.T) {
 	t.Run("every client reaches every port after a move", func(t *testing.T) {
 		holder, err := s.Holder(withTimeout(ctx, t), c.addresses[0], "")
 		must(t, err)
-		must(t, s.Maintain(ctx, holder, true))
-		t.Cleanup(func() { must(t, s.Maintain(context.Background(), holder, false)) })
+		must(t, s.SetMaintenance(ctx, holder, true))
+		t.Cleanup(func() { must(t, s.SetMaintenance(context.Background(), holder, false)) })
 		for _, addr := range c.addresses {
 			_, err := s.Holder(withTimeout(ctx, t), addr, holder)
 			must(t, err)
@@ -56,20 +56,20 @@ func TestMatrix(t *testing.T) {
 		c.checkClients(t)
 	})
 	t.Run("the kernel state of other programs is unchanged", foreign.check)
-	t.Log(c.proxy, c.gaps)
+	t.Log(c.kubeProxyFlags, c.gaps)
 	if file := os.Getenv(matrixFile); file != "" {
 		must(t, os.WriteFile(file, []byte(strings.Join(c.gaps, "\n")+"\n"), 0o644))
 	}
 }
 
-func newCombination(t *testing.T, s *scenario.Scenario) *combination {
+func newLabVariant(t *testing.T, s *scenario.Scenario) *labVariant {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	nodes, err := s.Nodes(ctx)
 	must(t, err)
-	c := &combination{Scenario: s, nodes: nodes}
+	c := &labVariant{Scenario: s, nodes: nodes}
 	// Without brackets, pgrep would find its own shell.
-	c.proxy, err = s.Output(ctx, nodes[0], "sh", "-c",
+	c.kubeProxyFlags, err = s.Output(ctx, nodes[0], "sh", "-c",
 		"pid=$(pgrep -f '[-]-proxy-mode=' | head -1); "+
 			`[ -z "$pid" ] || tr '\0' ' ' </proc/$pid/cmdline`)
 	must(t, err)
@@ -79,7 +79,7 @@ func newCombination(t *testing.T, s *scenario.Scenario) *combination {
 
 // clients returns one host of each kind: on the LAN, behind the router, the holder, another node,
 // and a pod on both nodes.
-func (c *combination) clients(t *testing.T, addr netip.Addr) map[string]string {
+func (c *labVariant) clients(t *testing.T, addr netip.Addr) map[string]string {
 	t.Helper()
 	holder, err := c.Holder(withTimeout(t.Context(), t), addr, "")
 	must(t, err)
@@ -96,14 +96,14 @@ func (c *combination) clients(t *testing.T, addr netip.Addr) map[string]string {
 // proxyDeletesServices reports whether kube-proxy deletes the IPVS services of Fairlead at every
 // sync. It does in ipvs mode, unless a flag excludes the VIPs. Then requests fail for a moment
 // again and again.
-func (c *combination) proxyDeletesServices() bool {
-	return strings.Contains(c.proxy, "--proxy-mode=ipvs") && !strings.Contains(c.proxy, "10.87.")
+func (c *labVariant) proxyDeletesServices() bool {
+	return strings.Contains(c.kubeProxyFlags, "--proxy-mode=ipvs") && !strings.Contains(c.kubeProxyFlags, "10.87.")
 }
 
 // checkClients sends requests from every kind of client to every port of every address. No request
 // may fail, and every backend must answer. With make test-matrix the first attempt must succeed.
 // Other runs may need several attempts on a slow machine.
-func (c *combination) checkClients(t *testing.T) {
+func (c *labVariant) checkClients(t *testing.T) {
 	for _, addr := range c.addresses {
 		clients := c.clients(t, addr)
 		for _, kind := range slices.Sorted(maps.Keys(clients)) {
@@ -115,7 +115,7 @@ func (c *combination) checkClients(t *testing.T) {
 				}
 				_, err := c.probePorts(ctx, clients[kind], settle, addr)
 				must(t, err)
-				if !c.proxyDeletesServices() && strict() {
+				if !c.proxyDeletesServices() && isStrictRun() {
 					must(t, c.checkPorts(ctx, clients[kind], addr))
 					return
 				}
@@ -135,7 +135,7 @@ func (c *combination) checkClients(t *testing.T) {
 
 // checkPorts returns an error if a request from a host to a port of an address fails, or if a
 // backend never answers.
-func (c *combination) checkPorts(ctx context.Context, host string, addr netip.Addr) error {
+func (c *labVariant) checkPorts(ctx context.Context, host string, addr netip.Addr) error {
 	options := cluster.ProbeOptions{
 		Every: 30 * time.Millisecond, Timeout: 5 * time.Second, Count: 15,
 	}
@@ -159,7 +159,7 @@ func (c *combination) checkPorts(ctx context.Context, host string, addr netip.Ad
 }
 
 // probePorts sends requests to every port of an address until the options end the probe.
-func (c *combination) probePorts(
+func (c *labVariant) probePorts(
 	ctx context.Context, host string, options cluster.ProbeOptions, addr netip.Addr,
 ) ([]cluster.ProbeSummary, error) {
 	probe, err := c.Probe(ctx, host, options, portURLs(addr)...)
@@ -179,9 +179,9 @@ func portURLs(addr netip.Addr) (out []string) {
 
 // checkProxy returns an error until kube-proxy has programmed every node. Without kube-proxy there
 // is no error.
-func (c *combination) checkProxy(ctx context.Context) (err error) {
+func (c *labVariant) checkProxy(ctx context.Context) (err error) {
 	for _, node := range c.nodes {
-		if c.proxy != "" && err == nil {
+		if c.kubeProxyFlags != "" && err == nil {
 			_, err = c.Output(ctx, node, "curl", "-sf", "http://localhost:10256/healthz")
 		}
 	}
@@ -190,11 +190,11 @@ func (c *combination) checkProxy(ctx context.Context) (err error) {
 
 // kernelState returns which kernel state the nodes have for the addresses, and how many nodes have
 // bound an address. If kube-proxy deletes the IPVS services again and again, they are left out.
-func (c *combination) kernelState(t *testing.T) map[string]string {
+func (c *labVariant) kernelState(t *testing.T) map[string]string {
 	t.Helper()
 	state := map[string]string{}
 	for _, node := range c.nodes {
-		traces, err := scenario.Traces(t.Context(), c.Cluster, node, c.addresses...)
+		traces, err := scenario.FindKernelState(t.Context(), c.Cluster, node, c.addresses...)
 		must(t, err)
 		traces = slices.DeleteFunc(traces, func(trace string) bool {
 			if strings.HasPrefix(trace, "address") {

@@ -34,7 +34,7 @@ func TestANodeKeepsItsAddresses(t *testing.T) {
 	s.NamedPool(t, "nodes", noAutoAssign, own[0].String(), own[1].String(), "10.87.104.1",
 		"fd87::104:1")
 	message := waitForPool(t, s, "nodes", v1alpha1.PoolReasonReady)
-	if !scenario.Mentions(message, own[0]) || !strings.Contains(message, node) {
+	if !scenario.ContainsAddress(message, own[0]) || !strings.Contains(message, node) {
 		t.Errorf("the pool's condition does not name the node's address: %s", message)
 	}
 	temporaryService(t, s, "any", func(service *corev1.Service) {

@@ -10,14 +10,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/compat"
 )
 
-// setup has the choices of one Service.
-type setup []*choice
+// choiceSet has the choices of one Service.
+type choiceSet []*settingChoice
 
-func (c setup) String() string {
-	return strings.Join(model.Map(c, func(one *choice) string { return one.name }), " + ")
+func (c choiceSet) String() string {
+	return strings.Join(model.Map(c, func(one *settingChoice) string { return one.name }), " + ")
 }
 
-func (c setup) settings() compat.Settings {
+func (c choiceSet) settings() compat.Settings {
 	all := compat.UDP
 	for _, one := range c {
 		all |= one.settings
@@ -25,9 +25,9 @@ func (c setup) settings() compat.Settings {
 	return all
 }
 
-func (c setup) has(settings compat.Settings) bool { return c.settings()&settings == settings }
+func (c choiceSet) has(settings compat.Settings) bool { return c.settings()&settings == settings }
 
-func (c setup) with(more setup) setup {
+func (c choiceSet) with(more choiceSet) choiceSet {
 	all := slices.Clone(c)
 	for _, one := range more {
 		if !slices.Contains(all, one) {
@@ -37,9 +37,9 @@ func (c setup) with(more setup) setup {
 	return all
 }
 
-func (c setup) hiding() (count int) {
+func (c choiceSet) maskingCount() (count int) {
 	for _, one := range c {
-		if one.hides {
+		if one.masksFaults {
 			count++
 		}
 	}
@@ -50,27 +50,27 @@ func isRefused(settings compat.Settings) bool {
 	return len(compat.Port{}.With(settings, true).Rules(compat.Refused)) > 0
 }
 
-func (c setup) isPossible() bool {
+func (c choiceSet) isPossible() bool {
 	for i, one := range c {
-		hasSameField := func(other *choice) bool { return one.field != "" && one.field == other.field }
-		if c.settings()&one.never != 0 || slices.ContainsFunc(c[:i], hasSameField) {
+		hasSameField := func(other *settingChoice) bool { return one.field != "" && one.field == other.field }
+		if c.settings()&one.incompatible != 0 || slices.ContainsFunc(c[:i], hasSameField) {
 			return false
 		}
 	}
 	return !isRefused(c.settings())
 }
 
-// canShow reports whether a setup can have a pair, and hides no more than it must.
-func (c setup) canShow(pair setup) bool {
+// canCover reports whether a setup can have a pair, and hides no more than it must.
+func (c choiceSet) canCover(pair choiceSet) bool {
 	all := c.with(pair)
-	return all.isPossible() && all.hiding() <= max(1, pair.hiding()) && all.hiding() == c.hiding()
+	return all.isPossible() && all.maskingCount() <= max(1, pair.maskingCount()) && all.maskingCount() == c.maskingCount()
 }
 
-// plainWays returns each forwarding with each kind of backends.
-func plainWays() (ways []setup) {
+// baseChoiceSets returns each forwarding with each kind of backends.
+func baseChoiceSets() (ways []choiceSet) {
 	for _, forwarding := range forwardingChoices {
 		for _, backends := range backendChoices {
-			if way := (setup{forwarding, backends}); way.isPossible() {
+			if way := (choiceSet{forwarding, backends}); way.isPossible() {
 				ways = append(ways, way)
 			}
 		}
@@ -80,24 +80,24 @@ func plainWays() (ways []setup) {
 
 // coverPairs returns the plain ways, and further setups with each possible pair of choices. A Service for each
 // pair would take too long, so pairs share Services.
-func coverPairs() []setup {
-	ways := plainWays()
-	var further []setup
+func coverPairs() []choiceSet {
+	ways := baseChoiceSets()
+	var further []choiceSet
 	for i, one := range furtherChoices {
 		for _, other := range slices.Concat(forwardingChoices, backendChoices, furtherChoices[:i]) {
-			further = addPair(further, ways, setup{other, one})
+			further = addPair(further, ways, choiceSet{other, one})
 		}
 	}
 	return append(ways, further...)
 }
 
 // addPair puts a pair into one of some setups, or else into a new one. The ways take turns.
-func addPair(all, ways []setup, pair setup) []setup {
-	shows := func(c setup) bool { return c.canShow(pair) && len(c.with(pair)) == len(c) }
+func addPair(all, ways []choiceSet, pair choiceSet) []choiceSet {
+	shows := func(c choiceSet) bool { return c.canCover(pair) && len(c.with(pair)) == len(c) }
 	if slices.ContainsFunc(all, shows) {
 		return all
 	}
-	if i := slices.IndexFunc(all, func(c setup) bool { return c.canShow(pair) }); i >= 0 {
+	if i := slices.IndexFunc(all, func(c choiceSet) bool { return c.canCover(pair) }); i >= 0 {
 		all[i] = all[i].with(pair)
 		return all
 	}
@@ -109,8 +109,8 @@ func addPair(all, ways []setup, pair setup) []setup {
 	return all
 }
 
-// areOfOneField reports whether two settings are values of one field.
-func areOfOneField(a, b compat.Settings) bool {
+// shareField reports whether two settings are values of one field.
+func shareField(a, b compat.Settings) bool {
 	fields := map[string]compat.Settings{}
 	for _, one := range slices.Concat(forwardingChoices, backendChoices, furtherChoices) {
 		fields[one.field] |= one.settings
@@ -126,13 +126,13 @@ func TestEachPairOfSettingsIsPlayed(t *testing.T) {
 	for a := compat.Settings(1); a < compat.All; a <<= 1 {
 		for b := compat.Settings(1); b < a; b <<= 1 {
 			pair := a | b
-			if pair&otherLabs != 0 || slices.Contains(unplayedPairs, pair) || areOfOneField(a, b) {
+			if pair&needOtherLab != 0 || slices.Contains(untestedPairs, pair) || shareField(a, b) {
 				continue
 			}
 			if pair&compat.NodePorts != 0 {
 				pair |= compat.NodeBackends
 			}
-			if !isRefused(pair) && !slices.ContainsFunc(played, func(c setup) bool { return c.has(pair) }) {
+			if !isRefused(pair) && !slices.ContainsFunc(played, func(c choiceSet) bool { return c.has(pair) }) {
 				t.Errorf("no Service has the settings number %d and %d of package compat: add a choice in pairs_settings_test.go",
 					bits.Len(uint(a)), bits.Len(uint(b)))
 			}

@@ -15,34 +15,34 @@ import (
 // The ports of TestAnyTwoSettingsWorkTogether. All servers listen on pairPort and pairRangeEnd.
 const pairPort, pairHostPort, pairRangeEnd = 9000, 9001, 9101
 
-// otherLabs are the settings that need another lab: a second network, pods that no other Service selects, routers, or other speakers.
-const otherLabs = compat.Gateway | compat.Egress | compat.ECMP | compat.Isolated
+// needOtherLab are the settings that need another lab: a second network, pods that no other Service selects, routers, or other speakers.
+const needOtherLab = compat.Gateway | compat.Egress | compat.ECMP | compat.Isolated
 
-// unplayedPairs are the other pairs that no Service of the test has.
-var unplayedPairs = []compat.Settings{
+// untestedPairs are the other pairs that no Service of the test has.
+var untestedPairs = []compat.Settings{
 	compat.NodePorts | compat.DSR, compat.NodePorts | compat.Transparent, // the plan masquerades these
 	compat.PortRange | compat.DSR,                // needs a server outside the cluster that has the VIP
 	compat.InternalTraffic | compat.ServiceProxy, // the service proxy has all traffic anyway
 	compat.Shared | compat.ConfigMap,             // a line shares its address without the annotations
 }
 
-// choice is one way to turn a setting of package compat on.
-type choice struct {
+// settingChoice is one way to turn a setting of package compat on.
+type settingChoice struct {
 	name     string
 	settings compat.Settings
-	// field is the same for choices that exclude each other. never has further settings that the choice cannot have.
-	field string
-	never compat.Settings
-	// hides says that some clients or backends get no packets, so a fault of another pair could stay unseen.
-	hides bool
-	apply func(*pairSite)
+	// field is the same for choices that exclude each other. incompatible has further settings that the choice cannot have.
+	field        string
+	incompatible compat.Settings
+	// masksFaults says that some clients or backends get no packets, so a fault of another pair could stay unseen.
+	masksFaults bool
+	apply       func(*pairSite)
 }
 
-func forwardingChoice(forwarding v1alpha1.Forwarding, settings compat.Settings) *choice {
-	return &choice{name: string(forwarding), settings: settings, field: "forwarding", apply: func(p *pairSite) { p.pool.Forwarding = forwarding }}
+func forwardingChoice(forwarding v1alpha1.Forwarding, settings compat.Settings) *settingChoice {
+	return &settingChoice{name: string(forwarding), settings: settings, field: "forwarding", apply: func(p *pairSite) { p.pool.Forwarding = forwarding }}
 }
 
-var forwardingChoices = []*choice{
+var forwardingChoices = []*settingChoice{
 	forwardingChoice(v1alpha1.ForwardMasquerade, compat.Masquerade),
 	forwardingChoice(v1alpha1.ForwardTransparent, compat.Transparent),
 	forwardingChoice(v1alpha1.ForwardDirect, compat.DSR),
@@ -50,9 +50,9 @@ var forwardingChoices = []*choice{
 	forwardingChoice(v1alpha1.ForwardServiceProxy, compat.ServiceProxy),
 }
 
-var backendChoices = []*choice{
-	{name: "Pods", field: "backends", never: compat.DSR, apply: func(*pairSite) {}},
-	{name: "NodePort", field: "backends", settings: compat.NodeBackends | compat.NodePorts, never: compat.DSR | compat.Transparent,
+var backendChoices = []*settingChoice{
+	{name: "Pods", field: "backends", incompatible: compat.DSR, apply: func(*pairSite) {}},
+	{name: "NodePort", field: "backends", settings: compat.NodeBackends | compat.NodePorts, incompatible: compat.DSR | compat.Transparent,
 		apply: func(p *pairSite) { p.pool.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodePort} }},
 	{name: "Nodes", field: "backends", settings: compat.NodeBackends, apply: func(p *pairSite) {
 		p.pool.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: pairPort}
@@ -62,30 +62,30 @@ var backendChoices = []*choice{
 		p.pool.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendNodes, Port: pairHostPort}
 		p.port = pairHostPort
 	}},
-	{name: "Static hostPort", field: "backends", settings: compat.StaticBackends, never: compat.PortRange, apply: func(p *pairSite) {
+	{name: "Static hostPort", field: "backends", settings: compat.StaticBackends, incompatible: compat.PortRange, apply: func(p *pairSite) {
 		p.listBackends(everyNode...)
 		p.port = pairHostPort
 	}},
-	{name: "Static outside", field: "backends", settings: compat.StaticBackends, never: compat.DSR, apply: func(p *pairSite) {
+	{name: "Static outside", field: "backends", settings: compat.StaticBackends, incompatible: compat.DSR, apply: func(p *pairSite) {
 		p.listBackends("client")
 		p.servers = []string{"client"}
 	}},
 }
 
 // furtherChoices begins with those that hide faults. Each Service has UDP.
-var furtherChoices = []*choice{
-	{name: "source ranges", settings: compat.SourceRanges, hides: true, apply: func(p *pairSite) {
+var furtherChoices = []*settingChoice{
+	{name: "source ranges", settings: compat.SourceRanges, masksFaults: true, apply: func(p *pairSite) {
 		only := func(addr netip.Addr) string { return netip.PrefixFrom(addr, addr.BitLen()).String() }
 		p.service.Spec.LoadBalancerSourceRanges = model.Map(p.addressesOf(admittedClient), only)
 	}},
-	{name: "affinity", settings: compat.Affinity, hides: true,
+	{name: "affinity", settings: compat.Affinity, masksFaults: true,
 		apply: func(p *pairSite) { p.service.Spec.SessionAffinity = corev1.ServiceAffinityClientIP }},
-	{name: "Local", settings: compat.Local, hides: true,
+	{name: "Local", settings: compat.Local, masksFaults: true,
 		apply: func(p *pairSite) { p.service.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal }},
-	{name: "PROXY protocol", settings: compat.ProxyProtocol, hides: true, apply: func(p *pairSite) { p.pool.ProxyProtocol = "v2" }},
-	{name: "sh", field: "scheduler", settings: compat.SourceHash, hides: true, apply: func(p *pairSite) { p.pool.Scheduler = "sh" }},
+	{name: "PROXY protocol", settings: compat.ProxyProtocol, masksFaults: true, apply: func(p *pairSite) { p.pool.ProxyProtocol = "v2" }},
+	{name: "sh", field: "scheduler", settings: compat.SourceHash, masksFaults: true, apply: func(p *pairSite) { p.pool.Scheduler = "sh" }},
 	{name: "rr", field: "scheduler", settings: compat.OtherScheduler, apply: func(p *pairSite) { p.pool.Scheduler = "rr" }},
-	{name: "internalTraffic", settings: compat.InternalTraffic, never: compat.ServiceProxy,
+	{name: "internalTraffic", settings: compat.InternalTraffic, incompatible: compat.ServiceProxy,
 		apply: func(p *pairSite) { p.pool.InternalTraffic = v1alpha1.InternalServiceProxy }},
 	{name: "port range", settings: compat.PortRange, apply: func(p *pairSite) {
 		p.service.Annotations[viprequest.AnnotationPortRanges] = fmt.Sprintf("%d-%d/TCP,%[1]d-%[2]d/UDP", pairRangeEnd-1, pairRangeEnd)
@@ -96,7 +96,7 @@ var furtherChoices = []*choice{
 			Type: v1alpha1.CheckTCP, IntervalSeconds: 10, LastResort: model.Map(p.addressesOf("far"), withPort),
 		}
 	}},
-	{name: "shared", settings: compat.Shared, never: compat.ConfigMap, apply: func(p *pairSite) {
+	{name: "shared", settings: compat.Shared, incompatible: compat.ConfigMap, apply: func(p *pairSite) {
 		p.service.Annotations[viprequest.AnnotationShareKey] = p.service.Name
 		p.service.Annotations[viprequest.AnnotationShareNamespaces] = "*"
 	}},

@@ -37,7 +37,7 @@ const (
 
 // pairSite is the pool and the Service of a setup.
 type pairSite struct {
-	setup
+	choiceSet
 	pool        v1alpha1.VIPPoolSpec
 	service     *corev1.Service
 	vips        []netip.Addr
@@ -54,7 +54,7 @@ func TestAnyTwoSettingsWorkTogether(t *testing.T) {
 	startPairServers(t, s)
 	sites, vips := createPairSites(t, s)
 	awaitOrReport(t, func() error {
-		return errors.Join(model.Map(sites, func(site *pairSite) error { return site.checkInForce(ctx, s) })...)
+		return errors.Join(model.Map(sites, func(site *pairSite) error { return site.checkSettingsApplied(ctx, s) })...)
 	})
 	byURL := map[string]*pairSite{}
 	for _, site := range sites {
@@ -65,14 +65,14 @@ func TestAnyTwoSettingsWorkTogether(t *testing.T) {
 	t.Logf("%d Services have %d frontends", len(sites), len(byURL))
 	must(t, moveAll(withTimeout(ctx, t), s, vips, "n1"))
 	silent := maps.Clone(byURL)
-	awaitOrReport(t, func() error { return strikeAnswering(ctx, s, admittedClient, silent, 1) })
+	awaitOrReport(t, func() error { return removeAnsweringURLs(ctx, s, admittedClient, silent, 1) })
 
 	for _, client := range pairClients {
 		open := maps.Clone(byURL)
-		maps.DeleteFunc(open, func(_ string, site *pairSite) bool { return !site.admits(client) })
-		flawless(t, func() error {
+		maps.DeleteFunc(open, func(_ string, site *pairSite) bool { return !site.allowsClient(client) })
+		retryOnStall(t, func() error {
 			must(t, moveAll(withTimeout(ctx, t), s, vips, "n1")) // a holder that stalls loses its VIPs
-			return strikeAnswering(ctx, s, client, open, pairRequests)
+			return removeAnsweringURLs(ctx, s, client, open, pairRequests)
 		})
 		wantExcluded(t, s, client, byURL)
 	}
@@ -116,7 +116,7 @@ func startPairServers(t *testing.T, s *scenario.Scenario) {
 // createPairSites creates the objects of all setups. They end with the test, and must leave no trace.
 func createPairSites(t *testing.T, s *scenario.Scenario) (sites []*pairSite, vips []netip.Addr) {
 	t.Helper()
-	t.Cleanup(func() { must(t, s.Gone(withTimeout(context.Background(), t), vips...)) })
+	t.Cleanup(func() { must(t, s.WaitUntilRemoved(withTimeout(context.Background(), t), vips...)) })
 	addressesOf := func(host string) []netip.Addr {
 		return []netip.Addr{s.HostAddress(t, host, true), s.HostAddress(t, host, false)}
 	}
@@ -140,9 +140,9 @@ func createPairSites(t *testing.T, s *scenario.Scenario) (sites []*pairSite, vip
 	return sites, vips
 }
 
-func newPairSite(number int, c setup, addressesOf func(string) []netip.Addr) *pairSite {
+func newPairSite(number int, c choiceSet, addressesOf func(string) []netip.Addr) *pairSite {
 	p := &pairSite{
-		setup: c, service: scenario.Service(fmt.Sprint("pair-", number)), port: pairPort, addressesOf: addressesOf,
+		choiceSet: c, service: scenario.Service(fmt.Sprint("pair-", number)), port: pairPort, addressesOf: addressesOf,
 		vips:    model.Map([]string{fmt.Sprint("10.87.231.", number), fmt.Sprint("fd87::231:", number)}, netip.MustParseAddr),
 		servers: []string{"pairs-n1", "pairs-n2", "pairs-n3"},
 		pool: v1alpha1.VIPPoolSpec{
@@ -173,8 +173,8 @@ func (p *pairSite) create(t *testing.T, s *scenario.Scenario) {
 	})
 }
 
-// checkInForce returns an error until the VIPs have a holder, and each setting applies to one of their ports.
-func (p *pairSite) checkInForce(ctx context.Context, s *scenario.Scenario) error {
+// checkSettingsApplied returns an error until the VIPs have a holder, and each setting applies to one of their ports.
+func (p *pairSite) checkSettingsApplied(ctx context.Context, s *scenario.Scenario) error {
 	for _, addr := range p.vips {
 		vip, err := s.VIP(ctx, addr)
 		if err != nil {
@@ -185,7 +185,7 @@ func (p *pairSite) checkInForce(ctx context.Context, s *scenario.Scenario) error
 		if vip.Status.Node == "" || fallsBack && !p.tunnelsToHostPort() {
 			return fmt.Errorf("%v: VIP %s has the holder %q and the remarks %q", p, addr, vip.Status.Node, remarks)
 		}
-		for _, one := range p.setup {
+		for _, one := range p.choiceSet {
 			applies := func(f v1alpha1.Frontend) bool { return compat.Of(&f) == compat.Of(&f).With(one.settings, true) }
 			if !slices.ContainsFunc(vip.Spec.Frontends, applies) {
 				return fmt.Errorf("%v: no port of VIP %s has %s", p, addr, one.name)
@@ -213,11 +213,11 @@ func (p *pairSite) urls() (urls []string) {
 	return urls
 }
 
-func (p *pairSite) admits(client string) bool {
+func (p *pairSite) allowsClient(client string) bool {
 	return client == admittedClient || !p.has(compat.SourceRanges)
 }
 
-func askEach(ctx context.Context, s *scenario.Scenario, client string, options cluster.ProbeOptions,
+func probeEachURL(ctx context.Context, s *scenario.Scenario, client string, options cluster.ProbeOptions,
 	byURL map[string]*pairSite,
 ) ([]cluster.ProbeSummary, error) {
 	options.Every = pairPause * time.Duration(len(byURL))
@@ -228,9 +228,9 @@ func askEach(ctx context.Context, s *scenario.Scenario, client string, options c
 	return probe.Wait(ctx)
 }
 
-// strikeAnswering deletes the URLs at which the right servers answer all requests of a client. The error names the others.
-func strikeAnswering(ctx context.Context, s *scenario.Scenario, client string, byURL map[string]*pairSite, requests int) error {
-	summaries, err := askEach(ctx, s, client, cluster.ProbeOptions{Count: requests, Timeout: 5 * time.Second}, byURL)
+// removeAnsweringURLs deletes the URLs at which the right servers answer all requests of a client. The error names the others.
+func removeAnsweringURLs(ctx context.Context, s *scenario.Scenario, client string, byURL map[string]*pairSite, requests int) error {
+	summaries, err := probeEachURL(ctx, s, client, cluster.ProbeOptions{Count: requests, Timeout: 5 * time.Second}, byURL)
 	for _, seen := range summaries {
 		site := byURL[seen.URL]
 		right := 0
@@ -250,11 +250,11 @@ func strikeAnswering(ctx context.Context, s *scenario.Scenario, client string, b
 func wantExcluded(t *testing.T, s *scenario.Scenario, client string, byURL map[string]*pairSite) {
 	t.Helper()
 	closed := maps.Clone(byURL)
-	maps.DeleteFunc(closed, func(_ string, site *pairSite) bool { return site.admits(client) })
+	maps.DeleteFunc(closed, func(_ string, site *pairSite) bool { return site.allowsClient(client) })
 	if len(closed) == 0 {
 		return
 	}
-	summaries, err := askEach(t.Context(), s, client, cluster.ProbeOptions{Count: 2, Timeout: time.Second}, closed)
+	summaries, err := probeEachURL(t.Context(), s, client, cluster.ProbeOptions{Count: 2, Timeout: time.Second}, closed)
 	if len(summaries) != len(closed) {
 		t.Fatalf("%s has asked %d of %d frontends: %v", client, len(summaries), len(closed), err)
 	}

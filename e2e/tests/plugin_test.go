@@ -91,21 +91,21 @@ func waitForWhyText(t *testing.T, subject string, parts ...string) {
 	t.Helper()
 	must(t, scenario.Until(t.Context(), func() error {
 		out, _, err := runPlugin(t.Context(), t, "why", subject)
-		if err == nil && !saysAll(out, parts...) {
+		if err == nil && !containsAllWrapped(out, parts...) {
 			err = fmt.Errorf("kubectl fairlead why %s does not print all of %q", subject, parts)
 		}
 		return err
 	}))
 }
 
-// saysAll reports whether a text has all parts, wherever its lines and sentences begin.
-func saysAll(text string, parts ...string) bool {
+// containsAllWrapped reports whether a text has all parts, wherever its lines and sentences begin.
+func containsAllWrapped(text string, parts ...string) bool {
 	text = strings.ToLower(strings.Join(strings.Fields(text), " "))
 	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, strings.ToLower(part)) })
 }
 
-// excludes reports whether a list has a node, with some values in its reason.
-func excludes(list []explain.Exclusion, node string, values ...string) bool {
+// listsExcludedNode reports whether a list has a node, with some values in its reason.
+func listsExcludedNode(list []explain.Exclusion, node string, values ...string) bool {
 	return slices.ContainsFunc(list, func(e explain.Exclusion) bool { return e.Node == node && containsAll(e.Reason, values...) })
 }
 
@@ -135,20 +135,20 @@ func (want statusPart) matches(part explain.Part) bool {
 }
 
 // The verdicts of kubectl fairlead status and test.
-type verdict string
+type commandVerdict string
 
 const (
-	passes     verdict = "passes"
-	fails      verdict = "fails"
-	anyVerdict verdict = "passes or fails"
+	passes     commandVerdict = "passes"
+	fails      commandVerdict = "fails"
+	anyVerdict commandVerdict = "passes or fails"
 	// passesFully is for a test without a warning or an untried step.
-	passesFully verdict = "passes with all steps ok"
+	passesFully commandVerdict = "passes with all steps ok"
 )
 
-func (v verdict) allows(passed bool) bool { return v == anyVerdict || passed == (v != fails) }
+func (v commandVerdict) allows(passed bool) bool { return v == anyVerdict || passed == (v != fails) }
 
 // waitForStatus waits until kubectl fairlead status has a verdict and some parts.
-func waitForStatus(t *testing.T, want verdict, parts ...statusPart) {
+func waitForStatus(t *testing.T, want commandVerdict, parts ...statusPart) {
 	t.Helper()
 	waitForJSON(t, "status", fmt.Sprintf("that it %s, with %+v", want, parts), func(status explain.Status, passed bool) bool {
 		isMissing := func(part statusPart) bool { return !slices.ContainsFunc(status.Parts, part.matches) }
@@ -180,7 +180,7 @@ func (want testStep) matches(step connectivity.Step) bool {
 }
 
 // waitForTest waits until kubectl fairlead test has a verdict and some steps.
-func waitForTest(t *testing.T, arguments string, want verdict, steps ...testStep) {
+func waitForTest(t *testing.T, arguments string, want commandVerdict, steps ...testStep) {
 	t.Helper()
 	waitForJSON(t, "test "+arguments, fmt.Sprintf("that it %s, with %+v", want, steps), func(result connectivity.Result, passed bool) bool {
 		var all []connectivity.Step

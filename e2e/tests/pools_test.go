@@ -121,7 +121,7 @@ func TestARenamedPoolLosesNoRequest(t *testing.T) {
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
-	flawless(t, func() (failed error) {
+	retryOnStall(t, func() (failed error) {
 		probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{Every: 20 * time.Millisecond}, scenario.URLs(addresses)...)
 		must(t, err)
 		must(t, scenario.Until(ctx, probe.Up))
@@ -185,7 +185,7 @@ func TestServicesShareAnAddressOnDisjointPorts(t *testing.T) {
 		metav1.DeleteOptions{}))
 	must(t, s.DeletePod(ctx, "share-one-1"))
 	must(t, s.DeletePod(ctx, "share-two-1"))
-	must(t, s.Gone(withTimeout(ctx, t), first...))
+	must(t, s.WaitUntilRemoved(withTimeout(ctx, t), first...))
 }
 
 func TestAReservationKeepsAnAddressBetweenServices(t *testing.T) {
@@ -221,7 +221,7 @@ func TestAReservationKeepsAnAddressBetweenServices(t *testing.T) {
 		}
 	}
 	must(t, vips.Delete(ctx, "shop", metav1.DeleteOptions{}))
-	must(t, s.Gone(withTimeout(ctx, t), addr))
+	must(t, s.WaitUntilRemoved(withTimeout(ctx, t), addr))
 }
 
 // TestConvertedObjectsAreAccepted converts the configurations of other load balancers, which are the

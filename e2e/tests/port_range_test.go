@@ -16,28 +16,28 @@ import (
 	"github.com/fairlead/fairlead/pkg/diagnose/connectivity"
 )
 
-// askPort sends a line to a port by tcp or udp, and returns the answer.
-func askPort(ctx context.Context, s *scenario.Scenario, host, protocol string, to netip.AddrPort) (reply, error) {
+// requestPort sends a line to a port by tcp or udp, and returns the answer.
+func requestPort(ctx context.Context, s *scenario.Scenario, host, protocol string, to netip.AddrPort) (serverReply, error) {
 	out, err := s.Output(ctx, host, "sh", "-c", `echo hello | timeout 3 lab talk "$0"`, fmt.Sprintf("%s://%s", protocol, to))
 	words := strings.Fields(out)
 	if len(words) < 2 {
-		return reply{}, errors.Join(fmt.Errorf("%s gets no answer from %s://%s", host, protocol, to), err)
+		return serverReply{}, errors.Join(fmt.Errorf("%s gets no answer from %s://%s", host, protocol, to), err)
 	}
-	return reply{words[0], words[1]}, nil
+	return serverReply{words[0], words[1]}, nil
 }
 
-func waitForServer(t *testing.T, s *scenario.Scenario, host, protocol string, to netip.AddrPort) (answer reply) {
+func waitForServer(t *testing.T, s *scenario.Scenario, host, protocol string, to netip.AddrPort) (answer serverReply) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() (err error) {
-		answer, err = askPort(ctx, s, host, protocol, to)
+		answer, err = requestPort(ctx, s, host, protocol, to)
 		return err
 	}))
 	return answer
 }
 
 // waitForRange waits until a host reaches the first, the middle and the last port of the TCP range.
-func waitForRange(t *testing.T, s *scenario.Scenario, host string, addresses ...netip.Addr) (replies []reply) {
+func waitForRange(t *testing.T, s *scenario.Scenario, host string, addresses ...netip.Addr) (replies []serverReply) {
 	t.Helper()
 	var urls []string
 	for _, addr := range addresses {
@@ -45,7 +45,7 @@ func waitForRange(t *testing.T, s *scenario.Scenario, host string, addresses ...
 	}
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() (err error) {
-		replies, err = askHTTP(ctx, s, host, 4, urls...)
+		replies, err = sendHTTPRequests(ctx, s, host, 4, urls...)
 		return err
 	}))
 	return replies
@@ -68,7 +68,7 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 		if open := scanPorts(t, s, addr, "--ports", "9999,12345,60000").Open; len(open) > 0 {
 			t.Errorf("%s has the open ports %v outside its range or its pods", addr, open)
 		}
-		if open := scanPorts(t, s, addr, "--timeout", patient, "--ports", "59999").Open; len(open) != 1 {
+		if open := scanPorts(t, s, addr, "--timeout", longScanTimeout, "--ports", "59999").Open; len(open) != 1 {
 			t.Errorf("port 59999 of %s is not open", addr)
 		}
 	}
@@ -84,11 +84,11 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 	for _, addr := range addresses {
 		client := s.HostAddress(t, "client", addr.Is4()).String()
 		must(t, scenario.Until(withTimeout(ctx, t), func() error {
-			seen := map[reply]bool{}
+			seen := map[serverReply]bool{}
 			for _, answer := range waitForRange(t, s, "client", addr) {
 				seen[answer] = true
 			}
-			if len(seen) != 2 || !seen[reply{"ranges-1", client}] || !seen[reply{"ranges-2", client}] {
+			if len(seen) != 2 || !seen[serverReply{"ranges-1", client}] || !seen[serverReply{"ranges-2", client}] {
 				return fmt.Errorf("the answers of %s are %v, want both pods to see %s", addr, seen, client)
 			}
 			return nil
@@ -100,7 +100,7 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 		"metadata": {"annotations": {"fairlead.dev/port-ranges": "10000-60000"}}}`)
 	for _, addr := range addresses {
 		must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-			_, err := askHTTP(t.Context(), s, "far", 4, scenario.URL(addr, 60000))
+			_, err := sendHTTPRequests(t.Context(), s, "far", 4, scenario.URL(addr, 60000))
 			return err
 		}))
 		if open := scanPorts(t, s, addr, "--ports", "10000,30500,60000").Open; len(open) > 0 {
@@ -114,7 +114,7 @@ func TestPortRangesReachThePodsUnchanged(t *testing.T) {
 		must(t, errors.Join(err, s.Cordon(t.Context(), "n1", false)))
 		waitForRange(t, s, "far", addresses...)
 		moveTogether(t, s, "n2", addresses...)
-		losePower(t, s, "n2", func() { waitForRange(t, s, "far", addresses...) })
+		whilePoweredOff(t, s, "n2", func() { waitForRange(t, s, "far", addresses...) })
 	})
 }
 
@@ -139,7 +139,7 @@ func TestPortRangeKeepsTheConnectionsOfATerminatingPod(t *testing.T) {
 		}
 		return nil
 	}))
-	if got := open.mustAsk(); got != pod {
+	if got := open.mustRequest(); got != pod {
 		t.Errorf("the connection to %s is answered by %s", pod, got)
 	}
 }
@@ -168,11 +168,11 @@ func TestPortRangeServesPassiveFTPFromTwoPods(t *testing.T) {
 			service.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
 		})
 	for _, pod := range []string{"ftp-1", "ftp-2"} {
-		s.RunDuring(t, pod, vsftpdConf, passiveFTP)
+		s.RunInBackground(t, pod, vsftpdConf, passiveFTP)
 	}
 	// Each of twelve addresses is a client, and downloads twice.
 	const clients = `for i in $(seq 101 112); do ip address $0 10.87.1.$i/16 dev eth0; ip address $0 fd87::1:$i/64 dev eth0 nodad preferred_lft 0; done`
-	shellDuring(t, s, "client", "sh -ec '"+clients+"' add", "sh -c '"+clients+"' delete 2>/dev/null")
+	runShellWithCleanup(t, s, "client", "sh -ec '"+clients+"' add", "sh -c '"+clients+"' delete 2>/dev/null")
 	download := func(ctx context.Context, addr netip.Addr) error {
 		from := "10.87.1."
 		if addr.Is6() {
@@ -192,7 +192,7 @@ func TestPortRangeServesPassiveFTPFromTwoPods(t *testing.T) {
 		for _, addr := range addresses {
 			must(t, scenario.Until(ctx, func() error { return download(ctx, addr) }))
 		}
-		if !strict() {
+		if !isStrictRun() {
 			break
 		}
 	}

@@ -35,9 +35,9 @@ func TestAPodThatIsRelabelledKeepsItsConnections(t *testing.T) {
 		patch, metav1.PatchOptions{})
 	must(t, err)
 	for i, addr := range addresses {
-		wantServer(t, s, everyNode, addr, "mh", sameOnAllNodes(hostWeights(t, s, addr, 9000,
+		waitForVirtualService(t, s, everyNode, addr, "mh", sameOnAllNodes(hostWeights(t, s, addr, 9000,
 			map[string]int{relabelled: 0, remaining: 1})))
-		if server := held[i].mustAsk(); server != relabelled {
+		if server := held[i].mustRequest(); server != relabelled {
 			t.Errorf("the established connection to VIP %s is answered by %s, not by %s", addr,
 				server, relabelled)
 		}
@@ -45,5 +45,5 @@ func TestAPodThatIsRelabelledKeepsItsConnections(t *testing.T) {
 	want := hostWeights(t, s, addresses[0], 9000, map[string]int{remaining: 1})
 	_, err = s.Output(ctx, relabelled, "ip", "link", "set", "eth0", "down")
 	must(t, err)
-	wantServer(t, s, everyNode, addresses[0], "mh", sameOnAllNodes(want))
+	waitForVirtualService(t, s, everyNode, addresses[0], "mh", sameOnAllNodes(want))
 }

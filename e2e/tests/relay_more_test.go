@@ -16,10 +16,10 @@ import (
 func TestProxyProtocolByBGP(t *testing.T) {
 	soakOnly(t, "the scripts have the same without packets")
 	s, ctx := connect(t)
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	s.AddRelays(t)
-	p := newProxied(t, s)
+	p := newProxyProtocolSite(t, s)
 	waitForStatus(t, anyVerdict, allRelaysRun)
 	for _, hops := range []int{3, 2} {
 		must(t, router.WaitForHops(withTimeout(ctx, t), hops, p.addresses...))
@@ -62,7 +62,7 @@ func TestProxyProtocolWithoutACluster(t *testing.T) {
 			vip, i+1, s.HostAddress(t, "router", vip.Is4()), scenario.ProxyProtocolPort)
 	}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", file)
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", file)
 	}
 	wantOutput := func(host, command, text string) {
 		t.Helper()
@@ -77,7 +77,7 @@ func TestProxyProtocolWithoutACluster(t *testing.T) {
 	}
 	wantOutput("n2", "fairlead-lb status", "fairlead-lb unit --relay")
 	// Both VIPs go to the only host with a relay.
-	s.RunDuring(t, "n3", "", "exec fairlead-lb relay --drain-timeout=0")
+	s.RunInBackground(t, "n3", "", "exec fairlead-lb relay --drain-timeout=0")
 	for _, vip := range vips {
 		wantClient(t, s, "client", s.HostAddress(t, "client", vip.Is4()), vip, "nginx")
 	}

@@ -21,14 +21,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-// proxied is a Service with nginx in a pod of n1, and haproxy in a pod of n2. Port 80 leads to them, and port 90 to
+// proxyProtocolSite is a Service with nginx in a pod of n1, and haproxy in a pod of n2. Port 80 leads to them, and port 90 to
 // a server of lines. Both get headers of version 2. Port 81 leads to a web server, and gets none.
-type proxied struct {
+type proxyProtocolSite struct {
 	*scenario.Scenario
 	addresses []netip.Addr
 }
 
-func newProxied(t *testing.T, s *scenario.Scenario) *proxied {
+func newProxyProtocolSite(t *testing.T, s *scenario.Scenario) *proxyProtocolSite {
 	t.Helper()
 	for i, serve := range []func(testing.TB, string){s.Nginx, s.HAProxy} {
 		name := fmt.Sprint("proxied-", i+1)
@@ -40,7 +40,7 @@ func newProxied(t *testing.T, s *scenario.Scenario) *proxied {
 		must(t, err)
 		serve(t, name)
 	}
-	return &proxied{s, exposePods(t, s, scenario.Service("proxied", func(service *corev1.Service) {
+	return &proxyProtocolSite{s, exposePods(t, s, scenario.Service("proxied", func(service *corev1.Service) {
 		service.Annotations = map[string]string{viprequest.AnnotationProxyProtocol: "v2:80,90"}
 		service.Spec.Ports = []corev1.ServicePort{
 			{Name: "header", Port: 80, TargetPort: intstr.FromInt32(scenario.ProxyProtocolPort)},
@@ -111,21 +111,21 @@ func TestProxyProtocol(t *testing.T) {
 	s.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) {
 		spec.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckHTTP, Path: "/check", Port: scenario.ProxyProtocolPort, Fall: 10}
 	})
-	p := newProxied(t, s)
+	p := newProxyProtocolSite(t, s)
 	must(t, moveAll(withTimeout(ctx, t), s, p.addresses, "n1"))
-	if !t.Run("without a relay", p.refusesWithoutRelay) {
+	if !t.Run("without a relay", p.testWithoutRelay) {
 		return
 	}
 	s.AddRelays(t)
 	waitForStatus(t, anyVerdict, allRelaysRun)
 	must(t, moveAll(withTimeout(ctx, t), s, p.addresses, "n1"))
-	_ = t.Run("backends read the client", p.showsClients) && t.Run("no way past the relay", p.hasNoBypass) &&
-		t.Run("an entry of the ConfigMap", p.mapsWithVersion1) && t.Run("test and why", p.explains) &&
-		t.Run("source ranges", p.keepsSourceRanges) && t.Run("a new speaker and a new relay", p.survivesUpdates) &&
-		t.Run("a dead relay", p.leavesADeadRelay)
+	_ = t.Run("backends read the client", p.testClientIPs) && t.Run("no way past the relay", p.testNoBypass) &&
+		t.Run("an entry of the ConfigMap", p.testConfigMapV1) && t.Run("test and why", p.testDiagnosis) &&
+		t.Run("source ranges", p.testSourceRanges) && t.Run("a new speaker and a new relay", p.testUpdates) &&
+		t.Run("a dead relay", p.testDeadRelay)
 }
 
-func (p *proxied) refusesWithoutRelay(t *testing.T) {
+func (p *proxyProtocolSite) testWithoutRelay(t *testing.T) {
 	p.Serve(t, "n1", "http:7478") // another program has the relay's port
 	wantService(t, p.Scenario, "proxied", "80/TCP", "kubectl apply -f relay.yaml")
 	for _, vip := range p.addresses {
@@ -136,7 +136,7 @@ func (p *proxied) refusesWithoutRelay(t *testing.T) {
 	}
 }
 
-func (p *proxied) showsClients(t *testing.T) {
+func (p *proxyProtocolSite) testClientIPs(t *testing.T) {
 	for _, vip := range p.addresses {
 		wantClient(t, p.Scenario, "far", p.HostAddress(t, "far", vip.Is4()), vip, "nginx", "haproxy")
 		wantClient(t, p.Scenario, "n1", vip, vip)
@@ -154,7 +154,7 @@ func (p *proxied) showsClients(t *testing.T) {
 	}))
 }
 
-func (p *proxied) wantInLog(t *testing.T, line string) {
+func (p *proxyProtocolSite) wantInLog(t *testing.T, line string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
@@ -162,7 +162,7 @@ func (p *proxied) wantInLog(t *testing.T, line string) {
 	}))
 }
 
-func (p *proxied) hasNoBypass(t *testing.T) {
+func (p *proxyProtocolSite) testNoBypass(t *testing.T) {
 	const badRequest, reset = 22, 56 // of curl
 	vip := p.addresses[0]
 	wantFailure(t, p.Scenario, "client", badRequest, "--haproxy-protocol", scenario.URL(vip, 80))
@@ -177,14 +177,14 @@ func (p *proxied) hasNoBypass(t *testing.T) {
 		wantFailure(t, p.Scenario, "client", curlTimeout, "--haproxy-protocol", scenario.URL(vip, 80))
 		opened, err := p.Output(t.Context(), "n1", "ipvsadm", "-Lnc")
 		must(t, err)
-		if scenario.Mentions(strings.NewReplacer("[", " ", "]", " ").Replace(withPort(opened, vip)), p.HostAddress(t, "client", vip.Is4())) {
+		if scenario.ContainsAddress(strings.NewReplacer("[", " ", "]", " ").Replace(linesWithVIPPort(opened, vip)), p.HostAddress(t, "client", vip.Is4())) {
 			t.Errorf("IPVS has taken a connection of the client itself:\n%s", opened)
 		}
 	}
 }
 
-// withPort returns the lines that name port 80 of a VIP.
-func withPort(text string, vip netip.Addr) (lines string) {
+// linesWithVIPPort returns the lines that name port 80 of a VIP.
+func linesWithVIPPort(text string, vip netip.Addr) (lines string) {
 	for line := range strings.Lines(text) {
 		if strings.Contains(line, netip.AddrPortFrom(vip, 80).String()+" ") {
 			lines += line
@@ -193,13 +193,13 @@ func withPort(text string, vip netip.Addr) (lines string) {
 	return lines
 }
 
-func (p *proxied) mapsWithVersion1(t *testing.T) {
+func (p *proxyProtocolSite) testConfigMapV1(t *testing.T) {
 	ctx, vips := t.Context(), []netip.Addr{netip.MustParseAddr("10.87.242.1"), netip.MustParseAddr("fd87::242:1")}
 	maps := p.Core.CoreV1().ConfigMaps(scenario.SystemNamespace)
 	t.Cleanup(func() {
 		ctx := withTimeout(context.Background(), t)
 		must(t, errors.Join(maps.Delete(ctx, "fairlead-vips", metav1.DeleteOptions{}),
-			p.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "mapped", metav1.DeleteOptions{}), p.Gone(ctx, vips...)))
+			p.Core.CoreV1().Services(scenario.Namespace).Delete(ctx, "mapped", metav1.DeleteOptions{}), p.WaitUntilRemoved(ctx, vips...)))
 	})
 	_, err := p.CreateService(ctx, scenario.Service("mapped", func(service *corev1.Service) {
 		service.Annotations = map[string]string{viprequest.AnnotationHealthCheck: "{type: HTTP, path: /mapped, fall: 10}"}
@@ -217,7 +217,7 @@ func (p *proxied) mapsWithVersion1(t *testing.T) {
 	p.wantInLog(t, "/mapped "+p.HostAddress(t, "n3", true).String())
 }
 
-func (p *proxied) explains(t *testing.T) {
+func (p *proxyProtocolSite) testDiagnosis(t *testing.T) {
 	waitForPort(t, "default/proxied", "Masquerade with the PROXY protocol v2", func(port explain.Port) bool {
 		return port.Forwarding == v1alpha1.ForwardMasquerade && port.ProxyProtocol == "v2"
 	})
@@ -226,7 +226,7 @@ func (p *proxied) explains(t *testing.T) {
 	waitForTest(t, "default/proxied --no-connect", fails, brokenStep("firewall", "", "7478"))
 }
 
-func (p *proxied) keepsSourceRanges(t *testing.T) {
+func (p *proxyProtocolSite) testSourceRanges(t *testing.T) {
 	limit := func(ranges string) {
 		runCommands(withTimeout(context.Background(), t), t,
 			`kubectl patch service proxied -p '{"spec":{"loadBalancerSourceRanges":`+ranges+`}}'`)
@@ -247,18 +247,18 @@ func (p *proxied) keepsSourceRanges(t *testing.T) {
 	}
 }
 
-func (p *proxied) survivesUpdates(t *testing.T) {
-	flawless(t, func() error { return p.update(t) })
+func (p *proxyProtocolSite) testUpdates(t *testing.T) {
+	retryOnStall(t, func() error { return p.update(t) })
 }
 
 // update replaces all relays and the speaker of the holder, while a client asks and holds connections.
-func (p *proxied) update(t *testing.T) (failed error) {
+func (p *proxyProtocolSite) update(t *testing.T) (failed error) {
 	ctx := withTimeout(t.Context(), t)
 	must(t, moveAll(ctx, p.Scenario, p.addresses, "n1"))
 	for _, vip := range p.addresses {
 		wantClient(t, p.Scenario, "client", p.HostAddress(t, "client", vip.Is4()), vip)
 	}
-	moves := p.holderSince(t)
+	moves := p.holderFingerprint(t)
 	probe, err := p.Probe(ctx, "client", cluster.ProbeOptions{Every: 100 * time.Millisecond, Timeout: 30 * time.Second},
 		scenario.URLs(p.addresses)...)
 	must(t, err)
@@ -270,17 +270,17 @@ func (p *proxied) update(t *testing.T) (failed error) {
 	// The old relay of n1 has closed its ports, and stays for its connections.
 	must(t, scenario.Until(ctx, func() error {
 		out, err := p.Output(ctx, "n1", "sh", "-c", "ss -Hlx | grep -c @fairlead-relay/; ss -Hltn sport 7478 | wc -l")
-		if err == nil && out != "2\n1" && p.holderSince(t) == moves {
+		if err == nil && out != "2\n1" && p.holderFingerprint(t) == moves {
 			time.Sleep(300 * time.Millisecond)
 			err = fmt.Errorf("n1 has these numbers of relays and listeners: %q", out)
 		}
 		return err
 	}))
 	held := end()
-	must(t, p.Relays(ctx, 3))
+	must(t, p.WaitForRelays(ctx, 3))
 	summaries, err := probe.Stop()
 	must(t, err)
-	if p.holderSince(t) != moves {
+	if p.holderFingerprint(t) != moves {
 		return errors.New("a VIP moved, which ends connections")
 	}
 	for _, summary := range summaries {
@@ -291,8 +291,8 @@ func (p *proxied) update(t *testing.T) (failed error) {
 	return failed
 }
 
-// holderSince returns a text that changes when a VIP moves.
-func (p *proxied) holderSince(t *testing.T) (text string) {
+// holderFingerprint returns a text that changes when a VIP moves.
+func (p *proxyProtocolSite) holderFingerprint(t *testing.T) (text string) {
 	t.Helper()
 	for _, addr := range p.addresses {
 		vip, err := p.VIP(t.Context(), addr)
@@ -302,7 +302,7 @@ func (p *proxied) holderSince(t *testing.T) (text string) {
 	return text
 }
 
-func (p *proxied) leavesADeadRelay(t *testing.T) {
+func (p *proxyProtocolSite) testDeadRelay(t *testing.T) {
 	ctx := withTimeout(t.Context(), t)
 	must(t, p.Fault(ctx, cluster.KillRelay, "n1"))
 	for _, vip := range p.addresses {

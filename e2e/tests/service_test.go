@@ -29,7 +29,7 @@ func TestOnlyTheHolderHasTheAddressAndEveryNodeIsReadyToTakeIt(t *testing.T) {
 		must(t, err)
 		for _, node := range nodes {
 			must(t, scenario.Until(withTimeout(ctx, t), func() error {
-				traces, err := scenario.Traces(ctx, s.Cluster, node, addr)
+				traces, err := scenario.FindKernelState(ctx, s.Cluster, node, addr)
 				if err != nil {
 					return err
 				}

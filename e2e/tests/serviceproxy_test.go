@@ -30,7 +30,7 @@ func byServiceProxy(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = v1alpha1.For
 func delegatedService(t *testing.T, s *scenario.Scenario, name string) (addresses []netip.Addr) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	t.Cleanup(func() { must(t, s.Gone(withTimeout(context.Background(), t), addresses...)) })
+	t.Cleanup(func() { must(t, s.WaitUntilRemoved(withTimeout(context.Background(), t), addresses...)) })
 	for _, node := range []string{"n1", "n2"} {
 		_, err := s.AddPod(ctx, cluster.Pod{
 			Name: name + "-" + node, Namespace: scenario.Namespace, Node: node,
@@ -77,20 +77,20 @@ func waitForOwnAddress(t *testing.T, s *scenario.Scenario, host string, addr net
 	t.Helper()
 	own := s.HostAddress(t, host, addr.Is4())
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-		if answer := s.WaitForAnswer(t, host, addr, 80); !scenario.Mentions(answer, own) {
+		if answer := s.WaitForAnswer(t, host, addr, 80); !scenario.ContainsAddress(answer, own) {
 			return fmt.Errorf("VIP %s answers %q, and the client is %s", addr, answer, own)
 		}
 		return nil
 	}))
 }
 
-// waitForNoServer waits until a node has no IPVS service of Fairlead for an address. kube-proxy uses scheduler rr.
-func waitForNoServer(t *testing.T, s *scenario.Scenario, node string, addr netip.Addr) {
+// waitForNoIPVSService waits until a node has no IPVS service of Fairlead for an address. kube-proxy uses scheduler rr.
+func waitForNoIPVSService(t *testing.T, s *scenario.Scenario, node string, addr netip.Addr) {
 	t.Helper()
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
-		out, err := s.Output(t.Context(), node, "sh", "-c", scenario.Everywhere("ipvsadm -Ln"))
+		out, err := s.Output(t.Context(), node, "sh", "-c", scenario.InAllNamespaces("ipvsadm -Ln"))
 		for line := range strings.Lines(out) {
-			if scenario.Mentions(line, addr) && strings.Contains(line, " mh") {
+			if scenario.ContainsAddress(line, addr) && strings.Contains(line, " mh") {
 				return fmt.Errorf("node %s has %s", node, line)
 			}
 		}
@@ -156,16 +156,16 @@ func TestServiceProxyIsMissed(t *testing.T) {
 	}
 	bindOnCall(ctx, t, s)
 	waitForTest(t, "default/missed"+asOnCall, fails, brokenStep("service proxy", reason.NoServiceProxy.Code, "n3"))
-	askLikeCilium(t, s, "n3", addresses)
+	imitateCiliumEnvoy(t, s, "n3", addresses)
 	must(t, s.Fault(ctx, cluster.StartKubeProxy, "n3"))
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "client", addr, 80)
 	}
 }
 
-// askLikeCilium imitates how Cilium hands connections to its Envoy: with a mark, and without conntrack. The
+// imitateCiliumEnvoy imitates how Cilium hands connections to its Envoy: with a mark, and without conntrack. The
 // node's own server stands for Envoy.
-func askLikeCilium(t *testing.T, s *scenario.Scenario, node string, addresses []netip.Addr) {
+func imitateCiliumEnvoy(t *testing.T, s *scenario.Scenario, node string, addresses []netip.Addr) {
 	t.Helper()
 	_, err := s.Output(t.Context(), node, "nft", "table inet like-cilium { chain raw { "+
 		"type filter hook prerouting priority raw; tcp dport 80 meta mark set 0x3f8d0200 notrack; }; }")
@@ -206,7 +206,7 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second) // the probe watches the change
 		if mode == corev1.LoadBalancerIPModeVIP {
-			waitForNoServer(t, s, "n3", addresses[0])
+			waitForNoIPVSService(t, s, "n3", addresses[0])
 			time.Sleep(2 * time.Second) // and the end of the handover
 		}
 		must(t, scenario.Until(withTimeout(ctx, t), probe.Up))
@@ -220,12 +220,12 @@ func TestServiceProxyComesAndGoes(t *testing.T) {
 		}
 		return failed
 	}
-	flawless(t, func() error {
+	retryOnStall(t, func() error {
 		there := change(v1alpha1.ForwardMasquerade, corev1.LoadBalancerIPModeProxy)
 		flow, _ := openConnectionFrom(t, s, "client", "udp", 20500, netip.AddrPortFrom(addresses[0], 9000))
-		defer flow.end()
+		defer flow.close()
 		back := change(v1alpha1.ForwardServiceProxy, corev1.LoadBalancerIPModeVIP)
-		must(t, scenario.Until(withTimeout(ctx, t), func() error { _, err := flow.ask(); return err }))
+		must(t, scenario.Until(withTimeout(ctx, t), func() error { _, err := flow.request(); return err }))
 		return errors.Join(there, back)
 	})
 }
@@ -235,9 +235,9 @@ func delegatedServiceByBGP(
 	t *testing.T, s *scenario.Scenario, name string, change func(*v1alpha1.VIPPoolSpec),
 ) (*scenario.Router, []netip.Addr) {
 	t.Helper()
-	s.Edge(t, nil)
+	s.CreateBGPPoolAndPeer(t, nil)
 	must(t, s.ChangePool(t.Context(), "edge", change))
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	addresses := delegatedService(t, s, name)
 	must(t, router.WaitForHops(withTimeout(t.Context(), t), 3, addresses...))
 	return router, addresses
@@ -254,7 +254,7 @@ func TestServiceProxyByBGP(t *testing.T) {
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "far", addr, 80)
 	}
-	enterEverywhere(t, s, addresses[0], "n1", "n2", "n3")
+	wantEntryAtEachNode(t, s, addresses[0], "n1", "n2", "n3")
 	patchService(t, s, "routed", `{"spec": {"externalTrafficPolicy": "Local"}}`)
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, addresses...))
 	for _, addr := range addresses {

@@ -11,13 +11,13 @@ import (
 
 // This file has all that differs between make test-all, which must pass on a busy machine, and make soak.
 
-// strict reports whether the machine is quiet, and there is time for all tests. make soak says so.
-func strict() bool { return os.Getenv("FAIRLEAD_STRICT") != "" }
+// isStrictRun reports whether the machine is quiet, and there is time for all tests. make soak says so.
+func isStrictRun() bool { return os.Getenv("FAIRLEAD_STRICT") != "" }
 
 // soakOnly leaves a test to make soak, for a reason.
 func soakOnly(t *testing.T, reason string) {
 	t.Helper()
-	if !strict() {
+	if !isStrictRun() {
 		t.Skipf("%s: run make soak, or set FAIRLEAD_STRICT=1", reason)
 	}
 }
@@ -28,20 +28,20 @@ func skipUnlessQuiet(t *testing.T) {
 	soakOnly(t, "needs a quiet machine")
 }
 
-// attempts is how often make test-all tries a check that a stalled machine can fail.
-const attempts = 3
+// maxAttempts is how often make test-all tries a check that a stalled machine can fail.
+const maxAttempts = 3
 
-// flawless performs a check in which no request may fail or wait, or no VIP may move. A shared machine
+// retryOnStall performs a check in which no request may fail or wait, or no VIP may move. A shared machine
 // sometimes stops for seconds, but a broken product fails every time. So one of a few attempts must
 // succeed in make test-all, and the first in make soak.
-func flawless(t *testing.T, check func() error) {
+func retryOnStall(t *testing.T, check func() error) {
 	t.Helper()
 	for attempt := 1; ; attempt++ {
 		err := check()
 		if err == nil {
 			return
 		}
-		if strict() || attempt == attempts {
+		if isStrictRun() || attempt == maxAttempts {
 			t.Errorf("attempt %d, the last: %v", attempt, err)
 			return
 		}
@@ -59,8 +59,8 @@ func logRetry(t *testing.T, attempt int, err error) {
 const (
 	// noGap is less than the second after which TCP repeats a packet, and a holder its announcement.
 	noGap = 500 * time.Millisecond
-	// takeover is what the documents promise for a dead holder.
-	takeover = time.Second
+	// maxTakeoverGap is what the documents promise for a dead holder.
+	maxTakeoverGap = time.Second
 	// busyGap replaces both in make test-all. A takeover by Leases alone needs at least 3.5 s.
 	busyGap = 3 * time.Second
 )
@@ -68,7 +68,7 @@ const (
 // checkGap returns an error if a client had no answer for too long. The time in which the client itself
 // stood still does not count.
 func checkGap(seen cluster.ProbeSummary, limit time.Duration) error {
-	if !strict() {
+	if !isStrictRun() {
 		limit = max(limit, busyGap)
 	}
 	if gap := time.Duration(seen.LongestGapMS-seen.LongestPauseMS) * time.Millisecond; gap > limit {
@@ -79,16 +79,16 @@ func checkGap(seen cluster.ProbeSummary, limit time.Duration) error {
 
 // The longest time in which requests to the pods of a dead node fail.
 const (
-	// deadPods is what the documents promise.
-	deadPods = 2 * time.Second
-	// busyDeadPods replaces it in make test-all. Kubernetes alone needs 40 s.
-	busyDeadPods = 4 * time.Second
+	// maxDeadPodTime is what the documents promise.
+	maxDeadPodTime = 2 * time.Second
+	// busyDeadPodTime replaces it in make test-all. Kubernetes alone needs 40 s.
+	busyDeadPodTime = 4 * time.Second
 )
 
 // checkFailures is like checkGap, for the time from the first to the last failed request.
 func checkFailures(seen cluster.ProbeSummary, limit time.Duration) error {
-	if !strict() {
-		limit = max(limit, busyDeadPods)
+	if !isStrictRun() {
+		limit = max(limit, busyDeadPodTime)
 	}
 	if took := time.Duration(seen.FailedForMS-seen.LongestPauseMS) * time.Millisecond; took > limit {
 		return fmt.Errorf("requests to %s failed for %v, want at most %v", seen.URL, took, limit)

@@ -25,14 +25,14 @@ func TestTheAddressOfAnotherMachineIsLeftAlone(t *testing.T) {
 	mac, err := s.Output(ctx, foreignHost, "cat", "/sys/class/net/eth0/address")
 	must(t, err)
 	for _, vip := range vips {
-		takeAddress(t, s, vip)
+		addForeignAddress(t, s, vip)
 	}
 	text := fmt.Sprintf("hosts: [\"10.87.0.1,fd87::1\", \"10.87.0.2,fd87::2\"]\nvips:\n"+
 		"- address: %s\n  frontends: [{port: 53, protocol: UDP, backends: {addresses: [10.87.0.3]}}]\n"+
 		"- address: %s\n", vips[0], vips[1])
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", text)
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", text)
 	}
 	for _, host := range hosts {
 		for _, addr := range vips {
@@ -46,7 +46,7 @@ func TestTheAddressOfAnotherMachineIsLeftAlone(t *testing.T) {
 		for _, host := range hosts {
 			must(t, checkNotBound(ctx, s, host, vip))
 		}
-		freeAddress(t, s, vip)
+		removeForeignAddress(t, s, vip)
 		findHolder(t, s, vip, hosts...)
 	}
 }
@@ -61,7 +61,7 @@ func TestClientsFollowTheHolderAfterASplitLANHeals(t *testing.T) {
 	s.Serve(t, "n3", "http:8081")
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
 	isolate := func(ctx context.Context, state string) {
@@ -98,14 +98,14 @@ func TestAKilledProgramThatStartsAgainKeepsItsVIP(t *testing.T) {
 	s.Serve(t, "n3", "http:8081")
 	hosts, balancers := []string{"n1", "n2"}, map[string]*scenario.Balancer{}
 	for _, host := range hosts {
-		balancers[host] = s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		balancers[host] = s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
-	flawless(t, func() error { // a slow start loses the VIP to the other host
-		waitUntilHeard(t, s, hosts...)
+	retryOnStall(t, func() error { // a slow start loses the VIP to the other host
+		waitUntilPeersSeen(t, s, hosts...)
 		holder := findHolder(t, s, vip, hosts...)
-		must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGKILL))
-		balancers[holder] = s.BalanceDuring(t, holder, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		must(t, balancers[holder].Terminate(withTimeout(ctx, t), syscall.SIGKILL))
+		balancers[holder] = s.StartBalancerForTest(t, holder, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 		status := waitForBalancedVIP(t, s, holder, vip.String(), "a holder", func(vip standalone.VIPStatus) bool { return vip.Holder != "" })
 		if now := findHolder(t, s, vip, hosts...); now != holder || !strings.Contains(status.Why, "before fairlead-lb restarted") {
 			return fmt.Errorf("the new process on %s did not keep the VIP, which is on %s: %s", holder, now, status.Why)

@@ -22,15 +22,15 @@ func TestEveryCommandWithEveryExample(t *testing.T) {
 		examples.Go(func() {
 			t.Run(name, func(t *testing.T) {
 				b := newSandbox(t, s, text)
-				if out, _ := b.run(b.lb("check")); !strings.Contains(out, "\nITEM ") {
+				if out, _ := b.run(b.lbCommand("check")); !strings.Contains(out, "\nITEM ") {
 					t.Errorf("check does not get to the host's requirements:\n%s", out)
 				}
-				b.run("setpriv --bounding-set=-all --inh-caps=-all " + b.lb("check"))
+				b.run("setpriv --bounding-set=-all --inh-caps=-all " + b.lbCommand("check"))
 				runSubcommands(b, usages)
 				stop := b.start()
 				runSubcommands(b, usages)
 				stop()
-				if out, status := b.run(b.lb("cleanup")); status != 0 {
+				if out, status := b.run(b.lbCommand("cleanup")); status != 0 {
 					t.Errorf("cleanup exits with %d:\n%s", status, out)
 				}
 			})
@@ -71,7 +71,7 @@ func exampleFiles(t *testing.T) map[string]string {
 func subcommandUsages(t *testing.T) (usages []string) {
 	t.Helper()
 	help := func(command string) string {
-		out, err := outputOfCommands(t.Context(), program(t, "fairlead-lb")+" help "+command)
+		out, err := outputOfCommands(t.Context(), programPath(t, "fairlead-lb")+" help "+command)
 		must(t, err)
 		return out
 	}
@@ -104,7 +104,7 @@ func runSubcommands(b *sandbox, usages []string) {
 		case "relay": // it serves until it gets a signal
 			args, limit = args+" --drain-timeout 0s", "timeout 2 "
 		}
-		b.run(limit + b.lb(args))
+		b.run(limit + b.lbCommand(args))
 	}
 }
 
@@ -113,7 +113,7 @@ func TestCheckDoesNotPassWhatItCouldNotRead(t *testing.T) {
 	b := newSandbox(t, s, "{hosts: [192.0.2.2], controlPlane: [192.0.2.100]}")
 	expect := func(rows ...string) {
 		t.Helper()
-		out, _ := b.run(b.lb("check"))
+		out, _ := b.run(b.lbCommand("check"))
 		for _, row := range rows {
 			if !regexp.MustCompile("(?m)^" + row).MatchString(out) {
 				t.Errorf("no line matches %q:\n%s", row, out)
@@ -123,8 +123,8 @@ func TestCheckDoesNotPassWhatItCouldNotRead(t *testing.T) {
 	b.run("ip route add default via 192.0.2.254") // the IPv6 subnet has no route, and no VIP
 	expect("IPVS +ok ", "input firewalls +ok ", "return paths +ok ", "certificates +note ")
 
-	s.RunDuring(t, loneHost, "", b.enter("lab serve --name api --listen https:6443"))
-	waitForSuccess(t, s, loneHost, b.enter("curl -sk -m 5 https://192.0.2.2:6443/"))
+	s.RunInBackground(t, loneHost, "", b.wrapCommand("lab serve --name api --listen https:6443"))
+	waitForSuccess(t, s, loneHost, b.wrapCommand("curl -sk -m 5 https://192.0.2.2:6443/"))
 	expect("certificates +needs you ", " +remedy: .* certs apiserver --config ")
 }
 
@@ -133,9 +133,9 @@ func TestATestRightAfterAMoveFindsNoConflict(t *testing.T) {
 	vip, hosts := netip.MustParseAddr("10.87.120.34"), []string{"n1", "n2"}
 	s.Serve(t, "n3", "http:8081")
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
-	waitUntilHeard(t, s, hosts...)
+	waitUntilPeersSeen(t, s, hosts...)
 	s.WaitForAnswer(t, "client", vip, 80)
 	holder := findHolder(t, s, vip, hosts...)
 	waitForSuccess(t, s, holder, fmt.Sprintf("fairlead-lb move %s; fairlead-lb test -o json >/run/test.json || true", vip))

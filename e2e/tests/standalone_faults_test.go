@@ -25,7 +25,7 @@ func TestAFrozenHostLosesItsVIP(t *testing.T) {
 	hosts := []string{"n1", "n2"}
 	balancers := map[string]*scenario.Balancer{}
 	for _, host := range hosts {
-		balancers[host] = s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		balancers[host] = s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
 	holder := findHolder(t, s, vip, hosts...)
@@ -35,7 +35,7 @@ func TestAFrozenHostLosesItsVIP(t *testing.T) {
 	s.WaitForAnswer(t, "client", vip, 80)
 	time.Sleep(5 * time.Second) // the right ends 3.5 s after the last step
 	must(t, balancers[holder].Signal(withTimeout(ctx, t), syscall.SIGCONT))
-	waitUntilHeard(t, s, holder)
+	waitUntilPeersSeen(t, s, holder)
 	if now := findHolder(t, s, vip, hosts...); now != other {
 		t.Errorf("%s took the VIP back from %s", now, other)
 	}
@@ -49,7 +49,7 @@ func TestHostsThatStartTogetherServe(t *testing.T) {
 	s.Serve(t, "n3", "http:8081")
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
 	for _, host := range hosts {
@@ -72,15 +72,15 @@ func TestAnotherHostIsAddedByAnEdit(t *testing.T) {
 	vip := netip.MustParseAddr("10.87.120.70")
 	s.Serve(t, "n3", "http:8081")
 	const path = "/run/lb.yaml"
-	flawless(t, func() error {
+	retryOnStall(t, func() error {
 		vip = vip.Next() // the second host keeps the VIP of an earlier attempt
 		both := fmt.Sprintf(lbFile, vip)
-		first := s.BalanceDuring(t, "n1", path, strings.Replace(both, "10.87.0.1, 10.87.0.2", "10.87.0.1", 1))
+		first := s.StartBalancerForTest(t, "n1", path, strings.Replace(both, "10.87.0.1, 10.87.0.2", "10.87.0.1", 1))
 		s.WaitForAnswer(t, "client", vip, 80)
 		var second *scenario.Balancer
 		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {
 			must(t, s.Exec(ctx, "n1", cluster.Stdio{In: strings.NewReader(both)}, "tee", path))
-			second = s.BalanceDuring(t, "n2", path, both)
+			second = s.StartBalancerForTest(t, "n2", path, both)
 			must(t, scenario.Until(ctx, func() error {
 				_, err := s.Output(ctx, "n1", "fairlead-lb", "move", vip.String(), "n2")
 				return err
@@ -89,7 +89,7 @@ func TestAnotherHostIsAddedByAnEdit(t *testing.T) {
 			return nil
 		})
 		for _, balancer := range []*scenario.Balancer{first, second} {
-			must(t, balancer.End(withTimeout(ctx, t), syscall.SIGTERM))
+			must(t, balancer.Terminate(withTimeout(ctx, t), syscall.SIGTERM))
 		}
 		return checkProbe(seen)
 	})
@@ -108,7 +108,7 @@ func TestAClosedCheckPortEndsNewConnections(t *testing.T) {
 	text := strings.Replace(fmt.Sprintf(lbFile, vip), "[10.87.0.3], port: 8081}",
 		"[10.87.0.2, 10.87.0.3], port: 8081}\n    scheduler: rr\n"+
 			"    healthCheck: {type: TCP, port: 1936, intervalSeconds: 1}", 1)
-	s.BalanceDuring(t, "n1", "/run/lb.yaml", text)
+	s.StartBalancerForTest(t, "n1", "/run/lb.yaml", text)
 	url := scenario.URL(vip, 80)
 	waitForServers(t, s, "client", url, "n2", "n3")
 	checked.Stop()
@@ -125,7 +125,7 @@ func TestAFrozenAPIServerGetsNoConnections(t *testing.T) {
 	servers := map[string]*scenario.HostServer{}
 	for _, host := range []string{"n1", "n2", "n3"} {
 		servers[host] = s.Serve(t, host, "https:6443")
-		s.BalanceDuring(t, host, "/run/lb.yaml",
+		s.StartBalancerForTest(t, host, "/run/lb.yaml",
 			"hosts: [10.87.0.1, 10.87.0.2, 10.87.0.3]\ncontrolPlane: [10.87.120.9]\n")
 	}
 	waitForServers(t, s, "client", url, "n1", "n2", "n3")
@@ -148,13 +148,13 @@ func TestAHostThatOnlySendsOrOnlyReceivesServesNobody(t *testing.T) {
 	}
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", file)
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", file)
 	}
 	for _, fault := range []struct {
 		kind  cluster.FaultKind
 		limit time.Duration
-	}{{cluster.CutSending, takeover}, {cluster.CutReceiving, 5 * time.Second}} {
-		flawless(t, func() error { return cutOneWay(ctx, t, s, fault.kind, fault.limit, vips, hosts) })
+	}{{cluster.CutSending, maxTakeoverGap}, {cluster.CutReceiving, 5 * time.Second}} {
+		retryOnStall(t, func() error { return cutOneWay(ctx, t, s, fault.kind, fault.limit, vips, hosts) })
 	}
 }
 
@@ -212,12 +212,12 @@ func TestAMoveReachesServersOnTheLastHolder(t *testing.T) {
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
 		s.Serve(t, host, "http:8081")
-		s.BalanceDuring(t, host, "/run/lb.yaml", text)
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", text)
 	}
 	waitForServers(t, s, "client", scenario.URL(vip, 80), hosts...)
 	for range 3 {
-		flawless(t, func() error {
-			waitUntilHeard(t, s, hosts...)
+		retryOnStall(t, func() error {
+			waitUntilPeersSeen(t, s, hosts...)
 			holder := findHolder(t, s, vip, hosts...)
 			other := hosts[1-slices.Index(hosts, holder)]
 			probe, err := s.Probe(ctx, "client", cluster.ProbeOptions{}, scenario.URL(vip, 80))

@@ -29,7 +29,7 @@ vips:
 	servers := map[string]*scenario.HostServer{}
 	for _, host := range hosts {
 		servers[host] = s.Serve(t, host, "http:8091", "http:8092")
-		s.BalanceDuring(t, host, "/run/lb.yaml", file)
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", file)
 	}
 	for _, vip := range []string{"10.87.120.32", "[fd87::120:32]"} {
 		waitForServers(t, s, "client", "http://"+vip+":8091", hosts...)
@@ -47,7 +47,7 @@ vips:
 
 // A host whose carrier has returned must hear a peer for 2 s. A VIP that it takes earlier counts as taken without a link, and goes
 // back to the other holder (pkg/election/leaseless/carrier.go).
-const trustsItsLinkAfter = 4 * time.Second
+const linkTrustDelay = 4 * time.Second
 
 // TestAReleasedHostWorksBesideANewOne moves a VIP between both in each direction, by command and by a fault.
 func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
@@ -60,7 +60,7 @@ func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
 	other := map[string]string{"n1": "n2", "n2": "n1"}
 	s.Serve(t, "n3", "http:8081")
 	run := func(host, program string) (stop func()) {
-		return s.RunDuring(t, host, fmt.Sprintf(lbFile, vip), "cat > /run/lb.yaml && exec "+program+" --config /run/lb.yaml")
+		return s.RunInBackground(t, host, fmt.Sprintf(lbFile, vip), "cat > /run/lb.yaml && exec "+program+" --config /run/lb.yaml")
 	}
 	expect := func(holder string, among ...string) {
 		t.Helper()
@@ -71,7 +71,7 @@ func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
 	expect("n1", "n1")
 	run("n2", "fairlead-lb")
 	for _, host := range hosts {
-		waitUntilHeard(t, s, host)
+		waitUntilPeersSeen(t, s, host)
 		waitForSuccess(t, s, host, "fairlead-lb move "+vip.String())
 		expect(other[host], hosts...)
 	}
@@ -81,7 +81,7 @@ func TestAReleasedHostWorksBesideANewOne(t *testing.T) {
 		must(t, s.Fault(ctx, cluster.Heal, host))
 		waitForReportedHolder(t, s, host, vip, other[host])
 		expect(other[host], hosts...)
-		time.Sleep(trustsItsLinkAfter)
+		time.Sleep(linkTrustDelay)
 	}
 	stopReleased()
 	run("n1", "fairlead-lb")

@@ -28,9 +28,9 @@ func TestCheckAndTheLogNameAFirewallThatBreaksDSR(t *testing.T) {
 		remedy = "nft 'insert rule inet site in " + rule + " accept'"
 		check  = "fairlead-lb check /run/lb.yaml; echo status $?"
 	)
-	shellDuring(t, s, loneHost, "nft 'table inet site { chain in { type filter hook input priority 0; "+rule+" ct state new drop; }; }'",
+	runShellWithCleanup(t, s, loneHost, "nft 'table inet site { chain in { type filter hook input priority 0; "+rule+" ct state new drop; }; }'",
 		"nft delete table inet site")
-	balancer := s.BalanceDuring(t, loneHost, "/run/lb.yaml", loneFile)
+	balancer := s.StartBalancerForTest(t, loneHost, "/run/lb.yaml", loneFile)
 	waitForRemedies := func(want int) {
 		t.Helper()
 		must(t, scenario.Until(withTimeout(ctx, t), func() error {
@@ -67,9 +67,9 @@ func TestACautiousCleanupLeavesWhatOthersMayUse(t *testing.T) {
 		return out
 	}
 	original := run(settings)
-	balancer := s.BalanceDuring(t, loneHost, "/run/lb.yaml", loneFile)
+	balancer := s.StartBalancerForTest(t, loneHost, "/run/lb.yaml", loneFile)
 	waitForOutput(t, s, loneHost, "ip addr", loneVIP)
-	must(t, balancer.End(withTimeout(ctx, t), syscall.SIGTERM))
+	must(t, balancer.Terminate(withTimeout(ctx, t), syscall.SIGTERM))
 	changed := run(settings)
 	if changed == original {
 		t.Fatalf("fairlead-lb has changed no setting:\n%s", changed)

@@ -20,7 +20,7 @@ func (b *sandbox) expectReload(text, cause string) {
 		wantStatus, wantMetric = 1, "fairlead_lb_file_valid 0"
 	}
 	for _, command := range []string{"reload", "status"} {
-		if out, status := b.run(b.lb(command)); status != wantStatus || !strings.Contains(out, cause) {
+		if out, status := b.run(b.lbCommand(command)); status != wantStatus || !strings.Contains(out, cause) {
 			b.t.Errorf("%s exits with %d, want %d and the cause %q:\n%s", command, status, wantStatus, cause, out)
 		}
 	}
@@ -35,7 +35,7 @@ func TestAReloadReportsTheVerdictOfTheRunningProgram(t *testing.T) {
 	b.start()
 	b.expectReload(fmt.Sprintf(reloadedFile, "192.0.2.11", 81, "rr"), `"hosts"`)
 	b.expectReload(fmt.Sprintf(reloadedFile, "192.0.2.1", 82, "mh"), "")
-	waitForSuccess(t, s, loneHost, "("+b.enter("ipvsadm -Ln")+") | grep 192.0.2.100:82")
+	waitForSuccess(t, s, loneHost, "("+b.wrapCommand("ipvsadm -Ln")+") | grep 192.0.2.100:82")
 }
 
 func TestAKernelWithoutAModuleRejectsAReload(t *testing.T) {

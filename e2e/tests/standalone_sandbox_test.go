@@ -45,27 +45,27 @@ func newSandbox(t *testing.T, s *scenario.Scenario, text string) *sandbox {
 			addresses = append(addresses, fmt.Sprintf("ip address add %s/64 dev eth0 nodad", addr))
 		}
 	}
-	s.RunDuring(t, loneHost, text, fmt.Sprintf(sandboxScript, dir, strings.Join(addresses, "; ")))
+	s.RunInBackground(t, loneHost, text, fmt.Sprintf(sandboxScript, dir, strings.Join(addresses, "; ")))
 	waitForSuccess(t, s, loneHost, "test -s "+dir+"/pid")
 	return &sandbox{t: t, s: s, dir: dir, file: file}
 }
 
 func (b *sandbox) path() string { return b.dir + "/lb.yaml" }
 
-// enter returns a script that runs a command in the sandbox.
-func (b *sandbox) enter(command string) string {
+// wrapCommand returns a script that runs a command in the sandbox.
+func (b *sandbox) wrapCommand(command string) string {
 	return fmt.Sprintf("read pid <%s/pid; exec nsenter --net --mount --target $pid %s 2>&1", b.dir, command)
 }
 
-// lb returns a command line of fairlead-lb for the file of the sandbox.
-func (b *sandbox) lb(args string) string {
+// lbCommand returns a command line of fairlead-lb for the file of the sandbox.
+func (b *sandbox) lbCommand(args string) string {
 	return fmt.Sprintf("fairlead-lb --config %s --state-dir %s/state %s", b.path(), b.dir, args)
 }
 
 // run runs a command, and returns its output and exit status. The test fails if the command panics.
 func (b *sandbox) run(command string) (out string, status int) {
 	b.t.Helper()
-	out, err := b.s.Output(withTimeout(b.t.Context(), b.t), loneHost, "sh", "-c", b.enter(command))
+	out, err := b.s.Output(withTimeout(b.t.Context(), b.t), loneHost, "sh", "-c", b.wrapCommand(command))
 	if exit, exited := errors.AsType[*cluster.ExitError](err); exited {
 		status = exit.Status
 	} else {
@@ -80,7 +80,7 @@ func (b *sandbox) run(command string) (out string, status int) {
 // start runs fairlead-lb until stop is called, and waits until a VIP has a holder. The test fails if it panics.
 func (b *sandbox) start() (stop func()) {
 	b.t.Helper()
-	end := b.s.RunDuring(b.t, loneHost, "", "exec >"+b.dir+"/log; "+b.enter(b.lb("")))
+	end := b.s.RunInBackground(b.t, loneHost, "", "exec >"+b.dir+"/log; "+b.wrapCommand(b.lbCommand("")))
 	b.t.Cleanup(func() {
 		end()
 		if log := b.log(); b.t.Failed() || goPanic.MatchString(log) {
@@ -89,7 +89,7 @@ func (b *sandbox) start() (stop func()) {
 	})
 	hasHolder := regexp.MustCompile(`"holder": "[^"]`)
 	must(b.t, scenario.Until(withTimeout(b.t.Context(), b.t), func() error {
-		if out, _ := b.run(b.lb("status -o json")); !hasHolder.MatchString(out) {
+		if out, _ := b.run(b.lbCommand("status -o json")); !hasHolder.MatchString(out) {
 			return fmt.Errorf("no VIP has a holder:\n%s", out)
 		}
 		return nil

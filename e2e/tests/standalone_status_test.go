@@ -45,8 +45,8 @@ func waitForBalancedVIP(
 	return found
 }
 
-// waitUntilHeard waits until some hosts hear all hosts of their file, and all have the same file.
-func waitUntilHeard(t *testing.T, s *scenario.Scenario, hosts ...string) {
+// waitUntilPeersSeen waits until some hosts hear all hosts of their file, and all have the same file.
+func waitUntilPeersSeen(t *testing.T, s *scenario.Scenario, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		waitForBalancer(t, s, host, "all hosts to hear each other", func(status standalone.Status) bool {

@@ -79,7 +79,7 @@ func TestTwoHostsServeAnAliveYAML(t *testing.T) {
 	hosts := []string{"n1", "n2"}
 	balancers := map[string]*scenario.Balancer{}
 	for _, host := range hosts {
-		balancers[host] = s.BalanceDuring(t, host, path, text)
+		balancers[host] = s.StartBalancerForTest(t, host, path, text)
 	}
 	waitForBothVIPs := func(from string) {
 		t.Helper()
@@ -90,21 +90,21 @@ func TestTwoHostsServeAnAliveYAML(t *testing.T) {
 	waitForBothVIPs("client")
 	waitForBothVIPs("n1")
 	waitForBothVIPs("n2")
-	waitUntilHeard(t, s, hosts...)
+	waitUntilPeersSeen(t, s, hosts...)
 	var holder, other string
-	flawless(t, func() error {
+	retryOnStall(t, func() error {
 		holder = findHolder(t, s, vip4, hosts...)
 		other = hosts[1-slices.Index(hosts, holder)]
 		t.Logf("status on %s:\n%s", holder, balancerStatus(t, s, holder))
 		failed := checkHandover(t, s, []string{scenario.URL(vip4, 8080), scenario.URL(vip6, 8080)}, func() {
-			must(t, balancers[holder].End(withTimeout(ctx, t), syscall.SIGTERM))
+			must(t, balancers[holder].Terminate(withTimeout(ctx, t), syscall.SIGTERM))
 			waitForVIP(t, s, vip4, other, hosts)
 		})
-		balancers[holder] = s.BalanceDuring(t, holder, path, text)
-		waitUntilHeard(t, s, hosts...)
+		balancers[holder] = s.StartBalancerForTest(t, holder, path, text)
+		waitUntilPeersSeen(t, s, hosts...)
 		return failed
 	})
-	must(t, balancers[other].End(withTimeout(ctx, t), syscall.SIGKILL))
+	must(t, balancers[other].Terminate(withTimeout(ctx, t), syscall.SIGKILL))
 	waitForVIP(t, s, vip4, holder, hosts)
 	waitForVIP(t, s, vip6, holder, hosts)
 	waitForBothVIPs("client")
@@ -127,7 +127,7 @@ func checkHandover(t *testing.T, s *scenario.Scenario, urls []string, stopHolder
 	must(t, err)
 	for _, seen := range summaries {
 		t.Logf("while fairlead-lb ended: %+v", seen)
-		if seen.Failed*10 > seen.Sent || strict() {
+		if seen.Failed*10 > seen.Sent || isStrictRun() {
 			failed = errors.Join(failed, checkProbe(seen))
 		}
 	}
@@ -179,7 +179,7 @@ func TestAControlPlaneHasItsVIPBeforeACluster(t *testing.T) {
 	hosts := []string{"n1", "n2", "n3"}
 	for _, host := range hosts {
 		s.Serve(t, host, "https:6443")
-		s.BalanceDuring(t, host, "/run/lb.yaml", text)
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", text)
 	}
 	for _, vip := range []string{"10.87.120.2:6443", "10.87.120.2:4300", "[fd87::120:2]:6443"} {
 		for _, from := range append([]string{"client"}, hosts...) {
@@ -211,7 +211,7 @@ func TestAVIPOfKeepalivedMovesWhenKeepalivedEnds(t *testing.T) {
 	address("add")
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {
 		if out := balancerStatus(t, s, "n2"); !strings.Contains(out, "uses the address") {
@@ -237,11 +237,11 @@ func TestASplitLANHealsToOneHolder(t *testing.T) {
 	s.Serve(t, "n3", "http:8081")
 	hosts := []string{"n1", "n2"}
 	for _, host := range hosts {
-		s.BalanceDuring(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.StartBalancerForTest(t, host, "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 	}
 	s.WaitForAnswer(t, "client", vip, 80)
-	flawless(t, func() error {
-		waitUntilHeard(t, s, hosts...)
+	retryOnStall(t, func() error {
+		waitUntilPeersSeen(t, s, hosts...)
 		holder := findHolder(t, s, vip, hosts...)
 		other := hosts[1-slices.Index(hosts, holder)]
 		seen := s.ProbeDuring(t, vip, func(ctx context.Context) error {
@@ -253,6 +253,6 @@ func TestASplitLANHealsToOneHolder(t *testing.T) {
 		findHolder(t, s, vip, hosts...)
 		s.WaitForAnswer(t, "client", vip, 80)
 		t.Logf("longest time without an answer %.0f ms", seen.LongestGapMS)
-		return checkGap(seen, takeover)
+		return checkGap(seen, maxTakeoverGap)
 	})
 }

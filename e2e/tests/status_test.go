@@ -25,12 +25,12 @@ func TestTrafficAndStatus(t *testing.T) {
 	if isIsolated(t, s) {
 		s.TemporaryPool(t)
 	} else {
-		s.TemporaryPool(t, transparent)
+		s.TemporaryPool(t, withTransparent)
 		tunnels.numbers = []int{3}
 	}
 	var addr netip.Addr
 	attempt := 0
-	flawless(t, func() error { // a repeated SYN or a move of the VIP spoils the counters for good
+	retryOnStall(t, func() error { // a repeated SYN or a move of the VIP spoils the counters for good
 		attempt++
 		name := fmt.Sprint("counted", attempt)
 		addr = webService(t, s, name, "n1", "n2", "n3")[0]
@@ -39,7 +39,7 @@ func TestTrafficAndStatus(t *testing.T) {
 		if err := checkConnections(t, s, addr, 0); err != nil {
 			return err
 		}
-		_, _, err := askOften(t.Context(), s, "client", addr, 30)
+		_, _, err := sendRequests(t.Context(), s, "client", addr, 30)
 		must(t, err)
 		return checkConnections(t, s, addr, 30)
 	})

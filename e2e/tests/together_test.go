@@ -14,7 +14,7 @@ import (
 func TestTheBalancerLeavesTheStateOfASpeakerAlone(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
+	s.TemporaryPool(t, withTransparent, scenario.OnNodes("n1"))
 	for _, addr := range webService(t, s, "together", "n2") {
 		waitUntilClientSeen(t, s, "client", addr, 1)
 	}
@@ -30,7 +30,7 @@ func TestTheBalancerLeavesTheStateOfASpeakerAlone(t *testing.T) {
 	t.Run("fairlead-lb serves and cleans up", func(t *testing.T) {
 		vip := netip.MustParseAddr("10.87.120.9")
 		s.Serve(t, "n3", "http:8081")
-		s.BalanceDuring(t, "n2", "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
+		s.StartBalancerForTest(t, "n2", "/run/lb.yaml", fmt.Sprintf(lbFile, vip))
 		s.WaitForAnswer(t, "client", vip, 80)
 	})
 	if after := state(); after != before || !strings.Contains(before, "FWM") {

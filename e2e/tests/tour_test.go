@@ -18,8 +18,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// tourStop is a Service of the tour. Its holder is n1 or n2, and its backend is on n3.
-type tourStop struct {
+// tourService is a Service of the tour. Its holder is n1 or n2, and its backend is on n3.
+type tourService struct {
 	name       string
 	pool       func(*v1alpha1.VIPPoolSpec) // nil: the pool for BGP
 	seesClient bool
@@ -47,15 +47,15 @@ func TestTour(t *testing.T) {
 		"for port in /sys/class/net/br0/brif/*; do ethtool -K ${port##*/} tx off; done"))
 	stops := setUpTour(t, s)
 	for _, stop := range stops {
-		t.Run(stop.name, func(t *testing.T) { stop.visit(t, s) })
+		t.Run(stop.name, func(t *testing.T) { stop.checkAnswers(t, s) })
 	}
-	t.Run("test, check and report", func(t *testing.T) { lookAround(t, s) })
+	t.Run("test, check and report", func(t *testing.T) { runReadOnlyCommands(t, s) })
 	t.Run("loss of power", func(t *testing.T) {
 		holder, err := s.Holder(withTimeout(t.Context(), t), stops[0].addresses[0], "")
 		must(t, err)
 		must(t, s.Fault(t.Context(), cluster.PowerOff, holder))
 		for _, stop := range stops {
-			stop.visit(t, s)
+			stop.checkAnswers(t, s)
 		}
 	})
 	log, err := s.Output(t.Context(), "fabric", "dmesg")
@@ -65,7 +65,7 @@ func TestTour(t *testing.T) {
 	}
 }
 
-func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
+func setUpTour(t *testing.T, s *scenario.Scenario) []*tourService {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	_, err := s.AddPod(ctx, cluster.Pod{
@@ -76,10 +76,10 @@ func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
 	s.Nginx(t, "tour")
 	s.Serve(t, "n3", "http:8080")
 	s.AddRelays(t)
-	s.Edge(t, nil)
+	s.CreateBGPPoolAndPeer(t, nil)
 	must(t, s.ChangePool(ctx, "edge", scenario.OnNodes("n1", "n2")))
-	s.RouteDuring(t, "router", routerConfig(t))
-	stops := []*tourStop{
+	s.StartRouterForTest(t, "router", routerConfig(t))
+	stops := []*tourService{
 		{name: "masquerade", pool: poolWith(v1alpha1.ForwardMasquerade)},
 		{name: "transparent", pool: poolWith(v1alpha1.ForwardTransparent), seesClient: true},
 		{name: "direct", pool: poolWith(v1alpha1.ForwardDirect), seesClient: true},
@@ -111,8 +111,8 @@ func setUpTour(t *testing.T, s *scenario.Scenario) []*tourStop {
 	return stops
 }
 
-// visit waits until a client behind the router gets an answer, and the backend sees the right source IP.
-func (stop *tourStop) visit(t *testing.T, s *scenario.Scenario) {
+// checkAnswers waits until a client behind the router gets an answer, and the backend sees the right source IP.
+func (stop *tourService) checkAnswers(t *testing.T, s *scenario.Scenario) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	for _, vip := range stop.addresses {
@@ -128,8 +128,8 @@ func (stop *tourStop) visit(t *testing.T, s *scenario.Scenario) {
 	}
 }
 
-// lookAround runs the commands that only look. They must pass, and load no module.
-func lookAround(t *testing.T, s *scenario.Scenario) {
+// runReadOnlyCommands runs the commands that only look. They must pass, and load no module.
+func runReadOnlyCommands(t *testing.T, s *scenario.Scenario) {
 	t.Helper()
 	loaded := func() string {
 		out, err := s.Output(t.Context(), "fabric", "ls", "/sys/module")

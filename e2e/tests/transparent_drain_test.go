@@ -20,25 +20,25 @@ func TestADrainKeepsTheConnectionsOfTransparent(t *testing.T) {
 	skipIfIsolated(t, s)
 	s.TemporaryPool(t, scenario.OnNodes("n1", "n2"))
 	attempt := 0
-	flawless(t, func() error {
+	retryOnStall(t, func() error {
 		attempt++
-		d := &drainedSite{Scenario: s, t: t, app: fmt.Sprint("drained", attempt), open: map[*connection]string{}}
-		return d.play()
+		d := &drainedSite{Scenario: s, t: t, app: fmt.Sprint("drained", attempt), podByConnection: map[*connection]string{}}
+		return d.run()
 	})
 }
 
 // drainedSite has a Service with the pods APP-1 on n1 and APP-2 on n3.
 type drainedSite struct {
 	*scenario.Scenario
-	t         *testing.T
-	app       string
-	addresses []netip.Addr
-	open      map[*connection]string // with their pods
+	t               *testing.T
+	app             string
+	addresses       []netip.Addr
+	podByConnection map[*connection]string // with their pods
 }
 
-func (d *drainedSite) play() (failures error) {
+func (d *drainedSite) run() (failures error) {
 	t, terminating := d.t, d.app+"-1"
-	d.addresses = linesService(t, d.Scenario, d.app, v1alpha1.ForwardTransparent, "n1", "n3")
+	d.addresses = echoService(t, d.Scenario, d.app, v1alpha1.ForwardTransparent, "n1", "n3")
 	for _, addr := range d.addresses {
 		waitForListener(t, d.Scenario, addr)
 		moveTo(t, d.Scenario, addr, "n1")
@@ -55,34 +55,36 @@ func (d *drainedSite) play() (failures error) {
 	}
 	for i := range 8 {
 		addr := d.addresses[i%len(d.addresses)]
-		if c, pod := d.dial(addr); pod == terminating || !scenario.Mentions(c.answer.Text(), d.HostAddress(t, "client", addr.Is4())) {
-			failures = errors.Join(failures, fmt.Errorf("during the drain, a new connection to %s is answered by %q", addr, c.answer.Text()))
+		if c, pod := d.dial(addr); pod == terminating || !scenario.ContainsAddress(c.replies.Text(), d.HostAddress(t, "client", addr.Is4())) {
+			failures = errors.Join(failures, fmt.Errorf("during the drain, a new connection to %s is answered by %q", addr, c.replies.Text()))
 		}
 	}
 	awaitOutput(t, d.Scenario, "n2", "nft list table inet fairlead", func(rules string) bool { return !strings.Contains(rules, "divert-syn") })
 	d.replacePod()
 
-	for c, pod := range d.open {
-		if answer, err := c.ask(); err != nil || answer != pod {
+	for c, pod := range d.podByConnection {
+		if answer, err := c.request(); err != nil || answer != pod {
 			failures = errors.Join(failures, fmt.Errorf("a connection to %s is answered by %q: %w", pod, answer, err))
 		}
-		c.end()
+		c.close()
 	}
 	for _, addr := range d.addresses {
 		port := model.Frontend{Addr: addr, Port: 9000, Proto: model.TCP}
-		awaitOutput(t, d.Scenario, "n2", "ipvsadm -Ln", func(table string) bool { return listsMark(table, port.Outside()) && !listsMark(table, port.ForSYNs()) })
+		awaitOutput(t, d.Scenario, "n2", "ipvsadm -Ln", func(table string) bool {
+			return hasFwmarkService(table, port.Outside()) && !hasFwmarkService(table, port.ForSYNs())
+		})
 	}
 	return failures
 }
 
-// listsMark reports whether the output of ipvsadm has a virtual service. That program prints marks with a sign.
-func listsMark(table string, service model.Frontend) bool {
+// hasFwmarkService reports whether the output of ipvsadm has a virtual service. That program prints marks with a sign.
+func hasFwmarkService(table string, service model.Frontend) bool {
 	return strings.Contains(table, fmt.Sprintf("FWM  %d ", int32(service.Mark)))
 }
 
 func (d *drainedSite) dial(addr netip.Addr) (*connection, string) {
 	c, pod := openConnection(d.t, d.Scenario, "client", addr, 9000)
-	d.open[c] = pod
+	d.podByConnection[c] = pod
 	return c, pod
 }
 
@@ -102,7 +104,7 @@ func (d *drainedSite) connectToBothPods() {
 }
 
 func (d *drainedSite) replacePod() {
-	addLinesPod(d.t, d.Scenario, d.app, 3, "n2")
+	addEchoPod(d.t, d.Scenario, d.app, 3, "n2")
 	d.t.Cleanup(func() { must(d.t, d.DeletePod(withTimeout(context.Background(), d.t), d.app+"-3")) })
 	for _, addr := range d.addresses {
 		must(d.t, scenario.Until(withTimeout(d.t.Context(), d.t), func() error {

@@ -26,7 +26,7 @@ import (
 func TestPodsThatSeeClientsKeepTheSettingsOfTheirPool(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	pool := s.TemporaryPool(t, transparent, func(spec *v1alpha1.VIPPoolSpec) {
+	pool := s.TemporaryPool(t, withTransparent, func(spec *v1alpha1.VIPPoolSpec) {
 		spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendPods, MaxConnections: 2}
 		spec.HealthCheck = &v1alpha1.HealthCheck{Type: v1alpha1.CheckTCP, IntervalSeconds: 1}
 	})
@@ -68,7 +68,7 @@ func TestPodsThatSeeClientsKeepTheSettingsOfTheirPool(t *testing.T) {
 	must(t, s.Exec(ctx, "settled-2", cluster.Stdio{}, "sh", "-c", "nft add table inet closed; "+
 		"nft 'add chain inet closed in { type filter hook input priority 0; }'; "+
 		"nft add rule inet closed in tcp dport 8082 tcp flags syn reject with tcp reset"))
-	wantBackends(t, s, addr, "5/6")
+	waitForBackends(t, s, addr, "5/6")
 	waitForServers(t, s, "client", scenario.URL(addr, 80), "settled-1", "settled-3") // the status may change before the kernel
 	if servers := answeringServers(t, s, "client", addr); len(servers) != 2 || servers["settled-2"] {
 		t.Errorf("%v answer, although settled-2 fails its health check", servers)
@@ -80,7 +80,7 @@ func TestPodsThatSeeClientsKeepTheSettingsOfTheirPool(t *testing.T) {
 func TestPodsSeeClientsWithAffinityAndLocalPolicy(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent)
+	s.TemporaryPool(t, withTransparent)
 	for _, node := range everyNode {
 		hideIPv6(t, s, node)
 	}
@@ -130,7 +130,7 @@ func hideIPv6(t *testing.T, s *scenario.Scenario, name string) {
 func TestANodeWithoutTunnelsMasquerades(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
+	s.TemporaryPool(t, withTransparent, scenario.OnNodes("n1"))
 	devices := func(ctx context.Context, change string) {
 		must(t, s.Exec(ctx, "n3", cluster.Stdio{}, "sh", "-ec", "for d in tunl0 ip6tnl0; do "+change+"; done"))
 	}

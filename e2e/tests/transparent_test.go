@@ -19,8 +19,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-// transparent makes the pods of a pool's Services see their clients.
-func transparent(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = v1alpha1.ForwardTransparent }
+// withTransparent makes the pods of a pool's Services see their clients.
+func withTransparent(spec *v1alpha1.VIPPoolSpec) { spec.Forwarding = v1alpha1.ForwardTransparent }
 
 // skipIfIsolated skips a test of what only a host datapath can do.
 func skipIfIsolated(t *testing.T, s *scenario.Scenario) {
@@ -39,7 +39,7 @@ func waitUntilClientSeen(
 	own := s.HostAddress(t, host, addr.Is4()).String()
 	must(t, scenario.Until(withTimeout(t.Context(), t), func() error {
 		s.WaitForAnswer(t, host, addr, 80)
-		servers, clients, err := askOften(t.Context(), s, host, addr, 12*pods)
+		servers, clients, err := sendRequests(t.Context(), s, host, addr, 12*pods)
 		delete(clients, own)
 		if err != nil || len(clients) > 0 {
 			return errors.Join(err,
@@ -56,7 +56,7 @@ func waitUntilClientSeen(
 func TestPodsSeeTheirClients(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent)
+	s.TemporaryPool(t, withTransparent)
 	nodes := []string{"n1", "n2", "n3"}
 	for _, node := range nodes {
 		// Many distributions check whether the way back to a sender is the way that its packet took.
@@ -79,21 +79,21 @@ func TestPodsSeeTheirClients(t *testing.T) {
 		}
 		// Nodes and pods reach the VIP, too, and a pod may reach itself.
 		for _, host := range []string{"n1", "n2", "n3", "sees-1", "sees-2", "sees-3"} {
-			if _, _, err := askOften(ctx, s, host, addr, 12); err != nil {
+			if _, _, err := sendRequests(ctx, s, host, addr, 12); err != nil {
 				t.Errorf("VIP %s is not answered on %s: %v", addr, host, err)
 			}
 		}
 	}
 }
 
-// linesService creates a Service at port 9000 with a pod on each of the nodes. The pods answer each
+// echoService creates a Service at port 9000 with a pod on each of the nodes. The pods answer each
 // line, and listen on another port.
-func linesService(
+func echoService(
 	t *testing.T, s *scenario.Scenario, name string, forwarding v1alpha1.Forwarding, nodes ...string,
 ) []netip.Addr {
 	t.Helper()
 	for i, node := range nodes {
-		addLinesPod(t, s, name, i+1, node)
+		addEchoPod(t, s, name, i+1, node)
 	}
 	return exposePods(t, s, scenario.Service(name, func(svc *corev1.Service) {
 		svc.Annotations = map[string]string{viprequest.AnnotationForwarding: string(forwarding)}
@@ -103,7 +103,7 @@ func linesService(
 	}), familyCount(t, s), len(nodes))
 }
 
-func addLinesPod(t *testing.T, s *scenario.Scenario, name string, number int, node string) {
+func addEchoPod(t *testing.T, s *scenario.Scenario, name string, number int, node string) {
 	t.Helper()
 	_, err := s.AddPod(t.Context(), cluster.Pod{
 		Name: fmt.Sprintf("%s-%d", name, number), Namespace: scenario.Namespace, Node: node,
@@ -118,7 +118,7 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
 	s.TemporaryPool(t)
-	addresses := linesService(t, s, "lives", v1alpha1.ForwardTransparent, "n1", "n2", "n3")
+	addresses := echoService(t, s, "lives", v1alpha1.ForwardTransparent, "n1", "n2", "n3")
 	for _, addr := range addresses {
 		waitForListener(t, s, addr)
 		open := map[*connection]string{}
@@ -127,8 +127,8 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 			// Until a tunnel has passed its trial, connections are masqueraded and end with their holder.
 			must(t, scenario.Until(withTimeout(ctx, t), func() error {
 				c, server := openConnection(t, s, client, addr, 9000)
-				if own := s.HostAddress(t, client, addr.Is4()); !scenario.Mentions(c.answer.Text(), own) {
-					return fmt.Errorf("VIP %s answers %q, and the client is %s", addr, c.answer.Text(), own)
+				if own := s.HostAddress(t, client, addr.Is4()); !scenario.ContainsAddress(c.replies.Text(), own) {
+					return fmt.Errorf("VIP %s answers %q, and the client is %s", addr, c.replies.Text(), own)
 				}
 				open[c] = server
 				return nil
@@ -143,7 +143,7 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 			if err != nil || server == lost {
 				continue
 			}
-			if answer, err := c.ask(); err != nil || answer != server {
+			if answer, err := c.request(); err != nil || answer != server {
 				t.Errorf("VIP %s: a connection to %s is answered by %q, error %v", addr, server, answer, err)
 			}
 		}
@@ -159,7 +159,7 @@ func TestConnectionsToPodsOutliveTheirHolder(t *testing.T) {
 func TestPodsSeeTheirClientsByEveryProtocol(t *testing.T) {
 	s, _ := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent)
+	s.TemporaryPool(t, withTransparent)
 	for _, addr := range allProtocolsService(t, s, "every", "n1", "n2", "n3") {
 		waitUntilClientSeen(t, s, "client", addr, 3)
 		own := s.HostAddress(t, "client", addr.Is4()).String()
@@ -169,8 +169,8 @@ func TestPodsSeeTheirClientsByEveryProtocol(t *testing.T) {
 				c, server := openConnectionFrom(t, s, "client", p.scheme, 0,
 					netip.AddrPortFrom(addr, uint16(p.port)))
 				open[c] = server
-				if c.answer.Text() != server+" "+own {
-					t.Errorf("VIP %s: %s answers %q by %s, want %s", addr, server, c.answer.Text(),
+				if c.replies.Text() != server+" "+own {
+					t.Errorf("VIP %s: %s answers %q by %s, want %s", addr, server, c.replies.Text(),
 						p.scheme, own)
 				}
 			}
@@ -178,7 +178,7 @@ func TestPodsSeeTheirClientsByEveryProtocol(t *testing.T) {
 		for range 2 {
 			moveAway(t, s, addr)
 			for c, server := range open {
-				if answer := c.mustAsk(); answer != server {
+				if answer := c.mustRequest(); answer != server {
 					t.Errorf("VIP %s: %s continues a connection to %s", addr, answer, server)
 				}
 			}
@@ -191,7 +191,7 @@ func TestPodsSeeTheirClientsByEveryProtocol(t *testing.T) {
 func TestLargeTransfersToPodsDoNotStall(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent)
+	s.TemporaryPool(t, withTransparent)
 	for i, node := range []string{"n1", "n2", "n3"} {
 		_, err := s.AddPod(ctx, cluster.Pod{
 			Name: fmt.Sprintf("large-%d", i+1), Namespace: scenario.Namespace, Node: node,
@@ -244,9 +244,9 @@ func TestLargeTransfersToPodsDoNotStall(t *testing.T) {
 
 // disruption is what happens to the holder of VIPs, and how to repair it.
 type disruption struct {
-	name           string
-	inject, repair func(context.Context, string) error
-	most           int // percent of the connections that may break; a busy machine may lose one
+	name             string
+	inject, repair   func(context.Context, string) error
+	maxBrokenPercent int // percent of the connections that may break; a busy machine may lose one
 }
 
 // TestOnlyConnectionsOfLostPodsBreak prints how many established connections break beside
@@ -260,7 +260,7 @@ func TestOnlyConnectionsOfLostPodsBreak(t *testing.T) {
 	for _, way := range []v1alpha1.Forwarding{
 		v1alpha1.ForwardMasquerade, v1alpha1.ForwardTransparent,
 	} {
-		addresses[way] = linesService(t, s, strings.ToLower(string(way)), way, "n1", "n2", "n3")[0]
+		addresses[way] = echoService(t, s, strings.ToLower(string(way)), way, "n1", "n2", "n3")[0]
 	}
 	fault := func(kind cluster.FaultKind) func(context.Context, string) error {
 		return func(ctx context.Context, node string) error { return s.Fault(ctx, kind, node) }
@@ -275,9 +275,9 @@ func TestOnlyConnectionsOfLostPodsBreak(t *testing.T) {
 		{"pod added and drained", func(ctx context.Context, node string) error {
 			for way, addr := range addresses {
 				name := strings.ToLower(string(way))
-				addLinesPod(t, s, name, 4, "n2")
+				addEchoPod(t, s, name, 4, "n2")
 				t.Cleanup(func() { must(t, s.DeletePod(context.Background(), name+"-4")) })
-				wantBackends(t, s, addr, "4/4")
+				waitForBackends(t, s, addr, "4/4")
 			}
 			return drain(ctx, node)
 		}, undrain, 40}, // the scheduler gives a quarter to the new pod
@@ -316,7 +316,7 @@ func countBroken(
 	transparent := broken[v1alpha1.ForwardTransparent]
 	t.Logf("of %d connections each, %d broke with Masquerade and %d with Transparent", connections,
 		broken[v1alpha1.ForwardMasquerade], transparent)
-	if transparent > connections*event.most/100 {
-		t.Errorf("%d connections broke, want at most %d %%", transparent, event.most)
+	if transparent > connections*event.maxBrokenPercent/100 {
+		t.Errorf("%d connections broke, want at most %d %%", transparent, event.maxBrokenPercent)
 	}
 }

@@ -64,8 +64,8 @@ func waitUntilSeenAs(t *testing.T, s *scenario.Scenario, addr netip.Addr, hosts 
 	}))
 }
 
-// waitForRemark waits until a VIP has a forwarding problem, and both the problem and the conditions of the Service have some values.
-func waitForRemark(t *testing.T, s *scenario.Scenario, name string, addr netip.Addr, effect reason.Effect, values ...string) {
+// waitForForwardingProblem waits until a VIP has a forwarding problem, and both the problem and the conditions of the Service have some values.
+func waitForForwardingProblem(t *testing.T, s *scenario.Scenario, name string, addr netip.Addr, effect reason.Effect, values ...string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
@@ -95,7 +95,7 @@ func waitForRemark(t *testing.T, s *scenario.Scenario, name string, addr netip.A
 func TestTunnelsStepBackAndReturn(t *testing.T) {
 	s, _ := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
+	s.TemporaryPool(t, withTransparent, scenario.OnNodes("n1"))
 	addresses := webService(t, s, "tried", "n2", "n3")
 	wantSeenAs := func(host string) {
 		for _, addr := range addresses {
@@ -118,11 +118,11 @@ func TestTunnelsStepBackAndReturn(t *testing.T) {
 			of2, of3 = "a firewall drops them before ip6tnl0 decapsulates them", "a reverse path filter"
 		}
 		waitForWhyText(t, addr.String(), of2, of3)
-		if checked := runSpeaker(t, s, "n3", "check"); !saysAll(checked, failure, of3) {
+		if checked := runSpeaker(t, s, "n3", "check"); !containsAllWrapped(checked, failure, of3) {
 			t.Errorf("check on n3 does not say %q and %q: %s", failure, of3, checked)
 		}
 	}
-	waitForRemark(t, s, "tried", addresses[0], reason.Masqueraded, "80/TCP")
+	waitForForwardingProblem(t, s, "tried", addresses[0], reason.Masqueraded, "80/TCP")
 	undo2()
 	undo3()
 	wantSeenAs("far")
@@ -150,7 +150,7 @@ func TestTunnelsToNodesStepBack(t *testing.T) {
 	wantSeenAs("far")
 	undo := addFilters(t, s, "n1", map[string]string{"output": "meta l4proto { 4, 41 } drop"})
 	wantSeenAs("n1")
-	waitForRemark(t, s, "wrapped", addresses[0], reason.Masqueraded, "n1", "operation not permitted")
+	waitForForwardingProblem(t, s, "wrapped", addresses[0], reason.Masqueraded, "n1", "operation not permitted")
 	undo()
 	wantSeenAs("far")
 }
@@ -160,7 +160,7 @@ func TestTunnelsToNodesStepBack(t *testing.T) {
 func TestTunnelsWorkBesideOtherPrograms(t *testing.T) {
 	s, ctx := connect(t)
 	skipIfIsolated(t, s)
-	s.TemporaryPool(t, transparent, scenario.OnNodes("n1"))
+	s.TemporaryPool(t, withTransparent, scenario.OnNodes("n1"))
 	addFilters(t, s, "n1", map[string]string{"input": "meta l4proto tcp ct state invalid drop"})
 	changeHost(t, s, "n2", "ip link add flannel.ipip up type ipip local 10.87.0.2; "+
 		"ip link add tun-n1 up type ip6tnl local fd87::2 remote fd87::1", "ip link del flannel.ipip; ip link del tun-n1")

@@ -34,7 +34,7 @@ func TestUnansweredConnectionsReachTheCondition(t *testing.T) {
 			condition := meta.FindStatusCondition(service.Status.Conditions, viprequest.ConditionReachable)
 			reported := 0
 			for _, addr := range addresses {
-				if condition != nil && condition.Reason == reason.ClientsUnanswered.Code && scenario.Mentions(condition.Message, addr) {
+				if condition != nil && condition.Reason == reason.ClientsUnanswered.Code && scenario.ContainsAddress(condition.Message, addr) {
 					reported++
 				}
 			}

@@ -56,7 +56,7 @@ func TestUninstallationLeavesNothing(t *testing.T) {
 	must(t, <-deleted)
 
 	for _, node := range nodes {
-		traces, err := scenario.Traces(ctx, s.Cluster, node, addresses...)
+		traces, err := scenario.FindKernelState(ctx, s.Cluster, node, addresses...)
 		must(t, err)
 		tables, err := s.Output(ctx, node, "nft", "list", "tables")
 		must(t, err)

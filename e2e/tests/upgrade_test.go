@@ -36,7 +36,7 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 	}
 	undisturbed := func(change func()) {
 		t.Helper()
-		w := startWatch(t, s, addresses)
+		w := startAvailabilityWatch(t, s, addresses)
 		for _, addr := range others {
 			s.WaitForAnswer(t, "far", addr, 80)
 		}
@@ -65,7 +65,7 @@ func TestAnUpgradeFromTheLastRelease(t *testing.T) {
 		must(t, scenario.Until(withTimeout(ctx, t), func() error { return s.CheckHeartbeat(ctx, node) }))
 	}
 	drainOld := func(drained bool) {
-		must(t, errors.Join(s.Maintain(ctx, "n2", drained), s.Maintain(ctx, "n3", drained)))
+		must(t, errors.Join(s.SetMaintenance(ctx, "n2", drained), s.SetMaintenance(ctx, "n3", drained)))
 	}
 
 	spread()
@@ -100,12 +100,12 @@ func servicesWithDevices(t *testing.T, s *scenario.Scenario) []netip.Addr {
 	pool := s.TemporaryPool(t, scenario.OnNodes("n3"), func(spec *v1alpha1.VIPPoolSpec) {
 		spec.Backends, spec.Forwarding, spec.AutoAssign = ingressNodes.DeepCopy(), v1alpha1.ForwardTunnel, new(false)
 	})
-	addresses := webServiceWith(t, s, "tunnel", forwardedBy(v1alpha1.ForwardTunnel, pool))
+	addresses := webServiceWith(t, s, "tunnel", withForwarding(v1alpha1.ForwardTunnel, pool))
 	if _, err := s.Fairlead.FairleadV1alpha1().BGPPeers().List(t.Context(), metav1.ListOptions{}); apierrors.IsNotFound(err) {
 		return addresses
 	}
-	s.Edge(t, nil)
-	router := s.RouteDuring(t, "router", routerConfig(t))
+	s.CreateBGPPoolAndPeer(t, nil)
+	router := s.StartRouterForTest(t, "router", routerConfig(t))
 	routed := webService(t, s, "routed", "n1", "n2")
 	must(t, router.WaitForHops(withTimeout(t.Context(), t), 3, routed...))
 	must(t, s.ChangePool(t.Context(), "edge", func(spec *v1alpha1.VIPPoolSpec) { spec.AutoAssign = new(false) }))

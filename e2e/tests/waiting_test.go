@@ -30,34 +30,34 @@ const (
 	hangsAfter = 15 * time.Second
 )
 
-// fate is what must become of the connections of clients outside the cluster. No client may hang.
-type fate string
+// wantedOutcome is what must become of the connections of clients outside the cluster. No client may hang.
+type wantedOutcome string
 
-const goesOn, isReset, eitherWay fate = "goes on", "is reset", "goes on or is reset"
+const staysOpen, isReset, eitherWay wantedOutcome = "goes on", "is reset", "goes on or is reset"
 
-// newsSite has Services for the publishers in the pods with the label app=news.
-type newsSite struct {
+// publisherSite has Services for the publishers in the pods with the label app=news.
+type publisherSite struct {
 	*scenario.Scenario
 	t        *testing.T
-	services map[netip.Addr]newsService
+	services map[netip.Addr]publisherService
 	publish  []func()
 }
 
-type newsService struct {
+type publisherService struct {
 	name string
-	want fate
+	want wantedOutcome
 }
 
-// newNewsSite has the pods reader-1 to reader-3 on n1 to n3.
-func newNewsSite(t *testing.T) *newsSite {
+// newPublisherSite has the pods reader-1 to reader-3 on n1 to n3.
+func newPublisherSite(t *testing.T) *publisherSite {
 	s, _ := connect(t)
-	site := &newsSite{Scenario: s, t: t, services: map[netip.Addr]newsService{}}
+	site := &publisherSite{Scenario: s, t: t, services: map[netip.Addr]publisherService{}}
 	s.AddRelays(t)
 	site.addPods("reader", "n1", "n2", "n3")
 	return site
 }
 
-func (n *newsSite) addPods(app string, nodes ...string) {
+func (n *publisherSite) addPods(app string, nodes ...string) {
 	must(n.t, n.AddWebPods(n.t.Context(), app, nodes...))
 	n.t.Cleanup(func() {
 		for i := range nodes {
@@ -66,16 +66,16 @@ func (n *newsSite) addPods(app string, nodes ...string) {
 	})
 }
 
-func (n *newsSite) addPublishers(hosts ...string) {
+func (n *publisherSite) addPublishers(hosts ...string) {
 	for _, host := range hosts {
 		n.publish = append(n.publish, n.Publisher(n.t, host))
 	}
 }
 
-// offer creates a Service with an annotation or none, as a key and a value.
-func (n *newsSite) offer(name string, want fate, pool string, annotation ...string) {
+// createService creates a Service with an annotation or none, as a key and a value.
+func (n *publisherSite) createService(name string, want wantedOutcome, pool string, annotation ...string) {
 	var addresses []netip.Addr
-	n.t.Cleanup(func() { must(n.t, n.Gone(withTimeout(context.Background(), n.t), addresses...)) })
+	n.t.Cleanup(func() { must(n.t, n.WaitUntilRemoved(withTimeout(context.Background(), n.t), addresses...)) })
 	temporaryService(n.t, n.Scenario, name, func(service *corev1.Service) {
 		scenario.ForSubscribers(service)
 		service.Spec.Selector["app"] = "news"
@@ -91,15 +91,15 @@ func (n *newsSite) offer(name string, want fate, pool string, annotation ...stri
 	addresses, err := n.AddressesIn(withTimeout(n.t.Context(), n.t), mode, name, 2)
 	must(n.t, err)
 	for _, addr := range addresses {
-		n.services[addr] = newsService{name, want}
+		n.services[addr] = publisherService{name, want}
 	}
 }
 
-func (n *newsSite) addresses() []netip.Addr {
+func (n *publisherSite) addresses() []netip.Addr {
 	return slices.SortedFunc(maps.Keys(n.services), netip.Addr.Compare)
 }
 
-func (n *newsSite) moveAllTo(node string) {
+func (n *publisherSite) moveAllTo(node string) {
 	for addr := range n.services {
 		must(n.t, n.MoveTo(n.t.Context(), addr, node))
 	}
@@ -108,8 +108,8 @@ func (n *newsSite) moveAllTo(node string) {
 	}
 }
 
-// play lets clients on some hosts wait during an act. Then the publishers send a message.
-func (n *newsSite) play(hosts []string, act func()) (failures error) {
+// runWithIdleClients lets clients on some hosts wait during an act. Then the publishers send a message.
+func (n *publisherSite) runWithIdleClients(hosts []string, act func()) (failures error) {
 	waiting := map[string]func(time.Time) map[netip.Addr]subscribe.Fates{}
 	for _, host := range hosts {
 		waiting[host] = n.Subscribe(n.t, host, subscribersEach, n.addresses()...)
@@ -126,7 +126,7 @@ func (n *newsSite) play(hosts []string, act func()) (failures error) {
 			if host == "client" || host == "far" {
 				want = n.services[addr].want
 			}
-			if got.Hung > 0 || want == goesOn && got.Reset > 0 || want == isReset && got.Served > 0 {
+			if got.Hung > 0 || want == staysOpen && got.Reset > 0 || want == isReset && got.Served > 0 {
 				failures = errors.Join(failures, fmt.Errorf("from %s to %s at %s, %d connections go on, %d are reset and %d hang; want that each %s",
 					host, n.services[addr].name, addr, got.Served, got.Reset, got.Hung, want))
 			}
@@ -135,10 +135,10 @@ func (n *newsSite) play(hosts []string, act func()) (failures error) {
 	return failures
 }
 
-var everyPlace = []string{"client", "far", "n1", "n2", "n3", "reader-1", "reader-2", "reader-3"}
+var allClientHosts = []string{"client", "far", "n1", "n2", "n3", "reader-1", "reader-2", "reader-3"}
 
 func TestWaitingClientsLearnOfAMove(t *testing.T) {
-	n := newNewsSite(t)
+	n := newPublisherSite(t)
 	n.addPods("news", "n3")
 	n.addPublishers("news-1", "n1", "n2", "n3")
 	toNodes := func(kind v1alpha1.BackendKind, nodes ...string) string {
@@ -150,35 +150,35 @@ func TestWaitingClientsLearnOfAMove(t *testing.T) {
 		})
 	}
 	pods := n.TemporaryPool(t, func(spec *v1alpha1.VIPPoolSpec) { spec.AllowServiceProxy = true })
-	n.offer("masquerade", isReset, pods)
-	n.offer("service-proxy", isReset, pods, viprequest.AnnotationForwarding, "ServiceProxy")
-	n.offer("nodes", goesOn, toNodes(v1alpha1.BackendNodes, "n3"))
+	n.createService("masquerade", isReset, pods)
+	n.createService("service-proxy", isReset, pods, viprequest.AnnotationForwarding, "ServiceProxy")
+	n.createService("nodes", staysOpen, toNodes(v1alpha1.BackendNodes, "n3"))
 	places := []string{"client", "far", "n3", "reader-3"} // an isolated datapath does not tell the holders' own clients
 	if !n.isIsolated() {
-		places = everyPlace
-		n.offer("relay", isReset, pods, viprequest.AnnotationProxyProtocol, "v2")
-		n.offer("transparent", goesOn, pods, viprequest.AnnotationForwarding, "Transparent")
-		n.offer("holders", isReset, toNodes(v1alpha1.BackendNodes, "n1", "n2"))
-		n.offer("all-nodeports", eitherWay, toNodes(v1alpha1.BackendNodePort, "n1", "n2", "n3"))
+		places = allClientHosts
+		n.createService("relay", isReset, pods, viprequest.AnnotationProxyProtocol, "v2")
+		n.createService("transparent", staysOpen, pods, viprequest.AnnotationForwarding, "Transparent")
+		n.createService("holders", isReset, toNodes(v1alpha1.BackendNodes, "n1", "n2"))
+		n.createService("all-nodeports", eitherWay, toNodes(v1alpha1.BackendNodePort, "n1", "n2", "n3"))
 	}
-	flawless(t, func() error {
+	retryOnStall(t, func() error {
 		n.moveAllTo("n1")
 		time.Sleep(5 * time.Second) // for four seconds a backend on the last holder does not see the VIP
-		return n.play(places, func() {
+		return n.runWithIdleClients(places, func() {
 			n.moveAllTo("n2")
 			proxyResets := time.Now().Add(tickle.SlowReplies)
-			n.awaitLastingEntries("n2")
+			n.waitForLongTimeouts("n2")
 			time.Sleep(time.Until(proxyResets))
 		})
 	})
 }
 
-// awaitLastingEntries waits until conntrack would keep all idle connections from the last holder for more than minutes.
-func (n *newsSite) awaitLastingEntries(node string) {
+// waitForLongTimeouts waits until conntrack would keep all idle connections from the last holder for more than minutes.
+func (n *publisherSite) waitForLongTimeouts(node string) {
 	shortLived := regexp.MustCompile(` \d{1,3} ESTABLISHED src=(10.88.0.2|fd88::2) .*UNREPLIED. src=(10.87.0.3|fd87::3) .*`) // from far to n3
 	ctx := withTimeout(n.t.Context(), n.t)
 	must(n.t, scenario.Until(ctx, func() error {
-		table, err := n.Output(ctx, node, "sh", "-c", scenario.Everywhere("conntrack -L"))
+		table, err := n.Output(ctx, node, "sh", "-c", scenario.InAllNamespaces("conntrack -L"))
 		if entry := shortLived.FindString(table); entry != "" {
 			return errors.New("an idle connection with SNAT to its VIP ends soon:" + entry)
 		}
@@ -186,7 +186,7 @@ func (n *newsSite) awaitLastingEntries(node string) {
 	}))
 }
 
-func (n *newsSite) isIsolated() bool {
+func (n *publisherSite) isIsolated() bool {
 	isolated, err := scenario.Isolated(n.t.Context(), n.Cluster, "n1")
 	must(n.t, err)
 	return isolated
@@ -194,22 +194,22 @@ func (n *newsSite) isIsolated() bool {
 
 // The pod is cut off, and its Service has no backend for a moment, as with a StatefulSet on a dead node.
 func TestWaitingClientsLearnOfARemovedBackend(t *testing.T) {
-	n := newNewsSite(t)
+	n := newPublisherSite(t)
 	ctx := withTimeout(t.Context(), t)
 	n.addPods("news", "n3")
 	n.Publisher(t, "news-1")
 	pool := n.TemporaryPool(t, scenario.OnNodes("n1"), func(spec *v1alpha1.VIPPoolSpec) { spec.DrainSeconds = new(int32(1)) })
-	n.offer("masquerade", isReset, pool)
+	n.createService("masquerade", isReset, pool)
 	if !n.isIsolated() {
-		n.offer("relay", isReset, pool, viprequest.AnnotationProxyProtocol, "v2")
-		n.offer("transparent", isReset, pool, viprequest.AnnotationForwarding, "Transparent")
+		n.createService("relay", isReset, pool, viprequest.AnnotationProxyProtocol, "v2")
+		n.createService("transparent", isReset, pool, viprequest.AnnotationForwarding, "Transparent")
 	}
-	must(t, n.play(everyPlace, func() {
+	must(t, n.runWithIdleClients(allClientHosts, func() {
 		_, err := n.Output(ctx, "news-1", "nft", "table inet lost { chain out { type filter hook output priority 0; policy drop; }; }")
 		must(t, err)
 		must(t, n.DeletePod(ctx, "news-1"))
 		must(t, scenario.Until(ctx, func() error {
-			table, err := n.Output(ctx, "n1", "sh", "-c", scenario.Everywhere("ipvsadm -Ln"))
+			table, err := n.Output(ctx, "n1", "sh", "-c", scenario.InAllNamespaces("ipvsadm -Ln"))
 			if strings.Contains(table, "-> 10.244.3.") || strings.Contains(table, "-> [fd00:244:3:") {
 				return fmt.Errorf("the pod is still a backend:\n%s", table)
 			}
@@ -222,24 +222,24 @@ func TestWaitingClientsLearnOfARemovedBackend(t *testing.T) {
 
 func TestWaitingClientsLearnOfAChangedRoute(t *testing.T) {
 	soakOnly(t, "make test-all has a move on the LAN")
-	n := newNewsSite(t)
+	n := newPublisherSite(t)
 	ctx := withTimeout(t.Context(), t)
 	n.addPods("news", "n3")
 	n.addPublishers("news-1")
-	n.Edge(t, nil)
+	n.CreateBGPPoolAndPeer(t, nil)
 	must(t, n.ChangePool(ctx, "edge", scenario.OnNodes("n1", "n2")))
-	router := n.RouteDuring(t, "router", routerConfig(t))
-	n.offer("masquerade", isReset, "edge", viprequest.AnnotationForwarding, "Masquerade")
-	n.offer("transparent", goesOn, "edge")
+	router := n.StartRouterForTest(t, "router", routerConfig(t))
+	n.createService("masquerade", isReset, "edge", viprequest.AnnotationForwarding, "Masquerade")
+	n.createService("transparent", staysOpen, "edge")
 	for name, leave := range map[string]func(context.Context, netip.Addr, string) error{
 		"cordon":   func(ctx context.Context, _ netip.Addr, node string) error { return n.Cordon(ctx, node, true) },
-		"shutdown": stopSpeaker(n.Scenario, n.ShutDown, true),
+		"shutdown": stopSpeaker(n.Scenario, n.SetShuttingDown, true),
 	} {
 		ctx := withTimeout(t.Context(), t)
 		must(t, router.WaitForHops(ctx, 2, n.addresses()...))
 		must(t, n.Cordon(ctx, "n2", true))
 		must(t, router.WaitForHops(ctx, 1, n.addresses()...))
-		if err := n.play([]string{"far", "n1"}, func() {
+		if err := n.runWithIdleClients([]string{"far", "n1"}, func() {
 			must(t, n.Cordon(ctx, "n2", false))
 			must(t, router.WaitForHops(ctx, 2, n.addresses()...))
 			must(t, leave(ctx, netip.Addr{}, "n1"))
@@ -251,6 +251,6 @@ func TestWaitingClientsLearnOfAChangedRoute(t *testing.T) {
 			t.Errorf("after a %s: %v", name, err)
 		}
 		must(t, n.Cordon(ctx, "n1", false))
-		must(t, stopSpeaker(n.Scenario, n.ShutDown, false)(ctx, netip.Addr{}, "n1"))
+		must(t, stopSpeaker(n.Scenario, n.SetShuttingDown, false)(ctx, netip.Addr{}, "n1"))
 	}
 }

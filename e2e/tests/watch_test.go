@@ -15,35 +15,35 @@ import (
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
 
-// patience is the timeout of a request that must not be lost. A busy machine only delays a request.
-const patience = 25 * time.Second
+// requestTimeout is the timeout of a request that must not be lost. A busy machine only delays a request.
+const requestTimeout = 25 * time.Second
 
-// noticed is what a client notices of an event.
-type noticed struct {
+// clientResult is what a client notices of an event.
+type clientResult struct {
 	failed, sent int
 	// outage is the longest time from the first to the last failed request to a URL.
 	outage time.Duration
 	byURL  map[string]cluster.ProbeSummary
 }
 
-// watchFar sends HTTP requests from the client behind the router during an event.
-func watchFar(
+// probeFromFarClient sends HTTP requests from the client behind the router during an event.
+func probeFromFarClient(
 	t *testing.T, s *scenario.Scenario, addresses []netip.Addr, event func(context.Context) error,
-) noticed {
+) clientResult {
 	t.Helper()
-	return watchFrom(t, s, "far", addresses, event)
+	return probeFromHost(t, s, "far", addresses, event)
 }
 
-// watchFrom is like watchFar, for any host. On a quiet machine a request fails if TCP must repeat it.
-func watchFrom(
+// probeFromHost is like probeFromFarClient, for any host. On a quiet machine a request fails if TCP must repeat it.
+func probeFromHost(
 	t *testing.T, s *scenario.Scenario, host string, addresses []netip.Addr, event func(context.Context) error,
-) noticed {
+) clientResult {
 	t.Helper()
-	timeout := patience
-	if strict() {
+	timeout := requestTimeout
+	if isStrictRun() {
 		timeout = 900 * time.Millisecond
 	}
-	return watchURLs(t, s, host, scenario.URLs(addresses), timeout, event)
+	return probeURLsDuring(t, s, host, scenario.URLs(addresses), timeout, event)
 }
 
 // udpURLs returns the UDP ports of an allProtocolsService. Nobody repeats a datagram, so one lost packet
@@ -55,14 +55,14 @@ func udpURLs(addresses []netip.Addr) (urls []string) {
 	return urls
 }
 
-// watchURLs sends requests during an event, and until all URLs answer again. They must answer before.
-func watchURLs(
+// probeURLsDuring sends requests during an event, and until all URLs answer again. They must answer before.
+func probeURLsDuring(
 	t *testing.T, s *scenario.Scenario, host string, urls []string, timeout time.Duration,
 	event func(context.Context) error,
-) (out noticed) {
+) (out clientResult) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
-	probe, err := s.Probe(ctx, host, cluster.ProbeOptions{Every: interval(urls), Timeout: timeout}, urls...)
+	probe, err := s.Probe(ctx, host, cluster.ProbeOptions{Every: requestInterval(urls), Timeout: timeout}, urls...)
 	must(t, err)
 	must(t, scenario.Until(ctx, probe.Up))
 	must(t, event(ctx))
@@ -81,23 +81,25 @@ func watchURLs(
 	return out
 }
 
-// interval is the time between two requests to one of the URLs, for 100 requests a second.
-func interval(urls []string) time.Duration { return time.Duration(len(urls)) * 10 * time.Millisecond }
+// requestInterval is the time between two requests to one of the URLs, for 100 requests a second.
+func requestInterval(urls []string) time.Duration {
+	return time.Duration(len(urls)) * 10 * time.Millisecond
+}
 
 // checkNoLoss returns an error if a client lost a request.
-func checkNoLoss(seen noticed) error {
+func checkNoLoss(seen clientResult) error {
 	if seen.failed > 0 {
 		return fmt.Errorf("%d of %d requests failed", seen.failed, seen.sent)
 	}
 	return nil
 }
 
-// awaitAll waits until 20 requests in a row to each URL are answered. Then every node serves.
-func awaitAll(t *testing.T, s *scenario.Scenario, host string, urls []string) {
+// waitForAllURLs waits until 20 requests in a row to each URL are answered. Then every node serves.
+func waitForAllURLs(t *testing.T, s *scenario.Scenario, host string, urls []string) {
 	t.Helper()
 	ctx := withTimeout(t.Context(), t)
 	must(t, scenario.Until(ctx, func() error {
-		options := cluster.ProbeOptions{Count: 20, Every: interval(urls), Timeout: 2 * time.Second}
+		options := cluster.ProbeOptions{Count: 20, Every: requestInterval(urls), Timeout: 2 * time.Second}
 		probe, err := s.Probe(ctx, host, options, urls...)
 		if err != nil {
 			return err
@@ -112,9 +114,9 @@ func awaitAll(t *testing.T, s *scenario.Scenario, host string, urls []string) {
 	}))
 }
 
-// crowdScript opens $1 connections to port 9000 of each further argument. At once, and for each line of
+// connectionSetScript opens $1 connections to port 9000 of each further argument. At once, and for each line of
 // the input, it prints the answers of all connections in one line. A broken connection has none.
-const crowdScript = `trap '' PIPE; count=$1; shift
+const connectionSetScript = `trap '' PIPE; count=$1; shift
 for addr; do for ((i = 0; i < count; i++)); do exec {fd}<>/dev/tcp/$addr/9000 || exit; fds+=($fd); done; done
 while :; do
   answers= end=$((SECONDS + 60))
@@ -127,18 +129,18 @@ while :; do
   for fd in ${fds[@]}; do echo 2>/dev/null >&$fd; done
 done`
 
-// crowd is many established connections of one host.
-type crowd struct {
+// connectionSet is many established connections of one host.
+type connectionSet struct {
 	in  io.Writer
 	out *bufio.Scanner
-	// first has the first answer of each connection: the server, and the client as the server sees it.
-	first []string
+	// firstAnswers has the first answer of each connection: the server, and the client as the server sees it.
+	firstAnswers []string
 }
 
-// openCrowd opens a number of connections to each address. They end with the test.
-func openCrowd(t *testing.T, s *scenario.Scenario, host string, count int, addresses ...netip.Addr) *crowd {
+// openConnectionSet opens a number of connections to each address. They end with the test.
+func openConnectionSet(t *testing.T, s *scenario.Scenario, host string, count int, addresses ...netip.Addr) *connectionSet {
 	t.Helper()
-	command := []string{"bash", "-c", crowdScript, "bash", fmt.Sprint(count)}
+	command := []string{"bash", "-c", connectionSetScript, "bash", fmt.Sprint(count)}
 	for _, addr := range addresses {
 		command = append(command, addr.String())
 	}
@@ -154,14 +156,14 @@ func openCrowd(t *testing.T, s *scenario.Scenario, host string, count int, addre
 		stdout.CloseWithError(ended)
 	}()
 	t.Cleanup(func() { write.Close(); answers.Close(); <-done })
-	c := &crowd{in: write, out: bufio.NewScanner(answers)}
+	c := &connectionSet{in: write, out: bufio.NewScanner(answers)}
 	if !c.out.Scan() {
 		t.Fatal(c.out.Err())
 	}
-	c.first = strings.Split(c.out.Text(), ",")
-	for _, answer := range c.first {
+	c.firstAnswers = strings.Split(c.out.Text(), ",")
+	for _, answer := range c.firstAnswers {
 		if answer == "" {
-			t.Fatalf("a new connection to %v has no answer: %q", addresses, c.first)
+			t.Fatalf("a new connection to %v has no answer: %q", addresses, c.firstAnswers)
 		}
 	}
 	return c
@@ -169,7 +171,7 @@ func openCrowd(t *testing.T, s *scenario.Scenario, host string, count int, addre
 
 // brokenServers sends a line on each connection. It returns the server of each connection that does not
 // answer as it did at first.
-func (c *crowd) brokenServers() (servers []string, err error) {
+func (c *connectionSet) brokenServers() (servers []string, err error) {
 	if _, err := io.WriteString(c.in, "\n"); err != nil {
 		return nil, err
 	}
@@ -177,18 +179,18 @@ func (c *crowd) brokenServers() (servers []string, err error) {
 		return nil, c.out.Err()
 	}
 	for i, answer := range strings.Split(c.out.Text(), ",") {
-		if server, _, _ := strings.Cut(c.first[i], " "); answer != c.first[i] {
+		if server, _, _ := strings.Cut(c.firstAnswers[i], " "); answer != c.firstAnswers[i] {
 			servers = append(servers, server)
 		}
 	}
 	return servers, nil
 }
 
-// intact returns an error if a connection broke.
-func (c *crowd) intact() error {
+// checkIntact returns an error if a connection broke.
+func (c *connectionSet) checkIntact() error {
 	servers, err := c.brokenServers()
 	if len(servers) > 0 {
-		return fmt.Errorf("%d of %d established connections broke: to %v", len(servers), len(c.first), servers)
+		return fmt.Errorf("%d of %d established connections broke: to %v", len(servers), len(c.firstAnswers), servers)
 	}
 	return err
 }

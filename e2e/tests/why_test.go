@@ -29,12 +29,12 @@ func TestWhyAndMove(t *testing.T) {
 				to, maintained = maintained, node
 			}
 		}
-		must(t, s.Maintain(ctx, maintained, true))
-		t.Cleanup(func() { must(t, s.Maintain(context.Background(), maintained, false)) })
+		must(t, s.SetMaintenance(ctx, maintained, true))
+		t.Cleanup(func() { must(t, s.SetMaintenance(context.Background(), maintained, false)) })
 
 		waitForWhy(t, addr.String(), "the holder, the next holder and the node in maintenance", func(a explain.Answer) bool {
 			return a.Healthy && a.Node == from && a.Interface != "" && a.Backends == "2/2" && slices.Equal(a.Services, []string{"default/asked"}) &&
-				len(a.Next) == 1 && a.Next[0].Node == to && excludes(a.Excluded, maintained, v1alpha1.LabelMaintenance)
+				len(a.Next) == 1 && a.Next[0].Node == to && listsExcludedNode(a.Excluded, maintained, v1alpha1.LabelMaintenance)
 		})
 
 		if _, failed, err := runPlugin(ctx, t, "move", addr.String(), maintained); err == nil ||
@@ -58,7 +58,7 @@ func TestWhyAndMove(t *testing.T) {
 			hasMoved := a.Moved != nil && a.Moved.From == from && a.Moved.To == to && strings.Contains(a.Moved.Reason, to)
 			return a.Healthy && (a.Address != addr.String() || hasMoved && slices.ContainsFunc(a.Events, isAnnouncement))
 		})
-		must(t, s.Maintain(ctx, maintained, false))
+		must(t, s.SetMaintenance(ctx, maintained, false))
 	}
 }
 
@@ -71,8 +71,8 @@ func TestRebalanceSpreadsVIPs(t *testing.T) {
 	nodes, err := s.Nodes(ctx)
 	must(t, err)
 	for _, node := range nodes[1:] {
-		must(t, s.Maintain(ctx, node, true))
-		defer func() { must(t, s.Maintain(context.WithoutCancel(ctx), node, false)) }()
+		must(t, s.SetMaintenance(ctx, node, true))
+		defer func() { must(t, s.SetMaintenance(context.WithoutCancel(ctx), node, false)) }()
 	}
 	var addresses []netip.Addr
 	for _, name := range []string{"gathered-1", "gathered-2", "gathered-3"} {
@@ -97,7 +97,7 @@ func TestRebalanceSpreadsVIPs(t *testing.T) {
 	}
 	wantSpread(len(addresses))
 	for _, node := range nodes[1:] {
-		must(t, s.Maintain(ctx, node, false))
+		must(t, s.SetMaintenance(ctx, node, false))
 	}
 	// The plugin may still see the nodes in maintenance.
 	must(t, scenario.Until(withTimeout(ctx, t), func() error {

@@ -33,7 +33,7 @@ func BenchmarkOneMoreService(b *testing.B) {
 			bench := newBench(b)
 			addr := netip.MustParseAddr("10.0.0.0")
 			for i := range others {
-				bench.holds(fmt.Sprint("svc", i), addr)
+				bench.addAllocatedService(fmt.Sprint("svc", i), addr)
 				addr = addr.Next()
 			}
 			b.ReportAllocs()
@@ -60,7 +60,7 @@ func newBench(tb testing.TB) *bench {
 	uids := 0
 	b.fairlead.PrependReactor("create", "vips", func(action k8stesting.Action) (bool, runtime.Object, error) {
 		uids++
-		meta1(action.(k8stesting.CreateActionImpl).Object).SetUID(types.UID(fmt.Sprint("uid-", uids)))
+		metaOf(action.(k8stesting.CreateActionImpl).Object).SetUID(types.UID(fmt.Sprint("uid-", uids)))
 		return false, nil, nil
 	})
 	c, err := New(Config{Core: b.core, Fairlead: b.fairlead, Recorder: &record.FakeRecorder{}, Registry: prometheus.NewRegistry(),
@@ -80,8 +80,8 @@ func (b *bench) service(name string) *corev1.Service {
 	return service(name, "IPv4", func(s *corev1.Service) { s.UID = types.UID(name) })
 }
 
-// holds adds a Service that already has an address to the caches.
-func (b *bench) holds(name string, addr netip.Addr) {
+// addAllocatedService adds a Service that already has an address to the caches.
+func (b *bench) addAllocatedService(name string, addr netip.Addr) {
 	svc := b.service(name)
 	request, err := b.config.Rules.Request(svc)
 	if err != nil {
@@ -112,11 +112,11 @@ func (b *bench) cycle(name string) {
 	_ = b.core.Tracker().Delete(corev1.SchemeGroupVersion.WithResource("services"), "default", name)
 	_ = b.services.Delete(svc)
 	b.serviceDeleted(svc)
-	vip := b.event(ctx, nil)
+	vip := b.deliverVIPEvent(ctx, nil)
 	if err := b.reconcileService(ctx, key); err != nil {
 		b.Fatal(err)
 	}
-	vip = b.event(ctx, vip)
+	vip = b.deliverVIPEvent(ctx, vip)
 	if err := b.reconcileVIP(ctx, vip.Name); err != nil {
 		b.Fatal(err)
 	}
@@ -134,8 +134,8 @@ func (b *bench) cycle(name string) {
 	}
 }
 
-// event passes the only VIP object in the fake API server to the controller, as a watch event would.
-func (b *bench) event(ctx context.Context, old *v1alpha1.VIP) *v1alpha1.VIP {
+// deliverVIPEvent passes the only VIP object in the fake API server to the controller, as a watch event would.
+func (b *bench) deliverVIPEvent(ctx context.Context, old *v1alpha1.VIP) *v1alpha1.VIP {
 	list, err := b.fairlead.FairleadV1alpha1().VIPs().List(ctx, metav1.ListOptions{})
 	if err != nil || len(list.Items) != 1 {
 		b.Fatalf("%d VIPs, error %v", len(list.Items), err)

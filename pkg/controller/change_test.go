@@ -18,7 +18,7 @@ import (
 func TestDeletedVIPIsRecreatedWithItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		for i := range 4 {
 			w.create(service(fmt.Sprint("svc", i), "IPv4"))
@@ -33,7 +33,7 @@ func TestDeletedVIPIsRecreatedWithItsAddress(t *testing.T) {
 			_, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, "192.0.2.2", metav1.GetOptions{})
 			return errText(err)
 		})
-		w.quiet()
+		w.waitUntilIdle()
 		if got := w.ingress("svc2") + " " + w.ingress("waiting"); got != "192.0.2.2 " {
 			t.Errorf("svc2 and waiting have %q, want only svc2 with 192.0.2.2", got)
 		}
@@ -43,7 +43,7 @@ func TestDeletedVIPIsRecreatedWithItsAddress(t *testing.T) {
 func TestAddingAndRemovingIPv6KeepsTheIPv4Address(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/64")
+		w.createPool("a", 0, "192.0.2.0/30", "2001:db8::/64")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
@@ -63,14 +63,14 @@ func TestAddingAndRemovingIPv6KeepsTheIPv4Address(t *testing.T) {
 func TestRequireDualStackAllocatesBothFamiliesOrNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
-		w.create(service("web", "IPv4 IPv6", required))
+		w.create(service("web", "IPv4 IPv6", requireDualStack))
 		w.wantEvent("AllocationFailed", "RequireDualStack")
-		if writes := w.quiet(); len(writes) == 0 || w.allocated() != "" {
-			t.Errorf("allocated are %q, want none", w.allocated())
+		if writes := w.waitUntilIdle(); len(writes) == 0 || w.describeAllocations() != "" {
+			t.Errorf("allocated are %q, want none", w.describeAllocations())
 		}
-		w.pool("b", 0, "2001:db8::/64")
+		w.createPool("b", 0, "2001:db8::/64")
 		w.wantIngress("web", "192.0.2.0,2001:db8::")
 	})
 }
@@ -78,7 +78,7 @@ func TestRequireDualStackAllocatesBothFamiliesOrNone(t *testing.T) {
 func TestServiceKeepsItsAddressUntilTheRequestedAddressIsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("other", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3")))
 		w.wantIngress("other", "192.0.2.3")
@@ -96,7 +96,7 @@ func TestServiceKeepsItsAddressUntilTheRequestedAddressIsFree(t *testing.T) {
 func TestFreedAddressGoesToTheOldestWaitingService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/31")
+		w.createPool("a", 0, "192.0.2.0/31")
 		w.start()
 		w.create(service("one", "IPv4"))
 		w.wantIngress("one", "192.0.2.0")
@@ -123,7 +123,7 @@ func TestFreedAddressGoesToTheOldestWaitingService(t *testing.T) {
 func TestTwoControllersNeverAllocateAnAddressTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/26", "2001:db8::/64")
+		w.createPool("a", 0, "192.0.2.0/26", "2001:db8::/64")
 		w.start()
 		w.start()
 		const services = 40
@@ -151,10 +151,10 @@ func TestTwoControllersNeverAllocateAnAddressTwice(t *testing.T) {
 			}
 			return ""
 		})
-		w.quiet()
+		w.waitUntilIdle()
 		for i := range services {
 			for addr := range strings.SplitSeq(w.ingress(fmt.Sprint("svc", i)), ",") {
-				if got := w.allocated(); !strings.Contains(got+" ", fmt.Sprintf("%s=svc%d ", addr, i)) {
+				if got := w.describeAllocations(); !strings.Contains(got+" ", fmt.Sprintf("%s=svc%d ", addr, i)) {
 					t.Errorf("svc%d shows %s, allocated are %s", i, addr, got)
 				}
 			}
@@ -165,7 +165,7 @@ func TestTwoControllersNeverAllocateAnAddressTwice(t *testing.T) {
 func TestControllerSkipsAnAddressTakenByAnotherController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.mu.Lock()
 		w.before = func(write string) error {
@@ -190,7 +190,7 @@ func TestControllerSkipsAnAddressTakenByAnotherController(t *testing.T) {
 func TestFailedWritesAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/64")
+		w.createPool("a", 0, "192.0.2.0/30", "2001:db8::/64")
 		w.start()
 		failures := map[string]int{"create vips": 2, "patch services": 2, "delete vips": 2, "update vips": 1}
 		w.mu.Lock()
@@ -206,7 +206,7 @@ func TestFailedWritesAreRetried(t *testing.T) {
 			return nil
 		}
 		w.mu.Unlock()
-		w.create(service("web", "IPv4 IPv6", required))
+		w.create(service("web", "IPv4 IPv6", requireDualStack))
 		w.wantIngress("web", "192.0.2.0,2001:db8::")
 		w.edit("web", func(s *corev1.Service) { s.Spec.Ports[0].Port = 8080 })
 		w.eventually("frontends", func() string {
@@ -225,7 +225,7 @@ func TestFailedWritesAreRetried(t *testing.T) {
 func TestVIPGetsPoolSettingsAndSurvivesPoolDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
@@ -244,7 +244,7 @@ func TestVIPGetsPoolSettingsAndSurvivesPoolDeletion(t *testing.T) {
 		if err := w.fairlead.FairleadV1alpha1().VIPPools().Delete(w.ctx, "a", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		w.quiet()
+		w.waitUntilIdle()
 		if spec := w.vips()[0].Spec; len(spec.Interfaces) != 1 || w.ingress("web") != "192.0.2.0" {
 			t.Errorf("after the deletion of the pool the VIP is %+v", spec)
 		}

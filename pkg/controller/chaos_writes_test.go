@@ -20,10 +20,10 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// check is called after every write, with the server locked.
-func (c *chaos) check(write string) {
+// checkAfterWrite is called after every write, with the server locked.
+func (c *chaosRun) checkAfterWrite(write string) {
 	fail := func(format string, args ...any) {
-		c.wrong = append(c.wrong, "after "+write+": "+fmt.Sprintf(format, args...))
+		c.violations = append(c.violations, "after "+write+": "+fmt.Sprintf(format, args...))
 	}
 	vips, services := c.objects()
 	c.remember(write, vips, services)
@@ -37,7 +37,7 @@ func (c *chaos) check(write string) {
 				}
 				pair := fmt.Sprint(vip.Name, vip.UID, min(a.Service.UID, b.Service.UID), max(a.Service.UID, b.Service.UID))
 				together[pair] = true
-				if c.together[pair] { // check a pair only when it forms, because a Service may stop sharing later
+				if c.sharingPairs[pair] { // check a pair only when it forms, because a Service may stop sharing later
 					continue
 				}
 				if c.joinsByLine(vip, a, b) || c.joinsByLine(vip, b, a) {
@@ -49,8 +49,8 @@ func (c *chaos) check(write string) {
 			}
 		}
 	}
-	c.together = together
-	if !c.alone { // one controller may undo a write of another between the writes of a VIP and its Service
+	c.sharingPairs = together
+	if !c.singleController { // one controller may undo a write of another between the writes of a VIP and its Service
 		return
 	}
 	for _, svc := range services {
@@ -68,36 +68,36 @@ func (c *chaos) check(write string) {
 
 // joinsByLine reports whether a Service is on an address that the ConfigMap maps to it. It needs no sharing key there,
 // and may join before the controller has removed the frontend of the Service that the line listed before. Likewise, a
-// guest may still be there after the line's next Service has joined. checkGuestsLeft checks that it leaves in the end.
-func (c *chaos) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bool {
+// guest may still be there after the line's next Service has joined. checkUnmappedLeft checks that it leaves in the end.
+func (c *chaosRun) joinsByLine(vip *v1alpha1.VIP, own, mapped v1alpha1.Frontend) bool {
 	if mapped.ConfigMap == "" || own.Overlaps(&mapped) {
 		return false
 	}
-	return time.Since(c.namedAt[own.Service.Name]) <= chaosLag || wasAllocatedViaConfigMap(vip, ipam.RequesterOfFrontend(own))
+	return time.Since(c.mappedAt[own.Service.Name]) <= chaosLag || wasAllocatedViaConfigMap(vip, ipam.RequesterOfFrontend(own))
 }
 
-// checkGuestsLeft fails the test if a Service is still on a mapped VIP, although the ConfigMap line lists another
+// checkUnmappedLeft fails the test if a Service is still on a mapped VIP, although the ConfigMap line lists another
 // Service.
-func (c *chaos) checkGuestsLeft(vip *v1alpha1.VIP) {
+func (c *chaosRun) checkUnmappedLeft(vip *v1alpha1.VIP) {
 	isMapped := slices.ContainsFunc(vip.Spec.Frontends, func(f v1alpha1.Frontend) bool { return f.ConfigMap != "" })
 	for service := range oneFrontendPerRequestingService(vip) {
-		if isMapped && service.Name != c.line {
-			c.Errorf("%s stays on VIP %s, whose line names %s", service, vip.Name, c.line)
+		if isMapped && service.Name != c.mappedService {
+			c.Errorf("%s stays on VIP %s, whose line names %s", service, vip.Name, c.mappedService)
 		}
 	}
 }
 
 // rememberLine records the Services that the ConfigMap names before and after a write.
-func (c *chaos) rememberLine() {
-	c.namedAt[c.line] = time.Now()
+func (c *chaosRun) rememberLine() {
+	c.mappedAt[c.mappedService] = time.Now()
 	if object, err := c.core.Tracker().Get(corev1.SchemeGroupVersion.WithResource("configmaps"), "kube-system", "vips"); err == nil {
-		c.line = strings.TrimPrefix(object.(*corev1.ConfigMap).Data["192.0.2.3"], "default/")
+		c.mappedService = strings.TrimPrefix(object.(*corev1.ConfigMap).Data["192.0.2.3"], "default/")
 	}
-	c.namedAt[c.line] = time.Now()
+	c.mappedAt[c.mappedService] = time.Now()
 }
 
 // remember records the result of a write.
-func (c *chaos) remember(write string, vips []*v1alpha1.VIP, services []*corev1.Service) {
+func (c *chaosRun) remember(write string, vips []*v1alpha1.VIP, services []*corev1.Service) {
 	name := strings.Fields(write + " ? ?")[2]
 	for _, vip := range vips {
 		if vip.Name == name {
@@ -117,7 +117,7 @@ func (c *chaos) remember(write string, vips []*v1alpha1.VIP, services []*corev1.
 }
 
 // recall returns the last recorded writes that mention any of the names, for a failure message.
-func (c *chaos) recall(names ...string) string {
+func (c *chaosRun) recall(names ...string) string {
 	var lines []string
 	for i := len(c.history) - 1; i >= 0 && len(lines) < 14; i-- {
 		if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(c.history[i], name) }) {
@@ -131,25 +131,25 @@ func (c *chaos) recall(names ...string) string {
 // TestAServiceMayOvertakeItsLine plays an order that random plays seldom reach: see joinsByLine.
 func TestAServiceMayOvertakeItsLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newChaos(t, 0)
+		c := newChaosRun(t, 0)
 		var lineIsLate atomic.Bool
 		c.fairlead.PrependReactor("update", "vips", func(action k8stesting.Action) (bool, runtime.Object, error) {
 			frontends := action.(k8stesting.UpdateAction).GetObject().(*v1alpha1.VIP).Spec.Frontends
 			keepsOld := slices.ContainsFunc(frontends, func(f v1alpha1.Frontend) bool { return f.Service.Name == "old" })
 			return lineIsLate.Load() && !keepsOld, nil, errors.New("the request was lost")
 		})
-		c.start(mapped)
+		c.start(withConfigMapSource)
 		c.create(service("old", "IPv4", ofType(corev1.ServiceTypeClusterIP, 81)))
-		c.configMap("192.0.2.3", "default/old")
+		c.setConfigMap("192.0.2.3", "default/old")
 		c.wantMapped("192.0.2.3=old:81")
 
 		lineIsLate.Store(true)
-		c.configMap("192.0.2.3", "default/new")
+		c.setConfigMap("192.0.2.3", "default/new")
 		synctest.Wait() // the controller has read the line
 		c.create(service("new", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3")))
 		c.wantMapped("192.0.2.3=new:80+old:81")
 		lineIsLate.Store(false)
 		c.wantMapped("192.0.2.3=new:80")
-		c.settled()
+		c.checkWhenIdle()
 	})
 }

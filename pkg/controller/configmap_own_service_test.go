@@ -24,7 +24,7 @@ func TestALineNeverCompetesWithItsService(t *testing.T) {
 			change func(*corev1.Service)
 		}{
 			"asks for it":          {roomy, annotated(viprequest.AnnotationAddresses, addr)},
-			"has it in its status": {roomy, showing(addr)},
+			"has it in its status": {roomy, withIngress(addr)},
 			"is restored":          {roomy, annotated(viprequest.AnnotationAllocated, addr)},
 			"can get no other":     {addr, func(*corev1.Service) {}},
 		} {
@@ -43,21 +43,21 @@ func TestALineNeverCompetesWithItsService(t *testing.T) {
 // one, in the given order.
 func createInOrder(w *world, order, addr, pool string, web *corev1.Service) {
 	name := viprequest.VIPName(netip.MustParseAddr(addr))
-	w.start(mapped)
+	w.start(withConfigMapSource)
 	w.create(service("dns", string(web.Spec.IPFamilies[0]), ofType(corev1.ServiceTypeClusterIP, 53)))
 	steps := map[string]func(){
-		"pool":    func() { w.pool("a", 0, pool) },
-		"line":    func() { w.configMap(name, "default/dns, default/web") },
+		"pool":    func() { w.createPool("a", 0, pool) },
+		"line":    func() { w.setConfigMap(name, "default/dns, default/web") },
 		"service": func() { w.create(web) },
 	}
 	for step := range strings.FieldsSeq(order) {
 		steps[step]()
-		w.quiet()
+		w.waitUntilIdle()
 	}
 	w.wantIngress("web", addr)
 	w.wantMapped(addr + "=dns:53+web:80")
 	w.wantVIPCondition(name, v1alpha1.VIPMapped, "True")
-	w.configMap()
+	w.setConfigMap()
 	w.wantMapped(addr + "=web:80")
 	w.wantIngress("web", addr)
 }
@@ -70,10 +70,10 @@ func TestAMappedServiceTakesNothingFromOtherServices(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("a", 0, "192.0.2.0/30")
-				w.start(mapped)
+				w.createPool("a", 0, "192.0.2.0/30")
+				w.start(withConfigMapSource)
 				w.create(service("other", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-				w.configMap(entries...)
+				w.setConfigMap(entries...)
 				w.wantMapped("192.0.2.1=other:80 192.0.2.2=")
 				w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
 				w.wantCondition("web", "False", "192.0.2.1 is already in use by ConfigMap kube-system/vips")
@@ -86,14 +86,14 @@ func TestAMappedServiceTakesNothingFromOtherServices(t *testing.T) {
 func TestALineToListedServersNeedsNoEndpointsOfItsFamily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("servers", func(spec *v1alpha1.VIPPoolSpec) {
+		w.createPoolWith("servers", func(spec *v1alpha1.VIPPoolSpec) {
 			spec.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"2001:db8:1::1"}}
 		}, "2001:db8::1/128")
-		w.start(mapped)
+		w.start(withConfigMapSource)
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-		w.configMap("servers", "2001:db8::1=default/nginx", "pods", "2001:db8::2=default/nginx")
+		w.setConfigMap("servers", "2001:db8::1=default/nginx", "pods", "2001:db8::2=default/nginx")
 		w.wantMapped("2001:db8::1=nginx:80 2001:db8::2=nginx:80")
-		w.quiet()
+		w.waitUntilIdle()
 		for _, vip := range w.vips() {
 			if isFalse := meta.IsStatusConditionFalse(vip.Status.Conditions, v1alpha1.VIPMapped); isFalse != (vip.Spec.Pool == "") {
 				t.Errorf("%s has the conditions %+v, want a problem only with the line to pods", vip.Name, vip.Status.Conditions)
@@ -106,20 +106,20 @@ func TestALineToListedServersNeedsNoEndpointsOfItsFamily(t *testing.T) {
 func TestAWaitingServiceKeepsItsMappedAddressAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.2")
-		_, stop := w.start(mapped)
-		w.create(service("web", "IPv4 IPv6", required))
-		w.configMap("192.0.2.2", "default/web")
+		w.createPool("a", 0, "192.0.2.2")
+		_, stop := w.start(withConfigMapSource)
+		w.create(service("web", "IPv4 IPv6", requireDualStack))
+		w.setConfigMap("192.0.2.2", "default/web")
 		w.wantMapped("192.0.2.2=web:80")
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
 
 		w.forbid("configmaps")
-		w.start(mapped)
-		if writes := w.quiet(); len(writes) > 0 {
+		w.start(withConfigMapSource)
+		if writes := w.waitUntilIdle(); len(writes) > 0 {
 			t.Errorf("a restart wrote %v, and the condition is %q", writes, w.condition("web"))
 		}
-		w.pool("b", 0, "2001:db8::2")
+		w.createPool("b", 0, "2001:db8::2")
 		w.wantIngress("web", "192.0.2.2,2001:db8::2")
 	})
 }
@@ -127,16 +127,16 @@ func TestAWaitingServiceKeepsItsMappedAddressAfterARestart(t *testing.T) {
 func TestAWaitingServiceGetsAnAddressThatIsMappedToItInsteadOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.2")
-		w.start(mapped)
+		w.createPool("a", 0, "192.0.2.2")
+		w.start(withConfigMapSource)
 		w.create(service("old", "IPv4", ofType(corev1.ServiceTypeClusterIP, 81)))
-		w.configMap("192.0.2.2", "default/old")
+		w.setConfigMap("192.0.2.2", "default/old")
 		w.wantMapped("192.0.2.2=old:81")
 		w.create(service("web", "IPv4"))
 		w.wantCondition("web", "False", "No IPv4 address is free")
-		w.quiet()
+		w.waitUntilIdle()
 
-		w.configMap("192.0.2.2", "default/web")
+		w.setConfigMap("192.0.2.2", "default/web")
 		w.wantIngress("web", "192.0.2.2")
 	})
 }

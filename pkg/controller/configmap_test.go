@@ -15,10 +15,12 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-func mapped(c *Config) { c.ConfigMaps = []ConfigMapSource{{Namespace: "kube-system", Name: "vips"}} }
+func withConfigMapSource(c *Config) {
+	c.ConfigMaps = []ConfigMapSource{{Namespace: "kube-system", Name: "vips"}}
+}
 
-// configMap makes or replaces ConfigMap kube-system/vips; its entries are keys and values in turn.
-func (w *world) configMap(entries ...string) {
+// setConfigMap makes or replaces ConfigMap kube-system/vips; its entries are keys and values in turn.
+func (w *world) setConfigMap(entries ...string) {
 	w.Helper()
 	cm := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: "vips"}, Data: map[string]string{}}
 	for i := 0; i < len(entries); i += 2 {
@@ -64,8 +66,8 @@ func (w *world) wantMapped(want string) {
 func TestPoolLimitsApplyToMappedServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, "192.0.2.0/30")
-		w.start(mapped)
+		w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, "192.0.2.0/30")
+		w.start(withConfigMapSource)
 		w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
 		w.create(service("ports", "IPv4", ofType(corev1.ServiceTypeClusterIP, 1, 2, 3)))
 		many := make([]int32, v1alpha1.DefaultMaxPorts+1)
@@ -73,7 +75,7 @@ func TestPoolLimitsApplyToMappedServices(t *testing.T) {
 			many[i] = int32(i + 1)
 		}
 		w.create(service("many", "IPv4", ofType(corev1.ServiceTypeClusterIP, many...)))
-		w.configMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
+		w.setConfigMap("192.0.2.1", "default/web", "192.0.2.2", "default/ports", "203.0.113.5", "default/many")
 		w.wantMapped("192.0.2.1=web:80+web:443 192.0.2.2= 203.0.113.5=")
 		w.wantEvents(
 			[]string{"Service default/ports has an invalid value, so its new ports stay closed. The Service has 3 ports", `VIPPool "a" allows only 2`},
@@ -85,32 +87,32 @@ func TestPoolLimitsApplyToMappedServices(t *testing.T) {
 func TestConfigMapMapsAddressesToServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
-		_, stop := w.start(mapped)
+		w.createPool("a", 0, "192.0.2.0/30")
+		_, stop := w.start(withConfigMapSource)
 		w.create(service("nginx", "IPv4 IPv6", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
 		w.create(service("dns", "IPv4", ofType(corev1.ServiceTypeNodePort, 53)))
-		w.configMap("203.0.113.5", "default/nginx", "192.0.2.1", "default/dns:NAT", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx",
+		w.setConfigMap("203.0.113.5", "default/nginx", "192.0.2.1", "default/dns:NAT", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx",
 			"203.0.113.6", "")
 		all := "192.0.2.1=dns:53 2001:db8::7=nginx:80+nginx:443 203.0.113.5=nginx:80+nginx:443 203.0.113.6="
 		w.wantMapped(all)
 		w.wantPool("a", "4/1/3", "True")
 		w.wantEvent("Normal Mapped mapped 203.0.113.6 to no Service")
 		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "True Mapped")
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
-		w.start(mapped)
-		if writes := w.quiet(); len(writes) > 0 {
+		w.start(withConfigMapSource)
+		if writes := w.waitUntilIdle(); len(writes) > 0 {
 			t.Errorf("a restart wrote %v", writes)
 		}
 		w.edit("dns", func(s *corev1.Service) { s.Spec.Ports[0].Port = 5353 })
 		w.wantMapped(strings.Replace(all, "dns:53", "dns:5353", 1))
-		w.configMap("203.0.113.5", "default/nginx", "192.0.2.2", "default/dns, default/nginx")
+		w.setConfigMap("203.0.113.5", "default/nginx", "192.0.2.2", "default/dns, default/nginx")
 		w.wantMapped("192.0.2.2=nginx:80+nginx:443+dns:5353 203.0.113.5=nginx:80+nginx:443")
 		if err := w.core.CoreV1().ConfigMaps("kube-system").Delete(w.ctx, "vips", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		w.wantMapped("")
-		w.configMap("203.0.113.5", "default/nginx")
+		w.setConfigMap("203.0.113.5", "default/nginx")
 		w.wantMapped("203.0.113.5=nginx:80+nginx:443")
 	})
 }
@@ -118,8 +120,8 @@ func TestConfigMapMapsAddressesToServices(t *testing.T) {
 func TestMappedAddressStaysUpWithoutItsService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.start(mapped)
-		w.configMap("203.0.113.5", "default/nginx")
+		w.start(withConfigMapSource)
+		w.setConfigMap("203.0.113.5", "default/nginx")
 		w.wantMapped("203.0.113.5=")
 		w.wantEvent("Warning BadEntry", `key "203.0.113.5": Service default/nginx does not exist`, "203.0.113.5 is still announced")
 		w.wantVIPCondition("203.0.113.5", v1alpha1.VIPMapped, "False NotAsMapped: ConfigMap kube-system/vips: ")
@@ -138,13 +140,13 @@ func TestMappedAddressStaysUpWithoutItsService(t *testing.T) {
 func TestMappedServiceWithoutEndpointsIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", reuseDelay(300), "192.0.2.0/29")
-		w.start(mapped)
+		w.createPoolWith("a", reuseDelay(300), "192.0.2.0/29")
+		w.start(withConfigMapSource)
 		w.create(service("far", "", ofType(corev1.ServiceTypeExternalName, 80)))
-		w.configMap("192.0.2.1", "default/far")
+		w.setConfigMap("192.0.2.1", "default/far")
 		w.wantVIPCondition("192.0.2.1", v1alpha1.VIPMapped, "False NotAsMapped")
 		w.wantEvent("is of type ExternalName")
-		w.configMap()
+		w.setConfigMap()
 		w.wantVIPs("") // there is no reuse delay, because no Service was allocated the address
 	})
 }
@@ -152,13 +154,13 @@ func TestMappedServiceWithoutEndpointsIsReported(t *testing.T) {
 func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.start(mapped)
+		w.start(withConfigMapSource)
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
 		w.create(service("other", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 81)))
-		w.configMap("203.0.113.5", "default/nginx\ndefault/other")
+		w.setConfigMap("203.0.113.5", "default/nginx\ndefault/other")
 		w.wantEvent("Warning BadEntry", "Service default/other uses port 80/TCP, which Service default/nginx")
 		w.wantMapped("203.0.113.5=nginx:80+other:81")
-		w.configMap("203.0.113.5", "default/nginx\nnonsense", "203.0.113.500", "default/nginx", "127.0.0.1", "default/nginx", "203.0.113.6", "default/other:PROXY",
+		w.setConfigMap("203.0.113.5", "default/nginx\nnonsense", "203.0.113.500", "default/nginx", "127.0.0.1", "default/nginx", "203.0.113.6", "default/other:PROXY",
 			"203.0.113.7", "default/other:DR", "2001-0db8-0000-0000-0000-0000-0000-0007", "default/nginx")
 		w.wantEvents(
 			[]string{`"nonsense" is not a valid Service name`},
@@ -179,7 +181,7 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 				t.Errorf("%s is mapped with DR, but its frontend has forwarding %q", vip.Name, f[0].Forwarding)
 			}
 		}
-		w.configMap("203.0.113.5", "default/nginx")
+		w.setConfigMap("203.0.113.5", "default/nginx")
 		w.wantMapped("203.0.113.5=nginx:80")
 	})
 }
@@ -187,12 +189,12 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 func TestConfigMapCannotTakeTheAddressOfAService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
-		w.start(mapped)
+		w.createPool("a", 0, "192.0.2.0/30")
+		w.start(withConfigMapSource)
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 8080)))
-		w.configMap("192.0.2.0", "default/nginx", "192.0.2.1", "default/nginx")
+		w.setConfigMap("192.0.2.0", "default/nginx", "192.0.2.1", "default/nginx")
 		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is already in use by Service default/web`)
 		w.wantMapped("192.0.2.0=web:80 192.0.2.1=nginx:8080")
 		w.create(service("auto", "IPv4"))
@@ -228,10 +230,10 @@ func TestStaleControllerCannotMapTheAddressOfAService(t *testing.T) {
 			vip, err := w.fairlead.Tracker().Get(v1alpha1.SchemeGroupVersion.WithResource("vips"), "", "192.0.2.0")
 			together = together || err == nil && len(vip.(*v1alpha1.VIP).Spec.Frontends) > 1
 		}
-		w.start(mapped)
-		w.configMap("192.0.2.0", "default/nginx")
+		w.start(withConfigMapSource)
+		w.setConfigMap("192.0.2.0", "default/nginx")
 		w.wantEvent("BadEntry", `key "192.0.2.0": 192.0.2.0 is already in use by Service default/web`)
-		w.quiet()
+		w.waitUntilIdle()
 		if together {
 			t.Error("the ConfigMap and the Service were on the address together")
 		}
@@ -261,10 +263,10 @@ func TestLabelSelectorSelectsConfigMaps(t *testing.T) {
 func TestRemovedConfigMapSourceReleasesItsAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		_, stop := w.start(mapped)
-		w.configMap("203.0.113.5", "")
+		_, stop := w.start(withConfigMapSource)
+		w.setConfigMap("203.0.113.5", "")
 		w.wantMapped("203.0.113.5=")
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
 		w.start()
 		w.wantMapped("")
@@ -274,14 +276,14 @@ func TestRemovedConfigMapSourceReleasesItsAddresses(t *testing.T) {
 func TestServicesGetAddressesWhenConfigMapsAreForbidden(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
-		_, stop := w.start(mapped)
-		w.configMap("203.0.113.5", "")
+		w.createPool("a", 0, "192.0.2.0/30")
+		_, stop := w.start(withConfigMapSource)
+		w.setConfigMap("203.0.113.5", "")
 		w.wantMapped("203.0.113.5=")
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
 		w.forbid("configmaps")
-		w.start(mapped)
+		w.start(withConfigMapSource)
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.wantMapped("192.0.2.0=web:80 203.0.113.5=")
@@ -291,15 +293,15 @@ func TestServicesGetAddressesWhenConfigMapsAreForbidden(t *testing.T) {
 func TestServiceMappedToItsOwnAddressKeepsTheAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
-		w.start(mapped)
+		w.createPool("a", 0, "192.0.2.0/30")
+		w.start(withConfigMapSource)
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
-		w.configMap("192.0.2.0", "default/web")
+		w.setConfigMap("192.0.2.0", "default/web")
 		w.wantOwners("192.0.2.0:ConfigMap/vips")
 		w.edit("web", port(81))
 		w.wantMapped("192.0.2.0=web:81")
-		w.quiet()
+		w.waitUntilIdle()
 		if f := w.vips()[0].Spec.Frontends[0]; f.ConfigMap != "" || f.Service.UID == "" || w.ingress("web") != "192.0.2.0" {
 			t.Errorf("frontend %+v, and the Service shows %q", f, w.ingress("web"))
 		}
@@ -312,8 +314,8 @@ func TestServiceMappedToItsOwnAddressKeepsTheAddress(t *testing.T) {
 func TestOnlyAnEmptyConfigMapValueOpensPorts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
-		w.start(mapped)
+		w.createPool("a", 0, "192.0.2.0/30")
+		w.start(withConfigMapSource)
 		w.create(service("nginx", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
 		for _, tc := range []struct {
 			value string
@@ -321,7 +323,7 @@ func TestOnlyAnEmptyConfigMapValueOpensPorts(t *testing.T) {
 		}{
 			{"", true}, {"default/nginx", false}, {" \n", true}, {"# default/nginx", false}, {"default/missing", false}, {"", true},
 		} {
-			w.configMap("192.0.2.0", tc.value)
+			w.setConfigMap("192.0.2.0", tc.value)
 			w.eventually(fmt.Sprintf("ports with the value %q", tc.value), func() string {
 				vips := w.vips()
 				if len(vips) != 1 || len(vips[0].Spec.Owners) != 1 || vips[0].Spec.Owners[0].OpenPorts != tc.open {

@@ -25,7 +25,7 @@ func TestServicesGetAddresses(t *testing.T) {
 		{"IPv6", service("web", "IPv6"), "2001:db8::", []string{"Allocated", `from VIPPool "b"`}},
 		{"dual-stack, IPv6 first", service("web", "IPv6 IPv4"), "2001:db8::,192.0.2.0", []string{`"b" and 192.0.2.0 from`}},
 		{"dual-stack, IPv4 first", service("web", "IPv4 IPv6"), "192.0.2.0,2001:db8::", nil},
-		{"RequireDualStack from two pools", service("web", "IPv4 IPv6", required), "192.0.2.0,2001:db8::", nil},
+		{"RequireDualStack from two pools", service("web", "IPv4 IPv6", requireDualStack), "192.0.2.0,2001:db8::", nil},
 		{"requested address", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.2")), "192.0.2.2", nil},
 		{"dual-stack with a requested IPv6 address", service("web", "IPv4 IPv6", annotated(viprequest.AnnotationAddresses, "2001:db8::7")),
 			"192.0.2.0,2001:db8::7", nil},
@@ -39,9 +39,9 @@ func TestServicesGetAddresses(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("a", 0, "192.0.2.0/30")
-				w.pool("b", 0, "2001:db8::/64")
-				w.pool("manual", 0, "198.51.100.0/30")
+				w.createPool("a", 0, "192.0.2.0/30")
+				w.createPool("b", 0, "2001:db8::/64")
+				w.createPool("manual", 0, "198.51.100.0/30")
 				manual, _ := w.fairlead.FairleadV1alpha1().VIPPools().Get(w.ctx, "manual", metav1.GetOptions{})
 				manual.Spec.AutoAssign = new(false)
 				_, _ = w.fairlead.FairleadV1alpha1().VIPPools().Update(w.ctx, manual, metav1.UpdateOptions{})
@@ -83,27 +83,27 @@ func TestAllocationFailedEventNamesTheReason(t *testing.T) {
 		{"requested pool has an invalid range", service("web", "IPv4", annotated(viprequest.AnnotationPool, "reversed")),
 			[]string{"Invalid", "use 203.0.113.1-203.0.113.5"}},
 		{"all pools are full", service("web", "IPv4"), []string{"IPv4 address is free", `VIPPool "full" has 2 of 2 allocated`}},
-		{"RequireDualStack with full IPv4 pools", service("web", "IPv4 IPv6", required), []string{"RequireDualStack", "IPv4 address is free"}},
+		{"RequireDualStack with full IPv4 pools", service("web", "IPv4 IPv6", requireDualStack), []string{"RequireDualStack", "IPv4 address is free"}},
 		{"requested address is invalid", service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.x")), []string{`contains "192.0.2.x"`}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("full", time.Hour, "192.0.2.0/31")
-				w.pool("younger", time.Minute, "192.0.2.1-192.0.2.4")
-				w.poolWith("reversed", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(false) }, "203.0.113.5-203.0.113.1")
-				w.pool("six", 0, "2001:db8::/64")
+				w.createPool("full", time.Hour, "192.0.2.0/31")
+				w.createPool("younger", time.Minute, "192.0.2.1-192.0.2.4")
+				w.createPoolWith("reversed", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(false) }, "203.0.113.5-203.0.113.1")
+				w.createPool("six", 0, "2001:db8::/64")
 				w.start()
 				for _, name := range []string{"one", "two"} {
 					w.create(service(name, "IPv4"))
 				}
 				w.wantEvent("Allocated")
 				w.wantEvent("Allocated")
-				before := w.allocated()
+				before := w.describeAllocations()
 				w.create(tc.svc)
 				w.wantEvent(append(tc.says, "Warning AllocationFailed")...)
-				w.quiet()
-				if got := w.allocated(); got != before || w.ingress("web") != "" {
+				w.waitUntilIdle()
+				if got := w.describeAllocations(); got != before || w.ingress("web") != "" {
 					t.Errorf("the VIPs changed to %s, and the Service shows %q", got, w.ingress("web"))
 				}
 			})
@@ -117,7 +117,7 @@ func TestServiceWaitsForTheFirstPool(t *testing.T) {
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantEvent("AllocationFailed", "No VIPPool exists")
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.wantIngress("web", "192.0.2.0")
 	})
 }
@@ -125,7 +125,7 @@ func TestServiceWaitsForTheFirstPool(t *testing.T) {
 func TestServicesOfOtherLoadBalancersStayUnchanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start(func(c *Config) { c.Rules.Classless = false })
 		theirs := []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
 		for i, change := range []func(*corev1.Service){
@@ -137,7 +137,7 @@ func TestServicesOfOtherLoadBalancersStayUnchanged(t *testing.T) {
 			svc.Status.LoadBalancer.Ingress = theirs
 			w.create(svc)
 		}
-		for _, write := range w.quiet() {
+		for _, write := range w.waitUntilIdle() {
 			if !strings.Contains(write, "vippools") && !strings.HasPrefix(write, "create services") {
 				t.Errorf("wrote %s", write)
 			}
@@ -156,7 +156,7 @@ func TestAddressesAreReleased(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("a", 0, "192.0.2.0/30", "2001:db8::/126")
+				w.createPool("a", 0, "192.0.2.0/30", "2001:db8::/126")
 				c, _ := w.start()
 				w.create(service("web", "IPv4 IPv6"))
 				w.wantIngress("web", "192.0.2.0,2001:db8::")
@@ -182,7 +182,7 @@ func TestAddressesAreReleased(t *testing.T) {
 func TestRestartedControllerReleasesAddressesOfDeletedServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		_, stop := w.start()
 		w.create(service("gone", "IPv4"))
 		w.wantIngress("gone", "192.0.2.0")
@@ -200,7 +200,7 @@ func TestRestartedControllerReleasesAddressesOfDeletedServices(t *testing.T) {
 			vips := w.vips()
 			usesOne := len(vips) == 1 && len(vips[0].Spec.Frontends) == 1
 			if !usesOne || vips[0].Spec.Frontends[0].Service.UID != string(w.get("again").UID) {
-				return fmt.Sprintf("%q", w.allocated())
+				return fmt.Sprintf("%q", w.describeAllocations())
 			}
 			return ""
 		})
@@ -211,14 +211,14 @@ func TestRestartedControllerReleasesAddressesOfDeletedServices(t *testing.T) {
 func TestRestartAndResyncWriteNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", time.Hour, "192.0.2.0/29", "2001:db8::/64")
-		w.pool("overlapping", 0, "192.0.2.1")
+		w.createPool("a", time.Hour, "192.0.2.0/29", "2001:db8::/64")
+		w.createPool("overlapping", 0, "192.0.2.1")
 		_, stop := w.start()
 		for i := range 10 { // the pool is too small for two of these Services
 			w.create(service(fmt.Sprint("svc", i), "IPv4"))
 		}
 		w.create(service("dual", "IPv6 IPv4"))
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
 		w.start(func(c *Config) { c.Resync = time.Second })
 		time.Sleep(1500 * time.Millisecond)
@@ -237,7 +237,7 @@ func TestRestartAndResyncWriteNothing(t *testing.T) {
 // wantOnlyWrite waits until the controller is idle, and allows only one kind of write.
 func (w *world) wantOnlyWrite(t *testing.T, expected string) {
 	t.Helper()
-	for _, write := range w.quiet() {
+	for _, write := range w.waitUntilIdle() {
 		if write != expected {
 			t.Errorf("wrote %s", write)
 		}
@@ -247,7 +247,7 @@ func (w *world) wantOnlyWrite(t *testing.T, expected string) {
 func TestTamperedStatusIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")

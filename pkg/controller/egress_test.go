@@ -11,7 +11,7 @@ import (
 func TestEgressToTheOtherFamilyIsNamedAndEndsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(spec *v1alpha1.VIPPoolSpec) { spec.AllowEgress = true }, "192.0.2.0/29")
+		w.createPoolWith("a", func(spec *v1alpha1.VIPPoolSpec) { spec.AllowEgress = true }, "192.0.2.0/29")
 		w.start()
 		slip := annotated(viprequest.AnnotationEgress, "2001:db8::/64")
 		w.create(service("web", "IPv4", slip))

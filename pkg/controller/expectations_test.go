@@ -26,15 +26,15 @@ func TestNoWriteIsRepeatedWhileEventsAreLate(t *testing.T) {
 func checkWritesWithLateEvents(t *testing.T, seed uint64) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		_, core, fairlead := w.connect(rand.New(rand.NewPCG(seed, 1)), math.MaxInt64, 0, 100*time.Millisecond)
 		w.start(func(c *Config) { c.Core, c.Fairlead = core, fairlead })
-		w.quiet()
+		w.waitUntilIdle()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.edit("web", func(svc *corev1.Service) { svc.Spec.Type = corev1.ServiceTypeClusterIP })
 		w.wantVIPs("")
-		writes := slices.DeleteFunc(w.quiet(), func(write string) bool { return strings.Contains(write, "vippools") })
+		writes := slices.DeleteFunc(w.waitUntilIdle(), func(write string) bool { return strings.Contains(write, "vippools") })
 		want := []string{"create services web", "create vips 192.0.2.0", "patch services web",
 			"update services web", "patch services web", "update vips 192.0.2.0", "delete vips 192.0.2.0"}
 		if !slices.Equal(writes, want) {

@@ -16,50 +16,50 @@ import (
 	fairleadfake "github.com/fairlead/fairlead/pkg/generated/clientset/versioned/fake"
 )
 
-// link connects one process to the server. A link loses requests and answers, and delays watches.
+// flakyConnection connects one process to the server. A link loses requests and answers, and delays watches.
 // After a number of requests the link breaks for good, before or after the server carried out the
 // last request.
-type link struct {
-	server *server
-	calls  atomic.Int64 // the number of writes left until the process is killed
-	dead   chan struct{}
-	once   sync.Once
+type flakyConnection struct {
+	server     *server
+	writesLeft atomic.Int64 // the number of writes left until the process is killed
+	dead       chan struct{}
+	once       sync.Once
 
-	mu     sync.Mutex
-	random *rand.Rand
-	faults float64       // share of requests that go wrong
-	lag    time.Duration // the longest delay of a watch event
+	mu            sync.Mutex
+	random        *rand.Rand
+	failureRate   float64       // share of requests that go wrong
+	maxWatchDelay time.Duration // the longest delay of a watch event
 }
 
 var errKilled = errors.New("the process was killed")
 
 // connect makes clients for a process that lives for a number of requests.
-func (s *server) connect(random *rand.Rand, calls int64, faults float64, lag time.Duration) (*link, *corefake.Clientset, *fairleadfake.Clientset) {
-	l := &link{server: s, dead: make(chan struct{}), random: random, faults: faults, lag: lag}
-	l.calls.Store(calls)
+func (s *server) connect(random *rand.Rand, calls int64, faults float64, lag time.Duration) (*flakyConnection, *corefake.Clientset, *fairleadfake.Clientset) {
+	l := &flakyConnection{server: s, dead: make(chan struct{}), random: random, failureRate: faults, maxWatchDelay: lag}
+	l.writesLeft.Store(calls)
 	core, fairlead := &corefake.Clientset{}, &fairleadfake.Clientset{}
 	l.attach(&core.Fake, s.core.Tracker())
 	l.attach(&fairlead.Fake, s.fairlead.Tracker())
 	return l, core, fairlead
 }
 
-func (l *link) attach(fake *k8stesting.Fake, tracker k8stesting.ObjectTracker) {
+func (l *flakyConnection) attach(fake *k8stesting.Fake, tracker k8stesting.ObjectTracker) {
 	fake.AddReactor("*", "*", func(action k8stesting.Action) (bool, runtime.Object, error) {
 		return l.request(action, tracker)
 	})
 	fake.AddWatchReactor("*", func(action k8stesting.Action) (bool, watch.Interface, error) {
-		if l.killed() {
+		if l.isKilled() {
 			return true, nil, errKilled
 		}
 		inner, err := l.server.watch(action, tracker)
 		if err != nil {
 			return true, nil, err
 		}
-		return true, l.delay(inner), nil
+		return true, l.delayEvents(inner), nil
 	})
 }
 
-func (l *link) killed() bool {
+func (l *flakyConnection) isKilled() bool {
 	select {
 	case <-l.dead:
 		return true
@@ -68,22 +68,22 @@ func (l *link) killed() bool {
 	}
 }
 
-func (l *link) chance(p float64) bool {
+func (l *flakyConnection) chance(p float64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.random.Float64() < p
 }
 
-func (l *link) request(action k8stesting.Action, tracker k8stesting.ObjectTracker) (bool, runtime.Object, error) {
-	if l.killed() {
+func (l *flakyConnection) request(action k8stesting.Action, tracker k8stesting.ObjectTracker) (bool, runtime.Object, error) {
+	if l.isKilled() {
 		return true, nil, errKilled
 	}
-	_, write := target(action)
-	last := write && l.calls.Add(-1) == 0
+	_, write := actionTarget(action)
+	last := write && l.writesLeft.Add(-1) == 0
 	if last {
 		defer l.once.Do(func() { close(l.dead) })
 	}
-	fault := last || action.GetVerb() != "list" && l.chance(l.faults) // lists never fail, because informers back off for long
+	fault := last || action.GetVerb() != "list" && l.chance(l.failureRate) // lists never fail, because informers back off for long
 	if fault && l.chance(0.5) {
 		return true, nil, apierrors.NewTimeoutError("the request was lost", 0)
 	}
@@ -97,8 +97,8 @@ func (l *link) request(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	return true, object, err
 }
 
-// delay passes on the events of a watch late, but in order, until the process is dead.
-func (l *link) delay(inner watch.Interface) watch.Interface {
+// delayEvents passes on the events of a watch late, but in order, until the process is dead.
+func (l *flakyConnection) delayEvents(inner watch.Interface) watch.Interface {
 	type item struct {
 		event watch.Event
 		due   time.Time
@@ -111,7 +111,7 @@ func (l *link) delay(inner watch.Interface) watch.Interface {
 	go func() {
 		for event := range inner.ResultChan() {
 			l.mu.Lock()
-			due := time.Now().Add(time.Duration(l.random.Int64N(int64(l.lag) + 1)))
+			due := time.Now().Add(time.Duration(l.random.Int64N(int64(l.maxWatchDelay) + 1)))
 			l.mu.Unlock()
 			mu.Lock()
 			queue = append(queue, item{event, due})

@@ -12,8 +12,8 @@ import (
 
 func TestOnlyTheNamespacesThatAnInvalidListMentionsWait(t *testing.T) {
 	withAndWithoutRestarts(t, "namespaces", func(w *invalidWorld) {
-		w.pool("public", 0, "198.51.100.0/28")
-		w.poolWith("team", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"shop", "team-*"} }, "192.0.2.0/28")
+		w.createPool("public", 0, "198.51.100.0/28")
+		w.createPoolWith("team", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"shop", "team-*"} }, "192.0.2.0/28")
 		w.settle()
 		w.create(service("bystander", "IPv4"))
 		w.wantIngress("bystander", "198.51.100.0")
@@ -27,8 +27,8 @@ func TestOnlyTheNamespacesThatAnInvalidListMentionsWait(t *testing.T) {
 
 func TestAnInvalidRangeDelaysOnlyItsOwnFamily(t *testing.T) {
 	withAndWithoutRestarts(t, "addresses", func(w *invalidWorld) {
-		w.pool("lan", 0, "198.51.100.0/28", "2001:db8::/64")
-		w.pool("dmz", 0, "192.0.2.1/28")
+		w.createPool("lan", 0, "198.51.100.0/28", "2001:db8::/64")
+		w.createPool("dmz", 0, "192.0.2.1/28")
 		w.settle()
 		w.create(service("four", "IPv4"))
 		w.create(service("six", "IPv6"))
@@ -39,8 +39,8 @@ func TestAnInvalidRangeDelaysOnlyItsOwnFamily(t *testing.T) {
 
 // shareAnAddress lets the Services "owner" and "guest" share an address of the pool "internal".
 func shareAnAddress(w *invalidWorld) {
-	w.pool("a-public", 0, "198.51.100.0/28")
-	w.pool("internal", 0, "192.0.2.0/28")
+	w.createPool("a-public", 0, "198.51.100.0/28")
+	w.createPool("internal", 0, "192.0.2.0/28")
 	w.settle()
 	shares, pool := annotated(viprequest.AnnotationShareKey, "k"), annotated(viprequest.AnnotationPool, "internal")
 	w.create(service("owner", "IPv4", shares, pool))
@@ -80,9 +80,9 @@ func TestAMisspelledShareKeyKeepsTheAddress(t *testing.T) {
 
 func TestAnInvalidPoolStillBlocksAYoungerPoolThatOverlapsIt(t *testing.T) {
 	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
-		w.pool("bank", time.Hour, "192.0.2.0/28")
+		w.createPool("bank", time.Hour, "192.0.2.0/28")
 		w.editPool("bank", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"bank"} })
-		w.pool("younger", 0, "192.0.2.0/28")
+		w.createPool("younger", 0, "192.0.2.0/28")
 		w.settle()
 		w.create(service("web", "IPv4"))
 		w.editPool("bank", poolTypos["spec.nodeSelector"])

@@ -16,17 +16,17 @@ func TestAnInvalidLineKeepsItsServiceWhichCanStillBeEdited(t *testing.T) {
 			withAndWithoutRestarts(t, method+" becomes "+typo, func(w *invalidWorld) {
 				w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80, 443)))
 				w.create(service("mail", "IPv4", ofType(corev1.ServiceTypeClusterIP, 25)))
-				w.configMap("203.0.113.5", "default/web"+method)
+				w.setConfigMap("203.0.113.5", "default/web"+method)
 				w.wantMapped("203.0.113.5=web:80+web:443")
 				before := w.specs()
-				w.configMap("203.0.113.5", typo)
+				w.setConfigMap("203.0.113.5", typo)
 				w.wantEvent(ReasonBadEntry, typo)
 				w.settle()
 				w.wantSpecs(before)
 
 				w.edit("web", ofType(corev1.ServiceTypeClusterIP, 80, 8080))
-				w.edit("web", allowing("198.51.100.0/24"))
-				w.configMap("203.0.113.5", typo+",default/mail", "203.0.113.6", typo)
+				w.edit("web", withSourceRanges("198.51.100.0/24"))
+				w.setConfigMap("203.0.113.5", typo+",default/mail", "203.0.113.6", typo)
 				w.settle()
 				w.wantMapped("203.0.113.5=mail:25+web:80 203.0.113.6=")
 				if f := w.vips()[0].Spec.Frontends[1]; !slices.Equal(f.ClientRanges(), []string{"198.51.100.0/24"}) {
@@ -56,9 +56,9 @@ func TestAnInvalidLineKeepsNothingElseOpen(t *testing.T) {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
 			w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
 			w.create(service("mail", "IPv4", ofType(corev1.ServiceTypeClusterIP, 25)))
-			w.configMap("203.0.113.5", "default/web,default/mail", "203.0.113.6", "")
+			w.setConfigMap("203.0.113.5", "default/web,default/mail", "203.0.113.6", "")
 			w.wantMapped("203.0.113.5=mail:25+web:80 203.0.113.6=")
-			w.configMap(test.entries...)
+			w.setConfigMap(test.entries...)
 			w.wantEvent(ReasonBadEntry, test.entries[0])
 			w.settle()
 			w.wantMapped(test.want)
@@ -68,12 +68,12 @@ func TestAnInvalidLineKeepsNothingElseOpen(t *testing.T) {
 
 func TestAGuestLeavesDespiteAnInvalidMethodOfAnotherService(t *testing.T) {
 	withMappedAddress(t, func(w *world, m mappedAddress) {
-		w.create(m.bank(443))
-		w.configMap(m.key, "default/bank, default/shop")
-		w.quiet()
-		w.create(m.askedBy("shop"))
+		w.create(m.clusterIPService(443))
+		w.setConfigMap(m.key, "default/bank, default/shop")
+		w.waitUntilIdle()
+		w.create(m.requestingService("shop"))
 		w.wantIngress("shop", m.addr)
-		w.configMap(m.key, "default/bank:NTA")
+		w.setConfigMap(m.key, "default/bank:NTA")
 		w.wantIngress("shop", "")
 		w.wantMapped(m.addr + "=bank:443")
 	})
@@ -82,11 +82,11 @@ func TestAGuestLeavesDespiteAnInvalidMethodOfAnotherService(t *testing.T) {
 func TestTheMethodOfALineOverridesAnInvalidForwardingAnnotation(t *testing.T) {
 	withAndWithoutRestarts(t, "DR becomes NAT", func(w *invalidWorld) {
 		w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-		w.configMap("203.0.113.5", "default/web:DR")
+		w.setConfigMap("203.0.113.5", "default/web:DR")
 		w.wantMapped("203.0.113.5=web:80")
 		w.edit("web", annotated(viprequest.AnnotationForwarding, "typo"))
 		w.settle()
-		w.configMap("203.0.113.5", "default/web:NAT")
+		w.setConfigMap("203.0.113.5", "default/web:NAT")
 		w.settle()
 		if got := w.vips()[0].Spec.Frontends[0].Forwarding; got != v1alpha1.ForwardMasquerade {
 			w.Errorf("the forwarding mode is %s", got)

@@ -19,18 +19,18 @@ func TestAServiceAboveALimitDoesNotUseTheNextPool(t *testing.T) {
 		pool    func(*v1alpha1.VIPPoolSpec)
 		service serviceEdit
 	}{
-		"ports":          {func(s *v1alpha1.VIPPoolSpec) { s.Priority, s.MaxPorts = 1, 2 }, ports(3)},
-		"source ranges":  {func(s *v1alpha1.VIPPoolSpec) { s.Priority, s.MaxSourceRanges = 1, 2 }, ranges(3)},
-		"equal priority": {func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, ports(3)},
+		"ports":          {func(s *v1alpha1.VIPPoolSpec) { s.Priority, s.MaxPorts = 1, 2 }, withPortCount(3)},
+		"source ranges":  {func(s *v1alpha1.VIPPoolSpec) { s.Priority, s.MaxSourceRanges = 1, 2 }, withRangeCount(3)},
+		"equal priority": {func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 }, withPortCount(3)},
 		"a previous address": {func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign, s.MaxPorts = new(false), 2 }, func(svc *corev1.Service) {
-			ports(3)(svc)
+			withPortCount(3)(svc)
 			annotated(viprequest.AnnotationAllocated, "192.0.2.0")(svc)
 		}},
 	} {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.poolWith("private", test.pool, "192.0.2.0/28")
-			w.pool("public", 0, "198.51.100.0/28")
-			w.quiet()
+			w.createPoolWith("private", test.pool, "192.0.2.0/28")
+			w.createPool("public", 0, "198.51.100.0/28")
+			w.waitUntilIdle()
 			w.create(service("large", "IPv4", test.service))
 			w.create(service("moves", "IPv4", test.service))
 			time.Sleep(2 * ipam.PoolWaitTimeout)
@@ -63,11 +63,11 @@ func TestAnInvalidLineKeepsOnlyItsMethod(t *testing.T) {
 	for method, want := range map[string]v1alpha1.Forwarding{"": v1alpha1.ForwardTunnel, ":DR": v1alpha1.ForwardDirect} {
 		withAndWithoutRestarts(t, "method"+method, func(w *invalidWorld) {
 			w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80), annotated(viprequest.AnnotationForwarding, "Direct")))
-			w.configMap("203.0.113.5", "default/web")
+			w.setConfigMap("203.0.113.5", "default/web")
 			w.settle()
-			w.configMap("203.0.113.5", "default/web"+method) // changes no frontend
+			w.setConfigMap("203.0.113.5", "default/web"+method) // changes no frontend
 			w.settle()
-			w.configMap("203.0.113.5", "default/web:NATT")
+			w.setConfigMap("203.0.113.5", "default/web:NATT")
 			w.settle()
 			w.edit("web", annotated(viprequest.AnnotationForwarding, "Tunnel"))
 			w.settle()
@@ -83,7 +83,7 @@ func TestAnInvalidLineWithoutARecordKeepsItsSettings(t *testing.T) {
 	for _, method := range []string{":DR", ":PROXY"} {
 		withAndWithoutRestarts(t, method, func(w *invalidWorld) {
 			w.create(service("web", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-			w.configMap("203.0.113.5", "default/web"+method)
+			w.setConfigMap("203.0.113.5", "default/web"+method)
 			w.settle()
 			w.stop()
 			before, vip := w.specs(), w.vips()[0]
@@ -91,8 +91,8 @@ func TestAnInvalidLineWithoutARecordKeepsItsSettings(t *testing.T) {
 			if _, err := w.fairlead.FairleadV1alpha1().VIPs().Update(w.ctx, &vip, metav1.UpdateOptions{}); err != nil {
 				w.Fatal(err)
 			}
-			w.configMap("203.0.113.5", "default/web:NATT")
-			_, w.stop = w.start(mapped)
+			w.setConfigMap("203.0.113.5", "default/web:NATT")
+			_, w.stop = w.start(withConfigMapSource)
 			w.settle()
 			w.wantSpecs(before)
 		})
@@ -104,7 +104,7 @@ func TestARejectedCheckDoesNotAffectOtherServicesOnTheAddress(t *testing.T) {
 		for name, port := range map[string]int32{"web": 80, "mail": 25, "dns": 53} {
 			w.create(service(name, "IPv4", ofType(corev1.ServiceTypeClusterIP, port), annotated(viprequest.AnnotationHealthCheck, "{type: TCP}")))
 		}
-		w.configMap("203.0.113.5", "default/web,default/mail,default/dns")
+		w.setConfigMap("203.0.113.5", "default/web,default/mail,default/dns")
 		w.settle()
 		w.edit("mail", annotated(viprequest.AnnotationHealthCheck, "{type: http}"))
 		w.edit("dns", annotated(viprequest.AnnotationHealthCheck, "{type: http}"))
@@ -122,7 +122,7 @@ func TestARejectedCheckDoesNotAffectOtherServicesOnTheAddress(t *testing.T) {
 
 func TestAnInvalidCheckDoesNotKeepThePoolsFailurePolicy(t *testing.T) {
 	withAndWithoutRestarts(t, "whenAllFail", func(w *invalidWorld) {
-		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck = &v1alpha1.HealthCheck{Quorum: 2, WhenAllFail: "Closed"} }, "192.0.2.0/28")
+		w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.HealthCheck = &v1alpha1.HealthCheck{Quorum: 2, WhenAllFail: "Closed"} }, "192.0.2.0/28")
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationHealthCheck, "{type: HTTP}")))
 		w.settle()
 		w.edit("web", annotated(viprequest.AnnotationHealthCheck, "{typ: HTTP}"))
@@ -141,14 +141,14 @@ func TestLabelsAndASelectorThatAreTooLargeMoveNoService(t *testing.T) {
 		svc.Spec.ExternalTrafficPolicy = corev1.ServiceExternalTrafficPolicyLocal
 	}
 	withAndWithoutRestarts(t, "Reassign", func(w *invalidWorld) {
-		w.poolWith("private", func(s *v1alpha1.VIPPoolSpec) {
+		w.createPoolWith("private", func(s *v1alpha1.VIPPoolSpec) {
 			s.ServiceSelectors, s.Reclaim = selector("app", "web"), v1alpha1.ReclaimReassign
 		}, "192.0.2.0/28")
-		w.pool("public", 0, "198.51.100.0/28")
-		w.quiet()
-		w.create(service("first", "IPv4", local, shares("key")))
+		w.createPool("public", 0, "198.51.100.0/28")
+		w.waitUntilIdle()
+		w.create(service("first", "IPv4", local, withShareKey("key")))
 		w.wantIngress("first", "192.0.2.0")
-		w.create(service("second", "IPv4", local, shares("key"), port(81)))
+		w.create(service("second", "IPv4", local, withShareKey("key"), port(81)))
 		w.wantIngress("second", "192.0.2.0")
 		before := w.specs()
 		w.edit("second", func(svc *corev1.Service) {

@@ -58,9 +58,9 @@ var poolTypos = map[string]poolEdit{
 func forEachPoolTypo(t *testing.T, test func(w *invalidWorld, field string, typo poolEdit)) {
 	for field, typo := range poolTypos {
 		withAndWithoutRestarts(t, field, func(w *invalidWorld) {
-			w.poolWith("lan", validPool)
-			w.pool("public", 0, "198.51.100.0/28")
-			w.quiet()
+			w.createPoolWith("lan", validPool)
+			w.createPool("public", 0, "198.51.100.0/28")
+			w.waitUntilIdle()
 			w.create(service("web", "IPv4"))
 			w.wantIngress("web", "192.0.2.0")
 			test(w, field, typo)
@@ -70,9 +70,9 @@ func forEachPoolTypo(t *testing.T, test func(w *invalidWorld, field string, typo
 
 func TestAnInvalidPoolFieldChangesNoVIP(t *testing.T) {
 	forEachPoolTypo(t, func(w *invalidWorld, field string, typo poolEdit) {
-		w.create(service("pinned", "IPv4", wantsAddress("192.0.2.9")))
+		w.create(service("pinned", "IPv4", requestsAddress("192.0.2.9")))
 		w.create(service("mail", "IPv4", ofType(corev1.ServiceTypeClusterIP, 25)))
-		w.configMap("192.0.2.10", "default/mail")
+		w.setConfigMap("192.0.2.10", "default/mail")
 		w.wantVIPs("192.0.2.0=web 192.0.2.10=mail 192.0.2.9=pinned")
 		before := w.specs()
 		w.editPool("lan", typo)
@@ -94,14 +94,14 @@ func TestOtherEditsApplyWhileAPoolFieldIsInvalid(t *testing.T) {
 		w.create(service("egress", "IPv4", annotated(viprequest.AnnotationEgress, "true")))
 		w.create(service("tuned", "IPv4", annotated(viprequest.AnnotationScheduler, "rr")))
 		w.create(service("mail", "IPv4", ofType(corev1.ServiceTypeClusterIP, 25)))
-		w.configMap("192.0.2.10", "default/mail")
-		w.quiet()
+		w.setConfigMap("192.0.2.10", "default/mail")
+		w.waitUntilIdle()
 		w.editPool("lan", typo)
 		w.settle()
 		w.editPool("lan", edit)
-		w.quiet()
+		w.waitUntilIdle()
 		w.edit("tuned", annotated(viprequest.AnnotationScheduler, ""))
-		w.edit("web", allowing("203.0.113.0/24"))
+		w.edit("web", withSourceRanges("203.0.113.0/24"))
 		w.edit("egress", func(svc *corev1.Service) { svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{Port: 443}) })
 		w.settle()
 		whileInvalid := w.specs()
@@ -117,7 +117,7 @@ func TestOtherEditsApplyWhileAPoolFieldIsInvalid(t *testing.T) {
 func TestAnInvalidPoolRevokesBackendsOnTheNodes(t *testing.T) {
 	forEachPoolTypo(t, func(w *invalidWorld, _ string, typo poolEdit) {
 		w.edit("web", annotated(viprequest.AnnotationBackend, "Nodes"))
-		w.quiet()
+		w.waitUntilIdle()
 		w.editPool("lan", typo)
 		w.settle()
 		if f := w.vips()[0].Spec.Frontends[0]; f.Backends.Kind != v1alpha1.BackendNodes {
@@ -185,8 +185,8 @@ func TestOnlyServicesThatAnInvalidPoolWouldServeWaitForIt(t *testing.T) {
 		"another family":   func(s *v1alpha1.VIPPoolSpec) { s.Addresses[0] = "2001:db8::/64" },
 	} {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.pool("public", 0, "198.51.100.0/28")
-			w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
+			w.createPool("public", 0, "198.51.100.0/28")
+			w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
 				s.NodeSelector = inRack("in")
 				edit(s)
 			}, "192.0.2.0/28")
@@ -199,9 +199,9 @@ func TestOnlyServicesThatAnInvalidPoolWouldServeWaitForIt(t *testing.T) {
 
 func TestANewMappedAddressWaitsForAnInvalidPool(t *testing.T) {
 	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
-		w.poolWith("lan", poolTypos["spec.nodeSelector"], "192.0.2.0/28")
+		w.createPoolWith("lan", poolTypos["spec.nodeSelector"], "192.0.2.0/28")
 		w.settle()
-		w.configMap("192.0.2.10", "")
+		w.setConfigMap("192.0.2.10", "")
 		w.wantEvent(ReasonBadEntry, `192.0.2.10 is waiting for VIPPool "lan"`)
 		w.wantVIPs("")
 		w.editPool("lan", validPool)
@@ -238,8 +238,8 @@ func TestANewPortWaitsOnlyForThePoolFieldsThatItUses(t *testing.T) {
 func TestAnInvalidPoolKeepsARaisedLimitForMappedServices(t *testing.T) {
 	forEachPoolTypo(t, func(w *invalidWorld, _ string, typo poolEdit) {
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 2 * v1alpha1.DefaultMaxPorts })
-		w.create(service("sip", "IPv4", ofType(corev1.ServiceTypeClusterIP), ports(v1alpha1.DefaultMaxPorts+1)))
-		w.configMap("192.0.2.10", "default/sip")
+		w.create(service("sip", "IPv4", ofType(corev1.ServiceTypeClusterIP), withPortCount(v1alpha1.DefaultMaxPorts+1)))
+		w.setConfigMap("192.0.2.10", "default/sip")
 		w.wantVIPCondition("192.0.2.10", v1alpha1.VIPMapped, "True")
 		w.editPool("lan", typo)
 		w.settle()
@@ -249,9 +249,9 @@ func TestAnInvalidPoolKeepsARaisedLimitForMappedServices(t *testing.T) {
 
 func TestAnOverlappingPoolDoesNotTakeOverFromAnInvalidPool(t *testing.T) {
 	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
-		w.pool("lan", time.Hour, "192.0.2.0/28")
+		w.createPool("lan", time.Hour, "192.0.2.0/28")
 		w.editPool("lan", validPool)
-		w.pool("younger", 0, "192.0.2.0/28")
+		w.createPool("younger", 0, "192.0.2.0/28")
 		w.create(service("web", "IPv4"))
 		w.settle()
 		before := w.specs()
@@ -263,10 +263,10 @@ func TestAnOverlappingPoolDoesNotTakeOverFromAnInvalidPool(t *testing.T) {
 
 func TestExcludingAWholePoolMovesItsServices(t *testing.T) {
 	withAndWithoutRestarts(t, "exclude", func(w *invalidWorld) {
-		w.poolWith("lan", validPool)
+		w.createPoolWith("lan", validPool)
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
-		w.pool("public", 0, "198.51.100.0/28")
+		w.createPool("public", 0, "198.51.100.0/28")
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Exclude = s.Addresses })
 		w.settle()
 		w.wantIngress("web", "198.51.100.0")
@@ -275,7 +275,7 @@ func TestExcludingAWholePoolMovesItsServices(t *testing.T) {
 
 func TestAnInvalidPoolKeepsItsReuseDelay(t *testing.T) {
 	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
-		w.poolWith("lan", reuseDelay(300), "192.0.2.0/28")
+		w.createPoolWith("lan", reuseDelay(300), "192.0.2.0/28")
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.editPool("lan", poolTypos["spec.nodeSelector"])
@@ -288,8 +288,8 @@ func TestAnInvalidPoolKeepsItsReuseDelay(t *testing.T) {
 
 func TestARestoredServiceWaitsForTheInvalidPoolOfItsAddress(t *testing.T) {
 	withAndWithoutRestarts(t, "nodeSelector", func(w *invalidWorld) {
-		w.pool("a-public", 0, "198.51.100.0/28")
-		w.poolWith("lan", poolTypos["spec.nodeSelector"], "192.0.2.0/28")
+		w.createPool("a-public", 0, "198.51.100.0/28")
+		w.createPoolWith("lan", poolTypos["spec.nodeSelector"], "192.0.2.0/28")
 		w.settle()
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.7")))
 		time.Sleep(2 * ipam.PoolWaitTimeout)

@@ -21,7 +21,7 @@ type serviceEdit = func(*corev1.Service)
 // validService sets every value for which serviceTypos has a typo.
 func validService(svc *corev1.Service) {
 	tcpPorts(80, 443)(svc)
-	allowing("203.0.113.0/24", "2001:db8:1::/48")(svc)
+	withSourceRanges("203.0.113.0/24", "2001:db8:1::/48")(svc)
 	svc.Annotations = map[string]string{
 		viprequest.AnnotationScheduler: "rr", viprequest.AnnotationForwarding: "Masquerade",
 		viprequest.AnnotationBackend: "Pods", viprequest.AnnotationHealthCheck: "{type: HTTP, path: /healthz}",
@@ -51,7 +51,7 @@ var serviceTypos = map[string]serviceTypo{
 	"status codes":   {annotated(viprequest.AnnotationHealthCheck, "{type: HTTP, expectedCodes: [299-200]}"), "299-200", true},
 	"rejected check": {annotated(viprequest.AnnotationHealthCheck, "{type: http}"), `Unsupported value: "http"`, true},
 	"a long value":   {annotated(viprequest.AnnotationShareKey, strings.Repeat("x", 5000)), "is too long", true},
-	"source ranges":  {allowing("203.0.113.0/024", "2001:db8:1::/48"), "203.0.113.0/024", true},
+	"source ranges":  {withSourceRanges("203.0.113.0/024", "2001:db8:1::/48"), "203.0.113.0/024", true},
 }
 
 // rejectUnknownChecks gives the fake API server the validation of healthCheck.type in VIP objects.
@@ -77,13 +77,13 @@ func (w *world) rejectUnknownChecks() {
 func forEachServiceTypo(t *testing.T, test func(w *invalidWorld, name string, typo serviceTypo)) {
 	for name, typo := range serviceTypos {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
+			w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) {
 				s.AllowEgress, s.Reclaim = true, v1alpha1.ReclaimReassign
 			}, "192.0.2.0/28", "2001:db8::/64")
 			w.create(service("web", "IPv4 IPv6", validService))
-			w.configMap("203.0.113.5", "default/web")
+			w.setConfigMap("203.0.113.5", "default/web")
 			w.wantPorts(80, 443)
-			w.quiet()
+			w.waitUntilIdle()
 			test(w, name, typo)
 		})
 	}
@@ -118,7 +118,7 @@ func TestOtherEditsApplyWhileAServiceValueIsInvalid(t *testing.T) {
 	edits := map[string]serviceEdit{
 		"ports":          func(svc *corev1.Service) { svc.Spec.Ports = svc.Spec.Ports[:1] },
 		"affinity":       func(svc *corev1.Service) { svc.Spec.SessionAffinity = corev1.ServiceAffinityClientIP },
-		"source ranges":  allowing("203.0.113.0/25"),
+		"source ranges":  withSourceRanges("203.0.113.0/25"),
 		"egress":         annotated(viprequest.AnnotationEgress, "false"),
 		"scheduler":      annotated(viprequest.AnnotationScheduler, "lc"),
 		"proxy-protocol": annotated(viprequest.AnnotationProxyProtocol, "v1"),
@@ -201,7 +201,7 @@ func TestThePoolRevokesPermissionsOfAnInvalidService(t *testing.T) {
 	forEachServiceTypo(t, func(w *invalidWorld, _ string, typo serviceTypo) {
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendNodes} })
 		w.edit("web", annotated(viprequest.AnnotationBackend, "Nodes"))
-		w.quiet()
+		w.waitUntilIdle()
 		w.edit("web", typo.edit)
 		w.settle()
 		if f := w.vips()[0].Spec.Frontends[0]; f.Backends == nil {
@@ -212,7 +212,7 @@ func TestThePoolRevokesPermissionsOfAnInvalidService(t *testing.T) {
 		if f := w.vips()[0].Spec.Frontends[0]; f.Backends != nil || f.Egress != nil {
 			w.Errorf("the Service has kept a permission: %+v", f)
 		}
-		w.pool("other", 0, "198.51.100.0/28")
+		w.createPool("other", 0, "198.51.100.0/28")
 		w.editPool("lan", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"shop"} })
 		w.settle()
 		w.wantIngress("web", "198.51.100.0,2001:db8::")
@@ -227,22 +227,22 @@ func TestAboveALimitOnlyClosingEditsApplyToTheList(t *testing.T) {
 	}{
 		"a new port waits":          {tcpPorts(80, 443, 8080), []int32{80, 443}, []string{"10.1.0.0/16", "10.3.0.0/16"}},
 		"a removed port closes":     {tcpPorts(80, 8080, 8443), []int32{80}, []string{"10.1.0.0/16", "10.3.0.0/16"}},
-		"a new source range waits":  {allowing("10.1.0.0/16", "10.3.0.0/16", "10.5.0.0/16"), []int32{80, 443}, []string{"10.1.0.0/16", "10.3.0.0/16"}},
-		"a wider range waits":       {allowing("10.0.0.0/8", "11.0.0.0/16", "12.0.0.0/16"), []int32{80, 443}, []string{"10.1.0.0/16", "10.3.0.0/16"}},
-		"a removed range closes":    {allowing("10.1.0.0/16", "10.5.0.0/16", "10.7.0.0/16"), []int32{80, 443}, []string{"10.1.0.0/16"}},
-		"a narrowed range applies":  {allowing("10.1.1.0/24", "10.3.0.0/16", "10.5.0.0/16"), []int32{80, 443}, []string{"10.1.1.0/24", "10.3.0.0/16"}},
-		"a split range waits":       {allowing("10.1.1.0/24", "10.1.3.0/24", "10.1.5.0/24"), []int32{80, 443}, []string{"10.1.0.0/16"}},
-		"all ranges can be removed": {allowing("10.5.0.0/16", "10.7.0.0/16", "10.9.0.0/16"), []int32{80, 443}, []string{"0.0.0.0/32"}},
+		"a new source range waits":  {withSourceRanges("10.1.0.0/16", "10.3.0.0/16", "10.5.0.0/16"), []int32{80, 443}, []string{"10.1.0.0/16", "10.3.0.0/16"}},
+		"a wider range waits":       {withSourceRanges("10.0.0.0/8", "11.0.0.0/16", "12.0.0.0/16"), []int32{80, 443}, []string{"10.1.0.0/16", "10.3.0.0/16"}},
+		"a removed range closes":    {withSourceRanges("10.1.0.0/16", "10.5.0.0/16", "10.7.0.0/16"), []int32{80, 443}, []string{"10.1.0.0/16"}},
+		"a narrowed range applies":  {withSourceRanges("10.1.1.0/24", "10.3.0.0/16", "10.5.0.0/16"), []int32{80, 443}, []string{"10.1.1.0/24", "10.3.0.0/16"}},
+		"a split range waits":       {withSourceRanges("10.1.1.0/24", "10.1.3.0/24", "10.1.5.0/24"), []int32{80, 443}, []string{"10.1.0.0/16"}},
+		"all ranges can be removed": {withSourceRanges("10.5.0.0/16", "10.7.0.0/16", "10.9.0.0/16"), []int32{80, 443}, []string{"0.0.0.0/32"}},
 		"ranges apply to too many ports": {func(svc *corev1.Service) {
 			tcpPorts(80, 443, 8080)(svc)
-			allowing("10.5.0.0/16")(svc)
+			withSourceRanges("10.5.0.0/16")(svc)
 		}, []int32{80, 443}, []string{"10.5.0.0/16"}},
 	} {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts, s.MaxSourceRanges = 2, 2 }, "192.0.2.0/28")
-			w.create(service("web", "IPv4", tcpPorts(80, 443), allowing("10.1.0.0/16", "10.3.0.0/16")))
+			w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts, s.MaxSourceRanges = 2, 2 }, "192.0.2.0/28")
+			w.create(service("web", "IPv4", tcpPorts(80, 443), withSourceRanges("10.1.0.0/16", "10.3.0.0/16")))
 			w.wantIngress("web", "192.0.2.0")
-			w.configMap("192.0.2.10", "default/web")
+			w.setConfigMap("192.0.2.10", "default/web")
 			w.wantVIPs("192.0.2.0=web+web 192.0.2.10=web+web")
 			w.edit("web", test.edit)
 			w.wantCondition("web", "False", `VIPPool "lan" allows only 2`)
@@ -268,7 +268,7 @@ func TestPortRangesWithAnInvalidValue(t *testing.T) {
 		"split ranges stay within a limit": {"100-110,120-130,140-150", "rr", "80/TCP 100-110/TCP"},
 	} {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 3 }, "192.0.2.0/28")
+			w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.MaxPorts = 3 }, "192.0.2.0/28")
 			w.create(service("web", "IPv4", annotated(viprequest.AnnotationPortRanges, "100-199")))
 			w.wantVIPs("192.0.2.0=web+web")
 			w.edit("web", func(svc *corev1.Service) {
@@ -288,7 +288,7 @@ func TestPortRangesWithAnInvalidValue(t *testing.T) {
 
 func TestRemovingAnAnnotationAppliesAlthoughAnotherOneNeedsIt(t *testing.T) {
 	withAndWithoutRestarts(t, "backend and share-key", func(w *invalidWorld) {
-		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendNodes} }, "192.0.2.0/28")
+		w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.ServiceBackends = []v1alpha1.BackendKind{v1alpha1.BackendNodes} }, "192.0.2.0/28")
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationBackend, "Nodes"), annotated(viprequest.AnnotationBackendPort, "8081"),
 			annotated(viprequest.AnnotationShareKey, "key"), annotated(viprequest.AnnotationShareNamespaces, "*")))
 		w.wantCondition("web", "True Allocated")
@@ -305,10 +305,10 @@ func TestRemovingAnAnnotationAppliesAlthoughAnotherOneNeedsIt(t *testing.T) {
 }
 
 func TestAServiceThatIsTooLargeKeepsItsPortsAndSourceRanges(t *testing.T) {
-	for name, edit := range map[string]serviceEdit{"ports": ports(5000), "source ranges": ranges(20_000)} {
+	for name, edit := range map[string]serviceEdit{"ports": withPortCount(5000), "source ranges": withRangeCount(20_000)} {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.pool("lan", 0, "192.0.2.0/28")
-			w.create(service("web", "IPv4", tcpPorts(80, 443), allowing("203.0.113.0/24")))
+			w.createPool("lan", 0, "192.0.2.0/28")
+			w.create(service("web", "IPv4", tcpPorts(80, 443), withSourceRanges("203.0.113.0/24")))
 			w.wantIngress("web", "192.0.2.0")
 			before := w.specs()
 			w.edit("web", edit)

@@ -25,7 +25,7 @@ func withAndWithoutRestarts(t *testing.T, name string, test func(w *invalidWorld
 			synctest.Test(t, func(t *testing.T) {
 				w := &invalidWorld{world: newWorld(t), restarts: restarts}
 				w.rejectUnknownChecks()
-				_, w.stop = w.start(mapped)
+				_, w.stop = w.start(withConfigMapSource)
 				test(w)
 			})
 		})
@@ -35,11 +35,11 @@ func withAndWithoutRestarts(t *testing.T, name string, test func(w *invalidWorld
 // settle waits until the controller is idle. A new controller must not change any VIP.
 func (w *invalidWorld) settle() {
 	w.Helper()
-	w.quiet()
+	w.waitUntilIdle()
 	if w.restarts {
 		before := w.specs()
 		w.stop()
-		_, w.stop = w.start(mapped)
+		_, w.stop = w.start(withConfigMapSource)
 		w.wantSpecs(before)
 	}
 }
@@ -56,7 +56,7 @@ func (w *world) specs() map[string]v1alpha1.VIPSpec {
 // wantSpecs waits until the controller is idle, and compares the specs of all VIPs.
 func (w *world) wantSpecs(want map[string]v1alpha1.VIPSpec) {
 	w.Helper()
-	w.quiet()
+	w.waitUntilIdle()
 	if diff := cmp.Diff(want, w.specs()); diff != "" {
 		w.Fatalf("VIPs (-want +got):\n%s", diff)
 	}
@@ -72,6 +72,6 @@ func tcpPorts(numbers ...int32) func(*corev1.Service) {
 	}
 }
 
-func allowing(sourceRanges ...string) func(*corev1.Service) {
+func withSourceRanges(sourceRanges ...string) func(*corev1.Service) {
 	return func(svc *corev1.Service) { svc.Spec.LoadBalancerSourceRanges = sourceRanges }
 }

@@ -12,7 +12,7 @@ import (
 func TestStandbyTakesOverWhenTheLeaderStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		elect := func(identity string) func(*Config) {
 			return func(c *Config) {
 				c.Election = &Election{Client: w.core, Namespace: "fairlead-system", Name: "fairlead-controller", Identity: identity}

@@ -22,7 +22,7 @@ func selector(key, value string) []metav1.LabelSelector {
 func TestExcludedAndAvoidedAddressesAreNeverAllocated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) {
+		w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) {
 			s.AvoidBuggyIPs, s.AvoidGatewayIPs, s.Exclude = true, true, []v1alpha1.AddressRange{"192.0.2.2-192.0.2.4"}
 		}, "192.0.2.0/29")
 		w.start()
@@ -41,10 +41,10 @@ func TestExcludedAndAvoidedAddressesAreNeverAllocated(t *testing.T) {
 func TestPoolOrderIsPriorityThenRestrictionThenName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/32")
-		w.poolWith("z-limited", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"default"} }, "192.0.2.1/32")
-		w.poolWith("first", func(s *v1alpha1.VIPPoolSpec) { s.Priority = 10 }, "192.0.2.2/32")
-		w.poolWith("last", func(s *v1alpha1.VIPPoolSpec) { s.Priority = -1 }, "192.0.2.3/32")
+		w.createPool("a", 0, "192.0.2.0/32")
+		w.createPoolWith("z-limited", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"default"} }, "192.0.2.1/32")
+		w.createPoolWith("first", func(s *v1alpha1.VIPPoolSpec) { s.Priority = 10 }, "192.0.2.2/32")
+		w.createPoolWith("last", func(s *v1alpha1.VIPPoolSpec) { s.Priority = -1 }, "192.0.2.3/32")
 		w.start()
 		for i, want := range []string{"192.0.2.2", "192.0.2.1", "192.0.2.0", "192.0.2.3"} {
 			name := string(rune('a' + i))
@@ -57,15 +57,15 @@ func TestPoolOrderIsPriorityThenRestrictionThenName(t *testing.T) {
 func TestPoolsServeOnlySelectedNamespacesAndServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("by-name", func(s *v1alpha1.VIPPoolSpec) {
+		w.createPoolWith("by-name", func(s *v1alpha1.VIPPoolSpec) {
 			s.Namespaces, s.NamespaceSelectors = []string{"team-a"}, selector("tier", "edge")
 		}, "192.0.2.0/30")
-		w.poolWith("by-both", func(s *v1alpha1.VIPPoolSpec) {
+		w.createPoolWith("by-both", func(s *v1alpha1.VIPPoolSpec) {
 			s.NamespaceSelectors, s.ServiceSelectors = selector("kubernetes.io/metadata.name", "team-c"), selector("app", "dns")
 		}, "198.51.100.0/30")
-		w.namespace("team-a", nil)
-		w.namespace("team-b", map[string]string{"tier": "edge"})
-		w.namespace("team-c", map[string]string{"kubernetes.io/metadata.name": "team-c"})
+		w.createNamespace("team-a", nil)
+		w.createNamespace("team-b", map[string]string{"tier": "edge"})
+		w.createNamespace("team-c", map[string]string{"kubernetes.io/metadata.name": "team-c"})
 		w.start()
 		in := func(namespace string) func(*corev1.Service) {
 			return func(svc *corev1.Service) { svc.Namespace = namespace }
@@ -93,8 +93,8 @@ func TestPoolsServeOnlySelectedNamespacesAndServices(t *testing.T) {
 func TestServiceGetsAnAddressAfterItsNamespaceIsLabelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("edge", func(s *v1alpha1.VIPPoolSpec) { s.NamespaceSelectors = selector("tier", "edge") }, "192.0.2.0/30")
-		w.namespace("default", nil)
+		w.createPoolWith("edge", func(s *v1alpha1.VIPPoolSpec) { s.NamespaceSelectors = selector("tier", "edge") }, "192.0.2.0/30")
+		w.createNamespace("default", nil)
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantEvent("AllocationFailed", "spec.autoAssign")
@@ -109,13 +109,13 @@ func TestServiceGetsAnAddressAfterItsNamespaceIsLabelled(t *testing.T) {
 func TestDualStackServicePrefersOnePoolWithBothFamilies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a4", 0, "192.0.2.0/30")
-		w.pool("b6", 0, "2001:db8:b::/64")
-		w.pool("c", 0, "198.51.100.0/32", "2001:db8:c::/64")
+		w.createPool("a4", 0, "192.0.2.0/30")
+		w.createPool("b6", 0, "2001:db8:b::/64")
+		w.createPool("c", 0, "198.51.100.0/32", "2001:db8:c::/64")
 		w.start()
-		w.create(service("web", "IPv6 IPv4", required))
+		w.create(service("web", "IPv6 IPv4", requireDualStack))
 		w.wantIngress("web", "2001:db8:c::,198.51.100.0")
-		w.create(service("next", "IPv4 IPv6", required)) // c has no IPv4 left: from two pools
+		w.create(service("next", "IPv4 IPv6", requireDualStack)) // c has no IPv4 left: from two pools
 		w.wantIngress("next", "192.0.2.0,2001:db8:c::1")
 		w.create(service("single", "IPv6"))
 		w.wantIngress("single", "2001:db8:b::")
@@ -125,14 +125,14 @@ func TestDualStackServicePrefersOnePoolWithBothFamilies(t *testing.T) {
 func TestSplittingAPoolKeepsAllocatedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("old", time.Hour, "192.0.2.0/30")
+		w.createPool("old", time.Hour, "192.0.2.0/30")
 		w.start()
 		for i, name := range []string{"a", "b", "c"} {
 			w.create(service(name, "IPv4"))
 			w.wantIngress(name, fmt.Sprint("192.0.2.", i))
 		}
-		w.pool("low", time.Minute, "192.0.2.0/31")
-		w.pool("high", time.Minute, "192.0.2.2/31")
+		w.createPool("low", time.Minute, "192.0.2.0/31")
+		w.createPool("high", time.Minute, "192.0.2.2/31")
 		w.wantPool("low", "2/2/0", "False Overlap")
 		w.deletePool("old")
 		w.wantPool("low", "2/2/0", "True Exhausted")
@@ -148,18 +148,18 @@ func TestSplittingAPoolKeepsAllocatedAddresses(t *testing.T) {
 func TestServicesKeepAddressesAfterTheirPoolIsDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
-		w.quiet()
+		w.waitUntilIdle()
 		w.deletePool("a")
 		w.wantPoolGone("a")
 		w.wantCondition("web", "True NotAsWished", "192.0.2.0 is no longer in any VIPPool", "keeps 192.0.2.0")
 		w.wantVIPCondition("192.0.2.0", v1alpha1.VIPCovered, "False NotInPool")
 		w.create(service("next", "IPv4"))
 		w.wantCondition("next", "False AllocationFailed")
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.wantCondition("web", "True Allocated: has 192.0.2.0")
 		w.wantIngress("next", "192.0.2.1")
 	})
@@ -173,7 +173,7 @@ func TestReclaimPolicyAppliesToAddressesRemovedFromAPool(t *testing.T) {
 		t.Run("reclaim "+string(tc.policy), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = tc.policy }, "192.0.2.0/30")
+				w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = tc.policy }, "192.0.2.0/30")
 				w.start()
 				w.create(service("web", "IPv4"))
 				w.wantIngress("web", "192.0.2.0")
@@ -198,13 +198,13 @@ func TestReclaimPolicyAppliesToAddressesRemovedFromAPool(t *testing.T) {
 func TestReassignKeepsTheAddressUntilAReplacementExists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
+		w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} })
 		w.wantCondition("web", "True NotAsWished", "which is now restricted to other namespaces", "keeps 192.0.2.0")
-		w.pool("b", 0, "198.51.100.0/30")
+		w.createPool("b", 0, "198.51.100.0/30")
 		w.wantIngress("web", "198.51.100.0")
 	})
 }
@@ -212,7 +212,7 @@ func TestReassignKeepsTheAddressUntilAReplacementExists(t *testing.T) {
 func TestReassignAllocatesOnceIfTheStatusIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
+		w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
 		var refuses atomic.Bool
 		w.before = func(write string) error {
 			switch write {

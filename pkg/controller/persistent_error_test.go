@@ -28,7 +28,7 @@ func TestALastingErrorIsAConditionUntilItEnds(t *testing.T) {
 			attempts.Add(1)
 			return apierrors.NewForbidden(v1alpha1.Resource("vips"), "", errors.New("the webhook wants a label"))
 		}
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.start(func(c *Config) {
 			c.Now = func() time.Time { return time.Now().Add(time.Duration(attempts.Load()) * problemReportDelay) }
 		})

@@ -38,27 +38,27 @@ func (w *world) wantAnnounceable(name, want string) {
 func TestAPoolShowsThatNoNodeCanAnnounceItsVIPs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
 		w.create(service("dns", "IPv4"))
 		w.wantIngress("dns", "192.0.2.1")
-		w.speakerReports("192.0.2.0", "", time.Now(), held)
-		w.quiet()
+		w.writeSpeakerStatus("192.0.2.0", "", time.Now(), held)
+		w.waitUntilIdle()
 
-		w.speakerReports("192.0.2.0", "", time.Now(), vacant)
+		w.writeSpeakerStatus("192.0.2.0", "", time.Now(), vacant)
 		time.Sleep(problemReportDelay / 2)
-		w.speakerReports("192.0.2.0", "", time.Now(), held)
+		w.writeSpeakerStatus("192.0.2.0", "", time.Now(), held)
 		time.Sleep(problemReportDelay)
-		if writes := w.quiet(); slices.ContainsFunc(writes, func(write string) bool { return strings.Contains(write, "vippools") }) {
+		if writes := w.waitUntilIdle(); slices.ContainsFunc(writes, func(write string) bool { return strings.Contains(write, "vippools") }) {
 			t.Errorf("a short outage has cost the writes %v", writes)
 		}
 
 		long := time.Now().Add(-time.Minute)
-		w.speakerReports("192.0.2.0", "", long, vacant)
+		w.writeSpeakerStatus("192.0.2.0", "", long, vacant)
 		w.wantAnnounceable("a", v1alpha1.VIPReasonNoCandidate)
-		w.speakerReports("192.0.2.1", "", long, held)
+		w.writeSpeakerStatus("192.0.2.1", "", long, held)
 		w.wantAnnounceable("a", "")
 	})
 }

@@ -31,7 +31,7 @@ func (w *world) wantRoute(address, want string) {
 func TestVIPsGetTheRoutesOfTheirPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("edge", func(spec *v1alpha1.VIPPoolSpec) {
+		w.createPoolWith("edge", func(spec *v1alpha1.VIPPoolSpec) {
 			spec.BGPPeers, spec.WithdrawWithoutBackends = []string{"core", "isp"}, true
 			spec.Aggregate = &v1alpha1.Aggregate{IPv4Length: 24}
 		}, "192.0.2.0/24")
@@ -39,16 +39,16 @@ func TestVIPsGetTheRoutesOfTheirPool(t *testing.T) {
 		w.wantPoolMessage("edge", "ignores spec.aggregate, spec.bgpPeers, spec.withdrawWithoutBackends.")
 		w.editPool("edge", func(spec *v1alpha1.VIPPoolSpec) { spec.Announce = []v1alpha1.Announcement{"BGP"} })
 		w.wantPoolMessage("edge", "BGPPeer core, isp in spec.bgpPeers")
-		w.bgpPeer("core")
+		w.createBGPPeer("core")
 		w.wantPoolMessage("edge", "BGPPeer isp in spec.bgpPeers")
 		if err := w.fairlead.FairleadV1alpha1().BGPPeers().Delete(w.ctx, "core", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		w.wantPoolMessage("edge", "BGPPeer core, isp in spec.bgpPeers")
 
-		w.create(service("web", "IPv4", wantsAddress("192.0.2.100")))
+		w.create(service("web", "IPv4", requestsAddress("192.0.2.100")))
 		w.wantRoute("192.0.2.100", "192.0.2.0/24 [core isp] true")
-		w.node("n1", "192.0.2.9")
+		w.addNode("n1", "192.0.2.9")
 		w.wantRoute("192.0.2.100", "192.0.2.100/32 [core isp] true")
 		w.wantPoolMessage("edge", "192.0.2.0/24 overlaps the nodes' subnet 192.0.2.0/28")
 	})

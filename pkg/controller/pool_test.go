@@ -42,9 +42,9 @@ func (w *world) wantPool(name, counts, ready string) {
 func TestPoolStatusReportsUsageAndProblems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", time.Hour, "192.0.2.0/31", "2001:db8::/64")
-		w.pool("b", time.Minute, "198.51.100.0/30", "192.0.2.1-192.0.2.9")
-		w.pool("c", 0, "203.0.113.9-203.0.113.1", "203.0.113.20")
+		w.createPool("a", time.Hour, "192.0.2.0/31", "2001:db8::/64")
+		w.createPool("b", time.Minute, "198.51.100.0/30", "192.0.2.1-192.0.2.9")
+		w.createPool("c", 0, "203.0.113.9-203.0.113.1", "203.0.113.20")
 		w.start()
 		w.wantPool("a", "2/0/2 18446744073709551616/0/18446744073709551616", "True AddressesAvailable: IPv4 and IPv6 addresses are available")
 		w.wantPool("b", "13/0/13", `False Overlap: range 192.0.2.1-192.0.2.9 overlaps 192.0.2.0/31 of the older VIPPool "a"`)
@@ -68,7 +68,7 @@ func TestPoolStatusReportsUsageAndProblems(t *testing.T) {
 func TestAFullPoolIsReadyAndReportsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.1")
+		w.createPool("a", 0, "192.0.2.1")
 		w.start()
 		w.create(service("one", "IPv4"))
 		w.wantPool("a", "1/1/0", "True Exhausted: all IPv4 addresses are allocated (1 of 1)")

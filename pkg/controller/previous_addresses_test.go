@@ -16,8 +16,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/controller/ipam"
 )
 
-// showing gives a Service a status with addresses, as another load balancer would have left it.
-func showing(addresses ...string) func(*corev1.Service) {
+// withIngress gives a Service a status with addresses, as another load balancer would have left it.
+func withIngress(addresses ...string) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
 		for _, addr := range addresses {
 			svc.Status.LoadBalancer.Ingress = append(svc.Status.LoadBalancer.Ingress, corev1.LoadBalancerIngress{IP: addr})
@@ -40,11 +40,11 @@ func TestServicesWaitForThePoolsOfTheirPreviousAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		endWait := w.startWithClock()
-		w.create(service("migrated", "IPv4", showing("198.51.100.2")))
+		w.create(service("migrated", "IPv4", withIngress("198.51.100.2")))
 		w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "198.51.100.3")))
-		w.create(service("both", "IPv4 IPv6", required, showing("192.0.2.5", "2001:db8::5")))
+		w.create(service("both", "IPv4 IPv6", requireDualStack, withIngress("192.0.2.5", "2001:db8::5")))
 		endWait("migrated") // the Services are old
-		w.pool("dmz", 0, "192.0.2.0/29")
+		w.createPool("dmz", 0, "192.0.2.0/29")
 		for _, name := range []string{"migrated", "restored", "both"} {
 			w.wantCondition(name, "False", "previous address", "dmz")
 		}
@@ -52,7 +52,7 @@ func TestServicesWaitForThePoolsOfTheirPreviousAddresses(t *testing.T) {
 		if got := w.ingress("both"); !strings.Contains(got, "192.0.2.5") {
 			t.Errorf("the waiting Service shows only %q", got)
 		}
-		w.pool("office", 0, "198.51.100.0/29", "2001:db8::/64")
+		w.createPool("office", 0, "198.51.100.0/29", "2001:db8::/64")
 		w.wantIngress("restored", "198.51.100.3")
 		w.wantCondition("migrated", "has 198.51.100.2")
 		w.wantCondition("both", "has 192.0.2.5", "and 2001:db8::5")
@@ -63,7 +63,7 @@ func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		c := w.newController(func(c *Config) { c.Now = func() time.Time { return time.Now().Add(2 * ipam.PoolWaitTimeout) } })
-		svc := w.create(service("migrated", "IPv4", showing("192.0.2.5")))
+		svc := w.create(service("migrated", "IPv4", withIngress("192.0.2.5")))
 		request, err := c.config.Rules.Request(svc)
 		if err != nil {
 			t.Fatal(err)
@@ -71,7 +71,7 @@ func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T)
 		plan := c.planAllocation(svc, request, nil)
 		_, failures := c.allocator.Allocate(&plan.requestForMissingAddresses)
 
-		c.allocator.SetPools([]*v1alpha1.VIPPool{w.pool("office", 0, "192.0.2.0/29")})
+		c.allocator.SetPools([]*v1alpha1.VIPPool{w.createPool("office", 0, "192.0.2.0/29")})
 
 		err = c.applyAllocationPlan(w.ctx, svc, request, vipContributionOfService(request, &plan.requestForMissingAddresses), &plan, failures)
 		if !errors.Is(err, errStaleCache) {
@@ -86,11 +86,11 @@ func TestAPoolThatComesDuringAReconcileTakesNoAddressFromTheStatus(t *testing.T)
 func TestAReplacedAddressIsAWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("dmz", time.Hour, "192.0.2.0/29")
+		w.createPool("dmz", time.Hour, "192.0.2.0/29")
 		endWait := w.startWithClock()
-		w.create(service("patient", "IPv4", showing("198.51.100.2")))
+		w.create(service("patient", "IPv4", withIngress("198.51.100.2")))
 		w.wantCondition("patient", "Waiting for a VIPPool")
-		w.create(service("decided", "IPv4", showing("198.51.100.3"), annotated(viprequest.AnnotationPool, "dmz")))
+		w.create(service("decided", "IPv4", withIngress("198.51.100.3"), annotated(viprequest.AnnotationPool, "dmz")))
 		w.wantEvent("Warning AddressChanged", "to 192.0.2.0 from 198.51.100.3")
 		endWait("patient")
 		w.wantEvent("Warning AddressChanged", "to 192.0.2.1 from 198.51.100.2")
@@ -100,14 +100,14 @@ func TestAReplacedAddressIsAWarning(t *testing.T) {
 func TestTheSecondFamilyIsRememberedUntilItsPoolComes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("four", 0, "192.0.2.0/29")
+		w.createPool("four", 0, "192.0.2.0/29")
 		endWait := w.startWithClock()
-		w.create(service("web", "IPv4 IPv6", showing("192.0.2.5", "2001:db8::5")))
+		w.create(service("web", "IPv4 IPv6", withIngress("192.0.2.5", "2001:db8::5")))
 		w.wantCondition("web", ReasonNotAsWished, "previous address 2001:db8::5")
 		w.wantIngress("web", "192.0.2.5,2001:db8::5")
 		endWait("web")
 		w.wantIngress("web", "192.0.2.5")
-		w.pool("six", 0, "2001:db8::/64")
+		w.createPool("six", 0, "2001:db8::/64")
 		w.wantIngress("web", "192.0.2.5,2001:db8::5")
 		if got := w.condition("web"); !strings.HasPrefix(got, "True Allocated") {
 			t.Errorf("the condition is %q", got)
@@ -120,7 +120,7 @@ func TestNewServicesLeavePreviousAddressesToRestoredOnes(t *testing.T) {
 		w := newWorld(t)
 		w.create(service("new", "IPv4"))
 		w.create(service("restored", "IPv4", annotated(viprequest.AnnotationAllocated, "192.0.2.0")))
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.start()
 		w.wantVIPs("192.0.2.0=restored 192.0.2.1=new")
 	})

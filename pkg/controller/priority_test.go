@@ -20,8 +20,8 @@ var requestsForDNS = map[string]func(w *world){
 	"spec.loadBalancerIP": func(w *world) {
 		w.create(service("dns", "IPv4", func(svc *corev1.Service) { svc.Spec.LoadBalancerIP = "192.0.2.8" }))
 	},
-	"a reservation of the address": func(w *world) { w.vip("dns", v1alpha1.VIPSpec{Address: "192.0.2.8"}) },
-	"a ConfigMap":                  func(w *world) { w.configMap("192.0.2.8", "") },
+	"a reservation of the address": func(w *world) { w.createVIP("dns", v1alpha1.VIPSpec{Address: "192.0.2.8"}) },
+	"a ConfigMap":                  func(w *world) { w.setConfigMap("192.0.2.8", "") },
 
 	"fairlead.dev/pool":                   annotatedDNS("fairlead.dev/pool", "dns"),
 	"metallb.io/address-pool":             annotatedDNS("metallb.io/address-pool", "dns"),
@@ -44,21 +44,21 @@ func wantsPool(name string) serviceEdit { return annotated(viprequest.Annotation
 // requesters be created while they cannot get an address of it.
 var momentsOfAllocation = map[string]func(w *world, createRequesters func()){
 	"the controller starts": func(w *world, createRequesters func()) {
-		w.pool("dns", 0, "192.0.2.8/32", "2001:db8::8/128")
+		w.createPool("dns", 0, "192.0.2.8/32", "2001:db8::8/128")
 		createRequesters()
-		w.start(mapped, withForeign)
+		w.start(withConfigMapSource, withForeign)
 	},
 	"the pool is created": func(w *world, createRequesters func()) {
-		w.start(mapped, withForeign)
+		w.start(withConfigMapSource, withForeign)
 		createRequesters()
-		w.quiet()
-		w.pool("dns", 0, "192.0.2.8/32", "2001:db8::8/128")
+		w.waitUntilIdle()
+		w.createPool("dns", 0, "192.0.2.8/32", "2001:db8::8/128")
 	},
 	"the pool is corrected": func(w *world, createRequesters func()) {
-		w.poolWith("dns", poolTypos["spec.nodeSelector"], "192.0.2.8/32", "2001:db8::8/128")
-		w.start(mapped, withForeign)
+		w.createPoolWith("dns", poolTypos["spec.nodeSelector"], "192.0.2.8/32", "2001:db8::8/128")
+		w.start(withConfigMapSource, withForeign)
 		createRequesters()
-		w.quiet()
+		w.waitUntilIdle()
 		w.editPool("dns", func(s *v1alpha1.VIPPoolSpec) { s.NodeSelector = nil })
 	},
 	"the address is freed":           freedAfter(0),
@@ -67,12 +67,12 @@ var momentsOfAllocation = map[string]func(w *world, createRequesters func()){
 
 func freedAfter(seconds int32) func(w *world, createRequesters func()) {
 	return func(w *world, createRequesters func()) {
-		w.poolWith("dns", reuseDelay(seconds), "192.0.2.8/32", "2001:db8::8/128")
-		w.start(mapped, withForeign)
+		w.createPoolWith("dns", reuseDelay(seconds), "192.0.2.8/32", "2001:db8::8/128")
+		w.start(withConfigMapSource, withForeign)
 		w.create(service("first", "IPv4 IPv6"))
 		w.wantIngress("first", "192.0.2.8,2001:db8::8")
 		createRequesters()
-		w.quiet()
+		w.waitUntilIdle()
 		w.deleteService("first")
 	}
 }
@@ -83,7 +83,7 @@ func atEachMoment(t *testing.T, name string, createRequesters, check func(w *wor
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				play(w, func() { createRequesters(w) })
-				w.quiet()
+				w.waitUntilIdle()
 				check(w)
 			})
 		})
@@ -102,7 +102,7 @@ func TestARequestComesBeforeAnOlderDefault(t *testing.T) {
 				return vip.Name == "192.0.2.8" && len(vip.Spec.Frontends)+len(vip.Spec.Owners) > 0
 			}
 			if !slices.ContainsFunc(w.vips(), isUsed) {
-				w.Errorf("nobody has the address: %s", w.allocated())
+				w.Errorf("nobody has the address: %s", w.describeAllocations())
 			}
 		})
 	}
@@ -112,8 +112,8 @@ func TestAFreedAddressGoesToOtherNamespacesFirstOnlyWithoutAReuseDelay(t *testin
 	elsewhere := func(svc *corev1.Service) { svc.Namespace = "other" }
 	for name, request := range map[string]func(w *world){
 		"pool":        func(w *world) { w.create(service("dns", "IPv4", wantsPool("dns"), elsewhere)) },
-		"address":     func(w *world) { w.create(service("dns", "IPv4", wantsAddress("192.0.2.8"), elsewhere)) },
-		"reservation": func(w *world) { w.vip("dns", v1alpha1.VIPSpec{Pool: "dns"}) },
+		"address":     func(w *world) { w.create(service("dns", "IPv4", requestsAddress("192.0.2.8"), elsewhere)) },
+		"reservation": func(w *world) { w.createVIP("dns", v1alpha1.VIPSpec{Pool: "dns"}) },
 	} {
 		for seconds, want := range map[int32]string{0: "", 300: "192.0.2.8"} {
 			t.Run(fmt.Sprint(name, "/", seconds), func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestAFreedAddressGoesToOtherNamespacesFirstOnlyWithoutAReuseDelay(t *testin
 						time.Sleep(time.Second)
 						request(w)
 					})
-					w.quiet()
+					w.waitUntilIdle()
 					w.wantIngress("any", want)
 				})
 			})
@@ -134,14 +134,14 @@ func TestAFreedAddressGoesToOtherNamespacesFirstOnlyWithoutAReuseDelay(t *testin
 
 func TestARequestGivesPriorityOnlyForWhatItRequests(t *testing.T) {
 	for name, older := range map[string]*corev1.Service{
-		"an address of the other family": service("older", "IPv6 IPv4", wantsAddress("2001:db8:1::1")),
-		"RequireDualStack":               service("older", "IPv6 IPv4", wantsAddress("2001:db8:1::1"), required),
+		"an address of the other family": service("older", "IPv6 IPv4", requestsAddress("2001:db8:1::1")),
+		"RequireDualStack":               service("older", "IPv6 IPv4", requestsAddress("2001:db8:1::1"), requireDualStack),
 		"a previous address that is taken": service("older", "IPv4",
 			annotated(viprequest.AnnotationAllocated, "198.51.100.1")),
 	} {
 		atEachMoment(t, name, func(w *world) {
-			w.poolWith("static", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(false) }, "198.51.100.1/32", "2001:db8:1::1/128")
-			w.create(service("owner", "IPv4", wantsAddress("198.51.100.1"), showing("198.51.100.1")))
+			w.createPoolWith("static", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(false) }, "198.51.100.1/32", "2001:db8:1::1/128")
+			w.create(service("owner", "IPv4", requestsAddress("198.51.100.1"), withIngress("198.51.100.1")))
 			w.create(older.DeepCopy())
 			time.Sleep(time.Second)
 			w.create(service("dns", "IPv4", wantsPool("dns")))
@@ -161,16 +161,16 @@ func TestARequestedAddressComesBeforeAnOlderRequestForItsPool(t *testing.T) {
 	atEachMoment(t, "address", func(w *world) {
 		w.create(service("pool", "IPv4", wantsPool("dns")))
 		time.Sleep(time.Second)
-		w.create(service("dns", "IPv4 IPv6", wantsAddress("192.0.2.8")))
+		w.create(service("dns", "IPv4 IPv6", requestsAddress("192.0.2.8")))
 	}, func(w *world) { w.wantIngress("dns", "192.0.2.8,2001:db8::8") })
 }
 
 func TestADefaultTakesWhatABlockedServiceRequestsLast(t *testing.T) {
-	for name, request := range map[string]serviceEdit{"pool": wantsPool("dns"), "address": wantsAddress("192.0.2.8")} {
+	for name, request := range map[string]serviceEdit{"pool": wantsPool("dns"), "address": requestsAddress("192.0.2.8")} {
 		withAndWithoutRestarts(t, name, func(w *invalidWorld) {
-			w.pool("dns", 0, "192.0.2.8/32")
-			w.pool("internal", 0, "192.0.2.40/32")
-			w.poolWith("public", func(s *v1alpha1.VIPPoolSpec) { s.Priority = -1 }, "198.51.100.0/28")
+			w.createPool("dns", 0, "192.0.2.8/32")
+			w.createPool("internal", 0, "192.0.2.40/32")
+			w.createPoolWith("public", func(s *v1alpha1.VIPPoolSpec) { s.Priority = -1 }, "198.51.100.0/28")
 			w.create(service("dns", "IPv4", request, annotated(viprequest.AnnotationScheduler, "typo")))
 			w.settle()
 			w.create(service("first", "IPv4"))
@@ -184,7 +184,7 @@ func TestADefaultTakesWhatABlockedServiceRequestsLast(t *testing.T) {
 func TestARequestThatThePoolForbidsDrivesNobodyOut(t *testing.T) {
 	withAndWithoutRestarts(t, "namespaces", func(w *invalidWorld) {
 		for i, name := range []string{"a", "b"} {
-			w.poolWith(name, func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"default"} }, fmt.Sprintf("192.0.2.%d/32", i))
+			w.createPoolWith(name, func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"default"} }, fmt.Sprintf("192.0.2.%d/32", i))
 		}
 		w.create(service("stranger", "IPv4", wantsPool("a"), func(svc *corev1.Service) { svc.Namespace = "other" }))
 		w.settle()
@@ -196,13 +196,13 @@ func TestARequestThatThePoolForbidsDrivesNobodyOut(t *testing.T) {
 func TestTheAdviceForAFullRequestedPoolFollowsTheFacts(t *testing.T) {
 	const addRange = "allocated). Add a range"
 	withAndWithoutRestarts(t, "advice", func(w *invalidWorld) {
-		w.pool("dns", 0, "192.0.2.8/32")
+		w.createPool("dns", 0, "192.0.2.8/32")
 		w.create(service("media", "IPv4"))
 		w.wantIngress("media", "192.0.2.8")
 		w.create(service("dns", "IPv4", wantsPool("dns")))
 		w.wantCondition("dns", addRange) // no other pool exists
 
-		w.pool("internal", 0, "192.0.2.40/32")
+		w.createPool("internal", 0, "192.0.2.40/32")
 		w.settle()
 		w.wantCondition("dns", "192.0.2.8 is in use by Service default/media", "spec.autoAssign to false", "fairlead.dev/pool=internal")
 		w.wantIngress("media", "192.0.2.8")
@@ -211,9 +211,9 @@ func TestTheAdviceForAFullRequestedPoolFollowsTheFacts(t *testing.T) {
 		w.wantCondition("dns", addRange) // the other pool is full
 		w.deleteService("game")
 		w.wantCondition("dns", "default/media")
-		w.edit("media", wantsAddress("192.0.2.8"))
+		w.edit("media", requestsAddress("192.0.2.8"))
 		w.wantCondition("dns", addRange) // the Service needs its address
-		w.edit("media", wantsAddress(""))
+		w.edit("media", requestsAddress(""))
 		w.wantCondition("dns", "default/media")
 
 		w.editPool("dns", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(false) })
@@ -225,10 +225,10 @@ func TestTheAdviceForAFullRequestedPoolFollowsTheFacts(t *testing.T) {
 
 func TestTheAdviceForAFullPoolRevealsNoNameOfAnotherNamespace(t *testing.T) {
 	withAndWithoutRestarts(t, "advice", func(w *invalidWorld) {
-		w.poolWith("dns", reuseDelay(300), "192.0.2.8/32")
+		w.createPoolWith("dns", reuseDelay(300), "192.0.2.8/32")
 		secret := w.create(service("secret", "IPv4", func(svc *corev1.Service) { svc.Namespace = "bank" }))
 		w.wantVIPs("192.0.2.8=secret")
-		w.poolWith("vault", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"bank"} }, "192.0.2.40/32")
+		w.createPoolWith("vault", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"bank"} }, "192.0.2.40/32")
 		w.create(service("dns", "IPv4", wantsPool("dns")))
 		w.settle()
 		w.wantCondition("dns", "192.0.2.8 is in use by a Service of another namespace")
@@ -244,10 +244,10 @@ func TestTheAdviceForAFullPoolRevealsNoNameOfAnotherNamespace(t *testing.T) {
 
 func TestALargerRequestedPoolIsExtendedBeforeAServiceMoves(t *testing.T) {
 	withAndWithoutRestarts(t, "advice", func(w *invalidWorld) {
-		w.pool("lan", 0, "192.0.2.8/31")
+		w.createPool("lan", 0, "192.0.2.8/31")
 		w.create(service("media", "IPv4"))
 		w.create(service("game", "IPv4"))
-		w.pool("spare", 0, "192.0.2.40/32")
+		w.createPool("spare", 0, "192.0.2.40/32")
 		w.create(service("dns", "IPv4", wantsPool("lan")))
 		w.wantCondition("dns", "allocated). Add a range", "you can instead give that Service another address")
 	})

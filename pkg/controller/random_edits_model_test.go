@@ -126,7 +126,7 @@ func (v editedValues) isValid(object, key string) bool { return !isTypo(v[settin
 
 func (v editedValues) service(name string) *corev1.Service {
 	number := int32(strings.Index("abm", name))
-	svc := service(name, v.of(name, "families"), allowing(strings.Fields(v.of(name, "ranges"))...))
+	svc := service(name, v.of(name, "families"), withSourceRanges(strings.Fields(v.of(name, "ranges"))...))
 	svc.Spec.Ports, svc.Spec.Selector = nil, map[string]string{"app": name}
 	for _, index := range strings.Fields(v.of(name, "ports")) {
 		port := []int32{80 + number, 443 + number, 8080 + number, 9000}[index[0]-'0']
@@ -148,7 +148,7 @@ func (v editedValues) service(name string) *corev1.Service {
 func (w *world) store(v editedValues, object string) {
 	switch object {
 	case "line":
-		w.configMap(mappedKey, v.of("line", mappedKey))
+		w.setConfigMap(mappedKey, v.of("line", mappedKey))
 	case "pool":
 		w.storePool(v)
 	default:
@@ -175,7 +175,7 @@ func (w *world) storePool(v editedValues) {
 	case exists:
 		w.deletePool("lan")
 	case wanted:
-		w.poolWith("lan", replace)
+		w.createPoolWith("lan", replace)
 	}
 }
 

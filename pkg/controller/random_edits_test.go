@@ -43,12 +43,12 @@ func playEdits(t *testing.T, edits []randomEdit) (failure string) {
 		w, values := newWorld(t), editedValues{}
 		w.events = &record.FakeRecorder{}
 		w.rejectUnknownChecks()
-		w.pool("public", 0, "198.51.100.0/28", "2001:db8:1::/64")
+		w.createPool("public", 0, "198.51.100.0/28", "2001:db8:1::/64")
 		for _, object := range []string{"pool", "m", "line", "a", "b"} {
 			w.store(values, object)
 			time.Sleep(time.Second)
 		}
-		_, stop := w.start(mapped, withForeign)
+		_, stop := w.start(withConfigMapSource, withForeign)
 		w.waitForAllTimers()
 		for _, edit := range edits {
 			values[edit.setting] = edit.value
@@ -60,7 +60,7 @@ func playEdits(t *testing.T, edits []randomEdit) (failure string) {
 			}
 			before := w.visibleState()
 			stop()
-			_, stop = w.start(mapped, withForeign)
+			_, stop = w.start(withConfigMapSource, withForeign)
 			w.waitForAllTimers()
 			if diff := cmp.Diff(before, w.visibleState()); diff != "" {
 				failure = fmt.Sprintf("after %s, a restart changes the state (-before +after):\n%s", edit, diff)

@@ -15,8 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// speakerReports writes the status of a VIP as a speaker does. Its conditions changed at a time.
-func (w *world) speakerReports(name, unserved string, changed time.Time, conditions ...metav1.Condition) {
+// writeSpeakerStatus writes the status of a VIP as a speaker does. Its conditions changed at a time.
+func (w *world) writeSpeakerStatus(name, unserved string, changed time.Time, conditions ...metav1.Condition) {
 	w.Helper()
 	for {
 		vip, err := w.fairlead.FairleadV1alpha1().VIPs().Get(w.ctx, name, metav1.GetOptions{})
@@ -79,15 +79,15 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("a", 0, "192.0.2.0/30")
+				w.createPool("a", 0, "192.0.2.0/30")
 				w.start()
 				w.create(tc.svc)
 				w.wantIngress("web", "192.0.2.0")
 				long := time.Now().Add(-time.Minute)
-				w.speakerReports("192.0.2.0", tc.unserved, long, tc.conditions...)
+				w.writeSpeakerStatus("192.0.2.0", tc.unserved, long, tc.conditions...)
 				w.wantReachable("web", tc.says...)
 				w.wantEvent("Warning", tc.says[0][strings.LastIndex(tc.says[0], " ")+1:])
-				w.speakerReports("192.0.2.0", "", long, held)
+				w.writeSpeakerStatus("192.0.2.0", "", long, held)
 				w.wantReachable("web")
 				w.wantEvent("Normal Reachable")
 			})
@@ -99,14 +99,14 @@ func TestReachableConditionNamesTheFault(t *testing.T) {
 func TestShortFaultsCauseNoServiceWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
-		w.quiet()
+		w.waitUntilIdle()
 		for range 5 {
-			w.speakerReports("192.0.2.0", "default/web", time.Now(), held, unserved)
-			w.speakerReports("192.0.2.0", "", time.Now(), held)
+			w.writeSpeakerStatus("192.0.2.0", "default/web", time.Now(), held, unserved)
+			w.writeSpeakerStatus("192.0.2.0", "", time.Now(), held)
 		}
 		w.wantOnlyWrite(t, "update vips 192.0.2.0")
 	})
@@ -116,12 +116,12 @@ func TestShortFaultsCauseNoServiceWrite(t *testing.T) {
 func TestTheNumberOfUnreadyEndpointsCausesNoServiceWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("lan", 0, "192.0.2.8/30")
+		w.createPool("lan", 0, "192.0.2.8/30")
 		w.start()
 		w.create(service("web", "IPv4", func(s *corev1.Service) { s.Spec.Selector = map[string]string{"app": "web"} }))
 		w.wantIngress("web", "192.0.2.8")
-		w.speakerReports("192.0.2.8", "default/web", time.Now().Add(-time.Minute), held, unserved)
-		w.quiet()
+		w.writeSpeakerStatus("192.0.2.8", "default/web", time.Now().Add(-time.Minute), held, unserved)
+		w.waitUntilIdle()
 		for _, step := range []struct {
 			backends string
 			writes   bool
@@ -132,7 +132,7 @@ func TestTheNumberOfUnreadyEndpointsCausesNoServiceWrite(t *testing.T) {
 			if _, err := w.fairlead.FairleadV1alpha1().VIPs().UpdateStatus(w.ctx, &vip, metav1.UpdateOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			w.quiet()
+			w.waitUntilIdle()
 			if after := w.get("web").Status; equality.Semantic.DeepEqual(before, after) == step.writes {
 				t.Errorf("with %s backends, the status changed from %+v to %+v", step.backends, before, after)
 			}
@@ -143,13 +143,13 @@ func TestTheNumberOfUnreadyEndpointsCausesNoServiceWrite(t *testing.T) {
 func TestMappedServiceReportsMissingBackends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.start(mapped)
+		w.start(withConfigMapSource)
 		w.create(service("plain", "IPv4", ofType(corev1.ServiceTypeClusterIP, 80)))
-		w.configMap("198.51.100.1", "default/plain")
+		w.setConfigMap("198.51.100.1", "default/plain")
 		w.wantMapped("198.51.100.1=plain:80")
-		w.speakerReports("198.51.100.1", "default/plain", time.Now().Add(-time.Minute), held, unserved)
+		w.writeSpeakerStatus("198.51.100.1", "default/plain", time.Now().Add(-time.Minute), held, unserved)
 		w.wantReachable("plain", "NoReadyBackend", "198.51.100.1")
-		w.configMap("198.51.100.1", "")
+		w.setConfigMap("198.51.100.1", "")
 		w.wantReachable("plain")
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-func (w *world) vip(name string, spec v1alpha1.VIPSpec) {
+func (w *world) createVIP(name string, spec v1alpha1.VIPSpec) {
 	w.Helper()
 	object := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
 	if _, err := w.fairlead.FairleadV1alpha1().VIPs().Create(w.ctx, object, metav1.CreateOptions{}); err != nil {
@@ -65,18 +65,18 @@ func (w *world) wantAddress(reservation, want string) {
 func TestReservationKeepsAnAddressUntilItsDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/64")
-		w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { no := false; s.AutoAssign = &no }, "198.51.100.0/30")
+		w.createPool("a", 0, "192.0.2.0/30", "2001:db8::/64")
+		w.createPoolWith("asked", func(s *v1alpha1.VIPPoolSpec) { no := false; s.AutoAssign = &no }, "198.51.100.0/30")
 		_, stop := w.start()
-		w.vip("web", v1alpha1.VIPSpec{})
+		w.createVIP("web", v1alpha1.VIPSpec{})
 		w.wantAddress("web", "192.0.2.0")
 		w.wantVIPCondition("web", v1alpha1.VIPBound, "True AddressReserved: has 192.0.2.0")
-		w.vip("six", v1alpha1.VIPSpec{Family: corev1.IPv6Protocol})
+		w.createVIP("six", v1alpha1.VIPSpec{Family: corev1.IPv6Protocol})
 		w.wantAddress("six", "2001:db8::")
-		w.vip("from-pool", v1alpha1.VIPSpec{Pool: "asked"})
+		w.createVIP("from-pool", v1alpha1.VIPSpec{Pool: "asked"})
 		w.wantAddress("from-pool", "198.51.100.0")
-		w.vip("named", v1alpha1.VIPSpec{Address: "192.0.2.2"})
-		w.vip("outside", v1alpha1.VIPSpec{Address: "203.0.113.7"})
+		w.createVIP("named", v1alpha1.VIPSpec{Address: "192.0.2.2"})
+		w.createVIP("outside", v1alpha1.VIPSpec{Address: "203.0.113.7"})
 		owners := "192.0.2.0:VIP/web 192.0.2.2:VIP/named 198.51.100.0:VIP/from-pool 2001-0db8-0000-0000-0000-0000-0000-0000:VIP/six 203.0.113.7:VIP/outside"
 		w.wantOwners(owners)
 		w.create(service("auto", "IPv4"))
@@ -84,16 +84,16 @@ func TestReservationKeepsAnAddressUntilItsDeletion(t *testing.T) {
 		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
 		w.wantIngress("asks", "192.0.2.0")
 		w.deleteService("asks")
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
 		w.start()
-		if writes := w.quiet(); len(writes) > 0 {
+		if writes := w.waitUntilIdle(); len(writes) > 0 {
 			t.Errorf("a restart wrote %v", writes)
 		}
 		w.wantOwners(owners)
 		w.deleteVIP("web")
 		w.wantOwners(strings.TrimPrefix(owners, "192.0.2.0:VIP/web "))
-		w.quiet() // the address is free when the controller's watch has brought the deletion
+		w.waitUntilIdle() // the address is free when the controller's watch has brought the deletion
 		w.create(service("next", "IPv4"))
 		w.wantIngress("next", "192.0.2.0")
 	})
@@ -102,18 +102,18 @@ func TestReservationKeepsAnAddressUntilItsDeletion(t *testing.T) {
 func TestFailedReservationReportsTheReasonAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/32")
+		w.createPool("a", 0, "192.0.2.0/32")
 		w.start()
-		w.vip("first", v1alpha1.VIPSpec{})
+		w.createVIP("first", v1alpha1.VIPSpec{})
 		w.wantAddress("first", "192.0.2.0")
-		w.vip("second", v1alpha1.VIPSpec{})
+		w.createVIP("second", v1alpha1.VIPSpec{})
 		w.wantVIPCondition("second", v1alpha1.VIPBound, "False AllocationFailed: no IPv4 address is free")
 		time.Sleep(time.Second) // creationTimestamp has a resolution of one second
-		w.vip("same", v1alpha1.VIPSpec{Address: "192.0.2.0"})
+		w.createVIP("same", v1alpha1.VIPSpec{Address: "192.0.2.0"})
 		w.wantVIPCondition("same", v1alpha1.VIPBound, "False AllocationFailed: spec.address: 192.0.2.0 is already in use by reservation first")
-		w.vip("no-pool", v1alpha1.VIPSpec{Pool: "edge"})
+		w.createVIP("no-pool", v1alpha1.VIPSpec{Pool: "edge"})
 		w.wantVIPCondition("no-pool", v1alpha1.VIPBound, `False AllocationFailed: spec.pool requests VIPPool "edge", which does not exist`)
-		w.vip("loopback", v1alpha1.VIPSpec{Address: "127.0.0.1"})
+		w.createVIP("loopback", v1alpha1.VIPSpec{Address: "127.0.0.1"})
 		w.wantVIPCondition("loopback", v1alpha1.VIPBound, `False AllocationFailed: spec.address: "127.0.0.1" includes addresses of 127.0.0.0/8`)
 		w.deleteVIP("first")
 		w.wantAddress("same", "192.0.2.0") // it is younger than "second", but requests this address
@@ -125,10 +125,10 @@ func TestFailedReservationReportsTheReasonAndWaits(t *testing.T) {
 func TestReservationSurvivesTheServiceThatUsedIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Interfaces = []string{"eth1"} }, "192.0.2.0/30")
+		w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) { s.Interfaces = []string{"eth1"} }, "192.0.2.0/30")
 		w.start()
-		w.vip("192.0.2.0", v1alpha1.VIPSpec{Address: "192.0.2.0", NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"mine": "yes"}}})
-		w.quiet()
+		w.createVIP("192.0.2.0", v1alpha1.VIPSpec{Address: "192.0.2.0", NodeSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"mine": "yes"}}})
+		w.waitUntilIdle()
 		w.create(service("auto", "IPv4"))
 		w.wantIngress("auto", "192.0.2.1")
 		w.create(service("asks", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.0")))
@@ -145,17 +145,17 @@ func TestReservationSurvivesTheServiceThatUsedIt(t *testing.T) {
 func TestReservationDeletedDuringDowntimeIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		_, stop := w.start()
-		w.vip("gone", v1alpha1.VIPSpec{})
+		w.createVIP("gone", v1alpha1.VIPSpec{})
 		w.wantAddress("gone", "192.0.2.0")
-		w.vip("again", v1alpha1.VIPSpec{Address: "192.0.2.1"})
+		w.createVIP("again", v1alpha1.VIPSpec{Address: "192.0.2.1"})
 		w.wantOwners("192.0.2.0:VIP/gone 192.0.2.1:VIP/again")
-		w.quiet()
+		w.waitUntilIdle()
 		stop()
 		w.deleteVIP("gone")
 		w.deleteVIP("again")
-		w.vip("again", v1alpha1.VIPSpec{Address: "192.0.2.2"}) // the same name, another reservation
+		w.createVIP("again", v1alpha1.VIPSpec{Address: "192.0.2.2"}) // the same name, another reservation
 		w.start()
 		w.wantOwners("192.0.2.2:VIP/again")
 		w.eventually("deletion of VIP 192.0.2.0", func() string {

@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 )
 
-// restored is an object as a backup returns it: without status, and with another UID.
-func restored(svc *corev1.Service) *corev1.Service {
+// asRestoredFromBackup is an object as a backup returns it: without status, and with another UID.
+func asRestoredFromBackup(svc *corev1.Service) *corev1.Service {
 	svc = svc.DeepCopy()
 	svc.UID, svc.ResourceVersion, svc.CreationTimestamp = "", "", metav1.Time{}
 	svc.Status = corev1.ServiceStatus{}
@@ -37,7 +37,7 @@ func TestRestoredServicesGetTheirOldAddresses(t *testing.T) {
 		t.Run(order, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("a", 0, "192.0.2.0/29", "2001:db8::/64")
+				w.createPool("a", 0, "192.0.2.0/29", "2001:db8::/64")
 				w.start()
 				want := map[string]string{"c": "192.0.2.0,2001:db8::", "a": "192.0.2.1,2001:db8::1", "b": "192.0.2.2,2001:db8::2"}
 				for _, name := range []string{"c", "a", "b"} {
@@ -47,7 +47,7 @@ func TestRestoredServicesGetTheirOldAddresses(t *testing.T) {
 				vips := w.vips()
 				var services []*corev1.Service
 				for _, name := range []string{"a", "b", "c"} {
-					services = append(services, restored(w.get(name)))
+					services = append(services, asRestoredFromBackup(w.get(name)))
 					w.deleteService(name)
 				}
 				w.wantVIPs("")
@@ -72,11 +72,11 @@ func TestRestoredServicesGetTheirOldAddresses(t *testing.T) {
 func TestRestoredServiceMovesIfItsAddressIsTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("old", "IPv4"))
 		w.wantIngress("old", "192.0.2.0")
-		backup := restored(w.get("old"))
+		backup := asRestoredFromBackup(w.get("old"))
 		w.deleteService("old")
 		w.wantVIPs("")
 		w.create(service("new", "IPv4"))
@@ -90,7 +90,7 @@ func TestRestoredServiceMovesIfItsAddressIsTaken(t *testing.T) {
 func TestServicesKeepAddressesWhenPoolsAndVIPsAreDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.start()
 		want := map[string]string{"c": "192.0.2.0", "a": "192.0.2.1", "b": "192.0.2.2"}
 		for _, name := range []string{"c", "a", "b"} {
@@ -98,7 +98,7 @@ func TestServicesKeepAddressesWhenPoolsAndVIPsAreDeleted(t *testing.T) {
 			w.wantIngress(name, want[name])
 		}
 		w.deletePool("a")
-		w.quiet()
+		w.waitUntilIdle()
 		w.mu.Lock()
 		w.before = func(write string) error {
 			if strings.HasPrefix(write, "create vips ") {
@@ -112,7 +112,7 @@ func TestServicesKeepAddressesWhenPoolsAndVIPsAreDeleted(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		w.quiet()
+		w.waitUntilIdle()
 		for name, address := range want {
 			if got := w.ingress(name); got != address {
 				t.Errorf("without pools Service %s shows %q, want %q", name, got, address)
@@ -121,7 +121,7 @@ func TestServicesKeepAddressesWhenPoolsAndVIPsAreDeleted(t *testing.T) {
 		w.mu.Lock()
 		w.before = nil
 		w.mu.Unlock()
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.wantVIPs("192.0.2.0=c 192.0.2.1=a 192.0.2.2=b")
 		for name, address := range want {
 			w.wantIngress(name, address)

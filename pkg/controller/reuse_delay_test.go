@@ -31,18 +31,18 @@ func (w *world) deleteIn(namespace, name string) {
 	}
 }
 
-func wantsAddress(addr string) func(*corev1.Service) {
+func requestsAddress(addr string) func(*corev1.Service) {
 	return annotated(viprequest.AnnotationAddresses, addr)
 }
 
 func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", reuseDelay(3600), "192.0.2.0/29")
+		w.createPoolWith("a", reuseDelay(3600), "192.0.2.0/29")
 		_, stop := w.start()
-		w.create(service("pay", "IPv4", inNamespace("bank"), wantsAddress("192.0.2.5")))
+		w.create(service("pay", "IPv4", inNamespace("bank"), requestsAddress("192.0.2.5")))
 		w.wantVIPs("192.0.2.5=pay")
-		w.create(service("ambush", "IPv4", wantsAddress("192.0.2.5")))
+		w.create(service("ambush", "IPv4", requestsAddress("192.0.2.5")))
 		w.wantCondition("ambush", "False", "192.0.2.5 is already in use by a Service of another namespace")
 		w.deleteIn("bank", "pay")
 		w.wantCondition("ambush", "False", "stays reserved for that namespace until ", " UTC. Wait")
@@ -52,7 +52,7 @@ func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {
 		w.start()
 		w.create(service("other", "IPv4"))
 		w.wantIngress("other", "192.0.2.0")
-		w.quiet()
+		w.waitUntilIdle()
 		w.wantVIPs("192.0.2.0=other 192.0.2.5=")
 		w.create(service("again", "IPv4", inNamespace("bank"))) // requests no address, and gets the freed address of its namespace
 		w.wantVIPs("192.0.2.0=other 192.0.2.5=again")
@@ -70,12 +70,12 @@ func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {
 func TestFreedAddressIsAvailableAfterTheReuseDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", reuseDelay(1), "192.0.2.0/29")
+		w.createPoolWith("a", reuseDelay(1), "192.0.2.0/29")
 		w.start()
 		w.create(service("pay", "IPv4", inNamespace("bank")))
 		w.wantVIPs("192.0.2.0=pay")
 		w.deleteIn("bank", "pay")
-		w.create(service("waits", "IPv4", wantsAddress("192.0.2.0")))
+		w.create(service("waits", "IPv4", requestsAddress("192.0.2.0")))
 		w.wantIngress("waits", "192.0.2.0")
 	})
 }
@@ -83,10 +83,10 @@ func TestFreedAddressIsAvailableAfterTheReuseDelay(t *testing.T) {
 func TestFullPoolKeepsFreedAddressesForTheirNamespace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", reuseDelay(3600), "192.0.2.0/31")
+		w.createPoolWith("a", reuseDelay(3600), "192.0.2.0/31")
 		w.start()
 		for i, name := range []string{"one", "two"} {
-			w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(fmt.Sprint("192.0.2.", i))))
+			w.create(service(name, "IPv4", inNamespace("bank"), requestsAddress(fmt.Sprint("192.0.2.", i))))
 		}
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
 		w.create(service("hungry", "IPv4"))
@@ -106,7 +106,7 @@ func TestFullPoolKeepsFreedAddressesForTheirNamespace(t *testing.T) {
 func TestPoolLimitsTheAddressesOfANamespace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", func(s *v1alpha1.VIPPoolSpec) { reuseDelay(3600)(s); s.MaxAddressesPerNamespace = 2 }, "192.0.2.0/29")
+		w.createPoolWith("a", func(s *v1alpha1.VIPPoolSpec) { reuseDelay(3600)(s); s.MaxAddressesPerNamespace = 2 }, "192.0.2.0/29")
 		w.start()
 		for i, name := range []string{"one", "two"} {
 			w.create(service(name, "IPv4"))
@@ -114,13 +114,13 @@ func TestPoolLimitsTheAddressesOfANamespace(t *testing.T) {
 		}
 		w.create(service("three", "IPv4"))
 		w.wantCondition("three", "False", `default has reached its limit of 2 IPv4 addresses in VIPPool "a"`, "spec.maxAddressesPerNamespace")
-		w.create(service("asks", "IPv4", wantsAddress("192.0.2.5")))
+		w.create(service("asks", "IPv4", requestsAddress("192.0.2.5")))
 		w.wantCondition("asks", "False", "fairlead.dev/addresses: 192.0.2.5 cannot be allocated, because namespace default has reached its limit of 2 IPv4 addresses")
 		w.create(service("other", "IPv4", inNamespace("bank")))
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two 192.0.2.2=other")
-		w.edit("two", func(svc *corev1.Service) { wantsAddress("192.0.2.4")(svc) }) // replacing an address does not count toward the limit
+		w.edit("two", func(svc *corev1.Service) { requestsAddress("192.0.2.4")(svc) }) // replacing an address does not count toward the limit
 		w.wantIngress("two", "192.0.2.4")
-		w.quiet()
+		w.waitUntilIdle()
 		w.deleteService("one") // the freed addresses of one and two still count, and Service three may reuse one
 		w.wantVIPs("192.0.2.0= 192.0.2.1=three 192.0.2.2=other 192.0.2.4=two")
 		w.editPool("a", func(s *v1alpha1.VIPPoolSpec) { s.MaxAddressesPerNamespace = 4 })
@@ -131,7 +131,7 @@ func TestPoolLimitsTheAddressesOfANamespace(t *testing.T) {
 func TestPoolDeletionReleasesFreedAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("a", reuseDelay(3600), "192.0.2.0/31")
+		w.createPoolWith("a", reuseDelay(3600), "192.0.2.0/31")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
@@ -145,7 +145,7 @@ func TestPoolDeletionReleasesFreedAddresses(t *testing.T) {
 func TestReservationServesOnlyItsNamespace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", time.Hour, "192.0.2.0/29")
+		w.createPool("a", time.Hour, "192.0.2.0/29")
 		w.start()
 		reserve := func(name, address string) {
 			vip := &v1alpha1.VIP{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.VIPSpec{Address: address, Namespace: "bank"}}
@@ -158,12 +158,12 @@ func TestReservationServesOnlyItsNamespace(t *testing.T) {
 		w.wantVIPCondition("reservation", v1alpha1.VIPBound, "True")
 		for _, addr := range []string{"192.0.2.1", "192.0.2.2"} {
 			name := "asks-" + addr[8:]
-			w.create(service(name, "IPv4", wantsAddress(addr)))
+			w.create(service(name, "IPv4", requestsAddress(addr)))
 			w.wantCondition(name, "False", addr+" is reserved for another namespace. Request another address", "spec.namespace of VIP "+addr)
-			w.create(service(name, "IPv4", inNamespace("bank"), wantsAddress(addr)))
+			w.create(service(name, "IPv4", inNamespace("bank"), requestsAddress(addr)))
 		}
 		w.eventually("Services of the namespace", func() string {
-			if got := w.allocated(); !strings.Contains(got, "192.0.2.1=asks-1") || !strings.Contains(got, "192.0.2.2=asks-2") {
+			if got := w.describeAllocations(); !strings.Contains(got, "192.0.2.1=asks-1") || !strings.Contains(got, "192.0.2.2=asks-2") {
 				return fmt.Sprintf("%q", got)
 			}
 			return ""

@@ -13,7 +13,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/election"
 )
 
-func (w *world) bgpPeer(name string, routers ...v1alpha1.RouterAddress) {
+func (w *world) createBGPPeer(name string, routers ...v1alpha1.RouterAddress) {
 	w.Helper()
 	peer := &v1alpha1.BGPPeer{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.BGPPeerSpec{Addresses: routers}}
 	if _, err := w.fairlead.FairleadV1alpha1().BGPPeers().Create(w.ctx, peer, metav1.CreateOptions{}); err != nil {
@@ -21,8 +21,8 @@ func (w *world) bgpPeer(name string, routers ...v1alpha1.RouterAddress) {
 	}
 }
 
-// gateway lets the speaker of a node report a default gateway.
-func (w *world) gateway(node, addr string) {
+// reportGateway lets the speaker of a node report a default gateway.
+func (w *world) reportGateway(node, addr string) {
 	w.Helper()
 	leases := w.core.CoordinationV1().Leases(speakers)
 	lease, err := leases.Get(w.ctx, election.HeartbeatName(node), metav1.GetOptions{})
@@ -54,13 +54,13 @@ func (w *world) wantPoolMessage(name, part string) {
 func TestAddressesOfRoutersAreNeverAllocated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.node("n1", "192.0.2.9")
-		w.gateway("n1", "192.0.2.1")
-		w.bgpPeer("fabric", "192.0.2.2")
-		w.pool("edge", 0, "192.0.2.1-192.0.2.5")
+		w.addNode("n1", "192.0.2.9")
+		w.reportGateway("n1", "192.0.2.1")
+		w.createBGPPeer("fabric", "192.0.2.2")
+		w.createPool("edge", 0, "192.0.2.1-192.0.2.5")
 		w.create(service("web", "IPv4"))
-		w.create(service("gateway", "IPv4", wantsAddress("192.0.2.1")))
-		w.create(service("router", "IPv4", wantsAddress("192.0.2.2")))
+		w.create(service("gateway", "IPv4", requestsAddress("192.0.2.1")))
+		w.create(service("router", "IPv4", requestsAddress("192.0.2.2")))
 		w.start(withSpeakers)
 		w.wantIngress("web", "192.0.2.3")
 		w.wantCondition("gateway", "False AllocationFailed", "192.0.2.1 is the default gateway of node n1")
@@ -72,13 +72,13 @@ func TestAddressesOfRoutersAreNeverAllocated(t *testing.T) {
 func TestAServiceLeavesTheAddressOfALaterRouter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("edge", 0, "192.0.2.1-192.0.2.5")
+		w.createPool("edge", 0, "192.0.2.1-192.0.2.5")
 		w.start(withSpeakers)
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.1")
-		w.create(service("asks", "IPv4", wantsAddress("192.0.2.2")))
+		w.create(service("asks", "IPv4", requestsAddress("192.0.2.2")))
 		w.wantIngress("asks", "192.0.2.2")
-		w.bgpPeer("fabric", "192.0.2.1", "192.0.2.2")
+		w.createBGPPeer("fabric", "192.0.2.1", "192.0.2.2")
 		w.wantIngress("web", "192.0.2.3")
 		w.wantCondition("asks", "False AllocationFailed", "192.0.2.2 is a router of BGPPeer fabric")
 	})
@@ -87,18 +87,18 @@ func TestAServiceLeavesTheAddressOfALaterRouter(t *testing.T) {
 func TestOneSpeakerAloneMovesNoServiceOffAGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.node("n1", "192.0.2.8")
-		w.node("n2", "192.0.2.9")
-		w.pool("edge", 0, "192.0.2.1-192.0.2.5")
+		w.addNode("n1", "192.0.2.8")
+		w.addNode("n2", "192.0.2.9")
+		w.createPool("edge", 0, "192.0.2.1-192.0.2.5")
 		w.start(withSpeakers)
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.1")
-		w.gateway("n1", "192.0.2.1")
+		w.reportGateway("n1", "192.0.2.1")
 		w.wantPoolMessage("edge", "192.0.2.1 (the default gateway of node n1)")
 		w.create(service("next", "IPv4"))
 		w.wantIngress("next", "192.0.2.2")
 		w.wantIngress("web", "192.0.2.1")
-		w.gateway("n2", "192.0.2.1")
+		w.reportGateway("n2", "192.0.2.1")
 		w.wantIngress("web", "192.0.2.3")
 	})
 }

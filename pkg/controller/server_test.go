@@ -77,8 +77,8 @@ func (s *server) watch(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	}
 	copies := watch.Filter(inner, func(event watch.Event) (watch.Event, bool) {
 		event.Object = event.Object.DeepCopyObject()
-		if version, ok := s.deleted.Load(meta1(event.Object).GetUID()); ok && event.Type == watch.Deleted {
-			meta1(event.Object).SetResourceVersion(version.(string))
+		if version, ok := s.deleted.Load(metaOf(event.Object).GetUID()); ok && event.Type == watch.Deleted {
+			metaOf(event.Object).SetResourceVersion(version.(string))
 		}
 		return event, true
 	})
@@ -98,7 +98,7 @@ func (w drainedWatch) Stop() {
 
 // react carries out the writes of all clientsets, one write at a time.
 func (s *server) react(action k8stesting.Action, tracker k8stesting.ObjectTracker) (bool, runtime.Object, error) {
-	name, write := target(action)
+	name, write := actionTarget(action)
 	if !write {
 		return false, nil, nil
 	}
@@ -125,12 +125,12 @@ func (s *server) react(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	return true, object, err
 }
 
-func target(action k8stesting.Action) (name string, write bool) {
+func actionTarget(action k8stesting.Action) (name string, write bool) {
 	switch a := action.(type) {
 	case k8stesting.CreateActionImpl:
-		return meta1(a.Object).GetName(), true
+		return metaOf(a.Object).GetName(), true
 	case k8stesting.UpdateActionImpl:
-		return meta1(a.Object).GetName(), true
+		return metaOf(a.Object).GetName(), true
 	case k8stesting.PatchActionImpl:
 		return a.Name, true
 	case k8stesting.DeleteActionImpl:
@@ -139,7 +139,7 @@ func target(action k8stesting.Action) (name string, write bool) {
 	return "", false
 }
 
-func meta1(object runtime.Object) metav1.Object {
+func metaOf(object runtime.Object) metav1.Object {
 	accessor, err := meta.Accessor(object)
 	if err != nil {
 		panic(err)
@@ -151,14 +151,14 @@ func (s *server) apply(action k8stesting.Action, tracker k8stesting.ObjectTracke
 	gvr, namespace := action.GetResource(), action.GetNamespace()
 	current, err := tracker.Get(gvr, namespace, name)
 	if err == nil {
-		s.deleted.Store(meta1(current).GetUID(), strconv.Itoa(s.version)) // used only if this write deletes the object
+		s.deleted.Store(metaOf(current).GetUID(), strconv.Itoa(s.version)) // used only if this write deletes the object
 	}
 	conflict := func(why string) (bool, runtime.Object, error) {
 		return true, nil, apierrors.NewConflict(gvr.GroupResource(), name, fmt.Errorf("%s", why))
 	}
 	switch a := action.(type) {
 	case k8stesting.CreateActionImpl:
-		object := meta1(a.Object)
+		object := metaOf(a.Object)
 		if object.GetUID() == "" {
 			object.SetUID(types.UID(fmt.Sprintf("uid-%d", s.version)))
 		}
@@ -171,23 +171,23 @@ func (s *server) apply(action k8stesting.Action, tracker k8stesting.ObjectTracke
 		if err != nil {
 			return true, nil, err
 		}
-		object := meta1(a.Object)
-		if rv := object.GetResourceVersion(); rv != "" && rv != meta1(current).GetResourceVersion() {
+		object := metaOf(a.Object)
+		if rv := object.GetResourceVersion(); rv != "" && rv != metaOf(current).GetResourceVersion() {
 			return conflict("resourceVersion")
 		}
 		object.SetResourceVersion(strconv.Itoa(s.version))
 		return false, nil, nil
 	case k8stesting.DeleteActionImpl:
 		if p := a.GetDeleteOptions().Preconditions; err == nil && p != nil {
-			if p.UID != nil && *p.UID != meta1(current).GetUID() || p.ResourceVersion != nil && *p.ResourceVersion != meta1(current).GetResourceVersion() {
+			if p.UID != nil && *p.UID != metaOf(current).GetUID() || p.ResourceVersion != nil && *p.ResourceVersion != metaOf(current).GetResourceVersion() {
 				return conflict("precondition")
 			}
 		}
-		if err == nil && len(meta1(current).GetFinalizers()) > 0 {
+		if err == nil && len(metaOf(current).GetFinalizers()) > 0 {
 			held := current.DeepCopyObject()
 			now := metav1.Now()
-			meta1(held).SetDeletionTimestamp(&now)
-			meta1(held).SetResourceVersion(strconv.Itoa(s.version))
+			metaOf(held).SetDeletionTimestamp(&now)
+			metaOf(held).SetResourceVersion(strconv.Itoa(s.version))
 			return true, held, tracker.Update(gvr, held, namespace)
 		}
 		return false, nil, nil
@@ -199,7 +199,7 @@ func (s *server) apply(action k8stesting.Action, tracker k8stesting.ObjectTracke
 		if err != nil {
 			return conflict(err.Error())
 		}
-		if m := meta1(patched); m.GetDeletionTimestamp() != nil && len(m.GetFinalizers()) == 0 {
+		if m := metaOf(patched); m.GetDeletionTimestamp() != nil && len(m.GetFinalizers()) == 0 {
 			return true, patched, tracker.Delete(gvr, namespace, name)
 		}
 		return true, patched, tracker.Update(gvr, patched, namespace)
@@ -214,7 +214,7 @@ func (s *server) patch(object runtime.Object, patch []byte) (runtime.Object, err
 		return nil, err
 	}
 	head, _ := change["metadata"].(map[string]any)
-	if head["resourceVersion"] != meta1(object).GetResourceVersion() || head["uid"] != string(meta1(object).GetUID()) {
+	if head["resourceVersion"] != metaOf(object).GetResourceVersion() || head["uid"] != string(metaOf(object).GetUID()) {
 		return nil, fmt.Errorf("resourceVersion or UID")
 	}
 	old, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object)
@@ -225,7 +225,7 @@ func (s *server) patch(object runtime.Object, patch []byte) (runtime.Object, err
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(mergePatch(old, change), updated); err != nil {
 		return nil, err
 	}
-	meta1(updated).SetResourceVersion(strconv.Itoa(s.version))
+	metaOf(updated).SetResourceVersion(strconv.Itoa(s.version))
 	return updated, nil
 }
 

@@ -16,7 +16,7 @@ import (
 func TestFrontendsGetTheSettingsOfTheirPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		pool := w.pool("a", time.Hour, "192.0.2.0/30")
+		pool := w.createPool("a", time.Hour, "192.0.2.0/30")
 		w.start()
 		w.create(service("svc", "IPv4"))
 		w.wantIngress("svc", "192.0.2.0")

@@ -16,13 +16,13 @@ func TestServicesThatGetTheSameChangeKeepTheirAddresses(t *testing.T) {
 		t.Run(first+" first", func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.pool("a", 0, "192.0.2.0/29", "2001:db8::/64")
+				w.createPool("a", 0, "192.0.2.0/29", "2001:db8::/64")
 				w.start()
 				for i, name := range []string{"host", "guest"} {
-					w.create(service(name, "IPv4 IPv6", shares("k"), port(int32(80+i))))
+					w.create(service(name, "IPv4 IPv6", withShareKey("k"), port(int32(80+i))))
 					w.wantIngress(name, "192.0.2.0,2001:db8::")
 				}
-				for _, change := range []func(*corev1.Service){local("x"), local("y"), cluster, shares("l")} {
+				for _, change := range []func(*corev1.Service){withLocalPolicy("x"), withLocalPolicy("y"), cluster, withShareKey("l")} {
 					w.edit(first, change)
 					w.wantCondition("guest", "True NotAsWished", "default/host", "within 30s")
 					time.Sleep(sharingGracePeriod - time.Second)
@@ -38,8 +38,8 @@ func TestServicesThatGetTheSameChangeKeepTheirAddresses(t *testing.T) {
 
 func TestOtherChangesDoNotDelayASeparation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := hostAndGuest(t, "192.0.2.0/29")
-		w.edit("guest", stopsSharing)
+		w, _ := twoSharingServices(t, "192.0.2.0/29")
+		w.edit("guest", removeShareKey)
 		time.Sleep(sharingGracePeriod - time.Second)
 		w.edit("guest", port(82))
 		w.wantIngress("guest", "192.0.2.1")
@@ -47,11 +47,11 @@ func TestOtherChangesDoNotDelayASeparation(t *testing.T) {
 }
 
 func TestServiceThatNamesAnotherAddressOrPoolSeparatesAtOnce(t *testing.T) {
-	for _, asks := range []func(*corev1.Service){wantsAddress("192.0.2.9"), annotated(viprequest.AnnotationPool, "b")} {
+	for _, asks := range []func(*corev1.Service){requestsAddress("192.0.2.9"), annotated(viprequest.AnnotationPool, "b")} {
 		synctest.Test(t, func(t *testing.T) {
-			w, _ := hostAndGuest(t, "192.0.2.0/29")
-			w.pool("b", 0, "192.0.2.9")
-			w.edit("guest", stopsSharing)
+			w, _ := twoSharingServices(t, "192.0.2.0/29")
+			w.createPool("b", 0, "192.0.2.9")
+			w.edit("guest", removeShareKey)
 			w.edit("guest", asks)
 			w.wantIngress("guest", "192.0.2.9")
 		})

@@ -25,7 +25,7 @@ var shuffled = []struct {
 	{name: "IPv4", svc: func(n string) *corev1.Service { return service(n, "IPv4") }, want: "192.0.2.0", says: "True Allocated"},
 	{name: "IPv6", svc: func(n string) *corev1.Service { return service(n, "IPv6") }, want: "2001:db8::", says: "True Allocated"},
 	{name: "dual-stack", svc: func(n string) *corev1.Service { return service(n, "IPv6 IPv4") }, want: "2001:db8::,192.0.2.0", says: "True Allocated"},
-	{name: "RequireDualStack", svc: func(n string) *corev1.Service { return service(n, "IPv4 IPv6", required) },
+	{name: "RequireDualStack", svc: func(n string) *corev1.Service { return service(n, "IPv4 IPv6", requireDualStack) },
 		want: "192.0.2.0,2001:db8::", says: "True Allocated"},
 	{name: "requested address", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.3"))
@@ -51,7 +51,7 @@ var shuffled = []struct {
 	{name: "invalid address, then corrected", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", annotated(viprequest.AnnotationAddresses, "web.example"))
 	}, edit: annotated(viprequest.AnnotationAddresses, "192.0.2.1"), want: "192.0.2.1", says: "True Allocated"},
-	{name: "share key of a single Service", svc: func(n string) *corev1.Service { return service(n, "IPv4", shares(n)) }, want: "192.0.2.0", says: "True"},
+	{name: "share key of a single Service", svc: func(n string) *corev1.Service { return service(n, "IPv4", withShareKey(n)) }, want: "192.0.2.0", says: "True"},
 	{name: "without NodePorts", svc: func(n string) *corev1.Service {
 		return service(n, "IPv4", func(s *corev1.Service) { s.Spec.AllocateLoadBalancerNodePorts = new(bool) })
 	}, want: "192.0.2.0", says: "True Allocated"},
@@ -81,9 +81,9 @@ var shuffled = []struct {
 func TestAllocationDoesNotDependOnEarlierServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30", "2001:db8::/126")
-		w.poolWith("asked", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(bool) }, "198.51.100.0/30")
-		w.poolWith("others", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} }, "203.0.113.128/30")
+		w.createPool("a", 0, "192.0.2.0/30", "2001:db8::/126")
+		w.createPoolWith("asked", func(s *v1alpha1.VIPPoolSpec) { s.AutoAssign = new(bool) }, "198.51.100.0/30")
+		w.createPoolWith("others", func(s *v1alpha1.VIPPoolSpec) { s.Namespaces = []string{"elsewhere"} }, "203.0.113.128/30")
 		controller, _ := w.start()
 		for round := range seeds.Each(t, 100) {
 			for _, i := range rand.New(rand.NewPCG(round, 5)).Perm(len(shuffled)) {

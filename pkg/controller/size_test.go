@@ -11,7 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 )
 
-func ports(count int) func(*corev1.Service) {
+func withPortCount(count int) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
 		svc.Spec.Ports = nil
 		for i := range count {
@@ -20,7 +20,7 @@ func ports(count int) func(*corev1.Service) {
 	}
 }
 
-func ranges(count int) func(*corev1.Service) {
+func withRangeCount(count int) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
 		for i := range count {
 			svc.Spec.LoadBalancerSourceRanges = append(svc.Spec.LoadBalancerSourceRanges, fmt.Sprintf("10.%d.%d.0/24", i/256, i%256))
@@ -31,13 +31,13 @@ func ranges(count int) func(*corev1.Service) {
 func TestServiceConditionNamesTheExceededPoolLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.start()
-		w.create(service("sip", "IPv4", ports(500)))
+		w.create(service("sip", "IPv4", withPortCount(500)))
 		w.wantCondition("sip", "False", `500 ports, but VIPPool "a" allows only 100`)
-		w.create(service("asks", "IPv4", ports(101), wantsAddress("192.0.2.3")))
+		w.create(service("asks", "IPv4", withPortCount(101), requestsAddress("192.0.2.3")))
 		w.wantCondition("asks", "False", "192.0.2.3 cannot be allocated, because the Service has 101 ports")
-		w.create(service("names", "IPv4", ranges(251), annotated(viprequest.AnnotationPool, "a")))
+		w.create(service("names", "IPv4", withRangeCount(251), annotated(viprequest.AnnotationPool, "a")))
 		w.wantCondition("names", "False", `Service has 251 source ranges, but VIPPool "a" allows only 250`, "raise spec.maxSourceRanges")
 		w.create(service("small", "IPv4"))
 		w.wantIngress("small", "192.0.2.0")
@@ -50,15 +50,15 @@ func TestServiceConditionNamesTheExceededPoolLimit(t *testing.T) {
 func TestServiceThatOutgrowsPoolLimitsKeepsItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/29")
+		w.createPool("a", 0, "192.0.2.0/29")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
-		w.edit("web", ports(101))
+		w.edit("web", withPortCount(101))
 		w.wantCondition("web", "False", "Service has 101 ports", "Service keeps 192.0.2.0, but")
 		w.wantIngress("web", "192.0.2.0")
 		w.wantVIPs("192.0.2.0=web")
-		w.edit("web", ports(2))
+		w.edit("web", withPortCount(2))
 		w.wantCondition("web", "True Allocated")
 		w.wantVIPs("192.0.2.0=web+web")
 	})

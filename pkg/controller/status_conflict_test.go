@@ -17,11 +17,11 @@ import (
 func TestServiceConditionNamesACompetingLoadBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
-		w.quiet()
+		w.waitUntilIdle()
 		began, writes := time.Now(), 0
 		for time.Since(began) < 5*time.Second {
 			if w.ingress("web") == "192.0.2.0" {
@@ -82,7 +82,7 @@ func TestStatusRewritesBackOffInAConflict(t *testing.T) {
 func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.pool("a", 0, "192.0.2.0/30")
+		w.createPool("a", 0, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4"))
 		w.wantIngress("web", "192.0.2.0")
@@ -117,7 +117,7 @@ func TestARemovedAnnotationReturnsWithABackoff(t *testing.T) {
 func TestAnAddressThatReturnsIsNoOverwrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.poolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
+		w.createPoolWith("lan", func(s *v1alpha1.VIPPoolSpec) { s.Reclaim = v1alpha1.ReclaimReassign }, "192.0.2.0/30")
 		w.start()
 		w.create(service("web", "IPv4", annotated(viprequest.AnnotationAddresses, "192.0.2.1")))
 		for range overwritesBeforeWarning + 1 {

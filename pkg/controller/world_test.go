@@ -100,7 +100,7 @@ func (w *world) eventually(what string, wrong func() string) {
 	}
 }
 
-func (w *world) pool(name string, age time.Duration, addresses ...string) *v1alpha1.VIPPool {
+func (w *world) createPool(name string, age time.Duration, addresses ...string) *v1alpha1.VIPPool {
 	w.Helper()
 	object := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, CreationTimestamp: metav1.NewTime(time.Now().Add(-age).Truncate(time.Second))}}
 	for _, a := range addresses {
@@ -113,8 +113,8 @@ func (w *world) pool(name string, age time.Duration, addresses ...string) *v1alp
 	return made
 }
 
-// poolWith creates a pool with addresses and other fields.
-func (w *world) poolWith(name string, change func(*v1alpha1.VIPPoolSpec), addresses ...string) {
+// createPoolWith creates a pool with addresses and other fields.
+func (w *world) createPoolWith(name string, change func(*v1alpha1.VIPPoolSpec), addresses ...string) {
 	w.Helper()
 	object := &v1alpha1.VIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	for _, a := range addresses {
@@ -153,8 +153,8 @@ func (w *world) deletePool(name string) {
 	}
 }
 
-// namespace creates a Namespace with the given labels.
-func (w *world) namespace(name string, labels map[string]string) {
+// createNamespace creates a Namespace with the given labels.
+func (w *world) createNamespace(name string, labels map[string]string) {
 	w.Helper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}}
 	if _, err := w.core.CoreV1().Namespaces().Create(w.ctx, ns, metav1.CreateOptions{}); err != nil {
@@ -221,7 +221,7 @@ func port(number int32) func(*corev1.Service) {
 	return func(svc *corev1.Service) { svc.Spec.Ports[0].Port = number }
 }
 
-func required(svc *corev1.Service) {
+func requireDualStack(svc *corev1.Service) {
 	*svc.Spec.IPFamilyPolicy = corev1.IPFamilyPolicyRequireDualStack
 }
 
@@ -285,8 +285,8 @@ func (w *world) vips() []v1alpha1.VIP {
 	return list.Items
 }
 
-// allocated returns all VIPs with their Services, as "address=name …".
-func (w *world) allocated() string {
+// describeAllocations returns all VIPs with their Services, as "address=name …".
+func (w *world) describeAllocations() string {
 	w.Helper()
 	var all []string
 	for _, vip := range w.vips() {
@@ -312,7 +312,7 @@ func (w *world) wantIngress(name, want string) {
 func (w *world) wantVIPs(want string) {
 	w.Helper()
 	w.eventually("VIPs", func() string {
-		if got := w.allocated(); got != want {
+		if got := w.describeAllocations(); got != want {
 			return fmt.Sprintf("%q, want %q", got, want)
 		}
 		return ""
@@ -346,8 +346,8 @@ func containsAll(text string, parts []string) bool {
 	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }
 
-// quiet waits until the controller has stopped writing, and returns the writes since the last call.
-func (w *world) quiet() []string {
+// waitUntilIdle waits until the controller has stopped writing, and returns the writes since the last call.
+func (w *world) waitUntilIdle() []string {
 	w.Helper()
 	var all []string
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {

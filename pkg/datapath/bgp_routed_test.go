@@ -14,7 +14,7 @@ import (
 )
 
 func routedState(vips ...netip.Addr) model.NodeState {
-	state := standby()
+	state := standbyState()
 	state.Routed = vips
 	return state
 }
@@ -36,7 +36,7 @@ func TestARoutedVIPIsOnTheNodeAndNotAnnounced(t *testing.T) {
 		if outcome := apply(t, d, routedState(vip4)); !slices.Equal(outcome.Routed, []netip.Addr{vip4}) {
 			t.Errorf("after a removal routers may send %v", outcome.Routed)
 		}
-		apply(t, d, standby())
+		apply(t, d, standbyState())
 		if left := f.Addresses.Routed(); len(left) > 0 {
 			t.Errorf("the node still has %v", left)
 		}

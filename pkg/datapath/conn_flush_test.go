@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// count returns the number of backends that IPVS has for a VIP's virtual service.
-func (f *FakeKernel) count(t *testing.T, addr netip.Addr) int {
+// backendCount returns the number of backends that IPVS has for a VIP's virtual service.
+func (f *FakeKernel) backendCount(t *testing.T, addr netip.Addr) int {
 	t.Helper()
 	services, err := f.IPVS.VirtualServices()
 	if err != nil {
@@ -28,8 +28,8 @@ func (f *FakeKernel) count(t *testing.T, addr netip.Addr) int {
 	return 0
 }
 
-// connect gives each backend of some virtual services one connection.
-func (f *FakeKernel) connect(services ...model.VirtualService) {
+// addConnections gives each backend of some virtual services one connection.
+func (f *FakeKernel) addConnections(services ...model.VirtualService) {
 	for _, service := range services {
 		for _, backend := range service.Backends {
 			f.IPVS.Connect(service.Frontend, backend.Addr, 1)
@@ -37,9 +37,9 @@ func (f *FakeKernel) connect(services ...model.VirtualService) {
 	}
 }
 
-// mixed returns a state with three backends of vip4: one with SNAT to the node's address, one with SNAT to the VIP, and
+// withMixedSNAT returns a state with three backends of vip4: one with SNAT to the node's address, one with SNAT to the VIP, and
 // one whose packets are forwarded unchanged.
-func mixed(state model.NodeState) model.NodeState {
+func withMixedSNAT(state model.NodeState) model.NodeState {
 	vips := virtualService(vip4, 80, "10.87.1.1:80", "10.87.1.2:80", "10.244.1.2:80")
 	vips.Backends[1].Forwarding = model.Direct
 	state.VIPs[0].VirtualServices[0] = vips
@@ -55,10 +55,10 @@ func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, mixed(holder()))
-		f.connect(mixed(holder()).VIPs.VirtualServices()...)
-		outcome := apply(t, d, mixed(standby()))
-		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
+		apply(t, d, withMixedSNAT(holderState()))
+		f.addConnections(withMixedSNAT(holderState()).VIPs.VirtualServices()...)
+		outcome := apply(t, d, withMixedSNAT(standbyState()))
+		if four, six := f.backendCount(t, vip4), f.backendCount(t, vip6); four != 3 || six != 1 ||
 			outcome.ReapplyAfter != FlushAfter {
 			t.Errorf(
 				"right after the release: %d and %d backends, not 3 and 1; reapply after %s",
@@ -68,8 +68,8 @@ func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 			)
 		}
 		time.Sleep(outcome.ReapplyAfter)
-		outcome = apply(t, d, mixed(standby()))
-		if four, six := f.count(t, vip4), f.count(t, vip6); four != 2 || six != 0 {
+		outcome = apply(t, d, withMixedSNAT(standbyState()))
+		if four, six := f.backendCount(t, vip4), f.backendCount(t, vip6); four != 2 || six != 0 {
 			t.Errorf(
 				"while connections are forgotten: %d and %d backends, not 2 and 0",
 				four,
@@ -79,15 +79,15 @@ func TestConnectionsOfAReleasedVIPAreFlushed(t *testing.T) {
 		if outcome.ReapplyAfter != flushDuration {
 			t.Errorf("next Apply after %s, want %s", outcome.ReapplyAfter, flushDuration)
 		}
-		if again := apply(t, d, mixed(standby())); again.Writes != 0 {
+		if again := apply(t, d, withMixedSNAT(standbyState())); again.Writes != 0 {
 			t.Errorf("%d writes before the connections are forgotten", again.Writes)
 		}
 		if damaged := d.Compare(context.Background()); damaged != "" {
 			t.Errorf("Compare reports damage: %s", damaged)
 		}
 		time.Sleep(outcome.ReapplyAfter)
-		outcome = apply(t, d, mixed(standby()))
-		if four, six := f.count(t, vip4), f.count(t, vip6); four != 3 || six != 1 ||
+		outcome = apply(t, d, withMixedSNAT(standbyState()))
+		if four, six := f.backendCount(t, vip4), f.backendCount(t, vip6); four != 3 || six != 1 ||
 			outcome.ReapplyAfter != 0 {
 			t.Errorf(
 				"in the end: %d and %d backends, not 3 and 1; reapply after %s",
@@ -107,12 +107,12 @@ func TestReacquiredVIPHasItsBackendsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, holder())
-		f.connect(holder().VIPs.VirtualServices()...)
-		time.Sleep(apply(t, d, standby()).ReapplyAfter)
-		apply(t, d, standby())
-		apply(t, d, holder())
-		if four, six := f.count(t, vip4), f.count(t, vip6); four != 2 || six != 1 {
+		apply(t, d, holderState())
+		f.addConnections(holderState().VIPs.VirtualServices()...)
+		time.Sleep(apply(t, d, standbyState()).ReapplyAfter)
+		apply(t, d, standbyState())
+		apply(t, d, holderState())
+		if four, six := f.backendCount(t, vip4), f.backendCount(t, vip6); four != 2 || six != 1 {
 			t.Errorf("the holder has %d and %d backends, not 2 and 1", four, six)
 		}
 	})
@@ -124,13 +124,13 @@ func TestConnectionsOfAnExpiredVIPAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, holder())
-		f.connect(holder().VIPs.VirtualServices()...)
-		f.Addresses.Unbind(holder().Bindings)
+		apply(t, d, holderState())
+		f.addConnections(holderState().VIPs.VirtualServices()...)
+		f.Addresses.Unbind(holderState().Bindings)
 		d.Invalidate(LayerAddresses)
-		time.Sleep(apply(t, d, standby()).ReapplyAfter)
-		apply(t, d, standby())
-		if four := f.count(t, vip4); four != 0 {
+		time.Sleep(apply(t, d, standbyState()).ReapplyAfter)
+		apply(t, d, standbyState())
+		if four := f.backendCount(t, vip4); four != 0 {
 			t.Errorf("there are %d backends, not 0", four)
 		}
 	})
@@ -142,12 +142,12 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, mixed(holder()))
-		goesOn := mixed(holder()).VIPs.VirtualServices()[0]
+		apply(t, d, withMixedSNAT(holderState()))
+		goesOn := withMixedSNAT(holderState()).VIPs.VirtualServices()[0]
 		goesOn.Backends = goesOn.Backends[:2]
-		f.connect(goesOn)
-		time.Sleep(apply(t, d, mixed(standby())).ReapplyAfter)
-		if outcome := apply(t, d, mixed(standby())); outcome.Writes != 0 ||
+		f.addConnections(goesOn)
+		time.Sleep(apply(t, d, withMixedSNAT(standbyState())).ReapplyAfter)
+		if outcome := apply(t, d, withMixedSNAT(standbyState())); outcome.Writes != 0 ||
 			outcome.ReapplyAfter != 0 {
 			t.Errorf(
 				"%d writes, next Apply after %s",
@@ -163,11 +163,11 @@ func TestReleasedVIPWithoutConnectionsCausesNoWrites(t *testing.T) {
 func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
-		apply(t, f.NewDatapath(), holder())
-		f.Addresses.Unbind(holder().Bindings)
-		f.connect(holder().VIPs.VirtualServices()[0])
+		apply(t, f.NewDatapath(), holderState())
+		f.Addresses.Unbind(holderState().Bindings)
+		f.addConnections(holderState().VIPs.VirtualServices()[0])
 		d := f.NewDatapath()
-		outcome := apply(t, d, standby())
+		outcome := apply(t, d, standbyState())
 		if outcome.ReapplyAfter != FlushAfter || outcome.Writes != 0 {
 			t.Errorf(
 				"%d writes, next Apply after %s, want %s",
@@ -177,12 +177,12 @@ func TestConnectionsOfAVIPExpiredWithoutASpeakerAreFlushed(t *testing.T) {
 			)
 		}
 		time.Sleep(outcome.ReapplyAfter)
-		time.Sleep(apply(t, d, standby()).ReapplyAfter)
-		if four, six := f.count(t, vip4), f.count(t, vip6); four != 0 || six != 1 {
+		time.Sleep(apply(t, d, standbyState()).ReapplyAfter)
+		if four, six := f.backendCount(t, vip4), f.backendCount(t, vip6); four != 0 || six != 1 {
 			t.Errorf("the expired VIPs have %d and %d backends, want 0 and 1", four, six)
 		}
-		apply(t, d, standby())
-		if four := f.count(t, vip4); four != 2 {
+		apply(t, d, standbyState())
+		if four := f.backendCount(t, vip4); four != 2 {
 			t.Errorf("in the end there are %d backends, want 2", four)
 		}
 	})
@@ -199,14 +199,14 @@ func TestConnectionsOfManyEarlierVIPsAreFlushedInBatches(t *testing.T) {
 			many.VIPs = append(many.VIPs, model.Serving(virtualService(addr, 80, "10.244.1.2:8080"))...)
 		}
 		apply(t, f.NewDatapath(), many)
-		f.connect(many.VIPs.VirtualServices()...)
+		f.addConnections(many.VIPs.VirtualServices()...)
 		first, last := many.VIPs[0].Addr, many.VIPs[len(many.VIPs)-1].Addr
 		d := f.NewDatapath()
 		apply(t, d, many)
 		for lot, want := range [][2]int{{0, 1}, {0, 0}} {
 			time.Sleep(FlushAfter)
 			apply(t, d, many)
-			if have := [2]int{f.count(t, first), f.count(t, last)}; have != want {
+			if have := [2]int{f.backendCount(t, first), f.backendCount(t, last)}; have != want {
 				t.Errorf(
 					"after lot %d the first and the last VIP have %v backends, not %v",
 					lot+1,
@@ -224,9 +224,9 @@ func TestLocalConnectionsToNewlyBoundVIPsAreFlushedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, holder())
+		apply(t, d, holderState())
 		restarted := f.NewDatapath()
-		apply(t, restarted, holder())
+		apply(t, restarted, holderState())
 		for _, each := range []*Datapath{d, d, restarted} {
 			if err := each.FlushLocalConnections(); err != nil {
 				t.Fatal(err)
@@ -251,7 +251,7 @@ func TestOnlyATakenOverVIPRecordsTheLastHolder(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := NewFakeKernel(nftables.NewFake())
 				f.LastHolder = test.last
-				apply(t, f.NewDatapath(), mixed(holder()))
+				apply(t, f.NewDatapath(), withMixedSNAT(holderState()))
 				taken := f.Table.Takeovers()
 				if len(taken) != test.want || !slices.Equal(taken[vip4], test.last) {
 					t.Errorf("VIPs with a last holder: %v, want %d VIP", taken, test.want)
@@ -266,17 +266,17 @@ func TestConnectionsStayUntilAnotherNodeServesTheVIP(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
 		d.ServedElsewhere = func(netip.Addr) bool { return false }
-		apply(t, d, mixed(holder()))
-		f.connect(mixed(holder()).VIPs.VirtualServices()...)
+		apply(t, d, withMixedSNAT(holderState()))
+		f.addConnections(withMixedSNAT(holderState()).VIPs.VirtualServices()...)
 		for range 100 {
-			time.Sleep(apply(t, d, mixed(standby())).ReapplyAfter)
-			if count := f.count(t, vip4); count != 3 {
+			time.Sleep(apply(t, d, withMixedSNAT(standbyState())).ReapplyAfter)
+			if count := f.backendCount(t, vip4); count != 3 {
 				t.Fatalf("%d backends while no node serves the VIP, want 3", count)
 			}
 		}
 		d.ServedElsewhere = func(netip.Addr) bool { return true }
-		apply(t, d, mixed(standby()))
-		if count := f.count(t, vip4); count != 2 {
+		apply(t, d, withMixedSNAT(standbyState()))
+		if count := f.backendCount(t, vip4); count != 2 {
 			t.Errorf("%d backends after the move, want 2", count)
 		}
 	})

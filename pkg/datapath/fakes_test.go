@@ -29,16 +29,16 @@ func virtualService(addr netip.Addr, port uint16, backends ...string) model.Virt
 	return s
 }
 
-// standby returns the state of a node that is a candidate for both VIPs. holder returns the state
+// standbyState returns the state of a node that is a candidate for both VIPs. holderState returns the state
 // of the same node as holder of both VIPs.
-func standby() model.NodeState {
+func standbyState() model.NodeState {
 	return model.NodeState{VIPs: model.Serving(
 		virtualService(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080"), virtualService(vip6, 80, "[fd00:244:1::2]:8080"),
 	)}
 }
 
-func holder() model.NodeState {
-	state := standby()
+func holderState() model.NodeState {
+	state := standbyState()
 	state.Bindings = []model.Binding{
 		{Addr: vip4, Interface: "eth0"},
 		{Addr: vip6, Interface: "eth0"},
@@ -46,8 +46,8 @@ func holder() model.NodeState {
 	return state
 }
 
-// with returns a state with further or replaced virtual services.
-func with(state model.NodeState, services ...model.VirtualService) model.NodeState {
+// withServices returns a state with further or replaced virtual services.
+func withServices(state model.NodeState, services ...model.VirtualService) model.NodeState {
 	for _, service := range services {
 		vip := state.VIPs.Find(service.Addr)
 		others := slices.DeleteFunc(slices.Clone(vip.VirtualServices), func(s model.VirtualService) bool { return s.Frontend == service.Frontend })

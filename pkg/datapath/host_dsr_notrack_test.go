@@ -25,7 +25,7 @@ func eachDSRHolder(t *testing.T, test func(*testing.T, dsrHolder)) {
 		t.Run(vips[i], func(t *testing.T) {
 			n := dsrHolder{network: newNetwork(t), client: clients[i], vip: vips[i]}
 			n.forwardTo(netip.MustParseAddr(n.vip), model.Direct, backends)
-			n.await(n.client, n.vip)
+			n.waitForBothBackends(n.client, n.vip)
 			n.state = n.network.state()
 			n.state.Uplinks, n.state.VIPs[0].DSRFrontends = []string{"eth0"}, []model.Frontend{n.services[0].Frontend}
 			n.node.apply(n.state)
@@ -34,9 +34,9 @@ func eachDSRHolder(t *testing.T, test func(*testing.T, dsrHolder)) {
 	}
 }
 
-// tracks lets the holder decide whether to skip conntrack, and reports whether a new connection then creates a
+// usesConntrack lets the holder decide whether to skip conntrack, and reports whether a new connection then creates a
 // conntrack entry there.
-func (n dsrHolder) tracks() bool {
+func (n dsrHolder) usesConntrack() bool {
 	n.t.Helper()
 	count := func() (flows int) {
 		n.holder.Do(func() error {
@@ -72,7 +72,7 @@ func TestKernelDSRConnectionsSkipConntrackUnlessAFirewallUsesIt(t *testing.T) {
 			{"iptables-legacy -A INPUT -j ACCEPT", true},
 		} {
 			run(t, n.holder, "", "sh", "-ec", "nft flush ruleset\n"+test.rules)
-			if tracked := n.tracks(); tracked != test.tracked {
+			if tracked := n.usesConntrack(); tracked != test.tracked {
 				t.Errorf("beside the rules %q: tracked %v, want %v", test.rules, tracked, test.tracked)
 			}
 		}
@@ -84,7 +84,7 @@ func TestKernelDSRConnectionsPassAnEarlyDropOfInvalidPackets(t *testing.T) {
 	eachDSRHolder(t, func(t *testing.T, n dsrHolder) {
 		run(t, n.holder, "table inet fw { chain pre { type filter hook prerouting priority mangle; ct state invalid drop; }; }",
 			"nft", "-f", "-")
-		if !n.tracks() {
+		if !n.usesConntrack() {
 			t.Error("beside a firewall the frontend skips conntrack")
 		}
 	})
@@ -92,7 +92,7 @@ func TestKernelDSRConnectionsPassAnEarlyDropOfInvalidPackets(t *testing.T) {
 
 func TestKernelUntrackedConnectionsMeetSourceRanges(t *testing.T) {
 	eachDSRHolder(t, func(t *testing.T, n dsrHolder) {
-		if n.tracks() {
+		if n.usesConntrack() {
 			t.Fatal("the connections are tracked")
 		}
 		vip := *n.state.VIPs[0]
@@ -110,7 +110,7 @@ func TestKernelUntrackedConnectionsMeetSourceRanges(t *testing.T) {
 // missed the first packet.
 func TestKernelPodsOfTheHolderKeepConntrack(t *testing.T) {
 	eachDSRHolder(t, func(t *testing.T, n dsrHolder) {
-		if n.tracks() {
+		if n.usesConntrack() {
 			t.Fatal("the connections are tracked")
 		}
 		pod := n.holder.Behind("pod0", podGateways, "10.1.0.2/24", "fd01::2/64")
@@ -129,7 +129,7 @@ func TestKernelPodsOfTheHolderKeepConntrack(t *testing.T) {
 
 func TestKernelMasqueradedConnectionsOutliveTheChangeToDSR(t *testing.T) {
 	eachDSRHolder(t, func(t *testing.T, n dsrHolder) {
-		if n.tracks() {
+		if n.usesConntrack() {
 			t.Fatal("the connections are tracked")
 		}
 		backend := model.Backend{Addr: netip.AddrPortFrom(n.services[0].Backends[0].Addr.Addr(), 8080), Weight: 1}
@@ -154,7 +154,7 @@ func TestKernelMasqueradedConnectionsOutliveTheChangeToDSR(t *testing.T) {
 		service.Backends = model.Sorted(append(slices.Clone(n.services[0].Backends), backend), model.Backend.Compare)
 		n.state.VIPs = model.VIPs{n.state.VIPs[0].WithVirtualServices([]model.VirtualService{service})}
 		n.node.apply(n.state)
-		if !n.tracks() {
+		if !n.usesConntrack() {
 			t.Error("beside a masqueraded connection the frontend skips conntrack")
 		}
 		check(t, accepted.SetDeadline(time.Now().Add(time.Minute)))
@@ -164,7 +164,7 @@ func TestKernelMasqueradedConnectionsOutliveTheChangeToDSR(t *testing.T) {
 		check(t, err)
 
 		run(t, n.holder, "", "conntrack", "-F")
-		if n.tracks() {
+		if n.usesConntrack() {
 			t.Error("after the masqueraded connection the frontend is still tracked")
 		}
 	})

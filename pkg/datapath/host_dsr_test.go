@@ -70,7 +70,7 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 			if vip.Is6() {
 				client = clients[1]
 			}
-			n.await(client, test.vip)
+			n.waitForBothBackends(client, test.vip)
 			answers := map[string]int{}
 			for range 6 {
 				name, seen, err := n.client.Ask("tcp", client, test.vip, 80)
@@ -129,9 +129,9 @@ func TestKernelDrainingDSRBackendDivertsItsOwnClients(t *testing.T) {
 	}
 }
 
-// await waits until both backends of a VIP have answered. The kernel activates new IPv6 addresses
+// waitForBothBackends waits until both backends of a VIP have answered. The kernel activates new IPv6 addresses
 // in the background, and hosts must first find their neighbours.
-func (n *network) await(client, vip string) {
+func (n *network) waitForBothBackends(client, vip string) {
 	answered := map[string]bool{}
 	netnstest.Eventually(n.t, vip+" answers", 30*time.Second, func() bool {
 		// Ignore errors, because Eventually tries again.

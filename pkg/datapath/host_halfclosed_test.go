@@ -12,8 +12,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/netnstest"
 )
 
-// states returns the TCP states of the connections to port 81 in the holder's IPVS.
-func (n *network) states() (found []string) {
+// ipvsTCPStates returns the TCP states of the connections to port 81 in the holder's IPVS.
+func (n *network) ipvsTCPStates() (found []string) {
 	n.t.Helper()
 	n.holder.Do(func() error {
 		table, err := os.ReadFile("/proc/thread-self/net/ip_vs_conn")
@@ -62,7 +62,7 @@ func TestKernelAHalfClosedConnectionStaysEstablished(t *testing.T) {
 			t.Fatalf("no backend got the FIN that %s sent to %s", conn.LocalAddr(), conn.RemoteAddr())
 		}
 	}
-	if states := n.states(); !slices.Equal(states, slices.Repeat([]string{"ESTABLISHED"}, len(conns))) {
+	if states := n.ipvsTCPStates(); !slices.Equal(states, slices.Repeat([]string{"ESTABLISHED"}, len(conns))) {
 		t.Errorf("while clients wait for answers the states are %v", states)
 	}
 	close(answer)
@@ -73,6 +73,6 @@ func TestKernelAHalfClosedConnectionStaysEstablished(t *testing.T) {
 		}
 	}
 	netnstest.Eventually(t, "the end of all connections", patience, func() bool {
-		return !slices.Contains(n.states(), "ESTABLISHED")
+		return !slices.Contains(n.ipvsTCPStates(), "ESTABLISHED")
 	})
 }

@@ -77,15 +77,15 @@ func TestKernelHostPortsGetNoConnectionOfAVIP(t *testing.T) {
 	n.node.apply(state)
 	n.holder.Serve(model.RelayPortV1, "relay")
 	for _, vip := range vips {
-		got := [...]string{n.askAs(0, vip, 80), n.askAs(model.RelayUser, vip, 80)[:1], n.askAs(0, vip, 30999)}
+		got := [...]string{n.requestAsUser(0, vip, 80), n.requestAsUser(model.RelayUser, vip, 80)[:1], n.requestAsUser(0, vip, 30999)}
 		if want := [...]string{"relay", "b", "stranger"}; got != want {
 			t.Errorf("at %s a process, the relay, and a process at an exposed port reach %q, want %q", vip, got, want)
 		}
 	}
 }
 
-// askAs connects from the holder with the given user ID, and returns the name of the backend that answers.
-func (n *network) askAs(user int, addr string, port int) (name string) {
+// requestAsUser connects from the holder with the given user ID, and returns the name of the backend that answers.
+func (n *network) requestAsUser(user int, addr string, port int) (name string) {
 	n.holder.Do(func() error {
 		if err := unix.Setfsuid(user); err != nil { // affects only this thread and the sockets that it creates
 			return err
@@ -120,8 +120,8 @@ func (n *network) useServiceProxy(nodePort uint16) model.NodeState {
 	return state
 }
 
-// settle applies a state until the node has found the host ports of four frontends.
-func (n *network) settle(state model.NodeState) {
+// applyUntilProbed applies a state until the node has found the host ports of four frontends.
+func (n *network) applyUntilProbed(state model.NodeState) {
 	netnstest.Eventually(n.t, "the node knows the host ports", time.Minute, func() bool {
 		return len(n.node.apply(state).Table.HostPortRedirects) == 4
 	})
@@ -137,7 +137,7 @@ func TestKernelHostPortsGetNoConnectionOfTheServiceProxy(t *testing.T) {
 	pod := n.addHostPorts()
 	netnstest.Eventually(t, "a check notices the host ports", time.Minute,
 		func() bool { return n.node.Check() == datapath.LayerNFTables })
-	n.settle(state)
+	n.applyUntilProbed(state)
 	for _, vip := range vips {
 		for who, from := range map[string]*netnstest.Space{"the client": n.client, "the holder": n.holder, "a pod": pod} {
 			n.wantAnswer(who, from, vip, "b1")
@@ -160,7 +160,7 @@ func TestKernelHostPortsGetNoConnectionOfTheServiceProxy(t *testing.T) {
 func TestKernelIPVSTakesWhatTheNodePortLeaves(t *testing.T) {
 	n := buildHost(t)
 	n.addHostPorts()
-	n.settle(n.useServiceProxy(30081)) // the proxy is not ready, and the old virtual services stay for a while
+	n.applyUntilProbed(n.useServiceProxy(30081)) // the proxy is not ready, and the old virtual services stay for a while
 	for _, vip := range vips {
 		n.wantAnswer("the client", n.client, vip, "b")
 		n.wantAnswer("the holder", n.holder, vip, "b")
@@ -172,14 +172,14 @@ func TestKernelWithoutANodePortOnlyAnEndpointGetsConnections(t *testing.T) {
 	n.node.apply(model.NodeState{})
 	n.addHostPorts()
 	state := n.useServiceProxy(0)
-	n.settle(state)
+	n.applyUntilProbed(state)
 	for i, vip := range vips {
 		n.wantSilence("the client", n.client, vip, 80)
 		n.wantSilence("the holder", n.holder, vip, 80)
 		n.wantAnswer("the client", n.client, holders[i], "stranger")
 		state.VIPs[i].Endpoints = []netip.Addr{netip.MustParseAddr(podAddresses[i])}
 	}
-	n.settle(state)
+	n.applyUntilProbed(state)
 	for _, vip := range vips {
 		n.wantAnswer("the client", n.client, vip, "stranger")
 	}

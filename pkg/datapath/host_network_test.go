@@ -28,7 +28,7 @@ type network struct {
 	pod            *netnstest.Space // set only by withPod
 	node           *node
 	services       []model.VirtualService
-	closed         model.VIPs // further VIPs, which the holder does not hold
+	unheldVIPs     model.VIPs // further VIPs, which the holder does not hold
 }
 
 // node is a host with a host datapath.
@@ -133,7 +133,7 @@ func (n *network) state() model.NodeState {
 	for _, vip := range state.VIPs {
 		state.Bindings = append(state.Bindings, model.Binding{Addr: vip.Addr, Interface: "eth0"})
 	}
-	state.VIPs = state.VIPs.With(n.closed...)
+	state.VIPs = state.VIPs.With(n.unheldVIPs...)
 	return state
 }
 
@@ -200,7 +200,7 @@ func TestKernelVIPIsNeverABackendOfAnotherVIP(t *testing.T) {
 			}
 		}
 		netnstest.Eventually(t, "a datagram for "+other+" before it becomes a VIP", 10*time.Second, func() bool { return received() > 0 })
-		n.closed = append(n.closed, &model.VIP{Addr: addr})
+		n.unheldVIPs = append(n.unheldVIPs, &model.VIP{Addr: addr})
 		n.apply()
 		if count := received(); count > 0 {
 			t.Errorf("VIP %s got %d datagrams for VIP %s", other, count, vips[i])

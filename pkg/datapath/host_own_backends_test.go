@@ -32,7 +32,7 @@ func TestKernelTheHoldersHostPortServesOnlyAlone(t *testing.T) {
 			n.wantAnswer("the holder", n.holder, vip, name)
 		}
 	}
-	n.settle(n.withOwnHostPort(0))
+	n.applyUntilProbed(n.withOwnHostPort(0))
 	wantServer("stranger")
 	n.node.apply(n.withOwnHostPort(1))
 	wantServer("b1")
@@ -48,10 +48,10 @@ func TestKernelTheHoldersHostPortServesOnlyAlone(t *testing.T) {
 		vip.Relayed = []model.Relayed{{Frontend: f, ProxyProtocol: 1}}
 		vip.DeniedLocally = []model.Frontend{f}
 	}
-	n.settle(state)
+	n.applyUntilProbed(state)
 	for _, vip := range vips {
 		n.wantSilence("the holder, outside the source ranges,", n.holder, vip, 80)
-		if name := n.askAs(model.RelayUser, vip, 80); name != "stranger" {
+		if name := n.requestAsUser(model.RelayUser, vip, 80); name != "stranger" {
 			t.Errorf("at %s the relay reaches %q, want the host port", vip, name)
 		}
 	}
@@ -64,13 +64,13 @@ func TestKernelDSRServesTheHoldersClientsWithinTheSourceRanges(t *testing.T) {
 		state := n.state()
 		state.VIPs[0].ForwardsByDSR = true
 		n.node.apply(state)
-		n.await(clients[i], vips[i])
+		n.waitForBothBackends(clients[i], vips[i])
 		if _, seen, err := n.holder.Ask("tcp", "", vips[i], 80); err != nil || seen != holders[i] {
 			t.Errorf("the holder asks %s: the backend sees %q, want %s; error %v", vips[i], seen, holders[i], err)
 		}
 		state.VIPs[0].DeniedLocally = []model.Frontend{n.services[0].Frontend}
 		n.node.apply(state)
 		n.wantSilence("the holder, outside the source ranges,", n.holder, vips[i], 80)
-		n.await(clients[i], vips[i])
+		n.waitForBothBackends(clients[i], vips[i])
 	}
 }

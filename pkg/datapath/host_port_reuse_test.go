@@ -47,7 +47,7 @@ func TestKernelIPVSSeesTheEndOfAConnectionWhoeverClosesFirst(t *testing.T) {
 			}
 		}
 	}
-	netnstest.Eventually(t, "TIME_WAIT of all connections", patience, func() bool { return slices.Equal(n.states(), want) })
+	netnstest.Eventually(t, "TIME_WAIT of all connections", patience, func() bool { return slices.Equal(n.ipvsTCPStates(), want) })
 }
 
 func TestKernelShortConntrackTimeoutsCloseNoConnection(t *testing.T) {
@@ -63,7 +63,7 @@ func TestKernelShortConntrackTimeoutsCloseNoConnection(t *testing.T) {
 		_, err = conn.Read([]byte{0})
 		check(t, err)
 	}
-	if states := n.states(); !slices.Equal(states, []string{"ESTABLISHED", "ESTABLISHED"}) {
+	if states := n.ipvsTCPStates(); !slices.Equal(states, []string{"ESTABLISHED", "ESTABLISHED"}) {
 		t.Errorf("open connections have the states %v", states)
 	}
 }

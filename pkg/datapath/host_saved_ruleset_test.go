@@ -77,7 +77,7 @@ func TestKernelAStandbySendsDatagramsWithoutAChecksum(t *testing.T) {
 	netnstest.Require(t)
 	n := newNetwork(t)
 	serveVIPs(t, n.backends[0], "elsewhere")
-	n.closed = model.Closed(netip.MustParseAddr(vips[0]))
+	n.unheldVIPs = model.Closed(netip.MustParseAddr(vips[0]))
 	n.apply()
 	askWithoutChecksum(t, n.holder, vips[0])
 }

@@ -13,15 +13,15 @@ import (
 // podNodes are the addresses of the node with the pods.
 var podNodes = []string{"10.0.0.21", "fd00::21"}
 
-// tunnelled is a holder that sends the clients of both VIPs through tunnels to a pod of another node.
-type tunnelled struct {
+// tunnelNetwork is a holder that sends the clients of both VIPs through tunnels to a pod of another node.
+type tunnelNetwork struct {
 	*network
 	podNode               *node
 	holderState, podState model.NodeState
 }
 
-func newTunnelled(t *testing.T) *tunnelled {
-	n := &tunnelled{network: newNetwork(t)}
+func newTunnelNetwork(t *testing.T) *tunnelNetwork {
+	n := &tunnelNetwork{network: newNetwork(t)}
 	n.podNode = newNode(t, n.backends[0])
 	n.backends[0].Behind("pod0", podGateways, "10.1.0.2/24", "fd01::2/64").Serve(8080, "pod")
 	for i := range vips {
@@ -33,7 +33,7 @@ func newTunnelled(t *testing.T) *tunnelled {
 	return n
 }
 
-func (n *tunnelled) addFamily(i int) {
+func (n *tunnelNetwork) addFamily(i int) {
 	vip, pod := netip.MustParseAddr(vips[i]), netip.MustParseAddr(podAddresses[i])
 	endpoints := []netip.Addr{netip.MustParseAddr(holders[i]), netip.MustParseAddr(podNodes[i])}
 	key, backend := model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, netip.AddrPortFrom(pod, 8080)
@@ -59,7 +59,7 @@ func (n *tunnelled) addFamily(i int) {
 }
 
 // wantSeen connects to both VIPs, and checks the source IP that the pod sees.
-func (n *tunnelled) wantSeen(from *netnstest.Space, want []string) {
+func (n *tunnelNetwork) wantSeen(from *netnstest.Space, want []string) {
 	n.t.Helper()
 	for i, vip := range vips {
 		if _, seen, err := from.Ask("tcp", "", vip, 80); err != nil || seen != want[i] {
@@ -70,7 +70,7 @@ func (n *tunnelled) wantSeen(from *netnstest.Space, want []string) {
 
 // The network plugin ignores the podCIDRs of the nodes, and does no SNAT. kube-proxy drops invalid packets.
 func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
-	n := newTunnelled(t)
+	n := newTunnelNetwork(t)
 	client := n.backends[0].Behind("pod1", []string{"10.2.0.1", "fd02::1"}, "10.2.0.2/24", "fd02::2/64")
 	run(t, n.backends[0], "", "sh", "-ec", `ip address flush dev pod1 scope global; ip address add 10.2.0.1/32 dev pod1
 		ip address add fd02::1/128 dev pod1 nodad; ip route add 10.2.0.2 dev pod1; ip route add fd02::2 dev pod1`)
@@ -97,7 +97,7 @@ func TestKernelAPodOutsideThePodCIDRsReachesAPodOfItsOwnNode(t *testing.T) {
 // A health check has removed the node's last pod, but the holder still tunnels packets to the node. The node must then
 // use the ordinary virtual service with the VIP's address, which masquerades.
 func TestKernelANodeWithoutOwnBackendsMasqueradesTunnelledConnections(t *testing.T) {
-	n := newTunnelled(t)
+	n := newTunnelNetwork(t)
 	state := n.podState
 	state.Pods = nil
 	for _, vip := range n.podState.VIPs {
@@ -108,7 +108,7 @@ func TestKernelANodeWithoutOwnBackendsMasqueradesTunnelledConnections(t *testing
 }
 
 func TestKernelTunnelsWorkBesideAnEarlierRoutingRule(t *testing.T) {
-	n := newTunnelled(t)
+	n := newTunnelNetwork(t)
 	run(t, n.backends[0], "", "sh", "-ec", "for f in -4 -6; do ip $f rule add table main suppress_prefixlength 0; done")
 	n.podNode.apply(n.podState)
 	n.wantSeen(n.client, clients)
@@ -119,7 +119,7 @@ func TestKernelEachFamilyOfTunnelsFailsAlone(t *testing.T) {
 	netnstest.Require(t)
 	for broken, device := range []string{"tunl0", "ip6tnl0"} {
 		t.Run(device, func(t *testing.T) {
-			n, working := newTunnelled(t), 1-broken
+			n, working := newTunnelNetwork(t), 1-broken
 			run(t, n.backends[0], "", "sh", "-ec", "ip link set $0 down; ip link set $0 name gone", device)
 			out := n.podNode.apply(n.podState)
 			why := out.TunnelFailures.Of(model.Frontend{Addr: netip.MustParseAddr(vips[broken])})

@@ -30,7 +30,7 @@ func (twoNodes) Addresses(node string) []netip.Addr {
 }
 
 // firstTunnelProbe returns the result of the first tunnel probes of the node with the pods.
-func (n *tunnelled) firstTunnelProbe() *tunnelprobe.Result {
+func (n *tunnelNetwork) firstTunnelProbe() *tunnelprobe.Result {
 	all := map[string]*tunnelprobe.Prober{}
 	for name, node := range map[string]*node{"holder": n.node, "pods": n.podNode} {
 		all[name] = tunnelprobe.New(tunnelprobe.Config{
@@ -79,7 +79,7 @@ func TestKernelTunnelProbesHaveThePacketsOfAHandshake(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			n := newTunnelled(t)
+			n := newTunnelNetwork(t)
 			for _, gateway := range holders {
 				n.backends[0].Gateway(gateway) // for the reverse path filter
 			}

@@ -31,19 +31,19 @@ var (
 	remotes  = []string{"10.0.0.21", "fd00::21"}
 )
 
-// cluster is a LAN with a holder, a client, a second node and a remote backend. The holder has an
+// isolatedNetwork is a LAN with a holder, a client, a second node and a remote backend. The holder has an
 // isolated datapath and a pod.
-type cluster struct {
+type isolatedNetwork struct {
 	t                                    *testing.T
 	lan                                  *netnstest.LAN
 	client, holder, other, remote, local *netnstest.Space
 	path                                 string
 	datapath                             *datapath.Datapath
-	joint                                *isolated.Kernel
+	isolatedKernel                       *isolated.Kernel
 	state                                model.NodeState
 	remainingAnnounceTime                time.Duration
-	// seen receives the address claims of other hosts that the holder's announcer observes.
-	seen chan model.AddressClaim
+	// claims receives the address claims of other hosts that the holder's announcer observes.
+	claims chan model.AddressClaim
 }
 
 func check(t testing.TB, err error) {
@@ -53,18 +53,18 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// build makes the network. The holder has an IPv4 VIP and an IPv6 VIP. The backends of both VIPs
+// buildIsolated makes the network. The holder has an IPv4 VIP and an IPv6 VIP. The backends of both VIPs
 // are the remote backend and the pod.
-func build(t *testing.T) *cluster {
+func buildIsolated(t *testing.T) *isolatedNetwork {
 	t.Helper()
 	netnstest.Require(t)
 	lan := netnstest.NewLAN(t)
-	c := &cluster{
+	c := &isolatedNetwork{
 		t:                     t,
 		lan:                   lan,
 		remainingAnnounceTime: time.Hour,
 		path:                  filepath.Join(t.TempDir(), "netns"),
-		seen:                  make(chan model.AddressClaim, 100),
+		claims:                make(chan model.AddressClaim, 100),
 	}
 	c.client = lan.Host("10.0.0.10/24", "fd00::10/64")
 	c.holder = lan.Host("10.0.0.1/24", "fd00::1/64")
@@ -98,13 +98,13 @@ func build(t *testing.T) *cluster {
 	t.Cleanup(func() {
 		c.holder.Do(func() error { _, err := isolated.Remove(c.path, c.state.VIPs.Addrs()); return err })
 	})
-	c.open()
+	c.startDatapath()
 	c.apply()
 	return c
 }
 
-// open starts a speaker's datapath in the existing namespace or in a new namespace.
-func (c *cluster) open() {
+// startDatapath starts a speaker's datapath in the existing namespace or in a new namespace.
+func (c *isolatedNetwork) startDatapath() {
 	c.t.Helper()
 	c.holder.Do(func() error {
 		space, err := isolated.Open(c.path)
@@ -120,14 +120,14 @@ func (c *cluster) open() {
 		if err := outside.Guard(c.t.Context()); err != nil {
 			return err
 		}
-		c.joint, err = isolated.New(space, hosts.Proxy)
+		c.isolatedKernel, err = isolated.New(space, hosts.Proxy)
 		if err != nil {
 			return err
 		}
-		c.t.Cleanup(c.joint.Close)
+		c.t.Cleanup(c.isolatedKernel.Close)
 		parts := datapath.Isolated{
 			Inside: space.Do, Sysctls: &sysctl.Sysctls{Side: sysctl.Inside, Link: isolated.InsideLink},
-			OutsideSysctls: hosts, OutsideTable: outside, VIPs: c.joint, Link: isolated.HostLink,
+			OutsideSysctls: hosts, OutsideTable: outside, VIPs: c.isolatedKernel, Link: isolated.HostLink,
 		}
 		if err := space.Do(func() (err error) {
 			parts.Table, err = nftables.New("")
@@ -149,7 +149,7 @@ func (c *cluster) open() {
 		announcer := layer2.New(layer2.Config{
 			AnswersProbes: true,
 			Allowed:       func(netip.Addr) bool { return true },
-			Seen:          func(sighting model.AddressClaim) { c.seen <- sighting },
+			Seen:          func(sighting model.AddressClaim) { c.claims <- sighting },
 		})
 		c.holder.Go(func() { announcer.Run(c.t.Context()) })
 		c.datapath = datapath.New(parts.Kernel(announcer),
@@ -160,7 +160,7 @@ func (c *cluster) open() {
 
 // apply applies the state. Like a speaker, it calls Apply again immediately if the IPVS time budget ran out, which
 // happens when the kernel has to load a module.
-func (c *cluster) apply() (out datapath.Outcome) {
+func (c *isolatedNetwork) apply() (out datapath.Outcome) {
 	c.t.Helper()
 	for {
 		c.holder.Do(func() (err error) {
@@ -175,7 +175,7 @@ func (c *cluster) apply() (out datapath.Outcome) {
 }
 
 // keepRefreshing extends the lifetimes of the VIPs like a running speaker, until the test ends or calls die.
-func (c *cluster) keepRefreshing() (die func()) {
+func (c *isolatedNetwork) keepRefreshing() (die func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	ended := make(chan struct{})
 	c.holder.Go(func() {
@@ -210,7 +210,7 @@ func run(t testing.TB, s *netnstest.Space, stdin string, argv ...string) string 
 }
 
 // askFromEveryHost connects to the VIPs from every host and expects answers from both backends.
-func (c *cluster) askFromEveryHost() {
+func (c *isolatedNetwork) askFromEveryHost() {
 	c.t.Helper()
 	for from, space := range map[string]*netnstest.Space{
 		"the client": c.client, "the holder": c.holder, "the pod": c.local, "another node": c.other,

@@ -18,7 +18,7 @@ func asHolder(t *testing.T, test func(*testing.T, *FakeKernel, *Datapath)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, holder())
+		apply(t, d, holderState())
 		mustRefresh(t, d)
 		test(t, f, d)
 	})
@@ -33,7 +33,7 @@ func mustRefresh(t *testing.T, d *Datapath) {
 
 func (f *FakeKernel) wantLifetimes(t *testing.T, want ...time.Duration) {
 	t.Helper()
-	for i, binding := range holder().Bindings {
+	for i, binding := range holderState().Bindings {
 		if got := f.Addresses.Lifetime(binding); got != want[i] {
 			t.Errorf("%v lives for %v, want %v", binding.Addr, got, want[i])
 		}
@@ -69,7 +69,7 @@ func TestALongLivedVIPOutlastsASlowImagePull(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		const grace = 32 * time.Second
 		d.SetLongLived(map[netip.Addr]bool{vip4: true})
-		if err := d.ExtendLifetimes(holder().Bindings, grace); err != nil {
+		if err := d.ExtendLifetimes(holderState().Bindings, grace); err != nil {
 			t.Fatal(err)
 		}
 		f.wantLifetimes(t, 2*time.Minute, grace)
@@ -87,7 +87,7 @@ func TestNoVIPIsProlongedAfterTheAnnounceTime(t *testing.T) {
 
 func TestAVIPThatCannotBeRestoredCostsNoOtherItsLifetime(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
-		f.Addresses.Expire(holder().Bindings[0])
+		f.Addresses.Expire(holderState().Bindings[0])
 		f.Addresses.FailOn(func(b model.Binding) error {
 			if b.Addr == vip4 {
 				return errors.New("no buffer space")
@@ -112,10 +112,10 @@ func TestAReturningHolderFlushesItsConnectionsOnlyOnce(t *testing.T) {
 			}
 			return len(f.Table.Flushed().Bound)
 		}
-		apply(t, d, standby())
+		apply(t, d, standbyState())
 		mustRefresh(t, d)
 		time.Sleep(time.Minute)
-		apply(t, d, holder())
+		apply(t, d, holderState())
 		before := flushed()
 		mustRefresh(t, d)
 		if again := flushed() - before; again > 0 {
@@ -133,7 +133,7 @@ func (unlistable) Bound() ([]model.Binding, error) {
 }
 
 func TestRefreshListsNoAddressesAtRest(t *testing.T) {
-	for _, state := range []model.NodeState{holder(), standby()} {
+	for _, state := range []model.NodeState{holderState(), standbyState()} {
 		asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 			apply(t, d, state)
 			d.kernel.Addresses = unlistable{f.Addresses}
@@ -153,7 +153,7 @@ func TestRefreshBringsNoExpiredVIPBackAfterAStall(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		d.kernel.Addresses = lateWatch{f.Addresses}
 		time.Sleep(10 * time.Second)
-		f.Addresses.Expire(holder().Bindings...)
+		f.Addresses.Expire(holderState().Bindings...)
 		mustRefresh(t, d)
 		f.wantLifetimes(t, 0, 0)
 	})
@@ -169,7 +169,7 @@ func (occupied) Bind(bindings []model.Binding, _ time.Duration) map[netip.Addr]e
 func TestRefreshGivesNoLifetimeToAnotherProgramsAddress(t *testing.T) {
 	asHolder(t, func(t *testing.T, f *FakeKernel, d *Datapath) {
 		d.kernel.Addresses = occupied{f.Addresses}
-		f.Addresses.Expire(holder().Bindings[0])
+		f.Addresses.Expire(holderState().Bindings[0])
 		if _, _, err := d.Refresh(); err == nil {
 			t.Error("Refresh reports no error")
 		}

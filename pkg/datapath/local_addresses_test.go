@@ -105,7 +105,7 @@ func TestKernelTunnelDevicesOpenNoAddress(t *testing.T) {
 }
 
 func TestKernelAnIsolatedDatapathOpensNoAddress(t *testing.T) {
-	c := build(t)
+	c := buildIsolated(t)
 	own := slices.Concat(holders, gateways)
 	expectClosed(t, c.holder, c.client, own, "169.254.74.73", "169.254.74.77", "fd5b:27e6:74d3::1")
 	c.state = model.NodeState{}

@@ -9,14 +9,14 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// counting counts how often the nftables table is read.
-type counting struct {
+// countingTable counts how often the nftables table is read.
+type countingTable struct {
 	*nftables.Fake
-	read int
+	reads int
 }
 
-func (c *counting) Sync(ctx context.Context, want model.NodeState) (bool, error) {
-	c.read++
+func (c *countingTable) Sync(ctx context.Context, want model.NodeState) (bool, error) {
+	c.reads++
 	return c.Fake.Sync(ctx, want)
 }
 
@@ -26,11 +26,11 @@ func TestNftablesTableIsReadOnceAtStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, distrust := range []bool{false, true} {
 			f := NewFakeKernel(nftables.NewFake())
-			apply(t, f.NewDatapath(), mixed(standby()))
+			apply(t, f.NewDatapath(), withMixedSNAT(standbyState()))
 			d := f.NewDatapath()
-			table := &counting{Fake: f.Table}
+			table := &countingTable{Fake: f.Table}
 			d.kernel.Table = table
-			if _, err := d.Apply(context.Background(), standby(), false); err != nil {
+			if _, err := d.Apply(context.Background(), standbyState(), false); err != nil {
 				t.Fatal(err)
 			}
 			want := 1
@@ -39,12 +39,12 @@ func TestNftablesTableIsReadOnceAtStart(t *testing.T) {
 				d.Invalidate(Layers...)
 				want++
 			}
-			apply(t, d, holder())
-			if bound := f.Bound(); table.read != want || len(bound) != 2 {
+			apply(t, d, holderState())
+			if bound := f.Bound(); table.reads != want || len(bound) != 2 {
 				t.Errorf(
 					"distrust %v: the table was read %d times, not %d; bound: %v",
 					distrust,
-					table.read,
+					table.reads,
 					want,
 					bound,
 				)
@@ -64,7 +64,7 @@ func TestSYNsAreDivertedUntilTheTerminatingPodHasLostItsWeight(t *testing.T) {
 	syns := virtualService(vip4, 80, "10.244.1.2:8080", "10.244.2.2:8080")
 	syns.Backends[0].Weight = 0
 	outside.Frontend, syns.Frontend = port.Outside(), port.ForSYNs()
-	diverting := with(holder(), outside, syns)
+	diverting := withServices(holderState(), outside, syns)
 	diverting.VIPs[0].DivertedSYNs = []model.Frontend{port}
 	f := NewFakeKernel(nftables.NewFake())
 	d := f.NewDatapath()
@@ -78,7 +78,7 @@ func TestSYNsAreDivertedUntilTheTerminatingPodHasLostItsWeight(t *testing.T) {
 		return nil
 	})
 	outside.Backends = syns.Backends
-	apply(t, d, with(holder(), outside, syns))
+	apply(t, d, withServices(holderState(), outside, syns))
 	if diverted := f.Table.State().VIPs[0].DivertedSYNs; len(diverted) > 0 {
 		t.Errorf("the SYNs of %v are still diverted", diverted)
 	}

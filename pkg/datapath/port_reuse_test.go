@@ -14,7 +14,7 @@ func TestConntrackIsFlushedOnceWhenADSRBackendBeginsToDrain(t *testing.T) {
 			f := NewFakeKernel(nftables.NewFake())
 			d := f.NewDatapath()
 			for _, weight := range []uint16{1, 0, 0} {
-				state := holder()
+				state := holderState()
 				for _, vip := range state.VIPs {
 					vip.VirtualServices[0].Backends[0].Forwarding = forwarding
 					vip.VirtualServices[0].Backends[0].Weight = weight

@@ -13,20 +13,20 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// lists wraps the fake IPVS, and counts how often all services are read.
-type lists struct {
+// countingIPVS wraps the fake IPVS, and counts how often all services are read.
+type countingIPVS struct {
 	*ipvs.Fake
 	count int
 }
 
-func (l *lists) VirtualServices() ([]model.VirtualService, error) {
+func (l *countingIPVS) VirtualServices() ([]model.VirtualService, error) {
 	l.count++
 	return l.Fake.VirtualServices()
 }
 
 // withMissingScheduler returns a holder's state. The kernel lacks the scheduler of vip4.
 func withMissingScheduler() model.NodeState {
-	state := holder()
+	state := holderState()
 	state.VIPs[0].VirtualServices[0].Scheduler = model.Scheduler{Name: "lc"}
 	return state
 }
@@ -38,14 +38,14 @@ func TestVIPRejectedByIPVSIsRetriedWithBackoff(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		f.IPVS.RemoveSchedulers("lc")
 		d := f.NewDatapath()
-		services, table := &lists{Fake: f.IPVS}, &counting{Fake: f.Table}
+		services, table := &countingIPVS{Fake: f.IPVS}, &countingTable{Fake: f.Table}
 		d.kernel.IPVS, d.kernel.Table = services, table
 		var waits []time.Duration
 		var failed time.Time
 		want := withMissingScheduler()
 		for started := time.Now(); time.Since(started) < 30*time.Minute; time.Sleep(time.Second) {
 			backend := []string{"[fd00:244:1::2]:8080", "[fd00:244:1::3]:8080"}[len(waits)%2]
-			want = with(want, virtualService(vip6, 80, backend))
+			want = withServices(want, virtualService(vip6, 80, backend))
 			outcome, err := d.Apply(context.Background(), want, true)
 			if err != nil {
 				waits, failed = append(waits, time.Since(failed)), time.Now()
@@ -73,12 +73,12 @@ func TestVIPRejectedByIPVSIsRetriedWithBackoff(t *testing.T) {
 		if !slices.Equal(waits[1:len(growing)+1], growing) {
 			t.Errorf("the waits between attempts are %v, want %v", waits[1:], growing)
 		}
-		if services.count != 1 || table.read != 1 {
+		if services.count != 1 || table.reads != 1 {
 			t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
-				services.count, table.read)
+				services.count, table.reads)
 		}
 		f.IPVS.RemoveSchedulers()
-		want = with(want, holder().VIPs.VirtualServices()[0])
+		want = withServices(want, holderState().VIPs.VirtualServices()[0])
 		if outcome := apply(t, d, want); len(outcome.Bound) != 2 || len(outcome.Failed) != 0 {
 			t.Errorf("with another scheduler: bound %v, failed %v", outcome.Bound, outcome.Failed)
 		}
@@ -92,11 +92,11 @@ func TestBoundVIPKeepsItsServicesIfIPVSRejectsAChange(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		f.IPVS.RemoveSchedulers("lc")
 		d := f.NewDatapath()
-		apply(t, d, holder())
+		apply(t, d, holderState())
 		more := withMissingScheduler()
 		ssh := virtualService(vip4, 22, "10.244.1.2:2222")
 		ssh.Scheduler = model.Scheduler{Name: "lc"}
-		more = with(more, ssh)
+		more = withServices(more, ssh)
 		outcome, err := d.Apply(context.Background(), more, true)
 		if err == nil || len(outcome.Bound) != 2 {
 			t.Errorf("error %v, bound %v", err, outcome.Bound)
@@ -105,7 +105,7 @@ func TestBoundVIPKeepsItsServicesIfIPVSRejectsAChange(t *testing.T) {
 		if open := f.Table.Open(); !slices.Equal(open, want) {
 			t.Errorf("open ports are %v, want the ports with servers: %v", open, want)
 		}
-		if has, _, _ := f.IPVS.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holder().VIPs.VirtualServices()[0]) {
+		if has, _, _ := f.IPVS.VirtualService(more.VIPs.VirtualServices()[1].Frontend); !has.Equal(holderState().VIPs.VirtualServices()[0]) {
 			t.Errorf("the VIP has server %v, want its old server", has)
 		}
 	})
@@ -116,7 +116,7 @@ func TestBoundVIPKeepsItsServicesIfIPVSRejectsAChange(t *testing.T) {
 func TestOnlyTheVIPRejectedByNftablesIsClosed(t *testing.T) {
 	for name, before := range map[string]*model.NodeState{
 		"rejected by the first Apply": nil, "rejected after an empty state": {},
-		"rejected as a change of bound VIPs": new(holder()),
+		"rejected as a change of bound VIPs": new(holderState()),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -132,11 +132,11 @@ func TestOnlyTheVIPRejectedByNftablesIsClosed(t *testing.T) {
 					}
 					return nil
 				})
-				want := holder()
+				want := holderState()
 				want.VIPs[0].SourceRanges = []model.SourceRanges{
 					{Frontend: want.VIPs.VirtualServices()[0].Frontend, Networks: "10.0.0.0/8"},
 				}
-				want = with(want, virtualService(vip6, 80, "[fd00:244:1::3]:8080"))
+				want = withServices(want, virtualService(vip6, 80, "[fd00:244:1::3]:8080"))
 				outcome, err := d.Apply(context.Background(), want, true)
 				rejected := errors.Is(err, impossible) && errors.Is(outcome.Failed[vip4], impossible)
 				if !rejected || len(outcome.Failed) != 1 {
@@ -172,7 +172,7 @@ func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		services, table := &lists{Fake: f.IPVS}, &counting{Fake: f.Table}
+		services, table := &countingIPVS{Fake: f.IPVS}, &countingTable{Fake: f.Table}
 		d.kernel.IPVS, d.kernel.Table = services, table
 		f.Addresses.FailOn(func(b model.Binding) error {
 			if b.Addr == vip4 {
@@ -181,18 +181,18 @@ func TestFailedBindCausesNoRereadOfOtherLayers(t *testing.T) {
 			return nil
 		})
 		for range 3 {
-			outcome, err := d.Apply(context.Background(), holder(), true)
+			outcome, err := d.Apply(context.Background(), holderState(), true)
 			if err == nil || len(outcome.Failed) != 1 {
 				t.Errorf("error %v, failed %v", err, outcome.Failed)
 			}
 		}
 		f.Addresses.FailOn(nil)
-		if outcome := apply(t, d, holder()); len(outcome.Bound) != 2 {
+		if outcome := apply(t, d, holderState()); len(outcome.Bound) != 2 {
 			t.Errorf("after the retry bound VIPs are %v, want both", outcome.Bound)
 		}
-		if services.count != 1 || table.read != 1 {
+		if services.count != 1 || table.reads != 1 {
 			t.Errorf("the IPVS services were read %d times, the table %d times, want once each",
-				services.count, table.read)
+				services.count, table.reads)
 		}
 	})
 }

@@ -14,7 +14,7 @@ func TestAnEmptiedFamilyIsNoticedBetweenTwoLists(t *testing.T) {
 	for name, vip := range map[string]netip.Addr{"IPv4": vip4, "IPv6": vip6} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f, state := NewFakeKernel(nftables.NewFake()), holder()
+				f, state := NewFakeKernel(nftables.NewFake()), holderState()
 				d := f.NewDatapath()
 				apply(t, d, state)
 				d.nextIPVSListAt = time.Now().Add(time.Hour) // skip the full list, as Check does with a large IPVS table

@@ -24,8 +24,8 @@ func (f *FakeKernel) change(t *testing.T, changes ...ipvs.Change) {
 }
 
 func TestForeignChangesAreRepairedAndReported(t *testing.T) {
-	three := holder()
-	three = with(three, virtualService(vip4, 443, "10.244.1.2:8443"))
+	three := holderState()
+	three = withServices(three, virtualService(vip4, 443, "10.244.1.2:8443"))
 	remove := func(services ...model.VirtualService) func(*testing.T, *FakeKernel) {
 		return func(t *testing.T, f *FakeKernel) {
 			for _, s := range services {
@@ -149,15 +149,15 @@ func TestPlannedChangesAreNotReportedAsRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, standby())
+		apply(t, d, standbyState())
 		d.Invalidate(Layers...)
-		more := holder()
-		more = with(more, virtualService(vip6, 443, "[fd00:244:1::2]:8443"))
+		more := holderState()
+		more = withServices(more, virtualService(vip6, 443, "[fd00:244:1::2]:8443"))
 		if outcome := apply(t, d, more); len(outcome.Repairs) != 0 || outcome.Writes == 0 {
 			t.Errorf("a new plan was reported as repairs %v in %d writes", outcome.Repairs,
 				outcome.Writes)
 		}
-		if outcome := apply(t, f.NewDatapath(), standby()); len(outcome.Repairs) != 0 {
+		if outcome := apply(t, f.NewDatapath(), standbyState()); len(outcome.Repairs) != 0 {
 			t.Errorf("a new speaker reported repairs %v", outcome.Repairs)
 		}
 	})
@@ -167,7 +167,7 @@ func TestRemovedVIPIsBoundAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		want := holder()
+		want := holderState()
 		apply(t, d, want)
 		refresh := func(repaired string, complete bool) {
 			t.Helper()
@@ -224,7 +224,7 @@ func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		want := holder()
+		want := holderState()
 		apply(t, d, want)
 		flushedByRefresh := func() int {
 			t.Helper()
@@ -250,46 +250,46 @@ func TestConnectionsToAVIPThatWasGoneAreFlushed(t *testing.T) {
 	})
 }
 
-// tunable is a set of sysctls that another program may change.
-type tunable struct {
-	wrong []string
-	keeps bool
+// fakeSysctls is a set of sysctls that another program may change.
+type fakeSysctls struct {
+	changedByOthers  []string
+	keepsConnections bool
 }
 
-func (*tunable) LimitTo(model.Needs) {}
+func (*fakeSysctls) LimitTo(model.Needs) {}
 
-func (s *tunable) Apply() (changed []string, err error) {
-	changed, s.wrong = s.wrong, nil
+func (s *fakeSysctls) Apply() (changed []string, err error) {
+	changed, s.changedByOthers = s.changedByOthers, nil
 	return changed, nil
 }
 
-func (s *tunable) KeepConnections(keep bool) error {
-	s.keeps = keep
+func (s *fakeSysctls) KeepConnections(keep bool) error {
+	s.keepsConnections = keep
 	return nil
 }
 
-func (s *tunable) ShortTimeouts() []string                      { return nil }
-func (s *tunable) ConfigureDSR() ([]string, error)              { return nil, nil }
-func (s *tunable) ConfigureGateways([]string) ([]string, error) { return nil, nil }
-func (s *tunable) ConfigureRelay() ([]string, error)            { return nil, nil }
-func (s *tunable) ConfigureDecap(_, _ bool) ([]string, error)   { return nil, nil }
+func (s *fakeSysctls) ShortTimeouts() []string                      { return nil }
+func (s *fakeSysctls) ConfigureDSR() ([]string, error)              { return nil, nil }
+func (s *fakeSysctls) ConfigureGateways([]string) ([]string, error) { return nil, nil }
+func (s *fakeSysctls) ConfigureRelay() ([]string, error)            { return nil, nil }
+func (s *fakeSysctls) ConfigureDecap(_, _ bool) ([]string, error)   { return nil, nil }
 
 func TestForeignSysctlChangesAreReverted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sysctls := &tunable{wrong: []string{"net.ipv4.ip_forward"}}
+		sysctls := &fakeSysctls{changedByOthers: []string{"net.ipv4.ip_forward"}}
 		f := NewFakeKernel(nftables.NewFake())
 		d := New(Kernel{
 			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses,
 			Announcer: f.Announcer,
 		}, f.NewDatapath().remainingAnnounceTime, f.NewDatapath().previousHolders)
 		if repairs, err := d.RepairSysctls(); len(repairs) != 0 || err != nil ||
-			len(sysctls.wrong) == 0 {
+			len(sysctls.changedByOthers) == 0 {
 			t.Errorf("before the first Apply: repairs %v, error %v", repairs, err)
 		}
-		if outcome := apply(t, d, holder()); len(outcome.Repairs) != 0 || len(sysctls.wrong) != 0 {
-			t.Errorf("the first Apply: repairs %v, still wrong %v", outcome.Repairs, sysctls.wrong)
+		if outcome := apply(t, d, holderState()); len(outcome.Repairs) != 0 || len(sysctls.changedByOthers) != 0 {
+			t.Errorf("the first Apply: repairs %v, still wrong %v", outcome.Repairs, sysctls.changedByOthers)
 		}
-		sysctls.wrong = []string{"net.ipv4.conf.veth-fl-in.rp_filter", "net.ipv4.vs.conntrack"}
+		sysctls.changedByOthers = []string{"net.ipv4.conf.veth-fl-in.rp_filter", "net.ipv4.vs.conntrack"}
 		repairs, err := d.RepairSysctls()
 		if want := (Repairs{LayerSysctls: {Count: 1, Example: "net.ipv4.vs.conntrack"}}); !maps.Equal(
 			repairs,
@@ -307,7 +307,7 @@ func TestUnwantedVIPsAreRemovedEvenIfTheTableWasDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := NewFakeKernel(nftables.NewFake())
 		d := f.NewDatapath()
-		apply(t, d, holder())
+		apply(t, d, holderState())
 		f.Table.Vanish()
 		d.Invalidate(Layers...)
 		apply(t, d, model.NodeState{})
@@ -336,11 +336,11 @@ func TestTakeoverDoesNotWaitForTheTableComparison(t *testing.T) {
 		d := f.NewDatapath()
 		table := slowTable{f.Table, make(chan struct{}), make(chan struct{})}
 		d.kernel.Table = table
-		apply(t, d, standby())
+		apply(t, d, standbyState())
 		damaged := make(chan Layer)
 		go func() { damaged <- d.Compare(t.Context()) }()
 		<-table.reading
-		if outcome := apply(t, d, holder()); len(outcome.Bound) != len(holder().Bindings) {
+		if outcome := apply(t, d, holderState()); len(outcome.Bound) != len(holderState().Bindings) {
 			t.Errorf("bound VIPs are %v", outcome.Bound)
 		}
 		close(table.may)

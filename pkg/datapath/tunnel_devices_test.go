@@ -13,7 +13,7 @@ import (
 func TestATunnelDeviceThatStaysUpKeepsItsGuard(t *testing.T) {
 	for _, standalone := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			f, want := NewFakeKernel(nftables.NewFake()), standby()
+			f, want := NewFakeKernel(nftables.NewFake()), standbyState()
 			want.TunnelEndpoints, want.TunnelDevices = []netip.Addr{netip.MustParseAddr("10.87.0.1")}, []string{"tunl0"}
 			d := f.NewDatapath()
 			d.kernel.Standalone = standalone

@@ -43,8 +43,8 @@ func (f fault) String() string {
 	return fmt.Sprintf("%v n%d %s", f.at.Round(time.Millisecond), f.node, f.kind)
 }
 
-// schedule returns random faults of the given kinds up to the time until, followed by the repair of all faults.
-func schedule(seed uint64, nodes int, until time.Duration, kinds ...faultKind) []fault {
+// randomFaults returns random faults of the given kinds up to the time until, followed by the repair of all faults.
+func randomFaults(seed uint64, nodes int, until time.Duration, kinds ...faultKind) []fault {
 	rng := rand.New(rand.NewPCG(seed, 11))
 	var out []fault
 	for at := 8 * time.Second; at < until; at += time.Duration(rng.Int64N(int64(4 * time.Second))) {
@@ -58,9 +58,9 @@ func schedule(seed uint64, nodes int, until time.Duration, kinds ...faultKind) [
 	return append(out, fault{at: until, kind: allAreWell})
 }
 
-// dieWhileHanding returns faults: nodes hand their VIPs over, and their speakers are killed at about
+// killsDuringHandover returns faults: nodes hand their VIPs over, and their speakers are killed at about
 // the same time. Their last writes may still arrive.
-func dieWhileHanding(seed uint64) (out []fault) {
+func killsDuringHandover(seed uint64) (out []fault) {
 	rng := rand.New(rand.NewPCG(seed, 13))
 	for at := 8 * time.Second; at < simFaults; at += 10 * time.Second {
 		node := rng.IntN(4)
@@ -71,33 +71,33 @@ func dieWhileHanding(seed uint64) (out []fault) {
 	return append(out, fault{at: simFaults, kind: allAreWell})
 }
 
-func (s *sim) play(faults []fault) {
+func (s *sim) scheduleFaults(faults []fault) {
 	for _, f := range faults {
-		s.calm = max(s.calm, f.at)
-		s.after(f.at, func() { s.strike(f) })
+		s.faultsEndAt = max(s.faultsEndAt, f.at)
+		s.after(f.at, func() { s.injectFault(f) })
 	}
 }
 
-func (s *sim) strike(f fault) {
-	s.struck = s.now
+func (s *sim) injectFault(f fault) {
+	s.lastFaultAt = s.now
 	n := s.nodes[f.node%len(s.nodes)]
 	switch f.kind {
 	case freezes:
-		n.down = !n.down || n.ended
+		n.down = !n.down || n.killed
 	case isStarved:
 		if n.down || s.now < n.starvedAt+1700*time.Millisecond {
 			return // a second stall within half a second would amount to a freeze
 		}
 		n.down, n.starvedAt = true, s.now
-		s.after(300*time.Millisecond+time.Duration(s.rng.Int64N(int64(900*time.Millisecond))), func() { n.down = n.ended })
+		s.after(300*time.Millisecond+time.Duration(s.rng.Int64N(int64(900*time.Millisecond))), func() { n.down = n.killed })
 	case isKilled:
-		if n.ended {
+		if n.killed {
 			s.heal(n)
 		} else {
-			n.down, n.ended = true, true
+			n.down, n.killed = true, true
 		}
 	case losesPower:
-		if n.off {
+		if n.poweredOff {
 			s.heal(n)
 		} else {
 			s.powerOff(n)
@@ -120,29 +120,29 @@ func (s *sim) strike(f fault) {
 		s.heal(n)
 	case isCordoned:
 		n.cordoned = !n.cordoned
-		s.learnCandidates()
+		s.updateCandidates()
 	case isWanted:
 		if s.moveTo != "" {
 			s.moveTo = ""
 		} else {
 			s.moveTo = n.name
 		}
-		s.learnCandidates()
+		s.updateCandidates()
 	case isCalled:
 		s.toggleOnActiveList(n)
 	case isFirewalled:
 		s.firewall = true
 	case apiAway:
-		s.apiOut = true
+		s.apiDown = true
 	case apiReturns:
-		s.apiOut = false
+		s.apiDown = false
 	case allAreWell:
-		s.apiOut, s.apiFull, s.firewall, s.moveTo = false, false, false, ""
+		s.apiDown, s.apiFull, s.firewall, s.moveTo = false, false, false, ""
 		for _, n := range s.nodes {
 			n.cordoned = false
 			s.heal(n)
 		}
-		s.learnCandidates()
+		s.updateCandidates()
 	}
 }
 
@@ -150,8 +150,8 @@ func (s *sim) strike(f fault) {
 // it.
 func (s *sim) powerOff(n *simNode) {
 	const silenceLimit = 4 * time.Second // how long a client needs to notice a dead connection (package kube)
-	n.down, n.ended, n.off = true, true, true
-	if slices.Index(s.nodes, n) >= s.setup.servers {
+	n.down, n.killed, n.poweredOff = true, true, true
+	if slices.Index(s.nodes, n) >= s.setup.apiServers {
 		return
 	}
 	for _, other := range s.nodes {
@@ -166,17 +166,17 @@ func (s *sim) powerOff(n *simNode) {
 
 func (s *sim) setCarrier(n *simNode, up bool) {
 	n.noCarrier, n.lanCut = !up, !up
-	s.learnCandidates()
+	s.updateCandidates()
 }
 
 // heal ends all faults of a node.
 func (s *sim) heal(n *simNode) {
-	if n.ended {
-		s.begin(n)
+	if n.killed {
+		s.startProcess(n)
 	}
 	s.setCarrier(n, true)
 	n.dataCut = false
-	n.down, n.off, n.cut, n.lanCut, n.lag = false, false, false, false, 0
+	n.down, n.poweredOff, n.cut, n.lanCut, n.lag = false, false, false, false, 0
 }
 
 // shrink removes every fault that the failure does not need.

@@ -17,7 +17,7 @@ func (s *sim) toggleOnActiveList(n *simNode) {
 	}
 	if anyCalled {
 		s.activeList = next
-		s.learnCandidates()
+		s.updateCandidates()
 	}
 }
 
@@ -25,7 +25,7 @@ func (s *sim) toggleOnActiveList(n *simNode) {
 func (s *sim) spareWeights() map[string]int {
 	weights := map[string]int{}
 	for _, node := range s.nodes {
-		if !node.old && !s.activeList.Includes(node.name) {
+		if !node.isOldRelease && !s.activeList.Includes(node.name) {
 			weights[node.name] = -1
 		}
 	}
@@ -34,18 +34,18 @@ func (s *sim) spareWeights() map[string]int {
 
 // changeActivity does what Elector does when a speaker becomes inactive or active again.
 func (s *sim) changeActivity(n *simNode) {
-	n.hold, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
+	n.heldVIPs, n.leaving, n.liveness = nil, nil, map[string]PeerLiveness{}
 	if n.state.IsInactive() {
 		s.inactive++
 		return
 	}
 	n.synced, n.inbox = false, nil
 	s.list(n)
-	s.learnCandidates()
+	s.updateCandidates()
 }
 
 // playActiveLists runs fault schedules in which the active list changes. It fails if no speaker ever became inactive.
-func playActiveLists(t *testing.T, with setup, check func(*sim) func() error, kinds ...faultKind) {
+func playActiveLists(t *testing.T, with simConfig, check func(*sim) func() error, kinds ...faultKind) {
 	t.Helper()
 	inactive := 0
 	with.activeLists = true
@@ -53,7 +53,7 @@ func playActiveLists(t *testing.T, with setup, check func(*sim) func() error, ki
 	largest := seeds.From(t, first+2, count) // so that a short run has four and five nodes
 	playSeeds(t, largest, with, check, func(s *sim) error {
 		inactive += s.inactive
-		return allHeld(s)
+		return checkAllHeld(s)
 	}, append(kinds, isCalled, isCalled, isCalled)...)
 	if inactive == 0 && seeds.AreDefault() {
 		t.Error("no speaker rested")
@@ -64,16 +64,16 @@ func TestSimulatedRostersNeverGiveTwoHolders(t *testing.T) {
 	t.Parallel()
 	kinds := []faultKind{freezes, isKilled, losesAPI, isSlow, heals, isCordoned, isWanted, apiAway}
 	for old := range 2 {
-		playActiveLists(t, setup{policy: Release, old: old, slow: 20}, oneAnnounces, kinds...)
-		playActiveLists(t, setup{policy: Release, old: old, liveness: true}, oneUnrevokedNodeAnnounces, append(kinds, losesLAN)...)
+		playActiveLists(t, simConfig{policy: Release, oldSpeakers: old, slowMessageRate: 20}, checkOneAnnouncer, kinds...)
+		playActiveLists(t, simConfig{policy: Release, oldSpeakers: old, liveness: true}, checkOneUnrevoked, append(kinds, losesLAN)...)
 	}
 }
 
 func TestSimulatedRostersMoveNothing(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playActiveLists(t, setup{policy: Hold, old: old, liveness: true},
-			func(s *sim) func() error { return both(alwaysServed(s), unmoved(s)) })
+		playActiveLists(t, simConfig{policy: Hold, oldSpeakers: old, liveness: true},
+			func(s *sim) func() error { return bothChecks(checkAlwaysServed(s), checkNoMoves(s)) })
 	}
 }
 
@@ -81,31 +81,31 @@ func TestSimulatedRostersMoveNothing(t *testing.T) {
 func inactiveFour(t *testing.T) *sim {
 	t.Helper()
 	const called = 3
-	s := newSim(2, setup{nodes: 7, vips: 4, policy: Hold, liveness: true, activeLists: true})
+	s := newSim(2, simConfig{nodes: 7, vips: 4, policy: Hold, liveness: true, activeLists: true})
 	for _, n := range s.nodes[called:] {
 		n.cordoned = true // so that it keeps no VIP from the start
 		s.toggleOnActiveList(n)
 	}
-	if err := s.run(40*time.Second, alwaysServed(s)); err != nil {
+	if err := s.run(40*time.Second, checkAlwaysServed(s)); err != nil {
 		t.Fatal(err)
 	}
 	if s.inactive != len(s.nodes)-called {
 		t.Fatalf("%d speakers rest, want %d", s.inactive, len(s.nodes)-called)
 	}
 	s.takeovers = 0
-	s.strike(fault{kind: allAreWell})
+	s.injectFault(fault{kind: allAreWell})
 	return s
 }
 
 func TestSimulatedRestingSpeakersCountInNoMajority(t *testing.T) {
 	t.Parallel()
 	s := inactiveFour(t)
-	s.apiOut = true
-	if err := s.run(3*time.Minute, alwaysServed(s)); err != nil {
+	s.apiDown = true
+	if err := s.run(3*time.Minute, checkAlwaysServed(s)); err != nil {
 		t.Fatal(err)
 	}
-	s.apiOut = false
-	if err := s.run(5*time.Minute, both(alwaysServed(s), unmoved(s))); err != nil {
+	s.apiDown = false
+	if err := s.run(5*time.Minute, bothChecks(checkAlwaysServed(s), checkNoMoves(s))); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -114,9 +114,9 @@ func TestSimulatedRestEndsWhenAllOthersHaveDied(t *testing.T) {
 	t.Parallel()
 	s := inactiveFour(t)
 	for _, n := range s.nodes[:3] {
-		n.down, n.ended = true, true
+		n.down, n.killed = true, true
 	}
-	if err := errors.Join(s.run(s.now+70*time.Second, oneUnrevokedNodeAnnounces(s)), allHeld(s)); err != nil {
+	if err := errors.Join(s.run(s.now+70*time.Second, checkOneUnrevoked(s)), checkAllHeld(s)); err != nil {
 		t.Fatalf("70 s after the last speaker that took part has died: %v", err)
 	}
 }

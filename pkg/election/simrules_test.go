@@ -7,52 +7,52 @@ import (
 
 func TestNoTwoNodesMayAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Release, slow: 20}, oneAnnounces, allHeld, freezes, losesAPI, losesLAN, heals, isCordoned, apiAway)
+	playAll(t, simConfig{policy: Release, slowMessageRate: 20}, checkOneAnnouncer, checkAllHeld, freezes, losesAPI, losesLAN, heals, isCordoned, apiAway)
 }
 
 func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 	t.Parallel()
 	atRandom := func(kinds ...faultKind) func(uint64) []fault {
-		return func(seed uint64) []fault { return schedule(seed, 4, simFaults, kinds...) }
+		return func(seed uint64) []fault { return randomFaults(seed, 4, simFaults, kinds...) }
 	}
-	leases := setup{nodes: 4, vips: 4, policy: Release, slow: 4}
-	signs := setup{nodes: 4, vips: 4, policy: Release, slow: 2, liveness: true}
-	hold := setup{nodes: 4, vips: 4, policy: Hold, liveness: true}
+	leases := simConfig{nodes: 4, vips: 4, policy: Release, slowMessageRate: 4}
+	signs := simConfig{nodes: 4, vips: 4, policy: Release, slowMessageRate: 2, liveness: true}
+	hold := simConfig{nodes: 4, vips: 4, policy: Hold, liveness: true}
 	two, mixed := hold, hold
-	two.nodes, mixed.old = 2, 1
+	two.nodes, mixed.oldSpeakers = 2, 1
 	usual := atRandom(freezes, losesAPI, heals)
-	inOutages := func(seed uint64) []fault { return outages(seed, 2) }
+	inOutages := func(seed uint64) []fault { return faultsDuringOutage(seed, 2) }
 	diesInAnOutage := func(uint64) []fault { return []fault{{begun, 0, apiAway}, {begun, 0, losesPower}} }
 	for name, test := range map[string]struct {
-		with   setup
-		how    broken
+		with   simConfig
+		how    brokenRules
 		faults func(seed uint64) []fault
 		check  func(*sim) func() error
 		likely uint64 // a seed that is known to fail, tried first because a full search is slow
 	}{
-		"speakers acquire VIPs without revoking the holder": {leases, broken{acquireWithoutRevoking: true}, usual, oneAnnounces, 0},
-		"the right counts from the answer to a renewal":     {leases, broken{countFromResponse: true}, usual, oneAnnounces, 4},
-		"clocks of different machines are compared":         {leases, broken{wallClocks: true}, usual, oneAnnounces, 0},
-		"writes of a revoked epoch count":                   {signs, broken{heedRevoked: true}, dieWhileHanding, oneUnrevokedNodeAnnounces, 17},
-		"a succession counts before the watch brings it": {signs, broken{successorRecordsUnwatched: true},
-			dieWhileHanding, oneUnrevokedNodeAnnounces, 55},
-		"a renewal that is answered after its revocation gives a right": {signs, broken{renewRevoked: true}, usual, epochsEndOnce, 3},
-		"silence counts although a host answers for the VIPs":           {hold, broken{lanSilent: true}, atRandom(isStarved), unmoved, 0},
-		"silence counts although all peers are silent":                  {hold, broken{neverCutOff: true}, atRandom(losesLAN, heals), soundUnrevoked, 0},
-		"silence counts for a peer that never answered":                 {mixed, broken{believesStrangers: true}, atRandom(isStarved), unmoved, 0},
-		"the end of a process is not noticed":                           {hold, broken{refusalsUnseen: true}, killOneByOne, alwaysServed, 0},
-		"a holder does not hear its successor":                          {two, broken{announcementsUnheard: true}, behindAFirewall, overlapBounded, 0},
-		"a node that is cut off has a witness":                          {two, broken{witnessAlways: true}, inOutages, cutOffTakesNothing, 0},
-		"later successors do not hear the first": {hold, broken{probesUnanswered: true, announcementsUnheard: true},
-			diesInAnOutage, oneAnnounces, 0},
-		"expired heartbeats count right after an outage": {hold, broken{outagesForgotten: true}, atRandom(apiAway), unmoved, 0},
+		"speakers acquire VIPs without revoking the holder": {leases, brokenRules{acquireWithoutRevoking: true}, usual, checkOneAnnouncer, 0},
+		"the right counts from the answer to a renewal":     {leases, brokenRules{countFromResponse: true}, usual, checkOneAnnouncer, 4},
+		"clocks of different machines are compared":         {leases, brokenRules{wallClocks: true}, usual, checkOneAnnouncer, 0},
+		"writes of a revoked epoch count":                   {signs, brokenRules{acceptRevokedWrites: true}, killsDuringHandover, checkOneUnrevoked, 17},
+		"a succession counts before the watch brings it": {signs, brokenRules{successorRecordsUnwatched: true},
+			killsDuringHandover, checkOneUnrevoked, 55},
+		"a renewal that is answered after its revocation gives a right": {signs, brokenRules{renewRevoked: true}, usual, checkEpochsEndOnce, 3},
+		"silence counts although a host answers for the VIPs":           {hold, brokenRules{lanSilent: true}, atRandom(isStarved), checkNoMoves, 0},
+		"silence counts although all peers are silent":                  {hold, brokenRules{neverCutOff: true}, atRandom(losesLAN, heals), checkHealthyNotRevoked, 0},
+		"silence counts for a peer that never answered":                 {mixed, brokenRules{trustUnknownPeers: true}, atRandom(isStarved), checkNoMoves, 0},
+		"the end of a process is not noticed":                           {hold, brokenRules{refusalsUnseen: true}, killOneByOne, checkAlwaysServed, 0},
+		"a holder does not hear its successor":                          {two, brokenRules{announcementsUnheard: true}, behindAFirewall, checkOverlapBounded, 0},
+		"a node that is cut off has a witness":                          {two, brokenRules{witnessAlways: true}, inOutages, checkCutOffTakesNothing, 0},
+		"later successors do not hear the first": {hold, brokenRules{probesUnanswered: true, announcementsUnheard: true},
+			diesInAnOutage, checkOneAnnouncer, 0},
+		"expired heartbeats count right after an outage": {hold, brokenRules{outagesForgotten: true}, atRandom(apiAway), checkNoMoves, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for i := range uint64(2000) {
 				seed := test.likely + i
 				s := newSim(seed, test.with)
 				s.setup.broken = test.how
-				s.play(test.faults(seed))
+				s.scheduleFaults(test.faults(seed))
 				if err := s.run(simEnd, test.check(s)); err != nil {
 					t.Logf("seed %d: %v", seed, err)
 					return
@@ -78,9 +78,9 @@ func behindAFirewall(seed uint64) (out []fault) {
 func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 	t.Parallel()
 	for seed := range simSeeds(t) {
-		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, liveness: true})
-		s.play(behindAFirewall(seed))
-		if err := s.run(simEnd, overlapBounded(s)); err != nil {
+		s := newSim(seed, simConfig{nodes: 2, vips: 4, policy: Hold, liveness: true})
+		s.scheduleFaults(behindAFirewall(seed))
+		if err := s.run(simEnd, checkOverlapBounded(s)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if s.takeovers == 0 {
@@ -95,13 +95,13 @@ func TestACutOffHolderStopsWhenItHearsTheOtherOfTwoSpeakers(t *testing.T) {
 func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []Policy{Hold, Release} {
-		playAll(t, setup{policy: policy, liveness: true, slow: 4}, oneUnrevokedNodeAnnounces, allHeld,
+		playAll(t, simConfig{policy: policy, liveness: true, slowMessageRate: 4}, checkOneUnrevoked, checkAllHeld,
 			freezes, isKilled, losesAPI, losesLAN, heals, isCordoned, apiAway)
 	}
 	for seed := range simSeeds(t) {
-		s := newSim(seed, setup{nodes: 4, vips: 4, policy: Release, slow: 2, liveness: true})
-		s.play(dieWhileHanding(seed))
-		if err := s.run(simEnd, oneUnrevokedNodeAnnounces(s)); err != nil {
+		s := newSim(seed, simConfig{nodes: 4, vips: 4, policy: Release, slowMessageRate: 2, liveness: true})
+		s.scheduleFaults(killsDuringHandover(seed))
+		if err := s.run(simEnd, checkOneUnrevoked(s)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
@@ -111,13 +111,13 @@ func TestTwoUnrevokedNodesNeverAnnounceOneVIP(t *testing.T) {
 // the node must go to nodes within reach, and stay there as long as most nodes are within reach.
 func TestNoVIPStaysOutOfReach(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, liveness: true, slow: 20}, withinReach, allHeld, losesLAN, heals)
+	playAll(t, simConfig{policy: Hold, liveness: true, slowMessageRate: 20}, checkHolderReachable, checkAllHeld, losesLAN, heals)
 }
 
 // TestACutOffSpeakerRevokesNobody cuts speakers off from their peers, but not from the API server.
 func TestACutOffSpeakerRevokesNobody(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, liveness: true}, soundUnrevoked, allHeld, losesLAN, heals)
+	playAll(t, simConfig{policy: Hold, liveness: true}, checkHealthyNotRevoked, checkAllHeld, losesLAN, heals)
 }
 
 // TestAStarvedSpeakerKeepsItsVIPs repeatedly starves speakers of CPU time, while their kernels keep serving. No VIP may
@@ -125,7 +125,7 @@ func TestACutOffSpeakerRevokesNobody(t *testing.T) {
 func TestAStarvedSpeakerKeepsItsVIPs(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playAll(t, setup{policy: Hold, liveness: true, old: old}, unmoved, allHeld, isStarved)
+		playAll(t, simConfig{policy: Hold, liveness: true, oldSpeakers: old}, checkNoMoves, checkAllHeld, isStarved)
 	}
 }
 
@@ -143,9 +143,9 @@ func killOneByOne(seed uint64) (out []fault) {
 func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 	t.Parallel()
 	for seed := range simSeeds(t) {
-		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true})
-		s.play(killOneByOne(seed))
-		if err := s.run(simEnd, alwaysServed(s)); err != nil {
+		s := newSim(seed, simConfig{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true})
+		s.scheduleFaults(killOneByOne(seed))
+		if err := s.run(simEnd, checkAlwaysServed(s)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if s.takeovers == 0 {
@@ -158,8 +158,10 @@ func TestAKilledSpeakerLeavesNoGap(t *testing.T) {
 // without a second holder.
 func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 	t.Parallel()
-	still := func(s *sim) func() error { return both(both(oneAnnounces(s), alwaysServed(s)), unmoved(s)) }
-	playAll(t, setup{policy: Hold, liveness: true}, still, allHeld, apiAway)
+	still := func(s *sim) func() error {
+		return bothChecks(bothChecks(checkOneAnnouncer(s), checkAlwaysServed(s)), checkNoMoves(s))
+	}
+	playAll(t, simConfig{policy: Hold, liveness: true}, still, checkAllHeld, apiAway)
 }
 
 // TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage: while the API server is away, one node after the other freezes for
@@ -167,15 +169,15 @@ func TestAPIServerOutageMovesNoVIP(t *testing.T) {
 func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
 	for seed := range simSeeds(t, 18) { // seed 18 makes a thawed provisional holder the next successor
-		s := newSim(seed, setup{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, pause: promptly})
+		s := newSim(seed, simConfig{nodes: 2 + int(seed%4), vips: 4, policy: Hold, liveness: true, pause: promptly})
 		faults := []fault{{at: 10 * time.Second, kind: apiAway}}
 		for at := 12 * time.Second; at < simFaults; at += 16 * time.Second {
 			node := int(at/time.Second) / 16 % len(s.nodes)
 			faults = append(faults, fault{at: at, node: node, kind: freezes}, fault{at: at + 12*time.Second, node: node, kind: freezes})
 		}
-		s.play(append(faults, fault{at: simFaults + 20*time.Second, kind: allAreWell}))
-		s.playFor(t, begun, oneAnnounces(s))
-		if err := s.run(simEnd, both(oneAnnounces(s), servedWithin(s, takeoverLimit))); err != nil {
+		s.scheduleFaults(append(faults, fault{at: simFaults + 20*time.Second, kind: allAreWell}))
+		s.playFor(t, begun, checkOneAnnouncer(s))
+		if err := s.run(simEnd, bothChecks(checkOneAnnouncer(s), checkServedWithin(s, takeoverLimit))); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
@@ -186,12 +188,12 @@ func TestAFrozenNodeLosesItsVIPsDuringAnAPIOutage(t *testing.T) {
 func TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
 	t.Parallel()
 	for seed := range simSeeds(t) {
-		s := newSim(seed, setup{nodes: 2, vips: 4, policy: Hold, liveness: true, alone: true})
-		s.playFor(t, begun, oneAnnounces(s))
-		stay := stayOn(t, s)
-		s.play([]fault{{0, 0, apiAway}, {2 * time.Second, 0, freezes}, {14 * time.Second, 0, freezes}})
-		s.playFor(t, 16*time.Second, oneAnnounces(s))
-		s.playFor(t, 30*time.Second, both(oneAnnounces(s), stay))
+		s := newSim(seed, simConfig{nodes: 2, vips: 4, policy: Hold, liveness: true, noWitness: true})
+		s.playFor(t, begun, checkOneAnnouncer(s))
+		stay := checkHoldersUnchanged(t, s)
+		s.scheduleFaults([]fault{{0, 0, apiAway}, {2 * time.Second, 0, freezes}, {14 * time.Second, 0, freezes}})
+		s.playFor(t, 16*time.Second, checkOneAnnouncer(s))
+		s.playFor(t, 30*time.Second, bothChecks(checkOneAnnouncer(s), stay))
 	}
 }
 
@@ -200,9 +202,9 @@ func TestAThawedNodeAnnouncesItsVIPsAgainDuringAnAPIOutage(t *testing.T) {
 func TestPlannedMovesLeaveNoGap(t *testing.T) {
 	t.Parallel()
 	moved := 0
-	served := func(s *sim) func() error { return both(oneAnnounces(s), alwaysServed(s)) }
-	count := func(s *sim) error { moved += s.takeovers; return allHeld(s) }
-	playAll(t, setup{policy: Hold, liveness: true}, served, count, isCordoned)
+	served := func(s *sim) func() error { return bothChecks(checkOneAnnouncer(s), checkAlwaysServed(s)) }
+	count := func(s *sim) error { moved += s.takeovers; return checkAllHeld(s) }
+	playAll(t, simConfig{policy: Hold, liveness: true}, served, count, isCordoned)
 	if moved == 0 {
 		t.Error("no VIP moved")
 	}

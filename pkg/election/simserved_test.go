@@ -20,7 +20,7 @@ func servedIfPossible(s *sim) func() error {
 			if !slices.ContainsFunc(s.nodes, could) || slices.ContainsFunc(s.serving(vip), func(n *simNode) bool { return !n.lanCut }) {
 				excused[vip] = s.now
 			}
-			if s.now > max(begun, excused[vip], s.struck)+limit {
+			if s.now > max(begun, excused[vip], s.lastFaultAt)+limit {
 				return fmt.Errorf("nobody has served %s for %v", vip, limit)
 			}
 		}
@@ -31,7 +31,7 @@ func servedIfPossible(s *sim) func() error {
 // TestAVIPIsServedWhileACandidateIsOnTheLAN pauses between the faults, so that a VIP that stays unserved is noticed.
 func TestAVIPIsServedWhileACandidateIsOnTheLAN(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, liveness: true, local: true}, servedIfPossible, allHeld,
+	playAll(t, simConfig{policy: Hold, liveness: true, local: true}, servedIfPossible, checkAllHeld,
 		losesCarrier, losesCarrier, losesLAN, losesAPI, freezes, apiIsFull, apiAway, heals, heals, heals)
 }
 
@@ -39,5 +39,5 @@ func TestAVIPIsServedWhileACandidateIsOnTheLAN(t *testing.T) {
 // statically configured address.
 func TestNoTroubleOfTheControlPlaneCostsAVIP(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, liveness: true, local: true}, alwaysServed, allHeld, losesAPI, apiIsFull, apiAway, isSlow, isFirewalled, heals)
+	playAll(t, simConfig{policy: Hold, liveness: true, local: true}, checkAlwaysServed, checkAllHeld, losesAPI, apiIsFull, apiAway, isSlow, isFirewalled, heals)
 }

@@ -9,8 +9,8 @@ import (
 // if all is set, the other speakers too.
 func slowed(t *testing.T, seed uint64, lag time.Duration, all bool) (s *sim, holder *simNode) {
 	t.Helper()
-	s = newSim(seed, setup{nodes: 3, vips: 1, policy: Hold, liveness: true})
-	s.playFor(t, begun, oneAnnounces(s))
+	s = newSim(seed, simConfig{nodes: 3, vips: 1, policy: Hold, liveness: true})
+	s.playFor(t, begun, checkOneAnnouncer(s))
 	holder = s.announcing(s.vips[0])[0]
 	for _, n := range s.nodes {
 		if all || n == holder {
@@ -32,10 +32,10 @@ func TestADrainMovesTheVIPAlthoughEveryRenewalIsLate(t *testing.T) {
 	for _, lag := range []time.Duration{600 * time.Millisecond, 1400 * time.Millisecond, 2200 * time.Millisecond} {
 		for seed := range simSeeds(t) {
 			s, holder := slowed(t, seed/2, lag, seed%2 == 0)
-			served := both(oneAnnounces(s), alwaysServed(s))
+			served := bothChecks(checkOneAnnouncer(s), checkAlwaysServed(s))
 			s.playFor(t, 10*time.Second, served)
 			holder.cordoned = true
-			s.learnCandidates()
+			s.updateCandidates()
 			s.playFor(t, 15*time.Second, served)
 			if now := s.announcing(s.vips[0]); len(now) != 1 || now[0] == holder {
 				t.Fatalf("seed %d, answers after %v: 15 s after the drain of %s, %v announce the VIP", seed, lag,
@@ -50,9 +50,9 @@ func TestASlowHolderStopsAbortingItsRenewals(t *testing.T) {
 	t.Parallel()
 	for seed := range simSeeds(t) {
 		s, _ := slowed(t, seed, 900*time.Millisecond, false)
-		s.playFor(t, 10*time.Second, alwaysServed(s))
+		s.playFor(t, 10*time.Second, checkAlwaysServed(s))
 		s.aborted = 0
-		s.playFor(t, 20*time.Second, alwaysServed(s))
+		s.playFor(t, 20*time.Second, checkAlwaysServed(s))
 		if s.aborted > 0 {
 			t.Fatalf("seed %d: %d renewals were aborted in 20 s", seed, s.aborted)
 		}
@@ -64,10 +64,10 @@ func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateCanBeDrained(t *testing
 	// With these seeds a peer finds the heartbeat expired first, and the watch tells the holder.
 	for seed := range simSeeds(t, 194, 1151) {
 		s, holder := slowed(t, seed, 3600*time.Millisecond, false)
-		s.playFor(t, 20*time.Second, both(overlapBounded(s), alwaysServed(s)))
+		s.playFor(t, 20*time.Second, bothChecks(checkOverlapBounded(s), checkAlwaysServed(s)))
 		holder.cordoned = true
-		s.learnCandidates()
-		s.playFor(t, 20*time.Second, both(overlapBounded(s), alwaysServed(s)))
+		s.updateCandidates()
+		s.playFor(t, 20*time.Second, bothChecks(checkOverlapBounded(s), checkAlwaysServed(s)))
 		if s.overlap > 100*time.Millisecond {
 			t.Fatalf("seed %d: two nodes announced the VIP for %v, longer than the watch takes", seed, s.overlap)
 		}
@@ -79,6 +79,6 @@ func TestAHolderWhoseRenewalsAreWrittenButAnsweredTooLateCanBeDrained(t *testing
 
 func TestSlowAnswersGiveNoVIPTwoUnrevokedHolders(t *testing.T) {
 	t.Parallel()
-	playAll(t, setup{policy: Hold, liveness: true}, oneUnrevokedNodeAnnounces, allHeld,
+	playAll(t, simConfig{policy: Hold, liveness: true}, checkOneUnrevoked, checkAllHeld,
 		isSlow, isSlow, isCordoned, isWanted, isKilled, heals)
 }

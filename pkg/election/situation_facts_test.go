@@ -67,7 +67,7 @@ func factsOf(s *State) facts {
 }
 
 func TestATypoInASituationFails(t *testing.T) {
-	sound := factsOf(soundState())
+	sound := factsOf(healthyState())
 	for want, passes := range map[string]bool{
 		"standby": true, "no standby": false, "stand by": false,
 		"no revocation": true, "revocation": false, "no revocations": false,

@@ -116,7 +116,7 @@ func TestDSRBackendKeepsTheVIPWhileItDrains(t *testing.T) {
 			for _, policy := range []corev1.ServiceExternalTrafficPolicy{"Cluster", "Local"} {
 				for name, change := range changes {
 					t.Run(fmt.Sprint(role, "/", mode, "/", policy, "/", name), func(t *testing.T) {
-						frontend := forwarded(mode, nil)
+						frontend := frontendWith(mode, nil)
 						frontend.ExternalTrafficPolicy = policy
 						n := newPathNode(frontend)
 						setRole(n)
@@ -136,7 +136,7 @@ func TestDSRBackendKeepsTheVIPWhileItDrains(t *testing.T) {
 }
 
 func TestDSRBackendDrainsAsLongAsOnTheHolder(t *testing.T) {
-	n := newPathNode(forwarded(v1alpha1.ForwardDirect, nil))
+	n := newPathNode(frontendWith(v1alpha1.ForwardDirect, nil))
 	n.pods(hostPod(1), hostPod(2), hostPod(3))
 	result := n.pods(hostPod(1))
 	if d := result.Draining; len(d) != 1 || !d[0].LastsWhilePodExists || !d[0].TrafficEntersAtAnyNode || !d[0].OnHostNetwork {
@@ -148,7 +148,7 @@ func TestDSRBackendDrainsAsLongAsOnTheHolder(t *testing.T) {
 }
 
 func TestAnnouncerKeepsItsTunnelWhileItDrains(t *testing.T) {
-	n := newPathNode(forwarded(v1alpha1.ForwardTunnel, nil))
+	n := newPathNode(frontendWith(v1alpha1.ForwardTunnel, nil))
 	n.Routed = map[string]bool{pathVIP: true}
 	n.pods(hostPod(1), hostPod(2))
 	if state := n.pods(hostPod(1)).State; len(state.TunnelDevices) != 1 || !state.VIPs[0].OwnBackends[0].GetsForwarded {
@@ -160,7 +160,7 @@ func TestAnnouncerKeepsItsTunnelWhileItDrains(t *testing.T) {
 }
 
 func TestUnreadyDSRBackendDrainsOnlyIfItHadTheVIP(t *testing.T) {
-	n := newPathNode(forwarded(v1alpha1.ForwardDirect, nil))
+	n := newPathNode(frontendWith(v1alpha1.ForwardDirect, nil))
 	expectDSR(t, "the pod starts", n.pods(hostPod(1), failingProbe(hostPod(2))), "")
 	addr := netip.MustParseAddr(pathVIP)
 	n.Previous = model.VIPs{{Addr: addr, DSRBackends: []model.DSRBackend{{Frontend: model.Frontend{Addr: addr}}}}}
@@ -168,7 +168,7 @@ func TestUnreadyDSRBackendDrainsOnlyIfItHadTheVIP(t *testing.T) {
 }
 
 func TestUDPPortHasASubstituteWhileTCPDrains(t *testing.T) {
-	tcp, udp := forwarded(v1alpha1.ForwardDirect, nil), forwarded(v1alpha1.ForwardDirect, nil)
+	tcp, udp := frontendWith(v1alpha1.ForwardDirect, nil), frontendWith(v1alpha1.ForwardDirect, nil)
 	udp.Protocol, udp.PortName = corev1.ProtocolUDP, "udp"
 	n := newPathNode(udp, tcp)
 	n.Inactive = true
@@ -179,7 +179,7 @@ func TestUDPPortHasASubstituteWhileTCPDrains(t *testing.T) {
 
 func TestFailedDSRBackendHasAHealthySubstitute(t *testing.T) {
 	for role, setRole := range pathRoles {
-		frontend := forwarded(v1alpha1.ForwardDirect, &v1alpha1.Backends{Kind: v1alpha1.BackendNodes})
+		frontend := frontendWith(v1alpha1.ForwardDirect, &v1alpha1.Backends{Kind: v1alpha1.BackendNodes})
 		frontend.HealthCheck = &v1alpha1.HealthCheck{WhenAllFail: v1alpha1.FailClosed}
 		n := newPathNode(frontend)
 		setRole(n)
@@ -216,7 +216,7 @@ func TestUnlistedPodOutsideThePodCIDRsKeepsItsTunnel(t *testing.T) {
 	local, remote := endpoint{address: "172.16.0.2", node: "n2"}, endpoint{address: "172.16.0.3", node: "n3"}
 	for role, setRole := range pathRoles {
 		for _, endPort := range []int32{0, 90} {
-			frontend := forwarded(v1alpha1.ForwardTransparent, nil)
+			frontend := frontendWith(v1alpha1.ForwardTransparent, nil)
 			frontend.EndPort = endPort
 			n := newPathNode(frontend)
 			setRole(n)
@@ -242,7 +242,7 @@ func TestNodeWithSeveralPodsHashesWithRemoteDrains(t *testing.T) {
 	first, second := endpoint{address: "172.16.0.2", node: "n2"}, endpoint{address: "172.16.0.3", node: "n2"}
 	const own = "172.16.0.2 masquerade 1, 172.16.0.3 masquerade 1"
 	for role, setRole := range pathRoles {
-		n := newPathNode(forwarded(v1alpha1.ForwardTransparent, nil))
+		n := newPathNode(frontendWith(v1alpha1.ForwardTransparent, nil))
 		setRole(n)
 		for i, step := range []struct {
 			pods []endpoint

@@ -9,7 +9,7 @@ import (
 
 func TestEachServiceOfAVIPLearnsOnlyAboutItsOwnForwarding(t *testing.T) {
 	frontend := func(name string, port int32, forwarding v1alpha1.Forwarding) v1alpha1.Frontend {
-		f := forwarded(forwarding, nil)
+		f := frontendWith(forwarding, nil)
 		f.Service.Name, f.Port, f.Scheduler = name, port, "rr"
 		return f
 	}

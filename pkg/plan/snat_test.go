@@ -20,7 +20,7 @@ func twoLegs(routes map[string]string, vips ...*v1alpha1.VIP) Snapshot {
 }
 
 func toServers(address string, servers ...string) *v1alpha1.VIP {
-	return vip(address, forwarded("", &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: servers}))
+	return vip(address, frontendWith("", &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: servers}))
 }
 
 func plainVIP(address string) *v1alpha1.VIP {

@@ -83,7 +83,7 @@ var staleCases = map[string]struct {
 func TestEachChangeInvalidatesThePlan(t *testing.T) {
 	for name, test := range staleCases {
 		t.Run(name, func(t *testing.T) {
-			frontend := forwarded(test.mode, nil)
+			frontend := frontendWith(test.mode, nil)
 			frontend.HealthCheck = &v1alpha1.HealthCheck{}
 			n := newPathNode(frontend)
 			n.Held, n.DrainGeneration = map[string]bool{pathVIP: true}, 1

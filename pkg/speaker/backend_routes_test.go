@@ -53,7 +53,7 @@ func TestOnlyALinkWithASubnetRepeatsTheLookups(t *testing.T) {
 
 func TestAResyncFindsAChangedRouteToABackend(t *testing.T) {
 	f := datapath.NewFakeKernel(nftables.NewFake())
-	speaker, backend := memberOn(t, f, corefake.NewSimpleClientset()), netip.MustParseAddr("10.9.0.1")
+	speaker, backend := speakerOn(t, f, corefake.NewSimpleClientset()), netip.MustParseAddr("10.9.0.1")
 	if link := speaker.backendRoutes.interfaceTo(backend); link != "eth0" {
 		t.Fatalf("the route takes %q, want eth0", link)
 	}

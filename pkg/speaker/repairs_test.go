@@ -110,7 +110,7 @@ func TestAStrictFilterIsRepairedBeforeTheNextCheck(t *testing.T) {
 			Sysctls: sysctls, Table: f.Table, IPVS: f.IPVS, Addresses: f.Addresses, Announcer: f.Announcer,
 		}, func() time.Duration { return f.RemainingAnnounceTime }, func(netip.Addr) []netip.Addr { return nil })
 		keeper := newKernelStateMaintainer(path, &kernelDriftReporter{}, func() {})
-		apply(t, path, holder())
+		apply(t, path, holderState())
 		before := sysctls.applied.Load()
 		go keeper.pollForKernelDrift(t.Context())
 		keeper.onRPFilterChanged()
@@ -149,7 +149,7 @@ func TestAStandbyChecksItsKernelLessOftenThanAHolder(t *testing.T) {
 			synctest.Wait()
 			return table.checks.Load()
 		}
-		got := [3]int32{checksInASecond(standby()), checksInASecond(holder()), checksInASecond(standby())}
+		got := [3]int32{checksInASecond(standbyState()), checksInASecond(holderState()), checksInASecond(standbyState())}
 		if got != [3]int32{1, 5, 1} {
 			t.Errorf("a standby, a holder and a standby again check %v times a second", got)
 		}

@@ -26,7 +26,7 @@ import (
 func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := datapath.NewFakeKernel(nftables.NewFake())
-		apply(t, f.NewDatapath(), holder())
+		apply(t, f.NewDatapath(), holderState())
 		f.Addresses.Writes() // forget the writes of the earlier speaker
 
 		leases := corefake.NewSimpleClientset()
@@ -42,7 +42,7 @@ func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 				return false, nil, nil
 			},
 		)
-		speaker := memberOn(t, f, leases)
+		speaker := speakerOn(t, f, leases)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- speaker.Run(ctx) }()
@@ -55,14 +55,14 @@ func TestSpeakerWithoutAPIServerKeepsBoundVIPs(t *testing.T) {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-		if did := f.Addresses.Writes(); len(did) != 0 || !slices.Equal(f.Bound(), holder().Bindings) {
+		if did := f.Addresses.Writes(); len(did) != 0 || !slices.Equal(f.Bound(), holderState().Bindings) {
 			t.Errorf("the speaker changed %v; bound are %v", did, f.Bound())
 		}
 	})
 }
 
-// memberOn returns a speaker with a fake kernel in an empty cluster.
-func memberOn(t *testing.T, f *datapath.FakeKernel, leases *corefake.Clientset) *Speaker {
+// speakerOn returns a speaker with a fake kernel in an empty cluster.
+func speakerOn(t *testing.T, f *datapath.FakeKernel, leases *corefake.Clientset) *Speaker {
 	t.Helper()
 	return newClusterSpeaker(t, Config{
 		Kernel: datapath.Kernel{
@@ -90,7 +90,7 @@ func TestSpeakerThatStopsDuringItsFirstHeartbeatEndsItInOrder(t *testing.T) {
 			time.Sleep(300 * time.Millisecond)
 			return false, nil, nil
 		})
-		if err := memberOn(t, datapath.NewFakeKernel(nftables.NewFake()), leases).Run(ctx); err != nil {
+		if err := speakerOn(t, datapath.NewFakeKernel(nftables.NewFake()), leases).Run(ctx); err != nil {
 			t.Error(err)
 		}
 		left, err := leases.CoordinationV1().Leases("fairlead-system").List(t.Context(), metav1.ListOptions{})

@@ -26,9 +26,9 @@ var codeSubjects = []struct{ path, subject string }{
 
 func TestReferenceHasAllCodes(t *testing.T) {
 	constants, uses := map[string]string{}, map[string][]ast.Expr{}
-	inspect(t, func(node ast.Node, at token.Position) bool {
-		if spec, ok := node.(*ast.ValueSpec); ok && len(spec.Values) == 1 && codeName.MatchString(text(spec.Values[0])) {
-			constants[spec.Names[0].Name] = text(spec.Values[0])
+	inspectProductCode(t, func(node ast.Node, at token.Position) bool {
+		if spec, ok := node.(*ast.ValueSpec); ok && len(spec.Values) == 1 && codeName.MatchString(stringValue(spec.Values[0])) {
+			constants[spec.Names[0].Name] = stringValue(spec.Values[0])
 		}
 		if code := codeIn(node); code != nil {
 			subject := subjectOf(at.Filename)
@@ -42,7 +42,7 @@ func TestReferenceHasAllCodes(t *testing.T) {
 		var codes []string
 		for _, use := range uses[group.subject] {
 			constant := strings.TrimPrefix(types.ExprString(use), "v1alpha1.")
-			if code := cmp.Or(constants[constant], text(use)); codeName.MatchString(code) {
+			if code := cmp.Or(constants[constant], stringValue(use)); codeName.MatchString(code) {
 				codes = append(codes, "`"+code+"`")
 			}
 		}

@@ -31,9 +31,9 @@ var (
 // other programs in blocks of annotations. The first sentence of a block's comment is the heading of its table.
 func TestReferenceHasAllAnnotations(t *testing.T) {
 	blocks, keys := map[string]string{}, map[string]string{}
-	inspect(t, func(node ast.Node, at token.Position) bool {
-		if expr, ok := node.(ast.Expr); ok && ownKey.MatchString(text(expr)) {
-			t.Errorf("%s: make %s a constant with a comment", at, text(expr))
+	inspectProductCode(t, func(node ast.Node, at token.Position) bool {
+		if expr, ok := node.(ast.Expr); ok && ownKey.MatchString(stringValue(expr)) {
+			t.Errorf("%s: make %s a constant with a comment", at, stringValue(expr))
 		}
 		block, ok := node.(*ast.GenDecl)
 		if !ok || block.Tok != token.CONST {
@@ -46,7 +46,7 @@ func TestReferenceHasAllAnnotations(t *testing.T) {
 				title, comment = "Other names.\n", title
 			}
 			for i, value := range spec.Values {
-				key := text(value)
+				key := stringValue(value)
 				foreign := strings.HasPrefix(title, "Annotations") && strings.Contains(key, "/")
 				if !ownKey.MatchString(key) && !foreign || strings.Contains(comment, "only in memory") {
 					continue
@@ -117,7 +117,7 @@ func mergeEqualRows(rows string) (merged string) {
 func TestReferenceHasAllMetrics(t *testing.T) {
 	var rows []string
 	variables := map[string]ast.Expr{}
-	inspect(t, func(node ast.Node, at token.Position) bool {
+	inspectProductCode(t, func(node ast.Node, at token.Position) bool {
 		switch n := node.(type) {
 		case *ast.ValueSpec:
 			for i, value := range n.Values {
@@ -137,7 +137,7 @@ func TestReferenceHasAllMetrics(t *testing.T) {
 				if name, ok := arg.(*ast.Ident); ok && variables[name.Name] != nil {
 					arg = variables[name.Name]
 				}
-				all = append(all, texts(arg)...)
+				all = append(all, stringValues(arg)...)
 			}
 			if len(all) < 2 || !metricName.MatchString(all[0]) {
 				t.Errorf("%s: write the whole name of the metric and its help into the call", at)
@@ -183,8 +183,8 @@ func metricRow(kind, name, help string, labels []string) string {
 	return row("`"+name+"`", kind, help)
 }
 
-// inspect walks the syntax trees of all non-test Go files of the product.
-func inspect(t *testing.T, visit func(ast.Node, token.Position) bool) {
+// inspectProductCode walks the syntax trees of all non-test Go files of the product.
+func inspectProductCode(t *testing.T, visit func(ast.Node, token.Position) bool) {
 	t.Helper()
 	files := token.NewFileSet()
 	for _, dir := range []string{"/cmd", "/pkg"} {
@@ -204,17 +204,17 @@ func inspect(t *testing.T, visit func(ast.Node, token.Position) bool) {
 	}
 }
 
-// text returns the value of a concatenation of string literals and GroupName. Any other operand becomes "?".
-func text(expr ast.Expr) string {
+// stringValue returns the value of a concatenation of string literals and GroupName. Any other operand becomes "?".
+func stringValue(expr ast.Expr) string {
 	switch e := expr.(type) {
 	case *ast.BasicLit:
 		if value, err := strconv.Unquote(e.Value); err == nil {
 			return value
 		}
 	case *ast.BinaryExpr:
-		return text(e.X) + text(e.Y)
+		return stringValue(e.X) + stringValue(e.Y)
 	case *ast.SelectorExpr:
-		return text(e.Sel)
+		return stringValue(e.Sel)
 	case *ast.Ident:
 		if e.Name == "GroupName" {
 			return v1alpha1.GroupName
@@ -223,12 +223,12 @@ func text(expr ast.Expr) string {
 	return "?"
 }
 
-// texts returns the strings in an expression, except those in functions.
-func texts(expr ast.Expr) (out []string) {
+// stringValues returns the strings in an expression, except those in functions.
+func stringValues(expr ast.Expr) (out []string) {
 	ast.Inspect(expr, func(node ast.Node) bool {
 		switch n := node.(type) {
 		case *ast.BasicLit, *ast.BinaryExpr:
-			if value := text(n.(ast.Expr)); strings.Trim(value, "?") != "" {
+			if value := stringValue(n.(ast.Expr)); strings.Trim(value, "?") != "" {
 				out = append(out, value)
 			}
 			return false

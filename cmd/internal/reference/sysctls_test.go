@@ -83,7 +83,7 @@ const sysctlPackage = "/pkg/datapath/sysctl/"
 // would then miss it.
 func TestSysctlsAreDeclared(t *testing.T) {
 	declared := 0
-	inspect(t, func(node ast.Node, at token.Position) bool {
+	inspectProductCode(t, func(node ast.Node, at token.Position) bool {
 		if !strings.Contains(at.Filename, sysctlPackage) {
 			return false
 		}

@@ -17,16 +17,16 @@ import (
 )
 
 // The client opens a connection to each frontend this often, and waits so long for the answer.
-const askEvery, patience = 200 * time.Millisecond, 900 * time.Millisecond
+const requestInterval, requestTimeout = 200 * time.Millisecond, 900 * time.Millisecond
 
 // client runs on the client's host. It reads lists of frontends, and writes replies, as JSON.
 type client struct {
-	own []string
-	mu  sync.Mutex
+	ownAddresses []string
+	mu           sync.Mutex
 }
 
 func runClient(addresses string) {
-	c, asked := &client{own: strings.Fields(addresses)}, map[stories.Frontend]context.CancelFunc{}
+	c, asked := &client{ownAddresses: strings.Fields(addresses)}, map[stories.Frontend]context.CancelFunc{}
 	for input := json.NewDecoder(os.Stdin); ; {
 		var frontends []stories.Frontend
 		if input.Decode(&frontends) != nil {
@@ -49,45 +49,45 @@ func runClient(addresses string) {
 func (c *client) start(f stories.Frontend) context.CancelFunc {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
-		for ; ctx.Err() == nil; time.Sleep(askEvery) {
-			go c.ask(f)
+		for ; ctx.Err() == nil; time.Sleep(requestInterval) {
+			go c.sendRequest(f)
 		}
 	}()
 	go func() {
-		for ; ctx.Err() == nil && !f.UDP; time.Sleep(askEvery) {
+		for ; ctx.Err() == nil && !f.UDP; time.Sleep(requestInterval) {
 			c.keepConnection(ctx, f)
 		}
 	}()
 	return stop
 }
 
-func (c *client) tell(reply stories.Reply) {
+func (c *client) writeReply(reply stories.Reply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_ = json.NewEncoder(os.Stdout).Encode(reply) // the input ends, too
 }
 
-func (c *client) ask(f stories.Frontend) {
+func (c *client) sendRequest(f stories.Frontend) {
 	network := "tcp"
 	if f.UDP {
 		network = "udp"
 	}
 	var answer stories.Answer
-	conn, err := net.DialTimeout(network, f.At.String(), patience)
+	conn, err := net.DialTimeout(network, f.At.String(), requestTimeout)
 	if err == nil {
 		defer conn.Close()
-		answer, err = c.exchange(conn, f, patience)
+		answer, err = c.exchange(conn, f, requestTimeout)
 	}
 	if err != nil {
-		c.tell(stories.Reply{Frontend: f, Failure: err.Error()})
+		c.writeReply(stories.Reply{Frontend: f, Failure: err.Error()})
 		return
 	}
-	c.tell(stories.Reply{Frontend: f, Answers: []stories.Answer{answer}})
+	c.writeReply(stories.Reply{Frontend: f, Answers: []stories.Answer{answer}})
 }
 
 // keepConnection uses one connection until it breaks. It waits longer than a fault and the pauses of TCP last.
 func (c *client) keepConnection(ctx context.Context, f stories.Frontend) {
-	conn, err := net.DialTimeout("tcp", f.At.String(), patience)
+	conn, err := net.DialTimeout("tcp", f.At.String(), requestTimeout)
 	if err != nil {
 		return
 	}
@@ -96,7 +96,7 @@ func (c *client) keepConnection(ctx context.Context, f stories.Frontend) {
 		asked := time.Now()
 		answer, err := c.exchange(conn, f, 3*time.Minute)
 		if err != nil {
-			c.tell(stories.Reply{Frontend: f, Broken: stories.Break{Backend: backend, Why: err.Error(), Waited: time.Since(asked)}})
+			c.writeReply(stories.Reply{Frontend: f, Broken: stories.Break{Backend: backend, Why: err.Error(), Waited: time.Since(asked)}})
 			return
 		}
 		backend = answer.Backend
@@ -120,5 +120,5 @@ func (c *client) exchange(conn net.Conn, f stories.Frontend, limit time.Duration
 	}
 	line, err := reader.ReadString('\n')
 	name, source, _ := strings.Cut(strings.TrimSpace(line), " ")
-	return stories.Answer{Backend: name, SawClient: slices.Contains(c.own, source)}, err
+	return stories.Answer{Backend: name, SawClient: slices.Contains(c.ownAddresses, source)}, err
 }

@@ -14,14 +14,14 @@ import (
 
 // SetFaults ignores the faults that ../README.md calls virtual.
 func (s *stage) SetFaults(before, after stories.Faults) {
-	if s.cutsOnlyServer(after) && !s.cutsOnlyServer(before) && !before.Has("n1", "poweroff") {
+	if s.isOnlyAPIServerCut(after) && !s.isOnlyAPIServerCut(before) && !before.Has("n1", "poweroff") {
 		s.setGatewayEntry("permanent")
 	}
 	s.setSwitches(after)
 	for _, node := range s.members {
 		s.setNode(node, before, after)
 	}
-	if s.cutsOnlyServer(before) && !s.cutsOnlyServer(after) && !after.Has("n1", "poweroff") {
+	if s.isOnlyAPIServerCut(before) && !s.isOnlyAPIServerCut(after) && !after.Has("n1", "poweroff") {
 		s.setGatewayEntry("stale")
 	}
 	toggle := func(kind string, begin, end cluster.FaultKind) {
@@ -29,7 +29,7 @@ func (s *stage) SetFaults(before, after stories.Faults) {
 			ctx, cancel := context.WithTimeout(s.ctx, 15*time.Second)
 			defer cancel()
 			// Without a quorum the lab waits in vain for the API server, and finds no leading controller.
-			if err := s.lab.Fault(ctx, either(has, begin, end), ""); err != nil {
+			if err := s.lab.Fault(ctx, choose(has, begin, end), ""); err != nil {
 				s.t.Log(kind, err)
 			}
 		}
@@ -39,10 +39,10 @@ func (s *stage) SetFaults(before, after stories.Faults) {
 	toggle("kill-controller", cluster.KillController, cluster.StartController)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.full = after.Has(stories.Cluster, "api-full")
+	s.etcdFull = after.Has(stories.Cluster, "api-full")
 }
 
-const aTenth = "numgen random mod 10 == 0 drop"
+const dropTenPercent = "numgen random mod 10 == 0 drop"
 
 // switchRules has the rules of the switches for the packets from a node, and to it.
 var switchRules = map[string][2]string{
@@ -59,7 +59,7 @@ var switchRules = map[string][2]string{
 	"cut-tcp":          {"", "oifname lan-NODE tcp dport 7475 drop"},
 	"cut-hosts":        {`iifname lan-NODE oifname { "lan-n*", "lan-client" } drop`, `oifname lan-NODE iifname { "lan-n*", "lan-client" } drop`},
 	"drop-arrived":     {"", "oifname lan-NODE meta l4proto { 4, 41 } drop"},
-	"lose":             {"udp dport 7475 " + aTenth, "icmp type echo-request " + aTenth + "; icmpv6 type echo-request " + aTenth},
+	"lose":             {"udp dport 7475 " + dropTenPercent, "icmp type echo-request " + dropTenPercent + "; icmpv6 type echo-request " + dropTenPercent},
 	"router-down":      {"iifname lan-router drop", "oifname lan-router drop"},
 }
 
@@ -86,13 +86,13 @@ chain output { type filter hook output priority 0; %[4]s
 chain forward { type filter hook forward priority 0;
 %[1]s%[2]s%[5]s}
 }
-`, rules[0], rules[1], own[0], own[1], s.habitRules())
+`, rules[0], rules[1], own[0], own[1], s.switchBehaviorRules())
 	s.shell(topology.Fabric, "nft -f - <<'END'\n"+script+"END")
 }
 
-// cutsOnlyServer reports whether the node of the only API server is cut off. Its way to that server leads through the gateway,
+// isOnlyAPIServerCut reports whether the node of the only API server is cut off. Its way to that server leads through the gateway,
 // which must not count as a witness meanwhile.
-func (s *stage) cutsOnlyServer(faults stories.Faults) bool {
+func (s *stage) isOnlyAPIServerCut(faults stories.Faults) bool {
 	return s.story.Site.ControlPlanes == 1 && faults.Has("n1", "cut-lan", "cut-in", "cut-out")
 }
 
@@ -129,11 +129,11 @@ func (s *stage) setNode(node string, before, after stories.Faults) {
 		s.booting[node] = false
 		before = nil
 	}
-	s.setCables(node, before, after)
+	s.setLinkFaults(node, before, after)
 	s.setOtherPrograms(node, before, after)
 	s.setSpeaker(node, before.Speaker(node), after.Speaker(node))
 	if has := after.Has(node, "no-pods"); has != before.Has(node, "no-pods") {
-		s.fault(either(has, cluster.KillPods, cluster.StartPods), node)
+		s.fault(choose(has, cluster.KillPods, cluster.StartPods), node)
 		s.servers[node]()
 	}
 	if after.Has(node, "kill-relay") && !before.Has(node, "kill-relay") && s.hasRelay() {
@@ -157,7 +157,7 @@ var nodeRules = map[string]string{
 // setOtherPrograms sets the rules and the addresses that other programs have on a node.
 func (s *stage) setOtherPrograms(node string, before, after stories.Faults) {
 	var ports []string
-	for _, listen := range listens("a", "b", "c") {
+	for _, listen := range listenArgs("a", "b", "c") {
 		_, port, _ := strings.Cut(listen, ":")
 		ports = append(ports, port)
 	}
@@ -190,7 +190,7 @@ var cuts = map[string]cluster.FaultKind{
 	"cut-api": cluster.CutAPI,
 }
 
-func (s *stage) setCables(node string, before, after stories.Faults) {
+func (s *stage) setLinkFaults(node string, before, after stories.Faults) {
 	mended := false
 	for kind := range cuts {
 		mended = mended || before.Has(node, kind) && !after.Has(node, kind)
@@ -204,7 +204,7 @@ func (s *stage) setCables(node string, before, after stories.Faults) {
 		}
 	}
 	if has := after.Has(node, "cut-data-carrier"); has != before.Has(node, "cut-data-carrier") {
-		s.shell(topology.Fabric, "ip link set "+topology.DataPort(node)+either(has, " down", " up"))
+		s.shell(topology.Fabric, "ip link set "+topology.DataPort(node)+choose(has, " down", " up"))
 	}
 }
 

@@ -21,7 +21,7 @@ func (s *stage) watchLink() {
 	for ; s.ctx.Err() == nil && !s.story.Site.BGP(); time.Sleep(time.Second) {
 		holders := map[netip.Addr][]string{}
 		for _, node := range s.story.Machines() {
-			for _, vip := range s.boundOn(node) {
+			for _, vip := range s.boundVIPs(node) {
 				holders[vip] = append(holders[vip], node)
 			}
 		}
@@ -31,8 +31,8 @@ func (s *stage) watchLink() {
 	}
 }
 
-// boundOn returns the VIPs of a node. They have a lifetime, and those of IPv6 are on lo.
-func (s *stage) boundOn(node string) (vips []netip.Addr) {
+// boundVIPs returns the VIPs of a node. They have a lifetime, and those of IPv6 are on lo.
+func (s *stage) boundVIPs(node string) (vips []netip.Addr) {
 	layout := s.Layout()
 	out, _ := s.lab.Output(s.ctx, node, "ip", "-o", "address", "show", "dynamic") // a node without power has none
 	for line := range strings.Lines(out) {
@@ -49,15 +49,15 @@ func (s *stage) boundOn(node string) (vips []netip.Addr) {
 	return vips
 }
 
-// habitRules returns the rules of a switch that drops probes, or suppresses them and announcements between its leaves.
-func (s *stage) habitRules() (rules string) {
+// switchBehaviorRules returns the rules of a switch that drops probes, or suppresses them and announcements between its leaves.
+func (s *stage) switchBehaviorRules() (rules string) {
 	site := s.story.Site
 	probes := []string{"arp saddr ip 0.0.0.0 drop", "ip6 saddr :: icmpv6 type nd-neighbor-solicit drop"}
 	if site.Switch == "drops-probes" {
 		return strings.Join(probes, "\n") + "\n"
 	}
 	announcements := []string{"arp saddr ip " + s.Layout().Pool[0] + " drop", "icmpv6 type nd-neighbor-advert @th,34,1 1 drop"} // Override
-	port := either(site.Networks == 2, "data-", "lan-")
+	port := choose(site.Networks == 2, "data-", "lan-")
 	for _, from := range s.story.Machines() {
 		for _, to := range s.story.Machines() {
 			if slices.Contains(site.SecondLeaf(), from) == slices.Contains(site.SecondLeaf(), to) {

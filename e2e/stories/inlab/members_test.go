@@ -11,13 +11,13 @@ import (
 	"github.com/fairlead/fairlead/e2e/cluster"
 )
 
-// parkLaterNodes takes the machines that join later out of the cluster, because a lab cannot grow.
-func (s *stage) parkLaterNodes() {
+// removeLateJoiners takes the machines that join later out of the cluster, because a lab cannot grow.
+func (s *stage) removeLateJoiners() {
 	for _, name := range s.story.Machines()[s.story.Site.Nodes:] {
 		node, err := s.lab.Core.CoreV1().Nodes().Get(s.ctx, name, metav1.GetOptions{})
 		must(s.t, err)
 		node.ResourceVersion, node.UID = "", ""
-		s.waiting[name] = node
+		s.nodesToJoin[name] = node
 		s.fault(cluster.PowerOff, name)
 		must(s.t, s.Remove(name))
 	}
@@ -26,7 +26,7 @@ func (s *stage) parkLaterNodes() {
 func (s *stage) Join(name string) error {
 	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
 	defer cancel()
-	_, err := s.lab.Core.CoreV1().Nodes().Create(ctx, s.waiting[name], metav1.CreateOptions{})
+	_, err := s.lab.Core.CoreV1().Nodes().Create(ctx, s.nodesToJoin[name], metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}

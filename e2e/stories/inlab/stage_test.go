@@ -35,32 +35,32 @@ type stage struct {
 	story stories.Story
 	pods  map[string]stories.Pod
 	// servers ends the server of each node, for backends of the kind Nodes.
-	servers  map[string]context.CancelFunc
-	booting  map[string]bool
-	members  []string
-	waiting  map[string]*corev1.Node // of the machines that have not joined yet
-	routed   bool
-	toClient *json.Encoder
-	asked    []stories.Frontend
-	replies  chan stories.Reply
+	servers            map[string]context.CancelFunc
+	booting            map[string]bool
+	members            []string
+	nodesToJoin        map[string]*corev1.Node // of the machines that have not joined yet
+	routerStarted      bool
+	toClient           *json.Encoder
+	requestedFrontends []stories.Frontend
+	replies            chan stories.Reply
 
-	mu        sync.Mutex
-	writtenAt time.Time
-	full      bool // etcd shall refuse writes
-	services  []*corev1.Service
-	holders   map[netip.Addr][]string
+	mu             sync.Mutex
+	lastAPIWriteAt time.Time
+	etcdFull       bool // etcd shall refuse writes
+	services       []*corev1.Service
+	holders        map[netip.Addr][]string
 }
 
 func newStage(t *testing.T, story stories.Story) *stage {
 	s := &stage{
 		t: t, story: story, pods: map[string]stories.Pod{}, servers: map[string]context.CancelFunc{}, replies: make(chan stories.Reply, 1<<16),
-		writtenAt: time.Now(), booting: map[string]bool{}, members: story.Site.NodeNames(), waiting: map[string]*corev1.Node{},
+		lastAPIWriteAt: time.Now(), booting: map[string]bool{}, members: story.Site.NodeNames(), nodesToJoin: map[string]*corev1.Node{},
 	}
 	s.lab, s.ctx = scenario.Connect(t)
 	s.setSwitches(nil)
-	s.parkLaterNodes()
+	s.removeLateJoiners()
 	if s.hasRelay() {
-		must(t, exec.Command("kubectl", "apply", "-k", top+"/manifests/relay").Run())
+		must(t, exec.Command("kubectl", "apply", "-k", repoRoot+"/manifests/relay").Run())
 	}
 	for _, node := range story.Site.NodeNames() {
 		must(t, scenario.Until(scenario.WithTimeout(s.ctx, t), func() error { return s.lab.CheckKubeProxy(s.ctx, node) }))
@@ -69,7 +69,7 @@ func newStage(t *testing.T, story stories.Story) *stage {
 		}
 		s.serveOn(node)
 	}
-	s.lab.Serve(t, topology.Fabric, listens("a", "b", "c")...)
+	s.lab.Serve(t, topology.Fabric, listenArgs("a", "b", "c")...)
 	s.lab.Serve(t, s.clientHost(), "http:80")
 	s.startClient()
 	go s.watchAPI()
@@ -89,7 +89,7 @@ func (s *stage) clientHost() string {
 	return topology.Client
 }
 
-func listens(services ...string) (all []string) {
+func listenArgs(services ...string) (all []string) {
 	for _, service := range services {
 		port, last := stories.Ports(service)
 		for _, port := range []uint16{port, last - 9, last} {
@@ -104,7 +104,7 @@ func (s *stage) serveOn(node string) {
 	ctx, stop := context.WithCancel(s.ctx)
 	s.servers[node] = stop
 	if strings.Contains(s.story.String(), " Nodes\n") {
-		command := "lab serve --name " + node + " --listen " + strings.Join(listens("a", "b", "c"), " --listen ")
+		command := "lab serve --name " + node + " --listen " + strings.Join(listenArgs("a", "b", "c"), " --listen ")
 		go s.lab.Exec(ctx, node, cluster.Stdio{}, strings.Fields(command)...)
 	}
 }
@@ -147,7 +147,7 @@ func (s *stage) watchAPI() {
 		cancel()
 		s.mu.Lock()
 		if errWrite == nil {
-			s.writtenAt = time.Now()
+			s.lastAPIWriteAt = time.Now()
 		}
 		if errRead == nil {
 			s.services = nil
@@ -155,15 +155,15 @@ func (s *stage) watchAPI() {
 				s.services = append(s.services, &list.Items[i])
 			}
 		}
-		full := s.full
+		full := s.etcdFull
 		s.mu.Unlock()
-		if full != alarmed && s.lab.Fault(s.ctx, either(full, cluster.FullStore, cluster.FreeStore), "") == nil {
+		if full != alarmed && s.lab.Fault(s.ctx, choose(full, cluster.FullStore, cluster.FreeStore), "") == nil {
 			alarmed = full
 		}
 	}
 }
 
-func either[T any](first bool, a, b T) T {
+func choose[T any](first bool, a, b T) T {
 	if first {
 		return a
 	}
@@ -173,7 +173,7 @@ func either[T any](first bool, a, b T) T {
 func (s *stage) APIWorks() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.writtenAt) < 1500*time.Millisecond
+	return time.Since(s.lastAPIWriteAt) < 1500*time.Millisecond
 }
 
 func (s *stage) Services() []*corev1.Service {
@@ -185,11 +185,11 @@ func (s *stage) Services() []*corev1.Service {
 // SetPods adds a pod when it is ready, because the lab's pods begin that way. The first call comes after the BGPPeer, so it
 // also starts the router.
 func (s *stage) SetPods(pods []stories.Pod) error {
-	if s.story.Site.BGP() && !s.routed {
-		config, err := s.plugin("router-config", "--asn", "64513")
+	if s.story.Site.BGP() && !s.routerStarted {
+		config, err := s.runPlugin("router-config", "--asn", "64513")
 		must(s.t, err)
-		s.lab.RouteDuring(s.t, topology.Router, "ip router-id 10.87.254.1\n"+config) // the router may have no IPv4 address
-		s.routed = true
+		s.lab.StartRouterForTest(s.t, topology.Router, "ip router-id 10.87.254.1\n"+config) // the router may have no IPv4 address
+		s.routerStarted = true
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, time.Minute) // a slow store takes seconds for each pod
 	defer cancel()
@@ -199,7 +199,7 @@ func (s *stage) SetPods(pods []stories.Pod) error {
 		case !exists && (p.Unready || p.Terminating):
 			continue
 		case !exists:
-			_, err = s.lab.AddPod(ctx, cluster.Pod{Name: p.Name, Node: p.Node, Labels: map[string]string{"app": p.Service}, Listen: listens(p.Service)})
+			_, err = s.lab.AddPod(ctx, cluster.Pod{Name: p.Name, Node: p.Node, Labels: map[string]string{"app": p.Service}, Listen: listenArgs(p.Service)})
 		case p.Terminating != old.Terminating:
 			err = errors.Join(s.lab.TerminatePod(ctx, p.Name), s.lab.SetPodReady(ctx, p.Name, !p.Unready))
 		case p.Unready != old.Unready:
@@ -246,9 +246,9 @@ func (s *stage) startClient() {
 
 func (s *stage) Ask(frontends []stories.Frontend) (replies []stories.Reply) {
 	slices.SortFunc(frontends, func(a, b stories.Frontend) int { return strings.Compare(a.String(), b.String()) })
-	if !slices.Equal(frontends, s.asked) {
+	if !slices.Equal(frontends, s.requestedFrontends) {
 		must(s.t, s.toClient.Encode(frontends))
-		s.asked = frontends
+		s.requestedFrontends = frontends
 	}
 	for end := time.After(100 * time.Millisecond); ; {
 		select {
@@ -264,7 +264,7 @@ func (s *stage) Ask(frontends []stories.Frontend) (replies []stories.Reply) {
 }
 
 func (s *stage) SourceOf(pod stories.Pod, ipv4 bool) (netip.Addr, error) {
-	to := net.JoinHostPort(s.Layout().Client[either(ipv4, 0, 1)], "80")
+	to := net.JoinHostPort(s.Layout().Client[choose(ipv4, 0, 1)], "80")
 	answer, err := s.lab.Output(s.ctx, pod.Name, "curl", "--silent", "--show-error", "--noproxy", "*", "--max-time", "5", "http://"+to)
 	if err != nil {
 		return netip.Addr{}, err
@@ -272,18 +272,18 @@ func (s *stage) SourceOf(pod stories.Pod, ipv4 bool) (netip.Addr, error) {
 	return netip.ParseAddr(strings.Fields(answer)[1])
 }
 
-func (s *stage) plugin(args ...string) (string, error) {
-	out, err := exec.CommandContext(s.ctx, top+"/bin/kubectl-fairlead", append(args, "--request-timeout=3s")...).Output()
+func (s *stage) runPlugin(args ...string) (string, error) {
+	out, err := exec.CommandContext(s.ctx, repoRoot+"/bin/kubectl-fairlead", append(args, "--request-timeout=3s")...).Output()
 	return string(out), err
 }
 
 func (s *stage) Status() bool {
-	_, err := s.plugin("status")
+	_, err := s.runPlugin("status")
 	return err == nil
 }
 
 func (s *stage) Why(addr netip.Addr) string {
-	out, _ := s.plugin("why", addr.String()) // it fails for a VIP with a problem
+	out, _ := s.runPlugin("why", addr.String()) // it fails for a VIP with a problem
 	summary, _, _ := strings.Cut(out, "\n")
 	return summary
 }
@@ -307,7 +307,7 @@ func (s *stage) Kernel(node string) []string {
 	}
 	for _, entry := range listing.Nftables {
 		for _, set := range entry {
-			for _, element := range either(strings.Contains(string(set.Flags), "timeout"), nil, set.Elem) {
+			for _, element := range choose(strings.Contains(string(set.Flags), "timeout"), nil, set.Elem) {
 				lines = append(lines, set.Name+" "+string(element))
 			}
 		}

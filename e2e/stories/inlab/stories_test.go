@@ -19,7 +19,7 @@ var (
 )
 
 const (
-	top = "../../.."
+	repoRoot = "../../.."
 	// storyVariable passes a story to the run of this program inside the lab.
 	storyVariable = "FAIRLEAD_STORY"
 )
@@ -60,7 +60,7 @@ func TestStories(t *testing.T) {
 	case !*inLab:
 		t.Skip("make test-stories-lab plays stories in the lab")
 	default:
-		settings, err := stories.ReadSettings(top)
+		settings, err := stories.ReadSettings(repoRoot)
 		must(t, err)
 		first, count := seeds.Range(t, 1, 1)
 		for seed := first; seed < first+count; seed++ {
@@ -82,7 +82,7 @@ func startLab(t *testing.T, story stories.Story) {
 	if site.Candidates == 3 {
 		args = append(args, "--manifests", "three-candidates")
 	}
-	lab := exec.Command(top+"/bin/lab", append(args, "--", self, "-test.run=^TestStories$", "-test.timeout=10m")...)
+	lab := exec.Command(repoRoot+"/bin/lab", append(args, "--", self, "-test.run=^TestStories$", "-test.timeout=10m")...)
 	lab.Env = append(os.Environ(), storyVariable+"="+story.String(), "FAIRLEAD_E2E=1")
 	if out, err := lab.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

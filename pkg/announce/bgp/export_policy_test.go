@@ -43,8 +43,8 @@ func TestEachRouterGetsItsOwnPath(t *testing.T) {
 	peers, node := []Peer{outer.peer(), inner.peer()}, testNode
 	node.Near = map[netip.Addr][]netip.Addr{inner.addr: {netip.MustParseAddr("2001:db8:2::2")}}
 	must(t, s.Set(node, peers, []Route{{VIP: vip6, Rank: 2}}))
-	outer.has(t, "2001:db8:1::1/128 path 64512 64512 64512 by 2001:db8::2")
-	inner.has(t, "2001:db8:1::1/128 path  preference 98 by 2001:db8:2::2")
+	outer.waitForRoutes(t, "2001:db8:1::1/128 path 64512 64512 64512 by 2001:db8::2")
+	inner.waitForRoutes(t, "2001:db8:1::1/128 path  preference 98 by 2001:db8:2::2")
 
 	node.IPv6 = netip.Addr{}
 	eventually(t, func() error {
@@ -54,7 +54,7 @@ func TestEachRouterGetsItsOwnPath(t *testing.T) {
 		}
 		return nil
 	})
-	outer.has(t)
+	outer.waitForRoutes(t)
 }
 
 func TestARouteGoesToItsRoutersOnly(t *testing.T) {
@@ -65,8 +65,8 @@ func TestARouteGoesToItsRoutersOnly(t *testing.T) {
 	settle(t, s, []Peer{a.peer()}, routes, isUp)
 	peers := []Peer{a.peer(), b.peer()}
 	must(t, s.Set(testNode, peers, routes))
-	a.has(t, network, single)
-	b.has(t, network)
+	a.waitForRoutes(t, network, single)
+	b.waitForRoutes(t, network)
 	sends := func(session Session, count int) bool { return session.Sent == count && session.Wanted == count }
 	eventually(t, func() error {
 		must(t, s.Set(testNode, peers, routes))
@@ -77,8 +77,8 @@ func TestARouteGoesToItsRoutersOnly(t *testing.T) {
 	})
 	routes[0].Only = b.addr.String()
 	must(t, s.Set(testNode, peers, routes))
-	a.has(t, network)
-	b.has(t, network, single)
+	a.waitForRoutes(t, network)
+	b.waitForRoutes(t, network, single)
 }
 
 func TestASessionHasItsSourceAndNoRestart(t *testing.T) {
@@ -89,7 +89,7 @@ func TestASessionHasItsSourceAndNoRestart(t *testing.T) {
 	if got := settle(t, s, []Peer{peer}, []Route{{VIP: vip4}}, isUp); got.Local != peer.Source {
 		t.Errorf("the session comes from %s", got.Local)
 	}
-	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.9")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 by 127.0.0.9")
 	if slices.ContainsFunc(r.neighbour(t).State.RemoteCap,
 		func(c *api.Capability) bool { return c.GetGracefulRestart() != nil }) {
 		t.Error("the node asks for graceful restart")
@@ -132,7 +132,7 @@ func TestAShortenedRestartTimeKeepsRoutesForTheHoldTime(t *testing.T) {
 		}
 		return nil
 	})
-	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
 }
 
 func TestASilentRouterIsNamedAndTriedAgain(t *testing.T) {

@@ -17,17 +17,17 @@ func TestARouteWithoutANextHopFailsAlone(t *testing.T) {
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
 	peers, other := []Peer{r.peer()}, vip4.Next()
 	must(t, s.Set(testNode, peers, []Route{{VIP: vip4}, {VIP: vip6}}))
-	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.1", "2001:db8:1::1/128 path 64512 by 2001:db8::2")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 by 127.0.0.1", "2001:db8:1::1/128 path 64512 by 2001:db8::2")
 
 	without := Node{ID: testNode.ID, IPv4: testNode.IPv4}
 	must(t, s.Set(without, peers, []Route{{VIP: vip6}, {VIP: other, Rank: 1}}))
-	r.has(t, "198.51.100.2/32 path 64512 64512 by 127.0.0.1")
+	r.waitForRoutes(t, "198.51.100.2/32 path 64512 64512 by 127.0.0.1")
 	if withheld := s.Withheld(); len(withheld) != 1 || !errors.Is(withheld[vip6], errNoNextHop) {
 		t.Errorf("withheld are %v, want only %s", withheld, vip6)
 	}
 
 	must(t, s.Set(testNode, peers, []Route{{VIP: vip6}}))
-	r.has(t, "2001:db8:1::1/128 path 64512 by 2001:db8::2")
+	r.waitForRoutes(t, "2001:db8:1::1/128 path 64512 by 2001:db8::2")
 	if withheld := s.Withheld(); len(withheld) > 0 {
 		t.Errorf("%v are still withheld", withheld)
 	}
@@ -38,7 +38,7 @@ func TestALaterPeerChangesNoPath(t *testing.T) {
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
 	swapped := Peer{Router: netip.MustParseAddr("127.0.0.0"), Port: r.port, LocalASN: 64513, Hold: 9 * time.Second}
 	must(t, s.Set(testNode, []Peer{r.peer(), swapped}, []Route{{VIP: vip4, Rank: 1}}))
-	r.has(t, "198.51.100.1/32 path 64512 64512 by 127.0.0.1")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 64512 by 127.0.0.1")
 }
 
 func TestASessionNamesTheFamilyThatTheRouterLacks(t *testing.T) {

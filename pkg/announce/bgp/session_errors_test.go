@@ -29,7 +29,7 @@ func TestARetryDoesNotHideWhyTheRouterClosedTheSession(t *testing.T) {
 	t.Parallel()
 	r, s := newRouter(t, 64513, nil), newTestSpeaker(t)
 	must(t, s.Set(testNode, []Peer{r.peer()}, []Route{{VIP: vip4}}))
-	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
 	must(t, r.DisablePeer(t.Context(), &api.DisablePeerRequest{Address: loopback.String()}))
 	waitForProblem(t, s, "was shut down")
 	s.sessions.recordFailure(loopback, (*session).explainSilentClose)

@@ -149,7 +149,7 @@ func eventually(t *testing.T, check func() error) {
 	}
 }
 
-func (r *router) has(t *testing.T, want ...string) {
+func (r *router) waitForRoutes(t *testing.T, want ...string) {
 	t.Helper()
 	eventually(t, func() error {
 		if got := r.routes(t); !slices.Equal(got, want) {
@@ -165,7 +165,7 @@ func TestRoutesOfBothFamiliesReachARouter(t *testing.T) {
 	must(t, s.Set(testNode, peers, []Route{
 		{VIP: vip4, Communities: "64512:100,64512:1:100"}, {VIP: vip6},
 	}))
-	r.has(t,
+	r.waitForRoutes(t,
 		"198.51.100.1/32 path 64512 by 127.0.0.1 {Communities: 64512:100} "+
 			"{LargeCommunity: [ 64512:1:100]}",
 		"2001:db8:1::1/128 path 64512 by 2001:db8::2")
@@ -178,9 +178,9 @@ func TestRoutesOfBothFamiliesReachARouter(t *testing.T) {
 		return nil
 	})
 	must(t, s.Set(testNode, peers, []Route{{VIP: vip4, Rank: 2}}))
-	r.has(t, "198.51.100.1/32 path 64512 64512 64512 by 127.0.0.1")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 64512 64512 by 127.0.0.1")
 	must(t, s.Set(testNode, peers, nil))
-	r.has(t)
+	r.waitForRoutes(t)
 }
 
 func TestARouterOfTheSameASPrefersOtherNodesByPreference(t *testing.T) {
@@ -194,7 +194,7 @@ func TestARouterOfTheSameASPrefersOtherNodesByPreference(t *testing.T) {
 		return nil
 	})
 	set() // the speaker also calls Set after each notification
-	r.has(t, "198.51.100.1/32 path  by 127.0.0.1 preference 99")
+	r.waitForRoutes(t, "198.51.100.1/32 path  by 127.0.0.1 preference 99")
 }
 
 func TestNoRouteOfARouterIsAccepted(t *testing.T) {
@@ -323,7 +323,7 @@ func TestAPasswordProtectsTheSession(t *testing.T) {
 	s, peer := newTestSpeaker(t), r.peer()
 	peer.Password = "right"
 	must(t, s.Set(testNode, []Peer{peer}, []Route{{VIP: vip4}}))
-	r.has(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
+	r.waitForRoutes(t, "198.51.100.1/32 path 64512 by 127.0.0.1")
 }
 
 func TestASpeakerWithoutPeersRunsNothing(t *testing.T) {

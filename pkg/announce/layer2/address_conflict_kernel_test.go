@@ -37,8 +37,8 @@ type capture struct {
 	times  []time.Time
 }
 
-// listen captures the frames that a filter accepts.
-func listen(t *testing.T, host *netnstest.Space, protocol int, filter []bpf.Instruction) *capture {
+// startCapture captures the frames that a filter accepts.
+func startCapture(t *testing.T, host *netnstest.Space, protocol int, filter []bpf.Instruction) *capture {
 	t.Helper()
 	var conn *packet.Conn
 	host.Do(func() error {
@@ -72,8 +72,8 @@ func listen(t *testing.T, host *netnstest.Space, protocol int, filter []bpf.Inst
 	return c
 }
 
-// announced returns when an address was announced. Probes and answers to probes do not count.
-func (c *capture) announced(addr netip.Addr) (times []time.Time) {
+// announcementTimes returns when an address was announced. Probes and answers to probes do not count.
+func (c *capture) announcementTimes(addr netip.Addr) (times []time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, frame := range c.frames {
@@ -137,11 +137,11 @@ func TestKernelDuplicateAddressDetectionOfAnotherHostFails(t *testing.T) {
 	lan := netnstest.NewLAN(t)
 	other, host := lan.Host("fd00::10/64"), lan.Host("fd00::1/64")
 	host.Address("eth0", "fd00::100/128")
-	ndps := listen(t, other, unix.ETH_P_IPV6, ndpFilter)
+	ndps := startCapture(t, other, unix.ETH_P_IPV6, ndpFilter)
 	seen := &claimLog{}
 	runAnnouncer(t, host, Config{Seen: seen.add}).Set([]model.Binding{vip6})
 	netnstest.Eventually(t, "the announcement", 5*time.Second, func() bool {
-		return len(ndps.announced(vip6.Addr)) > 0
+		return len(ndps.announcementTimes(vip6.Addr)) > 0
 	})
 	other.Do(func() error { return netnstest.Detect("eth0", "fd00::100/128") })
 	netnstest.Eventually(t, "the sighting", 10*time.Second, func() bool {
@@ -165,8 +165,8 @@ func TestKernelNeighbourLearnsTheNewHolderAfterARelease(t *testing.T) {
 	lan := netnstest.NewLAN(t)
 	before, host := lan.Host("10.0.0.10/24", "fd00::10/64"), lan.Host("10.0.0.1/24", "fd00::1/64")
 	neighbour := lan.Host("10.0.0.2/24", "fd00::2/64")
-	arps := listen(t, neighbour, unix.ETH_P_ARP, arpFilter)
-	ndps := listen(t, neighbour, unix.ETH_P_IPV6, ndpFilter)
+	arps := startCapture(t, neighbour, unix.ETH_P_ARP, arpFilter)
+	ndps := startCapture(t, neighbour, unix.ETH_P_IPV6, ndpFilter)
 	last := runAnnouncer(t, before, Config{})
 	var next *Announcer
 	next = runAnnouncer(t, host, Config{Seen: func(s model.AddressClaim) {
@@ -175,8 +175,8 @@ func TestKernelNeighbourLearnsTheNewHolderAfterARelease(t *testing.T) {
 	host.Address("eth0", "10.0.0.100/32", "fd00::100/128")
 	next.Set([]model.Binding{vip4, vip6})
 	netnstest.Eventually(t, "the burst of the new holder", 30*time.Second, func() bool {
-		return len(arps.announced(vip4.Addr)) >= burstCount &&
-			len(ndps.announced(vip6.Addr)) >= burstCount
+		return len(arps.announcementTimes(vip4.Addr)) >= burstCount &&
+			len(ndps.announcementTimes(vip6.Addr)) >= burstCount
 	})
 	for _, vip := range []string{"10.0.0.100", "fd00::100"} {
 		neighbour.Learn(vip, macOf(before))

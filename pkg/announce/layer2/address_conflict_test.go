@@ -201,7 +201,7 @@ func TestProbeFindsUsersAndOtherProbers(t *testing.T) {
 			if diff := cmp.Diff(times, w.probeTimes(b)); diff != "" {
 				t.Errorf("probes for %s (-want +got):\n%s", b.Addr, diff)
 			}
-			if sent := w.sendTimes(b); len(sent) > 0 {
+			if sent := w.announcementTimes(b); len(sent) > 0 {
 				t.Errorf("%s was announced at %v", b.Addr, sent)
 			}
 		}
@@ -312,19 +312,19 @@ func TestDefenceIsOneAnnouncementInTenSeconds(t *testing.T) {
 		a.Defend(vip) // has no effect: the VIP is not announced yet
 		a.Set([]model.Binding{vip})
 		advance(5 * time.Second)
-		scheduled := len(w.sendTimes(vip))
+		scheduled := len(w.announcementTimes(vip))
 		for range 95 {
 			a.Defend(vip)
 			advance(100 * ms)
 		}
-		if got := w.sendTimes(vip)[scheduled:]; !slices.Equal(got,
+		if got := w.announcementTimes(vip)[scheduled:]; !slices.Equal(got,
 			[]time.Duration{5 * time.Second}) {
 			t.Errorf("within 9.5 s defended at %v, want once, at 5 s", got)
 		}
 		advance(time.Second)
 		a.Defend(vip)
 		advance(0)
-		if got := w.sendTimes(vip)[scheduled:]; len(got) != 2 {
+		if got := w.announcementTimes(vip)[scheduled:]; len(got) != 2 {
 			t.Errorf("after 10.5 s defended at %v, want twice", got)
 		}
 	})
@@ -337,7 +337,7 @@ func TestEveryRefreshProbesForOtherUsers(t *testing.T) {
 		vip := binding("eth0", "10.0.0.100")
 		a.Set([]model.Binding{vip})
 		advance(2 * time.Minute)
-		if diff := cmp.Diff(w.sendTimes(vip)[burstCount-1:], w.probeTimes(vip)); diff != "" {
+		if diff := cmp.Diff(w.announcementTimes(vip)[burstCount-1:], w.probeTimes(vip)); diff != "" {
 			t.Errorf(
 				"probes do not follow the last of the burst and the refreshes (-want +got):\n%s",
 				diff,

@@ -30,8 +30,8 @@ func binding(name, addr string) model.Binding {
 	return model.Binding{Addr: netip.MustParseAddr(addr), Interface: name}
 }
 
-// fakeLink is a link that records packets with their times on the clock of synctest.
-type fakeLink struct {
+// fakeTransport is a link that records packets with their times on the clock of synctest.
+type fakeTransport struct {
 	start time.Time
 
 	mu      sync.Mutex
@@ -45,7 +45,7 @@ type fakeLink struct {
 	waiting func() // if set, delivers the frames that are waiting in the sockets
 }
 
-func (w *fakeLink) ensureSocket(string) (bool, error) {
+func (w *fakeTransport) ensureSocket(string) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := w.changed
@@ -53,7 +53,7 @@ func (w *fakeLink) ensureSocket(string) (bool, error) {
 	return changed && w.err == nil, w.err
 }
 
-func (w *fakeLink) send(b model.Binding, _ arpForm, allowed func(netip.Addr) bool) (bool, error) {
+func (w *fakeTransport) send(b model.Binding, _ arpForm, allowed func(netip.Addr) bool) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !allowed(b.Addr) || w.sendErr != nil {
@@ -63,7 +63,7 @@ func (w *fakeLink) send(b model.Binding, _ arpForm, allowed func(netip.Addr) boo
 	return true, nil
 }
 
-func (w *fakeLink) sendQuery(q addressQuery) error {
+func (w *fakeTransport) sendQuery(q addressQuery) error {
 	b := q.Binding
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +73,7 @@ func (w *fakeLink) sendQuery(q addressQuery) error {
 	return w.sendErr
 }
 
-func (w *fakeLink) answerProbe(b model.Binding, to macAddr, allowed func(netip.Addr) bool) error {
+func (w *fakeTransport) answerProbe(b model.Binding, to macAddr, allowed func(netip.Addr) bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if allowed(b.Addr) {
@@ -82,40 +82,40 @@ func (w *fakeLink) answerProbe(b model.Binding, to macAddr, allowed func(netip.A
 	return nil
 }
 
-func (w *fakeLink) isOwnMAC(mac macAddr) bool { return mac == macAddr(ownMAC) }
+func (w *fakeTransport) isOwnMAC(mac macAddr) bool { return mac == macAddr(ownMAC) }
 
-func (w *fakeLink) readPendingFrames() {
+func (w *fakeTransport) readPendingFrames() {
 	if w.waiting != nil {
 		w.waiting()
 	}
 }
 
-func (w *fakeLink) close() { w.set(func() { w.closed = true }) }
+func (w *fakeTransport) close() { w.set(func() { w.closed = true }) }
 
 // set changes the state of the link.
-func (w *fakeLink) set(f func()) {
+func (w *fakeTransport) set(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
 }
 
 // probeTimes returns when a binding was probed.
-func (w *fakeLink) probeTimes(b model.Binding) []time.Duration {
+func (w *fakeTransport) probeTimes(b model.Binding) []time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.probes[b])
 }
 
-// sendTimes returns when a binding was announced.
-func (w *fakeLink) sendTimes(b model.Binding) []time.Duration {
+// announcementTimes returns when a binding was announced.
+func (w *fakeTransport) announcementTimes(b model.Binding) []time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.packets[b])
 }
 
-// startAnnouncer starts an announcer on a fakeLink and returns a function that stops it.
-func startAnnouncer(cfg Config) (*Announcer, *fakeLink, func()) {
-	w := &fakeLink{
+// startAnnouncer starts an announcer on a fakeTransport and returns a function that stops it.
+func startAnnouncer(cfg Config) (*Announcer, *fakeTransport, func()) {
+	w := &fakeTransport{
 		start: time.Now(), packets: map[model.Binding][]time.Duration{},
 		probes: map[model.Binding][]time.Duration{},
 	}
@@ -147,16 +147,16 @@ func TestNewVIPGetsABurstAndPeriodicRefreshes(t *testing.T) {
 		vip := binding("eth0", "10.0.0.100")
 		a.Set([]model.Binding{vip})
 		advance(0)
-		if diff := cmp.Diff([]time.Duration{0}, w.sendTimes(vip)); diff != "" {
+		if diff := cmp.Diff([]time.Duration{0}, w.announcementTimes(vip)); diff != "" {
 			t.Fatalf("at once (-want +got):\n%s", diff)
 		}
 		advance(10 * time.Second)
 		if diff := cmp.Diff([]time.Duration{0, 1100 * ms, 2200 * ms, 3300 * ms, 4400 * ms},
-			w.sendTimes(vip)); diff != "" {
+			w.announcementTimes(vip)); diff != "" {
 			t.Fatalf("in the first 10 s (-want +got):\n%s", diff)
 		}
 		advance(2 * time.Minute)
-		slow := w.sendTimes(vip)[burstCount:]
+		slow := w.announcementTimes(vip)[burstCount:]
 		if first := slow[0] - 4400*ms; first < refreshInterval/2 || first > refreshInterval {
 			t.Errorf("the first refresh came %s after the burst", first)
 		}
@@ -187,7 +187,7 @@ func TestSetKeepsTheScheduleOfUnchangedVIPs(t *testing.T) {
 			kept: {0, 1100 * ms, 2200 * ms}, dropped: {0, 1100 * ms}, added: {1500 * ms},
 		}
 		for b, times := range want {
-			if diff := cmp.Diff(times, w.sendTimes(b)); diff != "" {
+			if diff := cmp.Diff(times, w.announcementTimes(b)); diff != "" {
 				t.Errorf("%v (-want +got):\n%s", b, diff)
 			}
 		}
@@ -207,12 +207,12 @@ func TestBurstFollowsWhenAnnouncementsAreAllowedAgain(t *testing.T) {
 		advance(100 * ms)
 		allowed.Store(false)
 		advance(time.Minute)
-		if len(w.sendTimes(vip)) != 1 {
-			t.Fatalf("sent although not allowed: %v", w.sendTimes(vip))
+		if len(w.announcementTimes(vip)) != 1 {
+			t.Fatalf("sent although not allowed: %v", w.announcementTimes(vip))
 		}
 		allowed.Store(true)
 		advance(6 * time.Second)
-		if n := len(w.sendTimes(vip)) - 1; n != burstCount {
+		if n := len(w.announcementTimes(vip)) - 1; n != burstCount {
 			t.Errorf("%d packets after announcements were allowed again, want %d", n, burstCount)
 		}
 	})
@@ -228,7 +228,7 @@ func TestNewMACRestartsTheBurst(t *testing.T) {
 		w.set(func() { w.changed = true })
 		advance(refreshInterval + 6*time.Second)
 		for _, vip := range vips {
-			if n := len(w.sendTimes(vip)); n < 2*burstCount || n > 2*burstCount+1 {
+			if n := len(w.announcementTimes(vip)); n < 2*burstCount || n > 2*burstCount+1 {
 				t.Errorf("%s: %d packets, want two bursts of %d", vip.Addr, n, burstCount)
 			}
 		}
@@ -256,9 +256,9 @@ func TestErrorsAreReportedWhenTheyBeginAndEnd(t *testing.T) {
 		if diff := cmp.Diff(want, reports); diff != "" {
 			t.Errorf("reports (-want +got):\n%s", diff)
 		}
-		if len(w.sendTimes(vip)) < burstCount {
+		if len(w.announcementTimes(vip)) < burstCount {
 			t.Errorf("after the error ended: %d packets, want a burst of %d",
-				len(w.sendTimes(vip)), burstCount)
+				len(w.announcementTimes(vip)), burstCount)
 		}
 	})
 }
@@ -276,14 +276,14 @@ func TestRefreshesOfThousandsOfVIPsAreSpreadOverTime(t *testing.T) {
 		a.Set(vips)
 		advance(50 * ms)
 		for _, vip := range vips {
-			if len(w.sendTimes(vip)) != 1 {
-				t.Fatalf("%s was announced %d times within 50 ms", vip.Addr, len(w.sendTimes(vip)))
+			if len(w.announcementTimes(vip)) != 1 {
+				t.Fatalf("%s was announced %d times within 50 ms", vip.Addr, len(w.announcementTimes(vip)))
 			}
 		}
 		advance(time.Minute)
 		perSecond := map[time.Duration]int{}
 		for _, vip := range vips {
-			for _, at := range w.sendTimes(vip)[burstCount:] {
+			for _, at := range w.announcementTimes(vip)[burstCount:] {
 				perSecond[at.Truncate(time.Second)]++
 			}
 		}

@@ -31,7 +31,7 @@ func BenchmarkKernelFirstAnnouncement(b *testing.B) {
 }
 
 func measureFirst(b *testing.B, bindings []model.Binding) {
-	neighbour, host, a := newPair(b,
+	neighbour, host, a := newNeighbourAndHost(b,
 		Config{Allowed: allowAll, OnError: func(v model.Binding, err error) {
 			b.Errorf("%v: %v", v, err)
 		}})

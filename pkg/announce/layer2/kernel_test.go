@@ -22,9 +22,9 @@ const beforeRefresh = refreshInterval / 2
 
 var oldMAC = net.HardwareAddr{2, 0, 0, 0, 0, 1}
 
-// newPair returns a neighbour that knows both VIPs under an old MAC address, and a host with an
+// newNeighbourAndHost returns a neighbour that knows both VIPs under an old MAC address, and a host with an
 // announcer.
-func newPair(t testing.TB, cfg Config) (neighbour, host *netnstest.Space, a *Announcer) {
+func newNeighbourAndHost(t testing.TB, cfg Config) (neighbour, host *netnstest.Space, a *Announcer) {
 	t.Helper()
 	netnstest.Require(t)
 	lan := netnstest.NewLAN(t)
@@ -57,7 +57,7 @@ func macOf(host *netnstest.Space) (mac net.HardwareAddr) {
 func allowAll(netip.Addr) bool { return true }
 
 func TestKernelNeighbourLearnsTheMACAddressOfTheHolder(t *testing.T) {
-	neighbour, host, a := newPair(t,
+	neighbour, host, a := newNeighbourAndHost(t,
 		Config{Allowed: allowAll, OnError: func(b model.Binding, err error) {
 			t.Errorf("%v: %v", b, err)
 		}})
@@ -68,7 +68,7 @@ func TestKernelNeighbourLearnsTheMACAddressOfTheHolder(t *testing.T) {
 
 func TestKernelVIPIsNotAnnouncedUntilAllowed(t *testing.T) {
 	var allowed atomic.Bool
-	neighbour, host, a := newPair(t, Config{Allowed: func(netip.Addr) bool {
+	neighbour, host, a := newNeighbourAndHost(t, Config{Allowed: func(netip.Addr) bool {
 		return allowed.Load()
 	}})
 	a.Set([]model.Binding{vip4, vip6})
@@ -84,7 +84,7 @@ func TestKernelVIPIsNotAnnouncedUntilAllowed(t *testing.T) {
 func TestKernelNewMACAddressOfTheInterfaceIsAnnounced(t *testing.T) {
 	var mu sync.Mutex
 	reports := map[model.Binding][]error{}
-	neighbour, host, a := newPair(t,
+	neighbour, host, a := newNeighbourAndHost(t,
 		Config{Allowed: allowAll, OnError: func(b model.Binding, err error) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -27,7 +27,7 @@ func TestKernelAnswersBothKindsOfUnicast(t *testing.T) {
 		}
 		// A new link may lose its first frames, and an ordinary request follows a lost probe.
 		netnstest.Eventually(t, "the first answers over the new link", 20*time.Second, search)
-		arps := listen(t, holder, unix.ETH_P_ARP, arpFilter)
+		arps := startCapture(t, holder, unix.ETH_P_ARP, arpFilter)
 		netnstest.Eventually(t, "the answers for both families", 20*time.Second, search)
 		var first []byte
 		netnstest.Eventually(t, "the capture of a question", 20*time.Second, func() bool {

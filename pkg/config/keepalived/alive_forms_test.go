@@ -50,7 +50,7 @@ func TestAnAliveYAMLMeansTheSameInAllForms(t *testing.T) {
 }
 
 func TestWordsWithoutMeaningForTheBalancingArePassedOver(t *testing.T) {
-	plain, _, err := Alive("alive.yaml", []byte(onePort("", "\n        TCP_CHECK {\n        }")))
+	plain, _, err := Alive("alive.yaml", []byte(aliveYAMLWithPort("", "\n        TCP_CHECK {\n        }")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,8 +58,8 @@ func TestWordsWithoutMeaningForTheBalancingArePassedOver(t *testing.T) {
 		"smtp_alert yes", "snmp_name web", "ip_family inet", "weight 1", "log_all_failures on"} {
 		keyword, _, _ := strings.Cut(word, " ")
 		for _, text := range []string{
-			onePort("\n        "+word, "\n        TCP_CHECK {\n        }"),
-			onePort("", "\n        "+word+" TCP_CHECK { "+word+" }"),
+			aliveYAMLWithPort("\n        "+word, "\n        TCP_CHECK {\n        }"),
+			aliveYAMLWithPort("", "\n        "+word+" TCP_CHECK { "+word+" }"),
 		} {
 			lb, notes, err := Alive("alive.yaml", []byte(text))
 			if err != nil || string(lb) != string(plain) {
@@ -75,7 +75,7 @@ func TestWordsWithoutMeaningForTheBalancingArePassedOver(t *testing.T) {
 func TestBothFilesReadARealServerAlike(t *testing.T) {
 	const server = "uthreshold 100\nHTTP_GET {\nurl {\npath /\nstatus_code 200\nstatus_code 301\n}\n}"
 	fromConf := convert(t, instanceWith("")+"virtual_server 192.0.2.100 80 {\nreal_server 192.0.2.20 80 {\n"+server+"\n}\n}").YAML
-	fromAlive, _, err := Alive("alive.yaml", []byte(onePort("", "\n        "+strings.ReplaceAll(server, "\n", " "))))
+	fromAlive, _, err := Alive("alive.yaml", []byte(aliveYAMLWithPort("", "\n        "+strings.ReplaceAll(server, "\n", " "))))
 	if err != nil {
 		t.Fatal(err)
 	}

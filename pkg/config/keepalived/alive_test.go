@@ -53,8 +53,8 @@ func TestAliveExample(t *testing.T) {
 	}
 }
 
-// onePort returns an alive.yaml with one port. The texts are indented by 8 columns.
-func onePort(server, check string) string {
+// aliveYAMLWithPort returns an alive.yaml with one port. The texts are indented by 8 columns.
+func aliveYAMLWithPort(server, check string) string {
 	return `instances:
 - vip: {vip: 192.0.2.118, peer: [192.0.2.1]}
   ipvs:

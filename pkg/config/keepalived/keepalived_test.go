@@ -25,8 +25,8 @@ var update = flag.Bool("update", false, "rewrite the results in testdata")
 
 var twoHosts = []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")}
 
-// examples returns the archives of testdata by path. Each has a file NAME.conf for each host, and ends with the result.
-func examples(t testing.TB) map[string]*txtar.Archive {
+// readExamples returns the archives of testdata by path. Each has a file NAME.conf for each host, and ends with the result.
+func readExamples(t testing.TB) map[string]*txtar.Archive {
 	t.Helper()
 	paths, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(paths) == 0 {
@@ -56,8 +56,8 @@ func inputOf(archive *txtar.Archive, change func(text string) string) Input {
 	return in
 }
 
-// oneFile returns the input for the first of two hosts.
-func oneFile(text string) Input {
+// singleFileInput returns the input for the first of two hosts.
+func singleFileInput(text string) Input {
 	files := fstest.MapFS{"a.conf": {Data: []byte(text)}, "pipe": {Mode: fs.ModeNamedPipe}}
 	return Input{Files: []File{{Path: "a.conf", Text: []byte(text)}}, Hosts: twoHosts, Includes: files}
 }
@@ -76,7 +76,7 @@ func render(in Input) string {
 }
 
 func TestExamples(t *testing.T) {
-	for path, archive := range examples(t) {
+	for path, archive := range readExamples(t) {
 		got := render(inputOf(archive, strings.Clone))
 		want := &archive.Files[len(archive.Files)-1]
 		if *update {
@@ -106,7 +106,7 @@ func TestFilesAsPeopleSaveThemMeanTheSame(t *testing.T) {
 			return out.String()
 		},
 	} {
-		for path, archive := range examples(t) {
+		for path, archive := range readExamples(t) {
 			if got := render(inputOf(archive, change)); got != render(inputOf(archive, strings.Clone)) {
 				t.Errorf("%s with %s: got\n%s", path, name, got)
 			}
@@ -116,7 +116,7 @@ func TestFilesAsPeopleSaveThemMeanTheSame(t *testing.T) {
 
 func TestAnUnknownKeywordIsNamedWhereverItStands(t *testing.T) {
 	for _, path := range []string{"testdata/haproxy.txtar", "testdata/virtual-servers.txtar"} {
-		in := inputOf(examples(t)[path], strings.Clone)
+		in := inputOf(readExamples(t)[path], strings.Clone)
 		lines := strings.Split(string(in.Files[0].Text), "\n")
 		for i := range lines {
 			if i > 0 && strings.Contains(lines[i-1], "auth") {
@@ -148,7 +148,7 @@ func TestSettingsMeanWhatTheyMeanToKeepalived(t *testing.T) {
 		{"an unquoted argument is a user", `notify_stop /bin/x a b`, `user: a:b`},
 		{"the first notification counts", "notify_stop /bin/a\nnotify_stop /bin/b", `[/bin/a]`},
 	} {
-		if got := render(oneFile(instanceWith(c.settings))); !strings.Contains(got, c.want) {
+		if got := render(singleFileInput(instanceWith(c.settings))); !strings.Contains(got, c.want) {
 			t.Errorf("%s: want %s, got\n%s", c.name, c.want, got)
 		}
 	}
@@ -179,7 +179,7 @@ func TestUnreadableFilesAreRefused(t *testing.T) {
 		{"vrrp_script s { script " + long + " }\n" + trackers.String(), "the result is too large"},
 		{instanceWith("unicast_peer { 192.0.2.3 }"), "192.0.2.3, which is not in --hosts"},
 	} {
-		if _, err := Convert(oneFile(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Convert(singleFileInput(c.text)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.40q: got %v, want %s", c.text, err, c.want)
 		}
 	}

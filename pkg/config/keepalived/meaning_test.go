@@ -19,7 +19,7 @@ func serverWith(settings, check string) string {
 
 func convert(t *testing.T, text string) *Result {
 	t.Helper()
-	result, err := Convert(oneFile(text))
+	result, err := Convert(singleFileInput(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestAnotherMeaningNeedsADecision(t *testing.T) {
 			t.Errorf("%shas the problems %q, want %q", text, got, want)
 		}
 	}
-	in := oneFile(instance + serverWith("", ""))
+	in := singleFileInput(instance + serverWith("", ""))
 	in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(instance)})
 	if got := render(in); !strings.Contains(got, "NOT CONVERTED: a.conf, line 5: virtual_server: this virtual_server is missing") {
 		t.Errorf("a virtual server of one host becomes\n%s", got)
@@ -140,7 +140,7 @@ func TestWhatTwoFilesMustAgreeOn(t *testing.T) {
 		{raised("252"), raised("249"), tooHigh},
 		{raised("255"), raised("252"), tooHigh},
 	} {
-		in := oneFile(c.a)
+		in := singleFileInput(c.a)
 		in.Files = append(in.Files, File{Path: "b.conf", Text: []byte(c.b)})
 		got := render(in)
 		if refused := strings.Contains(got, "NOT CONVERTED"); refused != (c.problem != "") || !strings.Contains(got, c.problem) {

@@ -16,7 +16,7 @@ func TestNoMessageRepeatsAPassword(t *testing.T) {
 		"virtual_ipaddress { 192.0.2.101 auth_pass Secret }",
 		"$KEY=Secret\nunicast_peer {\nauth_pass $KEY\n}",
 	} {
-		got := render(oneFile(instanceWith(settings)))
+		got := render(singleFileInput(instanceWith(settings)))
 		if strings.Contains(got, "Secret") || !strings.Contains(got, "address: 192.0.2.100") {
 			t.Errorf("%q: want the VIP without the password, got\n%s", settings, got)
 		}

@@ -24,7 +24,7 @@ func TestEgressAnnotationsGiveDestinations(t *testing.T) {
 		{annotations: map[string]string{kubeVIPEgress: "true", kubeVIPEgressPorts: "udp:5060"}, notice: "has no equivalent"},
 		{annotations: map[string]string{kubeVIPEgress: "true", kubeVIPEgressDenied: "lan"}, notice: `"lan", which is not a CIDR`},
 	} {
-		svc := service(dual(corev1.IPFamilyPolicyRequireDualStack))
+		svc := service(dualStack(corev1.IPFamilyPolicyRequireDualStack))
 		svc.Annotations = tc.annotations
 		request, err := Rules{Foreign: true}.Request(svc)
 		var got []string

@@ -166,7 +166,7 @@ func TestAnOverriddenAnnotationFreezesNothing(t *testing.T) {
 }
 
 func TestANewAddressWaitsForATypoInCiliumsList(t *testing.T) {
-	svc := service(annotate(ciliumAddresses, "192.0.2.1,2001:db8::x"), dual(corev1.IPFamilyPolicyPreferDualStack))
+	svc := service(annotate(ciliumAddresses, "192.0.2.1,2001:db8::x"), dualStack(corev1.IPFamilyPolicyPreferDualStack))
 	if request, err := (Rules{Foreign: true}).Request(svc); err == nil || len(request.ServedFamilies()) > 0 {
 		t.Errorf("the Service gets addresses for %v, with the error %v", request.ServedFamilies(), err)
 	}

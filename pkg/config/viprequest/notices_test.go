@@ -22,8 +22,8 @@ func trimmedRequest(t *testing.T, rules Rules, svc *corev1.Service) (request Req
 	return request, strings.Join(request.Notices, "; ")
 }
 
-// says reports whether a text has a part. Only the empty text has the empty part.
-func says(text, part string) bool {
+// containsOrBothEmpty reports whether a text has a part. Only the empty text has the empty part.
+func containsOrBothEmpty(text, part string) bool {
 	return (text == "") == (part == "") && strings.Contains(text, part)
 }
 
@@ -66,7 +66,7 @@ func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
 		}
 		request, got := trimmedRequest(t, Rules{Foreign: true},
 			service(annotate(name, value), annotate(AnnotationScheduler, "rr")))
-		if !says(got, want) || request.Frontends(corev1.IPv4Protocol)[0].Scheduler != "rr" {
+		if !containsOrBothEmpty(got, want) || request.Frontends(corev1.IPv4Protocol)[0].Scheduler != "rr" {
 			t.Errorf("%s: notices %q, want %q and scheduler rr", name, got, want)
 		}
 	}
@@ -85,7 +85,7 @@ func TestValuesThatDoNotApplyAreNamed(t *testing.T) {
 		"switched off": {false, service(annotate(ciliumShareKey, "a")), "=false. Use fairlead.dev/share-key"},
 		"a label":      {true, service(label), "label fairlead.dev/pool has no effect"},
 	} {
-		if _, got := trimmedRequest(t, Rules{Foreign: tc.foreign}, tc.svc); !says(got, tc.want) {
+		if _, got := trimmedRequest(t, Rules{Foreign: tc.foreign}, tc.svc); !containsOrBothEmpty(got, tc.want) {
 			t.Errorf("%s: notices %q, want %q", name, got, tc.want)
 		}
 	}
@@ -113,7 +113,7 @@ func TestCiliumsAddressesAreRead(t *testing.T) {
 		want, notice string
 	}{
 		"the older name": {service(annotate(ciliumOldAddresses, "192.0.2.1")), "IPv4:192.0.2.1", ""},
-		"both families": {service(ips("2001:db8::1, 192.0.2.1"), dual(corev1.IPFamilyPolicyPreferDualStack)),
+		"both families": {service(ips("2001:db8::1, 192.0.2.1"), dualStack(corev1.IPFamilyPolicyPreferDualStack)),
 			"IPv4:192.0.2.1 IPv6:2001:db8::1", ""},
 		"the first of a family":   {service(ips("192.0.2.1,192.0.2.9")), "IPv4:192.0.2.1", `"192.0.2.9" has no`},
 		"the one the Service has": {service(ips("192.0.2.1,192.0.2.9"), has), "IPv4:192.0.2.9", `"192.0.2.1" has no`},
@@ -122,11 +122,11 @@ func TestCiliumsAddressesAreRead(t *testing.T) {
 		"the spec comes first":    {service(ips("192.0.2.1"), inSpec), "IPv4:192.0.2.3", "spec.loadBalancerIP takes"},
 	} {
 		request, notices := trimmedRequest(t, Rules{Foreign: true}, tc.svc)
-		if got := fmt.Sprint(request.Addresses); got != "map["+tc.want+"]" || !says(notices, tc.notice) {
+		if got := fmt.Sprint(request.Addresses); got != "map["+tc.want+"]" || !containsOrBothEmpty(notices, tc.notice) {
 			t.Errorf("%s: %s with notices %q, want %s with %q", name, got, notices, tc.want, tc.notice)
 		}
 	}
-	if _, err := (Rules{Foreign: true}).Request(service(ips("${ADDRESS}"))); !says(fmt.Sprint(err), "not an IP") {
+	if _, err := (Rules{Foreign: true}).Request(service(ips("${ADDRESS}"))); !containsOrBothEmpty(fmt.Sprint(err), "not an IP") {
 		t.Errorf("a new Service with a mistake: error %v", err)
 	}
 }
@@ -145,7 +145,7 @@ func TestCiliumsKeysShareOnlyWithTheNamedNamespaces(t *testing.T) {
 			&v1alpha1.Share{Key: "k"}, " only works together with the"},
 	} {
 		request, notices := trimmedRequest(t, Rules{Foreign: true, ForeignSharing: true}, tc.svc)
-		if diff := cmp.Diff(tc.want, request.Share); diff != "" || !says(notices, tc.notice) {
+		if diff := cmp.Diff(tc.want, request.Share); diff != "" || !containsOrBothEmpty(notices, tc.notice) {
 			t.Errorf("%s: notices %q, want %q; share (-want +got):\n%s", name, notices, tc.notice, diff)
 		}
 	}

@@ -33,7 +33,7 @@ func annotate(key, value string) func(*corev1.Service) {
 	return func(svc *corev1.Service) { svc.Annotations[key] = value }
 }
 
-func dual(policy corev1.IPFamilyPolicy) func(*corev1.Service) {
+func dualStack(policy corev1.IPFamilyPolicy) func(*corev1.Service) {
 	return func(svc *corev1.Service) {
 		svc.Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol, corev1.IPv4Protocol}
 		svc.Spec.IPFamilyPolicy = &policy
@@ -82,8 +82,8 @@ func TestRequestReadsFamiliesPoolAndAddresses(t *testing.T) {
 	}{
 		{name: "single-stack", svc: service(), families: "IPv4"},
 		{name: "PreferDualStack, IPv6 first",
-			svc: service(dual(corev1.IPFamilyPolicyPreferDualStack)), families: "IPv6 IPv4"},
-		{name: "RequireDualStack", svc: service(dual(corev1.IPFamilyPolicyRequireDualStack)),
+			svc: service(dualStack(corev1.IPFamilyPolicyPreferDualStack)), families: "IPv6 IPv4"},
+		{name: "RequireDualStack", svc: service(dualStack(corev1.IPFamilyPolicyRequireDualStack)),
 			families: "IPv6 IPv4", require: true},
 		{name: "no ipFamilies in an IPv6 cluster", families: "IPv6",
 			svc: service(func(s *corev1.Service) {
@@ -92,7 +92,7 @@ func TestRequestReadsFamiliesPoolAndAddresses(t *testing.T) {
 		{name: "requested pool", svc: service(annotate(AnnotationPool, " edge ")), families: "IPv4",
 			pool: "edge"},
 		{name: "requested IPv6 and IPv4 addresses",
-			svc: service(dual(corev1.IPFamilyPolicyPreferDualStack),
+			svc: service(dualStack(corev1.IPFamilyPolicyPreferDualStack),
 				annotate(AnnotationAddresses, "2001:DB8::10, 192.0.2.10")),
 			families: "IPv6 IPv4", addresses: map[corev1.IPFamily]netip.Addr{
 				corev1.IPv4Protocol: v4, corev1.IPv6Protocol: v6}},
@@ -167,7 +167,7 @@ func TestRequestRefusesInvalidAddressesAndRanges(t *testing.T) {
 }
 
 func TestFrontendsHavePortsAndSourceRanges(t *testing.T) {
-	svc := service(dual(corev1.IPFamilyPolicyPreferDualStack), func(s *corev1.Service) {
+	svc := service(dualStack(corev1.IPFamilyPolicyPreferDualStack), func(s *corev1.Service) {
 		s.Spec.Ports = []corev1.ServicePort{{Name: "https", Port: 443,
 			Protocol: corev1.ProtocolTCP}, {Name: "quic", Port: 443, Protocol: corev1.ProtocolUDP},
 			{Name: "http", Port: 80, NodePort: 30080}}
@@ -249,7 +249,7 @@ func FuzzRequest(f *testing.F) {
 	f.Add("192.0.2.1", "0.0.0.0/0")
 	f.Add("192.0.2.1", " ::/0")
 	f.Fuzz(func(t *testing.T, addresses, sourceRange string) {
-		svc := service(dual(corev1.IPFamilyPolicyPreferDualStack),
+		svc := service(dualStack(corev1.IPFamilyPolicyPreferDualStack),
 			annotate(AnnotationAddresses, addresses),
 			func(s *corev1.Service) { s.Spec.LoadBalancerSourceRanges = []string{sourceRange} })
 		request, err := Rules{}.Request(svc)

@@ -22,7 +22,7 @@ func target(port uint16) model.Target {
 	}
 }
 
-func set(targets ...model.Target) map[model.Target]bool {
+func targetsOf(targets ...model.Target) map[model.Target]bool {
 	out := map[model.Target]bool{}
 	for _, t := range targets {
 		out[t] = true
@@ -30,31 +30,31 @@ func set(targets ...model.Target) map[model.Target]bool {
 	return out
 }
 
-// backends replaces the network in tests of the Checker. Each target has a script of results. The
+// fakeBackends replaces the network in tests of the Checker. Each target has a script of results. The
 // last result repeats.
-type backends struct {
+type fakeBackends struct {
 	mu sync.Mutex
 	// '.' answers, 'x' refuses, 's' is silent, 'n' cannot be checked
-	script  map[model.Target]string
-	probed  map[model.Target]int
-	running atomic.Int32
-	most    atomic.Int32
-	late    map[byte]time.Duration // maximum delay by the third byte of the target's address
+	script     map[model.Target]string
+	probed     map[model.Target]int
+	running    atomic.Int32
+	maxRunning atomic.Int32
+	maxDelay   map[byte]time.Duration // maximum delay by the third byte of the target's address
 }
 
 // testSlots is the maximum number of concurrent checks in these tests.
 const testSlots = 64
 
-func (b *backends) observe(target model.Target, late time.Duration, _ error) {
+func (b *fakeBackends) observe(target model.Target, late time.Duration, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	network := target.Addr.Addr().As4()[2]
-	b.late[network] = max(b.late[network], late)
+	b.maxDelay[network] = max(b.maxDelay[network], late)
 }
 
-func (b *backends) probe(ctx context.Context, target model.Target) error {
-	if now := b.running.Add(1); now > b.most.Load() {
-		b.most.Store(now)
+func (b *fakeBackends) probe(ctx context.Context, target model.Target) error {
+	if now := b.running.Add(1); now > b.maxRunning.Load() {
+		b.maxRunning.Store(now)
 	}
 	defer b.running.Add(-1)
 	b.mu.Lock()
@@ -74,13 +74,13 @@ func (b *backends) probe(ctx context.Context, target model.Target) error {
 	return nil
 }
 
-// check runs a Checker in a synctest bubble, and passes the number of Notify calls to the test function.
-func check(
-	t *testing.T, script map[model.Target]string, scene func(*Checker, *backends, *atomic.Int32),
+// runChecker runs a Checker in a synctest bubble, and passes the number of Notify calls to the test function.
+func runChecker(
+	t *testing.T, script map[model.Target]string, scene func(*Checker, *fakeBackends, *atomic.Int32),
 ) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &backends{script: script, probed: map[model.Target]int{},
-			late: map[byte]time.Duration{}}
+		b := &fakeBackends{script: script, probed: map[model.Target]int{},
+			maxDelay: map[byte]time.Duration{}}
 		var notified atomic.Int32
 		checker := New(Config{Notify: func() { notified.Add(1) }, Observe: b.observe,
 			MaxChecks: testSlots})
@@ -115,12 +115,12 @@ func TestVerdictFollowsCheckResults(t *testing.T) {
 			notified: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			check(t, map[model.Target]string{one: test.script},
-				func(c *Checker, b *backends, notified *atomic.Int32) {
+			runChecker(t, map[model.Target]string{one: test.script},
+				func(c *Checker, b *fakeBackends, notified *atomic.Int32) {
 					if c.Verdict(one).Down {
 						t.Error("an unknown target is down")
 					}
-					c.Change(set(one))
+					c.Change(targetsOf(one))
 					if c.Verdict(one).Down {
 						t.Error("a target without a finished check is down")
 					}
@@ -149,7 +149,7 @@ func TestVerdictFollowsCheckResults(t *testing.T) {
 	}
 }
 
-func (b *backends) count(target model.Target) int {
+func (b *fakeBackends) count(target model.Target) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.probed[target]
@@ -157,9 +157,9 @@ func (b *backends) count(target model.Target) int {
 
 func TestVerdictNamesTheReasonOfAFailure(t *testing.T) {
 	one, two := target(80), target(81)
-	check(t, map[model.Target]string{one: "x", two: "s"},
-		func(c *Checker, _ *backends, _ *atomic.Int32) {
-			c.Change(set(one, two))
+	runChecker(t, map[model.Target]string{one: "x", two: "s"},
+		func(c *Checker, _ *fakeBackends, _ *atomic.Int32) {
+			c.Change(targetsOf(one, two))
 			time.Sleep(10 * time.Second)
 			for target, want := range map[model.Target]string{
 				one: "TCP connect: connection refused",
@@ -174,9 +174,9 @@ func TestVerdictNamesTheReasonOfAFailure(t *testing.T) {
 
 func TestSlowChecksKeepTheirInterval(t *testing.T) {
 	fast, slow := target(80), target(81)
-	check(t, map[model.Target]string{fast: ".", slow: "s"},
-		func(c *Checker, b *backends, _ *atomic.Int32) {
-			c.Change(set(fast, slow))
+	runChecker(t, map[model.Target]string{fast: ".", slow: "s"},
+		func(c *Checker, b *fakeBackends, _ *atomic.Int32) {
+			c.Change(targetsOf(fast, slow))
 			time.Sleep(100 * time.Second)
 			// The interval is 5 s from start to start, even if a check waits 2 s for its timeout.
 			for _, target := range []model.Target{fast, slow} {
@@ -190,9 +190,9 @@ func TestSlowChecksKeepTheirInterval(t *testing.T) {
 func TestRetryIntervalAppliesOnlyUntilTheVerdictChanges(t *testing.T) {
 	target := target(80)
 	target.Check.Interval, target.Check.Retry = time.Minute, time.Second
-	check(t, map[model.Target]string{target: ".x"},
-		func(c *Checker, b *backends, _ *atomic.Int32) {
-			c.Change(set(target))
+	runChecker(t, map[model.Target]string{target: ".x"},
+		func(c *Checker, b *fakeBackends, _ *atomic.Int32) {
+			c.Change(targetsOf(target))
 			// The first failure comes after 54 to 67 s, and two more within 3 s. Three intervals
 			// would take 162 s.
 			time.Sleep(75 * time.Second)
@@ -208,9 +208,9 @@ func TestRetryIntervalAppliesOnlyUntilTheVerdictChanges(t *testing.T) {
 
 func TestChangeKeepsTheVerdictsOfOtherTargets(t *testing.T) {
 	stays, goes, comes := target(80), target(81), target(82)
-	check(t, map[model.Target]string{stays: "x", goes: "x", comes: "."},
-		func(c *Checker, b *backends, notified *atomic.Int32) {
-			c.Change(set(stays, goes))
+	runChecker(t, map[model.Target]string{stays: "x", goes: "x", comes: "."},
+		func(c *Checker, b *fakeBackends, notified *atomic.Int32) {
+			c.Change(targetsOf(stays, goes))
 			time.Sleep(10 * time.Second)
 			c.Change(map[model.Target]bool{goes: false, comes: true})
 			if !c.Verdict(stays).Down || c.Verdict(goes).Down || c.Verdict(comes).Down {
@@ -240,8 +240,8 @@ func TestChangeKeepsTheVerdictsOfOtherTargets(t *testing.T) {
 		})
 }
 
-// at returns a target in the subnet 192.0.N.0/24.
-func at(network, host int) model.Target {
+// targetInSubnet returns a target in the subnet 192.0.N.0/24.
+func targetInSubnet(network, host int) model.Target {
 	t := target(80)
 	t.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, byte(network), byte(host)}), 80)
 	return t
@@ -250,14 +250,14 @@ func at(network, host int) model.Target {
 func TestHangingNetworkDoesNotDelayOtherNetworks(t *testing.T) {
 	script := map[model.Target]string{}
 	for host := range 200 {
-		script[at(1, host)] = "s"
-		script[at(2, host)] = "s"
-		script[at(3, host)] = "."
+		script[targetInSubnet(1, host)] = "s"
+		script[targetInSubnet(2, host)] = "s"
+		script[targetInSubnet(3, host)] = "."
 	}
-	check(t, script, func(c *Checker, b *backends, _ *atomic.Int32) {
+	runChecker(t, script, func(c *Checker, b *fakeBackends, _ *atomic.Int32) {
 		c.Change(keys(script))
 		time.Sleep(60 * time.Second)
-		if most := b.most.Load(); most > testSlots {
+		if most := b.maxRunning.Load(); most > testSlots {
 			t.Errorf("%d checks were under way at once, want %d at most", most, testSlots)
 		}
 		for target := range script {
@@ -269,13 +269,13 @@ func TestHangingNetworkDoesNotDelayOtherNetworks(t *testing.T) {
 		defer b.mu.Unlock()
 		// The 400 hanging targets of two subnets need 160 concurrent checks all the time (2 s of every 5 s). The checks
 		// of the third subnet must still start on time.
-		for network, late := range b.late {
+		for network, late := range b.maxDelay {
 			if network != 3 && late < time.Second || network == 3 && late > 0 {
 				t.Errorf("checks of network %d were late by up to %v", network, late)
 			}
 		}
-		if len(b.late) != 3 {
-			t.Errorf("delays were observed in the networks %v", b.late)
+		if len(b.maxDelay) != 3 {
+			t.Errorf("delays were observed in the networks %v", b.maxDelay)
 		}
 	})
 }
@@ -287,7 +287,7 @@ func TestFewCheckSlotsServeAllTargets(t *testing.T) {
 		started := map[*targetState]bool{}
 		start := func(st *targetState) { running, started[st] = append(running, st), true }
 		for host := range 12 {
-			st := &targetState{target: at(host%3, host), heapIndex: unqueued}
+			st := &targetState{target: targetInSubnet(host%3, host), heapIndex: unqueued}
 			if s.acquire(st) {
 				start(st)
 			}
@@ -323,8 +323,8 @@ func keys(script map[model.Target]string) map[model.Target]bool {
 
 func TestACanceledCheckChangesNoVerdict(t *testing.T) {
 	one := target(80)
-	check(t, map[model.Target]string{one: "s"}, func(c *Checker, b *backends, _ *atomic.Int32) {
-		c.Change(set(one))
+	runChecker(t, map[model.Target]string{one: "s"}, func(c *Checker, b *fakeBackends, _ *atomic.Int32) {
+		c.Change(targetsOf(one))
 		for b.running.Load() == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -333,7 +333,7 @@ func TestACanceledCheckChangesNoVerdict(t *testing.T) {
 		if b.running.Load() != 0 {
 			t.Error("the check of a removed target still runs")
 		}
-		c.Change(set(one))
+		c.Change(targetsOf(one))
 		for b.running.Load() == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -356,7 +356,7 @@ func TestFirstChecksOfOneAddressAreSpread(t *testing.T) {
 	for target := range script {
 		all[target] = true
 	}
-	check(t, script, func(c *Checker, b *backends, _ *atomic.Int32) {
+	runChecker(t, script, func(c *Checker, b *fakeBackends, _ *atomic.Int32) {
 		c.Change(all)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()

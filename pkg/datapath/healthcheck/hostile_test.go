@@ -73,7 +73,7 @@ func TestHostileBackendCannotExhaustMemory(t *testing.T) {
 	const targets, endless = 40, 1 << 30
 	// perCheck bounds the memory of a check. Without a bound on headers, a status line can take 25 MB.
 	const perCheck = 600 << 10
-	get := model.Check{Type: model.CheckHTTP, Codes: codes(200, 200)}
+	get := model.Check{Type: model.CheckHTTP, Codes: statusCodes(200, 200)}
 	search := get
 	search.Body = "ready"
 	header := bytes.Repeat([]byte("X-Header: AAAAAAAAAAAAAAAA\r\n"), 1<<10)

@@ -36,8 +36,8 @@ func TestHTTPCheckSearchesTheResponseBody(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			check := model.Check{Type: model.CheckHTTP, Path: test.path, Body: test.body,
-				Codes: codes(200, 200)}
-			wantError(t, probeOf(t, addr, check), test.err)
+				Codes: statusCodes(200, 200)}
+			wantError(t, runProbe(t, addr, check), test.err)
 		})
 	}
 }
@@ -50,15 +50,15 @@ func TestHTTPSCheckVerifiesCertificatesWithTheCABundle(t *testing.T) {
 	addr := addrOf(t, server.Listener)
 	bundle := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE",
 		Bytes: server.Certificate().Raw}))
-	check := model.Check{Type: model.CheckHTTPS, Path: "/", Codes: codes(404, 404),
+	check := model.Check{Type: model.CheckHTTPS, Path: "/", Codes: statusCodes(404, 404),
 		Host: "example.com", Verify: true, CAs: bundle}
-	wantError(t, probeOf(t, addr, check), "")
+	wantError(t, runProbe(t, addr, check), "")
 	check.Host = "other.test"
-	wantError(t, probeOf(t, addr, check),
+	wantError(t, runProbe(t, addr, check),
 		"HTTPS GET /: tls: failed to verify certificate: x509: certificate is not valid for "+
 			"other.test")
 	check.CAs = "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n"
-	wantError(t, probeOf(t, addr, check), "healthCheck.caBundle")
+	wantError(t, runProbe(t, addr, check), "healthCheck.caBundle")
 }
 
 // echo starts a UDP server that answers "pong" or stays silent, until the test ends.
@@ -116,7 +116,7 @@ func TestUDPCheck(t *testing.T) {
 			t.Run(address+" "+name, func(t *testing.T) {
 				check := model.Check{Type: model.CheckUDP, Payload: test.payload, Reply: test.reply,
 					Timeout: test.timeout}
-				wantError(t, probeOf(t, test.addr, check), test.err)
+				wantError(t, runProbe(t, test.addr, check), test.err)
 			})
 		}
 	}
@@ -168,16 +168,16 @@ func TestGRPCCheck(t *testing.T) {
 		"broken": "gRPC health: the response is not a HealthCheckResponse",
 	} {
 		t.Run("service "+service, func(t *testing.T) {
-			wantError(t, probeOf(t, addr, model.Check{Type: model.CheckGRPC, Service: service}),
+			wantError(t, runProbe(t, addr, model.Check{Type: model.CheckGRPC, Service: service}),
 				want)
 		})
 	}
-	wantError(t, probeOf(t, closed(t), model.Check{Type: model.CheckGRPC}),
+	wantError(t, runProbe(t, closedAddress(t), model.Check{Type: model.CheckGRPC}),
 		"gRPC health: connection refused")
-	wantError(t, probeOf(t, addrOf(t, listenHTTP(t)), model.Check{Type: model.CheckGRPC}),
+	wantError(t, runProbe(t, addrOf(t, listenHTTP(t)), model.Check{Type: model.CheckGRPC}),
 		"gRPC health: ")
 	silent := model.Check{Type: model.CheckGRPC, Timeout: 50 * time.Millisecond}
-	wantError(t, probeOf(t, addrOf(t, listen(t, "127.0.0.1:0")), silent),
+	wantError(t, runProbe(t, addrOf(t, listen(t, "127.0.0.1:0")), silent),
 		"gRPC health: no answer within 50ms")
 }
 
@@ -194,7 +194,7 @@ func FuzzReadHealth(f *testing.F) {
 
 func TestTCPCheckResetsItsConnection(t *testing.T) {
 	listener := listen(t, "127.0.0.1:0")
-	wantError(t, probeOf(t, addrOf(t, listener), model.Check{Type: model.CheckTCP}), "")
+	wantError(t, runProbe(t, addrOf(t, listener), model.Check{Type: model.CheckTCP}), "")
 	conn, err := listener.Accept()
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ import (
 // patience bounds every wait for a real event.
 const patience = 30 * time.Second
 
-func codes(first, last int) (out model.StatusCodes) {
+func statusCodes(first, last int) (out model.StatusCodes) {
 	out.Add(first, last)
 	return out
 }
@@ -48,15 +48,15 @@ func listen(t *testing.T, address string) net.Listener {
 	return listener
 }
 
-// closed returns an address without a listener.
-func closed(t *testing.T) netip.AddrPort {
+// closedAddress returns an address without a listener.
+func closedAddress(t *testing.T) netip.AddrPort {
 	listener := listen(t, "127.0.0.1:0")
 	addr := addrOf(t, listener)
 	listener.Close()
 	return addr
 }
 
-func probeOf(t *testing.T, addr netip.AddrPort, check model.Check) error {
+func runProbe(t *testing.T, addr netip.AddrPort, check model.Check) error {
 	t.Helper()
 	if check.Timeout == 0 {
 		check.Timeout = patience
@@ -82,13 +82,13 @@ func TestEveryCheckTypeIsImplemented(t *testing.T) {
 		t.Fatalf("the schema has the types %v, want at least TCP, HTTP, HTTPS, UDP and GRPC", types)
 	}
 	for _, name := range types {
-		err := probeOf(t, closed(t), model.Check{Type: name, Path: "/"})
+		err := runProbe(t, closedAddress(t), model.Check{Type: name, Path: "/"})
 		if err == nil || errors.Is(err, ErrNotMade) {
 			t.Errorf("type %s: error %v, want that of a backend that refuses connections", name, err)
 		}
 	}
 	open := addrOf(t, listen(t, "127.0.0.1:0"))
-	wantError(t, probeOf(t, open, model.Check{Type: "ICMP"}), `health check type "ICMP" is unknown`)
+	wantError(t, runProbe(t, open, model.Check{Type: "ICMP"}), `health check type "ICMP" is unknown`)
 }
 
 // typesInSchema returns the values of healthCheck.type that the CRD of VIPPool accepts.
@@ -118,9 +118,9 @@ func typesInSchema(t *testing.T) []model.CheckType {
 
 func TestTCPCheck(t *testing.T) {
 	tcp := model.Check{Type: model.CheckTCP}
-	wantError(t, probeOf(t, addrOf(t, listen(t, "127.0.0.1:0")), tcp), "")
-	wantError(t, probeOf(t, addrOf(t, listen(t, "[::1]:0")), tcp), "")
-	wantError(t, probeOf(t, closed(t), tcp), "TCP connect: connection refused")
+	wantError(t, runProbe(t, addrOf(t, listen(t, "127.0.0.1:0")), tcp), "")
+	wantError(t, runProbe(t, addrOf(t, listen(t, "[::1]:0")), tcp), "")
+	wantError(t, runProbe(t, closedAddress(t), tcp), "TCP connect: connection refused")
 }
 
 func TestHTTPCheck(t *testing.T) {
@@ -148,25 +148,25 @@ func TestHTTPCheck(t *testing.T) {
 		check model.Check
 		err   string
 	}{
-		"expected code":     {check: model.Check{Path: "/", Codes: codes(200, 399)}},
-		"expected redirect": {check: model.Check{Path: "/moved", Codes: codes(200, 399)}},
-		"unexpected redirect": {check: model.Check{Path: "/moved", Codes: codes(200, 200)},
+		"expected code":     {check: model.Check{Path: "/", Codes: statusCodes(200, 399)}},
+		"expected redirect": {check: model.Check{Path: "/moved", Codes: statusCodes(200, 399)}},
+		"unexpected redirect": {check: model.Check{Path: "/moved", Codes: statusCodes(200, 200)},
 			err: "HTTP GET /moved: status 302 Found"},
-		"unexpected code": {check: model.Check{Path: "/down?token=1", Codes: codes(200, 399)},
+		"unexpected code": {check: model.Check{Path: "/down?token=1", Codes: statusCodes(200, 399)},
 			err: "HTTP GET /down: status 503 Service Unavailable"},
-		"expected error code": {check: model.Check{Path: "/down", Codes: codes(503, 503)}},
-		"connection without response": {check: model.Check{Path: "/reset", Codes: codes(200, 399)},
+		"expected error code": {check: model.Check{Path: "/down", Codes: statusCodes(503, 503)}},
+		"connection without response": {check: model.Check{Path: "/reset", Codes: statusCodes(200, 399)},
 			err: "HTTP GET /reset: the backend closed the connection"},
-		"invalid path": {check: model.Check{Path: "/%zz", Codes: codes(200, 399)},
+		"invalid path": {check: model.Check{Path: "/%zz", Codes: statusCodes(200, 399)},
 			err: "invalid URL escape"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			test.check.Type = model.CheckHTTP
-			wantError(t, probeOf(t, addr, test.check), test.err)
+			wantError(t, runProbe(t, addr, test.check), test.err)
 		})
 	}
-	wantError(t, probeOf(t, addr, model.Check{Type: model.CheckHTTP, Path: "/ready?full=1",
-		Host: "web.example", Codes: codes(200, 200)}), "")
+	wantError(t, runProbe(t, addr, model.Check{Type: model.CheckHTTP, Path: "/ready?full=1",
+		Host: "web.example", Codes: statusCodes(200, 200)}), "")
 	mu.Lock()
 	defer mu.Unlock()
 	if received.Host != "web.example" || received.URL.String() != "/ready?full=1" ||
@@ -178,9 +178,9 @@ func TestHTTPCheck(t *testing.T) {
 
 func TestSilentBackendFailsAtTheTimeout(t *testing.T) {
 	addr := addrOf(t, listen(t, "127.0.0.1:0")) // accepts connections and never answers
-	check := model.Check{Type: model.CheckHTTP, Path: "/", Codes: codes(200, 399),
+	check := model.Check{Type: model.CheckHTTP, Path: "/", Codes: statusCodes(200, 399),
 		Timeout: 50 * time.Millisecond}
-	wantError(t, probeOf(t, addr, check), "HTTP GET /: no answer within 50ms")
+	wantError(t, runProbe(t, addr, check), "HTTP GET /: no answer within 50ms")
 }
 
 func TestHTTPSCheck(t *testing.T) {
@@ -194,20 +194,20 @@ func TestHTTPSCheck(t *testing.T) {
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	addr := addrOf(t, server.Listener)
-	check := model.Check{Type: model.CheckHTTPS, Path: "/", Codes: codes(200, 200)}
-	wantError(t, probeOf(t, addr, check), "")
+	check := model.Check{Type: model.CheckHTTPS, Path: "/", Codes: statusCodes(200, 200)}
+	wantError(t, runProbe(t, addr, check), "")
 	if got := name.Load(); got != "" {
 		t.Errorf("without a host the handshake named %q", got)
 	}
 	check.Host = "web.example:443"
-	wantError(t, probeOf(t, addr, check), "")
+	wantError(t, runProbe(t, addr, check), "")
 	if got := name.Load(); got != "web.example" {
 		t.Errorf("the handshake named %q, want web.example", got)
 	}
 	check.Verify = true
-	wantError(t, probeOf(t, addr, check), "HTTPS GET /: tls: failed to verify certificate: x509: ")
-	wantError(t, probeOf(t, addrOf(t, listenHTTP(t)), model.Check{Type: model.CheckHTTPS, Path: "/",
-		Codes: codes(200, 200)}),
+	wantError(t, runProbe(t, addr, check), "HTTPS GET /: tls: failed to verify certificate: x509: ")
+	wantError(t, runProbe(t, addrOf(t, listenHTTP(t)), model.Check{Type: model.CheckHTTPS, Path: "/",
+		Codes: statusCodes(200, 200)}),
 		"HTTPS GET /: tls: first record does not look like a TLS handshake")
 }
 
@@ -238,10 +238,10 @@ func TestCheckerReportsBackendFailureAndRecovery(t *testing.T) {
 	work.Go(func() { checker.Run(ctx) })
 	t.Cleanup(func() { cancel(); work.Wait() })
 	target := model.Target{Addr: addrOf(t, server.Listener), Check: model.Check{
-		Type: model.CheckHTTP, Path: "/", Codes: codes(200, 399), Interval: 5 * time.Millisecond,
+		Type: model.CheckHTTP, Path: "/", Codes: statusCodes(200, 399), Interval: 5 * time.Millisecond,
 		Timeout: patience, Rise: 2, Fall: 2,
 	}}
-	checker.Change(set(target))
+	checker.Change(targetsOf(target))
 	for deadline := time.Now().Add(patience); checks.Load() == 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("nothing was checked")

@@ -17,7 +17,7 @@ func TestCheckBeginsWithTheHeader(t *testing.T) {
 			t.Run(fmt.Sprint(address, " version ", version), func(t *testing.T) {
 				listener, checked := listen(t, address), make(chan error, 1)
 				target := model.Target{Addr: addrOf(t, listener), Check: model.Check{
-					Type: model.CheckHTTP, Path: "/", Codes: codes(200, 200), Timeout: patience, ProxyProtocol: version,
+					Type: model.CheckHTTP, Path: "/", Codes: statusCodes(200, 200), Timeout: patience, ProxyProtocol: version,
 				}}
 				go func() { checked <- Once(t.Context(), target) }()
 				conn, err := listener.Accept()

@@ -29,8 +29,8 @@ func benchServices(n int) []model.VirtualService {
 	return virtualServices
 }
 
-// changed returns a copy of the virtual services with one drained backend in the middle virtual service.
-func changed(virtualServices []model.VirtualService) []model.VirtualService {
+// withOneDrained returns a copy of the virtual services with one drained backend in the middle virtual service.
+func withOneDrained(virtualServices []model.VirtualService) []model.VirtualService {
 	other := append([]model.VirtualService(nil), virtualServices...)
 	middle := &other[len(other)/2]
 	middle.Backends = append([]model.Backend(nil), middle.Backends...)
@@ -42,7 +42,7 @@ func BenchmarkDiff(b *testing.B) {
 	for _, n := range benchSizes {
 		virtualServices := benchServices(n)
 		copies := benchServices(n)
-		other := changed(virtualServices)
+		other := withOneDrained(virtualServices)
 		for _, c := range []struct {
 			name       string
 			want, have []model.VirtualService
@@ -55,7 +55,7 @@ func BenchmarkDiff(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/frontends=%d", c.name, n), func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
-					if changes := Diff(c.want, c.have, nothing); len(changes) != c.changes {
+					if changes := Diff(c.want, c.have, noAddresses); len(changes) != c.changes {
 						b.Fatalf("%d changes, want %d", len(changes), c.changes)
 					}
 				}
@@ -69,9 +69,9 @@ func BenchmarkDiff(b *testing.B) {
 func BenchmarkKernel(b *testing.B) {
 	for _, n := range benchSizes {
 		virtualServices := benchServices(n)
-		other := changed(virtualServices)
+		other := withOneDrained(virtualServices)
 		b.Run(fmt.Sprintf("cold/frontends=%d", n), func(b *testing.B) {
-			k := real(b)
+			k := realKernel(b)
 			b.ReportAllocs()
 			for b.Loop() {
 				apply(b, k, virtualServices...)
@@ -81,7 +81,7 @@ func BenchmarkKernel(b *testing.B) {
 			}
 		})
 		b.Run(fmt.Sprintf("unchanged/frontends=%d", n), func(b *testing.B) {
-			k := real(b)
+			k := realKernel(b)
 			apply(b, k, virtualServices...)
 			b.ReportAllocs()
 			for b.Loop() {
@@ -91,7 +91,7 @@ func BenchmarkKernel(b *testing.B) {
 			}
 		})
 		b.Run(fmt.Sprintf("one/frontends=%d", n), func(b *testing.B) {
-			k := real(b)
+			k := realKernel(b)
 			apply(b, k, virtualServices...)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
@@ -101,7 +101,7 @@ func BenchmarkKernel(b *testing.B) {
 					b.Fatal(found, err)
 				}
 				if applied, err := k.Apply(Diff([]model.VirtualService{want}, []model.VirtualService{have},
-					nothing)); applied != 1 || err != nil {
+					noAddresses)); applied != 1 || err != nil {
 					b.Fatal(applied, err)
 				}
 			}

@@ -24,9 +24,9 @@ func (b blocked) Close()                         { <-b.unlocked }
 
 func TestACallThatIsBlockedInTheKernelHoldsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		first, second := blocked{unlocked: make(chan struct{})}, newStub()
+		first, second := blocked{unlocked: make(chan struct{})}, newFakeHandle()
 		second.service = func(*ipvs.Service) error { return nil }
-		k := kernelOver(defaultDeadline, first, second)
+		k := kernelWithHandles(defaultDeadline, first, second)
 		defer k.Close()
 		var changes []Change
 		for _, address := range []string{"10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"} {
@@ -48,13 +48,13 @@ func TestACallThatIsBlockedInTheKernelHoldsNobody(t *testing.T) {
 }
 
 func TestTheKernelIsNotAskedForASchedulerThatCouldDeadlock(t *testing.T) {
-	s := newStub()
+	s := newFakeHandle()
 	var written, loaded []string
 	s.service = func(service *ipvs.Service) error {
 		written = append(written, service.SchedName)
 		return nil
 	}
-	k := kernelOver(time.Minute, s)
+	k := kernelWithHandles(time.Minute, s)
 	defer k.Close()
 	k.loadScheduler = func(scheduler string) error {
 		loaded = append(loaded, scheduler)
@@ -77,7 +77,7 @@ func TestTheKernelIsNotAskedForASchedulerThatCouldDeadlock(t *testing.T) {
 }
 
 func TestKernelTellsItsSchedulersWithoutAChange(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	for name, want := range map[string]bool{"rr": true, "nonesuch": false} {
 		if has, err := k.HasScheduler(name); has != want || err != nil {
 			t.Errorf("has %s: %t, error %v", name, has, err)

@@ -3,7 +3,7 @@ package ipvs
 import "testing"
 
 func TestKernelIdleBackendHasNoConnections(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	apply(t, k, virtualService(tcp("[fd00::100]:80"), rr, backend("[fd00::1]:8080", 1)))
 	counts, err := k.Connections(tcp("[fd00::100]:80"))
 	if got, known := counts[backend("[fd00::1]:8080", 1).Addr]; err != nil || !known || got != 0 ||

@@ -21,7 +21,7 @@ func openCounter(t *testing.T) *Counter {
 }
 
 func TestKernelCountsServicesAndBackends(t *testing.T) {
-	k, vs := real(t), flowService(model.MaglevByPort, 1)
+	k, vs := realKernel(t), flowService(model.MaglevByPort, 1)
 	backend := vs.Backends[0].Addr
 	if err := netnstest.Dummy("eth0", "10.9.0.1/32", "10.9.1.1/32", "10.9.2.1/32"); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 	marked.Frontend = six.Outside()
 	apply(t, k, vs, six, marked)
 	for port := range 2 {
-		if name, err := flow(20000 + port); name != "1" {
+		if name, err := backendForPort(20000 + port); name != "1" {
 			t.Fatalf("answer %q, error %v", name, err)
 		}
 	}
@@ -82,7 +82,7 @@ func TestKernelCountsServicesAndBackends(t *testing.T) {
 
 // The kernel sends 500 services in several messages, so the dump is unfinished during the write.
 func TestKernelTakesChangesDuringADumpOfCounters(t *testing.T) {
-	k, virtualServices := real(t), benchServices(500)
+	k, virtualServices := realKernel(t), benchServices(500)
 	for i := range virtualServices {
 		virtualServices[i].Scheduler, virtualServices[i].Backends = model.Scheduler{Name: "rr"}, nil
 	}

@@ -29,8 +29,8 @@ func virtualService(f model.Frontend, s model.Scheduler, backends ...model.Backe
 	return model.VirtualService{Frontend: f, Scheduling: model.Scheduling{Scheduler: s}, Backends: backends}
 }
 
-func everything(netip.Addr) bool { return true }
-func nothing(netip.Addr) bool    { return false }
+func allAddresses(netip.Addr) bool { return true }
+func noAddresses(netip.Addr) bool  { return false }
 
 func lines(changes []Change) []string {
 	var s []string
@@ -100,7 +100,7 @@ func TestDiff(t *testing.T) {
 		},
 		"an owned server that is not wanted is deleted last": {
 			want: []model.VirtualService{virtualService(other, rr)}, have: []model.VirtualService{virtualService(vip, rr, a)},
-			owned: everything,
+			owned: allAddresses,
 			changes: []string{"add service 10.0.0.101:80/TCP scheduler rr flags 0x0",
 				"delete service 10.0.0.100:80/TCP"},
 		},
@@ -123,7 +123,7 @@ func TestDiff(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			owned := test.owned
 			if owned == nil {
-				owned = nothing
+				owned = noAddresses
 			}
 			if diff := cmp.Diff(test.changes,
 				lines(Diff(test.want, test.have, owned))); diff != "" {
@@ -148,7 +148,7 @@ func applyRandomDiffs(t *testing.T, seed uint64) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := fake.Apply(Diff(want, have, everything)); err != nil {
+		if _, err := fake.Apply(Diff(want, have, allAddresses)); err != nil {
 			t.Fatal(err)
 		}
 		have, _ = fake.VirtualServices()
@@ -156,7 +156,7 @@ func applyRandomDiffs(t *testing.T, seed uint64) {
 			cmpopts.EquateEmpty()); diff != "" {
 			t.Fatalf("round %d (-want +got):\n%s", round, diff)
 		}
-		if changes := Diff(want, have, everything); len(changes) != 0 {
+		if changes := Diff(want, have, allAddresses); len(changes) != 0 {
 			t.Fatalf("round %d: the second Diff returned %v", round, changes)
 		}
 	}
@@ -192,7 +192,7 @@ func TestDiffNeverOverflowsTheTableOfAScheduler(t *testing.T) {
 	have := virtualService(tcp("10.0.0.100:80"), model.MaglevByPort, pods(1)...)
 	want := virtualService(tcp("10.0.0.100:80"), model.MaglevByPort, pods(2)...)
 	count := len(have.Backends)
-	for _, change := range Diff([]model.VirtualService{want}, []model.VirtualService{have}, nothing) {
+	for _, change := range Diff([]model.VirtualService{want}, []model.VirtualService{have}, noAddresses) {
 		switch change.Op {
 		case AddBackend:
 			count++
@@ -218,7 +218,7 @@ func predictRandomChanges(t *testing.T, seed uint64) {
 		want, frontend := randomServices(random), tcp("10.0.0.100:80")
 		want = slices.DeleteFunc(want, func(s model.VirtualService) bool { return s.Frontend != frontend })
 		have, _ := fake.VirtualServices()
-		changes := Diff(want, have, everything)
+		changes := Diff(want, have, allAddresses)
 		changes = changes[:random.IntN(len(changes)+1)]
 		if _, err := fake.Apply(changes); err != nil {
 			t.Fatal(err)
@@ -235,7 +235,7 @@ func TestDiffDoesNotChangeItsArguments(t *testing.T) {
 		backend("10.0.1.1:80", 1)), virtualService(tcp("10.0.0.1:80"), rr)}
 	before := []model.VirtualService{virtualService(want[0].Frontend, rr, slices.Clone(want[0].Backends)...),
 		want[1]}
-	Diff(want, nil, everything)
+	Diff(want, nil, allAddresses)
 	if !want[0].Equal(before[0]) || !want[1].Equal(before[1]) {
 		t.Errorf("Diff sorted its caller's slices: %v", want)
 	}

@@ -31,19 +31,19 @@ func flowService(scheduler model.Scheduler, weights ...uint16) model.VirtualServ
 	return s
 }
 
-// mapping applies a history of states of one virtual service to a fresh node. It returns the backend of each
+// backendsByFlow applies a history of states of one virtual service to a fresh node. It returns the backend of each
 // flow in the last state, by source port. The backend is empty if the flow gets no answer.
-func mapping(t *testing.T, history ...model.VirtualService) []string {
+func backendsByFlow(t *testing.T, history ...model.VirtualService) []string {
 	t.Helper()
-	return mappingAfter(t, func(k *Kernel) {
+	return backendsByFlowAfter(t, func(k *Kernel) {
 		for _, state := range history {
 			apply(t, k, state)
 		}
 	})
 }
 
-// mappingAfter is like mapping, for a function that programs the node.
-func mappingAfter(t *testing.T, program func(*Kernel)) []string {
+// backendsByFlowAfter is like mapping, for a function that programs the node.
+func backendsByFlowAfter(t *testing.T, program func(*Kernel)) []string {
 	t.Helper()
 	out := make([]string, flows)
 	netnstest.New(t).Do(func() error {
@@ -78,7 +78,7 @@ func mappingAfter(t *testing.T, program func(*Kernel)) []string {
 		t.Cleanup(k.Close)
 		program(k)
 		for i := range out {
-			out[i], err = flow(20000 + i)
+			out[i], err = backendForPort(20000 + i)
 			if err != nil {
 				return err
 			}
@@ -88,9 +88,9 @@ func mappingAfter(t *testing.T, program func(*Kernel)) []string {
 	return out
 }
 
-// flow sends a packet to the VIP from a source port and returns the name of the backend that
+// backendForPort sends a packet to the VIP from a source port and returns the name of the backend that
 // answered.
-func flow(port int) (string, error) {
+func backendForPort(port int) (string, error) {
 	conn, err := net.DialUDP("udp", &net.UDPAddr{IP: net.IPv4(10, 9, 2, 1), Port: port},
 		net.UDPAddrFromAddrPort(netip.AddrPortFrom(flowVIP.Addr, flowVIP.Port)))
 	if err != nil {
@@ -109,7 +109,7 @@ func flow(port int) (string, error) {
 	return string(buffer[:length]), nil
 }
 
-func moved(a, b []string) (count int) {
+func countMoved(a, b []string) (count int) {
 	for i := range a {
 		if a[i] != b[i] {
 			count++
@@ -138,9 +138,9 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 			flowService(model.Maglev, drained...)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := mapping(t, history...)
-			fresh := mapping(t, history[len(history)-1])
-			if count := moved(seen, fresh); count != 0 {
+			seen := backendsByFlow(t, history...)
+			fresh := backendsByFlow(t, history[len(history)-1])
+			if count := countMoved(seen, fresh); count != 0 {
 				t.Errorf("%d of %d flows get another backend on a fresh node", count, flows)
 			}
 			if slices.Contains(seen, "") {
@@ -153,8 +153,8 @@ func TestKernelAllNodesSendAFlowToTheSameBackend(t *testing.T) {
 	without := last
 	without.Backends = last.Backends[1:]
 	t.Logf("%d of %d flows get another backend where the first one was added last",
-		moved(mapping(t, last), mapping(t, without, last)), flows)
-	if moved(mapping(t, last), mapping(t, flowService(rr, all...))) == 0 {
+		countMoved(backendsByFlow(t, last), backendsByFlow(t, without, last)), flows)
+	if countMoved(backendsByFlow(t, last), backendsByFlow(t, flowService(rr, all...))) == 0 {
 		t.Error("the schedulers rr and mh map all flows alike: the comparison is meaningless")
 	}
 }

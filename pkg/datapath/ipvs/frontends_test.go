@@ -10,7 +10,7 @@ import (
 )
 
 func TestKernelFrontendsAreListedInOrder(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	want := []model.Frontend{
 		tcp("10.0.0.100:80"), {Addr: tcp("10.0.0.100:80").Addr, Port: 80, Proto: model.UDP},
 		tcp("10.0.0.100:443"), tcp("[fd00::100]:80"),
@@ -31,7 +31,7 @@ func TestKernelFrontendsAreListedInOrder(t *testing.T) {
 func BenchmarkKernelFrontends(b *testing.B) {
 	for _, n := range benchSizes {
 		b.Run(fmt.Sprintf("frontends=%d", n), func(b *testing.B) {
-			k := real(b)
+			k := realKernel(b)
 			apply(b, k, benchServices(n)...)
 			for b.Loop() {
 				if frontends, err := k.Frontends(); err != nil || len(frontends) != n {

@@ -13,7 +13,7 @@ import (
 // After a restart, a speaker must recognize its existing fwmark services, because deleting and adding them again would
 // end their connections.
 func TestKernelVirtualServicesWithMarksGetTheirFrontendsBack(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	pods := func(texts ...string) (out []model.Backend) {
 		for _, text := range texts {
 			out = append(out, model.Backend{Addr: netip.MustParseAddrPort(text), Weight: 1})
@@ -60,7 +60,7 @@ func TestKernelVirtualServicesWithMarksGetTheirFrontendsBack(t *testing.T) {
 }
 
 func TestKernelPortRangeTakesATunnelOfTheOtherFamily(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	for vip, server := range map[string]string{"10.0.0.100:9000": "[fd00::21]:0", "[fd00::100]:9000": "10.0.0.21:0"} {
 		light := model.Backend{Addr: netip.MustParseAddrPort(server), Weight: 1, Forwarding: model.Tunnel}
 		heavy := light

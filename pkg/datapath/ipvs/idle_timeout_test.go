@@ -11,7 +11,7 @@ import (
 
 // timeouts is a socket that supports only the timeouts of IPVS.
 type timeouts struct {
-	*stub
+	*fakeHandle
 	config ipvs.Config
 }
 
@@ -19,7 +19,7 @@ func (t *timeouts) GetConfig() (*ipvs.Config, error) { return &t.config, nil }
 
 func (t *timeouts) SetConfig(config *ipvs.Config) error {
 	t.config.TimeoutTCP = config.TimeoutTCP
-	return t.note("set config", nil)
+	return t.recordWrite("set config", nil)
 }
 
 func TestOnlyTheDefaultIdleTimeoutIsRaised(t *testing.T) {
@@ -27,8 +27,8 @@ func TestOnlyTheDefaultIdleTimeoutIsRaised(t *testing.T) {
 		kernelIdleTimeout: IdleTimeout, IdleTimeout: IdleTimeout,
 		10 * time.Second: 10 * time.Second, 48 * time.Hour: 48 * time.Hour,
 	} {
-		kernel := &timeouts{stub: newStub(), config: ipvs.Config{TimeoutTCP: before}}
-		k := kernelOver(time.Minute, kernel)
+		kernel := &timeouts{fakeHandle: newFakeHandle(), config: ipvs.Config{TimeoutTCP: before}}
+		k := kernelWithHandles(time.Minute, kernel)
 		if got, err := k.RaiseIdleTimeout(); got != want || kernel.config.TimeoutTCP != want ||
 			err != nil {
 			t.Errorf("%v became %v (returned %v, error %v), want %v", before,
@@ -71,8 +71,8 @@ func TestKernelIdleTimeoutIsRaisedAndReset(t *testing.T) {
 }
 
 func TestAChosenIdleTimeoutReplacesAnyOtherAndEndsWithItsFlag(t *testing.T) {
-	kernel := &timeouts{stub: newStub(), config: ipvs.Config{TimeoutTCP: 48 * time.Hour}}
-	k := kernelOver(time.Minute, kernel)
+	kernel := &timeouts{fakeHandle: newFakeHandle(), config: ipvs.Config{TimeoutTCP: 48 * time.Hour}}
+	k := kernelWithHandles(time.Minute, kernel)
 	if err := k.SetIdleTimeout(time.Hour); err != nil || kernel.config.TimeoutTCP.Truncate(time.Minute) != time.Hour {
 		t.Errorf("the timeout is %v (error %v), want an hour", kernel.config.TimeoutTCP, err)
 	}

@@ -24,8 +24,8 @@ var _ = []interface {
 	Close()
 }{(*Kernel)(nil), (*Fake)(nil)}
 
-// stub is a fake handle whose results the test defines.
-type stub struct {
+// fakeHandle is a fake handle whose results the test defines.
+type fakeHandle struct {
 	handle
 	closed  chan struct{}
 	close   sync.Once
@@ -35,33 +35,37 @@ type stub struct {
 	writes  []string
 }
 
-func newStub() *stub { return &stub{closed: make(chan struct{})} }
+func newFakeHandle() *fakeHandle { return &fakeHandle{closed: make(chan struct{})} }
 
-func (s *stub) note(what string, err error) error {
+func (s *fakeHandle) recordWrite(what string, err error) error {
 	s.writes = append(s.writes, what)
 	return err
 }
 
-func (s *stub) NewService(x *ipvs.Service) error  { return s.note("new service", s.service(x)) }
-func (s *stub) UpdateService(*ipvs.Service) error { return s.note("set service", nil) }
-func (s *stub) DelService(x *ipvs.Service) error  { return s.note("delete service", s.service(x)) }
-func (s *stub) NewDestination(_ *ipvs.Service, d *ipvs.Destination) error {
-	return s.note("new destination", s.dest(d))
+func (s *fakeHandle) NewService(x *ipvs.Service) error {
+	return s.recordWrite("new service", s.service(x))
 }
-func (s *stub) UpdateDestination(*ipvs.Service, *ipvs.Destination) error {
-	return s.note("set destination", nil)
+func (s *fakeHandle) UpdateService(*ipvs.Service) error { return s.recordWrite("set service", nil) }
+func (s *fakeHandle) DelService(x *ipvs.Service) error {
+	return s.recordWrite("delete service", s.service(x))
 }
-func (s *stub) DelDestination(_ *ipvs.Service, d *ipvs.Destination) error {
-	return s.note("delete destination", s.dest(d))
+func (s *fakeHandle) NewDestination(_ *ipvs.Service, d *ipvs.Destination) error {
+	return s.recordWrite("new destination", s.dest(d))
 }
-func (s *stub) GetService(x *ipvs.Service) (*ipvs.Service, error) { return s.read(x) }
-func (s *stub) Close() {
+func (s *fakeHandle) UpdateDestination(*ipvs.Service, *ipvs.Destination) error {
+	return s.recordWrite("set destination", nil)
+}
+func (s *fakeHandle) DelDestination(_ *ipvs.Service, d *ipvs.Destination) error {
+	return s.recordWrite("delete destination", s.dest(d))
+}
+func (s *fakeHandle) GetService(x *ipvs.Service) (*ipvs.Service, error) { return s.read(x) }
+func (s *fakeHandle) Close() {
 	s.close.Do(func() {
 		close(s.closed)
 	})
 }
 
-func kernelOver(deadline time.Duration, handles ...handle) *Kernel {
+func kernelWithHandles(deadline time.Duration, handles ...handle) *Kernel {
 	return &Kernel{callTimeout: deadline, openHandle: func() (handle, error) {
 		if len(handles) == 0 {
 			return nil, errors.New("no more sockets")
@@ -74,13 +78,13 @@ func kernelOver(deadline time.Duration, handles ...handle) *Kernel {
 
 func TestHangingCallTimesOutAndItsSocketIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hung, fresh := newStub(), newStub()
+		hung, fresh := newFakeHandle(), newFakeHandle()
 		hung.service = func(*ipvs.Service) error {
 			<-hung.closed // like a read from a closed netlink socket
 			return errors.New("use of closed file")
 		}
 		fresh.service = func(*ipvs.Service) error { return nil }
-		k := kernelOver(10*time.Millisecond, hung, fresh)
+		k := kernelWithHandles(10*time.Millisecond, hung, fresh)
 		defer k.Close()
 		add := []Change{{Op: AddService, Frontend: tcp("10.0.0.1:80"), Scheduling: model.Scheduling{Scheduler: rr}}}
 		if applied, err := k.Apply(add); applied != 0 || !errors.Is(err, ErrDeadline) {
@@ -131,10 +135,10 @@ func TestApplyExplainsKernelErrors(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			s := newStub()
+			s := newFakeHandle()
 			s.service = func(*ipvs.Service) error { return test.errno }
 			s.dest = func(*ipvs.Destination) error { return test.errno }
-			k := kernelOver(time.Minute, s)
+			k := kernelWithHandles(time.Minute, s)
 			defer k.Close()
 			_, err := k.Apply([]Change{test.change})
 			if test.says == "" && err != nil || test.says != "" && (err == nil ||
@@ -161,7 +165,7 @@ func TestApplyContinuesAfterAFailedChange(t *testing.T) {
 		return nil
 	})
 	applied, err := k.Apply(Diff([]model.VirtualService{virtualService(bad, rr, backend("10.0.1.1:80", 1)),
-		virtualService(good, rr, backend("10.0.1.1:80", 1))}, nil, nothing))
+		virtualService(good, rr, backend("10.0.1.1:80", 1))}, nil, noAddresses))
 	if applied != 2 {
 		t.Errorf("%d changes applied, want the 2 of the other server", applied)
 	}
@@ -188,7 +192,7 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			s := newStub()
+			s := newFakeHandle()
 			adds := 0
 			s.service = func(*ipvs.Service) error {
 				adds++
@@ -198,7 +202,7 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 				return nil
 			}
 			s.read = func(x *ipvs.Service) (*ipvs.Service, error) { return x, test.read }
-			k := kernelOver(time.Minute, s)
+			k := kernelWithHandles(time.Minute, s)
 			defer k.Close()
 			err := k.checkIPVSWorks()
 			if test.want != nil && !errors.Is(err, test.want) || (err == nil) != (test.says == "") {
@@ -215,7 +219,7 @@ func TestProbeErrorNamesTheCause(t *testing.T) {
 }
 
 func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
-	s := newStub()
+	s := newFakeHandle()
 	s.service = func(service *ipvs.Service) error {
 		if service.SchedName != "rr" {
 			return unix.ENOENT
@@ -223,7 +227,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 		return nil
 	}
 	s.read = func(x *ipvs.Service) (*ipvs.Service, error) { return x, nil }
-	k := kernelOver(time.Minute, s)
+	k := kernelWithHandles(time.Minute, s)
 	defer k.Close()
 	if err := k.checkIPVSWorks(); err != nil {
 		t.Errorf("probe: %v", err)
@@ -238,7 +242,7 @@ func TestAKernelWithoutMaglevNamesAnotherScheduler(t *testing.T) {
 }
 
 func TestCallsAfterCloseFail(t *testing.T) {
-	k := kernelOver(time.Second, newStub())
+	k := kernelWithHandles(time.Second, newFakeHandle())
 	k.Close()
 	if _, err := k.VirtualServices(); !errors.Is(err, ErrClosed) {
 		t.Errorf("error %v, want %v", err, ErrClosed)

@@ -33,18 +33,18 @@ func addAmidFlows(t *testing.T, service model.VirtualService) {
 		return
 	}
 	pause := make(chan struct{})
-	k := kernelOver(defaultDeadline, pausing{socket, pause})
+	k := kernelWithHandles(defaultDeadline, pausing{socket, pause})
 	defer k.Close()
 	go func() {
 		defer close(pause)
-		if _, err := k.Apply(Diff([]model.VirtualService{service}, nil, everything)); err != nil {
+		if _, err := k.Apply(Diff([]model.VirtualService{service}, nil, allAddresses)); err != nil {
 			t.Error(err)
 		}
 	}()
 	port := 20000
 	for range pause {
 		for range 10 {
-			if _, err := flow(port); err != nil {
+			if _, err := backendForPort(port); err != nil {
 				t.Error(err)
 			}
 			port++
@@ -57,8 +57,8 @@ func addAmidFlows(t *testing.T, service model.VirtualService) {
 // afterwards.
 func TestKernelANewServiceSendsNoFlowToTheWrongBackend(t *testing.T) {
 	service := flowService(model.MaglevByPort, 1, 1, 0, 1, 1, 1, 1, 1)
-	amid := mappingAfter(t, func(*Kernel) { addAmidFlows(t, service) })
-	if count := moved(amid, mapping(t, service)); count != 0 {
+	amid := backendsByFlowAfter(t, func(*Kernel) { addAmidFlows(t, service) })
+	if count := countMoved(amid, backendsByFlow(t, service)); count != 0 {
 		t.Errorf("%d flows that began while the virtual service was added have the wrong backend", count)
 	}
 }
@@ -69,14 +69,14 @@ type withoutSchedulers struct{ handle }
 func (withoutSchedulers) UpdateService(*ipvs.Service) error { return unix.ENOENT }
 
 func TestKernelANewServiceWithAMissingSchedulerIsDeleted(t *testing.T) {
-	reader := real(t)
+	reader := realKernel(t)
 	socket, err := openHandle("")
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := kernelOver(defaultDeadline, withoutSchedulers{socket})
+	k := kernelWithHandles(defaultDeadline, withoutSchedulers{socket})
 	defer k.Close()
-	applied, err := k.Apply(Diff([]model.VirtualService{flowService(model.MaglevByPort, 1, 1)}, nil, everything))
+	applied, err := k.Apply(Diff([]model.VirtualService{flowService(model.MaglevByPort, 1, 1)}, nil, allAddresses))
 	if applied != 0 || !errors.Is(err, unix.ENOENT) || !strings.Contains(err.Error(), "modprobe ip_vs_mh") {
 		t.Errorf("%d changes applied, error %v; want none, and the name of the module", applied, err)
 	}

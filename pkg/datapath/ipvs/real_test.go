@@ -23,8 +23,8 @@ import (
 var compareAddrs = cmp.Options{cmpopts.EquateComparable(netip.Addr{}, netip.AddrPort{}),
 	cmpopts.EquateEmpty()}
 
-// real returns the IPVS of a new network namespace.
-func real(t testing.TB) *Kernel {
+// realKernel returns the IPVS of a new network namespace.
+func realKernel(t testing.TB) *Kernel {
 	t.Helper()
 	netnstest.Enter(t)
 	k, err := New(Config{Load: func(scheduler string) error {
@@ -44,7 +44,7 @@ func apply(t testing.TB, k *Kernel, want ...model.VirtualService) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	applied, err := k.Apply(Diff(want, have, everything))
+	applied, err := k.Apply(Diff(want, have, allAddresses))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestNewFailsWithoutIPVS(t *testing.T) {
 }
 
 func TestKernelProbeLeavesNoService(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	services, err := k.openHandle()
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func TestKernelProbeLeavesNoService(t *testing.T) {
 }
 
 func TestKernelVirtualServicesAreReadBackAsApplied(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	v6 := model.Frontend{Addr: netip.MustParseAddr("fd00::100"), Port: 80, Proto: model.TCP}
 	udp := model.Frontend{Addr: netip.MustParseAddr("10.0.0.100"), Port: 53, Proto: model.UDP}
 	sctp := model.Frontend{Addr: netip.MustParseAddr("fd00::100"), Port: 80, Proto: model.SCTP}
@@ -150,7 +150,7 @@ func TestKernelVirtualServicesAreReadBackAsApplied(t *testing.T) {
 }
 
 func TestKernelGivesIPv6ServicesTheWholeNetmask(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	apply(t, k, virtualService(tcp("[fd00::100]:80"), rr), virtualService(tcp("10.0.0.100:80"), rr))
 	err := k.withHandle(func(h handle) error {
 		services, err := h.GetServices()
@@ -168,7 +168,7 @@ func TestKernelGivesIPv6ServicesTheWholeNetmask(t *testing.T) {
 }
 
 func TestKernelVirtualServiceAndBackendAreEditedInPlace(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	f := tcp("10.0.0.100:80")
 	a, b := backend("10.0.1.1:80", 1), backend("10.0.1.2:80", 1)
 	apply(t, k, virtualService(f, rr, a, b))
@@ -178,7 +178,7 @@ func TestKernelVirtualServiceAndBackendAreEditedInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	changes := Diff([]model.VirtualService{virtualService(f, model.MaglevByPort, drained, b)}, []model.VirtualService{have},
-		everything)
+		allAddresses)
 	for _, c := range changes {
 		if c.Op != EditService && c.Op != EditBackend {
 			t.Errorf("%s: want only changes in place", c)
@@ -194,7 +194,7 @@ func TestKernelVirtualServiceAndBackendAreEditedInPlace(t *testing.T) {
 }
 
 func TestKernelEditsForwardingAndPersistenceInPlace(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	f := tcp("[fd00::100]:80")
 	wants := []model.VirtualService{virtualService(f, model.Maglev, backend("[fd00::1]:80", 1))}
 	for _, forwarding := range []model.Forwarding{model.Tunnel, model.Direct, model.Masquerade} {
@@ -219,7 +219,7 @@ func TestKernelEditsForwardingAndPersistenceInPlace(t *testing.T) {
 }
 
 func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	f := tcp("10.0.0.100:80")
 	a, drained := backend("10.0.1.1:80", 1), backend("10.0.1.2:80", 0)
 	for _, scheduler := range []model.Scheduler{model.MaglevByPort, rr, model.SourceHash,
@@ -230,7 +230,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 		}
 		want := virtualService(f, scheduler, a, drained)
 		if found {
-			changes := Diff([]model.VirtualService{want}, []model.VirtualService{have}, everything)
+			changes := Diff([]model.VirtualService{want}, []model.VirtualService{have}, allAddresses)
 			if len(changes) != 1 || changes[0].Op != EditService {
 				t.Errorf("from %s to %s: %v, want one edit", have.Scheduler.Name, scheduler.Name,
 					lines(changes))
@@ -257,7 +257,7 @@ func TestKernelChangesTheSchedulerInPlace(t *testing.T) {
 }
 
 func TestKernelApplyIsIdempotent(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	f, b := tcp("10.0.0.100:80"), backend("10.0.1.1:80", 1)
 	changes := []Change{
 		{Op: DeleteService, Frontend: f}, {Op: DeleteBackend, Frontend: f, Backend: b},
@@ -288,7 +288,7 @@ func TestKernelApplyIsIdempotent(t *testing.T) {
 }
 
 func TestKernelLeavesForeignVirtualServicesAlone(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	theirs := virtualService(tcp("192.0.2.1:80"), rr, backend("192.0.2.9:80", 7))
 	apply(t, k, theirs)
 	mark := &ipvs.Service{AddressFamily: unix.AF_INET, Netmask: netmask4, FWMark: 42,
@@ -321,7 +321,7 @@ func TestKernelLeavesForeignVirtualServicesAlone(t *testing.T) {
 // TestKernelConcurrentCallsDoNotHang makes 800 calls from 8 goroutines. If the goroutines share one handle, the library
 // hangs after 2 to 23 calls.
 func TestKernelConcurrentCallsDoNotHang(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	var wg sync.WaitGroup
 	for i := range 8 {
 		wg.Add(1)

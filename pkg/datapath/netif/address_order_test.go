@@ -14,8 +14,8 @@ import (
 // A node that gets its address back keeps using it for its own connections, and kubelet finds it
 // first.
 func TestKernelVIPIsNoSourceAfterTheNodesAddressCameBack(t *testing.T) {
-	k := real(t)
-	vips := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "10.0.0.101"), on("eth0", "fd00::100")}
+	k := realKernel(t)
+	vips := []model.Binding{bindingOn("eth0", "10.0.0.100"), bindingOn("eth0", "10.0.0.101"), bindingOn("eth0", "fd00::100")}
 	for _, vip := range vips {
 		check(t, bindOne(k, vip, time.Minute))
 	}
@@ -39,12 +39,12 @@ func TestKernelVIPIsNoSourceAfterTheNodesAddressCameBack(t *testing.T) {
 		t.Fatalf("the node connects from %s: the test does not show the fault", got)
 	}
 
-	bound(t, k)
+	mustListBound(t, k)
 	check(t, k.Refresh(vips, time.Minute))
 	if got := source(); got != "10.0.0.1" {
 		t.Errorf("the node connects from %s, want 10.0.0.1", got)
 	}
-	if got := bound(t, k); len(got) != len(vips) {
+	if got := mustListBound(t, k); len(got) != len(vips) {
 		t.Errorf("bound are %v, want %v", got, vips)
 	}
 	if front := *k.misorderedVIPs.Load(); len(front) > 0 {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestKernelAsymmetricRoutesAreFound(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	check(t, netnstest.Dummy("eth1", "10.99.0.1/24"))
 	runIP(t, "route add default via 10.0.0.254")
 	runIP(t, "-6 route add default via fd00::254")

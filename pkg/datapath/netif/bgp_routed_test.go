@@ -11,7 +11,7 @@ import (
 )
 
 func TestKernelRoutedVIPsAreOnADeviceOfTheirOwn(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	vips := []netip.Addr{netip.MustParseAddr("10.9.9.9"), netip.MustParseAddr("fd09::9")}
 	route := func(want int, lifetime time.Duration, vips ...netip.Addr) {
 		t.Helper()
@@ -43,9 +43,9 @@ func TestKernelRoutedVIPsAreOnADeviceOfTheirOwn(t *testing.T) {
 	check(t, err)
 	interfaces, err := k.Interfaces()
 	check(t, err)
-	if slices.Contains(own, vips[0]) || len(bound(t, k)) > 0 || slices.ContainsFunc(interfaces,
+	if slices.Contains(own, vips[0]) || len(mustListBound(t, k)) > 0 || slices.ContainsFunc(interfaces,
 		func(i Interface) bool { return i.Name == DefaultRouted }) {
-		t.Errorf("routed VIPs count as the node's own (%v), or as bound (%v)", own, bound(t, k))
+		t.Errorf("routed VIPs count as the node's own (%v), or as bound (%v)", own, mustListBound(t, k))
 	}
 	route(1, 0, vips[1])
 	route(1, 0)
@@ -55,7 +55,7 @@ func TestKernelRoutedVIPsAreOnADeviceOfTheirOwn(t *testing.T) {
 }
 
 func TestKernelGatewaysAreThoseOfDefaultRoutes(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	expect := func(want ...string) {
 		t.Helper()
 		gateways, err := k.Gateways()

@@ -11,7 +11,7 @@ import (
 )
 
 func TestKernelFindsTheNetworkOfADHCPv6Address(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	link, err := k.linkByName("eth0")
 	check(t, err)
 	for prefix, route := range map[string]netlink.Route{

@@ -19,7 +19,7 @@ func dsrBackend(vip, wrapped string) model.DSRBackend {
 }
 
 func TestKernelDSRAddressIsNotListedAsBound(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	device := func() string {
 		// an error means that the device does not exist
 		out, _ := exec.Command("ip", "-o", "address", "show", "dev", dsrDevice).Output()
@@ -40,7 +40,7 @@ func TestKernelDSRAddressIsNotListedAsBound(t *testing.T) {
 			[]string{"fd09::9/128"}},
 		{nil, 1, nil},
 	} {
-		changed, err := serve(k, step.receivers)
+		changed, err := configureDSRBackend(k, step.receivers)
 		if err != nil || changed != step.changes {
 			t.Errorf("%v: %d changes, want %d; error %v", step.receivers, changed, step.changes,
 				err)
@@ -55,7 +55,7 @@ func TestKernelDSRAddressIsNotListedAsBound(t *testing.T) {
 				t.Errorf("%v: the device has\n%s", step.receivers, have)
 			}
 		}
-		if b := bound(t, k); len(b) != 0 {
+		if b := mustListBound(t, k); len(b) != 0 {
 			t.Errorf("%v: bound %v", step.receivers, b)
 		}
 	}

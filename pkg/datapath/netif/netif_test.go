@@ -32,7 +32,7 @@ var _ = []interface {
 var compareAddrs = cmp.Options{cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{}),
 	cmpopts.EquateEmpty()}
 
-func ifi(name string, up bool, prefixes ...string) Interface {
+func newInterface(name string, up bool, prefixes ...string) Interface {
 	i := Interface{Name: name, Up: up}
 	for _, p := range prefixes {
 		i.Prefixes = append(i.Prefixes, netip.MustParsePrefix(p))
@@ -54,12 +54,12 @@ func unbind(k binder, bindings ...model.Binding) error {
 	return errors.Join(slices.Collect(maps.Values(k.Unbind(bindings)))...)
 }
 
-func on(name, addr string) model.Binding {
+func bindingOn(name, addr string) model.Binding {
 	return model.Binding{Addr: netip.MustParseAddr(addr), Interface: name}
 }
 
 func TestDiff(t *testing.T) {
-	a, b, a1 := on("eth0", "10.0.0.100"), on("eth0", "fd00::100"), on("eth1", "10.0.0.100")
+	a, b, a1 := bindingOn("eth0", "10.0.0.100"), bindingOn("eth0", "fd00::100"), bindingOn("eth1", "10.0.0.100")
 	tests := map[string]struct {
 		want, have, bind, unbind []model.Binding
 		owned                    bool
@@ -90,12 +90,12 @@ func TestDiffConverges(t *testing.T) {
 
 func applyRandomDiffs(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 4))
-	fake := NewFake(ifi("eth0", true), ifi("eth1", true))
+	fake := NewFake(newInterface("eth0", true), newInterface("eth1", true))
 	for round := range 200 {
 		var want []model.Binding
 		for i := range 6 {
 			if random.IntN(2) == 0 {
-				want = append(want, on([]string{"eth0", "eth1"}[random.IntN(2)],
+				want = append(want, bindingOn([]string{"eth0", "eth1"}[random.IntN(2)],
 					fmt.Sprintf("10.0.0.%d", i)))
 			}
 		}
@@ -134,12 +134,12 @@ func subnet(s string) *net.IPNet {
 
 func TestFakeReportsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := NewFake(ifi("eth0", true))
+		fake := NewFake(newInterface("eth0", true))
 		ctx, cancel := context.WithCancel(t.Context())
 		calls := 0
 		go fake.Watch(ctx, func() { calls++ })
 		synctest.Wait()
-		vip := on("eth0", "10.0.0.1")
+		vip := bindingOn("eth0", "10.0.0.1")
 		if err := bindOne(fake, vip, time.Second); err != nil {
 			t.Fatal(err)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestKernelRoutesToVIPsLeadToTheirNextHop(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	runIP(t, "route add default via 10.0.0.254")
 	runIP(t, "route add default via fd00::254")
 	state := func() string {

@@ -17,9 +17,9 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// state lists the addresses and routes of the calling thread's namespace, without the remaining
+// addressesAndRoutes lists the addresses and routes of the calling thread's namespace, without the remaining
 // lifetimes.
-func state(t *testing.T) (lines []string) {
+func addressesAndRoutes(t *testing.T) (lines []string) {
 	t.Helper()
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	check(t, err)
@@ -42,7 +42,7 @@ func state(t *testing.T) (lines []string) {
 }
 
 func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	// keepalived and kube-vip add addresses like these.
 	check(t, netnstest.Address("eth0", "10.0.0.50/32", "fd00::50/128"))
 	check(t, netnstest.Address("lo", "192.0.2.1/32"))
@@ -65,36 +65,36 @@ func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
 			return err == nil && routes[0].Type == unix.RTN_LOCAL
 		})
 	}
-	before := state(t)
+	before := addressesAndRoutes(t)
 
 	want := []netip.Addr{}
 	for _, text := range []string{"10.0.0.1", "10.0.0.50", "10.0.0.60", "10.244.1.1", "192.0.2.1",
 		"fd00::1", "fd00::50"} {
 		want = append(want, netip.MustParseAddr(text))
 	}
-	vip := on("eth0", "10.0.0.100")
+	vip := bindingOn("eth0", "10.0.0.100")
 	check(t, bindOne(k, vip, time.Minute))
 	own, err := k.Own()
 	check(t, err)
 	if diff := cmp.Diff(want, own, compareAddrs); diff != "" {
 		t.Errorf("the node's own addresses (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]model.Binding{vip}, bound(t, k), compareAddrs); diff != "" {
+	if diff := cmp.Diff([]model.Binding{vip}, mustListBound(t, k), compareAddrs); diff != "" {
 		t.Errorf("bound (-want +got):\n%s", diff)
 	}
 	check(t, unbind(k, vip))
 
 	for _, addr := range []string{"10.0.0.50", "10.0.0.60", "fd00::1", "fd00::50"} {
 		own := new(OwnAddressError)
-		if err := bindOne(k, on("eth0", addr), time.Second); !errors.As(err, &own) {
+		if err := bindOne(k, bindingOn("eth0", addr), time.Second); !errors.As(err, &own) {
 			t.Errorf("bind of the node's own address %s: error %v", addr, err)
 		}
 	}
-	twin := on("eth0", "10.0.0.1") // a /32 may exist beside the node's own /24
+	twin := bindingOn("eth0", "10.0.0.1") // a /32 may exist beside the node's own /24
 	check(t, bindOne(k, twin, time.Second))
-	check(t, unbind(k, twin, on("eth0", "fd00::1")))
+	check(t, unbind(k, twin, bindingOn("eth0", "fd00::1")))
 	check(t, unbind(k, twin)) // there is no /32 any more
-	if diff := cmp.Diff(before, state(t)); diff != "" {
+	if diff := cmp.Diff(before, addressesAndRoutes(t)); diff != "" {
 		t.Errorf("the node's addresses and routes (-before +after):\n%s", diff)
 	}
 }
@@ -102,10 +102,10 @@ func TestKernelKeepsTheNodesOwnAddresses(t *testing.T) {
 // In this test an administrator has given the VIP's address to the node, and duplicate address detection is still
 // running.
 func TestKernelTentativeAddressIsNotUsedAsVIP(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	check(t, netnstest.Detect("eth0", "fd00::100/128"))
 	own := new(OwnAddressError)
-	if err := bindOne(k, on("eth0", "fd00::100"), time.Second); !errors.As(err, &own) {
+	if err := bindOne(k, bindingOn("eth0", "fd00::100"), time.Second); !errors.As(err, &own) {
 		t.Errorf("error %v", err)
 	}
 	flags, _, valid, found, err := netnstest.Lifetimes("fd00::100/128")
@@ -115,11 +115,11 @@ func TestKernelTentativeAddressIsNotUsedAsVIP(t *testing.T) {
 }
 
 func TestKernelOnlyTheAddressesOfAnOldDSRBackendAreUnannounced(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	check(t, netnstest.Address("lo", "10.0.0.51/32", "fd00::51/128"))
 	check(t, netnstest.Dummy("dummy0", "10.0.0.52/24", "fe80::52/64"))
 	check(t, netnstest.Dummy(standaloneDSR, "10.0.0.53/32"))
-	check(t, bindOne(k, on("eth0", "fd00::54"), time.Hour))
+	check(t, bindOne(k, bindingOn("eth0", "fd00::54"), time.Hour))
 	check(t, netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "lan"}, PeerName: "switch"}))
 	check(t, netnstest.Address("lan", "10.0.0.55/32")) // keepalived still runs
 	found, err := k.Unannounced()

@@ -14,7 +14,7 @@ func TestKernelPodLinkChangesWithThePod(t *testing.T) {
 			bridge fdb add 02:00:00:00:00:07 dev pod master static; ip neigh replace $0 lladdr 02:00:00:00:00:07 dev cni0`,
 	} {
 		t.Run(plugin, func(t *testing.T) {
-			k := real(t)
+			k := realKernel(t)
 			runIP(t, "link add cni0 up type bridge")
 			for _, text := range []string{"10.244.1.7", "fd44::7"} {
 				pod := netip.MustParseAddr(text)

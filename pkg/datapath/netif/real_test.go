@@ -23,8 +23,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// real returns the interfaces of a new namespace: eth0 with 10.0.0.1/24 and fd00::1/64.
-func real(t testing.TB) *Kernel {
+// realKernel returns the interfaces of a new namespace: eth0 with 10.0.0.1/24 and fd00::1/64.
+func realKernel(t testing.TB) *Kernel {
 	t.Helper()
 	netnstest.Enter(t)
 	check(t, netnstest.Dummy("eth0", "10.0.0.1/24", "fd00::1/64"))
@@ -41,7 +41,7 @@ func check(t testing.TB, err error) {
 	}
 }
 
-func bound(t testing.TB, k *Kernel) []model.Binding {
+func mustListBound(t testing.TB, k *Kernel) []model.Binding {
 	t.Helper()
 	have, err := k.Bound()
 	check(t, err)
@@ -49,11 +49,11 @@ func bound(t testing.TB, k *Kernel) []model.Binding {
 }
 
 func TestKernelListsInterfaces(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	check(t, netnstest.Dummy("eth1"))
 	check(t, netnstest.Link("eth1", false))
-	check(t, bindOne(k, on("eth0", "10.9.9.9"), time.Minute))
-	check(t, bindOne(k, on("eth0", "fd09::9"), time.Minute))
+	check(t, bindOne(k, bindingOn("eth0", "10.9.9.9"), time.Minute))
+	check(t, bindOne(k, bindingOn("eth0", "fd09::9"), time.Minute))
 	have, err := k.Interfaces()
 	check(t, err)
 	// ignore the kernel's tunnel devices
@@ -66,7 +66,7 @@ func TestKernelListsInterfaces(t *testing.T) {
 		}
 		have[i].MAC, have[i].Index = nil, 0
 	}
-	want := []Interface{ifi("eth0", true, "10.0.0.0/24", "fd00::/64"), ifi("eth1", false)}
+	want := []Interface{newInterface("eth0", true, "10.0.0.0/24", "fd00::/64"), newInterface("eth1", false)}
 	want[1].Disabled = true
 	if diff := cmp.Diff(want, have, compareAddrs); diff != "" {
 		t.Errorf("interfaces (-want +got):\n%s", diff)
@@ -74,9 +74,9 @@ func TestKernelListsInterfaces(t *testing.T) {
 }
 
 func TestKernelVIPsAreBoundAndUnbound(t *testing.T) {
-	k := real(t)
-	vips := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "fd00::100")}
-	if have := bound(t, k); len(have) != 0 {
+	k := realKernel(t)
+	vips := []model.Binding{bindingOn("eth0", "10.0.0.100"), bindingOn("eth0", "fd00::100")}
+	if have := mustListBound(t, k); len(have) != 0 {
 		t.Errorf("the node's own addresses are listed: %v", have)
 	}
 	for range 2 { // the second time it is a refresh
@@ -84,7 +84,7 @@ func TestKernelVIPsAreBoundAndUnbound(t *testing.T) {
 			check(t, bindOne(k, b, 30*time.Second))
 		}
 	}
-	if diff := cmp.Diff(vips, bound(t, k), compareAddrs); diff != "" {
+	if diff := cmp.Diff(vips, mustListBound(t, k), compareAddrs); diff != "" {
 		t.Errorf("bound (-want +got):\n%s", diff)
 	}
 	for _, addr := range []string{"10.0.0.100/32", "fd00::100/128"} {
@@ -106,20 +106,20 @@ func TestKernelVIPsAreBoundAndUnbound(t *testing.T) {
 	for range 2 { // the second time the VIPs are already gone
 		check(t, unbind(k, vips...))
 	}
-	if have := bound(t, k); len(have) != 0 {
+	if have := mustListBound(t, k); len(have) != 0 {
 		t.Errorf("still bound: %v", have)
 	}
-	check(t, unbind(k, on("eth9", "10.0.0.100")))
+	check(t, unbind(k, bindingOn("eth9", "10.0.0.100")))
 }
 
 // TestKernelBindDeletesTheOldNeighbourEntry checks that the previous holder gets no packets after
 // the VIP has left this node.
 func TestKernelBindDeletesTheOldNeighbourEntry(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	link, err := k.linkByName("eth0")
 	check(t, err)
-	vips := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "fd00::100")}
-	for _, b := range append(vips, on("eth0", "fd00::101")) {
+	vips := []model.Binding{bindingOn("eth0", "10.0.0.100"), bindingOn("eth0", "fd00::100")}
+	for _, b := range append(vips, bindingOn("eth0", "fd00::101")) {
 		check(t, k.handle.NeighAdd(&netlink.Neigh{
 			LinkIndex: link.Attrs().Index, IP: b.Addr.AsSlice(), HardwareAddr: net.HardwareAddr{2,
 				0, 0, 0, 0, 9}, State: netlink.NUD_STALE,
@@ -140,9 +140,9 @@ func TestKernelBindDeletesTheOldNeighbourEntry(t *testing.T) {
 }
 
 func TestKernelVIPIsNeverASourceAddress(t *testing.T) {
-	k := real(t)
-	check(t, bindOne(k, on("eth0", "fd00::100"), time.Minute))
-	check(t, bindOne(k, on("eth0", "10.0.0.100"), time.Minute))
+	k := realKernel(t)
+	check(t, bindOne(k, bindingOn("eth0", "fd00::100"), time.Minute))
+	check(t, bindOne(k, bindingOn("eth0", "10.0.0.100"), time.Minute))
 	for _, to := range []string{"[fd00::99]:9", "10.0.0.99:9"} {
 		conn, err := net.Dial("udp", to)
 		check(t, err)
@@ -156,17 +156,17 @@ func TestKernelVIPIsNeverASourceAddress(t *testing.T) {
 }
 
 func TestKernelAddressExpiresAfterItsLifetime(t *testing.T) {
-	k := real(t)
-	kept, left := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "fd00::100")},
-		[]model.Binding{on("eth0", "10.0.0.101"), on("eth0", "fd00::101")}
+	k := realKernel(t)
+	kept, left := []model.Binding{bindingOn("eth0", "10.0.0.100"), bindingOn("eth0", "fd00::100")},
+		[]model.Binding{bindingOn("eth0", "10.0.0.101"), bindingOn("eth0", "fd00::101")}
 	beforeBinding := time.Now()
 	check(t, k.Refresh(append(left, kept...), 2*time.Second)) // Refresh also binds missing VIPs
-	if have := bound(t, k); len(have) != 4 {
+	if have := mustListBound(t, k); len(have) != 4 {
 		t.Fatalf("bound: %v", have)
 	}
 	start := time.Now()
 	unbound := func() bool {
-		return !slices.ContainsFunc(bound(t, k), func(b model.Binding) bool {
+		return !slices.ContainsFunc(mustListBound(t, k), func(b model.Binding) bool {
 			return b.Interface != "" && slices.Contains(left, b)
 		})
 	}
@@ -174,7 +174,7 @@ func TestKernelAddressExpiresAfterItsLifetime(t *testing.T) {
 	// after a read that does not.
 	for age := time.Since(start); !unbound(); age = time.Since(start) {
 		if age > 3500*time.Millisecond {
-			t.Fatalf("after %s still bound: %v", age, bound(t, k))
+			t.Fatalf("after %s still bound: %v", age, mustListBound(t, k))
 		}
 		check(t, k.Refresh(kept, 2*time.Second))
 		time.Sleep(100 * time.Millisecond)
@@ -183,37 +183,37 @@ func TestKernelAddressExpiresAfterItsLifetime(t *testing.T) {
 		t.Errorf("the addresses expired after %s, want about 2 s", took)
 	}
 	check(t, unbind(k, model.Binding{Addr: left[1].Addr})) // the proxy entry has no lifetime
-	if diff := cmp.Diff(kept, bound(t, k), compareAddrs); diff != "" {
+	if diff := cmp.Diff(kept, mustListBound(t, k), compareAddrs); diff != "" {
 		t.Errorf("bound (-want +got):\n%s", diff)
 	}
 }
 
 func TestKernelBindErrorNamesTheCause(t *testing.T) {
-	k := real(t)
-	if err := bindOne(k, on("eth9", "10.0.0.100"), time.Second); err == nil ||
+	k := realKernel(t)
+	if err := bindOne(k, bindingOn("eth9", "10.0.0.100"), time.Second); err == nil ||
 		!strings.Contains(err.Error(), "bind 10.0.0.100 on eth9: the node has no such interface") {
 		t.Errorf("bind on a missing interface: error %v", err)
 	}
 	check(t, netnstest.Sysctl("net/ipv6/conf/eth0/disable_ipv6", "1"))
-	if err := bindOne(k, on("eth0", "fd00::100"), time.Second); err == nil ||
+	if err := bindOne(k, bindingOn("eth0", "fd00::100"), time.Second); err == nil ||
 		!strings.Contains(err.Error(), "net.ipv6.conf.eth0.disable_ipv6=0") {
 		t.Errorf("bind with disabled IPv6: error %v", err)
 	}
-	err := k.Refresh([]model.Binding{on("eth9", "10.0.0.1"), on("eth9", "10.0.0.2"),
-		on("eth0", "10.0.0.100")}, time.Second)
+	err := k.Refresh([]model.Binding{bindingOn("eth9", "10.0.0.1"), bindingOn("eth9", "10.0.0.2"),
+		bindingOn("eth0", "10.0.0.100")}, time.Second)
 	if err == nil || strings.Count(err.Error(), "\n") != 0 {
 		t.Errorf("refresh with a missing interface: error %v, want one line", err)
 	}
-	if have := bound(t, k); len(have) != 1 {
+	if have := mustListBound(t, k); len(have) != 1 {
 		t.Errorf("refresh with a missing interface: bound %v, want one VIP", have)
 	}
 }
 
 func TestKernelConcurrentCallsSucceed(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	var vips []model.Binding
 	for i := range 50 {
-		vips = append(vips, on("eth0", fmt.Sprintf("10.0.1.%d", i)))
+		vips = append(vips, bindingOn("eth0", fmt.Sprintf("10.0.1.%d", i)))
 	}
 	var wg sync.WaitGroup
 	for range 4 {
@@ -232,7 +232,7 @@ func TestKernelConcurrentCallsSucceed(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if have := bound(t, k); len(have) != len(vips) {
+	if have := mustListBound(t, k); len(have) != len(vips) {
 		t.Errorf("%d bound, want %d", len(have), len(vips))
 	}
 }
@@ -256,7 +256,7 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 	netnstest.Eventually(t, "the first call", 10*time.Second, func() bool {
 		return calls.Load() > 0
 	})
-	vip := on("eth0", "10.0.0.100")
+	vip := bindingOn("eth0", "10.0.0.100")
 	for what, f := range map[string]func() error{
 		"binding":    func() error { return bindOne(k, vip, 30*time.Second) },
 		"refreshing": func() error { return k.Refresh([]model.Binding{vip}, 30*time.Second) },
@@ -305,7 +305,7 @@ func TestKernelWatchReportsChangesButNoRefreshes(t *testing.T) {
 // The kernel returns an error for each VIP that has no neighbour entry, and for each VIP that is already removed. These
 // errors must not overflow the netlink socket.
 func TestKernelHundredsOfAnswersDoNotOverflow(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	var vips []model.Binding
 	for i := range 600 {
 		vips = append(vips, model.Binding{Interface: "eth0", Addr: netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})})
@@ -320,7 +320,7 @@ func TestKernelHundredsOfAnswersDoNotOverflow(t *testing.T) {
 func BenchmarkKernelRefresh(b *testing.B) {
 	for _, n := range []int{1000} {
 		b.Run(fmt.Sprintf("bindings=%d", n), func(b *testing.B) {
-			k := real(b)
+			k := realKernel(b)
 			var vips []model.Binding
 			for i := range n {
 				vips = append(vips, model.Binding{Interface: "eth0",
@@ -356,7 +356,7 @@ func TestKernelBoundIPv6AddressIsUsableAtOnce(t *testing.T) {
 	if strings.Contains(groups(), group) {
 		t.Fatal("the host is in the group without the address")
 	}
-	vip := on("eth0", "fd00::12:3456")
+	vip := bindingOn("eth0", "fd00::12:3456")
 	space.Do(func() error { return bindOne(k, vip, time.Minute) })
 	space.Do(func() error {
 		flags, _, _, found, err := netnstest.Lifetimes("fd00::12:3456/128")
@@ -380,7 +380,7 @@ func TestKernelBoundIPv6AddressIsUsableAtOnce(t *testing.T) {
 func BenchmarkKernelUnbind(b *testing.B) {
 	for _, n := range []int{500} {
 		b.Run(fmt.Sprintf("bindings=%d", n), func(b *testing.B) {
-			k := real(b)
+			k := realKernel(b)
 			var vips []model.Binding
 			for i := range n {
 				vips = append(vips, model.Binding{Interface: "eth0",

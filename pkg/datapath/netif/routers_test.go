@@ -15,7 +15,7 @@ func uplink(t *testing.T) {
 }
 
 func TestKernelTellsResolvedNeighbours(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	uplink(t)
 	if _, err := k.HasNeighbour("up0", netip.MustParseAddr("10.99.0.2")); err == nil {
 		t.Error("an interface without ARP has a result")
@@ -31,7 +31,7 @@ func TestKernelTellsResolvedNeighbours(t *testing.T) {
 }
 
 func TestKernelTellsBackupGateways(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	uplink(t)
 	ip(t, "-4 route add default via inet6 fe80::1 dev up0 metric 100")
 	ip(t, "route add default via 10.99.0.253 metric 500")
@@ -45,7 +45,7 @@ func TestKernelTellsBackupGateways(t *testing.T) {
 }
 
 func TestKernelDiscardsOnlyWhatItWasLastTold(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	uplink(t)
 	ip(t, fmt.Sprint("rule add to 203.0.113.0/24 iif up0 blackhole priority ", discardPriority))
 	expect := func(want ...string) {
@@ -70,7 +70,7 @@ func TestKernelDiscardsOnlyWhatItWasLastTold(t *testing.T) {
 }
 
 func TestKernelDiscardSparesOwnAddressesWhereverTheLocalRuleStands(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	uplink(t)
 	for _, test := range []struct{ family, network, vip, client string }{
 		{"-4", "198.51.100.0/24", "198.51.100.1", "10.99.0.77"},

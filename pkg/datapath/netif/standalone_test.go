@@ -10,10 +10,10 @@ import (
 )
 
 func TestKernelASpeakerAndAHostShareTheTunnelDevices(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	configure := func(program string, backends ...model.DSRBackend) {
 		k.RoutedName = program
-		_, err := serve(k, backends)
+		_, err := configureDSRBackend(k, backends)
 		check(t, err)
 		if len(backends) == 0 {
 			_, err = k.ReleaseTunnels()
@@ -44,7 +44,7 @@ func TestKernelASpeakerAndAHostShareTheTunnelDevices(t *testing.T) {
 }
 
 func TestKernelAVIPWithAPrefixLengthBringsItsRoute(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	for _, command := range []string{
 		"link add vlan9 up type dummy", "address add 10.8.0.1/24 dev vlan9", "address add 10.9.0.9/32 dev vlan9",
 		"link set lo up", "address add fd09::9/128 dev lo nodad",

@@ -20,7 +20,7 @@ func TestKernelStillBoundNoticesEachWayToLoseAVIP(t *testing.T) {
 	var k *Kernel
 	space.Do(func() (err error) { k, err = New(nil); return err })
 	defer k.Close()
-	vips := []model.Binding{on("eth0", "10.0.0.100"), on("eth0", "fd00::100")}
+	vips := []model.Binding{bindingOn("eth0", "10.0.0.100"), bindingOn("eth0", "fd00::100")}
 	bindAndList := func() {
 		space.Do(func() error {
 			err := k.Refresh(vips, time.Minute)

@@ -8,7 +8,7 @@ import (
 )
 
 func TestKernelDecapsulatedPacketsAreLocal(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	vips := []netip.Addr{netip.MustParseAddr("10.0.0.100"), netip.MustParseAddr("fd00::100")}
 	ends := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}
 	clients := []string{"10.0.0.9", "fd00::9"}

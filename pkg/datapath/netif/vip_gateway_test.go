@@ -22,7 +22,7 @@ func runIP(t *testing.T, command string) string {
 }
 
 func TestKernelRoutesFromVIPsLeadToTheirGateway(t *testing.T) {
-	k := real(t)
+	k := realKernel(t)
 	check(t, netnstest.Dummy("dmz", "10.99.0.10/32", "fd99::10/128")) // this interface has only VIPs
 	check(t, netnstest.Dummy("cni0"))
 	for _, route := range []string{

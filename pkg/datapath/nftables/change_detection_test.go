@@ -10,22 +10,22 @@ import (
 
 // fakeFingerprints simulates a kernel whose rules other programs can change.
 type fakeFingerprints struct {
-	number uint32
-	chains []useCount
-	asked  int // calls of useCounts
-	err    error
+	generationNumber uint32
+	chains           []useCount
+	useCountCalls    int // calls of useCounts
+	err              error
 }
 
-func (f *fakeFingerprints) generation() (uint32, error) { return f.number, f.err }
+func (f *fakeFingerprints) generation() (uint32, error) { return f.generationNumber, f.err }
 
 func (f *fakeFingerprints) useCounts() ([]useCount, error) {
-	f.asked++
+	f.useCountCalls++
 	return f.chains, f.err
 }
 
 func TestIntactListsChainsOnlyAfterARuleChange(t *testing.T) {
 	table, _, _ := newFake()
-	kernel := &fakeFingerprints{number: 7, chains: []useCount{{"vip4", 3, 5}}}
+	kernel := &fakeFingerprints{generationNumber: 7, chains: []useCount{{"vip4", 3, 5}}}
 	table.reader = kernel
 	intact := func(want bool) {
 		t.Helper()
@@ -34,20 +34,20 @@ func TestIntactListsChainsOnlyAfterARuleChange(t *testing.T) {
 		}
 	}
 	intact(true) // nothing is known yet
-	synced(t, table, example)
-	kernel.asked = 0
+	mustSync(t, table, example)
+	kernel.useCountCalls = 0
 	intact(true)
-	if kernel.asked != 0 {
+	if kernel.useCountCalls != 0 {
 		t.Error("the chains were listed although no rule changed")
 	}
-	kernel.number++
+	kernel.generationNumber++
 	intact(true)
 	intact(true)
-	if kernel.asked != 1 {
+	if kernel.useCountCalls != 1 {
 		t.Errorf("after one foreign change the chains were listed %d times, want 1",
-			kernel.asked)
+			kernel.useCountCalls)
 	}
-	kernel.number, kernel.chains = 9, []useCount{{"vip4", 3, 0}}
+	kernel.generationNumber, kernel.chains = 9, []useCount{{"vip4", 3, 0}}
 	intact(false)
 	kernel.chains = nil
 	intact(false)
@@ -74,7 +74,7 @@ func TestKernelIntactDetectsForeignChanges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			table, _ := realTable(t)
-			synced(t, table, example)
+			mustSync(t, table, example)
 			if intact, err := table.Intact(); !intact || err != nil {
 				t.Fatalf("after a Sync: intact %v, error %v", intact, err)
 			}
@@ -87,7 +87,7 @@ func TestKernelIntactDetectsForeignChanges(t *testing.T) {
 			if intact, err := table.Intact(); intact != test.intact || err != nil {
 				t.Errorf("intact %v, error %v; want %v", intact, err, test.intact)
 			}
-			synced(t, table, example)
+			mustSync(t, table, example)
 			if intact, err := table.Intact(); !intact || err != nil {
 				t.Errorf("after a second Sync: intact %v, error %v", intact, err)
 			}
@@ -99,7 +99,7 @@ func TestKernelIntactDetectsForeignChanges(t *testing.T) {
 // numbers of rules.
 func TestKernelIntactDetectsAReplacedTable(t *testing.T) {
 	table, _ := realTable(t)
-	synced(t, table, example)
+	mustSync(t, table, example)
 	before := table.lastFingerprint.useCounts
 	same, _ := contentOf(example)
 	if err := table.recreate(same, commit); err != nil {
@@ -123,7 +123,7 @@ func TestKernelVerifyReadsTheTableOnlyAfterForeignChanges(t *testing.T) {
 		}
 	}
 	verify("before the first Sync", example, true, false)
-	synced(t, table, example)
+	mustSync(t, table, example)
 	verify("after the first Sync", example, true, false)
 	less := example
 	less.VIPs = example.VIPs.With(example.VIPs[0].WithVirtualServices(nil))
@@ -144,7 +144,7 @@ func TestKernelVerifyReadsTheTableOnlyAfterForeignChanges(t *testing.T) {
 	if intact, err := table.Intact(); !intact || err != nil {
 		t.Errorf("without an element: intact %v, error %v; want true", intact, err)
 	}
-	if !synced(t, table, example) {
+	if !mustSync(t, table, example) {
 		t.Error("Sync did not restore the element")
 	}
 	nft(t, "add", "element", "inet", DefaultTable, "services4", "{ 10.0.0.100 . tcp . 22 }")

@@ -22,17 +22,17 @@ func playRandomHistory(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 6))
 	table, _, fake := newFake()
 	var last model.NodeState
-	synced(t, table, last)
+	mustSync(t, table, last)
 	for round := range 100 {
 		want := randomState(random, last)
 		if random.IntN(2) == 0 {
-			synced(t, table, want)
+			mustSync(t, table, want)
 		} else if err := table.Apply(t.Context(), last, want); err != nil {
 			t.Fatal(err)
 		}
 		last = want
 		fresh, _, other := newFake()
-		synced(t, fresh, want)
+		mustSync(t, fresh, want)
 		if diff := cmp.Diff(other.lines(), fake.lines()); diff != "" {
 			t.Fatalf("round %d, table (-want +got):\n%s", round, diff)
 		}

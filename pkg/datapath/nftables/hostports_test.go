@@ -15,7 +15,7 @@ func TestKernelProbesFindHostPorts(t *testing.T) {
 	if err := netnstest.Address("lo", "10.0.0.1/24", "fd00::1/64"); err != nil {
 		t.Fatal(err)
 	}
-	synced(t, table, model.NodeState{VIPs: model.VIPs{{Addr: web4.Addr, ServiceProxyFrontends: []model.Frontend{web4}}}})
+	mustSync(t, table, model.NodeState{VIPs: model.VIPs{{Addr: web4.Addr, ServiceProxyFrontends: []model.Frontend{web4}}}})
 	nft(t, `table inet portmap { chain pre { type nat hook prerouting priority dstnat
 		fib daddr type local meta l4proto { 6, 17, 132 } th dport 80 dnat ip to 10.244.1.9:8080
 		fib daddr type local meta l4proto { 6, 17, 132 } th dport 80 dnat ip6 to [fd00:244::9]:8080

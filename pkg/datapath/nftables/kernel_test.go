@@ -20,14 +20,14 @@ import (
 )
 
 // realTable returns the table of a new network namespace, and a counter of its transactions.
-func realTable(t testing.TB) (*Table, *counting) {
+func realTable(t testing.TB) (*Table, *countingTable) {
 	t.Helper()
 	netnstest.Enter(t)
 	table, err := New("")
 	if err != nil {
 		t.Fatal(err)
 	}
-	count := &counting{tableIO: table.io}
+	count := &countingTable{tableIO: table.io}
 	table.io = count
 	return table, count
 }
@@ -56,8 +56,8 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 	if owned, err := table.Owned(t.Context()); len(owned) != 0 || err != nil {
 		t.Errorf("without a table: owned %v, error %v", owned, err)
 	}
-	if !synced(t, table, example) || count.runs != 1 {
-		t.Errorf("%d transactions, want 1", count.runs)
+	if !mustSync(t, table, example) || count.transactions != 1 {
+		t.Errorf("%d transactions, want 1", count.transactions)
 	}
 	have, intact, err := table.read()
 	if err != nil || !intact {
@@ -73,7 +73,7 @@ func TestKernelTableIsReadBackAsWritten(t *testing.T) {
 		t.Errorf("%d elements, want %d; source ranges %v, want %v", len(have.elements),
 			len(want.elements), have.sourceRanges, want.sourceRanges)
 	}
-	if synced(t, table, example) || count.runs != 1 {
+	if mustSync(t, table, example) || count.transactions != 1 {
 		t.Error("an unchanged state caused a transaction")
 	}
 	owned, err := table.Owned(t.Context())
@@ -113,7 +113,7 @@ func TestKernelCompiledRulesAreThoseOfTheTexts(t *testing.T) {
 
 func TestKernelChangedTableEqualsANewOne(t *testing.T) {
 	without := model.NodeState{Shared: model.Shared{MasqueradedNetworks: example.MasqueradedNetworks}}
-	other := restricted(append(rangesFrom(web4, "10.0.1.0/24", "10.0.2.0/24", "240.0.0.0/4"), rangesFrom(web6, "::/0")...)...)
+	other := stateWithRanges(append(rangesFrom(web4, "10.0.1.0/24", "10.0.2.0/24", "240.0.0.0/4"), rangesFrom(web6, "::/0")...)...)
 	other.MasqueradedNetworks = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/24"), netip.MustParsePrefix("10.244.1.0/25")}
 	table, _ := realTable(t)
 	for _, test := range []struct{ from, to model.NodeState }{
@@ -121,18 +121,18 @@ func TestKernelChangedTableEqualsANewOne(t *testing.T) {
 		{without, example}, {example, other}, {other, without}, {without, benchState(3000)},
 		{benchState(3000), benchRanges(3000)},
 	} {
-		synced(t, table, test.from)
+		mustSync(t, table, test.from)
 		if err := table.Apply(t.Context(), test.from, test.to); err != nil {
 			t.Fatal(err)
 		}
-		if synced(t, table, test.to) {
+		if mustSync(t, table, test.to) {
 			t.Error("Apply left Sync something to do")
 		}
 		changed := ruleset(t)
 		if err := table.Delete(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		synced(t, table, test.to)
+		mustSync(t, table, test.to)
 		if diff := cmp.Diff(sortedElements(ruleset(t)), sortedElements(changed)); diff != "" {
 			t.Errorf("ruleset (-new +changed):\n%s", diff)
 		}
@@ -151,7 +151,7 @@ func sortedElements(ruleset string) []string {
 func TestKernelDeletesOnlyItsOwnTable(t *testing.T) {
 	table, _ := realTable(t)
 	nft(t, "add table inet theirs")
-	synced(t, table, example)
+	mustSync(t, table, example)
 	for range 2 {
 		if err := table.Delete(t.Context()); err != nil {
 			t.Fatal(err)
@@ -184,12 +184,12 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			table, count := realTable(t)
-			synced(t, table, example)
+			mustSync(t, table, example)
 			good := ruleset(t)
 			nft(t, command)
-			count.runs = 0
-			if !synced(t, table, example) || count.runs != 1 {
-				t.Errorf("%d transactions, want 1", count.runs)
+			count.transactions = 0
+			if !mustSync(t, table, example) || count.transactions != 1 {
+				t.Errorf("%d transactions, want 1", count.transactions)
 			}
 			if diff := cmp.Diff(good, ruleset(t)); diff != "" {
 				t.Errorf("ruleset (-want +got):\n%s", diff)
@@ -203,7 +203,7 @@ func TestKernelSyncRestoresAnAlteredTable(t *testing.T) {
 func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 	table, _ := realTable(t)
 	var last model.NodeState
-	synced(t, table, last)
+	mustSync(t, table, last)
 	for seed := range seeds.Each(t, 1) {
 		random := rand.New(rand.NewPCG(seed, 8))
 		for round := range 25 {
@@ -212,19 +212,19 @@ func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 				t.Fatalf("round %d: %v", round, err)
 			}
 			last = want
-			if synced(t, table, want) {
+			if mustSync(t, table, want) {
 				t.Fatalf("round %d: Apply left Sync something to do", round)
 			}
 		}
 	}
 	for _, sources := range [][]string{{"10.0.0.0/8"}, {"10.1.0.0/16", "10.2.0.0/16"},
 		{"0.0.0.0/0"}, {"10.1.0.0/17", "10.1.128.0/17"}, {"10.0.0.0/15"}} {
-		want := restricted(rangesFrom(web4, sources...)...)
+		want := stateWithRanges(rangesFrom(web4, sources...)...)
 		if err := table.Apply(t.Context(), last, want); err != nil {
 			t.Fatalf("sources %v: %v", sources, err)
 		}
 		last = want
-		if synced(t, table, want) {
+		if mustSync(t, table, want) {
 			t.Fatalf("sources %v: Apply left Sync something to do", sources)
 		}
 	}
@@ -232,7 +232,7 @@ func TestKernelAcceptsAnySourceRanges(t *testing.T) {
 
 func TestKernelFailedApplyChangesNothing(t *testing.T) {
 	table, _ := realTable(t)
-	synced(t, table, example)
+	mustSync(t, table, example)
 	before := nft(t, "list", "ruleset")
 	wrong := model.NodeState{VIPs: model.Closed(addrs("10.9.9.9")...)}
 	if err := table.Apply(t.Context(), wrong, model.NodeState{VIPs: model.Closed(addrs("10.0.0.200")...)}); err == nil ||
@@ -245,7 +245,7 @@ func TestKernelFailedApplyChangesNothing(t *testing.T) {
 	if err := table.Apply(t.Context(), example, model.NodeState{}); err != nil {
 		t.Errorf("after an Apply that failed: %v", err)
 	}
-	if synced(t, table, model.NodeState{}) {
+	if mustSync(t, table, model.NodeState{}) {
 		t.Error("Apply left Sync something to do")
 	}
 }
@@ -283,7 +283,7 @@ func benchRangesFrom(first, n int) model.NodeState {
 		networks = append(networks, netip.PrefixFrom(netip.AddrFrom4([4]byte{20, byte(i >> 8),
 			byte(i), 0}), 25))
 	}
-	return restricted(model.SourceRanges{Frontend: web4, Networks: model.NetworksOf(networks, true)})
+	return stateWithRanges(model.SourceRanges{Frontend: web4, Networks: model.NetworksOf(networks, true)})
 }
 
 // benchLists returns n restricted frontends of n VIPs, with 300 separate networks per frontend.
@@ -318,7 +318,7 @@ func benchKernel(b *testing.B, name string, s, less model.NodeState) {
 		table, _ := realTable(b)
 		b.ReportAllocs()
 		for b.Loop() {
-			synced(b, table, s)
+			mustSync(b, table, s)
 			b.StopTimer()
 			if err := table.Delete(b.Context()); err != nil {
 				b.Fatal(err)
@@ -328,17 +328,17 @@ func benchKernel(b *testing.B, name string, s, less model.NodeState) {
 	})
 	b.Run("unchanged/"+name, func(b *testing.B) {
 		table, _ := realTable(b)
-		synced(b, table, s)
+		mustSync(b, table, s)
 		b.ReportAllocs()
 		for b.Loop() {
-			if synced(b, table, s) {
+			if mustSync(b, table, s) {
 				b.Fatal("a write")
 			}
 		}
 	})
 	b.Run("one/"+name, func(b *testing.B) {
 		table, _ := realTable(b)
-		synced(b, table, s)
+		mustSync(b, table, s)
 		b.ReportAllocs()
 		for from, to := s, less; b.Loop(); from, to = to, from {
 			if err := table.Apply(b.Context(), from, to); err != nil {
@@ -353,7 +353,7 @@ func benchKernel(b *testing.B, name string, s, less model.NodeState) {
 func BenchmarkKernelExchange(b *testing.B) {
 	table, _ := realTable(b)
 	states := [2]model.NodeState{benchRanges(3000), benchRangesFrom(3000, 3000)}
-	synced(b, table, states[0])
+	mustSync(b, table, states[0])
 	for i := 0; b.Loop(); i++ {
 		if err := table.Apply(b.Context(), states[i%2], states[(i+1)%2]); err != nil {
 			b.Fatal(err)

@@ -48,7 +48,7 @@ func TestEachPartHasAChainOfItsOwn(t *testing.T) {
 func TestKernelATableWithoutVIPsHasNoChains(t *testing.T) {
 	table, _ := realTable(t)
 	for _, state := range []model.NodeState{{}, example, {}} {
-		synced(t, table, state)
+		mustSync(t, table, state)
 		if chains := nft(t, "list chains"); strings.Contains(chains, "chain") != (len(state.VIPs) > 0) {
 			t.Errorf("with %d VIPs there are these chains:\n%s", len(state.VIPs), chains)
 		}
@@ -57,7 +57,7 @@ func TestKernelATableWithoutVIPsHasNoChains(t *testing.T) {
 
 func TestKernelOwnChainsAreNoDropChains(t *testing.T) {
 	table, _ := realTable(t)
-	synced(t, table, example)
+	mustSync(t, table, example)
 	for _, hook := range []string{"input", "forward"} {
 		if found, err := firewall.DropChains(t.Context(), hook); len(found) > 0 || err != nil {
 			t.Errorf("hook %s: found %v; error %v", hook, found, err)

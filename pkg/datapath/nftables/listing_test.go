@@ -13,7 +13,7 @@ import (
 // nft must decode the set elements that this package writes to the intended values.
 func TestKernelElementsAreReadableForNft(t *testing.T) {
 	table, _ := realTable(t)
-	synced(t, table, example)
+	mustSync(t, table, example)
 	listed := strings.Join(strings.Fields(ruleset(t)), " ")
 	for _, want := range []string{
 		"10.0.0.100 . udp . 53", "fd00::100 . sctp . 36412", "{ 10.244.0.0/16 }", `"bond0.100"`,
@@ -35,7 +35,7 @@ func TestKernelElementsAreReadableForNft(t *testing.T) {
 
 func TestKernelTableTellsWhichFrontendsAreOpen(t *testing.T) {
 	table, _ := realTable(t)
-	synced(t, table, example)
+	mustSync(t, table, example)
 	for _, service := range example.VIPs.VirtualServices() {
 		for port, want := range map[uint16]bool{service.Port: true, 1: false} {
 			frontend := model.Frontend{Addr: service.Addr, Port: port, Proto: service.Proto}

@@ -10,13 +10,13 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/internal/nfnetlink"
 )
 
-// memory is an in-memory table. Like the kernel, it rejects a whole transaction if one request is invalid.
-type memory struct {
+// memoryTable is an in-memory table. Like the kernel, it rejects a whole transaction if one request is invalid.
+type memoryTable struct {
 	exists bool
 	tableContent
 }
 
-func (m *memory) ruleComments() (map[string][]string, error) {
+func (m *memoryTable) ruleComments() (map[string][]string, error) {
 	rules := ruleCommentsOf(mainLayout.ruleFilesIn(m.ruleFiles))
 	for chain := range m.sourceRanges {
 		rules[chain] = []string{mainLayout.versionedComment(rangesComment)}
@@ -24,22 +24,22 @@ func (m *memory) ruleComments() (map[string][]string, error) {
 	return rules, nil
 }
 
-func (m *memory) elements(of setInfo) ([]setElement, error) {
+func (m *memoryTable) elements(of setInfo) ([]setElement, error) {
 	if !m.exists {
 		return nil, fs.ErrNotExist
 	}
 	return slices.DeleteFunc(slices.Clone(m.tableContent.elements), func(e setElement) bool { return e.setName != of.name }), nil
 }
 
-func (m *memory) contains(string, []byte) (bool, error) { return false, nil }
+func (m *memoryTable) contains(string, []byte) (bool, error) { return false, nil }
 
-func (m *memory) applyDiff(_ *tableLayout, d tableDiff, how commitMode) error {
-	next := memory{exists: d.recreateTable, tableContent: tableContent{sourceRanges: map[string]sourceRanges{}}}
+func (m *memoryTable) applyDiff(_ *tableLayout, d tableDiff, how commitMode) error {
+	next := memoryTable{exists: d.recreateTable, tableContent: tableContent{sourceRanges: map[string]sourceRanges{}}}
 	if !d.recreateTable && !d.deleteTable {
 		if !m.exists {
 			return fs.ErrNotExist
 		}
-		next = memory{true, tableContent{slices.Clone(m.tableContent.elements), maps.Clone(m.sourceRanges), m.ruleFiles}}
+		next = memoryTable{true, tableContent{slices.Clone(m.tableContent.elements), maps.Clone(m.sourceRanges), m.ruleFiles}}
 	}
 	next.ruleFiles = withoutNames(slices.Concat(next.ruleFiles, d.addedRuleFiles), d.removedRuleFiles)
 	maps.Copy(next.sourceRanges, d.addedRanges)
@@ -71,7 +71,7 @@ func (m *memory) applyDiff(_ *tableLayout, d tableDiff, how commitMode) error {
 }
 
 // lines returns the sorted parts, source ranges and elements.
-func (m *memory) lines() (lines []string) {
+func (m *memoryTable) lines() (lines []string) {
 	for _, name := range m.ruleFiles {
 		lines = append(lines, "part "+name)
 	}
@@ -92,25 +92,25 @@ func (m *memory) lines() (lines []string) {
 // unset removes the fields that an element does not have.
 var unset = strings.NewReplacer(" invalid IP", "", " invalid Prefix", "", " 0 0", "", " : \n", "", "\n", "")
 
-// counting counts the transactions, and how often the table was read.
-type counting struct {
+// countingTable counts the transactions, and how often the table was read.
+type countingTable struct {
 	tableIO
-	runs, reads int
+	transactions, reads int
 }
 
-func (c *counting) ruleComments() (map[string][]string, error) {
+func (c *countingTable) ruleComments() (map[string][]string, error) {
 	c.reads++
 	return c.tableIO.ruleComments()
 }
 
-func (c *counting) applyDiff(l *tableLayout, d tableDiff, how commitMode) error {
-	c.runs++
+func (c *countingTable) applyDiff(l *tableLayout, d tableDiff, how commitMode) error {
+	c.transactions++
 	return c.tableIO.applyDiff(l, d, how)
 }
 
-func newFake() (*Table, *counting, *memory) {
-	fake := &memory{}
-	count := &counting{tableIO: fake}
+func newFake() (*Table, *countingTable, *memoryTable) {
+	fake := &memoryTable{}
+	count := &countingTable{tableIO: fake}
 	forget := func(func(flow) bool) error { return nil }
 	return &Table{&table{name: DefaultTable, layout: mainLayout, io: count,
 		changeDetector: changeDetector{reader: &fakeFingerprints{}}, deleteFlows: forget}}, count, fake

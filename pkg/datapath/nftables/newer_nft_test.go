@@ -47,7 +47,7 @@ func TestKernelTableWorksBesideASetOfANewerNft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !synced(t, table, example) || synced(t, table, example) {
+	if !mustSync(t, table, example) || mustSync(t, table, example) {
 		t.Error("Sync must write once")
 	}
 	_, errFirewall := firewall.DropChains(t.Context(), "input")

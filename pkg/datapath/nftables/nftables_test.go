@@ -53,8 +53,8 @@ func virtualServices(forwarding model.Forwarding, frontends ...model.Frontend) (
 	return out
 }
 
-// restricted returns the state of open frontends with source ranges.
-func restricted(ranges ...model.SourceRanges) (state model.NodeState) {
+// stateWithRanges returns the state of open frontends with source ranges.
+func stateWithRanges(ranges ...model.SourceRanges) (state model.NodeState) {
 	var all []model.VirtualService
 	for _, r := range ranges {
 		all = append(all, virtualServices(model.Direct, r.Frontend)...)
@@ -97,7 +97,7 @@ func snatOf(vip, backend string, proto model.Protocol, source model.SNATSource) 
 		Backend: netip.MustParseAddrPort(backend), Proto: proto, Source: source}
 }
 
-func synced(t testing.TB, table *Table, want model.NodeState) bool {
+func mustSync(t testing.TB, table *Table, want model.NodeState) bool {
 	t.Helper()
 	changed, err := table.Sync(t.Context(), want)
 	if err != nil {
@@ -108,7 +108,7 @@ func synced(t testing.TB, table *Table, want model.NodeState) bool {
 
 func TestSyncWritesTheSets(t *testing.T) {
 	table, _, fake := newFake()
-	if !synced(t, table, example) {
+	if !mustSync(t, table, example) {
 		t.Error("the first Sync changed nothing")
 	}
 	ranges4, ranges6 := rangesChainName("192.0.2.0/24, 198.51.100.7/32"), rangesChainName("2001:db8::/32")
@@ -161,7 +161,7 @@ func TestPodWithTwoNodesDoesNotFailTheTable(t *testing.T) {
 		return s
 	}
 	states := []model.NodeState{on("10.0.0.2"), on("10.0.0.2", "10.0.0.3"), on("10.0.0.2")}
-	synced(t, table, states[0])
+	mustSync(t, table, states[0])
 	for i, state := range states[1:] {
 		if err := table.Apply(t.Context(), states[i], state); err != nil ||
 			!slices.Contains(fake.lines(), "carriers4 10.244.2.2 : 10.0.0.2") {
@@ -172,7 +172,7 @@ func TestPodWithTwoNodesDoesNotFailTheTable(t *testing.T) {
 
 func TestMarksAreOnRecord(t *testing.T) {
 	table, _, _ := newFake()
-	synced(t, table, example)
+	mustSync(t, table, example)
 	marks, err := table.Marks()
 	slices.Sort(marks)
 	want := []model.Mark{web4.Outside().Mark, web4.Decap().Mark, web6.Outside().Mark}
@@ -196,9 +196,9 @@ func TestBackendWithTwoSourcesSeesTheVIP(t *testing.T) {
 		t.Errorf("elements %+v, error %v", elements, err)
 	}
 	table, _, fake := newFake()
-	synced(t, table, state)
+	mustSync(t, table, state)
 	vip.SNATs = vip.SNATs[:1] // the map element keeps its key but gets another verdict
-	if !synced(t, table, state) ||
+	if !mustSync(t, table, state) ||
 		!slices.Contains(fake.lines(), "translations4 10.0.0.100 10.0.0.1 6 80 : jump keep-source-ip4") {
 		t.Errorf("the table has %q", fake.lines())
 	}
@@ -214,9 +214,9 @@ func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 		ranges = append(ranges, one.VIPs[0].SourceRanges[0])
 		ranges[port].Frontend.Port = 1000 + port
 	}
-	many := restricted(ranges...)
+	many := stateWithRanges(ranges...)
 	chains := func() int { return len(fake.sourceRanges) }
-	synced(t, table, one)
+	mustSync(t, table, one)
 	if err := table.Apply(t.Context(), one, many); err != nil {
 		t.Fatal(err)
 	}
@@ -224,7 +224,7 @@ func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 		t.Errorf("%d chains of source ranges for one list", chains())
 	}
 	ranges[249].Networks = "10.0.0.0/8"
-	few := restricted(ranges...)
+	few := stateWithRanges(ranges...)
 	for _, step := range []struct {
 		from, to model.NodeState
 		want     int
@@ -234,23 +234,23 @@ func TestSourceRangesAreStoredOnceForAllFrontends(t *testing.T) {
 			t.Errorf("%d chains of source ranges, want %d; error %v", chains(), step.want, err)
 		}
 	}
-	if count.runs != 5 {
-		t.Errorf("%d transactions, want one for each change", count.runs)
+	if count.transactions != 5 {
+		t.Errorf("%d transactions, want one for each change", count.transactions)
 	}
 }
 
 func TestUnchangedStateCausesNoWrites(t *testing.T) {
 	table, count, _ := newFake()
-	synced(t, table, example)
-	count.runs = 0
-	if synced(t, table, example) {
+	mustSync(t, table, example)
+	count.transactions = 0
+	if mustSync(t, table, example) {
 		t.Error("a second Sync reports a change")
 	}
 	if err := table.Apply(t.Context(), example, example); err != nil {
 		t.Fatal(err)
 	}
-	if count.runs != 0 {
-		t.Errorf("%d transactions for no change", count.runs)
+	if count.transactions != 0 {
+		t.Errorf("%d transactions for no change", count.transactions)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestOwnedReturnsTheVIPsInTheTable(t *testing.T) {
 	if got := owned(); len(got) != 0 {
 		t.Errorf("without a table Owned returns %v", got)
 	}
-	synced(t, table, example)
+	mustSync(t, table, example)
 	if diff := cmp.Diff(example.VIPs.Addrs(), owned(), compareAddrs); diff != "" {
 		t.Errorf("owned (-want +got):\n%s", diff)
 	}
@@ -286,7 +286,7 @@ func TestApplyFailsOnAnUnexpectedTable(t *testing.T) {
 	if err := table.Apply(t.Context(), model.NodeState{}, example); err == nil {
 		t.Error("Apply without a table succeeded")
 	}
-	synced(t, table, model.NodeState{})
+	mustSync(t, table, model.NodeState{})
 	if err := table.Apply(t.Context(), example, model.NodeState{}); err == nil {
 		t.Error("Apply removed missing elements without an error")
 	}
@@ -297,18 +297,18 @@ func TestFrontendWithAnUnknownProtocolIsRefused(t *testing.T) {
 	_, err := table.Sync(t.Context(),
 		model.NodeState{VIPs: model.Serving(model.VirtualService{Frontend: frontend("10.0.0.100:80", "ICMP")})})
 	if err == nil || !strings.Contains(err.Error(), `10.0.0.100:80 has protocol "ICMP"`) ||
-		count.runs != 0 {
-		t.Errorf("error %v after %d transactions", err, count.runs)
+		count.transactions != 0 {
+		t.Errorf("error %v after %d transactions", err, count.transactions)
 	}
 }
 
 func TestFailedReadDoesNotRebuildTheTable(t *testing.T) {
 	table, count, _ := newFake()
-	synced(t, table, example)
+	mustSync(t, table, example)
 	table.io = failing{count}
-	count.runs = 0
-	if _, err := table.Sync(t.Context(), example); err == nil || count.runs != 0 {
-		t.Errorf("error %v after %d transactions", err, count.runs)
+	count.transactions = 0
+	if _, err := table.Sync(t.Context(), example); err == nil || count.transactions != 0 {
+		t.Errorf("error %v after %d transactions", err, count.transactions)
 	}
 }
 

@@ -80,7 +80,7 @@ func TestKernelKeepaliveDatagramSetsTheFenceTimeout(t *testing.T) {
 	if _, err := o.Sync(t.Context(), model.Closed(addrs("fd00::1")...)); err != nil {
 		t.Fatal(err)
 	}
-	assign(t, addrs("fd5b:27e6:74d3::1"))
+	addLoopbackAddresses(t, addrs("fd5b:27e6:74d3::1"))
 	send := func(port string) error {
 		conn, err := net.Dial("udp", "[fd5b:27e6:74d3::1]:"+port)
 		if err != nil {

@@ -32,14 +32,14 @@ func TestKernelPortRangesGrowShrinkAndGo(t *testing.T) {
 		return s
 	}
 	var last model.NodeState
-	synced(t, table, last)
+	mustSync(t, table, last)
 	for _, ports := range [][2]uint16{{100, 100}, {100, 200}, {100, 300}, {50, 150}, {1, 65535}, {80, 80}} {
 		want := withRange(ports[0], ports[1])
 		if err := table.Apply(t.Context(), last, want); err != nil {
 			t.Fatalf("ports %v: %v", ports, err)
 		}
 		last = want
-		if synced(t, table, want) {
+		if mustSync(t, table, want) {
 			t.Errorf("with ports %v Sync corrects what Apply has written", ports)
 		}
 		for _, port := range ports {

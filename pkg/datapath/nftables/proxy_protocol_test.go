@@ -15,7 +15,7 @@ func TestKernelRulesOfTheRelayAreReadBackAndGo(t *testing.T) {
 	relayed := model.NodeState{VIPs: model.Serving(virtualServices(model.Masquerade, v4, v6)...), Shared: model.Shared{UsesRelay: true}}
 	relayed.VIPs[0].Relayed = []model.Relayed{{Frontend: v4, ProxyProtocol: 2}}
 	relayed.VIPs[1].Relayed = []model.Relayed{{Frontend: v6, ProxyProtocol: 1, Refused: true}}
-	if !synced(t, table, relayed) || synced(t, table, relayed) {
+	if !mustSync(t, table, relayed) || mustSync(t, table, relayed) {
 		t.Error("the first Sync must write, and the second must not")
 	}
 	for _, want := range []string{"192.0.2.10 . tcp . 80 : 7478", "2001:db8::10 . tcp . 80 : 0", "chain relay-"} {

@@ -23,7 +23,7 @@ func TestKernelRecordsFollowTheTableOfAnotherProgram(t *testing.T) {
 	served, writer, yielded := openedRecord(t, DefaultTable), openedRecord(t, YieldedTable), openedRecord(t, YieldedTable)
 	both := []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")}
 	for _, want := range [][]netip.Addr{nil, both, both[1:], nil} {
-		synced(t, table, model.NodeState{VIPs: model.Closed(want...)})
+		mustSync(t, table, model.NodeState{VIPs: model.Closed(want...)})
 		if err := writer.Set(t.Context(), want); err != nil {
 			t.Fatal(err)
 		}

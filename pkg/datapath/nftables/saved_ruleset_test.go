@@ -15,8 +15,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// everything returns a state that needs all parts of the table but plainPart, and fills all its sets.
-func everything() model.NodeState { return withGatewaysAndRanges(allForwardings()) }
+// stateWithAllRules returns a state that needs all parts of the table but plainPart, and fills all its sets.
+func stateWithAllRules() model.NodeState { return withGatewaysAndRanges(allForwardings()) }
 
 // allForwardings returns a state that uses all forwarding modes but no port ranges.
 func allForwardings() model.NodeState {
@@ -70,7 +70,7 @@ func withGatewaysAndRanges(s model.NodeState) model.NodeState {
 }
 
 func TestEverythingHasAllPartsAndElements(t *testing.T) {
-	all, err := contentOf(everything())
+	all, err := contentOf(stateWithAllRules())
 	if err != nil || !slices.Equal(append(all.ruleFiles, plainPart), AllParts()) {
 		t.Errorf("the parts are %v, error %v", all.ruleFiles, err)
 	}
@@ -107,7 +107,7 @@ func TestKernelASavedRulesetLoadsAndIsReplaced(t *testing.T) {
 
 func testSavedRuleset(t *testing.T, program string) {
 	testSavedState(t, program, allForwardings())
-	testSavedState(t, program, everything())
+	testSavedState(t, program, stateWithAllRules())
 	testSavedState(t, program, model.NodeState{VIPs: model.Closed(web4.Addr, web6.Addr), Shared: model.Shared{Plain: true, Multipath: true}})
 }
 
@@ -122,7 +122,7 @@ func testSavedState(t *testing.T, program string, state model.NodeState) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return [2]bool{changed, synced(t, table, state)}
+		return [2]bool{changed, mustSync(t, table, state)}
 	}
 	syncBoth()
 	if err := table.RecordTakeovers(map[netip.Addr][]netip.Addr{web4.Addr: state.TunnelPeers, web6.Addr: state.TunnelPeers}); err != nil {

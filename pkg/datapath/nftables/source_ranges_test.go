@@ -28,11 +28,11 @@ func TestKernelSourceRangesAdmitOnlyTheirClients(t *testing.T) {
 			[]string{"fd00:1::", "fd00:1::ffff:ffff:ffff:ffff"}},
 	} {
 		vip := netip.AddrPortFrom(netip.MustParseAddr(test.vip), 53)
-		assign(t, addrs(slices.Concat([]string{test.vip}, test.closed, test.admitted)...))
+		addLoopbackAddresses(t, addrs(slices.Concat([]string{test.vip}, test.closed, test.admitted)...))
 		f := frontend(vip.String(), model.UDP)
 		open := model.NodeState{VIPs: model.Serving(virtualServices(model.Direct, f)...)}
-		synced(t, table, open)
-		if err := table.Apply(t.Context(), open, restricted(rangesFrom(f, test.ranges...)...)); err != nil {
+		mustSync(t, table, open)
+		if err := table.Apply(t.Context(), open, stateWithRanges(rangesFrom(f, test.ranges...)...)); err != nil {
 			t.Fatal(err)
 		}
 		server, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(vip))
@@ -58,8 +58,8 @@ func TestKernelSourceRangesAdmitOnlyTheirClients(t *testing.T) {
 	}
 }
 
-// assign gives addresses to lo and waits for their routes. The kernel adds IPv6 routes later.
-func assign(t testing.TB, addrs []netip.Addr) {
+// addLoopbackAddresses gives addresses to lo and waits for their routes. The kernel adds IPv6 routes later.
+func addLoopbackAddresses(t testing.TB, addrs []netip.Addr) {
 	t.Helper()
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {

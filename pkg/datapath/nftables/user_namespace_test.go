@@ -27,7 +27,7 @@ func TestKernelTableWorksInAUserNamespace(t *testing.T) {
 	if table.Rewrites() != permitted {
 		t.Errorf("the kernel permits writes into headers: %v, and the table has them: %v", permitted, table.Rewrites())
 	}
-	if !synced(t, table, everything()) || synced(t, table, everything()) {
+	if !mustSync(t, table, stateWithAllRules()) || mustSync(t, table, stateWithAllRules()) {
 		t.Error("the first Sync must write, and the second must not")
 	}
 	saveAndLoad(t, "nft")
@@ -35,11 +35,11 @@ func TestKernelTableWorksInAUserNamespace(t *testing.T) {
 
 func TestKernelTableWithoutWritesKeepsAllOtherRules(t *testing.T) {
 	table, _ := realTable(t)
-	synced(t, table, everything())
+	mustSync(t, table, stateWithAllRules())
 	want := strings.Split(nft(t, "--terse", "list", "ruleset"), "\n")
 	nft(t, "flush ruleset")
 	table.layout = table.layout.withoutHeaderWrites()
-	synced(t, table, everything())
+	mustSync(t, table, stateWithAllRules())
 	got := strings.Split(nft(t, "--terse", "list", "ruleset"), "\n")
 	if len(got) != len(want) {
 		t.Fatalf("the table has %d lines, want %d", len(got), len(want))

@@ -16,22 +16,22 @@ func TestAFastPingerFindsADeadNodeSooner(t *testing.T) {
 	for count, within := range map[int]time.Duration{
 		1: 550 * time.Millisecond, 100: 550 * time.Millisecond, 500: 950 * time.Millisecond, 1000: 1900 * time.Millisecond,
 	} {
-		playAt(t, fast, count, nil, func(n *network) {
-			n.power(false, "n0")
-			n.after(patience)
-			n.after(within-patience, "n0")
+		runAtRate(t, fast, count, nil, func(n *network) {
+			n.setPower(false, "n0")
+			n.wantDeadAfter(patience)
+			n.wantDeadAfter(within-patience, "n0")
 		})
 	}
 }
 
 func TestADeathNeeds33LostPings(t *testing.T) {
-	play(t, 1, nil, func(n *network) {
+	runInBothModes(t, 1, nil, func(n *network) {
 		time.Sleep(n.tickRate.tickDuration() / 2)
-		n.power(false, "n0")
-		n.change(func() { n.sent = 0 })
+		n.setPower(false, "n0")
+		n.locked(func() { n.sent = 0 })
 		lost := 0
 		for lost < 100 && len(n.Result().Dead) == 0 {
-			n.change(func() { lost = n.sent })
+			n.locked(func() { lost = n.sent })
 			time.Sleep(n.tickRate.tickDuration())
 		}
 		if lost != 33 {
@@ -41,10 +41,10 @@ func TestADeathNeeds33LostPings(t *testing.T) {
 }
 
 func TestBackendsWithoutASpeakerMayPauseForASecond(t *testing.T) {
-	play(t, 1, nil, func(n *network) {
-		n.change(func() { n.podless = true })
+	runInBothModes(t, 1, nil, func(n *network) {
+		n.locked(func() { n.kernelOnly = true })
 		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
-		n.nobodyDies(1700 * time.Millisecond)
-		n.after(300*time.Millisecond, "n0")
+		n.wantNoneDead(1700 * time.Millisecond)
+		n.wantDeadAfter(300*time.Millisecond, "n0")
 	})
 }

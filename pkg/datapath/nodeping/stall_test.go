@@ -12,23 +12,23 @@ import (
 // it stalls during each of these checks.
 func TestAStarvedPingerCallsNoLivingNodeDead(t *testing.T) {
 	const stall = 1200 * time.Millisecond
-	play(t, 1, nil, func(n *network) {
+	runInBothModes(t, 1, nil, func(n *network) {
 		stalled := func(ctx context.Context, _ Path, _ netip.Addr) Evidence {
-			n.change(func() { n.stall = stall })
+			n.locked(func() { n.stall = stall })
 			time.Sleep(stall)
 			if ctx.Err() != nil {
 				return Silence
 			}
 			return Program
 		}
-		n.change(func() { n.ask = stalled })
+		n.locked(func() { n.checkOverride = stalled })
 		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
-		n.nobodyDies(time.Minute)
+		n.wantNoneDead(time.Minute)
 	})
 }
 
 func TestUnansweredChecksEndAndDelayNoDeath(t *testing.T) {
-	play(t, 1, nil, func(n *network) {
+	runInBothModes(t, 1, nil, func(n *network) {
 		var running atomic.Int32
 		unanswered := func(ctx context.Context, _ Path, _ netip.Addr) Evidence {
 			running.Add(1)
@@ -36,15 +36,15 @@ func TestUnansweredChecksEndAndDelayNoDeath(t *testing.T) {
 			<-ctx.Done()
 			return Silence
 		}
-		n.change(func() { n.ask = unanswered })
+		n.locked(func() { n.checkOverride = unanswered })
 		n.Watch(map[Path]Target{{Node: "n0"}: {Addresses: n.nodes["n0"], Speaker: SpeakerGone}})
-		n.after(2*time.Second, "n0")
-		n.after(time.Minute, "n0")
+		n.wantDeadAfter(2*time.Second, "n0")
+		n.wantDeadAfter(time.Minute, "n0")
 		if got, want := running.Load(), map[tickRate]int32{usual: 2, fast: 4}[n.tickRate]; got != want {
 			t.Errorf("%d checks run, want the %d of the last second", got, want)
 		}
 		n.Watch(nil)
-		n.after(time.Second)
+		n.wantDeadAfter(time.Second)
 		if got := running.Load(); got != 0 {
 			t.Errorf("%d checks run without a node", got)
 		}

@@ -45,7 +45,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 // to the backend at that address.
 type host struct {
 	*testing.T
-	place    controlSockets
+	control  controlSockets
 	ports    map[model.ProxyProtocol]uint16
 	backends [3]*net.TCPListener // listening on 127.0.0.1 to 127.0.0.3
 }
@@ -53,7 +53,7 @@ type host struct {
 func newHost(t *testing.T) *host {
 	t.Parallel()
 	user := uint32(os.Geteuid())
-	h := &host{T: t, place: controlSockets{"@" + rand.Text() + "/", user, user}, ports: map[model.ProxyProtocol]uint16{1: 0, 2: 0}}
+	h := &host{T: t, control: controlSockets{"@" + rand.Text() + "/", user, user}, ports: map[model.ProxyProtocol]uint16{1: 0, 2: 0}}
 	for i := range h.backends {
 		h.backends[i] = must(net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(i+1))}))
 		t.Cleanup(func() { h.backends[i].Close() })
@@ -67,7 +67,7 @@ func (h *host) frontend(i int) netip.AddrPort {
 
 // start runs a relay. stop has the effect of SIGTERM, and ended is closed when the relay has exited.
 func (h *host) start(config Config) (r *Relay, stop func(), ended chan struct{}) {
-	r, ended = must(listen(config, h.place, h.ports)), make(chan struct{})
+	r, ended = must(listen(config, h.control, h.ports)), make(chan struct{})
 	for fd, header := range r.listeners {
 		h.ports[header] = localOf(fd).Port()
 	}
@@ -138,7 +138,7 @@ func (h *host) wantReset(conn io.Reader, err error) {
 // watch runs a Watcher in which the first two frontends belong to the same Service.
 func (h *host) watch() *Watcher {
 	w := NewWatcher("test", func() {})
-	w.control = h.place
+	w.control = h.control
 	var work sync.WaitGroup
 	work.Go(func() { w.Run(h.Context()) })
 	h.Cleanup(work.Wait)
@@ -293,9 +293,9 @@ func TestTheDrainTimeoutResetsTheLastConnections(t *testing.T) {
 
 func TestOnlyAnAnsweringProcessOfTheRelaysUserIsARelay(t *testing.T) {
 	h := newHost(t)
-	defer must(h.place.listen()).Close() // a control socket that never answers, like a frozen relay
+	defer must(h.control.listen()).Close() // a control socket that never answers, like a frozen relay
 	w := h.watch()
-	h.place.relayUser++
+	h.control.relayUser++
 	if lack := h.watch().Problem(); lack != model.RelayMissing {
 		t.Errorf("with a process of another user the lack is %q", lack)
 	}
@@ -305,7 +305,7 @@ func TestOnlyAnAnsweringProcessOfTheRelaysUserIsARelay(t *testing.T) {
 func TestAPortOfAnotherProgramIsNamed(t *testing.T) {
 	h := newHost(t)
 	port := h.frontend(0).Port()
-	_, err := listen(Config{MaxConnections: 2}, h.place, map[model.ProxyProtocol]uint16{1: port})
+	_, err := listen(Config{MaxConnections: 2}, h.control, map[model.ProxyProtocol]uint16{1: port})
 	if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("ss -ltnp sport %d", port)) {
 		t.Errorf("got %v", err)
 	}

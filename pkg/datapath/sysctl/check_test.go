@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// files creates a directory with files and returns its path.
-func files(t *testing.T, content map[string]string) string {
+// writeTempFiles creates a directory with files and returns its path.
+func writeTempFiles(t *testing.T, content map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range content {
@@ -30,12 +30,12 @@ const (
 	allCaps = "000001ffffffffff"
 )
 
-func proc(t *testing.T, caps string, more ...string) string {
+func fakeProc(t *testing.T, caps string, more ...string) string {
 	content := map[string]string{"self/status": strings.Replace(status, "%", caps, 1)}
 	for i := 0; i < len(more); i += 2 {
 		content[more[i]] = more[i+1]
 	}
-	return files(t, content)
+	return writeTempFiles(t, content)
 }
 
 func TestCheckFindsMissingRequirements(t *testing.T) {
@@ -47,20 +47,20 @@ func TestCheckFindsMissingRequirements(t *testing.T) {
 		says    []string
 	}{
 		"host datapath with all requirements": {
-			cfg: Config{Proc: proc(t, allCaps, noIPv6, "0\n"), IPVS: works, NFTables: works},
+			cfg: Config{Proc: fakeProc(t, allCaps, noIPv6, "0\n"), IPVS: works, NFTables: works},
 			says: []string{
 				"CAP_NET_ADMIN  ok     to configure IPVS", "IPv6           ok     for IPv6 VIPs",
 			},
 		},
 		"isolated datapath with all requirements": {
-			cfg: Config{Proc: proc(t, allCaps, noIPv6, "0\n"), Isolated: true,
+			cfg: Config{Proc: fakeProc(t, allCaps, noIPv6, "0\n"), Isolated: true,
 				Namespace: func() (bool, error) {
 					return true, nil
 				}, IPVS: works, NFTables: works},
 			says: []string{"CAP_SYS_ADMIN      ok", "network namespace  fixed"},
 		},
 		"no right to enter the network namespace": {
-			cfg: Config{Proc: proc(t, "0000000000003000"), Isolated: true,
+			cfg: Config{Proc: fakeProc(t, "0000000000003000"), Isolated: true,
 				Namespace: func() (bool, error) {
 					return false, errors.New("operation not permitted")
 				}},
@@ -68,7 +68,7 @@ func TestCheckFindsMissingRequirements(t *testing.T) {
 			says:    []string{"found:  operation not permitted", "--placement=isolated"},
 		},
 		"process without capabilities": {
-			cfg:     Config{Proc: proc(t, "0000000000000000")},
+			cfg:     Config{Proc: fakeProc(t, "0000000000000000")},
 			missing: []string{"CAP_NET_ADMIN", "CAP_NET_RAW"},
 			says: []string{
 				"remedy: add NET_ADMIN to the container's capabilities",
@@ -76,28 +76,28 @@ func TestCheckFindsMissingRequirements(t *testing.T) {
 			},
 		},
 		"container with the default capabilities of Docker": {
-			cfg: Config{Proc: proc(t, "00000000a80425fb")}, missing: []string{"CAP_NET_ADMIN"},
+			cfg: Config{Proc: fakeProc(t, "00000000a80425fb")}, missing: []string{"CAP_NET_ADMIN"},
 		},
 		"kernel without IPVS": {
-			cfg: Config{Proc: proc(t, allCaps), IPVS: broken}, missing: []string{"IPVS"},
+			cfg: Config{Proc: fakeProc(t, allCaps), IPVS: broken}, missing: []string{"IPVS"},
 			says: []string{
 				"IPVS           needs you  to balance connections",
 				"found:  this kernel has no IPVS", "modprobe ip_vs",
 			},
 		},
 		"kernel without nftables": {
-			cfg: Config{Proc: proc(t, allCaps), NFTables: broken}, missing: []string{"nftables"},
+			cfg: Config{Proc: fakeProc(t, allCaps), NFTables: broken}, missing: []string{"nftables"},
 		},
 		"kernel without IPv6": {
-			cfg:  Config{Proc: proc(t, allCaps)},
+			cfg:  Config{Proc: fakeProc(t, allCaps)},
 			says: []string{"IPv6           note", "does not support IPv6"},
 		},
 		"IPv6 disabled by sysctl": {
-			cfg:  Config{Proc: proc(t, allCaps, noIPv6, "1\n")},
+			cfg:  Config{Proc: fakeProc(t, allCaps, noIPv6, "1\n")},
 			says: []string{"IPv6           note", "net.ipv6.conf.all.disable_ipv6 is 1"},
 		},
 		"process status without capabilities": {
-			cfg:     Config{Proc: files(t, map[string]string{"self/status": "Name:\tx\n"})},
+			cfg:     Config{Proc: writeTempFiles(t, map[string]string{"self/status": "Name:\tx\n"})},
 			missing: []string{"CAP_NET_ADMIN", "CAP_NET_RAW"},
 		},
 	}

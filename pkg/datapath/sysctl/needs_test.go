@@ -10,7 +10,7 @@ import (
 
 func TestOnlyRoutingThatFairleadCausesGetsANote(t *testing.T) {
 	for want, needs := range map[setting]model.Needs{forwarding4: {Forward4: true}, forwarding6: {Forward6: true}} {
-		s := sysctls(t, fresh())
+		s := sysctls(t, kernelDefaults())
 		s.Record = filepath.Join(t.TempDir(), "record")
 		expect := func(needs model.Needs, text string) {
 			t.Helper()
@@ -34,7 +34,7 @@ func TestOnlyRoutingThatFairleadCausesGetsANote(t *testing.T) {
 }
 
 func TestDSRAloneLeavesTheConntrackOfIPVSAsItIs(t *testing.T) {
-	s := sysctls(t, fresh())
+	s := sysctls(t, kernelDefaults())
 	for i, step := range []struct{ needed, want bool }{{false, false}, {true, true}, {false, true}} {
 		s.LimitTo(model.Needs{IPVS: true, IPVSConntrack: step.needed})
 		foreseen := s.HasIPVSConntrack()

@@ -16,7 +16,7 @@ func TestForwardingDoesNotChangeWhoAcceptsAdvertisements(t *testing.T) {
 		"a VIP is on a static interface":       {"static", "eth0"},
 		"a VIP is on a router's interface":     {"eth2.100", ""},
 	} {
-		content := fresh()
+		content := kernelDefaults()
 		for _, item := range interfaces {
 			conf := "ipv6/conf/" + item.name
 			content[conf+"/accept_ra"], content[conf+"/forwarding"] = item.accepts, item.forwards
@@ -32,7 +32,7 @@ func TestForwardingDoesNotChangeWhoAcceptsAdvertisements(t *testing.T) {
 		}
 		var raised []string
 		for _, item := range interfaces {
-			if value(t, s, "ipv6/conf/"+item.name+"/accept_ra") == "2" {
+			if mustRead(t, s, "ipv6/conf/"+item.name+"/accept_ra") == "2" {
 				raised = append(raised, item.name)
 			}
 		}

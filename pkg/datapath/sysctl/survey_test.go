@@ -6,7 +6,7 @@ import (
 )
 
 func TestSurveyChangesNothing(t *testing.T) {
-	before := fresh()
+	before := kernelDefaults()
 	delete(before, "netfilter/nf_conntrack_tcp_be_liberal")
 	s := sysctls(t, before)
 	s.Record = t.TempDir() + "/record"
@@ -35,7 +35,7 @@ func TestSurveyChangesNothing(t *testing.T) {
 }
 
 func TestSurveyAcceptsTheValueThatKeepsConnections(t *testing.T) {
-	s := sysctls(t, fresh())
+	s := sysctls(t, kernelDefaults())
 	if err := s.KeepConnections(true); err != nil {
 		t.Fatal(err)
 	}

@@ -14,8 +14,8 @@ var _ = []interface {
 	Apply() ([]string, error)
 }{(*Sysctls)(nil), (*Fake)(nil)}
 
-// fresh holds the default values of a new node.
-func fresh() map[string]string {
+// kernelDefaults holds the default values of a new node.
+func kernelDefaults() map[string]string {
 	content := map[string]string{
 		"ipv6/conf/all/forwarding": "0\n", "ipv6/conf/eth0/accept_ra": "1\n",
 		"ipv6/conf/eth1/accept_ra":     "1\n",
@@ -43,12 +43,12 @@ const advertisedRoutes = "" +
 func sysctls(t *testing.T, content map[string]string) *Sysctls {
 	t.Helper()
 	return &Sysctls{
-		Root:   files(t, content),
-		Routes: filepath.Join(files(t, map[string]string{"r": advertisedRoutes}), "r"),
+		Root:   writeTempFiles(t, content),
+		Routes: filepath.Join(writeTempFiles(t, map[string]string{"r": advertisedRoutes}), "r"),
 	}
 }
 
-func value(t *testing.T, s *Sysctls, path string) string {
+func mustRead(t *testing.T, s *Sysctls, path string) string {
 	t.Helper()
 	v, err := s.read(path)
 	if err != nil {
@@ -58,7 +58,7 @@ func value(t *testing.T, s *Sysctls, path string) string {
 }
 
 func TestApplyWritesOnlyDifferences(t *testing.T) {
-	s := sysctls(t, fresh())
+	s := sysctls(t, kernelDefaults())
 	changed, err := s.Apply()
 	if err != nil {
 		t.Fatal(err)
@@ -78,12 +78,12 @@ func TestApplyWritesOnlyDifferences(t *testing.T) {
 		"ipv6/conf/eth0/accept_ra": "2", "ipv6/conf/eth1/accept_ra": "1",
 		"ipv6/conf/eth2.100/accept_ra": "0",
 	} {
-		if got := value(t, s, path); got != want {
+		if got := mustRead(t, s, path); got != want {
 			t.Errorf("%s is %s, want %s", path, got, want)
 		}
 	}
 	long := time.Now().Add(-time.Hour).Truncate(time.Second)
-	for path := range fresh() {
+	for path := range kernelDefaults() {
 		if err := os.Chtimes(s.filePath(path), long, long); err != nil {
 			t.Fatal(err)
 		}
@@ -91,7 +91,7 @@ func TestApplyWritesOnlyDifferences(t *testing.T) {
 	if changed, err := s.Apply(); len(changed) != 0 || err != nil {
 		t.Errorf("a second Apply changed %v, error %v", changed, err)
 	}
-	for path := range fresh() {
+	for path := range kernelDefaults() {
 		if info, err := os.Stat(s.filePath(path)); err != nil || !info.ModTime().Equal(long) {
 			t.Errorf("a second Apply wrote %s (error %v)", path, err)
 		}
@@ -100,20 +100,20 @@ func TestApplyWritesOnlyDifferences(t *testing.T) {
 
 func TestOnlyTheDefaultHalfClosedTimeoutIsReplaced(t *testing.T) {
 	for before, want := range map[string]string{"60": "3600", "3600": "3600", "30": "30", "7200": "7200"} {
-		content := fresh()
+		content := kernelDefaults()
 		content[halfClosed.path] = before + "\n"
 		s := sysctls(t, content)
 		if _, err := s.Apply(); err != nil {
 			t.Fatal(err)
 		}
-		if got := value(t, s, halfClosed.path); got != want {
+		if got := mustRead(t, s, halfClosed.path); got != want {
 			t.Errorf("a timeout of %s s became %s, want %s", before, got, want)
 		}
 	}
 }
 
 func TestApplyWorksWithoutIPv6(t *testing.T) {
-	content := fresh()
+	content := kernelDefaults()
 	for path := range content {
 		if strings.HasPrefix(path, "ipv6/") {
 			delete(content, path)
@@ -126,19 +126,19 @@ func TestApplyWorksWithoutIPv6(t *testing.T) {
 }
 
 func TestRouterAdvertisementsAreUnchangedIfForwardingIsOn(t *testing.T) {
-	content := fresh()
+	content := kernelDefaults()
 	content["ipv6/conf/all/forwarding"] = "1\n"
 	s := sysctls(t, content)
 	if _, err := s.Apply(); err != nil {
 		t.Fatal(err)
 	}
-	if got := value(t, s, "ipv6/conf/eth0/accept_ra"); got != "1" {
+	if got := mustRead(t, s, "ipv6/conf/eth0/accept_ra"); got != "1" {
 		t.Errorf("accept_ra is %s, although forwarding was already on", got)
 	}
 }
 
 func TestApplyContinuesAfterErrorsAndNamesTheRemedy(t *testing.T) {
-	content := fresh()
+	content := kernelDefaults()
 	delete(content, "ipv4/vs/conntrack")
 	delete(content, "netfilter/nf_conntrack_tcp_be_liberal")
 	s := sysctls(t, content)
@@ -160,7 +160,7 @@ func TestApplyContinuesAfterErrorsAndNamesTheRemedy(t *testing.T) {
 }
 
 func TestApplyFailsIfAValueDoesNotChange(t *testing.T) {
-	content := fresh()
+	content := kernelDefaults()
 	delete(content, "ipv4/ip_forward")
 	s := sysctls(t, content)
 	if err := os.Symlink("/dev/null", filepath.Join(s.Root, "ipv4", "ip_forward")); err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
-	content := fresh()
+	content := kernelDefaults()
 	content["ipv4/neigh/eth0/proxy_delay"], content["ipv6/neigh/eth0/proxy_delay"] = "80\n", "80\n"
 	content["ipv6/conf/eth0/proxy_ndp"], content["ipv6/conf/eth0/disable_ipv6"] = "0\n", "0\n"
 	s := sysctls(t, content)
@@ -26,7 +26,7 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 		"ipv4/neigh/eth0/proxy_delay": "0", "ipv6/neigh/eth0/proxy_delay": "0",
 		"ipv6/conf/eth0/proxy_ndp": "1",
 	} {
-		if got := value(t, s, path); got != v {
+		if got := mustRead(t, s, path); got != v {
 			t.Errorf("%s is %s, want %s", path, got, v)
 		}
 	}
@@ -48,7 +48,7 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 		"ipv4/vs/sloppy_tcp": "5", "ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1",
 		"ipv6/conf/eth0/accept_ra": "2", "ipv6/conf/eth0/forwarding": "1",
 	} {
-		if got := value(t, s, path); got != want {
+		if got := mustRead(t, s, path); got != want {
 			t.Errorf("%s is %s, want %s", path, got, want)
 		}
 	}
@@ -71,12 +71,12 @@ func TestUndoRestoresOnlyUnchangedValues(t *testing.T) {
 }
 
 func TestUndoFailsOnAnInvalidRecord(t *testing.T) {
-	s := sysctls(t, fresh())
-	s.Record = filepath.Join(files(t, map[string]string{"r": "{"}), "r")
+	s := sysctls(t, kernelDefaults())
+	s.Record = filepath.Join(writeTempFiles(t, map[string]string{"r": "{"}), "r")
 	if _, err := s.Apply(); err == nil || !strings.Contains(err.Error(), "delete the file") {
 		t.Errorf("error %v", err)
 	}
-	if got := value(t, s, "ipv4/ip_forward"); got != "0" {
+	if got := mustRead(t, s, "ipv4/ip_forward"); got != "0" {
 		t.Errorf("ip_forward was changed to %s without a valid record", got)
 	}
 }

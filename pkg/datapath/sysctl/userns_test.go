@@ -9,7 +9,7 @@ import (
 
 func TestCheckNamesAUserNamespace(t *testing.T) {
 	for link, named := range map[string]bool{hostUsers: false, "user:[4026532201]": true} {
-		dir := proc(t, allCaps, "self/ns/net", "")
+		dir := fakeProc(t, allCaps, "self/ns/net", "")
 		if err := os.Symlink(link, filepath.Join(dir, "self", "ns", "user")); err != nil {
 			t.Fatal(err)
 		}

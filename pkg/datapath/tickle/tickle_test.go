@@ -15,9 +15,9 @@ const handover = 2200 * time.Millisecond
 func (n *node) handOver(vip *model.VIP) {
 	n.Diverted(vip)
 	n.Moved(Move{VIP: vip, Since: time.Now(), Until: time.Now().Add(handover)})
-	n.after(handover)
+	n.advance(handover)
 	n.set(func() { n.vip = nil })
-	n.after(time.Minute)
+	n.advance(time.Minute)
 }
 
 func TestWhoIsTickledInAMove(t *testing.T) {
@@ -54,7 +54,7 @@ func TestWhoIsTickledInAMove(t *testing.T) {
 			Client: test.client, To: netip.AddrPortFrom(web.Addr(), test.port), Backend: test.backend, SourceIP: test.sourceIP, Replied: test.replied,
 			DNAT: test.port == 82,
 		}
-		onNode(t, []model.Connection{c}, func(t *testing.T, n *node) {
+		runOnHolder(t, []model.Connection{c}, func(t *testing.T, n *node) {
 			n.handOver(vip)
 			got := model.Map(n.sent[c.Client], func(d time.Duration) time.Duration { return d.Round(time.Millisecond) })
 			if fmt.Sprint(got) != test.want {
@@ -69,7 +69,7 @@ func TestIPVSClientsOfTheServiceProxyAreTickledOnlyFromALocalAddress(t *testing.
 	vip := &model.VIP{Addr: web.Addr(), ServiceProxyFrontends: []model.Frontend{{Addr: web.Addr(), Port: web.Port(), Proto: model.TCP}}}
 	for keepsAddress, want := range map[bool]int{true: rounds, false: 0} {
 		c := model.Connection{Client: outsider, To: web, Backend: pod, SourceIP: nodeIP, Replied: true}
-		onNode(t, []model.Connection{c}, func(t *testing.T, n *node) {
+		runOnHolder(t, []model.Connection{c}, func(t *testing.T, n *node) {
 			n.set(func() { n.keepsAddress = keepsAddress })
 			n.handOver(vip)
 			if got := len(n.sent[c.Client]); got != want {
@@ -81,11 +81,11 @@ func TestIPVSClientsOfTheServiceProxyAreTickledOnlyFromALocalAddress(t *testing.
 
 func TestTheClientsOfTheServiceProxyGetNoTickleIfTheVIPReturns(t *testing.T) {
 	vip := &model.VIP{Addr: web.Addr(), ServiceProxyFrontends: []model.Frontend{frontend}}
-	onNode(t, []model.Connection{masqueraded(outsider)}, func(t *testing.T, n *node) {
+	runOnHolder(t, []model.Connection{masqueraded(outsider)}, func(t *testing.T, n *node) {
 		n.Moved(Move{VIP: vip, Since: time.Now(), Until: time.Now().Add(handover)})
-		n.after(10 * time.Second)
+		n.advance(10 * time.Second)
 		n.set(func() { n.stays = true })
-		n.after(time.Minute)
+		n.advance(time.Minute)
 		if len(n.sent) > 0 {
 			t.Errorf("tickles %v, want none", n.sent)
 		}
@@ -98,7 +98,7 @@ func TestManyClientsArePaced(t *testing.T) {
 		for addr := outsider.Addr(); len(all) < count; addr = addr.Next() {
 			all = append(all, masqueraded(netip.AddrPortFrom(addr, 40000)))
 		}
-		onNode(t, all, func(t *testing.T, n *node) {
+		runOnHolder(t, all, func(t *testing.T, n *node) {
 			n.handOver(vipWith(pod))
 			if n.counted != len(n.sent) || (n.counted == count) != allTold || n.storedClients.Load() != 0 {
 				t.Errorf("of %d clients %d are told, %d counted and %d remembered", count, len(n.sent), n.counted, n.storedClients.Load())
@@ -111,7 +111,7 @@ func TestManyClientsArePaced(t *testing.T) {
 }
 
 func TestAMereAddressCostsNoReading(t *testing.T) {
-	onNode(t, nil, func(t *testing.T, n *node) {
+	runOnHolder(t, nil, func(t *testing.T, n *node) {
 		mere := &model.VIP{Addr: web.Addr(), Exposed: true}
 		n.Released(mere)
 		n.handOver(mere)
@@ -127,14 +127,14 @@ func TestLocalClientsOfAReleasedVIP(t *testing.T) {
 		change           func(*node)
 		tickles, sockets int
 	}{
-		"another node serves it":        {func(n *node) { n.elsewhere = true }, 3, 2},
-		"the kernel lacks SOCK_DESTROY": {func(n *node) { n.elsewhere, n.lacksDestroy = true, true }, 3, 3},
+		"another node serves it":        {func(n *node) { n.servedElsewhere = true }, 3, 2},
+		"the kernel lacks SOCK_DESTROY": {func(n *node) { n.servedElsewhere, n.lacksDestroy = true, true }, 3, 3},
 		"no node serves it":             {func(*node) {}, 0, 3},
 		"it returns":                    {func(n *node) { n.vip = vipWith(pod) }, 0, 3},
-		"the node is a DSR backend":     {func(n *node) { n.elsewhere, n.keepsAddress = true, true }, 0, 3},
+		"the node is a DSR backend":     {func(n *node) { n.servedElsewhere, n.keepsAddress = true, true }, 0, 3},
 	} {
 		all := model.Map([]netip.AddrPort{outsider, ownPod, ownProgram, relay}, masqueraded)
-		onNode(t, all, func(t *testing.T, n *node) {
+		runOnHolder(t, all, func(t *testing.T, n *node) {
 			n.set(func() {
 				n.vip = nil
 				n.sockets = []model.Socket{
@@ -142,9 +142,9 @@ func TestLocalClientsOfAReleasedVIP(t *testing.T) {
 				}
 			})
 			n.Released(vipWith(pod))
-			n.after(12 * time.Second)
+			n.advance(12 * time.Second)
 			n.set(func() { test.change(n) })
-			n.after(time.Hour)
+			n.advance(time.Hour)
 			keepsNAT := slices.Contains(n.connections, masqueraded(ownPod))
 			if len(n.sent[ownPod]) != test.tickles || len(n.sent) > 1 || len(n.sockets) != test.sockets || keepsNAT != (test.tickles == 0) {
 				t.Errorf("%s: tickles %v, sockets %v, the pod keeps its NAT: %t", name, n.sent, n.sockets, keepsNAT)
@@ -154,22 +154,22 @@ func TestLocalClientsOfAReleasedVIP(t *testing.T) {
 }
 
 func TestAStoppingNodeTellsItsPodsWithoutDelay(t *testing.T) {
-	onNode(t, []model.Connection{masqueraded(ownPod)}, func(t *testing.T, n *node) {
-		n.set(func() { n.vip, n.elsewhere = nil, true })
+	runOnHolder(t, []model.Connection{masqueraded(ownPod)}, func(t *testing.T, n *node) {
+		n.set(func() { n.vip, n.servedElsewhere = nil, true })
 		n.Released(vipWith(pod))
 		n.stop()
-		if len(n.sent[ownPod]) != 1 || time.Since(n.began) > 0 {
-			t.Errorf("tickles %v in %v, want one at once", n.sent, time.Since(n.began))
+		if len(n.sent[ownPod]) != 1 || time.Since(n.startedAt) > 0 {
+			t.Errorf("tickles %v in %v, want one at once", n.sent, time.Since(n.startedAt))
 		}
 	})
 }
 
 func TestANewHolderTellsItsPodsAndKeepsIdleConnections(t *testing.T) {
 	idle := model.Connection{Client: outsider, To: web, Backend: pod, SourceIP: web.Addr()}
-	onNode(t, []model.Connection{idle, masqueraded(outsider)}, func(t *testing.T, n *node) {
+	runOnHolder(t, []model.Connection{idle, masqueraded(outsider)}, func(t *testing.T, n *node) {
 		n.vip.SNATs = []model.SNAT{{VIP: web.Addr(), Proto: model.TCP, Backend: pod, Source: model.FromVIP}}
 		n.Arrived([]netip.Addr{web.Addr()}, model.Map([]netip.AddrPort{outsider, ownPod, ownProgram}, masqueraded))
-		n.after(time.Minute)
+		n.advance(time.Minute)
 		if len(n.sent) != 1 || len(n.sent[ownPod]) != rounds || !slices.Equal(n.prolonged, []model.Connection{idle}) {
 			t.Errorf("tickles %v, prolonged %v", n.sent, n.prolonged)
 		}
@@ -184,22 +184,22 @@ func (n *node) reconcile(vip *model.VIP) []model.Backend {
 }
 
 func TestTheClientsOfARemovedBackendWaitForAnotherOne(t *testing.T) {
-	onNode(t, []model.Connection{masqueraded(outsider), masqueraded(ownProgram)}, func(t *testing.T, n *node) {
+	runOnHolder(t, []model.Connection{masqueraded(outsider), masqueraded(ownProgram)}, func(t *testing.T, n *node) {
 		n.set(func() { n.sockets = []model.Socket{{Local: ownProgram, Remote: web, User: model.RelayUser}} })
 		n.reconcile(vipWith(pod))
 		if got := n.reconcile(vipWith()); !slices.Equal(got, []model.Backend{{Addr: pod}}) {
 			t.Errorf("the backends before the listing are %v, want the pod with weight 0", got)
 		}
-		n.after(0)
+		n.advance(0)
 		if got := n.reconcile(vipWith()); len(got) > 0 || n.reconciles != 1 {
 			t.Errorf("the backends after the listing are %v, with %d reconciles", got, n.reconciles)
 		}
-		n.after(time.Minute)
+		n.advance(time.Minute)
 		if len(n.sent) > 0 || len(n.sockets) > 0 {
 			t.Errorf("without a backend there are tickles %v and sockets %v, want neither", n.sent, n.sockets)
 		}
 		n.reconcile(vipWith(pod2))
-		n.after(5 * time.Second)
+		n.advance(5 * time.Second)
 		if len(n.sent[outsider]) != rounds || n.counted != 2 {
 			t.Errorf("with a new backend there are tickles %v, and %d are counted", n.sent, n.counted)
 		}
@@ -209,11 +209,11 @@ func TestTheClientsOfARemovedBackendWaitForAnotherOne(t *testing.T) {
 func TestConntrackHasTheClientsThatIPVSListsTooLate(t *testing.T) {
 	ofServiceProxy := masqueraded(at("10.244.1.10:40000"))
 	ofServiceProxy.DNAT = true
-	onNode(t, []model.Connection{masqueraded(outsider), masqueraded(ownPod), ofServiceProxy}, func(t *testing.T, n *node) {
+	runOnHolder(t, []model.Connection{masqueraded(outsider), masqueraded(ownPod), ofServiceProxy}, func(t *testing.T, n *node) {
 		n.set(func() { n.listedByIPVS = 1 })
 		n.reconcile(vipWith(pod, pod2))
 		n.reconcile(vipWith(pod2))
-		n.after(5 * time.Second)
+		n.advance(5 * time.Second)
 		if len(n.sent) != 2 || len(n.sent[outsider]) != rounds || len(n.sent[ownPod]) != rounds {
 			t.Errorf("tickles %v, want %d for each of %s and %s", n.sent, rounds, outsider, ownPod)
 		}
@@ -228,10 +228,10 @@ func TestOnlyTheClientsOfTheRemovedBackendAreTickledInARange(t *testing.T) {
 		return vip
 	}
 	port := at("192.0.2.100:8080")
-	onNode(t, []model.Connection{{Client: outsider, To: port, Backend: pod}, {Client: ownPod, To: port, Backend: pod2}}, func(t *testing.T, n *node) {
+	runOnHolder(t, []model.Connection{{Client: outsider, To: port, Backend: pod}, {Client: ownPod, To: port, Backend: pod2}}, func(t *testing.T, n *node) {
 		n.reconcile(rangeWith(pod, pod2))
 		n.reconcile(rangeWith(pod2))
-		n.after(5 * time.Second)
+		n.advance(5 * time.Second)
 		if len(n.sent) != 1 || len(n.sent[outsider]) != rounds {
 			t.Errorf("tickles %v, want only those of %s", n.sent, outsider)
 		}
@@ -239,16 +239,16 @@ func TestOnlyTheClientsOfTheRemovedBackendAreTickledInARange(t *testing.T) {
 }
 
 func TestARemovalNeitherReadsNorWaitsInVain(t *testing.T) {
-	onNode(t, []model.Connection{masqueraded(outsider)}, func(t *testing.T, n *node) {
-		n.set(func() { n.readingTakes = time.Minute })
+	runOnHolder(t, []model.Connection{masqueraded(outsider)}, func(t *testing.T, n *node) {
+		n.set(func() { n.readDuration = time.Minute })
 		n.reconcile(vipWith(pod, pod2))
 		n.reconcile(vipWith(pod))
-		n.after(0)
+		n.advance(0)
 		if n.readings > 0 {
 			t.Error("the table was read for a backend without connections")
 		}
 		n.reconcile(vipWith())
-		n.after(maxKeepTime)
+		n.advance(maxKeepTime)
 		if got := n.reconcile(vipWith()); len(got) > 0 {
 			t.Errorf("the backends %v still wait for a reading that hangs", got)
 		}

@@ -45,11 +45,11 @@ type fakeKernel struct {
 	packets  uint64
 	fill     int
 	losses   uint64
-	// partial says that conntrack is too large to be read whole.
-	partial       bool
-	unestablished []ipvs.Connection
-	now           time.Time
-	watcher       *Watcher
+	// conntrackTooLarge says that conntrack is too large to be read whole.
+	conntrackTooLarge bool
+	unestablished     []ipvs.Connection
+	now               time.Time
+	watcher           *Watcher
 }
 
 func newFakeKernel(frontend model.Frontend) *fakeKernel {
@@ -96,8 +96,8 @@ func (k *fakeKernel) count(backend netip.AddrPort, e exchange) {
 	}
 }
 
-// look ends an interval in which the first backend has had some exchanges.
-func (k *fakeKernel) look(exchanges ...exchange) Observation {
+// observeInterval ends an interval in which the first backend has had some exchanges.
+func (k *fakeKernel) observeInterval(exchanges ...exchange) Observation {
 	for _, e := range exchanges {
 		k.count(pod, e)
 	}
@@ -129,7 +129,7 @@ func (k *fakeKernel) Backends(model.Frontend) (map[netip.AddrPort]ipvs.BackendCo
 }
 
 func (k *fakeKernel) Conntrack([]netip.Addr) ([]model.ConntrackEntry, bool, error) {
-	return k.entries, !k.partial, nil
+	return k.entries, !k.conntrackTooLarge, nil
 }
 
 func (k *fakeKernel) ConntrackFill() (entries, limit int) { return k.fill, conntrackLimit }

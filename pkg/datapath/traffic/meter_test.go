@@ -58,16 +58,16 @@ func (n *node) Backends(f model.Frontend) (map[netip.AddrPort]ipvs.BackendCounte
 
 func (*node) Close() {}
 
-// count sets the counters of a service. Each packet has 100 bytes.
-func (n *node) count(f model.Frontend, connections, in, out uint64) {
+// setCounters sets the counters of a service. Each packet has 100 bytes.
+func (n *node) setCounters(f model.Frontend, connections, in, out uint64) {
 	n.counted[ipvs.Key(f)] = ipvs.Counters{
 		Connections: connections, PacketsIn: in, PacketsOut: out, BytesIn: 100 * in, BytesOut: 100 * out,
 	}
 }
 
-// want scrapes the metrics a second later, and compares their values. The values are sorted by metric name, with
+// wantMetrics scrapes the metrics a second later, and compares their values. The values are sorted by metric name, with
 // direction "in" before "out".
-func (n *node) want(t *testing.T, why, want string) {
+func (n *node) wantMetrics(t *testing.T, why, want string) {
 	t.Helper()
 	time.Sleep(time.Second)
 	registry := prometheus.NewPedanticRegistry()
@@ -88,16 +88,16 @@ func (n *node) want(t *testing.T, why, want string) {
 func TestTransparentCountsEachPacketOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(true, web, web.Outside(), web.Decap())
-		n.count(web, 1, 10, 10)
-		n.count(web.Outside(), 2, 20, 5)
-		n.count(web.Decap(), 4, 40, 30)
+		n.setCounters(web, 1, 10, 10)
+		n.setCounters(web.Outside(), 2, 20, 5)
+		n.setCounters(web.Decap(), 4, 40, 30)
 		want := "backend_bytes 3000 4500 backend_connections 3 backend_packets 30 45 " +
 			"service_bytes 3000 4500 service_connections 3 service_packets 30 45"
-		n.want(t, "of unwrapped packets only the answers count", want)
+		n.wantMetrics(t, "of unwrapped packets only the answers count", want)
 		time.Sleep(time.Minute)
-		n.want(t, "nothing happened", want)
+		n.wantMetrics(t, "nothing happened", want)
 		n.requests = 0
-		n.want(t, "nothing happened again", want)
+		n.wantMetrics(t, "nothing happened again", want)
 		if n.requests > 0 {
 			t.Errorf("%d requests for the backends of an idle port", n.requests)
 		}
@@ -107,43 +107,43 @@ func TestTransparentCountsEachPacketOnce(t *testing.T) {
 func TestCountersNeverFall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(false, web, web.Outside())
-		n.count(web, 1, 1, 1)
-		n.count(web.Outside(), 1<<32, 2, 2)
-		n.want(t, "first", "service_bytes 300 300 service_connections 4294967297 service_packets 3 3")
+		n.setCounters(web, 1, 1, 1)
+		n.setCounters(web.Outside(), 1<<32, 2, 2)
+		n.wantMetrics(t, "first", "service_bytes 300 300 service_connections 4294967297 service_packets 3 3")
 		clear(n.counted)
-		n.want(t, "a dump lacks the services", "service_bytes 300 300 service_connections 4294967297 service_packets 3 3")
-		n.count(web, 1, 1, 1)
-		n.count(web.Outside(), 1, 5, 5)
-		n.want(t, "one service began again", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
+		n.wantMetrics(t, "a dump lacks the services", "service_bytes 300 300 service_connections 4294967297 service_packets 3 3")
+		n.setCounters(web, 1, 1, 1)
+		n.setCounters(web.Outside(), 1, 5, 5)
+		n.wantMetrics(t, "one service began again", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
 		n.port.VirtualServices = n.port.VirtualServices[:1]
-		n.want(t, "the forwarding changed", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
+		n.wantMetrics(t, "the forwarding changed", "service_bytes 800 800 service_connections 4294967298 service_packets 8 8")
 		n.port.Service.Name = "other"
-		n.count(web, 2, 2, 2)
-		n.want(t, "another Service has the port", "service_bytes 100 100 service_connections 1 service_packets 1 1")
+		n.setCounters(web, 2, 2, 2)
+		n.wantMetrics(t, "another Service has the port", "service_bytes 100 100 service_connections 1 service_packets 1 1")
 	})
 }
 
 func TestOnlyNodesThatServeHaveSeries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(false, web)
-		n.count(web, 0, 0, 0)
-		n.want(t, "a standby", "")
+		n.setCounters(web, 0, 0, 0)
+		n.wantMetrics(t, "a standby", "")
 		n.port.Held = true
-		n.want(t, "a holder", "service_bytes 0 0 service_connections 0 service_packets 0 0")
+		n.wantMetrics(t, "a holder", "service_bytes 0 0 service_connections 0 service_packets 0 0")
 		n.port.Held, n.port.DSR = false, true
-		n.count(web, 1, 2, 0)
-		n.want(t, "traffic whose answers take another path", "service_bytes 200 service_connections 1 service_packets 2")
+		n.setCounters(web, 1, 2, 0)
+		n.wantMetrics(t, "traffic whose answers take another path", "service_bytes 200 service_connections 1 service_packets 2")
 		time.Sleep(activeFor)
-		n.want(t, "a former holder", "")
+		n.wantMetrics(t, "a former holder", "")
 		n.port.Held, n.err = true, errors.New("no socket")
-		n.want(t, "the kernel cannot be read", "")
+		n.wantMetrics(t, "the kernel cannot be read", "")
 	})
 }
 
 func TestReadersShareOneDump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(false, web)
-		n.count(web, 1, 1, 1)
+		n.setCounters(web, 1, 1, 1)
 		var readers sync.WaitGroup
 		for range 20 {
 			readers.Go(func() {
@@ -163,12 +163,12 @@ func TestReadersShareOneDump(t *testing.T) {
 func TestRatesCountOnlyTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(true, web)
-		n.count(web, 100, 100, 100)
+		n.setCounters(web, 100, 100, 100)
 		go func() {
 			time.Sleep(time.Second)
 			n.meter.mu.Lock()
 			defer n.meter.mu.Unlock()
-			n.count(web, 104, 120, 110)
+			n.setCounters(web, 104, 120, 110)
 		}()
 		want := model.Rate{Frontend: web.Name(), Connections: 1, PacketsIn: 5, PacketsOut: 2.5, BytesIn: 500, BytesOut: 250}
 		if rates, err := n.meter.Rates(t.Context()); err != nil || !slices.Equal(rates, []model.Rate{want}) {

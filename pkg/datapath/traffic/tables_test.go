@@ -14,7 +14,7 @@ func TestMetricsShowTheFillOfTheTables(t *testing.T) {
 	k.fill = 85
 	k.losses = 7
 	k.count(k.backend(1).Addr, request)
-	k.look(request, keptOpen)
+	k.observeInterval(request, keptOpen)
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(NewTablesCollector(k, klog.Background()))
 	families, err := registry.Gather()

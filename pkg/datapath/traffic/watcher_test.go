@@ -35,9 +35,9 @@ func TestEachConnectionCountsOnce(t *testing.T) {
 	} {
 		for _, k := range []*fakeKernel{newFakeKernel(web), newFakeKernel(web6)} {
 			for range 3 {
-				expectEvidence(t, name, k.look(test.traffic...), test.want)
+				expectEvidence(t, name, k.observeInterval(test.traffic...), test.want)
 			}
-			expectEvidence(t, "after "+name, k.look(), Evidence{})
+			expectEvidence(t, "after "+name, k.observeInterval(), Evidence{})
 		}
 	}
 }
@@ -47,43 +47,43 @@ func TestAConnectionThatIPVSCountsLateHasNotFailed(t *testing.T) {
 	uncounted, counted := keptOpen, keptOpen
 	uncounted.isOld = true
 	counted.progress = model.ProgressOther
-	expectEvidence(t, "in conntrack", k.look(keptOpen, uncounted), Evidence{Answered: 2})
-	expectEvidence(t, "in the counters", k.look(counted), Evidence{})
-	expectEvidence(t, "the next one", k.look(refused), Evidence{Failed: 1})
+	expectEvidence(t, "in conntrack", k.observeInterval(keptOpen, uncounted), Evidence{Answered: 2})
+	expectEvidence(t, "in the counters", k.observeInterval(counted), Evidence{})
+	expectEvidence(t, "the next one", k.observeInterval(refused), Evidence{Failed: 1})
 }
 
 func TestASourcePortThatIsUsedAgainHasNotFailed(t *testing.T) {
 	k := newFakeKernel(web)
-	k.look(monitored)
+	k.observeInterval(monitored)
 	k.count(pod, monitored)
 	k.entries[1].Client = k.entries[0].Client
 	k.entries = k.entries[1:]
-	expectEvidence(t, "the second connection", k.look(), Evidence{Answered: 1})
+	expectEvidence(t, "the second connection", k.observeInterval(), Evidence{Answered: 1})
 }
 
 func TestAClientThatWaitsAndResetsHasGivenUp(t *testing.T) {
 	k := newFakeKernel(web)
-	k.look(keptOpen)
+	k.observeInterval(keptOpen)
 	k.entries[0].Ending = model.ClosedByReset
-	expectEvidence(t, "the next connection", k.look(keptOpen), Evidence{Answered: 1, Abandoned: 1})
+	expectEvidence(t, "the next connection", k.observeInterval(keptOpen), Evidence{Answered: 1, Abandoned: 1})
 }
 
 func TestAPartOfConntrackProvesOnlyManyFailures(t *testing.T) {
 	k := newFakeKernel(web)
-	k.partial, k.fill = true, 10*sampledEntries
+	k.conntrackTooLarge, k.fill = true, 10*sampledEntries
 	unsampled := keptOpen
 	unsampled.progress = model.ProgressOther
-	expectEvidence(t, "few connections", k.look(unsampled, unsampled), Evidence{})
-	expectEvidence(t, "only resets", k.look(refused), Evidence{Failed: 1})
+	expectEvidence(t, "few connections", k.observeInterval(unsampled, unsampled), Evidence{})
+	expectEvidence(t, "only resets", k.observeInterval(refused), Evidence{Failed: 1})
 	many := slices.Repeat([]exchange{refused, oldStream}, 200)
-	expectEvidence(t, "many connections", k.look(many...), Evidence{Failed: 10, SentData: true})
+	expectEvidence(t, "many connections", k.observeInterval(many...), Evidence{Failed: 10, SentData: true})
 }
 
 func TestOldCountersAreNoFailures(t *testing.T) {
 	k := newFakeKernel(web)
 	k.packets = 1000
 	k.backends[pod] = ipvs.BackendCounters{Counters: ipvs.Counters{Connections: 100, PacketsIn: 1000}}
-	expectEvidence(t, "after a restart", k.look(), Evidence{})
+	expectEvidence(t, "after a restart", k.observeInterval(), Evidence{})
 }
 
 func TestEachKindOfPortHasItsOwnEvidence(t *testing.T) {
@@ -99,15 +99,15 @@ func TestEachKindOfPortHasItsOwnEvidence(t *testing.T) {
 		"closed ports of a range": {web.Range(), refused, Evidence{}},
 		"a silent range":          {web.Range(), dropped, Evidence{Failed: 1}},
 	} {
-		expectEvidence(t, name, newFakeKernel(test.frontend).look(test.exchange), test.want)
+		expectEvidence(t, name, newFakeKernel(test.frontend).observeInterval(test.exchange), test.want)
 	}
 }
 
 func TestAnOldUDPFlowNeitherHidesADeadServerNorFails(t *testing.T) {
 	k := newFakeKernel(model.Frontend{Addr: web.Addr, Port: 53, Proto: model.UDP})
-	k.look(request)
-	expectEvidence(t, "ignored datagrams beside a living flow", k.look(oldStream, dropped), Evidence{Answered: 1})
-	expectEvidence(t, "a dead server", k.look(rejected), Evidence{Failed: 1})
+	k.observeInterval(request)
+	expectEvidence(t, "ignored datagrams beside a living flow", k.observeInterval(oldStream, dropped), Evidence{Answered: 1})
+	expectEvidence(t, "a dead server", k.observeInterval(rejected), Evidence{Failed: 1})
 }
 
 func TestOnlyANodeThatSeesTheAnswersCountsFailures(t *testing.T) {
@@ -119,16 +119,16 @@ func TestOnlyANodeThatSeesTheAnswersCountsFailures(t *testing.T) {
 	} {
 		k := newFakeKernel(web)
 		change(k)
-		expectEvidence(t, name, k.look(dropped), Evidence{})
+		expectEvidence(t, name, k.observeInterval(dropped), Evidence{})
 	}
 	podsNode := newFakeKernel(web.Decap())
 	podsNode.port.Held = false
-	expectEvidence(t, "the end of a tunnel", podsNode.look(dropped), Evidence{Failed: 1})
+	expectEvidence(t, "the end of a tunnel", podsNode.observeInterval(dropped), Evidence{Failed: 1})
 }
 
 func TestAClientThatResetsItsConnectionDoesNotFail(t *testing.T) {
 	k := newFakeKernel(web)
-	k.look(monitored, refused)
+	k.observeInterval(monitored, refused)
 	outsider := netip.MustParseAddrPort("198.51.100.7:4000")
 	for _, client := range []netip.AddrPort{k.entries[0].Client, outsider} {
 		k.unestablished = append(k.unestablished, ipvs.Connection{Client: client, To: web, Backend: pod.Addr()})
@@ -144,9 +144,9 @@ func TestAFullConntrackTableIsReportedWhileItDrops(t *testing.T) {
 		k.fill = fill
 		for range 5 {
 			k.losses += drops
-			k.look()
+			k.observeInterval()
 		}
-		return k.look().ConntrackFull && !k.watcher.IsIdle()
+		return k.observeInterval().ConntrackFull && !k.watcher.IsIdle()
 	}
 	got := [3]bool{isReported(conntrackLimit, 0), isReported(conntrackLimit, 1), isReported(conntrackLimit/2, 1)}
 	if got != [3]bool{false, true, false} {
@@ -156,7 +156,7 @@ func TestAFullConntrackTableIsReportedWhileItDrops(t *testing.T) {
 
 func TestANodeIsIdleUntilAPacketComes(t *testing.T) {
 	k := newFakeKernel(web)
-	k.look(request)
+	k.observeInterval(request)
 	before := k.watcher.IsIdle()
 	k.count(pod, request)
 	if after := k.watcher.IsIdle(); !before || after {

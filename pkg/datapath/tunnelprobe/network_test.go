@@ -23,12 +23,12 @@ type faults struct {
 	drops func(from, to string, step model.ProbeStep, port uint16, size int) bool
 	// delay returns how long a message takes, or less than 0 if it is lost.
 	delay func(from, to string) time.Duration
-	// frozen is a node that does not send keepalives.
-	frozen string
+	// frozenNode is a node that does not send keepalives.
+	frozenNode string
 	// podMTU is the MTU of the routes to pods of other nodes.
 	podMTU int
-	// closesTCP says that no TCP passes between the nodes.
-	closesTCP bool
+	// blocksTCP says that no TCP passes between the nodes.
+	blocksTCP bool
 	// rejectsClient reports whether source ranges drop a tunneled packet with a source address.
 	rejectsClient func(netip.Addr) bool
 }
@@ -78,7 +78,7 @@ func newNetwork(t *testing.T, nodes, entries, ports int, start faults) *network 
 			}
 		}
 		trials.Set(model.NodeState{VIPs: model.Serving(servers...), Shared: model.Shared{TunnelEndpoints: addressesOf(name)}},
-			view{n, name})
+			clusterView{n, name})
 		running.Go(func() { trials.Run(ctx) })
 	}
 	return n
@@ -148,7 +148,7 @@ func (n *network) send(from string, packet []byte) error {
 			steps = steps[:slices.Index(steps, model.StepRouted)]
 		}
 		_, _, body = parse(body)
-	case n.now().closesTCP:
+	case n.now().blocksTCP:
 		return nil
 	case body[13] == syn|ack:
 		steps = []model.ProbeStep{stepSYNACK, model.StepAnswered}
@@ -172,23 +172,23 @@ func (n *network) send(from string, packet []byte) error {
 	return nil
 }
 
-// view is the Cluster of one node.
-type view struct {
+// clusterView is the Cluster of one node.
+type clusterView struct {
 	*network
 	self string
 }
 
-func (v view) Entries(netip.Addr) []string        { return v.entries }
-func (v view) Addresses(node string) []netip.Addr { return addressesOf(node) }
+func (v clusterView) Entries(netip.Addr) []string        { return v.entries }
+func (v clusterView) Addresses(node string) []netip.Addr { return addressesOf(node) }
 
-func (v view) LivedSince(node string, _ time.Duration) bool { return node != v.now().frozen }
+func (v clusterView) LivedSince(node string, _ time.Duration) bool { return node != v.now().frozenNode }
 
-func (v view) Partners() []string {
+func (v clusterView) Partners() []string {
 	return slices.DeleteFunc(slices.Clone(v.names), func(node string) bool { return node == v.self })
 }
 
-// closed returns why a node does not accept tunneled packets for a port of each family.
-func (n *network) closed(node string, port uint16) (v4, v6 string) {
+// failureReasons returns why a node does not accept tunneled packets for a port of each family.
+func (n *network) failureReasons(node string, port uint16) (v4, v6 string) {
 	n.Helper()
 	result := n.nodes[node].Result()
 	if !result.Probed4 || !result.Probed6 {
@@ -205,7 +205,7 @@ func (n *network) wantOpen(during time.Duration, nodes ...string) {
 	n.Helper()
 	for end := time.Now().Add(during); !time.Now().After(end); advance(100 * time.Millisecond) {
 		for _, node := range nodes {
-			if v4, v6 := n.closed(node, 80); v4+v6 != "" {
+			if v4, v6 := n.failureReasons(node, 80); v4+v6 != "" {
 				n.Fatalf("%s is closed: IPv4 %q, IPv6 %q", node, v4, v6)
 			}
 		}

@@ -12,9 +12,9 @@ import (
 )
 
 func (s *fixture) withoutPeer() {
-	s.routed()
-	s.way.Announcers = nil
-	s.way.LacksPeer = true
+	s.setBGP()
+	s.target.Announcers = nil
+	s.target.LacksPeer = true
 }
 
 func (s *fixture) tracedOn(nodes ...string) {
@@ -34,8 +34,8 @@ func (s *fixture) losesACK(back ReturnRoute) {
 
 // probedBy sets the outcomes of probing the two pods from the holder, and from the node that would take over.
 func (s *fixture) probedBy(holder, next [2]Outcome) {
-	s.silent()
-	s.way.Client, s.way.ClientIsNextHolder = "n2", true
+	s.setNoAnswer()
+	s.target.Client, s.target.ClientIsNextHolder = "n2", true
 	port := &PortFindings{Backends: slices.Clone(s.port.Backends)}
 	s.other.Ports = map[string]*PortFindings{"80/TCP": port}
 	for i := range port.Backends {
@@ -49,27 +49,27 @@ func TestAdviceCannotHurt(t *testing.T) {
 		"another program announces the pool": {(*fixture).withoutPeer, "warning routers", "reach the address anyway"},
 		"no BGPPeer, and no caller": {func(s *fixture) { s.withoutPeer(); *s.call = Call{} },
 			"untried this machine, warning routers", reason.NoPeer.Code + " & Calico"},
-		"nobody announces the pool": {func(s *fixture) { s.withoutPeer(); s.silent(); s.tracedOn("n1", "n2") },
+		"nobody announces the pool": {func(s *fixture) { s.withoutPeer(); s.setNoAnswer(); s.tracedOn("n1", "n2") },
 			"failed this machine, broken routers", reason.NoPeer.Code},
-		"the requests may end on a node that was not asked": {func(s *fixture) { s.withoutPeer(); s.silent(); s.tracedOn("n1") },
+		"the requests may end on a node that was not asked": {func(s *fixture) { s.withoutPeer(); s.setNoAnswer(); s.tracedOn("n1") },
 			"broken this machine, warning routers", ""},
 		"a fault that no request has met": {func(s *fixture) { s.other.MAC = "02:66" }, "broken ARP", "AnsweredByOther & This machine gets responses"},
 
-		"a router sees one direction": {func(s *fixture) { s.routed(); s.losesACK(ReturnRoute{Link: "eth0"}) },
+		"a router sees one direction": {func(s *fixture) { s.setBGP(); s.losesACK(ReturnRoute{Link: "eth0"}) },
 			"broken this machine", "ip daddr 192.0.2.10 accept"},
 		"the trace has missed the repeated reply": {func(s *fixture) {
-			s.routed()
+			s.setBGP()
 			s.losesACK(ReturnRoute{Link: "eth0"})
 			s.port.Traces = nil
 		}, "broken this machine", "ip daddr 192.0.2.10 accept"},
 		"a router with states would stall all connections": {func(s *fixture) {
-			s.routed()
+			s.setBGP()
 			s.losesACK(ReturnRoute{Link: "eth0"})
 			s.port.Traces, s.call.Passed = nil, 15
 		}, "broken this machine", "BreaksOff"},
 		"no router is on the path": {func(s *fixture) { s.losesACK(ReturnRoute{Link: "eth0"}) }, "broken this machine", "BreaksOff"},
 		"the router sees both directions": {func(s *fixture) {
-			s.routed()
+			s.setBGP()
 			s.losesACK(ReturnRoute{Link: "eth0", Gateway: netip.MustParseAddr("10.9.0.1")})
 		}, "broken this machine", "BreaksOff"},
 
@@ -95,7 +95,7 @@ func TestAdviceCannotHurt(t *testing.T) {
 func TestStepsSpeakOfHostsAndKeepTheirNames(t *testing.T) {
 	s := newFixture()
 	s.Wording = reason.OnHosts
-	s.way.Holder = "edge-node"
+	s.target.Holder = "edge-node"
 	s.Speakers = nil
 	s.Findings = map[string]Findings{"edge-node": s.Findings["n1"]}
 	s.port.Missing = "IPVS has no service"
@@ -109,7 +109,7 @@ func TestStepsSpeakOfHostsAndKeepTheirNames(t *testing.T) {
 func TestARemedyWithAColonStaysWhole(t *testing.T) {
 	written := reason.Contested.For(testVIP, "02:66")
 	s := newFixture()
-	s.way.Verdict = reason.Contested.As(written.String())
+	s.target.Verdict = reason.Contested.As(written.String())
 	if step := Judge(s.Facts).Paths[0].firstBroken(); step.Cause != written.Sentence() || !strings.EqualFold(step.Remedy, written.Remedy()) {
 		t.Errorf("the cause is %q, and the remedy %q", step.Cause, step.Remedy)
 	}

@@ -34,15 +34,15 @@ func (s *fixture) onNode(node string, change func(*Findings)) {
 	s.Findings[node] = found
 }
 
-// trace marks both nodes as having traced packets, with the given flows.
-func (s *fixture) trace(n1, n2 []TracedFlow) {
+// setTracedFlows marks both nodes as having traced packets, with the given flows.
+func (s *fixture) setTracedFlows(n1, n2 []TracedFlow) {
 	s.port.Traces, s.n2().Traces = n1, n2
 	for node := range s.Findings {
 		s.onNode(node, func(f *Findings) { f.Traced = true })
 	}
 }
 
-func (s *fixture) someConnectionsFail() { s.silent(); s.call.Tried, s.call.Passed = 20, 14 }
+func (s *fixture) someConnectionsFail() { s.setNoAnswer(); s.call.Tried, s.call.Passed = 20, 14 }
 
 func (s *fixture) cutOff(outcome Outcome) {
 	s.someConnectionsFail()
@@ -50,7 +50,7 @@ func (s *fixture) cutOff(outcome Outcome) {
 	s.port.Backends[1].Outcome = outcome
 }
 
-func (s *fixture) policy(name string, spec networkingv1.NetworkPolicySpec) {
+func (s *fixture) addPolicy(name string, spec networkingv1.NetworkPolicySpec) {
 	service := s.Services["shop/web"]
 	service.Object.Namespace = "shop"
 	service.Policies = append(service.Policies,
@@ -58,17 +58,17 @@ func (s *fixture) policy(name string, spec networkingv1.NetworkPolicySpec) {
 	s.Services["shop/web"] = service
 }
 
-func selecting(key, value string) *metav1.LabelSelector {
+func labelSelector(key, value string) *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: map[string]string{key: value}}
 }
 
 // onlyClients makes pod web-2 receive client traffic through a tunnel, but refuse direct probes from other nodes.
 func (s *fixture) onlyClients() {
-	s.frontend.Forwarding, s.way.Client = v1alpha1.ForwardTransparent, "n2"
+	s.frontend.Forwarding, s.target.Client = v1alpha1.ForwardTransparent, "n2"
 	s.port.Backends[1].Outcome, s.port.Backends[1].Tunnel = Refused, true
 	s.n2().Client = &Call{From: netip.MustParseAddr("192.0.2.2"), Outcome: Refused, Tried: 20}
-	s.policy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
-	s.trace(nil, []TracedFlow{{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}})
+	s.addPolicy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
+	s.setTracedFlows(nil, []TracedFlow{{Stage: model.StageDropped, Server: web2, Client: holderIP, Rule: denying}})
 }
 
 func (s *fixture) symptom(symptom Symptom, backends ...int) {
@@ -92,45 +92,45 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 			cutOff, "PodNotListening & web-2"},
 		"it is silent for its own node": {func(s *fixture) { s.cutOff(Unreached); s.n2().Backends[0].Outcome = Unreached },
 			cutOff, "SilentPod"},
-		"a policy, and no trace": {func(s *fixture) { s.cutOff(Refused); s.policy("deny", networkingv1.NetworkPolicySpec{}) },
+		"a policy, and no trace": {func(s *fixture) { s.cutOff(Refused); s.addPolicy("deny", networkingv1.NetworkPolicySpec{}) },
 			cutOff, "PolicyMayDrop & NetworkPolicy deny & denies all"},
 		"a policy, and its drop": {func(s *fixture) {
 			s.cutOff(Refused)
-			s.policy("deny", networkingv1.NetworkPolicySpec{PodSelector: *selecting("tier", "front")})
-			s.trace(sent, []TracedFlow{arrived, drop})
+			s.addPolicy("deny", networkingv1.NetworkPolicySpec{PodSelector: *labelSelector("tier", "front")})
+			s.setTracedFlows(sent, []TracedFlow{arrived, drop})
 		}, cutOff, "PolicyDrops & 192.0.2.1 to pod web-2 & deny may select"},
 		"the same, and a drop of another client": {func(s *fixture) {
 			s.cutOff(Refused)
-			s.policy("deny", networkingv1.NetworkPolicySpec{})
+			s.addPolicy("deny", networkingv1.NetworkPolicySpec{})
 			other := drop
 			other.Client = farIP
-			s.trace(sent, []TracedFlow{other, arrived, drop})
+			s.setTracedFlows(sent, []TracedFlow{other, arrived, drop})
 		}, cutOff, "PolicyDrops & 192.0.2.1 to pod web-2"},
 		"a policy for other pods, and a drop": {func(s *fixture) {
 			s.cutOff(Refused)
-			s.policy("db", networkingv1.NetworkPolicySpec{PodSelector: *selecting("app", "db")})
-			s.trace(sent, []TracedFlow{arrived, drop})
+			s.addPolicy("db", networkingv1.NetworkPolicySpec{PodSelector: *labelSelector("app", "db")})
+			s.setTracedFlows(sent, []TracedFlow{arrived, drop})
 		}, cutOff, "RuleDrops & handle 7 & chain cali-deny"},
 		"an innocent policy, and a broken overlay": {func(s *fixture) {
 			s.cutOff(Unreached)
-			s.policy("deny", networkingv1.NetworkPolicySpec{})
-			s.trace(sent, nil)
+			s.addPolicy("deny", networkingv1.NetworkPolicySpec{})
+			s.setTracedFlows(sent, nil)
 		}, cutOff, "BetweenNodes & leave n1 & not arrive at n2"},
 		"a node that does not forward": {func(s *fixture) {
 			s.cutOff(Unreached)
-			s.trace(sent, []TracedFlow{arrived})
+			s.setTracedFlows(sent, []TracedFlow{arrived})
 			s.onNode("n2", func(f *Findings) { f.Drops = []string{dropCounters["IpInAddrErrors"]} })
 		}, cutOff, "BetweenNodes & packets arrive at n2 & net.ipv4.ip_forward"},
-		"a pod without a route": {func(s *fixture) { s.cutOff(Unreached); s.trace(sent, append(sent, arrived)) }, cutOff, "PodIgnores"},
+		"a pod without a route": {func(s *fixture) { s.cutOff(Unreached); s.setTracedFlows(sent, append(sent, arrived)) }, cutOff, "PodIgnores"},
 		"a pod that loses packets": {func(s *fixture) {
 			s.someConnectionsFail()
-			s.trace([]TracedFlow{{Stage: model.StageLeft, Server: web2, Client: holderIP, Retransmitted: true}}, nil)
+			s.setTracedFlows([]TracedFlow{{Stage: model.StageLeft, Server: web2, Client: holderIP, Retransmitted: true}}, nil)
 		}, "broken this machine", "LossyBackend & pod web-2 ("},
 		"a drop of the next holder's try, while clients fail elsewhere": {func(s *fixture) {
-			s.silent()
-			s.way.Client = "n2"
+			s.setNoAnswer()
+			s.target.Client = "n2"
 			web1 := s.port.Backends[0].Addr
-			s.trace([]TracedFlow{{Stage: model.StageDropped, Server: web1, Client: farIP, Rule: denying}},
+			s.setTracedFlows([]TracedFlow{{Stage: model.StageDropped, Server: web1, Client: farIP, Rule: denying}},
 				[]TracedFlow{{Stage: model.StageLeft, Server: web1, Client: farIP}})
 		}, "broken this machine", "NeverArrives & 172.16.0.9"},
 		"it listens in one family": {func(s *fixture) {
@@ -163,11 +163,11 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 		}, "untried this machine, failed from a node, untried tunnel, broken backend", "denies all"},
 
 		"only the next holder is cut off": {func(s *fixture) {
-			s.way.Client, s.way.ClientIsNextHolder = "n2", true
+			s.target.Client, s.target.ClientIsNextHolder = "n2", true
 			s.n2().Backends = append(s.n2().Backends, Backend{Addr: s.port.Backends[0].Addr, Outcome: Unreached})
 		}, "warning next holder", "BetweenNodes & node n2"},
 		"large packets do not reach the holder": {func(s *fixture) {
-			s.way.Client, s.way.ClientIsNextHolder = "n2", true
+			s.target.Client, s.target.ClientIsNextHolder = "n2", true
 			s.n2().Backends = append(s.n2().Backends, Backend{Addr: s.port.Backends[0].Addr, Outcome: Unhealthy, Symptom: LargeFails})
 		}, "broken next holder", "LargePacketsLost & between node n2"},
 	})
@@ -202,25 +202,28 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 	}
 	judgeAll(t, map[string]judgeCase{
 		"a share fails":   {(*fixture).someConnectionsFail, "broken this machine", "14 of 20"},
-		"nothing arrives": {func(s *fixture) { s.silent(); s.trace(nil, nil) }, "broken this machine", "NeverArrives & 172.16.0.9 & at n1"},
-		"no answer":       {func(s *fixture) { s.silent(); s.trace(caller(model.StageArrived, false), nil) }, "broken this machine", "iptables-legacy"},
+		"nothing arrives": {func(s *fixture) { s.setNoAnswer(); s.setTracedFlows(nil, nil) }, "broken this machine", "NeverArrives & 172.16.0.9 & at n1"},
+		"no answer":       {func(s *fixture) { s.setNoAnswer(); s.setTracedFlows(caller(model.StageArrived, false), nil) }, "broken this machine", "iptables-legacy"},
 		"answers of the pod's node get lost": {func(s *fixture) {
 			s.someConnectionsFail()
-			s.trace(caller(model.StageArrived, false), caller(model.StageLeft, true))
+			s.setTracedFlows(caller(model.StageArrived, false), caller(model.StageLeft, true))
 		}, "broken this machine", "AnswersLost & leave n2"},
 		"no route back, so the caller seems far away": {func(s *fixture) {
-			s.silent()
-			s.trace(caller(model.StageArrived, false), nil)
+			s.setNoAnswer()
+			s.setTracedFlows(caller(model.StageArrived, false), nil)
 			s.call.NoPathToNodes, s.holder.ReturnRoutes = true, map[netip.Addr]ReturnRoute{s.call.From: {Problem: "network is unreachable"}}
 		}, "broken this machine", "NoReturnRoute & client 172.16.0.9"},
-		"a rule that no reading finds": {func(s *fixture) { s.silent(); s.trace(dropOf(s.call.From), nil) },
+		"a rule that no reading finds": {func(s *fixture) { s.setNoAnswer(); s.setTracedFlows(dropOf(s.call.From), nil) },
 			"failed this machine, broken firewall", "RuleDrops & cali-deny & 172.16.0.9 to the VIP"},
-		"the caller is behind NAT":      {func(s *fixture) { s.silent(); s.trace(dropOf(farIP), nil) }, "failed this machine, broken firewall", "203.0.113.9"},
-		"only real clients are dropped": {func(s *fixture) { s.firewall(false); s.trace(dropOf(farIP), nil) }, "warning firewall", "203.0.113.9"},
-		"unwanted clients are dropped":  {func(s *fixture) { s.firewall(true, farIP); s.trace(dropOf(farIP), nil) }, "warning firewall", "on purpose"},
+		"the caller is behind NAT": {
+			func(s *fixture) { s.setNoAnswer(); s.setTracedFlows(dropOf(farIP), nil) },
+			"failed this machine, broken firewall", "203.0.113.9",
+		},
+		"only real clients are dropped": {func(s *fixture) { s.setFirewall(false); s.setTracedFlows(dropOf(farIP), nil) }, "warning firewall", "203.0.113.9"},
+		"unwanted clients are dropped":  {func(s *fixture) { s.setFirewall(true, farIP); s.setTracedFlows(dropOf(farIP), nil) }, "warning firewall", "on purpose"},
 		"a node is the only client": {func(s *fixture) {
-			*s.call, s.way.Client, s.n2().Client = Call{}, "n2", &Call{From: farIP, Outcome: Refused, Tried: 20}
-			s.trace(dropOf(farIP), nil)
+			*s.call, s.target.Client, s.n2().Client = Call{}, "n2", &Call{From: farIP, Outcome: Refused, Tried: 20}
+			s.setTracedFlows(dropOf(farIP), nil)
 		}, "untried this machine, failed from a node, broken firewall", "cali-deny"},
 
 		"conntrack is full": {func(s *fixture) {
@@ -244,14 +247,14 @@ func TestKernelsTellHowFarClientsCome(t *testing.T) {
 			"failed this machine, untried firewall, broken service proxy", "kube-proxy"},
 
 		"real clients get no answer by another gateway": {func(s *fixture) {
-			s.routed()
+			s.setBGP()
 			s.port.HalfOpen, s.holder.ReturnRoutes = map[netip.Addr]int{farIP: 8}, map[netip.Addr]ReturnRoute{farIP: {Link: "eth0", Gateway: holderIP}}
 		}, "broken return route", "OtherGateway & router 10.9.0.1"},
 		"real clients get answers of one node only": {func(s *fixture) {
 			s.n2().HalfOpen, s.port.Served, s.port.Completed = map[netip.Addr]int{farIP: 8}, []netip.Addr{farIP}, 16
 		}, "broken return route", "AnswersLost & leave n2 & 203.0.113.9 & replies from n1"},
 		"kube-proxy fails the clients in the cluster": {func(s *fixture) {
-			s.frontend.InternalTraffic, s.way.Client = v1alpha1.InternalServiceProxy, "n2"
+			s.frontend.InternalTraffic, s.target.Client = v1alpha1.InternalServiceProxy, "n2"
 			s.n2().Client = &Call{From: farIP, Outcome: Refused, Tried: 20}
 		}, "warning from a node", "PartialServiceProxy & on n2"},
 		"one client does not go on": {func(s *fixture) { s.port.HalfOpen = map[netip.Addr]int{farIP: 8} }, "warning return route", "HalfOpen"},

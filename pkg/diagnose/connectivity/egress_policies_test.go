@@ -13,14 +13,14 @@ import (
 
 var (
 	appIP  = netip.MustParseAddr("10.2.0.7")
-	toPods = networkingv1.NetworkPolicyPeer{PodSelector: selecting("app", "web")}
+	toPods = networkingv1.NetworkPolicyPeer{PodSelector: labelSelector("app", "web")}
 	toVIP  = networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: testVIP + "/32"}}
 )
 
-// egress adds a policy for the pod app-1 on node n1.
-func (s *fixture) egress(name string, rule networkingv1.NetworkPolicyEgressRule) {
-	s.policy(name, networkingv1.NetworkPolicySpec{
-		PodSelector: *selecting("app", "app"), PolicyTypes: []networkingv1.PolicyType{"Egress"},
+// addEgressPolicy adds a policy for the pod app-1 on node n1.
+func (s *fixture) addEgressPolicy(name string, rule networkingv1.NetworkPolicyEgressRule) {
+	s.addPolicy(name, networkingv1.NetworkPolicySpec{
+		PodSelector: *labelSelector("app", "app"), PolicyTypes: []networkingv1.PolicyType{"Egress"},
 		Egress: []networkingv1.NetworkPolicyEgressRule{rule},
 	})
 	service := s.Services["shop/web"]
@@ -31,7 +31,7 @@ func (s *fixture) egress(name string, rule networkingv1.NetworkPolicyEgressRule)
 	s.Services["shop/web"] = service
 }
 
-func to(peers ...networkingv1.NetworkPolicyPeer) networkingv1.NetworkPolicyEgressRule {
+func egressRuleTo(peers ...networkingv1.NetworkPolicyPeer) networkingv1.NetworkPolicyEgressRule {
 	return networkingv1.NetworkPolicyEgressRule{To: peers}
 }
 
@@ -42,38 +42,41 @@ func (s *fixture) dropClient(client netip.Addr, server netip.AddrPort) {
 
 func TestAnEgressPolicyIsBrokenOnlyWithADrop(t *testing.T) {
 	judgeAll(t, map[string]judgeCase{
-		"for the pods, which may be reached by the cluster IP": {func(s *fixture) { s.egress("app", to(toPods)) },
+		"for the pods, which may be reached by the cluster IP": {func(s *fixture) { s.addEgressPolicy("app", egressRuleTo(toPods)) },
 			"untried from pods", "NetworkPolicy shop/app"},
-		"for the pods, and a drop": {func(s *fixture) { s.egress("app", to(toPods)); s.dropClient(appIP, vipPort) },
+		"for the pods, and a drop": {func(s *fixture) { s.addEgressPolicy("app", egressRuleTo(toPods)); s.dropClient(appIP, vipPort) },
 			"broken from pods", "EgressPolicyDrops & not to the VIP & pod app-1"},
-		"for the pods, and a drop of another client": {func(s *fixture) { s.egress("app", to(toPods)); s.dropClient(farIP, vipPort) },
+		"for the pods, and a drop of another client": {func(s *fixture) { s.addEgressPolicy("app", egressRuleTo(toPods)); s.dropClient(farIP, vipPort) },
 			"warning firewall, untried from pods", "203.0.113.9"},
-		"for the VIP": {func(s *fixture) { s.egress("app", to(toVIP)) }, "warning from pods", "EgressPolicyMayDrop"},
-		"for the VIP, and a drop after DNAT": {func(s *fixture) { s.egress("app", to(toVIP)); s.dropClient(appIP, web2) },
+		"for the VIP": {func(s *fixture) { s.addEgressPolicy("app", egressRuleTo(toVIP)) }, "warning from pods", "EgressPolicyMayDrop"},
+		"for the VIP, and a drop after DNAT": {func(s *fixture) { s.addEgressPolicy("app", egressRuleTo(toVIP)); s.dropClient(appIP, web2) },
 			"broken from pods", "EgressPolicyDrops & not to the pods"},
 		"for the VIP, without the right to list pods": {func(s *fixture) {
-			s.egress("app", to(toVIP))
+			s.addEgressPolicy("app", egressRuleTo(toVIP))
 			clear(s.Services["shop/web"].ClientPods)
 			s.dropClient(appIP, web2)
 		}, "warning firewall, warning from pods", "10.2.0.7 to pod web-2"},
 		"for the VIP, and no pod runs": {func(s *fixture) {
-			s.egress("app", to(toVIP))
+			s.addEgressPolicy("app", egressRuleTo(toVIP))
 			s.Services["shop/web"].ClientPods["shop/app"] = nil
 		}, "", ""},
 		"for the internet": {func(s *fixture) {
-			s.egress("app", to(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "0.0.0.0/0", Except: []string{"10.0.0.0/8"}}}))
+			s.addEgressPolicy("app", egressRuleTo(networkingv1.NetworkPolicyPeer{IPBlock: &networkingv1.IPBlock{CIDR: "0.0.0.0/0", Except: []string{"10.0.0.0/8"}}}))
 		}, "untried from pods", ""},
-		"for both":                 {func(s *fixture) { s.egress("app", to(toPods, toVIP)) }, "", ""},
-		"for both in two policies": {func(s *fixture) { s.egress("a", to(toPods)); s.egress("b", to(toVIP)) }, "", ""},
+		"for both": {func(s *fixture) { s.addEgressPolicy("app", egressRuleTo(toPods, toVIP)) }, "", ""},
+		"for both in two policies": {func(s *fixture) {
+			s.addEgressPolicy("a", egressRuleTo(toPods))
+			s.addEgressPolicy("b", egressRuleTo(toVIP))
+		}, "", ""},
 		"for another port of the VIP": {func(s *fixture) {
-			rule := to(toVIP)
+			rule := egressRuleTo(toVIP)
 			rule.Ports = []networkingv1.NetworkPolicyPort{{Port: new(intstr.FromInt32(53))}}
-			s.egress("app", rule)
+			s.addEgressPolicy("app", rule)
 		}, "", ""},
 		"it does not explain why the caller fails": {func(s *fixture) {
-			s.egress("app", to(toPods))
+			s.addEgressPolicy("app", egressRuleTo(toPods))
 			s.dropClient(appIP, vipPort)
-			s.silent()
+			s.setNoAnswer()
 		}, "broken this machine, broken from pods", ""},
 	})
 }

@@ -16,14 +16,14 @@ func TestDropsOfRealClientsAreNamed(t *testing.T) {
 	judgeAll(t, map[string]judgeCase{
 		"two banned clients": {func(s *fixture) { s.dropClient(farIP, vipPort); s.dropClient(appIP, vipPort) },
 			"warning firewall", "RuleDrops & 203.0.113.9 to the VIP & also drops 10.2.0.7"},
-		"a firewall that admits chosen clients": {func(s *fixture) { s.firewall(true, farIP); s.dropClient(farIP, vipPort) },
+		"a firewall that admits chosen clients": {func(s *fixture) { s.setFirewall(true, farIP); s.dropClient(farIP, vipPort) },
 			"warning firewall", "RuleDrops & from 203.0.113.9 & blocked on purpose"},
 		"the NetworkPolicy of the backend": {func(s *fixture) {
-			s.policy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
+			s.addPolicy("clients", networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}})
 			s.dropClient(farIP, s.port.Backends[0].Addr)
 		}, "", ""},
 		"kube-proxy's rule for a Service without pods": {func(s *fixture) {
-			s.silent()
+			s.setNoAnswer()
 			s.port.Backends, s.slice.Endpoints = nil, nil
 			s.dropClient(s.call.From, vipPort)
 		}, "failed this machine, broken backend", reason.NoPod.Code},

@@ -16,7 +16,7 @@ func (f *fakeNode) ProbeRealServers(_ context.Context, _ netip.AddrPort, servers
 	return model.Map(servers, func(s model.RealServer) model.RealServerProbe { return f.realServers[s.Addr] })
 }
 
-func (f *fakeNode) Handshakes() []model.Handshake { return shift(&f.handshakes) }
+func (f *fakeNode) Handshakes() []model.Handshake { return popFirst(&f.handshakes) }
 
 var realServer = netip.MustParseAddrPort("192.0.2.21:80")
 

@@ -41,7 +41,7 @@ func TestTheFindingsChooseTheRemedy(t *testing.T) {
 
 		"one backend fails its check": {func(s *fixture) { s.port.Backends[1].Outcome = Unhealthy }, "broken backend", "Remedy: Check the log"},
 		"all backends fail their check": {func(s *fixture) {
-			s.silent()
+			s.setNoAnswer()
 			s.port.Backends[0].Outcome, s.port.Backends[1].Outcome = Unhealthy, Unhealthy
 		}, bothBackends, "Remedy: Check the health check's settings"},
 		"Static backends expect a header": {func(s *fixture) {
@@ -64,12 +64,12 @@ func TestTheFindingsChooseTheRemedy(t *testing.T) {
 		"a route hides a neighbor": {halfOpenThrough("192.0.2.77", ReturnRoute{Link: "eth1", Gateway: netip.MustParseAddr("10.9.0.1")}),
 			"broken return route", "AsymmetricRoute & Remedy: Correct the route that n1 uses for 192.0.2.77"},
 		"a route hides this machine": {func(s *fixture) {
-			s.silent()
+			s.setNoAnswer()
 			s.holder.ReturnRoutes = map[netip.Addr]ReturnRoute{s.call.From: {Link: "docker0"}}
 			s.port.Traces = []TracedFlow{{Stage: model.StageArrived, Client: s.call.From}}
 		}, "broken this machine", "AsymmetricRoute & not on docker0"},
 		"the requests of a client on another link never arrive": {func(s *fixture) {
-			s.silent()
+			s.setNoAnswer()
 			s.tracedOn("n1")
 			s.holder.ReturnRoutes = map[netip.Addr]ReturnRoute{s.call.From: {Link: "eth1"}}
 		}, "broken this machine", "NeverArrives"},
@@ -86,15 +86,15 @@ func (s *fixture) standby() {
 
 // floating leaves a VIP without frontends, whose ports are all open.
 func (s *fixture) floating() {
-	s.way.VIP.Spec.Frontends, s.way.Frontends = nil, nil
-	s.way.VIP.Spec.Owners = []v1alpha1.Owner{{OpenPorts: true}}
+	s.target.VIP.Spec.Frontends, s.target.Frontends = nil, nil
+	s.target.VIP.Spec.Owners = []v1alpha1.Owner{{OpenPorts: true}}
 }
 
 func TestAHealthyStandbyPasses(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
 		"a floating address": (*fixture).floating,
-		"--no-connect":       func(s *fixture) { s.way.Calls = nil },
-		"source ranges":      func(s *fixture) { s.silent(); s.frontend.SourceRanges = []string{"198.51.100.0/24"} },
+		"--no-connect":       func(s *fixture) { s.target.Calls = nil },
+		"source ranges":      func(s *fixture) { s.setNoAnswer(); s.frontend.SourceRanges = []string{"198.51.100.0/24"} },
 	} {
 		s := newFixture()
 		s.standby()
@@ -126,7 +126,7 @@ func TestAnOpenPortIsTested(t *testing.T) {
 		s.floating()
 		s.call.Outcome = outcome
 		_, filter := CutPort(testVIP + ":8080")
-		if err := filter.Apply(s.way); err != nil {
+		if err := filter.Apply(s.target); err != nil {
 			t.Fatal(err)
 		}
 		result := Judge(s.Facts)

@@ -18,16 +18,16 @@ func TestAPendingServiceGetsItsReason(t *testing.T) {
 		*Installation
 		service *corev1.Service
 	}
-	leaderless := func(w world) { w.Leader.Spec.RenewTime.Time = before(time.Minute) }
+	leaderless := func(w world) { w.Leader.Spec.RenewTime.Time = timeAgo(time.Minute) }
 	for name, test := range map[string]struct {
 		change func(world)
 		want   string
 	}{
 		"it is new":     {func(world) {}, "controller has not processed it yet"},
 		"another type":  {func(w world) { w.service.Spec.Type = corev1.ServiceTypeNodePort }, "its type is NodePort"},
-		"it is deleted": {func(w world) { w.service.DeletionTimestamp = at(0) }, "it is being deleted"},
+		"it is deleted": {func(w world) { w.service.DeletionTimestamp = metaTimeAgo(0) }, "it is being deleted"},
 		"a finalizer keeps it": {func(w world) {
-			w.service.DeletionTimestamp = at(0)
+			w.service.DeletionTimestamp = metaTimeAgo(0)
 			w.service.Finalizers = []string{"example.org/cleanup"}
 		}, `finalizers ["example.org/cleanup"]`},
 		"another class": {func(w world) { w.service.Spec.LoadBalancerClass = new("metallb") },

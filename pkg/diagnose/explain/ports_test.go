@@ -25,7 +25,7 @@ func (f *Facts) changeHeartbeats(change func(*election.Info), nodes ...string) {
 	}
 }
 
-func (f *Facts) forward(way v1alpha1.Forwarding, remarks string) {
+func (f *Facts) setForwarding(way v1alpha1.Forwarding, remarks string) {
 	vip := f.VIPs[0]
 	vip.Spec.Frontends[0].Forwarding, vip.Spec.Frontends[1].Forwarding = way, way
 	if remarks != "" {
@@ -47,7 +47,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 	const masqueraded = "Service shop/web: port 80/TCP is masqueraded: the cause"
 	repaired := func(ago time.Duration) func(*Facts) {
 		return func(f *Facts) {
-			f.NodeEvents = map[string][]corev1.Event{"n2": {{Reason: "Repaired", Message: "node n2: damage", LastTimestamp: *at(ago)}}}
+			f.NodeEvents = map[string][]corev1.Event{"n2": {{Reason: "Repaired", Message: "node n2: damage", LastTimestamp: *metaTimeAgo(ago)}}}
 		}
 	}
 	share := func(unserved string) func(*Facts) {
@@ -60,12 +60,12 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 	}{
 		"source ranges": {change: func(f *Facts) { f.VIPs[0].Spec.Frontends[0].SourceRanges = []string{"10.78.0.0/16"} },
 			want: "80/TCP to shop/web, targetPort 8080, by Masquerade; only for clients in 10.78.0.0/16\n"},
-		"Transparent fails for all ports": {change: func(f *Facts) { f.forward(v1alpha1.ForwardTransparent, masqueraded) },
+		"Transparent fails for all ports": {change: func(f *Facts) { f.setForwarding(v1alpha1.ForwardTransparent, masqueraded) },
 			want: "443/TCP to shop/web, targetPort 8080, by Masquerade instead of Transparent\n"},
-		"Direct may fail for one port": {change: func(f *Facts) { f.forward(v1alpha1.ForwardDirect, masqueraded) },
+		"Direct may fail for one port": {change: func(f *Facts) { f.setForwarding(v1alpha1.ForwardDirect, masqueraded) },
 			want: "instead of Direct\n            443/TCP to shop/web, targetPort 8080, by Direct or by Masquerade\n"},
 		"all tunnels are closed": {change: func(f *Facts) {
-			f.forward(v1alpha1.ForwardTunnel, "")
+			f.setForwarding(v1alpha1.ForwardTunnel, "")
 			f.changeHeartbeats(func(i *election.Info) { i.TunnelFailures = model.TunnelFailures{{Why: "dropped"}} }, "n2", "n3", "n4")
 		}, want: "by Masquerade instead of Tunnel\n"},
 		"another Service of the address has no backend": {change: share("shop/mail"),
@@ -101,7 +101,7 @@ func TestAnswerShowsWhatIsKnown(t *testing.T) {
 			}
 		}, want: "Source IPs: pods see connections coming from 10.244.2.0\n            not known for n3\n            NetworkPolicies must allow"},
 		"pods see their clients": {change: func(f *Facts) {
-			f.forward(v1alpha1.ForwardTransparent, "")
+			f.setForwarding(v1alpha1.ForwardTransparent, "")
 			f.changeHeartbeats(func(i *election.Info) { i.SourceIPs = []netip.Addr{netip.MustParseAddr("10.244.2.0")} }, "n2")
 		}, want: "each port)\nHeld by:"},
 		"the relay passes by policies": {change: func(f *Facts) { f.VIPs[0].Spec.Frontends[0].ProxyProtocol = v1alpha1.ProxyV2 },

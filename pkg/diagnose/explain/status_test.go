@@ -126,7 +126,7 @@ var statusCases = map[string]struct {
 		"", "note: shop/web: NetworkPolicies, including default deny policies"},
 	"a CRD is missing": {func(_ *Facts, in *Installation) { in.Undefined = []string{"vippools"} },
 		"Controllers", "vippools.fairlead.dev: The CustomResourceDefinition"},
-	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = before(time.Minute) },
+	"no controller leads": {func(_ *Facts, in *Installation) { in.Leader.Spec.RenewTime.Time = timeAgo(time.Minute) },
 		"Controllers", "Lease fairlead-controller"},
 	"a replica is missing": {func(_ *Facts, in *Installation) { in.Deployments[0].Status.ReadyReplicas = 1 },
 		"Controllers", "1 of 2 replicas"},
@@ -193,10 +193,10 @@ var statusCases = map[string]struct {
 	"tunnels cannot work, and nobody needs them": {func(f *Facts, _ *Installation) {
 		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "", "not used by any Service"},
-	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.forward(v1alpha1.ForwardTunnel, "") },
+	"tunnels lead to nodes": {func(f *Facts, _ *Installation) { f.setForwarding(v1alpha1.ForwardTunnel, "") },
 		"", "no node reports a failed tunnel probe"},
 	"tunnels cannot work": {func(f *Facts, _ *Installation) {
-		f.forward(v1alpha1.ForwardTransparent, "")
+		f.setForwarding(v1alpha1.ForwardTransparent, "")
 		f.changeHeartbeats(func(i *election.Info) { i.TunnelError = "no ipip" }, "n1")
 	}, "Tunnels", "tunnels to this node do not work. No ipip"},
 	"a Service has no backend": {func(f *Facts, _ *Installation) { f.VIPs[0].Status.Unserved = "shop/web" },

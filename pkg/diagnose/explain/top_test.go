@@ -24,7 +24,7 @@ func TestTopAsksOnlyNodesThatCount(t *testing.T) {
 	}{
 		"the holder": {func(*Facts) {}, []string{"n2"}},
 		"and nodes of pods that see their clients": {func(f *Facts) {
-			f.forward(v1alpha1.ForwardTransparent, "")
+			f.setForwarding(v1alpha1.ForwardTransparent, "")
 			f.Slices[types.NamespacedName{Namespace: "shop", Name: "web"}] = []*discoveryv1.EndpointSlice{{
 				Endpoints: []discoveryv1.Endpoint{{NodeName: new("n4")}, {NodeName: new("n5")}},
 			}}
@@ -42,7 +42,7 @@ func TestTopAsksOnlyNodesThatCount(t *testing.T) {
 
 func TestTopMissesANodeThatDecapsulatesWithoutItsSpeaker(t *testing.T) {
 	facts := testFacts()
-	facts.forward(v1alpha1.ForwardTransparent, "")
+	facts.setForwarding(v1alpha1.ForwardTransparent, "")
 	facts.Slices = nil // any node may have pods
 	facts.changeHeartbeats(func(i *election.Info) { i.TunnelEndpoints = []netip.Addr{netip.MustParseAddr("192.0.2.1")} }, "n1")
 	if missing := NewTop(facts, everyPort).Missing; len(missing) != 1 || missing[0].String() != "n1: no speaker is running on the node" {

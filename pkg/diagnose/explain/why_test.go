@@ -19,9 +19,9 @@ import (
 
 var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-func before(ago time.Duration) time.Time { return now.Add(-ago) }
+func timeAgo(ago time.Duration) time.Time { return now.Add(-ago) }
 
-func at(ago time.Duration) *metav1.Time { return &metav1.Time{Time: before(ago)} }
+func metaTimeAgo(ago time.Duration) *metav1.Time { return &metav1.Time{Time: timeAgo(ago)} }
 
 func node(name string) *corev1.Node {
 	return &corev1.Node{
@@ -36,7 +36,7 @@ func node(name string) *corev1.Node {
 
 func liveHeartbeat(name string) election.Heartbeat {
 	return election.Heartbeat{
-		Identity: election.Identity{Node: name, Epoch: "e"}, Renewed: before(time.Second),
+		Identity: election.Identity{Node: name, Epoch: "e"}, Renewed: timeAgo(time.Second),
 		Lifetime: 4 * time.Second,
 		Info: election.Info{Interfaces: []model.Interface{{
 			Name: "eth0", Prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")},
@@ -66,7 +66,7 @@ func testFacts() Facts {
 					MatchLabels: map[string]string{"kubernetes.io/hostname": "n3"}}}},
 		},
 		Status: v1alpha1.VIPStatus{
-			Node: "n2", Interface: "eth0", Since: at(8 * time.Minute), Backends: "3/3",
+			Node: "n2", Interface: "eth0", Since: metaTimeAgo(8 * time.Minute), Backends: "3/3",
 			Conditions: []metav1.Condition{{
 				Type: v1alpha1.VIPHeld, Status: metav1.ConditionTrue,
 				Reason: v1alpha1.VIPReasonAnnounced,
@@ -81,10 +81,10 @@ func testFacts() Facts {
 		},
 		HolderLeases: map[string]election.Holding{"192.0.2.10": {Holder: election.Identity{
 			Node: "n2", Epoch: "e",
-		}, Since: before(8 * time.Minute),
+		}, Since: timeAgo(8 * time.Minute),
 			Previous: "n1", Reason: "node n1 answers nobody"}},
 		Events: map[string][]corev1.Event{"192.0.2.10": {{
-			LastTimestamp: *at(8 * time.Minute), Type: "Normal", Reason: "Announced",
+			LastTimestamp: *metaTimeAgo(8 * time.Minute), Type: "Normal", Reason: "Announced",
 			Message: "node n2 announces it on eth0", Count: 1,
 		}}},
 	}
@@ -200,7 +200,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 					metav1.Condition{Type: v1alpha1.VIPConflict,
 						Status: metav1.ConditionTrue, Reason: v1alpha1.VIPReasonConflict,
 						Message:            "02:00:00:00:00:99 has it",
-						LastTransitionTime: *at(5 * time.Second)})
+						LastTransitionTime: *metaTimeAgo(5 * time.Second)})
 				heartbeat := f.Heartbeats["n3"]
 				heartbeat.Restarting = true
 				f.Heartbeats["n3"] = heartbeat
@@ -208,7 +208,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 		{name: "holder failed and the only candidate is cordoned", want: wantAlone,
 			change: func(f *Facts) {
 				heartbeat := f.Heartbeats["n2"]
-				heartbeat.Renewed = before(20 * time.Second)
+				heartbeat.Renewed = timeAgo(20 * time.Second)
 				f.Heartbeats["n2"] = heartbeat
 				delete(f.Heartbeats, "n3")
 			}},
@@ -220,7 +220,7 @@ func TestExplainDescribesTheStateOfAVIP(t *testing.T) {
 					heartbeat := f.Heartbeats[node]
 					heartbeat.Info.Sessions = []model.BGPSession{{
 						Peer: "fabric", Router: netip.MustParseAddr("192.0.2.254"), Problem: problem,
-						Since: before(5 * time.Minute),
+						Since: timeAgo(5 * time.Minute),
 					}}
 					f.Heartbeats[node] = heartbeat
 				}
@@ -288,7 +288,7 @@ func TestExplainShowsTheLastEvents(t *testing.T) {
 	all := facts.Events["192.0.2.10"]
 	for i := range 6 {
 		all = append(all, corev1.Event{
-			LastTimestamp: *at(time.Duration(6-i) * time.Minute), Reason: "BackendDown",
+			LastTimestamp: *metaTimeAgo(time.Duration(6-i) * time.Minute), Reason: "BackendDown",
 			Message: string(rune('a' + i)), Count: int32(i),
 		})
 	}

@@ -145,9 +145,9 @@ func FuzzMessages(f *testing.F) {
 		if err != nil {
 			return
 		}
-		p := newPlace(t)
+		p := newFixture(t)
 		p.recordHeartbeat(p.now, address(2), message)
-		p.pass(2 * peerTimeout)
+		p.advance(2 * peerTimeout)
 		if out, err := new(codec).encode(p.nextHeartbeat(p.now)); err != nil || len(out) > 1400 {
 			t.Errorf("this host then sends %d bytes, error %v", len(out), err)
 		}

@@ -13,13 +13,13 @@ import (
 // TestAHostThatOnlySendsLosesItsVIPs cuts all packets to one host. The host has one VIP, and takes the other VIP.
 // Later the host's own messages end, too, as when its ARP entries expire.
 func TestAHostThatOnlySendsLosesItsVIPs(t *testing.T) {
-	playCases(t, 50, broken{allReceive: true}, func(s *sim) string {
+	playCases(t, 50, brokenRules{allReceive: true}, func(s *sim) string {
 		cut := s.settle()
 		for i := range s.hosts {
 			s.lan[i][cut.index] = i == cut.index
 		}
 		for i := range s.hosts {
-			s.after(20*time.Second+s.upTo(30*time.Second), func() { s.drops[cut.index][i] = true })
+			s.after(20*time.Second+s.randomDuration(30*time.Second), func() { s.drops[cut.index][i] = true })
 		}
 		without := map[string]time.Duration{}
 		for end := s.now + 2*time.Minute; s.now < end; s.step() {
@@ -48,12 +48,12 @@ func TestAHostThatOnlySendsLosesItsVIPs(t *testing.T) {
 // TestAHostBehindAFirewallWinsAfterASplit lets one host hear no messages. It still receives other packets, and
 // cannot learn of a second holder.
 func TestAHostBehindAFirewallWinsAfterASplit(t *testing.T) {
-	playCases(t, 50, broken{noneReceives: true}, func(s *sim) string {
+	playCases(t, 50, brokenRules{noneReceives: true}, func(s *sim) string {
 		deaf := s.settle()
 		for i := range s.hosts {
 			s.lan[i][deaf.index], s.drops[i][deaf.index] = i == deaf.index, true
 		}
-		_ = s.run(s.now+10*time.Second+s.upTo(time.Second), nil)
+		_ = s.run(s.now+10*time.Second+s.randomDuration(time.Second), nil)
 		s.connectAll()
 		_ = s.run(s.now+bothMost, nil)
 		for _, vip := range s.vips {
@@ -68,7 +68,7 @@ func TestAHostBehindAFirewallWinsAfterASplit(t *testing.T) {
 // TestADualStackHostThatOnlySendsLosesItsVIP lets a message arrive from the peer's other address while the probe for
 // its first address is open.
 func TestADualStackHostThatOnlySendsLosesItsVIP(t *testing.T) {
-	p := newPlace(t)
+	p := newFixture(t)
 	sources := []netip.Addr{address(1), netip.MustParseAddr("2001:db8::1")}
 	var asked []netip.Addr
 	for i := range 100 {
@@ -93,7 +93,7 @@ func TestADualStackHostThatOnlySendsLosesItsVIP(t *testing.T) {
 
 func TestTheLastHostServesAlone(t *testing.T) {
 	for seed := range seeds.Each(t, 10) {
-		s := newSim(seed, setup{hosts: 2})
+		s := newSim(seed, simConfig{hosts: 2})
 		last := s.settle()
 		s.powerOff(s.hosts[1-last.index])
 		s.settle()

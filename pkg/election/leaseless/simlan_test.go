@@ -19,21 +19,21 @@ func (s *sim) probeVIP(h *simHost, vip string) {
 	if NeedsFastProbes(state.settings.FailoverTimeout) {
 		takes, apart = takes/2, apart/2
 	}
-	h.asks[vip] = s.now + takes
+	h.probeUntil[vip] = s.now + takes
 	user := model.AddressClaim{Probing: true}
 	for i := range 3 {
 		s.after(time.Duration(i)*apart, func() {
 			for _, other := range s.hosts {
-				if other == h || !s.near(h, other) || s.lost() || s.lost() {
+				if other == h || !s.onSameLAN(h, other) || s.isPacketLost() || s.isPacketLost() {
 					continue
 				}
 				if s.has(other, vip) {
 					user = model.AddressClaim{MAC: other.mac()}
-				} else if user.Probing && other.lives() && other.asks[vip] > s.now {
+				} else if user.Probing && other.isRunning() && other.probeUntil[vip] > s.now {
 					user.MAC = other.mac()
 				}
 			}
-			if ghost := s.ghosts[vip]; ghost != nil && ghost != h {
+			if ghost := s.cachedDeadHosts[vip]; ghost != nil && ghost != h {
 				user = model.AddressClaim{MAC: ghost.mac()}
 			}
 			if vip == s.foreignVIP {
@@ -46,10 +46,10 @@ func (s *sim) probeVIP(h *simHost, vip string) {
 			return
 		}
 		used := user.MAC != "" && !s.setup.broken.lanSilent
-		if !used || h.used[vip] == 0 {
-			h.used[vip] = s.now
+		if !used || h.conflictSince[vip] == 0 {
+			h.conflictSince[vip] = s.now
 		}
-		used = used && (!s.setup.broken.impatient || s.now < h.used[vip]+outdatedAfter)
+		used = used && (!s.setup.broken.expireAnswersEarly || s.now < h.conflictSince[vip]+outdatedAfter)
 		if !used || s.setup.dropsProbes {
 			user = model.AddressClaim{}
 		}
@@ -65,7 +65,7 @@ func (s *sim) probePeer(h *simHost, addr netip.Addr) {
 	for i := range 3 {
 		s.after(time.Duration(i)*60*time.Millisecond, func() {
 			for _, other := range s.hosts {
-				answered = answered || other.addr == addr && other.on && s.near(h, other) && !s.lost() && !s.lost()
+				answered = answered || other.addr == addr && other.poweredOn && s.onSameLAN(h, other) && !s.isPacketLost() && !s.isPacketLost()
 			}
 		})
 	}
@@ -80,10 +80,10 @@ func (s *sim) probePeer(h *simHost, addr netip.Addr) {
 
 // ping pings a VIP.
 func (s *sim) ping(h *simHost, vip string) {
-	state, answered := h.state, s.setup.broken.believes
+	state, answered := h.state, s.setup.broken.trustSwitchAnswers
 	for _, other := range s.hosts {
 		dropped := s.setup.firewall && (s.drops[h.index][other.index] || s.drops[other.index][h.index])
-		answered = answered || other != h && s.has(other, vip) && s.near(h, other) && !dropped
+		answered = answered || other != h && s.has(other, vip) && s.onSameLAN(h, other) && !dropped
 	}
 	const pingTime = 800 * time.Millisecond // as in nodeping.Answers
 	s.after(pingTime, func() {
@@ -93,13 +93,13 @@ func (s *sim) ping(h *simHost, vip string) {
 	})
 }
 
-// askAfterRelease sends three probes for a VIP that a host has released. They make the new holder announce the VIP
+// probeAfterRelease sends three probes for a VIP that a host has released. They make the new holder announce the VIP
 // again.
-func (s *sim) askAfterRelease(h *simHost, vip string) {
+func (s *sim) probeAfterRelease(h *simHost, vip string) {
 	for i := range 3 {
 		s.after(time.Duration(i)*40*time.Millisecond, func() {
 			for _, other := range s.hosts {
-				if other != h && other.lives() && s.lan[h.index][other.index] && !s.lost() {
+				if other != h && other.isRunning() && s.lan[h.index][other.index] && !s.isPacketLost() {
 					s.repeat(other, h, vip)
 				}
 			}
@@ -110,7 +110,7 @@ func (s *sim) askAfterRelease(h *simHost, vip string) {
 // repeat lets the holder of a VIP answer another user of the VIP with announcements: at once if the
 // holder knows the other host, and every 10 s otherwise.
 func (s *sim) repeat(holder, other *simHost, vip string) {
-	own := holder.calls[vip]
+	own := holder.garpSchedules[vip]
 	if own == nil {
 		return
 	}
@@ -124,13 +124,13 @@ func (s *sim) repeat(holder, other *simHost, vip string) {
 }
 
 // announce tells the LAN that a host has a VIP.
-func (s *sim) announce(h *simHost, vip string, c *calls) {
+func (s *sim) announce(h *simHost, vip string, c *garpSchedule) {
 	c.next = s.now + 1100*time.Millisecond
 	c.count++
 	if c.count >= 5 {
 		c.next = s.now + 30*time.Second
 	}
-	if !s.lost() {
+	if !s.isPacketLost() {
 		s.client[vip] = h
 	}
 	if vip == s.foreignVIP && c.count >= 5 {
@@ -138,32 +138,32 @@ func (s *sim) announce(h *simHost, vip string, c *calls) {
 		h.state.heardAnnouncement(s.time(h), vip, foreignMAC)
 	}
 	for _, other := range s.hosts {
-		if other == h || !other.lives() || !s.lan[h.index][other.index] || s.lost() ||
-			!s.has(other, vip) || s.setup.broken.unheard {
+		if other == h || !other.isRunning() || !s.lan[h.index][other.index] || s.isPacketLost() ||
+			!s.has(other, vip) || s.setup.broken.announcementsLost {
 			continue
 		}
 		s.repeat(other, h, vip)
 		other.state.heardAnnouncement(s.time(other), vip, h.mac())
-		if v := other.state.vips[vip]; s.setup.broken.hasty && v.held && v.move.To != "" {
+		if v := other.state.vips[vip]; s.setup.broken.skipHandoverWait && v.held && v.move.To != "" {
 			other.state.release(s.time(other), vip, v, "")
 		}
 		other.wake = 0
 	}
 }
 
-// fault causes a random fault and returns its description for the trace.
-func (s *sim) fault() string {
+// injectRandomFault causes a random fault and returns its description for the trace.
+func (s *sim) injectRandomFault() string {
 	a, b := s.hosts[s.rng.IntN(len(s.hosts))], s.hosts[s.rng.IntN(len(s.hosts))]
 	switch s.rng.IntN(16) {
 	case 0:
 		s.powerOff(a)
 		return "power off " + a.name
 	case 1:
-		a.runs, a.frozen, a.stopped = false, false, s.now
+		a.processRuns, a.frozen, a.stoppedAt = false, false, s.now
 		return "kill " + a.name
 	case 2:
-		if a.lives() {
-			a.frozen, a.stopped = true, s.now
+		if a.isRunning() {
+			a.frozen, a.stoppedAt = true, s.now
 		}
 		return "freeze " + a.name
 	case 3, 4, 12, 13, 14:
@@ -191,13 +191,13 @@ func (s *sim) fault() string {
 		s.connectAll()
 		return "the LAN heals"
 	case 9, 10:
-		a.far = !a.far
-		if a.lives() {
-			s.inform(a)
+		a.noBackends = !a.noBackends
+		if a.isRunning() {
+			s.passHostFacts(a)
 		}
-		return fmt.Sprintf("%s reaches backends: %v", a.name, !a.far)
+		return fmt.Sprintf("%s reaches backends: %v", a.name, !a.noBackends)
 	default:
-		if a.lives() {
+		if a.isRunning() {
 			vip := s.vips[s.rng.IntN(len(s.vips))]
 			err := a.state.moveTo(s.time(a), vip, "")
 			return fmt.Sprintf("move %s from %s: %v", vip, a.name, err)
@@ -208,11 +208,11 @@ func (s *sim) fault() string {
 
 func (s *sim) powerOff(h *simHost) {
 	for _, vip := range s.vips {
-		if s.has(h, vip) && s.setup.ghosts {
-			s.ghosts[vip] = h
+		if s.has(h, vip) && s.setup.switchesCacheARP {
+			s.cachedDeadHosts[vip] = h
 		}
 	}
-	h.on, h.runs, h.frozen = false, false, false
+	h.poweredOn, h.processRuns, h.frozen = false, false, false
 	clear(h.bound)
 }
 
@@ -222,7 +222,7 @@ func (s *sim) revive(h *simHost) string {
 	case h.frozen:
 		s.thaw(h)
 		return "thaw " + h.name
-	case !h.runs:
+	case !h.processRuns:
 		s.start(h)
 		return "start " + h.name
 	}
@@ -234,8 +234,8 @@ func (s *sim) heal() {
 	s.connectAll()
 	for i, h := range s.hosts {
 		clear(s.drops[i])
-		h.far = false
+		h.noBackends = false
 		s.revive(h)
-		s.inform(h)
+		s.passHostFacts(h)
 	}
 }

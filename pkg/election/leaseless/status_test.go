@@ -7,7 +7,7 @@ import (
 )
 
 func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
-	p := newPlace(t)
+	p := newFixture(t)
 	p.port = 7000
 	expect := func(mac, want, unwanted string) {
 		t.Helper()
@@ -16,11 +16,11 @@ func TestThePortIsBlamedOnlyWhileAHostIsUnheard(t *testing.T) {
 		}
 	}
 	expect(peerMAC, "UDP port 7000", "conflictDetection") // disabling conflictDetection here would cause two holders
-	p.hears(1, func(b *heartbeat) { b.MACs = []string{peerMAC} })
-	p.hears(3, nil)
+	p.receiveHeartbeat(1, func(b *heartbeat) { b.MACs = []string{peerMAC} })
+	p.receiveHeartbeat(3, nil)
 	expect("02:00:00:00:00:99", "conflictDetection", "UDP")
 	expect(peerMAC, "a program other than", "UDP")
-	p.pass(5 * time.Second)
+	p.advance(5 * time.Second)
 	expect(peerMAC, "UDP port 7000", "conflictDetection")
 	p.settings.ConflictRemedies = map[string]string{"web": "Set arp_ignore"}
 	expect("02:00:00:00:00:99", "Set arp_ignore", "emove the address")

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// talk has the heartbeat that each peer keeps sending, by the number of the host.
-type talk map[byte]func(*heartbeat)
+// peerHeartbeats has the heartbeat that each peer keeps sending, by the number of the host.
+type peerHeartbeats map[byte]func(*heartbeat)
 
-// listens lets time pass while some peers send their messages. Nobody answers probes.
-func (p *place) listens(d time.Duration, peers talk) {
-	for end := p.now.Add(d); p.now < end; p.pass(heartbeatInterval) {
+// advanceWithPeers lets time pass while some peers send their messages. Nobody answers probes.
+func (p *fixture) advanceWithPeers(d time.Duration, peers peerHeartbeats) {
+	for end := p.now.Add(d); p.now < end; p.advance(heartbeatInterval) {
 		for _, host := range []byte{1, 3} {
 			if say, talks := peers[host]; talks {
-				p.hears(host, say)
+				p.receiveHeartbeat(host, say)
 			}
 		}
 		if p.vips[testVIP].probe.running {
@@ -28,16 +28,16 @@ func handsTo(host string) func(*heartbeat) {
 
 func refusesVIP(b *heartbeat) { b.FailedVIPs = []string{testVIP} }
 
-func (p *place) tookBecause(want string) {
+func (p *fixture) tookBecause(want string) {
 	p.Helper()
-	p.holds(true, "at the end")
+	p.wantHolds(true, "at the end")
 	if got := p.reason(p.now, testVIP); got != want {
 		p.Errorf("the reason is %q, want %q", got, want)
 	}
 }
 
 // passAnswered lets time pass in which peerMAC answers probes for the VIP, and nobody answers pings.
-func (p *place) passAnswered(d time.Duration) {
+func (p *fixture) passAnswered(d time.Duration) {
 	for end := p.now.Add(d); p.now < end; p.now = p.now.Add(heartbeatInterval) {
 		if next := p.next(p.now); len(next.ping) > 0 {
 			p.recordProbeResult(p.now, testVIP, false, "")
@@ -52,50 +52,50 @@ func TestAVIPIsNotFreeWhileAnyPeerServesIt(t *testing.T) {
 		"while lb3 hands it to lb1":  handsTo("lb1"),
 		"while lb3 hears its holder": func(b *heartbeat) { b.Hears["lb1"] = costs{testVIP: 2} },
 	} {
-		p := newPlace(t)
+		p := newFixture(t)
 		for range 30 {
 			p.changed = true // force a pass over all VIPs, as when other VIPs are moving
-			p.listens(heartbeatInterval, talk{3: say})
+			p.advanceWithPeers(heartbeatInterval, peerHeartbeats{3: say})
 		}
-		p.holds(false, when)
-		p.pass(time.Second)
-		p.holds(true, "after all peers have died")
+		p.wantHolds(false, when)
+		p.advance(time.Second)
+		p.wantHolds(true, "after all peers have died")
 	}
 }
 
 func TestANamedSuccessorLeavesAHolderAlone(t *testing.T) {
-	p := newPlace(t)
-	p.hears(3, func(b *heartbeat) { b.Holds = costs{testVIP: 2} })
-	p.hears(1, handsTo("lb2"))
-	p.holds(false, "while lb3 holds it")
+	p := newFixture(t)
+	p.receiveHeartbeat(3, func(b *heartbeat) { b.Holds = costs{testVIP: 2} })
+	p.receiveHeartbeat(1, handsTo("lb2"))
+	p.wantHolds(false, "while lb3 holds it")
 }
 
 func TestNobodyWaitsForAPeerThatCannotTakeTheVIP(t *testing.T) {
-	p := newPlace(t)
-	p.listens(listenFor+heartbeatInterval, talk{1: refusesVIP})
+	p := newFixture(t)
+	p.advanceWithPeers(listenFor+heartbeatInterval, peerHeartbeats{1: refusesVIP})
 	p.tookBecause("no host held it")
 }
 
 func TestAReleasedVIPIsFreeDespiteTheFailoverTimeout(t *testing.T) {
-	p := newPlace(t)
+	p := newFixture(t)
 	p.setSettings(Settings{FailoverTimeout: time.Minute})
-	p.listens(2*time.Second, talk{3: holdsVIP})
-	p.listens(probeTime, talk{3: nil})
+	p.advanceWithPeers(2*time.Second, peerHeartbeats{3: holdsVIP})
+	p.advanceWithPeers(probeTime, peerHeartbeats{3: nil})
 	p.tookBecause("lb3 released it")
 }
 
 func TestAVIPThatAnEndedProgramHadReleasedIsProbed(t *testing.T) {
-	p := newPlace(t)
-	p.hears(3, holdsVIP)
-	p.hears(3, func(b *heartbeat) { b.MACs = []string{peerMAC} })
+	p := newFixture(t)
+	p.receiveHeartbeat(3, holdsVIP)
+	p.receiveHeartbeat(3, func(b *heartbeat) { b.MACs = []string{peerMAC} })
 	p.recordPortUnreachable(p.now.Add(time.Millisecond), address(3))
 	p.passAnswered(2 * outdatedAfter)
-	p.holds(false, "while another program of lb3 answers for it")
+	p.wantHolds(false, "while another program of lb3 answers for it")
 }
 
 func TestAPingSeesThroughASwitchThatAnswersForADeadHolder(t *testing.T) {
-	p := newPlace(t)
-	p.hears(3, func(b *heartbeat) {
+	p := newFixture(t)
+	p.receiveHeartbeat(3, func(b *heartbeat) {
 		holdsVIP(b)
 		b.MACs = []string{peerMAC}
 	})
@@ -104,7 +104,7 @@ func TestAPingSeesThroughASwitchThatAnswersForADeadHolder(t *testing.T) {
 }
 
 func TestTheReasonOfATakeoverNamesAOneWayLink(t *testing.T) {
-	playSites(t, setup{hosts: 2}, func(s site) {
+	playSites(t, simConfig{hosts: 2}, func(s site) {
 		s.lan[1][0] = false
 		_ = s.run(s.now+5*time.Second, nil)
 		if got := s.hosts[1].state.vips[testVIP].why; got != "lb1 can send but not receive" {
@@ -114,7 +114,7 @@ func TestTheReasonOfATakeoverNamesAOneWayLink(t *testing.T) {
 }
 
 func TestAVIPHasOneProbeAtATime(t *testing.T) {
-	p, probes := newPlace(t), 0
+	p, probes := newFixture(t), 0
 	for range 30 {
 		p.now = p.now.Add(heartbeatInterval)
 		probes += len(p.next(p.now).probe)

@@ -16,7 +16,7 @@ func TestNewVIPIsProbedBeforeItIsBound(t *testing.T) {
 		if first, err := l.Admit(l.vips, both); err != nil || len(first) != 0 {
 			t.Fatalf("before the probe admitted %v, error %v", first, err)
 		}
-		l.admits(vip4, vip6)
+		l.wantBindable(vip4, vip6)
 		if probed := l.kernel.Announcer.Probed(); len(probed) != 2 {
 			t.Errorf("probed %v, want each VIP once", probed)
 		}
@@ -39,7 +39,7 @@ func TestFailoverSkipsTheProbe(t *testing.T) {
 		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
 			t.Fatalf("admitted %v, error %v", admitted, err)
 		}
-		later(time.Minute)
+		advance(time.Minute)
 		if probed := l.kernel.Announcer.Probed(); len(probed) != 0 {
 			t.Errorf("probed %v, want no probe", probed)
 		}
@@ -53,7 +53,7 @@ func TestVIPProbedByTheElectorIsNotProbedAgain(t *testing.T) {
 		if admitted, err := l.Admit(l.vips, both); err != nil || !slices.Equal(admitted, both) {
 			t.Fatalf("admitted %v, error %v", admitted, err)
 		}
-		later(time.Minute)
+		advance(time.Minute)
 		if probed := l.kernel.Announcer.Probed(); len(probed) != 0 {
 			t.Errorf("probed %v, want no probe", probed)
 		}
@@ -79,7 +79,7 @@ func TestVIPWithoutARecentHolderIsProbed(t *testing.T) {
 				}
 				l.UpdateNodes(election.Status{Peers: election.PeerStatuses{{Node: "n2", Heard: true, UnheardFor: c.unheard}}})
 				l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
-				l.admits(vip6)
+				l.wantBindable(vip6)
 				if text, refused := l.message(vip4); !refused ||
 					!strings.Contains(text, foreignMAC) {
 					t.Errorf("refused: %v, the message is %q", refused, text)
@@ -95,13 +95,13 @@ func TestVIPReleasedAMomentAgoIsNotProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		for gone, asked := range map[time.Duration]int{recentlyHeldWindow / 2: 0, recentlyHeldWindow: 2} {
-			l.admits(vip4, vip6)
+			l.wantBindable(vip4, vip6)
 			if _, err := l.Admit(l.vips, nil); err != nil {
 				t.Fatal(err)
 			}
 			l.kernel.Announcer.Probed()
-			later(gone)
-			l.admits(vip4, vip6)
+			advance(gone)
+			l.wantBindable(vip4, vip6)
 			if probed := l.kernel.Announcer.Probed(); len(probed) != asked {
 				t.Errorf("%v after the release probed %v, want %d addresses", gone, probed,
 					asked)
@@ -118,7 +118,7 @@ func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 		// chosen the new holder.
 		l.kernel.Announcer.Use(addressClaim(vip6, peerMAC))
 		l.vips[1].Status.Node = "n2"
-		l.admits(vip6)
+		l.wantBindable(vip6)
 		text, refused := l.message(vip4)
 		for _, part := range []string{vip4.String(), foreignMAC, "eth0", "n1", "spec.exclude", "not announced"} {
 			if !refused || !strings.Contains(text, part) {
@@ -132,7 +132,7 @@ func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 			t.Errorf("there are %v conflicts, want 1", n)
 		}
 		l.kernel.Announcer.Probed()
-		later(2 * time.Minute)
+		advance(2 * time.Minute)
 		if n := len(l.kernel.Announcer.Probed()); n < 9 || n > 12 {
 			t.Errorf("%d probes in 2 minutes, want 9 to 12", n)
 		}
@@ -140,14 +140,14 @@ func TestAddressInUseIsNotBoundUntilItIsFree(t *testing.T) {
 			t.Errorf("events %v", l.recordedEvents())
 		}
 		l.kernel.Announcer.Free(vip4)
-		later(probeInterval - conflictCheckEvery)
-		l.admits(vip6) // another cluster may be in the middle of a failover
+		advance(probeInterval - conflictCheckEvery)
+		l.wantBindable(vip6) // another cluster may be in the middle of a failover
 		before := l.notified.Load()
-		later(2*(probeInterval+probeJitter+conflictCheckEvery) - probeInterval)
+		advance(2*(probeInterval+probeJitter+conflictCheckEvery) - probeInterval)
 		if l.notified.Load() == before {
 			t.Error("there is no notification that the address is free")
 		}
-		l.admits(vip4, vip6)
+		l.wantBindable(vip4, vip6)
 		if n := len(l.Findings()); n != 0 {
 			t.Errorf("%v conflicts are left", n)
 		}
@@ -166,7 +166,7 @@ func TestASearchingPeerCausesNoConflict(t *testing.T) {
 		search := addressClaim(vip4, peerMAC)
 		search.Probing = true
 		l.kernel.Announcer.Use(search)
-		l.admits(vip4, vip6)
+		l.wantBindable(vip4, vip6)
 	})
 }
 
@@ -184,7 +184,7 @@ func TestClusterNodeThatNeverHeldAVIPCausesAConflict(t *testing.T) {
 		}
 		l.kernel.Announcer.Use(addressClaim(vip4, peerMAC))
 		l.kernel.Announcer.Use(addressClaim(vip6, peerMAC))
-		l.admits(vip6)
+		l.wantBindable(vip6)
 		if text, refused := l.message(vip4); !refused || !strings.Contains(text, peerMAC) {
 			t.Errorf("refused: %v, the message is %q", refused, text)
 		}
@@ -196,7 +196,7 @@ func TestClusterNodeThatNeverHeldAVIPCausesAConflict(t *testing.T) {
 func TestSpeakerYieldsANewVIPToAForeignHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.admits(vip4, vip6)
+		l.wantBindable(vip4, vip6)
 		l.kernel.Announcer.Set(both)
 		probe := addressClaim(vip6, foreignMAC)
 		probe.Probing = true
@@ -205,21 +205,21 @@ func TestSpeakerYieldsANewVIPToAForeignHost(t *testing.T) {
 		if defended := l.kernel.Announcer.Defended(); len(defended) != 0 || l.notified.Load() == 0 {
 			t.Errorf("defended %v, %d notifications", defended, l.notified.Load())
 		}
-		l.admits(vip6)
+		l.wantBindable(vip6)
 		if text, refused := l.message(vip4); !refused || !strings.Contains(text, foreignMAC) {
 			t.Errorf("refused: %v, the message is %q", refused, text)
 		}
 		// The foreign host has released the address too.
-		later(probesToClearConflict * (probeInterval + probeJitter + conflictCheckEvery))
-		l.admits(vip4, vip6)
+		advance(probesToClearConflict * (probeInterval + probeJitter + conflictCheckEvery))
+		l.wantBindable(vip4, vip6)
 	})
 }
 
 func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.admits(vip4, vip6)
-		later(yieldPeriod)
+		l.wantBindable(vip4, vip6)
+		advance(yieldPeriod)
 		l.kernel.Announcer.Set(both)
 		l.HandleAddressClaim(addressClaim(vip4, peerMAC)) // the last announcement of the old holder
 		if text, _ := l.message(vip4); text != "" || len(l.kernel.Announcer.Defended()) != 0 {
@@ -232,7 +232,7 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 		}
 		for range 50 {
 			l.HandleAddressClaim(addressClaim(vip4, foreignMAC))
-			later(time.Second)
+			advance(time.Second)
 		}
 		if n := len(l.kernel.Announcer.Defended()); n != 50 { // the announcer limits the rate
 			t.Errorf("defended %d times", n)
@@ -247,8 +247,8 @@ func TestHolderDefendsAVIPAndReportsTheConflict(t *testing.T) {
 		) {
 			t.Errorf("events %q, want %q", l.recordedEvents(), want)
 		}
-		l.admits(vip4, vip6) // this node keeps the VIP
-		later(conflictExpiry)
+		l.wantBindable(vip4, vip6) // this node keeps the VIP
+		advance(conflictExpiry)
 		if text, _ := l.message(vip4); text != "" ||
 			len(l.Findings()) != 0 {
 			t.Errorf("the conflict has not ended a minute after the last packet: %s", text)
@@ -267,7 +267,7 @@ func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLAN(t)
 			l.UpdateNodes(election.Status{ProbedBeforeTakeover: probed})
-			l.admits(vip4, vip6)
+			l.wantBindable(vip4, vip6)
 			l.kernel.Announcer.Set(both)
 			for _, mac := range []string{peerMAC, foreignMAC} {
 				probe := addressClaim(vip4, mac)
@@ -284,8 +284,8 @@ func TestHolderAnnouncesAVIPWhenASecondHolderLetsGo(t *testing.T) {
 func TestProbeFromAForeignHostIsNoConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.admits(vip4, vip6)
-		later(yieldPeriod)
+		l.wantBindable(vip4, vip6)
+		advance(yieldPeriod)
 		l.kernel.Announcer.Set(both)
 		probe := addressClaim(vip6, foreignMAC)
 		probe.Probing = true
@@ -306,8 +306,8 @@ func TestProbeFromAForeignHostIsNoConflict(t *testing.T) {
 func TestConflictEventsForManyMACAddressesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
-		l.admits(vip4, vip6)
-		later(yieldPeriod)
+		l.wantBindable(vip4, vip6)
+		advance(yieldPeriod)
 		for i := range 1000 {
 			l.HandleAddressClaim(
 				addressClaim(
@@ -335,7 +335,7 @@ func TestConflictOfAReleasedVIPIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		l.kernel.Announcer.Use(addressClaim(vip4, foreignMAC))
-		l.admits(vip6)
+		l.wantBindable(vip6)
 		if _, err := l.Admit(l.vips, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -344,7 +344,7 @@ func TestConflictOfAReleasedVIPIsForgotten(t *testing.T) {
 			t.Errorf("a released VIP has the conflict message %s", text)
 		}
 		l.kernel.Announcer.Probed()
-		later(time.Minute)
+		advance(time.Minute)
 		if probed := l.kernel.Announcer.Probed(); len(probed) != 0 {
 			t.Errorf("probed %v, want no probe", probed)
 		}

@@ -26,17 +26,17 @@ var (
 
 // drained returns node n3 just after one of its two backends was removed while it had connections.
 func drained(t *testing.T, holds bool, connections int) *node {
-	n := ingress(t)
+	n := newIngressNode(t)
 	n.vip.Spec.Frontends[0].HealthCheck = nil
-	n.want(holds, bothServe)
+	n.wantWeights(holds, bothServe)
 	n.kernel.IPVS.Connect(web80, node2, connections)
 	n.nodes = n.nodes[:1]
-	n.want(holds, node2Ends)
+	n.wantWeights(holds, node2Ends)
 	return n
 }
 
-// want runs a reconcile, and fails the test unless the backends have the expected weights.
-func (n *node) want(holds bool, want []string) {
+// wantWeights runs a reconcile, and fails the test unless the backends have the expected weights.
+func (n *node) wantWeights(holds bool, want []string) {
 	n.Helper()
 	if got := n.reconcile(holds); !slices.Equal(got, want) {
 		n.Errorf("the backends are %v, want %v", got, want)
@@ -64,7 +64,7 @@ func TestShorterDrainSecondsApplyToARunningDrain(t *testing.T) {
 		n.pass(20 * time.Second)
 		limit := int32(10)
 		n.vip.Spec.Frontends[0].DrainSeconds = &limit
-		n.want(true, node2Ended)
+		n.wantWeights(true, node2Ended)
 		if len(n.events.Events) != 1 ||
 			!strings.HasSuffix(
 				n.events.Events[0],
@@ -79,11 +79,11 @@ func TestReturningBackendStopsDraining(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := drained(t, true, 2)
 		gone := n.nodes
-		n.nodes = ingress(t).nodes
-		n.want(true, bothServe)
+		n.nodes = newIngressNode(t).nodes
+		n.wantWeights(true, bothServe)
 		n.pass(time.Hour)
 		n.nodes = gone
-		n.want(true, node2Ends) // a new drain starts with the full timeout
+		n.wantWeights(true, node2Ends) // a new drain starts with the full timeout
 	})
 }
 
@@ -91,9 +91,9 @@ func TestStandbyDrainsBackendsUntilTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := drained(t, false, 0)
 		n.count()
-		n.want(false, node2Ends) // a standby cannot count the connections, so it keeps the backend
+		n.wantWeights(false, node2Ends) // a standby cannot count the connections, so it keeps the backend
 		n.pass(300 * time.Second)
-		n.want(false, node2Ended)
+		n.wantWeights(false, node2Ended)
 		if len(n.events.Events) != 0 {
 			t.Errorf("a standby recorded the events %q", n.events.Events)
 		}
@@ -102,23 +102,23 @@ func TestStandbyDrainsBackendsUntilTheDeadline(t *testing.T) {
 
 func TestRestartedSpeakerContinuesDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := ingress(t)
+		n := newIngressNode(t)
 		n.vip.Spec.Frontends[0].HealthCheck = nil
-		n.want(true, bothServe)
+		n.wantWeights(true, bothServe)
 		n.nodes = n.nodes[:1]
 		n.start()
-		n.want(true, node2Ends)
+		n.wantWeights(true, node2Ends)
 		n.start()
-		n.want(true, node2Ends)
+		n.wantWeights(true, node2Ends)
 		n.count()
-		n.want(true, node2Ended)
+		n.wantWeights(true, node2Ended)
 		n.start()
-		n.want(true, node2Ended)
+		n.wantWeights(true, node2Ended)
 	})
 }
 
 func TestRestartedSpeakerKnowsItsDSRAddresses(t *testing.T) {
-	n := ingress(t)
+	n := newIngressNode(t)
 	if _, err := n.kernel.Addresses.ConfigureDSR([]model.DSRBackend{{Frontend: web80}}); err != nil {
 		t.Fatal(err)
 	}
@@ -131,37 +131,37 @@ func TestRestartedSpeakerKnowsItsDSRAddresses(t *testing.T) {
 // recovered.
 func TestDrainStartsWhenAnotherBackendRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := ingress(t)
-		n.want(true, bothServe)
+		n := newIngressNode(t)
+		n.wantWeights(true, bothServe)
 		for _, addr := range []string{"10.87.0.1:1936", "10.87.0.2:1936"} {
 			n.checker.Fail(n.target(addr), "HTTP GET /: status 503 Service Unavailable")
 		}
-		n.want(true, bothServe)
+		n.wantWeights(true, bothServe)
 		n.pass(time.Hour)
 		n.checker.Fail(n.target("10.87.0.1:1936"), "")
-		n.want(true, node2Ends)
+		n.wantWeights(true, node2Ends)
 		n.count()
 		// A backend that is down may recover, so it stays in IPVS even when it has no connections.
-		n.want(true, node2Ends)
+		n.wantWeights(true, node2Ends)
 		if draining := n.draining.value; draining != 0 {
 			t.Errorf("the metric says that %v backends drain", draining)
 		}
 		n.pass(time.Minute)
-		n.want(true, node2Ended)
+		n.wantWeights(true, node2Ended)
 	})
 }
 
 func TestFailedBackendIsRemovedAndAddedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := ingress(t)
+		n := newIngressNode(t)
 		at := int32(0)
 		n.vip.Spec.Frontends[0].HealthCheck.RemoveAfterSeconds = &at
-		n.want(true, bothServe)
+		n.wantWeights(true, bothServe)
 		n.checker.Fail(n.target("10.87.0.2:1936"), "HTTP GET /: connection refused")
-		n.want(true, node2Ended)
-		n.want(true, node2Ended)
+		n.wantWeights(true, node2Ended)
+		n.wantWeights(true, node2Ended)
 		n.checker.Fail(n.target("10.87.0.2:1936"), "")
-		n.want(true, bothServe)
+		n.wantWeights(true, bothServe)
 	})
 }
 
@@ -188,14 +188,14 @@ func TestUnreadableIPVSTableEndsNoDrain(t *testing.T) {
 		if err := n.drains.countConnections(); !errors.Is(err, errRead) {
 			t.Errorf("count: error %v", err)
 		}
-		n.want(true, node2Ends)
+		n.wantWeights(true, node2Ends)
 		n.start()
 		n.drains.ipvs = failing{}
 		if err := n.drains.Load(); !errors.Is(err, errRead) {
 			t.Errorf("load: error %v", err)
 		}
 		n.drains.ipvs = n.kernel.IPVS
-		n.want(true, node2Ends)
+		n.wantWeights(true, node2Ends)
 	})
 }
 

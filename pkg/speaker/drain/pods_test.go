@@ -20,7 +20,7 @@ func podDrain(pod string, phase plan.PodListingState) plan.Drain {
 
 // drainPods returns a Tracker whose last plan has the given drains.
 func drainPods(t *testing.T, draining ...plan.Drain) *Tracker {
-	d := ingress(t).drains
+	d := newIngressNode(t).drains
 	d.Update(nil, nil, plan.Result{Draining: draining})
 	return d
 }

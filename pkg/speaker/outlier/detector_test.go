@@ -15,9 +15,9 @@ const ejectedWithin, reportedWithin = 6 * time.Second, 20 * time.Second
 const refusedNote = "refused 203.0.113.9"
 
 func TestABrokenPodLeavesUntilItsProbePasses(t *testing.T) {
-	inSite(t, func(s *site) {
+	runWithSite(t, func(s *site) {
 		s.expectNoProbesFor(time.Hour)
-		for _, fault := range slices.Repeat([]habit{refuses, drops}, 5) {
+		for _, fault := range slices.Repeat([]podBehavior{refuses, drops}, 5) {
 			s.web.pods[1] = fault
 			s.expectAfter(ejectedWithin, "ejected 1")
 			s.expectAfter(5*time.Minute, "ejected 1")
@@ -32,7 +32,7 @@ func TestABrokenPodLeavesUntilItsProbePasses(t *testing.T) {
 }
 
 func TestWhatFollowsFromTheProbes(t *testing.T) {
-	for want, pods := range map[string][]habit{
+	for want, pods := range map[string][]podBehavior{
 		"dead 80 3/3":                {refuses, drops, refuses},
 		"dead 80 1/1":                {drops},
 		"ejected 0, ejected 2":       {refuses, sound, refuses},
@@ -42,7 +42,7 @@ func TestWhatFollowsFromTheProbes(t *testing.T) {
 		"failing 80 3/3 Hangs":       {hangs, hangs, hangs},
 		"failing 80 2/2 RepliesLost": {losesReplies, losesReplies},
 	} {
-		inSite(t, func(s *site) {
+		runWithSite(t, func(s *site) {
 			s.web.pods = pods
 			s.expectAfter(reportedWithin, want)
 			s.expectAfter(5*time.Minute, want)
@@ -54,8 +54,8 @@ func TestWhatFollowsFromTheProbes(t *testing.T) {
 
 // A server that denies all probes must not be ejected, because it could never pass a probe and be restored.
 func TestServersThatAdmitNoProbeAreNeverEjected(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.pods = []habit{dropsProbesAndIsSilent, dropsProbes}
+	runWithSite(t, func(s *site) {
+		s.web.pods = []podBehavior{dropsProbesAndIsSilent, dropsProbes}
 		s.expectAfter(time.Minute, "")
 		s.web.pods[0] = drops
 		s.expectAfter(reportedWithin, "failing 80 1/2")
@@ -63,8 +63,8 @@ func TestServersThatAdmitNoProbeAreNeverEjected(t *testing.T) {
 }
 
 func TestOverloadEjectsHalfOfThePodsAtMost(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.pods = make([]habit, 5)
+	runWithSite(t, func(s *site) {
+		s.web.pods = make([]podBehavior, 5)
 		for i, want := range []string{
 			"ejected 0", "ejected 0, ejected 1", "ejected 0, ejected 1, failing 80 3/5", "ejected 0, ejected 1, failing 80 4/5", "dead 80 5/5",
 		} {
@@ -75,8 +75,8 @@ func TestOverloadEjectsHalfOfThePodsAtMost(t *testing.T) {
 }
 
 func TestAShortOutageOfAllPodsHasNoEffect(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.pods = []habit{refuses, drops, drops}
+	runWithSite(t, func(s *site) {
+		s.web.pods = []podBehavior{refuses, drops, drops}
 		for range 10 {
 			s.expectAfter(time.Second, "")
 		}
@@ -84,8 +84,8 @@ func TestAShortOutageOfAllPodsHasNoEffect(t *testing.T) {
 }
 
 func TestTheFirstPodThatRecoversEjectsNoOtherThatHas(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.pods = slices.Repeat([]habit{refuses}, 10)
+	runWithSite(t, func(s *site) {
+		s.web.pods = slices.Repeat([]podBehavior{refuses}, 10)
 		s.expectAfter(reportedWithin, "dead 80 10/10")
 		clear(s.web.pods[1:])
 		for range 30 {
@@ -99,8 +99,8 @@ func TestTheFirstPodThatRecoversEjectsNoOtherThatHas(t *testing.T) {
 }
 
 func TestProbesAndReportsEndWhenClientsGiveUp(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.pods = []habit{refuses}
+	runWithSite(t, func(s *site) {
+		s.web.pods = []podBehavior{refuses}
 		s.expectAfter(reportedWithin, "dead 80 1/1")
 		s.web.clients = 0
 		s.expectAfter(forgetAfter+interval, "")
@@ -110,7 +110,7 @@ func TestProbesAndReportsEndWhenClientsGiveUp(t *testing.T) {
 
 func TestAnEjectionEndsWithItsVIPOrTheSetting(t *testing.T) {
 	for _, change := range []func(*site){func(s *site) { clear(s.ports) }, func(s *site) { s.off = true }} {
-		inSite(t, func(s *site) {
+		runWithSite(t, func(s *site) {
 			s.web.pods[1] = refuses
 			s.expectAfter(ejectedWithin, "ejected 1")
 			change(s)
@@ -121,12 +121,12 @@ func TestAnEjectionEndsWithItsVIPOrTheSetting(t *testing.T) {
 }
 
 func TestAPodThatSeesItsClientsIsOnlyReported(t *testing.T) {
-	inSite(t, func(s *site) {
+	runWithSite(t, func(s *site) {
 		s.policy = model.OutlierPolicy{OwnPods: true}
 		s.web.pods[1] = refuses
 		s.expectAfter(reportedWithin, "failing 80 1/3")
 		s.web.pods[1] = dropsProbes
-		s.web.outsiders = 1
+		s.web.deniedClients = 1
 		s.expectAfter(reportedWithin, refusedNote)
 		s.expectNoProbesFor(time.Hour)
 	})
@@ -138,10 +138,10 @@ func TestAClientThatIsRefusedAllDayCausesFewProbes(t *testing.T) {
 	for name, period := range map[string]struct{ clients, outsiders int }{
 		"alone": {day, 1}, "beside busy clients": {1, 1}, "beside a rare client": {15, 1}, "now and then": {200, 170},
 	} {
-		inSite(t, func(s *site) {
-			s.web.pods = []habit{sound}
+		runWithSite(t, func(s *site) {
+			s.web.pods = []podBehavior{sound}
 			for i := range day {
-				s.web.clients, s.web.outsiders = every(period.clients, i), every(period.outsiders, i)
+				s.web.clients, s.web.deniedClients = every(period.clients, i), every(period.outsiders, i)
 				s.wait(interval)
 			}
 			s.Logf("%s: %d probes", name, s.probes[0])
@@ -153,10 +153,10 @@ func TestAClientThatIsRefusedAllDayCausesFewProbes(t *testing.T) {
 }
 
 func TestARefusedClientIsANoteAndHidesNoBrokenPod(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.outsiders = 1000
+	runWithSite(t, func(s *site) {
+		s.web.deniedClients = 1000
 		s.expectAfter(time.Hour, refusedNote)
-		s.web.outsiders = 1
+		s.web.deniedClients = 1
 		s.web.pods[2] = drops
 		s.expectAfter(ejectedWithin+interval, "ejected 2")
 	})
@@ -164,18 +164,18 @@ func TestARefusedClientIsANoteAndHidesNoBrokenPod(t *testing.T) {
 
 func TestAPortThatHasNeverAnsweredIsANoteBesideOneThatDoes(t *testing.T) {
 	for _, udp := range []bool{false, true} {
-		inSite(t, func(s *site) {
-			s.ports[443] = &testPort{pods: []habit{refuses, refuses}, clients: 1, udp: udp}
+		runWithSite(t, func(s *site) {
+			s.ports[443] = &testPort{pods: []podBehavior{refuses, refuses}, clients: 1, udp: udp}
 			s.expectAfter(reportedWithin, "unused 443")
-			s.web.pods = []habit{refuses}
+			s.web.pods = []podBehavior{refuses}
 			s.expectAfter(reportedWithin, "dead 443 2/2, dead 80 1/1")
 		})
 	}
 }
 
 func TestAnIdlePortIsProbedOnceToShowAnotherUnused(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.ports = map[uint16]*testPort{81: {pods: []habit{refuses, sound}}, 443: {pods: []habit{refuses}, outsiders: 1}}
+	runWithSite(t, func(s *site) {
+		s.ports = map[uint16]*testPort{81: {pods: []podBehavior{refuses, sound}}, 443: {pods: []podBehavior{refuses}, deniedClients: 1}}
 		s.expectAfter(time.Hour, "unused 443")
 		if s.probes[1] != 1 {
 			s.Errorf("the sound pod got %d probes, want one", s.probes[1])
@@ -184,24 +184,24 @@ func TestAnIdlePortIsProbedOnceToShowAnotherUnused(t *testing.T) {
 }
 
 func TestAPortThatHasAnsweredIsDeadBesideOneThatDoes(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.ports[443] = &testPort{pods: []habit{sound}, clients: 1}
-		s.web.pods = []habit{refuses}
+	runWithSite(t, func(s *site) {
+		s.ports[443] = &testPort{pods: []podBehavior{sound}, clients: 1}
+		s.web.pods = []podBehavior{refuses}
 		s.expectAfter(reportedWithin, "dead 80 1/1")
 	})
 }
 
 func TestAPortThatAPolicyClosesEjectsNothing(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.ports[9090] = &testPort{pods: []habit{sound, refuses, refuses}, outsiders: 1} // the first pod is on this node
+	runWithSite(t, func(s *site) {
+		s.ports[9090] = &testPort{pods: []podBehavior{sound, refuses, refuses}, deniedClients: 1} // the first pod is on this node
 		s.expectAfter(time.Minute, "unused 9090")
 	})
 }
 
 func TestANightOfRefusalsHidesNoDeadPort(t *testing.T) {
-	inSite(t, func(s *site) {
-		s.web.pods = []habit{sound}
-		s.web.clients, s.web.outsiders = 0, 1
+	runWithSite(t, func(s *site) {
+		s.web.pods = []podBehavior{sound}
+		s.web.clients, s.web.deniedClients = 0, 1
 		s.expectAfter(8*time.Hour, refusedNote)
 		s.web.pods[0] = refuses
 		s.web.clients = 2
@@ -210,7 +210,7 @@ func TestANightOfRefusalsHidesNoDeadPort(t *testing.T) {
 }
 
 func TestWithAffinityATimeoutNeitherEjectsNorRestores(t *testing.T) {
-	inSite(t, func(s *site) {
+	runWithSite(t, func(s *site) {
 		s.policy.IgnoresProbeTimeouts = true
 		s.web.pods[1] = drops
 		s.expectAfter(reportedWithin, "failing 80 1/3")
@@ -224,7 +224,7 @@ func TestWithAffinityATimeoutNeitherEjectsNorRestores(t *testing.T) {
 }
 
 func TestAServerThatAdmitsOnlyTheVIPReturns(t *testing.T) {
-	inSite(t, func(s *site) {
+	runWithSite(t, func(s *site) {
 		s.policy.Source = vip
 		s.web.pods[1] = refuses
 		s.expectAfter(ejectedWithin, "ejected 1")
@@ -234,9 +234,9 @@ func TestAServerThatAdmitsOnlyTheVIPReturns(t *testing.T) {
 }
 
 func TestProbesKeepNoRateLimitClosedForTheVIP(t *testing.T) {
-	inSite(t, func(s *site) {
+	runWithSite(t, func(s *site) {
 		s.policy.Source = vip
-		s.web.pods = []habit{limitsTheVIP}
+		s.web.pods = []podBehavior{limitsTheVIP}
 		s.expectAfter(time.Minute, refusedNote)
 	})
 }

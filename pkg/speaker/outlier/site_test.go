@@ -26,11 +26,11 @@ var (
 	outsider = netip.MustParseAddr("203.0.113.9")
 )
 
-// habit is how a simulated pod responds to connections on a port.
-type habit int
+// podBehavior is how a simulated pod responds to connections on a port.
+type podBehavior int
 
 const (
-	sound habit = iota
+	sound podBehavior = iota
 	refuses
 	drops
 	hangs
@@ -44,9 +44,9 @@ const (
 // testPort is a port of the test's only Service. clients and outsiders are the numbers of connections to each pod per
 // interval. All pods refuse the connections of outsiders.
 type testPort struct {
-	pods               []habit
-	clients, outsiders uint64
-	udp                bool
+	pods                   []podBehavior
+	clients, deniedClients uint64
+	udp                    bool
 }
 
 // site simulates a VIP holder with its pods and clients.
@@ -62,10 +62,10 @@ type site struct {
 	probes map[int]int // the number of probes that each pod has received
 }
 
-// inSite runs a test in virtual time. Before it starts, three healthy pods have served clients for a minute.
-func inSite(t *testing.T, test func(*site)) {
+// runWithSite runs a test in virtual time. Before it starts, three healthy pods have served clients for a minute.
+func runWithSite(t *testing.T, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{T: t, web: &testPort{pods: make([]habit, 3), clients: 2}, policy: model.OutlierPolicy{MayEject: true}, probes: map[int]int{}}
+		s := &site{T: t, web: &testPort{pods: make([]podBehavior, 3), clients: 2}, policy: model.OutlierPolicy{MayEject: true}, probes: map[int]int{}}
 		s.ports = map[uint16]*testPort{80: s.web}
 		s.detector = New(Config{Traffic: s, Notify: func() {}, Off: s.isOff, Probe: s.probe})
 		go s.detector.Run(klog.NewContext(t.Context(), klog.Logger{}))
@@ -173,7 +173,7 @@ func (s *site) Look(time.Time) (all []traffic.Observation, err error) {
 			if s.detector.Findings().Ejected[model.PortBackend{Frontend: service.Frontend, Backend: b.Addr}] {
 				b.Weight = 0
 				seen.Outliers.Ejected = append(seen.Outliers.Ejected, b.Addr)
-			} else if p.clients+p.outsiders > 0 {
+			} else if p.clients+p.deniedClients > 0 {
 				seen.Backends[b.Addr.Addr()] = p.evidence(pod)
 			}
 			service.Backends = append(service.Backends, b)
@@ -184,15 +184,15 @@ func (s *site) Look(time.Time) (all []traffic.Observation, err error) {
 	return all, nil
 }
 
-func (p *testPort) evidence(pod habit) traffic.Evidence {
+func (p *testPort) evidence(pod podBehavior) traffic.Evidence {
 	switch pod {
 	case refuses, drops, limitsTheVIP:
-		return traffic.Evidence{Failed: p.clients + p.outsiders}
+		return traffic.Evidence{Failed: p.clients + p.deniedClients}
 	case hangs, dropsProbesAndIsSilent:
 		return traffic.Evidence{Answered: p.clients, Abandoned: p.clients}
 	case losesReplies:
 		return traffic.Evidence{RepliesLost: true}
 	default:
-		return traffic.Evidence{Answered: p.clients, Failed: p.outsiders, SentData: p.clients > 0}
+		return traffic.Evidence{Answered: p.clients, Failed: p.deniedClients, SentData: p.clients > 0}
 	}
 }
