@@ -65,7 +65,7 @@ func (p *scriptRun) startClient(args []string) (err error) {
 
 // durationCommand makes a command with an upper limit, and perhaps a lower one.
 func (p *scriptRun) durationCommand(take func(least, most time.Duration) error) command {
-	return command{"MOST [LEAST]", func(args []string) (longest string, err error) {
+	return command{"MAX [MIN]", func(args []string) (longest string, err error) {
 		most, least := must(time.ParseDuration(args[0])), must(time.ParseDuration(append(args, "0")[1]))
 		p.locked(func() {
 			for f, s := range p.client.gaps {

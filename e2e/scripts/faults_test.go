@@ -66,7 +66,7 @@ func (p *scriptRun) faultCommands() map[string]command {
 		"poweroff":     p.nodeCommand("", p.powerOff),
 		"boot":         p.nodeFieldCommand("", func(n *node, _ []string) { n.kernel, n.cuts = newKernel(n), []string{"pods"} }),
 		"data-network": silentCommand("", func([]string) error { p.twoNetworks = true; return nil }),
-		"cut":          p.nodeCommand(" WAY", p.cut),
+		"cut":          p.nodeCommand(" PATH", p.cut),
 		"heal": p.nodeFieldCommand("", func(n *node, _ []string) {
 			n.cuts, n.dropStep = nil, ""
 			n.kernel.addresses.SetInterfaces(n.links()...)
@@ -76,7 +76,7 @@ func (p *scriptRun) faultCommands() map[string]command {
 		"lack":   p.kernelFieldCommand(" [SCHEDULER...]", func(n *node, args []string) { n.missingModules = args }),
 		"noloop": p.kernelFieldCommand("", func(n *node, _ []string) { n.noPolicyLoop = true }),
 		"own":    p.kernelFieldCommand(" ADDRESS", func(n *node, args []string) { n.unlistedAddresses = []netip.Addr{netip.MustParseAddr(args[0])} }),
-		"relay":  p.nodeCommand(" [LACK]", setRelay),
+		"relay":  p.nodeCommand(" [PROBLEM]", setRelay),
 		"damage": p.nodeCommand(" LAYER", damageKernelState),
 		"hostport": p.kernelFieldCommand(" [FRONTEND...]", func(n *node, args []string) {
 			n.hostPorts = nil

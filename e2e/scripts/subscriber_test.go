@@ -39,7 +39,7 @@ func (p *scriptRun) subscriberCommands() map[string]command {
 			return nil
 		})
 	}
-	return map[string]command{"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("FATE", p.expectOutcome)}
+	return map[string]command{"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("STATE", p.expectOutcome)}
 }
 
 // outsideAddress returns the address of the client in the family of a VIP.

@@ -181,10 +181,10 @@ func (w *world) trackDevices() {
 
 func (p *scriptRun) switchCommands() map[string]command {
 	return map[string]command{
-		"switch":      silentCommand("[HABIT...]", p.setSwitchBehaviors),
+		"switch":      silentCommand("[BEHAVIOR...]", p.setSwitchBehaviors),
 		"leaf":        silentCommand("[NODE...]", p.setSecondLeaf),
 		"announced":   p.nodeFieldCommand(" ADDRESS", func(n *node, args []string) { p.lanSwitch.learn(netip.MustParseAddr(args[0]), n.mac) }),
-		"arp-rate":    {"[MOST]", p.checkARPRates},
+		"arp-rate":    {"[MAX]", p.checkARPRates},
 		"mac-changes": silentCommand("ADDRESS COUNT", p.checkMACChanges),
 	}
 }
