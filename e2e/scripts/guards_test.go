@@ -13,8 +13,8 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
-// findUnguardedState returns what a kernel has open without its guard: see docs/operate/security.md.
-func (k *kernel) findUnguardedState() error {
+// checkDropRules returns what a kernel has open without its guard: see docs/operate/security.md.
+func (k *kernel) checkDropRules() error {
 	table := k.table.State()
 	for _, device := range k.addresses.TunnelsUp() {
 		if !k.table.HasPart("tunnels") || !slices.Contains(table.OwnTunnelDevices, device) {
@@ -43,7 +43,7 @@ func (p *process) checkGuards(k *kernel) {
 	if k.tableDeleted.Load() {
 		return
 	}
-	if err := k.findUnguardedState(); err != nil {
+	if err := k.checkDropRules(); err != nil {
 		p.locked(func() {
 			if !p.dead {
 				p.failures = append(p.failures, fmt.Errorf("on %s at %s, %w", p.name, time.Now().Format("04:05.00"), err))

@@ -77,7 +77,7 @@ func hasMissedChange(s serviceView, t *frontendState) bool {
 	keepsOwnPods := func(node string) bool { // the node shuts down while its speaker restarts
 		h := s.nodes[node]
 		isReserved := s.beganAt[Fault{"restart", node}] >= h.speakerWorkedAt && s.now < h.speakerWorkedAt+33*second
-		endsUntold := s.faults.Speaker(node) == "shutdown" && h.shutdownUnreported
+		endsUntold := s.faults.Speaker(node) == "shutdown" && h.shutdownWriteFailed
 		return t.mayUse(node) && s.hasBackendOn(node) && endsUntold && isReserved
 	}
 	if s.anyNode(isOverdue) || s.anyNode(keepsOwnPods) {
@@ -158,7 +158,7 @@ func isFailureUndetectable(s serviceView, t *frontendState) bool {
 	return lacksWitness && t.isAffected(s) || s.anyNode(func(node string) bool {
 		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
 		mayRest := s.mayHaveInactiveSpeakers()
-		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].shutdownUnreported
+		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].shutdownWriteFailed
 		goesUnnoticed := mayRest || s.usesDSR() || s.site.BGP()
 		leavesBackends := endsUntold && goesUnnoticed && s.hasBackendOn(node)
 		servesAlone := s.faults.Has(node, "cut-overlay") && !s.anyNode(servesWithPodNetwork)

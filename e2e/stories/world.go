@@ -63,8 +63,8 @@ type nodeHistory struct {
 	// aliveAt: the node and its pods could be reached. knownToNodes has the nodes whose speakers had heard it then, and have had power since.
 	aliveAt, deadAt time.Duration
 	knownToNodes    map[string]bool
-	// shutdownUnreported says that the node shuts down, and its speaker could not write that. It ends with the power.
-	shutdownUnreported bool
+	// shutdownWriteFailed says that the node shuts down, and its speaker could not write that. It ends with the power.
+	shutdownWriteFailed bool
 	// stoppedWithoutAPI says that its last speaker stopped without the API server. Routers then wait only for their hold time.
 	stoppedWithoutAPI bool
 	// ownedAddressAt is when its last report may have had the first address of the pool.
@@ -89,7 +89,7 @@ func (w *world) updateNodeHistories() {
 			h.restartedAt = w.now
 		}
 		if !w.faults.Has(node, "shutdown") {
-			h.shutdownUnreported = speaker != "" || !w.hasAPI(node)
+			h.shutdownWriteFailed = speaker != "" || !w.hasAPI(node)
 		}
 		if speaker == "" {
 			h.speakerWorkedAt = w.now
@@ -98,7 +98,7 @@ func (w *world) updateNodeHistories() {
 			h.stoppedWithoutAPI = speaker == "restart" && !w.hasAPI(node)
 		}
 		if speaker == "poweroff" {
-			h.shutdownUnreported = false
+			h.shutdownWriteFailed = false
 			h.poweredOffAt = w.now
 		}
 		if speaker != "" && speaker != "freeze" {

@@ -75,7 +75,7 @@ func TestOneAddressThroughAllNodes(t *testing.T) {
 			}
 			return err
 		}))
-		wantEntryAtEachNode(t, s, addr, "n1", "n2", "n3")
+		wantTrafficViaEachNode(t, s, addr, "n1", "n2", "n3")
 	}
 	claims, err := s.HolderLeases(ctx)
 	must(t, err)
@@ -84,8 +84,8 @@ func TestOneAddressThroughAllNodes(t *testing.T) {
 	}
 }
 
-// wantEntryAtEachNode sends 60 requests to an address. Some must enter through each node.
-func wantEntryAtEachNode(t *testing.T, s *scenario.Scenario, addr netip.Addr, nodes ...string) {
+// wantTrafficViaEachNode sends 60 requests to an address. Some must enter through each node.
+func wantTrafficViaEachNode(t *testing.T, s *scenario.Scenario, addr netip.Addr, nodes ...string) {
 	t.Helper()
 	entered, err := s.CountByEntryNode(withTimeout(t.Context(), t), addr, nodes, func() error {
 		for range 60 {

@@ -109,8 +109,8 @@ func addPair(all, ways []choiceSet, pair choiceSet) []choiceSet {
 	return all
 }
 
-// shareField reports whether two settings are values of one field.
-func shareField(a, b compat.Settings) bool {
+// haveSameField reports whether two settings are values of one field.
+func haveSameField(a, b compat.Settings) bool {
 	fields := map[string]compat.Settings{}
 	for _, one := range slices.Concat(forwardingChoices, backendChoices, furtherChoices) {
 		fields[one.field] |= one.settings
@@ -126,7 +126,7 @@ func TestEachPairOfSettingsIsPlayed(t *testing.T) {
 	for a := compat.Settings(1); a < compat.All; a <<= 1 {
 		for b := compat.Settings(1); b < a; b <<= 1 {
 			pair := a | b
-			if pair&needOtherLab != 0 || slices.Contains(untestedPairs, pair) || shareField(a, b) {
+			if pair&needOtherLab != 0 || slices.Contains(untestedPairs, pair) || haveSameField(a, b) {
 				continue
 			}
 			if pair&compat.NodePorts != 0 {

@@ -254,7 +254,7 @@ func TestServiceProxyByBGP(t *testing.T) {
 	for _, addr := range addresses {
 		s.WaitForAnswer(t, "far", addr, 80)
 	}
-	wantEntryAtEachNode(t, s, addresses[0], "n1", "n2", "n3")
+	wantTrafficViaEachNode(t, s, addresses[0], "n1", "n2", "n3")
 	patchService(t, s, "routed", `{"spec": {"externalTrafficPolicy": "Local"}}`)
 	must(t, router.WaitForHops(withTimeout(ctx, t), 2, addresses...))
 	for _, addr := range addresses {

@@ -108,7 +108,7 @@ func (s *applyStep) wantedTable(leaving []netip.Addr) model.NodeState {
 
 // syncNFTables changes the nftables table to a state and updates the record of VIPs.
 func (s *applyStep) syncNFTables(ctx context.Context, state model.NodeState) error {
-	same := nftables.Equal(s.tableContent, state) && s.hostSetupUnchanged(state)
+	same := nftables.Equal(s.tableContent, state) && s.proxyStateUnchanged(state)
 	changedByOthers := same && s.cacheValidity[LayerNFTables] == cacheStale
 	if s.cacheValidity[LayerNFTables] == cacheValid {
 		if same {
@@ -138,10 +138,10 @@ func (s *applyStep) syncNFTables(ctx context.Context, state model.NodeState) err
 	return nil
 }
 
-// hostSetupUnchanged reports whether an isolated datapath needs the same setup in the host's network namespace for
+// proxyStateUnchanged reports whether an isolated datapath needs the same setup in the host's network namespace for
 // state as for the current table. The function nftables.Equal does not cover this, because it compares only the content
 // of the table in the datapath's namespace.
-func (s *applyStep) hostSetupUnchanged(state model.NodeState) bool {
+func (s *applyStep) proxyStateUnchanged(state model.NodeState) bool {
 	return slices.Equal(s.tableContent.KubeProxyIPVSFrontends, state.KubeProxyIPVSFrontends) &&
 		(!s.kernel.Isolated || slices.Equal(s.tableContent.VIPs.AwaitingServiceProxy(), state.VIPs.AwaitingServiceProxy()))
 }

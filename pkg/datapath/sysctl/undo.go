@@ -34,7 +34,7 @@ func (s *Sysctls) recordChange(path, old, new string) error {
 	}
 	entry.Written = new
 	changes[path] = entry
-	return s.writeChangeLog(changes)
+	return s.saveOriginals(changes)
 }
 
 func (s *Sysctls) readChangeLog() (map[string]sysctlChange, error) {
@@ -53,8 +53,8 @@ func (s *Sysctls) readChangeLog() (map[string]sysctlChange, error) {
 	return changes, nil
 }
 
-// writeChangeLog replaces the file with the original sysctl values, or deletes the file if there are no changes.
-func (s *Sysctls) writeChangeLog(changes map[string]sysctlChange) error {
+// saveOriginals replaces the file with the original sysctl values, or deletes the file if there are no changes.
+func (s *Sysctls) saveOriginals(changes map[string]sysctlChange) error {
 	fail := func(err error) error {
 		if errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w. Make the directory writable for root. With SELinux, the pod needs seLinuxOptions.type spc_t", err)
@@ -114,7 +114,7 @@ func (s *Sysctls) Undo() (lines []string, err error) {
 			lines = append(lines, line)
 		}
 	}
-	return lines, errors.Join(append(failures, s.writeChangeLog(changes))...)
+	return lines, errors.Join(append(failures, s.saveOriginals(changes))...)
 }
 
 func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) {
