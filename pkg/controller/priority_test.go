@@ -247,6 +247,7 @@ func TestALargerRequestedPoolIsExtendedBeforeAServiceMoves(t *testing.T) {
 		w.createPool("lan", 0, "192.0.2.8/31")
 		w.create(service("media", "IPv4"))
 		w.create(service("game", "IPv4"))
+		w.settle()
 		w.createPool("spare", 0, "192.0.2.40/32")
 		w.create(service("dns", "IPv4", wantsPool("lan")))
 		w.wantCondition("dns", "allocated). Add a range", "you can instead give that Service another address")

@@ -53,8 +53,8 @@ func TestKernelOnlyAPreparedServerAcceptsTheSYN(t *testing.T) {
 			}
 			expect(80, model.SYNUnanswered)
 			server.Do(func() error {
-				// The test kernel has the modules, and may have no modprobe.
-				return exec.CommandContext(t.Context(), "sh", "-ec", "modprobe() { :; }; "+reason.RealServerSetup(vip, test.tunnel)).Run()
+				// The test kernel has the modules, and the machine may have neither modprobe nor udevadm.
+				return exec.CommandContext(t.Context(), "sh", "-ec", "modprobe() { :; }; udevadm() { :; }; "+reason.RealServerSetup(vip, test.tunnel)).Run()
 			})
 			expect(80, model.SYNAccepted)
 			expect(81, model.SYNRefused)
