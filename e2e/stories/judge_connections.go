@@ -73,6 +73,9 @@ func (j *judge) losesConnections(s serviceView, node string) bool {
 	if j.faults.Has(node, "cut-data") && !s.hasBackendOn(node) { // the holder cannot tell that the whole switch has failed
 		return true
 	}
+	if s.site.BGP() && s.poolSettings["maxAnnouncers"] != "" && !s.onLink(node) { // each node misses the announcers, and replaces them
+		return true
+	}
 	return s.mustLeave(node) && s.hasSuccessor(node)
 }
 
