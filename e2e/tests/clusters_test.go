@@ -298,6 +298,7 @@ func waitForWinner(
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*scenario.Timeout)
 	defer cancel()
+	var since time.Time
 	must(t, scenario.Until(ctx, func() error {
 		for _, r := range []*competingCluster{first, second} {
 			vip, err := r.VIP(ctx, addr)
@@ -310,10 +311,18 @@ func waitForWinner(
 			}
 			held := meta.FindStatusCondition(other.Status.Conditions, v1alpha1.VIPHeld)
 			if vip.Status.Node != "" && held != nil && held.Reason == v1alpha1.VIPReasonConflict {
+				if winner != r {
+					since = time.Now()
+				}
 				winner, node = r, vip.Status.Node
+				// When the clusters meet, one may report the conflict a moment before the other one gives up, too.
+				if time.Since(since) < 3*time.Second {
+					return fmt.Errorf("the %s cluster has only just got VIP %s", r.name, addr)
+				}
 				return nil
 			}
 		}
+		winner = nil
 		return fmt.Errorf("no cluster holds VIP %s while the other cluster refuses it", addr)
 	}))
 	return winner, node

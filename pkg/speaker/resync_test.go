@@ -24,6 +24,8 @@ func TestNoStalePlanLastsTenMinutes(t *testing.T) {
 		c.speaker.clusterCache.VIPs()[0].Spec.Frontends = []v1alpha1.Frontend{{
 			Port: 80, Protocol: corev1.ProtocolTCP, Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"10.87.0.9"}},
 		}}
+		c.speaker.Notify() // orders the write before the speaker's reads
+		synctest.Wait()
 		time.Sleep(10 * time.Minute)
 		if len(c.kernel.IPVS.Writes()) == 0 {
 			t.Error("after ten minutes, the port has not reached IPVS")
