@@ -49,7 +49,8 @@ func newRun(t *testing.T, outside, subnet4, subnet6 string, modes []mode) *run {
 	s, ctx := scenario.Connect(t)
 	s.WaitsForReady = true
 	r := &run{Scenario: s, t: t, root: t, ctx: ctx, outside: outside, servers: map[string]*scenario.HostServer{}, clients: map[string]*clients{}}
-	if r.attempts = 3; os.Getenv("FAIRLEAD_STRICT") != "" {
+	r.attempts = 3
+	if os.Getenv("FAIRLEAD_STRICT") != "" {
 		r.attempts = 1
 	}
 	for i, m := range modes {
@@ -86,7 +87,8 @@ func (r *run) play(operations []operation) {
 			r.attempt(op)
 			finished = true
 		})
-		if r.t = r.root; !finished {
+		r.t = r.root
+		if !finished {
 			r.root.FailNow()
 		}
 	}

@@ -51,10 +51,12 @@ func prepare(t tree, next release, today time.Time) error {
 
 // release returns the version and the addresses that the files have.
 func (t tree) release() (r release, err error) {
-	if r.module, err = t.value("go.mod", "module"); err != nil {
+	r.module, err = t.value("go.mod", "module")
+	if err != nil {
 		return r, err
 	}
-	if r.image, err = t.value("packaging/packaging.mk", "default_image :="); err != nil {
+	r.image, err = t.value("packaging/packaging.mk", "default_image :=")
+	if err != nil {
 		return r, err
 	}
 	if r.version, err = t.value(chartFile, "version:"); err == nil && !versionPattern.MatchString(r.version) {

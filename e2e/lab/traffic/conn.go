@@ -62,7 +62,8 @@ func (c *conn) ask(timeout time.Duration) (server, source string, err error) {
 func (c *conn) askByUDP(deadline time.Time) (line string, err error) {
 	for time.Now().Before(deadline) {
 		next := time.Now().Add(resendAfter)
-		if line, err = c.sendLine(next); err == nil {
+		line, err = c.sendLine(next)
+		if err == nil {
 			break
 		}
 		time.Sleep(time.Until(next))
