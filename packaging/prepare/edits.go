@@ -59,7 +59,8 @@ func (t tree) release() (r release, err error) {
 	if err != nil {
 		return r, err
 	}
-	if r.version, err = t.value(chartFile, "version:"); err == nil && !versionPattern.MatchString(r.version) {
+	r.version, err = t.value(chartFile, "version:")
+	if err == nil && !versionPattern.MatchString(r.version) {
 		err = fmt.Errorf("%s has the invalid version %q. Restore the version of the last release", chartFile, r.version)
 	}
 	return r, err

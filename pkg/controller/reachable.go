@@ -120,7 +120,8 @@ func (c *Controller) whyServiceIsUnreachable(vip *v1alpha1.VIP, svc *corev1.Serv
 	if c.isVIPAssignedButNotBound(vip) {
 		return reason.BoundNowhere.For(vip.Status.Node), 0
 	}
-	if found = reason.Judge(vip, svc); found.Found() {
+	found = reason.Judge(vip, svc)
+	if found.Found() {
 		found = c.allocationOf(vip, svc).Advise(found)
 	}
 	return found, 0

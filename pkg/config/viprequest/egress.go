@@ -27,7 +27,8 @@ func (r *Request) readEgress(svc *corev1.Service, foreign bool) {
 	var err error
 	switch {
 	case text == "" && foreign:
-		if r.egress, err = r.kubeVIPEgress.parse(svc); err != nil {
+		r.egress, err = r.kubeVIPEgress.parse(svc)
+		if err != nil {
 			r.Notices = append(r.Notices, egressNotEnabled+err.Error())
 		}
 	case errBool != nil:
@@ -75,7 +76,8 @@ func (k *kubeVIPEgressRequest) parse(svc *corev1.Service) ([]netip.Prefix, error
 	var errAllowed, errDenied error
 	k.allowed, errAllowed = parseNetworks(svc, kubeVIPEgressAllowed)
 	k.denied, errDenied = parseNetworks(svc, kubeVIPEgressDenied)
-	if k.invalid = cmp.Or(errSwitch, errAllowed, errDenied); k.invalid != nil {
+	k.invalid = cmp.Or(errSwitch, errAllowed, errDenied)
+	if k.invalid != nil {
 		return nil, k.invalid
 	}
 	destinations := k.limit(everywhere)
