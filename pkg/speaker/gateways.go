@@ -43,12 +43,27 @@ func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Ti
 			r.gatewayOutage = gateway.Outage{}
 			continue
 		}
-		elsewhere := slices.ContainsFunc(r.candidateNodes.Nodes, func(node string) bool {
-			return node != s.config.Node && slices.Contains(s.peerSpeakers.Find(node).LiveInfo().ReachedGateways, string(r.vip.Spec.Gateway))
-		})
-		r.gatewayOutage = r.gatewayOutage.Next(elsewhere, now, s.gatewayProber.Interval())
+		r.gatewayOutage = r.gatewayOutage.Next(s.otherCandidateReachesGateway(r, status), now, s.gatewayProber.Interval())
 		s.requeueAfter(r.gatewayOutage.Until.Sub(now))
 	}
+}
+
+// otherCandidateReachesGateway reports whether another candidate for a VIP says in its heartbeat that it reaches the
+// VIP's gateway. An outdated heartbeat does not count: a failed switch cuts off the gateway and the heartbeats together,
+// and the VIP would move when the switch returns.
+func (s *Speaker) otherCandidateReachesGateway(r *vipStateRow, status election.Status) bool {
+	for _, node := range r.candidateNodes.Nodes {
+		peer := status.Peers.Find(node)
+		if node == s.config.Node || !slices.Contains(peer.LiveInfo().ReachedGateways, string(r.vip.Spec.Gateway)) {
+			continue
+		}
+		if !peer.Outdated && !status.LacksAPI {
+			return true
+		}
+		// A renewal that changes nothing does not trigger a reconcile.
+		s.requeueAfter(s.gatewayProber.Interval())
+	}
+	return false
 }
 
 // isEligibleButCannotReachGateway reports whether a node cannot reach the VIP's gateway, but is otherwise eligible to hold
