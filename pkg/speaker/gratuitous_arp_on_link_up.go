@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fairlead/fairlead/pkg/election"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -34,9 +35,11 @@ const isolatedReannounceInterval, isolatedReannounceDuration, maxIsolatedReannou
 // reannounceVIPsIfPeersWereSilent repeats the gratuitous ARP while this node receives nothing from any other speaker,
 // and once more when contact is restored. The node's link may have dropped all packets without losing carrier. In that
 // case there is no link-up event that would trigger an announcement.
-func (s *Speaker) reannounceVIPsIfPeersWereSilent(boundVIPs []model.Binding, now time.Time) {
+func (s *Speaker) reannounceVIPsIfPeersWereSilent(boundVIPs []model.Binding, status election.Status, now time.Time) {
 	n := &s.nodes
-	due := !n.noPeerHeardSince.IsZero()
+	// If the link already dropped all packets when this speaker started, the first reply shows that it works again.
+	due := !n.noPeerHeardSince.IsZero() || n.awaitedFirstReply && !status.AwaitsFirstReply
+	n.awaitedFirstReply = status.AwaitsFirstReply
 	if !n.peerTableAtLastUpdate.Alone(s.heartbeat.nodeInfoFromLastReconcile.Unheard) {
 		n.noPeerHeardSince = time.Time{}
 	} else {
