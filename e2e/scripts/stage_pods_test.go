@@ -20,6 +20,7 @@ type fakeKubernetes struct {
 	pods          []storyPod
 	kubeletSeenAt map[string]time.Time
 	notReady      map[string]bool
+	bootReported  map[string]bool
 	sliceInputs   map[string]string // what the EndpointSlices of each Service were made from
 }
 
@@ -29,7 +30,9 @@ type storyPod struct {
 }
 
 func newFakeKubernetes() fakeKubernetes {
-	return fakeKubernetes{kubeletSeenAt: map[string]time.Time{}, notReady: map[string]bool{}, sliceInputs: map[string]string{}}
+	return fakeKubernetes{
+		kubeletSeenAt: map[string]time.Time{}, notReady: map[string]bool{}, bootReported: map[string]bool{}, sliceInputs: map[string]string{},
+	}
 }
 
 func (p storyPod) address(ipv4 bool) netip.Addr { return podAddress(p.Node, p.number, ipv4) }
@@ -70,13 +73,17 @@ func (s *stage) applyNetworkPolicy() {
 	}
 }
 
-// syncNodesAndSlices writes the conditions of Nodes, and the EndpointSlices.
+// syncNodesAndSlices writes the boot IDs and conditions of Nodes, and the EndpointSlices.
 func (s *stage) syncNodesAndSlices() {
 	works := s.APIWorks()
 	for _, n := range s.members {
 		heard := s.faults.HasKubelet(n.name)
 		if heard || !works {
 			s.kubeletSeenAt[n.name] = time.Now()
+		}
+		if heard && works && !s.bootReported[n.name] {
+			bootID := fmt.Sprintf(`status: {nodeInfo: {bootID: "%d"}}`, time.Now().UnixMilli())
+			s.bootReported[n.name] = s.patch(keyOf("node", n.name), bootID) == nil
 		}
 		givenUp := !heard && (s.notReady[n.name] || time.Since(s.kubeletSeenAt[n.name]) > nodeMonitorGrace)
 		if !works || givenUp == s.notReady[n.name] {

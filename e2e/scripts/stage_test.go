@@ -187,6 +187,7 @@ func (s *stage) setNode(n *node, before stories.Faults) {
 	case before.Speaker(n.name):
 	case "poweroff":
 		mustSucceed(s.powerOff(n, nil))
+		delete(s.bootReported, n.name)
 	case "kill":
 		n.kill()
 	case "shutdown", "restart":

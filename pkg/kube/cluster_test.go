@@ -66,6 +66,7 @@ func TestOnlyRelevantNodeUpdatesNotify(t *testing.T) {
 		"Ready condition is relevant": {func(n *corev1.Node) {
 			n.Status.Conditions[0].Status = corev1.ConditionUnknown
 		}, true},
+		"new boot ID is relevant":   {func(n *corev1.Node) { n.Status.NodeInfo.BootID = "2" }, true},
 		"changed label is relevant": {func(n *corev1.Node) { n.Labels["rack"] = "2" }, true},
 		"changed address is relevant": {func(n *corev1.Node) {
 			n.Status.Addresses[2].Address = "192.0.2.2"
