@@ -70,13 +70,22 @@ func (j *judge) losesConnections(s serviceView, node string) bool {
 	if len(j.members) == 2 && j.faults.Any("cut-hosts") { // two nodes cannot tell which of them is isolated
 		return true
 	}
-	if j.faults.Has(node, "cut-data") && !s.hasBackendOn(node) { // the holder cannot tell that the whole switch has failed
+	// A holder without a backend cannot tell that the whole switch has failed, or that a backend's link has just returned.
+	if !s.hasBackendOn(node) && (j.faults.Has(node, "cut-data") || j.anyNode(s.lostDataLinkBriefly)) {
 		return true
 	}
-	if s.site.BGP() && s.poolSettings["maxAnnouncers"] != "" && !s.onLink(node) { // each node misses the announcers, and replaces them
+	// Off the link, each node misses the announcers, and replaces them. A new node may replace one too.
+	if s.site.BGP() && s.poolSettings["maxAnnouncers"] != "" && (!s.onLink(node) || len(j.members) > j.site.Nodes) {
 		return true
 	}
 	return s.mustLeave(node) && s.hasSuccessor(node)
+}
+
+// lostDataLinkBriefly reports whether the only node with backends had a link failure of about a second.
+func (s serviceView) lostDataLinkBriefly(node string) bool {
+	f := Fault{"cut-data", node}
+	hasOtherBackend := s.anyNode(func(other string) bool { return other != node && s.hasBackendOn(other) })
+	return s.endedAt[f] > 0 && !s.faults[f] && s.endedAt[f] < s.beganAt[f]+2*second && s.hasBackendOn(node) && !hasOtherBackend
 }
 
 func (s serviceView) hasSuccessor(node string) bool {

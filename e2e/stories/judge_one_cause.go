@@ -15,6 +15,8 @@ const (
 	returnTime = 5 * second
 	// kernelServesFor is how long a VIP without a standby outlasts its speaker: 30 s from the last refresh, which may be 2 s old.
 	kernelServesFor = 28 * second
+	// watchRetryTime is how long after an API outage the watches of the roster's writer may still be disconnected.
+	watchRetryTime = 6 * second
 	// bfdTime is how long a router with BFD uses a dead node.
 	bfdTime = second
 )
@@ -62,7 +64,8 @@ func (s serviceView) routerDetectionTime() time.Duration {
 
 // recoveryDelay returns how long clients may still wait when a node can serve again, or a limit ends.
 func (s serviceView) recoveryDelay() time.Duration {
-	if !s.oneCause || s.hasHealthCheck() {
+	awaitsRoster := s.mayHaveInactiveSpeakers() && s.endedAt[noAPI] > 0 && s.now < s.endedAt[noAPI]+watchRetryTime
+	if !s.oneCause || s.hasHealthCheck() || awaitsRoster {
 		return s.addDetectionTimes(recoveryTime)
 	}
 	return returnTime

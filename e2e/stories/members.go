@@ -1,6 +1,9 @@
 package stories
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // setMembers lets nodes join, and removes those whose event remove has ended. Both need the API server.
 func (d *runner) setMembers(events []Event) {
@@ -47,7 +50,7 @@ func (d *runner) join(node string) {
 	d.logChange("%s joins, error %v", node, err)
 	if err == nil {
 		d.addMember(node)
-		d.membersChanged()
+		d.membersChanged(speakerStartTime)
 	}
 }
 
@@ -57,12 +60,20 @@ func (d *runner) remove(node string) {
 	if err == nil {
 		d.members = slices.DeleteFunc(d.members, func(member string) bool { return member == node })
 		delete(d.objects, node)
-		d.membersChanged()
+		d.membersChanged(0)
 	}
 }
 
-func (j *judge) membersChanged() {
+// speakerStartTime is how long a new node needs to become a working DSR backend.
+const speakerStartTime = second
+
+// membersChanged allows an outage only for Services that use DSR toward nodes.
+func (j *judge) membersChanged(dsrOutage time.Duration) {
 	for _, name := range j.services {
-		j.recordEdit(name, 0, true)
+		var outage time.Duration
+		if s := j.serviceView(name); s.usesDSR() && s.hasSetting("backend", "backends.kind", "Nodes") {
+			outage = dsrOutage
+		}
+		j.recordEdit(name, outage, true)
 	}
 }
