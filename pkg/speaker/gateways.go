@@ -43,7 +43,7 @@ func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Ti
 			r.gatewayOutage = gateway.Outage{}
 			continue
 		}
-		r.gatewayOutage = r.gatewayOutage.Next(s.otherCandidateReachesGateway(r, status), now, s.gatewayProber.Interval())
+		r.gatewayOutage = r.gatewayOutage.Next(s.otherCandidateReachesGateway(r, status.Peers), now, s.gatewayProber.Interval())
 		s.requeueAfter(r.gatewayOutage.Until.Sub(now))
 	}
 }
@@ -51,13 +51,13 @@ func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Ti
 // otherCandidateReachesGateway reports whether another candidate for a VIP says in its heartbeat that it reaches the
 // VIP's gateway. An outdated heartbeat does not count: a failed switch cuts off the gateway and the heartbeats together,
 // and the VIP would move when the switch returns.
-func (s *Speaker) otherCandidateReachesGateway(r *vipStateRow, status election.Status) bool {
+func (s *Speaker) otherCandidateReachesGateway(r *vipStateRow, peers election.PeerStatuses) bool {
 	for _, node := range r.candidateNodes.Nodes {
-		peer := status.Peers.Find(node)
+		peer := peers.Find(node)
 		if node == s.config.Node || !slices.Contains(peer.LiveInfo().ReachedGateways, string(r.vip.Spec.Gateway)) {
 			continue
 		}
-		if !peer.Outdated && !status.LacksAPI {
+		if !peer.HeartbeatStale {
 			return true
 		}
 		// A renewal that changes nothing does not trigger a reconcile.
