@@ -53,7 +53,7 @@ func (a *Allocator) adviseMovingService(full *vipPool, r *Request, family iprang
 	cause := fmt.Sprintf("%s is in use by %s, which did not request the pool", addr, a.describeRequester(service, r))
 	move := fmt.Sprintf("give that Service another address with the annotation %s=%s", viprequest.AnnotationPool, name)
 	if capacity := full.free.Usage(family).Capacity; !capacity.IsInt64() || capacity.Int64() > 1 {
-		// Only a pool of one address shows that the requester needs this very address, which justifies moving a Service.
+		// Only a pool of one address shows that the requester needs that particular address, which justifies moving a Service.
 		return fmt.Sprintf("Add a range to the pool's spec.addresses. %s. If its clients can change their address, you can instead %s", cause, move)
 	}
 	if full.autoAssign() {
