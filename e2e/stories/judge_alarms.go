@@ -17,12 +17,17 @@ const (
 // failurePeriod follows the failed requests of a Service.
 type failurePeriod struct {
 	first, last time.Duration
+	// lastTCP is when a TCP request last failed. A hung UDP server looks like one that never replies.
+	lastTCP time.Duration
 	// lastLongFailureAt is when requests had last been failing for longer than shortFailure, or 0.
 	lastLongFailureAt time.Duration
 }
 
-func (j *judge) recordFailure(service string) {
-	period := j.failurePeriods[service]
+func (j *judge) recordFailure(f Frontend) {
+	period := j.failurePeriods[f.Service]
+	if !f.UDP {
+		period.lastTCP = j.now
+	}
 	if j.now > period.last+shortFailure {
 		period.first = j.now
 	}
@@ -30,7 +35,7 @@ func (j *judge) recordFailure(service string) {
 	if period.last > period.first+shortFailure {
 		period.lastLongFailureAt = j.now
 	}
-	j.failurePeriods[service] = period
+	j.failurePeriods[f.Service] = period
 }
 
 // checkAlarms wants the alarm for a backend that hangs, and only for a lasting failure. A fault may keep Fairlead from ending it.
@@ -56,7 +61,7 @@ func (j *judge) checkAlarms() {
 // isAlarmDue reports whether a hung backend is the only fault, and requests that IPVS can judge have failed for long enough.
 func (j *judge) isAlarmDue(s serviceView) bool {
 	period := j.failurePeriods[s.name]
-	hasLasted := period.last == j.now && j.now > max(period.first, j.changedAt)+alarmTime+j.slack
+	hasLasted := period.lastTCP == j.now && j.now > max(period.first, j.changedAt)+alarmTime+j.slack
 	if !hasLasted {
 		return false
 	}
