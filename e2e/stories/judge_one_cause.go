@@ -15,8 +15,8 @@ const (
 	returnTime = 5 * second
 	// kernelServesFor is how long a VIP without a standby outlasts its speaker: 30 s from the last refresh, which may be 2 s old.
 	kernelServesFor = 28 * second
-	// watchRetryTime is how long after an API outage the watches of the roster's writer may still be disconnected.
-	watchRetryTime = 6 * second
+	// rosterPause is how long the roster stays unchanged after an API outage.
+	rosterPause = 10 * second
 	// bfdTime is how long a router with BFD uses a dead node.
 	bfdTime = second
 )
@@ -64,9 +64,11 @@ func (s serviceView) routerDetectionTime() time.Duration {
 
 // recoveryDelay returns how long clients may still wait when a node can serve again, or a limit ends.
 func (s serviceView) recoveryDelay() time.Duration {
-	awaitsRoster := s.mayHaveInactiveSpeakers() && s.endedAt[noAPI] > 0 && s.now < s.endedAt[noAPI]+watchRetryTime
-	if !s.oneCause || s.hasHealthCheck() || awaitsRoster {
+	if !s.oneCause || s.hasHealthCheck() {
 		return s.addDetectionTimes(recoveryTime)
+	}
+	if s.mayHaveInactiveSpeakers() && s.endedAt[noAPI] > 0 {
+		return max(returnTime, s.endedAt[noAPI]+rosterPause+2*second-s.now)
 	}
 	return returnTime
 }

@@ -155,7 +155,14 @@ func isFailureUndetectable(s serviceView, t *frontendState) bool {
 	isIsolated := func(node string) bool { return s.faults.Has(node, "cut-hosts") }
 	servesWithPodNetwork := func(node string) bool { return t.canServe(s, node) && !s.faults.Has(node, "cut-overlay") }
 	lacksWitness := len(connected) < 2 && (s.faults.Has(Cluster, "router-down") || s.anyNode(isIsolated))
-	return lacksWitness && t.isAffected(s) || s.anyNode(func(node string) bool {
+	// The standby may serve for a moment, and then return the VIP to the isolated node.
+	isAffected := t.isAffected(s) || t.affectedByFault && s.anyNode(isIsolated)
+	// On a second network, a standby must have seen another node there before.
+	startedTooLate := func(holder string) bool {
+		cutAt := s.beganAt[Fault{"cut-data", holder}]
+		return s.faults.Has(holder, "cut-data") && t.mayUse(holder) && len(connected) == 1 && s.nodes[connected[0]].noSpeakerAt+2*second > cutAt
+	}
+	return lacksWitness && isAffected || s.anyNode(startedTooLate) || s.anyNode(func(node string) bool {
 		losesReplies := s.usesNodes() && s.usesDSR() && !s.onLink(node) && s.faults.OnLAN(node)
 		mayRest := s.mayHaveInactiveSpeakers()
 		endsUntold := s.faults.Speaker(node) == "shutdown" && s.nodes[node].shutdownWriteFailed
