@@ -30,6 +30,10 @@ func vipsNeedingGatewayProbe(rows []*vipStateRow) (vips []*v1alpha1.VIP) {
 	return vips
 }
 
+func (s *Speaker) updateGatewayProbes() {
+	s.gatewayProber.SetTargets(vipsNeedingGatewayProbe(s.vipStates.lastCommittedRows()), s.localNetwork.interfacesWithCarrier, len(s.nodes.all))
+}
+
 // updateGatewayOutagesOfVIPs decides how long this node keeps each VIP whose gateway it cannot reach, and stores the
 // result in the VIP's row.
 func (s *Speaker) updateGatewayOutagesOfVIPs(status election.Status, now time.Time) {

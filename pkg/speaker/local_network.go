@@ -57,6 +57,10 @@ func (s *Speaker) refreshLocalNetworkIfStale() (err error) {
 	interfaces := interfacesWithCarrier(s.localNetwork.interfaces)
 	s.reannounceVIPsOnLinkUp(interfaces)
 	s.localNetwork.interfacesWithCarrier = interfaces
+	if len(s.gatewayProber.Unreachable()) > 0 {
+		// The gateway's interface may have its carrier again. This reconcile must know that, or it hands the VIPs over.
+		s.updateGatewayProbes()
+	}
 	// When the node's addresses change, as when the network plugin starts, its routes may have changed too.
 	if !slices.Equal(s.localNetwork.nodeAddresses, own) {
 		s.deadNodeMonitor.RoutesChanged()
