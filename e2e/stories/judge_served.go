@@ -67,6 +67,7 @@ func (j *judge) classifyRequest(s serviceView, t *frontendState, f Frontend) str
 	if s.faults.Any("silent") && !s.hasHealthCheck() && s.mustHaveEjected(f) {
 		return mustBeServed
 	}
+	s.unchecked = f.UDP
 	if name := findLimit(s, t); name != "" {
 		return name
 	}

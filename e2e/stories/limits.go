@@ -225,5 +225,5 @@ func hasUndetectedHungPod(s serviceView) bool {
 // avoidsHungNodes reports whether a health check diverts clients from a node whose pods all hang. With Local, the VIP stays there.
 func (s serviceView) avoidsHungNodes() bool {
 	withdraws := s.site.BGP() && s.poolSettings["withdrawWithoutBackends"] == "true"
-	return s.hasHealthCheck() && (!s.isLocal() || withdraws)
+	return s.hasHealthCheck() && !s.unchecked && (!s.isLocal() || withdraws)
 }

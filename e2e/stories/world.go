@@ -164,10 +164,12 @@ type serviceView struct {
 	*world
 	name                   string
 	settings, poolSettings objectSettings
+	// unchecked is true while the judge looks at a UDP frontend, to which the stories' health checks do not apply.
+	unchecked bool
 }
 
 func (w *world) serviceView(name string) serviceView {
-	return serviceView{w, name, w.objects[name], w.objects["pool"]}
+	return serviceView{world: w, name: name, settings: w.objects[name], poolSettings: w.objects["pool"]}
 }
 
 // hasSetting reports whether the Service's annotation or the pool's field has one of some values. Either may apply.
