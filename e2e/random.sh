@@ -38,7 +38,7 @@ play_rounds() {
     pattern="^($(sed -n 's/.*Random test \(\w*\) starts at seed.*/\1/p' "$log" | sort -u | paste -sd'|'))\$"
     round=$((round + 1))
   done
-  grep -E '^(--- PASS|ok\s)' "$log"
+  grep -E '^ok\s' "$log"
 }
 
 play_in_kernel() {
