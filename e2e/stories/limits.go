@@ -28,7 +28,9 @@ var limitsOfOneCause = []knownLimit{
 		mayAcquire := func(node string) bool { return s.canServe(node) && s.nodes[node].syncedAt > at+15*second }
 		return ended && t.answeredAt < at+second && !s.anyNode(mayAcquire)
 	}},
-	{"Some pod failures need a health check", func(s serviceView, _ *frontendState) bool { return !s.avoidsHungNodes() && hasUndetectedHungPod(s) }},
+	{"Some pod failures need a health check", func(s serviceView, t *frontendState) bool {
+		return (!s.hasHealthCheck() || s.unchecked) && hasUndetectedHungPod(s) || staysWithHungPods(s, t)
+	}},
 	{"kube-proxy does not detect failed nodes", func(s serviceView, _ *frontendState) bool {
 		return s.usesKubeProxy() && s.anyPod(func(p Pod) bool {
 			return s.anyNode(func(node string) bool { return s.faults.OnLAN(node) && !s.reaches(node, p.Node) }) || !s.faults.OnLAN(p.Node)
@@ -217,13 +219,16 @@ func hasUndetectedHungPod(s serviceView) bool {
 	return s.anyNode(func(node string) bool {
 		f := Fault{"silent", node}
 		since := max(s.beganAt[f], s.editedAt[s.name])
-		isUnnoticed := !s.avoidsHungNodes() || s.usesKubeProxy() || s.now < since+checkTime+recoveryTime
+		isUnnoticed := !s.hasHealthCheck() || s.unchecked || s.usesKubeProxy() || s.now < since+checkTime+recoveryTime
 		return s.faults[f] && s.hasBackendOn(node) && isUnnoticed
 	})
 }
 
-// avoidsHungNodes reports whether a health check diverts clients from a node whose pods all hang. With Local, the VIP stays there.
-func (s serviceView) avoidsHungNodes() bool {
+// staysWithHungPods reports whether the VIP of a Local Service is on a node whose pods hang. Failed checks do not move it.
+func staysWithHungPods(s serviceView, t *frontendState) bool {
+	usesOwnPods := s.isLocal() && !s.hasSetting("backend", "backends.kind", "Nodes", "Static")
 	withdraws := s.site.BGP() && s.poolSettings["withdrawWithoutBackends"] == "true"
-	return s.hasHealthCheck() && !s.unchecked && (!s.isLocal() || withdraws)
+	return usesOwnPods && !withdraws && s.anyNode(func(node string) bool {
+		return t.mayUse(node) && s.faults.Has(node, "silent") && s.hasBackendOn(node)
+	})
 }
