@@ -71,7 +71,6 @@ func (o *options) flags() *pflag.FlagSet {
 	kube.AddPprofFlag(flags, &o.pprofAddress)
 	flags.StringVar(&o.namespace, "namespace", "fairlead-system",
 		"namespace of the controller, its leader election Lease, and the ConfigMaps selected by --vip-configmap-selector")
-	kube.AddRetiredFlags(flags)
 	flags.BoolVar(&o.leaderElect, "leader-elect", true,
 		"enable leader election, so that only one replica is active at a time")
 	flags.StringVar(&o.identity, "leader-election-identity", "",

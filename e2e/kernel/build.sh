@@ -19,7 +19,7 @@ suites=(sid trixie-backports)
 work=$cache/build-lab-$name
 log=$work/build.log
 [ "$(uname -m)" = x86_64 ] || fail "the lab's own kernel is User-Mode Linux, which needs x86_64, and this machine is $(uname -m): \
-after modprobe ip_vs, only make test-lacking needs that kernel"
+after modprobe ip_vs, only make test-lab NAME=lacking needs that kernel"
 mkdir -p "$work"
 cd "$work"
 touch "$log"

@@ -171,8 +171,7 @@ func TestInvalidConfigMapEntriesAreReported(t *testing.T) {
 		// The frontends of an invalid line stay until the line is valid again.
 		w.wantMapped("2001:db8::7=nginx:80 203.0.113.5=nginx:80+other:81 203.0.113.6=other:80+other:81 203.0.113.7=other:80+other:81")
 		for _, vip := range w.vips() {
-			// Speakers of older releases ignore proxyProtocol. A source range that is not a CIDR makes them keep the
-			// port closed.
+			// The last source range keeps the port closed if proxyProtocol gets lost.
 			if f := vip.Spec.Frontends; vip.Name == "203.0.113.6" &&
 				(f[0].ProxyProtocol != v1alpha1.ProxyV1 || len(f[0].SourceRanges) != 1 || f[0].SourceRanges[0] != v1alpha1.OnlyWithHeader) {
 				t.Errorf("%s is mapped with PROXY, but has the frontend %+v", vip.Name, f[0])

@@ -78,7 +78,7 @@ func TestAnInvalidLineKeepsOnlyItsMethod(t *testing.T) {
 	}
 }
 
-// An older release did not record the lines.
+// A stored VIP may have no record of its lines.
 func TestAnInvalidLineWithoutARecordKeepsItsSettings(t *testing.T) {
 	for _, method := range []string{":DR", ":PROXY"} {
 		withAndWithoutRestarts(t, method, func(w *invalidWorld) {

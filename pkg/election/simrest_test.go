@@ -25,7 +25,7 @@ func (s *sim) toggleOnActiveList(n *simNode) {
 func (s *sim) spareWeights() map[string]int {
 	weights := map[string]int{}
 	for _, node := range s.nodes {
-		if !node.isOldRelease && !s.activeList.Includes(node.name) {
+		if !node.keepalivesOff && !s.activeList.Includes(node.name) {
 			weights[node.name] = -1
 		}
 	}
@@ -64,15 +64,15 @@ func TestSimulatedRostersNeverGiveTwoHolders(t *testing.T) {
 	t.Parallel()
 	kinds := []faultKind{freezes, isKilled, losesAPI, isSlow, heals, isCordoned, isWanted, apiAway}
 	for old := range 2 {
-		playActiveLists(t, simConfig{policy: Release, oldSpeakers: old, slowMessageRate: 20}, checkOneAnnouncer, kinds...)
-		playActiveLists(t, simConfig{policy: Release, oldSpeakers: old, liveness: true}, checkOneUnrevoked, append(kinds, losesLAN)...)
+		playActiveLists(t, simConfig{policy: Release, noKeepalives: old, slowMessageRate: 20}, checkOneAnnouncer, kinds...)
+		playActiveLists(t, simConfig{policy: Release, noKeepalives: old, liveness: true}, checkOneUnrevoked, append(kinds, losesLAN)...)
 	}
 }
 
 func TestSimulatedRostersMoveNothing(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playActiveLists(t, simConfig{policy: Hold, oldSpeakers: old, liveness: true},
+		playActiveLists(t, simConfig{policy: Hold, noKeepalives: old, liveness: true},
 			func(s *sim) func() error { return bothChecks(checkAlwaysServed(s), checkNoMoves(s)) })
 	}
 }

@@ -19,7 +19,7 @@ func TestSimulationDetectsABrokenProtocol(t *testing.T) {
 	signs := simConfig{nodes: 4, vips: 4, policy: Release, slowMessageRate: 2, liveness: true}
 	hold := simConfig{nodes: 4, vips: 4, policy: Hold, liveness: true}
 	two, mixed := hold, hold
-	two.nodes, mixed.oldSpeakers = 2, 1
+	two.nodes, mixed.noKeepalives = 2, 1
 	usual := atRandom(freezes, losesAPI, heals)
 	inOutages := func(seed uint64) []fault { return faultsDuringOutage(seed, 2) }
 	diesInAnOutage := func(uint64) []fault { return []fault{{begun, 0, apiAway}, {begun, 0, losesPower}} }
@@ -121,11 +121,11 @@ func TestACutOffSpeakerRevokesNobody(t *testing.T) {
 }
 
 // TestAStarvedSpeakerKeepsItsVIPs repeatedly starves speakers of CPU time, while their kernels keep serving. No VIP may
-// move, even from a speaker of an older release that answers no keepalives.
+// move, even from a speaker that answers no keepalives.
 func TestAStarvedSpeakerKeepsItsVIPs(t *testing.T) {
 	t.Parallel()
 	for old := range 2 {
-		playAll(t, simConfig{policy: Hold, liveness: true, oldSpeakers: old}, checkNoMoves, checkAllHeld, isStarved)
+		playAll(t, simConfig{policy: Hold, liveness: true, noKeepalives: old}, checkNoMoves, checkAllHeld, isStarved)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestProblemReasonNeedsNoWriteOfItsOwn(t *testing.T) {
 	for _, test := range []struct {
 		name          string
 		before, after VIPReport
-		upgrade       bool // an older speaker wrote the status, so it has no problemReason
+		upgrade       bool // the stored status has no problemReason
 		writes        int
 		want          string
 	}{

@@ -74,7 +74,7 @@ func flagRow(f *pflag.Flag) string {
 	if f.DefValue != "" && f.DefValue != "[]" {
 		value = "`" + f.DefValue + "`"
 	}
-	return row(name, value, strings.TrimSuffix(f.Usage+": "+f.Deprecated, ": "))
+	return row(name, value, f.Usage)
 }
 
 func table(columns ...string) string {

@@ -36,7 +36,7 @@ type Frontend struct {
 	Share *Share `json:"share,omitempty"`
 	// sourceRanges are the ranges from which clients may connect, as CIDRs of the VIP's family. If
 	// empty, all clients may connect. With proxyProtocol the controller adds the entry
-	// "only-with-proxy-protocol", which makes older speakers keep the port closed.
+	// "only-with-proxy-protocol", which keeps the port closed if proxyProtocol gets lost.
 	// +listType=atomic
 	// +optional
 	SourceRanges []string `json:"sourceRanges,omitempty"`

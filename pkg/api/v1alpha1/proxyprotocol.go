@@ -16,9 +16,8 @@ const (
 	ProxyV2 ProxyProtocol = "v2"
 )
 
-// OnlyWithHeader is the last of the sourceRanges of a frontend that needs a header. An older speaker knows
-// no proxyProtocol, and would let clients write their own header. It keeps a port closed if a source
-// range is no CIDR. The entry also outlasts an older CustomResourceDefinition, which drops proxyProtocol.
+// OnlyWithHeader is the last of the sourceRanges of a frontend that needs a header. Stored VIPs may have
+// only this entry and no proxyProtocol. Their ports must stay closed, or clients could write their own header.
 const OnlyWithHeader = "only-with-proxy-protocol"
 
 // NeedsHeader reports whether the backends must get no connection without a header.

@@ -150,7 +150,7 @@ func TestACauseNeedsEvidenceFromThePodsNode(t *testing.T) {
 		"a policy that admits only clients": {(*fixture).onlyClients, "untried from a node, untried tunnel", "through a tunnel"},
 		"the same without the caller": {func(s *fixture) { s.onlyClients(); *s.call = Call{} },
 			"untried this machine, untried from a node, untried tunnel", "not tested from a client"},
-		"the same with an older speaker": {func(s *fixture) { s.onlyClients(); s.other.Ports = nil },
+		"the same without findings of the other node": {func(s *fixture) { s.onlyClients(); s.other.Ports = nil },
 			"untried tunnel, untried backend", "NetworkPolicy clients selects the pod"},
 		"the same with a health check": {func(s *fixture) {
 			s.onlyClients()

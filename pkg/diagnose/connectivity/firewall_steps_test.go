@@ -27,7 +27,7 @@ func TestDropsOfRealClientsAreNamed(t *testing.T) {
 			s.port.Backends, s.slice.Endpoints = nil, nil
 			s.dropClient(s.call.From, vipPort)
 		}, "failed this machine, broken backend", reason.NoPod.Code},
-		"an older speaker": {func(*fixture) {}, "", "cannot detect firewall rules"},
+		"no findings on firewalls": {func(*fixture) {}, "", "cannot detect firewall rules"},
 	})
 }
 

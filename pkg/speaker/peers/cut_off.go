@@ -12,7 +12,7 @@ import (
 // again. That duration is 0 for a node without peers.
 //
 // Nodes that were removed or have announced their shutdown are ignored. A speaker that starts later never hears from
-// them, so it would reach a different result than older speakers, and routers would prefer its routes.
+// them, so it would reach a different result than the others, and routers would prefer its routes.
 func (t *Table) CutOff() (now bool, in time.Duration) {
 	var unheard []time.Duration
 	for _, speaker := range t.speakers {

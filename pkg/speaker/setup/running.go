@@ -52,8 +52,8 @@ func (n *Node) isLocked() bool {
 }
 
 // RefuseWhileRunning returns an error if the given program is running on this node. It checks processes, the lock, the
-// control socket and the metrics port, because no single check is enough: older releases take no lock, and a container
-// may not see their processes or files.
+// control socket and the metrics port, because no single check is enough: a container may not see the
+// program's process or files.
 func RefuseWhileRunning(ctx context.Context, node *Node, program *cobra.Command) error {
 	port, prefix := SpeakerMetricsPort, "fairlead_speaker_"
 	remedy := version.LinkDocs("Remove the node from DaemonSet fairlead-speaker first (docs/operate/maintenance.md#clean-a-node). You do not need ") +
