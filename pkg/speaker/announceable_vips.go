@@ -27,7 +27,7 @@ func (s *Speaker) MayAnnounce(addr netip.Addr) bool {
 // timeLeftToAnnounceVIPs returns how long this node may still announce its VIPs. The elector grants that permission for
 // a few seconds at a time, and keeps extending it.
 func (s *Speaker) timeLeftToAnnounceVIPs() time.Duration {
-	return s.vipElector.AnnounceUntil().Sub(s.config.Clock())
+	return s.elector.AnnounceUntil().Sub(s.config.Clock())
 }
 
 // setAnnounceableVIPs stores the addresses for which MayAnnounce returns true. These are the addresses in `bindings`,

@@ -17,7 +17,7 @@ import (
 func (s *Speaker) newHealthMonitor() *health.Monitor {
 	c := s.config
 	config := health.Config{
-		Node: c.Node, Slices: s.clusterCache.EndpointSlices, Notify: s.Notify, Recorder: c.Recorder,
+		Node: c.Node, Slices: s.cluster.EndpointSlices, Notify: s.Notify, Recorder: c.Recorder,
 		Problems: s.nodeProblems, Metrics: c.Metrics.healthMonitorMetrics,
 		Checker: healthcheck.New(healthcheck.Config{Notify: s.Notify, Observe: c.Metrics.recordHealthCheck, Probe: c.ProbeBackend}),
 		Find: func(addr netip.Addr) health.VIP {

@@ -57,15 +57,15 @@ func (s *Speaker) keepVIPsOfPreviousSpeakerAlive(ctx context.Context, inherited 
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
-		if ctx.Err() != nil || s.vipElector.Status().Joined {
+		if ctx.Err() != nil || s.elector.Status().Joined {
 			return
 		}
-		err := s.kernelDatapath.ExtendLifetimes(inherited, election.DefaultTiming().RestartGrace)
+		err := s.datapath.ExtendLifetimes(inherited, election.DefaultTiming().RestartGrace)
 		// Ignore the error, because a probe that could not be sent is no reason to give up a VIP.
 		users, _ = s.config.Kernel.Announcer.Probe(ctx, inherited)
 		taken := slices.DeleteFunc(slices.Clone(inherited), func(b model.Binding) bool { return !isTaken(b) })
 		inherited = slices.DeleteFunc(inherited, isTaken)
-		if err := errors.Join(err, s.kernelDatapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {
+		if err := errors.Join(err, s.datapath.ExtendLifetimes(taken, restartLifetimeMargin)); err != nil {
 			klog.FromContext(ctx).Error(err, "Cannot extend the lifetime of the VIP addresses that the previous speaker left on this node, "+
 				"so they may expire")
 		}

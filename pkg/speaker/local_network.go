@@ -47,7 +47,7 @@ func (s *Speaker) refreshLocalNetworkIfStale() (err error) {
 	if err != nil {
 		return err
 	}
-	if foreign := s.kernelDatapath.Foreign(bound); len(foreign) > 0 {
+	if foreign := s.datapath.Foreign(bound); len(foreign) > 0 {
 		own = append(own, foreign...)
 		slices.SortFunc(own, netip.Addr.Compare)
 	}
@@ -67,7 +67,7 @@ func (s *Speaker) refreshLocalNetworkIfStale() (err error) {
 	}
 	s.localNetwork.nodeAddresses = own
 	s.localNetwork.kubeProxyUsesIPVS = hasKubeProxyIPVSDevice(found)
-	s.kernelDatapath.Invalidate(datapath.LayerAddresses)
+	s.datapath.Invalidate(datapath.LayerAddresses)
 	return nil
 }
 

@@ -7,5 +7,5 @@ func (s *Speaker) BoundOn(vip string) string { return s.vipStates.findCommittedR
 
 // CheckFailure says why a health check fails, or returns "". Any goroutine may call it.
 func (s *Speaker) CheckFailure(target model.Target) string {
-	return s.backendHealthMonitor.Failure(target)
+	return s.health.Failure(target)
 }

@@ -23,18 +23,18 @@ const nodeWatchIdleTimeout = 5 * time.Minute
 // never waits.
 func (s *Speaker) updateNodeWatch(ctx context.Context, status election.Status) (readyToPlan bool) {
 	needsNodes := func(vip *v1alpha1.VIP) bool {
-		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.clusterCache.EndpointSlices)
+		return plan.NeedsNodesWhileInactive(vip, s.config.Node, s.cluster.EndpointSlices)
 	}
 	isBackend := func() bool {
 		return len(s.heartbeat.nodeInfoFromLastReconcile.TunnelEndpoints) > 0 ||
-			slices.ContainsFunc(s.backendDrainTracker.Planned(), (*model.VIP).HasDSRBackends)
+			slices.ContainsFunc(s.drains.Planned(), (*model.VIP).HasDSRBackends)
 	}
-	if status.Inactive && (isBackend() || slices.ContainsFunc(s.clusterCache.VIPs(), needsNodes)) {
+	if status.Inactive && (isBackend() || slices.ContainsFunc(s.cluster.VIPs(), needsNodes)) {
 		s.nodes.lastNeededOtherNodesAt = time.Now()
 	}
 	if status.Inactive && time.Since(s.nodes.lastNeededOtherNodesAt) >= nodeWatchIdleTimeout {
-		s.clusterCache.WatchNodes(ctx, s.config.Node)
+		s.cluster.WatchNodes(ctx, s.config.Node)
 		return true
 	}
-	return s.clusterCache.WatchNodes(ctx, "") || len(status.VIPsToBind) > 0
+	return s.cluster.WatchNodes(ctx, "") || len(status.VIPsToBind) > 0
 }

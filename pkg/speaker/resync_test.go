@@ -21,7 +21,7 @@ func TestNoStalePlanLastsTenMinutes(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		// The planner cannot notice a change in place.
-		c.speaker.clusterCache.VIPs()[0].Spec.Frontends = []v1alpha1.Frontend{{
+		c.speaker.cluster.VIPs()[0].Spec.Frontends = []v1alpha1.Frontend{{
 			Port: 80, Protocol: corev1.ProtocolTCP, Backends: &v1alpha1.Backends{Kind: v1alpha1.BackendStatic, Addresses: []string{"10.87.0.9"}},
 		}}
 		c.speaker.Notify() // orders the write before the speaker's reads

@@ -32,7 +32,7 @@ type Standalone interface {
 type standaloneLBPoller struct {
 	// standaloneLBClient is nil if the speaker does not look for a standalone load balancer.
 	standaloneLBClient Standalone
-	clusterCache       Cluster
+	cluster            Cluster
 	requestReconcile   func()
 	polledVIPs         atomic.Pointer[[]netip.Addr]
 }
@@ -62,7 +62,7 @@ func (w *standaloneLBPoller) poll(ctx context.Context) {
 		w.requestReconcile()
 	}
 	conflicts := slices.DeleteFunc(slices.Clone(vips), func(addr netip.Addr) bool {
-		vip := w.clusterCache.VIP(viprequest.VIPName(addr))
+		vip := w.cluster.VIP(viprequest.VIPName(addr))
 		return vip == nil || !vip.Spec.InUse()
 	})
 	if err := w.standaloneLBClient.Yield(ctx, conflicts); err != nil {

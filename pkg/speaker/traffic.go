@@ -20,9 +20,9 @@ func (s *Speaker) Ports() (ports []traffic.Port) {
 	for i, r := range rows {
 		states[i] = r.vipPlan.State
 	}
-	states.SeparateMarks(s.backendDrainTracker.Planned())
+	states.SeparateMarks(s.drains.Planned())
 	for i, r := range rows {
-		down := s.backendHealthMonitor.FailingOwnPods(r.vipPlan)
+		down := s.health.FailingOwnPods(r.vipPlan)
 		for _, port := range ipvsPortsOfVIP(r.vip, r.vipPlan, states[i], r.boundInterface != "" && !r.mayBeLeavingThisNode) {
 			port.Routed = r.kernelAcceptsBGPTraffic
 			port.Down, port.Dead = down, r.vipPlan.Dead

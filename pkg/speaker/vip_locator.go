@@ -14,7 +14,7 @@ import (
 type vipLocator struct {
 	localNodeName string
 	elector       Elector
-	clusterCache  Cluster
+	cluster       Cluster
 	vipStates     *vipStateTable
 }
 
@@ -23,7 +23,7 @@ func (l vipLocator) Holders(vip netip.Addr) []string {
 	if r := l.vipStates.findCommittedRow(name); r.candidateNodes == candidacyWhileInactive {
 		// An inactive speaker (one that stays out of the election in a large cluster) does not watch the Leases, so it
 		// relies on the VIP's status.
-		return []string{cmp.Or(l.clusterCache.VIP(name), r.vip).Status.Node}
+		return []string{cmp.Or(l.cluster.VIP(name), r.vip).Status.Node}
 	}
 	return l.elector.Holders(name)
 }
