@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -25,6 +26,7 @@ const (
 	// Their product must stay below two seconds, within which Probe promises to return.
 	attempts = 4
 	interval = 400 * time.Millisecond
+	window   = 64240 // as in a SYN of Linux
 )
 
 // Routes looks up the route to a server. netif.Kernel implements it.
@@ -39,7 +41,7 @@ type Routes interface {
 type serverProbe struct {
 	model.RealServer
 	result *model.RealServerProbe
-	syn    tcpSegment
+	syn    ippacket.Segment
 	// serverMAC is the server's MAC address, once the kernel has resolved it. It is not used for a server behind a
 	// tunnel.
 	serverMAC *unix.SockaddrLinklayer
@@ -62,7 +64,7 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 	var targets []*serverProbe
 	for i, server := range servers {
 		t := &serverProbe{RealServer: server, result: &results[i]}
-		t.syn = tcpSegment{to: frontend, sequence: uint32(token)<<16 | uint32(i), flags: flagSYN}
+		t.syn = ippacket.Segment{To: frontend, Seq: uint32(token)<<16 | uint32(i), Flags: ippacket.SYN, Window: window}
 		if err := t.chooseSource(routes, sockets); err != nil {
 			t.result.Skipped = err.Error()
 			continue
@@ -88,7 +90,7 @@ func Probe(ctx context.Context, routes Routes, frontend netip.AddrPort, servers 
 
 // chooseSource chooses the source address and port of the SYN.
 func (t *serverProbe) chooseSource(routes Routes, sockets *probeSockets) error {
-	vip := t.syn.to.Addr()
+	vip := t.syn.To.Addr()
 	source := routes.SourceTo(t.Addr)
 	t.result.Gateway = routes.GatewayTo(t.Addr)
 	switch {
@@ -100,7 +102,7 @@ func (t *serverProbe) chooseSource(routes Routes, sockets *probeSockets) error {
 		return errors.New("the server is behind a router")
 	}
 	port, err := sockets.reservePort()
-	t.syn.from = netip.AddrPortFrom(source, port)
+	t.syn.From = netip.AddrPortFrom(source, port)
 	return err
 }
 
@@ -120,11 +122,11 @@ func (t *serverProbe) sendSYN(routes Routes, sockets *probeSockets) {
 	}
 }
 
-func (t *serverProbe) send(sockets *probeSockets, s tcpSegment) error {
+func (t *serverProbe) send(sockets *probeSockets, s ippacket.Segment) error {
 	if t.Tunnel {
-		return sockets.sendRouted(t.Addr, encapsulate(s.from.Addr(), t.Addr, s.marshal()))
+		return sockets.sendRouted(t.Addr, ippacket.Encapsulate(s.From.Addr(), t.Addr, ippacket.DefaultTTL, s.Packet()))
 	}
-	return sockets.sendToNeighbor(*t.serverMAC, s.marshal())
+	return sockets.sendToNeighbor(*t.serverMAC, s.Packet())
 }
 
 // awaitReplies records the replies of one interval, and returns the targets that have not replied.
@@ -138,9 +140,9 @@ func awaitReplies(sockets *probeSockets, targets []*serverProbe) ([]*serverProbe
 		if err != nil {
 			return targets, fmt.Errorf("wait for replies: %w", err)
 		}
-		reply := parseSegment(packet)
+		reply := ippacket.ParseSegment(packet)
 		for _, t := range targets {
-			if t.result.Reply != "" && reply.isReplyTo(t.syn) {
+			if t.result.Reply != "" && reply.IsReplyTo(t.syn) {
 				t.recordReply(sockets, reply)
 			}
 		}
@@ -151,13 +153,13 @@ func awaitReplies(sockets *probeSockets, targets []*serverProbe) ([]*serverProbe
 
 // recordReply stores the result of a reply. It resets an accepted connection, so that the server does not retransmit its
 // SYN-ACK.
-func (t *serverProbe) recordReply(sockets *probeSockets, reply tcpSegment) {
+func (t *serverProbe) recordReply(sockets *probeSockets, reply ippacket.Segment) {
 	switch {
-	case reply.flags&flagRST != 0:
+	case reply.Flags&ippacket.RST != 0:
 		t.result.Reply = model.SYNRefused
-	case reply.flags&flagSYN != 0:
+	case reply.Flags&ippacket.SYN != 0:
 		t.result.Reply = model.SYNAccepted
-		reset := tcpSegment{from: t.syn.from, to: t.syn.to, sequence: reply.ackNumber, flags: flagRST}
+		reset := ippacket.Segment{From: t.syn.From, To: t.syn.To, Seq: reply.Ack, Flags: ippacket.RST, Window: window}
 		_ = t.send(sockets, reset) // if the RST is lost, the server drops the half-open connection after a minute
 	}
 }

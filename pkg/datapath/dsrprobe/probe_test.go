@@ -12,19 +12,6 @@ import (
 	"github.com/fairlead/fairlead/pkg/model/reason"
 )
 
-func TestASegmentSurvivesItsPacket(t *testing.T) {
-	for from, to := range map[string]string{"192.0.2.1:40000": "192.0.2.10:80", "[2001:db8::1]:40000": "[2001:db8::10]:80"} {
-		want := tcpSegment{from: netip.MustParseAddrPort(from), to: netip.MustParseAddrPort(to), sequence: 7, ackNumber: 9, flags: flagSYN}
-		packet := want.marshal()
-		if got := parseSegment(packet); got != want {
-			t.Errorf("got %+v, want %+v", got, want)
-		}
-		if got := parseSegment(packet[:len(packet)-5]); got != (tcpSegment{}) {
-			t.Errorf("a truncated packet gives %+v", got)
-		}
-	}
-}
-
 // The test runs the commands that the remedies print, so it also shows that they work.
 func TestKernelOnlyAPreparedServerAcceptsTheSYN(t *testing.T) {
 	netnstest.Require(t)

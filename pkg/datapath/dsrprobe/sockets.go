@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 )
 
 // probeSockets are the sockets of one call of Probe.
@@ -34,14 +36,14 @@ func openSockets(is4 bool, token uint16) (*probeSockets, error) {
 		return nil, fmt.Errorf("open a packet socket: %w", err)
 	}
 	s := &probeSockets{is4: is4, packetSocket: os.NewFile(uintptr(fd), "packet socket")}
-	header := uint32(ipv6Header)
+	header := uint32(ippacket.IPv6HeaderLen)
 	if is4 {
-		header = ipv4Header
+		header = ippacket.IPv4HeaderLen
 	}
 	filter := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: header + acknowledgedOffset},
+		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: header + ippacket.AckOffset},
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(token), Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: header + tcpHeader},
+		{Code: unix.BPF_RET | unix.BPF_K, K: header + ippacket.TCPHeaderLen},
 		{Code: unix.BPF_RET | unix.BPF_K, K: 0},
 	}
 	err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
@@ -137,7 +139,7 @@ func (s *probeSockets) receive(deadline time.Time) ([]byte, error) {
 	if err := s.packetSocket.SetReadDeadline(deadline); err != nil {
 		return nil, err
 	}
-	packet := make([]byte, ipv6Header+tcpHeader)
+	packet := make([]byte, ippacket.IPv6HeaderLen+ippacket.TCPHeaderLen)
 	n, err := s.packetSocket.Read(packet)
 	return packet[:n], err
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -108,14 +108,7 @@ func (k *Kernel) neighbourAddress(name string, addr netip.Addr) (*unix.SockaddrL
 // ICMP error must quote. The result addresses is the packet's source and destination address. The caller looks for
 // these bytes in ICMP errors, to recognize the error that this packet caused.
 func routeProbePacket(from, to netip.Addr) (packet, addresses []byte) {
-	addresses = append(from.AsSlice(), to.AsSlice()...)
-	data := make([]byte, 8)
-	if to.Is6() {
-		return slices.Concat([]byte{0x60, 0, 0, 0, 0, 8, probeProtocol, probeTTL}, addresses, data), addresses
-	}
-	packet = slices.Concat([]byte{0x45, 0, 0, 28, 0, 0, 0x40, 0, probeTTL, probeProtocol, 0, 0}, addresses, data)
-	binary.BigEndian.PutUint16(packet[10:], checksum.Of(packet))
-	return packet, addresses
+	return ippacket.New(from, to, probeProtocol, probeTTL, make([]byte, 8)), append(from.AsSlice(), to.AsSlice()...)
 }
 
 // isNoRouteICMP reports whether an ICMP type and code are "time exceeded", or a kind of "unreachable" that is

@@ -3,15 +3,13 @@ package nftables
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -81,35 +79,22 @@ func (p *hostPortProber) send(to model.Frontend) error {
 // hostPortProbePacket returns the probe packet for a host port. It has the unspecified source address and a TTL of 1, so that no
 // kernel forwards it.
 func hostPortProbePacket(to model.Frontend) []byte {
-	proto := protocols[to.Proto]
-	addresses := append(make([]byte, to.Addr.BitLen()/8), to.Addr.AsSlice()...)
-	payload := firstTransportHeader(to, addresses)
-	if to.Addr.Is6() {
-		return slices.Concat([]byte{0x60, 0, 0, 0, 0, byte(len(payload)), proto, 1}, addresses, payload)
-	}
-	header := append([]byte{0x45, 0, 0, byte(20 + len(payload)), 0, 0, 0, 0, 1, proto, 0, 0}, addresses...)
-	binary.BigEndian.PutUint16(header[10:], checksum.Of(header))
-	return append(header, payload...)
+	unspecified, _ := netip.AddrFromSlice(make([]byte, to.Addr.BitLen()/8))
+	return ippacket.New(unspecified, to.Addr, protocols[to.Proto], 1, firstTransportHeader(to))
 }
 
 // firstTransportHeader returns a transport header that conntrack accepts as the start of a connection. The source port equals
 // the destination port, so that the rules can still read the probed port after DNAT.
-func firstTransportHeader(to model.Frontend, addresses []byte) []byte {
+func firstTransportHeader(to model.Frontend) []byte {
 	segment := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, to.Port), to.Port)
-	checksumAt := 6
 	switch to.Proto {
 	case model.SCTP: // an INIT chunk (RFC 9260, section 3.3.2)
 		segment = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 20, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1)
-		binary.LittleEndian.PutUint32(segment[8:], crc32.Checksum(segment, crc32.MakeTable(crc32.Castagnoli)))
-		return segment
 	case model.TCP: // a SYN
 		segment = append(segment, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, 0x02, 1, 0, 0, 0, 0, 0)
-		checksumAt = 16
 	case model.UDP:
 		segment = append(segment, 0, 8, 0, 0)
 	}
-	pseudoHeader := append(slices.Clone(addresses), 0, protocols[to.Proto], 0, byte(len(segment)))
-	binary.BigEndian.PutUint16(segment[checksumAt:], checksum.OfSegment(pseudoHeader, segment))
 	return segment
 }
 

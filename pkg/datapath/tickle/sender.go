@@ -1,16 +1,14 @@
 package tickle
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 )
 
 // sendBuffer is the size of the socket's send buffer, where packets stay while they wait for ARP or NDP. With the
@@ -78,20 +76,7 @@ func (s *Sender) Close() {
 }
 
 // ticklePacket returns the tickle, which is a SYN-ACK with random sequence numbers. A stateful Linux firewall allows that,
-// but would drop a bare ACK outside the TCP window. The kernel fills in the length and the checksum of an IPv4 header.
+// but would drop a bare ACK outside the TCP window.
 func ticklePacket(from, to netip.AddrPort) []byte {
-	const length, synAck, window, ttl = 20, 0x12, 1024, 64
-	segment := make([]byte, length)
-	binary.BigEndian.PutUint16(segment, from.Port())
-	binary.BigEndian.PutUint16(segment[2:], to.Port())
-	binary.BigEndian.PutUint64(segment[4:], rand.Uint64())
-	binary.BigEndian.PutUint16(segment[12:], length/4<<12|synAck)
-	binary.BigEndian.PutUint16(segment[14:], window)
-	addresses := slices.Concat(from.Addr().AsSlice(), to.Addr().AsSlice())
-	pseudoHeader := slices.Concat(addresses, []byte{0, unix.IPPROTO_TCP, 0, length})
-	binary.BigEndian.PutUint16(segment[16:], checksum.OfSegment(pseudoHeader, segment))
-	if to.Addr().Is6() {
-		return slices.Concat([]byte{0x60, 0, 0, 0, 0, length, unix.IPPROTO_TCP, ttl}, addresses, segment)
-	}
-	return slices.Concat([]byte{0x45, 0, 0, 0, 0, 0, 0, 0, ttl, unix.IPPROTO_TCP, 0, 0}, addresses, segment)
+	return ippacket.Segment{From: from, To: to, Seq: rand.Uint32(), Ack: rand.Uint32(), Flags: ippacket.SYN | ippacket.ACK, Window: 1024}.Packet()
 }

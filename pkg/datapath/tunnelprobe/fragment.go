@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/klog/v2"
 
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -144,7 +145,7 @@ func (pr *Prober) resendInFragments(datagram []byte) {
 	}
 	for _, fragment := range splitIntoFragments(datagram, rand.Uint32()) {
 		// The error is ignored, because UDP applications must tolerate a lost datagram.
-		_ = pr.config.Send(encapsulate(w.TunnelPeers[other], w.endpoint(true), fragment))
+		_ = pr.config.Send(ippacket.Encapsulate(w.TunnelPeers[other], w.endpoint(true), probeTTL, fragment))
 	}
 }
 

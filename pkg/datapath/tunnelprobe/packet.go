@@ -2,13 +2,11 @@ package tunnelprobe
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 	"net/netip"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/fairlead/fairlead/pkg/datapath/internal/checksum"
+	"github.com/fairlead/fairlead/pkg/datapath/internal/ippacket"
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -21,12 +19,11 @@ const (
 	probePort   = 7475
 )
 
-const ipv4Header, ipv6Header = 20, 40
+const ipv4Header, ipv6Header = ippacket.IPv4HeaderLen, ippacket.IPv6HeaderLen
 
 var be = binary.BigEndian
 
-// Flags of TCP (RFC 9293, section 3.1).
-const syn, ack = 0x02, 0x10
+const syn, ack = ippacket.SYN, ippacket.ACK
 
 // packetSpec describes a probe packet.
 type packetSpec struct {
@@ -61,7 +58,6 @@ func (s packetSpec) marshal(number uint32, size int) []byte {
 		body[12] = 5 << 4 // data offset
 		body[13] = s.flags
 		body[14] = 0xff // window
-		be.PutUint16(body[16:], checksum.OfSegment(pseudoHeader(from, to, proto, body), body))
 	case model.SCTP: // a chunk INIT (RFC 9260) with a parameter of padding (RFC 4820)
 		proto = unix.IPPROTO_SCTP
 		body[12] = 1 // chunk type
@@ -71,37 +67,10 @@ func (s packetSpec) marshal(number uint32, size int) []byte {
 		body[27] = 1 // inbound streams
 		be.PutUint16(body[14:], uint16(len(body)-12))
 		be.PutUint32(body[32:], 0x8005<<16|uint32(len(body)-32))
-		binary.LittleEndian.PutUint32(body[8:], crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli)))
 	default:
 		be.PutUint16(body[4:], uint16(len(body)))
-		be.PutUint16(body[6:], checksum.OfSegment(pseudoHeader(from, to, proto, body), body))
 	}
-	return withIPHeader(from, to, proto, body)
-}
-
-// encapsulate wraps a packet in an outer header of the same IP family (IPIP or IPv6-in-IPv6).
-func encapsulate(from, to netip.Addr, packet []byte) []byte {
-	if to.Is4() {
-		return withIPHeader(from, to, unix.IPPROTO_IPIP, packet)
-	}
-	return withIPHeader(from, to, unix.IPPROTO_IPV6, packet)
-}
-
-// withIPHeader prepends an IP header to body. For IPv4 it sets Don't Fragment, so that the probe also tests the MTU.
-func withIPHeader(from, to netip.Addr, proto byte, body []byte) []byte {
-	if to.Is6() {
-		start := append(be.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(len(body))), proto, probeTTL)
-		return slices.Concat(start, from.AsSlice(), to.AsSlice(), body)
-	}
-	const dontFragment = 0x40
-	start := be.AppendUint16([]byte{4<<4 | ipv4Header/4, 0}, uint16(ipv4Header+len(body)))
-	header := slices.Concat(start, []byte{0, 0, dontFragment, 0, probeTTL, proto, 0, 0}, from.AsSlice(), to.AsSlice())
-	be.PutUint16(header[10:], checksum.Of(header))
-	return append(header, body...)
-}
-
-func pseudoHeader(from, to netip.Addr, proto byte, body []byte) []byte {
-	return be.AppendUint16(slices.Concat(from.AsSlice(), to.AsSlice(), []byte{0, proto}), uint16(len(body)))
+	return ippacket.New(from, to, proto, probeTTL, body)
 }
 
 // Send sends a packet with its IP header, by a raw socket.

@@ -1,22 +1,6 @@
 package tunnelprobe
 
-import (
-	"net/netip"
-	"testing"
-
-	"golang.org/x/sys/unix"
-)
-
-func TestAProbeIsEncapsulatedWithTheProtocolOfItsFamily(t *testing.T) {
-	const protocol, nextHeader = 9, 6 // offsets in the headers
-	node4, node6 := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")
-	if got := encapsulate(node4, node4.Next(), nil)[protocol]; got != unix.IPPROTO_IPIP {
-		t.Errorf("IPv4 has protocol %d, want IPIP", got)
-	}
-	if got := encapsulate(node6, node6.Next(), nil)[nextHeader]; got != unix.IPPROTO_IPV6 {
-		t.Errorf("IPv6 has next header %d, want IPv6", got)
-	}
-}
+import "testing"
 
 func TestAllFragmentsButTheLastAnnounceMore(t *testing.T) {
 	all := splitIntoFragments(make([]byte, ipv6Header+2*fragmentData+1), 1)
