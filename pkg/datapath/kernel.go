@@ -71,15 +71,20 @@ type IPVS interface {
 
 // Addresses manages the node's interfaces and VIPs: see package netif.
 type Addresses interface {
+	Host
+	VIPs
+	StillBound([]model.Binding) bool
+	Route([]netip.Addr, time.Duration) (int, error)
+	PodLinks() ([]string, error)
+}
+
+// Host manages the interfaces, addresses and routes of the host's network namespace, in both placements.
+type Host interface {
 	Interfaces() ([]netif.Interface, error)
 	Own() ([]netip.Addr, error)
 	LinkTo(netip.Addr) string
 	PodLink(pod netip.Addr, last int) int
-	Bound() ([]model.Binding, error)
-	StillBound([]model.Binding) bool
 	Bind([]model.Binding, time.Duration) map[netip.Addr]error
-	Refresh([]model.Binding, time.Duration) error
-	Route([]netip.Addr, time.Duration) (int, error)
 	Unbind([]model.Binding) map[netip.Addr]error
 	DSRAddresses() ([]netip.Addr, error)
 	ConfigureDSR([]model.DSRBackend) (int, error)
@@ -94,7 +99,15 @@ type Addresses interface {
 	ReleaseTunnels() (int, error)
 	EnsurePolicyLoop(pods []netip.Addr) (model.PolicyLoop, int, error)
 	AddLoopPlaceholder() (int, error)
-	PodLinks() ([]string, error)
+}
+
+// VIPs manages the addresses of the VIPs that the node holds. Package netif binds them to interfaces, and package
+// isolated forwards them into the datapath's namespace.
+type VIPs interface {
+	Bound() ([]model.Binding, error)
+	Bind([]model.Binding, time.Duration) map[netip.Addr]error
+	Refresh([]model.Binding, time.Duration) error
+	Unbind([]model.Binding) map[netip.Addr]error
 }
 
 // Announcer sends gratuitous ARP and unsolicited neighbour advertisements for VIPs, and listens for address
