@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -56,7 +57,7 @@ type Config struct {
 // Writer queues the VIPs whose status is out of date, and writes their status.
 type Writer struct {
 	config      Config
-	rateLimiter kube.Pace
+	rateLimiter *rate.Limiter
 	wakeUp      chan struct{}
 
 	failureLoggedAt time.Time // when a failed write was last logged; only Run uses it
@@ -68,7 +69,7 @@ type Writer struct {
 // NewWriter returns a Writer with an empty queue.
 func NewWriter(config Config) *Writer {
 	return &Writer{
-		config: config, wakeUp: make(chan struct{}, 1), rateLimiter: kube.NewPace(statusRate, statusBurst), pending: map[string]bool{},
+		config: config, wakeUp: make(chan struct{}, 1), rateLimiter: rate.NewLimiter(statusRate, statusBurst), pending: map[string]bool{},
 	}
 }
 
