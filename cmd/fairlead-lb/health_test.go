@@ -49,7 +49,8 @@ func TestSystemdWaitsUntilTheHostIsReady(t *testing.T) {
 	}
 	defer systemd.Close()
 	asked := 0
-	err = reportReadiness(t.Context(), socket, func() error {
+	t.Setenv("NOTIFY_SOCKET", socket)
+	err = reportReadiness(t.Context(), func() error {
 		asked++
 		if asked < 3 {
 			return errors.New("not yet")

@@ -216,7 +216,7 @@ func (b *balancer) run(
 	work.Go(func() { b.host.Notifier.Run(working) })
 	work.Go(func() { b.host.RouteNetworks(working, b.layers.Host.SyncVIPNetworks) })
 	work.Go(func() {
-		if err := reportReadiness(ctx, os.Getenv("NOTIFY_SOCKET"), b.speaker.Ready); err != nil {
+		if err := reportReadiness(ctx, b.speaker.Ready); err != nil {
 			b.logger.Error(err, "Cannot tell systemd that this host is ready")
 		}
 	})

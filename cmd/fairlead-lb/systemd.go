@@ -2,33 +2,24 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"net"
+	"os"
 	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
-// reportReadiness notifies systemd (sd_notify(3)) as soon as ready returns nil. socket is the value of NOTIFY_SOCKET,
-// and is empty when not running under systemd.
-func reportReadiness(ctx context.Context, socket string, ready func() error) error {
-	if socket == "" {
+// reportReadiness notifies systemd (sd_notify(3)) as soon as ready returns nil. Without systemd it does nothing.
+func reportReadiness(ctx context.Context, ready func() error) error {
+	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return nil
 	}
 	for range tick.Every(ctx, 100*time.Millisecond, nil) {
 		if ready() == nil {
-			return sendReady(socket)
+			_, err := daemon.SdNotify(false, daemon.SdNotifyReady)
+			return err
 		}
 	}
 	return nil
-}
-
-func sendReady(socket string) error {
-	conn, err := net.Dial("unixgram", socket)
-	if err != nil {
-		return fmt.Errorf("connect to NOTIFY_SOCKET: %w", err)
-	}
-	defer func() { _ = conn.Close() }() // Write sends the datagram at once, so an error from Close loses no data
-	_, err = conn.Write([]byte("READY=1"))
-	return err
 }
