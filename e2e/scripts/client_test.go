@@ -31,6 +31,7 @@ type client struct {
 
 	subscribers []*subscriber
 	portsUsed   uint16
+	lateTickles int // sent to other hosts by nodes that no longer had the VIP
 }
 
 type neighbour struct {

@@ -39,7 +39,19 @@ func (p *scriptRun) subscriberCommands() map[string]command {
 			return nil
 		})
 	}
-	return map[string]command{"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("STATE", p.expectOutcome)}
+	return map[string]command{
+		"subscribe": onHosts("FRONTEND", p.subscribe), "subscribers": onHosts("STATE", p.expectOutcome),
+		"no-late-tickles": silentCommand("", p.expectNoLateTickles),
+	}
+}
+
+func (p *scriptRun) expectNoLateTickles([]string) (err error) {
+	p.locked(func() {
+		if p.client.lateTickles > 0 {
+			err = fmt.Errorf("nodes sent %d tickles from a VIP that they no longer had", p.client.lateTickles)
+		}
+	})
+	return err
 }
 
 // outsideAddress returns the address of the client in the family of a VIP.

@@ -112,7 +112,10 @@ func (t tickleKernel) Send(from, to netip.AddrPort) error {
 		leavesNode := n.hostOf(to.Addr()) != n && to.Addr() != from.Addr()
 		entry, _ := n.kernel.connections.find(to, from)
 		if leavesNode && !n.isLocal(from.Addr()) && !entry.DNAT { // the replies of kube-proxy leave from the VIP anyway
-			n.failures = append(n.failures, fmt.Errorf("at %s %s tickled %s from %s, which it lacks", time.Now().Format("04:05.00"), n.name, to, from))
+			n.client.lateTickles++
+			if !slices.ContainsFunc(n.nodes, func(other *node) bool { return other.kernel != nil && other.isLocal(from.Addr()) }) {
+				n.failures = append(n.failures, fmt.Errorf("at %s %s tickled %s from %s, which no node has", time.Now().Format("04:05.00"), n.name, to, from))
+			}
 		}
 		for _, s := range n.client.subscribers {
 			if s.Client == to && s.To == from && n.tickleReaches(s) {

@@ -2,6 +2,7 @@ package speaker
 
 import (
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/fairlead/fairlead/pkg/announce/layer2"
@@ -29,7 +30,11 @@ type vipMoveToOtherNode struct {
 	// ensure that each method is called only once. The Tickler prompts the idle TCP clients of a moved VIP to
 	// reconnect.
 	reportedTrafficDiverted, reportedVIPMoved bool
+	// tickled is tickle.Move.Tickled. It is nil until the move is reported.
+	tickled *atomic.Bool
 }
+
+func (d vipMoveToOtherNode) hasTickledClients() bool { return d.tickled != nil && d.tickled.Load() }
 
 func (d vipMoveToOtherNode) inProgress() bool { return !d.startedAt.IsZero() }
 

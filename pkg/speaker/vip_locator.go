@@ -44,3 +44,8 @@ func (l vipLocator) isServedByOtherNode(vip netip.Addr) bool {
 	isOther := func(node string) bool { return node != l.localNodeName }
 	return slices.ContainsFunc(l.Announcers(vip), isOther) || l.elector.ActingHolder(viprequest.VIPName(vip)).Node != ""
 }
+
+// reachesHolder reports whether another node holds the VIP in Layer 2 mode, and this node reaches it on the VIP's link.
+func (l vipLocator) reachesHolder(vip netip.Addr) bool {
+	return l.elector.ActingHolder(viprequest.VIPName(vip)).Reachable
+}

@@ -28,22 +28,41 @@ const (
 	establishedTimeout = 120 * time.Hour
 )
 
-// Released reports that VIPs have left this node. Their clients on this node get tickle ACKs as soon as another node
-// serves the VIPs.
-func (t *Tickler) Released(vips ...*model.VIP) {
-	t.releasedVIPs.add(slices.DeleteFunc(vips, func(vip *model.VIP) bool { return !hasTCPFrontend(vip) })...)
+// release says that a VIP has left this node. isLost is true if it left without a handover.
+type release struct {
+	vip    *model.VIP
+	isLost bool
 }
 
-func (t *Tickler) handleReleases(ctx context.Context, vips []*model.VIP) {
+// Released reports that VIPs have left this node. Their clients on this node get tickle ACKs as soon as another node
+// serves the VIPs.
+func (t *Tickler) Released(vips ...*model.VIP) { t.addReleases(vips, false) }
+
+func (t *Tickler) addReleases(vips []*model.VIP, isLost bool) {
+	vips = slices.DeleteFunc(vips, func(vip *model.VIP) bool { return !hasTCPFrontend(vip) })
+	t.releasedVIPs.add(model.Map(vips, func(vip *model.VIP) release { return release{vip, isLost} })...)
+}
+
+func (t *Tickler) handleReleases(ctx context.Context, releases []release) {
+	lost := map[netip.Addr]*model.VIP{}
+	for _, r := range releases {
+		if r.isLost {
+			lost[r.vip.Addr] = r.vip
+		}
+	}
 	b := &clientBatch{Tickler: t, cause: "a VIP moved away from this node, and clients on this node were connected to it"}
+	remote := &clientBatch{Tickler: t, cause: "a VIP left this node without a handover"}
 	isLocal := t.localClientMatcher(ctx)
 	used := map[netip.Addr]bool{}
-	t.eachNATedConnection(ctx, vips, func(c model.Connection) {
+	t.eachNATedConnection(ctx, model.Map(releases, func(r release) *model.VIP { return r.vip }), func(c model.Connection) {
 		if isLocal(c) && !isDNATedByKubeProxy(c) {
 			b.add(c)
 			used[c.To.Addr()] = true
+		} else if !isLocal(c) && hangsAfterFailover(lost[c.To.Addr()], c) {
+			remote.add(c)
 		}
 	})
+	remote.sendInBackground(ctx, func() { remote.sendAfterFailover(ctx) })
 	b.sendInBackground(ctx, func() {
 		sleep(ctx, t.LateReplies)
 		pollUntil(ctx, func() bool { return t.anyVIPIsServed(used) })

@@ -12,14 +12,14 @@ func (e *Elector) ActingHolder(vip string) election.ActingHolder {
 }
 
 func (s *state) actingHolder(name string) election.ActingHolder {
-	for _, p := range s.living {
-		if _, holds := p.heartbeat.Holds[name]; holds {
-			return election.ActingHolder{Node: p.host, Interfaces: p.heartbeat.Links}
-		}
-	}
 	v := s.vips[name]
 	if v == nil {
 		return election.ActingHolder{}
+	}
+	for _, p := range s.living {
+		if _, holds := p.heartbeat.Holds[name]; holds {
+			return election.ActingHolder{Node: p.host, Interfaces: p.heartbeat.Links, Reachable: !v.carrier.lost && p.oneWaySince == 0}
+		}
 	}
 	if p := s.peers[v.lastHost]; p != nil && p.had(name) {
 		return election.ActingHolder{Node: v.lastHost, Interfaces: p.heartbeat.Links}

@@ -1,0 +1,48 @@
+package tickle
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"github.com/fairlead/fairlead/pkg/model"
+)
+
+// This file handles VIPs that left this node without a handover, as after a lost link or a crash of the speaker. Only
+// this node knows their clients. It lists them before IPVS is flushed, and tickles them once it reaches the new holder.
+//
+// These packets come from a VIP that this node no longer has. A fabric that learns addresses from packets then sends
+// the client's response here. This node forwards it to the holder, whose next packet corrects the fabric.
+
+// Lost is like Released, for VIPs in Layer 2 mode that left without a handover, or may have left while no speaker ran.
+// Their clients on other hosts get tickle ACKs too.
+func (t *Tickler) Lost(vips ...*model.VIP) { t.addReleases(vips, true) }
+
+// hangsAfterFailover reports whether the client of a connection needs a tickle ACK after this node has lost a VIP. A
+// client of the service proxy does not, because this node still delivers the server's next message. vip may be nil.
+func hangsAfterFailover(vip *model.VIP, c model.Connection) bool {
+	return vip != nil && !c.DNAT && !vip.UsesServiceProxy(c.Frontend())
+}
+
+// sendAfterFailover tickles the clients of each VIP as soon as a node can answer them. That may also be this node,
+// which has flushed the connections if another node held the VIP in between.
+func (b *clientBatch) sendAfterFailover(ctx context.Context) {
+	isServed := func(vip netip.Addr) bool { return b.ReachesHolder(vip) || b.keepsServingVIP(vip) }
+	waiting := b.clients
+	sleep(ctx, b.LateReplies)
+	pollUntil(ctx, func() bool {
+		isReady := memoize(isServed)
+		b.clients = nil
+		waiting = slices.DeleteFunc(waiting, func(c client) bool {
+			if !isReady(c.frontend.Addr()) {
+				return false
+			}
+			b.clients = append(b.clients, c)
+			return true
+		})
+		if len(b.clients) > 0 {
+			b.send(ctx, isServed)
+		}
+		return len(waiting) == 0
+	})
+}
