@@ -159,3 +159,12 @@ func nft(t *testing.T, commands string) {
 		t.Fatalf("nft %s: %v: %s", commands, err, out)
 	}
 }
+
+// A test of many VIPs opens the ruleset for each of them, while its own trace table has rules for all.
+func TestKernelTraceTablesAreNotRead(t *testing.T) {
+	netnstest.Enter(t)
+	nft(t, "table inet fairlead-test-abcdefgh { chain in { type filter hook prerouting priority -500; policy drop; }; }")
+	if got := verdictForClients(t, ""); got != "passes" {
+		t.Errorf("the verdict is %q, so the table was read", got)
+	}
+}
