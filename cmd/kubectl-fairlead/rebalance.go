@@ -15,9 +15,9 @@ do not move back automatically. Each VIP goes to one of the most preferred nodes
 (preferredNodes). Afterwards, the VIP counts of nodes that are eligible for the same VIPs differ
 by at most one.
 
-The command prints the planned moves and then performs them one at a time, like kubectl
-fairlead move. It stops at the first failure. It skips VIPs that no node holds, and VIPs that
-have the annotation fairlead.dev/move-to.
+The command prints the planned moves and then performs them like kubectl fairlead move: the
+first alone, and the others in growing batches of up to 16. It starts no batch after a failure.
+It skips VIPs that no node holds, and VIPs that have the annotation fairlead.dev/move-to.
 
 ` + connectionsInAMove + `
 
@@ -61,10 +61,5 @@ func runRebalance(ctx context.Context, out io.Writer, mover *move.Mover, pool st
 	if dryRun {
 		return nil
 	}
-	for _, planned := range moves {
-		if err := mover.Move(ctx, planned.VIP, planned.To.Node); err != nil {
-			return err
-		}
-	}
-	return nil
+	return mover.MoveInBatches(ctx, moves)
 }
