@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -13,6 +14,11 @@ import (
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
+// udpFlushPause is the minimum time between two flushes for lost UDP endpoints. Each flush makes every node read its
+// whole conntrack table, so a rolling update must not cause one for each pod. A longer pause leaves stale flows without
+// answers for longer.
+const udpFlushPause = 5 * time.Second
+
 // udpEndpointTracker detects when a UDP port of a VIP loses an endpoint, so that the conntrack entries that lead to
 // that endpoint can be deleted.
 //
@@ -21,6 +27,8 @@ import (
 // have such entries, even a node that does not serve the port.
 type udpEndpointTracker struct {
 	endpointsByPortRange map[model.PortRange]udpPortEndpoints
+	stalePorts           map[model.PortRange]bool // the ports that wait for the next flush
+	nextFlushAt          time.Time
 }
 
 type udpPortEndpoints struct {
@@ -28,11 +36,29 @@ type udpPortEndpoints struct {
 	servingEndpoints map[netip.AddrPort]bool
 }
 
-// update returns the UDP ports that may have stale conntrack entries: those that are new, were removed, or have lost an
+// takeDue returns the stale ports with their current endpoints. If they must wait for udpFlushPause, it returns the
+// remaining time instead.
+func (u *udpEndpointTracker) takeDue(now time.Time) (portsToFlush []model.UDPEndpoints, wait time.Duration) {
+	if len(u.stalePorts) == 0 {
+		return nil, 0
+	}
+	if now.Before(u.nextFlushAt) {
+		return nil, u.nextFlushAt.Sub(now)
+	}
+	for key := range u.stalePorts {
+		portsToFlush = append(portsToFlush, model.UDPEndpoints{Ports: key, Serving: u.endpointsByPortRange[key].servingEndpoints})
+	}
+	clear(u.stalePorts)
+	u.nextFlushAt = now.Add(udpFlushPause)
+	return portsToFlush, 0
+}
+
+// update records the UDP ports that may have stale conntrack entries: those that are new, were removed, or have lost an
 // endpoint. New ports are included because they may have lost an endpoint while no speaker was running.
-func (u *udpEndpointTracker) update(
-	t *vipStateTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice,
-) (portsToFlush []model.UDPEndpoints) {
+func (u *udpEndpointTracker) update(t *vipStateTable, slicesOf func(types.NamespacedName) []*discoveryv1.EndpointSlice) {
+	if u.stalePorts == nil {
+		u.stalePorts = map[model.PortRange]bool{}
+	}
 	before := u.endpointsByPortRange
 	u.endpointsByPortRange = make(map[model.PortRange]udpPortEndpoints, len(before))
 	for _, r := range t.oldAndNewRows() {
@@ -45,16 +71,23 @@ func (u *udpEndpointTracker) update(
 			was, known := before[key]
 			now, lost := was.updatedFromSlices(slicesOf(types.NamespacedName{Namespace: f.Service.Namespace, Name: f.Service.Name}))
 			if lost || !known {
-				portsToFlush = append(portsToFlush, model.UDPEndpoints{Ports: key, Serving: now.servingEndpoints})
+				u.stalePorts[key] = true
 			}
 			u.endpointsByPortRange[key] = now
 			delete(before, key)
 		}
 	}
 	for key := range before {
-		portsToFlush = append(portsToFlush, model.UDPEndpoints{Ports: key})
+		u.stalePorts[key] = true
 	}
-	return portsToFlush
+}
+
+// queueUDPFlush has the conntrack entries of lost UDP endpoints deleted, now or in a later reconcile.
+func (s *Speaker) queueUDPFlush() {
+	s.udpEndpointTracker.update(&s.vipStates, s.cluster.EndpointSlices)
+	ports, wait := s.udpEndpointTracker.takeDue(time.Now())
+	s.datapath.QueueUDPEndpoints(ports)
+	s.requeueAfter(wait)
 }
 
 func frontendKey(addr netip.Addr, f *v1alpha1.Frontend) model.Frontend {
