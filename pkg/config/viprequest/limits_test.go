@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // TestHostileServicesTakeLittleMemory reads Services that a malicious tenant could write. Without
@@ -72,5 +74,22 @@ func TestHostileServicesTakeLittleMemory(t *testing.T) {
 				t.Errorf("the error has %d bytes", len(err.Error()))
 			}
 		})
+	}
+}
+
+// client-go transforms the objects of a streamed list twice.
+func TestTrimmingTwiceChangesNothing(t *testing.T) {
+	svc := service()
+	for i := range 5000 {
+		svc.Spec.Ports = append(svc.Spec.Ports, corev1.ServicePort{Port: int32(1000 + i)})
+	}
+	Trim(svc)
+	once := svc.DeepCopy()
+	Trim(svc)
+	if diff := cmp.Diff(once, svc); diff != "" || checkSize(svc) == nil {
+		t.Errorf("the size error is %v, and the second call changed:\n%s", checkSize(svc), diff)
+	}
+	if len(validation.IsQualifiedName(annotationRefused)) == 0 {
+		t.Errorf("a user can set the annotation %q, and so keep a Service from being trimmed", annotationRefused)
 	}
 }
