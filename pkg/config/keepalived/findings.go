@@ -6,7 +6,11 @@ import (
 	"strings"
 
 	"github.com/fairlead/fairlead/pkg/config/yamlfile"
+	"github.com/fairlead/fairlead/pkg/model"
 )
+
+// maxPlaces limits how many locations one message lists.
+const maxPlaces = 8
 
 // place is a line of a file.
 type place struct {
@@ -17,7 +21,7 @@ type place struct {
 func (p place) String() string { return fmt.Sprintf("%s, line %d", p.file, p.line) }
 
 // findings collects messages with their locations. The files of several hosts are mostly alike, so a message that
-// occurs in several places is printed once, with all its locations.
+// occurs in several places is printed once, with its locations.
 type findings struct {
 	texts  []string
 	places map[string][]string // the locations of each message
@@ -52,7 +56,7 @@ func (f *findings) addAt(at place, text string) {
 
 func (f *findings) lines() (lines []string) {
 	for _, text := range f.texts {
-		line := strings.Join(f.places[text], "; ") + ": " + text
+		line := model.JoinFew(f.places[text], "; ", maxPlaces, len(f.places[text])) + ": " + text
 		lines = append(lines, strings.Map(yamlfile.Printable, line))
 	}
 	return lines

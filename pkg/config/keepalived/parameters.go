@@ -1,7 +1,7 @@
 package keepalived
 
 import (
-	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 )
@@ -39,7 +39,7 @@ func (p *parser) substitute(line string) string {
 // readSubstituted parses a line after substitution. A parameter's value may have turned it into several lines.
 func (p *parser) readSubstituted(at place, text string, depth int) error {
 	if depth > maxDepth {
-		return errors.New("a $NAME parameter is defined in terms of itself, so it cannot be expanded. Correct its definition")
+		return fmt.Errorf("a $NAME parameter is defined in terms of itself, or of a chain of more than %d others. Correct its definition", maxDepth)
 	}
 	for line := range strings.Lines(text) {
 		if err := p.readLine(at, strings.TrimSpace(line), depth); err != nil {

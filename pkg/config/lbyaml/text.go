@@ -33,7 +33,12 @@ func FieldsOf(data []byte) (names []string) {
 func (p *Problems) parse(data []byte) *goyaml.Node {
 	documents, err := (&yamlfile.Reader{Limit: FileLimit}).Read(data)
 	var mistake *yamlfile.Error
-	if errors.As(err, &mistake) {
+	switch {
+	case !errors.As(err, &mistake):
+	case p.original != nil:
+		p.Add("", "the converted lb.yaml cannot be used, because %v. Move some VIPs to a separate group of hosts with its own file", err)
+		p.original.broken = append(p.original.broken, "") // any further error would be a consequence
+	default:
 		p.AddAt(mistake.Line, "", "%s", mistake.Cause)
 	}
 	if len(documents) == 0 {
