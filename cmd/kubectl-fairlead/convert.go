@@ -104,13 +104,13 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 		if result.LacksPools {
 			// No pool was found. Call fitToCluster anyway, because it prints the addresses of the existing Services
 			// that need a pool. Ignore its error, because the error that is returned below matters more.
-			_ = fitToCluster(cmd, conn, result)
+			_ = fitToCluster(cmd, conn, &result)
 		}
 		names := model.Map(inputs, func(input convert.Input) string { return input.Name })
 		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
 			"--help", strings.Join(names, ", "))
 	}
-	if err := fitToCluster(cmd, conn, result); err != nil {
+	if err := fitToCluster(cmd, conn, &result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The pools were not checked against the cluster:", printable.Line(err.Error()))
 	}
 	text, err := result.YAML()
@@ -123,9 +123,9 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 	return nil
 }
 
-// fitToCluster adapts the converted pools to kube-proxy's mode, and prints the warnings that "kubectl fairlead status"
-// would show for them.
-func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) error {
+// fitToCluster adapts the converted pools to kube-proxy's mode and the existing Services, and prints the warnings that
+// "kubectl fairlead status" would show for them.
+func fitToCluster(cmd *cobra.Command, conn *connection, result *convert.Result) error {
 	reader, err := conn.connect()
 	if err != nil {
 		return err
@@ -133,6 +133,10 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	cluster, err := reader.Nodes(cmd.Context())
 	if err != nil {
 		return err
+	}
+	used, _ := reader.ServiceAddresses(cmd.Context()) // printForecast reports if the Services cannot be read
+	for _, note := range result.KeepAvoidedAddresses(used) {
+		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}
 	var pools []*v1alpha1.VIPPool
 	for i := range result.Pools {
@@ -157,7 +161,7 @@ func fitToCluster(cmd *cobra.Command, conn *connection, result convert.Result) e
 	if len(pools) > 0 || result.LacksPools {
 		printForecast(cmd, reader, pools)
 	}
-	if err := warnOfAPIServerAddress(cmd, conn, cluster, result); err != nil {
+	if err := warnOfAPIServerAddress(cmd, conn, cluster, *result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "It is unknown whether your kubeconfig depends on the old load balancer:", printable.Line(err.Error()))
 	}
 	if len(cluster.Speakers()) == 0 {
