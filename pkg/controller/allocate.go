@@ -53,6 +53,7 @@ func (c *Controller) createVIPOrAddRequester(
 		vip.Spec.Pool = allocation.Pool
 		vip.Spec, _ = c.desiredVIPSpec(contribution, vip, allocation.Address)
 		contribution.recordLines(vip)
+		recordChoice(vip, contribution.requester, c.currentChoice(contribution, vip, allocation.Address))
 		stored, err = c.config.Fairlead.FairleadV1alpha1().VIPs().Create(ctx, vip,
 			metav1.CreateOptions{})
 		c.unobservedWrites.recordVIPWriteOutcome(name, err)

@@ -147,7 +147,7 @@ func TestMappedServiceWithoutEndpointsIsReported(t *testing.T) {
 		w.wantVIPCondition("192.0.2.1", v1alpha1.VIPMapped, "False NotAsMapped")
 		w.wantEvent("is of type ExternalName")
 		w.setConfigMap()
-		w.wantVIPs("") // there is no reuse delay, because no Service was allocated the address
+		w.wantVIPCondition("192.0.2.1", v1alpha1.VIPHeld, "False Freed")
 	})
 }
 

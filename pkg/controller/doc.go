@@ -35,7 +35,9 @@
 // request for an unavailable address does not release the address. A Service loses an address only
 // in these cases:
 //   - Fairlead no longer serves the Service, or the Service drops the family.
-//   - The Service requests another address or pool, and gets it.
+//   - The Service requests another address, and gets it.
+//   - The Service is edited to request another valid pool, or its labels are edited to exclude its pool. It then
+//     loses the address even if it must wait for another one.
 //   - Other Services use all of the Service's ports on a shared address.
 //   - For 30 s the Service could not share with a Service that had the address first, and it gets another address.
 //   - The Service is a guest, and is removed from the ConfigMap entry.

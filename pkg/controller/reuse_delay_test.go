@@ -45,8 +45,11 @@ func TestFreedAddressIsKeptForItsNamespace(t *testing.T) {
 		w.create(service("ambush", "IPv4", requestsAddress("192.0.2.5")))
 		w.wantCondition("ambush", "False", "192.0.2.5 is already in use by a Service of another namespace")
 		w.deleteIn("bank", "pay")
-		w.wantCondition("ambush", "False", "stays reserved for that namespace until ", " UTC. Wait")
+		w.wantCondition("ambush", "False", "stays reserved for that namespace until ", "run: kubectl delete vips.fairlead.dev 192.0.2.5")
 		w.wantVIPCondition("192.0.2.5", v1alpha1.VIPHeld, "False Freed: the address is unused, and stays reserved for namespace bank until ")
+		if got := w.vips()[0].Status.Services; got != "bank/<freed>" {
+			t.Errorf("the column SERVICES has %q", got)
+		}
 
 		stop() // another leader keeps the address too
 		w.start()
@@ -94,7 +97,8 @@ func TestFullPoolKeepsFreedAddressesForTheirNamespace(t *testing.T) {
 		w.deleteIn("bank", "one")
 		w.wantVIPs("192.0.2.0= 192.0.2.1=two")
 		w.create(service("late", "IPv4"))
-		w.wantCondition("late", "False", "2 of 2 allocated, of which 1 were recently released and stay reserved for their previous namespaces for 3600 s")
+		w.wantCondition("late", "False", "2 of 2 allocated, of which 1 were recently released and stay reserved for their previous namespaces for 3600 s",
+			"run: kubectl delete vips.fairlead.dev 192.0.2.0")
 		w.create(service("one", "IPv4", inNamespace("bank"))) // as kubectl replace --force does
 		w.wantVIPs("192.0.2.0=one 192.0.2.1=two")
 		w.deleteIn("bank", "two")
@@ -173,5 +177,41 @@ func TestReservationServesOnlyItsNamespace(t *testing.T) {
 		}
 		w.deleteIn("bank", "asks-2")
 		w.wantIngress("asks-2", "192.0.2.2") // the reservation is gone, and its namespace with it
+	})
+}
+
+func TestDeletingAFreedVIPEndsTheReuseDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.createPoolWith("a", reuseDelay(3600), "192.0.2.0/29")
+		w.start()
+		w.create(service("old", "IPv4", inNamespace("bank")))
+		w.wantVIPs("192.0.2.0=old")
+		w.deleteIn("bank", "old")
+		w.create(service("new", "IPv4", requestsAddress("192.0.2.0")))
+		w.wantCondition("new", "False", "kubectl delete vips.fairlead.dev 192.0.2.0")
+		if err := w.fairlead.FairleadV1alpha1().VIPs().Delete(w.ctx, "192.0.2.0", metav1.DeleteOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		w.wantIngress("new", "192.0.2.0")
+	})
+}
+
+func TestAddressOfARemovedConfigMapLineHasTheReuseDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.createPoolWith("a", reuseDelay(3600), "192.0.2.0/31")
+		w.start(withConfigMapSource)
+		w.create(service("pay", "IPv4", inNamespace("bank"), ofType(corev1.ServiceTypeClusterIP, 80)))
+		w.setConfigMap("192.0.2.0", "bank/pay", "192.0.2.1", "")
+		w.wantVIPs("192.0.2.0=pay 192.0.2.1=")
+		w.create(service("any", "IPv4"))
+		w.create(service("asks", "IPv4", requestsAddress("192.0.2.0")))
+		w.setConfigMap()
+		w.wantCondition("asks", "False", "stays reserved for that namespace")
+		w.waitUntilIdle()
+		w.wantVIPs("192.0.2.0= 192.0.2.1=")
+		w.setConfigMap("192.0.2.0", "bank/pay")
+		w.wantVIPs("192.0.2.0=pay 192.0.2.1=")
 	})
 }

@@ -31,7 +31,7 @@ func (c *Controller) whyMustLeaveSharedVIP(
 	vip *v1alpha1.VIP, r *ipam.Request, requested ipam.AddressRequest, statusAddrs []netip.Addr,
 ) string {
 	addr, _ := ipam.AddressOf(vip)
-	if requested.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, requested) || !slices.Contains(statusAddrs, addr) {
+	if requested.Address.IsValid() || !c.hasRequestedAddressAndPool(vip, r, requested) || !slices.Contains(statusAddrs, addr) {
 		return ""
 	}
 	objectors := c.frontendsThatForceServiceOffVIP(vip, r)

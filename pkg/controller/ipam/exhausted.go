@@ -1,10 +1,12 @@
 package ipam
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
 
+	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
 	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
@@ -14,13 +16,13 @@ import (
 func (a *Allocator) exhaustedFailure(r *Request, want *AddressRequest, pools []*vipPool) *Failure {
 	var counts []string
 	remedy := "Add a range to the pool's spec.addresses, or delete a Service that no longer needs its address"
-	inReuseDelay := 0
+	var freed []*v1alpha1.VIP
 	for _, p := range pools[:min(len(pools), maxItemsInMessage)] {
 		u := p.free.Usage(want.Family)
 		text := fmt.Sprintf("VIPPool %q has %s of %s allocated", p.name(), u.Allocated, u.Capacity)
-		if kept := a.countInReuseDelay(p, want.Family); kept > 0 {
-			inReuseDelay += kept
-			text += fmt.Sprintf(", of which %d were recently released and stay reserved for their previous namespaces for %d seconds", kept,
+		if kept := a.inReuseDelay(p, want.Family); len(kept) > 0 {
+			freed = append(freed, kept...)
+			text += fmt.Sprintf(", of which %d were recently released and stay reserved for their previous namespaces for %d seconds", len(kept),
 				p.reuseDelaySeconds())
 		}
 		if listed := a.countExternalIPs(p, want.Family); listed > 0 {
@@ -28,8 +30,11 @@ func (a *Allocator) exhaustedFailure(r *Request, want *AddressRequest, pools []*
 		}
 		counts = append(counts, text)
 	}
-	if inReuseDelay > 0 {
-		remedy = "Wait until that time has passed, or add a range to the pool's spec.addresses"
+	if len(freed) > 0 {
+		oldest := slices.MinFunc(freed, func(a, b *v1alpha1.VIP) int {
+			return cmp.Or(a.Spec.FreedAt.Compare(b.Spec.FreedAt.Time), cmp.Compare(a.Name, b.Name))
+		})
+		remedy = "Wait until that time has passed, or add a range to the pool's spec.addresses. " + adviseEndingDelay(oldest.Name)
 	} else if want.Pool != "" {
 		if advice := a.adviseMovingService(pools[0], r, want.Family); advice != "" {
 			remedy = advice

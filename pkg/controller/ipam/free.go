@@ -1,16 +1,18 @@
 package ipam
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
-// findFree finds the lowest free address of the first pool that has one. Among pools of equal priority, one whose free
-// addresses are all claimed by other Services comes last. If no address is found, the allocation has no pool, and
-// limited is the first pool in which the namespace has reached its limit.
+// findFree finds an unused address in the first pool that has one: an address that the namespace has freed, or else the
+// lowest free one. Among pools of equal priority, one whose free addresses are all claimed by other Services comes last.
+// If no address is found, the allocation has no pool.
+//
+// Only a full pool is skipped, because the next pool may be public. If the namespace has reached its limit in a pool,
+// the search ends there, and limited is that pool.
 func (a *Allocator) findFree(r *Request, want *AddressRequest, pools []*vipPool) (found Allocation, limited *vipPool) {
 	var claimed *vipPool
 	for _, p := range pools {
@@ -21,9 +23,11 @@ func (a *Allocator) findFree(r *Request, want *AddressRequest, pools []*vipPool)
 		if tooLarge {
 			return Allocation{Family: want.Family, Pool: p.name()}, nil // see whyMustWaitForPool
 		}
+		if addr := a.findFreed(r, want.Family, p); addr.IsValid() {
+			return Allocation{Family: want.Family, Address: addr, Pool: p.name(), MayJoin: true}, nil
+		}
 		if a.atNamespaceLimit(p, r, want, netip.Addr{}) {
-			limited = cmp.Or(limited, p)
-			continue
+			return found, p
 		}
 		addr, ok := a.lowestFree(p, want.Family, r.Requester)
 		if !ok && !p.invalidAddresses {
@@ -37,7 +41,7 @@ func (a *Allocator) findFree(r *Request, want *AddressRequest, pools []*vipPool)
 			found, claimed = allocation, p
 		}
 	}
-	return found, limited
+	return found, nil
 }
 
 // lowestFree finds the lowest free address of a pool. It skips addresses that are in the status of another Service,

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/fairlead/fairlead/pkg/api/v1alpha1"
+	"github.com/fairlead/fairlead/pkg/config/viprequest"
 	"github.com/fairlead/fairlead/pkg/model/iprange"
 )
 
@@ -84,6 +85,15 @@ func describeNamespaceLimit(p *vipPool, r *Request, family iprange.Family) strin
 		"or delete a Service that no longer needs its address",
 		r.Requester.Namespace, p.object.Spec.MaxAddressesPerNamespace, family, p.name(),
 		p.reuseDelaySeconds())
+}
+
+// suggestNextPool returns a sentence on how to get an address from the pool that follows `limited`, or "" if none does.
+func suggestNextPool(pools []*vipPool, limited *vipPool) string {
+	next := pools[slices.Index(pools, limited)+1:]
+	if len(next) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(". To use VIPPool %q instead, request it with the annotation %s", next[0].name(), viprequest.AnnotationPool)
 }
 
 func hitNamespaceLimit(failures []Failure) bool {

@@ -49,13 +49,15 @@ func (a *Allocator) remainingPoolWait(r *Request, want *AddressRequest) time.Dur
 	return max(0, PoolWaitTimeout-age)
 }
 
-// isPreviousAddressLost reports whether waiting for a pool is pointless: something else has the previous address, or
-// the Service requests an existing pool that does not contain it.
+// isPreviousAddressLost reports whether waiting for a pool is pointless: something else has the previous address, the
+// Service has given it up by changing its labels, or the Service requests an existing pool that does not contain it.
 func (a *Allocator) isPreviousAddressLost(r *Request, want *AddressRequest) bool {
 	addr := want.Previous
 	_, published := a.publishedByOther(addr, r)
 	taken := published || a.isBlockedByExternalIP(r.Requester, addr) || a.whyCannotJoin(addr, r) != ""
-	if taken || a.ownerConfirmed[addr] {
+	// An address that is published without a VIP object was not given up. It comes from a migration or a restore.
+	givenUp := a.poolLeftByLabels(r, addr) != nil && (a.vips[addr] != nil || len(a.publishedByAddress[addr]) == 0)
+	if taken || givenUp || a.ownerConfirmed[addr] {
 		return true
 	}
 	for _, p := range a.pools {

@@ -58,7 +58,7 @@ func (a *Allocator) whyMustWaitForPool(r *Request, allocation Allocation) string
 		return ""
 	}
 	for _, p := range a.pools {
-		if p.usable() && a.isDefaultPool(p, r, allocation.Family) && r.Size.DescribeExcess(p.object) == "" {
+		if p.usable() && a.isDefaultPool(p, r) && p.hasFamily(allocation.Family) && r.Size.DescribeExcess(p.object) == "" {
 			return fmt.Sprintf("%s. To use VIPPool %q instead, request it with the annotation %s", excess, p.name(), viprequest.AnnotationPool)
 		}
 	}

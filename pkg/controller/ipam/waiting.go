@@ -221,5 +221,5 @@ func (a *Allocator) cachedFailures(
 func (a *Allocator) isFailureUncacheable(r *Request) bool {
 	portsDecide := r.shareKey() != "" || len(r.Mappings) > 0 || a.exceedsAnyPoolLimit(r)
 	hadAddress := slices.ContainsFunc(r.Addresses, func(want AddressRequest) bool { return want.Previous.IsValid() })
-	return portsDecide || hadAddress || len(a.externalIPs.byService[r.Requester]) > 0
+	return portsDecide || hadAddress || r.UnreadField != "" || len(a.externalIPs.byService[r.Requester]) > 0
 }
