@@ -87,6 +87,7 @@ type Host interface {
 	Bind([]model.Binding, time.Duration) map[netip.Addr]error
 	Unbind([]model.Binding) map[netip.Addr]error
 	DSRAddresses() ([]netip.Addr, error)
+	RoutedAddresses() ([]netip.Addr, error)
 	ConfigureDSR([]model.DSRBackend) (int, error)
 	ConfigureDecap(vips, endpoints []netip.Addr) (int, error)
 	BringUpTunnel(name string) (int, error)

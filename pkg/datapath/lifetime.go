@@ -81,10 +81,13 @@ func (d *Datapath) extendLifetimes(bindings []model.Binding, lifetime, longLifet
 func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	repairs, err = d.refreshRoutedVIPs()
-	if err != nil {
-		return nil, true, err
-	}
+	repairs, errRouted := d.refreshRoutedVIPs()
+	repairs, complete, err = d.refreshBoundVIPs(repairs)
+	return repairs, complete, errors.Join(errRouted, err)
+}
+
+// refreshBoundVIPs is the part of Refresh for the VIPs on the LAN. It adds its repairs to those given. The caller holds mu.
+func (d *Datapath) refreshBoundVIPs(repairs Repairs) (_ Repairs, complete bool, _ error) {
 	// Reset earliestExpiry while no VIP is bound. Otherwise the first Refresh after the next VIP is bound would see a time
 	// in the past, assume that the VIP had expired, and delete its conntrack entries a second time (see
 	// TestAReturningHolderFlushesItsConnectionsOnlyOnce).
@@ -97,6 +100,10 @@ func (d *Datapath) Refresh() (repairs Repairs, complete bool, err error) {
 	}
 	have, err := d.findBoundVIPs()
 	if err != nil {
+		// The VIPs must not expire only because they cannot be listed.
+		if time.Now().Before(d.earliestExpiry) && d.extendLifetimes(d.boundVIPs, lifetime, d.longLifetime()) == nil {
+			d.earliestExpiry = time.Now().Add(lifetime)
+		}
 		return nil, true, err
 	}
 	until := time.Now().Add(lifetime)

@@ -25,6 +25,7 @@ type applyStep struct {
 	requestedState  model.NodeState              // the argument of Apply
 	previousBackoff map[netip.Addr]time.Duration // the previous backoff of each rejected VIP that this Apply retries
 
+	routedKnown       bool         // true if routedVIPs has what is on the dummy device, so that this Apply may change the device
 	tableResynced     bool         // true if this Apply has read the whole nftables table and made it match the plan
 	bindingsUnchanged bool         // true if exactly the wanted VIPs are already bound and announced
 	vipsWithHostPorts model.VIPs   // want.VIPs before withoutLocalHostPorts was applied

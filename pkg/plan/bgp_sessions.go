@@ -190,6 +190,7 @@ func RoutersFor(
 	var reasons []reason.Finding
 	for _, session := range wanted {
 		switch {
+		case slices.Contains(routers, session.Router.String()): // several BGPPeers share the session
 		case session.Carries(vip):
 			routers = append(routers, session.Router.String())
 		case session.Problem != "":

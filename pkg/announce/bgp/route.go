@@ -29,7 +29,8 @@ type Route struct {
 
 func (r Route) prefix() netip.Prefix { return netip.PrefixFrom(r.VIP, cmp.Or(r.Bits, r.VIP.BitLen())) }
 
-func (r Route) isForRouter(router netip.Addr) bool {
+// IsForRouter reports whether a router receives the route.
+func (r Route) IsForRouter(router netip.Addr) bool {
 	return r.Only == "" || slices.Contains(strings.Split(r.Only, ","), router.String())
 }
 
@@ -91,7 +92,7 @@ func (s *Speaker) countWantedRoutes() {
 	for router := range s.exportSettings {
 		count := routeCounts{}
 		for _, route := range s.routes {
-			if route.isForRouter(router) {
+			if route.IsForRouter(router) {
 				count.add(route.VIP.Is4(), 1)
 			}
 		}
@@ -133,7 +134,7 @@ func (r Route) toGoBGPPath(exports map[netip.Addr]exportSettings) (*apiutil.Path
 		bgp.NewPathAttributeLocalPref(uint32(baseLocalPref-min(r.Rank, maxRank))))
 	var tags []bgp.ExtendedCommunityInterface
 	for router, e := range exports {
-		if !r.isForRouter(router) {
+		if !r.IsForRouter(router) {
 			tags = append(tags, bgp.NewTwoOctetAsSpecificExtended(bgp.EC_SUBTYPE_ROUTE_TARGET, tagASN, e.excludeTag, true))
 		}
 	}

@@ -123,7 +123,8 @@ func unspecifiedAddr(is4 bool) netip.Addr {
 
 // Named returns a sorted copy of the virtual services in have, with the frontends of fwmark services filled in. The
 // kernel knows such a service only by its mark, so Named copies the frontend from the service in want with the same
-// mark. A service whose mark is not wanted keeps the unspecified address.
+// mark. A service whose mark is not wanted keeps the unspecified address. Named drops repeated services, which the
+// kernel lists if another program adds a service meanwhile, and which Diff would delete.
 func Named(have, want []model.VirtualService) []model.VirtualService {
 	names := map[model.Frontend]model.Frontend{}
 	for i := range want {
@@ -137,7 +138,8 @@ func Named(have, want []model.VirtualService) []model.VirtualService {
 			named[i].Frontend = name
 		}
 	}
-	return model.Sorted(named, model.CompareVirtualServices)
+	return slices.CompactFunc(model.Sorted(named, model.CompareVirtualServices),
+		func(a, b model.VirtualService) bool { return a.Frontend == b.Frontend })
 }
 
 func fromConnectionFlags(flags uint32) model.Forwarding {

@@ -341,6 +341,9 @@ func (f *Fake) Routed() []netip.Addr {
 	return f.routedVIPs
 }
 
+// RoutedAddresses behaves like Kernel.RoutedAddresses.
+func (f *Fake) RoutedAddresses() ([]netip.Addr, error) { return f.Routed(), nil }
+
 // Close does nothing.
 func (f *Fake) Close() {}
 

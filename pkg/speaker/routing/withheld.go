@@ -23,7 +23,7 @@ func (r *Announcer) FillBlocked(refused model.Failures) (changed bool) {
 		v.Route.blockedReason = ""
 		if err := refused[v.Addr]; err != nil {
 			v.Route.blockedReason = err.Error()
-		} else if v.Failed {
+		} else if v.Failed && !v.Routed {
 			v.Route.blockedReason = reason.Unfit.For().String() // use a fixed text: the error may be too long for a heartbeat
 		} else if idle {
 			v.Route.blockedReason = reason.Idle.Sentence
