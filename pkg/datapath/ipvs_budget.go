@@ -126,7 +126,7 @@ func (s *applyStep) syncIPVS(have []model.Binding) {
 		}
 		return
 	}
-	if s.appliedState == nil || len(diffVirtualServices(s.appliedState.VIPs, s.want.VIPs)) > 0 {
+	if s.appliedState == nil || slices.ContainsFunc(diffVirtualServices(s.appliedState.VIPs, s.want.VIPs), serviceChange.retiresBackend) {
 		s.enableConnExpiry()
 	}
 	removed, rest := splitRemovals(changes)
