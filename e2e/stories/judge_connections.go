@@ -104,7 +104,8 @@ func (s serviceView) mustLeave(node string) bool {
 	if isEmptied := len(s.objects[node]) > 0; isEmptied {
 		return true
 	}
-	if s.faults.Has(node, "kill", "freeze", "cut-api") || !s.faults.OnLAN(node) || !s.onLink(node) {
+	noAPI := Fault{"cut-api", node}
+	if s.faults.Has(node, "kill", "freeze") || s.faults[noAPI] && s.now > s.beganAt[noAPI]+servesWithoutAPIFor || !s.faults.OnLAN(node) || !s.onLink(node) {
 		return true
 	}
 	withdrawsRoutes := s.site.BGP() && s.faults.Has(node, "restart") && s.objects["peer"]["gracefulRestart"] == "false"

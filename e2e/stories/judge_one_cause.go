@@ -15,6 +15,8 @@ const (
 	returnTime = 5 * second
 	// kernelServesFor is how long a VIP without a standby outlasts its speaker: 30 s from the last refresh, which may be 2 s old.
 	kernelServesFor = 28 * second
+	// servesWithoutAPIFor is how long a holder keeps its VIPs without the API server: 30 s from its last renewal, which may be 2 s old.
+	servesWithoutAPIFor = 28 * second
 	// rosterPause is how long the roster stays unchanged after an API outage.
 	rosterPause = 10 * second
 	// bfdTime is how long a router with BFD uses a dead node.
