@@ -36,7 +36,7 @@ cluster_files() {
   cp manifests/base/namespace.yaml "$out"
   cp -r charts/fairlead "$work/chart"
   packaging/link-pages.sh "$VERSION" <charts/fairlead/README.md >"$work/chart/README.md"
-  packaging/chart-image.sh "$IMAGE" <charts/fairlead/values.yaml >"$work/chart/values.yaml"
+  packaging/chart-image.sh "$IMAGE" "$work/chart" <charts/fairlead/values.yaml >"$work/chart/values.yaml"
   $HELM package "$work/chart" --version "$semver" --app-version "$VERSION" --destination "$out" >/dev/null
 }
 

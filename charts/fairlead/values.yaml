@@ -2,7 +2,7 @@
 # Set it as one string (image: REGISTRY/fairlead:TAG), or set both repository and tag.
 image:
   repository: registry.invalid/fairlead
-  tag: ""             # defaults to the chart's appVersion
+  tag: ""             # defaults to the tag and digest of the chart's release
   digest: ""          # sha256:…, which takes precedence over the tag
 imagePullPolicy: ""
 imagePullSecrets: []

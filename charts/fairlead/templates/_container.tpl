@@ -4,10 +4,10 @@
 {{- if kindIs "string" $image -}}
   {{- $image -}}
 {{- else if $image.digest -}}
-  {{- /* The tag of a released chart ends with a digest, so that another tag replaces both. */ -}}
   {{- $image.repository -}}{{- with $image.tag -}}:{{ splitList "@" . | first }}{{- end -}}@{{ $image.digest }}
 {{- else -}}
-  {{- $image.repository -}}:{{ $image.tag | default .Chart.AppVersion }}
+  {{- /* A packaged chart has its tag and digest in a file, because helm upgrade --reuse-values keeps old default values. */ -}}
+  {{- $image.repository -}}:{{ coalesce $image.tag (.Files.Get "image-tag" | trim) .Chart.AppVersion }}
 {{- end -}}
 {{- end -}}
 
