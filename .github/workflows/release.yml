@@ -37,7 +37,8 @@ jobs:
     env:
       VERSION: ${{ github.ref_name }}
       GH_TOKEN: ${{ github.token }}
-      COSIGN: github.com/sigstore/cosign/v2/cmd/cosign@v2.6.5
+      # go run builds cosign, so this version must not need a newer Go than go-version below.
+      COSIGN: github.com/sigstore/cosign/v3/cmd/cosign@v3.1.3
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
