@@ -53,10 +53,7 @@ func (s *Speaker) keepVIPsOfPreviousSpeakerAlive(ctx context.Context, inherited 
 		return found && !user.Probing && !user.Unconfirmed
 	}
 	for pause := typicalJoinTime; len(inherited) > 0; pause = inheritedVIPProbeInterval {
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		model.Sleep(ctx, pause)
 		if ctx.Err() != nil || s.elector.Status().Joined {
 			return
 		}

@@ -12,6 +12,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/model/tick"
 )
 
@@ -151,10 +152,8 @@ func textOrError(raw []byte, err error) []byte {
 func (r *Reloader) readSettled(ctx context.Context) ([]byte, error) {
 	previous, _ := r.read(r.running.Path) // only the error of the last read matters
 	for {
-		select {
-		case <-ctx.Done():
+		if !model.Sleep(ctx, settleTime) {
 			return nil, ctx.Err()
-		case <-time.After(settleTime):
 		}
 		raw, err := r.read(r.running.Path)
 		if bytes.Equal(raw, previous) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/osrg/gobgp/v4/api"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // RestartTime is the restart time of BGP graceful restart: how long a router keeps the routes of a node whose process
@@ -48,10 +50,8 @@ func (s *Speaker) ShortenRestartTime(ctx context.Context) error {
 		if !slices.ContainsFunc(s.sessions.list(), func(s Session) bool { return s.Problem != "" || s.Pending }) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !model.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("wait for new sessions: %w", ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
@@ -43,10 +45,8 @@ func (k *Kernel) NeighbourAnswers(ctx context.Context, name string, peers ...net
 				return false, fmt.Errorf("ask neighbour %s on %s: %w", n.IP, name, err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !model.Sleep(ctx, neighbourProbePause<<round/4) {
 			return false, ctx.Err()
-		case <-time.After(neighbourProbePause << round / 4):
 		}
 		all, err := k.neighbours(link)
 		if err != nil {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Attributes of RTM_NEWNETCONF, and the size of the header before them (linux/netconf.h).
@@ -27,10 +29,7 @@ const strictAgainAfter = 10 * time.Millisecond
 func (k *Kernel) WatchRPFilters(ctx context.Context, notify func()) {
 	for ctx.Err() == nil {
 		watchRPFiltersOnce(ctx, notify)
-		select {
-		case <-ctx.Done():
-		case <-time.After(resubscribeAfter):
-		}
+		model.Sleep(ctx, resubscribeAfter)
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 const (
@@ -39,10 +41,7 @@ func (k *Kernel) Watch(ctx context.Context, notify func()) {
 		if ctx.Err() == nil {
 			notify()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(resubscribeAfter):
-		}
+		model.Sleep(ctx, resubscribeAfter)
 	}
 }
 

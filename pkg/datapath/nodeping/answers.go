@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Answers sends four pings, 200 ms apart, and checks for a reply every 20 ms. That is ample, because a host on the LAN
@@ -28,10 +30,8 @@ func Answers(ctx context.Context, addr netip.Addr) (bool, error) {
 			return false, err
 		}
 		for range readsPerPing {
-			select {
-			case <-ctx.Done():
+			if !model.Sleep(ctx, readEvery) {
 				return false, ctx.Err()
-			case <-time.After(readEvery):
 			}
 			if slices.Contains(socket.Replies(), addr) {
 				return true, nil

@@ -19,10 +19,8 @@ func (m *Meter) Rates(ctx context.Context) ([]model.Rate, error) {
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case <-ctx.Done():
+	if !model.Sleep(ctx, time.Until(first.At.Add(window))) {
 		return nil, ctx.Err()
-	case <-time.After(time.Until(first.At.Add(window))):
 	}
 	second, err := m.read(0)
 	if err != nil {

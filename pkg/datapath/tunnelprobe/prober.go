@@ -196,8 +196,8 @@ func (pr *Prober) probeFamily(ctx context.Context, is6 bool) {
 			pr.publishResult(f, is6, fragmenter.threshold)
 		}
 		// Always pause briefly, because in a busy cluster Set would wake this loop constantly.
-		sleep(ctx, nil, retryInterval/5)
-		sleep(ctx, pr.channelsFor(is6).wake, time.Until(f.nextRoundAt))
+		model.Sleep(ctx, retryInterval/5)
+		model.AwaitWake(ctx, pr.channelsFor(is6).wake, time.Until(f.nextRoundAt))
 	}
 }
 
@@ -221,17 +221,6 @@ func (pr *Prober) publishResult(f *familyState, is6 bool, fragmentFrom int) {
 	if !reflect.DeepEqual(last, &next) {
 		pr.result.Store(&next)
 		pr.config.Changed()
-	}
-}
-
-// sleep returns after a time, a signal or the end of the context.
-func sleep(ctx context.Context, signal <-chan struct{}, timeout time.Duration) {
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-signal:
-	case <-timer.C:
 	}
 }
 

@@ -161,7 +161,7 @@ func (pr *Prober) sendUntilPassed(
 		if made == 2 && f.familyFailure.Why == "" && len(f.frontendFailures) == 0 {
 			pr.config.Failed()
 		}
-		sleep(ctx, nil, pause)
+		model.Sleep(ctx, pause)
 		pause = min(2*pause, lastPause)
 	}
 	return false

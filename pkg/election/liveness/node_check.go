@@ -2,7 +2,8 @@ package liveness
 
 import (
 	"context"
-	"time"
+
+	"github.com/fairlead/fairlead/pkg/model"
 )
 
 // Answers sends a keepalive to a node now, and waits for the result until the context is cancelled. speaker is true if
@@ -21,10 +22,8 @@ func (n *Monitor) Answers(ctx context.Context, node string) (speaker, kernel boo
 	}
 	n.wakeUp()
 	for {
-		select {
-		case <-ctx.Done():
+		if !model.Sleep(ctx, keepaliveInterval) {
 			return false, false
-		case <-time.After(keepaliveInterval):
 		}
 		n.mu.Lock()
 		speaker, kernel = p.state.KeepaliveSentAt >= sentAt, p.state.PortUnreachableAt >= sentAt

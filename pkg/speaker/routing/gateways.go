@@ -61,10 +61,8 @@ func (g *gatewayCache) forHeartbeat() []netip.Addr {
 // run reads the gateways until the context ends, and calls notify after a change.
 func (g *gatewayCache) run(ctx context.Context, notify func()) {
 	for pause := gatewayReadEvery; g.read != nil; {
-		select {
-		case <-ctx.Done():
+		if !model.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		started := time.Now()
 		all, err := g.read()
