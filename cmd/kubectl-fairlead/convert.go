@@ -110,6 +110,10 @@ func runConvert(cmd *cobra.Command, conn *connection, files []string) error {
 		return fmt.Errorf("found nothing to convert in %s. For the supported resources, run: kubectl fairlead convert "+
 			"--help", strings.Join(names, ", "))
 	}
+	if slices.ContainsFunc(result.Pools, func(p v1alpha1.VIPPool) bool { return p.Spec.InternalTraffic == v1alpha1.InternalServiceProxy }) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "The pools have spec.internalTraffic: ServiceProxy, so that kube-proxy keeps handling "+
+			"connections from pods and nodes to the VIPs, as with your old load balancer. Remove the field if Fairlead should handle them")
+	}
 	if err := fitToCluster(cmd, conn, &result); err != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The pools were not checked against the cluster:", printable.Line(err.Error()))
 	}

@@ -240,7 +240,7 @@ func (c *Controller) recordServiceEvents(
 			}
 			logCondition(ctx, summary, svc, condition)
 		}
-		c.config.Recorder.Event(svc, kind, condition.Reason, condition.Message)
+		c.config.Recorder.Event(svc, kind, condition.Reason, compat.WithoutNotes(condition.Message))
 	}
 	switch {
 	case !ingressChanged || len(released) == 0:

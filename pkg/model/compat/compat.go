@@ -133,3 +133,14 @@ func (p Port) Explain(rule *Rule) reason.Finding {
 	}
 	return rule.Why.For(p.frontend.Forwarding)
 }
+
+// WithoutNotes removes the sentences of the rules with the verdict Noted from a condition's message. In an event, they
+// would look like a problem that has occurred.
+func WithoutNotes(message string) string {
+	for _, rule := range Table {
+		if rule.Verdict == Noted {
+			message = strings.Replace(message, " "+reason.Sentences(rule.Why.For().String()), "", 1)
+		}
+	}
+	return message
+}
