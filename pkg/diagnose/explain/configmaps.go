@@ -72,3 +72,19 @@ func (in *Installation) mapsAddresses(cm *corev1.ConfigMap) bool {
 	selector, err := labels.Parse(in.controllerFlag("--vip-configmap-selector", ""))
 	return err == nil && !selector.Empty() && selector.Matches(labels.Set(cm.Labels))
 }
+
+// DescribeConfigMaps returns a sentence that says where the controllers look for ConfigMaps that map addresses. It assumes
+// the flags of the manifests if the Deployment is unknown.
+func (in *Installation) DescribeConfigMaps() string {
+	places, selector := in.controllerFlags("--vip-configmap"), in.controllerFlag("--vip-configmap-selector", "")
+	if len(in.Deployments) == 0 {
+		places, selector = []string{in.Namespace + "/fairlead-vips"}, "fairlead.dev/vips=true"
+	}
+	if selector != "" {
+		places = append(places, fmt.Sprintf("those with the label %s in namespace %s", selector, in.Namespace))
+	}
+	if len(places) == 0 {
+		return "Fairlead reads no ConfigMaps, because the controller's flag --vip-configmap is not set"
+	}
+	return "Fairlead reads only these ConfigMaps: " + strings.ReplaceAll(strings.Join(places, ", and "), "$(NAMESPACE)", in.Namespace)
+}

@@ -23,8 +23,13 @@ func TestAPendingServiceGetsItsReason(t *testing.T) {
 		change func(world)
 		want   string
 	}{
-		"it is new":     {func(world) {}, "controller has not processed it yet"},
-		"another type":  {func(w world) { w.service.Spec.Type = corev1.ServiceTypeNodePort }, "its type is NodePort"},
+		"it is new":    {func(world) {}, "controller has not processed it yet"},
+		"another type": {func(w world) { w.service.Spec.Type = corev1.ServiceTypeNodePort }, "its type is NodePort"},
+		"a ConfigMap may be misplaced": {func(w world) {
+			w.service.Spec.Type = corev1.ServiceTypeClusterIP
+			w.Namespace = "lb"
+			w.Deployments[0].Spec.Template.Spec.Containers[0].Args = []string{"--vip-configmap=$(NAMESPACE)/vips", "--vip-configmap-selector=a=b"}
+		}, "only these ConfigMaps: lb/vips, and those with the label a=b in namespace lb"},
 		"it is deleted": {func(w world) { w.service.DeletionTimestamp = metaTimeAgo(0) }, "it is being deleted"},
 		"a finalizer keeps it": {func(w world) {
 			w.service.DeletionTimestamp = metaTimeAgo(0)
