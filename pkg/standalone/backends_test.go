@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 	"github.com/fairlead/fairlead/pkg/election/leaseless"
 	"github.com/fairlead/fairlead/pkg/model"
 	"github.com/fairlead/fairlead/pkg/plan"
@@ -71,6 +72,15 @@ func TestOnlyAFailingHolderIsAProblem(t *testing.T) {
 		t.Errorf("with a failing holder: %q", got)
 	}
 	reports["lb2"] = dead
+	reports["lb1"] = leaseless.Report{Failure: "check web fails: connection refused"}
+	server := lbyaml.HostCheck{Name: "web"}
+	if got := judgeHolder("lb1", reports, []lbyaml.HostCheck{server}).Remedy(); strings.Contains(got, "listen") {
+		t.Errorf("the remedy for a script is %q", got)
+	}
+	server.Probe.Target.Addr = netip.MustParseAddrPort("127.0.0.1:80")
+	if got := judgeHolder("lb1", reports, []lbyaml.HostCheck{server}).Remedy(); !strings.Contains(got, "ip_nonlocal_bind") {
+		t.Errorf("the remedy for a server is %q", got)
+	}
 	if got := describeFailingHolder("lb1", reports); !strings.HasPrefix(got, "no host passes") {
 		t.Errorf("if all fail: %q", got)
 	}

@@ -1,6 +1,7 @@
 package standalone
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -75,7 +76,6 @@ func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
 	if !refused {
 		way.Holder, _ = h.Elector.Holder(vip.Name)
 	}
-	failing := describeFailingHolder(way.Holder, h.Elector.Reports(vip.Name))
 	switch {
 	case refused, vip.Spec.OnLAN() && way.Holder == "" && verdict.Found():
 		way.Verdict = verdict
@@ -84,8 +84,8 @@ func (h *Host) wayTo(vip *v1alpha1.VIP) *connectivity.Target {
 	case vip.Spec.ByBGP() && len(way.Announcers) == 0:
 		text, _ := h.describeRoutes(vip)
 		way.Verdict = reason.NoRoute.As(text)
-	case failing != "":
-		way.Verdict = reason.HostCheckFails.For(failing)
+	default:
+		way.Verdict = cmp.Or(judgeHolder(way.Holder, h.Elector.Reports(vip.Name), h.File().Failovers[vip.Name].Checks), h.Speaker.Unanswered(vip.Name))
 	}
 	return way
 }

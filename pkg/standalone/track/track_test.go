@@ -88,7 +88,7 @@ func TestChecksBecomeAReport(t *testing.T) {
 	stop := start(t, checks.Run)
 	await(t, leaseless.Report{Required: true, Priority: 133, Failure: "check false fails: exit status 1"}, report)
 	server.Close()
-	dead := leaseless.Report{Required: true, Priority: 133, Fault: true, Failure: "check web fails: TCP connect: connection refused"}
+	dead := leaseless.Report{Required: true, Priority: 133, Fault: true, Failure: "check web fails: TCP connect: connection refused at " + server.Addr().String()}
 	await(t, dead, report)
 	stop()
 	checks.Set(file, own)
