@@ -22,11 +22,22 @@ type backend struct {
 	icmpErrors, lostReplies traffic.Streak
 	ejected                 bool
 	lastClientFailureAt     time.Time
+	// needsVIPProbe is true if clients failed, and the probe that passed had another source IP than their connections.
+	// One probe from the VIP then decides, and vipDeniedAt is when it failed.
+	needsVIPProbe bool
+	vipDeniedAt   time.Time
 }
+
+// deniesVIP reports whether clients have kept failing since a probe from the VIP failed.
+func (b *backend) deniesVIP() bool {
+	return !b.vipDeniedAt.IsZero() && b.lastClientFailureAt.Sub(b.vipDeniedAt) >= reportAfter/2
+}
+
+func (b *backend) forgetVIPProbe() { b.needsVIPProbe, b.vipDeniedAt = false, time.Time{} }
 
 // isBroken reports whether the backend is known to be broken.
 func (b *backend) isBroken() bool {
-	return b.connectFailure.isConfirmed() || b.hang.isConfirmed() || b.icmpErrors.Lasts() || b.lostReplies.Lasts()
+	return b.connectFailure.isConfirmed() || b.hang.isConfirmed() || b.icmpErrors.Lasts() || b.lostReplies.Lasts() || b.deniesVIP()
 }
 
 // failsClientsAndProbe reports whether connections to the backend fail both for clients and for this node's probe.
@@ -42,6 +53,8 @@ func (b *backend) symptom(now time.Time) (symptom model.Symptom, lasts bool) {
 		return "", true
 	case b.hang.isConfirmed() && now.Sub(b.hang.failedAt) >= reportAfter:
 		return model.Hangs, true
+	case b.deniesVIP():
+		return model.DeniesVIP, true
 	}
 	return model.RepliesLost, b.lostReplies.Lasts()
 }
@@ -60,6 +73,7 @@ func (b *backend) provenFailureTime(now time.Time) time.Duration {
 // its recorded connection failures are cleared. seesClients is true if the backend sees the real client IPs.
 func (b *backend) recordClientAnswer(since time.Time, seesClients bool) {
 	b.icmpErrors, b.lostReplies = traffic.Streak{}, traffic.Streak{}
+	b.forgetVIPProbe()
 	b.connectFailure.passedAt = latest(b.connectFailure.passedAt, since)
 	if !b.connectFailure.isConfirmed() {
 		return

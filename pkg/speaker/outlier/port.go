@@ -111,6 +111,7 @@ func (p *port) canProbe() bool { return p.Frontend().Proto == model.TCP || p.Out
 func (p *port) dropSuspicions() {
 	for _, b := range p.backends {
 		b.hang.stopProbing()
+		b.forgetVIPProbe()
 		if !b.ejected {
 			b.connectFailure.stopProbing()
 		}

@@ -38,7 +38,7 @@ const (
 	dropsProbesAndIsSilent
 	losesReplies
 	admitsOnlyTheVIP
-	limitsTheVIP
+	deniesTheVIP
 )
 
 // testPort is a port of the test's only Service. clients and outsiders are the numbers of connections to each pod per
@@ -60,6 +60,8 @@ type site struct {
 	policy model.OutlierPolicy
 	off    bool
 	probes map[int]int // the number of probes that each pod has received
+
+	probesFromVIP int
 }
 
 // runWithSite runs a test in virtual time. Before it starts, three healthy pods have served clients for a minute.
@@ -133,13 +135,16 @@ func (s *site) isOff() bool {
 func (s *site) probe(ctx context.Context, target model.Target) error {
 	s.mu.Lock()
 	s.probes[podNumber(target.Addr)]++
+	if target.Source == vip {
+		s.probesFromVIP++
+	}
 	pod := drops
 	if p := s.ports[target.Addr.Port()]; p != nil {
 		pod = p.pods[podNumber(target.Addr)]
 	}
 	s.mu.Unlock()
 	switch {
-	case pod == refuses, pod == limitsTheVIP && target.Source == vip:
+	case pod == refuses, pod == deniesTheVIP && target.Source == vip:
 		return syscall.ECONNREFUSED
 	case pod == drops, pod == dropsProbes, pod == dropsProbesAndIsSilent, pod == admitsOnlyTheVIP && target.Source != vip:
 		<-ctx.Done()
@@ -186,7 +191,7 @@ func (s *site) Look(time.Time) (all []traffic.Observation, err error) {
 
 func (p *testPort) evidence(pod podBehavior) traffic.Evidence {
 	switch pod {
-	case refuses, drops, limitsTheVIP:
+	case refuses, drops, deniesTheVIP:
 		return traffic.Evidence{Failed: p.clients + p.deniedClients}
 	case hangs, dropsProbesAndIsSilent:
 		return traffic.Evidence{Answered: p.clients, Abandoned: p.clients}
