@@ -82,7 +82,7 @@ func TestAdviceCannotHurt(t *testing.T) {
 		"no move helps a backend whose replies miss the VIP": {func(s *fixture) {
 			s.probedBy([2]Outcome{Unreached, Unreached}, [2]Outcome{Answered, Answered})
 			s.port.Backends[0].OnlyAnswersNode, s.port.Backends[1].OnlyAnswersNode = true, true
-		}, "failed this machine, broken backend, broken backend", "RepliesMissVIP & Remedy: On the backend"},
+		}, "failed this machine, broken backend, broken backend", "RepliesMissVIP & Remedy: Allow 192.0.2.10"},
 		"a move would lose another pod": {func(s *fixture) { s.probedBy([2]Outcome{Answered, Unreached}, [2]Outcome{Unreached, Answered}) },
 			"failed this machine, broken backend, warning next holder", "BetweenNodes & Remedy: Check the pod network"},
 		"a node that runs is not dead": {func(s *fixture) {

@@ -196,7 +196,7 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 	case len(firewall.Dropped) == 0:
 		return j.newStep("", Untried, "%s may drop packets from other clients, because it has rules that the test "+
 			"cannot evaluate", firewall.Chain)
-	case all && !firewall.Selective && (!j.call.reached() || len(j.frontend.ClientRanges()) == 0):
+	case all && !firewall.Selective && (!j.callerReachesAsClient() || len(j.frontend.ClientRanges()) == 0):
 		return found(Broken, "clients")
 	case drops(j.call.From) && j.callerFails() && !j.call.reached():
 		return found(Broken, j.call.From.String())
@@ -207,11 +207,10 @@ func (j *judge) firewallRulesStep(node string, port *PortFindings) Step {
 }
 
 // droppedRepliesStep returns the step for a firewall chain that drops the replies of backends. The step is only a
-// warning if the machine that runs the test got a response anyway. Such a response is ignored if the machine's source
-// IP is the VIP, because the test then runs on the node itself, where its replies do not pass the forward chains.
+// warning if the machine that runs the test got a response anyway.
 func (j *judge) droppedRepliesStep(node string, firewall Firewall) Step {
 	state := Broken
-	if j.call.reached() && j.call.From != j.addr {
+	if j.callerReachesAsClient() {
 		state = Warning
 	}
 	return j.newStep("", state, "%s drops replies from the backends", firewall.Chain).

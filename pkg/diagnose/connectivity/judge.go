@@ -76,7 +76,7 @@ func (j *judge) path() Path {
 		path.Steps = append(j.clientSteps(path.Steps), path.Steps...)
 		path.depth = j.probeDepth()
 		node := j.nodeCall()
-		path.allAnswered = j.call.Outcome == Answered && !j.callerBypassesDSR() && !j.fails(node) && !anyBroken(backends)
+		path.allAnswered = j.call.Outcome == Answered && !j.callerHasVIP() && !j.fails(node) && !anyBroken(backends)
 		callerTried := (j.passes(j.call) || j.callerFails()) && !j.callerBypassesDSR()
 		nodeTried := j.passes(node) || (j.fails(node) && !j.nodeMayBeExcluded())
 		path.hadClient = callerTried || nodeTried
@@ -87,6 +87,7 @@ func (j *judge) path() Path {
 	}
 	path.Steps = append(path.Steps, j.livenessSteps()...)
 	path.needsSecondRound = j.needsSecondRound(path.Steps)
+	path.Steps = append(path.Steps, j.ownDropSteps()...)
 	return path
 }
 

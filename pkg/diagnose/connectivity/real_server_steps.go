@@ -14,7 +14,7 @@ const stepDSR = "DSR"
 // callerBypassesDSR reports whether this machine itself has the VIP of a DSR frontend. Its connections then go to one
 // backend's own address instead of taking the DSR path, so they say nothing about real clients.
 func (j *judge) callerBypassesDSR() bool {
-	if j.frontend == nil || j.call.From != j.addr {
+	if j.frontend == nil || !j.callerHasVIP() {
 		return false
 	}
 	return (!isMasqueraded(j.frontend) || reason.HasRealServers(j.frontend)) && !j.masqueradesAll()
@@ -30,10 +30,6 @@ func (j *judge) masqueradesAll() bool {
 	}
 	return len(j.backends) > 0
 }
-
-// callerPassesAsClient reports whether this machine's connections succeeded, and took the same path as those of real
-// clients.
-func (j *judge) callerPassesAsClient() bool { return j.passes(j.call) && !j.callerBypassesDSR() }
 
 // acceptsAtVIP reports whether a real server has accepted a SYN for the VIP.
 func (b Backend) acceptsAtVIP() bool {

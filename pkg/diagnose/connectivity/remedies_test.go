@@ -43,7 +43,7 @@ func TestTheFindingsChooseTheRemedy(t *testing.T) {
 		"all backends fail their check": {func(s *fixture) {
 			s.setNoAnswer()
 			s.port.Backends[0].Outcome, s.port.Backends[1].Outcome = Unhealthy, Unhealthy
-		}, bothBackends, "Remedy: Check the health check's settings"},
+		}, bothBackends, "Remedy: No backend passes, so check the health check's type"},
 		"Static backends expect a header": {func(s *fixture) {
 			s.frontend.Backends = &v1alpha1.Backends{Kind: v1alpha1.BackendStatic}
 			s.port.Backends[1].Outcome, s.port.Backends[1].Symptom = Unhealthy, NeedsProxyProtocol

@@ -14,11 +14,13 @@ var (
 	CorrectProtocol      = &Reason{Remedy: "set spec.ports[].protocol of the Service to %s, which the pod declares for this port"}
 )
 
+const checkSettings = "the health check's type, port, path, host and expectedCodes. A TLS port needs the type HTTPS. " +
+	"Checks come from each {node}'s own address, and send the backend's IP address as Host unless host is set"
+
 // Remedies for a backend that fails, depending on the results of the other backends and nodes.
 var (
-	FixThisBackend = &Reason{Remedy: "check the log of that backend, because the other backends pass the same health check"}
-	CorrectCheck   = &Reason{Remedy: "check the health check's settings, such as its port, path and expected status, because no backend " +
-		"passes it. If they are correct, fix the backends"}
+	FixThisBackend  = &Reason{Remedy: "check the log of that backend, because the other backends pass the same health check"}
+	CorrectCheck    = &Reason{Remedy: "no backend passes, so check " + checkSettings + ". If the settings are correct, fix the backends"}
 	CheckPathOfNode = &Reason{Remedy: "check that %[1]s has a route to the backend, and that no firewall blocks %[1]s%[2]s"}
 )
 
