@@ -2,7 +2,6 @@ package connections
 
 import (
 	"fmt"
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -41,6 +40,7 @@ var bgpOperations = []operation{
 	{"routing edited", editRouting},
 	{"probes fail", failProbes},
 	{"pod replaced", rollPod},
+	{"pods change on busy nodes", withBusyLoops(failProbes, rollPod, editObjects)},
 	{"worker deselected and announcer retired", retireNextHop},
 	{"control plane lost", loseControlPlane},
 }
@@ -76,6 +76,7 @@ func bgpSite(t *testing.T) *run {
 	r.router = r.StartRouterForTest(t, "router", routerConfig)
 	r.shell("router", noRedirects)
 	r.shell("fabric", noRedirects+"; ip route add 198.51.100.0/24 via 10.87.254.1; ip route add fd51::/64 via fd87::fe:1")
+	r.watchRoutes("router")
 	r.addPeer("router", "10.87.254.1")
 	for i, node := range nodes[:2] {
 		r.label(node, "edge: 'yes'")
@@ -105,11 +106,10 @@ func (r *run) awaitRoutes() {
 		if sessions := r.shell("router", "ss -Htn state established sport = 179"); len(strings.Split(sessions, "\n")) != len(nodes) {
 			return fmt.Errorf("the router has no session with each node:\n%s", sessions)
 		}
-		hops := r.nextHops()
 		for _, m := range r.modes {
 			for _, vip := range m.addresses {
-				if hops[vip] != m.hops {
-					return fmt.Errorf("the router has %d next hops for %s of %s, want %d", hops[vip], vip, m.name, m.hops)
+				if hops := r.routes.hopCount(vip); hops != m.hops {
+					return fmt.Errorf("the router has %d next hops for %s of %s, want %d", hops, vip, m.name, m.hops)
 				}
 			}
 		}
@@ -117,24 +117,13 @@ func (r *run) awaitRoutes() {
 	})
 }
 
-// nextHops counts the router's next hops for each VIP.
-func (r *run) nextHops() map[netip.Addr]int {
-	hops := map[netip.Addr]int{}
-	for line := range strings.Lines(r.shell("router", "ip -o -4 route; ip -o -6 route")) {
-		if vip, err := netip.ParseAddr(strings.Fields(line)[0]); err == nil {
-			hops[vip] = strings.Count(line, " via ")
-		}
-	}
-	return hops
-}
-
 func cordonAnnouncer(r *run) {
 	r.must(r.Cordon(r.ctx, "n1", true))
 	r.must(r.router.WaitForHops(r.ctx, 1, r.mode("transparent").addresses...))
-	r.checkUntil("n1 is cordoned", recovered(), rerouted, reroutedPods)
+	r.checkUntil("n1 is cordoned", recovered(), announcersChange...)
 	r.must(r.Cordon(r.ctx, "n1", false))
 	r.awaitRoutes()
-	r.check("n1 is uncordoned", rerouted, reroutedPods)
+	r.check("n1 is uncordoned", announcersChange...)
 }
 
 func editRouting(r *run) {
@@ -166,21 +155,21 @@ func retireNextHop(r *run) {
 	r.checkUntil("the worker is deselected", recovered(), ownClientsCut)
 	r.must(r.Cordon(r.ctx, "n1", true))
 	r.must(r.router.WaitForHops(r.ctx, 1, r.mode("transparent").addresses...))
-	r.checkUntil("n1 is cordoned", recovered(), rerouted, reroutedPods)
+	r.checkUntil("n1 is cordoned", recovered(), announcersChange...)
 	r.must(r.TerminatePod(r.ctx, "web-1"))
 	r.setHostPodReady("n1", corev1.ConditionFalse)
-	r.checkUntil("its pods terminate", unused("web-1", "n1"), with(podsChange, rerouted)...)
+	r.checkUntil("its pods terminate", unused("web-1", "n1"), with(podsChange, localPodsChange...)...)
 	r.must(r.DeletePod(r.ctx, "web-1"))
 	r.deleteHostPod("n1")
-	r.checkUntil("they exit", recovered(), with(podsChange, rerouted, podStops.to("web-1", "n1"))...)
+	r.checkUntil("they exit", recovered(), with(with(podsChange, localPodsChange...), podStops.to("web-1", "n1"))...)
 	n1 := r.retire("n1")
 	r.check("n1 is switched off and deleted")
 	r.join(n1, "web-2")
 	r.must(r.router.WaitForHops(r.ctx, 2, r.mode("transparent").addresses...))
-	r.checkUntil("it joins again", recovered(), rerouted, reroutedPods)
+	r.checkUntil("it joins again", recovered(), announcersChange...)
 	r.addPod("web-1", "n1", "app=web,edge=yes")
 	r.addHostPod("n1")
-	r.checkUntil("it gets pods", used("web-1", "n1"), with(podsChange, rerouted)...)
+	r.checkUntil("it gets pods", used("web-1", "n1"), with(podsChange, localPodsChange...)...)
 	r.closeAll()
 	r.reselect("n3")
 	r.must(r.SetPodReady(r.ctx, "web-3", true))

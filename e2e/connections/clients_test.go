@@ -62,9 +62,13 @@ func (r *run) order(closeAll bool, open []row) outcome {
 	}
 	o := outcome{rows: r.rows, report: traffic.Report{}}
 	for _, c := range r.clients {
-		var report traffic.Report
-		r.must(c.reports.Decode(&report))
-		maps.Copy(o.report, report)
+		var answer traffic.Answer
+		r.must(c.reports.Decode(&answer))
+		maps.Copy(o.report, answer.Report)
+		r.attempt.pause = max(r.attempt.pause, answer.Pause)
+	}
+	if r.routes != nil {
+		r.routes.addChanges(o)
 	}
 	return o
 }
@@ -97,7 +101,8 @@ func (r *run) judge(step string, o outcome, exceptions []exception) {
 	r.t.Helper()
 	r.t.Logf("%s: %s", step, o.summary(exceptions))
 	if err := o.verdict(exceptions); err != nil {
-		r.violations[step] = errors.Join(r.violations[step], err)
+		r.t.Log(err) // the operation may end before it reports its violations
+		r.attempt.addViolation(fmt.Errorf("%s: %w", step, err))
 	}
 }
 

@@ -40,6 +40,13 @@ func (e exception) to(servers ...string) exception {
 	return e
 }
 
+// of limits an exception to some of its rows.
+func (e exception) of(rows func(row) bool) exception {
+	all := e.rows
+	e.rows = func(r row) bool { return all(r) && rows(r) }
+	return e
+}
+
 func (e exception) atMost(limit int) exception {
 	e.limit = limit
 	return e
@@ -146,6 +153,7 @@ func TestAnExceptionAllowsOnlyWhatItNames(t *testing.T) {
 		"another server": fits.to("web-2"),
 		"a lower limit":  fits.atMost(1),
 		"another kind":   {rows: fits.rows, kinds: []traffic.Kind{traffic.Hang}},
+		"fewer rows":     fits.of(isInternal),
 		"another row":    {rows: func(r row) bool { return r.egress }, kinds: fits.kinds},
 	} {
 		if o.verdict([]exception{e}) == nil {

@@ -3,6 +3,7 @@ package connections
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -31,6 +32,21 @@ func restartSpeaker(stop cluster.FaultKind, node string, exceptions ...exception
 		r.startSpeakers(node)
 		r.restore()
 		r.checkUntil("the next speaker of "+node+" runs", recovered(), exceptions...)
+	}
+}
+
+// withBusyLoops returns an operation that plays others while the lab's processors are busy, so that writes to the kernel are slow.
+func withBusyLoops(operations ...func(*run)) func(*run) {
+	return func(r *run) {
+		const start = "for i in $(seq $((3 * $(nproc)))); do timeout 600 sh -c 'while :; do :; done' >/dev/null 2>&1 & echo $!; done"
+		loops := strings.Join(strings.Fields(r.shell("router", start)), " ")
+		defer r.shell("router", "kill "+loops)
+		for i, play := range operations {
+			if i > 0 {
+				r.reconnect()
+			}
+			play(r)
+		}
 	}
 }
 

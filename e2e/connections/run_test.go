@@ -3,11 +3,11 @@ package connections
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/netip"
 	"os"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/fairlead/fairlead/e2e/scenario"
 )
@@ -26,19 +26,20 @@ type run struct {
 	t, root *testing.T
 	ctx     context.Context
 	modes   []*mode
-	// attempts is how often an operation is tried.
-	attempts int
+	// attempts is how often an operation is tried if the lab pauses for more than half of the product's failoverTimeout.
+	attempts        int
+	failoverTimeout time.Duration
 	// outside is the host of the external clients.
 	outside string
 	// restore waits until all VIPs are on their usual nodes.
 	restore func()
 	servers map[string]*scenario.HostServer
 	router  *scenario.Router
+	routes  *routeLog // nil without BGP
 
 	rows    []row
 	clients map[string]*clients // by host
-	// violations are the failures of the current operation that no exception allows, by step.
-	violations map[string]error
+	attempt attempt             // of the current operation
 }
 
 // newRun connects to the lab, and gives the modes addresses in two subnets.
@@ -49,7 +50,7 @@ func newRun(t *testing.T, outside, subnet4, subnet6 string, modes []mode) *run {
 	s, ctx := scenario.Connect(t)
 	s.WaitsForReady = true
 	r := &run{Scenario: s, t: t, root: t, ctx: ctx, outside: outside, servers: map[string]*scenario.HostServer{}, clients: map[string]*clients{}}
-	r.attempts = 3
+	r.attempts, r.failoverTimeout = 3, 3*time.Second // as in testdata/kustomization.yaml
 	if os.Getenv("FAIRLEAD_STRICT") != "" {
 		r.attempts = 1
 	}
@@ -84,38 +85,12 @@ func (r *run) play(operations []operation) {
 		finished := true
 		r.root.Run(op.name, func(t *testing.T) {
 			r.t, finished = t, false
-			r.attempt(op)
+			r.try(op)
 			finished = true
 		})
 		r.t = r.root
 		if !finished {
 			r.root.FailNow()
-		}
-	}
-}
-
-// attempt repeats an operation until each of its steps has passed once. A shared machine sometimes stops for seconds, which moves
-// VIPs, but a broken product fails the same step every time.
-func (r *run) attempt(op operation) {
-	var neverPassed []string
-	for attempt := 1; ; attempt++ {
-		r.violations = map[string]error{}
-		r.reconnect()
-		op.play(r)
-		failed := slices.Sorted(maps.Keys(r.violations))
-		if attempt == 1 {
-			neverPassed = failed
-		}
-		neverPassed = slices.DeleteFunc(slices.Clone(neverPassed), func(step string) bool { return r.violations[step] == nil })
-		for _, step := range failed {
-			r.t.Logf("attempt %d: %s: %v", attempt, step, r.violations[step]) // e2e/totals.sh looks for these words
-		}
-		if len(neverPassed) == 0 {
-			return
-		}
-		if attempt == r.attempts {
-			r.t.Errorf("these steps failed in each attempt: %q", neverPassed)
-			return
 		}
 	}
 }

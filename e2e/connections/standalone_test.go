@@ -10,6 +10,7 @@ import (
 
 	"github.com/fairlead/fairlead/e2e/cluster"
 	"github.com/fairlead/fairlead/e2e/scenario"
+	"github.com/fairlead/fairlead/pkg/config/lbyaml"
 )
 
 // The backends are the servers n3 and n4, unless a mode names others.
@@ -51,7 +52,7 @@ ip address add %s dev lo; ip address add %s dev lo; ip address add %s dev tunl0;
 
 func standaloneSite(t *testing.T) *standalone {
 	s := &standalone{run: newRun(t, "client", "10.87.100.", "fd87::100:", standaloneModes), balancers: map[string]*scenario.Balancer{}}
-	s.restore = s.findHolder
+	s.restore, s.failoverTimeout = s.findHolder, lbyaml.DefaultFailoverTimeout
 	for _, host := range []string{"n1", "n2", "n3", "n4"} {
 		s.serve(host)
 	}

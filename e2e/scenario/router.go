@@ -21,7 +21,8 @@ type Router struct {
 // routerScript starts the daemons of FRR with the configuration on the standard input. Linux
 // chooses the next hop by both addresses and both ports, as a router does. With hash policy 1,
 // Linux would use a random number that a virtual link carries along, and a connection could change
-// its node at any time. Before Linux 5.14 the router hashes only the addresses.
+// its node at any time. Before Linux 5.14 the router hashes only the addresses. Without --v6-rr-semantics,
+// zebra deletes an IPv6 route and adds it again whenever an attribute changes.
 const routerScript = `set -e
 mkdir -p /run/frr
 cat >/run/frr/frr.conf
@@ -31,9 +32,10 @@ for family in ipv4 ipv6; do
   sysctl -qw net.$family.fib_multipath_hash_policy=3 net.$family.fib_multipath_hash_fields=0x37
 done
 cd /run/frr
-for daemon in zebra bfdd bgpd; do
-  /usr/lib/frr/$daemon -d -f $PWD/frr.conf -i $PWD/$daemon.pid --log file:$PWD/$daemon.log
-done`
+start() { /usr/lib/frr/"$@" -d -f $PWD/frr.conf -i $PWD/$1.pid --log file:$PWD/$1.log; }
+start zebra --v6-rr-semantics
+start bfdd
+start bgpd`
 
 // StartRouter starts FRR on a host with a configuration.
 func (s *Scenario) StartRouter(ctx context.Context, host, config string) (*Router, error) {

@@ -1,5 +1,5 @@
 // Package traffic keeps servers of package serve busy with long TCP connections, UDP flows and new connections, and reports
-// what the clients notice. It measures no times.
+// what the clients notice. The only time that it measures is how long the machine has stood still.
 package traffic
 
 import (
@@ -27,11 +27,18 @@ type Target struct {
 	Source netip.Addr
 }
 
-// Order is a line of the input. The client carries it out, checks all connections, and prints a Report.
+// Order is a line of the input. The client carries it out, checks all connections, and prints an Answer.
 type Order struct {
 	// CloseAll ends the traffic to all earlier targets.
 	CloseAll bool
 	Open     []Target
+}
+
+// Answer is a line of the output.
+type Answer struct {
+	Report Report
+	// Pause is the longest time for which the program did not run since the last answer.
+	Pause time.Duration
 }
 
 // Report has the result of each target by name.
@@ -74,6 +81,9 @@ func Run(ctx context.Context, timeout time.Duration, in io.Reader, out io.Writer
 		clients = nil
 	}
 	defer closeAll()
+	pauses, stop := &pauseMeter{lastTick: time.Now()}, make(chan struct{})
+	go pauses.run(stop)
+	defer close(stop)
 	for orders := json.NewDecoder(in); ; {
 		var order Order
 		if err := orders.Decode(&order); errors.Is(err, io.EOF) {
@@ -87,7 +97,7 @@ func Run(ctx context.Context, timeout time.Duration, in io.Reader, out io.Writer
 		for _, target := range order.Open {
 			clients = append(clients, startClient(ctx, target, timeout))
 		}
-		if err := json.NewEncoder(out).Encode(checkAll(clients)); err != nil {
+		if err := json.NewEncoder(out).Encode(Answer{Report: checkAll(clients), Pause: pauses.take()}); err != nil {
 			return fmt.Errorf("write a report: %w", err)
 		}
 	}
