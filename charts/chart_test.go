@@ -153,12 +153,13 @@ func TestChartMatchesTheManifests(t *testing.T) {
 		values string
 		kinds  []string
 	}{
-		".":         {},
-		"isolated":  {values: "placement: isolated"},
-		"talos":     {values: "speaker: {modulesAtBoot: true}"},
-		"openshift": {kinds: []string{openshift}},
-		"tenants":   {values: "tenantPolicy: true"},
-		"relay":     {values: "relay: {enabled: true}"},
+		".":          {},
+		"isolated":   {values: "placement: isolated"},
+		"monitoring": {values: "monitoring: {remoteMetrics: true}"},
+		"talos":      {values: "speaker: {modulesAtBoot: true}"},
+		"openshift":  {kinds: []string{openshift}},
+		"tenants":    {values: "tenantPolicy: true"},
+		"relay":      {values: "relay: {enabled: true}"},
 	} {
 		t.Run(dir, func(t *testing.T) {
 			want, got := build(t, filepath.Join("manifests", dir)), mustRender(t, chart.values, chart.kinds...)
@@ -258,6 +259,8 @@ func TestChartValuesReachTheObjects(t *testing.T) {
 		{"podDisruptionBudget: true", "PodDisruptionBudget fairlead-system/fairlead-controller", []any{"spec", "maxUnavailable"}, "1"},
 		{"networkPolicy: true", "NetworkPolicy fairlead-system/fairlead-controller", []any{"spec", "ingress", 0, "ports", 0, "port"}, "metrics"},
 		{"monitoring: {podMonitor: true, labels: {release: p}}", "PodMonitor fairlead-system/fairlead", []any{"metadata", "labels", "release"}, "p"},
+		{"monitoring: {podMonitor: true}", speaker, []any{"spec", "template", "spec", "containers", 0, "args"}, "--remote-metrics=true"},
+		{"monitoring: {podMonitor: true}", controller, []any{"spec", "template", "spec", "containers", 0, "args"}, "--remote-metrics=true"},
 		{"monitoring: {rules: true}", "PrometheusRule fairlead-system/fairlead", []any{"spec", "groups", 0, "rules", 0, "alert"}, "FairleadNoSpeakers"},
 		{"monitoring: {dashboard: true}", "ConfigMap fairlead-system/fairlead-dashboard", []any{"data", "fairlead.json"}, `"title": "Fairlead"`},
 	} {

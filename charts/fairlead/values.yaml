@@ -80,6 +80,7 @@ networkPolicy: false
 
 monitoring:
   traffic: services   # traffic metrics: services (per Service port), backends (also per backend) or "off"
+  remoteMetrics: false # let other hosts and pods read /metrics. podMonitor implies it
   podMonitor: false   # podMonitor and rules require the Prometheus Operator
   rules: false
   disabledAlerts: []  # alerts to disable, such as FairleadNoBGPPeer if Calico announces the pools

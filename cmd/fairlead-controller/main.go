@@ -89,7 +89,7 @@ func serve(ctx context.Context, o *options) error {
 	if err != nil {
 		return err
 	}
-	ops, err := kube.ListenOps(kube.OpsConfig{Address: o.metricsAddress, Gatherer: registry,
+	ops, err := kube.ListenOps(kube.OpsConfig{Address: o.metricsAddress, RemoteMetrics: o.remoteMetrics, Gatherer: registry,
 		Live: c.Live, Ready: c.Ready, PprofAddress: o.pprofAddress})
 	if err != nil {
 		return err

@@ -32,6 +32,7 @@ type options struct {
 	rules             viprequest.Rules
 	workers           int
 	metricsAddress    string
+	remoteMetrics     bool
 	pprofAddress      string
 	namespace         string
 	leaderElect       bool
@@ -68,6 +69,7 @@ func (o *options) flags() *pflag.FlagSet {
 		"number of Services that the controller reconciles concurrently")
 	flags.StringVar(&o.metricsAddress, "metrics-address", ":7474",
 		"host:port on which to serve /metrics, /healthz and /readyz")
+	kube.AddRemoteMetricsFlag(flags, &o.remoteMetrics)
 	kube.AddPprofFlag(flags, &o.pprofAddress)
 	flags.StringVar(&o.namespace, "namespace", "fairlead-system",
 		"namespace of the controller, its leader election Lease, and the ConfigMaps selected by --vip-configmap-selector")

@@ -30,6 +30,7 @@ import (
 type Config struct {
 	File           string
 	MetricsAddress string
+	RemoteMetrics  bool
 	PprofAddress   string
 	Traffic        setup.TrafficMetrics
 	Port           int
@@ -40,6 +41,7 @@ func (c *Config) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.MetricsAddress, "metrics-address", fmt.Sprintf(":%d", setup.StandaloneMetricsPort),
 		"host:port for /metrics, /healthz and /readyz. If the host is omitted, fairlead-lb listens on loopback and on this host's "+
 			"addresses in the configuration file")
+	kube.AddRemoteMetricsFlag(flags, &c.RemoteMetrics)
 	c.Traffic.AddFlag(flags)
 	kube.AddPprofFlag(flags, &c.PprofAddress)
 	flags.IntVar(&c.Port, "port", 7476, "UDP port that the hosts use to elect which host holds each VIP. Must be the same on all hosts")
@@ -192,7 +194,7 @@ func (b *balancer) run(
 ) error {
 	ops, err := kube.ListenOps(kube.OpsConfig{
 		Address: config.MetricsAddress, NodeIPs: b.listedAddresses(), Gatherer: registry,
-		Ready: b.speaker.Ready, PprofAddress: config.PprofAddress,
+		Ready: b.speaker.Ready, PprofAddress: config.PprofAddress, RemoteMetrics: config.RemoteMetrics,
 	})
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func run(args []string) error {
 	if err != nil {
 		return err
 	}
-	flags, err := agent.ParseFlags("--node-name="+args[0], "--kubeconfig="+os.Getenv("KUBECONFIG"),
+	flags, err := agent.ParseFlags("--node-name="+args[0], "--kubeconfig="+os.Getenv("KUBECONFIG"), "--remote-metrics",
 		"--metrics-address="+netip.AddrPortFrom(address, setup.SpeakerMetricsPort).String())
 	if err != nil {
 		return err

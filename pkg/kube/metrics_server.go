@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/spf13/pflag"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -27,6 +28,8 @@ type OpsConfig struct {
 	// NodeIPs are the node's addresses. If Address has no host, the server listens on NodeIPs and
 	// on loopback, or on all addresses if NodeIPs is empty.
 	NodeIPs []string
+	// RemoteMetrics lets other hosts read /metrics. They can always read /healthz and /readyz.
+	RemoteMetrics bool
 	// PprofAddress is where to serve profiles, or empty.
 	PprofAddress string
 	// Gatherer provides the metrics for /metrics.
@@ -36,6 +39,12 @@ type OpsConfig struct {
 	Live func() error
 	// Ready is called for /readyz. An error says what is still missing. Nil means always ready.
 	Ready func() error
+}
+
+// AddRemoteMetricsFlag adds the flag for OpsConfig.RemoteMetrics.
+func AddRemoteMetricsFlag(flags *pflag.FlagSet, remote *bool) {
+	flags.BoolVar(remote, "remote-metrics", false,
+		"serve /metrics to other hosts and pods, such as Prometheus. Metrics show names, addresses and traffic, and need no credentials")
 }
 
 // Ops serves /metrics, /healthz and /readyz, and profiles on another address.
@@ -55,7 +64,7 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 		return nil, err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(config.Gatherer, promhttp.HandlerOpts{CoalesceGather: true}))
+	mux.Handle("GET /metrics", config.metricsHandler())
 	mux.Handle("GET /healthz", healthHandler(config.Live))
 	mux.Handle("GET /readyz", healthHandler(config.Ready))
 	ops := &Ops{}
@@ -84,6 +93,26 @@ func ListenOps(config OpsConfig) (*Ops, error) {
 	}
 	ops.endpoints = append(ops.endpoints, profiles)
 	return ops, nil
+}
+
+func (c OpsConfig) metricsHandler() http.Handler {
+	metrics := promhttp.HandlerFor(c.Gatherer, promhttp.HandlerOpts{CoalesceGather: true})
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if !c.RemoteMetrics && !isFromThisHost(request) {
+			http.Error(w, "Metrics are served only to this host. To scrape them, set the chart value monitoring.remoteMetrics, "+
+				"or pass --remote-metrics.", http.StatusForbidden)
+			return
+		}
+		metrics.ServeHTTP(w, request)
+	})
+}
+
+// isFromThisHost reports whether a request comes from loopback, or from the address at which it has arrived. The kernel
+// chooses that source for a connection to one of the host's own addresses.
+func isFromThisHost(request *http.Request) bool {
+	client, err := netip.ParseAddrPort(request.RemoteAddr)
+	server, known := request.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	return err == nil && (client.Addr().IsLoopback() || known && client.Addr().Unmap() == server.AddrPort().Addr().Unmap())
 }
 
 // addresses lists where to listen. The address that the kubelet probes comes first.

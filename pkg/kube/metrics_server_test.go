@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -58,6 +60,36 @@ func TestOpsServesProbesAndMetrics(t *testing.T) {
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestOtherHostsReadMetricsOnlyIfAllowed(t *testing.T) {
+	for _, test := range []struct {
+		client, server, path string
+		remote               bool
+		want                 int
+	}{
+		{"192.0.2.2:1", "192.0.2.1", "/metrics", false, http.StatusForbidden},
+		{"[2001:db8::2]:1", "2001:db8::1", "/metrics", false, http.StatusForbidden},
+		{"192.0.2.2:1", "127.0.0.1", "/metrics", false, http.StatusForbidden}, // a neighbor, with route_localnet
+		{"192.0.2.2:1", "192.0.2.1", "/metrics", true, http.StatusOK},
+		{"192.0.2.2:1", "192.0.2.1", "/healthz", false, http.StatusOK},
+		{"192.0.2.2:1", "192.0.2.1", "/readyz", false, http.StatusOK},
+		{"192.0.2.1:1", "192.0.2.1", "/metrics", false, http.StatusOK},
+		{"[2001:db8::1]:1", "2001:db8::1", "/metrics", false, http.StatusOK},
+		{"[::1]:1", "::1", "/metrics", false, http.StatusOK},
+	} {
+		ops, err := ListenOps(OpsConfig{Address: "127.0.0.1:0", Gatherer: prometheus.NewRegistry(), RemoteMetrics: test.remote})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ops.close()
+		ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(test.server)})
+		request, response := httptest.NewRequestWithContext(ctx, http.MethodGet, test.path, nil), httptest.NewRecorder()
+		request.RemoteAddr = test.client
+		if ops.endpoints[0].server.Handler.ServeHTTP(response, request); response.Code != test.want {
+			t.Errorf("%+v: the status is %d", test, response.Code)
+		}
 	}
 }
 

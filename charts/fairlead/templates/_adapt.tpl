@@ -29,6 +29,7 @@
   {{- $context := .object.spec.template.spec.securityContext -}}
   {{- $_ := unset (unset $context "runAsUser") "runAsGroup" -}}
 {{- end -}}
+{{- include "fairlead.metrics" . -}}
 {{- include "fairlead.pod" (dict "root" .root "template" .object.spec.template "values" .root.Values.controller) -}}
 {{- end -}}
 
@@ -72,7 +73,16 @@
 {{- with .root.Values.speaker.seLinuxType | default (.root.Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary "spc_t" "") -}}
   {{- $_ := set $pod "securityContext" (merge (dict "seLinuxOptions" (dict "type" .)) ($pod.securityContext | default dict)) -}}
 {{- end -}}
+{{- include "fairlead.metrics" . -}}
 {{- include "fairlead.pod" (dict "root" .root "template" .object.spec.template "values" .root.Values.speaker) -}}
+{{- end -}}
+
+{{- define "fairlead.metrics" -}}
+{{- if or .root.Values.monitoring.remoteMetrics .root.Values.monitoring.podMonitor -}}
+  {{- $template := .object.spec.template -}}
+  {{- include "fairlead.flag" (dict "container" (first $template.spec.containers) "name" "remote-metrics" "value" true) -}}
+  {{- $_ := set $template.metadata.annotations "prometheus.io/scrape" "true" -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "fairlead.pod" -}}

@@ -19,7 +19,7 @@ spec:
         app.kubernetes.io/name: fairlead
         app.kubernetes.io/component: controller
       annotations:
-        prometheus.io/scrape: "true"
+        prometheus.io/scrape: "false" # see --remote-metrics
         prometheus.io/port: "7474"
     spec:
       serviceAccountName: fairlead-controller

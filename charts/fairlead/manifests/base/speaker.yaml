@@ -20,7 +20,7 @@ spec:
         app.kubernetes.io/name: fairlead
         app.kubernetes.io/component: speaker
       annotations:
-        prometheus.io/scrape: "true"
+        prometheus.io/scrape: "false" # see --remote-metrics
         prometheus.io/port: "7473"
     spec:
       serviceAccountName: fairlead-speaker
