@@ -36,6 +36,7 @@ type node struct {
 	*datapath.Datapath
 	space                 *netnstest.Space
 	table                 *nftables.Table
+	sysctls               *sysctl.Sysctls
 	remainingAnnounceTime atomic.Int64 // a time.Duration
 }
 
@@ -65,7 +66,7 @@ func newNodeOrHost(t testing.TB, space *netnstest.Space, standalone bool) *node 
 		if standalone {
 			addresses.RoutedName = netif.StandaloneRouted
 		}
-		n.table = table
+		n.table, n.sysctls = table, sysctls
 		n.Datapath = datapath.New(datapath.Kernel{
 			Sysctls: sysctls, Table: table, IPVS: balancer, Addresses: addresses, Announcer: announcer, Standalone: standalone,
 		}, remainingAnnounceTime, func(netip.Addr) []netip.Addr { return nil })

@@ -31,6 +31,7 @@ type Kernel struct {
 // Sysctls sets the node's network sysctls: see package sysctl.
 type Sysctls interface {
 	LimitTo(model.Needs)
+	ForwardingChanges() ([]model.ForwardingChange, error)
 	Apply() ([]string, error)
 	KeepConnections(keep bool) error
 	ShortTimeouts() []string
@@ -91,6 +92,7 @@ type Host interface {
 	ConfigureDSR([]model.DSRBackend) (int, error)
 	ConfigureDecap(vips, endpoints []netip.Addr) (int, error)
 	BringUpTunnel(name string) (int, error)
+	ForwardGuards([]model.ForwardingChange) (guards []model.ForwardGuard, coversAll bool, err error)
 	OwnTunnels() []string
 	SharedTunnels() []string
 	OtherTunnels() bool

@@ -258,6 +258,8 @@ type fakeSysctls struct {
 
 func (*fakeSysctls) LimitTo(model.Needs) {}
 
+func (*fakeSysctls) ForwardingChanges() ([]model.ForwardingChange, error) { return nil, nil }
+
 func (s *fakeSysctls) Apply() (changed []string, err error) {
 	changed, s.changedByOthers = s.changedByOthers, nil
 	return changed, nil

@@ -46,6 +46,7 @@ func (s *applyStep) run(ctx context.Context) error {
 
 	// 1. Prepare the node. DSR addresses are added before any VIP is unbound, so that a holder that becomes a DSR
 	// backend has the VIP at all times.
+	s.guardForwarding()
 	s.ensureStrictARP()
 	s.trackStaleKubeProxyServices()
 	s.ensurePolicyLoop(ctx)

@@ -44,7 +44,7 @@ Fairlead changes ~net.ipv4.vs.expire_nodest_conn~ while it runs. The value is no
 ## Restore the original values
 
 Most sysctls stay set when no VIP needs them any longer. A speaker records the original values in ~/run/fairlead/sysctls.json~.
-~cleanup~ restores each value, unless another program has changed it since. It does not restore these sysctls, because pods and containers may depend on them:
+~cleanup~ restores each value, unless another program has changed it since. Pods and containers may depend on these sysctls, so they stay, except that ~fairlead-lb cleanup~ turns forwarding off on a host without containers and VPNs:
 
 `
 

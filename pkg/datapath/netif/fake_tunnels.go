@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/vishvananda/netlink"
+
 	"github.com/fairlead/fairlead/pkg/model"
 )
 
@@ -72,3 +74,12 @@ func (f *Fake) SharedTunnels() []string { return nil }
 
 // OtherTunnels behaves like Kernel.OtherTunnels on a node without tunnel devices of other programs.
 func (f *Fake) OtherTunnels() bool { return false }
+
+// ForwardGuards behaves like Kernel.ForwardGuards on a host whose interfaces are all network cards.
+func (f *Fake) ForwardGuards(changes []model.ForwardingChange) (guards []model.ForwardGuard, coversAll bool, err error) {
+	interfaces, err := f.Interfaces()
+	guards, coversAll = forwardGuardsOf(changes, model.Map(interfaces, func(i Interface) netlink.Link {
+		return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: i.Name, EncapType: "ether"}}
+	}))
+	return guards, coversAll, err
+}

@@ -34,6 +34,8 @@ var optionalRuleFiles = []struct {
 	{"hostports", func(s model.NodeState) bool { return len(s.HostPortRedirects) > 0 }, appendHostPortRedirects},
 	{"dsr-clients", anyVIP((*model.VIP).RedirectsDSRClients), nil},
 	{"dsr-notrack", func(s model.NodeState) bool { return len(s.Untracked) > 0 }, appendUntracked},
+	{forwardIPsecPart, forwardsIPsec, nil},
+	{forwardGuardPart, guardsForwarding, appendForwardGuards},
 	{"egress", func(s model.NodeState) bool { return len(s.Egress) > 0 }, appendEgress},
 	{"gateway", func(s model.NodeState) bool { return len(s.Gateways) > 0 }, appendGateways},
 	{"host-mark", func(s model.NodeState) bool { return s.BalancesToPods }, nil},
@@ -91,10 +93,16 @@ func ruleFilesOf(s model.NodeState) (parts []string) {
 const plainPart = "plain"
 
 // plainRuleFiles returns the rule files for VIPs that are only bound as addresses, without load balancing. Such VIPs need
-// neither the base rules nor conntrack.
+// neither the base rules nor conntrack. Only the guard of an earlier frontend still uses conntrack.
 func plainRuleFiles(s model.NodeState) (parts []string) {
 	if s.Multipath {
 		parts = append(parts, "pmtu")
+	}
+	if forwardsIPsec(s) {
+		parts = append(parts, forwardIPsecPart)
+	}
+	if guardsForwarding(s) {
+		parts = append(parts, forwardGuardPart)
 	}
 	if s.VIPs.HasIPv6() {
 		parts = append(parts, plainPart)

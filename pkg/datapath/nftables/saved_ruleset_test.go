@@ -24,6 +24,9 @@ func allForwardings() model.NodeState {
 	s.OwnTunnelDevices, s.LoopLinks = []string{"tunl0"}, []string{"cali1"}
 	s.SharedTunnelDevices = []string{"ip6tnl0"}
 	s.BalancesToPods = true
+	links := []string{"br0", "eth0"}
+	_, errIPsec := os.Stat("/proc/sys/net/core/xfrm_acq_expires")
+	s.ForwardGuards = []model.ForwardGuard{{From: links, To: links, Bridges: links[:1], AllowsIPsec: errIPsec == nil}, {IPv6: true, From: links, To: links}}
 	s.TunnelPeers = addrs("10.0.0.1", "fd00::1")
 	s.PodSourceIPs = map[netip.Addr]netip.Addr{s.Pods[0]: s.TunnelPeers[0], s.Pods[1]: s.TunnelPeers[1]}
 	for i, addr := range addrs("10.0.0.101", "fd00::101") {
@@ -70,7 +73,9 @@ func withGatewaysAndRanges(s model.NodeState) model.NodeState {
 }
 
 func TestEverythingHasAllPartsAndElements(t *testing.T) {
-	all, err := contentOf(stateWithAllRules())
+	state := stateWithAllRules()
+	state.ForwardGuards[0].AllowsIPsec = true // even if this kernel would reject the rules
+	all, err := contentOf(state)
 	if err != nil || !slices.Equal(append(all.ruleFiles, plainPart), AllParts()) {
 		t.Errorf("the parts are %v, error %v", all.ruleFiles, err)
 	}

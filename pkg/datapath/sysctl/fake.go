@@ -40,6 +40,9 @@ func (f *Fake) ConfigureGateways([]string) ([]string, error) { return nil, nil }
 // ConfigureDecap works like Sysctls.ConfigureDecap.
 func (f *Fake) ConfigureDecap(_, _ bool) ([]string, error) { return f.ConfigureDSR() }
 
+// ForwardingChanges returns none, as on a host that was a router before.
+func (f *Fake) ForwardingChanges() ([]model.ForwardingChange, error) { return nil, nil }
+
 // LimitTo does nothing.
 func (f *Fake) LimitTo(model.Needs) {}
 

@@ -45,8 +45,8 @@ func (s *Sysctls) isNeeded(want setting) bool {
 	return s.requiredFeatures.IPVS
 }
 
-// SurveyRouting returns a note for each IP family in which Fairlead will turn on forwarding, or has done so, because
-// that makes the host a router.
+// SurveyRouting returns a note for each IP family in which Fairlead will turn on forwarding, or has done so. Its
+// rules then drop what the host would route, which an administrator who wants a router must know.
 func (s *Sysctls) SurveyRouting() (findings []Finding) {
 	changes, _ := s.readChangeLog() // Apply reports a damaged record
 	for _, want := range []setting{forwarding4, forwarding6} {
@@ -54,14 +54,14 @@ func (s *Sysctls) SurveyRouting() (findings []Finding) {
 		isOn := value == want.value
 		_, wasOff := changes[want.path]
 		name := sysctlName(want.path)
-		finding := Finding{What: "routing", State: Note, Why: "other machines on the LAN should not be able to use this host as a router"}
+		finding := Finding{What: "routing", State: Note, Why: "other machines must not be able to use this host as a router by accident"}
 		switch {
 		case err != nil, isOn && !wasOff:
 			continue
 		case s.isNeeded(want):
-			finding.Detail = fmt.Sprintf("forwarding mode Masquerade needs %s=1, which also makes this host route packets that are "+
-				"not for a VIP", name)
-			finding.Remedy = "if this host has several networks, allow only established connections in its firewall's forward chain " +
+			finding.Detail = fmt.Sprintf("forwarding mode Masquerade needs %s=1. Fairlead turns it on, and drops the packets that this host "+
+				"would route between its networks", name)
+			finding.Remedy = fmt.Sprintf("if this host is meant to be a router, set %s=1 in /etc/sysctl.d and reboot ", name) +
 				version.LinkDocs("(docs/tasks/standalone.md#what-changes-on-a-host)")
 		case isOn:
 			finding.Detail = fmt.Sprintf("Fairlead has set %s=1, but no VIP needs it any longer", name)

@@ -25,7 +25,7 @@ func TestOnlyRoutingThatFairleadCausesGetsANote(t *testing.T) {
 		}
 		expect(model.Needs{}, "")
 		for range 2 { // before and after the start
-			expect(needs, sysctlName(want.path)+"=1, which also makes this host route")
+			expect(needs, sysctlName(want.path)+"=1. Fairlead turns it on, and drops")
 		}
 		expect(model.Needs{}, "run sysctl -w "+sysctlName(want.path)+"=0")
 		s.Record += ".empty" // an administrator has made the host a router

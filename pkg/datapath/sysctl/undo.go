@@ -16,6 +16,9 @@ import (
 type sysctlChange struct {
 	Original string `json:"was"`
 	Written  string `json:"set"`
+	// Interfaces is set if the change turned on forwarding. It lists the interfaces that existed, and whether each
+	// already forwarded packets.
+	Interfaces map[string]bool `json:"interfaces,omitempty"`
 }
 
 // recordChange records a value that is about to change. It keeps the oldest recorded value as the original, because
@@ -31,6 +34,9 @@ func (s *Sysctls) recordChange(path, old, new string) error {
 	entry, recorded := changes[path]
 	if !recorded {
 		entry.Original = old
+		if entry.Interfaces, err = s.interfacesBefore(path); err != nil {
+			return err
+		}
 	}
 	entry.Written = new
 	changes[path] = entry
@@ -84,7 +90,7 @@ func (s *Sysctls) saveOriginals(changes map[string]sysctlChange) error {
 }
 
 // podsMayDependOn reports whether pods and containers of the node may depend on a sysctl. Such a sysctl
-// is never restored, even if Fairlead changed it.
+// is not restored, even if Fairlead changed it. MayStopForwarding makes an exception.
 func podsMayDependOn(path string) bool {
 	routes, _ := filepath.Match("ipv6/conf/*/accept_ra", path)
 	forwards, _ := filepath.Match("ipv6/conf/*/forwarding", path)
@@ -129,7 +135,7 @@ func (s *Sysctls) restore(path string, c sysctlChange) (line string, err error) 
 	case current != c.Written:
 		return fmt.Sprintf("did not restore sysctl %s=%s, because another program changed it (the original value was %s, and "+
 			"Fairlead set %s)", name, current, c.Original, c.Written), nil
-	case podsMayDependOn(path):
+	case podsMayDependOn(path) && (!s.MayStopForwarding || !turnsOnForwarding(path)):
 		return fmt.Sprintf("did not restore sysctl %s=%s, because pods and containers may need it. To restore it, run: sysctl -w "+
 			"%s=%s", name, current, name, c.Original), nil
 	}

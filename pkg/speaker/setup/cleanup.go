@@ -11,6 +11,7 @@ import (
 	"github.com/fairlead/fairlead/pkg/datapath/isolated"
 	"github.com/fairlead/fairlead/pkg/datapath/netif"
 	"github.com/fairlead/fairlead/pkg/datapath/nftables"
+	"github.com/fairlead/fairlead/pkg/datapath/sysctl"
 )
 
 // removeFromHost removes the kernel state that a speaker with --placement=host, or fairlead-lb, has created.
@@ -131,5 +132,20 @@ func restoreSysctls(ctx context.Context, node *Node) (lines []string, err error)
 			}
 		}
 	}
-	return node.sysctls("", "").Undo()
+	sysctls := node.sysctls("", "")
+	sysctls.MayStopForwarding = node.standalone() && onlyFairleadForwards(sysctls)
+	return sysctls.Undo()
+}
+
+// onlyFairleadForwards reports whether the host has no container or VPN that may depend on the forwarding that Fairlead
+// has turned on. The result is false if that cannot be found out.
+func onlyFairleadForwards(sysctls *sysctl.Sysctls) bool {
+	addresses, err := netif.New(nil)
+	if err != nil {
+		return false
+	}
+	defer addresses.Close()
+	changes, _ := sysctls.ForwardingChanges() // Undo reports a damaged record
+	_, coversAll, _ := addresses.ForwardGuards(changes)
+	return coversAll
 }
