@@ -103,3 +103,17 @@ func TestSysctlsInsideAndOutsideTheNamespaceDiffer(t *testing.T) {
 		}
 	}
 }
+
+// The record outlives upgrades, and has had this format since commit 1c6cc59.
+func TestTheRecordOfAnEarlierCommitIsStillRead(t *testing.T) {
+	content := kernelDefaults()
+	content["ipv4/vs/sloppy_tcp"] = "1\n"
+	s := sysctls(t, content)
+	s.Record = filepath.Join(t.TempDir(), "sysctls.json")
+	if err := os.WriteFile(s.Record, []byte(`{"ipv4/vs/sloppy_tcp": {"was": "0", "set": "1"}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Undo(); err != nil || mustRead(t, s, "ipv4/vs/sloppy_tcp") != "0" {
+		t.Errorf("the sysctl was not restored: %v", err)
+	}
+}
