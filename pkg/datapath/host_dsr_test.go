@@ -3,6 +3,7 @@ package datapath_test
 import (
 	"fmt"
 	"net/netip"
+	"os"
 	"testing"
 	"time"
 
@@ -94,6 +95,29 @@ func TestKernelDirectAndTunnelBackendsSeeTheClient(t *testing.T) {
 				t.Errorf("the holder is no allowed sender, tunnel %v: error %v", tunnel, err)
 			}
 		})
+	}
+}
+
+// The holder may learn of a new backend before the backend's node does. Until then that node is a standby, which returns
+// the packets to the holder.
+func TestKernelAnEarlyTunnelledPacketCausesNoError(t *testing.T) {
+	netnstest.Require(t)
+	for i, backend := range model.Map([]string{"10.0.0.21", "fd00::21"}, netip.MustParseAddr) {
+		n, vip := newNetwork(t), netip.MustParseAddr(vips[i])
+		n.services = []model.VirtualService{{
+			Frontend: model.Frontend{Addr: vip, Port: 80, Proto: model.TCP}, Scheduling: model.Scheduling{Scheduler: model.Scheduler{Name: "rr"}},
+			Backends: []model.Backend{{Addr: netip.AddrPortFrom(backend, 80), Weight: 1, Forwarding: model.Tunnel}},
+		}}
+		n.apply()
+		newNode(t, n.backends[0]).apply(model.NodeState{VIPs: model.Serving(n.services...), Shared: model.Shared{
+			TunnelEndpoints: []netip.Addr{backend}, TunnelDevices: []string{model.TunnelDevice(vip, backend)},
+			TunnelPeers: model.Map(holders, netip.MustParseAddr),
+		}})
+		for range 3 { // the first attempts may end while the hosts find their neighbours
+			if _, _, err := n.client.AskBriefly("tcp", clients[i], vips[i], 80); !os.IsTimeout(err) {
+				t.Errorf("%s: the error is %v, want a timeout, so that the client tries again", vip, err)
+			}
+		}
 	}
 }
 
