@@ -103,11 +103,17 @@ func TestATestOfManyVIPsLeavesTheCPUToTheElection(t *testing.T) {
 	})
 }
 
-func TestChecksThatHadNoTimeDoNotPass(t *testing.T) {
+func TestChecksThatHadNoTimeNeitherPassNorFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLargeNode(400, 100*time.Millisecond)
+		l.answer = func(model.Target) error { return healthcheck.ErrNoAnswer }
+		l.reply = func(model.Target, int) (healthcheck.Reply, error) {
+			return healthcheck.Reply{}, healthcheck.ErrNoAnswer
+		}
+		target := &Target{VIP: l.vips[0], Announcers: []string{"n1"}}
+		target.Frontends, _ = Question{}.Frontends(target.VIP)
 		test := Test{
-			Facts: Facts{Wording: reason.OnHosts, Targets: []*Target{{VIP: l.vips[0], Announcers: []string{"n1"}}}},
+			Facts: Facts{Wording: reason.OnHosts, OnBalancer: true, Targets: []*Target{target}}, Connect: true, connector: l.node().connector,
 			Ask: func(ctx context.Context, _ []string, _ Question) Replies {
 				found, err := l.answerOwner(ctx)
 				if !errors.Is(err, errNoTime) {
@@ -118,7 +124,7 @@ func TestChecksThatHadNoTimeDoNotPass(t *testing.T) {
 		}
 		result := test.Run(t.Context())
 		text := strings.Join(append(result.Unread, result.Summary), "\n")
-		if result.Healthy || strings.Contains(text, "speaker") || !strings.Contains(text, "fairlead-lb test VIP") {
+		if result.Healthy || result.Broken || strings.Contains(text, "speaker") || !strings.Contains(text, "fairlead-lb test VIP") {
 			t.Errorf("healthy is %t, with the text\n%s", result.Healthy, text)
 		}
 	})
