@@ -63,16 +63,16 @@ func playActiveLists(t *testing.T, with simConfig, check func(*sim) func() error
 func TestSimulatedRostersNeverGiveTwoHolders(t *testing.T) {
 	t.Parallel()
 	kinds := []faultKind{freezes, isKilled, losesAPI, isSlow, heals, isCordoned, isWanted, apiAway}
-	for old := range 2 {
-		playActiveLists(t, simConfig{policy: Release, noKeepalives: old, slowMessageRate: 20}, checkOneAnnouncer, kinds...)
-		playActiveLists(t, simConfig{policy: Release, noKeepalives: old, liveness: true}, checkOneUnrevoked, append(kinds, losesLAN)...)
+	for nodes := range 2 {
+		playActiveLists(t, simConfig{policy: Release, noKeepalives: nodes, slowMessageRate: 20}, checkOneAnnouncer, kinds...)
+		playActiveLists(t, simConfig{policy: Release, noKeepalives: nodes, liveness: true}, checkOneUnrevoked, append(kinds, losesLAN)...)
 	}
 }
 
 func TestSimulatedRostersMoveNothing(t *testing.T) {
 	t.Parallel()
-	for old := range 2 {
-		playActiveLists(t, simConfig{policy: Hold, noKeepalives: old, liveness: true},
+	for nodes := range 2 {
+		playActiveLists(t, simConfig{policy: Hold, noKeepalives: nodes, liveness: true},
 			func(s *sim) func() error { return bothChecks(checkAlwaysServed(s), checkNoMoves(s)) })
 	}
 }

@@ -124,8 +124,8 @@ func TestACutOffSpeakerRevokesNobody(t *testing.T) {
 // move, even from a speaker that answers no keepalives.
 func TestAStarvedSpeakerKeepsItsVIPs(t *testing.T) {
 	t.Parallel()
-	for old := range 2 {
-		playAll(t, simConfig{policy: Hold, liveness: true, noKeepalives: old}, checkNoMoves, checkAllHeld, isStarved)
+	for nodes := range 2 {
+		playAll(t, simConfig{policy: Hold, liveness: true, noKeepalives: nodes}, checkNoMoves, checkAllHeld, isStarved)
 	}
 }
 

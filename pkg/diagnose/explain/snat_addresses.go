@@ -15,8 +15,7 @@ import (
 type SourceIPs struct {
 	// Addresses are the sorted source addresses of the nodes that may currently serve the VIP.
 	Addresses []netip.Addr `json:"addresses"`
-	// Unknown names the nodes that do not report a source address, because their speaker is older or has no pod to
-	// reach yet.
+	// Unknown names the nodes that do not report a source address, because their speaker has no pod to reach yet.
 	Unknown []string `json:"unknown,omitempty"`
 }
 
