@@ -159,7 +159,8 @@ func newKernel(n *node) *kernel {
 
 // syncWithNode gives the kernel the interfaces and the faults of its node.
 func (k *kernel) syncWithNode(n *node) {
-	k.addresses.SetOwn(slices.Concat(n.addresses, n.unlistedAddresses)...)
+	// As flannel does, the network plugin gives the node the first address of each podCIDR.
+	k.addresses.SetOwn(slices.Concat(n.addresses, n.unlistedAddresses, model.Map(n.podNetworks, netip.Prefix.Addr))...)
 	k.addresses.SetInterfaces(n.links()...)
 	k.ipvs.RemoveSchedulers(n.missingModules...)
 	k.table.SetHostPorts(n.hostPorts...)

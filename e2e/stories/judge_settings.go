@@ -13,7 +13,7 @@ func (j *judge) checkSettings(s serviceView, t *frontendState, reply Reply) {
 	if j.isChanging(s.name) || j.anyMissedEdit(s) {
 		return
 	}
-	if s.blocksClient() && len(reply.Answers) > 0 && !j.isTableMissing() && !j.isEditRejected(s.name) {
+	if s.blocksClient() && len(reply.Answers) > 0 && !j.isTableMissing() {
 		j.reportViolation("settings", "%v answers a client outside its source ranges", reply.Frontend)
 	}
 	if len(j.faults) > 0 || j.now < t.mayBreakUntil {

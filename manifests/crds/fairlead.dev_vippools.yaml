@@ -725,13 +725,13 @@ spec:
                 minimum: 1
                 type: integer
               maxSourceRanges:
-                default: 250
+                default: 20000
                 description: >-
                   maxSourceRanges is the maximum number of spec.loadBalancerSourceRanges of a Service that gets
-                  an address of this pool. A Service that later exceeds the limit keeps its earlier source
-                  ranges.
+                  an address of this pool. If a Service later exceeds the limit, only this many of its ranges
+                  apply, first those that were already allowed.
                 format: int32
-                maximum: 4000
+                maximum: 30000
                 minimum: 1
                 type: integer
               namespaceSelectors:

@@ -28,7 +28,7 @@ var serviceChoices = choices{
 	"ports":    {"0 1", "0", "1", "2", "0 1 2", "0 3"}, // indexes of ports; all Services have the same port 3
 	"families": {"IPv4", "IPv4 IPv6"},
 	"policy":   {"", "Local"},
-	"ranges":   {"", "10.1.0.0/16", "10.1.1.0/24", "10.1.0.0/16 10.3.0.0/16", "10.1.0.0/16 fd00:1::/48", "!10.1.0.0/016"},
+	"ranges":   {"", "10.1.0.0/16", "10.1.1.0/24", "10.1.0.0/16 10.3.0.0/16", "10.1.0.0/16 fd00:1::/48", "!10.1.0.0/33"},
 
 	viprequest.AnnotationScheduler:       {"", "rr", "mh", "!round-robin"},
 	viprequest.AnnotationForwarding:      {"", "Masquerade", "Transparent", "Direct", "ServiceProxy", "!NAT"},

@@ -54,6 +54,20 @@ func Merge(prefixes []netip.Prefix, ipv4 bool) []netip.Prefix {
 	return merged
 }
 
+// FindOverlap returns the first prefix in a result of Merge that overlaps p.
+func FindOverlap(merged []netip.Prefix, p netip.Prefix) (netip.Prefix, bool) {
+	at, found := slices.BinarySearchFunc(merged, p, func(a, b netip.Prefix) int {
+		if a.Overlaps(b) {
+			return 0
+		}
+		return a.Addr().Compare(b.Addr())
+	})
+	if !found {
+		return netip.Prefix{}, false
+	}
+	return merged[at], true
+}
+
 func parent(p netip.Prefix) netip.Prefix {
 	return netip.PrefixFrom(p.Addr(), p.Bits()-1).Masked()
 }

@@ -49,8 +49,6 @@ func TestAnnotationsWithoutEffectAreNamed(t *testing.T) {
 		"eip.openelb.kubesphere.io/v1alpha2": "Use fairlead.dev/pool",
 		"loxilb.io/lbmode":                   foreign,
 
-		corev1.AnnotationLoadBalancerSourceRangesKey: "Use spec.loadBalancerSourceRanges",
-
 		AnnotationAllocated:                 "",
 		"metallb.io/ip-allocated-from-pool": "",
 		"kube-vip.io/vipHost":               "",

@@ -263,8 +263,7 @@ func FuzzRequest(f *testing.F) {
 			}
 		}
 		// A range for all clients opens both families.
-		prefix, err := netip.ParsePrefix(strings.TrimSpace(sourceRange))
-		allowsAll := err == nil && prefix.Bits() == 0
+		allowsAll := parseSourceRange(sourceRange).Bits() == 0
 		for _, family := range request.Families {
 			if got := request.Frontends(family); len(got) != 1 || len(got[0].SourceRanges) == 0 && !allowsAll {
 				t.Fatalf("restricted to %q, frontends %+v are open", sourceRange, got)

@@ -14,8 +14,8 @@ const OutsideTable = "fairlead-outside"
 
 // outsideRuleFiles are the rule files of the host's table. The first blocks access to the addresses of the veth pair that
 // leads to the namespace, so it applies even without VIPs. The second applies only while IPVS still serves a frontend
-// that is being handed over to the service proxy.
-var outsideRuleFiles = []string{"outside", "outside-handover"}
+// that is being handed over to the service proxy, and the third only while a frontend has source ranges.
+var outsideRuleFiles = []string{"outside", "outside-handover", "outside-ranges"}
 
 // Outside is the table "inet fairlead-outside" on the host of an isolated datapath. It masquerades packets from the
 // datapath's namespace, because the addresses in the namespace are not routable outside the host. It also stops the
@@ -71,16 +71,21 @@ func (o *Outside) Verify(_ context.Context, want model.VIPs) (bool, error) {
 
 // outsideContentOf returns the content of the table for a list of VIPs.
 func outsideContentOf(vips model.VIPs) (c tableContent) {
-	c.ruleFiles = outsideRuleFiles[:1]
+	c.ruleFiles = []string{outsideRuleFiles[0]}
 	for _, vip := range vips {
 		c.elements = append(c.elements, addressElement(vip.Addr, vips4, vips6), addressElement(vip.Addr, inner4, asked6))
 		for _, f := range vip.ServiceProxyFrontends {
 			c.elements = append(c.elements, frontendElement(f, "delegated4", "delegated6"))
 		}
+		c.elements = append(c.elements, extendPortRanges(appendSourceRanges(nil, vip), vip)...)
 	}
 	for _, f := range vips.AwaitingServiceProxy() {
-		c.ruleFiles = outsideRuleFiles
+		c.ruleFiles = []string{outsideRuleFiles[0], outsideRuleFiles[1]}
 		c.elements = append(c.elements, frontendElement(f, "handed4", "handed6"))
+	}
+	c.sourceRanges = sourceRangesOf(model.NodeState{VIPs: vips})
+	if len(c.sourceRanges) > 0 {
+		c.ruleFiles = append(c.ruleFiles, outsideRuleFiles[2])
 	}
 	slices.SortFunc(c.elements, setElement.compare)
 	return c

@@ -45,6 +45,17 @@ func cachedRangesChainName() func(model.Networks) string {
 	}
 }
 
+// appendSourceRanges adds the elements that lead from the restricted frontends of a VIP to their chains.
+func appendSourceRanges(elements []setElement, vip *model.VIP) []setElement {
+	name := cachedRangesChainName()
+	for _, r := range vip.SourceRanges {
+		source := frontendElement(r.Frontend, sources4, sources6)
+		source.value = "jump " + name(r.Networks)
+		elements = append(elements, frontendElement(r.Frontend, restricted4, restricted6), source)
+	}
+	return elements
+}
+
 // sourceRanges is a list of source ranges of one address family.
 type sourceRanges struct {
 	networks model.Networks

@@ -99,3 +99,16 @@ func send(t testing.TB, client netip.Addr, to netip.AddrPort) {
 		t.Fatal(err)
 	}
 }
+
+// The backend's node checks the source ranges, too, and knows only the pods in a podCIDR.
+func TestPodsDoNotReachARestrictedPortThroughAnIPv6Tunnel(t *testing.T) {
+	f := frontend("[2001:db8::10]:80", model.TCP)
+	backend := model.Backend{Addr: netip.MustParseAddrPort("[2001:db8::2]:80"), Weight: 1, Forwarding: model.Tunnel}
+	vip := &model.VIP{Addr: f.Addr, ForwardsByDSR: true, VirtualServices: []model.VirtualService{{Frontend: f, Backends: []model.Backend{backend}}}}
+	for _, ranges := range [][]model.SourceRanges{nil, {{Frontend: f, Networks: "2001:db8::/64"}}} {
+		vip.SourceRanges = ranges
+		if redirected := slices.Contains(appendDSRClients(nil, vip), setElement{setName: direct6, addr: f.Addr}); redirected != (ranges != nil) {
+			t.Errorf("with the source ranges %v, pods are redirected: %t", ranges, redirected)
+		}
+	}
+}
